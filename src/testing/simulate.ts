@@ -175,7 +175,8 @@ export async function simulate(options: SimulateOptions): Promise<SimulationResu
   const runner = new FaultRunner(cluster, counters, { clientCrashed: () => undefined, allKilled: () => undefined });
   const faults = faultsOf(options, settings, world);
   cluster.startAll();
-  if (!(await world.run(START_MS, () => cluster.serving))) world.fail('progress', 'the cluster does not start');
+  if (!(await world.run(START_MS, () => cluster.serving)))
+    world.fail('progress', `the cluster did not start serving within ${START_MS} ms`);
   runner.plan(faults.map((fault) => ({ ...fault, atMs: fault.atMs + world.nowMs })));
   const error = await runWith(options, new YourCluster(cluster));
   runner.end();
@@ -204,7 +205,11 @@ async function runWith(options: SimulateOptions, cluster: YourCluster): Promise<
   });
   await world.run(withinMs, () => ended);
   if (error !== null) world.fail('run threw', error instanceof Error ? (error.stack ?? error.message) : String(error));
-  else if (!ended && world.breach === null) world.fail('run did not end', `within ${withinMs / 1000} virtual seconds`);
+  else if (!ended && world.breach === null)
+    world.fail(
+      'run did not end',
+      `run() did not finish within ${withinMs / 1000} virtual seconds; raise withinSeconds if it needs longer`,
+    );
   return error;
 }
 
@@ -252,7 +257,7 @@ function settingsOf(options: SimulateOptions, world: World): ClusterSettings {
   const { nodes = chosen.nodes, partitions = chosen.partitions, replicas = chosen.replicas } = options;
   for (const [name, value] of Object.entries({ nodes, partitions, replicas })) {
     if (!(Number.isInteger(value) && value >= 1))
-      throw new KeyvalError('KV_USAGE', `${name} must be 1 or more, not ${value}`);
+      throw new KeyvalError('KV_USAGE', `${name} must be a positive integer, got ${value}`);
   }
   const fixed = { memoryBytesMax: 0, cluster: 'keyval', secret: null, clusterMap: usualSettings };
   return { ...chosen, nodes, partitions, replicas, ...fixed };

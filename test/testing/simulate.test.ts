@@ -47,5 +47,5 @@ test('code that does not end is told so', async (t) => {
 
 test('a wrong size is told before anything runs', async (t) => {
   const run = (): Promise<void> => Promise.resolve();
-  await t.throwsAsync(simulate({ seed: 1, nodes: 0, run }), { message: /nodes must be 1 or more, not 0/ });
+  await t.throwsAsync(simulate({ seed: 1, nodes: 0, run }), { message: /nodes must be a positive integer, got 0/ });
 });

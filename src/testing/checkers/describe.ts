@@ -21,9 +21,9 @@ export function describeQuestion(operation: Operation): string {
 
 /** Formats an operation's response, for example `ok` or `"a" version 7`. */
 export function describeAnswer(operation: Operation): string {
-  if (operation.outcome === 'fail') return 'fail: certainly no effect';
+  if (operation.outcome === 'fail') return 'fail (no effect)';
   if (operation.outcome === 'unknown') {
-    return Number.isFinite(operation.answeredAt) ? 'unknown' : 'no answer: unknown';
+    return Number.isFinite(operation.answeredAt) ? 'unknown' : 'unknown (no response)';
   }
   return [describeResult(operation), describeVersion(operation)].filter((part) => part !== '').join(' ');
 }
@@ -43,12 +43,13 @@ export function show(value: Value | undefined): string {
 function describeResult(operation: Operation): string {
   const { kind, accepted, found, token, holder, elements } = operation;
   if (kind === 'get' || kind === 'incr') return show(found);
-  if (kind === 'holder') return holder === null ? 'nobody' : `${holder}${token === undefined ? '' : ` token ${token}`}`;
+  if (kind === 'holder')
+    return holder === null ? 'no holder' : `${holder}${token === undefined ? '' : ` token ${token}`}`;
   if (kind === 'acquire' && accepted) return `granted, token ${token}`;
   if (kind === 'sread') return `{${(elements ?? []).map(show).join(', ')}}`;
   if ((kind === 'del' || kind === 'expire') && accepted !== undefined)
-    return accepted ? `ok, found${found === undefined ? '' : ` ${show(found)}`}` : 'ok, nothing found';
-  if (accepted === false) return found === undefined ? 'refused' : `refused, ${show(found)}`;
+    return accepted ? `ok, found${found === undefined ? '' : ` ${show(found)}`}` : 'ok, not found';
+  if (accepted === false) return found === undefined ? 'rejected' : `rejected, found ${show(found)}`;
   return 'ok';
 }
 

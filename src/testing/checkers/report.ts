@@ -26,7 +26,7 @@ export function formatVerdict(verdict: Verdict): string {
   for (const violation of violations.slice(0, VIOLATIONS_TOLD)) parts.push(formatViolation(violation));
   const omitted = violations.slice(VIOLATIONS_TOLD);
   if (omitted.length > 0)
-    parts.push(['Also broken:', ...omitted.map(({ key, rule }) => `  ${show(key)}  ${rule}`)].join('\n'));
+    parts.push(['Further violations:', ...omitted.map(({ key, rule }) => `  ${show(key)}  ${rule}`)].join('\n'));
   if (undecided.length > 0) parts.push(formatUndecided(undecided));
   parts.push(formatSummary(summary));
   return parts.join('\n\n');
@@ -55,7 +55,7 @@ function listing(operations: readonly Operation[]): string[] {
     describeAnswer(operation),
     `line ${operation.line}`,
   ]);
-  const lines = table([['', 'client', 'sent ms', 'answered ms', 'asked', 'answer', ''], ...rows], 2, 4);
+  const lines = table([['', 'client', 'sent ms', 'returned ms', 'request', 'response', ''], ...rows], 2, 4);
   const left = operations.length - listed.length;
   return left > 0 ? [`  (${count(left, 'earlier operation')} not listed)`, ...lines] : lines;
 }
@@ -67,7 +67,7 @@ function stamp(ns: number): string {
 function formatUndecided(keys: readonly string[]): string {
   const named = keys.slice(0, VIOLATIONS_TOLD).map(show).join(', ');
   const more = keys.length > VIOLATIONS_TOLD ? ` and ${keys.length - VIOLATIONS_TOLD} more` : '';
-  return `Undecided: ${named}${more}. The search gave up after --max-steps; too many operations are concurrent or unknown.`;
+  return `Undecided: ${named}${more}. The search reached its step limit because too many operations are concurrent or have unknown outcomes; raise --max-steps.`;
 }
 
 function formatSummary(summary: Summary): string {

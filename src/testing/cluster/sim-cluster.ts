@@ -221,7 +221,7 @@ export class SimCluster {
    * the directory.
    */
   replaceDisk(seat: Seat): void {
-    this.world.trace.line(seat.host, 'its operator moves the state directory away');
+    this.world.trace.line(seat.host, 'the operator replaces the state directory with an empty one');
     this.disksReplaced += 1;
     this.crashNode(seat, false);
     seat.disk.wipe();
@@ -286,7 +286,7 @@ export class SimCluster {
    * removed from the cluster restarts immediately with an empty disk.
    */
   #giveUp(seat: Seat, incarnation: NodeIncarnation, error: KeyvalError): void {
-    this.world.trace.line(incarnation.process.name, `ends: ${error.message}`);
+    this.world.trace.line(incarnation.process.name, `exits: ${error.message}`);
     this.world.schedule(null, 0, () => {
       if (seat.incarnation !== incarnation) return;
       if (error.message === removalText(seat.disk.path)) return this.replaceDisk(seat);
@@ -318,7 +318,7 @@ export class SimCluster {
   stopNode(seat: Seat): void {
     const { incarnation } = seat;
     if (incarnation === null) return;
-    this.world.trace.line(incarnation.process.name, 'is told to stop');
+    this.world.trace.line(incarnation.process.name, 'starts a graceful shutdown');
     if (this.#toldToStop.has(incarnation)) return;
     this.#toldToStop.add(incarnation);
     this.world.schedule(incarnation.process, 0, () => {

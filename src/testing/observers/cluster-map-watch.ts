@@ -71,7 +71,7 @@ export class MapWatch {
       this.#counters.count('placesHealed', healed.length);
       const hasBegunAnew = then.lost !== null && entry.lost === null;
       if (hasBegunAnew && before.settings.clusterVersion >= SETTINGS_VERSION && lossPolicyOf(before) === 'stop')
-        this.#fail(`partition ${partition} began anew and empty, though the cluster's on-loss is stop`);
+        this.#fail(`partition ${partition} restarted empty although the cluster's on-loss policy is stop`);
     });
   }
 

@@ -90,7 +90,7 @@ export class DeadlockWatch {
       const wait = seen.get(name);
       const next = seen.get(names[(index + 1) % names.length] as string);
       if (wait !== undefined && next !== undefined && isHeldUp(wait, next)) return;
-      const text = `${node.address}: ${names.join(' → ')} is no circle: ${name} does not wait for the next one`;
+      const text = `${node.address}: the reported deadlock ${names.join(' → ')} is not a cycle: request ${name} is not blocked by the next request`;
       this.#cluster.world.fail('L10', text);
     });
   }
@@ -117,7 +117,7 @@ export class DeadlockWatch {
       const name = circle.join(' → ');
       since.set(name, this.#since.get(name) ?? nowMs);
       if (nowMs - (since.get(name) as number) > limitMs)
-        this.#cluster.world.fail('L10', `a deadlock is not found within ${limitMs} ms: ${name}`);
+        this.#cluster.world.fail('L10', `a deadlock was not detected within ${limitMs} ms: ${name}`);
     }
     this.#since = since;
   }

@@ -31,7 +31,10 @@ export class LockObserver {
       for (let held = locks.firstGranted(slot); held >= 0; held = locks.grantedAfter(held)) {
         const owner = locks.requests.attachment(held);
         if (!locks.requests.isAbandoned(held) && attachments.atSlot(owner) === null)
-          this.#fail('L3', `partition ${partition}: lock '${key}' belongs to a session that is not attached`);
+          this.#fail(
+            'L3',
+            `partition ${partition}: lock '${key}' is held by a session that is not attached to the partition`,
+          );
       }
     }
   }
@@ -47,7 +50,10 @@ export class LockObserver {
     for (let held = locks.firstGranted(slot); held >= 0; held = locks.grantedAfter(held)) {
       const token = tokenOf(locks.requests.tokenEpoch(held), locks.requests.tokenOperation(held));
       if (token <= newest && known?.has(token) !== true)
-        this.#fail('L2', `lock '${key}' granted under ${token}, after ${newest}`);
+        this.#fail(
+          'L2',
+          `lock '${key}' was granted with fencing token ${token}, which is not greater than the earlier token ${newest}`,
+        );
       if (token > (this.#newest.get(key) ?? 0n)) this.#newest.set(key, token);
       present.add(token);
       const former = locks.formerOf(held);
@@ -63,7 +69,7 @@ export class LockObserver {
     for (let held = locks.firstGranted(slot); held >= 0; held = locks.grantedAfter(held)) {
       const mode = requests.mode(held);
       const other = modes.find((one) => !isCompatible(one, mode));
-      if (other !== undefined) this.#fail('L7', `lock '${key}' is held in modes ${other} and ${mode}`);
+      if (other !== undefined) this.#fail('L7', `lock '${key}' is held in the incompatible modes ${other} and ${mode}`);
       modes.push(mode);
     }
   }

@@ -142,7 +142,7 @@ export class Observer {
     const known = epochs.get(partition.epoch);
     const name = hexOf(node.context.incarnation);
     if (known !== undefined && known !== name)
-      this.#fail('R1', `partition ${id}: two primaries of epoch ${partition.epoch}`);
+      this.#fail('R1', `partition ${id}: two nodes became primary in epoch ${partition.epoch}`);
     epochs.set(partition.epoch, name);
     this.#silence.epochBegan(partition);
     const append = partition.primary.append.bind(partition.primary);
@@ -168,11 +168,18 @@ export class Observer {
    */
   #checkAppend(seat: Seat, node: Node, { id, primary, ended }: PartitionPrimary, kind: number): void {
     if (primary.commit <= primary.barrier)
-      this.#fail('R11', `partition ${id}: ${seat.host} appends kind ${kind} before the barrier is committed`);
-    if (ended) this.#fail('R16', `partition ${id}: ${seat.host} appends after its epoch`);
+      this.#fail(
+        'R11',
+        `partition ${id}: ${seat.host} appended an entry of kind ${kind} before the first entry of its epoch was committed`,
+      );
+    if (ended)
+      this.#fail('R16', `partition ${id}: ${seat.host} appended an entry after its epoch as primary had ended`);
     const entry = node.clusterMap?.partitions[id];
     if (node.clusterMap === null || entry === undefined || entry.isr.length < minOf(node.clusterMap, entry))
-      this.#fail('R7', `partition ${id}: ${seat.host} appends kind ${kind} below min`);
+      this.#fail(
+        'R7',
+        `partition ${id}: ${seat.host} appended an entry of kind ${kind} while the in-sync set was below its minimum size`,
+      );
   }
 
   #countRetry(partition: PartitionPrimary, bytes: Uint8Array, start: number): void {
@@ -203,7 +210,10 @@ export class Observer {
       // A load from the durable store starts a new epoch (S17).
       const isLoaded = operation === 1 && epoch === watched.node.clusterMap?.partitions[partition]?.firstEpoch;
       if (known === undefined && epoch > 0 && !isLoaded)
-        this.#fail('R21', `partition ${partition}: a snapshot at ${epoch}/${operation}, which nobody has applied`);
+        this.#fail(
+          'R21',
+          `partition ${partition}: a snapshot was installed at revision ${epoch}/${operation}, which no replica has applied`,
+        );
     };
     const apply = state.apply.bind(state);
     state.apply = (log, position): void => {
@@ -228,12 +238,13 @@ export class Observer {
     const first = history.applied.get(name);
     if (first !== undefined) {
       if (first.chain !== chain)
-        this.#fail('R6', `partition ${partition}: ${seat.host} and ${first.by} differ at ${name}`);
+        this.#fail('R6', `partition ${partition}: ${seat.host} and ${first.by} have diverged at revision ${name}`);
       return;
     }
     const primary = node.context.primaries[partition] ?? null;
     const isPrimary = primary !== null && primary.state === state;
-    if (!isPrimary) this.#fail('R5', `partition ${partition}: ${seat.host} applied ${name} before its primary did`);
+    if (!isPrimary)
+      this.#fail('R5', `partition ${partition}: ${seat.host} applied entry ${name} before its primary did`);
     this.#checkTail(history, watched, before, name);
     history.applied.set(name, { chain, by: seat.host });
     history.tail = chain;
@@ -256,7 +267,7 @@ export class Observer {
     if (beganAnew) return this.#counters.count('partitionsRevived');
     this.#fail(
       'R14',
-      `partition ${partition}: ${seat.host} commits ${name} without ${history.tailName}, which was committed`,
+      `partition ${partition}: ${seat.host} committed entry ${name} but is missing the committed entry ${history.tailName}`,
     );
   }
 
@@ -279,11 +290,11 @@ export class Observer {
       if (replica === null) {
         this.#fail(
           'R5',
-          `partition ${partition}: ${epoch}/${operation} committed by ${seat.host}, ${member.address} keeps nothing`,
+          `partition ${partition}: ${seat.host} committed entry ${epoch}/${operation}, but in-sync member ${member.address} has no replica`,
         );
       } else if (!replica.epochs.isForgotten(epoch) && replica.epochs.after(epoch, operation, replica.log.next) < 0) {
         const { last } = replica;
-        const text = `partition ${partition}: ${epoch}/${operation} committed by ${seat.host}, but ${member.address} ends at ${last.epoch}/${last.operation}`;
+        const text = `partition ${partition}: ${seat.host} committed entry ${epoch}/${operation}, but the log of in-sync member ${member.address} ends at ${last.epoch}/${last.operation}`;
         this.#fail('R5', text);
       }
     }
@@ -317,7 +328,10 @@ export class Observer {
       const before = this.#commits.get(kept.state) ?? 0;
       const { commit } = kept.replica;
       if (commit < before && commit > 0)
-        this.#fail('R5', `partition ${kept.id}: the commit point of ${node.address} went back`);
+        this.#fail(
+          'R5',
+          `partition ${kept.id}: the commit index of ${node.address} decreased from ${before} to ${commit}`,
+        );
       if (commit !== before) this.#commits.set(kept.state, commit);
     }
     const { world } = this.#cluster;
@@ -333,13 +347,19 @@ export class Observer {
       for (const connection of node.connections) {
         const { queuedBytes } = connection.queue;
         if (queuedBytes > QUEUE_DROP_BYTES + SLACK_BYTES)
-          this.#fail('bounds', `${host}: ${queuedBytes} bytes unsent to ${connection.name}`);
+          this.#fail(
+            'bounds',
+            `${host}: the send queue to ${connection.name} exceeds its limit with ${queuedBytes} bytes`,
+          );
       }
       for (const partition of node.context.primaries) {
         if (partition === null) continue;
         const pending = partition.log.next - partition.applied;
         if (pending > PENDING_ENTRIES_MAX || partition.log.usedBytes > PENDING_BYTES_MAX + SLACK_BYTES)
-          this.#fail('bounds', `${host}: partition ${partition.id} has ${pending} entries pending`);
+          this.#fail(
+            'bounds',
+            `${host}: partition ${partition.id} exceeds its log limit with ${pending} pending entries`,
+          );
       }
     }
   }
@@ -407,10 +427,12 @@ function uploadedAt(host: string, node: Node): string[] {
     ...[...node.connections].map(
       (connection) => [node.uploads.bytesOf(connection), `from ${connection.name}`] as const,
     ),
-    [named, 'for entries'] as const,
-    [largeWrites.bytes, 'to be written'] as const,
+    [named, 'for unapplied log entries'] as const,
+    [largeWrites.bytes, 'for pending writes'] as const,
   ];
-  return kept.filter(([bytes]) => bytes > 0).map(([bytes, what]) => `${host} keeps ${bytes} bytes ${what}`);
+  return kept
+    .filter(([bytes]) => bytes > 0)
+    .map(([bytes, what]) => `${host} still holds ${bytes} uploaded bytes ${what}`);
 }
 
 /** Returns true if the detach entry at `position` was caused by the session's lease expiring. */

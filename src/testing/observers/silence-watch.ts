@@ -116,7 +116,7 @@ export class SilenceWatch {
     const silentMs = Math.round(servedMs - since.servedMs);
     const changes = epochs - since.epochs;
     if (silentMs <= LEASES * leaseMs * (1 + changes) + SLACK_MS) return;
-    const text = `${where}: ${name} is dead and could have been renewed for ${silentMs} ms, its lease is ${leaseMs} ms, ${changes} changes of primary`;
+    const text = `${where}: the session of crashed client ${name} has not expired after ${silentMs} ms without a renewal (lease: ${leaseMs} ms, changes of primary: ${changes})`;
     this.#cluster.world.fail('a dead holder keeps its lock', text);
   }
 }

@@ -64,7 +64,8 @@ export class SimDatabase {
    */
   open(user: StoreUser, adopts: string | null): void {
     const { cluster, partitions } = this.#owner ?? user;
-    if (partitions !== user.partitions) throw new StoreError('unfit', `it has ${partitions} partitions`);
+    if (partitions !== user.partitions)
+      throw new StoreError('unfit', `the store has ${partitions} partitions, but the cluster has ${user.partitions}`);
     if (cluster !== adopts) this.mustBelongTo(user);
     this.#owner = user;
   }
@@ -75,7 +76,8 @@ export class SimDatabase {
    */
   mustBelongTo(user: StoreUser): void {
     const { cluster } = this.#owner ?? user;
-    if (!areOfOneCluster(cluster, user.cluster)) throw new StoreError('unfit', `it belongs to cluster ${cluster}`);
+    if (!areOfOneCluster(cluster, user.cluster))
+      throw new StoreError('unfit', `the store belongs to cluster ${cluster}`);
   }
 
   claim({ partition, epoch }: Claim, writer: string): void {
@@ -102,7 +104,8 @@ export class SimDatabase {
       const { epoch, operation } = row;
       const name = nameOf(row);
       const isRefused = operation > 0 && this.refuses(name);
-      if (isRefused) refused.push({ partition, epoch, operation, key: keyOf(row), reason: 'it breaks a constraint' });
+      if (isRefused)
+        refused.push({ partition, epoch, operation, key: keyOf(row), reason: 'the row violates a constraint' });
       if (operation === 0) rows.delete(name);
       else rows.set(name, { ...row, isRefused });
     }

@@ -50,7 +50,7 @@ export class SimRescueFolder {
           await step();
           if (this.isFull) {
             files.delete(name);
-            throw new StoreError('passing', `${pathOf(name)} is on a device that is full`);
+            throw new StoreError('passing', `cannot write ${pathOf(name)}: the disk is full`);
           }
           files.set(name, concat(files.get(name) ?? new Uint8Array(0), chunk));
         }

@@ -117,7 +117,7 @@ class SimStore<Kind extends StoreKind> {
           activeMs = world.nowMs;
           if (isWhole) await this.#sleep(Math.min(to.keys * this.#machine.comparedRowMs, COMPARISON_MS_MAX));
         }
-        if (!lock.holds()) throw new StoreError('passing', 'the transaction was ended');
+        if (!lock.holds()) throw new StoreError('passing', 'the transaction was aborted');
         if (this.#machine.is('full')) throw new StoreError('passing', 'the disk is full');
         if (page.isLast) return rows;
         activeMs = world.nowMs;
@@ -130,7 +130,7 @@ class SimStore<Kind extends StoreKind> {
 
   async #commit(parts: readonly BatchPart[], apply: () => BatchResult): Promise<BatchResult> {
     const machine = this.#machine;
-    if (machine.is('cut')) throw new StoreError('passing', 'COMMIT was not answered');
+    if (machine.is('cut')) throw new StoreError('passing', 'COMMIT got no response');
     const isUnanswered = machine.is('unanswered');
     const afterMs = machine.random.float() * (isUnanswered ? LATE_COMMIT_MS_MAX : STEP_MS_MAX);
     const lock = this.#lock(parts, () => true);
@@ -140,7 +140,7 @@ class SimStore<Kind extends StoreKind> {
       lock.release();
     });
     if (!isUnanswered) await this.#sleep(afterMs);
-    if (result === null) throw new StoreError('passing', 'COMMIT was not answered');
+    if (result === null) throw new StoreError('passing', 'COMMIT got no response');
     return result;
   }
 
@@ -228,8 +228,11 @@ class SimStore<Kind extends StoreKind> {
     const { world, random } = this.#machine;
     const user = this.#user;
     if (this.#isBusy || user === null)
-      world.fail('store port', `${this.#process.name} calls a store that is busy or closed`);
-    if (user === null) throw new StoreError('passing', 'it is closed');
+      world.fail(
+        'store port',
+        `${this.#process.name} called the store after closing it or while another call was in progress`,
+      );
+    if (user === null) throw new StoreError('passing', 'the store is closed');
     this.#isBusy = true;
     try {
       this.#database.mustBelongTo(user);
@@ -249,16 +252,17 @@ class SimStore<Kind extends StoreKind> {
     const untilMs = machine.world.nowMs + STATEMENT_MS;
     await this.#sleep(machine.random.float() * (machine.is('slow') ? SLOW_STEP_MS_MAX : STEP_MS_MAX));
     while (machine.is('stalled') || partitions.some((partition) => this.#database.locks.get(partition)?.())) {
-      if (machine.world.nowMs > untilMs) throw new StoreError('passing', 'it does not answer');
+      if (machine.world.nowMs > untilMs) throw new StoreError('passing', 'the statement timed out');
       machine.waitedAtMs = machine.world.nowMs;
       await this.#sleep(LOOK_AGAIN_MS);
     }
-    if (machine.is('down')) throw new StoreError('passing', 'it cannot be reached');
-    if (this.#database.isUnreadable) throw new StoreError('damaged', 'the file is no database');
+    if (machine.is('down')) throw new StoreError('passing', 'the store is unreachable');
+    if (this.#database.isUnreadable) throw new StoreError('damaged', 'the file is not a database');
   }
 
   #checkWritable(): void {
-    if (this.kind === 'shared' && this.#machine.is('read-only')) throw new StoreError('read-only', 'it is read-only');
+    if (this.kind === 'shared' && this.#machine.is('read-only'))
+      throw new StoreError('read-only', 'the store is read-only');
   }
 
   #sleep(ms: number): Promise<void> {

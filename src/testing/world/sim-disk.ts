@@ -222,7 +222,7 @@ export class SimDisk {
   // ---- writes
 
   #write(steps: readonly DiskStep[], done: (error: Error | null) => void): void {
-    if (this.#writing !== null) throw new Error(`${this.path}: one write after another`);
+    if (this.#writing !== null) throw new Error(`${this.path}: a write was started before the previous write finished`);
     this.#writing = { steps, done, next: 0 };
     this.#later();
   }

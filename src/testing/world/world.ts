@@ -163,7 +163,8 @@ export class World {
     this.nowMs = event.atMs;
     this.steps += 1;
     this.#eventsAtOnce += 1;
-    if (this.#eventsAtOnce > EVENTS_AT_ONCE_MAX) this.fail('livelock', `${EVENTS_AT_ONCE_MAX} events at one moment`);
+    if (this.#eventsAtOnce > EVENTS_AT_ONCE_MAX)
+      this.fail('livelock', `${EVENTS_AT_ONCE_MAX} events ran without virtual time advancing`);
     this.#hash = absorb(absorb(this.#hash, (event.atMs * 1000) | 0), process === null ? -1 : process.number);
     this.#call(process, event.run);
     return true;

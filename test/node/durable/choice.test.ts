@@ -102,7 +102,9 @@ scenario(
     other.boot();
     await c.until(() => other.seats[0]?.node === null);
     t.true(
-      c.sim.world.trace.lines.some((line) => line.includes('ends: --store simulated:shared: it has 1 partitions')),
+      c.sim.world.trace.lines.some((line) =>
+        line.includes('exits: --store simulated:shared: the store has 1 partitions'),
+      ),
     );
   },
 );

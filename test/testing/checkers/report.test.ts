@@ -14,11 +14,11 @@ test('a verdict shows the rule, the operations that break it, why, and what was 
     `history: VIOLATION on 1 key, 4 operations on 2 keys
 
 register "x": stale-read. A value was read although it had been overwritten before the read began.
-        client   sent ms  answered ms  asked    answer
-  id 1  c1      0.000000     1.000000  put "a"  ok      line 2
-  id 2  c2      2.000000     3.000000  put "b"  ok      line 4
-  id 3  c3      4.000000     5.600000  get      "a"     line 6
-  Why: c3's get (id 3) found "a", but c2's put "b" (id 2) had overwritten it and was answered before: the answer is old, or the old write was applied again.
+        client   sent ms  returned ms  request  response
+  id 1  c1      0.000000     1.000000  put "a"  ok        line 2
+  id 2  c2      2.000000     3.000000  put "b"  ok        line 4
+  id 3  c3      4.000000     5.600000  get      "a"       line 6
+  Why: c3's get (id 3) found "a", but c2's put "b" (id 2) had already overwritten that value. Either the response is stale or the old write was applied again.
 
   operation  calls  ok  fail  unknown
   get            1   1     0        0
@@ -38,5 +38,5 @@ test('of many broken keys ten are told, the others named', (t) => {
   const phantoms = keys.map((k): Written => ({ f: 'get', k, call: 0, ret: 1, o: { v: 'x' } }));
   const text = formatVerdict(judgeHistory(linesOf(phantoms)));
   t.is(text.match(/Why:/g)?.length, 10);
-  t.regex(text, /Also broken:\n {2}"key 10" {2}phantom-value\n {2}"key 11" {2}phantom-value/);
+  t.regex(text, /Further violations:\n {2}"key 10" {2}phantom-value\n {2}"key 11" {2}phantom-value/);
 });

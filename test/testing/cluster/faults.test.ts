@@ -54,7 +54,7 @@ test('all nodes die at once: what was kept counts no more, and the cluster goes 
   const { breach, counters, trace } = await runScenario({ seed: 3, seconds: 6, faults, trace: true });
   t.is(breach, null);
   t.is(counters.faults.killAll, 2);
-  t.true(trace.some((line) => /all nodes are killed at once/.test(line)));
+  t.true(trace.some((line) => /all nodes are killed simultaneously/.test(line)));
 });
 
 test('a node that is told to stop ends by itself and comes back', async (t) => {

@@ -41,14 +41,14 @@ export function flagField(fields: Fields, name: string): boolean {
 export function integerField(fields: Fields, name: string): number {
   const field = fields[name];
   if (Number.isSafeInteger(field)) return field as number;
-  throw wrong(fields, name, 'a whole number below 2^53');
+  throw wrong(fields, name, 'an integer below 2^53');
 }
 
 /** Reads a field that is a non-negative duration in nanoseconds. */
 export function durationField(fields: Fields, name: string): number {
   const field = fields[name];
   if (typeof field === 'number' && Number.isFinite(field) && field >= 0) return field;
-  throw wrong(fields, name, 'a number of nanoseconds, 0 or more');
+  throw wrong(fields, name, 'a non-negative number of nanoseconds');
 }
 
 /**
@@ -58,7 +58,7 @@ export function durationField(fields: Fields, name: string): number {
 export function decimalField(fields: Fields, name: string): string {
   const digits = toDecimal(fields[name]);
   if (digits !== undefined) return digits;
-  throw wrong(fields, name, 'a whole number below 2^53, or a string of decimal digits');
+  throw wrong(fields, name, 'an integer below 2^53, or a string of decimal digits');
 }
 
 /** Reads a signed integer, given as a JSON number or a string, and returns it as a canonical decimal string. */
@@ -66,7 +66,7 @@ export function signedField(fields: Fields, name: string): string {
   const field = fields[name];
   const text = typeof field === 'number' && Number.isSafeInteger(field) ? String(field) : field;
   if (typeof text === 'string' && /^-?[0-9]{1,20}$/.test(text)) return String(BigInt(text));
-  throw wrong(fields, name, 'a whole number or a string of decimal digits');
+  throw wrong(fields, name, 'an integer or a string of decimal digits');
 }
 
 export function listField(fields: Fields, name: string): readonly string[] {

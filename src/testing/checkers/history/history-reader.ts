@@ -54,8 +54,9 @@ class HistoryReader {
   }
 
   end(): History {
-    for (const early of this.#early.values()) throw this.#malformed(early.line, `id ${early.id} was never called`);
-    if (this.#operations.length === 0) throw this.#malformed(this.#line, 'the history holds no operation');
+    for (const early of this.#early.values())
+      throw this.#malformed(early.line, `id ${early.id} has a "ret" line but no "call" line`);
+    if (this.#operations.length === 0) throw this.#malformed(this.#line, 'the history contains no operations');
     const meta = this.#meta ?? defaultMeta;
     for (const operation of this.#operations) operation.settle(meta.skewNs, meta.lateNs);
     return { source: this.#source, meta, operations: this.#operations };
@@ -71,7 +72,8 @@ class HistoryReader {
 
   #takeCall(operation: Operation): void {
     const { id } = operation;
-    if (this.#byId.has(id)) throw new LineError(`id ${id} was called before; an id belongs to one operation`);
+    if (this.#byId.has(id))
+      throw new LineError(`id ${id} has more than one "call" line; each operation needs a unique id`);
     this.#byId.set(id, operation);
     this.#operations.push(operation);
     const early = this.#early.get(id);
@@ -81,7 +83,7 @@ class HistoryReader {
   }
 
   #takeAnswer(reply: Answer): void {
-    if (this.#answered.has(reply.id)) throw new LineError(`id ${reply.id} was answered before`);
+    if (this.#answered.has(reply.id)) throw new LineError(`id ${reply.id} has more than one "ret" line`);
     this.#answered.add(reply.id);
     const operation = this.#byId.get(reply.id);
     if (operation === undefined) this.#early.set(reply.id, reply);
@@ -89,7 +91,7 @@ class HistoryReader {
   }
 
   #takeMeta(json: Fields): void {
-    if (this.#meta !== null) throw new LineError('a second meta line');
+    if (this.#meta !== null) throw new LineError('the history has more than one "meta" line');
     this.#meta = parseMeta(json);
   }
 

@@ -43,7 +43,7 @@ const OUTCOMES: ReadonlySet<unknown> = new Set(['ok', 'fail', 'unknown']);
  */
 export function parseCall(json: Fields, line: number): Operation {
   const kind = json.f;
-  if (!KINDS.has(kind)) throw new LineError(`"f" is ${JSON.stringify(kind)}, which is no operation of kvh/1`);
+  if (!KINDS.has(kind)) throw new LineError(`"f" is ${JSON.stringify(kind)}, which is not a kvh/1 operation`);
   const level = json.lvl ?? 'lin';
   if (!LEVELS.has(level)) throw new LineError(`"lvl" is ${JSON.stringify(level)}; it must be lin, stale or mono`);
   const key = KEYLESS.has(kind as OperationKind) ? '' : textField(json, 'k');
@@ -78,7 +78,9 @@ export function parseAnswer(json: Fields, line: number): Answer {
  */
 export function answer(operation: Operation, reply: Answer): void {
   if (reply.ts < operation.sentAt) {
-    throw new LineError(`the answer to id ${reply.id} is stamped ${reply.ts}, before its call at ${operation.sentAt}`);
+    throw new LineError(
+      `the response to id ${reply.id} has timestamp ${reply.ts}, which is before its call at ${operation.sentAt}`,
+    );
   }
   operation.answeredAt = reply.ts;
   operation.outcome = reply.outcome;

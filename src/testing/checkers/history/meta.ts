@@ -51,7 +51,8 @@ export const defaultMeta: Meta = {
  * @throws LineError if the format is not kvh/1 or a field is invalid.
  */
 export function parseMeta(json: Fields): Meta {
-  if (json.fmt !== FORMAT) throw new LineError(`"fmt" is ${JSON.stringify(json.fmt)}; this judge reads ${FORMAT}`);
+  if (json.fmt !== FORMAT)
+    throw new LineError(`"fmt" is ${JSON.stringify(json.fmt)}; the only supported format is ${FORMAT}`);
   return {
     ttlNs: optional(durationField, json, 'ttl'),
     driftPpm: driftField(json) ?? defaultMeta.driftPpm,

@@ -49,7 +49,7 @@ function checkStranger(history: LockHistory, claim: Operation, rule: Rule, findi
   const owner = history.grants.find(({ token }) => token === claim.token);
   const why = `${nameOf(claim)} was accepted, but that session was never granted this token`;
   if (owner === undefined) findings.add(rule, [claim], `${why}.`);
-  else findings.add(rule, [owner.acquire, claim], `${why}; ${owner.session} was.`);
+  else findings.add(rule, [owner.acquire, claim], `${why}; the token belongs to ${owner.session}.`);
 }
 
 function checkHeld(
@@ -62,9 +62,9 @@ function checkHeld(
   const { acquire, end } = grant;
   const over = (by: Operation, what: string) =>
     findings.add(rule, [acquire, by, claim], `${nameOf(claim)} was accepted, but ${nameOf(by)} ${what}.`);
-  if (acquire.call > claim.ret) over(acquire, 'had not been sent when it was answered');
-  else if (newer !== null && newer.ret < claim.call) over(newer, 'had been granted before it was sent');
+  if (acquire.call > claim.ret) over(acquire, 'was sent only after that response');
+  else if (newer !== null && newer.ret < claim.call) over(newer, 'had already been granted before that request');
   else if (released !== undefined && (claim.kind === 'release' || released.ret < claim.call)) {
-    over(released, 'had released the lock already');
-  } else if (end?.kind === 'close' && end.ret < claim.call) over(end, 'had ended the session before it was sent');
+    over(released, 'had already released the lock');
+  } else if (end?.kind === 'close' && end.ret < claim.call) over(end, 'had already closed the session');
 }

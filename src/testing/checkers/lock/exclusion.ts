@@ -47,7 +47,7 @@ export function checkTokenOrder({ grants }: LockHistory, findings: Findings): vo
     findings.add(
       'token-back',
       [before.acquire, grant.acquire],
-      `${nameOf(grant.acquire)} was granted token ${grant.token}, but token ${before.token} had been granted before it was sent.`,
+      `${nameOf(grant.acquire)} was granted token ${grant.token}, but token ${before.token} had been granted before that request was sent.`,
     );
   }
 }
@@ -69,7 +69,7 @@ function complainOfTwo(first: Grant, second: Grant, findings: Findings): void {
   findings.add(
     'two-holders',
     [...operationsOf(first), ...operationsOf(second)],
-    `${one} was granted token ${first.token} and its holder had neither sent a release nor had its lease run out when ` +
+    `${one} was granted token ${first.token}, and that grant had not been released or expired when ` +
       `${other} was granted token ${second.token}.`,
   );
 }

@@ -19,7 +19,7 @@ export function checkFence(operations: readonly Operation[], findings: Findings)
   for (const write of accepted) {
     const before = greatest.before(write.call);
     if (before === undefined || compareDecimals(before.token as string, write.token as string) <= 0) continue;
-    const why = `${nameOf(write)} was accepted, but ${nameOf(before)} had been accepted before it was sent.`;
+    const why = `${nameOf(write)} was accepted, but ${nameOf(before)} had been accepted before that write was sent.`;
     findings.add('fence-broken', [before, write], why);
   }
 }

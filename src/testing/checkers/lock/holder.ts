@@ -34,7 +34,7 @@ function checkNamed(question: Operation, grant: Grant, findings: Findings): void
   findings.add(
     'wrong-holder',
     [...operationsOf(grant), question],
-    `${nameOf(question)} was told ${question.holder ?? 'nobody'}, but ${grant.session} held the lock with token ${grant.token} all the while.`,
+    `${nameOf(question)} returned ${question.holder ?? 'no holder'}, but ${grant.session} held the lock with token ${grant.token} throughout the query.`,
   );
 }
 
@@ -69,7 +69,7 @@ function checkPossible(holds: Holds, question: Operation, findings: Findings): v
   const granted = token === undefined ? sessionKey(session) : ownerKey({ session, token });
   const meets = (name: string) => (holds.get(name)?.upTo(ret)?.until ?? Number.NEGATIVE_INFINITY) >= call;
   if (meets(granted) || meets(shadowKey(session))) return;
-  const why = `${nameOf(question)} was told ${holder}, who cannot have held the lock then.`;
+  const why = `${nameOf(question)} returned session ${holder}, which cannot have held the lock at that time.`;
   findings.add('wrong-holder', [question], why);
 }
 

@@ -100,7 +100,7 @@ function demandLease(acquire: Operation, meta: Meta): void {
   if (acquire.ttl !== undefined || meta.ttlNs !== undefined) return;
   throw new KeyvalError(
     'KV_USAGE',
-    `line ${acquire.line}: an acquire without "ttl", and the meta line has none either`,
+    `line ${acquire.line}: the acquire has no "ttl"; set it on the acquire or in the "meta" line`,
   );
 }
 

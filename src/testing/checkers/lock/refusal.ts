@@ -22,7 +22,7 @@ export function checkRefusedAcquires(history: LockHistory, findings: Findings): 
     const hold = holds.upTo(acquire.ret);
     if (hold !== undefined && hold.possibly.until >= acquire.call) continue;
     const before = hold === undefined || !('token' in hold) ? [] : operationsOf(hold);
-    const why = `${nameOf(acquire)} was refused, but from its sending to its answer nobody can have held the lock.`;
+    const why = `${nameOf(acquire)} was rejected, but no session can have held the lock during the request.`;
     findings.add('refused-while-free', [...before, acquire], why);
   }
 }

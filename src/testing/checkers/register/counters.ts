@@ -38,13 +38,13 @@ function checkOne(operation: RegisterOperation, sent: RunningSum, done: RunningS
     findings.add(
       'lost-update',
       [source],
-      `${nameOf(source)} found ${found}, but the increments acknowledged before come to ${least}.`,
+      `${nameOf(source)} found ${found}, but the increments acknowledged earlier add up to ${least}.`,
     );
   } else if (found > most) {
     findings.add(
       'doubled-write',
       [source],
-      `${nameOf(source)} found ${found}, but all increments sent by then come to ${most}.`,
+      `${nameOf(source)} found ${found}, but all increments sent by then add up to only ${most}.`,
     );
   }
 }

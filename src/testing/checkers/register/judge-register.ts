@@ -69,10 +69,10 @@ function explain(history: RegisterHistory, effort: Effort): Finding {
   const { last, operations, anyStart } = shrink(history, effort);
   const findings = new Findings();
   const start = history.initial === ABSENT ? 'was absent' : `held ${show(history.values.valueOf(history.initial))}`;
-  const before = anyStart ? 'Whatever the key held before' : `The key ${start} at the start`;
+  const before = anyStart ? 'For any initial value of the key' : `Given that the key ${start} at the start`;
   const why =
-    `${before}: no order of these operations, one after the other, gives all of them the answers they got. What was ` +
-    `answered before ${nameOf(last.source)} was answered still fits together.`;
+    `${before}, no sequential order of these operations explains all of their responses. The history is ` +
+    `linearizable until the response to ${nameOf(last.source)}.`;
   findings.add(nameLast(last), operations, why);
   return findings.best as Finding;
 }

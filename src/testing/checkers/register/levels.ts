@@ -58,7 +58,7 @@ function checkMonotonic(history: RegisterHistory, reads: readonly Operation[], f
   for (const read of versioned) {
     const before = read.level === 'mono' ? newest.before(read.sentAt) : undefined;
     if (before === undefined || rank(before) <= rank(read)) continue;
-    const why = `${nameOf(before)} had been answered version ${before.version}, and ${nameOf(read)} after it version ${read.version}.`;
+    const why = `${nameOf(before)} returned version ${before.version}, but ${nameOf(read)} later returned version ${read.version}.`;
     findings.add('monotonic-read', [before, read], why);
   }
 }

@@ -12,7 +12,7 @@ export function checkRefusals(history: RegisterHistory, findings: Findings): voi
     findings.add(
       'cas-wrong-refusal',
       [operation],
-      `${nameOf(operation)} was refused, and found just what it demanded.`,
+      `${nameOf(operation)} was rejected although it found exactly the state that it expected.`,
     );
   }
 }

@@ -58,7 +58,11 @@ function complainOfVersion(a: Sighting, b: Sighting, findings: Findings): void {
   const version = `version ${a.operation.version}`;
   if (a.written && b.written) findings.add('version-reused', proof, `${names} were both given ${version}.`);
   else if (a.value !== b.value) {
-    findings.add('version-mismatch', proof, `${names} say that ${version} is ${show(a.value)} and ${show(b.value)}.`);
+    findings.add(
+      'version-mismatch',
+      proof,
+      `${names} report different values for ${version}: ${show(a.value)} and ${show(b.value)}.`,
+    );
   }
 }
 

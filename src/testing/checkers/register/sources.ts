@@ -109,13 +109,17 @@ export function explainMissing(
   const possible = writers.find(({ outcome, accepted }) => outcome !== 'fail' && accepted !== false);
   const what = `${nameOf(observer)} found ${show(value)}`;
   if (possible !== undefined) {
-    return ['future-read', possible, `${what} and was answered before ${nameOf(possible)} was sent.`];
+    return ['future-read', possible, `${what} and completed before ${nameOf(possible)} was sent.`];
   }
   const failed = writers[0];
   if (failed !== undefined) {
-    return ['fail-took-effect', failed, `${what}, which only ${nameOf(failed)} wrote, and that had no effect.`];
+    return [
+      'fail-took-effect',
+      failed,
+      `${what}, which only ${nameOf(failed)} tried to write, but that operation failed.`,
+    ];
   }
-  return [observer.kind === 'cas' ? 'cas-wrong-match' : 'phantom-value', null, `${what}, which nobody wrote.`];
+  return [observer.kind === 'cas' ? 'cas-wrong-match' : 'phantom-value', null, `${what}, which no client wrote.`];
 }
 
 function writtenBy({ kind, value, found }: Operation): Value | undefined {
@@ -136,7 +140,7 @@ function nameOverwritten(
   const written = source.operation === null ? [] : [source.operation.source];
   const why =
     `${nameOf(observer.source)} found ${show(history.values.valueOf(observer.needs))}, but ${nameOf(overwrite.source)} ` +
-    `had ${deleted ? 'deleted' : 'overwritten'} it and was answered before: the answer is old, or the old write was ` +
+    `had already ${deleted ? 'deleted' : 'overwritten'} that value. Either the response is stale or the old write was ` +
     'applied again.';
   return [
     kind === 'cas' && observer.changes ? 'cas-wrong-match' : stale,
@@ -156,10 +160,10 @@ function nameLost(
 ): Breach {
   const proof = overwrite === undefined ? [observer.source] : [overwrite.source, observer.source];
   const written =
-    overwrite === undefined ? 'the key had a value from the start' : `${nameOf(overwrite.source)} was done`;
-  const why = `${nameOf(observer.source)} found nothing, but ${written} and nothing can have removed the value`;
+    overwrite === undefined ? 'the key had a value from the start' : `${nameOf(overwrite.source)} had completed`;
+  const why = `${nameOf(observer.source)} found the key absent, but ${written} and nothing can have removed the value`;
   if (overwrite?.source.ttl !== undefined) {
-    return ['early-expiry', proof, `${why} yet: its time to live had not run out.`];
+    return ['early-expiry', proof, `${why} yet, because its TTL had not elapsed.`];
   }
   const { kind } = observer.source;
   const rule: Rule =

@@ -35,7 +35,7 @@ function complain(group: readonly RegisterOperation[], states: number, what: str
   if (states === 0) return;
   for (let i = states; i < group.length; i++) {
     const proof = group.slice(i - states, i + 1).map(({ source }) => source);
-    const times = states === 1 ? 'there only once' : `written ${states} times at most`;
+    const times = states === 1 ? 'written only once' : `written at most ${states} times`;
     const names = proof.map(nameOf).join(' and ');
     findings.add('lost-update', proof, `${names} all succeeded from ${what}, which was ${times}.`);
   }

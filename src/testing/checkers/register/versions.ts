@@ -30,8 +30,8 @@ function checkOrder(history: RegisterHistory, findings: Findings): void {
     findings.add(
       'version-went-back',
       [before.source, operation.source],
-      `${nameOf(before.source)} had been answered version ${before.source.version} before ${nameOf(operation.source)} ` +
-        `was sent, and that was answered version ${operation.source.version}.`,
+      `${nameOf(before.source)} had returned version ${before.source.version} before ${nameOf(operation.source)} ` +
+        `was sent, but the later operation returned version ${operation.source.version}.`,
     );
   }
 }
@@ -63,7 +63,7 @@ function complain({ source }: RegisterOperation, between: Sighting, findings: Fi
   findings.add(
     'cas-wrong-match',
     [between.operation, source],
-    `${nameOf(source)} succeeded and made version ${source.version}, but ${nameOf(between.operation)} shows that the key ` +
+    `${nameOf(source)} succeeded and created version ${source.version}, but ${nameOf(between.operation)} shows that the key ` +
       `had version ${between.operation.version} in between.`,
   );
 }

@@ -93,8 +93,8 @@ function checkInsides(history: RegisterHistory, zones: readonly Zone[], findings
     findings.add(
       rule,
       [zone.first.source, operation.source, zone.last.source],
-      `${value} was there for ${nameOf(zone.first.source)} and for ${nameOf(zone.last.source)}, so it was there all the ` +
-        `time between them; ${nameOf(operation.source)} lies between and contradicts that.`,
+      `The key held ${value} for both ${nameOf(zone.first.source)} and ${nameOf(zone.last.source)}, so it must have held ` +
+        `that value in between, but ${nameOf(operation.source)} ran in between and contradicts this.`,
     );
   }
 }
@@ -123,7 +123,7 @@ function complainOfOverlap(history: RegisterHistory, a: Zone, b: Zone, findings:
   findings.add(
     'stale-read',
     [a.first.source, a.last.source, b.first.source, b.last.source],
-    `Each value was written once, and yet ${one} was there before and after ${other}, or the two were there in turns: ` +
-      `${nameOf(a.last.source)} and ${nameOf(b.last.source)} cannot both be right.`,
+    `${one} and ${other} were each written only once, but the key must have held them during overlapping periods, so ` +
+      `${nameOf(a.last.source)} and ${nameOf(b.last.source)} cannot both be correct.`,
   );
 }

@@ -66,25 +66,21 @@ function collectAdditions(operations: readonly Operation[]): ReadonlyMap<string,
 function checkProvenance(read: Read, additions: ReadonlyMap<string, Addition>, findings: Findings): void {
   const { operation, elements } = read;
   if (elements.size < (operation.elements ?? []).length) {
-    findings.add('doubled-write', [operation], `${nameOf(operation)} names an element twice.`);
+    findings.add('doubled-write', [operation], `${nameOf(operation)} returned the same element twice.`);
   }
   for (const element of elements) {
     const { earliest, failed } = additions.get(element) ?? { earliest: null, failed: null };
     const what = `${nameOf(operation)} found ${show(element)}`;
     if (earliest !== null && earliest.call <= operation.ret) continue;
     if (earliest !== null) {
-      findings.add(
-        'future-read',
-        [earliest, operation],
-        `${what} and was answered before ${nameOf(earliest)} was sent.`,
-      );
+      findings.add('future-read', [earliest, operation], `${what} and completed before ${nameOf(earliest)} was sent.`);
     } else if (failed !== null) {
       findings.add(
         'fail-took-effect',
         [failed, operation],
-        `${what}, which only ${nameOf(failed)} added, and that had no effect.`,
+        `${what}, which only ${nameOf(failed)} tried to add, but that operation failed.`,
       );
-    } else findings.add('phantom-element', [operation], `${what}, which nobody added.`);
+    } else findings.add('phantom-element', [operation], `${what}, which no client added.`);
   }
 }
 
@@ -110,7 +106,7 @@ function checkGrowth(reads: readonly Read[], additions: ReadonlyMap<string, Addi
 function checkContains(read: Read, smaller: Read, findings: Findings): void {
   for (const element of smaller.elements) {
     if (read.elements.has(element)) continue;
-    const why = `${show(element)} is in ${nameOf(smaller.operation)} and not in ${nameOf(read.operation)}, which has others: neither can have come first.`;
+    const why = `${show(element)} is in ${nameOf(smaller.operation)} but not in ${nameOf(read.operation)}, which has other elements, so neither read can have come first.`;
     findings.add('vanished-element', [smaller.operation, read.operation], why);
     return;
   }
@@ -126,7 +122,7 @@ function latestCall(read: Read, floor: Operation | null, additions: ReadonlyMap<
 }
 
 function complainOfFloor(read: Read, latest: Operation, findings: Findings): void {
-  const why = `${nameOf(read.operation)} was answered before ${nameOf(latest)} was sent, and yet shows more, or no less.`;
+  const why = `${nameOf(read.operation)} completed before ${nameOf(latest)} was sent, but its result requires the opposite order.`;
   findings.add('vanished-element', [read.operation, latest], why);
 }
 

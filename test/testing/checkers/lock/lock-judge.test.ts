@@ -38,6 +38,6 @@ test('an acquire without a lease length is malformed', (t) => {
   t.throws(() => judgeHistory(lines), {
     instanceOf: KeyvalError,
     code: 'KV_USAGE',
-    message: /line 2: an acquire without "ttl"/,
+    message: /line 2: the acquire has no "ttl"/,
   });
 });

@@ -85,7 +85,7 @@ test('a contradiction in a long history is shown by the few operations it needs'
   const [violation] = judgeHistory(linesOf([...generated, ...twice])).violations;
   t.is(violation?.rule, 'not-linearizable');
   t.true((violation?.operations.length ?? 0) <= 6);
-  t.regex(violation?.why ?? '', /^Whatever the key held before/);
+  t.regex(violation?.why ?? '', /^For any initial value of the key/);
 });
 
 test('a search that is given up is undecided, never a pass', (t) => {
