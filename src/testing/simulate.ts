@@ -125,10 +125,10 @@ export interface SimulationResult {
   readonly counters: Counters;
 }
 
-const SECONDS = 60;
-const AFTER_SECONDS = 120;
+const DEFAULT_FAULT_SECONDS = 60;
+const DEFAULT_EXTRA_SECONDS = 120;
 /** The fault kinds that stop a process or destroy data. They are injected only if the caller lists them. */
-const ASKED_FOR: ReadonlySet<FaultKind> = new Set([
+const OPT_IN_FAULT_KINDS: ReadonlySet<FaultKind> = new Set([
   'crashNode',
   'crashClient',
   'stopNode',
@@ -137,7 +137,7 @@ const ASKED_FOR: ReadonlySet<FaultKind> = new Set([
   'damageDisk',
 ]);
 /** The time limit for the cluster to start serving, in virtual milliseconds. No faults are injected until it serves. */
-const START_MS = 30_000;
+const START_TIMEOUT_MS = 30_000;
 
 /**
  * Starts a simulated cluster, calls `options.run` once while injecting faults, and returns the result. A failed run
@@ -175,10 +175,10 @@ export async function simulate(options: SimulateOptions): Promise<SimulationResu
   const runner = new FaultRunner(cluster, counters, { clientCrashed: () => undefined, allKilled: () => undefined });
   const faults = faultsOf(options, settings, world);
   cluster.startAll();
-  if (!(await world.run(START_MS, () => cluster.serving)))
-    world.fail('progress', `the cluster did not start serving within ${START_MS} ms`);
+  if (!(await world.run(START_TIMEOUT_MS, () => cluster.serving)))
+    world.fail('progress', `the cluster did not start serving within ${START_TIMEOUT_MS} ms`);
   runner.plan(faults.map((fault) => ({ ...fault, atMs: fault.atMs + world.nowMs })));
-  const error = await runWith(options, new YourCluster(cluster));
+  const error = await runUserCode(options, new ClusterHandle(cluster));
   runner.end();
   counters.runs = 1;
   counters.events = world.steps;
@@ -187,9 +187,9 @@ export async function simulate(options: SimulateOptions): Promise<SimulationResu
   return { seed, ok: breach === null, breach, error, hash, faults, trace: trace.lines, counters };
 }
 
-async function runWith(options: SimulateOptions, cluster: YourCluster): Promise<unknown> {
+async function runUserCode(options: SimulateOptions, cluster: ClusterHandle): Promise<unknown> {
   const { world } = cluster;
-  const withinMs = (options.withinSeconds ?? (options.seconds ?? SECONDS) + AFTER_SECONDS) * 1000;
+  const withinMs = (options.withinSeconds ?? (options.seconds ?? DEFAULT_FAULT_SECONDS) + DEFAULT_EXTRA_SECONDS) * 1000;
   let ended = false;
   let error: unknown = null;
   cluster.begin(() => {
@@ -213,7 +213,7 @@ async function runWith(options: SimulateOptions, cluster: YourCluster): Promise<
   return error;
 }
 
-class YourCluster implements SimulatedCluster {
+class ClusterHandle implements SimulatedCluster {
   readonly world: World;
   readonly #cluster: SimCluster;
   readonly #process: SimProcess;
@@ -222,8 +222,8 @@ class YourCluster implements SimulatedCluster {
   constructor(cluster: SimCluster) {
     this.#cluster = cluster;
     this.world = cluster.world;
-    const luck = cluster.world.random('your code');
-    this.random = (): number => luck.float();
+    const prng = cluster.world.random('your code');
+    this.random = (): number => prng.float();
     this.#process = cluster.addBystander('you');
   }
 
@@ -264,18 +264,18 @@ function settingsOf(options: SimulateOptions, world: World): ClusterSettings {
 }
 
 function faultsOf(options: SimulateOptions, { nodes, replicas }: ClusterSettings, world: World): readonly Fault[] {
-  const asked = options.faults ?? faultKinds.filter((kind) => !ASKED_FOR.has(kind));
-  const [first] = asked;
-  if (typeof first === 'object') return asked as readonly Fault[];
-  const seconds = options.seconds ?? SECONDS;
+  const requested = options.faults ?? faultKinds.filter((kind) => !OPT_IN_FAULT_KINDS.has(kind));
+  const [first] = requested;
+  if (typeof first === 'object') return requested as readonly Fault[];
+  const seconds = options.seconds ?? DEFAULT_FAULT_SECONDS;
   return planFaults(world.random('faults'), {
     nodes,
     clients: 4,
     fromMs: 0,
     untilMs: seconds * 1000,
     crashable: Math.min(replicas, nodes) - 1,
-    kinds: asked as readonly FaultKind[],
-    least: asked.length === 0 ? 0 : 5,
-    most: asked.length === 0 ? 0 : Math.max(6, Math.round(seconds / 2)),
+    kinds: requested as readonly FaultKind[],
+    least: requested.length === 0 ? 0 : 5,
+    most: requested.length === 0 ? 0 : Math.max(6, Math.round(seconds / 2)),
   });
 }

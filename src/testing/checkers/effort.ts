@@ -5,39 +5,39 @@
  */
 
 /** The number of backtracking steps that each key gets even if the shared budget is exhausted. */
-const LEAST_PER_KEY = 10_000;
+const STEPS_PER_KEY_MIN = 10_000;
 
 /** The fraction of the remaining budget that one key may use, so that one hard key cannot starve the others. */
-const PART_PER_KEY = 1 / 4;
+const BUDGET_SHARE_PER_KEY = 1 / 4;
 
 /**
  * The total number of steps for minimizing counterexamples, across all keys. It amounts to a few seconds of CPU time.
  */
-const SHRINKING = 1_000_000;
+const SHRINK_STEPS_MAX = 1_000_000;
 
 export class Effort {
-  #left: number;
-  #shrinking: number = SHRINKING;
+  #stepsLeft: number;
+  #shrinkStepsLeft: number = SHRINK_STEPS_MAX;
 
   /** @param maxSteps The approximate number of backtracking steps allowed for all keys together. */
   constructor(maxSteps: number) {
-    this.#left = maxSteps;
+    this.#stepsLeft = maxSteps;
   }
 
   /** Returns the step limit for searching a key that has the given number of operations. */
   stepsFor(operations: number): number {
-    return operations + Math.max(LEAST_PER_KEY, Math.floor(this.#left * PART_PER_KEY));
+    return operations + Math.max(STEPS_PER_KEY_MIN, Math.floor(this.#stepsLeft * BUDGET_SHARE_PER_KEY));
   }
 
   spend(operations: number, steps: number): void {
-    this.#left -= Math.max(0, steps - operations);
+    this.#stepsLeft -= Math.max(0, steps - operations);
   }
 
   get mayShrink(): boolean {
-    return this.#shrinking > 0;
+    return this.#shrinkStepsLeft > 0;
   }
 
   spendShrinking(operations: number): void {
-    this.#shrinking -= operations;
+    this.#shrinkStepsLeft -= operations;
   }
 }

@@ -15,7 +15,7 @@ export interface Finding {
 }
 
 /** The number of violations on one key after which a check may stop searching. */
-const ENOUGH = 100;
+const FINDINGS_MAX = 100;
 
 /**
  * Collects the violations that one check finds on one key, and retains only the one that spans the shortest time. A
@@ -28,7 +28,7 @@ export class Findings {
 
   /** True if so many violations were found that searching for a shorter example is not worthwhile. */
   get enough(): boolean {
-    return this.#count >= ENOUGH;
+    return this.#count >= FINDINGS_MAX;
   }
 
   add(rule: Rule, operations: readonly Operation[], why: string): void {

@@ -8,15 +8,15 @@
  *     best       b   d   d   c        before(9) = d
  */
 export class PrefixBest<T> {
-  readonly #places: Float64Array;
+  readonly #positions: Float64Array;
   readonly #best: T[];
 
   /**
    * @param compare A comparator as for `Array.sort`. The greatest item is the best, and the earliest item wins a tie.
    */
-  constructor(items: readonly T[], place: (item: T) => number, compare: (a: T, b: T) => number) {
-    const sorted = [...items].sort((a, b) => order(place(a), place(b)));
-    this.#places = Float64Array.from(sorted, place);
+  constructor(items: readonly T[], position: (item: T) => number, compare: (a: T, b: T) => number) {
+    const sorted = [...items].sort((a, b) => order(position(a), position(b)));
+    this.#positions = Float64Array.from(sorted, position);
     this.#best = [];
     let best: T | undefined;
     for (const item of sorted) {
@@ -38,11 +38,11 @@ export class PrefixBest<T> {
   /** Returns the number of items positioned before `moment`, including those at `moment` if `inclusive` is true. */
   #count(moment: number, inclusive: boolean): number {
     let low = 0;
-    let high = this.#places.length;
+    let high = this.#positions.length;
     while (low < high) {
       const middle = (low + high) >>> 1;
-      const place = this.#places[middle] as number;
-      if (place < moment || (inclusive && place === moment)) low = middle + 1;
+      const position = this.#positions[middle] as number;
+      if (position < moment || (inclusive && position === moment)) low = middle + 1;
       else high = middle;
     }
     return low;

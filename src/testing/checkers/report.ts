@@ -14,17 +14,17 @@ const NS_PER_MS = 1e6;
 const NS_PER_S = 1e9;
 
 /** The number of violations that are reported in detail. For the rest, only the key and rule are listed. */
-const VIOLATIONS_TOLD = 10;
+const DETAILED_VIOLATIONS_MAX = 10;
 
 /** The maximum number of operations that are listed for one violation. */
-const OPERATIONS_LISTED = 24;
+const LISTED_OPERATIONS_MAX = 24;
 
 /** Returns a multi-line report of the verdict, without a trailing newline. */
 export function formatVerdict(verdict: Verdict): string {
   const { source, violations, undecided, summary } = verdict;
   const parts = [`${source}: ${headline(verdict)}`];
-  for (const violation of violations.slice(0, VIOLATIONS_TOLD)) parts.push(formatViolation(violation));
-  const omitted = violations.slice(VIOLATIONS_TOLD);
+  for (const violation of violations.slice(0, DETAILED_VIOLATIONS_MAX)) parts.push(formatViolation(violation));
+  const omitted = violations.slice(DETAILED_VIOLATIONS_MAX);
   if (omitted.length > 0)
     parts.push(['Further violations:', ...omitted.map(({ key, rule }) => `  ${show(key)}  ${rule}`)].join('\n'));
   if (undecided.length > 0) parts.push(formatUndecided(undecided));
@@ -40,17 +40,19 @@ function headline({ verdict, violations, undecided, summary }: Verdict): string 
 }
 
 function formatViolation({ family, key, rule, why, operations }: Violation): string {
-  return [`${family} ${show(key)}: ${rule}. ${rules[rule]}`, ...listing(operations), `  Why: ${why}`].join('\n');
+  return [`${family} ${show(key)}: ${rule}. ${rules[rule]}`, ...formatOperations(operations), `  Why: ${why}`].join(
+    '\n',
+  );
 }
 
 /** Formats operations as table rows that show the client, the timestamps, the request and the response. */
-function listing(operations: readonly Operation[]): string[] {
-  const listed = operations.slice(-OPERATIONS_LISTED);
+function formatOperations(operations: readonly Operation[]): string[] {
+  const listed = operations.slice(-LISTED_OPERATIONS_MAX);
   const rows = listed.map((operation) => [
     `id ${operation.id}`,
     operation.client,
-    stamp(operation.sentAt),
-    stamp(operation.answeredAt),
+    formatTimestamp(operation.sentAt),
+    formatTimestamp(operation.answeredAt),
     describeQuestion(operation),
     describeAnswer(operation),
     `line ${operation.line}`,
@@ -60,13 +62,13 @@ function listing(operations: readonly Operation[]): string[] {
   return left > 0 ? [`  (${count(left, 'earlier operation')} not listed)`, ...lines] : lines;
 }
 
-function stamp(ns: number): string {
+function formatTimestamp(ns: number): string {
   return Number.isFinite(ns) ? (ns / NS_PER_MS).toFixed(6) : '-';
 }
 
 function formatUndecided(keys: readonly string[]): string {
-  const named = keys.slice(0, VIOLATIONS_TOLD).map(show).join(', ');
-  const more = keys.length > VIOLATIONS_TOLD ? ` and ${keys.length - VIOLATIONS_TOLD} more` : '';
+  const named = keys.slice(0, DETAILED_VIOLATIONS_MAX).map(show).join(', ');
+  const more = keys.length > DETAILED_VIOLATIONS_MAX ? ` and ${keys.length - DETAILED_VIOLATIONS_MAX} more` : '';
   return `Undecided: ${named}${more}. The search reached its step limit because too many operations are concurrent or have unknown outcomes; raise --max-steps.`;
 }
 

@@ -15,10 +15,10 @@ import {
 import type { Seat, SimCluster } from './sim-cluster.ts';
 
 /** The approximate interval between connection resets during a `reset` fault. */
-const RESET_AGAIN_MS = 150;
+const RESET_INTERVAL_MS = 150;
 
 /** The maximum time for which a node runs between two pauses of a `stutterNode` fault. */
-const RUNS_MS_MAX = 2500;
+const STUTTER_RUN_MS_MAX = 2500;
 /** The time window over which node restarts are spread after a `killAll` fault. */
 const STAGGER_MS = 400;
 
@@ -41,7 +41,7 @@ export class FaultRunner {
    * faults are skipped.
    */
   combined: Readonly<Record<CombinedFaultKind, FaultAction>> | null = null;
-  #over = false;
+  #isEnded = false;
   readonly #random: Prng;
   readonly #events: FaultEvents;
 
@@ -54,16 +54,16 @@ export class FaultRunner {
 
   plan(faults: readonly Fault[]): void {
     const { world } = this.#cluster;
-    for (const fault of faults) world.schedule(null, fault.atMs - world.nowMs, () => this.#begin(fault));
+    for (const fault of faults) world.schedule(null, fault.atMs - world.nowMs, () => this.#inject(fault));
     for (const { kind, target } of faults)
       if (BY_NEXT_CRASH.has(kind)) this.#cluster.forgetful.add(this.#seat(target).address);
   }
 
-  #begin(fault: Fault): void {
-    if (this.#over) return;
+  #inject(fault: Fault): void {
+    if (this.#isEnded) return;
     const { world, seats } = this.#cluster;
     const { kind } = fault;
-    const undo = isOrdinary(kind) ? this.#do[kind](fault) : (this.combined?.[kind](fault) ?? null);
+    const undo = isOrdinary(kind) ? this.#actions[kind](fault) : (this.combined?.[kind](fault) ?? null);
     if (undo === null) return;
     this.#counters.fault(fault.kind);
     const hosts = seats.map(({ host }) => host);
@@ -77,7 +77,7 @@ export class FaultRunner {
 
   /** Ends all active faults, cancels pending disk damage, and skips further faults until fault injection is resumed. */
   end(): void {
-    this.#over = true;
+    this.#isEnded = true;
     for (const undo of this.#undo) undo();
     this.#undo.clear();
     for (const { disk } of this.#cluster.seats) disk.spare();
@@ -85,10 +85,10 @@ export class FaultRunner {
 
   /** Resumes fault injection after `end()`. */
   again(): void {
-    this.#over = false;
+    this.#isEnded = false;
   }
 
-  readonly #do: Readonly<Record<OrdinaryFaultKind, FaultAction>> = {
+  readonly #actions: Readonly<Record<OrdinaryFaultKind, FaultAction>> = {
     pauseNode: ({ target }) => pause(this.#seat(target).process),
     stutterNode: (fault) => this.#stutter(fault),
     pauseClient: ({ target }) => pause(this.#cluster.clients[target]?.process ?? null),
@@ -98,10 +98,10 @@ export class FaultRunner {
       if (client === undefined || client.process.state === 'dead') return null;
       this.#cluster.crashClient(target, amount === 1);
       this.#events.clientCrashed(target);
-      return nothing;
+      return noop;
     },
-    partition: (fault) => this.#cut(this.#pairs(fault), true),
-    isolate: (fault) => this.#cut(this.#sides(fault), true),
+    partition: (fault) => this.#cut(this.#affectedPairs(fault), true),
+    isolate: (fault) => this.#cut(this.#isolatedPairs(fault), true),
     cutClient: ({ target }) => {
       const { clients, seats } = this.#cluster;
       const host = clients[target]?.process.host;
@@ -112,9 +112,9 @@ export class FaultRunner {
             true,
           );
     },
-    oneWay: (fault) => this.#cut(this.#pairs(fault), false),
+    oneWay: (fault) => this.#cut(this.#affectedPairs(fault), false),
     clog: (fault) => this.#clog(fault),
-    reset: (fault) => this.#resetAgain(fault),
+    reset: (fault) => this.#resetRepeatedly(fault),
     refuse: ({ target }) => {
       const { host } = this.#seat(target);
       const { network } = this.#cluster;
@@ -123,17 +123,17 @@ export class FaultRunner {
     },
     clockJump: ({ target, amount }) => {
       this.#seat(target).machine.jump(amount);
-      return nothing;
+      return noop;
     },
     stopNode: (fault) => this.#stop(fault),
     killAll: (fault) => this.#killAll(fault),
     wipeDisk: ({ target }) => {
       this.#seat(target).disk.loseInCrash('everything');
-      return nothing;
+      return noop;
     },
     damageDisk: ({ target, amount }) => {
       this.#seat(target).disk.loseInCrash(amount === 1 ? 'misdirect' : 'flip');
-      return nothing;
+      return noop;
     },
     slowDisk: ({ target, amount }) => this.#seat(target).disk.slowDown(amount),
     fullDisk: ({ target }) => this.#seat(target).disk.fill(),
@@ -156,7 +156,7 @@ export class FaultRunner {
       resume?.();
       resume = null;
       if (ended) return;
-      world.schedule(null, this.#random.float() * RUNS_MS_MAX, () => {
+      world.schedule(null, this.#random.float() * STUTTER_RUN_MS_MAX, () => {
         if (!ended) resume = pause(this.#seat(target).process);
         world.schedule(null, amount, again);
       });
@@ -211,7 +211,7 @@ export class FaultRunner {
    * Returns the pairs of hosts that a network fault affects: the target and its peer, or the target and every other
    * host if `peer` is -1.
    */
-  #pairs({ target, peer }: Fault): [string, string][] {
+  #affectedPairs({ target, peer }: Fault): [string, string][] {
     const { seats, clients } = this.#cluster;
     const hosts = [...seats.map(({ host }) => host), ...clients.map(({ process }) => process.host)];
     const own = this.#seat(target).host;
@@ -223,7 +223,7 @@ export class FaultRunner {
    * Returns the pairs of hosts that an `isolate` fault disconnects. With a peer, the target and the peer are separated
    * from all other hosts. Without a peer, the target is separated from the other nodes only.
    */
-  #sides({ target, peer }: Fault): [string, string][] {
+  #isolatedPairs({ target, peer }: Fault): [string, string][] {
     const { seats, clients } = this.#cluster;
     const nodes = seats.map(({ host }) => host);
     const hosts = [...nodes, ...clients.map(({ process }) => process.host)];
@@ -252,15 +252,15 @@ export class FaultRunner {
    * Repeatedly resets all connections between the fault's hosts until the returned function is called. Returns null if
    * the fault affects no hosts.
    */
-  #resetAgain(fault: Fault): (() => void) | null {
+  #resetRepeatedly(fault: Fault): (() => void) | null {
     const { network, world } = this.#cluster;
-    const pairs = this.#pairs(fault);
+    const pairs = this.#affectedPairs(fault);
     if (pairs.length === 0) return null;
     let ended = false;
     const again = (): void => {
       if (ended) return;
       for (const [a, b] of pairs) network.reset(a, b);
-      world.schedule(null, RESET_AGAIN_MS * (0.2 + this.#random.float()), again);
+      world.schedule(null, RESET_INTERVAL_MS * (0.2 + this.#random.float()), again);
     };
     again();
     return () => {
@@ -270,7 +270,7 @@ export class FaultRunner {
 
   #clog(fault: Fault): (() => void) | null {
     const { network } = this.#cluster;
-    const links = this.#pairs(fault).flatMap(([a, b]) => [network.link(a, b), network.link(b, a)]);
+    const links = this.#affectedPairs(fault).flatMap(([a, b]) => [network.link(a, b), network.link(b, a)]);
     if (links.length === 0) return null;
     for (const link of links) link.slowness *= fault.amount;
     return () => {
@@ -279,7 +279,7 @@ export class FaultRunner {
   }
 }
 
-function nothing(): void {
+function noop(): void {
   // Instantaneous faults have nothing to undo.
 }
 

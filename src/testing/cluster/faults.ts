@@ -161,19 +161,19 @@ const DURATIONS: Readonly<Record<OrdinaryFaultKind, readonly [low: number, high:
  * The probability that a node crash is scheduled shortly after a `wipeDisk` or `damageDisk` fault. These faults take
  * effect only at the node's next crash.
  */
-const CRASHES_AFTER_DISK = 0.8;
+const CRASH_AFTER_DISK_FAULT_PROBABILITY = 0.8;
 export const BY_NEXT_CRASH: ReadonlySet<FaultKind> = new Set(['wipeDisk', 'damageDisk']);
 /**
  * The fault kinds that make a node lose data. Only a limited set of nodes may lose data, so these faults never inherit
  * the target of a preceding fault.
  */
-const FORGETS: ReadonlySet<FaultKind> = new Set(['crashNode', ...BY_NEXT_CRASH]);
+const DATA_LOSS_KINDS: ReadonlySet<FaultKind> = new Set(['crashNode', ...BY_NEXT_CRASH]);
 
 /**
  * The probability that a fault starts shortly after the previous fault: within that fault's duration or within
  * `BURST_MS`, whichever is longer.
  */
-const BURSTS = 0.4;
+const BURST_PROBABILITY = 0.4;
 const BURST_MS = 1500;
 
 /** The relative frequency with which each fault kind is chosen. */
@@ -218,17 +218,19 @@ export function planFaults(random: Prng, plan: FaultPlan): Fault[] {
   const firstToCrash = plan.firstToCrash ?? chosenToCrash;
   const faults: Fault[] = [];
   for (let made = 0; made < count; made += 1) {
-    const fault = oneFault(random, plan, pick(random, weighted), firstToCrash);
+    const fault = randomFault(random, plan, pick(random, weighted), firstToCrash);
     const before = faults.at(-1);
-    faults.push(before !== undefined && chance(random, BURSTS) ? soonAfter(random, fault, before, plan) : fault);
-    if (BY_NEXT_CRASH.has(fault.kind) && chance(random, CRASHES_AFTER_DISK))
+    faults.push(
+      before !== undefined && chance(random, BURST_PROBABILITY) ? soonAfter(random, fault, before, plan) : fault,
+    );
+    if (BY_NEXT_CRASH.has(fault.kind) && chance(random, CRASH_AFTER_DISK_FAULT_PROBABILITY))
       faults.push(crashAfter(random, fault, plan));
   }
   return faults.sort((a, b) => a.atMs - b.atMs);
 }
 
 function isPossible(kind: FaultKind, plan: FaultPlan): boolean {
-  if (BY_NEXT_CRASH.has(kind)) return forgetful(plan) > 0;
+  if (BY_NEXT_CRASH.has(kind)) return diskLossNodesMax(plan) > 0;
   return kind !== 'crashNode' || plan.crashable > 0;
 }
 
@@ -236,7 +238,7 @@ function isPossible(kind: FaultKind, plan: FaultPlan): boolean {
  * Returns how many nodes may have their disks wiped or damaged. This is always a minority, because Raft needs a
  * majority of the nodes to retain their votes and logs.
  */
-function forgetful({ nodes, crashable }: FaultPlan): number {
+function diskLossNodesMax({ nodes, crashable }: FaultPlan): number {
   return Math.min(crashable, Math.floor((nodes - 1) / 2));
 }
 
@@ -244,7 +246,7 @@ function crashAfter(random: Prng, fault: Fault, { untilMs }: FaultPlan): Fault {
   const [low, high] = DURATIONS.crashNode;
   const atMs = Math.min(untilMs, Math.round(fault.atMs + 1 + random.float() * BURST_MS));
   const forMs = Math.round(spread(random, low, high));
-  return { ...fault, kind: 'crashNode', atMs, forMs, amount: amountOf(random, 'crashNode') };
+  return { ...fault, kind: 'crashNode', atMs, forMs, amount: randomAmount(random, 'crashNode') };
 }
 
 /**
@@ -253,30 +255,30 @@ function crashAfter(random: Prng, fault: Fault, { untilMs }: FaultPlan): Fault {
  */
 function soonAfter(random: Prng, fault: Fault, before: Fault, { untilMs }: FaultPlan): Fault {
   const atMs = Math.min(untilMs, Math.round(before.atMs + random.float() * Math.max(before.forMs, BURST_MS)));
-  const together = isOfClient(fault.kind) === isOfClient(before.kind) && !FORGETS.has(fault.kind);
+  const together = targetsClient(fault.kind) === targetsClient(before.kind) && !DATA_LOSS_KINDS.has(fault.kind);
   return together ? { ...fault, atMs, target: before.target, peer: before.peer } : { ...fault, atMs };
 }
 
-function isOfClient(kind: FaultKind): boolean {
+function targetsClient(kind: FaultKind): boolean {
   return kind === 'pauseClient' || kind === 'crashClient' || kind === 'cutClient';
 }
 
-function oneFault(random: Prng, plan: FaultPlan, kind: OrdinaryFaultKind, firstToCrash: number): Fault {
+function randomFault(random: Prng, plan: FaultPlan, kind: OrdinaryFaultKind, firstToCrash: number): Fault {
   const [low, high] = DURATIONS[kind];
   const atMs = Math.round(plan.fromMs + random.float() * (plan.untilMs - plan.fromMs));
   const forMs = high === 0 ? 0 : Math.round(spread(random, low, high));
-  let target = random.below(isOfClient(kind) ? plan.clients : plan.nodes);
+  let target = random.below(targetsClient(kind) ? plan.clients : plan.nodes);
   if (kind === 'crashNode') target = (firstToCrash + random.below(plan.crashable)) % plan.nodes;
-  else if (BY_NEXT_CRASH.has(kind)) target = (firstToCrash + random.below(forgetful(plan))) % plan.nodes;
+  else if (BY_NEXT_CRASH.has(kind)) target = (firstToCrash + random.below(diskLossNodesMax(plan))) % plan.nodes;
   const others = plan.nodes + plan.clients;
   let peer = chance(random, 0.3) ? -1 : random.below(others);
   // Isolating a client together with a node tests a deposed primary that the client still regards as current.
   if (kind === 'isolate' && peer >= 0) peer = plan.nodes + (peer % plan.clients);
   if (peer === target) peer = (peer + 1) % others;
-  return { kind, atMs, forMs, target, peer, amount: amountOf(random, kind) };
+  return { kind, atMs, forMs, target, peer, amount: randomAmount(random, kind) };
 }
 
-function amountOf(random: Prng, kind: FaultKind): number {
+function randomAmount(random: Prng, kind: FaultKind): number {
   if (kind === 'clog') return pick(random, [10, 100, 1000]);
   // The clock jumps backwards only slightly. After a full cluster restart, fencing tokens depend on the wall clock to
   // keep increasing, so a large backward jump counts as an operator error.

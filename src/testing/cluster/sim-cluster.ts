@@ -31,7 +31,7 @@ const PORT = 7001;
 /** A round-robin load balancer in front of all nodes. */
 export const BALANCER: string = `balancer:${PORT}`;
 /** A DNS join source that resolves to all node machines. */
-const EVERYBODY: JoinSource = { kind: 'dns', text: 'dns:everybody', name: 'everybody', port: PORT };
+const ALL_NODES_DNS: JoinSource = { kind: 'dns', text: 'dns:everybody', name: 'everybody', port: PORT };
 /** The maximum initial offset of a machine's wall clock from the true time. */
 const WALL_CLOCK_ERROR_MS = 400;
 /**
@@ -123,10 +123,10 @@ export class SimCluster {
   /** The number of graceful node shutdowns that have completed. */
   stopped = 0;
   #operator: SimOperator | null = null;
-  readonly #founders: readonly string[];
+  readonly #initialMembers: readonly string[];
   /** The clocks of all node machines, including machines that were removed. */
   readonly #nodeClocks: MachineClock[] = [];
-  readonly #toldToStop: WeakSet<NodeIncarnation> = new WeakSet();
+  readonly #stopRequested: WeakSet<NodeIncarnation> = new WeakSet();
   #startsHeldUntilMs = 0;
   #processes = 0;
   #clientsMade = 0;
@@ -138,13 +138,13 @@ export class SimCluster {
     this.#random = world.random('machines');
     this.network = new SimNetwork(world, settings.network);
     const { nodes, zones = [''] } = settings;
-    this.seats = Array.from({ length: nodes }, (_, index) => this.#seat(zones[index % zones.length] as string));
-    this.#founders = this.addresses.sort();
+    this.seats = Array.from({ length: nodes }, (_, index) => this.#createSeat(zones[index % zones.length] as string));
+    this.#initialMembers = this.addresses.sort();
     this.network.balance(BALANCER, () => this.addresses);
   }
 
-  #seat(zone: string): Seat {
-    const machine = this.#machine();
+  #createSeat(zone: string): Seat {
+    const machine = this.#createClock();
     this.#nodeClocks.push(machine);
     return new Seat(this, this.#nodeClocks.length - 1, zone, machine);
   }
@@ -158,11 +158,11 @@ export class SimCluster {
     return largestOf(errorsMs) - smallestOf(errorsMs);
   }
 
-  #machine(): MachineClock {
+  #createClock(): MachineClock {
     // Clamping puts half of the clocks at the fastest or slowest possible rate, so worst-case drift between two
     // machines is common.
-    const luck = this.#random.float() * 4 - 2;
-    const rate = 1 + Math.max(-1, Math.min(1, luck)) * RATE_ERROR;
+    const draw = this.#random.float() * 4 - 2;
+    const rate = 1 + Math.max(-1, Math.min(1, draw)) * RATE_ERROR;
     return new MachineClock(this.world, rate, (this.#random.float() * 2 - 1) * WALL_CLOCK_ERROR_MS);
   }
 
@@ -170,7 +170,7 @@ export class SimCluster {
     return this.seats.map((seat) => seat.address);
   }
 
-  #process(name: string, host: string, machine: MachineClock): SimProcess {
+  #createProcess(name: string, host: string, machine: MachineClock): SimProcess {
     this.#processes += 1;
     const { timersLateMs } = this.settings;
     return new SimProcess(this.world, this.network, this.#processes, { name, host, machine, timersLateMs });
@@ -180,7 +180,7 @@ export class SimCluster {
 
   /** Adds a machine with a new address and starts a node on it, which joins the cluster. */
   addSeat(zone: string, hasStore = true): Seat {
-    const seat = this.#seat(zone);
+    const seat = this.#createSeat(zone);
     if (!hasStore) seat.store.choice = null;
     this.seats = [...this.seats, seat];
     this.startNode(seat);
@@ -208,7 +208,7 @@ export class SimCluster {
       return;
     }
     try {
-      this.#begin(seat);
+      this.#launchNode(seat);
     } catch (error) {
       if (!(error instanceof KeyvalError && seat.disk.isDamaged)) throw error;
       this.world.trace.line(seat.host, error.message);
@@ -225,21 +225,21 @@ export class SimCluster {
     this.disksReplaced += 1;
     this.crashNode(seat, false);
     seat.disk.wipe();
-    this.#begin(seat);
+    this.#launchNode(seat);
   }
 
-  #begin(seat: Seat): void {
+  #launchNode(seat: Seat): void {
     if (seat.isRetired) return;
     const { cluster, partitions, replicas, secret, memoryBytesMax, connectionsMax, busyTurn, expect } = this.settings;
     seat.incarnations += 1;
     this.network.machineUp(seat.host);
-    const process = this.#process(`${seat.host}.${seat.incarnations}`, seat.host, seat.machine);
+    const process = this.#createProcess(`${seat.host}.${seat.incarnations}`, seat.host, seat.machine);
     const { clusterMap, isUpgraded, isCareful, comparedKeysMax } = this.settings;
     const { store, isWitness } = seat;
-    const isFounder = this.#founders.includes(seat.address);
-    const isNamed = isFounder && expect === 0;
+    const isInitialMember = this.#initialMembers.includes(seat.address);
+    const hasMemberList = isInitialMember && expect === 0;
     const protocolVersion =
-      isUpgraded && isFounder && seat.incarnations === 1 ? PROTOCOL_VERSION_OLDEST : PROTOCOL_VERSION;
+      isUpgraded && isInitialMember && seat.incarnations === 1 ? PROTOCOL_VERSION_OLDEST : PROTOCOL_VERSION;
     // Every second start passes a different on-loss option, to test that a node's own options do not override the
     // cluster-wide setting.
     const onLoss = isCareful && store.choice === null && seat.incarnations % 2 === 0 ? 'empty' : clusterMap.own.onLoss;
@@ -254,9 +254,9 @@ export class SimCluster {
       zone: seat.zone,
       isWitness,
       storeMode: store.choice?.mode ?? 'behind',
-      members: isNamed ? this.#founders : [],
-      joins: isNamed ? [] : [EVERYBODY],
-      expect: isFounder ? expect : 0,
+      members: hasMemberList ? this.#initialMembers : [],
+      joins: hasMemberList ? [] : [ALL_NODES_DNS],
+      expect: isInitialMember ? expect : 0,
       partitions,
       replicas,
       secret,
@@ -277,7 +277,7 @@ export class SimCluster {
       throw error;
     }
     const { incarnation } = seat;
-    incarnation.node.onFailure = (error): void => this.#giveUp(seat, incarnation, error);
+    incarnation.node.onFailure = (error): void => this.#onFatalError(seat, incarnation, error);
     this.#events.started(seat, incarnation.node);
   }
 
@@ -285,7 +285,7 @@ export class SimCluster {
    * Handles a node's fatal error by ending its process and restarting it later, as a supervisor would. A node that was
    * removed from the cluster restarts immediately with an empty disk.
    */
-  #giveUp(seat: Seat, incarnation: NodeIncarnation, error: KeyvalError): void {
+  #onFatalError(seat: Seat, incarnation: NodeIncarnation, error: KeyvalError): void {
     this.world.trace.line(incarnation.process.name, `exits: ${error.message}`);
     this.world.schedule(null, 0, () => {
       if (seat.incarnation !== incarnation) return;
@@ -319,8 +319,8 @@ export class SimCluster {
     const { incarnation } = seat;
     if (incarnation === null) return;
     this.world.trace.line(incarnation.process.name, 'starts a graceful shutdown');
-    if (this.#toldToStop.has(incarnation)) return;
-    this.#toldToStop.add(incarnation);
+    if (this.#stopRequested.has(incarnation)) return;
+    this.#stopRequested.add(incarnation);
     this.world.schedule(incarnation.process, 0, () => {
       this.#events.stopping?.(incarnation.node);
       void incarnation.node.stop(STOP_GRACE_MS).then((error) => {
@@ -360,7 +360,7 @@ export class SimCluster {
   ): SimClient {
     this.#clientsMade += 1;
     const name = `c${this.#clientsMade}`;
-    const process = this.#process(name, name, this.#machine());
+    const process = this.#createProcess(name, name, this.#createClock());
     const { cluster, secret, busyTurn } = this.settings;
     const settings = clientSettings<string>(
       endpoints,
@@ -388,7 +388,7 @@ export class SimCluster {
 
   /** Creates a process for test code. It has an exact clock and is never the target of a fault. */
   addBystander(name: string): SimProcess {
-    return this.#process(name, name, new MachineClock(this.world, 1, 0));
+    return this.#createProcess(name, name, new MachineClock(this.world, 1, 0));
   }
 
   /** All node and client processes that are running or paused. */

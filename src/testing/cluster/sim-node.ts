@@ -41,7 +41,7 @@ export interface NodeIncarnationOptions {
 }
 
 /** The latency of a simulated DNS lookup. */
-const LOOK_UP_MS = 5;
+const DNS_LOOKUP_MS = 5;
 
 /** Starts a node that listens on its address. */
 export function startIncarnation(options: NodeIncarnationOptions): NodeIncarnation {
@@ -62,7 +62,7 @@ export function startIncarnation(options: NodeIncarnationOptions): NodeIncarnati
     turn,
     workers: new InlineWorkers(),
     lookUps: {
-      hosts: () => new Promise((resolve) => void timers.after(LOOK_UP_MS, () => resolve(options.hosts()))),
+      hosts: () => new Promise((resolve) => void timers.after(DNS_LOOKUP_MS, () => resolve(options.hosts()))),
       services: () => Promise.resolve([]),
     },
     disk,

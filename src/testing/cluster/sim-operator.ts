@@ -13,11 +13,11 @@ import type { Node } from '../../node/node.ts';
 import type { SimCluster } from './sim-cluster.ts';
 import { SimRemovals } from './sim-removals.ts';
 
-const LOOKS_EVERY_MS = 1000;
+const POLL_INTERVAL_MS = 1000;
 /** The number of consecutive polls that must find a lost partition before the operator intervenes. */
-const PATIENCE = 3;
+const POLLS_BEFORE_ACCEPTING_LOSS = 3;
 /** The average number of polls between random changes of the replication settings. */
-const LOOKS_PER_MIN = 5;
+const POLLS_PER_SETTINGS_CHANGE = 5;
 /** The policies for placing primaries from which the operator chooses. Null leaves the policy unchanged. */
 const PRIMARY_CHOICES: readonly (PrimaryChoice | null)[] = ['together', 'spread', null, null];
 
@@ -25,7 +25,7 @@ export class SimOperator {
   readonly #cluster: SimCluster;
   readonly #random: Prng;
   readonly #removals: SimRemovals;
-  #looks = 0;
+  #pollsWithLoss = 0;
 
   constructor(cluster: SimCluster) {
     this.#cluster = cluster;
@@ -34,13 +34,13 @@ export class SimOperator {
   }
 
   start(): void {
-    this.#cluster.world.schedule(null, LOOKS_EVERY_MS, () => {
-      this.#look();
+    this.#cluster.world.schedule(null, POLL_INTERVAL_MS, () => {
+      this.#poll();
       this.start();
     });
   }
 
-  #look(): void {
+  #poll(): void {
     const commander = this.#cluster.seats.find(
       ({ process, node }) => process?.state === 'running' && node?.context.control.isCommander,
     );
@@ -48,10 +48,10 @@ export class SimOperator {
     if (node === null || node.clusterMap === null || node.clusterMap.settings.clusterVersion < HEALING_VERSION) return;
     this.#removals.look(node, node.clusterMap);
     const isLost = node.clusterMap.partitions.some(({ lost }) => lost !== null);
-    this.#looks = isLost ? this.#looks + 1 : 0;
-    if (this.#looks >= PATIENCE) this.#say(node, node.clusterMap, 'empty');
-    if (!isLost) this.#say(node, node.clusterMap, 'stop');
-    if (this.#random.below(LOOKS_PER_MIN) > 0) return;
+    this.#pollsWithLoss = isLost ? this.#pollsWithLoss + 1 : 0;
+    if (this.#pollsWithLoss >= POLLS_BEFORE_ACCEPTING_LOSS) this.#setLossPolicy(node, node.clusterMap, 'empty');
+    if (!isLost) this.#setLossPolicy(node, node.clusterMap, 'stop');
+    if (this.#random.below(POLLS_PER_SETTINGS_CHANGE) > 0) return;
     // A `min` of 0 lets the cluster derive the minimum in-sync set size from the number of members.
     node.propose({
       kind: 'settings',
@@ -62,7 +62,7 @@ export class SimOperator {
     });
   }
 
-  #say(node: Node, clusterMap: ClusterMap, onLoss: 'stop' | 'empty'): void {
+  #setLossPolicy(node: Node, clusterMap: ClusterMap, onLoss: 'stop' | 'empty'): void {
     if (this.#cluster.settings.store !== undefined) return; // Lost partitions are reloaded from the store.
     if (lossPolicyOf(clusterMap) !== onLoss) node.propose({ kind: 'settings', min: null, onLoss, primaries: null });
   }

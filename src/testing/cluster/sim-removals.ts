@@ -9,11 +9,11 @@ import type { Node } from '../../node/node.ts';
 import type { SimCluster } from './sim-cluster.ts';
 
 /**
- * The average number of polls until a member is removed. `LOOKS_PER_STAY` is the average number of polls until a
+ * The average number of polls until a member is removed. `POLLS_PER_CANCELLATION` is the average number of polls until a
  * pending removal is cancelled.
  */
-const LOOKS_PER_REMOVAL = 15;
-const LOOKS_PER_STAY = 10;
+const POLLS_PER_REMOVAL = 15;
+const POLLS_PER_CANCELLATION = 10;
 /**
  * The possible delays before an absent member's replicas are reassigned. 0 selects the default, which is too long to
  * elapse in most runs.
@@ -22,14 +22,14 @@ const REPLACE_AFTER_MS = [0, 1_000, 2_000, 5_000];
 /**
  * The number of consecutive polls at which a running node must be missing from the cluster map before it is restarted.
  */
-const PATIENCE = 3;
+const POLLS_BEFORE_RESTART = 3;
 
 export class SimRemovals {
   readonly #cluster: SimCluster;
   readonly #random: Prng;
   readonly #replaceAfterMs: number;
   /** For each node address, the number of consecutive polls at which the node was running but was not a member. */
-  readonly #strangers = new Map<string, number>();
+  readonly #pollsAsNonMember = new Map<string, number>();
 
   constructor(cluster: SimCluster) {
     this.#cluster = cluster;
@@ -46,14 +46,14 @@ export class SimRemovals {
       const replaceAfterMs = this.#replaceAfterMs;
       node.propose({ kind: 'settings', min: null, onLoss: null, primaries: null, replaceAfterMs });
     }
-    this.#restartStrangers(clusterMap);
+    this.#restartNonMembers(clusterMap);
     const members = clusterMap.members.filter((member): member is MapMember => member !== null);
     const leaver = members.find(({ drainTo }) => drainTo !== null);
     if (leaver !== undefined) {
-      if (this.#random.below(LOOKS_PER_STAY) === 0) this.#drain(node, leaver, null);
+      if (this.#random.below(POLLS_PER_CANCELLATION) === 0) this.#drain(node, leaver, null);
       return;
     }
-    if (this.#random.below(LOOKS_PER_REMOVAL) > 0) return;
+    if (this.#random.below(POLLS_PER_REMOVAL) > 0) return;
     const member = members[this.#random.below(members.length)];
     // The nodes that may lose their disks must remain a minority after the removal. Otherwise the cluster could lose
     // its Raft quorum and need a forced recovery.
@@ -66,13 +66,13 @@ export class SimRemovals {
     node.propose({ kind: 'drain', slot, incarnation, to });
   }
 
-  #restartStrangers({ members }: ClusterMap): void {
+  #restartNonMembers({ members }: ClusterMap): void {
     for (const seat of this.#cluster.seats) {
-      const isStranger = seat.incarnation !== null && !members.some((member) => member?.address === seat.address);
-      const looks = isStranger ? (this.#strangers.get(seat.address) ?? 0) + 1 : 0;
-      this.#strangers.set(seat.address, looks);
-      if (looks < PATIENCE) continue;
-      this.#strangers.set(seat.address, 0);
+      const isNonMember = seat.incarnation !== null && !members.some((member) => member?.address === seat.address);
+      const polls = isNonMember ? (this.#pollsAsNonMember.get(seat.address) ?? 0) + 1 : 0;
+      this.#pollsAsNonMember.set(seat.address, polls);
+      if (polls < POLLS_BEFORE_RESTART) continue;
+      this.#pollsAsNonMember.set(seat.address, 0);
       this.#cluster.crashNode(seat, false);
       this.#cluster.startNode(seat);
     }

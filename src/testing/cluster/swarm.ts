@@ -121,7 +121,7 @@ const actions = [
 export type Action = (typeof actions)[number];
 
 /** The relative frequency of each workload action, unless the seed disables the action. */
-const USUAL_WEIGHTS: Readonly<Record<Action, number>> = {
+const DEFAULT_WEIGHTS: Readonly<Record<Action, number>> = {
   get: 30,
   put: 16,
   cas: 10,
@@ -144,7 +144,7 @@ const USUAL_WEIGHTS: Readonly<Record<Action, number>> = {
   live: 6,
 };
 /** The actions that are never disabled, because the checks need basic reads and writes to detect anything. */
-const ALWAYS: ReadonlySet<Action> = new Set(['get', 'put']);
+const REQUIRED_ACTIONS: ReadonlySet<Action> = new Set(['get', 'put']);
 
 export function clusterSettings(random: Prng): ClusterSettings {
   const disk = random.fork('disk');
@@ -154,7 +154,7 @@ export function clusterSettings(random: Prng): ClusterSettings {
   const discovery = random.fork('discovery');
   const nodes = pick(random, [1, 3, 3, 3, 3, 4, 5]);
   const isUpgraded = chance(versions, 0.3);
-  const isCareful = !isUpgraded && nodes > 1 && chance(versions, 0.4);
+  const hasOperator = !isUpgraded && nodes > 1 && chance(versions, 0.4);
   const minInSync = pick(clusterMap, [1, 2, 2, 2, 3]);
   const delayMs = pick(random, [0.1, 0.5, 2, 20]);
   return {
@@ -169,17 +169,17 @@ export function clusterSettings(random: Prng): ClusterSettings {
     timersLateMs: pick(random, [0.5, 2, 15]),
     diskStepMs: pick(disk, [0.05, 0.5, 5]),
     isUpgraded,
-    isCareful,
+    isCareful: hasOperator,
     expect: nodes > 1 && !isUpgraded && chance(discovery, 0.3) ? pick(discovery, [majorityOf(nodes), nodes]) : 0,
     clusterMap: {
       own: {
         protocolVersion: PROTOCOL_VERSION,
         min: chance(versions, 0.3) ? null : minInSync,
-        onLoss: isCareful ? null : 'empty',
+        onLoss: hasOperator ? null : 'empty',
       },
       minInSync,
       reads: pick(clusterMap, ['strict', 'lease', 'lease']),
-      onLoss: isCareful ? 'stop' : 'empty',
+      onLoss: hasOperator ? 'stop' : 'empty',
       isNew: chance(clusterMap, 0.7),
       // The limit must be at least as long as the longest lease that the workload requests.
       maxLeaseMs: pick(clusterMap, [10_000, 20_000]),
@@ -231,7 +231,7 @@ export const LOADS: Readonly<Record<LoadKind, (random: Prng) => LoadSettings>> =
   all: loadSettings,
   locks: lockLoad,
   large: largeLoad,
-  popular: popularLoad,
+  popular: hotKeyLoad,
 };
 
 const NO_WEIGHTS: Readonly<Record<Action, number>> = Object.fromEntries(actions.map((action) => [action, 0])) as Record<
@@ -239,11 +239,11 @@ const NO_WEIGHTS: Readonly<Record<Action, number>> = Object.fromEntries(actions.
   number
 >;
 
-function popularLoad(random: Prng): LoadSettings {
-  const usual = loadSettings(random);
-  const { get, put, cas, incr, expiring, live, large, take } = USUAL_WEIGHTS;
+function hotKeyLoad(random: Prng): LoadSettings {
+  const base = loadSettings(random);
+  const { get, put, cas, incr, expiring, live, large, take } = DEFAULT_WEIGHTS;
   return {
-    ...usual,
+    ...base,
     // Each lock grant clears the client's cache, so locks must be rare for cached values to become stale.
     weights: { ...NO_WEIGHTS, get, put, cas, incr, expiring, live, large, take, lock: 1, update: 1 },
     keys: 2,
@@ -277,8 +277,8 @@ function lockLoad(random: Prng): LoadSettings {
 }
 
 function weights(random: Prng): Record<Action, number> {
-  const chosen = { ...USUAL_WEIGHTS };
-  for (const action of actions) if (!ALWAYS.has(action) && chance(random, 0.25)) chosen[action] = 0;
+  const chosen = { ...DEFAULT_WEIGHTS };
+  for (const action of actions) if (!REQUIRED_ACTIONS.has(action) && chance(random, 0.25)) chosen[action] = 0;
   return chosen;
 }
 

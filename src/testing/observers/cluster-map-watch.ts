@@ -10,7 +10,7 @@ import type { Counters } from '../world/counters.ts';
 
 export class MapWatch {
   readonly #counters: Counters;
-  readonly #lost: (partition: number) => void;
+  readonly #onPartitionLost: (partition: number) => void;
   readonly #fail: (text: string) => void;
   /** The newest cluster map that any node has applied. */
   #clusterMap: ClusterMap | null = null;
@@ -23,12 +23,12 @@ export class MapWatch {
   constructor(counters: Counters, lost: (partition: number) => void, fail: (text: string) => void) {
     this.#fail = fail;
     this.#counters = counters;
-    this.#lost = lost;
+    this.#onPartitionLost = lost;
   }
 
   /** Checks a node for a leadership change or a newer cluster map. Called after each event of the node. */
   stepped(node: Node): void {
-    if (node.context.control.isCommander !== this.#commanders.has(node)) this.#elected(node);
+    if (node.context.control.isCommander !== this.#commanders.has(node)) this.#onLeadershipChanged(node);
     const { clusterMap } = node;
     if (clusterMap === null || clusterMap === this.#clusterMap) return;
     const before = this.#clusterMap;
@@ -45,7 +45,7 @@ export class MapWatch {
     this.#clusterMap = null;
   }
 
-  #elected(node: Node): void {
+  #onLeadershipChanged(node: Node): void {
     if (!node.context.control.isCommander) return void this.#commanders.delete(node);
     this.#commanders.add(node);
     this.#counters.count('elections');
@@ -54,34 +54,35 @@ export class MapWatch {
   #compare(clusterMap: ClusterMap, before: ClusterMap): void {
     if (clusterMap.settings.clusterVersion > before.settings.clusterVersion) this.#counters.count('upgrades');
     for (const member of clusterMap.members) {
-      const then = before.members[member?.slot ?? -1] ?? null;
-      if (member === null || member === then) continue;
-      if (then === null || then.id !== member.id) this.#counters.count('joins');
-      else if (then.incarnation !== member.incarnation) this.#counters.count('fencedRestarts');
+      const previous = before.members[member?.slot ?? -1] ?? null;
+      if (member === null || member === previous) continue;
+      if (previous === null || previous.id !== member.id) this.#counters.count('joins');
+      else if (previous.incarnation !== member.incarnation) this.#counters.count('fencedRestarts');
     }
     const gone = before.members.filter((member, slot) => member !== null && !clusterMap.members[slot]);
     this.#counters.count('departures', gone.length);
     clusterMap.partitions.forEach((entry, partition) => {
-      const then = before.partitions[partition];
-      if (then === undefined || then === entry) return;
-      this.#comparePartition(partition, entry, then);
-      const healed = then.target.filter(
+      const previous = before.partitions[partition];
+      if (previous === undefined || previous === entry) return;
+      this.#comparePartition(partition, entry, previous);
+      const healed = previous.target.filter(
         (slot) => before.members[slot]?.health === 'down' && !entry.target.includes(slot),
       );
       this.#counters.count('placesHealed', healed.length);
-      const hasBegunAnew = then.lost !== null && entry.lost === null;
-      if (hasBegunAnew && before.settings.clusterVersion >= SETTINGS_VERSION && lossPolicyOf(before) === 'stop')
+      const hasRestarted = previous.lost !== null && entry.lost === null;
+      if (hasRestarted && before.settings.clusterVersion >= SETTINGS_VERSION && lossPolicyOf(before) === 'stop')
         this.#fail(`partition ${partition} restarted empty although the cluster's on-loss policy is stop`);
     });
   }
 
-  #comparePartition(partition: number, entry: MapPartition, then: MapPartition): void {
+  #comparePartition(partition: number, entry: MapPartition, previous: MapPartition): void {
     const counters = this.#counters;
-    if (then.isr.some((slot) => !entry.isr.includes(slot))) counters.count('shrinks');
-    if (entry.epoch === then.epoch && entry.isr.some((slot) => !then.isr.includes(slot))) counters.count('expands');
-    if (entry.epoch !== then.epoch) counters.count('failovers');
-    if (entry.lost === null || then.lost !== null) return;
+    if (previous.isr.some((slot) => !entry.isr.includes(slot))) counters.count('shrinks');
+    if (entry.epoch === previous.epoch && entry.isr.some((slot) => !previous.isr.includes(slot)))
+      counters.count('expands');
+    if (entry.epoch !== previous.epoch) counters.count('failovers');
+    if (entry.lost === null || previous.lost !== null) return;
     counters.count('partitionsLost');
-    this.#lost(partition);
+    this.#onPartitionLost(partition);
   }
 }

@@ -16,7 +16,7 @@ import type { Counters } from '../world/counters.ts';
 import { newestStateOf } from './newest-state.ts';
 
 const NONE = -1;
-const LOOK_EVERY_MS = 250;
+const CHECK_INTERVAL_MS = 250;
 /**
  * The extra time allowed for detecting a deadlock. A detection round with a missing reply takes a second, and leases
  * and connections may need to recover first.
@@ -50,7 +50,7 @@ export class DeadlockWatch {
   /** The time at which each current wait cycle was first observed. */
   #since: Map<string, number> = new Map();
   #isHealed = false;
-  #lookAtMs = 0;
+  #nextCheckMs = 0;
 
   constructor(cluster: SimCluster, counters: Counters) {
     this.#cluster = cluster;
@@ -73,7 +73,7 @@ export class DeadlockWatch {
       const names = deadlock.map(
         ({ lock, wait }) => `${lock.partition} ${wait.epoch} ${wait.operation} ${wait.sequence}`,
       );
-      this.#mustBeCircle(node, names);
+      this.#checkIsCycle(node, names);
       condemn(deadlock, by, round);
     };
     const end = deadlocks.end.bind(deadlocks);
@@ -84,12 +84,12 @@ export class DeadlockWatch {
     };
   }
 
-  #mustBeCircle(node: Node, names: readonly string[]): void {
+  #checkIsCycle(node: Node, names: readonly string[]): void {
     const seen = this.#seen.get(node) ?? new Map<string, Wait>();
     names.forEach((name, index) => {
       const wait = seen.get(name);
       const next = seen.get(names[(index + 1) % names.length] as string);
-      if (wait !== undefined && next !== undefined && isHeldUp(wait, next)) return;
+      if (wait !== undefined && next !== undefined && isBlockedBy(wait, next)) return;
       const text = `${node.address}: the reported deadlock ${names.join(' → ')} is not a cycle: request ${name} is not blocked by the next request`;
       this.#cluster.world.fail('L10', text);
     });
@@ -108,13 +108,13 @@ export class DeadlockWatch {
 
   stepped(): void {
     const { nowMs } = this.#cluster.world;
-    if (!this.#isHealed || nowMs < this.#lookAtMs) return;
-    this.#lookAtMs = nowMs + LOOK_EVERY_MS;
+    if (!this.#isHealed || nowMs < this.#nextCheckMs) return;
+    this.#nextCheckMs = nowMs + CHECK_INTERVAL_MS;
     const { deadlockPeriodMs, deadlockAfterMs } = this.#cluster.settings.clusterMap;
     const limitMs = 2 * deadlockPeriodMs + deadlockAfterMs + SLACK_MS;
     const since: Map<string, number> = new Map();
-    for (const circle of this.#circles()) {
-      const name = circle.join(' → ');
+    for (const cycle of this.#findCycles()) {
+      const name = cycle.join(' → ');
       since.set(name, this.#since.get(name) ?? nowMs);
       if (nowMs - (since.get(name) as number) > limitMs)
         this.#cluster.world.fail('L10', `a deadlock was not detected within ${limitMs} ms: ${name}`);
@@ -126,15 +126,15 @@ export class DeadlockWatch {
    * Returns the shortest wait cycle through each queued lock request that is in one. Only requests whose clients are
    * still connected are considered.
    */
-  #circles(): string[][] {
-    const waits = [...this.#waits().values()].filter((wait) => wait.owner !== '' && this.#isHeard(wait));
+  #findCycles(): string[][] {
+    const waits = [...this.#waits().values()].filter((wait) => wait.owner !== '' && this.#isClientConnected(wait));
     return waits.flatMap((wait) => {
-      const circle = circleThrough(wait, waits);
-      return circle === null ? [] : [circle];
+      const cycle = findCycleThrough(wait, waits);
+      return cycle === null ? [] : [cycle];
     });
   }
 
-  #isHeard({ partition, request }: Wait): boolean {
+  #isClientConnected({ partition, request }: Wait): boolean {
     const primary = this.#primaryOf(partition);
     return primary?.locks.waits.isHeard(request) === true;
   }
@@ -169,7 +169,7 @@ function waitsIn({ locks, attachments }: PartitionState, partition: number): Wai
     const holders: Holder[] = [];
     for (let held = locks.firstGranted(slot); held !== NONE; held = locks.grantedAfter(held))
       holders.push({ request: held, owner: ownerOf(held), mode: requests.mode(held) });
-    const line: Wait[] = [];
+    const queue: Wait[] = [];
     const add = (request: number, ahead: readonly Wait[]): void => {
       const attachment = attachments.atSlot(requests.attachment(request));
       const name = `${partition} ${attachment?.epoch} ${attachment?.operation} ${locks.waitSequence(request)}`;
@@ -177,12 +177,12 @@ function waitsIn({ locks, attachments }: PartitionState, partition: number): Wai
       const holds = conversion !== undefined || (requests.flow(request) & 1) !== 0;
       const owner = holds ? ownerOf(request) : '';
       const mode = locks.wantedMode(request);
-      line.push({ name, owner, mode, holders, ahead, request, partition });
+      queue.push({ name, owner, mode, holders, ahead, request, partition });
     };
     for (let wait = locks.firstConverting(slot); wait !== NONE; wait = locks.convertingAfter(wait))
-      add(wait, [...line]);
-    for (let wait = locks.firstWaiter(slot); wait !== NONE; wait = locks.waiterAfter(wait)) add(wait, [...line]);
-    for (const wait of line) waits.push(wait);
+      add(wait, [...queue]);
+    for (let wait = locks.firstWaiter(slot); wait !== NONE; wait = locks.waiterAfter(wait)) add(wait, [...queue]);
+    for (const wait of queue) waits.push(wait);
   }
   return waits;
 }
@@ -190,7 +190,7 @@ function waitsIn({ locks, attachments }: PartitionState, partition: number): Wai
 /**
  * Returns true if the request `wait` is queued behind `other` or is blocked by a lock that the owner of `other` holds.
  */
-function isHeldUp(wait: Wait, other: Wait): boolean {
+function isBlockedBy(wait: Wait, other: Wait): boolean {
   if (wait.ahead.some(({ name }) => name === other.name)) return true;
   return [wait, ...wait.ahead].some(({ holders, request, mode }) =>
     holders.some(
@@ -199,19 +199,19 @@ function isHeldUp(wait: Wait, other: Wait): boolean {
   );
 }
 
-function circleThrough(wait: Wait, waits: readonly Wait[]): string[] | null {
+function findCycleThrough(wait: Wait, waits: readonly Wait[]): string[] | null {
   const from: Map<Wait, Wait> = new Map();
   const reached = [wait];
   for (const one of reached) {
     for (const next of waits) {
-      if (from.has(next) || !isHeldUp(one, next)) continue;
+      if (from.has(next) || !isBlockedBy(one, next)) continue;
       from.set(next, one);
       reached.push(next);
       if (next !== wait) continue;
-      const circle = [wait.name];
+      const cycle = [wait.name];
       for (let before = from.get(wait) as Wait; before !== wait; before = from.get(before) as Wait)
-        circle.unshift(before.name);
-      return [wait.name, ...circle.slice(0, -1)];
+        cycle.unshift(before.name);
+      return [wait.name, ...cycle.slice(0, -1)];
     }
   }
   return null;

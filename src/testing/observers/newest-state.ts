@@ -23,20 +23,20 @@ export function settledStateOf(cluster: SimCluster, partition: number): Partitio
 }
 
 /**
- * Returns the partition's replica for which `placeOf` returns the highest [epoch, operation], or null if there is no
+ * Returns the partition's replica for which `revisionOf` returns the highest [epoch, operation], or null if there is no
  * replica. The first replica wins a tie.
  */
 function furthestOf(
   { seats }: SimCluster,
   partition: number,
-  placeOf: (replica: PartitionReplica) => readonly [number, number],
+  revisionOf: (replica: PartitionReplica) => readonly [number, number],
 ): PartitionReplica | null {
   let furthest: PartitionReplica | null = null;
   let [epoch, operation] = [0, 0];
   for (const { node } of seats) {
     const replica = node?.context.replicas[partition] ?? null;
     if (replica === null) continue;
-    const [itsEpoch, itsOperation] = placeOf(replica);
+    const [itsEpoch, itsOperation] = revisionOf(replica);
     if (furthest !== null && (itsEpoch < epoch || (itsEpoch === epoch && itsOperation <= operation))) continue;
     [furthest, epoch, operation] = [replica, itsEpoch, itsOperation];
   }

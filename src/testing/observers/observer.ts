@@ -249,7 +249,7 @@ export class Observer {
     history.applied.set(name, { chain, by: seat.host });
     history.tail = chain;
     history.tailName = name;
-    this.#checkHeld(watched, log, position);
+    this.#checkReplicated(watched, log, position);
     this.#count(state, log, position);
     this.#locks.check(state, partition);
   }
@@ -263,8 +263,8 @@ export class Observer {
     const firstEpoch = node.clusterMap?.partitions[partition]?.firstEpoch ?? 0;
     // The partition was reloaded from the durable store (S17).
     const isLoaded = node.clusterMap?.store !== undefined && Number.parseInt(history.tailName, 10) < firstEpoch;
-    const beganAnew = before === 0 && (isLoaded || firstEpoch === Number.parseInt(name, 10));
-    if (beganAnew) return this.#counters.count('partitionsRevived');
+    const hasRestarted = before === 0 && (isLoaded || firstEpoch === Number.parseInt(name, 10));
+    if (hasRestarted) return this.#counters.count('partitionsRevived');
     this.#fail(
       'R14',
       `partition ${partition}: ${seat.host} committed entry ${name} but is missing the committed entry ${history.tailName}`,
@@ -275,7 +275,7 @@ export class Observer {
    * Checks that every replica in the in-sync set has a committed entry in its log, unless the replica's node has
    * crashed since (R5).
    */
-  #checkHeld({ node, partition, seat }: Watched, log: ReplicationLog, position: number): void {
+  #checkReplicated({ node, partition, seat }: Watched, log: ReplicationLog, position: number): void {
     const epoch = log.epoch(position);
     const operation = log.operation(position);
     const { clusterMap } = node;
@@ -309,7 +309,7 @@ export class Observer {
     if (kind === EntryKind.cancel) counters.count('cancels', endedCount);
     if (status === ApplyStatus.queued) counters.count('lockWaits');
     if (status === ApplyStatus.granted) counters.count('grantsAtOnce');
-    if (kind === EntryKind.detach && isLoss(log, position)) counters.count('grantsAfterExpiry', grantedCount);
+    if (kind === EntryKind.detach && isSessionExpiry(log, position)) counters.count('grantsAfterExpiry', grantedCount);
     counters.count('lockHandOvers', grantedCount);
   }
 
@@ -436,7 +436,7 @@ function uploadedAt(host: string, node: Node): string[] {
 }
 
 /** Returns true if the detach entry at `position` was caused by the session's lease expiring. */
-function isLoss(log: ReplicationLog, position: number): boolean {
+function isSessionExpiry(log: ReplicationLog, position: number): boolean {
   return log.data[log.offset(position) + ENTRY_HEAD_BYTES + DETACH_LOST] === 1;
 }
 

@@ -72,14 +72,14 @@ function sessionsDigest({ attachments }: PartitionState): number {
 }
 
 /** The size up to which data is hashed in full. For longer data, only one in every `SAMPLE_STEP` bytes is hashed. */
-const WHOLE_BYTES_MAX = 4096;
+const FULL_HASH_BYTES_MAX = 4096;
 const SAMPLE_STEP = 61;
 
 const EMPTY: Uint8Array = new Uint8Array(0);
 
 export function hashOf(bytes: Uint8Array, words: readonly number[]): number {
   let hash = bytes.length;
-  const step = bytes.length > WHOLE_BYTES_MAX ? SAMPLE_STEP : 1;
+  const step = bytes.length > FULL_HASH_BYTES_MAX ? SAMPLE_STEP : 1;
   for (let at = 0; at < bytes.length; at += step) hash = (Math.imul(hash, 31) + (bytes[at] as number)) | 0;
   for (const word of words) hash = absorb(hash, word | 0);
   return finish(hash);

@@ -14,18 +14,18 @@ import type { Attachment } from '../../replication/attachment.ts';
 import type { Seat, SimCluster } from '../cluster/sim-cluster.ts';
 import type { Counters } from '../world/counters.ts';
 
-const LOOK_EVERY_MS = 20;
+const CHECK_INTERVAL_MS = 20;
 /** The longest gap between node events that counts as serving time. A longer gap means that all nodes were paused. */
-const NOBODY_RAN_MS = 150;
+const EVENT_GAP_MS_MAX = 150;
 /** The number of lease periods without a renewal after which a session must expire. */
-const LEASES = 1.2;
+const LEASES_UNTIL_EXPIRY = 1.2;
 /** The extra time allowed for a primary to notice that a session has expired. */
 const SLACK_MS = 2000;
 
 /**
  * The total time for which a partition has had a serving primary, and the number of epochs that it has gone through.
  */
-interface Service {
+interface ServingStats {
   readonly epoch: number;
   readonly epochs: number;
   readonly servedMs: number;
@@ -37,18 +37,18 @@ interface PrimaryEpoch {
   readonly partition: PartitionPrimary;
 }
 
-const NEVER_SERVED: Service = { epoch: 0, epochs: 0, servedMs: 0, isOpen: false };
+const NEVER_SERVED: ServingStats = { epoch: 0, epochs: 0, servedMs: 0, isOpen: false };
 
 export class SilenceWatch {
   readonly #cluster: SimCluster;
   readonly #counters: Counters;
-  readonly #services: Service[] = [];
+  readonly #servingStats: ServingStats[] = [];
   /**
    * For each partition and session of a crashed client, the partition's serving time when the session was last renewed
    * or the crash was first observed.
    */
-  readonly #since: Map<string, Service> = new Map();
-  #lookedAtMs = 0;
+  readonly #since: Map<string, ServingStats> = new Map();
+  #lastCheckMs = 0;
 
   constructor(cluster: SimCluster, counters: Counters) {
     this.#cluster = cluster;
@@ -78,15 +78,15 @@ export class SilenceWatch {
    */
   stepped(): void {
     const { nowMs } = this.#cluster.world;
-    const passedMs = nowMs - this.#lookedAtMs;
-    if (passedMs < LOOK_EVERY_MS) return;
-    this.#lookedAtMs = nowMs;
+    const passedMs = nowMs - this.#lastCheckMs;
+    if (passedMs < CHECK_INTERVAL_MS) return;
+    this.#lastCheckMs = nowMs;
     for (let id = 0; id < this.#cluster.settings.partitions; id += 1) {
       const primaryEpoch = this.#newestEpoch(id);
       if (primaryEpoch === null) continue;
-      const service = served(this.#services[id] ?? NEVER_SERVED, primaryEpoch, passedMs);
-      this.#services[id] = service;
-      if (this.#cluster.deadClients.size > 0) this.#checkDead(primaryEpoch, service);
+      const stats = advanceServingStats(this.#servingStats[id] ?? NEVER_SERVED, primaryEpoch, passedMs);
+      this.#servingStats[id] = stats;
+      if (this.#cluster.deadClients.size > 0) this.#checkDead(primaryEpoch, stats);
     }
   }
 
@@ -99,23 +99,28 @@ export class SilenceWatch {
     return newest;
   }
 
-  #checkDead({ seat, partition }: PrimaryEpoch, service: Service): void {
+  #checkDead({ seat, partition }: PrimaryEpoch, stats: ServingStats): void {
     const { attachments } = partition.state;
     const { renewals } = attachments;
     for (const attachment of attachments) {
       if (!this.#cluster.deadClients.has(attachment.name)) continue;
       const name = nameOf(partition, attachment.session);
       const since = this.#since.get(name);
-      if (since === undefined) this.#since.set(name, service);
+      if (since === undefined) this.#since.set(name, stats);
       else if (!renewals.isEnding(attachment.slot))
-        this.#mustBeShort(`partition ${partition.id} at ${seat.host}`, attachment, since, service);
+        this.#checkExpiryDeadline(`partition ${partition.id} at ${seat.host}`, attachment, since, stats);
     }
   }
 
-  #mustBeShort(where: string, { name, leaseMs }: Attachment, since: Service, { servedMs, epochs }: Service): void {
+  #checkExpiryDeadline(
+    where: string,
+    { name, leaseMs }: Attachment,
+    since: ServingStats,
+    { servedMs, epochs }: ServingStats,
+  ): void {
     const silentMs = Math.round(servedMs - since.servedMs);
     const changes = epochs - since.epochs;
-    if (silentMs <= LEASES * leaseMs * (1 + changes) + SLACK_MS) return;
+    if (silentMs <= LEASES_UNTIL_EXPIRY * leaseMs * (1 + changes) + SLACK_MS) return;
     const text = `${where}: the session of crashed client ${name} has not expired after ${silentMs} ms without a renewal (lease: ${leaseMs} ms, changes of primary: ${changes})`;
     this.#cluster.world.fail('a dead holder keeps its lock', text);
   }
@@ -129,11 +134,11 @@ function nameOf({ id }: PartitionPrimary, session: string): string {
  * Returns a partition's updated serving statistics after `passedMs`. The interval counts only if the same primary could
  * renew sessions at both its start and its end.
  */
-function served(before: Service, { seat, partition }: PrimaryEpoch, passedMs: number): Service {
+function advanceServingStats(before: ServingStats, { seat, partition }: PrimaryEpoch, passedMs: number): ServingStats {
   const { epoch } = partition;
   const isNew = epoch !== before.epoch;
   const isOpen = isServed(seat, partition);
-  const counts = isOpen && before.isOpen && !isNew && passedMs < NOBODY_RAN_MS;
+  const counts = isOpen && before.isOpen && !isNew && passedMs < EVENT_GAP_MS_MAX;
   const servedMs = before.servedMs + (counts ? passedMs * seat.machine.rate : 0);
   return { epoch, epochs: before.epochs + (isNew ? 1 : 0), servedMs, isOpen };
 }

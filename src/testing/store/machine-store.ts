@@ -52,8 +52,8 @@ export class MachineStore {
   readonly rescueFolder: SimRescueFolder;
   readonly world: World;
   readonly random: Prng;
-  readonly #troubles: Trouble[] = [];
-  #troubledUntilMs: number = Number.NEGATIVE_INFINITY;
+  readonly #failureModes: Trouble[] = [];
+  #lastFailureEndMs: number = Number.NEGATIVE_INFINITY;
   #progress: Uint8Array | null = null;
   /** The last version of the progress file that the operating system flushed to disk. */
   #syncedProgress: Uint8Array | null = null;
@@ -80,19 +80,19 @@ export class MachineStore {
 
   /** Puts the store into a failure mode until the returned function is called. */
   suffer(trouble: Trouble): () => void {
-    this.#troubles.push(trouble);
+    this.#failureModes.push(trouble);
     return () => {
-      this.#troubles.splice(this.#troubles.indexOf(trouble), 1);
-      this.#troubledUntilMs = this.world.nowMs;
+      this.#failureModes.splice(this.#failureModes.indexOf(trouble), 1);
+      this.#lastFailureEndMs = this.world.nowMs;
     };
   }
 
   is(trouble: Trouble): boolean {
-    return this.#troubles.includes(trouble);
+    return this.#failureModes.includes(trouble);
   }
 
   get untroubledMs(): number {
-    return this.#troubles.length > 0 ? 0 : this.world.nowMs - this.#troubledUntilMs;
+    return this.#failureModes.length > 0 ? 0 : this.world.nowMs - this.#lastFailureEndMs;
   }
 
   /**

@@ -34,7 +34,7 @@ const IDLE_MS = 5000;
 const STATEMENT_MS = 30_000;
 /** The maximum time that the simulated store takes to compare one partition. */
 const COMPARISON_MS_MAX = 1200;
-const LOOK_AGAIN_MS = 50;
+const LOCK_POLL_MS = 50;
 
 export function simStore(kind: StoreKind, machine: MachineStore, process: SimProcess): Store {
   return kind === 'local' ? new SimStore('local', machine, process) : new SimStore('shared', machine, process);
@@ -160,19 +160,19 @@ class SimStore<Kind extends StoreKind> {
     return this.#call(async () => {
       await this.#step();
       const copy = this.#database.copyOf(partition);
-      const sound = new Map([...copy.rows].filter(([, row]) => !row.isRefused && row.checksum === checksumOf(row)));
+      const intact = new Map([...copy.rows].filter(([, row]) => !row.isRefused && row.checksum === checksumOf(row)));
       const page = new RowWriter();
       page.partition = partition;
-      for (const { bytes, keyLength, epoch, operation, deadlineMs } of sound.values()) {
+      for (const { bytes, keyLength, epoch, operation, deadlineMs } of intact.values()) {
         if (page.entry(bytes, 0, keyLength, bytes, keyLength, bytes.length, epoch, operation, deadlineMs)) continue;
         take(page.take());
         await this.#step();
       }
       take(page.take());
-      this.#machine.lastRead = { ...copy, rows: sound };
+      this.#machine.lastRead = { ...copy, rows: intact };
       const { mark } = copy;
-      const lacking = mark === null ? 0 : mark.keys - mark.refused - sound.size;
-      return { mark, damage: lacking === 0 ? null : `${lacking} rows are missing or fail their checksums` };
+      const missing = mark === null ? 0 : mark.keys - mark.refused - intact.size;
+      return { mark, damage: missing === 0 ? null : `${missing} rows are missing or fail their checksums` };
     });
   }
 
@@ -254,7 +254,7 @@ class SimStore<Kind extends StoreKind> {
     while (machine.is('stalled') || partitions.some((partition) => this.#database.locks.get(partition)?.())) {
       if (machine.world.nowMs > untilMs) throw new StoreError('passing', 'the statement timed out');
       machine.waitedAtMs = machine.world.nowMs;
-      await this.#sleep(LOOK_AGAIN_MS);
+      await this.#sleep(LOCK_POLL_MS);
     }
     if (machine.is('down')) throw new StoreError('passing', 'the store is unreachable');
     if (this.#database.isUnreadable) throw new StoreError('damaged', 'the file is not a database');

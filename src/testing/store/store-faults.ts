@@ -5,21 +5,21 @@ import { chance, pick } from '../cluster/swarm.ts';
 import type { MachineStore, Trouble } from './machine-store.ts';
 
 /** Starts a fault and returns a function that ends it, or null if the fault had no suitable target. */
-type Doing = (fault: Fault) => (() => void) | null;
+type StoreFaultAction = (fault: Fault) => (() => void) | null;
 
-export function storeFaults(cluster: () => SimCluster): Record<StoreFaultKind, Doing> {
+export function storeFaults(cluster: () => SimCluster): Record<StoreFaultKind, StoreFaultAction> {
   const storeOf = ({ target }: Fault): MachineStore => (cluster().seats[target % cluster().seats.length] as Seat).store;
-  const suffer = (fault: Fault, troubles: readonly Trouble[]): (() => void) => {
+  const inject = (fault: Fault, modes: readonly Trouble[]): (() => void) => {
     const stores = fault.peer < 0 ? cluster().seats.map(({ store }) => store) : [storeOf(fault)];
-    const ends = stores.map((store) => store.suffer(pick(store.random, troubles)));
+    const ends = stores.map((store) => store.suffer(pick(store.random, modes)));
     return () => {
       for (const end of ends) end();
     };
   };
   return {
-    failStore: (fault) => suffer(fault, ['down', 'full']),
-    slowStore: (fault) => suffer(fault, ['slow', 'stalled']),
-    doubtStore: (fault) => suffer(fault, ['unanswered', 'unanswered', 'cut']),
+    failStore: (fault) => inject(fault, ['down', 'full']),
+    slowStore: (fault) => inject(fault, ['slow', 'stalled']),
+    doubtStore: (fault) => inject(fault, ['unanswered', 'unanswered', 'cut']),
     refuseRows: (fault) => refuseRows(storeOf(fault)),
     damageStore: (fault) => damage(storeOf(fault)),
     restoreStore: (fault) => storeOf(fault).database.backUp(),

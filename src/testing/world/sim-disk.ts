@@ -27,14 +27,14 @@ export type DiskDamage = 'flip' | 'misdirect';
 /** The size of a disk sector, which is written atomically. */
 const SECTOR_BYTES = 512;
 /**
- * The probability that a disk operation interrupted by a crash has no effect. The next constant is the probability that
+ * The probability that a disk operation interrupted by a crash has no effect. `COMPLETION_PROBABILITY` is the probability that
  * it completes.
  */
-const NOTHING = 0.3;
-const WHOLE = 0.3;
+const NO_EFFECT_PROBABILITY = 0.3;
+const COMPLETION_PROBABILITY = 0.3;
 
 /** The probability that a power failure undoes an unsynced change to a file. */
-const LOST = 0.5;
+const UNSYNCED_LOSS_PROBABILITY = 0.5;
 
 /** The previous state of a file with unsynced changes, to which a power failure can revert the file. */
 interface Unsynced {
@@ -68,7 +68,7 @@ export class SimDisk {
    */
   onLost: (() => void) | null = null;
   /** The damage to apply to the disk at the node's next crash, or null for none. */
-  #losesInCrash: DiskDamage | 'everything' | null = null;
+  #damageOnCrash: DiskDamage | 'everything' | null = null;
   readonly #world: World;
   readonly #random: Prng;
   readonly #stepMs: number;
@@ -139,8 +139,8 @@ export class SimDisk {
   crash(isPowerLost: boolean): void {
     this.#interrupt(isPowerLost);
     this.#user = null;
-    if (this.#losesInCrash !== null) this.#lose(this.#losesInCrash);
-    this.#losesInCrash = null;
+    if (this.#damageOnCrash !== null) this.#lose(this.#damageOnCrash);
+    this.#damageOnCrash = null;
   }
 
   /**
@@ -149,7 +149,7 @@ export class SimDisk {
    */
   loseInCrash(what: DiskDamage | 'everything'): void {
     if (this.#user === null) this.#lose(what);
-    else this.#losesInCrash = what;
+    else this.#damageOnCrash = what;
   }
 
   /** Takes a snapshot of the files. The returned function restores it; no node may use the disk at that time. */
@@ -166,7 +166,7 @@ export class SimDisk {
 
   /** Cancels the damage that was scheduled for the next crash. */
   spare(): void {
-    this.#losesInCrash = null;
+    this.#damageOnCrash = null;
   }
 
   #lose(what: DiskDamage | 'everything'): void {
@@ -224,14 +224,14 @@ export class SimDisk {
   #write(steps: readonly DiskStep[], done: (error: Error | null) => void): void {
     if (this.#writing !== null) throw new Error(`${this.path}: a write was started before the previous write finished`);
     this.#writing = { steps, done, next: 0 };
-    this.#later();
+    this.#scheduleStep();
   }
 
   get #latencyMs(): number {
     return this.#stepMs * (0.5 + this.#random.float()) + this.#slowMs * this.#random.float();
   }
 
-  #later(): void {
+  #scheduleStep(): void {
     const writing = this.#writing;
     this.#world.schedule(this.#user, this.#latencyMs, () => {
       if (this.#writing === writing) this.#step(writing as Writing);
@@ -241,18 +241,18 @@ export class SimDisk {
   #step(writing: Writing): void {
     const step = writing.steps[writing.next];
     if (step === undefined) return this.#end(writing, null);
-    if (this.#full > 0 && (step.kind === 'append' || step.kind === 'create')) return this.#refuse(writing, step);
+    if (this.#full > 0 && (step.kind === 'append' || step.kind === 'create')) return this.#failAsFull(writing, step);
     this.counters.steps += 1;
     this.#apply(step);
     writing.next += 1;
     if (writing.next === writing.steps.length) this.#end(writing, null);
-    else this.#later();
+    else this.#scheduleStep();
   }
 
-  #refuse(writing: Writing, step: DiskStep): void {
+  #failAsFull(writing: Writing, step: DiskStep): void {
     this.counters.refused += 1;
     this.hasFailed = true;
-    this.#partOf(step, false);
+    this.#applyPartially(step, false);
     this.#end(
       writing,
       new KeyvalError('KV_STATE', `the state directory ${this.path} cannot be used: the disk is full`),
@@ -272,17 +272,17 @@ export class SimDisk {
     if (isPowerLost) this.#loseUnsynced();
     const step = this.#writing?.steps[this.#writing.next];
     this.#writing = null;
-    if (step === undefined || chance(this.#random, NOTHING)) return;
+    if (step === undefined || chance(this.#random, NO_EFFECT_PROBABILITY)) return;
     const before = this.files.get(step.name) ?? null;
-    if (chance(this.#random, WHOLE / (1 - NOTHING))) this.#apply(step);
-    else this.#partOf(step, isPowerLost);
+    if (chance(this.#random, COMPLETION_PROBABILITY / (1 - NO_EFFECT_PROBABILITY))) this.#apply(step);
+    else this.#applyPartially(step, isPowerLost);
     const isEntry = step.kind === 'create' || step.kind === 'remove';
     if (!isPowerLost) this.#unsynced.set(step.name, { before, isEntry });
   }
 
   #loseUnsynced(): void {
     for (const [name, { before }] of this.#unsynced) {
-      if (!chance(this.#random, LOST)) continue;
+      if (!chance(this.#random, UNSYNCED_LOSS_PROBABILITY)) continue;
       if (before === null) this.files.delete(name);
       else this.files.set(name, before);
     }
@@ -302,7 +302,7 @@ export class SimDisk {
    * Applies a random part of an interrupted create or append. Renaming, truncating and removing a file are atomic, so
    * they have no partial effect.
    */
-  #partOf(step: DiskStep, isPowerLost: boolean): void {
+  #applyPartially(step: DiskStep, isPowerLost: boolean): void {
     if (step.kind === 'create') {
       this.files.set(`${step.name}.part`, step.bytes.slice(0, this.#random.below(step.bytes.length + 1)));
     } else if (step.kind === 'append' && step.bytes.length > 0) {

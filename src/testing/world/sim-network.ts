@@ -20,7 +20,7 @@ export interface NetworkOptions extends ConnectionLimits {
 }
 
 /** The initial delay before an unanswered connection request (SYN) is retransmitted. It doubles with each attempt. */
-const CONNECT_AGAIN_MS = 1000;
+const SYN_RETRY_MS = 1000;
 const FIRST_PORT = 32_768;
 /** The interval between TCP keep-alive probes, which the real transport enables in io/net/tcp-transport.ts. */
 const KEEP_ALIVE_MS = 15_000;
@@ -51,7 +51,7 @@ export class SimNetwork implements ConnectionNet {
   readonly #links: Map<string, SimLink> = new Map();
   readonly #listeners: Map<string, Listener> = new Map();
   readonly #balancers: Map<string, () => Address> = new Map();
-  readonly #gone: Set<string> = new Set();
+  readonly #poweredOffHosts: Set<string> = new Set();
   /** The hosts that currently reject connections with ECONNREFUSED. */
   readonly #refusing: Set<string> = new Set();
   readonly #ends: Set<SimEnd> = new Set();
@@ -63,14 +63,14 @@ export class SimNetwork implements ConnectionNet {
     this.world = world;
     this.#options = options;
     this.#random = world.random('network');
-    this.#probeLater();
+    this.#scheduleKeepAlive();
   }
 
   /** Schedules periodic keep-alive probes, through which an idle endpoint detects that its peer has closed. */
-  #probeLater(): void {
+  #scheduleKeepAlive(): void {
     this.world.schedule(null, KEEP_ALIVE_MS, () => {
       for (const end of [...this.#ends]) end.probe();
-      this.#probeLater();
+      this.#scheduleKeepAlive();
     });
   }
 
@@ -88,7 +88,7 @@ export class SimNetwork implements ConnectionNet {
   }
 
   isUp(host: string): boolean {
-    return !this.#gone.has(host);
+    return !this.#poweredOffHosts.has(host);
   }
 
   // ---- connections
@@ -125,44 +125,44 @@ export class SimNetwork implements ConnectionNet {
         reject,
         settled: false,
       };
-      from.timers.after(timeoutMs, () => this.#giveUp(attempt, new Error(`no connection within ${timeoutMs} ms`)));
-      this.#ask(attempt, CONNECT_AGAIN_MS);
+      from.timers.after(timeoutMs, () => this.#failAttempt(attempt, new Error(`no connection within ${timeoutMs} ms`)));
+      this.#sendSyn(attempt, SYN_RETRY_MS);
     });
   }
 
-  #giveUp(attempt: Attempt, error: Error): void {
+  #failAttempt(attempt: Attempt, error: Error): void {
     if (attempt.settled) return;
     attempt.settled = true;
     attempt.reject(error);
   }
 
-  #ask(attempt: Attempt, againMs: number): void {
+  #sendSyn(attempt: Attempt, retryMs: number): void {
     if (attempt.settled || attempt.from.state === 'dead') return;
     const there = this.link(attempt.from.host, attempt.host);
     const back = this.link(attempt.host, attempt.from.host);
     if (there.cut || back.cut || !this.isUp(attempt.host)) {
-      this.world.schedule(null, againMs, () => this.#ask(attempt, againMs * 2));
+      this.world.schedule(null, retryMs, () => this.#sendSyn(attempt, retryMs * 2));
       return;
     }
-    this.world.schedule(null, there.latencyMs(), () => this.#asked(attempt, back.latencyMs()));
+    this.world.schedule(null, there.latencyMs(), () => this.#onSyn(attempt, back.latencyMs()));
   }
 
-  #asked(attempt: Attempt, backMs: number): void {
+  #onSyn(attempt: Attempt, backMs: number): void {
     const listener = this.#listeners.get(attempt.address);
     if (listener === undefined || listener.process.state === 'dead' || this.#refusing.has(attempt.host)) {
       this.counters.refused += 1;
       const refused = systemError('ECONNREFUSED', 'connect');
-      this.world.schedule(attempt.from, backMs, () => this.#giveUp(attempt, refused));
+      this.world.schedule(attempt.from, backMs, () => this.#failAttempt(attempt, refused));
       return;
     }
-    this.#join(attempt, listener, backMs);
+    this.#establish(attempt, listener, backMs);
   }
 
   /**
    * Establishes a connection. As with a real kernel's listen backlog, this succeeds even while the listening process is
    * paused.
    */
-  #join(attempt: Attempt, listener: Listener, backMs: number): void {
+  #establish(attempt: Attempt, listener: Listener, backMs: number): void {
     this.#lastPort += 1;
     const { from, host } = attempt;
     const near = new SimEnd(this, from, host, attempt.address, this.#limits());
@@ -216,10 +216,11 @@ export class SimNetwork implements ConnectionNet {
   }
 
   heal(from: string, to: string): void {
-    if (this.link(from, to).release()) this.#wayChanged((a, b) => (a === from && b === to) || (a === to && b === from));
+    if (this.link(from, to).release())
+      this.#notifyRouteChanged((a, b) => (a === from && b === to) || (a === to && b === from));
   }
 
-  #wayChanged(concerns: (from: string, to: string) => boolean): void {
+  #notifyRouteChanged(concerns: (from: string, to: string) => boolean): void {
     for (const end of [...this.#ends]) {
       if (concerns(end.process.host, (end.other as SimEnd).process.host)) end.wayChanged();
     }
@@ -261,13 +262,13 @@ export class SimNetwork implements ConnectionNet {
   }
 
   processDied(process: SimProcess, silently: boolean): void {
-    if (silently) this.#gone.add(process.host);
+    if (silently) this.#poweredOffHosts.add(process.host);
     for (const end of [...this.#ends]) if (end.process === process) end.die(silently);
   }
 
   /** Marks a host as powered on and resumes traffic that was waiting for it. */
   machineUp(host: string): void {
-    if (!this.#gone.delete(host)) return;
-    this.#wayChanged((a, b) => a === host || b === host);
+    if (!this.#poweredOffHosts.delete(host)) return;
+    this.#notifyRouteChanged((a, b) => a === host || b === host);
   }
 }

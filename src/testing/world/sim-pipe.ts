@@ -53,7 +53,7 @@ export class SimPipe {
   readonly #roomBytes: number;
   readonly #giveUpMs: number;
   readonly #pending: { bytes: Uint8Array; at: number }[] = [];
-  readonly #flight: Packet[] = [];
+  readonly #inFlight: Packet[] = [];
   #kernelBytes = 0;
   /** The number of delivered bytes whose acknowledgement is held up because the reverse link is blocked. */
   #unacknowledged = 0;
@@ -97,7 +97,7 @@ export class SimPipe {
 
   /** True if no data or end-of-stream marker is in flight to the receiver. */
   get isSilent(): boolean {
-    return this.#closed || this.#flight.length === 0;
+    return this.#closed || this.#inFlight.length === 0;
   }
 
   /** True if the stream has been ended and all written data has been copied to the socket buffer. */
@@ -115,15 +115,15 @@ export class SimPipe {
     this.#closed = true;
     this.#arrival?.cancel();
     this.#pending.length = 0;
-    this.#flight.length = 0;
+    this.#inFlight.length = 0;
   }
 
   /**
    * Reschedules delivery after the receiving process has died, so that its kernel answers in-flight data with a reset.
    */
   receiverDied(): void {
-    const first = this.#flight[0];
-    if (first !== undefined && this.#stalledSinceMs < 0 && !this.#closed) this.#expect(first.arriveAtMs);
+    const first = this.#inFlight[0];
+    if (first !== undefined && this.#stalledSinceMs < 0 && !this.#closed) this.#scheduleArrival(first.arriveAtMs);
   }
 
   /**
@@ -148,23 +148,23 @@ export class SimPipe {
     }
     if (!this.#ending || this.#endSent) return;
     this.#endSent = true;
-    this.#fly(null, this.#host.link.latencyMs());
+    this.#enqueuePacket(null, this.#host.link.latencyMs());
   }
 
   #send(bytes: Uint8Array): void {
     const { link, nowMs } = this.#host;
     this.#kernelBytes += bytes.length;
-    this.#fly(bytes, link.arrivalMs(nowMs, bytes.length) - nowMs);
+    this.#enqueuePacket(bytes, link.arrivalMs(nowMs, bytes.length) - nowMs);
   }
 
-  #fly(bytes: Uint8Array | null, afterMs: number): void {
+  #enqueuePacket(bytes: Uint8Array | null, afterMs: number): void {
     const atMs = Math.max(this.#lastArrivalMs, this.#host.nowMs + afterMs);
     this.#lastArrivalMs = atMs;
-    this.#flight.push({ bytes, taken: 0, arriveAtMs: atMs });
-    if (this.#flight.length === 1) this.#expect(atMs);
+    this.#inFlight.push({ bytes, taken: 0, arriveAtMs: atMs });
+    if (this.#inFlight.length === 1) this.#scheduleArrival(atMs);
   }
 
-  #expect(atMs: number): void {
+  #scheduleArrival(atMs: number): void {
     this.#arrival?.cancel();
     this.#arrival = this.#host.atReceiver(Math.max(atMs, this.#host.nowMs), () => this.#arrive());
   }
@@ -179,13 +179,15 @@ export class SimPipe {
     // TCP doubles its retransmission timeout after each attempt (RFC 6298), so the wait for the next attempt grows with
     // the length of the outage.
     const { link } = this.#host;
-    this.#expect(this.#host.nowMs + RESEND_MS * link.random.float() + Math.min(cutMs, 2000) * link.random.float());
+    this.#scheduleArrival(
+      this.#host.nowMs + RESEND_MS * link.random.float() + Math.min(cutMs, 2000) * link.random.float(),
+    );
   }
 
   /** Resumes delivery after the receiver has resumed reading. */
   readOn(): void {
-    const first = this.#flight[0];
-    if (first !== undefined && this.#stalledSinceMs < 0) this.#expect(first.arriveAtMs);
+    const first = this.#inFlight[0];
+    if (first !== undefined && this.#stalledSinceMs < 0) this.#scheduleArrival(first.arriveAtMs);
   }
 
   #arrive(): void {
@@ -193,17 +195,17 @@ export class SimPipe {
     if (this.#closed) return;
     if (host.link.cut || !host.receiverThere) return this.#stall();
     if (host.receiverPaused) return;
-    const first = this.#flight[0] as Packet;
+    const first = this.#inFlight[0] as Packet;
     if (first.bytes === null) {
-      this.#flight.shift();
+      this.#inFlight.shift();
       return host.deliverEnd();
     }
     const merged = this.#takeChunk();
     const delivered = host.deliver(merged, 0, merged.length);
     if (!delivered || this.#closed) return;
     this.#acknowledge(merged.length);
-    const next = this.#flight[0];
-    if (next !== undefined) this.#expect(next.arriveAtMs);
+    const next = this.#inFlight[0];
+    if (next !== undefined) this.#scheduleArrival(next.arriveAtMs);
   }
 
   /**
@@ -212,22 +214,22 @@ export class SimPipe {
    */
   #takeChunk(): Uint8Array {
     const { nowMs, link } = this.#host;
-    const pieces: Uint8Array[] = [];
+    const chunks: Uint8Array[] = [];
     let size = 0;
-    for (let first = this.#flight[0]; first !== undefined; first = this.#flight[0]) {
+    for (let first = this.#inFlight[0]; first !== undefined; first = this.#inFlight[0]) {
       if (first.bytes === null || first.arriveAtMs > nowMs || size >= CHUNK_BYTES_MAX) break;
       const left = first.bytes.length - first.taken;
       const torn = left > 1 && link.quality.tears > 0 && link.random.float() < link.quality.tears;
       const length = torn ? 1 + link.random.below(left - 1) : left;
-      pieces.push(first.bytes.subarray(first.taken, first.taken + length));
+      chunks.push(first.bytes.subarray(first.taken, first.taken + length));
       first.taken += length;
       size += length;
       if (torn) break;
-      this.#flight.shift();
+      this.#inFlight.shift();
     }
-    if (pieces.length === 1) return pieces[0] as Uint8Array;
+    if (chunks.length === 1) return chunks[0] as Uint8Array;
     let at = 0;
-    for (const piece of pieces) {
+    for (const piece of chunks) {
       joined.set(piece, at);
       at += piece.length;
     }

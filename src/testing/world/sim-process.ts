@@ -42,8 +42,8 @@ export class SimProcess {
     this.number = number;
     const { machine } = options;
     this.clock = new SimClock(machine);
-    const luck = world.random(`timers of ${this.name}`);
-    this.timers = new SimTimers(world, this, machine.rate, luck, options.timersLateMs);
+    const timerRandom = world.random(`timers of ${this.name}`);
+    this.timers = new SimTimers(world, this, machine.rate, timerRandom, options.timersLateMs);
     this.random = simRandom(world.random(`random numbers of ${this.name}`));
     this.transport = {
       connect: (address, handlerOf, timeoutMs) => network.connect(this, address, handlerOf, timeoutMs),

@@ -14,13 +14,13 @@ import type { SimProcess } from './sim-process.ts';
 import { Trace } from './trace.ts';
 
 /** The maximum number of events at the same virtual time. Exceeding it is reported as a livelock. */
-const EVENTS_AT_ONCE_MAX = 200_000;
+const EVENTS_PER_INSTANT_MAX = 200_000;
 
 /**
  * The size up to which a network write is hashed in full. For longer writes, only one in every `SAMPLE_STEP` bytes is
  * hashed.
  */
-const WHOLE_BYTES_MAX = 4096;
+const FULL_HASH_BYTES_MAX = 4096;
 const SAMPLE_STEP = 61;
 
 export interface WorldOptions {
@@ -54,7 +54,7 @@ export class World {
   readonly #soon: { process: SimProcess; run: () => void }[] = [];
   #lastId = 0;
   #hash = 0;
-  #eventsAtOnce = 0;
+  #eventsAtThisInstant = 0;
 
   constructor(seed: number, options: WorldOptions = {}) {
     this.seed = seed;
@@ -82,7 +82,7 @@ export class World {
 
   noteBytes(bytes: Uint8Array): void {
     let hash = absorb(this.#hash, bytes.length);
-    const step = bytes.length > WHOLE_BYTES_MAX ? SAMPLE_STEP : 1;
+    const step = bytes.length > FULL_HASH_BYTES_MAX ? SAMPLE_STEP : 1;
     for (let at = 0; at < bytes.length; at += step) hash = (Math.imul(hash, 31) + (bytes[at] as number)) | 0;
     this.#hash = hash;
   }
@@ -127,7 +127,7 @@ export class World {
    */
   async run(forMs: number, done: () => boolean = never): Promise<boolean> {
     const untilMs = this.nowMs + forMs;
-    await quiet();
+    await drainMicrotasks();
     while (this.breach === null) {
       if (done()) return true;
       const event = this.#heap.peek();
@@ -136,12 +136,12 @@ export class World {
         return done();
       }
       this.#heap.pop();
-      if (!this.#begin(event)) continue;
-      await quiet();
+      if (!this.#runEvent(event)) continue;
+      await drainMicrotasks();
       for (let next = this.#soon.shift(); next !== undefined; next = this.#soon.shift()) {
         if (next.process.state === 'dead') continue;
         this.#call(next.process, next.run);
-        await quiet();
+        await drainMicrotasks();
       }
       if (event.process !== null) this.afterStep?.(event.process);
     }
@@ -152,19 +152,19 @@ export class World {
    * Advances virtual time to the event and runs it. Returns false without doing so if the event was cancelled or its
    * process is paused or dead.
    */
-  #begin(event: SimEvent): boolean {
+  #runEvent(event: SimEvent): boolean {
     const { process } = event;
     if (event.cancelled) return false;
     if (process !== null && process.state !== 'running') {
       process.missed(event);
       return false;
     }
-    if (event.atMs > this.nowMs) this.#eventsAtOnce = 0;
+    if (event.atMs > this.nowMs) this.#eventsAtThisInstant = 0;
     this.nowMs = event.atMs;
     this.steps += 1;
-    this.#eventsAtOnce += 1;
-    if (this.#eventsAtOnce > EVENTS_AT_ONCE_MAX)
-      this.fail('livelock', `${EVENTS_AT_ONCE_MAX} events ran without virtual time advancing`);
+    this.#eventsAtThisInstant += 1;
+    if (this.#eventsAtThisInstant > EVENTS_PER_INSTANT_MAX)
+      this.fail('livelock', `${EVENTS_PER_INSTANT_MAX} events ran without virtual time advancing`);
     this.#hash = absorb(absorb(this.#hash, (event.atMs * 1000) | 0), process === null ? -1 : process.number);
     this.#call(process, event.run);
     return true;
@@ -185,6 +185,6 @@ function never(): boolean {
 }
 
 /** Resolves after all pending microtasks have run. */
-function quiet(): Promise<void> {
+function drainMicrotasks(): Promise<void> {
   return new Promise((resolve) => process.nextTick(resolve));
 }

@@ -21,34 +21,34 @@ export function asFields(json: unknown, what: string): Fields {
 export function textField(fields: Fields, name: string): string {
   const field = fields[name];
   if (typeof field === 'string') return field;
-  throw wrong(fields, name, 'a string');
+  throw invalidField(fields, name, 'a string');
 }
 
 /** Reads a field that is a string, or null for a key that does not exist. */
 export function valueField(fields: Fields, name: string): Value {
   const field = fields[name];
   if (typeof field === 'string' || field === null) return field;
-  throw wrong(fields, name, 'a string or null');
+  throw invalidField(fields, name, 'a string or null');
 }
 
 export function flagField(fields: Fields, name: string): boolean {
   const field = fields[name];
   if (typeof field === 'boolean') return field;
-  throw wrong(fields, name, 'true or false');
+  throw invalidField(fields, name, 'true or false');
 }
 
 /** Reads a field that is a safe integer. */
 export function integerField(fields: Fields, name: string): number {
   const field = fields[name];
   if (Number.isSafeInteger(field)) return field as number;
-  throw wrong(fields, name, 'an integer below 2^53');
+  throw invalidField(fields, name, 'an integer below 2^53');
 }
 
 /** Reads a field that is a non-negative duration in nanoseconds. */
 export function durationField(fields: Fields, name: string): number {
   const field = fields[name];
   if (typeof field === 'number' && Number.isFinite(field) && field >= 0) return field;
-  throw wrong(fields, name, 'a non-negative number of nanoseconds');
+  throw invalidField(fields, name, 'a non-negative number of nanoseconds');
 }
 
 /**
@@ -58,7 +58,7 @@ export function durationField(fields: Fields, name: string): number {
 export function decimalField(fields: Fields, name: string): string {
   const digits = toDecimal(fields[name]);
   if (digits !== undefined) return digits;
-  throw wrong(fields, name, 'an integer below 2^53, or a string of decimal digits');
+  throw invalidField(fields, name, 'an integer below 2^53, or a string of decimal digits');
 }
 
 /** Reads a signed integer, given as a JSON number or a string, and returns it as a canonical decimal string. */
@@ -66,13 +66,13 @@ export function signedField(fields: Fields, name: string): string {
   const field = fields[name];
   const text = typeof field === 'number' && Number.isSafeInteger(field) ? String(field) : field;
   if (typeof text === 'string' && /^-?[0-9]{1,20}$/.test(text)) return String(BigInt(text));
-  throw wrong(fields, name, 'an integer or a string of decimal digits');
+  throw invalidField(fields, name, 'an integer or a string of decimal digits');
 }
 
 export function listField(fields: Fields, name: string): readonly string[] {
   const field = fields[name];
   if (Array.isArray(field) && field.every((element) => typeof element === 'string')) return field as string[];
-  throw wrong(fields, name, 'a list of strings');
+  throw invalidField(fields, name, 'a list of strings');
 }
 
 /** Reads an optional field with `read`. Returns undefined if the field is missing. */
@@ -80,8 +80,8 @@ export function optional<T>(read: (fields: Fields, name: string) => T, fields: F
   return fields[name] === undefined ? undefined : read(fields, name);
 }
 
-function wrong(fields: Fields, name: string, wanted: string): LineError {
+function invalidField(fields: Fields, name: string, expected: string): LineError {
   const field = fields[name];
-  if (field === undefined) return new LineError(`"${name}" is missing; it must be ${wanted}`);
-  return new LineError(`"${name}" is ${JSON.stringify(field)}; it must be ${wanted}`);
+  if (field === undefined) return new LineError(`"${name}" is missing; it must be ${expected}`);
+  return new LineError(`"${name}" is ${JSON.stringify(field)}; it must be ${expected}`);
 }

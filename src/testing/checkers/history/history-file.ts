@@ -36,7 +36,7 @@ function* linesOf(file: number, path: string): Generator<string, void, undefined
     const read = readChunk(file, buffer, filled, path);
     if (read === 0) break;
     filled += read;
-    const rest = yield* wholeLines(buffer, filled);
+    const rest = yield* completeLines(buffer, filled);
     filled = buffer.copy(buffer, 0, rest, filled);
     if (filled === buffer.length) buffer = grow(buffer, path);
   }
@@ -47,7 +47,7 @@ function* linesOf(file: number, path: string): Generator<string, void, undefined
  * Yields the complete lines in the first `filled` bytes of the buffer, and returns the offset of the incomplete
  * remainder.
  */
-function* wholeLines(buffer: Buffer, filled: number): Generator<string, number, undefined> {
+function* completeLines(buffer: Buffer, filled: number): Generator<string, number, undefined> {
   let start = 0;
   for (;;) {
     const end = buffer.indexOf(NEWLINE, start);

@@ -56,8 +56,8 @@ export function parseCall(json: Fields, line: number): Operation {
     line,
     integerField(json, 'ts'),
   );
-  const question = json.a === undefined ? NO_FIELDS : asFields(json.a, '"a"');
-  readQuestion[operation.kind](operation, question);
+  const request = json.a === undefined ? NO_FIELDS : asFields(json.a, '"a"');
+  requestReaders[operation.kind](operation, request);
   return operation;
 }
 
@@ -84,7 +84,7 @@ export function answer(operation: Operation, reply: Answer): void {
   }
   operation.answeredAt = reply.ts;
   operation.outcome = reply.outcome;
-  if (reply.outcome === 'ok') readAnswer[operation.kind](operation, reply.fields);
+  if (reply.outcome === 'ok') responseReaders[operation.kind](operation, reply.fields);
 }
 
 type Read = (operation: Operation, fields: Fields) => void;
@@ -101,7 +101,7 @@ const lease: Read = (operation, a) => {
   operation.ttl = optional(durationField, a, 'ttl');
 };
 
-const readQuestion: Readonly<Record<OperationKind, Read>> = {
+const requestReaders: Readonly<Record<OperationKind, Read>> = {
   get: nothing,
   del: nothing,
   holder: nothing,
@@ -146,7 +146,7 @@ const okOnly: Read = (operation, o) => {
   operation.accepted = flagField(o, 'ok');
 };
 
-const readAnswer: Readonly<Record<OperationKind, Read>> = {
+const responseReaders: Readonly<Record<OperationKind, Read>> = {
   get: (operation, o) => {
     operation.found = valueField(o, 'v');
     operation.version = optional(decimalField, o, 'ver');

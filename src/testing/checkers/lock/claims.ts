@@ -23,7 +23,7 @@ export function checkClaims(history: LockHistory, findings: Findings): void {
     if ((claim.kind !== 'renew' && claim.kind !== 'release') || !claim.certain || claim.accepted !== true) continue;
     const rule: Rule = claim.kind === 'renew' ? 'renew-not-held' : 'release-not-held';
     const entry = held.get(ownerKey(claim));
-    if (entry === undefined) checkStranger(history, claim, rule, findings);
+    if (entry === undefined) checkUnknownGrant(history, claim, rule, findings);
     else checkHeld(entry, claim, released.get(ownerKey(claim)), rule, findings);
     if (claim.kind === 'release') released.set(ownerKey(claim), claim);
   }
@@ -43,7 +43,7 @@ function indexGrants(grants: readonly Grant[]): ReadonlyMap<string, Held> {
  * Reports an accepted release or renewal whose token was never granted to its session, unless an `acquire` with an
  * unknown outcome could have obtained the token.
  */
-function checkStranger(history: LockHistory, claim: Operation, rule: Rule, findings: Findings): void {
+function checkUnknownGrant(history: LockHistory, claim: Operation, rule: Rule, findings: Findings): void {
   const shadow = history.shadows.some(({ acquire }) => acquire.session === claim.session && acquire.call <= claim.ret);
   if (shadow) return;
   const owner = history.grants.find(({ token }) => token === claim.token);
@@ -60,11 +60,11 @@ function checkHeld(
   findings: Findings,
 ): void {
   const { acquire, end } = grant;
-  const over = (by: Operation, what: string) =>
+  const report = (by: Operation, what: string) =>
     findings.add(rule, [acquire, by, claim], `${nameOf(claim)} was accepted, but ${nameOf(by)} ${what}.`);
-  if (acquire.call > claim.ret) over(acquire, 'was sent only after that response');
-  else if (newer !== null && newer.ret < claim.call) over(newer, 'had already been granted before that request');
+  if (acquire.call > claim.ret) report(acquire, 'was sent only after that response');
+  else if (newer !== null && newer.ret < claim.call) report(newer, 'had already been granted before that request');
   else if (released !== undefined && (claim.kind === 'release' || released.ret < claim.call)) {
-    over(released, 'had already released the lock');
-  } else if (end?.kind === 'close' && end.ret < claim.call) over(end, 'had already closed the session');
+    report(released, 'had already released the lock');
+  } else if (end?.kind === 'close' && end.ret < claim.call) report(end, 'had already closed the session');
 }

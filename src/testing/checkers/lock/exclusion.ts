@@ -21,7 +21,7 @@ export function checkOverlap({ grants }: LockHistory, findings: Findings): void 
   let longest: Grant | null = null;
   for (const grant of [...grants].sort((a, b) => order(a.surely.from, b.surely.from))) {
     if (grant.surely.from >= grant.surely.until) continue;
-    if (longest !== null && grant.surely.from < longest.surely.until) complainOfTwo(longest, grant, findings);
+    if (longest !== null && grant.surely.from < longest.surely.until) reportTwoHolders(longest, grant, findings);
     if (longest === null || grant.surely.until > longest.surely.until) longest = grant;
   }
 }
@@ -59,12 +59,12 @@ export function checkTokenOrder({ grants }: LockHistory, findings: Findings): vo
 export function checkSuccession({ grants }: LockHistory, findings: Findings): void {
   let longest: Grant | null = null;
   for (const grant of grants) {
-    if (longest !== null && grant.acquire.ret < longest.surely.until) complainOfTwo(longest, grant, findings);
+    if (longest !== null && grant.acquire.ret < longest.surely.until) reportTwoHolders(longest, grant, findings);
     if (longest === null || grant.surely.until > longest.surely.until) longest = grant;
   }
 }
 
-function complainOfTwo(first: Grant, second: Grant, findings: Findings): void {
+function reportTwoHolders(first: Grant, second: Grant, findings: Findings): void {
   const [one, other] = [nameOf(first.acquire), nameOf(second.acquire)];
   findings.add(
     'two-holders',

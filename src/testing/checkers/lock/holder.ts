@@ -12,29 +12,29 @@ import type { Grant, Interval } from './grant.ts';
 import { type LockHistory, ownerKey } from './lock-history.ts';
 
 export function checkHolders(history: LockHistory, findings: Findings): void {
-  const questions = history.operations.filter(({ kind, certain }) => kind === 'holder' && certain);
-  if (questions.length === 0) return;
+  const queries = history.operations.filter(({ kind, certain }) => kind === 'holder' && certain);
+  if (queries.length === 0) return;
   const surely = new PrefixBest(
     history.grants,
     ({ surely }) => surely.from,
     (a, b) => order(a.surely.until, b.surely.until),
   );
   const holds = possibleHolds(history);
-  for (const question of questions) {
-    const grant = surely.before(question.call);
-    if (grant !== undefined && grant.surely.until > question.ret) checkNamed(question, grant, findings);
-    if (question.holder !== null) checkPossible(holds, question, findings);
+  for (const query of queries) {
+    const grant = surely.before(query.call);
+    if (grant !== undefined && grant.surely.until > query.ret) checkDefiniteHolder(query, grant, findings);
+    if (query.holder !== null) checkPossibleHolder(holds, query, findings);
   }
 }
 
 /** Checks that a `holder` query returned the session and token of the grant that was held throughout the query. */
-function checkNamed(question: Operation, grant: Grant, findings: Findings): void {
-  const sameToken = question.token === undefined || question.token === grant.token;
-  if (question.holder === grant.session && sameToken) return;
+function checkDefiniteHolder(query: Operation, grant: Grant, findings: Findings): void {
+  const sameToken = query.token === undefined || query.token === grant.token;
+  if (query.holder === grant.session && sameToken) return;
   findings.add(
     'wrong-holder',
-    [...operationsOf(grant), question],
-    `${nameOf(question)} returned ${question.holder ?? 'no holder'}, but ${grant.session} held the lock with token ${grant.token} throughout the query.`,
+    [...operationsOf(grant), query],
+    `${nameOf(query)} returned ${query.holder ?? 'no holder'}, but ${grant.session} held the lock with token ${grant.token} throughout the query.`,
   );
 }
 
@@ -53,7 +53,7 @@ function possibleHolds({ grants, shadows }: LockHistory): Holds {
     add(ownerKey(acquire), possibly);
   }
   // An acquire with an unknown outcome could have been granted any token.
-  for (const { acquire, possibly } of shadows) add(shadowKey(acquire.session), possibly);
+  for (const { acquire, possibly } of shadows) add(unknownAcquireKey(acquire.session), possibly);
   const index = (list: readonly Interval[]) =>
     new PrefixBest(
       list,
@@ -63,20 +63,20 @@ function possibleHolds({ grants, shadows }: LockHistory): Holds {
   return new Map([...intervals].map(([name, list]) => [name, index(list)]));
 }
 
-function checkPossible(holds: Holds, question: Operation, findings: Findings): void {
-  const { holder, token, call, ret } = question;
+function checkPossibleHolder(holds: Holds, query: Operation, findings: Findings): void {
+  const { holder, token, call, ret } = query;
   const session = holder ?? undefined;
   const granted = token === undefined ? sessionKey(session) : ownerKey({ session, token });
   const meets = (name: string) => (holds.get(name)?.upTo(ret)?.until ?? Number.NEGATIVE_INFINITY) >= call;
-  if (meets(granted) || meets(shadowKey(session))) return;
-  const why = `${nameOf(question)} returned session ${holder}, which cannot have held the lock at that time.`;
-  findings.add('wrong-holder', [question], why);
+  if (meets(granted) || meets(unknownAcquireKey(session))) return;
+  const why = `${nameOf(query)} returned session ${holder}, which cannot have held the lock at that time.`;
+  findings.add('wrong-holder', [query], why);
 }
 
 function sessionKey(session: string | undefined): string {
   return `session ${session}`;
 }
 
-function shadowKey(session: string | undefined): string {
+function unknownAcquireKey(session: string | undefined): string {
   return `shadow ${session}`;
 }

@@ -36,10 +36,10 @@ export class LockHistory {
     this.operations = [...operations].sort((a, b) => order(a.call, b.call));
     this.#sessions = sessions;
     const acquires = this.operations.filter(({ kind }) => kind === 'acquire');
-    for (const acquire of acquires) demandLease(acquire, meta);
+    for (const acquire of acquires) requireLeaseDuration(acquire, meta);
     const granted = acquires.filter(({ certain, accepted }) => certain && accepted === true);
     this.grants = this.#toGrants(granted);
-    this.shadows = toShadows(
+    this.shadows = toUnknownAcquires(
       acquires.filter(({ outcome }) => outcome === 'unknown'),
       granted,
     );
@@ -84,7 +84,7 @@ export function ownerKey({ session, token }: Pick<Operation, 'session' | 'token'
  * Computes when each `acquire` with an unknown outcome may have held the lock. The interval ends at the first grant
  * that was requested after that `acquire` could no longer take effect.
  */
-function toShadows(unknown: readonly Operation[], granted: readonly Operation[]): Shadow[] {
+function toUnknownAcquires(unknown: readonly Operation[], granted: readonly Operation[]): Shadow[] {
   const later = new PrefixBest(
     granted,
     ({ call }) => -call,
@@ -96,7 +96,7 @@ function toShadows(unknown: readonly Operation[], granted: readonly Operation[])
   });
 }
 
-function demandLease(acquire: Operation, meta: Meta): void {
+function requireLeaseDuration(acquire: Operation, meta: Meta): void {
   if (acquire.ttl !== undefined || meta.ttlNs !== undefined) return;
   throw new KeyvalError(
     'KV_USAGE',

@@ -48,7 +48,7 @@ export class Candidates {
       if (operation.certain) choices.push(operation);
       else if (this.#state.now <= operation.ret && !uncertain.has(operation.signature)) {
         uncertain.add(operation.signature);
-        if (this.#isNoticed(operation, enabled)) choices.push(operation);
+        if (this.#isEffectNeeded(operation, enabled)) choices.push(operation);
       }
     }
     if (this.#mayExpire(enabled)) choices.push(null);
@@ -86,7 +86,7 @@ export class Candidates {
   /**
    * Returns true if a possible next step depends on the effect of `uncertain`, an operation with an unknown outcome.
    */
-  #isNoticed(uncertain: RegisterOperation, enabled: readonly RegisterOperation[]): boolean {
+  #isEffectNeeded(uncertain: RegisterOperation, enabled: readonly RegisterOperation[]): boolean {
     const before = this.#state.save();
     const possible = this.#state.apply(uncertain);
     const after = this.#state.save();
@@ -96,7 +96,7 @@ export class Candidates {
       possible &&
       (vanishesEarlier ||
         this.#mayExpire(enabled) ||
-        enabled.some((other) => other !== uncertain && this.#notices(other, before, after)));
+        enabled.some((other) => other !== uncertain && this.#dependsOnChange(other, before, after)));
     this.#state.restore(before);
     return noticed;
   }
@@ -110,7 +110,7 @@ export class Candidates {
     const before = this.#state.save();
     this.#state.expire();
     const after = this.#state.save();
-    const noticed = enabled.some((other) => this.#notices(other, before, after));
+    const noticed = enabled.some((other) => this.#dependsOnChange(other, before, after));
     this.#state.restore(before);
     return noticed;
   }
@@ -119,13 +119,13 @@ export class Candidates {
    * Returns true if the operation may depend on the state change from `before` to `after`. In general, this means that
    * it is valid after the change but not before.
    */
-  #notices(operation: RegisterOperation, before: Snapshot, after: Snapshot): boolean {
+  #dependsOnChange(operation: RegisterOperation, before: Snapshot, after: Snapshot): boolean {
     if (operation.blind) return false;
     this.#state.restore(after);
     if (!this.#state.apply(operation)) return false;
     // In these cases the change can matter even to an operation that is valid in both states, for example by affecting
     // later deadlines.
-    if (!operation.certain || this.#history.timed || tellsVersionOnly(operation)) return true;
+    if (!operation.certain || this.#history.timed || returnsVersionOnly(operation)) return true;
     this.#state.restore(before);
     return !this.#state.apply(operation);
   }
@@ -135,6 +135,6 @@ export class Candidates {
  * Returns true for a failed compare-and-set that returned a version but no value. Which value has that version depends
  * on the linearization order.
  */
-function tellsVersionOnly({ changes, needs, version }: RegisterOperation): boolean {
+function returnsVersionOnly({ changes, needs, version }: RegisterOperation): boolean {
   return !changes && needs === NONE && version !== NONE;
 }

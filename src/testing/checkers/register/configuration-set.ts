@@ -15,18 +15,18 @@ const WORDS = 4;
 const SEEDS = [0x243f6a88, 0x85a308d3, 0x13198a2e, 0x03707344] as const;
 
 /** The initial number of hash table slots, which is enough for most keys. */
-const SLOTS_AT_START = 64;
+const INITIAL_SLOTS = 64;
 
 const TWO_POW_32 = 2 ** 32;
 
 /** The value that is hashed in place of Infinity. It is greater than any valid timestamp. */
-const FAR = 2 ** 53;
+const INFINITY_SUBSTITUTE = 2 ** 53;
 
 export class ConfigurationSet {
   /** The fingerprint of the set of operations that have been linearized so far. */
   readonly #members = new Int32Array(WORDS);
-  #slots = SLOTS_AT_START;
-  #table = new Int32Array(SLOTS_AT_START * WORDS);
+  #slots = INITIAL_SLOTS;
+  #table = new Int32Array(INITIAL_SLOTS * WORDS);
   #used = 0;
   readonly #fingerprint = new Int32Array(WORDS);
 
@@ -84,6 +84,6 @@ export class ConfigurationSet {
 }
 
 function absorbField(hash: number, field: number): number {
-  const whole = Math.max(-FAR, Math.min(FAR, field));
-  return absorb(absorb(hash, whole), Math.floor(whole / TWO_POW_32));
+  const clamped = Math.max(-INFINITY_SUBSTITUTE, Math.min(INFINITY_SUBSTITUTE, field));
+  return absorb(absorb(hash, clamped), Math.floor(clamped / TWO_POW_32));
 }

@@ -73,11 +73,11 @@ function explain(history: RegisterHistory, effort: Effort): Finding {
   const why =
     `${before}, no sequential order of these operations explains all of their responses. The history is ` +
     `linearizable until the response to ${nameOf(last.source)}.`;
-  findings.add(nameLast(last), operations, why);
+  findings.add(ruleForLastOperation(last), operations, why);
   return findings.best as Finding;
 }
 
-function nameLast({ source, refused }: RegisterOperation): Rule {
+function ruleForLastOperation({ source, refused }: RegisterOperation): Rule {
   if (refused) return 'cas-wrong-refusal';
   if (source.kind === 'cas') return 'cas-wrong-match';
   if ((source.kind === 'del' || source.kind === 'expire') && source.accepted !== undefined) return 'wrong-found';

@@ -45,8 +45,8 @@ export class RegisterHistory {
   readonly dynamic: boolean;
   readonly #ranks: ReadonlyMap<string, number>;
 
-  constructor(key: string, sources: readonly Operation[], meta: Meta, doubts: Doubts = {}) {
-    const { relaxed, start } = doubts;
+  constructor(key: string, sources: readonly Operation[], meta: Meta, relaxations: Doubts = {}) {
+    const { relaxed, start } = relaxations;
     this.key = key;
     this.meta = meta;
     this.sources = sources;
@@ -57,7 +57,7 @@ export class RegisterHistory {
     const judged = compiled.filter((operation) => operation !== null);
     const weak = sources.filter(({ kind, level }) => kind === 'get' && level !== 'lin');
     const foundByWeak = weak.map(({ found }) => this.values.intern(found ?? null));
-    keepUnexpired(judged, sources);
+    dropUnobservableTtls(judged, sources);
     this.operations = withoutUnnoticed(judged, foundByWeak);
     this.expires = this.operations.some(({ lifetime }) => lifetime < Number.POSITIVE_INFINITY);
     this.timed = this.expires || this.operations.some(({ certain, ret }) => !certain && ret < Number.POSITIVE_INFINITY);
@@ -190,7 +190,7 @@ function rankVersions(sources: readonly Operation[]): ReadonlyMap<string, number
 /**
  * Removes each TTL that would end after the last response in the history, because such an expiry cannot be observed.
  */
-function keepUnexpired(operations: readonly RegisterOperation[], sources: readonly Operation[]): void {
+function dropUnobservableTtls(operations: readonly RegisterOperation[], sources: readonly Operation[]): void {
   let end = Number.NEGATIVE_INFINITY;
   for (const { certain, ret } of sources) if (certain && ret > end) end = ret;
   for (const operation of operations) {

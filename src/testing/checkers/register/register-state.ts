@@ -61,17 +61,17 @@ export class RegisterState {
     if (this.#history.timed && operation.call > this.now) this.now = operation.call;
     if (operation.needs !== NONE && this.value === UNTOLD) this.value = operation.needs;
     if (operation.needs !== NONE && operation.needs !== this.value) return false;
-    if (operation.refused) return this.#refuse(operation);
-    if (operation.renews) return this.value !== ABSENT && this.#live(operation);
+    if (operation.refused) return this.#applyFailedCas(operation);
+    if (operation.renews) return this.value !== ABSENT && this.#setExpiry(operation);
     if (!operation.changes) return this.#observe(operation.version);
     if (operation.makes === ABSENT) return this.#remove(operation);
     if (operation.source.kind === 'incr') return this.#add(operation);
     if (operation.needsVersion > VERSION_ABSENT && !this.#hasVersion(operation.needsVersion)) return false;
-    return this.#live(operation) && this.#write(operation.makes, operation.version);
+    return this.#setExpiry(operation) && this.#write(operation.makes, operation.version);
   }
 
   /** Sets the current value's expiry time from the operation's TTL. */
-  #live({ lifetime }: RegisterOperation): true {
+  #setExpiry({ lifetime }: RegisterOperation): true {
     this.expiresAt = lifetime === Number.POSITIVE_INFINITY ? lifetime : this.now + lifetime;
     return true;
   }
@@ -82,16 +82,16 @@ export class RegisterState {
     this.#clear();
   }
 
-  #refuse(operation: RegisterOperation): boolean {
+  #applyFailedCas(operation: RegisterOperation): boolean {
     if (operation.needsPresence && this.value === ABSENT) return false;
-    return this.#observe(operation.version) && !this.#meets(operation);
+    return this.#observe(operation.version) && !this.#meetsCondition(operation);
   }
 
   /**
    * Returns true if the condition of a failed compare-and-set definitely holds in this state, so the operation cannot
    * have failed here.
    */
-  #meets({ refusedValue, refusedVersion }: RegisterOperation): boolean {
+  #meetsCondition({ refusedValue, refusedVersion }: RegisterOperation): boolean {
     if (refusedValue !== NONE && refusedValue !== this.value) return false;
     if (refusedVersion === NONE) return true;
     if (refusedVersion === VERSION_ABSENT) return this.value === ABSENT;
@@ -106,16 +106,16 @@ export class RegisterState {
     if (rank === NONE) return true;
     if (rank === VERSION_ABSENT && this.value === UNTOLD) this.value = ABSENT;
     if (rank === VERSION_ABSENT) return this.value === ABSENT;
-    if (this.value === ABSENT) return this.#raise(rank, rank >= this.newest);
+    if (this.value === ABSENT) return this.#raiseNewest(rank, rank >= this.newest);
     if (this.version !== NONE) return this.version === rank;
     this.version = rank;
-    return this.#raise(rank, rank > this.newest);
+    return this.#raiseNewest(rank, rank > this.newest);
   }
 
   #write(value: number, rank: number): boolean {
     this.value = value;
     this.version = rank;
-    return rank === NONE || this.#raise(rank, rank > this.newest);
+    return rank === NONE || this.#raiseNewest(rank, rank > this.newest);
   }
 
   #remove(operation: RegisterOperation): boolean {
@@ -123,7 +123,7 @@ export class RegisterState {
     if (!present && (operation.needsPresence || !operation.certain)) return false;
     this.#clear();
     const rank = operation.version;
-    return rank === NONE || this.#raise(rank, present ? rank > this.newest : rank >= this.newest);
+    return rank === NONE || this.#raiseNewest(rank, present ? rank > this.newest : rank >= this.newest);
   }
 
   /**
@@ -132,7 +132,7 @@ export class RegisterState {
    */
   #add(operation: RegisterOperation): boolean {
     const { values } = this.#history;
-    if (this.value === ABSENT) this.#live(operation);
+    if (this.value === ABSENT) this.#setExpiry(operation);
     if (this.value === UNTOLD)
       return this.#write(operation.makes === NONE ? UNTOLD : operation.makes, operation.version);
     const base = values.integerOf(this.value);
@@ -148,7 +148,7 @@ export class RegisterState {
     this.expiresAt = Number.POSITIVE_INFINITY;
   }
 
-  #raise(rank: number, legal: boolean): boolean {
+  #raiseNewest(rank: number, legal: boolean): boolean {
     if (legal) this.newest = rank;
     return legal;
   }

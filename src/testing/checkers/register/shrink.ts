@@ -30,17 +30,17 @@ export interface Core {
 const TRIAL_STEPS = 10_000;
 
 /** The number of operations in the first suffix of the history that is tried. Each further attempt doubles it. */
-const LEAST_WINDOW = 8;
+const WINDOW_LENGTH_MIN = 8;
 
 /**
  * Returns a small counterexample from a non-linearizable history.
  * @param effort The work budget. Shrinking stops early when it is exhausted.
  */
 export function shrink(history: RegisterHistory, effort: Effort): Core {
-  return new Shrinking(history, effort).run();
+  return new Shrinker(history, effort).run();
 }
 
-class Shrinking {
+class Shrinker {
   readonly #history: RegisterHistory;
   readonly #effort: Effort;
   /** The operations of the current counterexample, sorted by invocation time. */
@@ -57,8 +57,8 @@ class Shrinking {
   run(): Core {
     const last = this.#findEnd();
     this.#findWindow(last);
-    for (let size = this.#believed().length >>> 1; size >= 1; size >>>= 1) this.#relaxBlocks(size);
-    return { last, operations: this.#withWriters(this.#believed()), anyStart: this.#start !== null };
+    for (let size = this.#unrelaxed().length >>> 1; size >= 1; size >>>= 1) this.#relaxBlocks(size);
+    return { last, operations: this.#withWriters(this.#unrelaxed()), anyStart: this.#start !== null };
   }
 
   /**
@@ -94,7 +94,7 @@ class Shrinking {
 
   #findWindow(last: RegisterOperation): void {
     const start = this.#operations.some(({ source }) => source.ttl !== undefined) ? 'any expiring' : 'any';
-    for (let length = LEAST_WINDOW; length < this.#operations.length; length *= 2) {
+    for (let length = WINDOW_LENGTH_MIN; length < this.#operations.length; length *= 2) {
       const from = (this.#operations.at(-length) as RegisterOperation).call;
       const window = this.#operations.filter(({ ret }) => ret >= from);
       const relaxed = sourcesOf(window.filter(({ call, ret }) => call < from || ret > last.ret));
@@ -107,11 +107,11 @@ class Shrinking {
   }
 
   #relaxBlocks(size: number): void {
-    const believed = this.#believed();
-    for (let at = 0; at < believed.length; at += size) {
-      const relaxed = new Set([...this.#relaxed, ...believed.slice(at, at + size)]);
-      const doubts: Doubts = this.#start === null ? { relaxed } : { relaxed, start: this.#start };
-      if (this.#fails(this.#operations, doubts)) this.#relaxed = relaxed;
+    const unrelaxed = this.#unrelaxed();
+    for (let at = 0; at < unrelaxed.length; at += size) {
+      const relaxed = new Set([...this.#relaxed, ...unrelaxed.slice(at, at + size)]);
+      const relaxations: Doubts = this.#start === null ? { relaxed } : { relaxed, start: this.#start };
+      if (this.#fails(this.#operations, relaxations)) this.#relaxed = relaxed;
     }
   }
 
@@ -119,19 +119,19 @@ class Shrinking {
    * Returns true if a short search proves the operations non-linearizable. Returns false if the search is undecided or
    * the budget is exhausted.
    */
-  #fails(operations: readonly RegisterOperation[], doubts: Doubts): boolean {
+  #fails(operations: readonly RegisterOperation[], relaxations: Doubts): boolean {
     if (!this.#effort.mayShrink) return false;
     const { key, meta } = this.#history;
     const sources = operations.map(({ source }) => source);
     const { verdict, steps } = searchOrder(
-      new RegisterHistory(key, sources, meta, doubts),
+      new RegisterHistory(key, sources, meta, relaxations),
       TRIAL_STEPS + sources.length,
     );
     this.#effort.spendShrinking(steps + sources.length);
     return verdict === 'violation';
   }
 
-  #believed(): readonly Operation[] {
+  #unrelaxed(): readonly Operation[] {
     return this.#operations.map(({ source }) => source).filter((operation) => !this.#relaxed.has(operation));
   }
 

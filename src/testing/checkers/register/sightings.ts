@@ -44,15 +44,15 @@ export function checkSightings(history: RegisterHistory, findings: Findings): vo
   ]) {
     const same = byRank.get(sighting.rank);
     if (same === undefined) byRank.set(sighting.rank, sighting);
-    else complainOfVersion(same, sighting, findings);
+    else reportVersionConflict(same, sighting, findings);
     if (!once.has(history.values.intern(sighting.value))) continue;
     const twin = byValue.get(sighting.value);
     if (twin === undefined) byValue.set(sighting.value, sighting);
-    else complainOfValue(twin, sighting, findings);
+    else reportDoubledWrite(twin, sighting, findings);
   }
 }
 
-function complainOfVersion(a: Sighting, b: Sighting, findings: Findings): void {
+function reportVersionConflict(a: Sighting, b: Sighting, findings: Findings): void {
   const proof = [a.operation, b.operation];
   const names = `${nameOf(a.operation)} and ${nameOf(b.operation)}`;
   const version = `version ${a.operation.version}`;
@@ -70,7 +70,7 @@ function complainOfVersion(a: Sighting, b: Sighting, findings: Findings): void {
  * Reports a write that was applied twice, if a value that was written only once was observed with two different
  * versions.
  */
-function complainOfValue(a: Sighting, b: Sighting, findings: Findings): void {
+function reportDoubledWrite(a: Sighting, b: Sighting, findings: Findings): void {
   if (a.rank === b.rank) return;
   findings.add(
     'doubled-write',

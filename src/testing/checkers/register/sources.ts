@@ -43,9 +43,9 @@ export function checkSources(history: RegisterHistory, findings: Findings): void
     if (!observer.certain || observer.needs === NONE || isComputed(history, observer.needs)) continue;
     const overwrite = writes.before(observer.call);
     const source = sources.get(observer.needs)?.upTo(observer.ret);
-    if (source === undefined) findings.add(...nameMissing(history, observer, overwrite));
+    if (source === undefined) findings.add(...describeMissing(history, observer, overwrite));
     else if (overwrite !== undefined && source.until < overwrite.call) {
-      findings.add(...nameOverwritten(history, observer, source, overwrite));
+      findings.add(...describeOverwritten(history, observer, source, overwrite));
     }
   }
 }
@@ -85,12 +85,12 @@ function indexSources(history: RegisterHistory): SourcesByValue {
 type Breach = [rule: Rule, operations: readonly Operation[], why: string];
 
 /** Describes the violation for a read of a value that no write could have produced before the read completed. */
-function nameMissing(
+function describeMissing(
   history: RegisterHistory,
   observer: RegisterOperation,
   overwrite: RegisterOperation | undefined,
 ): Breach {
-  if (observer.needs === ABSENT) return nameLost(history, observer, overwrite);
+  if (observer.needs === ABSENT) return describeLostWrite(history, observer, overwrite);
   const value = history.values.valueOf(observer.needs);
   const [rule, culprit, why] = explainMissing(history.sources, value, observer.source);
   return [rule, culprit === null ? [observer.source] : [culprit, observer.source], why];
@@ -127,13 +127,13 @@ function writtenBy({ kind, value, found }: Operation): Value | undefined {
   return kind === 'incr' ? found : undefined;
 }
 
-function nameOverwritten(
+function describeOverwritten(
   history: RegisterHistory,
   observer: RegisterOperation,
   source: Source,
   overwrite: RegisterOperation,
 ): Breach {
-  if (observer.needs === ABSENT) return nameLost(history, observer, overwrite);
+  if (observer.needs === ABSENT) return describeLostWrite(history, observer, overwrite);
   const { kind } = observer.source;
   const deleted = overwrite.makes === ABSENT;
   const stale = deleted ? 'resurrected-delete' : 'stale-read';
@@ -153,7 +153,7 @@ function nameOverwritten(
  * Describes the violation for an operation that found the key missing although it had been written and nothing could
  * have removed it.
  */
-function nameLost(
+function describeLostWrite(
   history: RegisterHistory,
   observer: RegisterOperation,
   overwrite: RegisterOperation | undefined,

@@ -13,13 +13,13 @@ export function checkUpdates(history: RegisterHistory, findings: Findings): void
   const updates = history.operations.filter(({ certain, source }) => certain && source.kind === 'cas');
   const succeeded = updates.filter(({ changes }) => changes);
   for (const [version, group] of groupBy(succeeded, ({ needsVersion }) => needsVersion)) {
-    if (version > VERSION_ABSENT) complain(group, 1, `version ${group[0]?.source.expectedVersion}`, findings);
+    if (version > VERSION_ABSENT) reportLostUpdates(group, 1, `version ${group[0]?.source.expectedVersion}`, findings);
   }
   if (history.dynamic) return;
   const writes = countWrites(history);
   for (const [value, group] of groupBy(succeeded, ({ needs }) => needs)) {
     if (value === NONE || value === ABSENT) continue;
-    complain(group, writes.get(value) ?? 0, show(history.values.valueOf(value)), findings);
+    reportLostUpdates(group, writes.get(value) ?? 0, show(history.values.valueOf(value)), findings);
   }
 }
 
@@ -30,7 +30,12 @@ function countWrites(history: RegisterHistory): ReadonlyMap<number, number> {
   return writes;
 }
 
-function complain(group: readonly RegisterOperation[], states: number, what: string, findings: Findings): void {
+function reportLostUpdates(
+  group: readonly RegisterOperation[],
+  states: number,
+  what: string,
+  findings: Findings,
+): void {
   // A value that was never written is a different violation, which `checkSources` reports.
   if (states === 0) return;
   for (let i = states; i < group.length; i++) {

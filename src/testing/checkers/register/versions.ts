@@ -55,11 +55,11 @@ function checkConditions(history: RegisterHistory, findings: Findings): void {
     const { certain, changes, needsVersion, version } = operation;
     if (!certain || !changes || needsVersion <= VERSION_ABSENT || version === NONE) continue;
     const between = index.before(version);
-    if (between !== undefined && between.rank > needsVersion) complain(operation, between, findings);
+    if (between !== undefined && between.rank > needsVersion) reportSkippedVersion(operation, between, findings);
   }
 }
 
-function complain({ source }: RegisterOperation, between: Sighting, findings: Findings): void {
+function reportSkippedVersion({ source }: RegisterOperation, between: Sighting, findings: Findings): void {
   findings.add(
     'cas-wrong-match',
     [between.operation, source],

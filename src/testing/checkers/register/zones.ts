@@ -32,10 +32,10 @@ export function checkZones(history: RegisterHistory, findings: Findings): void {
   const zones = zonesOf(history).sort((a, b) => order(a.first.ret, b.first.ret));
   let longest: Zone | null = null;
   for (const zone of zones) {
-    if (longest !== null && zone.first.ret < longest.last.call) complainOfOverlap(history, longest, zone, findings);
+    if (longest !== null && zone.first.ret < longest.last.call) reportOverlap(history, longest, zone, findings);
     if (longest === null || zone.last.call > longest.last.call) longest = zone;
   }
-  checkInsides(history, zones, findings);
+  checkOperationsInZones(history, zones, findings);
 }
 
 /** Returns the non-empty intervals (zones) in which the key must hold a value that was written only once. */
@@ -78,7 +78,7 @@ export function writtenOnce(history: RegisterHistory): ReadonlySet<number> {
   return once;
 }
 
-function checkInsides(history: RegisterHistory, zones: readonly Zone[], findings: Findings): void {
+function checkOperationsInZones(history: RegisterHistory, zones: readonly Zone[], findings: Findings): void {
   const index = new PrefixBest(
     zones,
     ({ first }) => first.ret,
@@ -87,8 +87,8 @@ function checkInsides(history: RegisterHistory, zones: readonly Zone[], findings
   for (const operation of history.operations) {
     if (!operation.certain) continue;
     const zone = index.before(operation.call);
-    if (zone === undefined || zone.last.call <= operation.ret || !isElsewhere(operation, zone.value)) continue;
-    const rule = nameInside(operation, zone);
+    if (zone === undefined || zone.last.call <= operation.ret || !contradictsValue(operation, zone.value)) continue;
+    const rule = ruleForConflict(operation, zone);
     const value = show(history.values.valueOf(zone.value));
     findings.add(
       rule,
@@ -100,7 +100,7 @@ function checkInsides(history: RegisterHistory, zones: readonly Zone[], findings
 }
 
 /** Returns true if the operation proves that the key did not hold `value` immediately before or after it. */
-function isElsewhere(
+function contradictsValue(
   { needs, makes, refused, refusedValue, refusedVersion }: RegisterOperation,
   value: number,
 ): boolean {
@@ -108,7 +108,10 @@ function isElsewhere(
   return (needs !== NONE && needs !== value) || (makes !== NONE && makes !== value);
 }
 
-function nameInside({ source, changes, refused, needs, makes }: RegisterOperation, { value, first, last }: Zone): Rule {
+function ruleForConflict(
+  { source, changes, refused, needs, makes }: RegisterOperation,
+  { value, first, last }: Zone,
+): Rule {
   const lastIsUpdate = last.source.kind === 'cas' && last.changes;
   if (refused) return 'cas-wrong-refusal';
   if (source.kind === 'cas' && needs !== NONE && needs !== value) return 'cas-wrong-match';
@@ -118,7 +121,7 @@ function nameInside({ source, changes, refused, needs, makes }: RegisterOperatio
   return makes === ABSENT ? 'resurrected-delete' : 'stale-read';
 }
 
-function complainOfOverlap(history: RegisterHistory, a: Zone, b: Zone, findings: Findings): void {
+function reportOverlap(history: RegisterHistory, a: Zone, b: Zone, findings: Findings): void {
   const [one, other] = [show(history.values.valueOf(a.value)), show(history.values.valueOf(b.value))];
   findings.add(
     'stale-read',

@@ -96,7 +96,7 @@ function checkGrowth(reads: readonly Read[], additions: ReadonlyMap<string, Addi
   for (const read of bySize) {
     if (smaller !== null) checkContains(read, smaller, findings);
     const latest = latestCall(read, floor, additions);
-    if (latest.call > read.operation.ret) complainOfFloor(read, latest, findings);
+    if (latest.call > read.operation.ret) reportReadOrder(read, latest, findings);
     checkComplete(read, latest, done, findings);
     floor = latest;
     smaller = read;
@@ -121,7 +121,7 @@ function latestCall(read: Read, floor: Operation | null, additions: ReadonlyMap<
   return latest;
 }
 
-function complainOfFloor(read: Read, latest: Operation, findings: Findings): void {
+function reportReadOrder(read: Read, latest: Operation, findings: Findings): void {
   const why = `${nameOf(read.operation)} completed before ${nameOf(latest)} was sent, but its result requires the opposite order.`;
   findings.add('vanished-element', [read.operation, latest], why);
 }
