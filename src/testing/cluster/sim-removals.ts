@@ -9,8 +9,8 @@ import type { Node } from '../../node/node.ts';
 import type { SimCluster } from './sim-cluster.ts';
 
 /**
- * The average number of polls until a member is removed. `POLLS_PER_CANCELLATION` is the average number of polls until a
- * pending removal is cancelled.
+ * The average number of polls until a member is removed. `POLLS_PER_CANCELLATION` is the average number of polls until
+ * a pending removal is cancelled.
  */
 const POLLS_PER_REMOVAL = 15;
 const POLLS_PER_CANCELLATION = 10;

@@ -27,8 +27,8 @@ export type DiskDamage = 'flip' | 'misdirect';
 /** The size of a disk sector, which is written atomically. */
 const SECTOR_BYTES = 512;
 /**
- * The probability that a disk operation interrupted by a crash has no effect. `COMPLETION_PROBABILITY` is the probability that
- * it completes.
+ * The probability that a disk operation interrupted by a crash has no effect. `COMPLETION_PROBABILITY` is the
+ * probability that it completes.
  */
 const NO_EFFECT_PROBABILITY = 0.3;
 const COMPLETION_PROBABILITY = 0.3;

@@ -97,7 +97,10 @@ export class SimNetwork implements ConnectionNet {
     this.#listeners.set(address, { process, accept });
   }
 
-  /** Makes `address` a load balancer. Each connection to it goes to the next of `backends`, whether or not that node is up. */
+  /**
+   * Makes `address` a round-robin load balancer. Each connection goes to the next address in `backends`, even if that
+   * node is down.
+   */
   balance(address: string, backends: () => readonly string[]): void {
     let turn = 0;
     this.#balancers.set(address, () => {
