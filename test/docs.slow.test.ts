@@ -40,7 +40,10 @@ function linesIn(text: string, language: string, start: string): string[] {
   return blocks(text, language).flatMap((block) => block.split('\n').filter((line) => line.startsWith(start)));
 }
 
-/** The `keyval` commands of a page, except those that need a password, a cluster with TLS, or a lock held by the caller. */
+/**
+ * The `keyval` commands of a page, except those that need a password, a cluster with TLS, or a lock held by the caller.
+ * examples/security-pages.slow.test.ts runs the commands of users.md and tls.md.
+ */
 function commandsIn(text: string): string[] {
   const lines = ['keyval ', 'npx --offline keyval '].flatMap((start) => linesIn(text, 'sh', start));
   return lines.filter((line) => !/^keyval user |keyvals:|^keyval (?!lock ).*KEYVAL_FENCE/.test(line));

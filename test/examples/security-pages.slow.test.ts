@@ -1,0 +1,110 @@
+/**
+ * Runs the shell commands of users.md and tls.md with the installed package. docs.slow.test.ts skips these commands,
+ * because they need a password or their own cluster. Only the addresses are adapted: the example hosts become loopback
+ * addresses, and the default port becomes a port that no other test uses.
+ */
+import { execFile, spawn } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { once } from 'node:events';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { promisify } from 'node:util';
+import test, { type ExecutionContext } from 'ava';
+import { connect } from '../../src/index.ts';
+import { commandEnvironment, install, publishedFiles } from '../helpers/installed-package.ts';
+import { codeBlocks } from '../helpers/manual.ts';
+import { needs } from '../helpers/needs.ts';
+
+const USERS_PORT = 26_410;
+const TLS_PORT = 26_411;
+let installation = '';
+
+test.before('install the package', async () => {
+  installation = install(await publishedFiles());
+});
+
+test.after.always('remove the package', () => rmSync(installation, { recursive: true, force: true }));
+
+function shellBlocks(page: string): string[] {
+  return codeBlocks(page)
+    .filter(({ language }) => language === 'sh')
+    .map(({ code }) => code);
+}
+
+/** Returns the options for a shell that finds the installed commands and inherits no keyval settings. */
+function shellOptions(cwd: string, variables: NodeJS.ProcessEnv = {}): { cwd: string; env: NodeJS.ProcessEnv } {
+  const inherited = Object.entries(commandEnvironment(installation)).filter(([name]) => !name.startsWith('KEYVAL_'));
+  return { cwd, env: { ...Object.fromEntries(inherited), ...variables } };
+}
+
+/** Runs a script to its end and returns its standard output. Rejects if the script fails. */
+async function runScript(script: string, cwd: string): Promise<string> {
+  const { stdout } = await promisify(execFile)('sh', ['-c', script], { ...shellOptions(cwd), timeout: 60_000 });
+  return stdout;
+}
+
+/** Runs a script whose last command is `keyval-node`, and resolves when the node serves. The node ends with the test. */
+async function startScript(
+  t: ExecutionContext,
+  script: string,
+  options: ReturnType<typeof shellOptions>,
+  input = '',
+): Promise<void> {
+  // The shell gets its own process group, so that one signal also reaches the node.
+  const shell = spawn('sh', ['-c', script], { ...options, detached: true });
+  const closed = once(shell, 'close');
+  const isRunning = (): boolean => shell.exitCode === null && shell.signalCode === null;
+  t.teardown(async () => {
+    if (isRunning()) process.kill(-(shell.pid as number), 'SIGKILL');
+    await closed;
+  });
+  let output = '';
+  for (const stream of [shell.stdout, shell.stderr]) stream.on('data', (chunk) => (output += chunk));
+  shell.stdin.on('error', () => undefined).end(input);
+  while (!output.includes('"msg":"serving"')) {
+    if (!isRunning()) throw new Error(`the script ended before the node was serving:\n${output}`);
+    await sleep(50);
+  }
+}
+
+test.serial('users.md: the commands start a node whose users have the listed permissions', async (t) => {
+  const [script = '', ...others] = shellBlocks('docs/operations/users.md');
+  t.deepEqual(others, []);
+  const cwd = mkdtempSync(join(installation, 'users-'));
+  writeFileSync(join(cwd, 'ops-password'), 'password-of-ops\n');
+  await startScript(t, script, shellOptions(cwd, { KEYVAL_PORT_NUMBER: `${USERS_PORT}` }), 'password-of-shop\n');
+
+  await using shop = await connect(`keyval://shop:password-of-shop@127.0.0.1:${USERS_PORT}`);
+  await shop.put('shop/cart', 'full');
+  await shop.withLock('shop/cart', () => undefined);
+  await t.notThrowsAsync(shop.get('prices/tea'));
+  await t.throwsAsync(shop.put('prices/tea', '0'), { code: 'KV_FORBIDDEN' });
+
+  await using ops = await connect(`keyval://ops:password-of-ops@127.0.0.1:${USERS_PORT}`);
+  t.is(String(await ops.get('shop/cart')), 'full');
+  await t.notThrowsAsync(ops.connections());
+  await t.throwsAsync(ops.put('shop/cart', 'empty'), { code: 'KV_FORBIDDEN' });
+});
+
+needs('curl').serial('tls.md: the commands start a cluster that keyval and curl reach over TLS', async (t) => {
+  const [init = '', start = '', check = '', ...others] = shellBlocks('docs/operations/tls.md').map((script) =>
+    script.replaceAll('10.0.0.', '127.0.0.').replaceAll(/(:\/\/[\d.]+)(:6234)?/g, `$1:${TLS_PORT}`),
+  );
+  t.deepEqual(others, []);
+  const cwd = mkdtempSync(join(installation, 'tls-'));
+  writeFileSync(join(cwd, 'secret'), randomBytes(32).toString('base64'));
+  await runScript(init, cwd);
+
+  // All three addresses belong to this machine, so each node must be given its own.
+  await Promise.all(
+    ['127.0.0.1', '127.0.0.2', '127.0.0.3'].map((host) => {
+      const options = shellOptions(cwd, { KEYVAL_LISTEN: host, KEYVAL_PORT_NUMBER: `${TLS_PORT}` });
+      return startScript(t, start.replaceAll('node-127.0.0.1', `node-${host}`), options);
+    }),
+  );
+
+  const output = await runScript(check, cwd);
+  for (const host of [1, 2, 3]) t.true(output.includes(`127.0.0.${host}:${TLS_PORT}`), output);
+  t.regex(output, /\{"status":"ok"\}\s*$/);
+});
