@@ -1,9 +1,16 @@
 /** The pages about the protocol, taken apart: their tables by heading, their byte-by-byte examples. */
 import { readFileSync } from 'node:fs';
 
-const text = ['protocol', 'protocol-between-nodes']
-  .map((name) => readFileSync(new URL(`../../docs/reference/${name}.md`, import.meta.url), 'utf8'))
-  .join('\n');
+function readPage(name: string): string {
+  return readFileSync(new URL(`../../docs/reference/${name}.md`, import.meta.url), 'utf8');
+}
+
+const text = ['protocol', 'protocol-between-nodes'].map(readPage).join('\n');
+
+/** Returns the error codes that have a table row in errors.md, to which the protocol page links for their meanings. */
+export function errorPageCodes(): Set<string> {
+  return new Set(readPage('errors').match(/(?<=^\| `)KV_\w+(?=` \|)/gm));
+}
 
 export interface Table {
   /** The heading it stands under. */

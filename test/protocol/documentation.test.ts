@@ -10,7 +10,11 @@ import * as loading from '../../src/protocol/load-codec.ts';
 import * as opcodes from '../../src/protocol/opcode.ts';
 import { WriteKind } from '../../src/protocol/operations.ts';
 import * as peer from '../../src/protocol/peer-codec.ts';
+import { VINE_KEY, VINE_KEY_LENGTH } from '../../src/protocol/vine-codec.ts';
 import {
+  LOCK_DELAY,
+  LOCK_FLOW,
+  LOCK_LABEL,
   WRITE_ATTACH_EPOCH,
   WRITE_EPOCH,
   WRITE_FLAGS,
@@ -22,21 +26,35 @@ import {
 } from '../../src/protocol/write.ts';
 import { EntryKind } from '../../src/replication/entry-kind.ts';
 import { decodeOne } from '../helpers/decode.ts';
-import { example, headings, numberIn, type Table, tables, tableUnder, unquoted } from '../helpers/protocol-document.ts';
+import {
+  errorPageCodes,
+  example,
+  headings,
+  numberIn,
+  type Table,
+  tables,
+  tableUnder,
+  unquoted,
+} from '../helpers/protocol-document.ts';
 import { ScriptedNode } from '../helpers/scripted-node.ts';
 
-test('the table of errors is that of the code', (t) => {
-  const documented = tableUnder('FAIL', 1).rows.map(([code = '', number = '', retryable, outcome, meaning]) => ({
-    code: unquoted(code),
-    wire: numberIn(number),
-    retryable: retryable === 'yes',
-    outcome: outcome === 'unknown' ? 'unknown' : 'not-done',
-    meaning,
-  }));
-  const known = Object.entries(codes).map(([code, { wire, retryable, outcome, meaning }]) => {
-    return { code, wire, retryable, outcome, meaning };
-  });
-  t.deepEqual(documented, known);
+test('the documented error numbers match the code', (t) => {
+  t.deepEqual(
+    tableUnder('FAIL', 1).rows.map(([code = '', number = '']) => [unquoted(code), numberIn(number)]),
+    Object.entries(codes).map(([code, { wire }]) => [code, wire]),
+  );
+});
+
+// docs.slow.test.ts compares the other columns of that page with the code.
+test('errors.md describes every error code, and no other', (t) => {
+  t.deepEqual(errorPageCodes(), new Set(Object.keys(codes)));
+});
+
+test('the titles and HELO state the current protocol version', (t) => {
+  t.true(headings.includes(`Client protocol, version ${limits.PROTOCOL_VERSION}`));
+  t.true(headings.includes(`Protocol between nodes, version ${limits.PROTOCOL_VERSION}`));
+  const [, , , meaning = ''] = tableUnder('HELO').rows.find(([, field]) => field === 'version') ?? [];
+  t.regex(meaning, new RegExp(`currently ${limits.PROTOCOL_VERSION}\\.`));
 });
 
 test('every limit of the wire is documented with its value', (t) => {
@@ -52,7 +70,7 @@ const known = Object.entries(opcodes).flatMap(([name, opcode]) => (typeof opcode
 
 test('every opcode is documented, and no other', (t) => {
   const ofHeadings = headings.filter((heading) => /^[A-Z]{4}$/.test(heading));
-  const ofTables = ['Requests', 'Asking the node', 'Writes'].flatMap((heading) => opcodesIn(tables, heading));
+  const ofTables = ['Requests', 'Status and administration', 'Writes'].flatMap((heading) => opcodesIn(tables, heading));
   t.deepEqual([...new Set([...ofHeadings, ...ofTables])].sort(), known.sort());
 });
 
@@ -86,12 +104,17 @@ const places: readonly [heading: string, field: string, at: number][] = [
   ['GETK', 'key', client.READ_KEY],
   ['Writes', 'attachment', WRITE_ATTACH_EPOCH],
   ['Writes', 'sequence', WRITE_SEQUENCE],
-  ['Writes', 'mark', WRITE_LOWEST_UNANSWERED],
+  ['Writes', 'watermark', WRITE_LOWEST_UNANSWERED],
   ['Writes', 'flags', WRITE_FLAGS],
   ['Writes', 'span', WRITE_SPAN],
   ['Writes', 'revision', WRITE_EPOCH],
   ['Writes', 'key length', WRITE_KEY_LENGTH],
   ['Writes', 'key', WRITE_KEY],
+  ['Acquiring a lock', 'flow', LOCK_FLOW],
+  ['Acquiring a lock', 'delay', LOCK_DELAY],
+  ['Acquiring a lock', 'label', LOCK_LABEL],
+  ['Gossip', 'key length', VINE_KEY_LENGTH],
+  ['Gossip', 'key', VINE_KEY],
   ['ATCH', 'partition', client.ATTACH_PARTITION],
   ['ATCH', 'session', client.ATTACH_SESSION],
   ['ATCH', 'lease', client.ATTACH_LEASE],
