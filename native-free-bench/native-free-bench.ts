@@ -15,23 +15,23 @@ const SIZES = [16, 64, 256, KIB, 4 * KIB, 16 * KIB, 64 * KIB, 256 * KIB, KIB * K
 await runTool(
   {
     name: 'native-free-bench',
-    about: 'What native add-ons are worth to WebSocket frames, and to keyval itself.',
+    about: 'Measures how much native add-ons speed up WebSocket framing and keyval itself.',
     options: {
-      sizes: wholes('bytes of a WebSocket payload or a keyval value', SIZES, 64 * KIB * KIB),
-      keys: whole("keys in the tables of keyval's own paths", 100_000, 1, 1_000_000),
-      seconds: decimal('measured time of each path, size and round', 0.15),
-      rounds: whole('processes of each mode, in turn', 5),
-      json: flag('the figures as JSON instead of tables'),
+      sizes: wholes('sizes of WebSocket payloads and keyval values, in bytes', SIZES, 64 * KIB * KIB),
+      keys: whole('number of keys in the key table benchmarks', 100_000, 1, 1_000_000),
+      seconds: decimal('measurement time per code path, size and round', 0.15),
+      rounds: whole('number of rounds; each starts one process per mode', 5),
+      json: flag('print JSON instead of tables'),
       suite: flag(
-        'no measurement: runs all tests, or those of the files, with --no-addons in every process and thread',
+        'instead of measuring, run all tests (or the given files) with --no-addons in every process and thread',
       ),
     },
     operands: '[FILE…]',
-    notes: `Fails when a mode is not what it says: bufferutil not loaded in the first, loaded in the second, any add-on in the third.
-Exit codes: 0 done; 1 failed, or a mode was not what it says; 2 wrong options.`,
+    notes: `The three modes are: with bufferutil, without bufferutil, and without any add-on.
+Exit codes: 0 success; 1 failure, or the loaded add-ons did not match the mode; 2 invalid options.`,
   },
   async ({ suite, rounds, json, ...question }, files) => {
-    if (files.length > 0 && !suite) throw usage(`'${files[0]}': files go with --suite`);
+    if (files.length > 0 && !suite) throw usage(`unexpected argument '${files[0]}'; test files require --suite`);
     if (suite) {
       const outcome = await runSuite(files, 'inherit');
       const { isGood, text } = verdictOf(outcome);

@@ -41,16 +41,16 @@ function toJson(verdict: Verdict): unknown {
 await runTool(
   {
     name: 'judge',
-    about: 'Judges client histories (format kvh/1) and says why one is wrong.',
+    about: 'Checks client histories (format kvh/1) for linearizability, and explains each violation.',
     options: {
-      json: flag('one JSON object for each file'),
-      maxSteps: whole('give up a search after so many steps taken back (undecided, exit code 3)', null, 0),
+      json: flag('print one JSON object per file'),
+      maxSteps: whole('give up a search after this many backtracking steps (undecided, exit code 3)', null, 0),
     },
     operands: 'FILE…',
-    notes: 'Exit codes: 0 linearizable; 1 not; 2 a wrong option or a malformed file; 3 undecided.',
+    notes: 'Exit codes: 0 linearizable; 1 not linearizable; 2 invalid options or a malformed file; 3 undecided.',
   },
   async (options, files) => {
-    if (files.length === 0) throw usage('name at least one history');
+    if (files.length === 0) throw usage('specify at least one history file');
     const codes = files.map((file) => judgeFile(file, options));
     return gravest.find((code) => codes.includes(code)) ?? ExitCode.linearizable;
   },

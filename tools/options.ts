@@ -61,7 +61,7 @@ export function decimal<S extends Standard>(what: string, standard: S, most = 1e
     const number = /^\d+(?:\.\d+)?$/.test(given) ? Number(given) : Number.NaN;
     if (number <= most && (least === undefined ? number > 0 : number >= least)) return number;
     throw usage(
-      `--${name} is a number ${least === undefined ? 'above 0' : `from ${least}`} to ${most}, not '${given}'`,
+      `--${name} must be a number ${least === undefined ? 'above 0 and at most' : `from ${least} to`} ${most}, got '${given}'`,
     );
   };
   return { shown: shown(what, standard), read };
@@ -72,7 +72,7 @@ export function bytes(what: string, standard: number, most: number): Option<numb
   const read = (values: Values, name: string): number => {
     const given = values.byteSize(name) ?? standard;
     if (given >= 1 && given <= most) return given;
-    throw usage(`--${name} is from 1 to ${most}, not ${given}`);
+    throw usage(`--${name} must be from 1 to ${most} bytes, got ${given}`);
   };
   return { shown: shown(what, standard), read };
 }
@@ -105,10 +105,13 @@ export function someOf<T extends string>(
     if (given.includes('all')) return choices;
     const strange = given.find((one) => !choices.some((choice) => choice === one));
     if (strange === undefined) return choices.filter((choice) => given.includes(choice));
-    throw usage(`--${name}: there is no '${strange}'; there are ${choices.join(', ')}`);
+    throw usage(`--${name} must list one or more of ${choices.join(', ')}, got '${strange}'`);
   };
   return {
-    shown: valued(`${what}, with commas: ${choices.join(', ')}`, standard === choices ? 'all' : standard.join(',')),
+    shown: valued(
+      `${what} (comma-separated): ${choices.join(', ')}`,
+      standard === choices ? 'all' : standard.join(','),
+    ),
     read,
   };
 }
@@ -120,7 +123,7 @@ export function wholes(what: string, standard: readonly number[], most: number):
       values.list(name)?.map((one) => new Values({ _: [], [name]: one }).whole(name, 1, most) as number) ?? standard
     );
   };
-  return { shown: valued(what, standard.join(',')), read };
+  return { shown: valued(`${what} (comma-separated)`, standard.join(',')), read };
 }
 
 function shown(what: string, standard: Standard): CommandOption {

@@ -17,7 +17,7 @@ if (!isInstalled()) {
   install();
   if (!hasNode()) {
     fail(
-      'The package "node", which brings the Node.js that keyval is developed with, is incomplete: npm did not run its ' +
+      'The package "node", which provides the Node.js version that keyval uses, is incomplete: npm did not run its ' +
         'install script. Check `npm config get ignore-scripts`, then try again.',
     );
   }
@@ -55,10 +55,10 @@ function hasNode() {
 }
 
 function install() {
-  console.log('Installing the packages of package-lock.json …');
+  console.log('Installing dependencies from package-lock.json …');
   const command = existsSync(lockFile) ? 'ci' : 'install';
   const { status, signal, error } = npm([command, '--include=dev', '--loglevel=error']);
-  if (error) fail(`npm cannot be run: ${error.message}`);
+  if (error) fail(`Cannot run npm: ${error.message}`);
   if (status !== 0) fail(`npm ${command} failed (${signal ?? `exit code ${status}`}).`, status ?? 1);
 }
 

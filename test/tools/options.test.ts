@@ -50,10 +50,10 @@ test('what is given is read', async (t) => {
 for (const [line, message] of [
   ['--up-to 0', /^--up-to must be an integer from 1 to 99, got '0'$/],
   ['--up-to', /^--up-to needs a value$/],
-  ['--share 0', /^--share is a number above 0 to 1, not '0'$/],
-  ['--zipf -1', /^--zipf is a number from 0 to 10, not '-1'$/],
+  ['--share 0', /^--share must be a number above 0 and at most 1, got '0'$/],
+  ['--zipf -1', /^--zipf must be a number from 0 to 10, got '-1'$/],
   ['--form xml', /^--form must be one of md, json, got 'xml'$/],
-  ['--only odd,old', /^--only: there is no 'old'; there are odd, even, prime$/],
+  ['--only odd,old', /^--only must list one or more of odd, even, prime, got 'old'$/],
   ['--sizes 1,x', /^--sizes must be an integer from 1 to 1000, got 'x'$/],
   ['--upto 3', /^unknown option --upto; did you mean --up-to\?$/],
   ['7', /^unexpected argument '7'; see npm run sums -- --help$/],

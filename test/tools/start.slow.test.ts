@@ -72,7 +72,7 @@ test.serial('a key outlives a restart, which says that locks may wait; tokens gr
 
   const second = npmStart(t, args);
   await second.served();
-  t.regex(second.output, /This is a restart: .* locks wait for up to 2 s/);
+  t.regex(second.output, /This is a restart: .* lock requests wait for up to 2 s/);
   await using after = await connect(`keyval://127.0.0.1:${port}`, { leaseMs: 2000 });
   t.is(await after.get('greeting'), 'hello');
   t.true((await after.lock('job')).token > token);
@@ -97,11 +97,11 @@ test.serial('when a node is killed, the others keep serving and the node is rest
   await Promise.all(keys.map((key) => client.put(key, 'before')));
 
   process.kill(run.nodePid(victim), 'SIGKILL');
-  await run.printed(`Node ${victim} ended with signal SIGKILL. Restarting it in 5 s.`);
+  await run.printed(`Node ${victim} exited with signal SIGKILL. Restarting it in 5 s.`);
   for (const key of keys) t.is(await client.get(key), 'before');
   await client.close();
 
-  await run.printed(`Node ${victim} serves again as process `);
+  await run.printed(`Node ${victim} is ready again as process `);
   const throughVictim = await connect([victim], { timeoutMs: 30_000 });
   t.is(await throughVictim.get('key-0'), 'before');
   await throughVictim.close();

@@ -21,25 +21,27 @@ const TRIALS = 2;
 await runTool(
   {
     name: 'bench',
-    about: 'How fast three nodes and a client on this machine are, in turn with a raw echo.',
+    about: 'Measures the throughput and latency of three local nodes, compared with a raw TCP echo server.',
     options: {
-      seconds: decimal('measured time of each slice', 1),
-      warmUp: decimal('seconds that each contender tries each case, twice, before it counts', 4),
-      pairs: whole('slices of each contender and case', 5),
+      seconds: decimal('duration of each sample', 1),
+      warmUp: decimal('duration in seconds of each of the two warm-up runs per system and case', 4),
+      pairs: whole('number of samples per system and case', 5),
       cases: someOf(
-        'only these',
+        'cases to run',
         cases.map(({ name }) => name),
       ),
-      keys: whole('keys stored before', 100_000, 1, 10_000_000),
-      port: whole('port of the nodes; the next free one is taken', 26_234, 1, 65_000),
-      against: text('another checkout, with its dependencies: measured in turn with this one, nodes and client', null),
-      tls: flag('also three nodes and a client that speak TLS, measured in turn with those that do not'),
-      peers: flag('also Redis through ioredis, and redlock, on servers that it starts, and only what these can do'),
+      keys: whole('number of keys to store before measuring', 100_000, 1, 10_000_000),
+      port: whole('the first port to try', 26_234, 1, 65_000),
+      against: text('path of another checkout, with its dependencies installed, to compare with this one', null),
+      tls: flag('also measure a cluster and a client that use TLS'),
+      peers: flag(
+        'also measure Redis (through ioredis) and redlock on temporary servers, and run only the cases that they support',
+      ),
       cpuProf: text(
-        'folder for CPU profiles of the client and of one node; costs time, so the figures do not count',
+        'write CPU profiles of the client and one node to this directory; profiling distorts the results',
         null,
       ),
-      output: oneOf('form of the report', ['md', 'json'], 'md'),
+      output: oneOf('output format', ['md', 'json'], 'md'),
     },
   },
   async (options) => {
@@ -47,7 +49,8 @@ await runTool(
     const chosen = cases.filter(({ name, operation }) => {
       return options.cases.includes(name) && (!peers || peerOperations.includes(operation));
     });
-    if (chosen.length === 0) throw usage('--cases: Redis and redlock can do none of these');
+    if (chosen.length === 0)
+      throw usage('--cases: Redis and redlock support none of the selected cases; select others or omit --peers');
     const cpuProf = options.cpuProf === null ? null : resolve(options.cpuProf);
     if (cpuProf !== null) mkdirSync(cpuProf, { recursive: true });
     const machine = machineFacts();

@@ -29,10 +29,11 @@ const COLUMNS = [
 await runTool(
   {
     name: 'deadlock-bench',
-    about: 'Measures deadlock detection next to and through many waits in one partition.',
+    about:
+      'Measures deadlock detection in a partition with many waiting lock requests, for deadlocks that do and do not involve them.',
     options: {
-      shapes: someOf('how the waits are arranged', crowdShapes),
-      waits: wholes('numbers of waits', [10_000, 100_000], 130_000),
+      shapes: someOf('shapes of the wait-for graph', crowdShapes),
+      waits: wholes('numbers of waiting lock requests', [10_000, 100_000], 130_000),
       port: whole('the first port to try', 25_700, 1, 65_000),
     },
     notes: `CPU time is the sum over the main threads of the three nodes. A stall is the longest pause of an event loop on any node.

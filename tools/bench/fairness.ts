@@ -17,13 +17,13 @@ interface Section {
 await runTool(
   {
     name: 'fairness',
-    about: 'Loops that all want one lock: how often each gets it, how long each waits.',
+    about: 'Measures how evenly one contended lock is granted, and how long each contender waits.',
     options: {
-      clients: whole('clients, all in this process', 4),
-      loops: whole('loops, shared among the clients', 64, 2),
-      seconds: decimal('how long it is measured', 10),
-      warmUp: decimal('seconds before, in which four processes compile what they run', 10),
-      port: whole('from which port on free ones are looked for', 25_600, 1, 65_000),
+      clients: whole('number of clients, all in this process', 4),
+      loops: whole('number of loops that compete for the lock, spread over the clients', 64, 2),
+      seconds: decimal('measurement time', 10),
+      warmUp: decimal('warm-up time in seconds', 10),
+      port: whole('the first port to try', 25_600, 1, 65_000),
     },
   },
   async ({ clients, loops, seconds, warmUp, port }) => {

@@ -90,16 +90,16 @@ await runTool(
   {
     name: 'hot-bench',
     about:
-      'Processes read one key as fast as they can: without copies, from copies on nodes, from near caches. Beside them it is written and read under leases, and that history is judged.',
+      'Measures the read throughput of one hot key: from the primary only, from cached copies on the nodes, and from client near caches. Concurrent writes and lease reads of the key are checked for linearizability.',
     options: {
-      clients: whole('processes that read', 8),
-      loops: whole('reads under way in each', 64),
-      nodes: whole('of the cluster', 3),
-      seconds: decimal('for which each way is measured', 10),
-      warmUp: decimal('seconds before, in which copies spread', 6),
-      port: whole('from which on a free one is looked for', 28_100, 1, 65_000),
+      clients: whole('number of reader processes', 8),
+      loops: whole('concurrent reads per process', 64),
+      nodes: whole('number of nodes', 3),
+      seconds: decimal('measurement time per read mode', 10),
+      warmUp: decimal('warm-up time in seconds, during which the caches fill', 6),
+      port: whole('the first port to try', 28_100, 1, 65_000),
     },
-    notes: 'Exit code 1: a history is not linearizable.',
+    notes: 'The exit code is 1 if a history is not linearizable.',
   },
   async ({ clients, loops, nodes, seconds, warmUp, port }) => {
     console.log(machineText(machineFacts()));

@@ -49,12 +49,13 @@ async function answerOf(node: string): Promise<string> {
 await runTool(
   {
     name: 'http-bench',
-    about: "Reads a value of 100 bytes over HTTP from one node, and the same answer from Node's bare http server.",
+    about:
+      'Measures HTTP reads of a 100-byte value from one node, compared with a bare node:http server that sends the same response.',
     options: {
-      connections: wholes('kept-alive connections', [1, 64], 1000),
-      seconds: decimal('of each round', 2),
-      rounds: whole('after one to warm up', 5),
-      port: whole('from which on a free one is looked for', 27_900),
+      connections: wholes('numbers of keep-alive connections', [1, 64], 1000),
+      seconds: decimal('duration of each round', 2),
+      rounds: whole('number of rounds, after one warm-up round', 5),
+      port: whole('the first port to try', 27_900),
     },
   },
   async ({ connections, seconds, rounds, port }) => {

@@ -14,10 +14,10 @@ await runTool(
   {
     name: 'relay-bench',
     about:
-      'Runs 80 % gets and 20 % puts against three nodes, in alternating slices: directly, through a round-robin TCP relay to all nodes, and through one that leads only to the two other nodes, which then relay the connection to the primary.',
+      'Measures the throughput of 80 % gets and 20 % puts on three nodes over three routes: direct connections, a round-robin TCP load balancer in front of all nodes, and a balancer in front of only the two other nodes, which relay the connection to the primary.',
     options: {
       loops: wholes('numbers of concurrent requests', [1, 64, 512], 10_000),
-      rounds: whole('slices per route, of which the median counts', 15),
+      rounds: whole('samples per route; the median is reported', 15),
       port: whole('the first port to try', 25_800, 1, 65_000),
     },
   },

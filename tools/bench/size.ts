@@ -15,11 +15,11 @@ await runTool(
   {
     name: 'size-bench',
     about:
-      'Starts clusters of several sizes, measures idle nodes, kills up to two, and waits until all keys have their replicas again.',
+      'Measures the CPU usage of idle nodes in clusters of several sizes. Then kills up to two nodes and times the re-replication.',
     options: {
-      nodes: wholes('members of each cluster', [3, 6, 12], 100),
-      seconds: whole('seconds of rest before the measurement, and of the measurement', 10),
-      port: whole('port of the nodes; the next free one is taken', 26_930, 1, 65_000),
+      nodes: wholes('cluster sizes', [3, 6, 12], 100),
+      seconds: whole('duration of the idle measurement, and of the settling time before it', 10),
+      port: whole('the first port to try', 26_930, 1, 65_000),
     },
   },
   async ({ nodes, seconds, port }) => {

@@ -17,7 +17,7 @@ await runTool(
     name: 'queue-bench',
     about: "Measures a node's CPU time for N and for 10 × N waiters of one lock.",
     options: {
-      waits: whole('N', 10_000, CLIENTS, 13_000),
+      waits: whole('N, the number of waiters in the smaller run', 10_000, CLIENTS, 13_000),
       port: whole('the first port to try', 25_750, 1, 65_000),
     },
     notes: `The exit code is 1 if ten times the waiters take more than ${RATIO_MAX} times the CPU time.`,

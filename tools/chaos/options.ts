@@ -24,38 +24,46 @@ export interface ChaosOptions extends FaultCounts {
   readonly verbose: boolean;
 }
 
-const NOTES = `Nodes listen on 127.0.0.11 and on, each behind a relay at 127.0.1.11 and on, which delays, cuts and resets.
-Scenarios: faults (kills, pauses, partitions and more under load, judged), locks (the same upon nodes,
-while programs that hold locks are killed, paused for up to ten leases and cut off; judged), planned-stop
-(SIGTERM to each node in turn: no errors), stale-reads (a paused primary wakes behind its successor),
-total-loss (all nodes killed at once and restarted).
+const NOTES = `Nodes listen on 127.0.0.11 and up. Each is behind a TCP proxy (127.0.1.11 and up) that injects network faults.
 
-Ctrl-C and SIGTERM end a run early, with its result.
-Exit codes: 0 all held; 1 something did not; 2 wrong options.`;
+Scenarios:
+  faults         kills, pauses and partitions nodes under load, then checks the history
+  locks          also kills, pauses (for up to ten leases) and disconnects lock holders
+  planned-stop   sends SIGTERM to each node in turn; clients must see no errors
+  stale-reads    resumes a paused primary after a failover; it must not serve stale data
+  total-loss     kills all nodes at the same time and restarts them
+
+Ctrl-C and SIGTERM stop a run early and print the results so far.
+Exit codes: 0 all checks passed; 1 a check failed; 2 invalid options.`;
 
 export const chaosTool: Tool<ChaosOptions> = {
   name: 'chaos',
-  about: 'Faults on a cluster of real processes under load: what clients see, and whether all that was promised held.',
+  about: 'Injects faults into a cluster of real processes under load, and checks that its guarantees hold.',
   notes: NOTES,
   options: {
-    scenario: someOf('what is played', scenarioNames, ['faults']),
-    nodes: whole('how many nodes', 5, 3, 20),
-    seconds: whole('over how long the faults are spread; those left after twice as long are left out', 900, 1, 86_400),
-    rate: whole('operations a second', 5000, 1, 100_000),
-    kills: whole('how many kill −9, each with a restart', 100, 0, 10_000),
-    losses: whole('how many machines are lost for good, and replaced under other addresses', 0, 0, 100),
-    pauses: whole('how many SIGSTOP of 0.7 to 5 s', 30, 0, 10_000),
-    partitions: whole('how many partitions of the network, one-way and full', 30, 0, 10_000),
-    nuisances: whole('how many delays, clogs and resets of connections, of each', 5, 0, 10_000),
-    keys: whole('how many keys at a time', 200, 1, 10_000),
-    loops: whole('how many operations may wait at once', 3000, 1, 20_000),
-    lockClients: whole('locks: how many programs hold and want locks', 6, 2, 40),
-    lockLoops: whole('locks: how many loops in each', 6, 1, 200),
-    seed: seed('decides which faults and operations come'),
-    port: whole('of nodes and relays, on addresses of their own', 27_360, 1024, 65_535),
-    history: text('keep the histories as FILE-1, FILE-2, …, that of locks as FILE-locks, for `npm run judge`', null),
-    tls: flag('nodes require TLS, of each other and of clients'),
+    scenario: someOf('scenarios to run', scenarioNames, ['faults']),
+    nodes: whole('number of nodes', 5, 3, 20),
+    seconds: whole(
+      'time over which the faults are spread; faults still pending after twice this time are skipped',
+      900,
+      1,
+      86_400,
+    ),
+    rate: whole('operations per second', 5000, 1, 100_000),
+    kills: whole('number of SIGKILLs, each followed by a restart', 100, 0, 10_000),
+    losses: whole('number of machines that are lost permanently and replaced at new addresses', 0, 0, 100),
+    pauses: whole('number of SIGSTOP pauses of 0.7 to 5 s', 30, 0, 10_000),
+    partitions: whole('number of network partitions, both one-way and two-way', 30, 0, 10_000),
+    nuisances: whole('number of each minor network fault: delay, bandwidth limit and connection reset', 5, 0, 10_000),
+    keys: whole('number of keys in use at a time', 200, 1, 10_000),
+    loops: whole('maximum number of operations in flight', 3000, 1, 20_000),
+    lockClients: whole('locks scenario: number of processes that compete for locks', 6, 2, 40),
+    lockLoops: whole('locks scenario: number of loops per process', 6, 1, 200),
+    seed: seed('random seed that selects the faults and operations'),
+    port: whole('port of the nodes and proxies, each of which has its own address', 27_360, 1024, 65_535),
+    history: text('save the histories as FILE-1, FILE-2, … and FILE-locks, for `npm run judge`', null),
+    tls: flag('require TLS between nodes and from clients'),
     balancer: flag('clients dial only one round-robin load balancer, and nodes relay their connections'),
-    verbose: flag('a line for every fault'),
+    verbose: flag('print a line for every fault'),
   },
 };

@@ -12,9 +12,9 @@ await runTool(
     about:
       'Fills three nodes to --max-memory, then restarts them one by one, kills all, replaces one and takes a backup. Reads every key after each step.',
     options: {
-      stores: someOf('which stores', ['sqlite', 'postgres'] as const),
-      maxMemory: bytes('the limit of each node', 256 * MIB, 16 * 1024 * MIB),
-      filledBy: text('the commit of a release that fills the cluster, which is then upgraded by a full restart', null),
+      stores: someOf('stores to test', ['sqlite', 'postgres'] as const),
+      maxMemory: bytes('memory limit of each node', 256 * MIB, 16 * 1024 * MIB),
+      filledBy: text('fill the cluster with the release at this commit, then upgrade it by a full restart', null),
       port: whole('the first port to try', 25_300, 1, 65_000),
     },
   },

@@ -33,7 +33,7 @@ export class Nodes implements AsyncDisposable {
   /** Chooses addresses and starts the database, but no node. */
   static async prepare({ store, maxMemory, port }: NodesOptions): Promise<Nodes> {
     const free = await nextFreePort(SPARE + 1, port - 1);
-    if (free === null) throw usage(`found no free port from ${port} on; choose another with --port`);
+    if (free === null) throw usage(`no free port found at or above ${port}; choose another with --port`);
     const { addresses } = await planAddresses(SPARE + 1, free);
     return new Nodes(addresses.map(format), maxMemory, store === 'postgres' ? await PostgresServer.create() : null);
   }

@@ -47,18 +47,18 @@ async function reproduce(file: string): Promise<number> {
 await runTool(
   {
     name: 'fuzz',
-    about: 'Tries mutated inputs on decoder, codecs and handlers, guided by coverage.',
-    notes: `What is found is written below the corpus' folder, in findings/, and can be seen again with --reproduce.
-Exit codes: 0 nothing found; 1 something found; 2 wrong options.`,
+    about: 'Runs a coverage-guided fuzzer against the frame decoder, the codecs, the node and the client.',
+    notes: `Findings are saved in findings/ in the corpus directory. Replay one with --reproduce.
+Exit codes: 0 no findings; 1 at least one finding; 2 invalid options.`,
     options: {
-      seconds: decimal('how long', 60, 1_000_000),
-      target: someOf('what is tried', targetNames),
-      seed: seed('decides which inputs come'),
-      corpus: text('folder of the inputs worth keeping', '.cache/fuzz'),
-      workers: whole('threads, each with all targets', 1, 1, 64),
-      json: flag('the report as JSON'),
-      reproduce: text('runs the inputs of this finding, and nothing else', null),
-      distil: text('writes the inputs that together reach all that the corpus reaches to this folder', null),
+      seconds: decimal('duration of the run', 60, 1_000_000),
+      target: someOf('targets to fuzz', targetNames),
+      seed: seed('random seed for the mutations'),
+      corpus: text('directory for the inputs that reached new code', '.cache/fuzz'),
+      workers: whole('number of threads; each fuzzes all selected targets', 1, 1, 64),
+      json: flag('print the report as JSON'),
+      reproduce: text('instead of fuzzing, replay the finding in this file', null),
+      distil: text('write a reduced corpus with the same coverage to this directory', null),
     },
   },
   (options) => (options.reproduce === null ? fuzz(options) : reproduce(options.reproduce)),

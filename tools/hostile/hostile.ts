@@ -11,33 +11,33 @@ import { runHostile } from './run.ts';
 const CONNECTIONS = 10_000;
 const NOTES = `Attacks: ${attacks.map(({ name }) => name).join(', ')}
 
-Exit codes: 0 all held, 1 something did not, 2 wrong options.`;
+Exit codes: 0 all checks passed; 1 a check failed; 2 invalid options.`;
 
 function attacksNamed(prefix: string): readonly Attack[] {
   const found = attacks.filter(({ name }) => name.startsWith(prefix));
   if (found.length > 0 && prefix !== '') return found;
-  throw usage(`--only: no attack begins with '${prefix}'; see --help`);
+  throw usage(`--only: no attack name starts with '${prefix}'; see --help`);
 }
 
 await runTool(
   {
     name: 'hostile',
-    about: 'Attacks on a cluster of real processes, with honest clients beside them.',
+    about: 'Attacks a local cluster that it starts, and checks that well-behaved clients are unaffected.',
     notes: NOTES,
     options: {
-      seconds: decimal('about how long each attack goes on', 3, 600),
-      only: text('only attacks whose name begins so, several with commas', null),
+      seconds: decimal('approximate duration of each attack', 3, 600),
+      only: text('run only the attacks whose names start with one of these comma-separated prefixes', null),
       connections: whole(
-        `connections that are held open at once; as many open files: ulimit -n ${CONNECTIONS + 2000}`,
+        `number of connections to hold open concurrently; the default needs ulimit -n ${CONNECTIONS + 2000}`,
         CONNECTIONS,
         1,
         100_000,
       ),
-      requests: whole('requests that are sent at once', 50_000, 1, 1_000_000),
-      rate: whole('operations a second of the honest clients', 300, 1, 10_000),
-      seed: seed('of all that is random; printed, so that a run can be repeated'),
-      port: whole('of the nodes; the next two are used, too', 27_100, 1, 65_533),
-      json: flag('the figures as JSON'),
+      requests: whole('number of requests per burst', 50_000, 1, 1_000_000),
+      rate: whole('operations per second of the well-behaved clients', 300, 1, 10_000),
+      seed: seed('random seed, which is printed so that a run can be repeated'),
+      port: whole('port of the nodes; the next two ports are also used', 27_100, 1, 65_533),
+      json: flag('print the results as JSON'),
     },
   },
   async (options) => {

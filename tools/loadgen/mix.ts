@@ -9,14 +9,14 @@ export type MixWeights = readonly (readonly [kind: MixKind, weight: number])[];
 export function parseMix(text: string): MixWeights {
   const weights = text.split(',').map(parsePart);
   const repeated = weights.find(([kind], index) => weights.findIndex(([other]) => other === kind) !== index);
-  if (repeated !== undefined) throw wrong(`'${repeated[0]}' comes twice`);
+  if (repeated !== undefined) throw wrong(`'${repeated[0]}' is listed more than once`);
   return weights;
 }
 
 function parsePart(part: string): readonly [MixKind, number] {
   const [name = '', weightText, ...rest] = part.trim().split('=');
   const kind = mixKinds.find((known) => known === name);
-  if (kind === undefined) throw wrong(`there is no operation '${name}'; there are ${mixKinds.join(', ')}`);
+  if (kind === undefined) throw wrong(`unknown operation '${name}'; expected one of ${mixKinds.join(', ')}`);
   const weight = Number(weightText);
   if (rest.length > 0 || weightText?.trim() === '' || !(weight > 0 && weight < Number.POSITIVE_INFINITY)) {
     throw wrong(`'${part.trim()}' needs a weight above 0, for example ${kind}=10`);

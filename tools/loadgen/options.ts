@@ -36,46 +36,51 @@ const SECONDS_MAX = 2_000_000; // 23 days: a timer holds no more milliseconds th
 
 /** Also `Infinity`: until it is stopped. */
 const seconds: Option<number | null> = {
-  shown: text('how long; Infinity: until it is stopped', '10, without --ops').shown,
+  shown: text('duration of the run; Infinity runs until it is stopped', '10, or no limit with --ops').shown,
   read: (values, name) =>
     values.text(name) === 'Infinity' ? Number.POSITIVE_INFINITY : decimal('', null, SECONDS_MAX).read(values, name),
 };
 
 export const loadTool: Tool<LoadOptions & { readonly output: 'table' | 'json' }> = {
   name: 'loadgen',
-  about: 'Load on a cluster: random operations, then a table of what they took.',
+  about: 'Sends a random mix of operations to a cluster, and reports throughput and latency.',
   options: {
-    endpoints: checked(text('nodes, with commas; one is enough', '127.0.0.1:6234'), parseEndpoints),
-    cluster: text('name of the cluster', 'keyval'),
-    secretFile: text('file with the secret of the cluster', null),
-    threads: whole('worker threads, each with a client of its own', 1, 1, THREADS_MAX),
-    loops: whole('concurrent loops of each thread', 64, 1, LOOPS_MAX),
+    endpoints: checked(text('comma-separated node addresses; one is enough', '127.0.0.1:6234'), parseEndpoints),
+    cluster: text('cluster name', 'keyval'),
+    secretFile: text('file that contains the cluster secret', null),
+    threads: whole('number of worker threads, each with its own client', 1, 1, THREADS_MAX),
+    loops: whole('number of concurrent request loops per thread', 64, 1, LOOPS_MAX),
     seconds,
-    ops: whole('how many operations, all threads together', null),
-    keys: whole('how many keys', 10_000, 1, KEYS_MAX),
-    valueBytes: bytes('size of each value, or 64K, 1M', 64, VALUE_BYTES_MAX),
-    mix: checked(text('weights of get, put, cas, delete, incr, lock, trylock', 'get=80,put=15,lock=5'), parseMix),
-    zipf: decimal("exponent of Zipf's law: how much more often the first keys are used; 0: all alike", 0, 10, 0),
-    rate: decimal('operations a second, all threads together; late ones count from when they were due', null, 1e7),
-    seed: seed('decides which keys and operations come'),
-    verify: flag('also increment counters, and count lost updates'),
-    history: text('file for a history that `npm run judge` reads', null),
-    output: oneOf('form of the result', ['table', 'json'], 'table'),
+    ops: whole('stop after this many operations in total', null),
+    keys: whole('number of keys', 10_000, 1, KEYS_MAX),
+    valueBytes: bytes('size of each value, such as 64, 64K or 1M', 64, VALUE_BYTES_MAX),
+    mix: checked(
+      text('relative weights of get, put, cas, delete, incr, lock and trylock', 'get=80,put=15,lock=5'),
+      parseMix,
+    ),
+    zipf: decimal('Zipf exponent of the key distribution; 0 is uniform, and higher values create hot keys', 0, 10, 0),
+    rate: decimal('total operations per second; latency is measured from each scheduled start time', null, 1e7),
+    seed: seed('random seed that selects the keys and operations'),
+    verify: flag('also increment counters, and check them for lost updates'),
+    history: text('record all operations in this file, for `npm run judge`', null),
+    output: oneOf('output format', ['table', 'json'], 'table'),
   },
   notes: `Examples:
-  npm run loadgen                                 ten seconds of the usual mix
-  npm run loadgen -- --rate 20000 --zipf 0.99     a given rate, hot keys
+  npm run loadgen                                 ten seconds of the default mix
+  npm run loadgen -- --rate 20000 --zipf 0.99     a fixed rate with hot keys
   npm run loadgen -- --verify --history FILE      then: npm run judge -- FILE
   npm run loadgen -- --mix get=1 --ops 1000000    a million gets
 
-Ctrl-C and SIGTERM end a run early, with its result.
-Exit codes: 0 done; 1 updates were lost, or nothing succeeded; 2 wrong options.`,
+Ctrl-C and SIGTERM stop a run early and print the results so far.
+Exit codes: 0 success; 1 verification failed, or no operation succeeded; 2 invalid options.`,
 };
 
 /** @throws KeyvalError KV_USAGE when options do not go together */
 export function checkOptions({ history, valueBytes }: LoadOptions): void {
   if (history === null || valueBytes >= UNIQUE_VALUE_BYTES) return;
-  throw usage(`--history needs values that differ: --value-bytes of at least ${UNIQUE_VALUE_BYTES}`);
+  throw usage(
+    `--history requires unique values, so --value-bytes must be at least ${UNIQUE_VALUE_BYTES}, got ${valueBytes}`,
+  );
 }
 
 /** A text that another part reads again; a wrong one is told at once. */

@@ -102,13 +102,13 @@ export function reportText(report: Report): string {
     whole(kind.refused),
   ]);
   const failed = errors.map(
-    ({ kind, code, count, message }) => `\n  ${whole(count)} × ${code} on ${kind}, first: ${message}`,
+    ({ kind, code, count, message }) => `\n  ${whole(count)} × ${code} on ${kind}, first message: ${message}`,
   );
   const { client, nodes } = report.cpuMicrosPerOperation;
   const lines = [
     `errors: ${whole(errors.reduce((sum, { count }) => sum + count, 0))}${failed.join('')}`,
     `CPU per operation: client ${micros(client)}, nodes ${micros(nodes)}`,
-    `${seconds.toFixed(1)} s, threads: ${threads}, loops of each: ${loops}, seed ${seed}`,
+    `${seconds.toFixed(1)} s, threads: ${threads}, loops per thread: ${loops}, seed ${seed}`,
     ...(history === null ? [] : [`history: ${history}`]),
     ...(increments === null ? [] : incrementLines(increments)),
   ];
@@ -119,8 +119,8 @@ function incrementLines({ underLock, byCas, unknown, lost, surplus, unread }: In
   return [
     `increments: ${whole(underLock + byCas)} acknowledged (${whole(underLock)} under a lock, ${whole(byCas)} by compare-and-set), ${whole(unknown)} of unknown outcome`,
     `lost updates: ${whole(lost)}`,
-    ...(surplus === 0 ? [] : [`increments that nobody made: ${whole(surplus)}`]),
-    ...(unread === 0 ? [] : [`not checked: counters that could not be read: ${whole(unread)}`]),
+    ...(surplus === 0 ? [] : [`surplus increments (stored but never sent): ${whole(surplus)}`]),
+    ...(unread === 0 ? [] : [`unreadable counters (not checked): ${whole(unread)}`]),
   ];
 }
 

@@ -17,10 +17,11 @@ await runTool(
       'Runs jobs with children and pipelines under keyval lock while a second job waits. Each job gets a random signal or loses its lock, with or without a terminal. Needs Linux with script, flock and setsid.',
     options: {
       runs: whole('the number of runs', 200),
-      seed: seed('selects the jobs and what happens to them'),
+      seed: seed('random seed that selects the jobs and how they are interrupted'),
       port: whole('the first port to try', 25_400, 1, 65_000),
     },
-    notes: 'Exit code 1: two jobs overlapped, a job outlived its lost lock by a second, or a clean-up was cut short.',
+    notes:
+      'The exit code is 1 if two jobs overlapped, a job outlived its lost lock by a second, or a clean-up was cut short.',
   },
   async ({ runs, seed, port }) => {
     await using cluster = await ServingCluster.start({ port });

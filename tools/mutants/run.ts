@@ -31,7 +31,7 @@ function choose(mutants: readonly Mutant[], only: string | null): readonly Mutan
       how === only ||
       (only.includes('/') && how.startsWith(only)),
   );
-  if (chosen.length === 0) throw usage(`--only: no mutant, and no rule, is called '${only}'`);
+  if (chosen.length === 0) throw usage(`--only: no mutant or rule matches '${only}'`);
   return chosen;
 }
 
@@ -72,17 +72,18 @@ function row({ mutant, noticed, seeds, seconds }: Hunted): string {
 await runTool(
   {
     name: 'mutants',
-    about: 'Breaks the rules one by one, each in a copy of the source; every one must be noticed.',
+    about:
+      'Runs mutation tests: injects known bugs into a copy of the source, one at a time, and checks that each is detected.',
     notes: 'For example: npm run mutants -- --only R5',
     options: {
       only: text(
-        'the mutants of this rule, whose name contains this text, or that these seeds (simulate, campaign, raft) or the tests at this path must detect',
+        'run only the mutants that match this rule, part of a name, simulation (simulate, campaign, raft) or test path',
         null,
       ),
-      seeds: whole('seeds at most, where it is not as the mutant says', null),
-      seconds: decimal('virtual seconds of a seed, instead of 30 (simulate), 60 (campaign) or 20 (raft)', null),
-      jobs: whole('mutants tried at a time', 1),
-      fit: flag('only tell which no longer fit the source'),
+      seeds: whole('maximum number of seeds per mutant, overriding the limit in its patch', null),
+      seconds: decimal('simulated seconds per seed, instead of 30 (simulate), 60 (campaign) or 20 (raft)', null),
+      jobs: whole('number of mutants to test concurrently', 1),
+      fit: flag('only check that the patches still apply to the source'),
     },
   },
   async ({ only, fit, ...options }) => {

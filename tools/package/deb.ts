@@ -35,7 +35,7 @@ export async function buildDeb(root: string, { out, revision, maintainer, compre
   try {
     mkdirSync(out, { recursive: true });
   } catch (cause) {
-    throw usage(`--out must be a directory that can be written: ${(cause as Error).message}`);
+    throw usage(`--out must be a writable directory: ${(cause as Error).message}`);
   }
   if ((await buildIfChanged(root)).exitCode !== 0) throw usage('the source does not compile: see the errors above');
   // With a tilde, 1.0.0-rc.1 is older than 1.0.0 for dpkg as well.

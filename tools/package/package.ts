@@ -9,12 +9,15 @@ const root = fileURLToPath(new URL('../..', import.meta.url));
 await runTool(
   {
     name: 'package',
-    about: 'Builds a Debian package of keyval with its own Node.js. Needs dpkg, and no root.',
+    about: 'Builds a Debian package of keyval that bundles Node.js. Requires dpkg, but not root.',
     options: {
-      out: text('directory for the package', join('.cache', 'package')),
-      revision: whole('Debian revision, which follows the version', 1),
-      maintainer: text('who answers for the package', 'keyval contributors <keyval@keyval.invalid>'),
-      compression: oneOf('compression of the files', ['xz', 'gzip', 'none'], 'gzip'),
+      out: text('output directory', join('.cache', 'package')),
+      revision: whole('Debian revision, which is appended to the version', 1),
+      maintainer: text(
+        'name and email address of the package maintainer',
+        'keyval contributors <keyval@keyval.invalid>',
+      ),
+      compression: oneOf('compression format', ['xz', 'gzip', 'none'], 'gzip'),
     },
   },
   async (options) => {

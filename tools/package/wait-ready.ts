@@ -22,12 +22,12 @@ async function waitReady(seconds: number): Promise<number> {
   for (;;) {
     const obstacle = address === null ? 'its address is not known' : await obstacleAt(address);
     if (!existsSync(`/proc/${pid}`)) {
-      console.error('keyval-node has ended before it was ready; its log says why');
+      console.error('keyval-node exited before it was ready; see its log for the cause');
       return 1;
     }
     if (obstacle === null) return 0;
     if (performance.now() >= deadline) {
-      console.log(`keyval-node is not ready after ${seconds} s, and is left running: ${obstacle}`);
+      console.log(`keyval-node is not ready after ${seconds} s and is left running: ${obstacle}`);
       return 0;
     }
     await delay(AGAIN_MS);
@@ -37,7 +37,7 @@ async function waitReady(seconds: number): Promise<number> {
 function secondsToWait(): number {
   const given = process.env.KEYVAL_READY_SECONDS ?? `${USUAL_SECONDS}`;
   if (/^\d{1,5}$/.test(given)) return Number(given);
-  console.error(`KEYVAL_READY_SECONDS is a whole number up to 99999, not '${given}'; ${USUAL_SECONDS} is used`);
+  console.error(`KEYVAL_READY_SECONDS must be an integer from 0 to 99999, got '${given}'; using ${USUAL_SECONDS}`);
   return USUAL_SECONDS;
 }
 

@@ -30,25 +30,25 @@ async function runSeeds(first: number, count: number, trace: boolean): Promise<n
 await runTool(
   {
     name: 'simulate:gossip',
-    about: 'Measures the gossip in the simulator; with --seeds, checks it under random faults.',
+    about: 'Measures the gossip protocol in the simulator. With --seeds, checks it under random faults instead.',
     notes:
-      'For example: npm run simulate:gossip -- --members 100 --minutes 60\n1,000 members take 5 GB, and 3 minutes for each of --minutes.\nExit code 1: a rule was broken.',
+      'For example: npm run simulate:gossip -- --members 100 --minutes 60\n1,000 members need 5 GB of memory and 3 minutes per simulated minute.\nThe exit code is 1 if an invariant was violated.',
     options: {
-      members: wholes('sizes to measure, with commas', [100], MEMBERS_MAX),
-      figures: someOf('what is measured', FIGURE_KINDS),
-      loss: decimal('per cent of packets that are lost', 10, 50, 0),
-      slow: decimal('per cent of members that are slow while false alarms are counted', 5, 100, 0),
+      members: wholes('cluster sizes to measure', [100], MEMBERS_MAX),
+      figures: someOf('measurements to take', FIGURE_KINDS),
+      loss: decimal('packet loss in percent', 10, 50, 0),
+      slow: decimal('percentage of members that are slow while false alarms are counted', 5, 100, 0),
       minutes: decimal('simulated minutes in which false alarms are counted', 10),
-      changes: whole('changes whose spread is timed', 50),
-      seed: whole('the seed of the figures, or the first of --seeds', 1, 0),
-      seeds: whole('run so many seeds with random faults', null),
-      replay: whole('run this seed with random faults, and print what happens', null, 0),
+      changes: whole('number of changes whose propagation is timed', 50),
+      seed: whole('random seed of the measurements, or the first seed with --seeds', 1, 0),
+      seeds: whole('run this many seeds with random faults', null),
+      replay: whole('run this seed with random faults and print its trace', null, 0),
     },
   },
   async ({ members, seeds, replay, ...options }) => {
     if (replay !== null) return await runSeeds(replay, 1, true);
     if (seeds !== null) return await runSeeds(options.seed, seeds, false);
-    if (members.includes(1)) throw usage('--members: gossip takes at least 2');
+    if (members.includes(1)) throw usage('--members must be at least 2, got 1');
     for (const size of members) {
       print(`${size} members (log₂ N = ${digits(Math.log2(size))}), ${options.loss} % loss, seed ${options.seed}`);
       for await (const line of gossipFigures(size, options)) print(`  ${line}`);

@@ -93,55 +93,56 @@ function writeHistory(path: string, { histories }: RunResult): void {
 await runTool<Options>(
   {
     name: 'simulate',
-    about: 'Runs clusters in one process, each decided by a seed, through faults; judges what clients saw.',
+    about:
+      'Simulates clusters under random faults, deterministically from a seed, and checks the results that clients received.',
     options: {
-      seeds: whole('how many seeds', 20),
+      seeds: whole('number of seeds', 20),
       seed: whole('the first seed', 1, 0),
-      seconds: whole('virtual seconds under faults', DEFAULT_MIX.seconds),
-      nodes: whole('nodes of each cluster; without it the seed decides', null),
+      seconds: whole('simulated seconds of fault injection per seed', DEFAULT_MIX.seconds),
+      nodes: whole('number of nodes per cluster; by default the seed decides', null),
       load: oneOf(
-        'what clients do: everything (in each tenth seed with popular keys), hardly anything but locks, large values, or popular keys',
+        'workload (all is the full mix, with hot keys in every tenth seed; the others focus on locks, large values or hot keys)',
         ['all', 'locks', 'large', 'popular'],
         'all',
       ),
       drill: oneOf(
-        'machines come and go: in each fifth seed, in none, or in all by this drill',
+        'membership change scenario (some runs one in every fifth seed; a name runs that one in every seed)',
         ['some', 'none', ...drillKinds],
         'some',
       ),
       store: oneOf(
-        'nodes have a store: in each fifth seed, in all, in none, or in all this one',
+        'durable store (some uses one in every fifth seed; a name uses that one in every seed)',
         ['some', 'all', 'none', ...STORE_NAMES],
         'some',
       ),
       combine: text(
-        `combined runs: some (four seeds in ten), all, none, or all seeds with a list of ${ingredients.join(',')}`,
+        `seeds that combine several recovery conditions: some (four in ten), all, none, or a list of ${ingredients.join(',')} for all seeds`,
         DEFAULT_MIX.combine,
       ),
       routing: oneOf(
-        'clients dial every node, or only one load balancer (without drills)',
+        'whether clients connect to every node, or to one load balancer (which excludes drills)',
         ['direct', 'balancer'],
         'direct',
       ),
       once: flag('run each seed once instead of twice'),
-      keepGoing: flag('go on after a seed that fails'),
-      jobs: whole('processes', availableParallelism()),
-      replay: whole('run this one seed and print its whole trace', null, 0),
-      until: decimal('with --replay: everything heals after so many seconds', null),
-      only: text("with --replay: these faults of the seed's list only, as 3,7:250", null),
-      history: text('with --replay: write the history there, for npm run judge', null),
-      noShrink: flag('show a failing run as it is, not made smaller'),
+      keepGoing: flag('continue after a seed fails'),
+      jobs: whole('number of processes', availableParallelism()),
+      replay: whole('run only this seed and print its full trace', null, 0),
+      until: decimal('with --replay: end all faults after this many seconds', null),
+      only: text('with --replay: inject only these faults, as INDEX or INDEX:DURATION, such as 3,7:250', null),
+      history: text('with --replay: write the history to this file, for npm run judge', null),
+      noShrink: flag('print a failing run without minimizing it'),
     },
     notes: `Examples:
   --seeds 1000                                   a thousand clusters
-  --seeds 1 --seconds 86400 --nodes 7 --once     a day of seven nodes
+  --seeds 1 --seconds 86400 --nodes 7 --once     seven nodes for one simulated day
   --seeds 400 --load locks                       about a million grants
   --seeds 200 --store all                        stores of both kinds and modes fail, and all nodes are killed
   --seeds 50 --combine memory,stops              full clusters and orderly stops, alone and together
   --seeds 1 --drill size --once                  a hundred members start, grow, lose some and heal
-  --replay 17 --only 3,7                         seed 17 with two of its faults, told line by line
+  --replay 17 --only 3,7                         seed 17 with two of its faults, with the full trace
 
-Exit codes: 0 every seed passed; 1 one broke a rule; 2 a wrong option; 3 something that must be tried never happened.`,
+Exit codes: 0 every seed passed; 1 a seed violated an invariant; 2 invalid options; 3 a required event never occurred.`,
   },
   (options) => (options.replay === null ? campaign(options) : replay(options, options.replay)),
 );

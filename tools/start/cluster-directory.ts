@@ -24,7 +24,7 @@ export class ClusterDirectory implements Disposable {
       mkdirSync(ofPort, { recursive: true });
       lock = takeKernelLock(join(ofPort, 'lock'), join(ofPort, `lock-${process.pid}`));
     } catch (cause) {
-      throw usage(`--data must be a directory that can be written: ${(cause as Error).message}`);
+      throw usage(`--data must be a writable directory: ${(cause as Error).message}`);
     }
     if (lock.kind === 'held') return null;
     try {
@@ -47,10 +47,12 @@ export class ClusterDirectory implements Disposable {
       writeFileSync(leaseFile, `${maxLease ?? usualMaxLeaseSeconds}\n`, { flush: true });
     }
     this.maxLeaseSeconds = Number(readFileSync(leaseFile, 'utf8'));
-    const remedy = '--empty deletes its keys and begins anew';
+    const remedy = '--empty deletes all keys and creates a new cluster';
     if (!(this.maxLeaseSeconds >= 1)) throw usage(`the cluster's file ${leaseFile} is damaged; ${remedy}`);
     if (maxLease !== null && maxLease !== this.maxLeaseSeconds) {
-      throw usage(`the cluster in ${this.path} has --max-lease ${this.maxLeaseSeconds}s for its life; ${remedy}`);
+      throw usage(
+        `the cluster in ${this.path} was created with --max-lease ${this.maxLeaseSeconds}s and cannot change to ${maxLease}s; ${remedy}`,
+      );
     }
   }
 

@@ -19,25 +19,25 @@ export interface StartOptions {
 }
 
 const maxLease: Option<number | null> = {
-  shown: valued('longest lease of a lock, fixed when the cluster begins', `${usualMaxLeaseSeconds}s`),
+  shown: valued('maximum lease of a lock, fixed when the cluster is created', `${usualMaxLeaseSeconds}s`),
   read(values, name) {
     const given = values.text(name);
     if (given === undefined) return null;
     const seconds = Number(/^(\d+)s$/.exec(given)?.[1]);
     if (seconds >= 1 && seconds <= 60) return seconds;
-    throw usage(`--${name} is whole seconds from 1s to 60s, not '${given}'`);
+    throw usage(`--${name} must be a whole number of seconds from 1s to 60s, got '${given}'`);
   },
 };
 
 export const startTool: Tool<StartOptions> = {
   name: 'start',
-  about: 'Nodes as processes on this machine, until Ctrl-C.',
+  about: 'Runs a local cluster, with one process per node, until you press Ctrl-C.',
   options: {
-    nodes: whole('how many nodes', 3, 1, nodesMax),
-    port: whole('their port', defaultPort, 1, 65_535),
-    load: flag('run the load generator against them, until they are stopped'),
-    data: text('where keys and logs are kept; each port and number of nodes has its own keys', '.cache/start'),
-    empty: flag('delete the keys of former runs first'),
+    nodes: whole('number of nodes', 3, 1, nodesMax),
+    port: whole('port that the nodes listen on', defaultPort, 1, 65_535),
+    load: flag('also run the load generator against the cluster'),
+    data: text('directory for data and logs; each combination of port and node count has its own data', '.cache/start'),
+    empty: flag('delete the data of previous runs before starting'),
     maxLease,
   },
 };

@@ -86,7 +86,7 @@ async function serve(
   const leaving = new AbortController();
   const signal = AbortSignal.any([stop, leaving.signal]);
   const supervised = supervise(cluster, { delayMs: restartDelayMs, signal, report: console.log });
-  const endings = [supervised.then(() => (stop.aborted ? stopped : failure('No node is left running.')))];
+  const endings = [supervised.then(() => (stop.aborted ? stopped : failure('All nodes have failed.')))];
   if (load !== null) endings.push(load.ended.then((code) => failure(loadEndedText(code))));
   try {
     return await Promise.race(endings);

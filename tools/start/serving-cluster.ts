@@ -37,7 +37,7 @@ export class ServingCluster implements AsyncDisposable {
     execArgv = [],
   }: ServingOptions): Promise<ServingCluster> {
     const free = await nextFreePort(nodes, port - 1);
-    if (free === null) throw usage(`found no free port from ${port} on; choose another with --port`);
+    if (free === null) throw usage(`no free port found at or above ${port}; choose another with --port`);
     const { addresses } = await planAddresses(nodes, free);
     const logFolder = mkdtempSync(join(tmpdir(), 'keyval-nodes-'));
     const entry = resolve(checkout, 'src', 'cli', 'keyval-node.ts');
@@ -58,7 +58,7 @@ export class ServingCluster implements AsyncDisposable {
     this.endpoints = cluster.nodes.map(({ address }) => address);
     this.#casualty = cluster.firstEnd.then(({ node, end }) => {
       const why = end.failure === null ? `code ${end.code}, signal ${end.signal}` : end.failure.message;
-      throw new Error(`node ${node.address} ended: ${why}\n${node.logTail()}`);
+      throw new Error(`node ${node.address} exited: ${why}\n${node.logTail()}`);
     });
     this.#casualty.catch(() => undefined); // also when nobody waits for anything
   }

@@ -21,11 +21,11 @@ export function servingText(nodes: readonly NodeProcess[], directory: ClusterDir
   });
   const endpoints = nodes.map(({ address }) => address).join(',');
   return `
-${nodes.length === 1 ? 'One node serves:' : `${nodes.length} nodes serve:`}
+${nodes.length === 1 ? 'The node is ready:' : `${nodes.length} nodes are ready:`}
 
 ${lines.join('\n')}
 
-Try, in another terminal in this directory:
+Try these commands in another terminal, in this directory:
 
   export KEYVAL_ENDPOINTS=${endpoints}
   npx --offline keyval put greeting hello
@@ -39,31 +39,28 @@ ${failoverText(nodes)}Ctrl-C stops the nodes.`;
 /** A failover needs a majority of the nodes, so two are not enough. */
 function failoverText(nodes: readonly NodeProcess[]): string {
   if (nodes.length < 3) return '';
-  return `To try a failover, kill a node: kill -9 ${nodes.at(-1)?.pid}. The others take over, and it is restarted.\n`;
+  return `To try a failover, kill a node: kill -9 ${nodes.at(-1)?.pid}. The other nodes take over, and the killed node is restarted.\n`;
 }
 
 function keptText({ path, isRestart, maxLeaseSeconds }: ClusterDirectory): string {
   const waitSeconds = Math.round(outlasting(maxLeaseSeconds * 1000) / 1000);
-  const wait = `\nThis is a restart: if leases of the previous run may be outstanding, locks wait for up to ${waitSeconds} s.`;
-  return `Keys are kept in ${relative('', path)} for the next start; --empty begins without them.
-A lease is at most ${maxLeaseSeconds} s (--max-lease).${isRestart ? wait : ''}`;
+  const wait = `\nThis is a restart: if leases from the previous run may still be valid, lock requests wait for up to ${waitSeconds} s.`;
+  return `Keys are stored in ${relative('', path)} and survive a restart. Use --empty to delete them.
+The maximum lease of a lock is ${maxLeaseSeconds} s (--max-lease).${isRestart ? wait : ''}`;
 }
 
 export function failedRestartText({ path }: ClusterDirectory): string {
-  return `The nodes started from ${relative('', path)}; --empty deletes the keys there and begins anew.`;
+  return `The nodes used the existing data in ${relative('', path)}. Use --empty to delete all keys and create a new cluster.`;
 }
 
 /** `freePort`: the nearest port that would do. */
 export function portInUseText(taken: Address, freePort: number | null): string {
-  return (
-    `Port ${taken.port} is in use on ${taken.host}: another \`npm start\`, or another program, listens there.\n` +
-    portHint(freePort)
-  );
+  return `Port ${taken.port} is in use on ${taken.host} by another \`npm start\` or another program.\n${portHint(freePort)}`;
 }
 
 /** `freePort` is asked for when the node could not have its address. */
 export function casualtyText({ node, end }: Casualty, freePort: number | null): string {
-  if (end.failure === null) return `Node ${node.address} ended with ${how(end)}.${logText(node)}`;
+  if (end.failure === null) return `Node ${node.address} exited with ${how(end)}.${logText(node)}`;
   const { code, message } = end.failure;
   const hint = freePort === null ? '' : `\n${portHint(freePort)}`;
   return `Node ${node.address} could not start (${how(end)}). ${code}: ${message}${hint}`;
@@ -73,26 +70,26 @@ export function restartingText(casualty: Casualty, delayMs: number): string {
   const { node, end } = casualty;
   const restart = `Restarting it in ${delayMs / 1000} s.`;
   if (end.failure !== null) return `${casualtyText(casualty, null)}\n${restart}`;
-  return `Node ${node.address} ended with ${how(end)}. ${restart}`;
+  return `Node ${node.address} exited with ${how(end)}. ${restart}`;
 }
 
 export function restartedText({ address, pid }: NodeProcess): string {
-  return `Node ${address} serves again as process ${pid}.`;
+  return `Node ${address} is ready again as process ${pid}.`;
 }
 
 export function abandonedText(casualty: Casualty, failures: number): string {
   return `${casualtyText(casualty, null)}
-Node ${casualty.node.address} failed ${failures} times in a row and stays down. Fix the cause, then run npm start again.`;
+Node ${casualty.node.address} failed ${failures} times in a row and will not be restarted. Fix the cause, then run npm start again.`;
 }
 
 export function tooSlowText(nodes: readonly NodeProcess[], waitedMs: number): string {
   const waiting = nodes.filter((node) => !node.isReady);
   const names = waiting.map((node) => node.address).join(', ');
-  return `Not serving after ${waitedMs / 1000} s: ${names}.${waiting.map(logText).join('')}`;
+  return `These nodes are not ready after ${waitedMs / 1000} s: ${names}.${waiting.map(logText).join('')}`;
 }
 
 export function loadEndedText(exitCode: number | null): string {
-  return `The load generator ended with ${exitCode === null ? 'a signal' : `exit code ${exitCode}`}.`;
+  return `The load generator exited with ${exitCode === null ? 'a signal' : `exit code ${exitCode}`}.`;
 }
 
 function how({ code, signal }: Casualty['end']): string {
@@ -100,9 +97,11 @@ function how({ code, signal }: Casualty['end']): string {
 }
 
 function portHint(freePort: number | null): string {
-  return freePort === null ? 'Choose another with --port.' : `Free is for example: npm start -- --port ${freePort}`;
+  return freePort === null
+    ? 'Choose another port with --port.'
+    : `Use a free port, for example: npm start -- --port ${freePort}`;
 }
 
 function logText(node: NodeProcess): string {
-  return `\nThe end of ${relative('', node.logFile)}:\n${node.logTail()}`;
+  return `\nLast lines of ${relative('', node.logFile)}:\n${node.logTail()}`;
 }

@@ -65,14 +65,14 @@ function run(
 await runTool(
   {
     name: 'upgrade',
-    about: 'Checks that nodes, data and programs of a released version keep working with the present one.',
+    about: 'Checks that nodes, data and programs of a released version keep working with the current version.',
     options: {
       only: someOf('parts to run', parts),
       from: text(`the released commit: ${RELEASED_VERSION_4} or ${RELEASED}`, RELEASED_VERSION_4),
-      seconds: decimal('rolling: between two changes of a node', 5),
-      rate: whole('rolling: operations a second of clients of either version', 1000),
-      port: whole('the first of some, on addresses of their own', 28_960, 1, 65_500),
-      seed: seed('decides which operations come'),
+      seconds: decimal('rolling upgrade: time between two node restarts', 5),
+      rate: whole('rolling upgrade: operations per second for the clients of each version', 1000),
+      port: whole('the first of the ports to use', 28_960, 1, 65_500),
+      seed: seed('random seed that selects the operations'),
     },
   },
   async ({ only, from, ...options }) => {

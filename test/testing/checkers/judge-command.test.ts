@@ -96,5 +96,5 @@ test('--json: one object for each file, stamps and lines as they are in it', asy
 test('--help says the exit codes', async (t) => {
   const { code, stdout } = await judge('--help');
   t.is(code, 0);
-  t.regex(stdout, /0 linearizable; 1 not; 2 .* malformed file; 3 undecided/);
+  t.regex(stdout, /0 linearizable; 1 not linearizable; 2 .* malformed file; 3 undecided/);
 });

@@ -35,7 +35,7 @@ for (const text of [
 }
 
 test('refuses a kind that comes twice', (t) => {
-  t.throws(() => parseMix('get=1,put=2,get=3'), { message: "--mix: 'get' comes twice" });
+  t.throws(() => parseMix('get=1,put=2,get=3'), { message: "--mix: 'get' is listed more than once" });
 });
 
 test('draws as often as the weights say, whatever they add up to', (t) => {

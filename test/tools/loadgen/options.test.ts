@@ -23,12 +23,12 @@ test('sizes, rates and a run without end', async (t) => {
 });
 
 for (const [line, message] of [
-  ['--value-bytes 0', /--value-bytes is from 1 to/],
-  ['--value-bytes 65M', /--value-bytes is from 1 to 67108864/],
-  ['--seconds 0', /--seconds is a number above 0/],
+  ['--value-bytes 0', /--value-bytes must be from 1 to/],
+  ['--value-bytes 65M', /--value-bytes must be from 1 to 67108864/],
+  ['--seconds 0', /--seconds must be a number above 0/],
   ['--mix get', /--mix: 'get' needs a weight/],
   ['--endpoints 1.2.3', /'1.2.3' is not a valid endpoint/],
-  ['--history h --value-bytes 8', /--history needs values that differ/],
+  ['--history h --value-bytes 8', /--history requires unique values/],
 ] as const) {
   test(`refuses ${line}`, async (t) => {
     const error = await t.throwsAsync(parse(line), { instanceOf: KeyvalError, message });

@@ -50,7 +50,7 @@ test('columns stand below their heads', (t) => {
 
 errors: 0
 CPU per operation: client 3.14 µs, nodes unknown
-10.0 s, threads: 2, loops of each: 64, seed 7`,
+10.0 s, threads: 2, loops per thread: 64, seed 7`,
   );
 });
 
@@ -63,12 +63,12 @@ test('errors by code, increments and the history', (t) => {
   });
   for (const line of [
     'errors: 1,200',
-    '  1,200 × KV_NO_QUORUM on put, first: too few replicas',
+    '  1,200 × KV_NO_QUORUM on put, first message: too few replicas',
     'history: run.ndjson',
     'increments: 1,500 acknowledged (1,000 under a lock, 500 by compare-and-set), 2 of unknown outcome',
     'lost updates: 1',
-    'increments that nobody made: 3',
-    'not checked: counters that could not be read: 1',
+    'surplus increments (stored but never sent): 3',
+    'unreadable counters (not checked): 1',
   ]) {
     t.true(text.split('\n').includes(line), line);
   }

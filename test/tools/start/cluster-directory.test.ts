@@ -42,7 +42,10 @@ test('--max-lease is remembered, and changes only with --empty', (t) => {
   const root = checkout(t);
   visit(root, { maxLease: 30 });
   t.is(visit(root)?.maxLeaseSeconds, 30);
-  t.throws(() => visit(root, { maxLease: 60 }), { code: 'KV_USAGE', message: /has --max-lease 30s .*--empty/ });
+  t.throws(() => visit(root, { maxLease: 60 }), {
+    code: 'KV_USAGE',
+    message: /was created with --max-lease 30s .*--empty/,
+  });
   t.is(visit(root, { maxLease: 60, empty: true })?.maxLeaseSeconds, 60);
 });
 
@@ -51,5 +54,5 @@ test('a damaged file, and a --data that is no directory, are named', (t) => {
   const file = join(`${visit(root)?.path}`, 'max-lease');
   writeFileSync(file, '');
   t.throws(() => visit(root), { code: 'KV_USAGE', message: /max-lease is damaged; --empty/ });
-  t.throws(() => visit(root, { data: file }), { code: 'KV_USAGE', message: /--data must be a directory/ });
+  t.throws(() => visit(root, { data: file }), { code: 'KV_USAGE', message: /--data must be a writable directory/ });
 });

@@ -39,8 +39,8 @@ test.serial('a node that the user kills is restarted every time, and its log con
   for (const signal of ['SIGKILL', 'SIGTERM', 'SIGKILL', 'SIGKILL'] as const) {
     const how = signal === 'SIGKILL' ? 'signal SIGKILL' : 'exit code 0';
     t.deepEqual(await kill(signal, 2), [
-      `Node ${first().address} ended with ${how}. Restarting it in 0.001 s.`,
-      `Node ${first().address} serves again as process ${first().pid}.`,
+      `Node ${first().address} exited with ${how}. Restarting it in 0.001 s.`,
+      `Node ${first().address} is ready again as process ${first().pid}.`,
     ]);
   }
   t.is(first().logTail().split('\n').length, 5);
@@ -53,7 +53,7 @@ test.serial('a node that cannot start stays down after three attempts, and the o
   const [, second = '', third = '', last = ''] = await kill('SIGKILL', 4);
   t.regex(second, /could not start .*no such peer.*Restarting it in 0.002 s/s);
   t.regex(third, /Restarting it in 0.004 s/);
-  t.regex(last, /no such peer.*failed 3 times in a row and stays down/s);
+  t.regex(last, /no such peer.*failed 3 times in a row and will not be restarted/s);
   t.is(await Promise.race([done, delay(50, 'still supervising')]), 'still supervising');
 });
 
@@ -61,7 +61,7 @@ test.serial('repeated crashes count as failures, and supervision ends when no no
   const { done, kill } = await startSupervised(t, 1);
   await kill('SIGUSR2', 2);
   await kill('SIGUSR2', 2);
-  t.regex((await kill('SIGUSR2', 1)).join(), /signal SIGUSR2.*stays down/s);
+  t.regex((await kill('SIGUSR2', 1)).join(), /signal SIGUSR2.*will not be restarted/s);
   await done;
 });
 

@@ -28,13 +28,13 @@ interface Round {
 await runTool(
   {
     name: 'bulk-bench',
-    about: 'Does a large import disturb small requests, with worker threads and without?',
+    about: 'Measures how a large import affects the latency of small requests, with and without worker threads.',
     options: {
-      rows: whole('rows of an import', 400_000, 1, 100_000_000),
-      rounds: whole('rounds; in each, one import with worker threads and one without', 3),
-      threads: whole('worker threads of a node when they are on', 1, 1, 64),
-      port: whole('port of the nodes; the next free one is taken', 26_830, 1, 65_000),
-      json: flag('the figures as JSON instead of a table'),
+      rows: whole('number of rows per import', 400_000, 1, 100_000_000),
+      rounds: whole('number of rounds; each runs one import with worker threads and one without', 3),
+      threads: whole('worker threads per node, in the runs that use them', 1, 1, 64),
+      port: whole('the first port to try', 26_830, 1, 65_000),
+      json: flag('print JSON instead of a table'),
     },
   },
   async ({ rows, rounds, threads, port, json }) => {

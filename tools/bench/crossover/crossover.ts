@@ -40,12 +40,12 @@ interface Row {
 await runTool(
   {
     name: 'crossover',
-    about: 'From which size of its input on a task is better done by a worker thread.',
+    about: 'Finds the input size above which a task should run on a worker thread instead of the main thread.',
     options: {
-      only: someOf('only these tasks', Object.keys(inputs) as TaskKind[]),
-      sizes: wholes('bytes of the input', [64, 256, 1024, 4096, 16_384, 65_536, 262_144, 1_048_576], 2 ** 26),
-      milliseconds: decimal('measured time of each size, here and there', 300, 60_000),
-      json: flag('the figures as JSON instead of tables'),
+      only: someOf('tasks to measure', Object.keys(inputs) as TaskKind[]),
+      sizes: wholes('input sizes in bytes', [64, 256, 1024, 4096, 16_384, 65_536, 262_144, 1_048_576], 2 ** 26),
+      milliseconds: decimal('measurement time per size, on each of the two threads', 300, 60_000),
+      json: flag('print JSON instead of tables'),
     },
   },
   async ({ only, sizes, milliseconds, json }) => {

@@ -32,10 +32,10 @@ function cellsOf(costs: Costs | null): string[] {
 await runTool(
   {
     name: 'growth',
-    about: `Measures CPU time and memory for each input at its usual size and at ${FACTOR} times that.`,
+    about: `Measures CPU time and memory for each input at a typical size and at ${FACTOR} times that size.`,
     options: {
       rows: someOf('the rows to measure', Object.keys(rows)),
-      rounds: whole('samples of CPU time per size, of which the median counts', 7),
+      rounds: whole('CPU time samples per size; the median is reported', 7),
       smallHeap: flag('use a young generation of 1 MiB, to see whether the garbage collector explains a high ratio'),
       port: whole('the first port to try for the node', 27_400, 1024, 65_000),
     },

@@ -25,17 +25,22 @@ const cases = { move: { founders: 3, change: move }, loss: { founders: 5, change
 
 const tool = {
   name: 'healing-bench',
-  about: 'Members join, leave or are lost under load: how long the copying takes, and what requests notice of it.',
+  about:
+    'Measures how long re-replication takes when members join, leave or fail under load, and how it affects requests.',
   options: {
-    case: oneOf('3 → 5 → 3 members on other machines, or one of five is killed', ['move', 'loss'] as const, 'move'),
-    size: bytes('of all stored values, or 100M, 1G', 100 * MIB, 16_384 * MIB),
+    case: oneOf(
+      'whether to move the cluster to other machines (3 → 5 → 3 members) or kill one of five members',
+      ['move', 'loss'] as const,
+      'move',
+    ),
+    size: bytes('total size of the stored values, such as 100M or 1G', 100 * MIB, 16_384 * MIB),
     valueBytes: bytes('size of each stored value', 1024, MIB),
-    rate: whole('operations a second, as of `npm run loadgen -- --verify`', 5000),
-    seconds: decimal('of warming up, and of measuring before and after', 4, 600),
-    port: whole('of the nodes, on 127.0.0.11 and on', 27_460, 1024, 65_535),
-    logs: flag('keep the logs of the nodes also when nothing failed'),
+    rate: whole('operations per second, generated as by `npm run loadgen -- --verify`', 5000),
+    seconds: decimal('duration of the warm-up, and of the measurements before and after the change', 4, 600),
+    port: whole('port of the nodes, which listen on 127.0.0.11 and up', 27_460, 1024, 65_535),
+    logs: flag('keep the node logs even if nothing failed'),
   },
-  notes: 'Exit codes: 0 done; 1 a request failed, or an update or a key was lost; 2 wrong options.',
+  notes: 'Exit codes: 0 success; 1 a request failed, or an update or a key was lost; 2 invalid options.',
 };
 
 async function forEachKey(count: number, visit: (key: string) => Promise<unknown>): Promise<void> {

@@ -24,14 +24,18 @@ await runTool(
   {
     name: 'micro',
     about:
-      'What operations on the hot paths take, what a key takes in memory, how long a process with many keys pauses.',
+      'Measures the time per operation on the hot paths, the memory per key, and garbage collection pauses with many keys.',
     options: {
-      only: someOf('only these paths and holders of keys', [...new Set([...pathGroups, ...subjectNames])]),
-      sizes: wholes('keys held when memory and pauses are measured', [10_000, 1_000_000, 5_000_000], KEYS_MAX),
-      keys: whole('keys in the tables whose gets and puts are timed', 1_000_000, 1, KEYS_MAX),
-      seconds: decimal('measured time of each path and round; four times that for each mix', 0.5, 600),
-      rounds: whole('rounds of all paths', 5, 1, 1000),
-      json: flag('the figures as JSON instead of tables'),
+      only: someOf('hot paths and key containers to measure', [...new Set([...pathGroups, ...subjectNames])]),
+      sizes: wholes('key counts at which memory and pauses are measured', [10_000, 1_000_000, 5_000_000], KEYS_MAX),
+      keys: whole('number of keys in the tables for the get and put benchmarks', 1_000_000, 1, KEYS_MAX),
+      seconds: decimal(
+        'measurement time per path and round; the mixed get/put workloads run four times as long',
+        0.5,
+        600,
+      ),
+      rounds: whole('number of rounds over all paths', 5, 1, 1000),
+      json: flag('print JSON instead of tables'),
     },
   },
   async ({ only, sizes, keys, seconds, rounds, json }) => {

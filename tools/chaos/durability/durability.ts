@@ -10,19 +10,24 @@ await runTool(
   {
     name: 'durability',
     about:
-      'Kills three nodes with a store under load, starts them again and judges what is there; or measures what stores cost.',
+      'Kills three nodes under load, restarts them from their durable store, and checks the data. With --rates, measures the overhead of the stores instead.',
     options: {
-      stores: someOf('which stores', ['sqlite', 'postgres'] as const),
-      modes: someOf('which modes', ['behind', 'through'] as const),
-      keys: whole('keys in the cluster', 1_000_000, 64),
-      rounds: whole('kills, stops, or turns of measuring', 20),
-      seconds: decimal('of load in each; with --rates take 6 or more, since backups store every 5 s', 2),
-      stops: flag('stop the nodes with SIGTERM in random order instead, every second time during a store outage'),
+      stores: someOf('stores to test', ['sqlite', 'postgres'] as const),
+      modes: someOf('store modes to test', ['behind', 'through'] as const),
+      keys: whole('number of keys in the cluster', 1_000_000, 64),
+      rounds: whole('number of kills, stops or measurement rounds', 20),
+      seconds: decimal(
+        'duration of the load per round; use 6 or more with --rates, because backups write to the store every 5 s',
+        2,
+      ),
+      stops: flag(
+        'instead of killing the nodes, stop them with SIGTERM in random order; every second round has a store outage',
+      ),
       'kill-first': flag('with --stops: kill the first node of each round'),
-      seed: whole('with --stops: of the orders and gaps', 1),
-      rates: flag('measure puts beside a cluster without a store instead'),
-      rate: whole('with --rates: puts a second at which latency is measured', 10_000),
-      port: whole('from which port on free ones are looked for', 25_900, 1, 65_000),
+      seed: whole('with --stops: random seed for the order and timing of the signals', 1),
+      rates: flag('instead of killing the nodes, compare put performance with a cluster that has no store'),
+      rate: whole('with --rates: puts per second at which latency is measured', 10_000),
+      port: whole('the first port to try', 25_900, 1, 65_000),
     },
   },
   async (options) => {

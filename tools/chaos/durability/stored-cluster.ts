@@ -38,7 +38,7 @@ export class StoredCluster implements AsyncDisposable {
   /** Nothing runs yet but the database. */
   static async prepare(setup: Setup, port: number): Promise<StoredCluster> {
     const free = await nextFreePort(NODES, port - 1);
-    if (free === null) throw usage(`found no free port from ${port} on; choose another with --port`);
+    if (free === null) throw usage(`no free port found at or above ${port}; choose another with --port`);
     const { addresses } = await planAddresses(NODES, free);
     return new StoredCluster(
       setup,
