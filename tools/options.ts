@@ -10,9 +10,9 @@
 import {
   type CommandOption,
   commandLine,
-  explainMistake,
   flag as plain,
-  valued,
+  toUsageError,
+  valueOption,
 } from '../src/cli/shared/command-line.ts';
 import { type RawValues, usage, Values } from '../src/cli/shared/values.ts';
 import { KeyvalError } from '../src/errors.ts';
@@ -45,12 +45,12 @@ export function flag(what: string): Option<boolean> {
 }
 
 export function text<S extends string | null>(what: string, standard: S): Option<string | S> {
-  return { shown: valued(what, standard ?? undefined), read: (values, name) => values.text(name) ?? standard };
+  return { shown: valueOption(what, standard ?? undefined), read: (values, name) => values.text(name) ?? standard };
 }
 
 /** A whole number from `least` on. */
 export function whole<S extends Standard>(what: string, standard: S, least = 1, most?: number): Option<number | S> {
-  return { shown: shown(what, standard), read: (values, name) => values.whole(name, least, most) ?? standard };
+  return { shown: shown(what, standard), read: (values, name) => values.wholeNumber(name, least, most) ?? standard };
 }
 
 /** A number above 0, or from `least` on. */
@@ -81,14 +81,14 @@ export function bytes(what: string, standard: number, most: number): Option<numb
 export function seed(what: string): Option<number> {
   const most = 2 ** 32 - 1;
   return {
-    shown: valued(what, 'random'),
-    read: (values, name) => values.whole(name, 0, most) ?? Math.floor(Math.random() * most),
+    shown: valueOption(what, 'random'),
+    read: (values, name) => values.wholeNumber(name, 0, most) ?? Math.floor(Math.random() * most),
   };
 }
 
 export function oneOf<T extends string>(what: string, choices: readonly T[], standard: T): Option<T> {
   return {
-    shown: valued(`${what}: ${choices.join(', ')}`, standard),
+    shown: valueOption(`${what}: ${choices.join(', ')}`, standard),
     read: (values, name) => values.oneOf(name, choices) ?? standard,
   };
 }
@@ -108,7 +108,7 @@ export function someOf<T extends string>(
     throw usage(`--${name} must list one or more of ${choices.join(', ')}, got '${strange}'`);
   };
   return {
-    shown: valued(
+    shown: valueOption(
       `${what} (comma-separated): ${choices.join(', ')}`,
       standard === choices ? 'all' : standard.join(','),
     ),
@@ -120,14 +120,15 @@ export function someOf<T extends string>(
 export function wholes(what: string, standard: readonly number[], most: number): Option<readonly number[]> {
   const read = (values: Values, name: string): readonly number[] => {
     return (
-      values.list(name)?.map((one) => new Values({ _: [], [name]: one }).whole(name, 1, most) as number) ?? standard
+      values.list(name)?.map((one) => new Values({ _: [], [name]: one }).wholeNumber(name, 1, most) as number) ??
+      standard
     );
   };
-  return { shown: valued(`${what} (comma-separated)`, standard.join(',')), read };
+  return { shown: valueOption(`${what} (comma-separated)`, standard.join(',')), read };
 }
 
 function shown(what: string, standard: Standard): CommandOption {
-  return valued(what, standard === null ? undefined : `${standard}`);
+  return valueOption(what, standard === null ? undefined : `${standard}`);
 }
 
 /** Null when help was asked for, and printed. @throws KeyvalError KV_USAGE naming what is wrong */
@@ -147,7 +148,7 @@ export async function parseOptions<V>(
   try {
     raw = (await parser.parseAsync()) as RawValues;
   } catch (error) {
-    throw explainMistake(`${command} --`, argv, [...Object.keys(table), 'help'], error);
+    throw toUsageError(`${command} --`, argv, [...Object.keys(table), 'help'], error);
   }
   if (raw.help === true) return null;
   if (operands === undefined && raw._.length > 0) {

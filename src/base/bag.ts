@@ -8,12 +8,12 @@
  */
 import { assert } from './assert.ts';
 
-export interface Placed {
+export interface BagItem {
   /** The object's index in its bag, or -1 if it is not in a bag. */
   place: number;
 }
 
-export class Bag<T extends Placed> {
+export class Bag<T extends BagItem> {
   readonly #items: (T | null)[] = [];
   #size = 0;
 

@@ -11,7 +11,7 @@ export class ByteReader {
   readonly #end: number;
   #at: number;
   /** True if a read has gone past the end of the input. */
-  isShort = false;
+  isTruncated = false;
 
   constructor(bytes: Uint8Array, start = 0, end: number = bytes.length) {
     this.#bytes = bytes;
@@ -21,10 +21,10 @@ export class ByteReader {
 
   /** True if the input has been consumed exactly, with no bytes missing or left over. */
   get isComplete(): boolean {
-    return !this.isShort && this.#at === this.#end;
+    return !this.isTruncated && this.#at === this.#end;
   }
 
-  get left(): number {
+  get remaining(): number {
     return this.#end - this.#at;
   }
 
@@ -51,8 +51,8 @@ export class ByteReader {
   }
 
   #has(count: number): boolean {
-    if (this.#at + count <= this.#end && !this.isShort) return true;
-    this.isShort = true;
+    if (this.#at + count <= this.#end && !this.isTruncated) return true;
+    this.isTruncated = true;
     return false;
   }
 

@@ -11,11 +11,11 @@ export const CLOCK_DRIFT = 0.2;
 export const CLOCK_SLACK_MS = 50;
 
 /** Returns how long the grantor of a lease of `leaseMs` must wait to be sure that it has expired for the holder. */
-export function outlasting(leaseMs: number): number {
+export function grantorWaitMs(leaseMs: number): number {
   return leaseMs * (1 + CLOCK_DRIFT) + CLOCK_SLACK_MS;
 }
 
 /** Returns the longest lease that a holder may assume if the grantor waits `waitMs`. */
-export function outlastedBy(waitMs: number): number {
+export function holderLeaseMs(waitMs: number): number {
   return Math.floor((waitMs - CLOCK_SLACK_MS) / (1 + CLOCK_DRIFT));
 }

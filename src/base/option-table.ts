@@ -4,36 +4,36 @@
  * treated as absent.
  */
 import { nearest } from './nearest.ts';
-import { withoutSecret } from './secret.ts';
+import { redactCredentials } from './secret.ts';
 
 /** The expected type of an option's value. */
 export interface Kind {
   /** The type's description for error messages, such as 'a number'. */
   readonly words: string;
-  readonly fits: (value: unknown) => boolean;
+  readonly accepts: (value: unknown) => boolean;
 }
 
 /** Maps every option of `T`, including the optional ones, to its expected type. */
 export type Kinds<T> = { readonly [K in keyof T]-?: Kind };
 
 /** Accepts any value, for options that the caller validates itself. */
-export const anything: Kind = { words: 'anything', fits: () => true };
-export const number: Kind = { words: 'a number', fits: (value) => typeof value === 'number' };
-export const flag: Kind = { words: 'true or false', fits: (value) => typeof value === 'boolean' };
-export const text: Kind = { words: 'a string', fits: (value) => typeof value === 'string' };
-export const bigint: Kind = { words: 'a bigint', fits: (value) => typeof value === 'bigint' };
+export const anything: Kind = { words: 'anything', accepts: () => true };
+export const number: Kind = { words: 'a number', accepts: (value) => typeof value === 'number' };
+export const flag: Kind = { words: 'true or false', accepts: (value) => typeof value === 'boolean' };
+export const text: Kind = { words: 'a string', accepts: (value) => typeof value === 'string' };
+export const bigint: Kind = { words: 'a bigint', accepts: (value) => typeof value === 'bigint' };
 export const bytes: Kind = {
   words: 'a string or a Uint8Array',
-  fits: (value) => typeof value === 'string' || value instanceof Uint8Array,
+  accepts: (value) => typeof value === 'string' || value instanceof Uint8Array,
 };
 export const texts: Kind = {
   words: 'a list of strings',
-  fits: (value) => Array.isArray(value) && value.every((one) => typeof one === 'string'),
+  accepts: (value) => Array.isArray(value) && value.every((one) => typeof one === 'string'),
 };
 /** Checks for an AbortSignal by its properties instead of with `instanceof`, because it may come from another realm. */
 export const signal: Kind = {
   words: 'an AbortSignal',
-  fits: (value) => {
+  accepts: (value) => {
     const { aborted, addEventListener } = (value ?? {}) as Partial<AbortSignal>;
     return typeof aborted === 'boolean' && typeof addEventListener === 'function';
   },
@@ -50,7 +50,7 @@ export class OptionTable<T extends object> {
   }
 
   /** Validates an options object. Returns an error message, or null if the options are valid. */
-  fault(options: T): string | null {
+  validate(options: T): string | null {
     if (typeof options !== 'object' || options === null) return this.#notAnObjectMessage(options);
     let isEmpty = true;
     for (const name in options) {
@@ -59,14 +59,14 @@ export class OptionTable<T extends object> {
       if (value === undefined) continue;
       const kind = this.#kinds.get(name);
       if (kind === undefined) return this.#unknownOptionMessage(name);
-      if (!kind.fits(value)) return `${this.#method}: ${name} must be ${kind.words}, got ${shown(value)}`;
+      if (!kind.accepts(value)) return `${this.#method}: ${name} must be ${kind.words}, got ${describeValue(value)}`;
     }
     // A lock or an empty array passed by mistake has no enumerable properties and would otherwise be accepted.
     return isEmpty && classOf(options) !== undefined ? this.#notAnObjectMessage(options) : null;
   }
 
   #notAnObjectMessage(value: unknown): string {
-    return `${this.#method}: options must be an object, got ${shown(value)}`;
+    return `${this.#method}: options must be an object, got ${describeValue(value)}`;
   }
 
   #unknownOptionMessage(name: string): string {
@@ -88,8 +88,8 @@ function classOf(value: object): string | undefined {
 const QUOTED_LENGTH_MAX = 64;
 
 /** Describes a value for an error message. Strings are truncated, and credentials in URLs are removed. */
-export function shown(value: unknown): string {
-  if (typeof value === 'string') return quoteText(withoutSecret(value));
+export function describeValue(value: unknown): string {
+  if (typeof value === 'string') return quoteText(redactCredentials(value));
   if (typeof value === 'bigint') return `${value}n`;
   if (typeof value === 'function') return 'a function';
   if (typeof value !== 'object' || value === null) return String(value);

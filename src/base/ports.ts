@@ -134,7 +134,7 @@ export interface Address {
 }
 
 /** Performs DNS lookups. Both methods reject with an Error whose message describes the failure. */
-export interface LookUps {
+export interface DnsResolver {
   /** Resolves a host name to its IP addresses. */
   hosts(name: string): Promise<readonly string[]>;
   /** Returns the hosts and ports in the SRV records of a name. */
@@ -210,7 +210,7 @@ export interface Disk {
 }
 
 /** Notifies listeners when the process exits. */
-export interface ProgramEnd {
+export interface ProcessExit {
   /**
    * Registers `ends` to be called once when the process exits. If `bySignal` is true, it is also called before an
    * otherwise unhandled signal terminates the process. Only the synchronous part of `ends` runs. Returns a function

@@ -4,12 +4,12 @@ const UNIT_MS: Readonly<Record<string, number>> = { '': 1, ms: 1, s: 1000, m: 60
 const UNIT_BYTES: Readonly<Record<string, number>> = { '': 1, K: 2 ** 10, M: 2 ** 20, G: 2 ** 30 };
 
 /** Parses a duration such as `250`, `250ms`, `1.5s`, `10m` or `1h` into milliseconds. Returns null if it is invalid. */
-export function durationMsOf(text: string): number | null {
+export function parseDurationMs(text: string): number | null {
   return parseQuantity(text, /^(\d+(?:\.\d+)?)(|ms|s|m|h)$/, UNIT_MS);
 }
 
 /** Parses a size such as `1048576`, `1024K`, `1M` or `1.5G` into bytes. Returns null if it is invalid. */
-export function bytesOf(text: string): number | null {
+export function parseByteSize(text: string): number | null {
   return parseQuantity(text.toUpperCase(), /^(\d+(?:\.\d+)?)(|K|M|G)$/, UNIT_BYTES);
 }
 

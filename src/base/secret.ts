@@ -16,7 +16,7 @@ const LINE_ENDS = [[], [LINE_FEED], [CARRIAGE_RETURN, LINE_FEED]] as const;
  * Normalizes a secret: removes a byte order mark and trailing line endings, and converts UTF-16 (as written by `>` in
  * PowerShell) to UTF-8.
  */
-export function bareSecret(given: Uint8Array): Uint8Array {
+export function normalizeSecret(given: Uint8Array): Uint8Array {
   let bytes = [...given];
   if (startsWith(bytes, UTF16_BOM)) bytes = [...new TextEncoder().encode(new TextDecoder('utf-16le').decode(given))];
   if (startsWith(bytes, MISREAD_BOM)) bytes = bytes.slice(MISREAD_BOM.length).filter((byte) => byte !== 0);
@@ -33,12 +33,12 @@ function startsWith(bytes: readonly number[], mark: readonly number[]): boolean 
  * Yields the encodings of a secret that a node accepts. The given bytes come first, so that the other variants are
  * computed only if those do not match.
  */
-export function* secretSpellings(given: Uint8Array): Generator<Uint8Array> {
+export function* secretVariants(given: Uint8Array): Generator<Uint8Array> {
   yield given;
   // The option parser strips the file's final line ending, so also try the secret with it restored.
   yield Uint8Array.from([...given, LINE_FEED]);
   yield Uint8Array.from([...given, CARRIAGE_RETURN, LINE_FEED]);
-  const secret = bareSecret(given);
+  const secret = normalizeSecret(given);
   for (const lineEnd of LINE_ENDS) {
     const line = Uint8Array.from([...secret, ...lineEnd]);
     yield line;
@@ -56,7 +56,7 @@ export function* secretSpellings(given: Uint8Array): Generator<Uint8Array> {
  * Removes the credentials from a URL or endpoint so that it can appear in a message. A PostgreSQL user name is
  * retained.
  */
-export function withoutSecret(text: string): string {
+export function redactCredentials(text: string): string {
   return text
     .replace(/^[\w.%@-]*(?<!^sqlite):(?!\/\/).*@/s, '') // Credentials in an endpoint that has no scheme.
     .replaceAll(/(?<=[?&])(?:ssl)?password=[^&]*&|[?&](?:ssl)?password=[^&]*$/gi, '')

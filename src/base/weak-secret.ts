@@ -2,7 +2,7 @@
  * Detects secrets that are easy to guess. The secret is never transmitted, but an attacker who has recorded one login
  * can test billions of guesses per second offline, which quickly finds short secrets, words and patterns.
  */
-import { bareSecret } from './secret.ts';
+import { normalizeSecret } from './secret.ts';
 
 const LENGTH_MIN = 16;
 /** The minimum number of distinct pairs of adjacent characters. Repetitive secrets and small alphabets have few. */
@@ -14,7 +14,7 @@ export const WEAK_SECRET =
   'the secret is short or easily guessed from a recorded login; this writes a good one, for all nodes and clients: head -c 32 /dev/urandom | base64 > secret';
 
 export function isWeakSecret(given: Uint8Array): boolean {
-  const secret = bareSecret(given);
+  const secret = normalizeSecret(given);
   if (secret.length < LENGTH_MIN) return true;
   const text = Array.from(secret, (byte) => String.fromCharCode(byte)).join('');
   const pairs = new Set<string>();

@@ -6,7 +6,7 @@
 import { isUtf8 } from 'node:buffer';
 import { bytesEqual } from '../base/bytes.ts';
 import type { Code } from '../errors.ts';
-import { hexUnit, Member, UNESCAPED } from './member.ts';
+import { hexUnit, JsonString, UNESCAPED } from './member.ts';
 import { TTL_MS_LIMIT } from './rows.ts';
 
 export const LineStatus = { row: 0, empty: 1, wrong: 2 } as const;
@@ -37,8 +37,8 @@ const JSON_NUMBER = /^-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][+-]?[0-9]+)?$/;
 const NAME_SHOWN_MAX = 40;
 
 export class LineReader {
-  readonly key: Member = new Member();
-  readonly value: Member = new Member();
+  readonly key: JsonString = new JsonString();
+  readonly value: JsonString = new JsonString();
   ttlMs = 0;
   /** The error code for the last invalid line. `message` holds the error text. */
   code: Code = 'KV_BAD_REQUEST';
@@ -46,7 +46,7 @@ export class LineReader {
   readonly #bytes: Uint8Array;
   /** True if the entire input is known to be valid UTF-8, so that single lines need no check. */
   readonly #allValid: boolean;
-  readonly #name: Member = new Member();
+  readonly #name: JsonString = new JsonString();
   #ttlGiven = false;
   #lineStart = 0;
   #at = 0;
@@ -62,8 +62,8 @@ export class LineReader {
     this.#lineStart = start;
     this.#at = start;
     this.#end = end;
-    this.key.given = false;
-    this.value.given = false;
+    this.key.isPresent = false;
+    this.value.isPresent = false;
     this.#ttlGiven = false;
     this.ttlMs = 0;
     if (this.#skipWhitespace() === end) return LineStatus.empty;
@@ -71,7 +71,7 @@ export class LineReader {
   }
 
   /** Records a parse error in `code` and `message`, and returns false. */
-  wrong(message: string, code: Code = 'KV_BAD_REQUEST'): false {
+  fail(message: string, code: Code = 'KV_BAD_REQUEST'): false {
     this.code = code;
     this.message = message;
     return false;
@@ -79,17 +79,17 @@ export class LineReader {
 
   #expected(what: string): false {
     const where = this.#at < this.#end ? `at column ${this.#at - this.#lineStart + 1}` : 'at the end of the line';
-    return this.wrong(`invalid JSON object: expected ${what} ${where}`);
+    return this.fail(`invalid JSON object: expected ${what} ${where}`);
   }
 
   #parseLine(): boolean {
     const valid = this.#allValid || isUtf8(this.#bytes.subarray(this.#lineStart, this.#end));
-    if (!valid) return this.wrong('the line is not valid UTF-8; use key64 or value64 for binary data');
+    if (!valid) return this.fail('the line is not valid UTF-8; use key64 or value64 for binary data');
     if (!this.#consume(OPEN)) return this.#expected("'{'");
     if (!this.#parseFields()) return false;
     if (this.#skipWhitespace() !== this.#end) return this.#expected('the end of the line');
-    if (!this.key.given) return this.wrong("missing key: specify 'key' or 'key64'");
-    return this.value.given || this.wrong("missing value: specify 'value' or 'value64'");
+    if (!this.key.isPresent) return this.fail("missing key: specify 'key' or 'key64'");
+    return this.value.isPresent || this.fail("missing value: specify 'value' or 'value64'");
   }
 
   #parseFields(): boolean {
@@ -113,31 +113,31 @@ export class LineReader {
     if (nameEquals(name, KEY_64)) return this.#parseTextField(this.key, 'key', true);
     if (nameEquals(name, VALUE_64)) return this.#parseTextField(this.value, 'value', true);
     // `keyval import` matches the start of this message to recognize the exports of other stores.
-    return this.wrong(`there is no member '${truncatedName(name)}'; expected key, key64, value, value64 or ttlMs`);
+    return this.fail(`there is no member '${truncatedName(name)}'; expected key, key64, value, value64 or ttlMs`);
   }
 
-  #parseTextField(member: Member, name: string, base64: boolean): boolean {
+  #parseTextField(member: JsonString, name: string, base64: boolean): boolean {
     const own = base64 ? `${name}64` : name;
-    if (member.given) {
+    if (member.isPresent) {
       const both = member.base64 === base64 ? `'${own}' is given twice` : `'${name}' and '${name}64' are both given`;
-      return this.wrong(`${both}; specify only one`);
+      return this.fail(`${both}; specify only one`);
     }
-    if (this.#at < this.#end && this.#bytes[this.#at] !== QUOTE) return this.wrong(`'${own}' must be a string`);
+    if (this.#at < this.#end && this.#bytes[this.#at] !== QUOTE) return this.fail(`'${own}' must be a string`);
     if (!this.#parseString(member, `a string for '${own}'`)) return false;
-    member.given = true;
+    member.isPresent = true;
     member.base64 = base64;
     return member.unescape() || this.#failUnpairedSurrogate(`'${own}'`);
   }
 
   #failUnpairedSurrogate(what: string): false {
-    return this.wrong(`${what} contains an unpaired surrogate; use key64 or value64 for binary data`);
+    return this.fail(`${what} contains an unpaired surrogate; use key64 or value64 for binary data`);
   }
 
   /**
    * Scans a JSON string and records its offsets in `member`. Returns false on a syntax error; `what` names the expected
    * token in the message.
    */
-  #parseString(member: Member, what: string): boolean {
+  #parseString(member: JsonString, what: string): boolean {
     const bytes = this.#bytes;
     const end = this.#end;
     if (this.#at === end || bytes[this.#at] !== QUOTE) return this.#expected(what);
@@ -153,11 +153,11 @@ export class LineReader {
         escaped = true;
         at += length - 1;
       } else if (byte < SPACE) {
-        return this.wrong(`unescaped control character at column ${at - this.#lineStart + 1}`);
+        return this.fail(`unescaped control character at column ${at - this.#lineStart + 1}`);
       }
     }
     this.#at = at + 1;
-    if (at >= end) return this.wrong('a string has no closing quote');
+    if (at >= end) return this.fail('a string has no closing quote');
     member.set(bytes, start, at, escaped);
     return true;
   }
@@ -167,12 +167,12 @@ export class LineReader {
     const letter = at + 1 < this.#end ? (this.#bytes[at + 1] as number) : 0;
     if (UNESCAPED[letter] !== 0) return 2;
     if (letter === LETTER_U && at + 6 <= this.#end && hexUnit(this.#bytes, at + 2) >= 0) return 6;
-    this.wrong(`invalid JSON escape at column ${at - this.#lineStart + 1}`);
+    this.fail(`invalid JSON escape at column ${at - this.#lineStart + 1}`);
     return 0;
   }
 
   #parseTtl(): boolean {
-    if (this.#ttlGiven) return this.wrong("'ttlMs' is given twice; specify only one");
+    if (this.#ttlGiven) return this.fail("'ttlMs' is given twice; specify only one");
     this.#ttlGiven = true;
     const start = this.#at;
     while (this.#at < this.#end && !endsNumber(this.#bytes[this.#at] as number)) this.#at += 1;
@@ -180,7 +180,7 @@ export class LineReader {
     if (token === 'null') return true;
     const ttlMs = this.#at - start <= NUMBER_CHARACTERS_MAX && JSON_NUMBER.test(token) ? Number(token) : Number.NaN;
     if (!(Number.isInteger(ttlMs) && ttlMs > 0 && ttlMs < TTL_MS_LIMIT)) {
-      return this.wrong(`'ttlMs' must be an integer number of milliseconds above 0 and below 2^47, got ${token}`);
+      return this.fail(`'ttlMs' must be an integer number of milliseconds above 0 and below 2^47, got ${token}`);
     }
     this.ttlMs = ttlMs;
     return true;
@@ -209,11 +209,11 @@ function endsNumber(byte: number): boolean {
   return byte === COMMA || byte === CLOSE || isSpace(byte);
 }
 
-function nameEquals(name: Member, known: Uint8Array): boolean {
+function nameEquals(name: JsonString, known: Uint8Array): boolean {
   return name.end - name.start === known.length && bytesEqual(name.source, name.start, known, 0, known.length);
 }
 
-function truncatedName(name: Member): string {
+function truncatedName(name: JsonString): string {
   const whole = text.decode(name.source.subarray(name.start, name.end));
   return whole.length > NAME_SHOWN_MAX ? `${whole.slice(0, NAME_SHOWN_MAX)}…` : whole;
 }

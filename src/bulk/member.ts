@@ -15,9 +15,9 @@ for (const [letter, character] of ['""', '\\\\', '//', 'b\b', 'f\f', 'n\n', 'r\r
   UNESCAPED[(letter as string).charCodeAt(0)] = (character as string).charCodeAt(0);
 }
 
-export class Member {
+export class JsonString {
   /** True if the field has appeared in the current line. */
-  given = false;
+  isPresent = false;
   /** True if the string is base64-encoded (`key64` or `value64`). */
   base64 = false;
   escaped = false;

@@ -12,7 +12,7 @@ import type { Code } from '../errors.ts';
 import { KEY_BYTES_MAX, VALUE_BYTES_MAX } from '../protocol/limits.ts';
 import { base64Bytes, readBase64 } from './base64.ts';
 import { LineReader, LineStatus } from './line-reader.ts';
-import type { Member } from './member.ts';
+import type { JsonString } from './member.ts';
 import { RowWriter } from './rows.ts';
 
 /** Describes why one line of an import failed. */
@@ -75,27 +75,27 @@ function takeLine(reader: LineReader, start: number, end: number, line: number, 
   if (status !== LineStatus.row) return status === LineStatus.empty;
   const keyLength = lengthOf(reader.key);
   const valueLength = lengthOf(reader.value);
-  if (keyLength < 0) return reader.wrong(notBase64('key64'));
-  if (valueLength < 0) return reader.wrong(notBase64('value64'));
+  if (keyLength < 0) return reader.fail(notBase64('key64'));
+  if (valueLength < 0) return reader.fail(notBase64('value64'));
   if (keyLength === 0 || keyLength > KEY_BYTES_MAX) {
-    return reader.wrong(`the key has ${keyLength} bytes; a key must have 1 to 65,535 bytes`, 'KV_BAD_KEY');
+    return reader.fail(`the key has ${keyLength} bytes; a key must have 1 to 65,535 bytes`, 'KV_BAD_KEY');
   }
   if (valueLength > VALUE_BYTES_MAX) {
-    return reader.wrong(`the value has ${valueLength} bytes; the limit is ${VALUE_BYTES_MAX}`, 'KV_TOO_LARGE');
+    return reader.fail(`the value has ${valueLength} bytes; the limit is ${VALUE_BYTES_MAX}`, 'KV_TOO_LARGE');
   }
   const at = rows.begin(keyLength, valueLength, reader.ttlMs, line);
-  if (!copyMember(reader.key, rows.bytes, at)) return reader.wrong(notBase64('key64'));
-  if (!copyMember(reader.value, rows.bytes, at + keyLength)) return reader.wrong(notBase64('value64'));
+  if (!copyMember(reader.key, rows.bytes, at)) return reader.fail(notBase64('key64'));
+  if (!copyMember(reader.value, rows.bytes, at + keyLength)) return reader.fail(notBase64('value64'));
   rows.end();
   return true;
 }
 
 /** Returns the decoded length of a key or value in bytes, or −1 if its length is invalid for base64. */
-function lengthOf(member: Member): number {
+function lengthOf(member: JsonString): number {
   return member.base64 ? base64Bytes(member.source, member.start, member.end) : member.end - member.start;
 }
 
-function copyMember(member: Member, target: Uint8Array, at: number): boolean {
+function copyMember(member: JsonString, target: Uint8Array, at: number): boolean {
   const { source, start, end } = member;
   if (member.base64) return readBase64(source, start, end, target, at);
   copyBytes(source, start, end, target, at);

@@ -10,7 +10,7 @@ export interface WorkerPool {
    * Returns true if `run` would send an input of this size to a worker thread. If not, the caller may run the task
    * inline.
    */
-  takes(kind: TaskKind, bytes: number): boolean;
+  shouldOffload(kind: TaskKind, bytes: number): boolean;
   /** Records in the statistics that the caller ran a task inline. */
   countInline(): void;
   /**
@@ -31,7 +31,7 @@ const NOTHING: SpreadMs = { p50: 0, p99: 0, max: 0 };
 export class InlineWorkers implements WorkerPool {
   #inline = 0;
 
-  takes(): boolean {
+  shouldOffload(): boolean {
     return false;
   }
 

@@ -73,7 +73,7 @@ const commandAliases: ReadonlyMap<string, string> = new Map([
 ]);
 
 /** Returns the command that the user probably meant by the unknown command `word`, or null if nothing is similar. */
-export function commandMeant(word: string): string | null {
+export function suggestCommand(word: string): string | null {
   const lowerCase = word.toLowerCase();
   return commandAliases.get(lowerCase) ?? nearest(lowerCase, commandNames);
 }

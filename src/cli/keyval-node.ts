@@ -1,8 +1,8 @@
 /** The entry point of the `keyval-node` executable, which runs one cluster node. */
-import { followStarter } from './shared/starter.ts';
+import { watchParentProcess } from './shared/starter.ts';
 
-followStarter();
-// The program is imported only after `followStarter` has recorded the parent processes, because a parent could exit
+watchParentProcess();
+// The program is imported only after `watchParentProcess` has recorded the parent processes, because a parent could exit
 // during the slow import.
 const { program } = await import('./node/program.ts');
 process.exit(await program(process.argv.slice(2)));

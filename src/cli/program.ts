@@ -1,15 +1,15 @@
 /** The main function of the `keyval` command-line client: selects the command, parses its options and runs it. */
 
 import type { Argv } from 'yargs';
-import { withoutSecret } from '../base/secret.ts';
+import { redactCredentials } from '../base/secret.ts';
 import { ExitCode, type KeyvalError } from '../errors.ts';
-import { commandMeant, commandNames, loadCommands } from './command-list.ts';
+import { commandNames, loadCommands, suggestCommand } from './command-list.ts';
 import { variablesOf } from './config/option.ts';
 import { exactArguments } from './shared/argument-bytes.ts';
 import { clientConfiguration, sharedOptions } from './shared/client-configuration.ts';
 import { CLIENT_FILE_VARIABLE, clientOptionTable } from './shared/client-option-table.ts';
 import { type Command, invocationOf, synopsis } from './shared/command.ts';
-import { commandLine, examplesText, explainMistake, splitAtDashes } from './shared/command-line.ts';
+import { commandLine, examplesText, splitAtDashes, toUsageError } from './shared/command-line.ts';
 import { maskNegativeNumbers, unmaskNegativeNumbers } from './shared/negative-numbers.ts';
 import { print } from './shared/streams.ts';
 import { table } from './shared/table.ts';
@@ -94,14 +94,14 @@ async function parse(
   try {
     return unmaskNegativeNumbers((await parserOf(args, commands, choose).parseAsync()) as RawValues);
   } catch (error) {
-    throw explainMistake(NAME, args, optionNames(args, commands), error);
+    throw toUsageError(NAME, args, optionNames(args, commands), error);
   }
 }
 
 function unknownCommand(name: string): KeyvalError {
-  const near = commandMeant(name);
+  const near = suggestCommand(name);
   return usage(
-    `unknown command '${withoutSecret(name)}'; ${near === null ? `expected one of ${commandNames.join(', ')}` : `did you mean ${near}?`}`,
+    `unknown command '${redactCredentials(name)}'; ${near === null ? `expected one of ${commandNames.join(', ')}` : `did you mean ${near}?`}`,
   );
 }
 

@@ -22,7 +22,7 @@ const annotatedErrors: WeakSet<KeyvalError> = new WeakSet();
 const tracedObjects: WeakSet<object> = new WeakSet();
 
 /** Returns a promise like `promise` whose KeyvalError rejection includes the stack of the caller of `callee`. */
-export function tracedTo<T>(callee: Method, promise: Promise<T>): Promise<T> {
+export function traceRejection<T>(callee: Method, promise: Promise<T>): Promise<T> {
   return traceResult(promise, captureCallSite(callee)) as Promise<T>;
 }
 

@@ -3,7 +3,7 @@
  * partition.
  */
 
-import { type OptionTable, shown } from '../base/option-table.ts';
+import { describeValue, type OptionTable } from '../base/option-table.ts';
 import { printable } from '../base/printable.ts';
 import { KeyvalError } from '../errors.ts';
 import type { SharedVine } from '../gossip/vine/shared-vine.ts';
@@ -39,17 +39,17 @@ import {
 } from './input/lock-options.ts';
 import * as tables from './input/option-tables.ts';
 import { type ClientSettings, withLease } from './input/options.ts';
-import { mustFit, type RequestOptions } from './input/request-options.ts';
-import { type Flow, Flows, type Turn } from './locks/flows.ts';
+import { type RequestOptions, validateOptions } from './input/request-options.ts';
+import { type Flow, type FlowClaim, Flows } from './locks/flows.ts';
 import type { HeldLock } from './locks/held-lock.ts';
 import { LeaseSessions } from './locks/lease-sessions.ts';
 import type { Lock } from './locks/lock.ts';
 import { type LockGroup, lockAll } from './locks/lock-group.ts';
 import { Locks } from './locks/locks.ts';
-import { heldUnder, mustStand } from './locks/standing-locks.ts';
+import { checkFenceLock, heldUnder } from './locks/standing-locks.ts';
 import { KeepAlive } from './renewal/keep-alive.ts';
 import { Renewal } from './renewal/renewal.ts';
-import { listen, mustNotHaveFired } from './requests/aborts.ts';
+import { listen, throwIfAborted } from './requests/aborts.ts';
 import type { Bounds } from './requests/body-request.ts';
 import { Dispatcher } from './requests/dispatcher.ts';
 import { KeyRequests } from './requests/key-requests.ts';
@@ -125,10 +125,10 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
         attachmentLost: (partition, reason) => this.#locks.lost(partition, 'session', reason),
         primariesFound: (partitions) => {
           this.#keepAlive.renewSoon(partitions);
-          this.#locks.found(partitions);
+          this.#locks.onPrimariesFound(partitions);
         },
         lockWanted: (...wanted) => this.#locks.wanted(...wanted),
-        lockBroken: (partition) => this.#locks.doubt([partition]),
+        lockBroken: (partition) => this.#locks.verifyLocks([partition]),
       },
       cache,
     );
@@ -183,9 +183,9 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
       login: { ...this.#settings, owner: this.#flows.owner },
       endpoints,
       hangBudgetMs,
-      onHang: () => this.#locks.endHung(),
+      onHang: () => this.#locks.loseLocksIfHung(),
       onFailure: (error) => this.#warn(error),
-      onDoubt: () => this.#locks.doubtAll(),
+      onDoubt: () => this.#locks.verifyAllLocks(),
     });
   }
 
@@ -219,9 +219,9 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
    * @throws KeyvalError KV_USAGE if an option is invalid; KV_ABORTED if the signal is already aborted.
    */
   #bounds(options: RequestOptions | undefined, table: OptionTable<RequestOptions>): Bounds {
-    mustFit(table, options);
+    validateOptions(table, options);
     const deadlineMs = this.deadline(options);
-    mustNotHaveFired(options?.signal);
+    throwIfAborted(options?.signal);
     return { deadlineMs, signal: options?.signal };
   }
 
@@ -247,8 +247,8 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
   #checkFence(fence: Fence): void {
     const held = heldUnder(fence, this.#sessions);
     // If a main-thread hang has cost this session its locks, their releases must be sent before the write.
-    this.#locks.endHung();
-    if (held !== null) mustStand(held, this.#locks);
+    this.#locks.loseLocksIfHung();
+    if (held !== null) checkFenceLock(held, this.#locks);
   }
 
   /** @internal Returns the lock that this session holds with the fence's key and token, or null if there is none. */
@@ -272,7 +272,7 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
    * ```
    */
   async load(chunk: Uint8Array | string, options?: RequestOptions): Promise<LoadResult> {
-    mustFit(tables.load, options);
+    validateOptions(tables.load, options);
     const { signal } = options ?? {};
     return this.#bulk.load(
       chunk,
@@ -404,15 +404,19 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
   lock(wanted: Key | readonly Key[], options?: LockOptions): Promise<Lock<V> | LockGroup<V>>;
   lock(wanted: Key | readonly Key[], options: LockOptions = NO_OPTIONS): Promise<Lock<V> | LockGroup<V>> {
     try {
-      mustFit(lockTable, options);
-      const turn = this.#flows.ask();
+      validateOptions(lockTable, options);
+      const turn = this.#flows.claim();
       return turn === null ? this.#take(wanted, options, null) : this.#takeInFlow(turn, wanted, options);
     } catch (error) {
       return Promise.reject(error);
     }
   }
 
-  async #takeInFlow(turn: Turn, wanted: Key | readonly Key[], options: LockOptions): Promise<Lock<V> | LockGroup<V>> {
+  async #takeInFlow(
+    turn: FlowClaim,
+    wanted: Key | readonly Key[],
+    options: LockOptions,
+  ): Promise<Lock<V> | LockGroup<V>> {
     try {
       return await this.#take(wanted, options, turn.flow);
     } finally {
@@ -431,13 +435,13 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
   #acquire(wanted: Key | readonly Key[], settings: LockSettings, flow: Flow | null): Promise<Lock<V> | LockGroup<V>> {
     this.#installExitListener();
     if (isKey(wanted)) {
-      mustNotHaveFired(settings.signal);
+      throwIfAborted(settings.signal);
       return this.#locks.acquire(wanted, settings, flow);
     }
     const { clock } = this.#ports;
     const untilMs = clock.monotonicMs() + settings.waitMs;
     return lockAll(wanted, settings.signal, (key, signal) => {
-      mustNotHaveFired(signal);
+      throwIfAborted(signal);
       const waitMs = Math.max(0, untilMs - clock.monotonicMs());
       return this.#locks.acquire(key, { ...settings, waitMs, signal }, flow);
     });
@@ -492,7 +496,7 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
     wanted: Key | readonly Key[],
     options: Omit<LockOptions, 'waitMs'> = {},
   ): Promise<Lock<V> | LockGroup<V> | null> {
-    mustFit(tryLockTable, options);
+    validateOptions(tryLockTable, options);
     try {
       return await this.lock(wanted, { ...options, waitMs: 0 });
     } catch (error) {
@@ -549,11 +553,11 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
   ): Promise<T> {
     const [options = {}, body] = typeof second === 'function' && third === undefined ? [{}, second] : [second, third];
     if (typeof body !== 'function') throw missingBodyError(second, third);
-    mustFit(withLockTable, options as LockOptions);
-    const turn = this.#flows.ask() ?? this.#flows.begin();
+    validateOptions(withLockTable, options as LockOptions);
+    const turn = this.#flows.claim() ?? this.#flows.begin();
     try {
       await using lock = await this.#take(wanted, options as LockOptions, turn.flow);
-      using section = this.#flows.under(lock, turn);
+      using section = this.#flows.contextUnder(lock, turn);
       const result = await section.run(() => body(lock as never));
       lock.throwIfLost(); // It is not an error if the body released the lock itself.
       return result;
@@ -579,7 +583,8 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
    * ```
    */
   flow<T>(body: () => T): T {
-    if (typeof body !== 'function') throw new KeyvalError('KV_USAGE', `flow requires a function, got ${shown(body)}`);
+    if (typeof body !== 'function')
+      throw new KeyvalError('KV_USAGE', `flow requires a function, got ${describeValue(body)}`);
     return this.#flows.run(body);
   }
 
@@ -637,7 +642,7 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
    * ```
    */
   admin(options?: RequestOptions): ClusterAdmin {
-    mustFit(tables.admin, options);
+    validateOptions(tables.admin, options);
     return new ClusterAdmin(this.#dispatcher, () => this.#bounds(options, tables.admin));
   }
 
@@ -679,7 +684,7 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
     await this.#sessions.close();
     // Mark the locks as lost first, because other clients can acquire them as soon as the session ends.
     this.#locks.close();
-    const leaving = this.#keepAlive.leave(CLOSE_TIMEOUT_MS, (partitions) => this.#locks.hasLeft(partitions));
+    const leaving = this.#keepAlive.leave(CLOSE_TIMEOUT_MS, (partitions) => this.#locks.onSessionClosed(partitions));
     await Promise.all([leaving, this.#renewal?.close()]);
     this.#removeExitListener?.();
     await this.#dispatcher.close(CLOSE_TIMEOUT_MS);
@@ -704,7 +709,7 @@ function missingBodyError(second: unknown, third: unknown): KeyvalError {
       'withLock expects the options before the callback: withLock(key, options, callback)',
     );
   const given = third ?? (second instanceof Promise ? second : undefined);
-  const instead = given === undefined ? '' : `, got ${shown(given)}`;
+  const instead = given === undefined ? '' : `, got ${describeValue(given)}`;
   return new KeyvalError('KV_USAGE', `withLock requires a function as its last argument${instead}`);
 }
 

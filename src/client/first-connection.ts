@@ -8,7 +8,7 @@ import type { StatusEvent } from './events.ts';
  * @throws KeyvalError the handshake error if all nodes reject the client; KV_UNREACHABLE after `timeoutMs`; KV_ABORTED
  *   if the signal aborts.
  */
-export async function firstConnection<V>(
+export async function waitForFirstConnection<V>(
   client: Client<V>,
   timeoutMs: number,
   signal: AbortSignal | undefined,

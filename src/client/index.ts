@@ -7,10 +7,10 @@ import { systemClock, systemTimers, threadOriginMs } from '../io/process/clock.t
 import { programEnd } from '../io/process/program-end.ts';
 import { systemCrypto, systemRandom } from '../io/process/random.ts';
 import { loadTls } from '../io/tls/tls-client.ts';
-import { tracedTo } from './call-traces.ts';
+import { traceRejection } from './call-traces.ts';
 import { Client } from './client.ts';
 import type { ClientPorts } from './connection/node-link.ts';
-import { firstConnection } from './first-connection.ts';
+import { waitForFirstConnection } from './first-connection.ts';
 import { type ConnectTarget, resolveConnectArguments } from './input/connect-arguments.ts';
 import type { Endpoint, HostAndPort } from './input/endpoints.ts';
 import { type ConnectOptions, clientSettings } from './input/options.ts';
@@ -98,8 +98,8 @@ export async function connect<V>(target?: ConnectTarget<V>, given: ConnectOption
     throw new KeyvalError('KV_ABORTED', 'aborted before connecting', { cause: options.signal.reason });
   if (settings.tls !== null) loadTls(settings.tls);
   const client = new Client<V>(settings, systemPorts());
-  const connected = firstConnection(client, settings.connectTimeoutMs, options.signal);
-  await (settings.traceCalls ? tracedTo(connect as () => unknown, connected) : connected);
+  const connected = waitForFirstConnection(client, settings.connectTimeoutMs, options.signal);
+  await (settings.traceCalls ? traceRejection(connect as () => unknown, connected) : connected);
   return client;
 }
 

@@ -61,7 +61,7 @@ export class Absences {
   readonly #missed = new Map<number, Missed>();
 
   /** Updates the tracked absences from the cluster map and returns the members that are down, in slot order. */
-  look({ members }: Pick<ClusterMap, 'members'>, nowMs: number, unixMs: number): Absentee[] {
+  update({ members }: Pick<ClusterMap, 'members'>, nowMs: number, unixMs: number): Absentee[] {
     const absent = members.filter((member): member is MapMember => member?.health === 'down');
     const slots = new Set(absent.map(({ slot }) => slot));
     for (const slot of this.#missed.keys()) if (!slots.has(slot)) this.#missed.delete(slot);

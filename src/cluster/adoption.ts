@@ -86,7 +86,7 @@ function missingMembersOf(rosters: readonly ReportedRoster[]): string[] {
  * @param markUnixMs the time of that copy's last checkpoint
  * @param isConfirmed true if an operator has run `keyval cluster load`, which confirms that all files are present
  */
-export function adoptionDoubt(evidence: AdoptionEvidence, markUnixMs: number, isConfirmed: boolean): string | null {
+export function adoptionBlocker(evidence: AdoptionEvidence, markUnixMs: number, isConfirmed: boolean): string | null {
   const { hasRoster, missingMembers, lacksPartitions, lastStoredUnixMs } = evidence;
   if (missingMembers.length > 0) {
     const problem = `the previous cluster also stored keys on ${missingMembers.join(', ')}, so a newer copy may exist`;

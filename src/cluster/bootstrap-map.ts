@@ -10,12 +10,12 @@ import { KeyvalError } from '../errors.ts';
 import { NEVER_ABSENT } from './absence.ts';
 import {
   type ClusterMap,
+  DEFAULT_PRIMARIES,
   type MapMember,
   type MapPartition,
   type MapSettings,
   NO_MEMBER,
   type PrimaryChoice,
-  USUAL_PRIMARIES,
 } from './cluster-map.ts';
 import { wantedMin } from './electorate.ts';
 import { placeInGroups } from './group-placement.ts';
@@ -74,7 +74,7 @@ export function bootstrapMap(bootstrap: Bootstrap): ClusterMap {
 function settingsFrom(bootstrap: Bootstrap): MapSettings {
   const { clusterId, clusterName, foundedAtSeconds, partitions, replicas, min, maxLeaseMs, onLoss } = bootstrap;
   const { clusterVersion } = bootstrap;
-  const primaries = clusterVersion < HEALING_VERSION ? 'spread' : (bootstrap.primaries ?? USUAL_PRIMARIES);
+  const primaries = clusterVersion < HEALING_VERSION ? 'spread' : (bootstrap.primaries ?? DEFAULT_PRIMARIES);
   const numbers = { partitions, replicas, min, maxLeaseMs, replaceAfterMs: 0 };
   const settings = { clusterId, clusterName, foundedAtSeconds, ...numbers, onLoss, clusterVersion, primaries };
   return clusterVersion < RECOVERY_VERSION ? settings : { ...settings, countsDowntime: true };

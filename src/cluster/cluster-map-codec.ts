@@ -62,13 +62,13 @@ export function encodeMap(clusterMap: ClusterMap): Uint8Array {
 /** Decodes a cluster map from a Raft snapshot. Returns null if the bytes are malformed or the map is inconsistent. */
 export function decodeMap(bytes: Uint8Array): ClusterMap | null {
   const fields = new JsonFields(jsonOfBytes(bytes));
-  const format = fields.whole(FORMAT, FORMAT_OLDEST);
-  const version = fields.whole();
+  const format = fields.integer(FORMAT, FORMAT_OLDEST);
+  const version = fields.integer();
   const settings = readSettings(fields.any(), format);
   const rows = fields.list(LIST_MAX, (row, slot) => readRow(row, slot, format));
   const partitions = fields.list(PARTITIONS_MAX, (partition) => readPartition(partition, format));
-  const unplacedSince = format < HEALING_VERSION ? 0 : fields.whole(version);
-  const removed = format < HEALING_VERSION ? [] : fields.wholes(NODE_ID_MAX, REMOVED_MAX);
+  const unplacedSince = format < HEALING_VERSION ? 0 : fields.integer(version);
+  const removed = format < HEALING_VERSION ? [] : fields.integers(NODE_ID_MAX, REMOVED_MAX);
   const store = format < STORE_VERSION ? null : readStore(fields);
   const leases = format < RECOVERY_VERSION ? null : readLeaseBounds(fields, version);
   if (!fields.isComplete || settings === null) return null;
@@ -100,15 +100,15 @@ function readSettings(value: unknown, format: number): MapSettings | null {
   const settings: MapSettings = {
     clusterId: fields.text(CLUSTER_TEXT),
     clusterName: fields.text(CLUSTER_TEXT),
-    foundedAtSeconds: fields.whole(UNIX_SECONDS_MAX),
-    partitions: fields.whole(PARTITIONS_MAX, 1),
-    replicas: fields.whole(LIST_MAX, 1),
-    min: fields.whole(LIST_MAX, format === 1 ? 1 : 0),
-    maxLeaseMs: fields.whole(WAIT_MS_MAX),
+    foundedAtSeconds: fields.integer(UNIX_SECONDS_MAX),
+    partitions: fields.integer(PARTITIONS_MAX, 1),
+    replicas: fields.integer(LIST_MAX, 1),
+    min: fields.integer(LIST_MAX, format === 1 ? 1 : 0),
+    maxLeaseMs: fields.integer(WAIT_MS_MAX),
     onLoss: fields.choice(format === 1 ? LOSS_CHOICES : LOSS_SETTINGS),
-    clusterVersion: format === 1 ? 1 : fields.whole(VERSION_MAX, format),
+    clusterVersion: format === 1 ? 1 : fields.integer(VERSION_MAX, format),
     primaries: format < HEALING_VERSION ? 'spread' : fields.choice(PRIMARY_CHOICES),
-    replaceAfterMs: format < HEALING_VERSION ? 0 : fields.whole(WAIT_MS_MAX),
+    replaceAfterMs: format < HEALING_VERSION ? 0 : fields.integer(WAIT_MS_MAX),
     ...(format >= RECOVERY_VERSION && fields.flag() ? { countsDowntime: true } : {}),
   };
   return fields.isComplete ? settings : null;
@@ -131,19 +131,19 @@ function readRow(value: unknown, slot: number, format: number): { readonly membe
   const fields = new JsonFields(value);
   const member: MapMember = {
     slot,
-    id: fields.whole(NODE_ID_MAX),
+    id: fields.integer(NODE_ID_MAX),
     incarnation: fields.text(INCARNATION),
     former: fields.text(FORMER),
     address: fields.text(ADDRESS),
     zone: fields.text(ZONE),
     role: fields.choice(format < RECOVERY_VERSION ? ROLES : MEMBER_ROLES),
-    joinedAt: fields.whole(),
+    joinedAt: fields.integer(),
     health: fields.choice(HEALTHS),
-    failuresMs: fields.wholes(UNIX_MS_MAX, LIST_MAX),
-    protocolVersion: format === 1 ? 1 : fields.whole(VERSION_MAX, 1),
-    absentMs: format < HEALING_VERSION ? 0 : fields.whole(),
-    healthSinceMs: format < HEALING_VERSION ? 0 : fields.whole(UNIX_MS_MAX),
-    drainTo: format < HEALING_VERSION ? null : fields.optional(() => fields.whole(NO_MEMBER)),
+    failuresMs: fields.integers(UNIX_MS_MAX, LIST_MAX),
+    protocolVersion: format === 1 ? 1 : fields.integer(VERSION_MAX, 1),
+    absentMs: format < HEALING_VERSION ? 0 : fields.integer(),
+    healthSinceMs: format < HEALING_VERSION ? 0 : fields.integer(UNIX_MS_MAX),
+    drainTo: format < HEALING_VERSION ? null : fields.optional(() => fields.integer(NO_MEMBER)),
   };
   return fields.isComplete ? { member } : null;
 }
@@ -157,26 +157,26 @@ function itemsOfPartition(partition: MapPartition, format: number): readonly unk
 
 function readPartition(value: unknown, format: number): MapPartition | null {
   const fields = new JsonFields(value);
-  const version = fields.whole();
-  const epoch = fields.whole(EPOCH_MAX);
-  const firstEpoch = fields.whole(EPOCH_MAX);
-  const primary = fields.whole(NO_MEMBER);
-  const isr = fields.wholes(SLOT_MAX, LIST_MAX);
-  const eligible = fields.wholes(SLOT_MAX, LIST_MAX);
-  const target = fields.wholes(SLOT_MAX, LIST_MAX);
+  const version = fields.integer();
+  const epoch = fields.integer(EPOCH_MAX);
+  const firstEpoch = fields.integer(EPOCH_MAX);
+  const primary = fields.integer(NO_MEMBER);
+  const isr = fields.integers(SLOT_MAX, LIST_MAX);
+  const eligible = fields.integers(SLOT_MAX, LIST_MAX);
+  const target = fields.integers(SLOT_MAX, LIST_MAX);
   const facts = fields.any();
   const lost = facts === 0 ? null : readLost(facts);
-  const locksFromMs = fields.whole();
-  const min = format === 1 ? 0 : fields.whole(LIST_MAX, 1);
+  const locksFromMs = fields.integer();
+  const min = format === 1 ? 0 : fields.integer(LIST_MAX, 1);
   if (!fields.isComplete || (facts !== 0 && lost === null)) return null;
   return { version, epoch, firstEpoch, primary, isr, eligible, target, lost, locksFromMs, min };
 }
 
 function readLost(value: unknown): LostPartition | null {
   const fields = new JsonFields(value);
-  const sinceMs = fields.whole(UNIX_MS_MAX);
+  const sinceMs = fields.integer(UNIX_MS_MAX);
   const keepers = fields.list(LIST_MAX, (item) => (typeof item === 'string' && ADDRESS.test(item) ? item : null));
-  const waitMs = fields.whole(WAIT_MS_MAX);
+  const waitMs = fields.integer(WAIT_MS_MAX);
   return fields.isComplete ? { sinceMs, keepers, waitMs } : null;
 }
 

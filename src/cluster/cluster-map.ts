@@ -137,7 +137,7 @@ export type LossPolicy = 'stop' | 'empty';
 export type PrimaryChoice = 'together' | 'spread';
 
 /** The default for the `primaries` setting. */
-export const USUAL_PRIMARIES: PrimaryChoice = 'together';
+export const DEFAULT_PRIMARIES: PrimaryChoice = 'together';
 
 export interface MapSettings {
   readonly clusterId: string;

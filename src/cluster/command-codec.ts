@@ -103,80 +103,80 @@ function readCommand(fields: JsonFields): Command | null {
   const kind = fields.any() as Command['kind'];
   switch (kind) {
     case 'join': {
-      const id = fields.whole(NODE_ID_MAX);
+      const id = fields.integer(NODE_ID_MAX);
       const incarnation = fields.text(INCARNATION);
       const address = fields.text(ADDRESS);
       const zone = fields.text(ZONE);
       const role = fields.choice(ROLES);
-      const nowMs = fields.whole(UNIX_MS_MAX);
-      const protocolVersion = fields.isAtEnd ? 1 : fields.whole(VERSION_MAX, 2);
+      const nowMs = fields.integer(UNIX_MS_MAX);
+      const protocolVersion = fields.isAtEnd ? 1 : fields.integer(VERSION_MAX, 2);
       return { kind, id, incarnation, address, zone, role, nowMs, protocolVersion };
     }
     case 'down':
     case 'up':
     case 'leaving':
     case 'remove': {
-      const slot = fields.whole(SLOT_MAX);
+      const slot = fields.integer(SLOT_MAX);
       const incarnation = fields.text(INCARNATION);
-      return { kind, slot, incarnation, nowMs: fields.whole(UNIX_MS_MAX) };
+      return { kind, slot, incarnation, nowMs: fields.integer(UNIX_MS_MAX) };
     }
     case 'raise-epochs':
-      return { kind, epoch: fields.whole(EPOCH_MAX) };
+      return { kind, epoch: fields.integer(EPOCH_MAX) };
     case 'admit':
-      return { kind, slot: fields.whole(SLOT_MAX), incarnation: fields.text(INCARNATION) };
+      return { kind, slot: fields.integer(SLOT_MAX), incarnation: fields.text(INCARNATION) };
     case 'drain': {
-      const slot = fields.whole(SLOT_MAX);
+      const slot = fields.integer(SLOT_MAX);
       const incarnation = fields.text(INCARNATION);
-      return { kind, slot, incarnation, to: fields.optional(() => fields.whole(NO_MEMBER)) };
+      return { kind, slot, incarnation, to: fields.optional(() => fields.integer(NO_MEMBER)) };
     }
     case 'drop': {
-      const slot = fields.whole(SLOT_MAX);
+      const slot = fields.integer(SLOT_MAX);
       const incarnation = fields.text(INCARNATION);
-      return { kind, slot, incarnation, nowMs: fields.whole(UNIX_MS_MAX), mayLose: fields.whole(1) === 1 };
+      return { kind, slot, incarnation, nowMs: fields.integer(UNIX_MS_MAX), mayLose: fields.integer(1) === 1 };
     }
     case 'shrink':
     case 'expand': {
       const { partition, version } = readVersion(fields);
-      const epoch = fields.whole(EPOCH_MAX);
-      const by = fields.whole(NO_MEMBER);
+      const epoch = fields.integer(EPOCH_MAX);
+      const by = fields.integer(NO_MEMBER);
       return { kind, partition, version, epoch, by, members: fields.list(SLOT_MAX, readMemberIncarnation) };
     }
     case 'hand-over': {
       const { partition, version } = readVersion(fields);
-      const epoch = fields.whole(EPOCH_MAX);
-      const by = fields.whole(NO_MEMBER);
-      return { kind, partition, version, epoch, by, to: fields.whole(SLOT_MAX) };
+      const epoch = fields.integer(EPOCH_MAX);
+      const by = fields.integer(NO_MEMBER);
+      return { kind, partition, version, epoch, by, to: fields.integer(SLOT_MAX) };
     }
     case 'retarget':
-      return { kind, ...readVersion(fields), target: fields.wholes(SLOT_MAX, SLOT_MAX) };
+      return { kind, ...readVersion(fields), target: fields.integers(SLOT_MAX, SLOT_MAX) };
     case 'place':
-      return { kind, since: fields.whole(), targets: fields.list(PARTITIONS_MAX, readTarget) };
+      return { kind, since: fields.integer(), targets: fields.list(PARTITIONS_MAX, readTarget) };
     case 'revive':
-      return { kind, ...readVersion(fields), nowMs: fields.whole(UNIX_MS_MAX) };
+      return { kind, ...readVersion(fields), nowMs: fields.integer(UNIX_MS_MAX) };
     case 'lease-bounds':
       return readLeaseBoundsCommand(fields);
     case 'touch':
       return { kind, ...readVersion(fields) };
     case 'upgrade': {
-      const clusterVersion = fields.whole(VERSION_MAX, 2);
+      const clusterVersion = fields.integer(VERSION_MAX, 2);
       const members = fields.list(SLOT_MAX, readMemberVersion);
       const command = {
         kind,
         clusterVersion,
         members,
-        min: fields.whole(SLOT_MAX),
+        min: fields.integer(SLOT_MAX),
         onLoss: fields.choice(LOSS_SETTINGS),
       };
       if (fields.isAtEnd || clusterVersion < HEALING_VERSION) return command;
       return { ...command, without: fields.list(SLOT_MAX, readIncarnation) };
     }
     case 'settings': {
-      const min = fields.optional(() => fields.whole(SLOT_MAX));
+      const min = fields.optional(() => fields.integer(SLOT_MAX));
       const onLoss = fields.optional(() => fields.choice(LOSS_SETTINGS));
       if (fields.isAtEnd) return { kind, min, onLoss, primaries: null, replaceAfterMs: null, replicas: null };
       const primaries = fields.optional(() => fields.choice(PRIMARY_CHOICES));
-      const replaceAfterMs = fields.optional(() => fields.whole(WAIT_MS_MAX));
-      const replicas = fields.optional(() => fields.whole(SLOT_MAX, 1));
+      const replaceAfterMs = fields.optional(() => fields.integer(WAIT_MS_MAX));
+      const replicas = fields.optional(() => fields.integer(SLOT_MAX, 1));
       const command = { kind, min, onLoss, primaries, replaceAfterMs, replicas };
       return fields.isAtEnd ? command : { ...command, countsDowntime: fields.flag() };
     }
@@ -186,13 +186,13 @@ function readCommand(fields: JsonFields): Command | null {
 }
 
 function readVersion(fields: JsonFields): { readonly partition: number; readonly version: number } {
-  const partition = fields.whole(PARTITIONS_MAX - 1);
-  return { partition, version: fields.whole() };
+  const partition = fields.integer(PARTITIONS_MAX - 1);
+  return { partition, version: fields.integer() };
 }
 
 function readTarget(value: unknown): PlaceCommand['targets'][number] | null {
   const fields = new JsonFields(value);
-  const target = { ...readVersion(fields), target: fields.wholes(SLOT_MAX, SLOT_MAX) };
+  const target = { ...readVersion(fields), target: fields.integers(SLOT_MAX, SLOT_MAX) };
   return fields.isComplete ? target : null;
 }
 
@@ -202,15 +202,15 @@ function readIncarnation(value: unknown): string | null {
 
 function readMemberVersion(value: unknown): UpgradeCommand['members'][number] | null {
   const fields = new JsonFields(value);
-  const slot = fields.whole(SLOT_MAX);
+  const slot = fields.integer(SLOT_MAX);
   const incarnation = fields.text(INCARNATION);
-  const protocolVersion = fields.whole(VERSION_MAX, 1);
+  const protocolVersion = fields.integer(VERSION_MAX, 1);
   return fields.isComplete ? { slot, incarnation, protocolVersion } : null;
 }
 
 function readMemberIncarnation(value: unknown): InSyncCommand['members'][number] | null {
   const fields = new JsonFields(value);
-  const slot = fields.whole(SLOT_MAX);
+  const slot = fields.integer(SLOT_MAX);
   const incarnation = fields.text(INCARNATION);
   return fields.isComplete ? { slot, incarnation } : null;
 }

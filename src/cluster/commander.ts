@@ -22,7 +22,7 @@ import { type TransferRequest, TransferRequests } from './transfer-requests.ts';
 import { upgradeOf, versionOf } from './upgrade.ts';
 
 export type { CutOffReport } from './cut-offs.ts';
-export type { HeardMember, Observation } from './silence.ts';
+export type { Observation, ObservedMember } from './silence.ts';
 export type { TransferRequest } from './transfer-requests.ts';
 
 export interface Decision {
@@ -74,7 +74,7 @@ export class Commander {
       ...this.#cutOffs.commands(clusterMap, observation, this.#silence),
       // The upgrade comes first, because only cluster version 5 derives the epoch of a restarted partition from the
       // wall clock (L2).
-      ...upgradeOf(clusterMap, observation, this.#absences.look(clusterMap, nowMs, unixMs)),
+      ...upgradeOf(clusterMap, observation, this.#absences.update(clusterMap, nowMs, unixMs)),
       ...this.#revivals.commands(clusterMap, nowMs, unixMs, lossPolicy(clusterMap, observation)),
       ...this.#placing(clusterMap, withoutStore),
       ...ownSettings(clusterMap, observation),
@@ -110,11 +110,11 @@ export class Commander {
   #healthChange(member: MapMember, self: number): 'down' | 'up' | null {
     if (member.health === 'down') {
       // A late stall report extends the timeout, but does not show that the member's main thread is running again.
-      const isResponsive = this.#silence.wasHeard(member) && this.#silence.of(member) < SILENT_MS;
+      const isResponsive = this.#silence.hasResponded(member) && this.#silence.silenceMs(member) < SILENT_MS;
       const isBack = member.slot === self || isResponsive;
       return isBack ? 'up' : null;
     }
-    return member.slot !== self && this.#silence.isTooLong(member) ? 'down' : null;
+    return member.slot !== self && this.#silence.hasTimedOut(member) ? 'down' : null;
   }
 
   #isDue(command: Command, clusterMap: ClusterMap, nowMs: number): boolean {

@@ -7,7 +7,7 @@
  */
 import { type ClusterMap, type MapPartition, NO_MEMBER } from './cluster-map.ts';
 import type { HandOverCommand } from './commands.ts';
-import { electorateOf, isFlapping, isUpKeeper, memberIn, minOf } from './electorate.ts';
+import { electorateOf, isFlapping, isUpDataMember, memberIn, minOf } from './electorate.ts';
 import type { Observation, Silence } from './silence.ts';
 
 /** A primary's report that it cannot reach enough replicas of a partition to commit writes. */
@@ -75,7 +75,9 @@ export class CutOffs {
     const needed = minOf(clusterMap, entry) - 1;
     const isResponsive = (slot: number): boolean => {
       const member = memberIn(clusterMap, slot);
-      return member !== null && isUpKeeper(clusterMap, slot) && silence.isHeardWithin(RECENT_HEARTBEAT_MS, member);
+      return (
+        member !== null && isUpDataMember(clusterMap, slot) && silence.hasRespondedWithin(RECENT_HEARTBEAT_MS, member)
+      );
     };
     const electorate = electorateOf(entry);
     const keepers = [...new Set([...electorate, ...entry.target])].filter(isResponsive);

@@ -32,13 +32,13 @@
  */
 import { compareRanks } from '../base/ranks.ts';
 import { type MapMember, type MapPartition, NO_MEMBER } from './cluster-map.ts';
-import { electorateOf, isAlive, isFlapping, memberIn, type Roll } from './electorate.ts';
+import { electorateOf, isAlive, isFlapping, type Membership, memberIn } from './electorate.ts';
 
 /**
  * Returns the partition in a new epoch with the best available up-to-date replica as primary, or without a primary if
  * no such replica is alive.
  */
-export function elect(partition: MapPartition, roll: Roll, nowMs: number): MapPartition {
+export function elect(partition: MapPartition, roll: Membership, nowMs: number): MapPartition {
   const primary = choosePrimary(partition, roll, nowMs);
   return primary === NO_MEMBER ? withoutPrimary(partition) : primaryEpoch(partition, roll, primary);
 }
@@ -58,7 +58,7 @@ function withoutPrimary(partition: MapPartition): MapPartition {
  */
 export function primaryEpoch(
   partition: MapPartition,
-  roll: Roll,
+  roll: Membership,
   primary: number,
   ousted: number = NO_MEMBER,
 ): MapPartition {
@@ -73,7 +73,7 @@ export function primaryEpoch(
  * preferred to eligible ones, then the placement order decides, then the longest uptime. Members that are leaving or
  * flapping come last.
  */
-export function choosePrimary(partition: MapPartition, roll: Roll, nowMs: number): number {
+export function choosePrimary(partition: MapPartition, roll: Membership, nowMs: number): number {
   let best: readonly number[] | null = null;
   let chosen = NO_MEMBER;
   for (const slot of electorateOf(partition)) {

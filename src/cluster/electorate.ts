@@ -6,7 +6,7 @@ import { SETTINGS_VERSION } from '../base/versions.ts';
 import type { ClusterMap, LossPolicy, MapMember, MapPartition, NodeId } from './cluster-map.ts';
 
 /** The members and settings of a cluster map, without the partitions. */
-export type Roll = Pick<ClusterMap, 'members' | 'settings'>;
+export type Membership = Pick<ClusterMap, 'members' | 'settings'>;
 
 /**
  * A member that fails three times within this window counts as flapping, and is avoided as a primary for the same
@@ -39,7 +39,7 @@ const MEMBERS_FOR_TWO = 3;
  * exceeds the replication factor or the number of data members, including those that are down. The default is 2, or 1
  * with fewer than three data members so that a two-node cluster survives the loss of one node.
  */
-export function wantedMin(roll: Roll): number {
+export function wantedMin(roll: Membership): number {
   const { min, replicas } = roll.settings;
   const keepers = dataMembers(roll).length;
   const asked = min === 0 ? (keepers < MEMBERS_FOR_TWO ? 1 : 2) : min;
@@ -50,7 +50,7 @@ export function wantedMin(roll: Roll): number {
  * Returns the minimum in-sync set size that currently applies to a partition. It rises to `wantedMin` only once that
  * many replicas are in sync (settle.ts).
  */
-export function minOf(roll: Roll, partition: MapPartition): number {
+export function minOf(roll: Membership, partition: MapPartition): number {
   return roll.settings.clusterVersion < SETTINGS_VERSION ? wantedMin(roll) : partition.min;
 }
 
@@ -59,7 +59,11 @@ export function minOf(roll: Roll, partition: MapPartition): number {
  * store loads them and a single node restarts them empty. Any other cluster waits for an operator, because another node
  * may still have the data.
  */
-export function lossPolicyOf({ members, settings, store }: Roll & Pick<ClusterMap, 'store'>): LossPolicy | 'load' {
+export function lossPolicyOf({
+  members,
+  settings,
+  store,
+}: Membership & Pick<ClusterMap, 'store'>): LossPolicy | 'load' {
   if (settings.onLoss !== 'auto') return settings.onLoss;
   if (store !== undefined) return 'load';
   return members.filter((member) => member !== null).length > 1 ? 'stop' : 'empty';
@@ -80,7 +84,7 @@ export function isAlive(roll: Pick<ClusterMap, 'members'>, slot: number): boolea
 }
 
 /** Returns true if the slot has a data member that is up and not shutting down. */
-export function isUpKeeper(roll: Pick<ClusterMap, 'members'>, slot: number): boolean {
+export function isUpDataMember(roll: Pick<ClusterMap, 'members'>, slot: number): boolean {
   const member = memberIn(roll, slot);
   return member !== null && member.health === 'up' && member.role === 'data';
 }
@@ -91,7 +95,7 @@ export function isUpKeeper(roll: Pick<ClusterMap, 'members'>, slot: number): boo
  */
 export function learnersOf(clusterMap: Pick<ClusterMap, 'members'>, partition: MapPartition): number[] {
   const wanted = [...partition.target, ...partition.eligible.filter((slot) => !partition.target.includes(slot))];
-  return wanted.filter((slot) => !partition.isr.includes(slot) && isUpKeeper(clusterMap, slot));
+  return wanted.filter((slot) => !partition.isr.includes(slot) && isUpDataMember(clusterMap, slot));
 }
 
 /**
@@ -118,7 +122,7 @@ export function isFlapping(member: MapMember, nowMs: number): boolean {
  */
 export function canLose(clusterMap: ClusterMap): number {
   const spares = clusterMap.partitions.map(
-    (partition) => electorateOf(partition).filter((slot) => isUpKeeper(clusterMap, slot)).length - 1,
+    (partition) => electorateOf(partition).filter((slot) => isUpDataMember(clusterMap, slot)).length - 1,
   );
   return spares.reduce((least, spare) => Math.max(0, Math.min(least, spare)), dataMembers(clusterMap).length);
 }

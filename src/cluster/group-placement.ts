@@ -12,8 +12,8 @@ import { compareRanks } from '../base/ranks.ts';
 import { balancePrimaries } from './balance.ts';
 import type { MapMember } from './cluster-map.ts';
 import { type Copyset, copysetsOf } from './copysets.ts';
-import { dataMembers, type Roll } from './electorate.ts';
-import { copysetsByZone, placesByZone, zoneOf, zonesIn } from './zones.ts';
+import { dataMembers, type Membership } from './electorate.ts';
+import { copysetsByZone, replicaCountsByZone, zoneOf, zonesIn } from './zones.ts';
 
 type Target = readonly number[];
 
@@ -30,7 +30,7 @@ const DEFAULT_TOLERANCE = 2;
  * @param tolerance no replica is moved while every member's replica count differs from its fair share by less than this
  */
 export function placeInGroups(
-  roll: Roll,
+  roll: Membership,
   current: readonly Target[],
   tolerance: number = DEFAULT_TOLERANCE,
 ): readonly Target[] {
@@ -53,7 +53,7 @@ export function placeInGroups(
  * Otherwise uses equally sized groups, or a zone-by-zone layout if those groups would span too few zones (H15).
  */
 function chooseMembers(
-  roll: Roll,
+  roll: Membership,
   current: readonly Target[],
   dataNodes: readonly MapMember[],
   copies: number,
@@ -66,7 +66,7 @@ function chooseMembers(
   if (isFine(() => (current.length * copies) / dataNodes.length)) return current;
   const groups = copysetsOf(groupingOrder(current, dataNodes, copies), copies, current.length);
   if (groups.every(({ members }) => isSpread(members))) return assignToCopysets(current, dataNodes, copies, groups);
-  const places = placesByZone(dataNodes, copies, current.length);
+  const places = replicaCountsByZone(dataNodes, copies, current.length);
   if (isFine((slot) => places.get(slot) ?? 0)) return current;
   return assignToCopysets(current, dataNodes, copies, copysetsByZone(places, current.length));
 }

@@ -19,7 +19,7 @@ import { HEALING_VERSION } from '../base/versions.ts';
 import { Absences, type Absentee } from './absence.ts';
 import { type ClusterMap, type MapMember, type MapPartition, NO_MEMBER } from './cluster-map.ts';
 import type { RetargetCommand } from './commands.ts';
-import { dataMembers, electorateOf, isFlapping, isUpKeeper, learnersOf, memberIn, minOf } from './electorate.ts';
+import { dataMembers, electorateOf, isFlapping, isUpDataMember, learnersOf, memberIn, minOf } from './electorate.ts';
 import { StalledRemoval } from './stalled-removal.ts';
 
 /** The default for `replace-after`, the time that a member may be down before its replicas are reassigned. */
@@ -28,7 +28,7 @@ export const REPLACE_AFTER_MS = 60_000;
  * The fraction of `replace-after` that passes before an absent member is replaced as a Raft voter, and in partitions
  * whose writes are blocked.
  */
-export const ENDANGERED_PART: number = 1 / 6;
+export const URGENT_FRACTION: number = 1 / 6;
 /** `replace-after` is multiplied by this factor for members that failed together. */
 const GROUP_FAILURE_FACTOR = 10;
 const GROUP_FAILURE_WINDOW_MS = 10_000;
@@ -59,7 +59,7 @@ export class Healing {
     withoutStore: readonly number[] = [],
   ): RetargetCommand[] {
     if (clusterMap.settings.clusterVersion < HEALING_VERSION) return [];
-    const absentees = this.#absences.look(clusterMap, nowMs, unixMs);
+    const absentees = this.#absences.update(clusterMap, nowMs, unixMs);
     const leavers = clusterMap.members.filter((member): member is MapMember => member?.drainTo != null);
     if (absentees.length === 0 && leavers.length === 0) return [];
     const vacancies = vacanciesOf(clusterMap, absentees);
@@ -78,7 +78,7 @@ export function replaceAfterOf({ settings }: Pick<ClusterMap, 'settings'>): numb
  */
 export function isAwayFor({ absentMs, missedMs }: Absentee, clusterMap: ClusterMap, part: number): boolean {
   const waitMs = replaceAfterOf(clusterMap) * part;
-  return absentMs >= waitMs && missedMs >= Math.min(waitMs, replaceAfterOf(clusterMap) * ENDANGERED_PART);
+  return absentMs >= waitMs && missedMs >= Math.min(waitMs, replaceAfterOf(clusterMap) * URGENT_FRACTION);
 }
 
 /** Returns the replicas to reassign, at most one per partition, starting with the partitions that are most at risk. */
@@ -95,7 +95,7 @@ function vacanciesOf(clusterMap: ClusterMap, absentees: readonly Absentee[]): Va
       return isAwayFor(
         absentee,
         clusterMap,
-        isBelowMin ? ENDANGERED_PART : isTogether(slot) ? GROUP_FAILURE_FACTOR : 1,
+        isBelowMin ? URGENT_FRACTION : isTogether(slot) ? GROUP_FAILURE_FACTOR : 1,
       );
     };
     // Replace members that are down before members that are only being removed.
@@ -103,7 +103,7 @@ function vacanciesOf(clusterMap: ClusterMap, absentees: readonly Absentee[]): Va
     const from = memberIn(clusterMap, free[0] ?? NO_MEMBER);
     // A partition without a primary has no source to copy from, so it waits for its members or for an operator (R9).
     if (from === null || partition.lost !== null || partition.primary === NO_MEMBER) continue;
-    const alive = electorateOf(partition).filter((slot) => isUpKeeper(clusterMap, slot)).length;
+    const alive = electorateOf(partition).filter((slot) => isUpDataMember(clusterMap, slot)).length;
     vacancies.push({ index, partition, from, alive });
   }
   const rank = ({ alive, from }: Vacancy): number => alive + (away.has(from.slot) ? 0 : NO_MEMBER);
@@ -150,7 +150,7 @@ class Assignment {
     this.#clusterMap = clusterMap;
     this.#withoutStore = withoutStore;
     const isCandidate = (member: MapMember): boolean =>
-      isUpKeeper(clusterMap, member.slot) && member.drainTo === null && !isFlapping(member, unixMs);
+      isUpDataMember(clusterMap, member.slot) && member.drainTo === null && !isFlapping(member, unixMs);
     this.#candidates = dataMembers(clusterMap).filter(isCandidate);
     for (const partition of clusterMap.partitions) {
       this.#sets.add(setKeyOf(partition.target));

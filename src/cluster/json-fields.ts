@@ -25,12 +25,12 @@ export class JsonFields {
   }
 
   /** Reads an integer from `min` to `max`, inclusive. */
-  whole(max: number = Number.MAX_SAFE_INTEGER, min = 0): number {
+  integer(max: number = Number.MAX_SAFE_INTEGER, min = 0): number {
     const value = this.any();
     return this.#check(isIntegerInRange(value, min, max), value, min);
   }
 
-  wholes(max: number, lengthMax: number): number[] {
+  integers(max: number, lengthMax: number): number[] {
     return this.list(lengthMax, (item) => (isIntegerInRange(item, 0, max) ? item : null));
   }
 
@@ -59,7 +59,7 @@ export class JsonFields {
 
   /** Reads a boolean that is encoded as 0 or 1. */
   flag(): boolean {
-    return this.whole(1) === 1;
+    return this.integer(1) === 1;
   }
 
   /** Reads a list of nested arrays. `read` must consume every element of each array. */

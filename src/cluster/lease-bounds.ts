@@ -59,7 +59,7 @@ export function changeLeaseBounds(clusterMap: ClusterMap, { changes }: LeaseBoun
  * Returns `after` with `formerLeaseMs` set for every partition that was loaded or restarted empty since `before`, so
  * that new locks wait for the previous leases to expire.
  */
-export function withFormerLeases(before: ClusterMap, after: ClusterMap): ClusterMap {
+export function withPreviousLeases(before: ClusterMap, after: ClusterMap): ClusterMap {
   const isRestarted = (partition: number): boolean =>
     after.partitions[partition]?.firstEpoch !== before.partitions[partition]?.firstEpoch;
   if (after.leases === undefined || !after.leases.some((_, partition) => isRestarted(partition))) return after;
@@ -101,9 +101,9 @@ export function itemOfLeaseBounds(leases: ClusterMap['leases']): unknown {
 export function readLeaseBounds(fields: JsonFields, mapVersion: number): LeaseBound[] | null {
   return fields.optional(() =>
     fields.records(PARTITIONS_MAX, (one) => ({
-      leaseMs: one.whole(WAIT_MS_MAX),
-      formerLeaseMs: one.whole(WAIT_MS_MAX),
-      version: one.whole(mapVersion),
+      leaseMs: one.integer(WAIT_MS_MAX),
+      formerLeaseMs: one.integer(WAIT_MS_MAX),
+      version: one.integer(mapVersion),
     })),
   );
 }
@@ -114,10 +114,10 @@ export function itemsOfLeaseBoundsCommand({ kind, changes }: LeaseBoundsCommand)
 
 export function readLeaseBoundsCommand(fields: JsonFields): LeaseBoundsCommand {
   const changes = fields.records(PARTITIONS_MAX, (one) => ({
-    partition: one.whole(PARTITIONS_MAX - 1),
-    epoch: one.whole(EPOCH_MAX),
-    version: one.whole(),
-    leaseMs: one.whole(WAIT_MS_MAX),
+    partition: one.integer(PARTITIONS_MAX - 1),
+    epoch: one.integer(EPOCH_MAX),
+    version: one.integer(),
+    leaseMs: one.integer(WAIT_MS_MAX),
   }));
   return { kind: 'lease-bounds', changes };
 }

@@ -7,7 +7,7 @@ import { largestOf } from '../base/arrays.ts';
 import { describeWrongClock } from '../base/downtime.ts';
 import { compareRanks } from '../base/ranks.ts';
 import { compareRevisions, type Revision } from '../base/revision.ts';
-import { type AdoptionEvidence, adoptionDoubt, missingCopyText } from './adoption.ts';
+import { type AdoptionEvidence, adoptionBlocker, missingCopyText } from './adoption.ts';
 import { epochAtClock } from './clock-epochs.ts';
 import type { ClusterMap, MapMember, MapPartition } from './cluster-map.ts';
 import { dataMembers, electorateOf, lossPolicyOf, memberOf } from './electorate.ts';
@@ -213,7 +213,7 @@ function adoptionObstacle(
   if (mark === null) return isAdopting(stored) ? missingCopyText(clusterMap, adoption) : null;
   if (!isAdopted || clusterMap.store?.kind !== 'local') return null;
   const newer = all.find((one) => one.isDamaged && compareRevisions(one.mark ?? mark, mark) > 0);
-  if (newer === undefined) return adoptionDoubt(adoption, mark.unixMs, isAsked);
+  if (newer === undefined) return adoptionBlocker(adoption, mark.unixMs, isAsked);
   return `the newest copy, on ${newer.member.address}, is damaged; restore that file, or run keyval cluster load --accept-loss to load an older copy`;
 }
 
@@ -264,10 +264,10 @@ function sourceOf(
   );
   const [furthest = mark] = later.sort((one, other) => compareRevisions(other, one) || other.unixMs - one.unixMs);
   // Log positions restart with each load, and the loaded state has position 1.
-  const isFormer = forks.some(({ firstEpoch }) => mark.epoch < firstEpoch && firstEpoch <= furthest.epoch);
+  const isBeforeFork = forks.some(({ firstEpoch }) => mark.epoch < firstEpoch && firstEpoch <= furthest.epoch);
   const missing = Math.max(
     compareRevisions(mark, floor) < 0 && floor.operation > 0 ? 1 : 0,
-    furthest.position - (isFormer ? 1 : mark.position),
+    furthest.position - (isBeforeFork ? 1 : mark.position),
   );
   return {
     epoch: mark.epoch,
@@ -275,7 +275,7 @@ function sourceOf(
     // Ignore the log time recorded for an earlier epoch, because that primary's clock may have been ahead of the copy's
     // (R23).
     logMs: Math.max(mark.logMs, floor.epoch < mark.epoch ? 0 : floor.logMs, furthest.logMs),
-    untilUnixMs: missing > 0 || isFormer ? mark.unixMs : Math.max(mark.unixMs, furthest.unixMs),
+    untilUnixMs: missing > 0 || isBeforeFork ? mark.unixMs : Math.max(mark.unixMs, furthest.unixMs),
     missing,
     isSalvaged,
   };

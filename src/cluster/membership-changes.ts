@@ -59,7 +59,7 @@ export function join(draft: MapDraft, command: JoinCommand): string | null {
     return `a cluster has at most ${MEMBERS_MAX} members; remove one first`;
   }
 
-  if (holder !== null && holder.id !== command.id) takeOff(draft, holder, command.nowMs);
+  if (holder !== null && holder.id !== command.id) removeMember(draft, holder, command.nowMs);
   if (known === null) draft.members[slot] = newcomer(draft, command, slot);
   else if (known.incarnation !== command.incarnation) rejoin(draft, known, command);
   else if (known.address !== command.address) draft.members[slot] = { ...known, address: command.address };
@@ -85,7 +85,7 @@ function rejoin(draft: MapDraft, known: MapMember, command: JoinCommand): void {
   const { absentMs, healthSinceMs } = withHealthAt(known, 'up', command.nowMs, tracksAbsence(draft));
   const { drainTo } = known;
   draft.members[slot] = { ...newcomer(draft, command, slot), former, failuresMs, absentMs, healthSinceMs, drainTo };
-  placeAgain(draft, slot);
+  requestPlacement(draft, slot);
   if (tracksAbsence(draft) && command.zone !== known.zone) draft.unplacedSince = draft.version;
   draft.changePartitions((partition) => withoutReplica(partition, draft, known, command.nowMs, READ_LEASE_WAIT_MS));
 }
@@ -126,14 +126,14 @@ function withoutReplica(
 
 /** Promotes a standby member to a data member (S27). The draft then flags the map for a new replica placement. */
 export function admit(draft: MapDraft, command: AdmitCommand): string | null {
-  const member = named(draft, command);
+  const member = findMember(draft, command);
   if (typeof member === 'string') return member;
   if (member.role === 'standby') draft.members[member.slot] = { ...member, role: 'data' };
   return null;
 }
 
 export function changeHealth(draft: MapDraft, command: HealthCommand): string | null {
-  const member = named(draft, command);
+  const member = findMember(draft, command);
   if (typeof member === 'string') return member;
   if (command.kind === 'down') goDown(draft, member, command.nowMs);
   else comeUp(draft, member, command.nowMs);
@@ -141,7 +141,7 @@ export function changeHealth(draft: MapDraft, command: HealthCommand): string | 
 }
 
 /** Returns the member that has the command's slot and incarnation, or an error message if there is none. */
-export function named(draft: MapDraft, command: Pick<LeaveCommand, 'slot' | 'incarnation'>): MapMember | string {
+export function findMember(draft: MapDraft, command: Pick<LeaveCommand, 'slot' | 'incarnation'>): MapMember | string {
   const member = memberIn(draft, command.slot);
   if (member === null) return `no member has slot ${command.slot}`;
   if (member.incarnation !== command.incarnation) return `${member.address} has restarted in the meantime`;
@@ -170,7 +170,7 @@ function withMemberDown(partition: MapPartition, draft: MapDraft, slot: number, 
  * Requests a new replica placement after a member has returned or its removal was canceled. This is needed only if the
  * member has no assignments left, or if its zone would improve a partition's zone coverage (H15).
  */
-export function placeAgain(draft: MapDraft, slot: number): void {
+export function requestPlacement(draft: MapDraft, slot: number): void {
   const isKeeper =
     tracksAbsence(draft) && draft.members[slot]?.role === 'data' && draft.members[slot]?.drainTo === null;
   if (!isKeeper) return;
@@ -191,7 +191,7 @@ function withFailure(failuresMs: readonly number[], nowMs: number): readonly num
 function comeUp(draft: MapDraft, member: MapMember, nowMs: number): void {
   if (member.health !== 'down') return;
   draft.members[member.slot] = withHealthAt(member, 'up', nowMs, tracksAbsence(draft));
-  placeAgain(draft, member.slot);
+  requestPlacement(draft, member.slot);
   draft.changePartitions((partition) => {
     const canBePrimary = partition.primary === NO_MEMBER && electorateOf(partition).includes(member.slot);
     return canBePrimary ? elect(partition, draft, nowMs) : partition;
@@ -199,11 +199,11 @@ function comeUp(draft: MapDraft, member: MapMember, nowMs: number): void {
 }
 
 export function leave(draft: MapDraft, command: LeaveCommand): string | null {
-  const member = named(draft, command);
+  const member = findMember(draft, command);
   if (typeof member === 'string') return member;
   if (command.kind === 'remove') {
     const refusal = removalRejection(draft, member);
-    if (refusal === null) takeOff(draft, member, command.nowMs);
+    if (refusal === null) removeMember(draft, member, command.nowMs);
     return refusal;
   }
   if (member.health === 'down') return `${member.address} is down`;
@@ -222,7 +222,7 @@ function removalRejection(draft: MapDraft, member: MapMember): string | null {
  * Removes the member from the cluster map and from all partitions.
  * @param isFinal true if an operator requested the removal, which bars the node from rejoining (H12)
  */
-export function takeOff(
+export function removeMember(
   draft: MapDraft,
   member: MapMember,
   nowMs: number,

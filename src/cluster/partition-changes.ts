@@ -15,7 +15,7 @@ import type {
   TouchCommand,
 } from './commands.ts';
 import { primaryEpoch } from './election.ts';
-import { electorateOf, isUpKeeper, memberIn, minOf, wantedMin } from './electorate.ts';
+import { electorateOf, isUpDataMember, memberIn, minOf, wantedMin } from './electorate.ts';
 
 export type PartitionCommand = InSyncCommand | HandOverCommand | RetargetCommand | ReviveCommand | TouchCommand;
 
@@ -100,13 +100,13 @@ function handOver(clusterMap: ClusterMap, partition: MapPartition, command: Hand
   if (by === NO_MEMBER) {
     if (epoch !== partition.epoch) return `stale epoch; the current epoch is ${partition.epoch}`;
     if (!electorateOf(partition).includes(to)) return 'the new primary must hold all committed entries';
-    if (!isUpKeeper(clusterMap, to)) return 'the new primary must be up';
+    if (!isUpDataMember(clusterMap, to)) return 'the new primary must be up';
     return primaryEpoch(partition, clusterMap, to, to === partition.primary ? NO_MEMBER : partition.primary);
   }
   const refusal = rejectIfNotPrimary(partition, by, epoch);
   if (refusal !== null) return refusal;
   if (!partition.isr.includes(to)) return 'the new primary must be in sync';
-  if (to !== by && !isUpKeeper(clusterMap, to)) return 'the new primary must be up';
+  if (to !== by && !isUpDataMember(clusterMap, to)) return 'the new primary must be up';
   return primaryEpoch(partition, clusterMap, to);
 }
 
@@ -154,15 +154,15 @@ function revive(clusterMap: ClusterMap, partition: MapPartition, command: Revive
   if (partition.lost === null) return 'the partition is not lost';
   if (clusterMap.store !== undefined && clusterMap.settings.onLoss !== 'empty')
     return 'the partition must be loaded from the store';
-  const primary = partition.target.find((slot) => isUpKeeper(clusterMap, slot)) ?? anyUpDataMember(clusterMap);
+  const primary = partition.target.find((slot) => isUpDataMember(clusterMap, slot)) ?? anyUpDataMember(clusterMap);
   if (primary === NO_MEMBER) return 'no data member is up';
   // The cluster map may have been restored from a backup, in which case higher epochs than it records were already used
   // (L2).
   const usedEpoch = clusterMap.settings.clusterVersion < RECOVERY_VERSION ? 0 : epochAtClock(clusterMap, command.nowMs);
-  return begunAnew(clusterMap, { ...partition, epoch: Math.max(partition.epoch, usedEpoch) }, primary, command.nowMs);
+  return restarted(clusterMap, { ...partition, epoch: Math.max(partition.epoch, usedEpoch) }, primary, command.nowMs);
 }
 
-export function begunAnew(
+export function restarted(
   clusterMap: ClusterMap,
   partition: MapPartition,
   primary: number,
@@ -174,5 +174,7 @@ export function begunAnew(
 }
 
 function anyUpDataMember(clusterMap: ClusterMap): number {
-  return clusterMap.members.find((member) => member !== null && isUpKeeper(clusterMap, member.slot))?.slot ?? NO_MEMBER;
+  return (
+    clusterMap.members.find((member) => member !== null && isUpDataMember(clusterMap, member.slot))?.slot ?? NO_MEMBER
+  );
 }

@@ -22,7 +22,7 @@ import type {
   PlaceCommand,
 } from './commands.ts';
 import { versionNeededBy } from './commands.ts';
-import { changeLeaseBounds, withFormerLeases, withLongestLeases } from './lease-bounds.ts';
+import { changeLeaseBounds, withLongestLeases, withPreviousLeases } from './lease-bounds.ts';
 import { isStoreCommand } from './map-store.ts';
 import { admit, changeHealth, join, leave } from './membership-changes.ts';
 import { changePartition, type PartitionCommand, place } from './partition-changes.ts';
@@ -36,7 +36,7 @@ export function applyCommand(before: ClusterMap, command: Command): Applied {
   const { clusterMap, refused } = change(before, command);
   // Clients of the cluster that wrote an adopted store may still hold locks, with leases of any length (L15).
   const isAdoption = command.kind === 'use-store' && command.adopts && clusterMap !== before;
-  return { clusterMap: isAdoption ? withLongestLeases(clusterMap) : withFormerLeases(before, clusterMap), refused };
+  return { clusterMap: isAdoption ? withLongestLeases(clusterMap) : withPreviousLeases(before, clusterMap), refused };
 }
 
 function change(clusterMap: ClusterMap, command: Command): Applied {

@@ -8,8 +8,8 @@
 import { type ClusterMap, type MapMember, NO_MEMBER } from './cluster-map.ts';
 import type { MapDraft } from './cluster-map-draft.ts';
 import type { DrainCommand, DropCommand, LeaveCommand } from './commands.ts';
-import { dataMembers, electorateOf, isUpKeeper, memberIn, memberOf, wantedMin } from './electorate.ts';
-import { named, placeAgain, takeOff } from './membership-changes.ts';
+import { dataMembers, electorateOf, isUpDataMember, memberIn, memberOf, wantedMin } from './electorate.ts';
+import { findMember, removeMember, requestPlacement } from './membership-changes.ts';
 import type { Observation } from './silence.ts';
 
 /**
@@ -17,7 +17,7 @@ import type { Observation } from './silence.ts';
  * successors have caught up.
  */
 export function drain(draft: MapDraft, command: DrainCommand): string | null {
-  const member = named(draft, command);
+  const member = findMember(draft, command);
   if (typeof member === 'string') return member;
   if (member.drainTo === command.to) return null;
   const refusal =
@@ -26,7 +26,7 @@ export function drain(draft: MapDraft, command: DrainCommand): string | null {
       : (rejectIfTooFewRemain(draft, member) ?? rejectIfInvalidSuccessor(draft, member, command.to));
   if (refusal !== null) return refusal;
   draft.members[member.slot] = { ...member, drainTo: command.to };
-  if (command.to === null) placeAgain(draft, member.slot);
+  if (command.to === null) requestPlacement(draft, member.slot);
   else if (member.role === 'data' && isWithoutSuccessor(draft)) draft.unplacedSince = draft.version;
   return null;
 }
@@ -36,7 +36,7 @@ export function drain(draft: MapDraft, command: DrainCommand): string | null {
  * replicas, so the partitions must be placed again with fewer replicas.
  */
 function isWithoutSuccessor(draft: MapDraft): boolean {
-  const staying = dataMembers(draft).filter(({ slot, drainTo }) => drainTo === null && isUpKeeper(draft, slot));
+  const staying = dataMembers(draft).filter(({ slot, drainTo }) => drainTo === null && isUpDataMember(draft, slot));
   return staying.length < draft.settings.replicas;
 }
 
@@ -44,7 +44,7 @@ function isWithoutSuccessor(draft: MapDraft): boolean {
 function rejectIfTooFewRemain(draft: MapDraft, { slot, role, address }: MapMember): string | null {
   if (role !== 'data') return null;
   const staying = dataMembers(draft).filter((one) => one.slot !== slot && one.drainTo === null);
-  const up = staying.filter((one) => isUpKeeper(draft, one.slot)).length;
+  const up = staying.filter((one) => isUpDataMember(draft, one.slot)).length;
   if (staying.length === 0) return `${address} is the last data member; add another node first`;
   const min = wantedMin(draft);
   if (up >= min) return null;
@@ -61,7 +61,7 @@ function rejectIfInvalidSuccessor(draft: MapDraft, member: MapMember, to: number
 
 /** Immediately and permanently removes a member that is down. */
 export function drop(draft: MapDraft, command: DropCommand): string | null {
-  const member = named(draft, command);
+  const member = findMember(draft, command);
   if (typeof member === 'string') return member;
   if (member.health !== 'down')
     return `${member.address} is ${member.health}; only a member that is down can be removed with --lost`;
@@ -72,7 +72,7 @@ export function drop(draft: MapDraft, command: DropCommand): string | null {
   if (lost.length > 0 && !command.mayLose) {
     return `${lost.length} of ${draft.before.partitions.length} partitions exist only on ${member.address}; restart that node, or accept the loss of these partitions with --yes`;
   }
-  takeOff(draft, member, command.nowMs, true);
+  removeMember(draft, member, command.nowMs, true);
   return null;
 }
 

@@ -5,7 +5,7 @@
  */
 import type { ClusterMap, MapPartition } from './cluster-map.ts';
 import type { ReviveCommand } from './commands.ts';
-import { isUpKeeper } from './electorate.ts';
+import { isUpDataMember } from './electorate.ts';
 import { isAdopting, type StoredPartition } from './map-store.ts';
 
 /** The maximum number of partitions restarted per tick. Each restart is one Raft log entry. */
@@ -19,7 +19,7 @@ export class Revivals {
   commands(clusterMap: ClusterMap, nowMs: number, unixMs: number, onLoss: 'stop' | 'empty' | 'load'): ReviveCommand[] {
     this.#trackLosses(clusterMap, nowMs);
     if (onLoss !== 'empty' || this.#seenMs.size === 0) return [];
-    if (!clusterMap.members.some((_, slot) => isUpKeeper(clusterMap, slot))) return [];
+    if (!clusterMap.members.some((_, slot) => isUpDataMember(clusterMap, slot))) return [];
     const due: ReviveCommand[] = [];
     for (const [partition, seenMs] of this.#seenMs) {
       if (due.length === REVIVALS_MAX) break;

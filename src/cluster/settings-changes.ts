@@ -3,7 +3,7 @@
  */
 
 import { HEALING_VERSION, SETTINGS_VERSION } from '../base/versions.ts';
-import { type Applied, type ClusterMap, type MapMember, type MapSettings, USUAL_PRIMARIES } from './cluster-map.ts';
+import { type Applied, type ClusterMap, DEFAULT_PRIMARIES, type MapMember, type MapSettings } from './cluster-map.ts';
 import { MapDraft } from './cluster-map-draft.ts';
 import type { SettingsCommand, UpgradeCommand } from './commands.ts';
 import { dataMembers, wantedMin } from './electorate.ts';
@@ -39,7 +39,7 @@ export function upgrade(clusterMap: ClusterMap, command: UpgradeCommand): Applie
   if (settings.clusterVersion < HEALING_VERSION && clusterVersion >= HEALING_VERSION) {
     // An upgrade must not copy data, so the placement changes only if every member already hosts every partition.
     const keepAll = dataMembers(clusterMap).length <= settings.replicas;
-    const primaries = keepAll ? USUAL_PRIMARIES : settings.primaries;
+    const primaries = keepAll ? DEFAULT_PRIMARIES : settings.primaries;
     draft.settings = { ...draft.settings, primaries };
     if (keepAll) draft.unplacedSince = draft.version;
   }

@@ -10,13 +10,13 @@
  */
 import { HEALING_VERSION, SETTINGS_VERSION } from '../base/versions.ts';
 import { type MapPartition, NO_MEMBER } from './cluster-map.ts';
-import { isUpKeeper, memberIn, type Roll, wantedMin } from './electorate.ts';
+import { isUpDataMember, type Membership, memberIn, wantedMin } from './electorate.ts';
 
 /**
  * Returns the partition with its `min`, in-sync set and eligible set brought up to date. Call it after every change,
  * with the updated membership. No other code clears the eligible set when commits resume (R8).
  */
-export function settle(before: MapPartition, roll: Roll): MapPartition {
+export function settle(before: MapPartition, roll: Membership): MapPartition {
   const isVersion1 = roll.settings.clusterVersion < SETTINGS_VERSION;
   const min = nextMin(before, roll);
   const partition = isVersion1 || min === before.min ? before : { ...before, min };
@@ -32,13 +32,13 @@ export function settle(before: MapPartition, roll: Roll): MapPartition {
  * Returns the partition's next minimum in-sync set size. It decreases immediately, but increases only as far as
  * replicas are in sync, so that an available partition stays available.
  */
-function nextMin({ min, isr }: MapPartition, roll: Roll): number {
+function nextMin({ min, isr }: MapPartition, roll: Membership): number {
   const wanted = wantedMin(roll);
   return roll.settings.clusterVersion < SETTINGS_VERSION ? wanted : Math.min(wanted, Math.max(min, isr.length));
 }
 
 /** Removes backups that are shutting down from the in-sync set, as long as at least `min` replicas remain (R17). */
-function withoutLeaving(partition: MapPartition, roll: Roll, min: number): MapPartition {
+function withoutLeaving(partition: MapPartition, roll: Membership, min: number): MapPartition {
   let isr = partition.isr;
   for (const slot of partition.isr) {
     const isLeaving = memberIn(roll, slot)?.health === 'leaving' && slot !== partition.primary;
@@ -52,12 +52,12 @@ function withoutLeaving(partition: MapPartition, roll: Roll, min: number): MapPa
  * caught up and number at least `min` (R20). From cluster version 3 on, this also waits for assigned members that are
  * down (H5).
  */
-function withoutMoved(partition: MapPartition, roll: Roll, min: number): MapPartition {
+function withoutMoved(partition: MapPartition, roll: Membership, min: number): MapPartition {
   const { isr, target, primary } = partition;
   const stays = (slot: number): boolean => target.includes(slot) || slot === primary;
   if (isr.every(stays)) return partition;
   const isExcused = (slot: number): boolean =>
-    roll.settings.clusterVersion < HEALING_VERSION && !isUpKeeper(roll, slot);
+    roll.settings.clusterVersion < HEALING_VERSION && !isUpDataMember(roll, slot);
   const isCaughtUp = target.every((slot) => isr.includes(slot) || isExcused(slot));
   const inTarget = isr.filter((slot) => target.includes(slot));
   return isCaughtUp && inTarget.length >= min ? { ...partition, isr: isr.filter(stays) } : partition;

@@ -4,7 +4,7 @@
  */
 import type { ClusterMap, LossPolicy, MapMember } from './cluster-map.ts';
 
-export interface HeardMember {
+export interface ObservedMember {
   /**
    * The monotonic time of the member's last heartbeat, or of the start of monitoring. It is reset after this process
    * was paused (R12).
@@ -40,7 +40,7 @@ export interface Observation {
    * The heartbeat state of each member, by slot. A null or missing entry means that no heartbeat has arrived since
    * monitoring started.
    */
-  readonly members: readonly (HeardMember | null | undefined)[];
+  readonly members: readonly (ObservedMember | null | undefined)[];
   /** The slots of the members that have reported that they run without the cluster's store (S27). */
   readonly withoutStore?: readonly number[];
 }
@@ -68,7 +68,7 @@ export class Silence {
   }
 
   /** Returns the milliseconds since the member's last heartbeat. Returns 0 for the commander itself. */
-  of(member: MapMember): number {
+  silenceMs(member: MapMember): number {
     const observation = this.#observation;
     const watched = this.#watched.get(member.slot);
     if (observation === null || watched === undefined || member.slot === observation.self) return 0;
@@ -76,7 +76,7 @@ export class Silence {
   }
 
   /** Returns true if a heartbeat has been received from the member's current incarnation. */
-  wasHeard(member: MapMember): boolean {
+  hasResponded(member: MapMember): boolean {
     return this.#observation?.members[member.slot]?.incarnation === member.incarnation;
   }
 
@@ -84,14 +84,14 @@ export class Silence {
    * Returns true if the member's current incarnation sent a heartbeat within the last `ms` milliseconds, or if the
    * member is the commander itself.
    */
-  isHeardWithin(ms: number, member: MapMember): boolean {
+  hasRespondedWithin(ms: number, member: MapMember): boolean {
     if (member.slot === this.#observation?.self) return true;
-    return this.wasHeard(member) && this.of(member) <= ms;
+    return this.hasResponded(member) && this.silenceMs(member) <= ms;
   }
 
-  isTooLong(member: MapMember): boolean {
-    const isStalled = this.wasHeard(member) && this.#observation?.members[member.slot]?.isStalled === true;
-    return this.of(member) >= (isStalled ? STALLED_MS : SILENT_MS);
+  hasTimedOut(member: MapMember): boolean {
+    const isStalled = this.hasResponded(member) && this.#observation?.members[member.slot]?.isStalled === true;
+    return this.silenceMs(member) >= (isStalled ? STALLED_MS : SILENT_MS);
   }
 
   #watch(member: MapMember, { nowMs, members }: Observation): void {

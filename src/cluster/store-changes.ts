@@ -5,7 +5,7 @@
 import { compareRevisions, NO_REVISION, type Revision } from '../base/revision.ts';
 import { RECOVERY_VERSION } from '../base/versions.ts';
 import { type Applied, type ClusterMap, type MapPartition, NO_MEMBER } from './cluster-map.ts';
-import { isUpKeeper, memberIn, minOf } from './electorate.ts';
+import { isUpDataMember, memberIn, minOf } from './electorate.ts';
 import {
   ADOPTING_EPOCH,
   type AskLoadCommand,
@@ -19,7 +19,7 @@ import {
   type StoredPartition,
   type UseStoreCommand,
 } from './map-store.ts';
-import { begunAnew } from './partition-changes.ts';
+import { restarted } from './partition-changes.ts';
 import { EPOCH_MAX } from './record-fields.ts';
 import { settle } from './settle.ts';
 
@@ -67,7 +67,7 @@ export function changeStore(clusterMap: ClusterMap, command: StoreCommand): Appl
  * Builds the command for an operator's load request. It covers the partitions that have no primary and for which the
  * same request is not recorded yet.
  */
-export function loadAsked({ partitions, store }: ClusterMap, acceptsLoss: boolean): AskLoadCommand {
+export function askLoadCommand({ partitions, store }: ClusterMap, acceptsLoss: boolean): AskLoadCommand {
   const changes = partitions.flatMap(({ primary, epoch }, partition) => {
     const stored = store?.partitions[partition];
     const isAsked = stored?.askedAt === epoch && stored.acceptsLoss === acceptsLoss;
@@ -111,8 +111,8 @@ function loaded(
   nowMs: number,
 ): Changed {
   const firstEpoch = Math.max(entry.epoch, aboveEpoch) + 1;
-  if (entry.primary !== NO_MEMBER || !isUpKeeper(clusterMap, slot) || firstEpoch >= EPOCH_MAX) return null;
-  const next = { ...begunAnew(clusterMap, entry, slot, nowMs), firstEpoch, epoch: firstEpoch + 1 };
+  if (entry.primary !== NO_MEMBER || !isUpDataMember(clusterMap, slot) || firstEpoch >= EPOCH_MAX) return null;
+  const next = { ...restarted(clusterMap, entry, slot, nowMs), firstEpoch, epoch: firstEpoch + 1 };
   const forks = withFork(stored, firstEpoch, source ?? NO_REVISION);
   if (stored.askedAt !== entry.epoch || !stored.acceptsLoss)
     return { entry: next, stored: { ...stored, source, forks } };

@@ -42,16 +42,16 @@ export function readStore(fields: JsonFields): MapStore | null {
   const choice = readChoice(fields);
   if (choice === null) return null;
   const partitions = fields.records(PARTITIONS_MAX, (one) => ({
-    durable: one.wholes(NODE_ID_MAX, SLOT_MAX),
-    durableVersion: one.whole(),
+    durable: one.integers(NODE_ID_MAX, SLOT_MAX),
+    durableVersion: one.integer(),
     floor: readFloor(one),
     source: readSource(one),
-    askedAt: one.whole(EPOCH_MAX),
+    askedAt: one.integer(EPOCH_MAX),
     acceptsLoss: one.flag(),
     forks: one.records(FORKS_MAX, (fork) => ({
-      epoch: fork.whole(EPOCH_MAX),
-      operation: fork.whole(EPOCH_MAX),
-      firstEpoch: fork.whole(EPOCH_MAX),
+      epoch: fork.integer(EPOCH_MAX),
+      operation: fork.integer(EPOCH_MAX),
+      firstEpoch: fork.integer(EPOCH_MAX),
     })),
   }));
   return { ...choice, partitions };
@@ -88,25 +88,28 @@ export function readStoreCommand(kind: StoreCommand['kind'], fields: JsonFields)
         choice: readChoice(fields),
         adopts: fields.flag(),
         onLoss: fields.choice(LOSS_SETTINGS),
-        nowMs: fields.whole(UNIX_MS_MAX),
+        nowMs: fields.integer(UNIX_MS_MAX),
       };
     case 'durable-sets':
       return {
         kind,
-        changes: readChanges(fields, (one) => ({ version: one.whole(), members: one.wholes(NODE_ID_MAX, SLOT_MAX) })),
+        changes: readChanges(fields, (one) => ({
+          version: one.integer(),
+          members: one.integers(NODE_ID_MAX, SLOT_MAX),
+        })),
       };
     case 'floors':
       return { kind, changes: readChanges(fields, (one) => ({ floor: readFloor(one) })) };
     case 'load': {
       const changes = readChanges(fields, (one) => ({
-        slot: one.whole(SLOT_MAX),
-        aboveEpoch: one.whole(EPOCH_MAX),
+        slot: one.integer(SLOT_MAX),
+        aboveEpoch: one.integer(EPOCH_MAX),
         source: readSource(one),
       }));
-      return { kind, changes, nowMs: fields.whole(UNIX_MS_MAX) };
+      return { kind, changes, nowMs: fields.integer(UNIX_MS_MAX) };
     }
     case 'give-up-load':
-      return { kind, changes: readChanges(fields, () => ({})), nowMs: fields.whole(UNIX_MS_MAX) };
+      return { kind, changes: readChanges(fields, () => ({})), nowMs: fields.integer(UNIX_MS_MAX) };
     case 'ask-load':
       return { kind, changes: readChanges(fields, () => ({})), acceptsLoss: fields.flag() };
     default:
@@ -120,8 +123,8 @@ function itemsOfChanges<T extends InEpoch>(changes: readonly T[], rest: (one: T)
 
 function readChanges<T>(fields: JsonFields, rest: (one: JsonFields) => T): (InEpoch & T)[] {
   return fields.records(PARTITIONS_MAX, (one) => ({
-    partition: one.whole(PARTITIONS_MAX - 1),
-    epoch: one.whole(EPOCH_MAX),
+    partition: one.integer(PARTITIONS_MAX - 1),
+    epoch: one.integer(EPOCH_MAX),
     ...rest(one),
   }));
 }
@@ -139,8 +142,8 @@ function itemsOfFloor({ epoch, operation, logMs }: Floor): unknown[] {
 }
 
 function readFloor(fields: JsonFields): Floor {
-  const revision: Revision = { epoch: fields.whole(EPOCH_MAX), operation: fields.whole(EPOCH_MAX) };
-  return { ...revision, logMs: fields.whole(UNIX_MS_MAX) };
+  const revision: Revision = { epoch: fields.integer(EPOCH_MAX), operation: fields.integer(EPOCH_MAX) };
+  return { ...revision, logMs: fields.integer(UNIX_MS_MAX) };
 }
 
 function itemsOfSource(source: Source | null): unknown[] {
@@ -155,15 +158,15 @@ function itemsOfSource(source: Source | null): unknown[] {
 }
 
 function readSourceFlags(fields: JsonFields): Pick<Source, 'isSalvaged' | 'isComplete'> {
-  const flags = fields.whole(SALVAGED | COMPLETE);
+  const flags = fields.integer(SALVAGED | COMPLETE);
   return { isSalvaged: (flags & SALVAGED) !== 0, ...((flags & COMPLETE) !== 0 && { isComplete: true }) };
 }
 
 function readSource(fields: JsonFields): Source | null {
   return fields.optional(() => ({
     ...readFloor(fields),
-    untilUnixMs: fields.whole(UNIX_MS_MAX),
-    missing: fields.whole(),
+    untilUnixMs: fields.integer(UNIX_MS_MAX),
+    missing: fields.integer(),
     ...readSourceFlags(fields),
   }));
 }

@@ -3,14 +3,14 @@
  * address, and the result is translated to slots.
  */
 import type { MapPartition } from './cluster-map.ts';
-import { dataMembers, type Roll } from './electorate.ts';
+import { dataMembers, type Membership } from './electorate.ts';
 import { place } from './placement.ts';
 
 /**
  * Returns the slots assigned to each partition, with the preferred primary first. The lists are empty if there are no
  * data members.
  */
-export function placeTargets(roll: Roll): readonly (readonly number[])[] {
+export function placeTargets(roll: Membership): readonly (readonly number[])[] {
   const keepers = dataMembers(roll);
   const { partitions, replicas } = roll.settings;
   if (keepers.length === 0) return new Array<readonly number[]>(partitions).fill([]);

@@ -4,7 +4,7 @@
  * transfers run at a time, and only to members that have been in sync for a while.
  */
 import { type ClusterMap, type MapPartition, NO_MEMBER } from './cluster-map.ts';
-import { isFlapping, isUpKeeper, memberIn } from './electorate.ts';
+import { isFlapping, isUpDataMember, memberIn } from './electorate.ts';
 
 export interface TransferRequest {
   readonly partition: number;
@@ -80,7 +80,7 @@ function betterPrimary(clusterMap: ClusterMap, partition: MapPartition, unixMs: 
   const isGood = (slot: number): boolean => {
     const member = memberIn(clusterMap, slot);
     if (member === null || member.drainTo !== null) return false;
-    return isr.includes(slot) && isUpKeeper(clusterMap, slot) && !isFlapping(member, unixMs);
+    return isr.includes(slot) && isUpDataMember(clusterMap, slot) && !isFlapping(member, unixMs);
   };
   const to = target.find(isGood) ?? NO_MEMBER;
   if (to === primary) return NO_MEMBER;

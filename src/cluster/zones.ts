@@ -26,7 +26,11 @@ export function zonesIn({ members }: Pick<ClusterMap, 'members'>, slots: readonl
  * Returns the number of replicas for each member, keyed by slot and ordered by zone. The numbers are as even as the
  * zones allow.
  */
-export function placesByZone(keepers: readonly MapMember[], copies: number, partitions: number): Map<number, number> {
+export function replicaCountsByZone(
+  keepers: readonly MapMember[],
+  copies: number,
+  partitions: number,
+): Map<number, number> {
   const zones = [...Map.groupBy(keepers, zoneOf).values()];
   const places = new Map<number, number>();
   const isInEach = zones.length <= copies;
@@ -48,7 +52,7 @@ export function placesByZone(keepers: readonly MapMember[], copies: number, part
 }
 
 /**
- * Builds the copysets from the replica counts of `placesByZone`. There are at most as many sets as members, because a
+ * Builds the copysets from the replica counts of `replicaCountsByZone`. There are at most as many sets as members, because a
  * new set starts only where a member's replicas end (H24).
  */
 export function copysetsByZone(places: ReadonlyMap<number, number>, partitions: number): Copyset[] {

@@ -59,7 +59,7 @@ export class BackupBlocks {
     }
     if (opening.length < OPENING_BYTES) throw this.#truncatedError();
     const format = readU16(opening, MAGIC.length);
-    if (format === 0) throw this.damage('invalid format version 0');
+    if (format === 0) throw this.corruptionError('invalid format version 0');
     if (format > BACKUP_FORMAT) {
       throw this.#error(
         `has format ${format}, but this version of keyval reads formats up to ${BACKUP_FORMAT}; upgrade keyval`,
@@ -76,11 +76,11 @@ export class BackupBlocks {
     this.#blockOffset = this.offset;
     const head = await this.#readExactly(BLOCK_HEAD_BYTES);
     const length = readU32(head, 1);
-    if (length > BODY_BYTES_MAX) throw this.damage(`invalid block length ${length}`);
+    if (length > BODY_BYTES_MAX) throw this.corruptionError(`invalid block length ${length}`);
     const rest = await this.#readExactly(length + CHECKSUM_BYTES);
     const body = rest.subarray(0, length);
     this.#checksum = crc32(body, crc32(head, this.#checksum));
-    if (this.#checksum !== readU32(rest, length)) throw this.damage('block checksum mismatch');
+    if (this.#checksum !== readU32(rest, length)) throw this.corruptionError('block checksum mismatch');
     const kind = head[0] as number;
     if (kind !== BlockKind.finish) this.#hash.update(head).update(rest);
     return { kind, body };
@@ -91,13 +91,13 @@ export class BackupBlocks {
    * @throws KeyvalError KV_STORE if either check fails.
    */
   async end(sha256: Uint8Array): Promise<void> {
-    if (!this.#hash.digest().equals(sha256)) throw this.damage('SHA-256 mismatch');
+    if (!this.#hash.digest().equals(sha256)) throw this.corruptionError('SHA-256 mismatch');
     this.#blockOffset = this.offset;
-    if ((await this.#readUpTo(1)).length > 0) throw this.damage('unexpected data after the end of the backup');
+    if ((await this.#readUpTo(1)).length > 0) throw this.corruptionError('unexpected data after the end of the backup');
   }
 
   /** Returns an error that reports corruption at the offset of the most recently read block. */
-  damage(what: string): KeyvalError {
+  corruptionError(what: string): KeyvalError {
     return this.#error(`is damaged at byte ${this.#blockOffset}: ${what}; use another copy or an earlier backup`);
   }
 

@@ -69,7 +69,7 @@ export async function readBackup(
 async function readFile(blocks: BackupBlocks, visitor: BackupVisitor): Promise<BackupContents> {
   await blocks.open();
   const head = parseHead(bodyOf(blocks, await blocks.next(), 'head'));
-  if (head === null) throw blocks.damage('invalid file header');
+  if (head === null) throw blocks.corruptionError('invalid file header');
   const seen = new Set<number>();
   let keys = 0;
   let block = await blocks.next();
@@ -77,8 +77,8 @@ async function readFile(blocks: BackupBlocks, visitor: BackupVisitor): Promise<B
     const body = bodyOf(blocks, block, 'partition', PARTITION_BYTES);
     const partition = readU16(body, 0);
     if (partition >= head.partitions)
-      throw blocks.damage(`partition ${partition} is out of range for ${head.partitions} partitions`);
-    if (seen.has(partition)) throw blocks.damage(`duplicate partition ${partition}`);
+      throw blocks.corruptionError(`partition ${partition} is out of range for ${head.partitions} partitions`);
+    if (seen.has(partition)) throw blocks.corruptionError(`duplicate partition ${partition}`);
     seen.add(partition);
     visitor.partition(
       { partition, epoch: readU32(body, 2), operation: readU32(body, 6), unixMs: readU48(body, 10) },
@@ -88,7 +88,9 @@ async function readFile(blocks: BackupBlocks, visitor: BackupVisitor): Promise<B
   }
   const finish = bodyOf(blocks, block, 'finish', FINISH_BYTES);
   if (readU16(finish, 0) !== seen.size || readBigU64(finish, 2) !== BigInt(keys)) {
-    throw blocks.damage(`read ${seen.size} partitions with ${keys} keys, which does not match the recorded totals`);
+    throw blocks.corruptionError(
+      `read ${seen.size} partitions with ${keys} keys, which does not match the recorded totals`,
+    );
   }
   await blocks.end(finish.subarray(10));
   return { head, partitions: seen.size, keys };
@@ -104,7 +106,7 @@ async function readPartition(blocks: BackupBlocks, visitor: BackupVisitor): Prom
     await visitor.rows(rows, blocks.offset);
   }
   const written = readBigU64(bodyOf(blocks, block, 'end', END_BYTES), 0);
-  if (written !== BigInt(keys)) throw blocks.damage(`a partition has ${keys} keys instead of ${written}`);
+  if (written !== BigInt(keys)) throw blocks.corruptionError(`a partition has ${keys} keys instead of ${written}`);
   return keys;
 }
 
@@ -112,11 +114,11 @@ async function readRows(blocks: BackupBlocks, body: Uint8Array): Promise<BackupR
   const rows: BackupRow[] = [];
   for (let at = 0; at < body.length; ) {
     const keyAt = at + ROW_HEAD_BYTES;
-    if (keyAt > body.length) throw blocks.damage('truncated row header');
+    if (keyAt > body.length) throw blocks.corruptionError('truncated row header');
     const valueAt = keyAt + readU16(body, at);
     const length = readU32(body, at + 2);
     if (valueAt === keyAt || valueAt > body.length || length > VALUE_BYTES_MAX) {
-      throw blocks.damage(`invalid row with key length ${valueAt - keyAt} and value length ${length}`);
+      throw blocks.corruptionError(`invalid row with key length ${valueAt - keyAt} and value length ${length}`);
     }
     const first = body.subarray(valueAt, valueAt + length);
     rows.push({
@@ -136,7 +138,8 @@ async function readLongValue(blocks: BackupBlocks, first: Uint8Array, length: nu
   value.set(first);
   for (let filled = first.length; filled < length; ) {
     const more = bodyOf(blocks, await blocks.next(), 'more');
-    if (filled + more.length > length) throw blocks.damage(`a value exceeds its declared length of ${length} bytes`);
+    if (filled + more.length > length)
+      throw blocks.corruptionError(`a value exceeds its declared length of ${length} bytes`);
     value.set(more, filled);
     filled += more.length;
   }
@@ -150,7 +153,7 @@ function bodyOf(
   length: number = body.length,
 ): Uint8Array {
   if (kind === BlockKind[expected] && body.length === length) return body;
-  throw blocks.damage(`expected block '${expected}', got a block of kind ${kind} with ${body.length} bytes`);
+  throw blocks.corruptionError(`expected block '${expected}', got a block of kind ${kind} with ${body.length} bytes`);
 }
 
 function parseHead(body: Uint8Array): BackupHead | null {

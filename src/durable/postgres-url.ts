@@ -2,7 +2,7 @@
  * Parses and redacts PostgreSQL connection URIs in libpq's syntax. The `URL` class cannot parse them, because they may
  * list several hosts with ports.
  */
-import { withoutSecret } from '../base/secret.ts';
+import { redactCredentials } from '../base/secret.ts';
 
 /** The parameters that keyval knows, each with the environment variable that provides its default, if there is one. */
 export const POSTGRES_PARAMETERS = {
@@ -132,7 +132,7 @@ export function redactPostgresUrl(text: string): string {
   const shown = query
     .split('&')
     .filter((pair) => isPostgresParameter(decode(splitAt(pair, '=')[0])) && !/password=/i.test(decode(pair)));
-  return withoutSecret(start) + (shown.length > 0 ? `?${shown.join('&')}` : '');
+  return redactCredentials(start) + (shown.length > 0 ? `?${shown.join('&')}` : '');
 }
 
 function splitAt(text: string, separator: string): [before: string, after: string] {

@@ -20,7 +20,7 @@ export type StoreKind = 'local' | 'shared';
  * The watermark of a partition's stored copy. The copy holds the state of the partition right after the log entry with
  * this revision was applied.
  */
-export interface Mark extends Revision {
+export interface Watermark extends Revision {
   /** The ID of the cluster that wrote the stored copy. */
   readonly cluster: string;
   /**
@@ -39,7 +39,7 @@ export interface Mark extends Revision {
   readonly refused: number;
 }
 
-export interface Copy {
+export interface StoredCopy {
   readonly partition: number;
   /**
    * The epoch of the primary that last claimed the right to write the stored copy (S6). `writer` is that primary's
@@ -48,11 +48,11 @@ export interface Copy {
   readonly writerEpoch: number;
   readonly writer: string;
   /** The watermark of the stored copy, or null if a primary has claimed the copy but nothing has been written yet. */
-  readonly mark: Mark | null;
+  readonly mark: Watermark | null;
 }
 
 /** Identifies the node that opens a store, and its cluster. */
-export interface StoreUser {
+export interface StoreIdentity {
   readonly cluster: string;
   readonly partitions: number;
   readonly address: string;
@@ -94,7 +94,7 @@ export interface BatchPart {
    * The watermark of the stored copy after this batch. The store adds the number of rows that it rejects in this batch
    * to `to.refused`.
    */
-  readonly to: Mark;
+  readonly to: Watermark;
   /**
    * True if the batch carries all rows of the partition rather than only the changes. The store then writes the rows
    * that differ in any field, and deletes stored rows that the batch lacks (S3).
@@ -132,7 +132,7 @@ export interface Batch {
  * A row that the database rejected. The store skipped it and deleted the key's previous row. This happens only in a
  * shared store (S13).
  */
-export interface RefusedRow extends Revision {
+export interface RejectedRow extends Revision {
   readonly partition: number;
   readonly key: Uint8Array;
   readonly reason: string;
@@ -150,12 +150,12 @@ export interface BatchResult {
    * in one transaction (S1).
    */
   readonly leftOut: readonly number[];
-  readonly refused: readonly RefusedRow[];
+  readonly refused: readonly RejectedRow[];
   readonly rescued: readonly Rescue[];
 }
 
 export interface ReadResult {
-  readonly mark: Mark | null;
+  readonly mark: Watermark | null;
   /**
    * A description of the corruption found (a wrong checksum, a wrong row count or bad file pages), or null if the
    * stored copy is intact (S24).
@@ -164,7 +164,7 @@ export interface ReadResult {
 }
 
 /** The heartbeat row of a node that has served keys from a shared store (S9). */
-export interface NodeRow {
+export interface HeartbeatRow {
   readonly incarnation: string;
   readonly address: string;
   readonly beats: number;
@@ -180,14 +180,14 @@ export interface StorePort {
    * Creates the tables, or verifies that the existing tables belong to this cluster. Takes over another cluster's
    * tables if `--store-adopt` allows it (S9, S25). The node retries this call until it succeeds.
    */
-  open(user: StoreUser): Promise<void>;
+  open(user: StoreIdentity): Promise<void>;
   /**
    * Registers this node's incarnation as the only writer of each given partition, and returns the metadata of all
    * stored copies. A claim has no effect if a higher epoch, or another incarnation in the same epoch, has already
    * claimed the partition. Waits for open transactions on these partitions to end (S6, S7). For a local store, `claims`
    * is always empty.
    */
-  claim(claims: readonly Claim[]): Promise<readonly Copy[]>;
+  claim(claims: readonly Claim[]): Promise<readonly StoredCopy[]>;
   /**
    * Writes a batch in one transaction. If the call fails, the batch may or may not have been committed; call `claim`
    * and check the watermarks to find out.
@@ -216,7 +216,7 @@ export interface SharedStore extends StorePort {
    * Increments this node's heartbeat counter in the database if `serves` is true, and returns the heartbeat rows of all
    * nodes (S9).
    */
-  beat(serves: boolean): Promise<readonly NodeRow[]>;
+  beat(serves: boolean): Promise<readonly HeartbeatRow[]>;
 }
 
 export type Store = LocalStore | SharedStore;
@@ -242,12 +242,12 @@ export interface ProgressFile {
  * - `damaged`: a local database file is corrupt and can no longer be trusted.
  * - `unfit`: the store belongs to another cluster, or has a newer format or another partition count. The node stops.
  */
-export type StoreTrouble = 'passing' | 'read-only' | 'damaged' | 'unfit';
+export type StoreErrorKind = 'passing' | 'read-only' | 'damaged' | 'unfit';
 
 export class StoreError extends Error {
-  readonly trouble: StoreTrouble;
+  readonly trouble: StoreErrorKind;
 
-  constructor(trouble: StoreTrouble, message: string) {
+  constructor(trouble: StoreErrorKind, message: string) {
     super(message);
     this.trouble = trouble;
   }

@@ -2,19 +2,19 @@
  * Parses and redacts the value of `--store`. An invalid value is never quoted in a message, because it may contain a
  * password anywhere.
  */
-import { withoutSecret } from '../base/secret.ts';
+import { redactCredentials } from '../base/secret.ts';
 import { parsePostgresUrl, redactPostgresUrl } from './postgres-url.ts';
 
-export type StorePlace =
+export type StoreLocation =
   | { readonly kind: 'local'; readonly path: string }
   | { readonly kind: 'shared'; readonly url: string };
 
-export const STORE_RULE = 'sqlite:PATH or postgres://USER@HOST:PORT/DATABASE';
+export const STORE_URL_SYNTAX = 'sqlite:PATH or postgres://USER@HOST:PORT/DATABASE';
 /** The error text for an invalid store URL. The caller prepends the name of the option. */
-export const STORE_MISTAKE: string = ` must be ${STORE_RULE}; PATH must name a file, and @ / ? # in a password must be percent-encoded`;
+export const INVALID_STORE_URL_TEXT: string = ` must be ${STORE_URL_SYNTAX}; PATH must name a file, and @ / ? # in a password must be percent-encoded`;
 
 /** Parses a `sqlite:` or `postgres://` store URL. Returns null if the text is not a valid store URL. */
-export function parseStoreUrl(text: string): StorePlace | null {
+export function parseStoreUrl(text: string): StoreLocation | null {
   if (/\p{Cc}/u.test(text)) return null;
   const path = /^sqlite:(?:\/\/)?(.*)$/.exec(text)?.[1];
   if (path !== undefined) return /^$|^:memory:$|\/$|\?/.test(path) ? null : { kind: 'local', path };
@@ -23,9 +23,9 @@ export function parseStoreUrl(text: string): StorePlace | null {
 
 /** Returns the value of `--store` for use in output, without its secrets. */
 export function redactStoreUrl(text: string): string {
-  return parsePostgresUrl(text) === null ? withoutSecret(text) : redactPostgresUrl(text);
+  return parsePostgresUrl(text) === null ? redactCredentials(text) : redactPostgresUrl(text);
 }
 
-export function storeName(location: StorePlace): string {
+export function storeName(location: StoreLocation): string {
   return location.kind === 'local' ? `sqlite:${location.path}` : redactPostgresUrl(location.url);
 }

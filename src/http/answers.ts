@@ -27,12 +27,12 @@ export function statusOf({ code, outcome }: KeyvalError): number {
 }
 
 /** Sets the Content-Type of the response, and the headers that disable caching and MIME type sniffing. */
-export function tellType(exchange: HttpExchange, type: string): void {
+export function setContentType(exchange: HttpExchange, type: string): void {
   exchange.answerHeaders.push('Content-Type', type, 'Cache-Control', 'no-store', 'X-Content-Type-Options', 'nosniff');
 }
 
 export function answerBytes(exchange: HttpExchange, status: number, type: string, body: Buffer): void {
-  tellType(exchange, type);
+  setContentType(exchange, type);
   exchange.answer(status, body);
 }
 

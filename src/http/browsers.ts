@@ -3,7 +3,7 @@
  * rebinding and cross-site requests from forms, scripts or images.
  */
 import { parseAddress } from '../base/address.ts';
-import { nameOf } from '../client/input/naming.ts';
+import { formatKey } from '../client/input/naming.ts';
 import { KeyvalError } from '../errors.ts';
 import type { HttpExchange } from '../io/http/http-exchange.ts';
 import type { HttpSettings } from './http-options.ts';
@@ -13,7 +13,7 @@ const IP_ADDRESS = /^(?:\d+\.\d+\.\d+\.\d+|\[[0-9a-f:.]+\])(?::\d+)?$/i;
 const EXPOSED = 'ETag, X-TTL, X-Age-Ms, X-Value-Type, Link, Location, Retry-After';
 const ALLOWED = 'Authorization, Content-Type, If-Match, If-None-Match, X-TTL, Fencing-Token, Fencing-Key, Lock-Session';
 
-export class Browsers {
+export class BrowserGuard {
   readonly #hosts: ReadonlySet<string | undefined>;
   readonly #origins: readonly string[];
 
@@ -30,7 +30,7 @@ export class Browsers {
     const { host, origin } = headers;
     // TLS connections need no host check, because the browser has verified the name against the node's certificate.
     if (host !== undefined && !connection.facts.isTls && !this.#isAllowedHost(host))
-      throw forbidden(`the host ${nameOf(host)} is not allowed on this node; add the name to --http-hosts`);
+      throw forbidden(`the host ${formatKey(host)} is not allowed on this node; add the name to --http-hosts`);
     if (origin === undefined) {
       const site = headers['sec-fetch-site'];
       if (site !== 'cross-site' && site !== 'same-site') return;
@@ -39,7 +39,9 @@ export class Browsers {
       );
     }
     if (!this.#origins.includes(origin))
-      throw forbidden(`requests from the origin ${nameOf(origin)} are not allowed; add the origin to --http-origins`);
+      throw forbidden(
+        `requests from the origin ${formatKey(origin)} are not allowed; add the origin to --http-origins`,
+      );
     answerHeaders.push('Access-Control-Allow-Origin', origin, 'Access-Control-Expose-Headers', EXPOSED);
   }
 

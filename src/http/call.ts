@@ -26,7 +26,7 @@ export interface Call {
  * because they are executed by internal clients that have full access.
  * @throws KeyvalError KV_FORBIDDEN if the caller lacks the permission.
  */
-export function mustHave(caller: User, right: Right, key: Uint8Array): void {
+export function requirePermission(caller: User, right: Right, key: Uint8Array): void {
   if (!caller.may(right, key)) throw new KeyvalError('KV_FORBIDDEN', forbiddenText(caller, right, key));
 }
 

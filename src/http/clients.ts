@@ -4,7 +4,7 @@
  */
 import type { Client } from '../client/client.ts';
 import type { Codec } from '../client/input/codecs.ts';
-import { type ConnectOptions, USUAL_LEASE_MS } from '../client/input/options.ts';
+import { type ConnectOptions, DEFAULT_LEASE_MS } from '../client/input/options.ts';
 import type { Dispatcher } from '../client/requests/dispatcher.ts';
 import { KeyvalError } from '../errors.ts';
 import { UPLOADED_BYTES_MAX } from '../node/connection/client-uploads.ts';
@@ -34,7 +34,7 @@ export const LOCK_OWNER: Uint8Array = Buffer.alloc(OWNER_BYTES, 'HTTP');
 /** The maximum number of concurrent key scans (prefix listings and prefix deletions). */
 const SCANS_MAX = 32;
 /** Values up to this size are buffered in memory. Larger values are streamed over a dedicated connection. */
-export const WHOLE_BYTES_MAX: number = 1024 * 1024;
+export const BUFFERED_BYTES_MAX: number = 1024 * 1024;
 const STREAMS_MAX = 256;
 /**
  * The maximum total size of concurrent streamed uploads. A primary reserves memory for the declared size of each
@@ -73,15 +73,15 @@ export class Clients {
    * Runs a key scan once the internal client has loaded its routing table.
    * @throws KeyvalError KV_OVERLOADED if too many scans are running.
    */
-  walking<T>(walk: () => Promise<T>): Promise<T> {
-    return this.walkingLocally(() => this.routed(this.keys).then(walk));
+  runScan<T>(walk: () => Promise<T>): Promise<T> {
+    return this.runLocalScan(() => this.awaitRouting(this.keys).then(walk));
   }
 
   /**
    * Runs a key scan that needs only this node's data, so it does not wait for the cluster.
    * @throws KeyvalError KV_OVERLOADED if too many scans are running.
    */
-  async walkingLocally<T>(walk: () => Promise<T>): Promise<T> {
+  async runLocalScan<T>(walk: () => Promise<T>): Promise<T> {
     if (this.#scans >= SCANS_MAX)
       throw new KeyvalError(
         'KV_OVERLOADED',
@@ -99,7 +99,7 @@ export class Clients {
    * Runs `work` with a dedicated client for one large value, so that a slow HTTP caller does not block other requests.
    * @throws KeyvalError KV_OVERLOADED if too many values, or too many bytes, are being streamed.
    */
-  async streaming<T>(uploadBytes: number, work: (client: Client<Buffer>) => Promise<T>): Promise<T> {
+  async withStreamClient<T>(uploadBytes: number, work: (client: Client<Buffer>) => Promise<T>): Promise<T> {
     const { connectionsFit = Number.POSITIVE_INFINITY } = this.#context.settings;
     const isAtLimit = this.#streams >= Math.min(STREAMS_MAX, connectionsFit / 8);
     if (isAtLimit || this.#uploadBytes + uploadBytes > UPLOAD_BYTES_MAX)
@@ -123,14 +123,14 @@ export class Clients {
    * A connection may open only a limited number of sessions, and sessions that expire or are released through another
    * node still count. The client is therefore replaced when it reaches the limit, and closed after its last request.
    */
-  async locking<T>(newSessions: number, work: (dispatcher: Dispatcher) => Promise<T>): Promise<T> {
+  async withLockClient<T>(newSessions: number, work: (dispatcher: Dispatcher) => Promise<T>): Promise<T> {
     this.#locks ??= { client: this.#createClient(LOCK_OWNER), sessions: 0, requests: 0 };
     const used = this.#locks;
     used.requests += 1;
     used.sessions += newSessions;
     if (used.sessions >= SESSIONS_PER_CONNECTION_MAX) this.#locks = null;
     try {
-      return await work(await this.routed(used.client));
+      return await work(await this.awaitRouting(used.client));
     } finally {
       used.requests -= 1;
       if (used !== this.#locks && used.requests === 0 && this.#open.delete(used.client)) void used.client.close();
@@ -141,7 +141,7 @@ export class Clients {
    * Waits until the client has loaded its routing table, then returns the client's dispatcher.
    * @throws KeyvalError KV_UNREACHABLE, or the last connection error, if the table does not arrive in time.
    */
-  async routed({ dispatcher, timeoutMs }: Client<Buffer>): Promise<Dispatcher> {
+  async awaitRouting({ dispatcher, timeoutMs }: Client<Buffer>): Promise<Dispatcher> {
     for (let ms = 1; dispatcher.router.partitions !== this.#context.partitionCount; ms *= 2) {
       if (ms > timeoutMs / 2)
         throw (
@@ -164,9 +164,9 @@ export class Clients {
     return client;
   }
 
-  get usualLeaseMs(): number {
+  get defaultLeaseMs(): number {
     const { settings, clusterMap } = this.#context;
-    return Math.min(USUAL_LEASE_MS, (clusterMap?.settings ?? settings).maxLeaseMs);
+    return Math.min(DEFAULT_LEASE_MS, (clusterMap?.settings ?? settings).maxLeaseMs);
   }
 
   async close(): Promise<void> {

@@ -23,12 +23,12 @@ export function partitionOf({ context }: Node, key: Uint8Array): number {
  * Returns null if the key does not exist, and undefined if this node is not the key's primary or the read would have to
  * wait.
  */
-export function readAtOnce(node: Node, key: Uint8Array): Found | undefined {
+export function tryReadSync(node: Node, key: Uint8Array): Found | undefined {
   const primary = node.context.primaries[partitionOf(node, key)];
   if (!primary || node.context.stopping) return undefined;
   const slot = primary.reads.slotNow(key);
   if (slot === NOT_NOW) return undefined;
-  node.requestStats.readAtOnce();
+  node.requestStats.countSyncRead();
   node.dataPlane.popularKeys.counts.read(key, 0, key.length, false);
   if (slot < 0) return null;
   const { keys } = primary.state;
@@ -69,7 +69,7 @@ export function readOutline(call: Call, key: Uint8Array, omit: number): Promise<
  * Reads a key with its complete value. `reserve` is called with the size of a large value before memory is allocated,
  * and may throw to reject the read.
  */
-export async function readWhole(call: Call, key: Uint8Array, reserve: (bytes: number) => void): Promise<Found> {
+export async function readWithValue(call: Call, key: Uint8Array, reserve: (bytes: number) => void): Promise<Found> {
   const entry = await read<Entry<Buffer> | null>(call, key, (operation) => {
     operation.shape = Shape.entry;
     operation.reserve = reserve;

@@ -8,8 +8,8 @@ import type { HttpExchange } from '../io/http/http-exchange.ts';
 import type { User } from '../node/access/user.ts';
 import type { Node } from '../node/node.ts';
 import { answerError, statusOf, usage } from './answers.ts';
-import { answerPreflight, Browsers } from './browsers.ts';
-import { mustHave } from './call.ts';
+import { answerPreflight, BrowserGuard } from './browsers.ts';
+import { requirePermission } from './call.ts';
 import { Clients, type OpenClient } from './clients.ts';
 import type { HttpSettings } from './http-options.ts';
 import { Logins } from './logins.ts';
@@ -32,7 +32,7 @@ export class Gateway {
   readonly #settings: HttpSettings;
   readonly #node: Node;
   readonly #clients: Clients;
-  readonly #browsers: Browsers;
+  readonly #browsers: BrowserGuard;
   readonly #logins: Logins;
 
   /** `gossipMap` is null if the node runs with gossip off. */
@@ -41,7 +41,7 @@ export class Gateway {
     this.#node = node;
     this.#settings = settings;
     this.#clients = new Clients(node.context, openClient);
-    this.#browsers = new Browsers(settings, node.context.settings.address);
+    this.#browsers = new BrowserGuard(settings, node.context.settings.address);
     this.#logins = new Logins(node.context.access);
   }
 
@@ -70,7 +70,7 @@ export class Gateway {
   #fail(exchange: HttpExchange, error: KeyvalError, isLoggedIn: boolean): void {
     const { connection } = exchange;
     // Do not count the error in the metrics if the caller has disconnected, because no status is sent.
-    if (!connection.isOver) this.#node.requestStats.httpFailed(statusOf(error));
+    if (!connection.isClosed) this.#node.requestStats.httpFailed(statusOf(error));
     if (!isLoggedIn) connection.isLast = true;
     if (!isLoggedIn && isWorthLogging(exchange, error)) this.#node.refusedOverHttp(connection.remoteAddress, error);
     answerError(exchange, error);
@@ -87,7 +87,7 @@ export class Gateway {
     const key = selector === undefined ? percentDecoded(encoded) : (query.bytes(selector) as Buffer);
     if (selector === 'key' && key.length === 0)
       throw new KeyvalError('KV_BAD_KEY', 'the parameter key must not be empty');
-    if (route.right !== null) mustHave(caller, route.right, key);
+    if (route.right !== null) requirePermission(caller, route.right, key);
     return route.serve({
       exchange,
       caller,

@@ -1,6 +1,6 @@
 /** Defines and validates the node options for the HTTP API. */
-import { type Kinds, shown, text, texts } from '../base/option-table.ts';
-import { withoutSecret } from '../base/secret.ts';
+import { describeValue, type Kinds, text, texts } from '../base/option-table.ts';
+import { redactCredentials } from '../base/secret.ts';
 import { KeyvalError } from '../errors.ts';
 
 export const prefixDeleteModes = ['path', 'explicit'] as const;
@@ -33,18 +33,21 @@ export const httpKinds: Kinds<HttpOptions> = { httpHosts: texts, httpOrigins: te
 export function httpSettingsOf(options: HttpOptions): HttpSettings {
   const { httpHosts = [], httpOrigins = [], httpPrefixDelete: prefixDelete = 'path' } = options;
   if (!prefixDeleteModes.includes(prefixDelete))
-    throw new KeyvalError('KV_USAGE', `--http-prefix-delete must be path or explicit, got ${shown(prefixDelete)}`);
+    throw new KeyvalError(
+      'KV_USAGE',
+      `--http-prefix-delete must be path or explicit, got ${describeValue(prefixDelete)}`,
+    );
   return { hosts: httpHosts.map(hostOf), origins: httpOrigins.map(originOf), prefixDelete };
 }
 
 function hostOf(text: string): string {
   if (/^[\w-]+(?:\.[\w-]+)*$/.test(text)) return text.toLowerCase();
-  throw new KeyvalError('KV_USAGE', `--http-hosts: '${withoutSecret(text)}' is not a host name without a port`);
+  throw new KeyvalError('KV_USAGE', `--http-hosts: '${redactCredentials(text)}' is not a host name without a port`);
 }
 
 function originOf(text: string): string {
   const url = URL.parse(text);
   if (url !== null && url.href === `${url.origin}/` && !text.includes('*')) return url.origin;
-  const mistake = `--http-origins: '${withoutSecret(text)}' is not an origin like https://app.example.com`;
+  const mistake = `--http-origins: '${redactCredentials(text)}' is not an origin like https://app.example.com`;
   throw new KeyvalError('KV_USAGE', mistake);
 }

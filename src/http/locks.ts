@@ -9,7 +9,7 @@
  * `session` string cannot be derived from the ID shown in a lock listing.
  */
 import { CLOCK_DRIFT } from '../base/clock-drift.ts';
-import { nameOf } from '../client/input/naming.ts';
+import { formatKey } from '../client/input/naming.ts';
 import { type DetachedGrant, DetachedLock } from '../client/locks/detached-lock.ts';
 import { KeyvalError } from '../errors.ts';
 import { SUPERUSER } from '../node/access/access.ts';
@@ -17,7 +17,7 @@ import { SESSION_BYTES } from '../protocol/client-codec.ts';
 import { LEASE_MS_MAX, LEASE_MS_MIN } from '../protocol/limits.ts';
 import { tooEarlyMs } from '../protocol/too-early.ts';
 import { answerJson, usage } from './answers.ts';
-import { type Call, mustHave } from './call.ts';
+import { type Call, requirePermission } from './call.ts';
 import { LOCK_OWNER } from './clients.ts';
 
 const LEASE = 16;
@@ -27,11 +27,11 @@ const BYTES = 36;
 const WAIT_MS_MAX = 3_600_000;
 const TOO_EARLY_PAUSE_MS = 500;
 
-export async function takeLock(call: Call): Promise<void> {
+export async function acquireLock(call: Call): Promise<void> {
   const { query, clients, node } = call;
   const { clock } = node.context.ports;
   const startedMs = clock.monotonicMs();
-  const leaseMs = query.durationMs('lease', LEASE_MS_MIN, LEASE_MS_MAX) ?? clients.usualLeaseMs;
+  const leaseMs = query.durationMs('lease', LEASE_MS_MIN, LEASE_MS_MAX) ?? clients.defaultLeaseMs;
   const waitMs = query.durationMs('wait', 0, WAIT_MS_MAX) ?? 0;
   const leftMs = (): number => Math.max(0, startedMs + waitMs - clock.monotonicMs());
   // Read the body, which must be empty. An unread body would prevent the node from noticing a disconnect, and a `lease`
@@ -60,11 +60,11 @@ function tryAcquire(call: Call, leaseMs: number, waitMs: number, startedMs: numb
   const session = Buffer.alloc(BYTES);
   node.context.random.fill(session);
   session.writeUInt32BE(leaseMs, LEASE);
-  return clients.locking(1, async (dispatcher) => {
+  return clients.withLockClient(1, async (dispatcher) => {
     const lock = new DetachedLock(dispatcher, idOf(call, session), key);
     const grant = await lock.acquire({ name, leaseMs, waitMs, signal });
     try {
-      mustHave(caller, 'lock', key); // The permission may have been revoked during the wait.
+      requirePermission(caller, 'lock', key); // The permission may have been revoked during the wait.
     } catch (error) {
       await lock.release(grant);
       throw error;
@@ -104,9 +104,10 @@ async function renewOrRelease(call: Call, action: 'renew' | 'release'): Promise<
     attachment: session.readBigUInt64BE(ATTACHMENT),
     token: session.readBigUInt64BE(TOKEN),
   };
-  if (await clients.locking(0, (dispatcher) => new DetachedLock(dispatcher, id, key)[action](grant))) return session;
+  if (await clients.withLockClient(0, (dispatcher) => new DetachedLock(dispatcher, id, key)[action](grant)))
+    return session;
   const why = 'the lease expired, the lock was released or broken, or the session belongs to another user or key';
-  throw new KeyvalError('KV_NOT_HELD', `this session does not hold the lock on ${nameOf(key)}: ${why}`);
+  throw new KeyvalError('KV_NOT_HELD', `this session does not hold the lock on ${formatKey(key)}: ${why}`);
 }
 
 function idOf({ node, caller, key }: Call, session: Buffer): Uint8Array {

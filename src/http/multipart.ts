@@ -2,7 +2,7 @@
  * Parses multipart/form-data (RFC 7578). The parser of Node.js is not used, because it decodes fields as text and
  * accepts different input from one release to the next.
  */
-import { nameOf } from '../client/input/naming.ts';
+import { formatKey } from '../client/input/naming.ts';
 import type { KeyvalError } from '../errors.ts';
 import { usage } from './answers.ts';
 
@@ -47,7 +47,7 @@ function parsePart(section: string): Part {
 function decodeContent(content: string, encoding: string): Buffer {
   if (IDENTITY_ENCODINGS.includes(encoding)) return Buffer.from(content, 'latin1');
   if (encoding !== 'base64')
-    throw malformed(`Content-Transfer-Encoding ${nameOf(encoding)} is not supported; send the bytes unencoded`);
+    throw malformed(`Content-Transfer-Encoding ${formatKey(encoding)} is not supported; send the bytes unencoded`);
   const text = content.replaceAll(/[ \t\r\n]/g, '');
   if (!/^[A-Za-z0-9+/]*={0,2}$/.test(text)) throw malformed('a part is not valid base64');
   return Buffer.from(text, 'base64');

@@ -1,6 +1,6 @@
 /** Generates the OpenAPI 3.1 document of the HTTP API from the route table. */
 import { codes } from '../errors.ts';
-import { LIMIT_MAX, USUAL_LIMIT } from './paging.ts';
+import { DEFAULT_LIMIT, LIMIT_MAX } from './paging.ts';
 
 export interface Described {
   readonly summary: string;
@@ -34,7 +34,7 @@ const parameters: Fields = {
   },
   overwrite: { schema: flag, description: 'Replaces the value if the key exists.' },
   limit: {
-    schema: { ...count, minimum: 1, maximum: LIMIT_MAX, default: USUAL_LIMIT },
+    schema: { ...count, minimum: 1, maximum: LIMIT_MAX, default: DEFAULT_LIMIT },
     description: 'The maximum number of keys to return.',
   },
   after: { schema: text, description: 'Lists only keys that sort after this key.' },

@@ -9,7 +9,7 @@ import type { Call } from './call.ts';
 import { FirstKeys } from './first-keys.ts';
 import { percentEncoded } from './parameters.ts';
 
-export const USUAL_LIMIT = 1000;
+export const DEFAULT_LIMIT = 1000;
 export const LIMIT_MAX = 10_000;
 /**
  * The maximum number of key bytes in a Link header. Even when percent-encoded, they fit into the 4 KiB that proxies
@@ -67,7 +67,7 @@ export function linkNextPage(call: Call, lastKey: Buffer): void {
 }
 
 function limitOf({ query }: Call): number {
-  return query.whole('limit', LIMIT_MAX) ?? USUAL_LIMIT;
+  return query.integer('limit', LIMIT_MAX) ?? DEFAULT_LIMIT;
 }
 
 function hashOf({ node }: Call, key: Uint8Array): string {

@@ -1,8 +1,8 @@
 /**
  * Parses query strings and URL-encoded forms. Values are percent-decoded exactly once, to bytes, and not normalized.
  */
-import { durationMsOf } from '../base/quantities.ts';
-import { nameOf } from '../client/input/naming.ts';
+import { parseDurationMs } from '../base/quantities.ts';
+import { formatKey } from '../client/input/naming.ts';
 import { usage } from './answers.ts';
 
 const PERCENT = 0x25;
@@ -30,7 +30,7 @@ export function percentEncoded(bytes: Buffer): string {
 }
 
 /** Parses a revision or fencing token. Returns null unless the text is a positive 64-bit decimal integer. */
-export function revisionIn(text: string): bigint | null {
+export function parseRevision(text: string): bigint | null {
   return /^[1-9]\d{0,19}$/.test(text) && BigInt(text) < 2n ** 64n ? BigInt(text) : null;
 }
 
@@ -45,7 +45,7 @@ export class Parameters {
     for (const [pair] of text.matchAll(/[^&]+/g)) {
       const [name = ''] = pair.split('=', 1);
       if (!known.includes(name))
-        throw usage(`unknown parameter ${nameOf(name)}; this request accepts ${known.join(', ') || 'none'}`);
+        throw usage(`unknown parameter ${formatKey(name)}; this request accepts ${known.join(', ') || 'none'}`);
       if (this.#values.has(name)) throw usage(`the parameter ${name} is given twice`);
       this.#values.set(name, percentDecoded(pair.slice(name.length + 1).replaceAll('+', ' ')));
     }
@@ -63,23 +63,23 @@ export class Parameters {
     const text = this.text(name);
     if (text === undefined || text === 'false' || text === '0') return false;
     if (text === '' || text === 'true' || text === '1') return true;
-    throw usage(`${name} must be true, false or have no value, got ${nameOf(text)}`);
+    throw usage(`${name} must be true, false or have no value, got ${formatKey(text)}`);
   }
 
-  whole(name: string, max: number): number | undefined {
+  integer(name: string, max: number): number | undefined {
     const text = this.text(name);
     if (text === undefined) return undefined;
     if (/^[1-9]\d*$/.test(text) && Number(text) <= max) return Number(text);
-    throw usage(`${name} must be an integer from 1 to ${max}, got ${nameOf(text) || 'an empty value'}`);
+    throw usage(`${name} must be an integer from 1 to ${max}, got ${formatKey(text) || 'an empty value'}`);
   }
 
   durationMs(name: string, min: number, max: number): number | undefined {
     const text = this.text(name);
     if (text === undefined) return undefined;
-    const ms = durationMsOf(text);
+    const ms = parseDurationMs(text);
     if (ms !== null && ms >= min && ms <= max) return ms;
     throw usage(
-      `${name} must be ${min} to ${max} milliseconds, as a number or a duration such as 30s, got ${nameOf(text) || 'an empty value'}`,
+      `${name} must be ${min} to ${max} milliseconds, as a number or a duration such as 30s, got ${formatKey(text) || 'an empty value'}`,
     );
   }
 }

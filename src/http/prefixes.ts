@@ -3,11 +3,11 @@ import { isUtf8 } from 'node:buffer';
 import { KeyvalError } from '../errors.ts';
 import { OmitFlag } from '../protocol/client-codec.ts';
 import { answerJson, usage } from './answers.ts';
-import { type Call, mustHave, yieldTurn } from './call.ts';
-import { type Found, readOutline, readWhole } from './entries.ts';
+import { type Call, requirePermission, yieldTurn } from './call.ts';
+import { type Found, readOutline, readWithValue } from './entries.ts';
 import { addLocalKeys } from './local-keys.ts';
 import { findPage, linkNextPage } from './paging.ts';
-import { notFound, tellAge } from './reads.ts';
+import { notFound, setAgeHeader } from './reads.ts';
 
 const KEYS_PER_TURN = 256;
 /**
@@ -22,15 +22,15 @@ const CONDITIONS = ['if-match', 'if-none-match', 'fencing-token', 'fencing-key']
 export function listPrefix(call: Call): Promise<void> {
   const { exchange, query, clients } = call;
   const [isLocal, withValues] = [query.flag('local'), query.flag('values')];
-  return clients.walking(async () => {
+  return clients.runScan(async () => {
     let ageMs = 0;
     const { keys, hasMore } = await findPage(call, async (sink) => {
       if (isLocal) ageMs = await addLocalKeys(call, sink);
       else for await (const batch of batchesOf(call)) for (const key of batch) sink.add(key);
     });
-    if (isLocal) tellAge(call, ageMs);
+    if (isLocal) setAgeHeader(call, ageMs);
     const rows = withValues ? await rowsOf(call, keys) : keys.map(keyToJson);
-    mustHave(call.caller, 'read', call.key); // The permission may have been revoked during the scan.
+    requirePermission(call.caller, 'read', call.key); // The permission may have been revoked during the scan.
     if (hasMore || rows.length < keys.length) linkNextPage(call, keys[rows.length - 1] as Buffer);
     const present = rows.filter((row) => row !== null);
     answerJson(exchange, 200, present);
@@ -76,7 +76,7 @@ async function rowsOf(call: Call, keys: readonly Buffer[]): Promise<(object | nu
 async function readUnlessLarge(call: Call, key: Buffer): Promise<Found> {
   const found = await readOutline(call, key, OmitFlag.large);
   if (found === null || found.value !== null || found.size > VALUES_BYTES_MAX) return found;
-  return readWhole(call, key, (bytes) => call.exchange.reserve(CONCURRENT_READS * bytes));
+  return readWithValue(call, key, (bytes) => call.exchange.reserve(CONCURRENT_READS * bytes));
 }
 
 function keyToJson(key: Buffer): string | object {
@@ -102,7 +102,7 @@ export async function deletePrefix(call: Call): Promise<void> {
   const condition = CONDITIONS.find((name) => exchange.header(name) !== undefined);
   if (condition !== undefined)
     throw usage(`the ${condition} header applies to a single key, not a prefix; delete the keys one by one`);
-  const deleted = await clients.walking(() => deleteAll(call));
+  const deleted = await clients.runScan(() => deleteAll(call));
   if (isStrict && deleted === 0) notFound(call, 'no key has this prefix');
   else answerJson(exchange, 200, { deleted });
 }
@@ -116,7 +116,7 @@ async function deleteAll(call: Call): Promise<number> {
   let deleted = 0;
   try {
     for await (const keys of batchesOf(call)) {
-      mustHave(call.caller, 'write', call.key);
+      requirePermission(call.caller, 'write', call.key);
       const results = await Promise.allSettled(keys.map((key) => call.clients.keys.delete(key)));
       deleted += results.filter((result) => result.status === 'fulfilled' && result.value).length;
       const errors = results.flatMap((result) => (result.status === 'rejected' ? [result.reason as KeyvalError] : []));

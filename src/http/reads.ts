@@ -3,22 +3,22 @@
  * needs it and this node has no copy.
  */
 import type { Outline } from '../client/connection/answers.ts';
-import { nameOf } from '../client/input/naming.ts';
+import { formatKey } from '../client/input/naming.ts';
 import { StreamedRead } from '../client/requests/streamed-read.ts';
 import { KeyvalError } from '../errors.ts';
 import type { NextPart } from '../io/http/http-exchange.ts';
 import { AGE_UNKNOWN, OmitFlag } from '../protocol/client-codec.ts';
-import { answerJson, tellType } from './answers.ts';
+import { answerJson, setContentType } from './answers.ts';
 import type { Call } from './call.ts';
-import { WHOLE_BYTES_MAX } from './clients.ts';
-import { type Found, partitionOf, readAtOnce, readOutline, readWhole, storedValue } from './entries.ts';
+import { BUFFERED_BYTES_MAX } from './clients.ts';
+import { type Found, partitionOf, readOutline, readWithValue, storedValue, tryReadSync } from './entries.ts';
 
 /** Sends the response for a large value that was omitted from the initial lookup. */
 type SendLarge = (call: Call, outline: Outline<Buffer>) => Promise<void>;
 
 export function getKey(call: Call): Promise<void> | void {
   if (call.query.flag('local')) return getLocal(call);
-  const found = readAtOnce(call.node, call.key);
+  const found = tryReadSync(call.node, call.key);
   return found === undefined ? readAndRespond(call) : answer(call, found);
 }
 
@@ -29,10 +29,10 @@ async function getLocal(call: Call): Promise<void> {
   if (staleReads.readable(partition) === null)
     return notFound(
       call,
-      `this node has no replica of the partition that contains ${nameOf(key)}; retry without ?local`,
+      `this node has no replica of the partition that contains ${formatKey(key)}; retry without ?local`,
     );
-  await clients.routed(clients.keys);
-  tellAge(call, staleReads.ageMs(partition));
+  await clients.awaitRouting(clients.keys);
+  setAgeHeader(call, staleReads.ageMs(partition));
   return readAndRespond(call);
 }
 
@@ -47,7 +47,7 @@ function answer(call: Call, found: Found, sendLarge: SendLarge = sendStored): Pr
   const { revision, value, size } = found;
   const { 'if-match': match, 'if-none-match': noneMatch } = exchange.headers;
   if (match !== undefined && !matchesStrongly(match, revision))
-    throw new KeyvalError('KV_CONFLICT', `the key ${nameOf(key)} has revision ${revision}`, { revision });
+    throw new KeyvalError('KV_CONFLICT', `the key ${formatKey(key)} has revision ${revision}`, { revision });
   if (noneMatch !== undefined && matchesWeakly(noneMatch, revision)) {
     setRevisionHeaders(call, found);
     exchange.answerHeaders.push('Cache-Control', 'no-store');
@@ -78,9 +78,9 @@ function sendStored(call: Call, outline: Outline<Buffer>): Promise<void> {
  */
 async function fetchLarge(call: Call, size: number): Promise<void> {
   const { exchange, key, query, clients, node } = call;
-  if (query.flag('local') || size <= WHOLE_BYTES_MAX)
-    return answer(call, await readWhole(call, key, (bytes) => exchange.reserve(bytes)));
-  return clients.streaming(0, async ({ dispatcher, timeoutMs }) => {
+  if (query.flag('local') || size <= BUFFERED_BYTES_MAX)
+    return answer(call, await readWithValue(call, key, (bytes) => exchange.reserve(bytes)));
+  return clients.withStreamClient(0, async ({ dispatcher, timeoutMs }) => {
     const read = new StreamedRead<Buffer>(dispatcher, key, timeoutMs, (endpoint, bytes) => {
       // This node may have become the primary. In-memory channels have no backpressure, so reserve the full size.
       if (endpoint === node.context.settings.address) exchange.reserve(bytes);
@@ -101,7 +101,7 @@ function stream({ exchange, caller, key }: Call, length: number, next: NextPart)
 
 function setValueHeaders(call: Call, outline: Outline<Buffer>): void {
   setRevisionHeaders(call, outline);
-  tellType(call.exchange, 'application/octet-stream');
+  setContentType(call.exchange, 'application/octet-stream');
 }
 
 function setRevisionHeaders({ exchange }: Call, { revision, ttlMs }: Outline<Buffer>): void {
@@ -119,10 +119,10 @@ function matchesWeakly(condition: string, revision: bigint): boolean {
 }
 
 /** Sends a 404 response. Missing keys are common, so this avoids the cost of creating an Error with a stack trace. */
-export function notFound({ exchange, key }: Call, message: string = `there is no key ${nameOf(key)}`): void {
+export function notFound({ exchange, key }: Call, message: string = `there is no key ${formatKey(key)}`): void {
   answerJson(exchange, 404, { code: 'KV_NOT_FOUND', message, outcome: 'not-done' });
 }
 
-export function tellAge({ exchange }: Call, ageMs: number): void {
+export function setAgeHeader({ exchange }: Call, ageMs: number): void {
   exchange.answerHeaders.push('X-Age-Ms', ageMs === AGE_UNKNOWN ? 'unknown' : `${ageMs}`);
 }

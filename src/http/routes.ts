@@ -6,7 +6,7 @@ import type { Right } from '../node/access/user.ts';
 import { metricsText } from '../node/metrics/metrics-text.ts';
 import { answerBytes, answerJson } from './answers.ts';
 import type { Call } from './call.ts';
-import { releaseLock, renewLock, takeLock } from './locks.ts';
+import { acquireLock, releaseLock, renewLock } from './locks.ts';
 import { type Described, openApi } from './openapi.ts';
 import { deletePrefix, listPrefix } from './prefixes.ts';
 import { getKey } from './reads.ts';
@@ -89,7 +89,7 @@ const lock: Methods = {
   POST: {
     summary: 'Acquire a lock',
     right: 'lock',
-    serve: takeLock,
+    serve: acquireLock,
     query: ['wait', 'lease'],
     answers: { 200: 'Lock', 409: 'Error' },
   },

@@ -3,14 +3,14 @@
  * waits for another node or needs a quorum.
  */
 import { isUtf8 } from 'node:buffer';
-import { nameOf } from '../client/input/naming.ts';
+import { formatKey } from '../client/input/naming.ts';
 import { KeyvalError } from '../errors.ts';
 import { VALUE_BYTES_MAX } from '../gossip/core/limits.ts';
 import { checkedKey, isReserved } from '../gossip/vine/keys.ts';
 import type { Member } from '../gossip/vine/member/member-map.ts';
 import { joinValue, splitValue, type ValueType } from '../gossip/vine/values.ts';
 import { answerBytes, answerJson, usage } from './answers.ts';
-import { type Call, mustHave, yieldTurn } from './call.ts';
+import { type Call, requirePermission, yieldTurn } from './call.ts';
 import { findPage, type KeySink, linkNextPage } from './paging.ts';
 import { field, VALUES_BYTES_MAX } from './prefixes.ts';
 import { notFound } from './reads.ts';
@@ -22,7 +22,7 @@ const UNSUPPORTED_HEADERS = ['If-Match', 'If-None-Match', 'X-TTL', 'Fencing-Toke
 
 export function getVineKey(call: Call): void {
   const stored = memberOf(call).get(keyOf(call))?.value;
-  if (!stored) return notFound(call, `this node's copy of the gossiped map has no key ${nameOf(call.key)}`);
+  if (!stored) return notFound(call, `this node's copy of the gossiped map has no key ${formatKey(call.key)}`);
   const { type, body } = splitValue(stored);
   call.exchange.answerHeaders.push('X-Value-Type', type);
   answerBytes(call.exchange, 200, 'application/octet-stream', body);
@@ -32,7 +32,7 @@ export async function putVineKey(call: Call): Promise<void> {
   const key = keyOf(call);
   rejectUnsupportedHeaders(call);
   const body = await bodyOf(call, VALUE_BYTES_MAX);
-  mustHave(call.caller, 'write', call.key); // The permission may have been revoked while the body arrived.
+  requirePermission(call.caller, 'write', call.key); // The permission may have been revoked while the body arrived.
   memberOf(call).set(key, joinValue(typeOf(call.exchange.header('content-type') ?? '', body), body));
   answerJson(call.exchange, 200, { accepted: true });
 }
@@ -50,9 +50,9 @@ export function deleteVineKey(call: Call): void {
 export function listVine(call: Call): Promise<void> {
   const member = memberOf(call);
   const withValues = call.query.flag('values');
-  return call.clients.walkingLocally(async () => {
+  return call.clients.runLocalScan(async () => {
     const { keys, hasMore } = await findPage(call, (sink) => walk(call, member, sink));
-    mustHave(call.caller, 'read', call.key); // The permission may have been revoked during the walk.
+    requirePermission(call.caller, 'read', call.key); // The permission may have been revoked during the walk.
     const rows = withValues ? rowsOf(member, keys) : keys.map(String);
     if (hasMore || rows.length < keys.length) linkNextPage(call, keys[rows.length - 1] as Buffer);
     const present = rows.filter((row) => row !== null);
@@ -93,7 +93,7 @@ function memberOf({ gossipMap, node }: Call): Member {
 
 function keyOf({ key }: Call): string {
   if (isUtf8(key)) return checkedKey(key.toString());
-  throw new KeyvalError('KV_BAD_KEY', `a key of the gossiped map must be valid UTF-8, got ${nameOf(key)}`);
+  throw new KeyvalError('KV_BAD_KEY', `a key of the gossiped map must be valid UTF-8, got ${formatKey(key)}`);
 }
 
 function rejectUnsupportedHeaders({ exchange }: Call): void {

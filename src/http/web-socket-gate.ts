@@ -7,18 +7,18 @@ import { KeyvalError } from '../errors.ts';
 import type { HttpConnection } from '../io/http/http-connections.ts';
 import type { HttpExchange } from '../io/http/http-exchange.ts';
 import type { Node } from '../node/node.ts';
-import { Browsers } from './browsers.ts';
+import { BrowserGuard } from './browsers.ts';
 import type { HttpSettings } from './http-options.ts';
 
 type Headers = HttpExchange['headers'];
 
 export class WebSocketGate {
   readonly #node: Node;
-  readonly #browsers: Browsers;
+  readonly #browsers: BrowserGuard;
 
   constructor(node: Node, settings: HttpSettings) {
     this.#node = node;
-    this.#browsers = new Browsers(settings, node.context.settings.address);
+    this.#browsers = new BrowserGuard(settings, node.context.settings.address);
   }
 
   /** Logs and returns the reason to reject the upgrade, or returns null to allow it. */

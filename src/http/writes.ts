@@ -1,14 +1,14 @@
 /** Handles HTTP PUT, POST and DELETE requests for a single key, including conditions, fencing tokens and TTLs. */
-import { nameOf } from '../client/input/naming.ts';
+import { formatKey } from '../client/input/naming.ts';
 import type { DeleteOptions, SwapOptions, WriteOptions } from '../client/input/request-options.ts';
 import { putStreamed, type StreamedOptions } from '../client/requests/streamed-write.ts';
 import { KeyvalError } from '../errors.ts';
 import { VALUE_BYTES_MAX } from '../protocol/limits.ts';
 import { answerError, answerJson, usage } from './answers.ts';
-import { type Call, mustHave } from './call.ts';
-import { WHOLE_BYTES_MAX } from './clients.ts';
+import { type Call, requirePermission } from './call.ts';
+import { BUFFERED_BYTES_MAX } from './clients.ts';
 import { parseForm } from './forms.ts';
-import { percentDecoded, percentEncoded, revisionIn } from './parameters.ts';
+import { parseRevision, percentDecoded, percentEncoded } from './parameters.ts';
 import { notFound } from './reads.ts';
 
 const TTL_MS_MAX: number = 2 ** 47;
@@ -41,10 +41,10 @@ export function postKey(call: Call): Promise<void> {
  */
 async function putBody(call: Call, condition: Condition, options: SwapOptions): Promise<bigint> {
   const length = Number(call.exchange.header('content-length'));
-  if (length > WHOLE_BYTES_MAX && length <= VALUE_BYTES_MAX && condition !== '*')
+  if (length > BUFFERED_BYTES_MAX && length <= VALUE_BYTES_MAX && condition !== '*')
     return withCondition(condition, (precondition) => streamBody(call, length, { ...options, ...precondition }));
   const value = await bodyOf(call, VALUE_BYTES_MAX);
-  mustHave(call.caller, 'write', call.key); // The permission may have been revoked while the body arrived.
+  requirePermission(call.caller, 'write', call.key); // The permission may have been revoked while the body arrived.
   return withCondition(condition, (precondition) =>
     call.clients.keys.put(call.key, value, { ...options, ...precondition }),
   );
@@ -52,15 +52,15 @@ async function putBody(call: Call, condition: Condition, options: SwapOptions): 
 
 async function streamBody(call: Call, length: number, options: StreamedOptions): Promise<bigint> {
   rejectEncodedBody(call);
-  const body = call.exchange.pieces(length);
+  const body = call.exchange.streamBody(length);
   // Wait for the first chunk, so that a caller cannot reserve memory just by sending a Content-Length.
   const ahead = [await body.next()];
   const next = async (): Promise<Uint8Array> => {
     const chunk = ahead.pop() ?? (await body.next());
-    mustHave(call.caller, 'write', call.key);
+    requirePermission(call.caller, 'write', call.key);
     return chunk;
   };
-  return call.clients.streaming(length, ({ dispatcher, timeoutMs }) =>
+  return call.clients.withStreamClient(length, ({ dispatcher, timeoutMs }) =>
     putStreamed(dispatcher, call.key, { length, next }, options, timeoutMs),
   );
 }
@@ -71,7 +71,7 @@ export async function postForm(call: Call): Promise<void> {
   const { key, value } = parseForm(exchange.header('content-type') ?? '', await bodyOf(call, FORM_BYTES_MAX));
   if (!query.flag('overwrite'))
     return create(call, key, (options) => clients.keys.put(key, value, { ...options, ifAbsent: true }));
-  mustHave(call.caller, 'write', key);
+  requirePermission(call.caller, 'write', key);
   const options = { ...ttlOf(call), ...fenceOf(call, key) };
   respondStored(
     call,
@@ -84,7 +84,7 @@ export async function postForm(call: Call): Promise<void> {
 
 async function create(call: Call, key: Buffer, putIfAbsent: (options: SwapOptions) => Promise<bigint>): Promise<void> {
   const { exchange, caller } = call;
-  mustHave(caller, 'write', key);
+  requirePermission(caller, 'write', key);
   if (conditionOf(call)) throw usage('POST only creates new keys, so it does not support If-Match; use PUT');
   try {
     const revision = await putIfAbsent({ ...ttlOf(call), ...fenceOf(call, key) });
@@ -96,7 +96,7 @@ async function create(call: Call, key: Buffer, putIfAbsent: (options: SwapOption
     if (code !== 'KV_CONFLICT' || !revision) throw error;
     answerError(
       exchange,
-      new KeyvalError(code, `the key ${nameOf(key)} already exists; use PUT or POST /kv?overwrite to replace it`, {
+      new KeyvalError(code, `the key ${formatKey(key)} already exists; use PUT or POST /kv?overwrite to replace it`, {
         revision,
       }),
       409,
@@ -143,12 +143,12 @@ function rejectEncodedBody({ exchange: { headers } }: Call): void {
 }
 
 function ttlOf({ exchange, query }: Call): SwapOptions {
-  const ttlMs = query.whole('ttlMs', TTL_MS_MAX);
+  const ttlMs = query.integer('ttlMs', TTL_MS_MAX);
   const seconds = exchange.header('x-ttl');
   if (seconds === undefined) return ttlMs === undefined ? {} : { ttlMs };
   if (ttlMs !== undefined) throw usage('specify X-TTL or ttlMs, not both');
   if (/^\d{1,11}(?:\.\d+)?$/.test(seconds) && Number(seconds) > 0) return { ttlMs: Number(seconds) * 1000 };
-  throw usage(`X-TTL must be a positive number of seconds, got ${nameOf(seconds) || 'an empty value'}`);
+  throw usage(`X-TTL must be a positive number of seconds, got ${formatKey(seconds) || 'an empty value'}`);
 }
 
 /**
@@ -161,13 +161,13 @@ function fenceOf({ exchange, caller }: Call, key: Buffer): WriteOptions {
   if (text === undefined && lock === undefined) return {};
   if (text === undefined)
     throw usage('Fencing-Key requires Fencing-Token; note that curl omits a header with an empty value');
-  const token = revisionIn(text);
+  const token = parseRevision(text);
   if (token === null)
     throw usage(
-      `Fencing-Token must be a positive 64-bit decimal integer, got ${text === '' ? 'an empty value' : nameOf(text)}`,
+      `Fencing-Token must be a positive 64-bit decimal integer, got ${text === '' ? 'an empty value' : formatKey(text)}`,
     );
   const fence = { key: lock === undefined ? key : percentDecoded(lock), token };
-  mustHave(caller, 'lock', fence.key);
+  requirePermission(caller, 'lock', fence.key);
   return { fence };
 }
 
@@ -176,8 +176,9 @@ function conditionOf({ exchange: { headers } }: Call): Condition {
   if (noneMatch === '*' && match === undefined) return 0n;
   if (noneMatch !== undefined) throw usage('on a write, If-None-Match must be * and cannot be combined with If-Match');
   if (match === undefined || match === '*') return match ?? null;
-  const revision = revisionIn(match.replace(/^"(.*)"$/, '$1'));
-  if (revision === null) throw usage(`If-Match must be * or a single ETag, got ${nameOf(match) || 'an empty value'}`);
+  const revision = parseRevision(match.replace(/^"(.*)"$/, '$1'));
+  if (revision === null)
+    throw usage(`If-Match must be * or a single ETag, got ${formatKey(match) || 'an empty value'}`);
   return revision;
 }
 

@@ -13,7 +13,7 @@ const REMOVAL_KEY_LENGTH = 6;
 const SPARE_BYTES = 4096;
 const INITIAL_CAPACITY = 64;
 
-export class ChangeNotes {
+export class ChangeTracker {
   /** The log position that is recorded for subsequent changes. */
   position: number;
   /** All changes after this log position are fully recorded, so an incremental write to the store can start here. */
@@ -49,8 +49,8 @@ export class ChangeNotes {
   }
 
   /** Returns an empty change tracker with the same options, for a table that replaces this one at `position`. */
-  restartedAt(position: number): ChangeNotes {
-    return new ChangeNotes(position, this.#removedKeys !== null);
+  restartedAt(position: number): ChangeTracker {
+    return new ChangeTracker(position, this.#removedKeys !== null);
   }
 
   get bytes(): number {
@@ -143,7 +143,7 @@ export class ChangeNotes {
     if (since <= this.#knownSince) return;
     this.#knownSince = since;
     this.#removedKeys?.forget(since);
-    this.forgetNames(since);
+    this.forgetRemovedNames(since);
     const before = this.#count;
     this.#count = 0;
     for (let index = 0; index < before; index += 1) {
@@ -162,7 +162,7 @@ export class ChangeNotes {
    * Discards only the names of the keys removed up to log position `position`. The results of `isWrittenAfter` and
    * `isRemovedAfter` do not change.
    */
-  forgetNames(position: number): void {
+  forgetRemovedNames(position: number): void {
     const since = Math.min(position, this.lastChange);
     if (since <= this.since) return;
     this.since = since;

@@ -14,7 +14,7 @@
 import type { Arena } from '../base/arena.ts';
 import { copyBytes } from '../base/bytes.ts';
 import { indexBytesNeeded, KeyIndex } from '../base/key-index.ts';
-import type { ChangeNotes } from './change-notes.ts';
+import type { ChangeTracker } from './change-notes.ts';
 import {
   ENTRY_HEADER_BYTES,
   readEpoch,
@@ -47,7 +47,7 @@ const DEADLINE_BYTES_MAX = 2 * 8 + 2 * 12;
 
 export class KeyTable {
   /** Records changed keys for the durable store. Null if the cluster has no durable store. */
-  notes: ChangeNotes | null = null;
+  notes: ChangeTracker | null = null;
   readonly #index: KeyIndex;
   readonly #expiration: Expiration;
   /** The values that do not fit into an arena block, by slot. */

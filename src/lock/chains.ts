@@ -5,7 +5,7 @@
 const NONE = -1;
 const SIZE_MIN = 8;
 
-export class Chains {
+export class LinkedLists {
   #firsts: Int32Array = new Int32Array(SIZE_MIN).fill(NONE); // Indexed by list.
   #lasts: Int32Array = new Int32Array(SIZE_MIN).fill(NONE);
   #before: Int32Array = new Int32Array(SIZE_MIN).fill(NONE); // Indexed by item.

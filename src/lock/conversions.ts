@@ -22,7 +22,7 @@ export class Conversions {
     return this.#pending.size === 0 ? undefined : this.#pending.get(request);
   }
 
-  former(request: number): Conversion | undefined {
+  previous(request: number): Conversion | undefined {
     return this.#previousGrants.size === 0 ? undefined : this.#previousGrants.get(request);
   }
 

@@ -49,7 +49,7 @@ export const VICTIMS_MAX = 10_000;
 const REVISITS_MAX = 4_000_000;
 
 /** Returns the locks and owners that form cycles in one round of reports. A second round must confirm these cycles. */
-export function* suspectsIn(locks: readonly ReportedLock[], afterMs: number): Steps<Suspects> {
+export function* findSuspects(locks: readonly ReportedLock[], afterMs: number): Steps<Suspects> {
   const graph = yield* WaitForGraph.of(locks, afterMs);
   const components = yield* graph.edges.components(graph.edges.vertices());
   const suspected: Set<ReportedLock> = new Set();
@@ -67,7 +67,7 @@ export function* suspectsIn(locks: readonly ReportedLock[], afterMs: number): St
 }
 
 /** Returns the waits to abort, each with its cycle, so that no cycle of waits older than `afterMs` remains. */
-export function* deadlocksIn(locks: readonly ReportedLock[], afterMs: number): Steps<Deadlocks> {
+export function* findDeadlocks(locks: readonly ReportedLock[], afterMs: number): Steps<Deadlocks> {
   const graph = yield* WaitForGraph.of(locks, afterMs);
   const deadlocks: Deadlock[] = [];
   // What remains of a component is appended to this list, so a large component cannot delay the first victim of
@@ -125,7 +125,10 @@ function isBlockedBy({ grants }: ReportedLock, { mode }: ReportedWait, by: Repor
 }
 
 /** Returns the waits and grants that appear in both rounds of reports. */
-export function* agreed(first: readonly ReportedLock[], second: readonly ReportedLock[]): Steps<ReportedLock[]> {
+export function* intersectReports(
+  first: readonly ReportedLock[],
+  second: readonly ReportedLock[],
+): Steps<ReportedLock[]> {
   const before: Map<string, ReportedLock> = new Map();
   for (const lock of first) {
     for (const wait of lock.waits) {

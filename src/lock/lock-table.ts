@@ -17,7 +17,7 @@
  */
 import { assert } from '../base/assert.ts';
 import { isCompatible, isDownward, LockMode, mayWrite } from '../base/lock-mode.ts';
-import type { Chains } from './chains.ts';
+import type { LinkedLists } from './chains.ts';
 import type { Conversion } from './conversions.ts';
 import { LockView } from './lock-view.ts';
 import { anyConflicts } from './wanted-modes.ts';
@@ -41,7 +41,7 @@ export class LockTable extends LockView {
     this.index.clear();
   }
 
-  forgetNews(): void {
+  clearChanges(): void {
     this.grantedCount = 0;
     this.endedCount = 0;
   }
@@ -67,7 +67,7 @@ export class LockTable extends LockView {
     let slot = this.index.find(key, start, end);
     if (slot < 0) {
       slot = this.index.insert(key, start, end, 0);
-      this.makeRoomForLock(slot);
+      this.ensureLockCapacity(slot);
     } else if (!this.isFreeFor(slot, mode)) {
       if (mayWait) this.#enqueue(slot, request, nowMs);
       else this.requests.free(request);
@@ -159,11 +159,11 @@ export class LockTable extends LockView {
    */
   #downgrade(request: number, mode: number): void {
     this.#changeMode(request, mode);
-    if (this.conversions.former(request) !== undefined) this.#savePreviousGrant(request);
+    if (this.conversions.previous(request) !== undefined) this.#savePreviousGrant(request);
   }
 
   /** Returns the list in which a conversion waits. Conversions from the null mode use the ordinary queue. */
-  #waitListOf(request: number): Chains {
+  #waitListOf(request: number): LinkedLists {
     return this.requests.mode(request) === LockMode.null ? this.queues : this.converting;
   }
 
@@ -221,9 +221,9 @@ export class LockTable extends LockView {
 
   #setSequence(request: number, sequence: number): void {
     const attachment = this.requests.attachment(request);
-    this.held.leaves(attachment, request);
+    this.held.removeFromIndex(attachment, request);
     this.requests.setSequence(request, sequence);
-    this.held.enters(attachment, request);
+    this.held.addToIndex(attachment, request);
   }
 
   #savePreviousGrant(request: number): void {
@@ -297,7 +297,7 @@ export class LockTable extends LockView {
 
   /** Undoes a granted conversion that the client never learned of, restoring the previous mode and fencing token. */
   revert(request: number, epoch: number, operation: number, nowMs: number): void {
-    const previous = this.conversions.former(request) as Conversion;
+    const previous = this.conversions.previous(request) as Conversion;
     const { requests } = this;
     this.conversions.forget(request);
     this.#changeMode(request, previous.mode);
@@ -354,7 +354,7 @@ export class LockTable extends LockView {
   /** Inserts the key of a held lock from a snapshot and returns its slot. */
   restoreLock(key: Uint8Array): number {
     const slot = this.index.insert(key, 0, key.length, 0);
-    this.makeRoomForLock(slot);
+    this.ensureLockCapacity(slot);
     return slot;
   }
 
@@ -374,7 +374,7 @@ export class LockTable extends LockView {
     this.#waitListOf(request).append(this.requests.lock(request), request);
   }
 
-  restoreFormer(request: number, previous: Conversion): void {
+  restorePreviousGrant(request: number, previous: Conversion): void {
     this.conversions.remember(request, previous);
   }
 

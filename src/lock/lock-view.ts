@@ -8,10 +8,10 @@
 import type { Arena } from '../base/arena.ts';
 import { KeyIndex } from '../base/key-index.ts';
 import { isCompatible, LOCK_MODES, LockMode, mayWrite } from '../base/lock-mode.ts';
-import { Chains } from './chains.ts';
+import { LinkedLists } from './chains.ts';
 import { type Conversion, Conversions } from './conversions.ts';
 import { Requests } from './requests.ts';
-import { SessionChains } from './session-chains.ts';
+import { SessionLists } from './session-chains.ts';
 import { WantedModes } from './wanted-modes.ts';
 
 const NONE = -1;
@@ -25,13 +25,13 @@ export class LockView {
   protected readonly index: KeyIndex;
   protected readonly conversions: Conversions = new Conversions();
   // These lists of requests are indexed by lock slot.
-  protected readonly writers: Chains = new Chains(); // Holders in a mode that permits writing.
-  protected readonly others: Chains = new Chains(); // All other holders.
-  protected readonly converting: Chains = new Chains();
-  protected readonly queues: Chains = new Chains();
+  protected readonly writers: LinkedLists = new LinkedLists(); // Holders in a mode that permits writing.
+  protected readonly others: LinkedLists = new LinkedLists(); // All other holders.
+  protected readonly converting: LinkedLists = new LinkedLists();
+  protected readonly queues: LinkedLists = new LinkedLists();
   // These lists of requests are indexed by attachment.
-  protected readonly held: SessionChains = new SessionChains((request) => this.requests.sequence(request));
-  protected readonly waits: SessionChains = new SessionChains((request) => this.waitSequence(request));
+  protected readonly held: SessionLists = new SessionLists((request) => this.requests.sequence(request));
+  protected readonly waits: SessionLists = new SessionLists((request) => this.waitSequence(request));
   /** The number of holders for each lock slot and mode. */
   #modeCounts: Uint32Array = new Uint32Array(SLOTS_MIN * LOCK_MODES);
 
@@ -92,7 +92,7 @@ export class LockView {
     return next === NONE && chain === this.writers ? this.others.first(requests.lock(request)) : next;
   }
 
-  protected holdersIn(mode: number): Chains {
+  protected holdersIn(mode: number): LinkedLists {
     return mayWrite(mode) ? this.writers : this.others;
   }
 
@@ -134,8 +134,8 @@ export class LockView {
   }
 
   /** Returns the grant that a request had before its last upgrade, or undefined if it was not upgraded. */
-  formerOf(request: number): Conversion | undefined {
-    return this.conversions.former(request);
+  previousGrantOf(request: number): Conversion | undefined {
+    return this.conversions.previous(request);
   }
 
   /** Returns the mode that a request is waiting for, or the mode it holds if it is not waiting. */
@@ -148,19 +148,19 @@ export class LockView {
   }
 
   /** Returns the number of locks that an attached session holds. */
-  heldOf(attachment: number): number {
+  heldCount(attachment: number): number {
     return this.held.count(attachment);
   }
 
   /** Returns the number of locks that an attached session is waiting for. */
-  waitsOf(attachment: number): number {
+  waitCount(attachment: number): number {
     return this.waits.count(attachment);
   }
 
   /**
    * Returns the maximum number of requests that must be scanned to find one of a session's requests by sequence number.
    */
-  looksFor(attachment: number): number {
+  scanCost(attachment: number): number {
     return scanCostIn(this.held, attachment) + scanCostIn(this.waits, attachment);
   }
 
@@ -187,7 +187,7 @@ export class LockView {
     const held = this.heldFor(attachment, sequence);
     if (held !== NONE) return held;
     let request = this.held.first(attachment);
-    while (request !== NONE && this.conversions.former(request)?.sequence !== sequence)
+    while (request !== NONE && this.conversions.previous(request)?.sequence !== sequence)
       request = this.held.after(request);
     return request;
   }
@@ -197,7 +197,7 @@ export class LockView {
    * or the grant before the last upgrade.
    */
   grantFor(request: number, sequence: number): Conversion {
-    const previous = this.conversions.former(request);
+    const previous = this.conversions.previous(request);
     return previous === undefined || this.requests.sequence(request) === sequence ? this.grantOf(request) : previous;
   }
 
@@ -218,7 +218,7 @@ export class LockView {
    * or -1 if there is none. Requests granted together share a token, so `sequence` distinguishes them. A `sequence` of
    * 0 selects the exclusive holder.
    */
-  holding(slot: number, attachment: number, epoch: number, operation: number, sequence: number): number {
+  findHolder(slot: number, attachment: number, epoch: number, operation: number, sequence: number): number {
     if (sequence === 0) return this.#findExclusiveHolder(slot, attachment, epoch, operation);
     const { requests } = this;
     let request = this.held.find(attachment, sequence);
@@ -239,7 +239,7 @@ export class LockView {
    * Returns the lost request with the given fencing token whose lock-delay has elapsed by `nowMs`, or -1 if the lock in
    * `slot` has none.
    */
-  abandonedUnder(slot: number, epoch: number, operation: number, nowMs: number): number {
+  findExpiredDelay(slot: number, epoch: number, operation: number, nowMs: number): number {
     const { requests } = this;
     let request = this.firstGranted(slot);
     for (; request !== NONE; request = this.grantedAfter(request)) {
@@ -258,7 +258,7 @@ export class LockView {
     for (let request = this.writers.first(slot); request !== NONE; request = this.writers.after(request)) {
       if (requests.isAbandoned(request)) continue;
       if (requests.hasToken(request, epoch, operation)) return true;
-      const previous = this.conversions.former(request);
+      const previous = this.conversions.previous(request);
       if (previous?.epoch === epoch && previous.operation === operation && mayWrite(previous.mode)) return true;
     }
     return false;
@@ -298,7 +298,7 @@ export class LockView {
     this.#modeCounts[slot * LOCK_MODES + mode] = (this.#modeCounts[slot * LOCK_MODES + mode] as number) + by;
   }
 
-  protected makeRoomForLock(slot: number): void {
+  protected ensureLockCapacity(slot: number): void {
     if ((slot + 1) * LOCK_MODES > this.#modeCounts.length) {
       const larger = new Uint32Array(Math.max(this.index.capacity, slot + 1) * LOCK_MODES);
       larger.set(this.#modeCounts);
@@ -307,6 +307,6 @@ export class LockView {
   }
 }
 
-function scanCostIn(chains: SessionChains, attachment: number): number {
+function scanCostIn(chains: SessionLists, attachment: number): number {
   return chains.indexOf(attachment) === null ? chains.count(attachment) : 0;
 }

@@ -11,7 +11,7 @@ const FIELDS_BYTES = 76;
 
 const State = { free: 0, taken: 1, waiting: 2, granted: 3, abandoned: 4 } as const;
 
-export interface RequestFacts {
+export interface RequestInfo {
   readonly attachment: number;
   readonly sequence: number;
   readonly mode: number;
@@ -225,7 +225,7 @@ export class Requests {
    * Recreates a request from a snapshot under its original number. The caller must then call `wait`, `grant` or
    * `abandon` to set its state.
    */
-  restore(request: number, slot: number, { attachment, sequence, mode, flow }: RequestFacts): void {
+  restore(request: number, slot: number, { attachment, sequence, mode, flow }: RequestInfo): void {
     while (this.#end <= request) this.#allocateNumber();
     assert(this.#states[request] === State.free, 'snapshot has a duplicate lock request number');
     this.#states[request] = State.taken;

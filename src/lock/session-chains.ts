@@ -3,7 +3,7 @@
  * requests and one for waiting requests. A session with many requests also gets an index by sequence number, which is
  * built on first use.
  */
-import { Chains } from './chains.ts';
+import { LinkedLists } from './chains.ts';
 
 const NONE = -1;
 /** A session with at most this many requests is scanned instead of indexed. An index is dropped at half this number. */
@@ -11,8 +11,8 @@ export const INDEXED_MIN = 64;
 /** The approximate memory used by one index entry. */
 const BYTES_PER_REQUEST = 40;
 
-export class SessionChains {
-  readonly #requests: Chains = new Chains();
+export class SessionLists {
+  readonly #requests: LinkedLists = new LinkedLists();
   readonly #counts: number[] = [];
   /**
    * For each attachment, a map from sequence number to request. Null if two requests share a sequence number, in which
@@ -92,7 +92,7 @@ export class SessionChains {
   #makeIndex(attachment: number): Map<number, number> | null {
     this.#indexes.set(attachment, new Map());
     for (let request = this.first(attachment); request !== NONE; request = this.after(request))
-      this.enters(attachment, request);
+      this.addToIndex(attachment, request);
     return this.#indexes.get(attachment) ?? null;
   }
 
@@ -100,11 +100,11 @@ export class SessionChains {
     this.#requests.append(attachment, request);
     this.#counts[attachment] = this.count(attachment) + 1;
     this.#size += 1;
-    this.enters(attachment, request);
+    this.addToIndex(attachment, request);
   }
 
   remove(attachment: number, request: number): void {
-    this.leaves(attachment, request);
+    this.removeFromIndex(attachment, request);
     this.#requests.remove(attachment, request);
     this.#counts[attachment] = this.count(attachment) - 1;
     this.#size -= 1;
@@ -112,7 +112,7 @@ export class SessionChains {
   }
 
   /** Adds a request to the session's index by sequence number, if the session has an index. */
-  enters(attachment: number, request: number): void {
+  addToIndex(attachment: number, request: number): void {
     const index = this.#indexes.size === 0 ? undefined : this.#indexes.get(attachment);
     if (index === undefined || index === null) return;
     const sequence = this.#sequenceOf(request);
@@ -121,7 +121,7 @@ export class SessionChains {
   }
 
   /** Removes a request from the session's index, before the request is removed or its sequence number changes. */
-  leaves(attachment: number, request: number): void {
+  removeFromIndex(attachment: number, request: number): void {
     if (this.#indexes.size > 0) this.#indexes.get(attachment)?.delete(this.#sequenceOf(request));
   }
 }

@@ -118,7 +118,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
         const incarnation = clusterMap.members[member]?.incarnation;
         const isOther = incarnation === undefined || before?.members[member]?.incarnation !== incarnation;
         if (!isOther && !(skipped && !follower.inSync)) continue;
-        partition.primary.forgot(follower);
+        partition.primary.resetFollower(follower);
         for (const holders of partition.holders.values()) holders.delete(member);
       }
     }
@@ -130,9 +130,9 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.durability.configured(partition);
   }
 
-  epochBegan(partition: PartitionPrimary): void {
+  onEpochStarted(partition: PartitionPrimary): void {
     this.epochsBegun += 1;
-    this.leaseBounds.epochBegan(partition);
+    this.leaseBounds.onEpochStarted(partition);
     this.#roles.began(partition.id);
   }
 
@@ -161,28 +161,28 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
    * Handles a peer that has a new incarnation. The peer has restarted and lost its data, so everything that it
    * acknowledged before is discarded (R3, R4).
    */
-  met(peer: Peer): void {
+  onPeerRestarted(peer: Peer): void {
     peer.closedTimestamp.void(this.#context.nowMs);
     peer.pieceDrops.clear();
     peer.entryDrops.clear();
-    this.largeWrites.forgotten(peer.slot);
+    this.largeWrites.onMemberRestarted(peer.slot);
     for (const partition of this.#context.primaries) {
       const follower = partition?.primary.follower(peer.slot) ?? null;
       if (partition === null || follower === null) continue;
-      partition.primary.forgot(follower);
+      partition.primary.resetFollower(follower);
       for (const holders of partition.holders.values()) holders.delete(peer.slot);
     }
   }
 
   /** Handles a new control link to a peer by resending everything that the peer has not acknowledged (R15). */
-  linked(peer: Peer): void {
+  onControlLinked(peer: Peer): void {
     peer.closedTimestamp.linkChanged();
     peer.entryDrops.linkChanged();
     for (const partition of this.#context.primaries) {
       const follower = partition?.primary.follower(peer.slot) ?? null;
       if (partition === null || follower === null) continue;
       partition.primary.resend(follower);
-      partition.commitTold = 0; // The last commit notification may have been lost with the previous link.
+      partition.commitSent = 0; // The last commit notification may have been lost with the previous link.
       partition.changed();
     }
     for (const backup of this.#context.backups) {
@@ -192,16 +192,16 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     }
   }
 
-  bulkLost(peer: Peer): void {
+  onBulkLinkLost(peer: Peer): void {
     this.largeWrites.linkLost(peer);
     this.catchUp.linkLost(peer);
   }
 
   /** Handles a heartbeat from a peer. `sent` and `echo` are the timestamps from the BEAT frame, in microseconds. */
-  beaten(peer: Peer, vouches: boolean, version: number, sent: number, echo: number): void {
-    this.staleReads.beaten(peer, vouches, version, sent, echo);
-    this.largeWrites.beaten(peer, echo / 1000);
-    this.leases.beaten(peer, version, sent, echo);
+  onHeartbeat(peer: Peer, vouches: boolean, version: number, sent: number, echo: number): void {
+    this.staleReads.onHeartbeat(peer, vouches, version, sent, echo);
+    this.largeWrites.onHeartbeat(peer, echo / 1000);
+    this.leases.onHeartbeat(peer, version, sent, echo);
     if (this.parked.size > 0) this.#context.ports.turn.wake();
   }
 
@@ -229,7 +229,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
   }
 
   /** The memory held by in-flight requests, uploads, snapshots, store batches and hot-key copies, in bytes. */
-  get bytesOnTheWay(): number {
+  get inFlightBytes(): number {
     let bytes = this.largeWrites.bytes + this.catchUp.bytes + this.parked.bytes + this.strictReads.bytes;
     for (const { uploads } of this.#context.peers) bytes += uploads.bytes;
     for (const replica of this.#context.replicas) bytes += replica?.namedBytes ?? 0;
@@ -257,10 +257,10 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
       if (partition === null) continue;
       partition.lacksCommander = lacksCommander;
       partition.tick();
-      if (partition.primary.isTiring) this.handOvers.begin(partition.id, members.self);
-      this.replicator.tellCommit(partition);
+      if (partition.primary.needsNewEpoch) this.handOvers.begin(partition.id, members.self);
+      this.replicator.sendCommitPoint(partition);
     }
-    this.replicator.batchesTold();
+    this.replicator.closeBatches();
     this.#announceAgain();
     this.partitions.beginEpochs();
     this.#inSync.tick();

@@ -94,7 +94,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     this.#requests = new RequestHandler(this);
     context.memory.remeasure = (): void => {
       const { uploadedBytes, exportBytes } = this.#requests;
-      context.memory.measure(context.replicas, uploadedBytes + this.dataPlane.bytesOnTheWay, exportBytes);
+      context.memory.measure(context.replicas, uploadedBytes + this.dataPlane.inFlightBytes, exportBytes);
     };
     const countRejected = (): number => this.requestStats.errors[codes.KV_OUT_OF_MEMORY.wire] as number;
     this.memoryReport = new MemoryReport(context, this.dataPlane.catchUp, countRejected);
@@ -140,7 +140,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
 
   /** Returns human-readable reasons why the node is not ready, or an empty array if it is ready. */
   obstacles(): string[] {
-    const loading = this.dataPlane.durability.startObstacle();
+    const loading = this.dataPlane.durability.notReadyReason();
     return [...(loading === null ? [] : [loading]), ...this.memoryReport.copyObstacles(), ...readiness(this.context)];
   }
 
@@ -199,7 +199,9 @@ export class Node implements ControlHost, PeerHost, RequestHost {
   /** Accepts an incoming connection and starts its login timeout. */
   accept(channel: Channel): ChannelHandler {
     const connection = this.connections.accept(channel, this.#login);
-    connection.loginTimer = this.context.ports.timers.after(LOGIN_TIMEOUT_MS, () => this.#login.tooLate(connection));
+    connection.loginTimer = this.context.ports.timers.after(LOGIN_TIMEOUT_MS, () =>
+      this.#login.onLoginTimeout(connection),
+    );
     return connection;
   }
 

@@ -3,7 +3,7 @@ import { networkInterfaces } from 'node:os';
 import { formatAddress, isLoopback, isWildcard, parseAddress } from '../base/address.ts';
 import type { JoinSource } from '../base/join-source.ts';
 import type { Address } from '../base/ports.ts';
-import { withoutSecret } from '../base/secret.ts';
+import { redactCredentials } from '../base/secret.ts';
 import { KeyvalError } from '../errors.ts';
 
 export interface PlaceOptions {
@@ -16,7 +16,7 @@ export interface PlaceOptions {
   readonly port: number;
 }
 
-export interface Place {
+export interface NodeAddresses {
   readonly listen: Address;
   /** The address that the node advertises. It is never a wildcard. */
   readonly address: string;
@@ -32,13 +32,16 @@ export interface Place {
   readonly members: readonly string[];
 }
 
-type ConfiguredAddresses = Pick<Place, 'listen' | 'configured'>;
+type ConfiguredAddresses = Pick<NodeAddresses, 'listen' | 'configured'>;
 
 /**
  * Derives the addresses of a node from its options and from the addresses of its machine.
  * @throws KeyvalError KV_USAGE if the options are contradictory or do not determine the addresses
  */
-export function placeOf(options: PlaceOptions, machine: readonly string[] = addressesOfMachine()): Place {
+export function resolveAddresses(
+  options: PlaceOptions,
+  machine: readonly string[] = addressesOfMachine(),
+): NodeAddresses {
   const isJoining = options.members.length === 0 && options.joins.length > 0;
   const { listen, configured } = isJoining ? addressesOfJoiner(options, machine) : addressesOfMember(options, machine);
   const address = withoutWildcard(configured, listen.host, machine);
@@ -67,7 +70,9 @@ function withoutWildcard(address: string, listenHost: string | null, machine: re
 export function addressOf(option: string, text: string, port: number): Address {
   const address = parseAddress(text, port);
   if (address !== null) return address;
-  throw usage(`--${option}: '${withoutSecret(text)}' is not a valid address; expected host, host:port or [v6]:port`);
+  throw usage(
+    `--${option}: '${redactCredentials(text)}' is not a valid address; expected host, host:port or [v6]:port`,
+  );
 }
 
 function usage(message: string): KeyvalError {

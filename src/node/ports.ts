@@ -3,7 +3,7 @@
  * implementations, and the simulator provides simulated ones.
  */
 
-import type { Clock, Crypto, Disk, Log, LookUps, Multicast, Random, Timers, Transport } from '../base/ports.ts';
+import type { Clock, Crypto, Disk, DnsResolver, Log, Multicast, Random, Timers, Transport } from '../base/ports.ts';
 import type { Turn } from '../base/turn.ts';
 import type { WorkerPool } from '../bulk/worker-pool.ts';
 import type { RescueFolder } from '../durable/rescue-port.ts';
@@ -22,7 +22,7 @@ export interface NodePorts {
   /** Notifies other nodes when the main thread stalls. If it is absent, a stall looks like a crash to them. */
   readonly liveness?: LivenessPort;
   /** DNS lookups for node discovery. If absent, `dns:` and `srv:` join sources find no nodes. */
-  readonly lookUps?: LookUps;
+  readonly lookUps?: DnsResolver;
   /** Multicast for node discovery. If absent, `--join multicast` finds no nodes. */
   readonly multicast?: Multicast;
   /** The state directory, which holds the node's identity and Raft state. Null if the node persists nothing. */

@@ -3,7 +3,7 @@ import type { JoinSource } from '../base/join-source.ts';
 import type { LossPolicy } from '../cluster/cluster-map.ts';
 import type { OwnOptions } from '../cluster/silence.ts';
 import { LEASE_MS_MAX, PROTOCOL_VERSION } from '../protocol/limits.ts';
-import { type HotOptions, usualHotSettings } from './popular/hot-options.ts';
+import { defaultHotSettings, type HotOptions } from './popular/hot-options.ts';
 
 /**
  * The policy for a partition whose replicas are all lost: wait for an operator (`stop`) or restart it without keys
@@ -115,14 +115,14 @@ const PARTITIONS_PER_NODE = 8;
  * Each partition adds some overhead and the number can never change. The default is therefore just large enough to make
  * each node the primary of several partitions, which balances the load.
  */
-export function usualPartitions(nodes: number): number {
+export function defaultPartitionCount(nodes: number): number {
   let partitions = PARTITIONS_MIN;
   while (partitions < nodes * PARTITIONS_PER_NODE) partitions *= 2;
   return partitions;
 }
 
 /** Default settings for a new cluster, for tests and tools that construct a `Node` directly. */
-export const usualSettings: Pick<
+export const defaultSettings: Pick<
   NodeSettings,
   | 'minInSync'
   | 'isNew'
@@ -136,7 +136,7 @@ export const usualSettings: Pick<
   | keyof HotOptions
   | 'own'
 > = {
-  ...usualHotSettings,
+  ...defaultHotSettings,
   minInSync: DEFAULT_MIN_IN_SYNC,
   isNew: true,
   onLoss: 'stop',

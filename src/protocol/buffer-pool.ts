@@ -27,7 +27,7 @@ export function takeBuffer(bytes: number): Uint8Array {
 }
 
 /** Returns a buffer from `takeBuffer` to the pool. The caller must not use the buffer afterwards. */
-export function giveBuffer(buffer: Uint8Array): void {
+export function returnBuffer(buffer: Uint8Array): void {
   const { length } = buffer;
   assert(
     length >= POOLED_BYTES_MIN && (length & (length - 1)) === 0,

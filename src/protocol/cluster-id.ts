@@ -4,14 +4,14 @@
  */
 
 /** The separator between the original cluster id and the suffix that a forced recovery adds. */
-export const RECOVERY_MARK = '~';
+export const RECOVERY_SEPARATOR = '~';
 
 /** Returns whether two cluster ids descend from the same original cluster, ignoring any forced recoveries. */
-export function areOfOneCluster(one: string, other: string): boolean {
-  return one.split(RECOVERY_MARK)[0] === other.split(RECOVERY_MARK)[0];
+export function haveSameOrigin(one: string, other: string): boolean {
+  return one.split(RECOVERY_SEPARATOR)[0] === other.split(RECOVERY_SEPARATOR)[0];
 }
 
 /** Returns the number of forced recoveries that the cluster has been through. */
 export function recoveriesOf(clusterId: string): number {
-  return Number.parseInt(clusterId.split(RECOVERY_MARK)[1] ?? '0', 10);
+  return Number.parseInt(clusterId.split(RECOVERY_SEPARATOR)[1] ?? '0', 10);
 }

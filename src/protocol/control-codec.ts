@@ -26,7 +26,7 @@
 import { ByteReader } from '../base/byte-reader.ts';
 import { hexOf } from '../base/bytes.ts';
 import type { Message } from '../raft/messages.ts';
-import { RECOVERY_MARK } from './cluster-id.ts';
+import { RECOVERY_SEPARATOR } from './cluster-id.ts';
 import { INCARNATION_BYTES } from './hello-codec.ts';
 import { NAME_BYTES_MAX } from './limits.ts';
 import * as op from './opcode.ts';
@@ -145,7 +145,7 @@ export function encodeFounder(fields: Fields, { address, nodeId, incarnation, zo
 
 /** Decodes a proposal for a new cluster. Returns null if the bytes are malformed. */
 export function decodeBootstrapSet(bytes: Uint8Array, start = 0, end: number = bytes.length): BootstrapSet | null {
-  return whole(bytes, start, end, readBootstrapSet);
+  return decodeExactly(bytes, start, end, readBootstrapSet);
 }
 
 /** Reads a proposal for a new cluster. Returns null if its member count is too large for the remaining bytes. */
@@ -155,7 +155,7 @@ export function readBootstrapSet(reader: ByteReader): BootstrapSet | null {
   const foundedAtSeconds = reader.u48();
   const settings = readSettings(reader);
   const count = reader.u16();
-  if (count * FOUNDER_BYTES_MIN > reader.left) return null;
+  if (count * FOUNDER_BYTES_MIN > reader.remaining) return null;
   const founders = Array.from({ length: count }, () => readFounder(reader));
   return { clusterId, attempt, foundedAtSeconds, settings, founders };
 }
@@ -189,7 +189,7 @@ export function readFounder(reader: ByteReader): Founder {
 
 /** Decodes the description of an initial member. Returns null if the bytes are malformed. */
 export function decodeFounder(bytes: Uint8Array, start: number, end: number): Founder | null {
-  return whole(bytes, start, end, readFounder);
+  return decodeExactly(bytes, start, end, readFounder);
 }
 
 export function encodeBootstrapAnswer(fields: Fields, { clusterId, isPromised, why }: BootstrapAnswer): void {
@@ -200,24 +200,24 @@ export function encodeBootstrapAnswer(fields: Fields, { clusterId, isPromised, w
 }
 
 export function decodeBootstrapAnswer(bytes: Uint8Array, start: number, end: number): BootstrapAnswer | null {
-  return whole(bytes, start, end, (reader) => {
+  return decodeExactly(bytes, start, end, (reader) => {
     const clusterId = readHex(reader, CLUSTER_ID_BYTES);
     const status = reader.u8();
-    const why = decoder.decode(reader.bytes(Math.max(0, reader.left)));
+    const why = decoder.decode(reader.bytes(Math.max(0, reader.remaining)));
     return status > STATUS_REFUSED ? null : { clusterId, isPromised: status === STATUS_PROMISED, why };
   });
 }
 
 export function encodeClusterId(fields: Fields, clusterId: string): void {
-  const [first = '', recovery = ''] = clusterId.split(RECOVERY_MARK);
+  const [first = '', recovery = ''] = clusterId.split(RECOVERY_SEPARATOR);
   writeHex(fields, first);
   if (recovery !== '') writeText(fields, recovery);
 }
 
 export function decodeClusterId(bytes: Uint8Array, start: number, end: number): string | null {
-  return whole(bytes, start, end, (reader) => {
+  return decodeExactly(bytes, start, end, (reader) => {
     const first = readHex(reader, CLUSTER_ID_BYTES);
-    return reader.left === 0 ? first : `${first}${RECOVERY_MARK}${readText(reader)}`;
+    return reader.remaining === 0 ? first : `${first}${RECOVERY_SEPARATOR}${readText(reader)}`;
   });
 }
 
@@ -248,7 +248,7 @@ export const raftTypes: ReadonlyMap<number, Message['type']> = new Map(opcodes.m
  * Decodes `bytes[start, end)` with `read`. Returns null if the input is truncated, has trailing bytes or contains
  * invalid UTF-8.
  */
-export function whole<T>(
+export function decodeExactly<T>(
   bytes: Uint8Array,
   start: number,
   end: number,

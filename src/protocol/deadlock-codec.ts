@@ -20,7 +20,7 @@ import { LOCK_MODES } from '../base/lock-mode.ts';
 import type { DeadlockStep } from '../errors.ts';
 import type { ReportedGrant, ReportedLock, ReportedWait } from '../lock/messages.ts';
 import { SESSION_BYTES } from './client-codec.ts';
-import { type Fields, readText, whole, writeHex, writeText } from './control-codec.ts';
+import { decodeExactly, type Fields, readText, writeHex, writeText } from './control-codec.ts';
 import { decodeCycle, encodeCycle } from './deadlock-cycle.ts';
 
 export const DEADLOCK_AFTER = 0;
@@ -33,7 +33,7 @@ const FLAG_CONVERTS = 1;
 const utf8 = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
 /** The victim of a deadlock: the lock wait to abort, and the cycle that it is part of. */
-export interface Condemned {
+export interface DeadlockVictim {
   readonly partition: number;
   /** Together with `operation`, the revision at which the waiting session attached to the partition. */
   readonly epoch: number;
@@ -78,10 +78,10 @@ function encodeWait(fields: Fields, wait: ReportedWait): void {
 
 /** Decodes a primary's report of its contended locks. Returns null if the body is malformed. */
 export function decodeReport(bytes: Uint8Array, start: number, end: number): ReportedLock[] | null {
-  return whole(bytes, start, end, (reader) => {
+  return decodeExactly(bytes, start, end, (reader) => {
     const locks: ReportedLock[] = [];
     const texts = { sessions: new RepeatedText(hexOf), names: new RepeatedText((name) => utf8.decode(name)) };
-    while (reader.left > 0 && !reader.isShort) {
+    while (reader.remaining > 0 && !reader.isTruncated) {
       const lock = readLock(reader, texts);
       if (lock === null) return null;
       locks.push(lock);
@@ -121,7 +121,7 @@ function readLock(reader: ByteReader, texts: Texts): ReportedLock | null {
   const key = readText(reader);
   const grantCount = reader.u16();
   const waitCount = reader.u16();
-  if (grantCount * GRANT_BYTES + waitCount * WAIT_BYTES_MIN > reader.left) return null;
+  if (grantCount * GRANT_BYTES + waitCount * WAIT_BYTES_MIN > reader.remaining) return null;
   const grants = new Array<ReportedGrant>(grantCount);
   const waits = new Array<ReportedWait>(waitCount);
   for (let index = 0; index < grantCount; index += 1) grants[index] = readGrant(reader, texts);
@@ -165,7 +165,7 @@ function readWait(reader: ByteReader, { sessions, names }: Texts): ReportedWait 
   };
 }
 
-export function encodeCondemned(fields: Fields, { partition, epoch, operation, sequence, cycle }: Condemned): void {
+export function encodeVictim(fields: Fields, { partition, epoch, operation, sequence, cycle }: DeadlockVictim): void {
   fields.u16(partition);
   fields.u32(epoch);
   fields.u32(operation);
@@ -175,13 +175,13 @@ export function encodeCondemned(fields: Fields, { partition, epoch, operation, s
 }
 
 /** Decodes the request to abort a deadlocked wait. Returns null if the body is malformed. */
-export function decodeCondemned(bytes: Uint8Array, start: number, end: number): Condemned | null {
-  return whole(bytes, start, end, (reader) => {
+export function decodeVictim(bytes: Uint8Array, start: number, end: number): DeadlockVictim | null {
+  return decodeExactly(bytes, start, end, (reader) => {
     const partition = reader.u16();
     const epoch = reader.u32();
     const operation = reader.u32() | 0;
     const sequence = reader.u32() | 0;
-    const cycle = decodeCycle(reader.bytes(Math.max(0, reader.left)));
+    const cycle = decodeCycle(reader.bytes(Math.max(0, reader.remaining)));
     return cycle === null ? null : { partition, epoch, operation, sequence, cycle };
   });
 }

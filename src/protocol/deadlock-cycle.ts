@@ -17,7 +17,7 @@ const encoder = new TextEncoder();
 const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
 /** Prepares a key or client name for display: replaces control characters and truncates long text. */
-export function shown(text: string): string {
+export function toDisplayText(text: string): string {
   const plain = text.replaceAll(/\p{Cc}/gu, '\ufffd');
   return plain.length <= SHOWN_MAX ? plain : `${plain.slice(0, SHOWN_MAX - 1).replace(/[\ud800-\udbff]$/, '')}…`;
 }
@@ -60,7 +60,7 @@ function stepOf(value: unknown): DeadlockStep | null {
   if (typeof session !== 'string' || typeof name !== 'string' || typeof key !== 'string') return null;
   if (typeof mode !== 'string' || typeof isBehind !== 'boolean') return null;
   if (typeof flow !== 'number' || typeof waitsMs !== 'number') return null;
-  return { session, name: shown(name), flow, key: shown(key), mode, waitsMs, isBehind };
+  return { session, name: toDisplayText(name), flow, key: toDisplayText(key), mode, waitsMs, isBehind };
 }
 
 /** Returns the wire text of a KV_DEADLOCK error: the message, a zero byte and the cycle as JSON. */

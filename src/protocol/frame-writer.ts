@@ -9,7 +9,7 @@
 import { copyBytes, writeU16, writeU32, writeU48 } from '../base/bytes.ts';
 import type { Channel } from '../base/ports.ts';
 import type { Flushable, Turn } from '../base/turn.ts';
-import { giveBuffer, takeBuffer } from './buffer-pool.ts';
+import { returnBuffer, takeBuffer } from './buffer-pool.ts';
 
 const NONE: Uint8Array = new Uint8Array(0);
 /** The maximum number of bytes per socket write. The next slice is written after the previous one has drained. */
@@ -87,7 +87,7 @@ export class FrameWriter {
     this.buffer = takeBuffer(Math.max(this.length + bytes, smaller.length * 2, this.#bytesExpected));
     if (smaller.length === 0) return;
     this.buffer.set(smaller.subarray(0, this.length));
-    giveBuffer(smaller);
+    returnBuffer(smaller);
   }
 
   u8(value: number): void {
@@ -130,7 +130,7 @@ export class FrameWriter {
     this.length = 0;
     this.buffer = NONE;
     this.#bytesExpected = Math.min(bytes, BYTES_EXPECTED_MAX);
-    if (bytes <= SLICE_BYTES && channel.write(full.subarray(0, bytes))) return giveBuffer(full);
+    if (bytes <= SLICE_BYTES && channel.write(full.subarray(0, bytes))) return returnBuffer(full);
     this.#sending = full;
     this.#sendingBytes = bytes;
     if (bytes > SLICE_BYTES) this.#sendSlices(channel);
@@ -152,7 +152,7 @@ export class FrameWriter {
   }
 
   #finishSending(): void {
-    giveBuffer(this.#sending as Uint8Array);
+    returnBuffer(this.#sending as Uint8Array);
     this.#sending = null;
     this.#sendingBytes = 0;
     this.#writtenBytes = 0;

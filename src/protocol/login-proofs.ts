@@ -15,7 +15,7 @@ const CALLEE: Uint8Array = encoder.encode('callee');
 const NODE_CALLER: Uint8Array = encoder.encode('node caller');
 const NODE_CALLEE: Uint8Array = encoder.encode('node callee');
 
-export interface Said {
+export interface Handshake {
   /** The body of the caller's first frame (HELO). */
   readonly hello: Uint8Array;
   /** The body of the node's challenge (CHAL). */
@@ -24,7 +24,7 @@ export interface Said {
   readonly called: string;
 }
 
-export function callerProof(crypto: Crypto, secret: Uint8Array, { hello, challenge, called }: Said): Uint8Array {
+export function callerProof(crypto: Crypto, secret: Uint8Array, { hello, challenge, called }: Handshake): Uint8Array {
   if (isPlain(challenge)) return crypto.hmac(secret, [CALLER, hello, challenge]);
   const address = encoder.encode(called);
   // The variable-length HELO comes last, so that two different handshakes never produce the same HMAC input.
@@ -35,7 +35,7 @@ export function callerProof(crypto: Crypto, secret: Uint8Array, { hello, challen
  * Computes the proof that a node returns to the caller. `welcome` is the body of its reply, whose proof field is
  * ignored.
  */
-export function calleeProof(crypto: Crypto, secret: Uint8Array, handshake: Said, welcome: Uint8Array): Uint8Array {
+export function calleeProof(crypto: Crypto, secret: Uint8Array, handshake: Handshake, welcome: Uint8Array): Uint8Array {
   if (isPlain(handshake.challenge)) return crypto.hmac(secret, [CALLEE, handshake.hello, handshake.challenge]);
   const before = welcome.subarray(0, WELCOME_PROOF);
   const after = welcome.subarray(WELCOME_PROOF + PROOF_BYTES);

@@ -6,7 +6,7 @@
 import { readU16 } from '../base/bytes.ts';
 import { isPartitionCount } from '../base/hash-slot.ts';
 import type { Crypto, Random } from '../base/ports.ts';
-import { secretSpellings } from '../base/secret.ts';
+import { secretVariants } from '../base/secret.ts';
 import { codeOfWire, KeyvalError } from '../errors.ts';
 import { FAIL_CODE, FAIL_TEXT } from './client-codec.ts';
 import { splitFailText } from './deadlock-cycle.ts';
@@ -30,7 +30,7 @@ import {
   type Welcome,
 } from './hello-codec.ts';
 import { PROTOCOL_VERSION, PROTOCOL_VERSION_OLDEST } from './limits.ts';
-import { calleeProof, callerProof, isPlain, type Said } from './login-proofs.ts';
+import { calleeProof, callerProof, type Handshake, isPlain } from './login-proofs.ts';
 import { CHAL, FAIL, HELO, opcodeName, PROV, WLCM } from './opcode.ts';
 
 export type HelloFields = Omit<Hello, 'versionOldest' | 'version' | 'nonce'> & {
@@ -50,7 +50,7 @@ export class Caller {
   readonly #clusterVersion: number;
   readonly #callee: string;
   #helloBody: Uint8Array = NO_PROOF;
-  #handshake: Said | null = null;
+  #handshake: Handshake | null = null;
 
   /** `callee` is the advertised address of the node to log in to. Clients leave it empty. */
   constructor(fields: HelloFields, secret: Uint8Array | null, crypto: Crypto, random: Random, callee = '') {
@@ -168,7 +168,7 @@ export class Callee {
   #secret: Uint8Array | null;
   readonly #acceptSecret: Uint8Array | undefined;
   readonly #random: Random;
-  #handshake: Said | null = null;
+  #handshake: Handshake | null = null;
 
   /**
    * The caller may authenticate with `acceptSecret` instead of `secret`. The node then uses that secret for its own
@@ -211,7 +211,7 @@ export class Callee {
   }
 
   #verify({ proof, called }: Proof): boolean {
-    const handshake = { ...(this.#handshake as Said), called };
+    const handshake = { ...(this.#handshake as Handshake), called };
     const isNamed = called !== '';
     if (isNamed === isPlain(handshake.challenge)) return false;
     if (this.#selectSpelling(this.#secret as Uint8Array, proof, handshake)) return true;
@@ -224,8 +224,8 @@ export class Callee {
    * Tries each accepted spelling of the secret `known`, and continues the login with the one that produces `proof`.
    * Returns false if none does.
    */
-  #selectSpelling(known: Uint8Array, proof: Uint8Array, handshake: Said): boolean {
-    for (const secret of secretSpellings(known)) {
+  #selectSpelling(known: Uint8Array, proof: Uint8Array, handshake: Handshake): boolean {
+    for (const secret of secretVariants(known)) {
       if (!this.#crypto.equal(proof, callerProof(this.#crypto, secret, handshake))) continue;
       this.#secret = secret;
       return true;

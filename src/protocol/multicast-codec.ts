@@ -10,8 +10,8 @@
  */
 import { ByteWriter } from '../base/byte-writer.ts';
 import type { Crypto } from '../base/ports.ts';
-import { secretSpellings } from '../base/secret.ts';
-import { readText, whole, writeText } from './control-codec.ts';
+import { secretVariants } from '../base/secret.ts';
+import { decodeExactly, readText, writeText } from './control-codec.ts';
 
 export const QUESTION_BYTES = 512;
 export const MULTICAST_NONCE_BYTES = 16;
@@ -52,11 +52,11 @@ export function decodeDatagram(bytes: Uint8Array, secret: Uint8Array | null, cry
   const end = bytes.length - PROOF_BYTES;
   const isQuery = startsWith(bytes, QUERY) && bytes.length === QUESTION_BYTES;
   if (!isQuery && !startsWith(bytes, REPLY)) return null;
-  const datagram = whole(bytes, QUERY.length, end, (reader) => {
+  const datagram = decodeExactly(bytes, QUERY.length, end, (reader) => {
     const nonce = reader.bytes(MULTICAST_NONCE_BYTES);
     const cluster = readText(reader);
     if (!isQuery) return { nonce, cluster, address: readText(reader) };
-    reader.bytes(reader.left);
+    reader.bytes(reader.remaining);
     return { nonce, cluster, address: null };
   });
   return datagram !== null && isProven(bytes, end, secret, crypto) ? datagram : null;
@@ -70,6 +70,6 @@ function isProven(bytes: Uint8Array, end: number, secret: Uint8Array | null, cry
   const proof = bytes.subarray(end);
   if (secret === null) return proof.every((byte) => byte === 0);
   const signed = bytes.subarray(0, end);
-  for (const spelling of secretSpellings(secret)) if (crypto.equal(proof, crypto.hmac(spelling, [signed]))) return true;
+  for (const spelling of secretVariants(secret)) if (crypto.equal(proof, crypto.hmac(spelling, [signed]))) return true;
   return false;
 }

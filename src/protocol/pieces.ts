@@ -18,12 +18,12 @@ export function sendUpload(
   value: Uint8Array,
   isCancelled: () => boolean,
 ): Promise<void> {
-  return queue.row(() => sendChunks(queue, STGE, messageId, value, [upload, value.length], isCancelled));
+  return queue.runTransfer(() => sendChunks(queue, STGE, messageId, value, [upload, value.length], isCancelled));
 }
 
 /** Sends a large value to a client in chunks. The caller must not modify the value until the promise resolves. */
 export function sendFragments(queue: WriterQueue, messageId: number, value: Uint8Array): Promise<void> {
-  return queue.row(() => sendChunks(queue, FRAG, messageId, value, [], () => false));
+  return queue.runTransfer(() => sendChunks(queue, FRAG, messageId, value, [], () => false));
 }
 
 /** Uploads one chunk of a value that is being streamed. Resolves to false if the connection has closed. */

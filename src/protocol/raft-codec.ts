@@ -158,7 +158,7 @@ function decodeAppend(reader: ByteReader): object {
   const previousTerm = reader.u48();
   const commit = reader.u48();
   const count = reader.u32();
-  if (count * ENTRY_BYTES_MIN > reader.left) throw badBody('append', `the body is too short for ${count} entries`);
+  if (count * ENTRY_BYTES_MIN > reader.remaining) throw badBody('append', `the body is too short for ${count} entries`);
   const entries: Entry[] = [];
   for (let offset = 1; offset <= count; offset += 1) {
     const term = reader.u48();
@@ -179,7 +179,7 @@ function decodeSnapshot(reader: ByteReader): Snapshot {
 
 function decodeIds(reader: ByteReader): number[] {
   const ids: number[] = [];
-  for (let left = reader.u8(); left > 0 && !reader.isShort; left -= 1) ids.push(reader.u48());
+  for (let left = reader.u8(); left > 0 && !reader.isTruncated; left -= 1) ids.push(reader.u48());
   return ids;
 }
 

@@ -13,6 +13,7 @@ import type { ByteReader } from '../base/byte-reader.ts';
 import {
   type BootstrapSet,
   type BootstrapSettings,
+  decodeExactly,
   encodeBootstrapSet,
   encodeFounder,
   type Fields,
@@ -20,7 +21,6 @@ import {
   readBootstrapSet,
   readFounder,
   readSettings,
-  whole,
   writeSettings,
 } from './control-codec.ts';
 
@@ -43,7 +43,7 @@ export interface Vote {
 }
 
 /** The message that a node sends to the other nodes while they vote on bootstrapping a cluster. */
-export interface Told {
+export interface VoteMessage {
   /** The number of initial members, from the sender's `--expect`. */
   readonly expected: number;
   /** True if a quorum has accepted the proposal in `vote`, which makes that proposal the cluster. */
@@ -69,7 +69,7 @@ export function encodeVote(fields: Fields, { promised, accepted }: Vote): void {
   encodeBootstrapSet(fields, accepted.set);
 }
 
-export function encodeTold(fields: Fields, { expected, isDecided, self, settings, vote }: Told): void {
+export function encodeVoteMessage(fields: Fields, { expected, isDecided, self, settings, vote }: VoteMessage): void {
   fields.u8(expected);
   fields.u8(isDecided ? FLAG : 0);
   encodeFounder(fields, self);
@@ -79,11 +79,11 @@ export function encodeTold(fields: Fields, { expected, isDecided, self, settings
 
 /** Decodes a saved bootstrap vote. Returns null if the bytes are not a valid vote. */
 export function decodeVote(bytes: Uint8Array): Vote | null {
-  return whole(bytes, 0, bytes.length, readVote);
+  return decodeExactly(bytes, 0, bytes.length, readVote);
 }
 
-export function decodeTold(bytes: Uint8Array, start: number, end: number): Told | null {
-  return whole(bytes, start, end, (reader) => {
+export function decodeVoteMessage(bytes: Uint8Array, start: number, end: number): VoteMessage | null {
+  return decodeExactly(bytes, start, end, (reader) => {
     const expected = reader.u8();
     const isDecided = (reader.u8() & FLAG) !== 0;
     const self = readFounder(reader);

@@ -58,7 +58,7 @@ export const WriteFlag = {
 } as const;
 
 /** The special TTL that makes a TTLK request leave the key's TTL unchanged and only check that the key exists. */
-export const SPAN_AS_IT_IS: number = 2 ** 48 - 1;
+export const TTL_UNCHANGED: number = 2 ** 48 - 1;
 
 /** The values of the span field in a WANT request, which watches or checks a held lock. */
 export const WantSpan = {
@@ -291,12 +291,12 @@ export function converts(bytes: Uint8Array, start: number): boolean {
 }
 
 /** Returns the mode that a lock request asks for. A request without a payload asks for an exclusive lock. */
-export function modeAsked(bytes: Uint8Array, keyEnd: number, end: number): number {
+export function requestedMode(bytes: Uint8Array, keyEnd: number, end: number): number {
   return keyEnd === end ? LockMode.exclusive : (bytes[keyEnd + LOCK_MODE] as number);
 }
 
 /** Returns the lock-delay that a lock request specifies, in milliseconds, or 0 if it specifies none. */
-export function delayAsked(bytes: Uint8Array, start: number, keyEnd: number, end: number): number {
+export function requestedDelay(bytes: Uint8Array, start: number, keyEnd: number, end: number): number {
   return keyEnd === end || converts(bytes, start) ? 0 : readU32(bytes, keyEnd + LOCK_DELAY);
 }
 

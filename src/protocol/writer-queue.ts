@@ -40,7 +40,7 @@ export class WriterQueue implements Flushable {
   }
 
   /** The number of large values that are currently being sent in chunks. */
-  get rows(): number {
+  get transfers(): number {
     return this.#transfers;
   }
 
@@ -58,7 +58,7 @@ export class WriterQueue implements Flushable {
   }
 
   /** Runs `send`, which sends a large value in chunks. The queue does not count as empty until `send` has finished. */
-  async row(send: () => Promise<void>): Promise<void> {
+  async runTransfer(send: () => Promise<void>): Promise<void> {
     this.#transfers += 1;
     try {
       await send();

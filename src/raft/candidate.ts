@@ -8,7 +8,7 @@
  */
 
 import type { Core, Role } from './core.ts';
-import { type Message, NOBODY, type NodeId, type VoteReply } from './messages.ts';
+import { type Message, NO_NODE, type NodeId, type VoteReply } from './messages.ts';
 import { tally } from './quorum.ts';
 
 abstract class Campaign implements Role {
@@ -43,7 +43,7 @@ abstract class Campaign implements Role {
   #countVotes(): void {
     const result = tally(this.core.configurations.newest.voters, this.#votes);
     if (result === 'won') this.won();
-    else if (result === 'lost') this.core.turnInto.follow(this.core.term, NOBODY);
+    else if (result === 'lost') this.core.transitions.follow(this.core.term, NO_NODE);
   }
 
   step(message: Message): void {
@@ -53,8 +53,8 @@ abstract class Campaign implements Role {
     }
     if (message.type !== 'append' && message.type !== 'heartbeat' && message.type !== 'snapshot') return;
     // Only a leader sends these messages, so another node has won the election for this term.
-    this.core.turnInto.follow(this.core.term, message.from);
-    this.core.turnInto.step(message);
+    this.core.transitions.follow(this.core.term, message.from);
+    this.core.transitions.step(message);
   }
 
   get dueMs(): number {
@@ -62,17 +62,17 @@ abstract class Campaign implements Role {
   }
 
   tick(): void {
-    if (this.core.clock.isDue) this.core.turnInto.preCampaign();
+    if (this.core.clock.isDue) this.core.transitions.preCampaign();
     else if (this.core.nowMs >= this.#retryAtMs) this.#requestVotes();
   }
 
-  woke(): void {}
+  onResume(): void {}
 
   flush(): void {}
 
-  advanced(): void {}
+  onAdvanced(): void {}
 
-  left(): void {}
+  onLeave(): void {}
 }
 
 export class PreCandidate extends Campaign {
@@ -89,7 +89,7 @@ export class PreCandidate extends Campaign {
   }
 
   protected won(): void {
-    this.core.turnInto.campaign(false);
+    this.core.transitions.campaign(false);
   }
 }
 
@@ -113,6 +113,6 @@ export class Candidate extends Campaign {
   }
 
   protected won(): void {
-    this.core.turnInto.lead();
+    this.core.transitions.lead();
   }
 }

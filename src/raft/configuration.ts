@@ -32,7 +32,7 @@ export function isMember({ voters, learners }: Configuration, id: NodeId): boole
  * Returns the configuration that results from a membership change. Returns null if the change has no effect or is not
  * allowed, such as removing the last voter or exceeding MEMBERS_MAX.
  */
-export function changed(configuration: Configuration, { kind, id }: Change): Configuration | null {
+export function applyChange(configuration: Configuration, { kind, id }: Change): Configuration | null {
   const { voters, learners } = configuration;
   const others = learners.filter((learner) => learner !== id);
   if (kind === 'add-learner') {
@@ -69,7 +69,7 @@ export function decodeConfiguration(bytes: Uint8Array): Configuration | null {
 
 function readIds(reader: ByteReader): NodeId[] {
   const ids: NodeId[] = [];
-  for (let left = reader.u8(); left > 0 && !reader.isShort; left -= 1) ids.push(reader.u48());
+  for (let left = reader.u8(); left > 0 && !reader.isTruncated; left -= 1) ids.push(reader.u48());
   return ids;
 }
 

@@ -6,13 +6,13 @@
 
 import { assert } from '../base/assert.ts';
 import { ConfigurationHistory } from './configuration.ts';
-import { type Dice, ElectionClock, seniorityRank } from './election.ts';
+import { ElectionClock, type RandomSource, seniorityRank } from './election.ts';
 import {
   type DurableState,
   type Entry,
   type HardState,
   type Message,
-  NOBODY,
+  NO_NODE,
   type NodeId,
   type Snapshot,
 } from './messages.ts';
@@ -30,13 +30,13 @@ export interface Role {
   /** The time at which `tick` next has work to do. */
   readonly dueMs: number;
   /** Called when the process resumes after a pause. The election timer has already been restarted. */
-  woke(): void;
+  onResume(): void;
   /** Sends the messages that the role batches until the end of the event-loop turn. */
   flush(): void;
   /** Called after more log entries have been persisted or applied. */
-  advanced(): void;
+  onAdvanced(): void;
   /** Called just before the node switches to another role. */
-  left(): void;
+  onLeave(): void;
 }
 
 /** The callbacks with which a Raft role switches the node to another role. */
@@ -53,16 +53,16 @@ export interface Transitions {
 export class Core {
   readonly id: NodeId;
   readonly settings: RaftSettings;
-  readonly turnInto: Transitions;
+  readonly transitions: Transitions;
   readonly log: RaftLog;
   readonly configurations: ConfigurationHistory;
   readonly clock: ElectionClock;
   term: number;
   vote: NodeId;
   /** The leader of the current term, or NO_NODE if it is unknown. */
-  leader: NodeId = NOBODY;
+  leader: NodeId = NO_NODE;
   /** The most recent known leader of any term. It is excluded when the voters are ranked for the next election. */
-  lastLeader: NodeId = NOBODY;
+  lastLeader: NodeId = NO_NODE;
   /** The node IDs ordered by uptime, longest first. Nodes earlier in the list get shorter election timeouts. */
   seniority: readonly NodeId[] = [];
   snapshot: Snapshot;
@@ -76,14 +76,14 @@ export class Core {
     id: NodeId,
     settings: RaftSettings,
     restored: DurableState,
-    dice: Dice,
+    dice: RandomSource,
     nowMs: number,
     turnInto: Transitions,
   ) {
     const { hardState, snapshot, entries } = restored;
     this.id = id;
     this.settings = settings;
-    this.turnInto = turnInto;
+    this.transitions = turnInto;
     this.log = new RaftLog(snapshot, entries, hardState.commit);
     this.configurations = new ConfigurationHistory(snapshot.index, snapshot.configuration);
     for (const entry of entries) this.configurations.appended(entry);
@@ -124,13 +124,13 @@ export class Core {
   /** Sets the current term, and clears this node's vote if the term has increased. */
   enterTerm(term: number): void {
     assert(term >= this.term, 'Raft terms must not decrease');
-    if (term > this.term) this.vote = NOBODY;
+    if (term > this.term) this.vote = NO_NODE;
     this.term = term;
   }
 
-  knowLeader(leader: NodeId): void {
+  setLeader(leader: NodeId): void {
     this.leader = leader;
-    if (leader !== NOBODY) this.lastLeader = leader;
+    if (leader !== NO_NODE) this.lastLeader = leader;
   }
 
   send(message: Message): void {
@@ -152,7 +152,7 @@ export class Core {
     this.configurations.cut(first);
     const before = this.configurations.newestIndex;
     for (const entry of entries) if (entry.index >= first) this.configurations.appended(entry);
-    if (this.configurations.newestIndex !== before) this.clock.draw(this.rank);
+    if (this.configurations.newestIndex !== before) this.clock.randomizeTimeout(this.rank);
   }
 
   /** Replaces the log and the membership configuration with a snapshot received from the leader. */

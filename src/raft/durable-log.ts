@@ -60,7 +60,7 @@ export class DurableLog implements RaftStorage {
    * Initializes the Raft log in a state directory and records the cluster in its identity file. The identity is written
    * last, so a crash before that leaves a directory that does not belong to any cluster.
    */
-  static found(disk: Disk, identity: Identity, snapshot: Snapshot, done: Done): void {
+  static create(disk: Disk, identity: Identity, snapshot: Snapshot, done: Done): void {
     assert(identity.cluster !== '', 'cannot create a Raft log without a cluster ID');
     const hardState = { term: snapshot.term, vote: 0, commit: snapshot.index };
     const reference = referenceOf(snapshot, 1);

@@ -9,7 +9,7 @@ import type { NodeId } from './messages.ts';
 import { pauseMs, type RaftSettings, stickyMs } from './settings.ts';
 
 /** A source of random 32-bit integers, such as the system's generator or a seeded generator in tests. */
-export interface Dice {
+export interface RandomSource {
   u32(): number;
 }
 
@@ -32,14 +32,14 @@ export function seniorityRank(
 }
 
 /** Returns a randomized election timeout: electionMs + seniorityMs × rank + a jitter of 0 to jitterMs. */
-export function electionTimeoutMs(settings: RaftSettings, rank: number, dice: Dice): number {
+export function electionTimeoutMs(settings: RaftSettings, rank: number, dice: RandomSource): number {
   const jitter = Math.floor((dice.u32() / TWO_TO_32) * (settings.jitterMs + 1));
   return settings.electionMs + settings.seniorityMs * rank + jitter;
 }
 
 export class ElectionClock {
   readonly #settings: RaftSettings;
-  readonly #random: Dice;
+  readonly #random: RandomSource;
   /** The current time, which never decreases. */
   nowMs: number;
   /** The time of the last message from a leader, or -Infinity if there has been none. */
@@ -47,7 +47,7 @@ export class ElectionClock {
   #countingFromMs: number;
   #timeoutMs = 0;
 
-  constructor(settings: RaftSettings, dice: Dice, nowMs: number) {
+  constructor(settings: RaftSettings, dice: RandomSource, nowMs: number) {
     this.#settings = settings;
     this.#random = dice;
     this.nowMs = nowMs;
@@ -68,7 +68,7 @@ export class ElectionClock {
   }
 
   /** Records that a message from the leader has arrived, and restarts the election timer. */
-  heard(): void {
+  onLeaderContact(): void {
     this.heardMs = this.nowMs;
     this.#countingFromMs = this.nowMs;
   }
@@ -78,11 +78,11 @@ export class ElectionClock {
    */
   restart(rank: number): void {
     this.#countingFromMs = this.nowMs;
-    this.draw(rank);
+    this.randomizeTimeout(rank);
   }
 
   /** Picks a new random election timeout without changing the time at which the timer started. */
-  draw(rank: number): void {
+  randomizeTimeout(rank: number): void {
     this.#timeoutMs = electionTimeoutMs(this.#settings, rank, this.#random);
   }
 

@@ -10,7 +10,7 @@ import {
   type Heartbeat,
   type InstallSnapshot,
   type Message,
-  NOBODY,
+  NO_NODE,
   type TimeOutNow,
 } from './messages.ts';
 
@@ -20,7 +20,7 @@ export class Follower implements Role {
 
   constructor(core: Core) {
     this.#core = core;
-    core.clock.draw(core.rank);
+    core.clock.randomizeTimeout(core.rank);
   }
 
   get dueMs(): number {
@@ -29,7 +29,7 @@ export class Follower implements Role {
 
   tick(): void {
     const core = this.#core;
-    if (core.mayCampaign && core.clock.isDue) core.turnInto.preCampaign();
+    if (core.mayCampaign && core.clock.isDue) core.transitions.preCampaign();
   }
 
   step(message: Message): void {
@@ -49,10 +49,10 @@ export class Follower implements Role {
 
   #onLeaderMessage(message: Append | Heartbeat | InstallSnapshot): void {
     const core = this.#core;
-    core.clock.heard();
+    core.clock.onLeaderContact();
     if (core.leader === message.from) return;
-    core.knowLeader(message.from);
-    core.clock.draw(core.rank);
+    core.setLeader(message.from);
+    core.clock.randomizeTimeout(core.rank);
   }
 
   #onAppend(message: Append): void {
@@ -105,16 +105,16 @@ export class Follower implements Role {
 
   #onTimeOutNow({ from }: TimeOutNow): void {
     const core = this.#core;
-    if (from === core.leader && core.mayCampaign) core.turnInto.campaign(true);
+    if (from === core.leader && core.mayCampaign) core.transitions.campaign(true);
   }
 
-  woke(): void {}
+  onResume(): void {}
 
   flush(): void {}
 
-  advanced(): void {}
+  onAdvanced(): void {}
 
-  left(): void {
-    this.#core.knowLeader(NOBODY);
+  onLeave(): void {
+    this.#core.setLeader(NO_NODE);
   }
 }

@@ -89,7 +89,7 @@ function writeEntries(writer: ByteWriter, entries: readonly Entry[]): void {
 /** Decodes the items of a record body. Returns null if the body is malformed. */
 export function readItems(reader: ByteReader): Items | null {
   let { hardState, snapshot, truncateFrom, entries, movedTo } = noItems;
-  while (reader.left > 0 && !reader.isShort) {
+  while (reader.remaining > 0 && !reader.isTruncated) {
     const kind = reader.u8();
     if (kind === ItemKind.hardState) hardState = { term: reader.u48(), vote: reader.u48(), commit: reader.u48() };
     else if (kind === ItemKind.snapshot) {
@@ -120,7 +120,7 @@ function readEntries(reader: ByteReader): Entry[] | null {
   const entries: Entry[] = [];
   const first = reader.u48();
   const count = reader.u32();
-  for (let place = 0; place < count && !reader.isShort; place += 1) {
+  for (let place = 0; place < count && !reader.isTruncated; place += 1) {
     const term = reader.u48();
     const kind = reader.u8();
     const data = reader.bytes(reader.u32());

@@ -5,9 +5,9 @@
  */
 
 import { assert } from '../base/assert.ts';
-import { type Change, changed, encodeConfiguration } from './configuration.ts';
+import { applyChange, type Change, encodeConfiguration } from './configuration.ts';
 import type { Core, Role } from './core.ts';
-import { type AppendReply, EntryKind, type HeartbeatReply, type Message, NOBODY, type NodeId } from './messages.ts';
+import { type AppendReply, EntryKind, type HeartbeatReply, type Message, NO_NODE, type NodeId } from './messages.ts';
 import { Progress } from './progress.ts';
 import type { ProposeRefusal, TransferRefusal } from './proposals.ts';
 import { reachedByMajority } from './quorum.ts';
@@ -96,7 +96,7 @@ export class Leader implements Role {
     // configurations whose majorities do not overlap (Ongaro's 2015 correction to the Raft thesis).
     if (!this.#isTermCommitted) return 'term-not-committed';
     if (configurations.newestIndex > log.committed) return 'change-pending';
-    const next = changed(configurations.newest, change);
+    const next = applyChange(configurations.newest, change);
     if (next === null) return 'no-change';
     if (change.kind === 'add-voter' && !this.#hasCaughtUp(change.id)) return 'not-caught-up';
     this.#append(EntryKind.configuration, encodeConfiguration(next));
@@ -181,7 +181,7 @@ export class Leader implements Role {
   #onHeartbeatReply({ from, round }: HeartbeatReply): void {
     const progress = this.#recordReply(from);
     if (progress === null) return;
-    progress.answeredRound(round);
+    progress.onHeartbeatReply(round);
     const isLost = this.#core.nowMs - progress.snapshotSentMs >= snapshotRetryMs(this.#core.settings);
     if (progress.state === 'snapshot' && isLost) progress.probeFrom(progress.match + 1);
     // The follower is behind, so an append may have been lost. Another append, even an empty one, detects the gap.
@@ -217,10 +217,10 @@ export class Leader implements Role {
     if (best !== null) {
       this.#core.send({ type: 'time-out-now', from: id, to: best.id, term });
     }
-    this.#core.turnInto.follow(term, NOBODY);
+    this.#core.transitions.follow(term, NO_NODE);
   }
 
-  advanced(): void {
+  onAdvanced(): void {
     this.#commit();
   }
 
@@ -250,10 +250,10 @@ export class Leader implements Role {
   }
 
   tick(): void {
-    const { nowMs, settings, term, turnInto } = this.#core;
+    const { nowMs, settings, term, transitions } = this.#core;
     if (this.#transfer?.isOver(nowMs)) this.#transfer = null;
     if (nowMs < this.#heartbeatDueMs) return;
-    if (nowMs - this.#lastQuorumContactMs() >= settings.electionMs) return turnInto.follow(term, NOBODY);
+    if (nowMs - this.#lastQuorumContactMs() >= settings.electionMs) return transitions.follow(term, NO_NODE);
     this.#heartbeat();
   }
 
@@ -277,7 +277,7 @@ export class Leader implements Role {
     }
   }
 
-  woke(): void {
+  onResume(): void {
     for (const progress of this.#progress.values()) progress.heardMs = this.#core.nowMs;
     this.#heartbeat();
     this.#actsFromRound = this.#round;
@@ -287,7 +287,7 @@ export class Leader implements Role {
     for (const progress of this.#progress.values()) replicate(this.#core, progress);
   }
 
-  left(): void {
-    this.#core.knowLeader(NOBODY);
+  onLeave(): void {
+    this.#core.setLeader(NO_NODE);
   }
 }

@@ -11,7 +11,7 @@
 export type NodeId = number;
 
 /** The node ID that means "no node", for example when the leader is unknown. */
-export const NOBODY: NodeId = 0;
+export const NO_NODE: NodeId = 0;
 
 export const EntryKind = {
   /** The no-op entry that a new leader appends in order to commit the entries of earlier terms (Raft §8). */

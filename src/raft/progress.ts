@@ -37,7 +37,7 @@ export class Progress {
   roundSent = 0;
   #roundBeforeProbe = 0;
   /** The highest commit index sent to the follower in an append. */
-  commitTold = 0;
+  commitSent = 0;
   readonly inFlight: InFlight;
 
   constructor(id: NodeId, next: number, settings: RaftSettings, nowMs: number) {
@@ -68,7 +68,7 @@ export class Progress {
   }
 
   /** Records a heartbeat reply. A probe that was sent before that heartbeat and has no reply yet is treated as lost. */
-  answeredRound(round: number): void {
+  onHeartbeatReply(round: number): void {
     this.round = Math.max(this.round, round);
     if (round > this.#roundBeforeProbe) this.isWaiting = false;
     if (this.inFlight.isFull) this.inFlight.freeOldest();

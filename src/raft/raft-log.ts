@@ -19,7 +19,7 @@ export const ENTRY_OVERHEAD_BYTES = 64;
 /** Returned by `termAt` for an index that has been compacted or is beyond the end of the log. */
 export const UNKNOWN_TERM = -1;
 
-export interface Place {
+export interface LogPosition {
   readonly index: number;
   readonly term: number;
 }
@@ -29,14 +29,14 @@ export function bytesOf(entry: Entry): number {
 }
 
 export class RaftLog {
-  #base: Place;
+  #base: LogPosition;
   #entries: Entry[]; // #entries[i].index === #base.index + 1 + i
   #stable: number; // base.index <= stable <= lastIndex
   #committed: number; // base.index <= committed <= lastIndex; grows only
   #applied: number; // base.index <= applied <= committed; grows only
   #bytes = 0;
 
-  constructor(base: Place, entries: readonly Entry[], committed: number) {
+  constructor(base: LogPosition, entries: readonly Entry[], committed: number) {
     this.#base = { index: base.index, term: base.term };
     this.#entries = [];
     for (const entry of entries) this.#push(entry);
@@ -79,12 +79,12 @@ export class RaftLog {
     return this.#entries[index - this.#base.index - 1]?.term ?? UNKNOWN_TERM;
   }
 
-  has({ index, term }: Place): boolean {
+  has({ index, term }: LogPosition): boolean {
     return this.termAt(index) === term;
   }
 
   /** Returns true if a log that ends at `last` is at least as up to date as this log (Raft §5.4.1). */
-  isCoveredBy(last: Place): boolean {
+  isCoveredBy(last: LogPosition): boolean {
     return last.term > this.lastTerm || (last.term === this.lastTerm && last.index >= this.lastIndex);
   }
 
@@ -125,7 +125,7 @@ export class RaftLog {
    * Returns the last position at or before `index` whose term is at most `term`. This is the last position at which
    * this log can match a log that has `term` at `index`.
    */
-  lastNotAbove(index: number, term: number): Place {
+  lastNotAbove(index: number, term: number): LogPosition {
     let at = Math.min(index, this.lastIndex);
     while (at > this.#base.index && this.termAt(at) > term) at -= 1;
     at = Math.max(at, this.#base.index);
@@ -154,7 +154,7 @@ export class RaftLog {
   }
 
   /** Marks the log as persisted up to the given position, unless that entry has been replaced in the meantime. */
-  stableTo(position: Place): void {
+  stableTo(position: LogPosition): void {
     if (this.has(position) && position.index > this.#stable) this.#stable = position.index;
   }
 

@@ -17,7 +17,7 @@ import { assert } from '../base/assert.ts';
 import { Candidate, PreCandidate } from './candidate.ts';
 import type { Change } from './configuration.ts';
 import { Core, type Role, type RoleName } from './core.ts';
-import type { Dice } from './election.ts';
+import type { RandomSource } from './election.ts';
 import { Follower } from './follower.ts';
 import { Leader } from './leader.ts';
 import {
@@ -25,7 +25,7 @@ import {
   type Entry,
   type HardState,
   type Message,
-  NOBODY,
+  NO_NODE,
   type NodeId,
   type Ready,
 } from './messages.ts';
@@ -38,7 +38,7 @@ export interface RaftOptions {
   /** The state recovered from the node's state directory. */
   readonly restored: DurableState;
   /** The random source for election timeouts. Each node needs a different sequence, or elections could tie forever. */
-  readonly dice: Dice;
+  readonly dice: RandomSource;
   readonly nowMs: number;
   readonly settings?: RaftSettings;
 }
@@ -69,7 +69,7 @@ export class Raft {
 
   constructor({ id, restored, dice, nowMs, settings = defaultRaftSettings }: RaftOptions) {
     checkSettings(settings);
-    assert(id !== NOBODY, 'Raft node ID must not be 0');
+    assert(id !== NO_NODE, 'Raft node ID must not be 0');
     this.#core = new Core(id, settings, restored, dice, nowMs, {
       follow: (term, leader) => this.#follow(term, leader),
       preCampaign: () => this.#preCampaign(),
@@ -99,7 +99,7 @@ export class Raft {
     // Pre-vote requests and granted pre-votes carry a term that has not started yet, so the node must not adopt it.
     if (message.type === 'pre-vote' || (message.type === 'pre-vote-reply' && message.isGranted)) return;
     const isFromLeader = message.type === 'append' || message.type === 'heartbeat' || message.type === 'snapshot';
-    this.#follow(message.term, isFromLeader ? message.from : NOBODY);
+    this.#follow(message.term, isFromLeader ? message.from : NO_NODE);
   }
 
   /**
@@ -120,7 +120,7 @@ export class Raft {
   }
 
   #observe(nowMs: number): void {
-    if (this.#core.clock.observe(nowMs)) this.#role.woke();
+    if (this.#core.clock.observe(nowMs)) this.#role.onResume();
   }
 
   propose(data: Uint8Array, nowMs: number): Proposed {
@@ -159,7 +159,7 @@ export class Raft {
    */
   setSeniority(ids: readonly NodeId[]): void {
     this.#core.seniority = [...ids];
-    this.#core.clock.draw(this.#core.rank);
+    this.#core.clock.randomizeTimeout(this.#core.rank);
   }
 
   // ── roles ──
@@ -171,15 +171,15 @@ export class Raft {
   #follow(term: number, leader: NodeId): void {
     const core = this.#core;
     const wasLeader = this.#role instanceof Leader;
-    this.#role.left();
+    this.#role.onLeave();
     core.enterTerm(term);
-    core.knowLeader(leader);
+    core.setLeader(leader);
     this.#become(new Follower(core));
     if (wasLeader) core.clock.restart(core.rank);
   }
 
   #preCampaign(): void {
-    this.#role.left();
+    this.#role.onLeave();
     const role = new PreCandidate(this.#core);
     this.#become(role);
     role.begin();
@@ -187,7 +187,7 @@ export class Raft {
 
   #campaign(isTransfer: boolean): void {
     const core = this.#core;
-    this.#role.left();
+    this.#role.onLeave();
     core.enterTerm(core.term + 1);
     core.vote = core.id;
     const role = new Candidate(core, isTransfer);
@@ -197,8 +197,8 @@ export class Raft {
 
   #lead(): void {
     const core = this.#core;
-    this.#role.left();
-    core.knowLeader(core.id);
+    this.#role.onLeave();
+    core.setLeader(core.id);
     const role = new Leader(core);
     this.#become(role);
     role.begin();
@@ -249,7 +249,7 @@ export class Raft {
     const applied = ready.committed.at(-1);
     // A snapshot installed in the meantime may already have moved the applied index past this entry.
     if (applied !== undefined && applied.index > log.applied) log.appliedTo(applied.index);
-    this.#role.advanced();
+    this.#role.onAdvanced();
   }
 
   /** The latest time at which the caller must call `tick`. */

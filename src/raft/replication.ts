@@ -14,7 +14,7 @@ import { UNKNOWN_TERM } from './raft-log.ts';
  */
 export function replicate(core: Core, progress: Progress): void {
   const { log } = core;
-  const hasCommitIndex = (): boolean => progress.commitTold >= log.committed;
+  const hasCommitIndex = (): boolean => progress.commitSent >= log.committed;
   while (!progress.isPaused && (progress.next <= log.lastIndex || !hasCommitIndex() || progress.state === 'probe')) {
     sendNext(core, progress);
   }
@@ -32,7 +32,7 @@ export function sendNext(core: Core, progress: Progress): void {
   const entries = log.from(progress.next, settings.messageBytesMax);
   const commit = log.committed;
   core.send({ type: 'append', from: id, to: progress.id, term, previousIndex, previousTerm, entries, commit });
-  progress.commitTold = commit;
+  progress.commitSent = commit;
   progress.sent(entries);
 }
 

@@ -73,10 +73,10 @@ export function decodeSegmentHeader(bytes: Uint8Array): { header: SegmentHeader;
   const node = reader.u48();
   const checksum = reader.u32();
   const end = FILE_MAGIC.length + 8 + rest + 4;
-  if (reader.isShort || magic.some((byte, at) => byte !== FILE_MAGIC[at])) return null;
+  if (reader.isTruncated || magic.some((byte, at) => byte !== FILE_MAGIC[at])) return null;
   // A newer format may have a longer header. Skip the length check for it, so that the caller reports an unsupported
   // version instead of corruption.
-  if (format === DISK_FORMAT && bytes.length - reader.left !== end) return null;
+  if (format === DISK_FORMAT && bytes.length - reader.remaining !== end) return null;
   if (
     end > bytes.length ||
     crc32(bytes, 0, end - 4) !== (format === DISK_FORMAT ? checksum : readU32(bytes, end - 4))

@@ -5,13 +5,13 @@
  */
 
 import type { Core } from './core.ts';
-import { NOBODY, type PreVoteRequest, type VoteRequest } from './messages.ts';
+import { NO_NODE, type PreVoteRequest, type VoteRequest } from './messages.ts';
 
 /** Returns true if a vote request must be dropped, without adopting its term, because the current leader is alive. */
 export function isIgnored(core: Core, request: PreVoteRequest | VoteRequest): boolean {
   if (request.type === 'vote' && request.isTransfer) return false;
   if (core.leader === core.id) return true; // A leader steps down on its own when it loses its quorum.
-  return core.leader !== NOBODY && core.clock.isSticky;
+  return core.leader !== NO_NODE && core.clock.isSticky;
 }
 
 /** Grants or denies a vote or pre-vote request and sends the reply. */
@@ -35,5 +35,5 @@ function mayGrant(core: Core, request: PreVoteRequest | VoteRequest): boolean {
   if (!core.log.isCoveredBy({ index: request.lastIndex, term: request.lastTerm })) return false;
   if (request.term < core.term) return false;
   if (request.type === 'pre-vote' && request.term > core.term) return true;
-  return core.vote === request.from || (core.vote === NOBODY && core.leader === NOBODY);
+  return core.vote === request.from || (core.vote === NO_NODE && core.leader === NO_NODE);
 }

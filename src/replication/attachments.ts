@@ -56,7 +56,7 @@ const DIGITS: Uint16Array = Uint16Array.from({ length: 256 }, (_, byte) => {
 });
 const utf8 = new TextDecoder('utf-8', { ignoreBOM: true });
 
-export interface AttachmentFacts {
+export interface AttachmentInfo {
   /** The revision of the log entry that attached the session, together with `operation`. */
   readonly epoch: number;
   readonly operation: number;
@@ -109,7 +109,7 @@ export class Attachments {
       this.#arena.free(this.#block(slot));
     }
     this.#columns = new Int32Array(0);
-    this.outcomes.makeSlots(0);
+    this.outcomes.resizeSlots(0);
     this.renewals.forgetAll();
     this.#byOperation = EMPTY_TABLE;
     this.#bySession = EMPTY_TABLE;
@@ -214,7 +214,7 @@ export class Attachments {
   }
 
   /** Returns true if the ID of the session in `slot` starts with the hex prefix `digits`. */
-  beginsWith(slot: number, digits: string): boolean {
+  hasSessionPrefix(slot: number, digits: string): boolean {
     if (slot === this.#lastPrefixSlot && digits === this.#lastPrefix) return true;
     const bytes = this.#arena.chunk(this.#block(slot));
     const start = this.#arena.offset(this.#block(slot));
@@ -244,7 +244,7 @@ export class Attachments {
   // ---- attaching and detaching
 
   /** Attaches a session that is not attached yet and returns its slot. */
-  add(info: AttachmentFacts): number {
+  add(info: AttachmentInfo): number {
     let slot = this.#free;
     if (slot === NONE) slot = this.#slots;
     else this.#free = this.#columns[slot * COLUMNS + NEXT_BY_OPERATION] as number;
@@ -253,7 +253,7 @@ export class Attachments {
     return slot;
   }
 
-  #put(slot: number, { epoch, operation, session, leaseMs, name }: AttachmentFacts): void {
+  #put(slot: number, { epoch, operation, session, leaseMs, name }: AttachmentInfo): void {
     this.#ensureSlot(slot);
     const block = this.#arena.allocate(NAME + name.length);
     const chunk = this.#arena.chunk(block);
@@ -279,7 +279,7 @@ export class Attachments {
       const columns = new Int32Array(slots * COLUMNS);
       columns.set(this.#columns);
       this.#columns = columns;
-      this.outcomes.makeSlots(slots);
+      this.outcomes.resizeSlots(slots);
     }
     for (let at = this.#slots; at <= slot; at += 1) this.#columns[at * COLUMNS + BLOCK] = NONE;
     this.#slots = slot + 1;
@@ -351,7 +351,7 @@ export class Attachments {
    * Restores an attachment from a snapshot into its original slot, which must be free and below SLOTS_MAX. The caller
    * restores the session's request outcomes afterwards.
    */
-  restore(slot: number, info: AttachmentFacts, lowestUnanswered: number): void {
+  restore(slot: number, info: AttachmentInfo, lowestUnanswered: number): void {
     assert(
       this.findSession(info.session, 0) === NONE && !this.isUsed(slot),
       'snapshot has a duplicate attachment slot or session',

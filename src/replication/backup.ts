@@ -52,7 +52,7 @@ export class Backup {
     if (configuration < replica.promised) return AcceptStatus.stale;
     if (epoch === epochs.lastEpoch && operation === epochs.lastOperation(log.next) + 1) {
       log.appendRaw(epoch, operation, source, start, end);
-      replica.sawTime(readU48(source, start + 1), nowMs);
+      replica.observeTime(readU48(source, start + 1), nowMs);
       this.#isLacking = false;
       return AcceptStatus.held;
     }
@@ -109,7 +109,7 @@ export class Backup {
    * Returns the log position at which the entry at `source[start]` would be appended. Returns -1 if the log already
    * contains the entry or lacks its predecessor.
    */
-  placeOf(epoch: number, operation: number, source: Uint8Array, start: number): number {
+  appendPositionOf(epoch: number, operation: number, source: Uint8Array, start: number): number {
     const { log, epochs } = this.replica;
     if (this.isNext(epoch, operation)) return log.next;
     if (epochs.isForgotten(epoch) || epochs.after(epoch, operation, log.next) >= 0) return -1;
@@ -122,7 +122,7 @@ export class Backup {
    * Returns true if appending at `place`, the result of `appendPositionOf`, would truncate committed entries. A
    * correct primary never causes this, so the caller uses it to validate received entries before accepting them.
    */
-  cutsCommitted(place: number): boolean {
+  wouldTruncateCommitted(place: number): boolean {
     return place >= 0 && place < this.replica.commit;
   }
 

@@ -34,7 +34,7 @@ export const RecordStatus = {
 const ALL: ReadonlySet<number> = new Set(Object.values(RecordStatus));
 
 /** Returns true if `status` is a valid outcome of an applied request, as opposed to `none` or `pending`. */
-export function isKept(status: number): boolean {
+export function isStoredOutcome(status: number): boolean {
   return status > RecordStatus.pending && ALL.has(status);
 }
 
@@ -95,7 +95,7 @@ export class Outcomes {
   }
 
   /** Resizes the table to hold `slots` sessions. Rows beyond the new size are dropped. */
-  makeSlots(slots: number): void {
+  resizeSlots(slots: number): void {
     const columns = new Int32Array(slots * COLUMNS);
     columns.set(this.#columns.subarray(0, columns.length));
     this.#columns = columns;
@@ -223,7 +223,7 @@ export class Outcomes {
   /**
    * Marks request `sequence` as pending at log position `position`. Does nothing if it is outside the session's window.
    */
-  pend(slot: number, sequence: number, position: number): void {
+  markPending(slot: number, sequence: number, position: number): void {
     if (this.#isOutside(slot, sequence)) return;
     this.#extendWindow(slot, sequence);
     this.#bytes[this.#at] = RecordStatus.pending;

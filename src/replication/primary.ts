@@ -89,7 +89,7 @@ export class Primary {
   }
 
   /** True if the epoch's operation numbers are nearly used up, so that the primary should request a new epoch. */
-  get isTiring(): boolean {
+  get needsNewEpoch(): boolean {
     const used = this.replica.log.next - this.barrier;
     return used >= this.#operationsMax - Math.min(SPARE_OPERATIONS, this.#operationsMax / 2);
   }
@@ -119,7 +119,7 @@ export class Primary {
    * Records that a follower has all entries up to revision (epoch, operation). Returns true if the commit point
    * advanced.
    */
-  acknowledged(follower: Follower, epoch: number, operation: number): boolean {
+  onAcknowledged(follower: Follower, epoch: number, operation: number): boolean {
     if (epoch !== this.epoch || operation < 1) return false;
     const held = this.barrier + operation;
     assert(held <= this.replica.log.next, 'a follower acknowledged an entry that was never sent');
@@ -134,7 +134,7 @@ export class Primary {
    * Handles a follower's report that its log can match only up to (epoch, operation). Replication resumes after the
    * last common entry, or with a snapshot if the entries after it have been discarded (R15).
    */
-  mismatched(follower: Follower, epoch: number, operation: number): void {
+  onMismatch(follower: Follower, epoch: number, operation: number): void {
     const { log, epochs } = this.replica;
     const common = epochs.lastNotAbove(epoch, operation, log.next);
     const after = epochs.after(common.epoch, common.operation, log.next);
@@ -169,7 +169,7 @@ export class Primary {
   }
 
   /** Resets the progress of a follower that has lost its data, for example in a restart (R4). */
-  forgot(follower: Follower): void {
+  resetFollower(follower: Follower): void {
     follower.match = 0;
     follower.state = FollowerState.unknown;
     follower.sent = this.#initialSendPosition;

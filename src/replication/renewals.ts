@@ -16,7 +16,7 @@ export class Renewals {
   /**
    * Returns the time of a session's last renewal on the primary's session clock, or 0 if there was none in this epoch.
    */
-  heardAtMs(slot: number): number {
+  renewedAtMs(slot: number): number {
     return this.#renewedAtMs[slot] ?? 0;
   }
 
@@ -49,11 +49,11 @@ export class Renewals {
   }
 
   /** Returns the ID of the connection over which the session was last renewed, or 0 if there is none yet. */
-  via(slot: number): number {
+  connectionId(slot: number): number {
     return this.#connectionIds[slot] ?? 0;
   }
 
-  setVia(slot: number, via: number): void {
+  setConnectionId(slot: number, via: number): void {
     if (slot >= this.#connectionIds.length) this.#grow(slot);
     this.#connectionIds[slot] = via;
   }

@@ -37,7 +37,7 @@ export class Replica {
   /**
    * Records another reading of the same primary's clock. Ignores a reading that is not newer than the last one (R23).
    */
-  sawTime(timeMs: number, nowMs: number): void {
+  observeTime(timeMs: number, nowMs: number): void {
     if (timeMs > this.lastTimeMs) this.resetTime(timeMs, nowMs);
   }
 

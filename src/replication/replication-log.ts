@@ -189,7 +189,7 @@ export class ReplicationLog {
   }
 
   /** Sets the requester that is waiting for the reply to the entry at `position`, or clears it if `owner` is null. */
-  own(position: number, owner: object | null, tag: number): void {
+  setOwner(position: number, owner: object | null, tag: number): void {
     this.#owners[position & this.#mask] = owner;
     this.#tags[position & this.#mask] = tag;
   }

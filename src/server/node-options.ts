@@ -5,17 +5,17 @@
 
 import { availableParallelism } from 'node:os';
 import { DEFAULT_PORT, formatAddress, isLoopback, parseAddress } from '../base/address.ts';
-import { CLUSTER_FORM, CLUSTER_RULE } from '../base/cluster-name.ts';
+import { CLUSTER_NAME_PATTERN, CLUSTER_NAME_RULE } from '../base/cluster-name.ts';
 import { isPartitionCount } from '../base/hash-slot.ts';
 import { JOIN_RULE, type JoinSource, parseJoinSource } from '../base/join-source.ts';
 import { anything, bytes, flag, OptionTable, text, texts } from '../base/option-table.ts';
 import type { Address, LogLevel } from '../base/ports.ts';
 import { REPLICAS_MAX } from '../base/replicas.ts';
-import { bareSecret, withoutSecret } from '../base/secret.ts';
-import { parseStoreUrl, STORE_MISTAKE, type StorePlace } from '../durable/store-url.ts';
+import { normalizeSecret, redactCredentials } from '../base/secret.ts';
+import { INVALID_STORE_URL_TEXT, parseStoreUrl, type StoreLocation } from '../durable/store-url.ts';
 import { KeyvalError } from '../errors.ts';
 import { type HttpOptions, type HttpSettings, httpKinds, httpSettingsOf } from '../http/http-options.ts';
-import { addressOf, type Place, placeOf } from '../node/own-address.ts';
+import { addressOf, type NodeAddresses, resolveAddresses } from '../node/own-address.ts';
 import { type HotOptions, hotKinds, hotSettingsOf } from '../node/popular/hot-options.ts';
 import {
   DEADLOCK_MS_MAX,
@@ -26,13 +26,13 @@ import {
   DEFAULT_MAX_LEASE_MS,
   DEFAULT_MIN_IN_SYNC,
   DEFAULT_REPLICAS,
+  defaultPartitionCount,
+  defaultSettings,
   MAX_LEASE_MS_MAX,
   MAX_LEASE_MS_MIN,
   type NodeSettings,
   type OnLoss,
   type Reads,
-  usualPartitions,
-  usualSettings,
 } from '../node/settings.ts';
 import { type GossipMode, type GossipOptions, gossipModeOf } from './gossip-options.ts';
 import { type RotationOptions, rotationKinds, rotationSettingsOf } from './rotation-options.ts';
@@ -249,7 +249,7 @@ export interface CheckedNodeOptions {
   readonly tls: ReturnType<typeof tlsFilesOf>;
   /** The path of the state directory, or null if the node has none. */
   readonly data: string | null;
-  readonly store: { readonly place: StorePlace; readonly adopt: string | null } | null;
+  readonly store: { readonly place: StoreLocation; readonly adopt: string | null } | null;
   /** The DNS servers to use for discovery. Empty if the system's servers are used. */
   readonly dnsServers: readonly string[];
   readonly workerThreads: number;
@@ -290,11 +290,11 @@ export function defaultWorkerThreads(processors: number = availableParallelism()
   return processors <= 2 ? 0 : Math.min(4, processors - 1);
 }
 
-export { CLUSTER_FORM, CLUSTER_RULE };
+export { CLUSTER_NAME_PATTERN, CLUSTER_NAME_RULE };
 export const CLUSTER_ID_FORM: RegExp = /^[0-9a-f]+(~[0-9]+-[0-9a-f]+)?$/;
 export const CLUSTER_ID_RULE = 'the id of a cluster';
-export const ZONE_FORM: RegExp = CLUSTER_FORM;
-export const ZONE_RULE: string = CLUSTER_RULE;
+export const ZONE_FORM: RegExp = CLUSTER_NAME_PATTERN;
+export const ZONE_RULE: string = CLUSTER_NAME_RULE;
 
 /** Returns the default state directory for a node address: `./keyval-data/HOST-PORT`. */
 export function defaultDataDirectory(address: string): string {
@@ -309,7 +309,7 @@ export function defaultDataDirectory(address: string): string {
  * even in a single-node cluster. The exception is port 0: the address changes with every start, so the directory would
  * never be used again.
  */
-export function optionsOfProcess(options: NodeOptions): NodeOptions {
+export function withProcessDefaults(options: NodeOptions): NodeOptions {
   if (options.data !== undefined) return options;
   checkNodeOptions(options, '');
   const { configured } = addressesOf(options);
@@ -320,11 +320,13 @@ export function optionsOfProcess(options: NodeOptions): NodeOptions {
  * Parses the address options. In the result, `peerCount` is the length of `--peers`, whether or not the list includes
  * this node.
  */
-function addressesOf(options: NodeOptions): Place & { readonly joins: JoinSource[]; readonly peerCount: number } {
+function addressesOf(
+  options: NodeOptions,
+): NodeAddresses & { readonly joins: JoinSource[]; readonly peerCount: number } {
   const port = checkInteger('port', options.port ?? DEFAULT_PORT, 0, PORT_MAX);
   const members = membersOf(options.peers ?? [], port);
   const joins = joinsOf(options.join ?? [], port);
-  return { ...placeOf({ ...options, members, joins, port }), joins, peerCount: members.length };
+  return { ...resolveAddresses({ ...options, members, joins, port }), joins, peerCount: members.length };
 }
 
 /**
@@ -332,7 +334,7 @@ function addressesOf(options: NodeOptions): Place & { readonly joins: JoinSource
  * @throws KeyvalError KV_USAGE if an option is invalid or conflicts with another option.
  */
 export function checkNodeOptions(options: NodeOptions, version: string): CheckedNodeOptions {
-  const fault = startNodeTable.fault(options);
+  const fault = startNodeTable.validate(options);
   if (fault !== null) throw usage(fault);
   const { listen, address, configured, members, joins, peerCount } = addressesOf(options);
   const secret = secretOf(options.secret);
@@ -362,7 +364,7 @@ export function checkNodeOptions(options: NodeOptions, version: string): Checked
     members: members.length === 0 && joins.length === 0 ? [address] : members,
     joins,
     expect,
-    partitions: checkPartitionCount(options.partitions ?? usualPartitions(Math.max(peerCount, expect))),
+    partitions: checkPartitionCount(options.partitions ?? defaultPartitionCount(Math.max(peerCount, expect))),
     replicas,
     minInSync: minOf(options.min, replicas),
     isNew,
@@ -395,7 +397,7 @@ export function checkNodeOptions(options: NodeOptions, version: string): Checked
       CONNECTIONS_MAX,
     ),
     own: {
-      ...usualSettings.own,
+      ...defaultSettings.own,
       min: options.min ?? null,
       onLoss,
       replaceAfterMs: replaceAfterOf(options.replaceAfterMs),
@@ -433,8 +435,8 @@ function checkPartitionCount(partitions: number): number {
 }
 
 function checkClusterName(name: string): string {
-  if (CLUSTER_FORM.test(name)) return name;
-  throw usage(`--cluster must be ${CLUSTER_RULE}, got '${name}'`);
+  if (CLUSTER_NAME_PATTERN.test(name)) return name;
+  throw usage(`--cluster must be ${CLUSTER_NAME_RULE}, got '${name}'`);
 }
 
 function checkChoice<T extends string>(name: string, value: T, choices: readonly T[]): T {
@@ -474,11 +476,11 @@ function storeOf({ store, storeMode, storeAdopt, onLoss, witness }: NodeOptions)
     return null;
   }
   const place = parseStoreUrl(store);
-  if (place === null) throw usage(`--store${STORE_MISTAKE}`);
+  if (place === null) throw usage(`--store${INVALID_STORE_URL_TEXT}`);
   if (witness)
     throw usage('--witness cannot be combined with --store, because a witness holds no keys; remove --store');
   if (storeAdopt === undefined || CLUSTER_ID_FORM.test(storeAdopt)) return { place, adopt: storeAdopt ?? null };
-  throw usage(`--store-adopt must be ${CLUSTER_ID_RULE}, got '${withoutSecret(storeAdopt)}'`);
+  throw usage(`--store-adopt must be ${CLUSTER_ID_RULE}, got '${redactCredentials(storeAdopt)}'`);
 }
 
 /**
@@ -528,14 +530,14 @@ function checkCanStart({ isAlone, isNew, isWitness, data }: StartupOptions): voi
 function secretOf(secret: string | Uint8Array | undefined): Uint8Array | null {
   if (secret === undefined) return null;
   const bytes = typeof secret === 'string' ? new TextEncoder().encode(secret) : secret;
-  if (bareSecret(bytes).length === 0) throw usage('the secret is empty');
+  if (normalizeSecret(bytes).length === 0) throw usage('the secret is empty');
   return bytes;
 }
 
 function joinsOf(texts: readonly string[], port: number): JoinSource[] {
   return texts.map((text) => {
     const source = parseJoinSource(text, port);
-    if (source === null) throw usage(`--join: '${withoutSecret(text)}' is not ${JOIN_RULE}`);
+    if (source === null) throw usage(`--join: '${redactCredentials(text)}' is not ${JOIN_RULE}`);
     return source;
   });
 }
@@ -564,7 +566,7 @@ function expectOf(
 function dnsServersOf(texts: readonly string[]): readonly string[] {
   const wrong = texts.find((text) => !isIp(parseAddress(text)?.host ?? ''));
   if (wrong === undefined) return texts;
-  throw usage(`--dns-servers: '${withoutSecret(wrong)}' is not an IP address; expected ip, ip:port or [v6]:port`);
+  throw usage(`--dns-servers: '${redactCredentials(wrong)}' is not an IP address; expected ip, ip:port or [v6]:port`);
 }
 
 function isIp(host: string): boolean {

@@ -1,6 +1,6 @@
 /** A node's options for rotating the cluster secret (docs/operations/rotating-the-secret.md). */
 import { bytes, type Kinds } from '../base/option-table.ts';
-import { bareSecret } from '../base/secret.ts';
+import { normalizeSecret } from '../base/secret.ts';
 import { KeyvalError } from '../errors.ts';
 import type { RotationSettings } from '../node/settings.ts';
 
@@ -41,7 +41,7 @@ export function rotationSettingsOf(
 function bytesOf(option: string, given: string | Uint8Array, secret: Uint8Array | null): Uint8Array {
   if (secret === null) throw usage(`${option} needs --secret-file FILE`);
   const value = typeof given === 'string' ? new TextEncoder().encode(given) : given;
-  if (bareSecret(value).length === 0) throw usage(`${option} is empty`);
+  if (normalizeSecret(value).length === 0) throw usage(`${option} is empty`);
   return value;
 }
 

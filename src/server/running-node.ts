@@ -7,9 +7,9 @@ import type { Address, Channel, ChannelHandler, Log, Transport } from '../base/p
 import type { Turn } from '../base/turn.ts';
 import { Client } from '../client/client.ts';
 import type { ClientPorts } from '../client/connection/node-link.ts';
-import { firstConnection } from '../client/first-connection.ts';
+import { waitForFirstConnection } from '../client/first-connection.ts';
 import { systemPorts } from '../client/index.ts';
-import { type ClientSettings, type ConnectOptions, clientSettings, USUAL_LEASE_MS } from '../client/input/options.ts';
+import { type ClientSettings, type ConnectOptions, clientSettings, DEFAULT_LEASE_MS } from '../client/input/options.ts';
 import { Flows } from '../client/locks/flows.ts';
 import { KeyvalError } from '../errors.ts';
 import type { SharedVine } from '../gossip/vine/shared-vine.ts';
@@ -148,7 +148,7 @@ export class RunningNode implements AsyncDisposable {
   async client<V = string>(options: ConnectOptions<V> = {}): Promise<Client<V>> {
     const settings = this.#settingsOf(options);
     const client = new Client<V>(settings, this.#ports());
-    await firstConnection(client, settings.connectTimeoutMs, options.signal);
+    await waitForFirstConnection(client, settings.connectTimeoutMs, options.signal);
     return client;
   }
 
@@ -167,7 +167,7 @@ export class RunningNode implements AsyncDisposable {
     const secret = this.#secret === null ? {} : { secret: this.#secret };
     const { settings, clusterMap } = this.#node.context;
     const { cluster } = settings;
-    const leaseMs = Math.min(USUAL_LEASE_MS, (clusterMap?.settings ?? settings).maxLeaseMs);
+    const leaseMs = Math.min(DEFAULT_LEASE_MS, (clusterMap?.settings ?? settings).maxLeaseMs);
     const name = `${this.address} (in process)`;
     return this.#withTls(clientSettings<V>([this.address], { cluster, leaseMs, ...secret, ...options }, name));
   }

@@ -4,7 +4,7 @@ import type { Client } from '../client/client.ts';
 import { ClusterElections } from '../client/vine/cluster-elections.ts';
 import { KeyvalError } from '../errors.ts';
 import { NodeMember } from '../gossip/node/node-member.ts';
-import { RealEdges } from '../gossip/node/real-edges.ts';
+import { SystemGossipIo } from '../gossip/node/real-edges.ts';
 import { MemberMap } from '../gossip/vine/member/member-map.ts';
 import { SharedVine } from '../gossip/vine/shared-vine.ts';
 import type { Node } from '../node/node.ts';
@@ -37,7 +37,7 @@ export function startGossip(
   const { context } = node;
   const { clock, timers } = context.ports;
   const map = new MemberMap(timers);
-  const edges = new RealEdges(context, bound, tls !== null);
+  const edges = new SystemGossipIo(context, bound, tls !== null);
   const member = new NodeMember(context, edges, map);
   // Datagrams are encrypted with the secret, not with TLS. If TLS is required and there is no secret, UDP must stay
   // off.

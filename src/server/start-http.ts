@@ -5,7 +5,7 @@ import type { OpenClient } from '../http/clients.ts';
 import { Gateway } from '../http/gateway.ts';
 import type { HttpSettings } from '../http/http-options.ts';
 import { WebSocketGate } from '../http/web-socket-gate.ts';
-import { usualHttpLimits } from '../io/http/http-connections.ts';
+import { defaultHttpLimits } from '../io/http/http-connections.ts';
 import { HttpServer } from '../io/http/http-server.ts';
 import type { OnHttp } from '../io/net/acceptor.ts';
 import type { Node } from '../node/node.ts';
@@ -26,11 +26,11 @@ export function startHttp(
 ): NodeHttp {
   // HTTP gets at most a quarter of the file descriptors, so that most remain for native clients and other nodes.
   const files = node.context.settings.connectionsFit ?? Number.POSITIVE_INFINITY;
-  const connectionsMax = Math.min(usualHttpLimits.connectionsMax, Math.ceil(files / 4));
-  const strangersMax = Math.min(usualHttpLimits.strangersMax, Math.ceil(files / 8));
+  const connectionsMax = Math.min(defaultHttpLimits.connectionsMax, Math.ceil(files / 4));
+  const strangersMax = Math.min(defaultHttpLimits.strangersMax, Math.ceil(files / 8));
   const gateway = new Gateway(node, settings, openClient, gossipMap);
   const server = new HttpServer(
-    { ...usualHttpLimits, connectionsMax, strangersMax },
+    { ...defaultHttpLimits, connectionsMax, strangersMax },
     gateway.serve.bind(gateway),
     new WebSocketGate(node, settings),
   );

@@ -18,7 +18,7 @@ import { withOwnPeer } from '../io/net/own-peer.ts';
 import { tcpTransportOf } from '../io/net/tcp-transport.ts';
 import { systemClock, systemTimers } from '../io/process/clock.ts';
 import { createLog } from '../io/process/log.ts';
-import { machineMemoryBytes, usualMemoryLimit } from '../io/process/machine-memory.ts';
+import { defaultMemoryLimit, machineMemoryBytes } from '../io/process/machine-memory.ts';
 import { type OpenFiles, openFiles } from '../io/process/open-files.ts';
 import { processFacts } from '../io/process/process-facts.ts';
 import { systemCrypto, systemRandom } from '../io/process/random.ts';
@@ -69,9 +69,9 @@ async function startWhenFree(checked: CheckedNodeOptions, log: Log, tls: NodeTls
       return await start(checked, log, tls);
     } catch (error) {
       const { cause, message } = error as KeyvalError;
-      if (!(cause instanceof HeldElsewhere) || systemClock.monotonicMs() - startedMs >= cause.patienceMs) throw error;
+      if (!(cause instanceof HeldElsewhere) || systemClock.monotonicMs() - startedMs >= cause.retryForMs) throw error;
       if (!hasWarned)
-        log.write('warn', 'state directory held: its holder may be ending', { message, forMs: cause.patienceMs });
+        log.write('warn', 'state directory held: its holder may be ending', { message, forMs: cause.retryForMs });
     }
     await new Promise<void>((resolve) => systemTimers.after(DIRECTORY_RETRY_MS, resolve));
   }
@@ -83,7 +83,7 @@ async function startWhenFree(checked: CheckedNodeOptions, log: Log, tls: NodeTls
  */
 function withDefaultMemoryLimit(checked: CheckedNodeOptions, requested: number | undefined): CheckedNodeOptions {
   if (requested !== undefined) return checked;
-  return { ...checked, settings: { ...checked.settings, memoryBytesMax: usualMemoryLimit(machineMemoryBytes()) } };
+  return { ...checked, settings: { ...checked.settings, memoryBytesMax: defaultMemoryLimit(machineMemoryBytes()) } };
 }
 
 async function start(requested: CheckedNodeOptions, log: Log, tls: NodeTls | null): Promise<RunningNode> {
@@ -99,8 +99,8 @@ async function start(requested: CheckedNodeOptions, log: Log, tls: NodeTls | nul
     (socket, facts) => (early.http as NodeHttp).accept(socket, facts),
     {
       connectionsMax: files.connectionsMax,
-      turnedAway: (from) => early.node?.turnedAway(from),
-      makeRoom: () => early.node?.connections.pushOutStranger() ?? null,
+      onRejected: (from) => early.node?.turnedAway(from),
+      evictOne: () => early.node?.connections.evictUnauthenticated() ?? null,
     },
     tls?.server,
     (channel) => early.gossip?.accept(channel) ?? null,
@@ -115,7 +115,7 @@ async function start(requested: CheckedNodeOptions, log: Log, tls: NodeTls | nul
     warnOfFileMounts([checked.users, checked.tls?.cert, checked.tls?.key, checked.tls?.ca], log);
     tls?.logCertificate();
     const { node, running } = run(checked, acceptor, opened.directory, log, tls);
-    opened.users?.feed(node.context.access);
+    opened.users?.attachTo(node.context.access);
     running.users = opened.users;
     early.node = node;
     early.gossip = startGossip(node, checked, acceptor.address, () => running.connecting({}, null));

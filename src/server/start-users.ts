@@ -35,7 +35,7 @@ export class WatchedUsers {
   }
 
   /** Loads the current users into `access`, and keeps it up to date when the file changes. */
-  feed(access: Access): void {
+  attachTo(access: Access): void {
     this.#access = access;
     access.replace(this.#file.current);
     this.#logRead(this.#file.current);

@@ -4,10 +4,10 @@
  * second. All randomness comes from one seed, so the same seed reproduces the same run.
  */
 import type { Client } from '../client/client.ts';
-import { firstConnection } from '../client/first-connection.ts';
+import { waitForFirstConnection } from '../client/first-connection.ts';
 import type { ConnectOptions } from '../client/input/options.ts';
 import { KeyvalError } from '../errors.ts';
-import { usualSettings } from '../node/settings.ts';
+import { defaultSettings } from '../node/settings.ts';
 import { FaultRunner } from './cluster/fault-runner.ts';
 import { type Fault, type FaultKind, faultKinds, planFaults } from './cluster/faults.ts';
 import { SimCluster } from './cluster/sim-cluster.ts';
@@ -237,7 +237,7 @@ class ClusterHandle implements SimulatedCluster {
 
   async client(options: ConnectOptions<string> = {}): Promise<Client> {
     const { client } = this.#cluster.addClient(options);
-    await firstConnection(client, options.connectTimeoutMs ?? 5000, options.signal);
+    await waitForFirstConnection(client, options.connectTimeoutMs ?? 5000, options.signal);
     return client;
   }
 
@@ -259,7 +259,7 @@ function settingsOf(options: SimulateOptions, world: World): ClusterSettings {
     if (!(Number.isInteger(value) && value >= 1))
       throw new KeyvalError('KV_USAGE', `${name} must be a positive integer, got ${value}`);
   }
-  const fixed = { memoryBytesMax: 0, cluster: 'keyval', secret: null, clusterMap: usualSettings };
+  const fixed = { memoryBytesMax: 0, cluster: 'keyval', secret: null, clusterMap: defaultSettings };
   return { ...chosen, nodes, partitions, replicas, ...fixed };
 }
 

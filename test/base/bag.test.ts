@@ -1,9 +1,9 @@
 /** A bag is a set, as far as anybody can see. */
 import test from 'ava';
 import fc from 'fast-check';
-import { Bag, type Placed } from '../../src/base/bag.ts';
+import { Bag, type BagItem } from '../../src/base/bag.ts';
 
-class Thing implements Placed {
+class Thing implements BagItem {
   readonly name: number;
   place = -1;
 

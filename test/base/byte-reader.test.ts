@@ -20,7 +20,7 @@ test('what the writer wrote the reader reads', (t) => {
         else writer[kind](value);
       }
       const reader = new ByteReader(writer.finish());
-      t.is(reader.left, writer.length);
+      t.is(reader.remaining, writer.length);
       for (const [kind, value] of fields) {
         if (kind === 'bytes') t.deepEqual(reader.bytes(value.length), value);
         else t.is(reader[kind](), value);
@@ -34,20 +34,20 @@ test('reading past the end gives nothing, is remembered, and stays so', (t) => {
   for (const read of ['u8', 'u16', 'u32', 'u48'] as const) {
     const reader = new ByteReader(new Uint8Array([9, 9, 9, 9, 9, 9]), 6);
     t.is(reader[read](), 0);
-    t.true(reader.isShort);
+    t.true(reader.isTruncated);
     t.false(reader.isComplete);
   }
   const reader = new ByteReader(Uint8Array.of(1, 2, 3), 0, 2);
   t.is(reader.bytes(3).length, 0);
   t.is(reader.u8(), 0);
-  t.true(reader.isShort);
+  t.true(reader.isTruncated);
 });
 
 test('what is left over is not complete', (t) => {
   const reader = new ByteReader(Uint8Array.of(1, 2));
   reader.u8();
   t.false(reader.isComplete);
-  t.is(reader.left, 1);
+  t.is(reader.remaining, 1);
 });
 
 test('bytes that were read do not follow those they came from', (t) => {

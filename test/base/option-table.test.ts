@@ -4,11 +4,11 @@ import {
   anything,
   bigint,
   bytes,
+  describeValue,
   flag,
   type Kind,
   number,
   OptionTable,
-  shown,
   signal,
   text,
   texts,
@@ -21,7 +21,7 @@ const table = new OptionTable<{ waitMs?: number; renew?: boolean; label?: string
 });
 
 function fault(options: unknown): string | null {
-  return table.fault(options as object);
+  return table.validate(options as object);
 }
 
 test('options that fit', (t) => {
@@ -75,17 +75,17 @@ for (const [name, kind, fitting, others] of [
   ['signal', signal, [AbortSignal.timeout(1000)], [5, null, {}, new AbortController(), new EventTarget()]],
 ] as readonly [string, Kind, unknown[], unknown[]][]) {
   test(`kind: ${name}`, (t) => {
-    for (const value of fitting) t.true(kind.fits(value), shown(value));
-    for (const value of others) t.false(kind.fits(value), shown(value));
+    for (const value of fitting) t.true(kind.accepts(value), describeValue(value));
+    for (const value of others) t.false(kind.accepts(value), describeValue(value));
   });
 }
 
 test('values as messages name them', (t) => {
-  t.is(shown('a'.repeat(64)), `'${'a'.repeat(64)}'`);
-  t.is(shown('a'.repeat(65)), `'${'a'.repeat(64)}…'`);
+  t.is(describeValue('a'.repeat(64)), `'${'a'.repeat(64)}'`);
+  t.is(describeValue('a'.repeat(65)), `'${'a'.repeat(64)}…'`);
   const values = ['a', 5n, 5, undefined, null, true, Symbol('s'), {}, Object.create(null), [1], new AbortController()];
   t.is(
-    values.map(shown).join(', '),
+    values.map(describeValue).join(', '),
     "'a', 5n, 5, undefined, null, true, Symbol(s), an object, an object, a list, an AbortController",
   );
 });

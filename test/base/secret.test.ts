@@ -1,6 +1,6 @@
 /** One secret, whichever editor has written its file and however a program has read it. */
 import test from 'ava';
-import { bareSecret, secretSpellings } from '../../src/base/secret.ts';
+import { normalizeSecret, secretVariants } from '../../src/base/secret.ts';
 
 const SECRET = 'correct horse battery';
 
@@ -24,12 +24,12 @@ function readings(secret: string): Reading[] {
 }
 
 function spells(own: Uint8Array, other: Uint8Array): boolean {
-  return [...secretSpellings(own)].some((one) => Buffer.from(one).equals(other));
+  return [...secretVariants(own)].some((one) => Buffer.from(one).equals(other));
 }
 
 for (const own of readings(SECRET)) {
   test(`${own.name}: every other reading of the file is let in`, (t) => {
-    t.is(Buffer.from(bareSecret(own.bytes)).toString(), SECRET);
+    t.is(Buffer.from(normalizeSecret(own.bytes)).toString(), SECRET);
     for (const other of readings(SECRET)) t.true(spells(own.bytes, other.bytes), other.name);
     t.false(spells(own.bytes, Buffer.from('correct horse')));
     t.false(spells(own.bytes, Buffer.alloc(0)));
@@ -37,7 +37,7 @@ for (const own of readings(SECRET)) {
 }
 
 test('the secret as it was given comes first', (t) => {
-  for (const { bytes } of readings(SECRET)) t.is(secretSpellings(bytes).next().value, bytes);
+  for (const { bytes } of readings(SECRET)) t.is(secretVariants(bytes).next().value, bytes);
 });
 
 test('characters beyond ASCII, blanks and lines within it belong to it', (t) => {
@@ -51,7 +51,7 @@ test('characters beyond ASCII, blanks and lines within it belong to it', (t) => 
 
 test('a secret of any bytes keeps them, with and without a line end behind', (t) => {
   const drawn = Buffer.from(Array.from({ length: 32 }, (_, at) => 255 - 7 * at));
-  t.deepEqual(Buffer.from(bareSecret(drawn)), drawn);
+  t.deepEqual(Buffer.from(normalizeSecret(drawn)), drawn);
   t.true(spells(drawn, Buffer.concat([drawn, Buffer.from('\n')])));
 });
 
@@ -65,6 +65,6 @@ test('a file is one secret whatever it holds, also read whole: with empty lines,
 
 test('no spelling is easier to guess than the secret', (t) => {
   for (const secret of [Buffer.from('пароль из слов'), Buffer.alloc(20, 0xe0)]) {
-    for (const one of secretSpellings(secret)) t.false(Buffer.from(one).toString('latin1').includes('\xef\xbf\xbd'));
+    for (const one of secretVariants(secret)) t.false(Buffer.from(one).toString('latin1').includes('\xef\xbf\xbd'));
   }
 });

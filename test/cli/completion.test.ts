@@ -11,7 +11,7 @@ import { nodeCommandOptions } from '../../src/cli/node/node-option-table.ts';
 import { program } from '../../src/cli/program.ts';
 import { sharedOptions } from '../../src/cli/shared/client-configuration.ts';
 import type { Command } from '../../src/cli/shared/command.ts';
-import { flag, valued } from '../../src/cli/shared/command-line.ts';
+import { flag, valueOption } from '../../src/cli/shared/command-line.ts';
 import { KeyvalError } from '../../src/index.ts';
 import { needs } from '../helpers/needs.ts';
 
@@ -23,7 +23,11 @@ const everything: Command = {
   operands: ['KEY', 'FILE', 'FORM'],
   choices: { FORM: ['round', 'square'] },
   summary: "it's [all]: \\ and $more",
-  options: { loud: flag('a flag'), colour: valued('one of two', 'red', ['red', 'green']), 'note-file': valued('x') },
+  options: {
+    loud: flag('a flag'),
+    colour: valueOption('one of two', 'red', ['red', 'green']),
+    'note-file': valueOption('x'),
+  },
   examples: [],
   run: () => Promise.resolve(0),
 };

@@ -2,7 +2,7 @@ import test from 'ava';
 import fc from 'fast-check';
 import { type ClusterMap, NO_MEMBER } from '../../src/cluster/cluster-map.ts';
 import { decodeCommand, encodeCommand } from '../../src/cluster/command-codec.ts';
-import { Commander, type Decision, type HeardMember } from '../../src/cluster/commander.ts';
+import { Commander, type Decision, type ObservedMember } from '../../src/cluster/commander.ts';
 import type { Command } from '../../src/cluster/commands.ts';
 import { applyCommand } from '../../src/cluster/reducer.ts';
 import type { OwnOptions } from '../../src/cluster/silence.ts';
@@ -32,7 +32,7 @@ const FLAPPING = [NOW_MS - 2_000, NOW_MS - 1_000, NOW_MS];
 /** A commander in slot 0 with its clock, and what it hears of the others. */
 class Post {
   readonly commander = new Commander();
-  readonly heard = new Map<number, HeardMember>();
+  readonly heard = new Map<number, ObservedMember>();
   nowMs = 5_000;
   own: OwnOptions = { protocolVersion: PROTOCOL_VERSION, min: null, onLoss: null };
 
@@ -44,7 +44,7 @@ class Post {
     }
   }
 
-  set(slot: number, change: Partial<HeardMember>): void {
+  set(slot: number, change: Partial<ObservedMember>): void {
     const before = this.heard.get(slot) ?? {
       heardMs: this.nowMs,
       incarnation: null,

@@ -3,12 +3,12 @@ import fc from 'fast-check';
 import type { ClusterMap } from '../../src/cluster/cluster-map.ts';
 import { copysetsOf } from '../../src/cluster/copysets.ts';
 import { placingOf } from '../../src/cluster/placing.ts';
-import { usualPartitions } from '../../src/node/settings.ts';
+import { defaultPartitionCount } from '../../src/node/settings.ts';
 import { after, down, founderOf, join, mapOf, placed, remove, restart, retarget, up } from './support/cluster-maps.ts';
 
 /** Members 1 to `count`, placed as nobody has asked otherwise. */
 function founded(count: number, options: Parameters<typeof mapOf>[1] = {}): ClusterMap {
-  return mapOf(count, { partitions: usualPartitions(count), ...options });
+  return mapOf(count, { partitions: defaultPartitionCount(count), ...options });
 }
 
 function targetsOf({ partitions }: ClusterMap): (readonly number[])[] {

@@ -4,7 +4,7 @@ import test from 'ava';
 import fc from 'fast-check';
 import { absenceOf } from '../../src/cluster/absence.ts';
 import type { ClusterMap } from '../../src/cluster/cluster-map.ts';
-import { electorateOf, isUpKeeper, learnersOf, memberIn } from '../../src/cluster/electorate.ts';
+import { electorateOf, isUpDataMember, learnersOf, memberIn } from '../../src/cluster/electorate.ts';
 import { Healing, REPLACE_AFTER_MS } from '../../src/cluster/healing.ts';
 import { applyCommand } from '../../src/cluster/reducer.ts';
 import { PROTOCOL_VERSION } from '../../src/protocol/limits.ts';
@@ -73,7 +73,7 @@ class Ward {
   /** Least live replicas in sync that a partition has. */
   get replicas(): number {
     const counts = this.clusterMap.partitions.map(
-      ({ isr }) => isr.filter((slot) => isUpKeeper(this.clusterMap, slot)).length,
+      ({ isr }) => isr.filter((slot) => isUpDataMember(this.clusterMap, slot)).length,
     );
     return Math.min(...counts);
   }
@@ -197,7 +197,7 @@ test('whatever fails and comes back, no move takes a replica away, and in the en
       const six = ward(6);
       for (const { slot, isDown, ms } of steps) {
         const downs = six.clusterMap.members.filter((member) => member?.health === 'down').length;
-        const isThere = isUpKeeper(six.clusterMap, slot);
+        const isThere = isUpDataMember(six.clusterMap, slot);
         if (isDown && isThere && downs < 1) six.do(down(slot, six.unixMs));
         if (!isDown && !isThere) six.do(up(slot, six.unixMs));
         const held = six.clusterMap.partitions.map((partition) => electorateOf(partition).length);

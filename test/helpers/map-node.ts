@@ -11,7 +11,7 @@ import { applyCommand } from '../../src/cluster/reducer.ts';
 import { listen } from '../../src/io/net/acceptor.ts';
 import { TlsServer } from '../../src/io/tls/tls-server.ts';
 import { answerClusterFrame, type ClusterHost } from '../../src/node/admin/cluster-requests.ts';
-import { NOBODY } from '../../src/node/connection/connection.ts';
+import { NO_OWNER } from '../../src/node/connection/connection.ts';
 import type { ControlStatus } from '../../src/node/control/host.ts';
 import { encodeTable } from '../../src/protocol/hello-codec.ts';
 import { FRAME_LENGTH_MAX, PROTOCOL_VERSION } from '../../src/protocol/limits.ts';
@@ -103,7 +103,7 @@ export class MapNode implements ClusterHost {
             id: 1,
             peer: -1,
             closed: false,
-            owner: NOBODY,
+            owner: NO_OWNER,
             units: 0,
             leased: false,
             turnedAway: false,

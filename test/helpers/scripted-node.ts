@@ -7,7 +7,7 @@ import { InlineWorkers } from '../../src/bulk/worker-pool.ts';
 import { KeyvalError } from '../../src/errors.ts';
 import { systemCrypto } from '../../src/io/process/random.ts';
 import { Node } from '../../src/node/node.ts';
-import { type NodeSettings, usualSettings } from '../../src/node/settings.ts';
+import { defaultSettings, type NodeSettings } from '../../src/node/settings.ts';
 import { FakeChannel } from './fake-channel.ts';
 import { ManualTurn } from './manual-turn.ts';
 
@@ -97,7 +97,7 @@ export class ScriptedNode {
       secret: null,
       memoryBytesMax: 0,
       connectionsMax: 100,
-      ...usualSettings,
+      ...defaultSettings,
       version: '0.0.0',
     };
     this.node = new Node(

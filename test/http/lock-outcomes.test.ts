@@ -4,7 +4,7 @@ import { CLOCK_DRIFT } from '../../src/base/clock-drift.ts';
 import { KeyvalError } from '../../src/errors.ts';
 import { statusOf } from '../../src/http/answers.ts';
 import type { Call } from '../../src/http/call.ts';
-import { takeLock } from '../../src/http/locks.ts';
+import { acquireLock } from '../../src/http/locks.ts';
 import { Parameters } from '../../src/http/parameters.ts';
 import { SUPERUSER } from '../../src/node/access/access.ts';
 import { LKDK, WAIT } from '../../src/protocol/opcode.ts';
@@ -35,7 +35,7 @@ async function inLine() {
       answer: (status: number, body: Buffer) => Object.assign(told, { status }, JSON.parse(`${body}`)),
     },
   };
-  takeLock(call as unknown as Call).catch((error) => Object.assign(told, { status: statusOf(error) }));
+  acquireLock(call as unknown as Call).catch((error) => Object.assign(told, { status: statusOf(error) }));
   const node = world.end(A);
   await world.rest();
   await node.done(node.only(), ATTACHMENT);

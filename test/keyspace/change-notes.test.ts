@@ -3,7 +3,7 @@ import test from 'ava';
 import fc from 'fast-check';
 import { Arena } from '../../src/base/arena.ts';
 import { RowReader } from '../../src/durable/stored-rows.ts';
-import { ChangeNotes } from '../../src/keyspace/change-notes.ts';
+import { ChangeTracker } from '../../src/keyspace/change-notes.ts';
 import { KeyTable } from '../../src/keyspace/key-table.ts';
 import { TableBatch } from '../../src/node/durable/table-batch.ts';
 
@@ -21,7 +21,7 @@ const nameOf = (key: number) => Buffer.from(`k\0${key}`.padEnd(key % 7 === 0 ? 3
 
 class Subject {
   readonly table = new KeyTable(new Arena());
-  readonly notes = new ChangeNotes(0, true);
+  readonly notes = new ChangeTracker(0, true);
   /** By key: length, operation and deadline. */
   readonly model = new Map<string, number[]>();
 
@@ -127,7 +127,7 @@ test('S11: which keys have changed is known after thousands of removals, also wi
   apply('remove', keys.slice(500, 2000));
   apply('put', [2000]);
   t.deepEqual(changedAfter(settled), keys.slice(500, 2001));
-  subject.notes.forgetNames(subject.notes.lastChange);
+  subject.notes.forgetRemovedNames(subject.notes.lastChange);
   t.like(subject.notes, { since: subject.notes.lastChange, notedBytes: 12 });
   t.deepEqual(changedAfter(settled), keys.slice(500, 2001));
   subject.notes.forget(settled + 1000);

@@ -1,23 +1,23 @@
 import test from 'ava';
 import fc from 'fast-check';
-import { Chains } from '../../src/lock/chains.ts';
+import { LinkedLists } from '../../src/lock/chains.ts';
 
 const NONE = -1;
 
-function itemsOf(chains: Chains, list: number): number[] {
+function itemsOf(chains: LinkedLists, list: number): number[] {
   const items: number[] = [];
   for (let item = chains.first(list); item !== NONE; item = chains.after(item)) items.push(item);
   return items;
 }
 
 test('a list nobody appended to is empty', (t) => {
-  const chains = new Chains();
+  const chains = new LinkedLists();
   t.is(chains.first(0), NONE);
   t.is(chains.first(1_000_000), NONE);
 });
 
 test('items are in a list in the order in which they came', (t) => {
-  const chains = new Chains();
+  const chains = new LinkedLists();
   for (const item of [3, 100, 0, 7]) chains.append(50, item);
   t.deepEqual(itemsOf(chains, 50), [3, 100, 0, 7]);
   chains.remove(50, 100);
@@ -30,7 +30,7 @@ test('items are in a list in the order in which they came', (t) => {
 });
 
 test('an item taken out may go into another list', (t) => {
-  const chains = new Chains();
+  const chains = new LinkedLists();
   for (const item of [1, 2, 3]) chains.append(0, item);
   chains.remove(0, 2);
   chains.append(1, 2);
@@ -38,7 +38,7 @@ test('an item taken out may go into another list', (t) => {
 });
 
 test('an item may go before another one', (t) => {
-  const chains = new Chains();
+  const chains = new LinkedLists();
   chains.insert(2, 1, NONE);
   chains.insert(2, 100, 1);
   chains.insert(2, 7, 1);
@@ -52,7 +52,7 @@ test('an item may go before another one', (t) => {
 test('lists hold what arrays would', (t) => {
   const move = fc.record({ item: fc.nat(40), list: fc.nat(20) });
   const run = fc.property(fc.array(move, { maxLength: 200 }), (moves) => {
-    const chains = new Chains();
+    const chains = new LinkedLists();
     const model = new Map<number, number[]>();
     const place = new Map<number, number>();
     for (const { item, list } of moves) {

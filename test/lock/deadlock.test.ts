@@ -13,11 +13,11 @@ const AFTER_MS = 500;
 const MODES = Object.values(LockMode).filter((mode) => mode !== LockMode.null);
 
 function deadlocksIn(locks: readonly ReportedLock[], afterMs: number): readonly Deadlock[] {
-  return finish(search.deadlocksIn(locks, afterMs)).deadlocks;
+  return finish(search.findDeadlocks(locks, afterMs)).deadlocks;
 }
 
 function agreed(first: readonly ReportedLock[], second: readonly ReportedLock[]): ReportedLock[] {
-  return finish(search.agreed(first, second));
+  return finish(search.intersectReports(first, second));
 }
 
 function sessionOf(flow: number): string {
@@ -137,7 +137,7 @@ function range<T>(count: number, make: (flow: number) => T, first = 1): T[] {
 
 /** The number of steps in which a search of `locks` finishes. */
 function stepsFor(locks: readonly ReportedLock[]): number {
-  return [...search.deadlocksIn(locks, AFTER_MS)].length;
+  return [...search.findDeadlocks(locks, AFTER_MS)].length;
 }
 
 const crowds: Readonly<Record<string, (count: number) => ReportedLock[]>> = {
@@ -196,13 +196,13 @@ test('hundreds of overlapping cycles are resolved by one search', (t) => {
       range(300, (flow) => wait(flow, 2000 - flow), 2),
     ),
   ];
-  const { deadlocks, isComplete } = finish(search.deadlocksIn(locks, AFTER_MS));
+  const { deadlocks, isComplete } = finish(search.findDeadlocks(locks, AFTER_MS));
   t.deepEqual([deadlocks.length, isComplete], [300, true]);
 });
 
 test('a search that reaches its limit of victims reports that it is incomplete', (t) => {
   const locks = range(search.VICTIMS_MAX + 1, (flow) => lock(flow, [grant(flow, 5)], [wait(flow, 900)]));
-  const { deadlocks, isComplete } = finish(search.deadlocksIn(locks, AFTER_MS));
+  const { deadlocks, isComplete } = finish(search.findDeadlocks(locks, AFTER_MS));
   t.deepEqual([deadlocks.length, isComplete], [search.VICTIMS_MAX, false]);
 });
 

@@ -289,7 +289,7 @@ test('L5, L7: a granted conversion that is given up brings back mode, token and 
   const held = locks.grantOf('a', 'anna');
   t.is(locks.table.requests.sequence(held), 1);
   t.is(locks.table.requests.sinceMs(held), 1001);
-  t.is(locks.table.formerOf(held), undefined);
+  t.is(locks.table.previousGrantOf(held), undefined);
 });
 
 test('L5, L7: after a conversion downward there is nothing to bring back', (t) => {
@@ -350,7 +350,7 @@ test('L9: whoever holds it in a mode that does not write is not looked at for a 
   };
   t.true(locks.isFence('a', operation));
   t.false(locks.isFence('a', 1));
-  t.is(table.holding(locks.slot('a'), 1, EPOCH, operation, 0), locks.last);
+  t.is(table.findHolder(locks.slot('a'), 1, EPOCH, operation, 0), locks.last);
   t.true(looks < 10, `${looks}`);
 });
 

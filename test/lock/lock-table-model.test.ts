@@ -47,7 +47,7 @@ function isHeld({ session, grant }: ModelRequest): boolean {
 
 /** Former conversions: what is weaker than what it is now is allowed always. */
 function mayRevert({ table }: CheckedLocks, { number, wanted }: ModelRequest): boolean {
-  return table.formerOf(number) !== undefined && wanted === null;
+  return table.previousGrantOf(number) !== undefined && wanted === null;
 }
 
 function candidates(locks: CheckedLocks, act: string): ModelRequest[] {

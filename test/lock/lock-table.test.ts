@@ -41,7 +41,7 @@ test('L2: epochs above 2³¹ are kept as they are', (t) => {
   t.is(table.requests.sequence(request), -5);
   t.is(table.requests.flow(request), 2 ** 32 - 1);
   const slot = table.find(key, 0, 1);
-  t.is(table.holding(slot, ANNA, 2 ** 32 - 1, 2 ** 31 - 1, 0), request);
+  t.is(table.findHolder(slot, ANNA, 2 ** 32 - 1, 2 ** 31 - 1, 0), request);
   t.true(table.isHeldUnder(slot, 2 ** 32 - 1, 2 ** 31 - 1));
   t.false(table.isHeldUnder(slot, 1, 2 ** 31 - 1));
 });
@@ -82,7 +82,7 @@ test('L5: a wait that is cancelled leaves nothing behind', (t) => {
   t.is(table.waiterOf(CARL, 3), NONE);
   t.is(table.firstWait(CARL), NONE);
   t.is(table.waiting, 2);
-  t.is(table.waitsOf(CARL), 0);
+  t.is(table.waitCount(CARL), 0);
   locks.release('a', 'anna');
   t.deepEqual(locks.holders('a'), ['bert write 6']);
 });
@@ -141,7 +141,7 @@ test('L6: a lock is let go of by session and token, and by the request too when 
   const second = locks.last;
   locks.release('a', 'bert'); // both are granted under token 4
   const holding = (who: number, token: number, sequence: number): number =>
-    locks.table.holding(locks.slot('a'), who, 9, token, sequence);
+    locks.table.findHolder(locks.slot('a'), who, 9, token, sequence);
   t.is(holding(ANNA, 4, 2), first);
   t.is(holding(ANNA, 4, 3), second);
   t.is(holding(ANNA, 4, 0), NONE);
@@ -202,5 +202,5 @@ test('L12: who has brought it about that it must be looked for is charged', (t) 
     const request = table.requests.take(0, held % 4095, LockMode.null, 0);
     table.acquire(key, 0, 1, request, 9, held + 1, 0, false);
   }
-  t.is(table.looksFor(0), 4096, 'two are held under one sequence');
+  t.is(table.scanCost(0), 4096, 'two are held under one sequence');
 });

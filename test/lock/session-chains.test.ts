@@ -1,7 +1,7 @@
 /** Requests of sessions, in order and by sequence; against plain arrays. */
 import test from 'ava';
 import fc from 'fast-check';
-import { INDEXED_MIN, SessionChains } from '../../src/lock/session-chains.ts';
+import { INDEXED_MIN, SessionLists } from '../../src/lock/session-chains.ts';
 
 const NONE = -1;
 const MANY = 20_000;
@@ -10,7 +10,7 @@ const MANY = 20_000;
 class Counted {
   readonly sequences: number[] = [];
   looks = 0;
-  readonly chains: SessionChains = new SessionChains((request) => {
+  readonly chains: SessionLists = new SessionLists((request) => {
     this.looks += 1;
     return this.sequences[request] as number;
   });
@@ -21,9 +21,9 @@ class Counted {
   }
 
   renumber(attachment: number, request: number, sequence: number): void {
-    this.chains.leaves(attachment, request);
+    this.chains.removeFromIndex(attachment, request);
     this.sequences[request] = sequence;
-    this.chains.enters(attachment, request);
+    this.chains.addToIndex(attachment, request);
   }
 }
 

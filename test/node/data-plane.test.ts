@@ -1,7 +1,7 @@
 /** Partitions over real links in memory: roles by the cluster map, leases, catching up (R12, R19, R21). */
 import test from 'ava';
 import { hexOf } from '../../src/base/bytes.ts';
-import { outlasting } from '../../src/base/clock-drift.ts';
+import { grantorWaitMs } from '../../src/base/clock-drift.ts';
 import { withLongestLeases } from '../../src/cluster/lease-bounds.ts';
 import { withMember } from '../helpers/cluster-maps.ts';
 import { PARTITION } from './support/partition.ts';
@@ -187,7 +187,7 @@ test('R9: a partition that begins anew is empty, and grants no lock for a while'
   session.read();
   session.attach();
   t.regex(session.lock('l', 1000).join(), /KV_NO_QUORUM/);
-  planes.nowMs += outlasting(60_000);
+  planes.nowMs += grantorWaitMs(60_000);
   planes.beat(10);
   session.attach();
   session.lock('l', 1000);

@@ -1,14 +1,14 @@
 /** Where a node listens, and what it calls itself, when it only looks for others. */
 import test from 'ava';
 import { type JoinSource, parseJoinSource } from '../../src/base/join-source.ts';
-import { type PlaceOptions, placeOf } from '../../src/node/own-address.ts';
+import { type PlaceOptions, resolveAddresses } from '../../src/node/own-address.ts';
 
 const LOCAL = ['127.0.0.1', '::1'];
 const CONTAINER = [...LOCAL, '172.18.0.5', 'fe80::42:acff:fe12:5'];
 
 function place(options: Partial<PlaceOptions>, machine: readonly string[], join = 'dns:kv'): string {
   const joins = [parseJoinSource(join) as JoinSource];
-  const { listen, address } = placeOf({ members: [], joins, port: 6234, ...options }, machine);
+  const { listen, address } = resolveAddresses({ members: [], joins, port: 6234, ...options }, machine);
   return `${listen.host} ${listen.port} as ${address}`;
 }
 
@@ -42,7 +42,7 @@ test('of several addresses somebody has to choose', (t) => {
 
 test('a wildcard is replaced by the specific address that the node listens on, or by loopback', (t) => {
   const advertised = (options: Partial<PlaceOptions>, machine = CONTAINER): string =>
-    placeOf({ members: [], joins: [], port: 6234, ...options }, machine).address;
+    resolveAddresses({ members: [], joins: [], port: 6234, ...options }, machine).address;
   t.is(advertised({ listen: '0.0.0.0' }), '127.0.0.1:6234');
   t.is(advertised({ listen: '[::]:7000' }), '[::1]:7000');
   t.is(advertised({ listen: '0:0:0:0:0:0:0:0' }), '[::1]:6234');
@@ -56,7 +56,7 @@ test('a wildcard is replaced by the specific address that the node listens on, o
 test('wildcards in --peers are replaced too, so that all nodes still have the same list', (t) => {
   const members = ['0.0.0.0:7001', '0.0.0.0:7002', '127.0.0.1:7000'];
   for (const own of members) {
-    const found = placeOf({ members, joins: [], port: 6234, listen: own, advertise: own }, CONTAINER);
+    const found = resolveAddresses({ members, joins: [], port: 6234, listen: own, advertise: own }, CONTAINER);
     t.deepEqual(found.members, ['127.0.0.1:7000', '127.0.0.1:7001', '127.0.0.1:7002']);
   }
 });
@@ -64,9 +64,9 @@ test('wildcards in --peers are replaced too, so that all nodes still have the sa
 test('a node outside --peers needs --join, and takes no part in the bootstrap', (t) => {
   const options = { members: ['kv-0:6234', 'kv-1:6234'], port: 6234, listen: '0.0.0.0' };
   const joins = [parseJoinSource('dns:kv') as JoinSource];
-  t.deepEqual(placeOf({ ...options, joins, advertise: 'kv-1' }, CONTAINER).members, options.members);
-  t.deepEqual(placeOf({ ...options, joins, advertise: 'kv-2' }, CONTAINER).members, []);
-  t.throws(() => placeOf({ ...options, joins: [], advertise: 'kv-2' }, CONTAINER), {
+  t.deepEqual(resolveAddresses({ ...options, joins, advertise: 'kv-1' }, CONTAINER).members, options.members);
+  t.deepEqual(resolveAddresses({ ...options, joins, advertise: 'kv-2' }, CONTAINER).members, []);
+  t.throws(() => resolveAddresses({ ...options, joins: [], advertise: 'kv-2' }, CONTAINER), {
     message: /^--advertise kv-2:6234 is not among --peers .*add --join/,
   });
 });

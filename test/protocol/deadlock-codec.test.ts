@@ -2,8 +2,8 @@ import test from 'ava';
 import fc from 'fast-check';
 import { codes, type DeadlockStep } from '../../src/errors.ts';
 import type { ReportedLock } from '../../src/lock/messages.ts';
-import { decodeCondemned, decodeReport, encodeCondemned, encodeReport } from '../../src/protocol/deadlock-codec.ts';
-import { decodeCycle, describeCycle, encodeCycle, failText, shown } from '../../src/protocol/deadlock-cycle.ts';
+import { decodeReport, decodeVictim, encodeReport, encodeVictim } from '../../src/protocol/deadlock-codec.ts';
+import { decodeCycle, describeCycle, encodeCycle, failText, toDisplayText } from '../../src/protocol/deadlock-cycle.ts';
 import { decodeFail } from '../../src/protocol/login.ts';
 import { DLKA, DLKV } from '../../src/protocol/opcode.ts';
 import { decodeOne } from '../helpers/decode.ts';
@@ -58,7 +58,7 @@ function condemnedBody(): Uint8Array {
   return decodeOne(
     encoded((writer) => {
       writer.begin(DLKV, 1);
-      encodeCondemned(writer, { partition: 7, epoch: 1, operation: 2, sequence: -3, cycle: [step] });
+      encodeVictim(writer, { partition: 7, epoch: 1, operation: 2, sequence: -3, cycle: [step] });
       writer.end();
     }),
   ).body;
@@ -105,7 +105,7 @@ test('any bytes are a report or none, and nothing is thrown', (t) => {
         const hostile = body.slice();
         for (const [at, value] of changes) hostile[at % hostile.length] = value;
         decodeReport(hostile, 0, hostile.length);
-        decodeCondemned(hostile, 0, hostile.length);
+        decodeVictim(hostile, 0, hostile.length);
         return true;
       },
     ),
@@ -116,15 +116,15 @@ test('any bytes are a report or none, and nothing is thrown', (t) => {
 
 test('what is to end comes back as it was; without a circle it is none', (t) => {
   const body = condemnedBody();
-  t.deepEqual(decodeCondemned(body, 0, body.length), {
+  t.deepEqual(decodeVictim(body, 0, body.length), {
     partition: 7,
     epoch: 1,
     operation: 2,
     sequence: -3,
     cycle: [step],
   });
-  t.is(decodeCondemned(body, 0, 14), null);
-  t.is(decodeCondemned(body, 0, 9), null);
+  t.is(decodeVictim(body, 0, 14), null);
+  t.is(decodeVictim(body, 0, 9), null);
 });
 
 test('FAIL carries the circle in words and as data', (t) => {
@@ -155,8 +155,8 @@ test('FAIL with a circle that cannot be read is the words alone', (t) => {
 test('a long circle is cut, and so are long keys; nothing breaks a line', (t) => {
   const long = Array.from({ length: 40 }, () => step);
   t.is(decodeCycle(encodeCycle(long))?.length, 16);
-  t.is(shown('a'.repeat(101)), `${'a'.repeat(99)}…`);
-  t.is(shown('a\n\u001b[2Jb'), 'a\ufffd\ufffd[2Jb');
+  t.is(toDisplayText('a'.repeat(101)), `${'a'.repeat(99)}…`);
+  t.is(toDisplayText('a\n\u001b[2Jb'), 'a\ufffd\ufffd[2Jb');
   const { isWellFormed } = String.prototype as unknown as { isWellFormed(this: string): boolean };
-  t.true(isWellFormed.call(shown(`${'a'.repeat(98)}😀😀`)));
+  t.true(isWellFormed.call(toDisplayText(`${'a'.repeat(98)}😀😀`)));
 });

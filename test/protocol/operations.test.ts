@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import test from 'ava';
 import type { Client, Lock } from '../../src/index.ts';
 import type { Right } from '../../src/node/access/user.ts';
-import { usualSettings } from '../../src/node/settings.ts';
+import { defaultSettings } from '../../src/node/settings.ts';
 import { operationOfEntry, operations, WriteKind } from '../../src/protocol/operations.ts';
 import { EntryKind } from '../../src/replication/entry-kind.ts';
 import * as b from '../helpers/bodies.ts';
@@ -95,8 +95,11 @@ for (const { opcode, variant = '', parts, rights, version, waitsForStore, send }
   });
 
   test(`${name} needs cluster version ${version}`, (t) => {
-    for (let protocolVersion = 1; protocolVersion <= usualSettings.own.protocolVersion; protocolVersion += 1) {
-      const connection = new ScriptedNode({ partitions: 1, own: { ...usualSettings.own, protocolVersion } }).connect();
+    for (let protocolVersion = 1; protocolVersion <= defaultSettings.own.protocolVersion; protocolVersion += 1) {
+      const connection = new ScriptedNode({
+        partitions: 1,
+        own: { ...defaultSettings.own, protocolVersion },
+      }).connect();
       connection.send(b.frame('HELO', 0, b.hello()));
       const attach = b.attach({ partition: 0, session: Buffer.alloc(16, 7) });
       const attachment = Buffer.from(decodeOne(connection.send(b.frame('ATCH', 1, attach))).body).readBigUInt64BE(1);

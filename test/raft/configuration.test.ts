@@ -1,8 +1,8 @@
 import test from 'ava';
 import fc from 'fast-check';
 import {
+  applyChange,
   ConfigurationHistory,
-  changed,
   decodeConfiguration,
   encodeConfiguration,
   MEMBERS_MAX,
@@ -35,7 +35,7 @@ test('changes, one node at a time', (t) => {
     ['remove', 3, [1, 2], []],
     ['remove', 1, [2], [3]],
   ] as const) {
-    t.deepEqual(changed(before, { kind, id }), { voters: [...voters], learners: [...learners] });
+    t.deepEqual(applyChange(before, { kind, id }), { voters: [...voters], learners: [...learners] });
   }
 });
 
@@ -49,10 +49,10 @@ test('changes that would change nothing, skip learning, or leave no voter are no
     ['remove', 1],
     ['remove', 9],
   ] as const) {
-    t.is(changed(before, { kind, id }), null);
+    t.is(applyChange(before, { kind, id }), null);
   }
   const voters = Array.from({ length: MEMBERS_MAX }, (_, place) => place + 1);
-  t.is(changed({ voters, learners: [] }, { kind: 'add-learner', id: 300 }), null);
+  t.is(applyChange({ voters, learners: [] }, { kind: 'add-learner', id: 300 }), null);
   t.deepEqual(decodeConfiguration(encodeConfiguration({ voters, learners: [] })), { voters, learners: [] });
 });
 

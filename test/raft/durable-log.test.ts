@@ -15,7 +15,7 @@ const start: Snapshot = { index: 0, term: 0, configuration: members, data: new U
 
 function founded(): SimDisk {
   const disk = new SimDisk('/data');
-  DurableLog.found(disk, identity, start, () => {});
+  DurableLog.create(disk, identity, start, () => {});
   return disk;
 }
 
@@ -239,7 +239,7 @@ test('bootstrap counts only once it is whole: a crash on the way leaves a direct
     const disk = new SimDisk('/data');
     disk.files.set('identity', encodeIdentity({ ...identity, cluster: '' }));
     disk.onWrite = () => {};
-    DurableLog.found(disk, identity, start, () => t.fail());
+    DurableLog.create(disk, identity, start, () => t.fail());
     disk.crash(random);
     const found = readIdentity(disk) as Identity;
     seen.add(found.cluster);

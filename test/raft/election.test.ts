@@ -29,10 +29,10 @@ test('time-outs: 600 ms, 100 more per older voter, up to 50 at random', (t) => {
 
 test('the clock counts from the last sign of life, and anew after a pause', (t) => {
   const clock = new ElectionClock(defaultRaftSettings, noDice, 0);
-  clock.draw(1);
+  clock.randomizeTimeout(1);
   t.is(clock.dueMs, 700);
   t.false(clock.observe(100));
-  clock.heard();
+  clock.onLeaderContact();
   t.is(clock.dueMs, 800);
   t.true(clock.isSticky);
   t.false(clock.observe(300)); // late, but no pause

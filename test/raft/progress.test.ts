@@ -12,9 +12,9 @@ test('probe: one append at a time, until its answer or a heartbeat sent after it
   progress.sent([entry(5, 1)]);
   t.true(progress.isPaused);
   t.is(progress.next, 5);
-  progress.answeredRound(3);
+  progress.onHeartbeatReply(3);
   t.true(progress.isPaused);
-  progress.answeredRound(4);
+  progress.onHeartbeatReply(4);
   t.false(progress.isPaused);
 });
 
@@ -32,7 +32,7 @@ test('replicate: as many as may be in flight', (t) => {
   // Answers may be lost: each heartbeat answered lets one more pass.
   progress.sent([entry(8, 1)]);
   t.true(progress.isPaused);
-  progress.answeredRound(1);
+  progress.onHeartbeatReply(1);
   t.false(progress.isPaused);
 });
 

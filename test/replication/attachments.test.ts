@@ -71,8 +71,10 @@ test('R22: the same operation of two epochs attaches two sessions', (t) => {
 test('L6: whose session it is, its first digits tell', (t) => {
   const attachments = new Attachments();
   const slot = add(attachments, 'a\x9f', 9, 2);
-  for (const digits of ['', '61', '61c29f00', `61c29f${'0'.repeat(26)}`]) t.true(attachments.beginsWith(slot, digits));
-  for (const digits of ['-', '6', '71', '61C29F', '61c29f01']) t.false(attachments.beginsWith(slot, digits), digits);
+  for (const digits of ['', '61', '61c29f00', `61c29f${'0'.repeat(26)}`])
+    t.true(attachments.hasSessionPrefix(slot, digits));
+  for (const digits of ['-', '6', '71', '61C29F', '61c29f01'])
+    t.false(attachments.hasSessionPrefix(slot, digits), digits);
 });
 
 test('R22: records far ahead of the lowest unanswered sequence are counted as memory as long as they are kept', (t) => {

@@ -54,7 +54,7 @@ class World {
     const status = receiver.accept(EPOCH, epoch, operation, log.data, offset, end, 0);
     if (status === AcceptStatus.mismatch) {
       const { lacking } = receiver;
-      this.primary.mismatched(this.#follower(backup), lacking.epoch, lacking.operation);
+      this.primary.onMismatch(this.#follower(backup), lacking.epoch, lacking.operation);
     }
     receiver.committed(EPOCH, this.primary.commitOperation);
   }
@@ -66,7 +66,7 @@ class World {
 
   /** An acknowledgement that comes again, late. */
   repeat(backup: number): void {
-    this.primary.acknowledged(this.#follower(backup), EPOCH, this.#acknowledged[backup] as number);
+    this.primary.onAcknowledged(this.#follower(backup), EPOCH, this.#acknowledged[backup] as number);
   }
 
   resend(backup: number): void {

@@ -143,15 +143,15 @@ test('R15: what is committed is never cut off', (t) => {
   const backup = backupAt(4);
   backup.committed(5, 3);
   const { raw } = barrier(6, 5, 2);
-  t.true(backup.cutsCommitted(backup.placeOf(6, 1, raw, 0)));
+  t.true(backup.wouldTruncateCommitted(backup.appendPositionOf(6, 1, raw, 0)));
   t.throws(() => accept(backup, barrier(6, 5, 2)), { name: 'AssertionError', message: /R15/ });
 });
 
 test('R15: an entry of a former epoch that goes on otherwise below the commit point would cut it off, too', (t) => {
   const backup = new Backup(fill(fill(new Replica(), 3, 2), 5, 2));
   backup.committed(5, 1);
-  t.true(backup.cutsCommitted(backup.placeOf(3, 3, plainEntry(3), 0)));
-  t.false(backup.cutsCommitted(backup.placeOf(3, 2, plainEntry(2), 0)));
+  t.true(backup.wouldTruncateCommitted(backup.appendPositionOf(3, 3, plainEntry(3), 0)));
+  t.false(backup.wouldTruncateCommitted(backup.appendPositionOf(3, 2, plainEntry(2), 0)));
 });
 
 test('R15: nothing else would cut anything committed off', (t) => {
@@ -159,14 +159,14 @@ test('R15: nothing else would cut anything committed off', (t) => {
   backup.committed(5, 3);
   const harmless: Sent[] = [barrier(6, 5, 3), barrier(6, 5, 9), barrier(5, 0, 0), plain(5, 5), plain(6, 2)];
   for (const { epoch, operation, raw } of harmless)
-    t.false(backup.cutsCommitted(backup.placeOf(epoch, operation, raw, 0)));
+    t.false(backup.wouldTruncateCommitted(backup.appendPositionOf(epoch, operation, raw, 0)));
 });
 
 test('R15: a barrier that was committed so long ago that it is forgotten cuts nothing off', (t) => {
   const backup = new Backup(fill(fill(fill(new Replica(), 3, 2), 5, 2), 6, 3));
   backup.committed(6, 2);
   backup.replica.dropBefore(backup.replica.commit);
-  t.false(backup.cutsCommitted(backup.placeOf(3, 1, barrierAfter(0, 0), 0)));
+  t.false(backup.wouldTruncateCommitted(backup.appendPositionOf(3, 1, barrierAfter(0, 0), 0)));
   t.is(accept(backup, barrier(3, 0, 0)), held);
 });
 
@@ -270,7 +270,7 @@ test('R23: it knows when the last entry came, and what time that one had', (t) =
 /** Holds epoch 5 up to operation 3, and has read a clock that is far ahead of the time of its entries (1000). */
 function backupWithFastReading(): Backup {
   const backup = backupAt(3);
-  backup.replica.sawTime(60_000, 100);
+  backup.replica.observeTime(60_000, 100);
   return backup;
 }
 
@@ -283,7 +283,7 @@ test('R23: a barrier replaces a clock reading that the new primary never receive
 test('R23: an entry that replaces truncated entries replaces their time too', (t) => {
   const backup = backupAt(3);
   accept(backup, barrier(6, 5, 3));
-  backup.replica.sawTime(60_000, 100);
+  backup.replica.observeTime(60_000, 100);
   accept(backup, { ...plain(5, 4), configuration: 7, nowMs: 400 });
   t.is(backup.truncated, 1);
   t.is(backup.replica.logTimeAt(450), 1050);

@@ -9,7 +9,7 @@ const SLOT = 3;
 /** Of one session, which is not the first. */
 function newOutcomes(lowestUnanswered = 0): Outcomes {
   const outcomes = new Outcomes();
-  outcomes.makeSlots(SLOT + 1);
+  outcomes.resizeSlots(SLOT + 1);
   outcomes.begin(SLOT, lowestUnanswered | 0);
   return outcomes;
 }
@@ -49,7 +49,7 @@ test('R22: an epoch above 2³¹ is kept as it is', (t) => {
 
 test('R22: a request is pending from its entry on until its outcome is known', (t) => {
   const outcomes = newOutcomes();
-  outcomes.pend(SLOT, 5, 1234);
+  outcomes.markPending(SLOT, 5, 1234);
   t.is(outcomes.status(SLOT, 5), pending);
   t.is(outcomes.pendingPosition(SLOT, 5), 1234);
   record(outcomes, 5, 0, granted);
@@ -107,8 +107,8 @@ test('R22: the window holds RECORDS_MAX requests', (t) => {
 
 test('R22: what lies outside the window is not remembered, whatever a client claims', (t) => {
   const outcomes = newOutcomes(100);
-  outcomes.pend(SLOT, 99, 1);
-  outcomes.pend(SLOT, 100 + RECORDS_MAX, 1);
+  outcomes.markPending(SLOT, 99, 1);
+  outcomes.markPending(SLOT, 100 + RECORDS_MAX, 1);
   record(outcomes, 100 + RECORDS_MAX, 100);
   for (let ahead = 0; ahead < RECORDS_MAX; ahead += 1) t.is(outcomes.status(SLOT, 100 + ahead), none);
   // Marks that jump nearly round the circle bring an old sequence back ahead of them.

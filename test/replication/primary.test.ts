@@ -29,7 +29,7 @@ function opened(others: number, replica: Replica = new Replica(), operationsMax?
 /** Epoch 5 open, and its barrier acknowledged by all. */
 function serving(others: number, operationsMax?: number): Subject {
   const subject = opened(others, new Replica(), operationsMax);
-  for (const follower of subject.followers) subject.primary.acknowledged(follower, 5, 1);
+  for (const follower of subject.followers) subject.primary.onAcknowledged(follower, 5, 1);
   return subject;
 }
 
@@ -49,11 +49,11 @@ test('R5: committed is what every member of the in-sync set has acknowledged', (
   const { primary, one, two } = trio();
   append(primary);
   append(primary);
-  t.false(primary.acknowledged(one, 5, 3));
+  t.false(primary.onAcknowledged(one, 5, 3));
   t.is(primary.commitOperation, 1);
-  t.true(primary.acknowledged(two, 5, 2));
+  t.true(primary.onAcknowledged(two, 5, 2));
   t.is(primary.commitOperation, 2);
-  t.true(primary.acknowledged(two, 5, 3));
+  t.true(primary.onAcknowledged(two, 5, 3));
   t.is(primary.commitOperation, 3);
 });
 
@@ -69,9 +69,9 @@ test('R5: who follows without being in sync is not waited for, and does not comm
   const { primary, one, two } = trio();
   two.inSync = false;
   append(primary);
-  t.false(primary.acknowledged(two, 5, 2));
+  t.false(primary.onAcknowledged(two, 5, 2));
   t.is(primary.commitOperation, 1);
-  t.true(primary.acknowledged(one, 5, 2));
+  t.true(primary.onAcknowledged(one, 5, 2));
   t.is(primary.commitOperation, 2);
 });
 
@@ -80,14 +80,14 @@ test('R5, R19: who is proposed to join counts like a member, whatever became of 
   two.inSync = false;
   two.proposed = true;
   append(primary);
-  t.false(primary.acknowledged(one, 5, 2));
-  t.true(primary.acknowledged(two, 5, 2));
+  t.false(primary.onAcknowledged(one, 5, 2));
+  t.true(primary.onAcknowledged(two, 5, 2));
 });
 
 test('R5, R18: a member taken out by the cluster map is not waited for any more', (t) => {
   const { primary, one, two } = trio();
   append(primary);
-  primary.acknowledged(one, 5, 2);
+  primary.onAcknowledged(one, 5, 2);
   two.inSync = false;
   t.true(primary.advance());
   t.is(primary.commitOperation, 2);
@@ -97,7 +97,7 @@ test('R5, R7: below min nothing commits, whoever acknowledges it', (t) => {
   const { primary, one } = pair();
   append(primary);
   primary.frozen = true;
-  t.false(primary.acknowledged(one, 5, 2));
+  t.false(primary.onAcknowledged(one, 5, 2));
   t.false(primary.advance());
   t.is(primary.commitOperation, 1);
   primary.frozen = false;
@@ -108,7 +108,7 @@ test('R5, R7: below min nothing commits, whoever acknowledges it', (t) => {
 test('R5: the commit point never goes back, whoever joins', (t) => {
   const { primary, one } = pair();
   append(primary);
-  primary.acknowledged(one, 5, 2);
+  primary.onAcknowledged(one, 5, 2);
   primary.follow(2).inSync = true;
   t.false(primary.advance());
   t.is(primary.commit, 2);
@@ -118,18 +118,18 @@ test('R5: an acknowledgement that comes again, or late, changes nothing', (t) =>
   const { primary, one } = pair();
   append(primary);
   append(primary);
-  t.true(primary.acknowledged(one, 5, 3));
-  t.false(primary.acknowledged(one, 5, 3));
-  t.false(primary.acknowledged(one, 5, 2));
+  t.true(primary.onAcknowledged(one, 5, 3));
+  t.false(primary.onAcknowledged(one, 5, 3));
+  t.false(primary.onAcknowledged(one, 5, 2));
   t.is(primary.commitOperation, 3);
 });
 
 test('R2: acknowledgements of another epoch do not count', (t) => {
   const { primary, followers } = opened(1);
   const [one] = followers as [Follower];
-  t.false(primary.acknowledged(one, 4, 1));
-  t.false(primary.acknowledged(one, 6, 1));
-  t.false(primary.acknowledged(one, 5, 0));
+  t.false(primary.onAcknowledged(one, 4, 1));
+  t.false(primary.onAcknowledged(one, 6, 1));
+  t.false(primary.onAcknowledged(one, 5, 0));
   t.is(one.state, FollowerState.unknown);
   t.is(primary.commit, 0);
 });
@@ -147,7 +147,7 @@ test('R6: nobody can acknowledge what was never appended', (t) => {
   t.true(primary.hasAppended(5, 1));
   t.false(primary.hasAppended(5, 2));
   t.true(primary.hasAppended(4, 99));
-  t.throws(() => primary.acknowledged(one, 5, 2), { name: 'AssertionError' });
+  t.throws(() => primary.onAcknowledged(one, 5, 2), { name: 'AssertionError' });
 });
 
 test('R11: nothing is served or appended before the barrier is committed', (t) => {
@@ -155,10 +155,10 @@ test('R11: nothing is served or appended before the barrier is committed', (t) =
   const [one, two] = followers as [Follower, Follower];
   t.false(primary.serving);
   t.throws(() => append(primary), { name: 'AssertionError' });
-  primary.acknowledged(one, 5, 1);
+  primary.onAcknowledged(one, 5, 1);
   t.false(primary.serving);
   t.throws(() => append(primary), { name: 'AssertionError' });
-  primary.acknowledged(two, 5, 1);
+  primary.onAcknowledged(two, 5, 1);
   t.true(primary.serving);
   t.is(append(primary), 1);
 });
@@ -168,9 +168,9 @@ test('R11, R5: entries of former epochs commit with the barrier, never before it
   const { primary, followers } = opened(1, replica);
   const [one] = followers as [Follower];
   t.is(primary.barrier, 4);
-  t.false(primary.acknowledged(one, 3, 4));
+  t.false(primary.onAcknowledged(one, 3, 4));
   t.is(primary.commit, 0);
-  t.true(primary.acknowledged(one, 5, 1));
+  t.true(primary.onAcknowledged(one, 5, 1));
   t.is(primary.commit, 5);
 });
 
@@ -201,13 +201,13 @@ test('R15: a follower that lacks something is sent it again, and counts as holdi
   const { primary, one } = pair();
   for (let count = 0; count < 5; count += 1) append(primary);
   one.sent = primary.replica.log.next;
-  primary.mismatched(one, 5, 3);
+  primary.onMismatch(one, 5, 3);
   t.is(one.sent, 3);
-  primary.acknowledged(one, 5, 5);
+  primary.onAcknowledged(one, 5, 5);
   const { commit } = primary;
-  primary.mismatched(one, 5, 2);
+  primary.onMismatch(one, 5, 2);
   t.deepEqual([one.sent, one.match, primary.commit], [2, 2, commit]);
-  t.true(primary.acknowledged(one, 5, 6));
+  t.true(primary.onAcknowledged(one, 5, 6));
 });
 
 test('R15: it is walked back to the last entry that both may have', (t) => {
@@ -224,7 +224,7 @@ test('R15: it is walked back to the last entry that both may have', (t) => {
     [1, 7, 0],
     [0, 0, 0],
   ] as const) {
-    primary.mismatched(one, epoch, operation);
+    primary.onMismatch(one, epoch, operation);
     t.is(one.sent, sent, `${epoch}.${operation}`);
   }
   t.is(one.state, FollowerState.unknown);
@@ -236,13 +236,13 @@ test('R21: who lacks more than the log has gets a snapshot, and nothing else unt
   replica.dropBefore(4);
   const { primary, followers } = opened(1, replica);
   const [one] = followers as [Follower];
-  primary.mismatched(one, 3, 3);
+  primary.onMismatch(one, 3, 3);
   t.is(one.state, FollowerState.needsSnapshot);
   t.is(one.sent, primary.replica.log.next);
   t.is(one.neededFrom, Number.POSITIVE_INFINITY);
   one.snapshotAt = 5;
   t.is(one.neededFrom, 5);
-  primary.mismatched(one, 3, 5);
+  primary.onMismatch(one, 3, 5);
   t.is(one.state, FollowerState.unknown);
   t.is(one.sent, 5);
 });
@@ -254,7 +254,7 @@ test('a renewed link is sent again what was not acknowledged', (t) => {
   one.sent = primary.replica.log.next;
   two.sent = primary.replica.log.next;
   t.true(primary.sentAll);
-  primary.acknowledged(one, 5, 2);
+  primary.onAcknowledged(one, 5, 2);
   primary.resend(one);
   t.deepEqual([one.sent, two.sent], [2, 3]);
   t.false(primary.sentAll);
@@ -266,29 +266,29 @@ test('an acknowledgement of more than was sent again moves on past it', (t) => {
   append(primary);
   primary.resend(one);
   t.is(one.sent, 1);
-  primary.acknowledged(one, 5, 3);
+  primary.onAcknowledged(one, 5, 3);
   t.is(one.sent, 3);
 });
 
 test('R4: of one that has lost what it held nothing counts any more', (t) => {
   const { primary, one } = pair();
   append(primary);
-  primary.acknowledged(one, 5, 2);
+  primary.onAcknowledged(one, 5, 2);
   append(primary);
-  primary.forgot(one);
+  primary.resetFollower(one);
   t.deepEqual([one.state, one.match, one.sent], [FollowerState.unknown, 0, 0]);
   t.false(primary.advance());
   t.is(primary.commitOperation, 2);
-  t.true(primary.acknowledged(one, 5, 3));
+  t.true(primary.onAcknowledged(one, 5, 3));
 });
 
 test('a follower is kept the log that it may need', (t) => {
   const { primary, one, two } = trio();
   append(primary);
   t.deepEqual([one.neededFrom, two.neededFrom], [1, 1]);
-  primary.acknowledged(one, 5, 2);
+  primary.onAcknowledged(one, 5, 2);
   t.is(one.neededFrom, 2);
-  primary.forgot(two);
+  primary.resetFollower(two);
   t.is(two.neededFrom, two.sent);
 });
 
@@ -307,7 +307,7 @@ test('the last operation number of an epoch is the last entry, and before it a n
   const tiring: boolean[] = [];
   while (!primary.exhausted) {
     append(primary);
-    tiring.push(primary.isTiring);
+    tiring.push(primary.needsNewEpoch);
   }
   t.deepEqual(tiring, [false, true, true, true, true]);
   t.deepEqual(primary.replica.last, { epoch: 5, operation: 6 });

@@ -80,7 +80,7 @@ class Model {
     if (kept === 0) return;
     const position = this.first + (at % kept);
     const owner = { tag };
-    this.log.own(position, owner, tag);
+    this.log.setOwner(position, owner, tag);
     this.entries[position] = { ...(this.entries[position] as Entry), owner, tag };
   }
 
@@ -179,7 +179,7 @@ test('forgotten entries keep nobody alive', (t) => {
   const log = new ReplicationLog();
   const nothing = new Uint8Array(0);
   for (let count = 1; count <= 3; count += 1) {
-    log.own(log.append(1, count, 2, 5, nothing, 0, 0), { count }, count);
+    log.setOwner(log.append(1, count, 2, 5, nothing, 0, 0), { count }, count);
   }
   log.dropBefore(1);
   log.truncate(2);

@@ -7,7 +7,7 @@ import {
   checkNodeOptions,
   defaultWorkerThreads,
   type NodeOptions,
-  optionsOfProcess,
+  withProcessDefaults,
 } from '../../src/server/node-options.ts';
 
 function check(options: NodeOptions = {}): CheckedNodeOptions {
@@ -267,7 +267,7 @@ test('with peers a node has a past, and keeps its state beside it', (t) => {
 });
 
 test('the name of the directory is that of the address, without what file systems may not take', (t) => {
-  const directoryOf = (listen: string): unknown => optionsOfProcess({ listen }).data;
+  const directoryOf = (listen: string): unknown => withProcessDefaults({ listen }).data;
   t.is(directoryOf('127.0.0.1'), './keyval-data/127.0.0.1-6234');
   t.is(directoryOf('[::1]:7000'), './keyval-data/__1-7000');
   t.is(directoryOf('localhost:7'), './keyval-data/localhost-7');
@@ -294,12 +294,12 @@ test('what nobody knows, or is of another kind, is refused', (t) => {
 });
 
 test('a process keeps its state also when it is alone, unless its port is a passing one', (t) => {
-  t.is(optionsOfProcess({}).data, './keyval-data/127.0.0.1-6234');
-  t.is(optionsOfProcess(pair).data, './keyval-data/127.0.0.1-6234');
-  t.is(optionsOfProcess({ port: 0 }).data, 'none');
-  t.is(optionsOfProcess({ data: 'here' }).data, 'here');
-  t.false(check(optionsOfProcess({})).settings.isNew);
-  t.true(check(optionsOfProcess({ port: 0 })).settings.isNew);
+  t.is(withProcessDefaults({}).data, './keyval-data/127.0.0.1-6234');
+  t.is(withProcessDefaults(pair).data, './keyval-data/127.0.0.1-6234');
+  t.is(withProcessDefaults({ port: 0 }).data, 'none');
+  t.is(withProcessDefaults({ data: 'here' }).data, 'here');
+  t.false(check(withProcessDefaults({})).settings.isNew);
+  t.true(check(withProcessDefaults({ port: 0 })).settings.isNew);
 });
 
 test('the copies that must hold a write are at most those there are', (t) => {

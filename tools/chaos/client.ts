@@ -1,6 +1,6 @@
 /** A client that calls from an address of its own. */
 import { Client } from '../../src/client/client.ts';
-import { firstConnection } from '../../src/client/first-connection.ts';
+import { waitForFirstConnection } from '../../src/client/first-connection.ts';
 import { systemPorts } from '../../src/client/index.ts';
 import { clientSettings } from '../../src/client/input/options.ts';
 import { tcpTransportOf } from '../../src/io/net/tcp-transport.ts';
@@ -49,6 +49,6 @@ export async function connectFrom(
   };
   const settings = clientSettings<string>(balancer ?? endpoints, options, name);
   const client = new Client<string>(settings, { ...systemPorts(), transport: tcpTransportOf(host) });
-  await firstConnection(client, settings.connectTimeoutMs, undefined);
+  await waitForFirstConnection(client, settings.connectTimeoutMs, undefined);
   return client;
 }

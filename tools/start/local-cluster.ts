@@ -1,7 +1,7 @@
 /** Several nodes as processes on this machine, started together, stopped together. */
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { machineMemoryBytes, usualMemoryLimit } from '../../src/io/process/machine-memory.ts';
+import { defaultMemoryLimit, machineMemoryBytes } from '../../src/io/process/machine-memory.ts';
 import { type Address, format } from './addresses.ts';
 import { type NodeEnd, NodeProcess } from './node-process.ts';
 
@@ -34,7 +34,7 @@ export class LocalCluster {
     mkdirSync(logFolder, { recursive: true });
     const names = addresses.map(format);
     // Each by itself would take the machine's memory for its own.
-    const env = { KEYVAL_MAX_MEMORY: `${usualMemoryLimit(machineMemoryBytes(), names.length)}` };
+    const env = { KEYVAL_MAX_MEMORY: `${defaultMemoryLimit(machineMemoryBytes(), names.length)}` };
     this.#nodes = names.map((address) => {
       const all = ['--peers', names.join(','), '--listen', address, ...args];
       const name = address.replace(':', '-');

@@ -1,5 +1,5 @@
 /** The options of `npm start -- …`. */
-import { valued } from '../../src/cli/shared/command-line.ts';
+import { valueOption } from '../../src/cli/shared/command-line.ts';
 import { flag, type Option, type Tool, text, usage, whole } from '../options.ts';
 
 export const defaultPort = 6234;
@@ -19,7 +19,7 @@ export interface StartOptions {
 }
 
 const maxLease: Option<number | null> = {
-  shown: valued('maximum lease of a lock, fixed when the cluster is created', `${usualMaxLeaseSeconds}s`),
+  shown: valueOption('maximum lease of a lock, fixed when the cluster is created', `${usualMaxLeaseSeconds}s`),
   read(values, name) {
     const given = values.text(name);
     if (given === undefined) return null;

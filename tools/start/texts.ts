@@ -1,6 +1,6 @@
 /** What `npm start` says. */
 import { relative } from 'node:path';
-import { outlasting } from '../../src/base/clock-drift.ts';
+import { grantorWaitMs } from '../../src/base/clock-drift.ts';
 import type { Address } from './addresses.ts';
 import type { ClusterDirectory } from './cluster-directory.ts';
 import type { Casualty } from './local-cluster.ts';
@@ -43,7 +43,7 @@ function failoverText(nodes: readonly NodeProcess[]): string {
 }
 
 function keptText({ path, isRestart, maxLeaseSeconds }: ClusterDirectory): string {
-  const waitSeconds = Math.round(outlasting(maxLeaseSeconds * 1000) / 1000);
+  const waitSeconds = Math.round(grantorWaitMs(maxLeaseSeconds * 1000) / 1000);
   const wait = `\nThis is a restart: if leases from the previous run may still be valid, lock requests wait for up to ${waitSeconds} s.`;
   return `Keys are stored in ${relative('', path)} and survive a restart. Use --empty to delete them.
 The maximum lease of a lock is ${maxLeaseSeconds} s (--max-lease).${isRestart ? wait : ''}`;

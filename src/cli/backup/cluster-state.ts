@@ -47,7 +47,7 @@ async function newestState(admin: ClusterAdmin): Promise<ClusterState> {
  * Checks that every partition has at least one replica that has stayed up since `before` was recorded.
  * @throws KeyvalError KV_RESTARTED otherwise, with `consequence` appended to the message.
  */
-export async function mustHaveLasted(
+export async function checkNoDataLoss(
   client: BytesClient,
   options: LoaderOptions,
   before: ClusterState,

@@ -10,7 +10,7 @@ import type { BackupWriter } from '../../durable/backup-writer.ts';
 import { KeyvalError } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
 import { type ExportJob, ExportRun, type PageTarget } from '../bulk/export-run.ts';
-import { clusterStateOf, mustHaveLasted } from './cluster-state.ts';
+import { checkNoDataLoss, clusterStateOf } from './cluster-state.ts';
 import { type BackupJob, beginBackup } from './job.ts';
 import type { BackupOutput } from './output.ts';
 
@@ -24,7 +24,7 @@ export async function backUpCluster(job: BackupJob & Omit<ExportJob, 'target'>):
   const cluster = await clusterStateOf(client, limits);
   const writer = await beginBackup(job, cluster.id, client.partitions);
   if (!(await new ExportRun({ ...job, target: new BackupTarget(writer, output) }).run())) return false;
-  await mustHaveLasted(client, limits, cluster, 'the backup was aborted because keys might be missing; run it again');
+  await checkNoDataLoss(client, limits, cluster, 'the backup was aborted because keys might be missing; run it again');
   writer.finish();
   return true;
 }
@@ -60,15 +60,15 @@ export class BackupTarget implements PageTarget {
     return this.#output.drain();
   }
 
-  takeBack(): Promise<boolean> {
+  rollBack(): Promise<boolean> {
     this.#isPartitionStarted = false;
     this.#writer.dropPartition();
-    return this.#output.takeBack();
+    return this.#output.rollBack();
   }
 
   partitionDone(): Promise<void> {
     this.#isPartitionStarted = false;
     this.#writer.endPartition();
-    return this.#output.keep();
+    return this.#output.commit();
   }
 }

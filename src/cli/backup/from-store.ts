@@ -5,7 +5,7 @@
  */
 import { bytesEqual } from '../../base/bytes.ts';
 import type { BackupWriter } from '../../durable/backup-writer.ts';
-import { type Copy, type Mark, StoreError, type StorePort } from '../../durable/store-port.ts';
+import { type StoredCopy, StoreError, type StorePort, type Watermark } from '../../durable/store-port.ts';
 import { RowReader } from '../../durable/stored-rows.ts';
 import { KeyvalError } from '../../errors.ts';
 import { type BackupJob, beginBackup } from './job.ts';
@@ -13,7 +13,7 @@ import { type BackupJob, beginBackup } from './job.ts';
 export interface ReadableStore extends Pick<StorePort, 'read'> {
   readonly cluster: string;
   readonly partitions: number;
-  readonly copies: readonly Copy[];
+  readonly copies: readonly StoredCopy[];
 }
 
 interface StoreJob extends BackupJob {
@@ -22,7 +22,7 @@ interface StoreJob extends BackupJob {
 
 interface IntactCopy {
   readonly partition: number;
-  readonly mark: Mark;
+  readonly mark: Watermark;
   readonly pages: readonly Uint8Array[];
 }
 
@@ -77,7 +77,7 @@ async function writeCopy(writer: BackupWriter, { partition, mark, pages }: Intac
     await job.output.drain();
   }
   writer.endPartition();
-  await job.output.keep();
+  await job.output.commit();
   job.figures.done += 1;
 }
 

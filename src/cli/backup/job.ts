@@ -3,14 +3,14 @@ import { BackupWriter } from '../../durable/backup-writer.ts';
 import { systemClock } from '../../io/process/clock.ts';
 import { version } from '../../version.ts';
 import type { Interruption } from '../bulk/interruption.ts';
-import type { Figures } from '../bulk/progress.ts';
+import type { ProgressCounters } from '../bulk/progress.ts';
 import type { BackupOutput } from './output.ts';
 
 export interface BackupJob {
   readonly output: BackupOutput;
   readonly prefix: string;
   /** The progress counters: keys written, partitions written and the total number of partitions. */
-  readonly figures: Figures;
+  readonly figures: ProgressCounters;
   readonly interruption: Interruption;
   readonly note: (line: string) => void;
 }
@@ -23,6 +23,6 @@ export async function beginBackup(
 ): Promise<BackupWriter> {
   const head = { cluster, partitions, prefix, begunMs: systemClock.unixMs(), version };
   const writer = new BackupWriter(head, (block) => output.add(block));
-  await output.keep();
+  await output.commit();
   return writer;
 }

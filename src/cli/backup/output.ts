@@ -5,7 +5,7 @@
  */
 import { randomBytes } from 'node:crypto';
 import { KeyvalError } from '../../errors.ts';
-import { fileFacts, followLink, GrowingFile, removeNote, replaceFile, syncFolderOf } from '../../io/fs/long-files.ts';
+import { fileInfo, followLink, GrowingFile, removeFile, replaceFile, syncFolderOf } from '../../io/fs/long-files.ts';
 import { print, ReaderGone } from '../shared/streams.ts';
 import { usage } from '../shared/values.ts';
 
@@ -15,9 +15,9 @@ export interface BackupOutput extends AsyncDisposable {
   /** Writes out the buffered blocks that do not have to stay in memory for a possible rollback. */
   drain(): Promise<void>;
   /** Writes out all added blocks and commits them, so that a later rollback leaves them in place. */
-  keep(): Promise<void>;
+  commit(): Promise<void>;
   /** Discards the blocks added since the last commit. Returns false if some of them can no longer be retracted. */
-  takeBack(): Promise<boolean>;
+  rollBack(): Promise<boolean>;
   complete(): Promise<void>;
 }
 
@@ -43,12 +43,12 @@ export class StreamOutput implements BackupOutput {
     if (this.#bytes > HELD_BYTES_MAX) await this.#flush();
   }
 
-  async keep(): Promise<void> {
+  async commit(): Promise<void> {
     await this.#flush();
     this.#bytes = 0;
   }
 
-  takeBack(): Promise<boolean> {
+  rollBack(): Promise<boolean> {
     if (this.#bytes > HELD_BYTES_MAX) return Promise.resolve(false);
     this.#blocks = [];
     this.#bytes = 0;
@@ -56,7 +56,7 @@ export class StreamOutput implements BackupOutput {
   }
 
   complete(): Promise<void> {
-    return this.keep();
+    return this.commit();
   }
 
   async #flush(): Promise<void> {
@@ -109,14 +109,14 @@ export class FileOutput implements BackupOutput {
     for (const block of this.#blocks.splice(0)) await this.#file.append(block);
   }
 
-  async keep(): Promise<void> {
+  async commit(): Promise<void> {
     await this.drain();
     this.#committedBytes = this.#file.length;
   }
 
-  async takeBack(): Promise<boolean> {
+  async rollBack(): Promise<boolean> {
     this.#blocks = [];
-    await this.#file.cutBack(this.#committedBytes);
+    await this.#file.truncateTo(this.#committedBytes);
     return true;
   }
 
@@ -130,12 +130,12 @@ export class FileOutput implements BackupOutput {
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.#file.close();
-    await removeNote(this.#partial);
+    await removeFile(this.#partial);
   }
 }
 
 async function checkOverwrite(path: string, force: boolean): Promise<void> {
-  const facts = await fileFacts(path);
+  const facts = await fileInfo(path);
   if (facts?.regular === false) throw usage(`${path} is not a regular file; specify a file, or - for standard output`);
   if (facts !== null && !force) throw usage(`${path} already exists; use --force to replace it`);
 }

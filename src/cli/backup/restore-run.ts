@@ -5,15 +5,15 @@
 import { bytesEqual } from '../../base/bytes.ts';
 import { type BackupContents, type BackupRow, type BackupVisitor, readBackup } from '../../durable/backup-reader.ts';
 import { KeyvalError } from '../../errors.ts';
-import { fileFacts, readPieces } from '../../io/fs/long-files.ts';
+import { fileInfo, readChunks } from '../../io/fs/long-files.ts';
 import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
 import type { LoaderOptions } from '../bulk/attempts.ts';
-import { countText, type Figures } from '../bulk/progress.ts';
+import { countText, type ProgressCounters } from '../bulk/progress.ts';
 import type { BytesClient } from '../shared/connection.ts';
 import { quoted } from '../shared/key.ts';
 import { oneLine } from '../shared/output.ts';
 import { usage } from '../shared/values.ts';
-import { clusterStateOf, mustHaveLasted } from './cluster-state.ts';
+import { checkNoDataLoss, clusterStateOf } from './cluster-state.ts';
 import type { Restorer } from './restorer.ts';
 import { type GuardOptions, RevisionGuard } from './revision-guard.ts';
 import type { RowExpiry } from './row-expiry.ts';
@@ -35,10 +35,10 @@ export async function sourceAt(path: string): Promise<BackupSource> {
     if (process.stdin.isTTY) throw usage(`${name} is a terminal; specify a file, or pipe in a backup`);
     return { name, size: null, read: (visitor) => readBackup(name, process.stdin, visitor) };
   }
-  const facts = await fileFacts(path);
+  const facts = await fileInfo(path);
   if (facts === null) throw usage(`${path} does not exist`);
   const size = facts.regular ? facts.size : null;
-  return { name: path, size, read: (visitor) => readBackup(path, readPieces(path, 0), visitor) };
+  return { name: path, size, read: (visitor) => readBackup(path, readChunks(path, 0), visitor) };
 }
 
 export interface RestoreJob {
@@ -49,7 +49,7 @@ export interface RestoreJob {
   readonly under: Uint8Array;
   readonly acceptsLowerRevisions: boolean;
   readonly expiry: RowExpiry;
-  readonly figures: Figures;
+  readonly figures: ProgressCounters;
 }
 
 export interface CheckedBackup extends BackupContents {
@@ -115,7 +115,7 @@ export async function restoreBackup(
   } catch (error) {
     throw withRestoredCount(error, restorer.counts.restored);
   }
-  await mustHaveLasted(client, limits, cluster, 'restored keys may be gone; run the restore again');
+  await checkNoDataLoss(client, limits, cluster, 'restored keys may be gone; run the restore again');
   return contents;
 }
 

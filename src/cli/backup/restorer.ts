@@ -7,14 +7,14 @@ import type { BackupRow } from '../../durable/backup-reader.ts';
 import { KeyvalError } from '../../errors.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { Attempts, type LoaderOptions } from '../bulk/attempts.ts';
-import type { Pace } from '../bulk/pace.ts';
+import type { RateLimiter } from '../bulk/pace.ts';
 import type { BytesClient } from '../shared/connection.ts';
 import { quoted } from '../shared/key.ts';
 import { oneLine } from '../shared/output.ts';
 import type { RowExpiry } from './row-expiry.ts';
 
 export interface RestorerOptions extends LoaderOptions {
-  readonly pace: Pace;
+  readonly pace: RateLimiter;
   readonly expiry: RowExpiry;
   readonly note: (line: string) => void;
 }
@@ -44,7 +44,7 @@ export class Restorer {
    */
   async restore(rows: readonly BackupRow[]): Promise<void> {
     const { pace, signal } = this.#options;
-    const size = Math.min(WINDOW, pace.portion);
+    const size = Math.min(WINDOW, pace.batchSize);
     for (let at = 0; at < rows.length; at += size) {
       const left = new Set(rows.slice(at, at + size));
       await pace.take(left.size, signal);
@@ -61,7 +61,7 @@ export class Restorer {
         left.delete(row);
       }),
     );
-    if (left.size < results.length) attempts.renew();
+    if (left.size < results.length) attempts.recordProgress();
     for (const result of results) if (result.status === 'rejected') throw result.reason;
   }
 

@@ -5,7 +5,7 @@
 import { type Code, KeyvalError } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
 import { pause } from './pace.ts';
-import { mayPass, Patience, tellsOfRestart } from './passing.ts';
+import { isTransient, RetryBudget, reportsRestart } from './passing.ts';
 
 export interface LoaderOptions {
   /** The timeout of a single request. */
@@ -21,21 +21,21 @@ interface RetryCause {
 
 export class Attempts {
   readonly #options: LoaderOptions;
-  readonly #budget: Patience;
+  readonly #budget: RetryBudget;
 
   constructor(options: LoaderOptions) {
     this.#options = options;
-    this.#budget = new Patience(options.retryForMs, () => systemClock.monotonicMs());
+    this.#budget = new RetryBudget(options.retryForMs, () => systemClock.monotonicMs());
   }
 
   /** True if no progress has been made for longer than `--retry-for`, so no further attempt should be made. */
-  get over(): boolean {
-    return this.#budget.over;
+  get isExhausted(): boolean {
+    return this.#budget.isExhausted;
   }
 
   /** Records progress, which restarts the retry period and the backoff. */
-  renew(): void {
-    this.#budget.renew();
+  recordProgress(): void {
+    this.#budget.recordProgress();
   }
 
   /**
@@ -54,7 +54,7 @@ export class Attempts {
         return await attempt({ timeoutMs: this.#budget.requestMs(timeoutMs), signal });
       } catch (error) {
         this.#checkSignal();
-        if (!(error instanceof KeyvalError) || !mayPass(error.code)) throw error;
+        if (!(error instanceof KeyvalError) || !isTransient(error.code)) throw error;
         await this.wait(lines, error);
       }
     }
@@ -65,8 +65,8 @@ export class Attempts {
    * @throws KeyvalError if the retry period has ended, the error reports a restart, or the signal is aborted.
    */
   async wait(lines: string, why: RetryCause): Promise<void> {
-    if (tellsOfRestart(why)) throw new KeyvalError('KV_RESTARTED', why.message);
-    if (this.#budget.over) {
+    if (reportsRestart(why)) throw new KeyvalError('KV_RESTARTED', why.message);
+    if (this.#budget.isExhausted) {
       const unsure =
         why.code === 'KV_AMBIGUOUS'
           ? '; the rows may or may not have been stored, and it is safe to store them again'

@@ -11,7 +11,7 @@ import type { LoadFailure, LoadResult } from '../../protocol/load-codec.ts';
 import type { BytesClient } from '../shared/connection.ts';
 import { Attempts, type LoaderOptions, linesText } from './attempts.ts';
 import type { LineChunk } from './line-chunks.ts';
-import { mayPass, tellsOfRestart } from './passing.ts';
+import { isTransient, reportsRestart } from './passing.ts';
 
 /** The number of rows stored from a chunk, and the lines that failed permanently, sorted by 1-based line number. */
 export interface ChunkOutcome {
@@ -49,10 +49,10 @@ export class ChunkLoader {
     const attempts = new Attempts(this.#options);
     const first = await this.#loadText(attempts, textOf(chunk), chunk.text);
     if (first.failed === 0) return { rows: first.rows, failures: [] };
-    const restarted = first.failures.find(tellsOfRestart);
+    const restarted = first.failures.find(reportsRestart);
     if (restarted !== undefined) await attempts.wait(textOf(chunk), restarted);
     const known = allFailures(chunk, first);
-    const rejected = known.filter(({ code }) => !mayPass(code));
+    const rejected = known.filter(({ code }) => !isTransient(code));
     if (rejected.length < first.failed) {
       const why = reasonOf(first.failures);
       pushAll(rejected, await this.#retryLines(attempts, linesToRetry(chunk, first, known), why));
@@ -77,11 +77,12 @@ export class ChunkLoader {
         const failures = await this.#loadPortion(attempts, portion);
         for (const found of failures) {
           const line = portion[found.line - 1] as Line;
-          if (mayPass(found.code)) failed.push(line);
+          if (isTransient(found.code)) failed.push(line);
           else rejected.push({ ...found, line: line.number });
         }
         failure = reasonOf(failures) ?? failure;
-        if (failed.length > 0 && failure !== undefined && attempts.over) await attempts.wait(numbersOf(left), failure);
+        if (failed.length > 0 && failure !== undefined && attempts.isExhausted)
+          await attempts.wait(numbersOf(left), failure);
       }
       left = failed;
     }
@@ -93,7 +94,7 @@ export class ChunkLoader {
     const { rows, failed, failures } = await this.#loadText(attempts, numbersOf(portion), text);
     if (failures.length < failed)
       throw new KeyvalError('KV_INTERNAL', `a node reported only ${failures.length} of ${failed} failures`);
-    if (rows > 0) attempts.renew();
+    if (rows > 0) attempts.recordProgress();
     return failures;
   }
 
@@ -125,7 +126,7 @@ function numbersOf(lines: readonly Line[]): string {
 
 /** Picks the transient failure to report as the reason for a retry, preferring any error over a plain timeout. */
 function reasonOf(failures: readonly LoadFailure[]): LoadFailure | undefined {
-  const transient = failures.filter(({ code }) => mayPass(code));
+  const transient = failures.filter(({ code }) => isTransient(code));
   return transient.find(({ code }) => code !== 'KV_DEADLINE') ?? transient[0];
 }
 
@@ -144,7 +145,7 @@ function allFailures({ text, firstLine }: LineChunk, { failed, failures }: LoadR
  */
 function linesToRetry(chunk: LineChunk, { failed, failures }: LoadResult, known: readonly LoadFailure[]): Line[] {
   const named = new Set(known.map(({ line }) => line));
-  const permanent = new Set(known.filter(({ code }) => !mayPass(code)).map(({ line }) => line));
+  const permanent = new Set(known.filter(({ code }) => !isTransient(code)).map(({ line }) => line));
   const allKnown = failed === failures.length;
   return linesOf(chunk).filter(({ number }) => (!allKnown || named.has(number)) && !permanent.has(number));
 }

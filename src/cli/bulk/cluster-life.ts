@@ -13,10 +13,10 @@ import type { BytesClient } from '../shared/connection.ts';
 import { usage } from '../shared/values.ts';
 import type { Interruption } from './interruption.ts';
 import { pause } from './pace.ts';
-import { Patience } from './passing.ts';
+import { RetryBudget } from './passing.ts';
 
 /** Identifies a cluster and its node processes. It is saved in progress files to detect restarts before a resume. */
-export interface Life {
+export interface ClusterIdentity {
   readonly cluster: string;
   /** The incarnation (per-process ID) of each connected node, keyed by address. */
   readonly nodes: Readonly<Record<string, string>>;
@@ -27,7 +27,7 @@ const PROBE_MS = 2000;
 
 type LifeClient = Pick<BytesClient, 'admin' | 'incarnations' | 'status' | 'ping' | 'on' | 'off'>;
 
-export class ClusterLife {
+export class RestartDetector {
   /** The status message of a restarted node whose partitions reject writes, or null if no node reports that. */
   readonly obstacle: string | null;
   readonly #client: LifeClient;
@@ -46,22 +46,22 @@ export class ClusterLife {
   }
 
   /** Records the current incarnations of all reachable nodes. */
-  static async of(client: LifeClient, timeoutMs: number): Promise<ClusterLife> {
+  static async of(client: LifeClient, timeoutMs: number): Promise<RestartDetector> {
     const options = { timeoutMs: Math.min(timeoutMs, PROBE_MS) };
     const [status, views] = await Promise.all([client.status(options), client.admin(options).views()]);
     const minimums = views.flatMap((view) => ('answer' in view ? (view.answer.cluster?.settings.min ?? []) : []));
     const copiesMin = minimums.length === 0 ? 1 : smallestOf(minimums);
-    return new ClusterLife(client, status.cluster, findRestartMessage(status), copiesMin);
+    return new RestartDetector(client, status.cluster, findRestartMessage(status), copiesMin);
   }
 
-  get life(): Life {
+  get life(): ClusterIdentity {
     return { cluster: this.#cluster, nodes: Object.fromEntries(this.#known) };
   }
 
   /**
    * Adopts the incarnations saved by an interrupted run, so that nodes that connect later are checked against them too.
    */
-  adopt(before: Life): void {
+  adopt(before: ClusterIdentity): void {
     for (const [node, incarnation] of Object.entries(before.nodes)) this.#known.set(node, incarnation);
   }
 
@@ -112,13 +112,13 @@ export class ClusterLife {
 
   /** Pings all known nodes until enough of them reply with an unchanged incarnation to rule out data loss. */
   async #confirm(forMs: number | null, signal: AbortSignal): Promise<void> {
-    const budget = new Patience(forMs ?? 0, () => systemClock.monotonicMs());
+    const budget = new RetryBudget(forMs ?? 0, () => systemClock.monotonicMs());
     for (;;) {
       const unreachable = await this.#unreachableNodes();
       this.#checkIncarnations();
       const isSafe = new Set([...this.#restarted, ...unreachable]).size < this.#copiesMin;
       if (this.restarted || isSafe || forMs === null || signal.aborted) return;
-      if (budget.over) {
+      if (budget.isExhausted) {
         const text = `${unreachable.join(', ')} stopped responding, so it is unknown whether the stored rows were lost; check again after recovery`;
         throw new KeyvalError('KV_UNREACHABLE', text);
       }
@@ -157,7 +157,7 @@ function findRestartMessage({ nodes }: ClusterStatus): string | null {
  * Checks that an interrupted run can be resumed: the cluster is the same and none of its nodes has restarted.
  * @throws KeyvalError KV_USAGE otherwise, with `consequence` appended to the message.
  */
-export function checkSameLife(before: Life, now: Life, consequence: string): void {
+export function checkNoRestart(before: ClusterIdentity, now: ClusterIdentity, consequence: string): void {
   if (before.cluster !== now.cluster) {
     throw usage(`the interrupted run used the cluster '${before.cluster}', not '${now.cluster}'; ${consequence}`);
   }
@@ -176,9 +176,9 @@ export function checkSameLife(before: Life, now: Life, consequence: string): voi
 }
 
 /** Returns true if a value parsed from a progress file is a valid record of the cluster and its node incarnations. */
-export function isLife(found: unknown): found is Life {
+export function isClusterIdentity(found: unknown): found is ClusterIdentity {
   if (typeof found !== 'object' || found === null) return false;
-  const { cluster, nodes } = found as Partial<Life>;
+  const { cluster, nodes } = found as Partial<ClusterIdentity>;
   if (typeof cluster !== 'string' || typeof nodes !== 'object' || nodes === null) return false;
   return Object.values(nodes).every((incarnation) => typeof incarnation === 'string');
 }

@@ -9,12 +9,12 @@ import type { BytesClient } from '../shared/connection.ts';
 import { Failure } from '../shared/failure.ts';
 import type { ExportTarget } from './export-target.ts';
 import type { Interruption } from './interruption.ts';
-import { type Pace, pause } from './pace.ts';
-import { mayPass, Patience } from './passing.ts';
-import type { Figures } from './progress.ts';
+import { pause, type RateLimiter } from './pace.ts';
+import { isTransient, RetryBudget } from './passing.ts';
+import type { ProgressCounters } from './progress.ts';
 
 /** The destination to which an export writes its pages of rows. */
-export interface PageTarget extends Pick<ExportTarget, 'takeBack' | 'partitionDone'> {
+export interface PageTarget extends Pick<ExportTarget, 'rollBack' | 'partitionDone'> {
   readonly before: Pick<ExportTarget['before'], 'partitions' | 'rows'>;
   append(text: Uint8Array, of: Pick<ExportedPage, 'partition' | 'revision'>): Promise<void>;
 }
@@ -23,10 +23,10 @@ export interface ExportJob {
   readonly client: BytesClient;
   readonly target: PageTarget;
   readonly prefix: string;
-  readonly pace: Pace;
+  readonly pace: RateLimiter;
   readonly timeoutMs: number;
   readonly retryForMs: number;
-  readonly figures: Figures;
+  readonly figures: ProgressCounters;
   readonly interruption: Interruption;
   /** Prints a warning about an error that is being retried. */
   readonly note: (line: string) => void;
@@ -75,7 +75,7 @@ export class ExportRun {
   /** Exports one partition, with retries, and returns its number of rows. */
   async #exportPartition(partition: number): Promise<number> {
     const { figures, target, note, interruption, retryForMs, timeoutMs } = this.#job;
-    const budget = new Patience(retryForMs, () => systemClock.monotonicMs());
+    const budget = new RetryBudget(retryForMs, () => systemClock.monotonicMs());
     const rowsBefore = figures.rows;
     for (;;) {
       try {
@@ -83,8 +83,8 @@ export class ExportRun {
         return figures.rows - rowsBefore;
       } catch (error) {
         if (!(error instanceof KeyvalError) || !canRestart(error) || interruption.signal.aborted) throw error;
-        if (budget.over) throw error;
-        if (!(await target.takeBack())) throw truncatedOutputError(partition, error);
+        if (budget.isExhausted) throw error;
+        if (!(await target.rollBack())) throw truncatedOutputError(partition, error);
         figures.rows = rowsBefore;
         note(`partition ${partition}: ${error.code}: ${error.message}; exporting it again`);
         await pause(budget.nextDelayMs(), interruption.signal);
@@ -114,7 +114,7 @@ export class ExportRun {
     const ahead = pace.limited ? 0 : PREFETCH_PARTITIONS;
     for (let next = partition; next <= partition + ahead && next < client.partitions; next += 1) {
       if (this.#started.has(next)) continue;
-      const pageRows = pace.limited ? { pageRows: pace.portion } : {};
+      const pageRows = pace.limited ? { pageRows: pace.batchSize } : {};
       const pages = client.exportPartition(next, { prefix, timeoutMs, ...pageRows })[Symbol.asyncIterator]();
       const first = pages.next();
       first.catch(() => undefined); // A failure is handled later, when this partition's first page is awaited.
@@ -139,5 +139,5 @@ function withExitCode(error: unknown): unknown {
  * Returns true if the partition can be exported again: the error is transient, or the node dropped the export's state.
  */
 function canRestart(error: KeyvalError): boolean {
-  return mayPass(error.code) || error.code === 'KV_NOT_FOUND';
+  return isTransient(error.code) || error.code === 'KV_NOT_FOUND';
 }

@@ -6,20 +6,20 @@
  * length at that point and the incarnations of the nodes. `--resume` truncates the output to that length and continues.
  */
 import {
-  fileFacts,
+  fileInfo,
   GrowingFile,
-  readNote,
+  readSmallText,
+  removeFile,
   removeLeftover,
-  removeNote,
   replaceFile,
-  writeNote,
+  writeAtomically,
 } from '../../io/fs/long-files.ts';
 import { print } from '../shared/streams.ts';
 import { usage } from '../shared/values.ts';
-import { checkSameLife, isLife, type Life } from './cluster-life.ts';
+import { type ClusterIdentity, checkNoRestart, isClusterIdentity } from './cluster-life.ts';
 
 /** The contents of an export's progress file. */
-export interface ExportNote {
+export interface ExportProgress {
   /** The number of completed partitions, which is also the index of the next partition to export. */
   readonly partitions: number;
   /** The total number of partitions in the cluster. */
@@ -28,17 +28,17 @@ export interface ExportNote {
   readonly rows: number;
   /** The length of the output file after the last completed partition. */
   readonly bytes: number;
-  readonly life: Life;
+  readonly life: ClusterIdentity;
   /** True if the export may overwrite an existing file. */
   readonly force: boolean;
 }
 
 export interface ExportTarget {
   /** The progress at the start of this run. It is nonzero if an interrupted export is being resumed. */
-  readonly before: ExportNote;
+  readonly before: ExportProgress;
   append(text: Uint8Array): Promise<void>;
   /** Discards the output of the current partition. Returns false if that is impossible. */
-  takeBack(): Promise<boolean>;
+  rollBack(): Promise<boolean>;
   /** Marks the current partition as complete. */
   partitionDone(rows: number): Promise<void>;
   /** Closes the output. If the export is incomplete, the partial file and the progress file are kept for `--resume`. */
@@ -46,13 +46,13 @@ export interface ExportTarget {
 }
 
 export const partialOf = (path: string): string => `${path}.partial`;
-export const noteOf = (path: string): string => `${path}.progress`;
+export const progressPathOf = (path: string): string => `${path}.progress`;
 
 export class OutputTarget implements ExportTarget {
-  readonly before: ExportNote;
+  readonly before: ExportProgress;
   #hasPartialOutput = false;
 
-  constructor(fresh: ExportNote) {
+  constructor(fresh: ExportProgress) {
     this.before = fresh;
   }
 
@@ -62,7 +62,7 @@ export class OutputTarget implements ExportTarget {
     await print(text);
   }
 
-  takeBack(): Promise<boolean> {
+  rollBack(): Promise<boolean> {
     return Promise.resolve(!this.#hasPartialOutput);
   }
 
@@ -77,12 +77,12 @@ export class OutputTarget implements ExportTarget {
 }
 
 export class FileTarget implements ExportTarget {
-  readonly before: ExportNote;
+  readonly before: ExportProgress;
   readonly #path: string;
   readonly #file: GrowingFile;
-  #note: ExportNote;
+  #note: ExportProgress;
 
-  private constructor(path: string, file: GrowingFile, note: ExportNote) {
+  private constructor(path: string, file: GrowingFile, note: ExportProgress) {
     this.#path = path;
     this.#file = file;
     this.before = note;
@@ -93,10 +93,10 @@ export class FileTarget implements ExportTarget {
    * Starts or resumes an export to a file.
    * @throws KeyvalError KV_USAGE if the file exists and `--force` is not set, or if the export cannot be resumed.
    */
-  static async open(path: string, fresh: ExportNote, { resume }: { resume: boolean }): Promise<FileTarget> {
-    const facts = await fileFacts(path);
+  static async open(path: string, fresh: ExportProgress, { resume }: { resume: boolean }): Promise<FileTarget> {
+    const facts = await fileInfo(path);
     if (facts?.regular === false) throw usage(`${path} is not a regular file; omit FILE to write to standard output`);
-    const text = await readNote(noteOf(path));
+    const text = await readSmallText(progressPathOf(path));
     if (resume) return FileTarget.#resume(path, fresh, facts !== null, text);
     if (!fresh.force && text !== null) {
       throw usage(`an export to ${path} was interrupted; use --resume to continue it, or --force to start over`);
@@ -109,17 +109,17 @@ export class FileTarget implements ExportTarget {
       // Clean up: this export cannot be resumed, and an older progress file would no longer match the data.
       await target.#file.close();
       await removeLeftover(partialOf(path));
-      await removeLeftover(noteOf(path));
+      await removeLeftover(progressPathOf(path));
       throw error;
     }
     return target;
   }
 
-  static async #resume(path: string, fresh: ExportNote, exists: boolean, text: string | null): Promise<FileTarget> {
+  static async #resume(path: string, fresh: ExportProgress, exists: boolean, text: string | null): Promise<FileTarget> {
     if (text === null) {
-      throw usage(`${noteOf(path)} does not exist, so there is no export to ${path} to resume; omit --resume`);
+      throw usage(`${progressPathOf(path)} does not exist, so there is no export to ${path} to resume; omit --resume`);
     }
-    const note = parseProgress(text, noteOf(path));
+    const note = parseProgress(text, progressPathOf(path));
     const startOver = 'omit --resume and use --force to start over';
     if (exists && !note.force && !fresh.force)
       throw usage(`${path} already exists; use --resume --force to overwrite it`);
@@ -128,8 +128,8 @@ export class FileTarget implements ExportTarget {
         `the export to ${path} was started with --prefix '${note.prefix}' and ${note.partitionsTotal} partitions, not '${fresh.prefix}' and ${fresh.partitionsTotal}; ${startOver}`,
       );
     }
-    checkSameLife(note.life, fresh.life, `${path} would contain inconsistent data; ${startOver}`);
-    const size = (await fileFacts(partialOf(path)))?.size ?? 0;
+    checkNoRestart(note.life, fresh.life, `${path} would contain inconsistent data; ${startOver}`);
+    const size = (await fileInfo(partialOf(path)))?.size ?? 0;
     if (size < note.bytes) {
       throw usage(`${partialOf(path)} has ${size} bytes, fewer than the ${note.bytes} that were written; ${startOver}`);
     }
@@ -140,8 +140,8 @@ export class FileTarget implements ExportTarget {
     return this.#file.append(text);
   }
 
-  async takeBack(): Promise<boolean> {
-    if (this.#file.length !== this.#note.bytes) await this.#file.cutBack(this.#note.bytes);
+  async rollBack(): Promise<boolean> {
+    if (this.#file.length !== this.#note.bytes) await this.#file.truncateTo(this.#note.bytes);
     return true;
   }
 
@@ -152,25 +152,25 @@ export class FileTarget implements ExportTarget {
   }
 
   #write(): Promise<void> {
-    return writeNote(noteOf(this.#path), `${JSON.stringify(this.#note)}\n`);
+    return writeAtomically(progressPathOf(this.#path), `${JSON.stringify(this.#note)}\n`);
   }
 
   async close(isComplete: boolean): Promise<void> {
-    if (!isComplete) await this.takeBack();
+    if (!isComplete) await this.rollBack();
     await this.#file.sync();
     await this.#file.close();
     if (!isComplete) return;
     await replaceFile(partialOf(this.#path), this.#path);
-    await removeNote(noteOf(this.#path));
+    await removeFile(progressPathOf(this.#path));
   }
 }
 
-function parseProgress(text: string, path: string): ExportNote {
+function parseProgress(text: string, path: string): ExportProgress {
   try {
-    const note = JSON.parse(text) as ExportNote;
+    const note = JSON.parse(text) as ExportProgress;
     const numbers = [note.partitions, note.partitionsTotal, note.rows, note.bytes];
     const isNumbers = numbers.every((number) => Number.isSafeInteger(number) && number >= 0);
-    if (isNumbers && typeof note.prefix === 'string' && typeof note.force === 'boolean' && isLife(note.life))
+    if (isNumbers && typeof note.prefix === 'string' && typeof note.force === 'boolean' && isClusterIdentity(note.life))
       return note;
   } catch {
     // Invalid JSON is reported by the error below.

@@ -4,12 +4,12 @@
  * replaced atomically a few times per second and removed when the import completes.
  */
 
-import { type FileFacts, readNote, removeNote, writeNote } from '../../io/fs/long-files.ts';
+import { type FileInfo, readSmallText, removeFile, writeAtomically } from '../../io/fs/long-files.ts';
 import { systemClock } from '../../io/process/clock.ts';
 import { usage } from '../shared/values.ts';
-import { type ClusterLife, checkSameLife, isLife, type Life } from './cluster-life.ts';
+import { type ClusterIdentity, checkNoRestart, isClusterIdentity, type RestartDetector } from './cluster-life.ts';
 
-export interface ImportNote {
+export interface ImportProgress {
   /** The size of the input file. An import can resume only if the size and the modification time are unchanged. */
   readonly size: number;
   readonly mtimeMs: number;
@@ -19,7 +19,7 @@ export interface ImportNote {
   readonly rows: number;
   readonly failed: number;
   /** The cluster's name and node incarnations, or null until the import has connected. */
-  readonly life: Life | null;
+  readonly life: ClusterIdentity | null;
   /**
    * The SHA-256 of the NDJSON text if the input was converted from another format. `offset` and `lines` then refer to
    * the converted text.
@@ -29,17 +29,17 @@ export interface ImportNote {
 
 const PERIOD_MS = 200;
 
-export const importNoteOf = (path: string): string => `${path}.import-progress`;
+export const importProgressPathOf = (path: string): string => `${path}.import-progress`;
 
-export class ImportNotes {
+export class ImportProgressFile {
   readonly #path: string;
-  #note: ImportNote;
+  #note: ImportProgress;
   #writtenAtMs = Number.NEGATIVE_INFINITY;
   #last: Promise<void> = Promise.resolve();
   #exists: boolean;
   #onWriteError: ((message: string) => void) | null;
 
-  private constructor(path: string, note: ImportNote, resume: boolean, onWriteError: (message: string) => void) {
+  private constructor(path: string, note: ImportProgress, resume: boolean, onWriteError: (message: string) => void) {
     this.#path = path;
     this.#note = note;
     this.#exists = resume;
@@ -53,20 +53,20 @@ export class ImportNotes {
    */
   static async open(
     path: string,
-    { size, mtimeMs }: FileFacts,
+    { size, mtimeMs }: FileInfo,
     resume: boolean,
     onWriteError: (message: string) => void,
-  ): Promise<ImportNotes> {
-    const fresh: ImportNote = { size, mtimeMs, offset: 0, lines: 0, rows: 0, failed: 0, life: null };
-    if (!resume) return new ImportNotes(path, fresh, false, onWriteError);
-    const text = await readNote(importNoteOf(path));
+  ): Promise<ImportProgressFile> {
+    const fresh: ImportProgress = { size, mtimeMs, offset: 0, lines: 0, rows: 0, failed: 0, life: null };
+    if (!resume) return new ImportProgressFile(path, fresh, false, onWriteError);
+    const text = await readSmallText(importProgressPathOf(path));
     if (text === null)
-      throw usage(`${importNoteOf(path)} does not exist, so there is no import to resume; omit --resume`);
-    const note = parseProgress(text, importNoteOf(path));
+      throw usage(`${importProgressPathOf(path)} does not exist, so there is no import to resume; omit --resume`);
+    const note = parseProgress(text, importProgressPathOf(path));
     if (note.size !== size || note.mtimeMs !== mtimeMs) {
       throw usage(`${path} has changed since the import was interrupted; import it from the start, without --resume`);
     }
-    return new ImportNotes(path, note, true, onWriteError);
+    return new ImportProgressFile(path, note, true, onWriteError);
   }
 
   /**
@@ -84,11 +84,11 @@ export class ImportNotes {
    * Records the cluster's node incarnations or, when resuming, checks them against the saved ones.
    * @throws KeyvalError KV_USAGE if the cluster is a different one or a node has restarted since the interruption.
    */
-  begin(cluster: ClusterLife): void {
+  begin(cluster: RestartDetector): void {
     const { life } = this.#note;
     if (life === null) this.#note = { ...this.#note, life: cluster.life };
     else {
-      checkSameLife(
+      checkNoRestart(
         life,
         cluster.life,
         'the rows imported earlier may be lost; import the file from the start, without --resume',
@@ -97,7 +97,7 @@ export class ImportNotes {
     }
   }
 
-  get note(): ImportNote {
+  get note(): ImportProgress {
     return this.#note;
   }
 
@@ -128,7 +128,7 @@ export class ImportNotes {
 
   async #write(): Promise<void> {
     try {
-      await writeNote(importNoteOf(this.#path), `${JSON.stringify(this.#note)}\n`);
+      await writeAtomically(importProgressPathOf(this.#path), `${JSON.stringify(this.#note)}\n`);
       this.#exists = true;
     } catch (error) {
       this.#onWriteError?.(error instanceof Error ? error.message : String(error));
@@ -138,18 +138,18 @@ export class ImportNotes {
 
   async remove(): Promise<void> {
     await this.#last;
-    if (this.#exists) await removeNote(importNoteOf(this.#path));
+    if (this.#exists) await removeFile(importProgressPathOf(this.#path));
   }
 }
 
-function parseProgress(text: string, path: string): ImportNote {
+function parseProgress(text: string, path: string): ImportProgress {
   try {
-    const note = JSON.parse(text) as ImportNote;
+    const note = JSON.parse(text) as ImportProgress;
     const numbers = [note.size, note.mtimeMs, note.offset, note.lines, note.rows, note.failed];
     const isNumbers = numbers.every((number) => typeof number === 'number' && number >= 0);
     // The offset counts UTF-8 bytes, so for a UTF-16 input it can be up to 1.5 times the file size.
     const isInFile = typeof note.conversion === 'string' || note.offset <= 2 * note.size;
-    if (isNumbers && isInFile && isLife(note.life)) return note;
+    if (isNumbers && isInFile && isClusterIdentity(note.life)) return note;
   } catch {
     // Invalid JSON is reported by the error below.
   }

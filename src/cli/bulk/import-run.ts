@@ -3,11 +3,11 @@ import { parseRows } from '../../bulk/ndjson-rows.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { LoadFailure } from '../../protocol/load-codec.ts';
 import type { ChunkOutcome } from './chunk-loader.ts';
-import type { ImportNotes } from './import-note.ts';
+import type { ImportProgressFile } from './import-note.ts';
 import type { Interruption } from './interruption.ts';
 import type { LineChunk } from './line-chunks.ts';
-import type { Pace } from './pace.ts';
-import type { Figures } from './progress.ts';
+import type { RateLimiter } from './pace.ts';
+import type { ProgressCounters } from './progress.ts';
 
 export interface ImportJob {
   readonly chunks: AsyncIterable<LineChunk>;
@@ -15,12 +15,12 @@ export interface ImportJob {
   /**
    * Reports a line that cannot be stored; called in file order. Returns false to stop the import after too many errors.
    */
-  readonly tell: (failure: LoadFailure) => boolean;
+  readonly reportFailure: (failure: LoadFailure) => boolean;
   /** The progress file, or null if the import cannot be resumed, for example because it reads from a pipe. */
-  readonly notes: ImportNotes | null;
-  readonly pace: Pace;
+  readonly notes: ImportProgressFile | null;
+  readonly pace: RateLimiter;
   readonly concurrency: number;
-  readonly figures: Figures;
+  readonly figures: ProgressCounters;
   readonly interruption: Interruption;
 }
 
@@ -112,7 +112,7 @@ export class ImportRun {
   /** Reports the failures in order. Returns the failure that reached the error limit, or null if none did. */
   #reportFailures(failures: readonly LoadFailure[]): LoadFailure | null {
     for (const failure of failures) {
-      if (this.#job.tell(failure)) continue;
+      if (this.#job.reportFailure(failure)) continue;
       this.#givenUp = true;
       return failure;
     }

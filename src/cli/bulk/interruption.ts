@@ -3,7 +3,7 @@
  * Sending the same signal again terminates the process immediately.
  */
 import { signalExitCode } from '../shared/signal-exit-code.ts';
-import { heeded } from '../shared/starter.ts';
+import { signalsToHandle } from '../shared/starter.ts';
 
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
@@ -12,7 +12,7 @@ export class Interruption {
   #received: NodeJS.Signals | null = null;
 
   constructor() {
-    for (const signal of heeded(SIGNALS)) {
+    for (const signal of signalsToHandle(SIGNALS)) {
       process.once(signal, () => {
         this.#received = signal;
         this.#controller.abort(signal);

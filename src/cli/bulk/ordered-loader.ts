@@ -81,7 +81,7 @@ class OrderedChunk {
     try {
       await this.#attempts.run(`line ${line}`, (options) => this.#client.put(key, value, { ...ttl, ...options }));
       this.#stored += 1;
-      this.#attempts.renew();
+      this.#attempts.recordProgress();
     } catch (error) {
       if (error instanceof KeyvalError && LINE_ERROR_CODES.includes(error.code)) {
         this.#rejected.push({ line, code: error.code, message: error.message });

@@ -3,7 +3,7 @@ import { systemClock, systemTimers } from '../../io/process/clock.ts';
 
 const PORTIONS_PER_SECOND = 4;
 
-export class Pace {
+export class RateLimiter {
   readonly #perSecond: number;
   #nextAtMs = 0;
 
@@ -17,7 +17,7 @@ export class Pace {
   }
 
   /** The number of rows in one batch, or Infinity if there is no rate limit. */
-  get portion(): number {
+  get batchSize(): number {
     return this.limited ? Math.max(1, Math.floor(this.#perSecond / PORTIONS_PER_SECOND)) : Number.POSITIVE_INFINITY;
   }
 

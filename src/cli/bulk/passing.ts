@@ -12,19 +12,19 @@ const REQUEST_MS_MIN = 1000;
 /**
  * Returns true if an error is worth retrying. That includes an unknown outcome, because storing a row is idempotent.
  */
-export function mayPass(code: Code): boolean {
+export function isTransient(code: Code): boolean {
   return codes[code].retryable || code === 'KV_AMBIGUOUS';
 }
 
 /**
  * Returns true if the error says that a partition rejects writes because its nodes restarted. Retrying does not help.
  */
-export function tellsOfRestart({ code, message }: { readonly code: Code; readonly message: string }): boolean {
+export function reportsRestart({ code, message }: { readonly code: Code; readonly message: string }): boolean {
   return code === 'KV_RESTARTED' || (code === 'KV_NO_QUORUM' && message.includes('KV_RESTARTED'));
 }
 
 /** Tracks the time since the last progress and computes the backoff delay before the next retry. */
-export class Patience {
+export class RetryBudget {
   readonly #forMs: number;
   readonly #now: () => number;
   #sinceMs: number;
@@ -37,7 +37,7 @@ export class Patience {
   }
 
   /** Records progress, which restarts the retry period and resets the backoff delay. */
-  renew(): void {
+  recordProgress(): void {
     this.#sinceMs = this.#now();
     this.#delayMs = DELAY_MS_MIN;
   }
@@ -50,7 +50,7 @@ export class Patience {
     return Math.min(timeoutMs, Math.max(REQUEST_MS_MIN, this.#forMs - (this.#now() - this.#sinceMs)));
   }
 
-  get over(): boolean {
+  get isExhausted(): boolean {
     return this.#now() - this.#sinceMs > this.#forMs;
   }
 

@@ -6,7 +6,7 @@
 import type { TimerHandle } from '../../base/ports.ts';
 import { printable } from '../../base/printable.ts';
 import { systemClock, systemTimers } from '../../io/process/clock.ts';
-import { bytesText, spanText } from '../shared/table.ts';
+import { bytesText, durationText } from '../shared/table.ts';
 
 export interface Terminal {
   readonly isTTY?: boolean;
@@ -22,7 +22,7 @@ const ERASE = '\r\u001b[K';
 const BAR_LENGTH = 12;
 
 /** The counters shown in the progress line. The running command updates them. */
-export interface Figures {
+export interface ProgressCounters {
   rows: number;
   failed: number;
   /** The number of bytes or partitions processed so far, depending on `unit`. */
@@ -33,7 +33,7 @@ export interface Figures {
 }
 
 export class Progress {
-  readonly #figures: Figures;
+  readonly #figures: ProgressCounters;
   readonly #verb: string;
   readonly #terminal: Terminal;
   readonly #startedAtMs: number = systemClock.monotonicMs();
@@ -41,7 +41,7 @@ export class Progress {
   readonly #rowsAtStart: number;
   #timer: TimerHandle | null = null;
 
-  constructor(verb: string, figures: Figures, terminal: Terminal = process.stderr) {
+  constructor(verb: string, figures: ProgressCounters, terminal: Terminal = process.stderr) {
     this.#verb = verb;
     this.#figures = figures;
     this.#terminal = terminal;
@@ -80,14 +80,19 @@ export class Progress {
   }
 }
 
-export function progressText(verb: string, figures: Figures, rowsPerSecond: number, leftMs: number | null): string {
+export function progressText(
+  verb: string,
+  figures: ProgressCounters,
+  rowsPerSecond: number,
+  leftMs: number | null,
+): string {
   const { rows, failed, done, total, unit } = figures;
   const share = total === 0 ? 0 : Math.min(1, done / total);
   const parts = total === 0 ? [verb] : [`${verb} ${barText(share)} ${Math.floor(share * 100)} %`];
   if (unit === 'bytes') parts.push(total === 0 ? bytesText(done) : `${bytesText(done)} of ${bytesText(total)}`);
   parts.push(`${countText(rows)} rows`, `${countText(Math.round(rowsPerSecond))} rows/s`);
   if (failed > 0) parts.push(`${countText(failed)} failed`);
-  if (leftMs !== null) parts.push(`${spanText(leftMs)} left`);
+  if (leftMs !== null) parts.push(`${durationText(leftMs)} left`);
   return parts.join('  ');
 }
 

@@ -56,7 +56,7 @@ export class RowLines {
   }
 
   /** Yields the normalized text, skipping its first `offset` bytes. `open` reads the file from a given byte offset. */
-  async *behind(offset: number, open: (start: number) => AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  async *fromOffset(offset: number, open: (start: number) => AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
     let left = offset;
     for await (const text of this.of(open(0))) {
       if (this.#isPlain) break;

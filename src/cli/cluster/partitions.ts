@@ -5,7 +5,7 @@ import { printResults } from '../shared/output.ts';
 import { fittedTable } from '../shared/table.ts';
 import type { Action } from './action.ts';
 import { toMemberAddress } from './member-address.ts';
-import { momentText, orDash } from './text.ts';
+import { orDash, timestampText } from './text.ts';
 
 export const partitionsAction: Action = {
   name: 'partitions',
@@ -47,7 +47,7 @@ function lostText(partitions: readonly PartitionFacts[]): string {
       lost === null
         ? []
         : [
-            `partition ${partition}: all replicas were lost at ${momentText(lost.sinceMs)}; it was hosted on ${lost.keepers.join(', ')}`,
+            `partition ${partition}: all replicas were lost at ${timestampText(lost.sinceMs)}; it was hosted on ${lost.keepers.join(', ')}`,
           ],
     )
     .join('\n');

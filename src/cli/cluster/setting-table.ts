@@ -3,7 +3,7 @@
  * add an entry to `clusterSettings`.
  */
 
-import { durationMsOf } from '../../base/quantities.ts';
+import { parseDurationMs } from '../../base/quantities.ts';
 import type { ClusterSummary, SettingsChange } from '../../protocol/cluster-facts.ts';
 import { usage } from '../shared/values.ts';
 
@@ -65,7 +65,7 @@ export const clusterSettings: readonly ClusterSetting[] = [
     summary: 'how long a node may be down before its replicas are rebuilt on other nodes',
     change: (value) => {
       if (value === 'auto') return { replaceAfterMs: value };
-      const replaceAfterMs = durationMsOf(value);
+      const replaceAfterMs = parseDurationMs(value);
       return replaceAfterMs !== null && replaceAfterMs >= MS_PER_SECOND ? { replaceAfterMs } : null;
     },
     shown: ({ replaceAfterMs }) => (replaceAfterMs === undefined ? '-' : `${replaceAfterMs / MS_PER_SECOND}s`),
@@ -102,7 +102,7 @@ export const clusterSettings: readonly ClusterSetting[] = [
  * Parses a NAME=VALUE operand into a change of the cluster settings.
  * @throws KeyvalError KV_USAGE if the name or the value is invalid. The message lists the valid choices.
  */
-export function changeIn(operand: string): SettingsChange {
+export function parseSettingChange(operand: string): SettingsChange {
   const [, name = '', value = ''] = /^\s*([^=]*?)\s*=\s*(.*?)\s*$/.exec(operand.toLowerCase()) ?? [];
   const setting = clusterSettings.find((one) => one.name === name);
   if (setting === undefined) {

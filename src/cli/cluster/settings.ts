@@ -5,7 +5,7 @@ import { printReport } from '../shared/output.ts';
 import { table } from '../shared/table.ts';
 import { usage } from '../shared/values.ts';
 import type { Action } from './action.ts';
-import { changeIn, clusterSettings } from './setting-table.ts';
+import { clusterSettings, parseSettingChange } from './setting-table.ts';
 import { bestView } from './status.ts';
 
 const summaries = clusterSettings.map(({ name, rule, summary }) => `  ${name} (${rule}): ${summary}`).join('.\n\n');
@@ -17,12 +17,12 @@ export const settingsAction: Action = {
   options: [],
   takesOperand: true,
   check(_, operand) {
-    if (operand !== '') changeIn(operand);
+    if (operand !== '') parseSettingChange(operand);
   },
   async run({ client, format, operand }) {
     const admin = client.admin();
     const before = await summary();
-    if (operand !== '') await admin.changeSettings(changeIn(operand));
+    if (operand !== '') await admin.changeSettings(parseSettingChange(operand));
     const after = operand === '' ? before : await summary();
     const { settings, clusterVersion = 1 } = after;
     const text = [settingsText(after), warningText(before, after)].filter((part) => part !== '').join('\n\n');

@@ -11,7 +11,7 @@ import { printResults } from '../shared/output.ts';
 import { fittedTable } from '../shared/table.ts';
 import type { Action } from './action.ts';
 import { countPartitions, obstacleText, upNodes } from './serving.ts';
-import { counted, momentText, nonZero, orDash } from './text.ts';
+import { counted, nonZero, orDash, timestampText } from './text.ts';
 
 export const statusAction: Action = {
   name: 'status',
@@ -114,7 +114,7 @@ function headline(best: StatusAnswer | null, serving: number | null): string {
   const healthy =
     serving === null ? `${partitions.ok} ok` : `${serving} accept writes; ${partitions.ok} fully replicated`;
   const lines = [
-    `cluster ${cluster.name} (${cluster.id}), created ${momentText(cluster.foundedAtMs)}, cluster map version ${cluster.bookVersion}`,
+    `cluster ${cluster.name} (${cluster.id}), created ${timestampText(cluster.foundedAtMs)}, cluster map version ${cluster.bookVersion}`,
     node.commander === '' ? NO_COMMANDER_ADVICE : `commander ${node.commander}`,
     `voters ${voters.join(', ')}`,
     `${counted(members.total, 'member')}: ${members.up} up${others === '' ? '' : `, ${others}`}`,

@@ -11,7 +11,7 @@ export function orDash(text: string): string {
 }
 
 /** Formats a Unix time in milliseconds as ISO 8601 without fractions of a second, such as `2026-11-21T17:58:21Z`. */
-export function momentText(unixMs: number): string {
+export function timestampText(unixMs: number): string {
   return new Date(unixMs).toISOString().replace(/\.\d+Z$/, 'Z');
 }
 

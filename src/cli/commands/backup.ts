@@ -6,11 +6,11 @@ import { backUpStore } from '../backup/from-store.ts';
 import type { BackupJob } from '../backup/job.ts';
 import { FileOutput, StreamOutput } from '../backup/output.ts';
 import { Interruption } from '../bulk/interruption.ts';
-import { Pace } from '../bulk/pace.ts';
+import { RateLimiter } from '../bulk/pace.ts';
 import { DEFAULT_RETRY_FOR_MS } from '../bulk/passing.ts';
-import { countText, type Figures, Progress } from '../bulk/progress.ts';
+import { countText, Progress, type ProgressCounters } from '../bulk/progress.ts';
 import type { Command } from '../shared/command.ts';
-import { flag, valued } from '../shared/command-line.ts';
+import { flag, valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { formatOf, printResult } from '../shared/output.ts';
 import { unlessReaderGone } from '../shared/streams.ts';
@@ -28,11 +28,11 @@ the backup is complete and synced to disk, and only its owner can read it. Pass 
 
 Use keyval restore to load the backup. With --store, the cluster does not need to be running.`,
   options: {
-    prefix: valued('include only keys that start with this prefix'),
+    prefix: valueOption('include only keys that start with this prefix'),
     force: flag('overwrite an existing FILE once the new file is complete'),
-    rate: valued('maximum number of keys per second'),
-    'retry-for': valued('how long to retry when a node does not reply', '1m'),
-    store: valued('read from this durable store instead of a running cluster: sqlite:PATH or postgres://…'),
+    rate: valueOption('maximum number of keys per second'),
+    'retry-for': valueOption('how long to retry when a node does not reply', '1m'),
+    store: valueOption('read from this durable store instead of a running cluster: sqlite:PATH or postgres://…'),
     'skip-damaged': flag('skip damaged partitions (requires --store)'),
   },
   examples: [
@@ -52,7 +52,7 @@ async function run(path: string, values: Values): Promise<number> {
   const format = formatOf(values);
   const interruption = new Interruption();
   await using output = path === '-' ? new StreamOutput() : await FileOutput.open(path, values.flag('force'));
-  const figures: Figures = { rows: 0, failed: 0, done: 0, total: 0, unit: 'partitions' };
+  const figures: ProgressCounters = { rows: 0, failed: 0, done: 0, total: 0, unit: 'partitions' };
   using progress = new Progress('backup', figures);
   const note = (line: string): void => progress.note(`keyval: ${line}`);
   const job = { output, prefix: values.text('prefix') ?? '', figures, interruption, note };
@@ -87,7 +87,7 @@ function validateArguments(path: string, url: string | undefined, values: Values
 }
 
 function fromCluster(job: BackupJob, values: Values): Promise<boolean> {
-  const pace = new Pace(values.whole('rate', 1));
+  const pace = new RateLimiter(values.wholeNumber('rate', 1));
   const timeoutMs = values.durationMs('timeout') ?? PAGE_TIMEOUT_MS;
   const retryForMs = values.durationMs('retry-for', 0) ?? DEFAULT_RETRY_FOR_MS;
   return withClient(values, (client) => backUpCluster({ ...job, client, pace, timeoutMs, retryForMs }));

@@ -2,7 +2,7 @@
 import type { SwapResult } from '../../client/connection/answers.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
-import { valued } from '../shared/command-line.ts';
+import { valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { fenceOf, fenceOptions } from '../shared/fence.ts';
 import { keyField, keyOf, keyOptions, quoted } from '../shared/key.ts';
@@ -18,7 +18,7 @@ export const cas: Command = {
   details: `${valueDetails} REVISION 0 means that the key must not exist. Prints the new revision. If the revision does not match, the exit code is 4, and the error message and --output json report the current revision.`,
   options: {
     ...keyOptions,
-    ttl: valued('time to live: milliseconds, or 90s, 10m, 1h', 'no expiry'),
+    ttl: valueOption('time to live: milliseconds, or 90s, 10m, 1h', 'no expiry'),
     ...fenceOptions,
   },
   examples: [

@@ -9,9 +9,9 @@ import { removeAction, replaceAction } from '../cluster/remove.ts';
 import { settingsAction } from '../cluster/settings.ts';
 import { statusAction } from '../cluster/status.ts';
 import { transferAction } from '../cluster/transfer.ts';
-import { chosenAction } from '../shared/action-command.ts';
+import { selectAction } from '../shared/action-command.ts';
 import type { Command } from '../shared/command.ts';
-import { flag, type OptionTable, valued } from '../shared/command-line.ts';
+import { flag, type OptionTable, valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { formatOf } from '../shared/output.ts';
 
@@ -30,9 +30,9 @@ export const actions: readonly Action[] = [
 const names: readonly string[] = actions.map(({ name }) => name);
 
 const options: OptionTable = {
-  of: valued('(partitions) list only the partitions hosted by the node at this address'),
-  'all-from': valued('(transfer) move all primaries off the node at this address'),
-  to: valued('(transfer) address of the new primary; by default an in-sync replica is chosen'),
+  of: valueOption('(partitions) list only the partitions hosted by the node at this address'),
+  'all-from': valueOption('(transfer) move all primaries off the node at this address'),
+  to: valueOption('(transfer) address of the new primary; by default an in-sync replica is chosen'),
   lost: flag('(partitions) list only partitions that lost all replicas; (remove) the node is permanently down'),
   keep: flag('(remove) cancel a removal that is in progress'),
   'accept-loss': flag('(load) accept the loss of writes that the best stored copy lacks'),
@@ -56,7 +56,7 @@ export const cluster: Command = {
     ['keyval cluster members --output json', 'list the members as JSON'],
   ],
   async run({ operands: [name = statusAction.name, operand = '', second = ''], values }) {
-    const action = chosenAction({ name: 'cluster', actions, options }, name, operand, values, second);
+    const action = selectAction({ name: 'cluster', actions, options }, name, operand, values, second);
     const format = formatOf(values);
     return await withClient(values, (client) => action.run({ client, values, format, operand, second }));
   },

@@ -4,7 +4,7 @@ import { ExitCode } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { withClient } from '../shared/connection.ts';
 import { formatOf, printResults } from '../shared/output.ts';
-import { bytesText, fittedTable, spanText } from '../shared/table.ts';
+import { bytesText, durationText, fittedTable } from '../shared/table.ts';
 
 const HEADINGS = ['NODE', 'FROM', 'NAME', 'ROLE', 'AGE', 'FRAMES IN', 'BYTES IN', 'UNSENT', 'MEMORY', 'READ'];
 /** The columns to drop, in this order, if the terminal is too narrow. */
@@ -40,7 +40,7 @@ export function connectionsText(found: readonly NodeConnections[]): string {
       connection.from,
       connection.name === '' ? '-' : connection.name,
       connection.role,
-      spanText(connection.ageMs),
+      durationText(connection.ageMs),
       `${connection.framesIn}`,
       bytesText(connection.bytesIn),
       bytesText(connection.unsentBytes),

@@ -4,7 +4,7 @@ import type { DeleteOptions } from '../../client/input/request-options.ts';
 import { throwIfAnyFailed } from '../../client/requests/many-keys.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
-import { flag, valued } from '../shared/command-line.ts';
+import { flag, valueOption } from '../shared/command-line.ts';
 import { type BytesClient, withClient } from '../shared/connection.ts';
 import { fenceOf, fenceOptions } from '../shared/fence.ts';
 import { keyField, keyOf, keyOptions, quoted } from '../shared/key.ts';
@@ -24,7 +24,7 @@ export const del: Command = {
   options: {
     ...keyOptions,
     print: flag('print the deleted value'),
-    'if-revision': valued('delete only if the key has this revision'),
+    'if-revision': valueOption('delete only if the key has this revision'),
     ...fenceOptions,
   },
   examples: [

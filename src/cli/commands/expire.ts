@@ -1,9 +1,9 @@
 /** `keyval expire KEY TTL` sets or removes the TTL of a key. */
 
-import { durationMsOf } from '../../base/quantities.ts';
+import { parseDurationMs } from '../../base/quantities.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
-import { valued } from '../shared/command-line.ts';
+import { valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { fenceOf, fenceOptions } from '../shared/fence.ts';
 import { keyField, keyOf, keyOptions, quoted } from '../shared/key.ts';
@@ -20,7 +20,7 @@ export const expire: Command = {
     'TTL is a number of milliseconds, a duration such as 90s, 10m or 1h, or "never" to remove the expiry. The value and its revision do not change. The exit code is 3 if the key does not exist, 4 if --if-revision does not match, and 6 if the --fence token is no longer valid.',
   options: {
     ...keyOptions,
-    'if-revision': valued('change the TTL only if the key has this revision'),
+    'if-revision': valueOption('change the TTL only if the key has this revision'),
     ...fenceOptions,
   },
   examples: [
@@ -30,7 +30,7 @@ export const expire: Command = {
   async run({ operands: [operand = '', span = ''], values }) {
     const format = formatOf(values);
     const key = keyOf(operand, values);
-    const ttlMs = span === NEVER ? Number.POSITIVE_INFINITY : (durationMsOf(span) ?? 0);
+    const ttlMs = span === NEVER ? Number.POSITIVE_INFINITY : (parseDurationMs(span) ?? 0);
     if (ttlMs === 0)
       throw usage(`TTL must be a positive duration (such as 250ms, 90s, 10m or 1h) or never, got '${span}'`);
     const ifRevision = values.revision('if-revision');

@@ -1,15 +1,15 @@
 /** `keyval export` writes all keys and values of the cluster as NDJSON. */
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import { followLink } from '../../io/fs/long-files.ts';
-import { ClusterLife } from '../bulk/cluster-life.ts';
+import { RestartDetector } from '../bulk/cluster-life.ts';
 import { ExportRun } from '../bulk/export-run.ts';
-import { type ExportTarget, FileTarget, noteOf, OutputTarget, partialOf } from '../bulk/export-target.ts';
+import { type ExportTarget, FileTarget, OutputTarget, partialOf, progressPathOf } from '../bulk/export-target.ts';
 import { Interruption } from '../bulk/interruption.ts';
-import { Pace } from '../bulk/pace.ts';
+import { RateLimiter } from '../bulk/pace.ts';
 import { DEFAULT_RETRY_FOR_MS } from '../bulk/passing.ts';
-import { type Figures, NOTES_ONLY, Progress, summaryText } from '../bulk/progress.ts';
+import { NOTES_ONLY, Progress, type ProgressCounters, summaryText } from '../bulk/progress.ts';
 import type { Command } from '../shared/command.ts';
-import { flag, valued } from '../shared/command-line.ts';
+import { flag, valueOption } from '../shared/command-line.ts';
 import { type BytesClient, withClient } from '../shared/connection.ts';
 import { type Format, formatOf, printResult } from '../shared/output.ts';
 import { ReaderGone, unlessReaderGone } from '../shared/streams.ts';
@@ -33,11 +33,11 @@ Output goes to FILE.partial until it is complete. FILE.progress records how far 
 continues from there. If enough nodes restart during the export to risk losing keys, it fails with KV_RESTARTED. The
 exit code is 0 only if every key was written.`,
   options: {
-    prefix: valued('include only keys that start with this prefix'),
-    rate: valued('maximum number of rows per second'),
+    prefix: valueOption('include only keys that start with this prefix'),
+    rate: valueOption('maximum number of rows per second'),
     resume: flag('continue an interrupted export'),
     force: flag('overwrite an existing FILE once the new file is complete'),
-    'retry-for': valued('how long to retry when a node does not reply', '1m'),
+    'retry-for': valueOption('how long to retry when a node does not reply', '1m'),
   },
   examples: [
     ['keyval export backup.ndjson', 'export all keys to a file'],
@@ -58,11 +58,11 @@ exit code is 0 only if every key was written.`,
 
 async function run(client: BytesClient, file: string | null, values: Values): Promise<number> {
   const prefix = values.text('prefix') ?? '';
-  const pace = new Pace(values.whole('rate', 1));
+  const pace = new RateLimiter(values.wholeNumber('rate', 1));
   const format = formatOf(values);
   const timeoutMs = values.durationMs('timeout') ?? PAGE_TIMEOUT_MS;
   const retryForMs = values.durationMs('retry-for', 0) ?? DEFAULT_RETRY_FOR_MS;
-  const cluster = await ClusterLife.of(client, timeoutMs);
+  const cluster = await RestartDetector.of(client, timeoutMs);
   const { life } = cluster;
   const force = values.flag('force');
   const fresh = { partitions: 0, partitionsTotal: client.partitions, prefix, rows: 0, bytes: 0, life, force };
@@ -72,7 +72,7 @@ async function run(client: BytesClient, file: string | null, values: Values): Pr
       ? new OutputTarget(fresh)
       : await FileTarget.open(written, fresh, { resume: values.flag('resume') });
   cluster.adopt(target.before.life);
-  const figures: Figures = { rows: 0, failed: 0, done: 0, total: 0, unit: 'partitions' };
+  const figures: ProgressCounters = { rows: 0, failed: 0, done: 0, total: 0, unit: 'partitions' };
   const interruption = new Interruption();
   // Hide the progress line when the rows go to the terminal, because the two would be interleaved.
   const progress = new Progress('export', figures, file === null && process.stdout.isTTY ? NOTES_ONLY : undefined);
@@ -96,14 +96,14 @@ async function run(client: BytesClient, file: string | null, values: Values): Pr
   return ExitCode.ok;
 }
 
-function resumeHint(file: string, { done, total }: Figures): string {
-  return `${done} of ${total} partitions are in ${partialOf(file)} (progress saved in ${noteOf(file)}); continue with: keyval export --resume ${file}`;
+function resumeHint(file: string, { done, total }: ProgressCounters): string {
+  return `${done} of ${total} partitions are in ${partialOf(file)} (progress saved in ${progressPathOf(file)}); continue with: keyval export --resume ${file}`;
 }
 
 async function printSummary(
   format: Format,
   file: string | null,
-  { rows, total }: Figures,
+  { rows, total }: ProgressCounters,
   rowsBefore: number,
   progress: Progress,
 ): Promise<void> {

@@ -4,7 +4,7 @@ import type { Key } from '../../client/input/key-buffer.ts';
 import type { ReadMode } from '../../client/input/options.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
-import { flag, valued } from '../shared/command-line.ts';
+import { flag, valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { keyField, keyOf, keyOptions, quoted } from '../shared/key.ts';
 import { bytesField, type Document, documentText, formatOf } from '../shared/output.ts';
@@ -24,7 +24,7 @@ export const get: Command = {
   options: {
     ...keyOptions,
     raw: flag('print the exact bytes of the value, without a trailing newline'),
-    reads: valued(
+    reads: valueOption(
       'read consistency: strict, lease, cached (no older than the --hot-copy of the nodes) or stale (from any replica)',
       'the --reads setting of the nodes',
     ),

@@ -1,21 +1,21 @@
 /** `keyval import` loads keys from a file or from standard input into the cluster. */
 import { ExitCode, KeyvalError } from '../../errors.ts';
-import { fileFacts, readPieces } from '../../io/fs/long-files.ts';
+import { fileInfo, readChunks } from '../../io/fs/long-files.ts';
 import type { LoadFailure } from '../../protocol/load-codec.ts';
 import { ChunkLoader, type ChunkOutcome } from '../bulk/chunk-loader.ts';
-import { ClusterLife } from '../bulk/cluster-life.ts';
-import { ImportNotes, importNoteOf } from '../bulk/import-note.ts';
+import { RestartDetector } from '../bulk/cluster-life.ts';
+import { ImportProgressFile, importProgressPathOf } from '../bulk/import-note.ts';
 import { checkChunk, ImportRun } from '../bulk/import-run.ts';
 import { Interruption } from '../bulk/interruption.ts';
 import { type LineChunk, lineChunks } from '../bulk/line-chunks.ts';
 import { OrderedLoader } from '../bulk/ordered-loader.ts';
-import { Pace } from '../bulk/pace.ts';
+import { RateLimiter } from '../bulk/pace.ts';
 import { DEFAULT_RETRY_FOR_MS } from '../bulk/passing.ts';
-import { countText, type Figures, Progress, summaryText } from '../bulk/progress.ts';
+import { countText, Progress, type ProgressCounters, summaryText } from '../bulk/progress.ts';
 import { type InputFormat, inputOptionTable, readInputOptions } from '../import/options.ts';
 import { CONVERTED_BYTES_MAX, ImportSource } from '../import/source.ts';
 import type { Command } from '../shared/command.ts';
-import { flag, valued } from '../shared/command-line.ts';
+import { flag, valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { formatOf, printResult } from '../shared/output.ts';
 import { note, unlessReaderGone } from '../shared/streams.ts';
@@ -63,13 +63,13 @@ Every format except ndjson is limited to ${CONVERTED_BYTES_MAX / 1024 / 1024} Mi
 FILE.import-progress records how far an interrupted import got, and --resume continues from there. If enough nodes restart to risk losing rows, the import fails with KV_RESTARTED. The exit code is 0 only if every row is stored.`,
   options: {
     ...inputOptionTable,
-    rate: valued('maximum number of rows per second'),
-    concurrency: valued(
+    rate: valueOption('maximum number of rows per second'),
+    concurrency: valueOption(
       'number of chunks to write concurrently; 1 preserves the order of the lines',
       `${DEFAULT_CONCURRENCY}`,
     ),
-    'max-errors': valued('number of invalid lines to tolerate before aborting', `${DEFAULT_ERRORS_MAX}`),
-    'retry-for': valued('how long to retry writes that fail temporarily', '1m'),
+    'max-errors': valueOption('number of invalid lines to tolerate before aborting', `${DEFAULT_ERRORS_MAX}`),
+    'retry-for': valueOption('how long to retry writes that fail temporarily', '1m'),
     resume: flag('continue an interrupted import'),
     'dry-run': flag('validate the input without storing anything'),
   },
@@ -89,7 +89,7 @@ FILE.import-progress records how far an interrupted import got, and --resume con
 
 async function run(path: string, values: Values): Promise<number> {
   const stream = path === '-';
-  const facts = stream ? null : await fileFacts(path);
+  const facts = stream ? null : await fileInfo(path);
   if (!stream && facts === null) throw usage(`${path} does not exist`);
   const file = facts?.regular === true ? facts : null;
   if (values.flag('resume') && file === null) throw usage(`--resume needs a regular file, got ${path}`);
@@ -97,12 +97,12 @@ async function run(path: string, values: Values): Promise<number> {
   const onProgressError = (message: string): void =>
     progress.note(`keyval: ${message}; the import continues, but its progress is not saved for --resume`);
   const notes =
-    file === null || dryRun ? null : await ImportNotes.open(path, file, values.flag('resume'), onProgressError);
+    file === null || dryRun ? null : await ImportProgressFile.open(path, file, values.flag('resume'), onProgressError);
   const before = notes?.note ?? { offset: 0, lines: 0, rows: 0, failed: 0 };
   const inputOptions = readInputOptions(values);
   // An import that was started as NDJSON is resumed as NDJSON, whatever the file looks like.
   const resumesNdjson = notes?.isThere === true && notes.note.conversion === undefined;
-  const open = (start: number): AsyncIterable<Uint8Array> => (stream ? process.stdin : readPieces(path, start));
+  const open = (start: number): AsyncIterable<Uint8Array> => (stream ? process.stdin : readChunks(path, start));
   const source = new ImportSource(
     { path, size: file?.size ?? null, open },
     { ...inputOptions, format: inputOptions.format ?? (resumesNdjson ? 'ndjson' : undefined) },
@@ -113,17 +113,23 @@ async function run(path: string, values: Values): Promise<number> {
   const converted = source.measureConversion();
   notes?.setConversion(converted?.digest ?? null);
   const total = converted?.bytes ?? file?.size ?? 0;
-  const figures: Figures = { rows: before.rows, failed: before.failed, done: before.offset, total, unit: 'bytes' };
+  const figures: ProgressCounters = {
+    rows: before.rows,
+    failed: before.failed,
+    done: before.offset,
+    total,
+    unit: 'bytes',
+  };
   const interruption = new Interruption();
   if (stream) interruption.signal.addEventListener('abort', () => process.stdin.destroy());
-  const pace = new Pace(values.whole('rate', 1));
+  const pace = new RateLimiter(values.wholeNumber('rate', 1));
   const text = source.read(before.offset);
-  const chunks = lineChunks(text, { linesMax: pace.portion, offset: before.offset, firstLine: before.lines + 1 });
-  const concurrency = values.whole('concurrency', 1, CONCURRENCY_MAX) ?? DEFAULT_CONCURRENCY;
+  const chunks = lineChunks(text, { linesMax: pace.batchSize, offset: before.offset, firstLine: before.lines + 1 });
+  const concurrency = values.wholeNumber('concurrency', 1, CONCURRENCY_MAX) ?? DEFAULT_CONCURRENCY;
   const progress = new Progress(dryRun ? 'check' : 'import', figures);
-  const { tell } = new LineErrors(values.whole('max-errors') ?? DEFAULT_ERRORS_MAX, figures, progress, source);
+  const { tell } = new LineErrors(values.wholeNumber('max-errors') ?? DEFAULT_ERRORS_MAX, figures, progress, source);
   const runImport = (load: (chunk: LineChunk) => Promise<ChunkOutcome>): Promise<boolean> =>
-    new ImportRun({ chunks, load, tell, notes, pace, concurrency, figures, interruption }).run();
+    new ImportRun({ chunks, load, reportFailure, notes, pace, concurrency, figures, interruption }).run();
   let isComplete = false;
   let cannotResume = false;
   try {
@@ -132,7 +138,7 @@ async function run(path: string, values: Values): Promise<number> {
       : withClient(values, async (client) => {
           const timeoutMs = values.durationMs('timeout') ?? CHUNK_TIMEOUT_MS;
           const retryForMs = values.durationMs('retry-for', 0) ?? DEFAULT_RETRY_FOR_MS;
-          const cluster = await ClusterLife.of(client, timeoutMs);
+          const cluster = await RestartDetector.of(client, timeoutMs);
           notes?.begin(cluster);
           if (cluster.obstacle !== null) throw new KeyvalError('KV_RESTARTED', cluster.obstacle);
           await notes?.write();
@@ -149,7 +155,8 @@ async function run(path: string, values: Values): Promise<number> {
     if (isComplete) await notes?.remove();
     else if (notes?.isThere === true && !cannotResume) progress.note(resumeHint(path, notes, values));
   }
-  if (isComplete && source.isCutShort) tell({ line: figures.rows + figures.failed + 1, ...TRUNCATED_ARRAY_ERROR });
+  if (isComplete && source.isCutShort)
+    reportFailure({ line: figures.rows + figures.failed + 1, ...TRUNCATED_ARRAY_ERROR });
   if (stream) process.stdin.destroy();
   await unlessReaderGone(printSummary(values, source.format, dryRun, isComplete, figures, before, progress));
   if (!isComplete && interruption.exitCode !== null) return interruption.exitCode;
@@ -159,20 +166,20 @@ async function run(path: string, values: Values): Promise<number> {
 /** Reports invalid input lines, and stops the import when their number exceeds `--max-errors`. */
 class LineErrors {
   readonly #max: number;
-  readonly #figures: Figures;
+  readonly #figures: ProgressCounters;
   readonly #progress: Progress;
   readonly #source: ImportSource;
   #hasHinted = false;
   #reported = 0;
 
-  constructor(max: number, figures: Figures, progress: Progress, source: ImportSource) {
+  constructor(max: number, figures: ProgressCounters, progress: Progress, source: ImportSource) {
     this.#max = max;
     this.#figures = figures;
     this.#progress = progress;
     this.#source = source;
   }
 
-  readonly tell = ({ line, code, message }: LoadFailure): boolean => {
+  readonly reportFailure = ({ line, code, message }: LoadFailure): boolean => {
     this.#reported += 1;
     this.#figures.failed += 1;
     this.#progress.note(`${this.#source.locate(line)}: ${code}: ${message}`);
@@ -186,11 +193,11 @@ class LineErrors {
   };
 }
 
-function resumeHint(path: string, { note: { lines, conversion } }: ImportNotes, values: Values): string {
+function resumeHint(path: string, { note: { lines, conversion } }: ImportProgressFile, values: Values): string {
   const given = Object.keys(inputOptionTable).filter((name) => values.isGiven(name));
   const repeat = given.length === 0 ? '' : `, with the same --${given.join(', --')}`;
   const done = `${countText(lines)} ${conversion === undefined ? 'lines' : 'rows'}`;
-  return `keyval: ${done} of ${path} are done (progress saved in ${importNoteOf(path)}); continue with: keyval import --resume ${path}${repeat}`;
+  return `keyval: ${done} of ${path} are done (progress saved in ${importProgressPathOf(path)}); continue with: keyval import --resume ${path}${repeat}`;
 }
 
 async function printSummary(
@@ -198,7 +205,7 @@ async function printSummary(
   format: InputFormat,
   dryRun: boolean,
   isComplete: boolean,
-  { rows, failed }: Figures,
+  { rows, failed }: ProgressCounters,
   before: { readonly rows: number; readonly failed: number },
   { elapsedMs }: Progress,
 ): Promise<void> {

@@ -1,7 +1,7 @@
 /** `keyval incr KEY [AMOUNT]` atomically adds to an integer value. */
 import { ExitCode } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
-import { valued } from '../shared/command-line.ts';
+import { valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { fenceOf, fenceOptions } from '../shared/fence.ts';
 import { keyField, keyOf, keyOptions, quoted } from '../shared/key.ts';
@@ -17,8 +17,8 @@ export const incr: Command = {
     'AMOUNT is the same as --by. A key that does not exist counts as 0. The exit code is 4 if the value is not an integer, and 6 if the --fence token is no longer valid.',
   options: {
     ...keyOptions,
-    by: valued('amount to add; may be negative', '1'),
-    ttl: valued(
+    by: valueOption('amount to add; may be negative', '1'),
+    ttl: valueOption(
       'time to live if the key is created: milliseconds, or 90s, 10m, 1h; an existing key keeps its TTL',
       'no expiry',
     ),

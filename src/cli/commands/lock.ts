@@ -12,7 +12,7 @@ import { LABEL_BYTES_MAX } from '../../protocol/write.ts';
 import { Job } from '../lock/job.ts';
 import { type Catcher, catchSignals, FORWARDED } from '../lock/signals.ts';
 import type { Command, Invocation } from '../shared/command.ts';
-import { valued } from '../shared/command-line.ts';
+import { valueOption } from '../shared/command-line.ts';
 import { openClient } from '../shared/connection.ts';
 import { Failure } from '../shared/failure.ts';
 import { keyOf, keyOptions } from '../shared/key.ts';
@@ -35,29 +35,32 @@ export const lock: Command = {
   ].join('\n\n'),
   options: {
     ...keyOptions,
-    wait: valued(
+    wait: valueOption(
       'maximum time to wait for the lock: milliseconds, or 10s, 5m; 0 tries once. Time spent connecting or waiting for a failover is limited separately by --timeout',
       'no limit',
     ),
-    lease: valued('time after which the cluster releases the lock if its holder stops responding: 100ms to 60s', '10s'),
-    mode: valued(`the lock mode: ${MODE_NAMES.join(', ')}`, 'exclusive', MODE_NAMES),
-    label: valued(
+    lease: valueOption(
+      'time after which the cluster releases the lock if its holder stops responding: 100ms to 60s',
+      '10s',
+    ),
+    mode: valueOption(`the lock mode: ${MODE_NAMES.join(', ')}`, 'exclusive', MODE_NAMES),
+    label: valueOption(
       `description of the lock that \`keyval locks\` shows, up to ${LABEL_BYTES_MAX} bytes`,
       'the name of the command',
     ),
-    'at-least': valued(
+    'at-least': valueOption(
       'minimum time to hold the lock, even if the command exits earlier, so that a short job which cron starts on several hosts runs only once',
       '0',
     ),
-    delay: valued(
+    delay: valueOption(
       'extra time for which the lock stays unavailable after its holder is lost (lock-delay): up to 1h',
       '0',
     ),
-    'kill-after': valued(
+    'kill-after': valueOption(
       'time that the job gets to exit after SIGINT, SIGTERM, SIGHUP or SIGQUIT before it is killed with SIGKILL: milliseconds, or 10s, 5m',
       'no limit',
     ),
-    'conflict-exit-code': valued('exit code if the lock is busy or is lost', `${ExitCode.lock}`),
+    'conflict-exit-code': valueOption('exit code if the lock is busy or is lost', `${ExitCode.lock}`),
   },
   examples: [
     ['keyval lock nightly -- ./backup.sh', 'run only one backup at a time across all machines'],
@@ -70,7 +73,7 @@ export const lock: Command = {
     ],
   ],
   async run(invocation) {
-    const conflictExitCode = invocation.values.whole('conflict-exit-code', 0, EXIT_CODE_MAX) ?? ExitCode.lock;
+    const conflictExitCode = invocation.values.wholeNumber('conflict-exit-code', 0, EXIT_CODE_MAX) ?? ExitCode.lock;
     if (!invocation.command[0]) throw usage('missing COMMAND; usage: keyval lock KEY -- COMMAND…');
     const signals = catchSignals();
     try {

@@ -7,9 +7,9 @@ import { breakAction } from '../locks/break.ts';
 import { graphAction } from '../locks/graph.ts';
 import { lsAction } from '../locks/ls.ts';
 import { showAction, whyAction } from '../locks/show.ts';
-import { chosenAction } from '../shared/action-command.ts';
+import { selectAction } from '../shared/action-command.ts';
 import type { Command } from '../shared/command.ts';
-import { flag, type OptionTable, valued } from '../shared/command-line.ts';
+import { flag, type OptionTable, valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { keyOf, keyOptions } from '../shared/key.ts';
 import { formatOf } from '../shared/output.ts';
@@ -20,9 +20,9 @@ const names: readonly string[] = actions.map(({ name }) => name);
 
 const options: OptionTable = {
   ...keyOptions,
-  prefix: valued('(ls) list only keys that start with this prefix'),
-  limit: valued('(ls) maximum number of locks to list: 1 to 1000', '100'),
-  token: valued('(break) release only the grant with this fencing token'),
+  prefix: valueOption('(ls) list only keys that start with this prefix'),
+  limit: valueOption('(ls) maximum number of locks to list: 1 to 1000', '100'),
+  token: valueOption('(break) release only the grant with this fencing token'),
   yes: flag('(break) confirm the operation'),
   dot: flag('(graph) print the graph in the Graphviz DOT format'),
 };
@@ -47,7 +47,7 @@ export const locks: Command = {
   ],
   async run({ operands: [name = lsAction.name, found], values }) {
     const operand = found ?? '';
-    const action = chosenAction({ name: 'locks', actions, options }, name, operand, values);
+    const action = selectAction({ name: 'locks', actions, options }, name, operand, values);
     if (action.takesOperand) validateKey(action, found, values);
     const format = formatOf(values);
     return await withClient(values, (client) => action.run({ client, values, format, operand }));

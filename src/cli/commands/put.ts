@@ -2,7 +2,7 @@
 import type { PutOptions } from '../../client/input/request-options.ts';
 import { ExitCode } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
-import { flag, valued } from '../shared/command-line.ts';
+import { flag, valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { fenceOf, fenceOptions } from '../shared/fence.ts';
 import { keyField, keyOf, keyOptions } from '../shared/key.ts';
@@ -17,9 +17,9 @@ export const put: Command = {
   details: `${valueDetails} The exit code is 4 if --if-absent or --if-revision is not satisfied, and 6 if the --fence token is no longer valid.`,
   options: {
     ...keyOptions,
-    ttl: valued('time to live: milliseconds, or 90s, 10m, 1h', 'no expiry'),
+    ttl: valueOption('time to live: milliseconds, or 90s, 10m, 1h', 'no expiry'),
     'if-absent': flag('write only if the key does not exist'),
-    'if-revision': valued('write only if the key has this revision; 0 means that it must not exist'),
+    'if-revision': valueOption('write only if the key has this revision; 0 means that it must not exist'),
     ...fenceOptions,
   },
   examples: [

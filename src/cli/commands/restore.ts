@@ -6,11 +6,11 @@ import { checkBackup, type RestoreJob, restoreBackup, sourceAt } from '../backup
 import { Restorer } from '../backup/restorer.ts';
 import { RowExpiry } from '../backup/row-expiry.ts';
 import { adaptToSmallHeap } from '../backup/small-heap.ts';
-import { Pace } from '../bulk/pace.ts';
+import { RateLimiter } from '../bulk/pace.ts';
 import { DEFAULT_RETRY_FOR_MS } from '../bulk/passing.ts';
 import { countText, Progress } from '../bulk/progress.ts';
 import type { Command } from '../shared/command.ts';
-import { flag, valued } from '../shared/command-line.ts';
+import { flag, valueOption } from '../shared/command-line.ts';
 import { openClient } from '../shared/connection.ts';
 import { quoted } from '../shared/key.ts';
 import { type Document, formatOf, printResult } from '../shared/output.ts';
@@ -30,13 +30,13 @@ read. The cluster may have a different number of partitions than the one that wa
 Existing keys are never overwritten, so you can interrupt a restore and run it again. Keys that exist with a different
 value are reported, and the exit code is then 4. The time since the backup counts against TTLs, and expired keys are skipped.`,
   options: {
-    under: valued('prepend this prefix to every restored key'),
-    prefix: valued('restore only keys that start with this prefix'),
+    under: valueOption('prepend this prefix to every restored key'),
+    prefix: valueOption('restore only keys that start with this prefix'),
     'dry-run': flag('verify FILE and summarize its contents, without connecting to a cluster'),
     'accept-lower-revisions': flag("continue if the cluster's revisions cannot be raised above the backup's"),
     'keep-expired': flag('restore every key with the TTL that it had in the backup, even if it has expired since'),
-    rate: valued('maximum number of keys per second'),
-    'retry-for': valued('how long to retry writes that fail temporarily', '1m'),
+    rate: valueOption('maximum number of keys per second'),
+    'retry-for': valueOption('how long to retry writes that fail temporarily', '1m'),
   },
   examples: [
     ['keyval restore monday.kvb', 'restore all keys'],
@@ -85,7 +85,7 @@ async function check(job: RestoreJob): Promise<Result> {
 }
 
 async function write(job: RestoreJob, values: Values): Promise<Result> {
-  const pace = new Pace(values.whole('rate', 1));
+  const pace = new RateLimiter(values.wholeNumber('rate', 1));
   const timeoutMs = values.durationMs('timeout') ?? WRITE_TIMEOUT_MS;
   const retryForMs = values.durationMs('retry-for', 0) ?? DEFAULT_RETRY_FOR_MS;
   // This abort signal never fires. A restore needs no cleanup, so Ctrl-C simply ends the process.

@@ -3,7 +3,7 @@ import type { ScannedEntry } from '../../client/requests/scan.ts';
 import { ExitCode } from '../../errors.ts';
 import { SCAN_PAGE_ENTRIES_MAX } from '../../protocol/limits.ts';
 import type { Command } from '../shared/command.ts';
-import { flag, valued } from '../shared/command-line.ts';
+import { flag, valueOption } from '../shared/command-line.ts';
 import { type BytesClient, withClient } from '../shared/connection.ts';
 import { bytesField, type Document, type Format, formatOf, oneLine } from '../shared/output.ts';
 import { print } from '../shared/streams.ts';
@@ -22,9 +22,9 @@ export const scan: Command = {
   details:
     'Prints one line per key, with a tab between the key and the value. Newlines, tabs and non-printable bytes are escaped as \\n, \\t and \\x1b, and a backslash as \\\\.',
   options: {
-    prefix: valued('include only keys that start with this prefix'),
+    prefix: valueOption('include only keys that start with this prefix'),
     'keys-only': flag('print only the keys'),
-    limit: valued('maximum number of keys to list'),
+    limit: valueOption('maximum number of keys to list'),
   },
   examples: [
     ['keyval scan --prefix seat-', 'list the keys with a prefix and their values'],
@@ -34,7 +34,7 @@ export const scan: Command = {
   async run({ values }) {
     const format = formatOf(values);
     const prefix = values.text('prefix') ?? '';
-    const limit = values.whole('limit', 1) ?? Number.POSITIVE_INFINITY;
+    const limit = values.wholeNumber('limit', 1) ?? Number.POSITIVE_INFINITY;
     const keysOnly = values.flag('keys-only');
     await withClient(values, (client) => list(client, { format, prefix, keysOnly, limit }));
     return ExitCode.ok;

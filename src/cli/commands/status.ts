@@ -11,7 +11,7 @@ import type { Command } from '../shared/command.ts';
 import { flag } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { type Document, formatOf, printResults } from '../shared/output.ts';
-import { bytesText, fittedTable, spanText } from '../shared/table.ts';
+import { bytesText, durationText, fittedTable } from '../shared/table.ts';
 
 const NO_STORE_WARNING = 'No durable store is configured (--store), so stopping all nodes loses the keys.';
 /**
@@ -131,7 +131,7 @@ function rowOf(node: NodeStatus): string[] {
     memoryText(node),
     `${serving} of ${primary} serving`,
     `${backup}`,
-    spanText(node.uptimeMs),
+    durationText(node.uptimeMs),
     node.version,
   ];
 }

@@ -6,7 +6,7 @@ import { parseAddress } from '../../base/address.ts';
 import { ExitCode } from '../../errors.ts';
 import { AUTHORITY_DAYS, CertificateAuthority, type Issued } from '../../io/tls/certificate-authority.ts';
 import type { Command } from '../shared/command.ts';
-import { valued } from '../shared/command-line.ts';
+import { valueOption } from '../shared/command-line.ts';
 import { formatOf, printResults } from '../shared/output.ts';
 import { note } from '../shared/streams.ts';
 import { table } from '../shared/table.ts';
@@ -35,10 +35,12 @@ tls issue FOLDER: issue more certificates from that authority. Existing certific
 
 Copy ca.pem to every node and client. Do not copy ca.key to the nodes.`,
   options: {
-    nodes: valued('comma-separated hosts to issue node certificates for, as in --peers'),
-    also: valued('extra host names for every node certificate, such as a load balancer or the NAME in --join dns:NAME'),
-    clients: valued('comma-separated users to issue client certificates for'),
-    days: valued('validity period of the certificates in days', `${DEFAULT_VALIDITY_DAYS}`),
+    nodes: valueOption('comma-separated hosts to issue node certificates for, as in --peers'),
+    also: valueOption(
+      'extra host names for every node certificate, such as a load balancer or the NAME in --join dns:NAME',
+    ),
+    clients: valueOption('comma-separated users to issue client certificates for'),
+    days: valueOption('validity period of the certificates in days', `${DEFAULT_VALIDITY_DAYS}`),
   },
   examples: [
     ['keyval tls init certs --nodes 10.0.0.1,10.0.0.2,10.0.0.3', 'create a CA and certificates for three nodes'],
@@ -48,7 +50,7 @@ Copy ca.pem to every node and client. Do not copy ca.key to the nodes.`,
     if (!actions.includes(action)) throw usage(`unknown action '${action}'; expected one of ${actions.join(', ')}`);
     const format = formatOf(values);
     const [nodes, also, clients] = [hostsOf(values, 'nodes'), hostsOf(values, 'also'), clientsOf(values)];
-    const days = values.whole('days', 1, AUTHORITY_DAYS) ?? DEFAULT_VALIDITY_DAYS;
+    const days = values.wholeNumber('days', 1, AUTHORITY_DAYS) ?? DEFAULT_VALIDITY_DAYS;
     if (nodes.length + clients.length === 0)
       throw usage('no certificates requested; pass --nodes HOSTS, --clients USERS or both');
     const authority = action === 'init' ? CertificateAuthority.create(folder) : CertificateAuthority.open(folder);

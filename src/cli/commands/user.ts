@@ -4,9 +4,9 @@
  */
 import { ExitCode } from '../../errors.ts';
 import { USER_NAME_FORM, USER_NAME_RULE } from '../../protocol/password-proofs.ts';
-import { chosenAction } from '../shared/action-command.ts';
+import { selectAction } from '../shared/action-command.ts';
 import type { Command } from '../shared/command.ts';
-import { type OptionTable, valued } from '../shared/command-line.ts';
+import { type OptionTable, valueOption } from '../shared/command-line.ts';
 import { formatOf } from '../shared/output.ts';
 import { usage } from '../shared/values.ts';
 import { actions } from '../user/actions.ts';
@@ -14,12 +14,12 @@ import { actions } from '../user/actions.ts';
 const names: readonly string[] = actions.map(({ name }) => name);
 
 const options: OptionTable = {
-  users: valued('path of the users file', 'KEYVAL_USERS', 'files'),
-  read: valued("(add) comma-separated prefixes of the keys that the user may read; '*' for all keys"),
-  write: valued('(add) prefixes of the keys that the user may write'),
-  lock: valued('(add) prefixes of the keys that the user may lock'),
-  admin: valued("(add) prefixes of the locks that the user may break; '*' also allows cluster administration"),
-  certificate: valued('(add) let the user log in with a client certificate that has this common name'),
+  users: valueOption('path of the users file', 'KEYVAL_USERS', 'files'),
+  read: valueOption("(add) comma-separated prefixes of the keys that the user may read; '*' for all keys"),
+  write: valueOption('(add) prefixes of the keys that the user may write'),
+  lock: valueOption('(add) prefixes of the keys that the user may lock'),
+  admin: valueOption("(add) prefixes of the locks that the user may break; '*' also allows cluster administration"),
+  certificate: valueOption('(add) let the user log in with a client certificate that has this common name'),
 };
 
 export const user: Command = {
@@ -41,7 +41,7 @@ export const user: Command = {
     ['keyval user ls --users users.json', 'list the users and their permissions'],
   ],
   async run({ operands: [word = 'ls', name = '', ...more], values }) {
-    const action = chosenAction({ name: 'user', actions, options }, word, name, values);
+    const action = selectAction({ name: 'user', actions, options }, word, name, values);
     if (more.length > 0) throw usage('unexpected argument after NAME; pass the password on standard input');
     if (action.takesOperand && !USER_NAME_FORM.test(name)) {
       throw usage(`NAME must be ${USER_NAME_RULE}; usage: keyval user ${action.synopsis}`);

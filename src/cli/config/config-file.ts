@@ -8,7 +8,7 @@ import { nearest } from '../../base/nearest.ts';
 import { KeyvalError } from '../../errors.ts';
 import { readConfigText } from '../../io/fs/files.ts';
 import { JsonDocument, type JsonPath, JsonSyntaxError, type TextPosition } from '../../json/json-text.ts';
-import { placed, type Setting } from './kinds.ts';
+import { resolvePaths, type Setting } from './kinds.ts';
 import type { ConfigOption } from './option.ts';
 import { fileSchema, unknownMembers } from './schema.ts';
 import { shownJson } from './shown.ts';
@@ -107,7 +107,7 @@ function settingsOf(
   for (const { name, kind } of options) {
     const value = found[name];
     if (value === undefined || value === null || wrong.has(name)) continue;
-    settings.set(name, placed(kind, value, dirname(path)));
+    settings.set(name, resolvePaths(kind, value, dirname(path)));
   }
   return settings;
 }

@@ -10,7 +10,7 @@ import { redactStoreUrl } from '../../durable/store-url.ts';
 import { requireUtf8Options } from '../shared/argument-bytes.ts';
 import { type RawValues, Values } from '../shared/values.ts';
 import { readConfigFile } from './config-file.ts';
-import { placed, type Setting } from './kinds.ts';
+import { resolvePaths, type Setting } from './kinds.ts';
 import type { ConfigOption } from './option.ts';
 import { shownText } from './shown.ts';
 
@@ -20,14 +20,14 @@ export type Source =
   | { readonly from: 'file'; readonly path: string }
   | { readonly from: 'default' };
 
-export interface Found {
+export interface ResolvedOption {
   readonly option: ConfigOption;
   readonly value: Setting | null;
   readonly source: Source;
 }
 
 export interface Configuration {
-  readonly found: ReadonlyMap<string, Found>;
+  readonly found: ReadonlyMap<string, ResolvedOption>;
   /** The validation errors. Each states where the value was set, what is wrong with it and what is allowed. */
   readonly problems: readonly string[];
 }
@@ -63,7 +63,7 @@ export async function configurationOf(sources: Sources): Promise<Configuration> 
     problems,
   );
   pushAll(problems, file.problems);
-  const found = new Map<string, Found>();
+  const found = new Map<string, ResolvedOption>();
   for (const option of options) {
     const { name } = option;
     const take = (value: Setting, source: Source): void => void found.set(name, { option, value, source });
@@ -107,7 +107,7 @@ function parseSource(
     const result = v.safeParse(kind.schema, typeof text === 'string' ? kind.ofText(text) : text);
     for (const issue of result.issues ?? [])
       problems.push(`${nameOf(option)}${issue.message.replace('%', () => shownText(issue.input))}`);
-    if (result.success) settings.set(name, placed(kind, result.output));
+    if (result.success) settings.set(name, resolvePaths(kind, result.output));
   }
   return settings;
 }
@@ -124,7 +124,7 @@ function commandLineValue({ name, kind }: ConfigOption, raw: RawValues): string 
 }
 
 /** Describes where an option's value came from, such as `flag --port` or `environment KEYVAL_PEERS`. */
-export function sourceText({ option, source }: Found): string {
+export function sourceText({ option, source }: ResolvedOption): string {
   if (source.from === 'flag') return `flag --${option.name}`;
   if (source.from === 'environment') return `environment ${source.variable}`;
   return source.from === 'file' ? `file ${source.path}` : 'default';
@@ -134,7 +134,7 @@ export function sourceText({ option, source }: Found): string {
  * Returns the option's name as the user wrote it (a flag, a variable, or a file path and option name), for the start of
  * an error message.
  */
-export function placeText({ option, source }: Found): string {
+export function optionLabel({ option, source }: ResolvedOption): string {
   if (source.from === 'environment') return source.variable;
   return source.from === 'file' ? `${source.path}: ${option.name}` : `--${option.name}`;
 }
@@ -143,7 +143,7 @@ export function placeText({ option, source }: Found): string {
  * Formats the output of `--print-config`. The result is itself a valid configuration file, whose `$from` field records
  * the source of each value. Passwords in store URLs are redacted.
  */
-export function printedConfiguration(found: Iterable<Found>): string {
+export function printedConfiguration(found: Iterable<ResolvedOption>): string {
   const all = [...found];
   const values = Object.fromEntries(all.map(({ option, value }) => [option.name, value]));
   const from = Object.fromEntries(all.map((one) => [one.option.name, sourceText(one)]));

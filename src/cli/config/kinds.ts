@@ -7,9 +7,9 @@ import { resolve } from 'node:path';
 import * as v from 'valibot';
 import { parseAddress } from '../../base/address.ts';
 import { JOIN_RULE, parseJoinSource } from '../../base/join-source.ts';
-import { bytesOf, durationMsOf } from '../../base/quantities.ts';
+import { parseByteSize, parseDurationMs } from '../../base/quantities.ts';
 import { splitEndpoints } from '../../client/input/endpoints.ts';
-import { parseStoreUrl, STORE_MISTAKE, STORE_RULE } from '../../durable/store-url.ts';
+import { INVALID_STORE_URL_TEXT, parseStoreUrl, STORE_URL_SYNTAX } from '../../durable/store-url.ts';
 import type { Completes } from '../shared/command-line.ts';
 
 export type Setting = string | number | boolean | readonly string[];
@@ -28,7 +28,7 @@ export interface Kind {
   /** A keyword such as `none` that is accepted instead of a path and is not resolved. */
   readonly noPath?: string;
   /** Resolves a path that is embedded in a larger value, such as `sqlite:PATH`, against `folder`. */
-  readonly place?: (value: string, folder: string) => string;
+  readonly resolvePath?: (value: string, folder: string) => string;
   /** The suggestions for the value in shell completion. */
   readonly completes: Completes;
   /** A short description of the allowed values for the help text. Empty if the option's description is sufficient. */
@@ -47,8 +47,8 @@ export interface Kind {
 }
 
 /** Resolves any relative path in an option's value against `folder`. Other values are returned unchanged. */
-export function placed({ isPath, noPath, place }: Kind, value: Setting, folder = '.'): Setting {
-  if (place !== undefined) return place(value as string, folder);
+export function resolvePaths({ isPath, noPath, resolvePath }: Kind, value: Setting, folder = '.'): Setting {
+  if (resolvePath !== undefined) return resolvePath(value as string, folder);
   return isPath && value !== noPath ? resolve(folder, value as string) : value;
 }
 
@@ -88,17 +88,17 @@ export function directory(noPath: string): Kind {
  */
 export function storeUrl(): Kind {
   const schema = v.pipe(
-    v.string(STORE_MISTAKE),
-    v.check((found) => parseStoreUrl(found) !== null, STORE_MISTAKE),
+    v.string(INVALID_STORE_URL_TEXT),
+    v.check((found) => parseStoreUrl(found) !== null, INVALID_STORE_URL_TEXT),
   );
-  const place = (value: string, folder: string): string => {
+  const resolvePath = (value: string, folder: string): string => {
     const store = parseStoreUrl(value);
     return store?.kind === 'local' ? `sqlite:${resolve(folder, store.path)}` : value;
   };
   return {
     ...plain,
-    rule: STORE_RULE,
-    place,
+    rule: STORE_URL_SYNTAX,
+    resolvePath,
     schema,
     jsonSchema: { type: 'string', pattern: '^(sqlite:.|postgres(ql)?://)' },
   };
@@ -167,7 +167,7 @@ function entriesOf(found: unknown): unknown {
   return typeof found === 'string' ? splitEndpoints(found) : found;
 }
 
-export function whole(min: number, max: number): Kind {
+export function integerRange(min: number, max: number): Kind {
   const rule = `${min} to ${max}`;
   return number(`an integer from ${rule}`, rule, (found) => found >= min && found <= max, {
     type: 'integer',
@@ -201,7 +201,7 @@ export function size(): Kind {
   return quantity({
     words: 'a size in bytes (such as 512K, 64M or 1.5G)',
     rule: 'bytes, or 512K, 64M, 1.5G',
-    read: bytesOf,
+    read: parseByteSize,
     min: 0,
     units: '[KMGkmg]?',
   });
@@ -215,7 +215,7 @@ export function time(min: number): Kind {
   return quantity({
     words: `a duration of at least ${min} ms (such as 250ms, 1.5s, 10m or 1h)`,
     rule: 'milliseconds, or 1.5s, 10m, 1h',
-    read: durationMsOf,
+    read: parseDurationMs,
     min,
     units: '(|ms|s|m|h)',
   });

@@ -2,7 +2,7 @@
  * Defines a configuration option. Command-line flags, environment variables, the configuration file schema, the help
  * text, shell completion and the table in the manual are all derived from a list of these definitions.
  */
-import { flag, type OptionTable, valued } from '../shared/command-line.ts';
+import { flag, type OptionTable, valueOption } from '../shared/command-line.ts';
 import type { Kind, Setting } from './kinds.ts';
 
 export interface ConfigOption {
@@ -37,7 +37,7 @@ function yargsOption(option: ConfigOption): OptionTable[string] {
   const { kind } = option;
   if (kind.isFlag) return flag(option.describe);
   const defaultValue = defaultText(option);
-  return valued(descriptionWithRule(option), defaultValue === '' ? undefined : defaultValue, kind.completes);
+  return valueOption(descriptionWithRule(option), defaultValue === '' ? undefined : defaultValue, kind.completes);
 }
 
 export function variablesOf(options: readonly ConfigOption[]): string[] {

@@ -7,7 +7,7 @@ import type { ConfigOption } from './option.ts';
  * The fields that a configuration file may contain besides options: `$schema` for editors, and `$from`, in which
  * `--print-config` records the source of each value.
  */
-export const NOTES: readonly string[] = ['$schema', '$from'];
+export const METADATA_FIELDS: readonly string[] = ['$schema', '$from'];
 
 export type FileSchema = v.GenericSchema<unknown, Readonly<Record<string, Setting | null | undefined>>>;
 
@@ -24,7 +24,7 @@ export function fileSchema(options: readonly ConfigOption[]): FileSchema {
 }
 
 export function unknownMembers(document: object, options: readonly ConfigOption[]): string[] {
-  const known = new Set([...options.map(({ name }) => name), ...NOTES]);
+  const known = new Set([...options.map(({ name }) => name), ...METADATA_FIELDS]);
   return Object.keys(document).filter((name) => !known.has(name));
 }
 

@@ -1,5 +1,5 @@
 /** Formats an invalid configuration value for an error message. Long values are truncated and secrets are redacted. */
-import { withoutSecret } from '../../base/secret.ts';
+import { redactCredentials } from '../../base/secret.ts';
 
 const LENGTH_MAX = 100;
 
@@ -14,6 +14,6 @@ export function shownText(value: unknown): string {
 }
 
 function shortened(written: string): string {
-  const text = withoutSecret(written);
+  const text = redactCredentials(written);
   return text.length > LENGTH_MAX ? `${text.slice(0, LENGTH_MAX)}…` : text;
 }

@@ -1,5 +1,5 @@
 /** The options of `keyval import` that specify how its input is read. */
-import { flag, type OptionTable, valued } from '../shared/command-line.ts';
+import { flag, type OptionTable, valueOption } from '../shared/command-line.ts';
 import { usage, type Values } from '../shared/values.ts';
 
 export const inputFormats = ['ndjson', 'listing', 'consul', 'etcd', 'csv', 'tsv', 'env'] as const;
@@ -19,12 +19,12 @@ export interface InputOptions {
 }
 
 export const inputOptionTable: OptionTable = {
-  format: valued(`format of the input: ${inputFormats.join(', ')}`, 'detected', inputFormats),
-  encoding: valued('character encoding of the input', 'UTF-8 or UTF-16', ['utf-8', 'utf-16le', 'windows-1252']),
-  separator: valued('CSV: the character between fields, or tab', 'detected'),
-  'key-column': valued('CSV: header of the column with the keys', 'key'),
-  'value-column': valued('CSV: header of the column with the values', 'value'),
-  columns: valued('CSV without a header row: the column names, such as key,value'),
+  format: valueOption(`format of the input: ${inputFormats.join(', ')}`, 'detected', inputFormats),
+  encoding: valueOption('character encoding of the input', 'UTF-8 or UTF-16', ['utf-8', 'utf-16le', 'windows-1252']),
+  separator: valueOption('CSV: the character between fields, or tab', 'detected'),
+  'key-column': valueOption('CSV: header of the column with the keys', 'key'),
+  'value-column': valueOption('CSV: header of the column with the values', 'value'),
+  columns: valueOption('CSV without a header row: the column names, such as key,value'),
   force: flag('store input as it is, even if it looks incomplete or encoded'),
 };
 

@@ -100,7 +100,7 @@ export class ImportSource {
     else {
       this.#chunks = [];
       await this.#rest?.return?.();
-      yield* this.#lines.behind(offset, (start) => this.#input.open(start));
+      yield* this.#lines.fromOffset(offset, (start) => this.#input.open(start));
     }
   }
 

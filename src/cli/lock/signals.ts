@@ -4,7 +4,7 @@
  */
 import { hasControllingTerminal } from '../../io/process/terminal.ts';
 import { signalExitCode } from '../shared/signal-exit-code.ts';
-import { heeded } from '../shared/starter.ts';
+import { signalsToHandle } from '../shared/starter.ts';
 
 /** The signals that ask a job to exit. They start the --kill-after timer. */
 export const TERMINATING: readonly NodeJS.Signals[] = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT'];
@@ -73,7 +73,7 @@ export class Catcher {
 /** Installs the handlers. The signals then no longer end the process, and SIGUSR1 no longer starts the debugger. */
 export function catchSignals(): Catcher {
   const catcher = new Catcher();
-  for (const signal of heeded(FORWARDED)) process.on(signal, () => catcher.onSignal(signal));
+  for (const signal of signalsToHandle(FORWARDED)) process.on(signal, () => catcher.onSignal(signal));
   process.on('SIGTSTP', () => void catcher.onStop());
   process.on('SIGCONT', () => catcher.onContinue());
   return catcher;

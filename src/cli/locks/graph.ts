@@ -1,7 +1,7 @@
 /** `keyval locks graph` prints the wait-for graph of all locks, as a table, as JSON or for Graphviz. */
 
 import type { LockList } from '../../client/admin/lock-admin.ts';
-import { isCut } from '../../client/admin/lock-pages.ts';
+import { isTruncated } from '../../client/admin/lock-pages.ts';
 import { ExitCode } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
 import type { Action } from '../cluster/action.ts';
@@ -12,7 +12,7 @@ import { fittedTable, shortened } from '../shared/table.ts';
 import { usage } from '../shared/values.ts';
 import type { Owner, Wait } from './listed-lock.ts';
 import { errorLines, missingDocument, missingLines, shownText, timeText } from './text.ts';
-import { doubtOf, edgeId, HOLDERS_REPEATED_MAX, type WaitGraph, waitGraph } from './wait-graph.ts';
+import { edgeId, HOLDERS_REPEATED_MAX, uncertaintyOf, type WaitGraph, waitGraph } from './wait-graph.ts';
 
 export const graphAction: Action = {
   name: 'graph',
@@ -51,7 +51,7 @@ function printGraph(format: Format, graph: WaitGraph, found: LockList): Promise<
   const lines = graph.waits.map((wait) => waitDocument(wait, graph));
   const cycles = graph.cycles.map((cycle) => ({
     text: cycleText(cycle, graph),
-    isCertain: doubtOf(cycle, graph) === null,
+    isCertain: uncertaintyOf(cycle, graph) === null,
   }));
   const document = { waits: lines, cycles, repeatedEdges: graph.repeatedEdges, ...missingDocument(found) };
   return printResults(format, { document, lines, text: '' });
@@ -59,7 +59,7 @@ function printGraph(format: Format, graph: WaitGraph, found: LockList): Promise<
 
 /** Returns the notes about nodes that did not reply and locks that were read only in part. */
 export function incompleteLines(found: LockList): string[] {
-  const cut = found.locks.filter(isCut).length;
+  const cut = found.locks.filter(isTruncated).length;
   if (cut === 0) return missingLines(found);
   return [
     ...(found.silentPartitions === 0 ? errorLines(found) : missingLines(found)),
@@ -117,7 +117,7 @@ function ownerText({ name, flow }: Owner): string {
 function cycleText(cycle: readonly Wait[], graph: WaitGraph): string {
   const steps = cycle.map(({ from, key }) => `${ownerText(from)} → ${shortened(key)}`);
   const last = ownerText((cycle[0] as Wait).from);
-  const doubt = doubtOf(cycle, graph);
+  const doubt = uncertaintyOf(cycle, graph);
   return `${[...steps, last].join(' → ')}${doubt === null ? '' : ` (unconfirmed: ${doubt})`}`;
 }
 

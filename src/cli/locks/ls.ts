@@ -25,11 +25,11 @@ export const lsAction: Action = {
   options: ['prefix', 'limit'],
   takesOperand: false,
   check(values) {
-    values.whole('limit', 1, LOCKS_LISTED_MAX);
+    values.wholeNumber('limit', 1, LOCKS_LISTED_MAX);
   },
   async run({ client, values, format }) {
     const prefix = values.text('prefix');
-    const limit = values.whole('limit', 1, LOCKS_LISTED_MAX);
+    const limit = values.wholeNumber('limit', 1, LOCKS_LISTED_MAX);
     const found = await client.admin().locks({
       ...(prefix === undefined ? {} : { prefix }),
       ...(limit === undefined ? {} : { limit }),
@@ -41,7 +41,7 @@ export const lsAction: Action = {
       text: lsText(found.locks),
     });
     const missing = missingLines(found);
-    for (const line of [...cutLines(found), ...missing]) note(line);
+    for (const line of [...truncationNotes(found), ...missing]) note(line);
     return missing.length === 0 ? ExitCode.ok : ExitCode.error;
   },
 };
@@ -55,7 +55,7 @@ export function lsText(locks: readonly LockInfo[]): string {
   return rows.length === 0 ? 'no lock is held' : fittedTable([HEADINGS, ...rows], OPTIONAL_COLUMNS);
 }
 
-export function cutLines({ locks, matching }: LockList): string[] {
+export function truncationNotes({ locks, matching }: LockList): string[] {
   return matching > locks.length ? [`${locks.length} of ${matching} locks; --limit shows more`] : [];
 }
 

@@ -5,14 +5,14 @@ import type { Key } from '../../client/input/key-buffer.ts';
 import { counted, orDash } from '../cluster/text.ts';
 import { keyField } from '../shared/key.ts';
 import { type Document, oneLine } from '../shared/output.ts';
-import { spanText } from '../shared/table.ts';
+import { durationText } from '../shared/table.ts';
 
 const SECOND_MS = 1000;
 const encoder = new TextEncoder();
 
 /** Formats a duration, such as `350ms`, `4s` or `3m 4s`. */
 export function timeText(ms: number): string {
-  return ms < SECOND_MS ? `${Math.round(ms)}ms` : spanText(ms);
+  return ms < SECOND_MS ? `${Math.round(ms)}ms` : durationText(ms);
 }
 
 /** Formats a lock's key on one line, without quotes. Appends `…` if the node sent only the start of the key. */

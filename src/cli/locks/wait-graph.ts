@@ -63,7 +63,7 @@ function addEdges(lock: ListedLock, waits: Wait[]): number {
  * Returns why `cycle` may not be a deadlock, or null if it certainly is one. The locks are not read atomically, so a
  * cycle is certain only if all its waits and grants existed before the read started.
  */
-export function doubtOf(cycle: readonly Wait[], { readMs }: WaitGraph): string | null {
+export function uncertaintyOf(cycle: readonly Wait[], { readMs }: WaitGraph): string | null {
   if (cycle.some(({ from }) => from.flow === 0)) return 'a session takes locks outside flows, so it may not be blocked';
   const isRecent = cycle.some(({ waitedMs, heldMs }) => Math.min(waitedMs, heldMs ?? waitedMs) < readMs);
   return isRecent ? 'these locks changed recently, so run the command again' : null;

@@ -1,12 +1,12 @@
 /** Parses the command line of `keyval-node` and handles the flags that print something instead of starting a node. */
 import { DEFAULT_PORT } from '../../base/address.ts';
-import { withoutSecret } from '../../base/secret.ts';
+import { redactCredentials } from '../../base/secret.ts';
 import { ExitCode } from '../../errors.ts';
 import type { NodeOptions } from '../../index.ts';
 import { printedConfiguration } from '../config/configuration.ts';
 import { variablesOf } from '../config/option.ts';
 import { jsonSchemaOf } from '../config/schema.ts';
-import { commandLine, examplesText, explainMistake, splitAtDashes } from '../shared/command-line.ts';
+import { commandLine, examplesText, splitAtDashes, toUsageError } from '../shared/command-line.ts';
 import { reportFailure } from '../shared/failure.ts';
 import { print, printErrorLine } from '../shared/streams.ts';
 import { type RawValues, usage, Values } from '../shared/values.ts';
@@ -45,7 +45,8 @@ export async function nodeCommandLine(
   const { args, rest } = splitAtDashes(argv);
   const raw = await parse(args);
   const surplus = [...raw._, ...(rest ?? [])][0];
-  if (surplus !== undefined) throw usage(`unexpected argument '${withoutSecret(surplus)}'; see ${NODE_PROGRAM} --help`);
+  if (surplus !== undefined)
+    throw usage(`unexpected argument '${redactCredentials(surplus)}'; see ${NODE_PROGRAM} --help`);
   if (raw.help === true || raw.version === true) return ExitCode.ok;
   const values = new Values(raw);
   if (values.flag('config-schema')) return printAndSucceed(jsonText(jsonSchemaOf(NODE_PROGRAM, nodeOptionTable)));
@@ -76,7 +77,7 @@ async function parse(args: readonly string[]): Promise<RawValues> {
       .epilogue(`${examplesText(EXAMPLES)}\n\n${EPILOGUE}`);
     return (await parser.parseAsync()) as RawValues;
   } catch (error) {
-    throw explainMistake(NODE_PROGRAM, args, [...Object.keys(nodeCommandOptions), 'help', 'version'], error);
+    throw toUsageError(NODE_PROGRAM, args, [...Object.keys(nodeCommandOptions), 'help', 'version'], error);
   }
 }
 

@@ -12,9 +12,9 @@ import type { NodeOptions } from '../../index.ts';
 import { readSecretFile } from '../../io/fs/files.ts';
 import { isOwnAddress } from '../../io/net/acceptor.ts';
 import { withOwnPeer } from '../../io/net/own-peer.ts';
-import { type CheckedNodeOptions, checkNodeOptions, NO_DATA, optionsOfProcess } from '../../server/node-options.ts';
+import { type CheckedNodeOptions, checkNodeOptions, NO_DATA, withProcessDefaults } from '../../server/node-options.ts';
 import { version } from '../../version.ts';
-import { configurationOf, type Found, placeText, sourceText } from '../config/configuration.ts';
+import { configurationOf, optionLabel, type ResolvedOption, sourceText } from '../config/configuration.ts';
 import type { Setting } from '../config/kinds.ts';
 import type { RawValues } from '../shared/values.ts';
 import { NODE_FILE_VARIABLE, nodeOptionTable } from './node-option-table.ts';
@@ -29,7 +29,7 @@ export interface NodeConfiguration {
    * Every option with its value and source, for `--print-config`. Unset options show the value derived from the other
    * options, if there is one.
    */
-  readonly found: readonly Found[];
+  readonly found: readonly ResolvedOption[];
   readonly problems: readonly string[];
   /**
    * Warnings about settings that are valid but may not work as intended. Only `--check-config` prints these; a starting
@@ -40,7 +40,7 @@ export interface NodeConfiguration {
   readonly summary: string;
 }
 
-type FoundByName = ReadonlyMap<string, Found>;
+type FoundByName = ReadonlyMap<string, ResolvedOption>;
 
 /**
  * Reads and validates the node's configuration. If `tryAddress` is true, also checks that the listen address belongs to
@@ -87,7 +87,7 @@ function withoutInheritedStore(found: FoundByName): FoundByName {
   if (found.get('witness')?.value !== true) return found;
   const result = new Map(found);
   for (const name of ['store', 'store-mode', 'store-adopt']) {
-    const { option, source } = found.get(name) as Found;
+    const { option, source } = found.get(name) as ResolvedOption;
     if (source.from === 'environment')
       result.set(name, { option, value: option.defaultValue, source: { from: 'default' } });
   }
@@ -116,7 +116,7 @@ async function readSecrets(found: FoundByName): Promise<{ options: NodeOptions; 
     const file = found.get(name);
     if (file === undefined || file.value === null) continue;
     try {
-      options[field] = await readSecretFile(file.value as string, placeText(file));
+      options[field] = await readSecretFile(file.value as string, optionLabel(file));
     } catch (error) {
       options[field] = UNREADABLE_SECRET;
       problems.push(messageOf(error));
@@ -135,7 +135,7 @@ function checkMemoryLimit(found: FoundByName): readonly string[] {
   const one = found.get('max-memory');
   const bytes = one?.value;
   if (one === undefined || typeof bytes !== 'number' || bytes === 0 || bytes >= MEMORY_BYTES_MIN) return [];
-  return [`${placeText(one)} must be at least 16M, or 0 for no limit, got ${bytes}`];
+  return [`${optionLabel(one)} must be at least 16M, or 0 for no limit, got ${bytes}`];
 }
 
 interface CombinedCheck {
@@ -163,7 +163,7 @@ async function checkWithoutPeers({ advertise: _, witness: _witness, ...options }
 
 async function tryCheckOptions(options: NodeOptions): Promise<CheckedNodeOptions | string> {
   try {
-    return checkNodeOptions(optionsOfProcess(await withOwnPeer(options)), version);
+    return checkNodeOptions(withProcessDefaults(await withOwnPeer(options)), version);
   } catch (error) {
     return messageOf(error);
   }
@@ -192,7 +192,7 @@ async function checkListenAddress(listen: Address, found: FoundByName): Promise<
 function withDerived(
   found: FoundByName,
   { listen, settings, data, store, workerThreads }: CheckedNodeOptions,
-): Found[] {
+): ResolvedOption[] {
   const effective = new Map<string, Setting | undefined>([
     ['listen', formatAddress(listen)],
     ['advertise', settings.address],

@@ -6,7 +6,7 @@
 import { DEFAULT_PORT } from '../../base/address.ts';
 import { SLOTS } from '../../base/hash-slot.ts';
 import type { NodeOptions } from '../../index.ts';
-import { HOT_READS_MAX, usualHotSettings } from '../../node/popular/hot-options.ts';
+import { defaultHotSettings, HOT_READS_MAX } from '../../node/popular/hot-options.ts';
 import {
   DEFAULT_CLUSTER,
   DEFAULT_CONNECTIONS_MAX,
@@ -17,10 +17,10 @@ import {
 } from '../../node/settings.ts';
 import { gossipModes } from '../../server/gossip-options.ts';
 import {
-  CLUSTER_FORM,
   CLUSTER_ID_FORM,
   CLUSTER_ID_RULE,
-  CLUSTER_RULE,
+  CLUSTER_NAME_PATTERN,
+  CLUSTER_NAME_RULE,
   CONNECTIONS_MAX,
   EXPECT_MIN,
   logLevels,
@@ -40,6 +40,7 @@ import {
   addresses,
   choice,
   directory,
+  integerRange,
   joinSources,
   onOff,
   path,
@@ -48,10 +49,9 @@ import {
   storeUrl,
   text,
   time,
-  whole,
 } from '../config/kinds.ts';
 import { type ConfigOption, yargsOptions } from '../config/option.ts';
-import { flag, type OptionTable, valued } from '../shared/command-line.ts';
+import { flag, type OptionTable, valueOption } from '../shared/command-line.ts';
 import { httpOptionTable } from './http-option-table.ts';
 import { tlsOptionTable } from './tls-option-table.ts';
 import { usersOption } from './users-option.ts';
@@ -93,7 +93,7 @@ export const nodeOptionTable: readonly NodeOption[] = [
     name: 'expect',
     field: 'expect',
     environment: 'KEYVAL_EXPECT',
-    kind: whole(EXPECT_MIN, MEMBERS_MAX),
+    kind: integerRange(EXPECT_MIN, MEMBERS_MAX),
     defaultValue: null,
     defaultText: 'only join an existing cluster',
     describe:
@@ -130,7 +130,7 @@ export const nodeOptionTable: readonly NodeOption[] = [
     name: 'port',
     field: 'port',
     environment: 'KEYVAL_PORT_NUMBER',
-    kind: whole(0, PORT_MAX),
+    kind: integerRange(0, PORT_MAX),
     defaultValue: DEFAULT_PORT,
     describe: 'default port for addresses that do not specify one',
   },
@@ -138,7 +138,7 @@ export const nodeOptionTable: readonly NodeOption[] = [
     name: 'replicas',
     field: 'replicas',
     environment: 'KEYVAL_REPLICAS',
-    kind: whole(1, REPLICAS_MAX),
+    kind: integerRange(1, REPLICAS_MAX),
     defaultValue: DEFAULT_REPLICAS,
     describe: 'number of copies of each key, at most one per node',
   },
@@ -146,7 +146,7 @@ export const nodeOptionTable: readonly NodeOption[] = [
     name: 'min',
     field: 'min',
     environment: 'KEYVAL_MIN',
-    kind: whole(1, REPLICAS_MAX),
+    kind: integerRange(1, REPLICAS_MAX),
     defaultValue: null,
     defaultText: '2 with three or more data nodes, otherwise 1',
     describe: 'minimum number of in-sync replicas that must hold a write',
@@ -278,8 +278,8 @@ export const nodeOptionTable: readonly NodeOption[] = [
     name: 'hot-reads',
     field: 'hotReads',
     environment: 'KEYVAL_HOT_READS',
-    kind: whole(0, HOT_READS_MAX),
-    defaultValue: usualHotSettings.hotReads,
+    kind: integerRange(0, HOT_READS_MAX),
+    defaultValue: defaultHotSettings.hotReads,
     describe: 'reads per second above which a key is hot and is cached on other nodes, or 0 to disable',
   },
   {
@@ -287,7 +287,7 @@ export const nodeOptionTable: readonly NodeOption[] = [
     field: 'hotCopyMs',
     environment: 'KEYVAL_HOT_COPY',
     kind: time(0),
-    defaultValue: usualHotSettings.hotCopyMs,
+    defaultValue: defaultHotSettings.hotCopyMs,
     defaultText: '1s',
     describe: 'maximum age of a cached copy of a hot key, 50ms to 60s, or 0 to disable caching',
   },
@@ -304,7 +304,7 @@ export const nodeOptionTable: readonly NodeOption[] = [
     name: 'max-connections',
     field: 'maxConnections',
     environment: 'KEYVAL_MAX_CONNECTIONS',
-    kind: whole(1, CONNECTIONS_MAX),
+    kind: integerRange(1, CONNECTIONS_MAX),
     defaultValue: DEFAULT_CONNECTIONS_MAX,
     describe: 'maximum number of clients, each of which may open two connections',
   },
@@ -312,7 +312,7 @@ export const nodeOptionTable: readonly NodeOption[] = [
     name: 'worker-threads',
     field: 'workerThreads',
     environment: 'KEYVAL_WORKER_THREADS',
-    kind: whole(0, WORKER_THREADS_MAX),
+    kind: integerRange(0, WORKER_THREADS_MAX),
     defaultValue: null,
     defaultText: '0 with one or two CPUs, otherwise the CPU count minus 1, at most 4',
     describe: 'number of worker threads for imports, exports and digests',
@@ -321,7 +321,7 @@ export const nodeOptionTable: readonly NodeOption[] = [
     name: 'cluster',
     field: 'cluster',
     environment: 'KEYVAL_CLUSTER',
-    kind: text(CLUSTER_RULE, CLUSTER_FORM),
+    kind: text(CLUSTER_NAME_RULE, CLUSTER_NAME_PATTERN),
     defaultValue: DEFAULT_CLUSTER,
     describe: 'name of the cluster',
   },
@@ -384,7 +384,7 @@ export const nodeOptionTable: readonly NodeOption[] = [
  */
 export const nodeCommandOptions: OptionTable = {
   ...yargsOptions(nodeOptionTable),
-  config: valued('JSON configuration file, keyed by option name', undefined, 'files'),
+  config: valueOption('JSON configuration file, keyed by option name', undefined, 'files'),
   'print-config': flag('print the effective configuration with the source of each value, then exit'),
   'check-config': flag('validate the configuration and list all errors, then exit'),
   'config-schema': flag('print the JSON Schema of the configuration file, then exit'),

@@ -8,7 +8,7 @@ import { type NodeOptions, type RunningNode, startNode, version } from '../../in
 import { withOwnPeer } from '../../io/net/own-peer.ts';
 import { machineMemoryBytes } from '../../io/process/machine-memory.ts';
 import { PROCESS_BYTES_PER_LIMIT } from '../../node/memory-limits.ts';
-import { optionsOfProcess } from '../../server/node-options.ts';
+import { withProcessDefaults } from '../../server/node-options.ts';
 import { tuneCollector } from './collector-flags.ts';
 import type { Launcher } from './launcher.ts';
 import { StopRequest } from './stop-request.ts';
@@ -20,8 +20,8 @@ import { StopRequest } from './stop-request.ts';
 export async function serve(options: NodeOptions, launcher: Launcher): Promise<number> {
   const stop = new StopRequest();
   stop.listen();
-  launcher.onGone(() => stop.ask('the launcher is gone'));
-  const node = await startNode(optionsOfProcess(await withOwnPeer(options)));
+  launcher.onGone(() => stop.request('the launcher is gone'));
+  const node = await startNode(withProcessDefaults(await withOwnPeer(options)));
   logStart(node, options);
   void node.ready().then(
     async () => {
@@ -30,7 +30,7 @@ export async function serve(options: NodeOptions, launcher: Launcher): Promise<n
     },
     () => undefined, // `node.failed` reports the same error below.
   );
-  const reason = await Promise.race([stop.asked, node.failed]);
+  const reason = await Promise.race([stop.requested, node.failed]);
   const failure = reason instanceof KeyvalError ? reason : null;
   node.log.write('info', 'stopping', { reason: failure?.message ?? reason, address: node.address });
   await node.close();

@@ -3,33 +3,33 @@
  * immediately with 128 plus the signal number.
  */
 import { signalExitCode } from '../shared/signal-exit-code.ts';
-import { heeded } from '../shared/starter.ts';
+import { signalsToHandle } from '../shared/starter.ts';
 
 const SIGNALS = ['SIGTERM', 'SIGINT', 'SIGHUP'] as const;
 
 export class StopRequest {
   /** Resolves when a shutdown is requested, with the name of the signal or another reason. */
-  readonly asked: Promise<string>;
+  readonly requested: Promise<string>;
   readonly #resolve: (reason: string) => void;
   #signalled = false;
 
   constructor() {
     const { promise, resolve } = Promise.withResolvers<string>();
-    this.asked = promise;
+    this.requested = promise;
     this.#resolve = resolve;
   }
 
-  ask(reason: string): void {
+  request(reason: string): void {
     this.#resolve(reason);
   }
 
   listen(): void {
-    for (const signal of heeded(SIGNALS)) process.on(signal, () => this.#onSignal(signal));
+    for (const signal of signalsToHandle(SIGNALS)) process.on(signal, () => this.#onSignal(signal));
   }
 
   #onSignal(signal: NodeJS.Signals): void {
     if (this.#signalled) process.exit(signalExitCode(signal));
     this.#signalled = true;
-    this.ask(signal);
+    this.request(signal);
   }
 }

@@ -4,13 +4,13 @@
  */
 import { ExitCode } from '../../errors.ts';
 import { createLog } from '../../io/process/log.ts';
-import { bugOf } from '../shared/failure.ts';
+import { toInternalError } from '../shared/failure.ts';
 import type { Launcher } from './launcher.ts';
 
 /** Installs the handler for uncaught errors. The error is logged regardless of `--log-level`. */
-export function endAtUncaught(launcher: Launcher): void {
+export function exitOnUncaughtError(launcher: Launcher): void {
   process.on('uncaughtException', (cause, origin) => {
-    const error = bugOf(cause);
+    const error = toInternalError(cause);
     try {
       const stack = cause instanceof Error ? cause.stack : undefined;
       createLog('fatal').write('fatal', 'uncaught error', { code: error.code, origin, error: error.message, stack });

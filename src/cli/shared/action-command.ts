@@ -8,9 +8,9 @@ import type { OptionTable } from './command-line.ts';
 import { usage, type Values } from './values.ts';
 
 /** The syntax and help text of an action, without its `run` method. */
-export type ActionWords = Omit<Action, 'run'>;
+export type ActionDefinition = Omit<Action, 'run'>;
 
-export interface ActionCommand<A extends ActionWords = ActionWords> {
+export interface ActionCommand<A extends ActionDefinition = ActionDefinition> {
   readonly name: string;
   readonly actions: readonly A[];
   readonly options: OptionTable;
@@ -20,7 +20,7 @@ export interface ActionCommand<A extends ActionWords = ActionWords> {
  * Returns the action called `name`, after validating its operands and options.
  * @throws KeyvalError KV_USAGE if the action is unknown or does not accept the arguments.
  */
-export function chosenAction<A extends ActionWords>(
+export function selectAction<A extends ActionDefinition>(
   command: ActionCommand<A>,
   name: string,
   operand: string,
@@ -37,7 +37,7 @@ export function chosenAction<A extends ActionWords>(
   return action;
 }
 
-function actionOf<A extends ActionWords>({ actions }: ActionCommand<A>, name: string): A {
+function actionOf<A extends ActionDefinition>({ actions }: ActionCommand<A>, name: string): A {
   const action = actions.find((one) => one.name === name || one.formerName === name);
   if (action !== undefined) return action;
   const names = actions.map((one) => one.name);
@@ -50,7 +50,7 @@ function actionOf<A extends ActionWords>({ actions }: ActionCommand<A>, name: st
 /**
  * Rejects an option that belongs to another action of the same command, because it would otherwise be silently ignored.
  */
-function checkOptions({ name, actions, options }: ActionCommand, action: ActionWords, values: Values): void {
+function checkOptions({ name, actions, options }: ActionCommand, action: ActionDefinition, values: Values): void {
   const foreign = Object.keys(options).find((option) => values.isGiven(option) && !action.options.includes(option));
   if (foreign === undefined) return;
   const owner = actions.find((one) => one.options.includes(foreign));

@@ -3,7 +3,7 @@
  * the invalid bytes, which could turn two different keys into the same key. This file recovers the original bytes. Keys
  * and values may contain such bytes, and all other arguments are rejected if they do.
  */
-import { withoutSecret } from '../../base/secret.ts';
+import { redactCredentials } from '../../base/secret.ts';
 import { processStrings } from '../../io/process/process-strings.ts';
 import { decodeLosslessly } from './raw-bytes.ts';
 import { type RawValues, usage } from './values.ts';
@@ -58,7 +58,7 @@ function restore(decoded: string, original: Buffer | undefined, name: string, en
  * @throws KeyvalError KV_USAGE if it is not.
  */
 export function requireUtf8(name: string, argument: string, fix = 'convert it to UTF-8'): void {
-  if (!argument.isWellFormed()) throw usage(`${name} is not valid UTF-8: '${withoutSecret(argument)}'; ${fix}`);
+  if (!argument.isWellFormed()) throw usage(`${name} is not valid UTF-8: '${redactCredentials(argument)}'; ${fix}`);
 }
 
 /** @throws KeyvalError KV_USAGE if the value of an option other than a key is not valid UTF-8 */

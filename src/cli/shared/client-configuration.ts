@@ -2,16 +2,16 @@
  * Resolves the options that all `keyval` commands share from the command line, the environment and the configuration
  * file.
  */
-import { configurationOf, type Found, printedConfiguration } from '../config/configuration.ts';
+import { configurationOf, printedConfiguration, type ResolvedOption } from '../config/configuration.ts';
 import type { Setting } from '../config/kinds.ts';
 import { yargsOptions } from '../config/option.ts';
 import { CLIENT_FILE_VARIABLE, clientOptionTable } from './client-option-table.ts';
-import { flag, type OptionTable, valued } from './command-line.ts';
+import { flag, type OptionTable, valueOption } from './command-line.ts';
 import { type RawValues, usage, Values } from './values.ts';
 
 export const sharedOptions: OptionTable = {
   ...yargsOptions(clientOptionTable),
-  config: valued('JSON configuration file for the shared options, keyed by option name', undefined, 'files'),
+  config: valueOption('JSON configuration file for the shared options, keyed by option name', undefined, 'files'),
   'print-config': flag('print the shared options with the source of each value, then exit'),
 };
 
@@ -40,7 +40,7 @@ export async function clientConfiguration(
 }
 
 /** Returns the settings that came from the environment or the configuration file, formatted as command-line values. */
-function fallbackValues(found: Iterable<Found>): Record<string, string> {
+function fallbackValues(found: Iterable<ResolvedOption>): Record<string, string> {
   const configured = [...found].filter(({ source: { from } }) => from === 'environment' || from === 'file');
   return Object.fromEntries(configured.map(({ option, value }) => [option.name, textOf(value as Setting)]));
 }

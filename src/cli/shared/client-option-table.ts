@@ -2,7 +2,7 @@
 
 import { DEFAULT_ENDPOINT } from '../../base/address.ts';
 import { DEFAULT_CLUSTER } from '../../node/settings.ts';
-import { CLUSTER_FORM, CLUSTER_RULE } from '../../server/node-options.ts';
+import { CLUSTER_NAME_PATTERN, CLUSTER_NAME_RULE } from '../../server/node-options.ts';
 import { choice, list, path, text, time } from '../config/kinds.ts';
 import type { ConfigOption } from '../config/option.ts';
 import { clientTlsOptions } from './client-tls.ts';
@@ -26,7 +26,7 @@ export const clientOptionTable: readonly ConfigOption[] = [
   {
     name: 'cluster',
     environment: 'KEYVAL_CLUSTER',
-    kind: text(CLUSTER_RULE, CLUSTER_FORM),
+    kind: text(CLUSTER_NAME_RULE, CLUSTER_NAME_PATTERN),
     defaultValue: DEFAULT_CLUSTER,
     describe: 'name of the cluster',
   },

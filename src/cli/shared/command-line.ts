@@ -24,7 +24,7 @@ export type OptionTable = Readonly<Record<string, CommandOption>>;
 const LINE_LENGTH_MAX = 110;
 
 /** Defines an option that takes a value. `defaultText` describes its default in `--help`. */
-export function valued(describe: string, defaultText?: string, completes: Completes = 'nothing'): CommandOption {
+export function valueOption(describe: string, defaultText?: string, completes: Completes = 'nothing'): CommandOption {
   const shown = defaultText === undefined ? {} : { defaultDescription: defaultText };
   return { type: 'string', requiresArg: true, describe, completes, ...shown };
 }
@@ -75,7 +75,7 @@ export function splitAtDashes(args: readonly string[]): { args: readonly string[
  * Converts a yargs parse error to a KV_USAGE error with a more helpful message. `options` lists the valid option names,
  * which are used to suggest a correction for a typo.
  */
-export function explainMistake(
+export function toUsageError(
   program: string,
   args: readonly string[],
   options: readonly string[],

@@ -1,6 +1,6 @@
 /** Defines the interface that every `keyval` command implements, and validates a command's operands. */
 
-import { withoutSecret } from '../../base/secret.ts';
+import { redactCredentials } from '../../base/secret.ts';
 import { requireUtf8 } from './argument-bytes.ts';
 import type { OptionTable } from './command-line.ts';
 import { usage, type Values } from './values.ts';
@@ -65,7 +65,7 @@ export function invocationOf(
   if (missing.length > 0) throw usage(`missing ${missing.join(' and ')}; usage: keyval ${synopsis(command)}`);
   const surplus = operands[command.operands.length];
   if (surplus !== undefined && !command.takesMore)
-    throw usage(`unexpected argument '${withoutSecret(surplus)}'; usage: keyval ${synopsis(command)}`);
+    throw usage(`unexpected argument '${redactCredentials(surplus)}'; usage: keyval ${synopsis(command)}`);
   const invocation = { operands, command: command.takesCommand ? (rest ?? []) : [], values };
   checkEncoding(command, invocation);
   return invocation;

@@ -28,10 +28,10 @@ export function reportFailure(program: string, failure: unknown): number {
  * Returns the error to report and its exit code. Anything other than a KeyvalError is a bug and becomes KV_INTERNAL.
  */
 function classifyFailure(failure: unknown): { error: KeyvalError; exitCode: number } {
-  const error = failure instanceof KeyvalError ? failure : bugOf(failure);
+  const error = failure instanceof KeyvalError ? failure : toInternalError(failure);
   return { error, exitCode: error.exitCode };
 }
 
-export function bugOf(cause: unknown): KeyvalError {
+export function toInternalError(cause: unknown): KeyvalError {
   return new KeyvalError('KV_INTERNAL', cause instanceof Error ? cause.message : String(cause), { cause });
 }

@@ -5,15 +5,15 @@
 
 import type { Fence } from '../../client/input/fence.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
-import { type OptionTable, valued } from './command-line.ts';
+import { type OptionTable, valueOption } from './command-line.ts';
 import { literalKey } from './key.ts';
 import { usage, type Values } from './values.ts';
 
 export const fenceOptions: OptionTable = {
-  fence: valued(
+  fence: valueOption(
     'write only while the lock is held with this fencing token, which keyval lock provides in KEYVAL_FENCE',
   ),
-  'lock-key': valued('key of the lock that --fence refers to', 'KEY'),
+  'lock-key': valueOption('key of the lock that --fence refers to', 'KEY'),
 };
 
 /**

@@ -1,6 +1,6 @@
 /** Parses and prints the KEY operand, which is text or, with `--base64-key`, a base64-encoded binary key. */
 import { printable } from '../../base/printable.ts';
-import { emptyKey, type Key } from '../../client/input/key-buffer.ts';
+import { emptyKeyError, type Key } from '../../client/input/key-buffer.ts';
 import { flag, type OptionTable } from './command-line.ts';
 import { bytesField, type Document } from './output.ts';
 import { encodeLosslessly } from './raw-bytes.ts';
@@ -13,7 +13,7 @@ export const keyOptions: OptionTable = { 'base64-key': flag('decode KEY from bas
  * @throws KeyvalError KV_USAGE if the base64 is invalid, or KV_BAD_KEY if the operand is empty.
  */
 export function keyOf(operand: string, values: Values): Key {
-  if (operand === '') throw emptyKey();
+  if (operand === '') throw emptyKeyError();
   if (!values.flag('base64-key')) return literalKey(operand);
   const bytes = Buffer.from(operand, 'base64');
   if (bytes.toString('base64').replace(/=+$/, '') === operand.replace(/=+$/, '')) return new Uint8Array(bytes);

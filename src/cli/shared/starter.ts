@@ -11,7 +11,7 @@ let isHangUpIgnored = false;
  * Starts watching the parent npm processes and detects `nohup`. Call it first at startup, while the parents are still
  * alive.
  */
-export function followStarter(): void {
+export function watchParentProcess(): void {
   const parents = npmParents();
   const stopWatching = watchParents(parents, () => process.kill(process.pid, 'SIGTERM'));
   isHangUpIgnored = outlivesHangUp(parents);
@@ -26,6 +26,6 @@ export function ignoresHangUp(): boolean {
 }
 
 /** Returns the signals that this process should react to: all of `signals`, except SIGHUP under `nohup`. */
-export function heeded<Signal extends NodeJS.Signals>(signals: readonly Signal[]): readonly Signal[] {
+export function signalsToHandle<Signal extends NodeJS.Signals>(signals: readonly Signal[]): readonly Signal[] {
   return isHangUpIgnored ? signals.filter((signal) => signal !== 'SIGHUP') : signals;
 }

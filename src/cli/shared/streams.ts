@@ -17,7 +17,7 @@ export function surviveClosedPipes(): void {
 }
 
 /** Resolves when all pending output to standard error has been flushed, or the stream has been closed. */
-export function errorsWritten(): Promise<void> {
+export function flushStderr(): Promise<void> {
   return new Promise((resolve) => {
     process.stderr.write('', () => resolve());
   });

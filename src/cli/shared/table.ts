@@ -75,7 +75,7 @@ const SPANS = [
 ] as const;
 
 /** Formats a duration with its two most significant units, for example 184000 as `3m 4s`. */
-export function spanText(ms: number): string {
+export function durationText(ms: number): string {
   let seconds = Math.floor(ms / 1000);
   const parts: string[] = [];
   for (const [unit, size] of SPANS) {

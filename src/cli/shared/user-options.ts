@@ -2,7 +2,7 @@
  * The login options of the `keyval` client. The password is never passed as an argument, because every process on the
  * machine could read it there.
  */
-import { bareSecret } from '../../base/secret.ts';
+import { normalizeSecret } from '../../base/secret.ts';
 import type { ConnectOptions } from '../../client/input/options.ts';
 import { readSecretFile } from '../../io/fs/files.ts';
 import { USER_NAME_RULE } from '../../protocol/password-proofs.ts';
@@ -44,7 +44,7 @@ export async function userOptionsOf(values: Values): Promise<Pick<ConnectOptions
 }
 
 export async function readPasswordFile(file: string): Promise<string> {
-  return passwordIn(await readSecretFile(file, '--password-file'));
+  return decodePassword(await readSecretFile(file, '--password-file'));
 }
 
 /**
@@ -52,8 +52,8 @@ export async function readPasswordFile(file: string): Promise<string> {
  * shells add.
  * @throws KeyvalError KV_USAGE if the password is not a single line of UTF-8.
  */
-export function passwordIn(bytes: Uint8Array): string {
-  const password = new TextDecoder().decode(bareSecret(bytes));
+export function decodePassword(bytes: Uint8Array): string {
+  const password = new TextDecoder().decode(normalizeSecret(bytes));
   if (/[\ufffd\n]/.test(password)) throw usage('the password must be a single line of UTF-8 text');
   return password;
 }

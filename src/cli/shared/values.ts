@@ -2,7 +2,7 @@
  * Typed accessors for command-line options. yargs leaves all values as strings and this file parses them, so that an
  * error can name the option and the expected format.
  */
-import { bytesOf, durationMsOf } from '../../base/quantities.ts';
+import { parseByteSize, parseDurationMs } from '../../base/quantities.ts';
 import { KeyvalError } from '../../errors.ts';
 
 /** The output of yargs. `_` holds the operands. Each option is a string, a boolean, or an array if it was repeated. */
@@ -57,7 +57,7 @@ export class Values {
   }
 
   /** Parses an option as a non-negative integer from `min` to `max`. */
-  whole(name: string, min = 0, max: number = Number.MAX_SAFE_INTEGER): number | undefined {
+  wholeNumber(name: string, min = 0, max: number = Number.MAX_SAFE_INTEGER): number | undefined {
     const text = this.text(name);
     if (text === undefined) return undefined;
     const number = /^\d+$/.test(text) ? Number(text) : Number.NaN;
@@ -87,7 +87,7 @@ export class Values {
   durationMs(name: string, min = 1, max: number = Number.MAX_SAFE_INTEGER): number | undefined {
     const text = this.text(name);
     if (text === undefined) return undefined;
-    const found = durationMsOf(text);
+    const found = parseDurationMs(text);
     if (found !== null && found >= min && found <= max) return found;
     const range = max === Number.MAX_SAFE_INTEGER ? `of at least ${min} ms` : `from ${min} to ${max} ms`;
     throw usage(`--${name} must be a duration ${range} (such as 250ms, 1.5s, 10m or 1h), got '${text}'`);
@@ -97,7 +97,7 @@ export class Values {
   byteSize(name: string): number | undefined {
     const text = this.text(name);
     if (text === undefined) return undefined;
-    const found = bytesOf(text);
+    const found = parseByteSize(text);
     if (found !== null) return found;
     throw usage(`--${name} must be a size in bytes (such as 512K, 64M or 1.5G), got '${text}'`);
   }

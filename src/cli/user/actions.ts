@@ -5,7 +5,7 @@ import { editFile } from '../../io/fs/edited-file.ts';
 import { FILE_BYTES_MAX, type NamedFile, readNamedFile } from '../../io/fs/watched-file.ts';
 import { type Grants, RIGHTS } from '../../node/access/user.ts';
 import { parseUsers, type UserEntry, type UsersDocument } from '../../node/access/users-document.ts';
-import type { ActionWords } from '../shared/action-command.ts';
+import type { ActionDefinition } from '../shared/action-command.ts';
 import { type Format, printResult, printResults } from '../shared/output.ts';
 import { note } from '../shared/streams.ts';
 import { table } from '../shared/table.ts';
@@ -19,7 +19,7 @@ interface Job {
   readonly format: Format;
 }
 
-export interface UserAction extends ActionWords {
+export interface UserAction extends ActionDefinition {
   run(job: Job): Promise<void>;
 }
 

@@ -1,11 +1,11 @@
 /** Reads a user's new password from `--password-file`, from standard input, or from a prompt on the terminal. */
 import { createInterface } from 'node:readline';
-import { mustBePassword } from '../../client/input/user-login.ts';
+import { validatePassword } from '../../client/input/user-login.ts';
 import { systemCrypto, systemRandom } from '../../io/process/random.ts';
 import { formatHash } from '../../node/access/hash-text.ts';
 import { hashPassword, PASSWORD_BYTES_MAX, SALT_BYTES } from '../../protocol/password-proofs.ts';
 import { readInput } from '../shared/streams.ts';
-import { passwordIn, readPasswordFile } from '../shared/user-options.ts';
+import { decodePassword, readPasswordFile } from '../shared/user-options.ts';
 import { usage, type Values } from '../shared/values.ts';
 
 /**
@@ -17,14 +17,14 @@ export async function newPasswordHash(values: Values): Promise<string> {
   if (password === '') throw usage('the password is empty; pass it on standard input or with --password-file');
   const salt = new Uint8Array(SALT_BYTES);
   systemRandom.fill(salt);
-  return formatHash(await hashPassword(systemCrypto, mustBePassword(password), salt));
+  return formatHash(await hashPassword(systemCrypto, validatePassword(password), salt));
 }
 
 async function newPassword(values: Values): Promise<string> {
   // Only the command-line flag counts. A password file set in the environment or the configuration file holds the
   // caller's own password.
   if (values.isGiven('password-file')) return await readPasswordFile(values.text('password-file') as string);
-  return process.stdin.isTTY ? await promptTwice() : passwordIn(await readInput(4 * PASSWORD_BYTES_MAX));
+  return process.stdin.isTTY ? await promptTwice() : decodePassword(await readInput(4 * PASSWORD_BYTES_MAX));
 }
 
 async function promptTwice(): Promise<string> {

@@ -17,8 +17,8 @@ import type {
 } from '../../protocol/cluster-facts.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Key } from '../input/key-buffer.ts';
-import { mustFit } from '../input/request-options.ts';
-import { either } from '../requests/aborts.ts';
+import { validateOptions } from '../input/request-options.ts';
+import { combineSignals } from '../requests/aborts.ts';
 import type { Bounds } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import { ASK_OTHERS_MS, requestCluster } from './cluster-request.ts';
@@ -30,7 +30,7 @@ import {
   type LockState,
   type LocksOptions,
 } from './lock-admin.ts';
-import { obstacleSeen, type SeenNode } from './recovery-check.ts';
+import { findRecoveryBlocker, type SeenNode } from './recovery-check.ts';
 
 /** One node's view of the cluster (`answer`), or the `error` that prevented the node at `endpoint` from replying. */
 export type ClusterView =
@@ -183,7 +183,7 @@ export class ClusterAdmin {
    * ```
    */
   async partitions(options: PartitionsOptions = {}): Promise<PartitionFacts[]> {
-    mustFit(partitionsTable, options);
+    validateOptions(partitionsTable, options);
     let link = this.#anyLink();
     const found: PartitionFacts[] = [];
     for (let from: number | null = 0; from !== null; ) {
@@ -230,7 +230,7 @@ export class ClusterAdmin {
    * ```
    */
   async changeSettings(change: SettingsChange): Promise<void> {
-    mustFit(settingsTable, change);
+    validateOptions(settingsTable, change);
     const { ttlDowntime } = await this.#proposeAndWait({ command: 'settings', ...change }, 'the settings were');
     if (ttlDowntime !== change.ttlDowntime) {
       throw new KeyvalError('KV_VERSION', 'ttl-downtime requires cluster version 5; upgrade all nodes first');
@@ -249,7 +249,7 @@ export class ClusterAdmin {
    * ```
    */
   async removeMember(address: string, options: RemovalOptions = {}): Promise<void> {
-    mustFit(removalTable, options);
+    validateOptions(removalTable, options);
     const { members } = await this.members();
     const incarnation = members.find((member) => member.address === address)?.incarnation;
     const removal: RemovalChange = { address, ...(incarnation === undefined ? {} : { incarnation }), ...options };
@@ -267,7 +267,7 @@ export class ClusterAdmin {
    * ```
    */
   async loadFromStore(options: StoreLoadOptions = {}): Promise<void> {
-    mustFit(storeLoadTable, options);
+    validateOptions(storeLoadTable, options);
     await this.#proposeAndWait({ command: 'load', acceptsLoss: options.acceptsLoss ?? false }, 'the load was');
   }
 
@@ -339,7 +339,7 @@ export class ClusterAdmin {
     const links = [...new Set([link, ...this.#dispatcher.links])];
     const [node, ...others] = await Promise.all(links.map((one) => this.#describeNode(one)));
     if (node instanceof KeyvalError) throw node;
-    return obstacleSeen(node as SeenNode, others.filter((one) => !(one instanceof KeyvalError)) as SeenNode[]);
+    return findRecoveryBlocker(node as SeenNode, others.filter((one) => !(one instanceof KeyvalError)) as SeenNode[]);
   }
 
   /** Returns a node's address, cluster ID and commander, or the error if the node does not reply. */
@@ -440,7 +440,7 @@ export class ClusterAdmin {
   async #requestAny<T>(first: NodeLink, request: ClusterRequest): Promise<NodeReply<T>> {
     const over = new AbortController();
     const { deadlineMs, signal } = this.#bounds();
-    const bounds = { deadlineMs, signal: either(signal, over.signal) };
+    const bounds = { deadlineMs, signal: combineSignals(signal, over.signal) };
     const { promise, resolve, reject } = Promise.withResolvers<NodeReply<T>>();
     const ask = async (by: NodeLink): Promise<void> =>
       resolve({ by, answer: await this.#request<T>(by, request, bounds) });

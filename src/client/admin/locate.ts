@@ -6,7 +6,7 @@ import { KeyvalError } from '../../errors.ts';
 import type { ClusterRequest, PartitionFacts, PartitionState, PartitionsAnswer } from '../../protocol/cluster-facts.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import { type Key, KeyBuffer } from '../input/key-buffer.ts';
-import { either } from '../requests/aborts.ts';
+import { combineSignals } from '../requests/aborts.ts';
 import type { Bounds } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import { ASK_OTHERS_MS, requestCluster } from './cluster-request.ts';
@@ -62,7 +62,7 @@ async function requestNewest(dispatcher: Dispatcher, partition: number, bounds: 
   const [first, ...others] = connected.length > 0 ? connected : known;
   const request: ClusterRequest = { command: 'partitions', from: partition, limit: 1 };
   const finished = new AbortController();
-  const shared = { deadlineMs: bounds.deadlineMs, signal: either(bounds.signal, finished.signal) };
+  const shared = { deadlineMs: bounds.deadlineMs, signal: combineSignals(bounds.signal, finished.signal) };
   const knownVersion = router.version;
   const outdated: PartitionsAnswer[] = [];
   const query = async (link: NodeLink): Promise<PartitionsAnswer> => {

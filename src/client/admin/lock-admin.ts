@@ -24,13 +24,13 @@ import {
 } from '../../protocol/lock-facts.ts';
 import { CLUS } from '../../protocol/opcode.ts';
 import type { NodeLink } from '../connection/node-link.ts';
-import { type Key, noKey, requireWellFormed } from '../input/key-buffer.ts';
+import { type Key, keyTypeError, requireWellFormed } from '../input/key-buffer.ts';
 import { type FullLockModeName, modeName } from '../input/lock-options.ts';
-import { mustFit } from '../input/request-options.ts';
+import { validateOptions } from '../input/request-options.ts';
 import { type Bounds, NO_PARTITION, requestBody } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
-import { together } from './lock-lists.ts';
-import { completed, isCut } from './lock-pages.ts';
+import { mergeListings } from './lock-lists.ts';
+import { fetchFullLists, isTruncated } from './lock-pages.ts';
 
 /** A lock record from a node's reply, with the numeric lock mode replaced by its name and the token fields removed. */
 type Named<T extends OwnerFacts | LossFacts> = Omit<T, 'mode' | 'token' | 'holds'> & {
@@ -160,7 +160,7 @@ export class LockAdmin {
    * @throws KeyvalError KV_USAGE if an option is invalid.
    */
   async list(options: LocksOptions): Promise<LockList> {
-    mustFit(locksTable, options);
+    validateOptions(locksTable, options);
     const { prefix, limit = DEFAULT_LIMIT } = options;
     if (!Number.isInteger(limit) || limit < 1 || limit > LOCKS_LISTED_MAX)
       throw new KeyvalError('KV_USAGE', `limit must be an integer from 1 to ${LOCKS_LISTED_MAX}, got ${limit}`);
@@ -172,7 +172,7 @@ export class LockAdmin {
   /** Returns the locks that have waiters, each with all its holders and waiters. */
   async waited(): Promise<LockList> {
     const all = await this.#listAll(LOCKS_LISTED_MAX, { waited: true });
-    return { ...all, truncated: all.truncated || all.locks.some(isCut) };
+    return { ...all, truncated: all.truncated || all.locks.some(isTruncated) };
   }
 
   /**
@@ -185,8 +185,8 @@ export class LockAdmin {
     for (const lock of listed) {
       const { partition } = lock;
       try {
-        const isWanted = parseReply(() => isCut(lock)) && !failed.has(partition);
-        locks.push(isWanted ? await completed(lock, (page) => this.#page(lock, page)) : lock);
+        const isWanted = parseReply(() => isTruncated(lock)) && !failed.has(partition);
+        locks.push(isWanted ? await fetchFullLists(lock, (page) => this.#page(lock, page)) : lock);
       } catch (error) {
         if (!isNodeError(error)) throw error;
         failed.add(partition);
@@ -215,7 +215,7 @@ export class LockAdmin {
         }
       }),
     );
-    const { locks: listed, matching, partitions } = parseReply(() => together(answers));
+    const { locks: listed, matching, partitions } = parseReply(() => mergeListings(answers));
     const locks = what.waited ? await this.#complete(listed) : listed;
     const silentPartitions = Math.max(0, this.#host.dispatcher.router.partitions - partitions);
     return {
@@ -263,7 +263,7 @@ export class LockAdmin {
    * @throws KeyvalError KV_NOT_FOUND if the lock is not held; KV_NOT_HELD if it is not held with `token`.
    */
   async break(key: Key, options: BreakOptions): Promise<BrokenLock> {
-    mustFit(breakTable, options);
+    validateOptions(breakTable, options);
     const { token } = options;
     const tokens = token === undefined ? await this.#tokensOf(key) : [`${token}`];
     const request: LockRequest = { command: 'break-lock', name: nameOf(key), tokens };
@@ -352,7 +352,7 @@ function nameOf(key: Key): KeyName {
     requireWellFormed(key);
     return { key };
   }
-  if (!(key instanceof Uint8Array)) throw noKey(key);
+  if (!(key instanceof Uint8Array)) throw keyTypeError(key);
   try {
     return { key: strict.decode(key) };
   } catch {

@@ -4,7 +4,7 @@
  */
 import type { LockFacts, LocksAnswer } from '../../protocol/lock-facts.ts';
 
-export interface LocksTogether {
+export interface MergedLocks {
   readonly locks: readonly LockFacts[];
   readonly matching: number;
   /** The number of partitions that the merged listing covers. */
@@ -12,7 +12,7 @@ export interface LocksTogether {
 }
 
 /** Merges the lock listings of all nodes. `answers` holds, for each node, all pages of its listing. */
-export function together(answers: readonly (readonly LocksAnswer[])[]): LocksTogether {
+export function mergeListings(answers: readonly (readonly LocksAnswer[])[]): MergedLocks {
   const locks: LockFacts[] = [];
   const counted = new Set<number>();
   let matching = 0;

@@ -18,7 +18,7 @@ export type PageSource = (request: LockPageRequest) => Promise<LockPage | undefi
 const LENGTHS_READ_MAX = 4;
 
 /** Whether a lock has holders or waiters that are counted but not listed. */
-export function isCut(lock: {
+export function isTruncated(lock: {
   holders: readonly unknown[];
   holderCount: number;
   waiters: readonly unknown[];
@@ -31,7 +31,7 @@ export function isCut(lock: {
  * Returns a copy of `lock` with all of its holders and waiters. A list that cannot be read completely is left
  * unchanged.
  */
-export async function completed(lock: LockFacts, source: PageSource): Promise<LockFacts> {
+export async function fetchFullLists(lock: LockFacts, source: PageSource): Promise<LockFacts> {
   const holders = await readAll<HolderFacts>(source, 'holders', lock.holders.length, lock.holderCount);
   const waiters = await readAll<WaiterFacts>(source, 'waiters', lock.waiters.length, lock.waiterCount);
   return {

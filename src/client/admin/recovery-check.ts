@@ -3,7 +3,7 @@
  * serving, or may get a commander again, even if the recovering node cannot reach it. The recovering node checks its
  * own connections separately (node/control/forced-recovery.ts).
  */
-import { areOfOneCluster } from '../../protocol/cluster-id.ts';
+import { haveSameOrigin } from '../../protocol/cluster-id.ts';
 
 /** The parts of a node's status that the check before a forced recovery needs. */
 export interface SeenNode {
@@ -18,10 +18,10 @@ export interface SeenNode {
  * Returns the reason why `node` must not force a recovery, or null if no other member of its cluster is reachable.
  * Members whose cluster ID differs only because of an earlier forced recovery count too.
  */
-export function obstacleSeen(node: SeenNode, all: readonly SeenNode[]): string | null {
+export function findRecoveryBlocker(node: SeenNode, all: readonly SeenNode[]): string | null {
   if (node.clusterId === '') return null;
   const others = all.filter(
-    ({ address, clusterId }) => address !== node.address && areOfOneCluster(clusterId, node.clusterId),
+    ({ address, clusterId }) => address !== node.address && haveSameOrigin(clusterId, node.clusterId),
   );
   const [first] = others;
   if (first === undefined) return null;

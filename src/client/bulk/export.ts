@@ -11,7 +11,7 @@ import { XPRT } from '../../protocol/opcode.ts';
 import { NO_LIMIT_MS } from '../../protocol/time-left.ts';
 import { type PageAnswer, Shape } from '../connection/answers.ts';
 import type { Key } from '../input/key-buffer.ts';
-import { mustFit, type RequestOptions, requestKinds } from '../input/request-options.ts';
+import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
 import { allPartitions } from '../requests/all-partitions.ts';
 import { requestBody } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
@@ -60,7 +60,7 @@ export async function* exportPartition(
   options: ExportOptions,
   deadlineOf: DeadlineOf,
 ): AsyncGenerator<ExportedPage> {
-  mustFit(exportPartitionTable, options);
+  validateOptions(exportPartitionTable, options);
   const { known, partitions } = dispatcher.router;
   if (!Number.isInteger(partition) || partition < 0 || (known && partition >= partitions))
     throw new KeyvalError('KV_USAGE', `partition must be from 0 to ${partitions - 1}, got ${partition}`);
@@ -116,7 +116,7 @@ export async function* exportAll(
   options: ExportOptions,
   deadlineOf: DeadlineOf,
 ): AsyncGenerator<ExportedPage> {
-  mustFit(exportTable, options);
+  validateOptions(exportTable, options);
   for (const partition of allPartitions(dispatcher.router)) {
     yield* exportPartition(dispatcher, partition, options, deadlineOf);
   }

@@ -18,7 +18,7 @@ import { type Key, keyText } from '../input/key-buffer.ts';
 import type { ClientSettings } from '../input/options.ts';
 import type { Operation } from '../requests/operation.ts';
 import { NearCache } from './near-cache.ts';
-import { RecentMap } from './recent-map.ts';
+import { LruMap } from './recent-map.ts';
 
 /** How long the client uses the primary's list of nodes that hold a copy of a hot key. */
 const HOLDERS_TTL_MS = 1000;
@@ -49,7 +49,7 @@ export interface CachedRead extends Asked {
 export class CachedReads {
   readonly #ports: ClientPorts;
   readonly #near: NearCache | null;
-  readonly #holders: RecentMap<CopyHolders> = new RecentMap(HOLDERS_KEYS_MAX, HOLDERS_BYTES_MAX);
+  readonly #holders: LruMap<CopyHolders> = new LruMap(HOLDERS_KEYS_MAX, HOLDERS_BYTES_MAX);
   #writes = 0;
   /** The value of the write counter when the whole cache was last invalidated. */
   #cleared = 0;

@@ -8,12 +8,12 @@ import { COPY_LENT } from '../../protocol/copy-codec.ts';
 import { type Asked, LentCopy } from '../../protocol/lent-copy.ts';
 import { readCopy } from '../connection/answers.ts';
 import type { ClientPorts } from '../connection/node-link.ts';
-import { type Codec, undecodable } from '../input/codecs.ts';
-import { naming } from '../input/naming.ts';
+import { type Codec, decodeError } from '../input/codecs.ts';
+import { withKeyInMessage } from '../input/naming.ts';
 import type { NearCacheSettings } from '../input/near-cache-options.ts';
 import type { Operation } from '../requests/operation.ts';
 import { HitPacer } from './hit-pacer.ts';
-import { RecentMap } from './recent-map.ts';
+import { LruMap } from './recent-map.ts';
 
 /** The memory limits for the cached values and for the per-key read counters (P6). */
 const COPIES_BYTES_MAX: number = 60 * 1024 * 1024;
@@ -22,16 +22,16 @@ const COUNTED_BYTES_MAX: number = 4 * 1024 * 1024;
 const READS_BEFORE_CACHING = 3;
 
 export class NearCache {
-  readonly #copies: RecentMap<LentCopy>;
-  readonly #counted: RecentMap<{ reads: number }>;
+  readonly #copies: LruMap<LentCopy>;
+  readonly #counted: LruMap<{ reads: number }>;
   readonly #ageMsMax: number;
   readonly #codec: Codec<unknown>;
   readonly #clock: Clock;
   readonly #pacer: HitPacer;
 
   constructor({ keys, maxAgeMs }: NearCacheSettings, codec: Codec<unknown>, { clock, timers }: ClientPorts) {
-    this.#copies = new RecentMap(keys, COPIES_BYTES_MAX);
-    this.#counted = new RecentMap(keys, COUNTED_BYTES_MAX);
+    this.#copies = new LruMap(keys, COPIES_BYTES_MAX);
+    this.#counted = new LruMap(keys, COUNTED_BYTES_MAX);
     this.#ageMsMax = maxAgeMs;
     this.#codec = codec;
     this.#clock = clock;
@@ -50,7 +50,7 @@ export class NearCache {
       this.#pacer.settle(resolve, readCopy(body, 0, body.length, shape, this.#codec, ageMs, copy.ttlMs(nowMs)), nowMs);
     } catch (error) {
       this.#copies.delete(name);
-      reject(naming(undecodable(error), key));
+      reject(withKeyInMessage(decodeError(error), key));
     }
     return true;
   }

@@ -8,7 +8,7 @@ interface Entry<T> {
   newer: Entry<T> | null;
 }
 
-export class RecentMap<T> {
+export class LruMap<T> {
   readonly #entries: Map<string, Entry<T>> = new Map();
   readonly #sizeMax: number;
   readonly #bytesMax: number;

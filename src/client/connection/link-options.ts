@@ -1,5 +1,5 @@
 /** The I/O dependencies and login options shared by all connections of a client. */
-import type { Clock, Crypto, ProgramEnd, Random, Timers, TlsSettings, Transport } from '../../base/ports.ts';
+import type { Clock, Crypto, ProcessExit, Random, Timers, TlsSettings, Transport } from '../../base/ports.ts';
 import type { Turn } from '../../base/turn.ts';
 import type { UserLogin } from '../input/user-login.ts';
 import type { RenewalHost } from '../renewal/work.ts';
@@ -13,7 +13,7 @@ export interface ClientPorts {
   readonly turn: Turn;
   /** Renews leases off the main thread. */
   readonly renewal?: RenewalHost;
-  readonly programEnd?: ProgramEnd;
+  readonly programEnd?: ProcessExit;
 }
 
 export interface LinkOptions {

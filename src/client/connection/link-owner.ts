@@ -47,9 +47,9 @@ export interface LinkOwner {
    * Called when the node reports that another session is waiting for one of this client's locks. The WNTD body is in
    * `bytes[start, end)`.
    */
-  wanted(bytes: Uint8Array, start: number, end: number): void;
+  onLockWanted(bytes: Uint8Array, start: number, end: number): void;
   /** Called when the node reports that this client has lost a lock. The LOST body is in `bytes[start, end)`. */
-  lost(bytes: Uint8Array, start: number, end: number): void;
+  onLockLost(bytes: Uint8Array, start: number, end: number): void;
   /**
    * Called when the node pushes the new value of a key that this client caches. `body` is the body of the COPY frame.
    */

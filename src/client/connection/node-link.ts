@@ -28,7 +28,7 @@ import {
   type NodeConnection,
   type Route,
 } from './node-connection.ts';
-import { Pending, UNASKED } from './pending.ts';
+import { Pending, PUSH_MESSAGE_ID } from './pending.ts';
 import { isReplyTo } from './reply-check.ts';
 import { type FailedRoute, RouteSearch, type SearchPlan } from './route-search.ts';
 import { SilenceWatch } from './silence-watch.ts';
@@ -61,7 +61,7 @@ export class NodeLink implements ConnectionReader {
   /** The node that relays the current connection, or null if it is direct. */
   relayedBy: string | null = null;
   /** The monotonic time at which data was last received from the node, in milliseconds. */
-  heardAtMs = 0;
+  lastReceivedAtMs = 0;
   readonly #parts: ConnectionParts;
   readonly #owner: LinkOwner;
   readonly #retryPauses: Backoff;
@@ -231,7 +231,7 @@ export class NodeLink implements ConnectionReader {
 
   /** Returns true if requests are pending and the node has sent nothing for unusually long. */
   isStalled(nowMs: number): boolean {
-    return this.up && this.pending.size > 0 && !this.#isPaused && this.#silence.isLong(nowMs, this.heardAtMs);
+    return this.up && this.pending.size > 0 && !this.#isPaused && this.#silence.isLong(nowMs, this.lastReceivedAtMs);
   }
 
   /**
@@ -241,14 +241,14 @@ export class NodeLink implements ConnectionReader {
    */
   watchSilence(nowMs: number): void {
     if (!this.up || this.#isPaused) return;
-    const step = this.#silence.nextStep(nowMs, this.heardAtMs);
+    const step = this.#silence.nextStep(nowMs, this.lastReceivedAtMs);
     if (step === 'probe') {
-      this.frames.begin(PING, UNASKED);
+      this.frames.begin(PING, PUSH_MESSAGE_ID);
       this.frames.end();
     } else if (step === 'replace') {
-      const { heardAtMs } = this;
+      const { lastReceivedAtMs } = this;
       const nextRoute = this.routes.round();
-      const isSilent = (): boolean => this.heardAtMs === heardAtMs;
+      const isSilent = (): boolean => this.lastReceivedAtMs === lastReceivedAtMs;
       this.#startSearch({
         nextRoute: (failures) => (isSilent() ? nextRoute(failures) : null),
         check: (route, welcome) => this.#check(route, welcome),
@@ -263,7 +263,7 @@ export class NodeLink implements ConnectionReader {
 
   #replaceIfSilent(connection: NodeConnection, welcome: Welcome, isSilent: boolean): void {
     const nowMs = this.#parts.ports.clock.monotonicMs();
-    if (isSilent && this.#silence.claimReplacement(nowMs, this.heardAtMs, this.pending))
+    if (isSilent && this.#silence.claimReplacement(nowMs, this.lastReceivedAtMs, this.pending))
       return this.#use(connection, welcome);
     connection.abandon();
     this.#silence.onSearchEnded();
@@ -273,7 +273,7 @@ export class NodeLink implements ConnectionReader {
   // ---- reading
 
   onData(): void {
-    this.heardAtMs = this.#parts.ports.clock.monotonicMs();
+    this.lastReceivedAtMs = this.#parts.ports.clock.monotonicMs();
   }
 
   onBadLength(length: number): void {
@@ -287,7 +287,7 @@ export class NodeLink implements ConnectionReader {
 
   onFrame(decoder: FrameDecoder): boolean {
     if (this.state !== 'up') return false;
-    if (decoder.messageId === UNASKED) return this.#onPush(decoder);
+    if (decoder.messageId === PUSH_MESSAGE_ID) return this.#onPush(decoder);
     const operation = this.pending.get(decoder.messageId);
     if (operation === null) return true;
     if (!isReplyTo(operation, decoder)) {
@@ -300,8 +300,8 @@ export class NodeLink implements ConnectionReader {
 
   #onPush({ opcode, buffer, bodyStart, bodyEnd }: FrameDecoder): boolean {
     if (opcode === FAIL) this.lastError = decodeFail(buffer.slice(bodyStart, bodyEnd));
-    if (opcode === WNTD) this.#owner.wanted(buffer, bodyStart, bodyEnd);
-    if (opcode === LOST) this.#owner.lost(buffer, bodyStart, bodyEnd);
+    if (opcode === WNTD) this.#owner.onLockWanted(buffer, bodyStart, bodyEnd);
+    if (opcode === LOST) this.#owner.onLockLost(buffer, bodyStart, bodyEnd);
     if (opcode === COPY && isCopy(buffer, bodyStart, bodyEnd))
       this.#owner.copyPushed(buffer.subarray(bodyStart, bodyEnd));
     if (opcode !== TABL) return true;
@@ -323,7 +323,7 @@ export class NodeLink implements ConnectionReader {
     this.#connection?.channel.pause();
   }
 
-  readOn(): void {
+  resumeReading(): void {
     this.#isPaused = false;
     this.onData();
     this.#connection?.channel.resume();

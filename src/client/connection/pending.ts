@@ -7,7 +7,7 @@ import type { Operation } from '../requests/operation.ts';
 
 const SIZE_MIN = 256;
 /** The message ID of frames that a node pushes without a request. It is never assigned to a request. */
-export const UNASKED = 0;
+export const PUSH_MESSAGE_ID = 0;
 
 export class Pending {
   #ring: (Operation | null)[] = new Array(SIZE_MIN).fill(null);
@@ -26,7 +26,7 @@ export class Pending {
     if (this.#count * 2 > this.#mask) this.#grow();
     do {
       this.#lastId = (this.#lastId + 1) >>> 0;
-    } while (this.#lastId === UNASKED || this.#ring[this.#lastId & this.#mask] !== null);
+    } while (this.#lastId === PUSH_MESSAGE_ID || this.#ring[this.#lastId & this.#mask] !== null);
     operation.messageId = this.#lastId;
     this.#ring[this.#lastId & this.#mask] = operation;
     this.#count += 1;

@@ -88,7 +88,7 @@ export class Router {
    * Returns a connected member other than `except`, or null if there is none. It picks two at random and returns the
    * one with fewer pending requests, which steers requests away from a frozen node.
    */
-  someUp(random: Random, except: NodeLink | null): NodeLink | null {
+  pickConnected(random: Random, except: NodeLink | null): NodeLink | null {
     const one = this.#randomConnected(random, except);
     const other = this.#randomConnected(random, except);
     return one !== null && other !== null && other.pending.size < one.pending.size ? other : one;

@@ -102,7 +102,7 @@ export const jsonCodec: Codec<unknown> = {
     try {
       return JSON.parse(reader.read(bytes, start, end));
     } catch (error) {
-      throw undecodable(error);
+      throw decodeError(error);
     }
   },
 };
@@ -120,7 +120,7 @@ function jsonOf(value: unknown): string | undefined {
 }
 
 /** Wraps an exception from a codec's `decode` in a KV_USAGE error. A KeyvalError is returned unchanged. */
-export function undecodable(cause: unknown): KeyvalError {
+export function decodeError(cause: unknown): KeyvalError {
   if (cause instanceof KeyvalError) return cause;
   const text = cause instanceof Error ? cause.message : String(cause);
   return new KeyvalError('KV_USAGE', `the codec cannot decode the stored value: ${text}`, { cause });

@@ -1,6 +1,6 @@
 /** Adds a compare-and-set condition on the key's revision to a write request. */
 
-import { shown } from '../../base/option-table.ts';
+import { describeValue } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { WriteFlag } from '../../protocol/write.ts';
 import type { Operation } from '../requests/operation.ts';
@@ -11,7 +11,7 @@ import type { Operation } from '../requests/operation.ts';
  */
 export function requireRevision(operation: Operation, revision: bigint): void {
   if (typeof revision !== 'bigint' || BigInt.asUintN(64, revision) !== revision) {
-    throw new KeyvalError('KV_USAGE', `revision must be an unsigned 64-bit bigint, got ${shown(revision)}`);
+    throw new KeyvalError('KV_USAGE', `revision must be an unsigned 64-bit bigint, got ${describeValue(revision)}`);
   }
   operation.flags |= WriteFlag.ifRevision;
   operation.epoch = Number(revision >> 32n);

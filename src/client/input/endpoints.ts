@@ -7,7 +7,7 @@
  */
 import { DEFAULT_HOST, formatAddress, parseAddress } from '../../base/address.ts';
 import { isWebSocketEndpoint, parseEndpoint } from '../../base/endpoint.ts';
-import { shown } from '../../base/option-table.ts';
+import { describeValue } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 
 /** The address of a node. */
@@ -86,7 +86,7 @@ function parseWebSocketUrl(text: string, logins: Login[]): string {
 }
 
 /** Returns true if any endpoint starts with `keyvals://` or `wss://`. The client then uses TLS for all nodes. */
-export function asksForTls(given: Endpoint | readonly Endpoint[]): boolean {
+export function hasTlsScheme(given: Endpoint | readonly Endpoint[]): boolean {
   return [given].flat().some((one) => /(?:^|,)\s*(?:keyvals|wss):\/\//i.test(textOf(one)));
 }
 
@@ -100,7 +100,7 @@ function textOf(endpoint: unknown): string {
   const { href } = (endpoint ?? {}) as Partial<URL>;
   if (typeof href === 'string') return href;
   if (isOptionsObject(endpoint)) return hostAndPortText(endpoint);
-  throw usage(`endpoints must be a string, a URL, { host, port } or a list of them, got ${shown(endpoint)}`);
+  throw usage(`endpoints must be a string, a URL, { host, port } or a list of them, got ${describeValue(endpoint)}`);
 }
 
 /** Returns true for an object that can hold options: not a list, a `URL`, a promise or another built-in object. */
@@ -121,7 +121,7 @@ function hostAndPortText({ host, port, ...others }: HostAndPort): string {
   }
   if (port === undefined) return name;
   if (!/^\d{1,5}$/.test(String(port)) || Number(port) < 1 || Number(port) > 65_535)
-    throw usage(`port must be an integer from 1 to 65535, got ${shown(port)}`);
+    throw usage(`port must be an integer from 1 to 65535, got ${describeValue(port)}`);
   return formatAddress({ host: address.host, port: Number(port) });
 }
 

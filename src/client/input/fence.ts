@@ -3,7 +3,7 @@
  * token when it applies the write, so a previous holder cannot modify data, however long it was paused.
  */
 
-import { shown } from '../../base/option-table.ts';
+import { describeValue } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { WriteFlag } from '../../protocol/write.ts';
 import type { Operation } from '../requests/operation.ts';
@@ -25,7 +25,7 @@ export interface Fence {
  * undefined.
  * @throws KeyvalError KV_USAGE if `fence` is invalid.
  */
-export function guard(operation: Operation, fence: Fence | undefined): void {
+export function applyFence(operation: Operation, fence: Fence | undefined): void {
   if (fence === undefined) return;
   const fault = fenceProblem(fence);
   if (fault !== null) throw new KeyvalError('KV_USAGE', fault);
@@ -36,14 +36,14 @@ export function guard(operation: Operation, fence: Fence | undefined): void {
 /** Returns an error message if `fence` is invalid, or null if it is valid. */
 function fenceProblem(fence: Fence): string | null {
   if (fence === null) return 'fence is null; check the result of tryLock, which returns null if the lock is busy';
-  if (typeof fence !== 'object') return `fence must be a lock or { key, token }, got ${shown(fence)}`;
+  if (typeof fence !== 'object') return `fence must be a lock or { key, token }, got ${describeValue(fence)}`;
   if ('then' in fence) return 'fence is a promise: await the lock first';
   if (Array.isArray(fence) || 'locks' in fence) return 'fence must be a single lock, got several; pass one of them';
   const { token } = fence;
   if (typeof token === 'string')
     return `fence.token must be a bigint, got the string '${token}'; convert it with BigInt(token)`;
   if (typeof token !== 'bigint' || BigInt.asUintN(64, token) !== token || token === 0n)
-    return `fence.token must be a positive 64-bit bigint, got ${shown(token)}`;
+    return `fence.token must be a positive 64-bit bigint, got ${describeValue(token)}`;
   return null;
 }
 
@@ -51,7 +51,7 @@ function fenceProblem(fence: Fence): string | null {
  * Creates the error for a fenced write whose lock is in a different partition than its key. No replica could check such
  * a fence.
  */
-export function fenceElsewhere(key: Key, fence: Fence): KeyvalError {
+export function fencePartitionError(key: Key, fence: Fence): KeyvalError {
   const text =
     typeof key === 'string' && typeof fence.key === 'string'
       ? `the lock '${fence.key}' cannot guard '${key}', which is in another partition; use a key with the lock's tag, such as '${withLockTag(key, fence.key)}'`

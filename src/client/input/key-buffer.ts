@@ -2,7 +2,7 @@
  * Validates keys and encodes them as bytes. One buffer serves all requests, because each key is consumed before the
  * next is encoded.
  */
-import { shown } from '../../base/option-table.ts';
+import { describeValue } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
 
@@ -26,8 +26,8 @@ export class KeyBuffer {
   set(key: Key): void {
     if (typeof key === 'string') this.length = this.#setText(key);
     else if (key instanceof Uint8Array) this.length = this.#setBytes(key);
-    else throw noKey(key);
-    if (this.length === 0) throw emptyKey();
+    else throw keyTypeError(key);
+    if (this.length === 0) throw emptyKeyError();
   }
 
   #setText(key: string): number {
@@ -66,7 +66,7 @@ export function requireWellFormed(key: string): void {
     throw new KeyvalError('KV_BAD_KEY', 'the key contains a lone surrogate, which UTF-8 cannot encode');
 }
 
-export function emptyKey(): KeyvalError {
+export function emptyKeyError(): KeyvalError {
   return new KeyvalError('KV_BAD_KEY', 'the key is empty; a key must have 1 to 65,535 bytes');
 }
 
@@ -75,9 +75,9 @@ function keyTooLongError(): KeyvalError {
 }
 
 /** Creates the error for a key argument that is neither a string nor a Uint8Array. */
-export function noKey(given: unknown): KeyvalError {
+export function keyTypeError(given: unknown): KeyvalError {
   const advice = Array.isArray(given) ? '; for several keys use getMany, deleteMany or batch' : '';
-  return new KeyvalError('KV_USAGE', `key must be a string or a Uint8Array, got ${shown(given)}${advice}`);
+  return new KeyvalError('KV_USAGE', `key must be a string or a Uint8Array, got ${describeValue(given)}${advice}`);
 }
 
 /**
@@ -85,7 +85,7 @@ export function noKey(given: unknown): KeyvalError {
  * @throws KeyvalError KV_USAGE if the key has the wrong type; KV_BAD_KEY if it contains a lone surrogate.
  */
 export function keyText(key: Key): string {
-  if (typeof key !== 'string' && !(key instanceof Uint8Array)) throw noKey(key);
+  if (typeof key !== 'string' && !(key instanceof Uint8Array)) throw keyTypeError(key);
   if (typeof key === 'string') requireWellFormed(key);
   const bytes = typeof key === 'string' ? Buffer.from(key) : Buffer.from(key.buffer, key.byteOffset, key.byteLength);
   return bytes.toString('latin1');

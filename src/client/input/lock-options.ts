@@ -1,7 +1,7 @@
 /** Defines and validates the options of `lock`, `tryLock`, `withLock` and `convert`, and applies their defaults. */
 
 import { LockMode } from '../../base/lock-mode.ts';
-import { anything, flag, type Kinds, number, OptionTable, shown, text } from '../../base/option-table.ts';
+import { anything, describeValue, flag, type Kinds, number, OptionTable, text } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { LEASE_MS_MAX, LEASE_MS_MIN, LOCK_DELAY_MS_MAX } from '../../protocol/limits.ts';
 import { LABEL_BYTES_MAX } from '../../protocol/write.ts';
@@ -59,7 +59,7 @@ export function modeOf(name: LockModeName): number {
       'KV_USAGE',
       "mode must be a string, got null; for the null lock mode, pass the string 'null'",
     );
-  throw new KeyvalError('KV_USAGE', `unknown lock mode ${shown(name)}; use ${MODE_NAMES.join(', ')}`);
+  throw new KeyvalError('KV_USAGE', `unknown lock mode ${describeValue(name)}; use ${MODE_NAMES.join(', ')}`);
 }
 
 /** The options of `Lock.convert`. They also apply when a lock is acquired. */
@@ -176,7 +176,7 @@ export function lockSettings(options: LockOptions, defaults: Defaults): LockSett
   return {
     ...waitSettings(options, defaults),
     mode: modeOf(mode),
-    leaseMs: mustBeLease(leaseMs),
+    leaseMs: validateLease(leaseMs),
     minLeaseMs: options.leaseMs ?? 0,
     renew,
     delayMs,
@@ -188,7 +188,7 @@ export function lockSettings(options: LockOptions, defaults: Defaults): LockSett
  * Validates a lease length and returns it.
  * @throws KeyvalError KV_USAGE if it is not an integer in the allowed range.
  */
-export function mustBeLease(leaseMs: number): number {
+export function validateLease(leaseMs: number): number {
   if (Number.isInteger(leaseMs) && leaseMs >= LEASE_MS_MIN && leaseMs <= LEASE_MS_MAX) return leaseMs;
   const limit = leaseMs > LEASE_MS_MAX ? "; the nodes' --max-lease may set a lower limit" : '';
   throw new KeyvalError(

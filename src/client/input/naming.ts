@@ -13,8 +13,8 @@ const utf8 = new TextDecoder('utf-8', { fatal: true });
  * Returns a copy of `error` with the key appended to its message, or `error` itself if the message already contains the
  * key.
  */
-export function naming(error: KeyvalError, key: Key): KeyvalError {
-  const name = nameOf(key);
+export function withKeyInMessage(error: KeyvalError, key: Key): KeyvalError {
+  const name = formatKey(key);
   if (name === '' || error.message.includes(name)) return error;
   const { outcome, revision, cycle, cause } = error;
   const shared = { outcome, cycle, cause };
@@ -29,7 +29,7 @@ export function naming(error: KeyvalError, key: Key): KeyvalError {
  * Formats a key for a one-line message: quoted if it is text, in hexadecimal otherwise. Returns '' for an empty key or
  * a non-key.
  */
-export function nameOf(key: Key): string {
+export function formatKey(key: Key): string {
   if (typeof key === 'string') return key === '' ? '' : quoted(key);
   if (!(key instanceof Uint8Array) || key.length === 0) return '';
   try {

@@ -1,7 +1,7 @@
 /** Validates the `nearCache` option of `connect` and applies its defaults. */
 import { number, OptionTable } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
-import { mustFit } from './request-options.ts';
+import { validateOptions } from './request-options.ts';
 
 /** The limits of the near cache, which caches frequently read keys inside the client's process. */
 export interface NearCacheOptions {
@@ -26,7 +26,7 @@ const table: OptionTable<NearCacheOptions> = new OptionTable('connect, nearCache
 export function nearCacheOf(given: boolean | NearCacheOptions = false): NearCacheSettings | null {
   if (given === false) return null;
   const options = given === true ? {} : given;
-  mustFit(table, options);
+  validateOptions(table, options);
   const { keys = 10_000, maxAgeMs = Number.POSITIVE_INFINITY } = options;
   if (!Number.isInteger(keys) || keys < 1 || keys > KEYS_MAX)
     throw new KeyvalError('KV_USAGE', `nearCache.keys must be an integer from 1 to ${KEYS_MAX}, got ${keys}`);

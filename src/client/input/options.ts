@@ -2,14 +2,14 @@
 import { isWebSocketEndpoint } from '../../base/endpoint.ts';
 import { anything, bytes, flag, type Kind, number, OptionTable, signal, text } from '../../base/option-table.ts';
 import type { TlsSettings } from '../../base/ports.ts';
-import { bareSecret } from '../../base/secret.ts';
+import { normalizeSecret } from '../../base/secret.ts';
 import { KeyvalError } from '../../errors.ts';
 import { CACHED_READ, ReadsFlag } from '../../protocol/client-codec.ts';
 import { bufferCodec, type Codec, jsonCodec, stringCodec } from './codecs.ts';
-import { asksForTls, type Endpoint, parseEndpoints } from './endpoints.ts';
-import { mustBeLease } from './lock-options.ts';
+import { type Endpoint, hasTlsScheme, parseEndpoints } from './endpoints.ts';
+import { validateLease } from './lock-options.ts';
 import { type NearCacheOptions, type NearCacheSettings, nearCacheOf } from './near-cache-options.ts';
-import { mustFit } from './request-options.ts';
+import { validateOptions } from './request-options.ts';
 import { type TlsOptions, tlsSettingsOf } from './tls-options.ts';
 import { type UserLogin, userLoginOf } from './user-login.ts';
 
@@ -26,7 +26,7 @@ import { type UserLogin, userLoginOf } from './user-login.ts';
  */
 export type ReadMode = 'strict' | 'lease' | 'cached' | 'stale';
 
-export const USUAL_LEASE_MS = 10_000;
+export const DEFAULT_LEASE_MS = 10_000;
 
 /** Selects which threads renew lock leases. See {@link ConnectOptions.renewal}. */
 export type RenewalMode = 'thread' | 'main';
@@ -118,7 +118,7 @@ export interface ConnectOptions<V = string> {
 
 const codec: Kind = {
   words: 'string, buffer, json, or an object with encode() and decode()',
-  fits: (value) => typeof value === 'string' || isCodec(value),
+  accepts: (value) => typeof value === 'string' || isCodec(value),
 };
 
 function isCodec(value: unknown): boolean {
@@ -133,7 +133,7 @@ const connectTable: OptionTable<ConnectOptions<never>> = new OptionTable('connec
   leaseMs: number,
   renewal: text,
   hangBudgetMs: number,
-  releaseOnExit: { words: "true, false or 'exit'", fits: (value) => typeof value === 'boolean' || value === 'exit' },
+  releaseOnExit: { words: "true, false or 'exit'", accepts: (value) => typeof value === 'boolean' || value === 'exit' },
   reads: text,
   nearCache: anything,
   tls: anything,
@@ -184,8 +184,8 @@ export function clientSettings<V>(
   options: ConnectOptions<V>,
   defaultName: string,
 ): ClientSettings<V> {
-  mustFit(connectTable, options as ConnectOptions<never>);
-  const leaseMs = mustBeLease(options.leaseMs ?? USUAL_LEASE_MS);
+  validateOptions(connectTable, options as ConnectOptions<never>);
+  const leaseMs = validateLease(options.leaseMs ?? DEFAULT_LEASE_MS);
   const { addresses, secret, ...named } = parseEndpoints(endpoints);
   const user = userLoginOf(options.user ?? named.user, options.password ?? named.password);
   const nearCache = nearCacheOf(options.nearCache);
@@ -201,7 +201,7 @@ export function clientSettings<V>(
     releaseOnExit: options.releaseOnExit ?? 'exit',
     readFlags: readFlagsOf(options.reads, nearCache === null ? ReadsFlag.byNode : CACHED_READ),
     nearCache,
-    tls: tlsSettingsOf(options.tls, asksForTls(endpoints)),
+    tls: tlsSettingsOf(options.tls, hasTlsScheme(endpoints)),
     directRouting: options.directRouting ?? !addresses.some(isWebSocketEndpoint),
     cluster: options.cluster ?? 'keyval',
     secret: user === null ? secretOf(options.secret ?? secret) : null,
@@ -272,6 +272,6 @@ function positive(name: string, value: number): number {
 function secretOf(secret: string | Uint8Array | undefined): Uint8Array | null {
   if (secret === undefined) return null;
   const bytes = typeof secret === 'string' ? new TextEncoder().encode(secret) : secret;
-  if (bareSecret(bytes).length === 0) throw new KeyvalError('KV_USAGE', 'the secret is empty');
+  if (normalizeSecret(bytes).length === 0) throw new KeyvalError('KV_USAGE', 'the secret is empty');
   return bytes;
 }

@@ -29,7 +29,7 @@ export function validatePutOptions(
   options: PutOptions | undefined,
   surplus: readonly unknown[] = [],
 ): void {
-  const fault = options === undefined ? null : table.fault(options);
+  const fault = options === undefined ? null : table.validate(options);
   if (fault === null && surplus.every((argument) => argument === undefined)) return;
   const redis = [options, ...surplus].flatMap(namesIn).find((name) => REPLACEMENTS.has(name.toUpperCase()));
   if (redis !== undefined) {

@@ -73,9 +73,9 @@ export interface PutOptions extends WriteOptions {
  * Validates an options object against the table of accepted options.
  * @throws KeyvalError KV_USAGE if an option is unknown or has the wrong type.
  */
-export function mustFit<T extends object>(table: OptionTable<T>, options: T | undefined): void {
+export function validateOptions<T extends object>(table: OptionTable<T>, options: T | undefined): void {
   if (options === undefined) return;
-  const fault = table.fault(options);
+  const fault = table.validate(options);
   if (fault !== null) throw new KeyvalError('KV_USAGE', fault);
 }
 

@@ -8,7 +8,7 @@ import { type InspectOptions, inspect } from 'node:util';
  * Makes `util.inspect` print instances of `type` as the class name followed by the properties that the callback
  * returns.
  */
-export function showAs<T extends object>(
+export function defineInspect<T extends object>(
   type: { readonly name: string; readonly prototype: T },
   getProperties: (shown: T) => object,
 ): void {

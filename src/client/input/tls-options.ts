@@ -51,7 +51,7 @@ export function tlsSettingsOf(given: boolean | TlsOptions | undefined, hasTlsSch
   if (tls === false) return null;
   const options = tls === true ? {} : tls;
   if (typeof options !== 'object') throw usage('connect: tls must be true, false or an object such as { caFile }');
-  const fault = table.fault(options) ?? pairFault(options);
+  const fault = table.validate(options) ?? pairFault(options);
   if (fault !== null) throw usage(fault);
   return { ...partsOf(options), allowsPlain: false };
 }

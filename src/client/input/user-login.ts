@@ -27,14 +27,14 @@ export function userLoginOf(name: string | undefined, given: unknown): UserLogin
     );
   }
   if (!USER_NAME_FORM.test(name)) throw usage(`a user name must be ${USER_NAME_RULE}`);
-  return { name, password: passwordBytes(mustBePassword(given)), stretched: new Map() };
+  return { name, password: passwordBytes(validatePassword(given)), stretched: new Map() };
 }
 
 /**
  * Validates a password and returns it.
  * @throws KeyvalError KV_USAGE if it is not a string, or is empty, too long or not valid Unicode.
  */
-export function mustBePassword(given: unknown): string {
+export function validatePassword(given: unknown): string {
   if (typeof given === 'string' && !given.isWellFormed())
     throw usage('the password contains a lone surrogate, which UTF-8 cannot encode');
   if (typeof given === 'string' && given !== '' && passwordBytes(given).length <= PASSWORD_BYTES_MAX) return given;

@@ -1,10 +1,10 @@
 /** Validates and encodes the values, TTLs and increments of write requests. */
-import { shown } from '../../base/option-table.ts';
+import { describeValue } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import type { Codec } from './codecs.ts';
 import type { Key } from './key-buffer.ts';
-import { naming } from './naming.ts';
+import { withKeyInMessage } from './naming.ts';
 
 const TTL_MS_MAX: number = 2 ** 47;
 
@@ -22,7 +22,7 @@ function encoded<V>(codec: Codec<V>, value: V, key: Key): Uint8Array {
   try {
     return codec.encode(value);
   } catch (error) {
-    throw error instanceof KeyvalError ? naming(error, key) : error;
+    throw error instanceof KeyvalError ? withKeyInMessage(error, key) : error;
   }
 }
 
@@ -30,9 +30,9 @@ function encoded<V>(codec: Codec<V>, value: V, key: Key): Uint8Array {
  * Encodes the amount of an `incr` as a big-endian signed 64-bit integer.
  * @throws KeyvalError KV_USAGE if the amount is not an integer or is out of range.
  */
-export function encodeSummand(by: bigint | number): Uint8Array {
+export function encodeIncrement(by: bigint | number): Uint8Array {
   if (typeof by !== 'bigint' && !Number.isSafeInteger(by))
-    throw new KeyvalError('KV_USAGE', `incr requires an integer amount, got ${shown(by)}`);
+    throw new KeyvalError('KV_USAGE', `incr requires an integer amount, got ${describeValue(by)}`);
   const summand = BigInt(by);
   if (BigInt.asIntN(64, summand) !== summand)
     throw new KeyvalError('KV_USAGE', `${by} does not fit in a signed 64-bit integer`);
@@ -45,9 +45,12 @@ export function encodeSummand(by: bigint | number): Uint8Array {
  * Converts the `ttlMs` option to its wire value: whole milliseconds, or 0 if the key does not expire.
  * @throws KeyvalError KV_USAGE if the TTL is out of range.
  */
-export function spanOf(ttlMs: number | undefined): number {
+export function encodeTtl(ttlMs: number | undefined): number {
   if (ttlMs === undefined || ttlMs === Number.POSITIVE_INFINITY) return 0;
   if (!(ttlMs > 0) || ttlMs > TTL_MS_MAX)
-    throw new KeyvalError('KV_USAGE', `ttlMs must be above 0 and at most 2^47, or Infinity, got ${shown(ttlMs)}`);
+    throw new KeyvalError(
+      'KV_USAGE',
+      `ttlMs must be above 0 and at most 2^47, or Infinity, got ${describeValue(ttlMs)}`,
+    );
   return Math.ceil(ttlMs);
 }

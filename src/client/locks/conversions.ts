@@ -23,11 +23,11 @@ import {
   waitSettings,
 } from '../input/lock-options.ts';
 import type { ReadOptions } from '../input/request-options.ts';
-import { mustNotHaveFired } from '../requests/aborts.ts';
+import { throwIfAborted } from '../requests/aborts.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import type { Operation } from '../requests/operation.ts';
 import { ambiguous } from '../requests/verdict.ts';
-import { type Patience, within } from '../requests/within.ts';
+import { type WaitLimit, within } from '../requests/within.ts';
 import type { HeldLock } from './held-lock.ts';
 import type { HeldLocks } from './held-locks.ts';
 import type { Granted, LockRequests } from './lock-requests.ts';
@@ -82,7 +82,7 @@ export class Conversions {
     const mode = modeOf(name);
     const { timeoutMs } = this.#keys;
     const settings = waitSettings(options, { timeoutMs, leaseMs: this.#dispatcher.session.leaseMs });
-    mustNotHaveFired(settings.signal);
+    throwIfAborted(settings.signal);
     if (this.#inProgress.has(held))
       throw new KeyvalError(
         'KV_USAGE',
@@ -97,7 +97,7 @@ export class Conversions {
     }
   }
 
-  get #timeouts(): Patience['timers'] {
+  get #timeouts(): WaitLimit['timers'] {
     return this.#dispatcher.session.pauses.timeouts(this.#dispatcher.ports);
   }
 
@@ -137,7 +137,7 @@ export class Conversions {
   async #downgrade(held: HeldLock, mode: number, { timeoutMs: ms, signal }: WaitSettings): Promise<void> {
     const { mode: previous } = held;
     held.mode = mode;
-    const { operation, granted } = this.#requests.weaken(held, mode);
+    const { operation, granted } = this.#requests.downgrade(held, mode);
     const lost = (): void => this.#requests.giveUp(operation, held.signal.reason);
     held.signal.addEventListener('abort', lost, { once: true });
     const answered = granted

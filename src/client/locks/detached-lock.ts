@@ -9,7 +9,7 @@ import { KeyvalError } from '../../errors.ts';
 import * as op from '../../protocol/opcode.ts';
 import * as layout from '../../protocol/write.ts';
 import { type Grant, Shape } from '../connection/answers.ts';
-import { naming } from '../input/naming.ts';
+import { withKeyInMessage } from '../input/naming.ts';
 import { keepBody, keptIn } from '../renewal/keep.ts';
 import { attachBody } from '../requests/attacher.ts';
 import { requestBody } from '../requests/body-request.ts';
@@ -82,9 +82,9 @@ export class DetachedLock {
       const mayHold = !hasLeft && (this.renewedAtMs > 0 || wait.signal.aborted);
       if (mayHold) {
         const text = `the lock may stay held until its lease expires: ${(error as Error).message}`;
-        throw naming(new KeyvalError('KV_AMBIGUOUS', text, { cause: error }), this.#key);
+        throw withKeyInMessage(new KeyvalError('KV_AMBIGUOUS', text, { cause: error }), this.#key);
       }
-      throw error instanceof KeyvalError ? naming(error, this.#key) : error;
+      throw error instanceof KeyvalError ? withKeyInMessage(error, this.#key) : error;
     }
   }
 

@@ -53,7 +53,7 @@ interface Slot {
 }
 
 /** A lock call's claim on its flow. It lasts until the lock request settles or, for `withLock`, until the body ends. */
-export interface Turn {
+export interface FlowClaim {
   readonly flow: Flow;
   /** The flow state of the `withLock` body, or null if no body has started. */
   below: Slot | null;
@@ -84,7 +84,7 @@ export class Body implements Disposable {
   }
 
   /** The context that the caller runs in, or null if there is none or it has ended. */
-  static get present(): Body | null {
+  static get current(): Body | null {
     const body = bodies.getStore();
     return body === undefined || body.#hasEnded ? null : body;
   }
@@ -121,7 +121,7 @@ const bodies = new AsyncLocalStorage<Body>();
  * Runs an event callback outside of any flow. The event may come from a socket or timer that was created inside a
  * `withLock` body, and listeners must not inherit that body's locks.
  */
-export function outside(callback: () => void): void {
+export function runOutsideFlow(callback: () => void): void {
   bodies.exit(callback);
 }
 
@@ -146,15 +146,15 @@ export class Flows {
    * Claims the caller's flow for a lock call, or starts a new flow if that one is busy. Returns null if the caller is
    * not in a flow.
    */
-  ask(): Turn | null {
-    const body = Body.present;
+  claim(): FlowClaim | null {
+    const body = Body.current;
     if (body === null) return null;
     const slot = body.slots.get(this) ?? { flow: this.#newFlow(), isBusy: false };
     if (slot.isBusy) return this.begin();
     body.slots.set(this, slot);
     slot.isBusy = true;
     const { flow } = slot;
-    const turn: Turn = {
+    const turn: FlowClaim = {
       flow,
       below: null,
       end: () => {
@@ -168,13 +168,13 @@ export class Flows {
   }
 
   /** Starts a new flow and returns the claim on it. */
-  begin(): Turn {
+  begin(): FlowClaim {
     return { flow: this.#newFlow(), below: null, end: () => undefined };
   }
 
   /** Creates the context for a `withLock` body that runs under the locks that the claimed flow has acquired. */
-  under(holding: Holding, turn: Turn): Body {
-    const body = new Body(Body.present, holding);
+  contextUnder(holding: Holding, turn: FlowClaim): Body {
+    const body = new Body(Body.current, holding);
     turn.below = { flow: turn.flow, isBusy: false };
     body.slots.set(this, turn.below);
     return body;
@@ -202,8 +202,8 @@ export class Flows {
    * @throws KeyvalError KV_DEADLOCK if the caller holds the lock in a weaker, conflicting mode and would wait for
    *   itself.
    */
-  again(key: Key, mode: number): HeldLock | null {
-    const body = Body.present;
+  findReentrant(key: Key, mode: number): HeldLock | null {
+    const body = Body.current;
     if (body === null) return null;
     for (const held of body.locksOn(keyText(key))) {
       if (held.flows !== this || held.state !== 'held') continue;

@@ -6,8 +6,8 @@ import { KeyvalError } from '../../errors.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';
 import type { FullLockModeName } from '../input/lock-options.ts';
 import type { Operation } from '../requests/operation.ts';
-import { type Flow, type Flows, outside } from './flows.ts';
-import { tellAll } from './listeners.ts';
+import { type Flow, type Flows, runOutsideFlow } from './flows.ts';
+import { notifyAll } from './listeners.ts';
 import { type LockLoss, type LossCause, publishLoss } from './lock-loss.ts';
 
 /** The payload of a lock's `wanted` event: the lock is blocking another request. */
@@ -47,7 +47,7 @@ export class HeldLock<O extends LockOwner = LockOwner> {
   delayMs = 0;
   state: 'held' | 'storing' | 'released' | 'lost' = 'held';
   /** True if an operator may have broken the lock while a release that stores a value was in flight. */
-  isDoubted = false;
+  mayBeBroken = false;
   /**
    * For a lock with `renew: false`, the monotonic time in milliseconds at which it expires. Infinity for a renewed
    * lock.
@@ -111,7 +111,7 @@ export class HeldLock<O extends LockOwner = LockOwner> {
   }
 
   /** The listeners that are called once when the lock is lost. */
-  get losing(): Set<(loss: LockLoss) => void> {
+  get lostListeners(): Set<(loss: LockLoss) => void> {
     this.#lostListeners ??= new Set();
     return this.#lostListeners;
   }
@@ -131,7 +131,7 @@ export class HeldLock<O extends LockOwner = LockOwner> {
       cause,
       new KeyvalError('KV_LOCK_LOST', `the lock on ${this.name} is lost: ${reason}`),
     );
-    outside(() => this.#abort?.abort(loss.error));
+    runOutsideFlow(() => this.#abort?.abort(loss.error));
     this.#notifyLost(loss);
   }
 
@@ -139,19 +139,19 @@ export class HeldLock<O extends LockOwner = LockOwner> {
    * Reports a failed unconfirmed release as a lock loss (L6). The signal is not aborted, because the holder has already
    * moved on.
    */
-  staysLocked(cause: LossCause, reason: string, failure: KeyvalError): void {
+  reportFailedRelease(cause: LossCause, reason: string, failure: KeyvalError): void {
     const text = `releasing the lock on ${this.name} failed: ${reason}`;
     this.#notifyLost(this.#recordLoss(cause, new KeyvalError('KV_LOCK_LOST', text, { cause: failure })));
   }
 
   #notifyLost(loss: LockLoss): void {
-    if (this.#lostListeners !== null) tellAll(this.#lostListeners, loss);
+    if (this.#lostListeners !== null) notifyAll(this.#lostListeners, loss);
   }
 
   #recordLoss(cause: LossCause, error: KeyvalError): LockLoss {
     const loss: LockLoss = { key: this.key, token: this.token, cause, error };
     this.loss = loss;
-    outside(() => publishLoss(loss));
+    runOutsideFlow(() => publishLoss(loss));
     return loss;
   }
 }

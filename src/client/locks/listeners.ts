@@ -3,12 +3,12 @@
  * still run.
  */
 import { KeyvalError } from '../../errors.ts';
-import { outside } from './flows.ts';
+import { runOutsideFlow } from './flows.ts';
 
-export function tellAll<T>(listeners: Iterable<(event: T) => void>, event: T): void {
+export function notifyAll<T>(listeners: Iterable<(event: T) => void>, event: T): void {
   for (const listener of [...listeners]) {
     try {
-      outside(() => listener(event));
+      runOutsideFlow(() => listener(event));
     } catch (error) {
       queueMicrotask(() => {
         throw error instanceof Error ? error : new KeyvalError('KV_USAGE', String(error));

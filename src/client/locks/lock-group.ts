@@ -6,8 +6,8 @@ import { hashSlot } from '../../base/hash-slot.ts';
 import { flag, OptionTable } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { type Key, KeyBuffer } from '../input/key-buffer.ts';
-import { mustFit } from '../input/request-options.ts';
-import { showAs } from '../input/shown.ts';
+import { validateOptions } from '../input/request-options.ts';
+import { defineInspect } from '../input/shown.ts';
 import { onAbort } from '../requests/abort-listeners.ts';
 import type { HeldLock } from './held-lock.ts';
 import type { Lock, LockHost, ReleaseOptions } from './lock.ts';
@@ -114,7 +114,7 @@ export class LockGroup<V = string> implements AsyncDisposable {
    * ```
    */
   async release(options: GroupReleaseOptions = {}): Promise<void> {
-    mustFit(releaseTable, options);
+    validateOptions(releaseTable, options);
     const held = this.locks.filter((lock) => lock.held);
     const results = await Promise.allSettled(held.map((lock) => lock.release(options)));
     for (const result of results) if (result.status === 'rejected') throw result.reason;
@@ -126,7 +126,7 @@ export class LockGroup<V = string> implements AsyncDisposable {
   }
 }
 
-showAs(LockGroup, ({ held, locks }) => ({ held, locks }));
+defineInspect(LockGroup, ({ held, locks }) => ({ held, locks }));
 
 /**
  * Acquires one lock of a group. The wait must end when `stop` aborts, which happens if the caller aborts or an earlier

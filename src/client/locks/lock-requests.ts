@@ -27,7 +27,7 @@ export interface Granted {
 }
 
 /** A lock request in flight and the promise of its grant. */
-export interface Asking {
+export interface PendingGrant {
   readonly operation: Operation;
   readonly granted: Promise<Granted>;
 }
@@ -121,16 +121,16 @@ export class LockRequests {
   }
 
   /** Requests an upgrade of a held lock to a stronger mode. */
-  convert(held: HeldLock, mode: number, settings: WaitSettings): Asking {
+  convert(held: HeldLock, mode: number, settings: WaitSettings): PendingGrant {
     return this.#convert(held, mode, this.#nowMs + settings.timeoutMs, settings);
   }
 
   /** Requests a downgrade of a held lock to a weaker mode. The request is retried until a node replies. */
-  weaken(held: HeldLock, mode: number): Asking {
+  downgrade(held: HeldLock, mode: number): PendingGrant {
     return this.#convert(held, mode, Number.POSITIVE_INFINITY, NO_WAIT);
   }
 
-  #convert(held: HeldLock, mode: number, deadlineMs: number, settings: WaitSettings): Asking {
+  #convert(held: HeldLock, mode: number, deadlineMs: number, settings: WaitSettings): PendingGrant {
     const { promise: granted, resolve, reject } = Promise.withResolvers<Granted>();
     const take = (grant: unknown): void => resolve({ grant: grant as Grant, operation });
     const payload = conversionPayload(mode, held.sequence);

@@ -3,7 +3,7 @@
  * lock's key.
  */
 import { mayWrite } from '../../base/lock-mode.ts';
-import { anything, flag, number, OptionTable, shown } from '../../base/option-table.ts';
+import { anything, describeValue, flag, number, OptionTable } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { Key } from '../input/key-buffer.ts';
 import {
@@ -14,8 +14,8 @@ import {
   modeName,
 } from '../input/lock-options.ts';
 import * as tables from '../input/option-tables.ts';
-import { type DeleteOptions, mustFit, type PutOptions, type ReadOptions } from '../input/request-options.ts';
-import { showAs } from '../input/shown.ts';
+import { type DeleteOptions, type PutOptions, type ReadOptions, validateOptions } from '../input/request-options.ts';
+import { defineInspect } from '../input/shown.ts';
 import type { HeldLock, LockWanted } from './held-lock.ts';
 import type { LockLoss } from './lock-loss.ts';
 
@@ -236,7 +236,7 @@ export class Lock<V = string> implements AsyncDisposable {
    * ```
    */
   async get(options?: ReadOptions): Promise<V | null> {
-    mustFit(tables.lockGet, options);
+    validateOptions(tables.lockGet, options);
     this.assertHeld();
     const value = await this.#host.get(this.key, options);
     this.assertHeld();
@@ -256,7 +256,7 @@ export class Lock<V = string> implements AsyncDisposable {
    * ```
    */
   async put(value: V, options?: Omit<PutOptions, 'fence'>): Promise<bigint> {
-    mustFit(tables.lockPut, options);
+    validateOptions(tables.lockPut, options);
     this.#assertWritable('put');
     return this.#host.put(this.key, value, { ...options, fence: this });
   }
@@ -271,7 +271,7 @@ export class Lock<V = string> implements AsyncDisposable {
    * ```
    */
   async delete(options?: Omit<DeleteOptions, 'fence'>): Promise<boolean> {
-    mustFit(tables.lockRemove, options);
+    validateOptions(tables.lockRemove, options);
     this.#assertWritable('delete');
     return this.#host.delete(this.key, { ...options, fence: this });
   }
@@ -308,7 +308,7 @@ export class Lock<V = string> implements AsyncDisposable {
    * ```
    */
   async convert(mode: LockModeName, options: ConvertOptions = {}): Promise<void> {
-    mustFit(convertTable, options);
+    validateOptions(convertTable, options);
     this.assertHeld();
     const content = await this.#host.convert(this.#held, mode, options);
     if (content !== null) this.#content = content ?? null;
@@ -362,14 +362,14 @@ export class Lock<V = string> implements AsyncDisposable {
   on(event: 'wanted', listener: (wanted: LockWanted) => void): this;
   on(event: 'lost' | 'wanted', listener: ((loss: LockLoss) => void) & ((wanted: LockWanted) => void)): this {
     if (typeof listener !== 'function')
-      throw new KeyvalError('KV_USAGE', `listener must be a function, got ${shown(listener)}`);
+      throw new KeyvalError('KV_USAGE', `listener must be a function, got ${describeValue(listener)}`);
     if (event === 'wanted') return this.#onWanted(listener);
     if (event !== 'lost')
       throw new KeyvalError('KV_USAGE', `unknown lock event '${String(event)}'; use 'lost' or 'wanted'`);
     const held = this.#held;
     if (held.loss !== null) listener(held.loss);
     else
-      held.losing.add((loss) => {
+      held.lostListeners.add((loss) => {
         if (!this.#released || this.#isLast) listener(loss);
       });
     return this;
@@ -407,7 +407,7 @@ export class Lock<V = string> implements AsyncDisposable {
   }
 
   #release(options: ReleaseOptions<V>): Promise<void> | undefined {
-    mustFit(releaseTable, options);
+    validateOptions(releaseTable, options);
     const held = this.#held;
     if (!this.held) {
       const how = this.#released || held.state === 'released' ? 'released' : held.state;
@@ -458,7 +458,7 @@ export class Lock<V = string> implements AsyncDisposable {
   }
 }
 
-showAs(Lock, ({ key, mode, token, held }) => ({ key, mode, token, held }));
+defineInspect(Lock, ({ key, mode, token, held }) => ({ key, mode, token, held }));
 
 /**
  * Returns true if the lock is still held after a release that stores a value has failed with `error`, because the

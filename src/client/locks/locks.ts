@@ -11,9 +11,9 @@ import type { Content } from '../connection/answers.ts';
 import type { Codec } from '../input/codecs.ts';
 import type { Fence } from '../input/fence.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';
-import { type ConvertOptions, type LockModeName, type LockSettings, mustBeLease } from '../input/lock-options.ts';
+import { type ConvertOptions, type LockModeName, type LockSettings, validateLease } from '../input/lock-options.ts';
 import type { DeleteOptions, PutOptions, ReadOptions } from '../input/request-options.ts';
-import { encodeValue, spanOf } from '../input/values.ts';
+import { encodeTtl, encodeValue } from '../input/values.ts';
 import type { Renewal } from '../renewal/renewal.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import type { Operation } from '../requests/operation.ts';
@@ -103,7 +103,7 @@ export class Locks<V> implements LockHost<V> {
    */
   async acquire(key: Key, settings: LockSettings, flow: Flow | null): Promise<Lock<V>> {
     if (this.#isClosing) throw closedError();
-    const again = this.flows.again(key, settings.mode);
+    const again = this.flows.findReentrant(key, settings.mode);
     if (again?.owner.leaseHolds(again)) return (again.owner as Locks<V>).#reenter(again, settings);
     const suspicions = this.#breakSuspicions;
     const { grant, operation } = await this.#requests.acquire(key, settings, flow?.tag ?? 0);
@@ -173,11 +173,11 @@ export class Locks<V> implements LockHost<V> {
    * @throws KeyvalError KV_LOCK_LOST if the lease expired before the grant arrived.
    */
   #register(held: HeldLock): void {
-    this.endHung(); // An earlier main-thread hang affects only the locks held before this one.
+    this.loseLocksIfHung(); // An earlier main-thread hang affects only the locks held before this one.
     this.#renewal?.hold();
     const leaseUntilMs = this.#leaseUntilMs(held);
     if (leaseUntilMs <= this.#nowMs) {
-      void this.#releases.silent(held);
+      void this.#releases.releaseSilently(held);
       throw lateGrantError(held, this.#dispatcher.session.leaseMs);
     }
     this.#held.add(held);
@@ -211,7 +211,7 @@ export class Locks<V> implements LockHost<V> {
    * it detects an expiry even if timers are late.
    */
   leaseHolds(held: HeldLock): boolean {
-    if (this.endHung()) return false;
+    if (this.loseLocksIfHung()) return false;
     const now = this.#nowMs;
     if (now >= this.leaseUntilMs(held.partition)) this.#onLeaseExpired(held.partition);
     else if (now >= held.untilMs) this.#expireLock(held);
@@ -241,7 +241,7 @@ export class Locks<V> implements LockHost<V> {
 
   /** Marks every lock whose lease has expired as lost. The cost does not depend on the number of locks that remain. */
   checkLeases(): void {
-    if (this.endHung()) return;
+    if (this.loseLocksIfHung()) return;
     const nowMs = this.#nowMs;
     for (const partition of this.#held.partitions())
       if (nowMs >= this.leaseUntilMs(partition)) this.#onLeaseExpired(partition);
@@ -268,7 +268,7 @@ export class Locks<V> implements LockHost<V> {
   /** Releases a lock that the client has already lost, with a flag that makes the node record the release as a loss. */
   #releaseLost(held: HeldLock): void {
     this.#drop(held);
-    void this.#releases.silent(held, WriteFlag.givenBack);
+    void this.#releases.releaseSilently(held, WriteFlag.givenBack);
   }
 
   /** Handles the expiry of a lock that was acquired with `renew: false`: marks it as lost and releases it. */
@@ -288,7 +288,7 @@ export class Locks<V> implements LockHost<V> {
         'extend: the lock is renewed automatically; acquire it with renew: false to extend it',
       );
     const previousMs = held.untilMs;
-    held.untilMs = this.#nowMs + mustBeLease(ms);
+    held.untilMs = this.#nowMs + validateLease(ms);
     if (held.untilMs < previousMs) this.#expiries.add(held);
     this.#wakeBy(this.#leaseUntilMs(held));
   }
@@ -297,7 +297,7 @@ export class Locks<V> implements LockHost<V> {
    * Gives up all held locks if the main thread was blocked for longer than `hangBudgetMs`, and returns true in that
    * case (L4).
    */
-  endHung(): boolean {
+  loseLocksIfHung(): boolean {
     const hungMs = this.#renewal?.hungMs ?? 0;
     if (hungMs === 0) return false;
     const reason = `the main thread was blocked for ${hungMs} ms, longer than hangBudgetMs (${this.#renewal?.hangBudgetMs}); split up long work, move it to a worker thread, or raise hangBudgetMs`;
@@ -307,7 +307,7 @@ export class Locks<V> implements LockHost<V> {
 
   /** Marks every lock in `partition` as lost. */
   lost(partition: number, cause: LossCause, reason: string): void {
-    this.endHung();
+    this.loseLocksIfHung();
     this.#lose(partition, cause, reason);
   }
 
@@ -328,9 +328,9 @@ export class Locks<V> implements LockHost<V> {
    * Handles a new primary or a new connection for these partitions: subscribes to `wanted` notifications again, and
    * verifies that the locks there are still held.
    */
-  found(partitions: readonly number[]): void {
-    for (const partition of partitions) for (const held of this.#held.at(partition)) this.#wanted.again(held);
-    this.doubt(partitions);
+  onPrimariesFound(partitions: readonly number[]): void {
+    for (const partition of partitions) for (const held of this.#held.at(partition)) this.#wanted.resubscribe(held);
+    this.verifyLocks(partitions);
   }
 
   watch(held: HeldLock): void {
@@ -344,21 +344,21 @@ export class Locks<V> implements LockHost<V> {
   wanted(partition: number, token: bigint, sequence: number, mode: number): void {
     for (const held of this.#held.withToken(token))
       if (held.partition === partition && (held.sequence === sequence || sequence === NO_SEQUENCE))
-        this.#wanted.tell(held, mode);
+        this.#wanted.notify(held, mode);
   }
 
   /**
    * Verifies each lock in these partitions with its primary. It is called when an operator has broken a lock, or when
    * the client may have missed the notification of such a break (L14).
    */
-  doubt(partitions: Iterable<number>): void {
+  verifyLocks(partitions: Iterable<number>): void {
     this.#breakSuspicions += 1;
     for (const partition of partitions) for (const held of this.#held.at(partition)) this.#verifyHeld(held);
   }
 
   /** Verifies every held lock with its primary, in case an operator has broken it. */
-  doubtAll(): void {
-    this.doubt(this.#held.partitions());
+  verifyAllLocks(): void {
+    this.verifyLocks(this.#held.partitions());
   }
 
   /**
@@ -366,16 +366,16 @@ export class Locks<V> implements LockHost<V> {
    * upgrade, when the current token is unknown, and during a release that stores a value.
    */
   #verifyHeld(held: HeldLock): void {
-    if (held.state === 'storing') held.isDoubted = true;
+    if (held.state === 'storing') held.mayBeBroken = true;
     if (this.#isClosing || held.state !== 'held' || held.endConversion !== null) return;
     const { token } = held;
     this.#requests.isHeld(held).then((isHeld) => {
-      if (!isHeld && held.state === 'storing') held.isDoubted = true;
+      if (!isHeld && held.state === 'storing') held.mayBeBroken = true;
       if (isHeld || held.state !== 'held' || held.token !== token || held.endConversion !== null) return;
       held.lose('broken', 'an operator broke it; its node reports that it is no longer held with this token');
       this.#drop(held);
       // The query may have come too early, so release the lock in case the node does hold it.
-      void this.#releases.silent(held);
+      void this.#releases.releaseSilently(held);
     });
   }
 
@@ -391,7 +391,7 @@ export class Locks<V> implements LockHost<V> {
     const suspicions = this.#breakSuspicions;
     try {
       const content = await this.#conversions.convert(held, mode, options);
-      if (held.state === 'held') this.#wanted.again(held);
+      if (held.state === 'held') this.#wanted.resubscribe(held);
       if (content === UNREAD) return undefined;
       return content === null || content instanceof KeyvalError ? content : this.#decoded(content);
     } catch (error) {
@@ -407,7 +407,7 @@ export class Locks<V> implements LockHost<V> {
    * conversion.
    */
   #onConversionSettled(held: HeldLock): void {
-    this.#wanted.again(held);
+    this.#wanted.resubscribe(held);
     this.#verifyHeld(held);
   }
 
@@ -419,7 +419,7 @@ export class Locks<V> implements LockHost<V> {
    */
   release(held: HeldLock, { confirm = false }: { readonly confirm?: boolean }): Promise<void> | undefined {
     this.#drop(held);
-    return confirm ? this.#releaseConfirmed(held) : this.#releases.plain(held);
+    return confirm ? this.#releaseConfirmed(held) : this.#releases.releaseUnconfirmed(held);
   }
 
   async #releaseConfirmed(held: HeldLock): Promise<void> {
@@ -434,7 +434,7 @@ export class Locks<V> implements LockHost<V> {
    */
   async store(held: HeldLock, value: V, ttlMs: number | undefined): Promise<void> {
     const bytes = encodeValue(this.#codec, value, held.key);
-    const span = spanOf(ttlMs);
+    const span = encodeTtl(ttlMs);
     if (held.endConversion !== null) await held.endConversion();
     const stored = new Promise<void>((resolve, reject) =>
       this.#requests.release(held, bytes, span, WriteFlag.store, resolve, reject, this.#keys.timeoutMs),
@@ -445,10 +445,10 @@ export class Locks<V> implements LockHost<V> {
     } catch (error) {
       if (!isHeldAfter(error)) {
         this.#drop(held);
-        stored.catch(() => this.#releases.silent(held));
+        stored.catch(() => this.#releases.releaseSilently(held));
       } else if (held.state === 'storing') {
         held.state = 'held';
-        if (held.isDoubted) this.#verifyHeld(held);
+        if (held.mayBeBroken) this.#verifyHeld(held);
       }
       throw error;
     }
@@ -470,8 +470,8 @@ export class Locks<V> implements LockHost<V> {
   }
 
   /** Records that these partitions have acknowledged the end of the session. */
-  hasLeft(partitions: ReadonlySet<number>): void {
-    this.#releases.hasLeft(partitions);
+  onSessionClosed(partitions: ReadonlySet<number>): void {
+    this.#releases.onSessionClosed(partitions);
   }
 
   /**

@@ -40,7 +40,7 @@ export class Releases {
    * Releases a lock without waiting for the reply, and reports a failure as a lock loss. Returns a promise only if a
    * pending upgrade must be cancelled before the release can be queued.
    */
-  plain(held: HeldLock): Promise<void> | undefined {
+  releaseUnconfirmed(held: HeldLock): Promise<void> | undefined {
     if (held.endConversion !== null) return this.#afterConversion(held);
     const { unsettled } = held;
     const again = (error: KeyvalError): void =>
@@ -61,7 +61,7 @@ export class Releases {
    * Releases a lock and ignores any failure. It is used for locks that are already lost or were never returned to the
    * caller.
    */
-  async silent(held: HeldLock, flags = 0): Promise<void> {
+  async releaseSilently(held: HeldLock, flags = 0): Promise<void> {
     const { done } = await this.send(held, flags);
     done.catch(nothing); // If the release fails, the end of the session frees the lock.
   }
@@ -110,14 +110,14 @@ export class Releases {
    * Records that these partitions have acknowledged the end of the session. Unacknowledged releases there no longer
    * count as failed.
    */
-  hasLeft(partitions: ReadonlySet<number>): void {
+  onSessionClosed(partitions: ReadonlySet<number>): void {
     for (const partition of partitions) this.#closedPartitions.add(partition);
   }
 
   #onFailed(held: HeldLock, error: KeyvalError): void {
     if (this.#closedPartitions.has(held.partition)) return;
     const [cause, reason] = this.#describeFailure(held, error);
-    held.staysLocked(cause, reason, error);
+    held.reportFailedRelease(cause, reason, error);
   }
 
   #describeFailure(held: HeldLock, { code, message }: KeyvalError): [cause: LossCause, reason: string] {

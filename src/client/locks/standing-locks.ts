@@ -29,7 +29,7 @@ export function heldUnder(
  * the write. Another session's release uses other connections and could be overtaken, so the write is rejected here.
  * @throws KeyvalError KV_FENCED if the lock belongs to another session and is no longer held.
  */
-export function mustStand(held: HeldLock, sender: HeldLock['owner']): void {
+export function checkFenceLock(held: HeldLock, sender: HeldLock['owner']): void {
   const { owner, name } = held;
   const isHeld = owner.leaseHolds(held) && (held.state === 'held' || held.state === 'storing');
   if (isHeld || owner === sender) return;

@@ -2,7 +2,7 @@
 
 import { modeName } from '../input/lock-options.ts';
 import type { HeldLock } from './held-lock.ts';
-import { tellAll } from './listeners.ts';
+import { notifyAll } from './listeners.ts';
 import type { LockRequests } from './lock-requests.ts';
 
 export class WantedLocks {
@@ -20,11 +20,11 @@ export class WantedLocks {
   /**
    * Renews the subscription of a watched lock, which is necessary after a failover, a reconnect or a mode conversion.
    */
-  again(held: HeldLock): void {
+  resubscribe(held: HeldLock): void {
     if (held.isWatched && held.state === 'held') this.#requests.watch(held);
   }
 
-  tell(held: HeldLock, mode: number): void {
-    if (held.isWatched) tellAll(held.wanted, { key: held.key, mode: modeName(mode) });
+  notify(held: HeldLock, mode: number): void {
+    if (held.isWatched) notifyAll(held.wanted, { key: held.key, mode: modeName(mode) });
   }
 }

@@ -18,7 +18,7 @@ import { CLOS, KEEP, PING } from '../../protocol/opcode.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import { NO_PARTITION, requestBody } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
-import { ask, type Kept, LOOKS_PER_LEASE } from './keep.ts';
+import { CHECKS_PER_LEASE, type Kept, sendSessionRequest } from './keep.ts';
 
 /** The client reconnects to a node that has pending requests and has been silent for one lease plus this time. */
 const SILENCE_MS = 5000;
@@ -83,7 +83,7 @@ export class KeepAlive {
 
   #scheduleCheck(): void {
     const { ports, session } = this.#dispatcher;
-    this.#timer = ports.timers.after(session.leaseMs / LOOKS_PER_LEASE, () => {
+    this.#timer = ports.timers.after(session.leaseMs / CHECKS_PER_LEASE, () => {
       this.#scheduleCheck();
       this.#checkLeases();
     });
@@ -109,7 +109,7 @@ export class KeepAlive {
     const attached = session.attached();
     if (attached.length === 0) return;
     for (const link of router.links) {
-      const silentMs = nowMs - Math.max(link.heardAtMs, session.pauses.resumedAtMs);
+      const silentMs = nowMs - Math.max(link.lastReceivedAtMs, session.pauses.resumedAtMs);
       if (link.up && link.pending.size > 0 && silentMs > session.leaseMs + SILENCE_MS) link.reset();
       const owned = router.ownedBy(link, attached);
       if (owned.some((partition) => this.#isDue(partition, nowMs))) this.#renew(link, owned);
@@ -172,7 +172,7 @@ export class KeepAlive {
       operation: session.at(partition).operation,
     }));
     const request = { opcode: KEEP, link, partitions, timeoutMs: session.leaseMs };
-    ask(this.#dispatcher, request, (kept) => {
+    sendSessionRequest(this.#dispatcher, request, (kept) => {
       const nowMs = session.pauses.observe(ports.clock);
       for (const { partition, epoch, operation } of asked) {
         const attachment = session.at(partition);
@@ -216,7 +216,7 @@ export class KeepAlive {
       if (partitions.length === 0 || !link.up) return Promise.resolve();
       const request = { opcode: CLOS, link, partitions, timeoutMs };
       return new Promise<void>((resolve) =>
-        ask(this.#dispatcher, request, (kept) => {
+        sendSessionRequest(this.#dispatcher, request, (kept) => {
           if (kept !== null) left(kept.renewed);
           resolve();
         }),

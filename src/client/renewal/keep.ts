@@ -14,7 +14,7 @@ import { Operation } from '../requests/operation.ts';
  * next check, in case its reply is lost or slow. Each reply extends the lease from the time when its own request was
  * sent (L4).
  */
-export const LOOKS_PER_LEASE = 12;
+export const CHECKS_PER_LEASE = 12;
 
 export interface Kept {
   readonly renewed: ReadonlySet<number>;
@@ -34,7 +34,7 @@ export interface KeepRequest {
  * Sends a session renewal or close request to one node. The callback receives the decoded reply, or null if the request
  * failed.
  */
-export function ask(
+export function sendSessionRequest(
   dispatcher: Dispatcher,
   { opcode, link, partitions, timeoutMs }: KeepRequest,
   onReply: (kept: Kept | null) => void,

@@ -6,7 +6,7 @@
 import { KEEP } from '../../protocol/opcode.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
-import { ask, type Kept, LOOKS_PER_LEASE } from './keep.ts';
+import { CHECKS_PER_LEASE, type Kept, sendSessionRequest } from './keep.ts';
 import type { LeaseBoard } from './lease-board.ts';
 import type { Pulse } from './pulse.ts';
 
@@ -49,7 +49,7 @@ export class Renewer {
   constructor(parts: RenewerParts) {
     this.#parts = parts;
     const { dispatcher, hangBudgetMs } = parts;
-    this.#checkMs = lookMsOf(dispatcher.session.leaseMs, hangBudgetMs);
+    this.#checkMs = checkIntervalMs(dispatcher.session.leaseMs, hangBudgetMs);
     this.#checkedAtMs = dispatcher.ports.clock.monotonicMs();
     this.#scheduleCheck();
   }
@@ -84,7 +84,7 @@ export class Renewer {
   #isPending(partition: number, link: NodeLink, nowMs: number): boolean {
     const asked = this.#pending.get(partition);
     const { leaseMs } = this.#parts.dispatcher.session;
-    return asked !== undefined && asked.link === link && nowMs - asked.sentAtMs < leaseMs / LOOKS_PER_LEASE;
+    return asked !== undefined && asked.link === link && nowMs - asked.sentAtMs < leaseMs / CHECKS_PER_LEASE;
   }
 
   #renew(partitions: readonly number[], pending: PendingRenewal): void {
@@ -94,13 +94,13 @@ export class Renewer {
     const asked = partitions.map((partition) => ({ partition, stamp: board.stamp(partition) }));
     for (const partition of partitions) this.#pending.set(partition, pending);
     const timeoutMs = Math.max(leaseMs / 3, SILENCE_MS);
-    ask(dispatcher, { opcode: KEEP, link, partitions, timeoutMs }, (kept) => {
+    sendSessionRequest(dispatcher, { opcode: KEEP, link, partitions, timeoutMs }, (kept) => {
       for (const { partition, stamp } of asked) {
         if (this.#pending.get(partition) === pending) this.#pending.delete(partition);
         if (kept?.renewed.has(partition)) board.renew(partition, stamp, sentAtMs + leaseMs);
         else if (kept !== null && this.#isForgotten(partition, link, kept)) board.forget(partition, stamp);
       }
-      if (kept === null && link.up && link.heardAtMs < sentAtMs) link.reset();
+      if (kept === null && link.up && link.lastReceivedAtMs < sentAtMs) link.reset();
     });
   }
 
@@ -122,7 +122,7 @@ export class Renewer {
  * Returns the interval between lease checks, in milliseconds. It is short enough to renew on time and to detect a hang
  * promptly.
  */
-export function lookMsOf(leaseMs: number, hangBudgetMs: number): number {
-  const wantedMs = Math.min(leaseMs / LOOKS_PER_LEASE, hangBudgetMs / CHECKS_PER_BUDGET);
+export function checkIntervalMs(leaseMs: number, hangBudgetMs: number): number {
+  const wantedMs = Math.min(leaseMs / CHECKS_PER_LEASE, hangBudgetMs / CHECKS_PER_BUDGET);
   return Math.min(CHECK_MS_MAX, Math.max(CHECK_MS_MIN, wantedMs));
 }

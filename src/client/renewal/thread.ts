@@ -6,7 +6,7 @@
 import { Worker } from 'node:worker_threads';
 import { KeyvalError } from '../../errors.ts';
 import { program } from './program.ts';
-import type { RenewalEnd, RenewalHost, RenewalNews, RenewalOrder, RenewalWork } from './work.ts';
+import type { LockBrokenNotice, RenewalCommand, RenewalEnd, RenewalHost, RenewalWork } from './work.ts';
 
 /**
  * The worker's heap limit. The worker holds only a few connections, and a leak in it must not exhaust the program's
@@ -54,14 +54,14 @@ export class RenewalThread implements RenewalHost {
       env: { ...process.env, NODE_OPTIONS: '' },
       resourceLimits: { maxOldGenerationSizeMb: HEAP_MEBIBYTES_MAX },
     });
-    worker.on('message', ({ client }: RenewalNews) => this.#clients.get(client)?.breakSuspected());
+    worker.on('message', ({ client }: LockBrokenNotice) => this.#clients.get(client)?.breakSuspected());
     worker.on('error', (error) => this.#onFailure(worker, error));
     worker.on('exit', (code) => this.#onFailure(worker, `it exited with code ${code}`));
     worker.unref(); // This must come last, because adding a `message` listener would ref the worker again.
     return worker;
   }
 
-  #post(order: RenewalOrder): void {
+  #post(order: RenewalCommand): void {
     this.#worker?.postMessage(order);
   }
 

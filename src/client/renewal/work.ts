@@ -16,13 +16,13 @@ export interface RenewalWork {
 }
 
 /** A message to the renewal thread that starts renewing for a client, or stops it if `work` is null. */
-export interface RenewalOrder {
+export interface RenewalCommand {
   readonly client: number;
   readonly work: RenewalWork | null;
 }
 
 /** A message from the renewal thread: a node has reported that an operator broke a lock of this client. */
-export interface RenewalNews {
+export interface LockBrokenNotice {
   readonly client: number;
 }
 

@@ -13,7 +13,7 @@ import { Dispatcher } from '../requests/dispatcher.ts';
 import { LeaseBoard } from './lease-board.ts';
 import { Pulse } from './pulse.ts';
 import { Renewer } from './renewer.ts';
-import type { RenewalNews, RenewalOrder, RenewalWork } from './work.ts';
+import type { LockBrokenNotice, RenewalCommand, RenewalWork } from './work.ts';
 
 const originMs = threadOriginMs();
 const ports: ClientPorts = {
@@ -37,14 +37,14 @@ function createRenewer(
     attachmentLost: ignore,
     primariesFound: ignore,
     lockWanted: ignore,
-    lockBroken: (): void => parentPort?.postMessage({ client } satisfies RenewalNews),
+    lockBroken: (): void => parentPort?.postMessage({ client } satisfies LockBrokenNotice),
   };
   const dispatcher = new Dispatcher(endpoints, ports, login, leaseMs, bufferCodec, events);
   dispatcher.session.id.set(session);
   return new Renewer({ dispatcher, board: new LeaseBoard(leases, originMs), pulse: new Pulse(pulse), hangBudgetMs });
 }
 
-function onCommand({ client, work }: RenewalOrder): void {
+function onCommand({ client, work }: RenewalCommand): void {
   if (work !== null) return void renewers.set(client, createRenewer(client, work));
   void renewers.get(client)?.close();
   renewers.delete(client);

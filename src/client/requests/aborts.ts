@@ -23,12 +23,12 @@ export function listen(dispatcher: Dispatcher, operation: Operation, signal: Abo
  * Checks that the caller has not aborted a request that is about to be sent.
  * @throws KeyvalError KV_ABORTED if `signal` has already fired.
  */
-export function mustNotHaveFired(signal: AbortSignal | undefined): void {
+export function throwIfAborted(signal: AbortSignal | undefined): void {
   if (signal?.aborted)
     throw new KeyvalError('KV_ABORTED', 'the request was aborted before it was sent', { cause: signal.reason });
 }
 
 /** Returns a signal that aborts as soon as either of the two signals does, or undefined if both are undefined. */
-export function either(one: AbortSignal | undefined, other: AbortSignal | undefined): AbortSignal | undefined {
+export function combineSignals(one: AbortSignal | undefined, other: AbortSignal | undefined): AbortSignal | undefined {
   return one !== undefined && other !== undefined ? AbortSignal.any([one, other]) : (one ?? other);
 }

@@ -2,11 +2,11 @@
  * Implements `batch`. Each operation is an independent request, but all are sent in the same event-loop turn, with one
  * socket write per node.
  */
-import { anything, type Kinds, number, OptionTable, shown } from '../../base/option-table.ts';
+import { anything, describeValue, type Kinds, number, OptionTable } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { Fence } from '../input/fence.ts';
 import type { Key } from '../input/key-buffer.ts';
-import { mustFit, type RequestOptions } from '../input/request-options.ts';
+import { type RequestOptions, validateOptions } from '../input/request-options.ts';
 import type { KeyRequests } from './key-requests.ts';
 
 /** A batch operation that reads the key `get`. Its result has `value`. */
@@ -93,7 +93,7 @@ export function runBatch<V>(
   options: RequestOptions | undefined,
 ): Promise<BatchResult<V>[]> {
   if (!Array.isArray(operations))
-    throw new KeyvalError('KV_USAGE', `batch expects an array of operations, got ${shown(operations)}`);
+    throw new KeyvalError('KV_USAGE', `batch expects an array of operations, got ${describeValue(operations)}`);
   return Promise.all(
     operations.map((operation) => {
       try {
@@ -128,29 +128,29 @@ function start<V>(
   if (typeof operation !== 'object' || operation === null)
     throw new KeyvalError(
       'KV_USAGE',
-      `a batch operation must be an object with get, put, delete, incr or expire, got ${shown(operation)}`,
+      `a batch operation must be an object with get, put, delete, incr or expire, got ${describeValue(operation)}`,
     );
   if ('get' in operation) {
-    mustFit(getTable, operation);
+    validateOptions(getTable, operation);
     return client.get(operation.get, options).then(withValue, failed);
   }
   const fencedOptions = operation.fence === undefined ? options : { ...options, fence: operation.fence };
   if ('put' in operation) {
-    mustFit(putTable, operation);
+    validateOptions(putTable, operation);
     return client
       .put(operation.put, operation.value, withTtl(fencedOptions, operation.ttlMs))
       .then(withRevision, failed);
   }
   if ('delete' in operation) {
-    mustFit(deleteTable, operation);
+    validateOptions(deleteTable, operation);
     return client.delete(operation.delete, fencedOptions).then(withFound, failed);
   }
   if ('incr' in operation) {
-    mustFit(incrTable, operation);
+    validateOptions(incrTable, operation);
     return client.incr(operation.incr, operation.by, withTtl(fencedOptions, operation.ttlMs)).then(withValue, failed);
   }
   if ('expire' in operation) {
-    mustFit(expireTable, operation);
+    validateOptions(expireTable, operation);
     return client.expire(operation.expire, operation.ttlMs, fencedOptions).then(withFound, failed);
   }
   throw new KeyvalError(

@@ -25,7 +25,7 @@ export interface DeadlineParts {
   readonly waiting: Waiting;
   readonly endings: Endings;
   /** Resends a read that any replica can serve to a different node. */
-  askElsewhere(operation: Operation): void;
+  retryOnOtherNode(operation: Operation): void;
   /** Called after each periodic check of the deadlines. */
   swept(): void;
 }
@@ -90,7 +90,7 @@ export class Deadlines {
   #retryOnOtherReplica(link: NodeLink, operation: Operation): void {
     if (!this.#parts.links.anyUp(link)) return;
     link.pending.remove(operation);
-    this.#parts.askElsewhere(operation);
+    this.#parts.retryOnOtherNode(operation);
   }
 
   #expire(operation: Operation): void {

@@ -126,8 +126,17 @@ export class Dispatcher implements LinkOwner {
       attached,
       leaseLowered,
     });
-    const askElsewhere = this.#retryOnOtherNode.bind(this);
-    this.#replies = new Replies({ router, session, endings, retries, fragments, decode, cache, askElsewhere });
+    const retryOnOtherNode = this.#retryOnOtherNode.bind(this);
+    this.#replies = new Replies({
+      router,
+      session,
+      endings,
+      retries,
+      fragments,
+      decode,
+      cache,
+      retryOnOtherNode,
+    });
     this.#deadlines = new Deadlines({
       timers,
       clock,
@@ -137,7 +146,7 @@ export class Dispatcher implements LinkOwner {
       waiting,
       endings,
       swept: () => this.#afterSweep(),
-      askElsewhere,
+      retryOnOtherNode,
     });
     this.#rollback = new TableRollback(timers, router, links, {
       probe: (link) => this.#ping(link),
@@ -170,7 +179,7 @@ export class Dispatcher implements LinkOwner {
     this.#replies.take(link, operation, frame);
   }
 
-  wanted(bytes: Uint8Array, start: number, end: number): void {
+  onLockWanted(bytes: Uint8Array, start: number, end: number): void {
     if (end - start < codec.WANTED_SEQUENCE) return;
     const mode = bytes[start + codec.WANTED_MODE] as number;
     if (mode >= LOCK_MODES) return;
@@ -180,7 +189,7 @@ export class Dispatcher implements LinkOwner {
     this.#events.lockWanted(readU16(bytes, start + codec.WANTED_PARTITION), token, sequence, mode);
   }
 
-  lost(bytes: Uint8Array, start: number, end: number): void {
+  onLockLost(bytes: Uint8Array, start: number, end: number): void {
     if (end - start < codec.LOST_BYTES || bytes[start + codec.LOST_CAUSE] !== codec.LostCause.broken) return;
     this.#events.lockBroken(readU16(bytes, start + codec.LOST_PARTITION));
   }
@@ -357,7 +366,7 @@ export class Dispatcher implements LinkOwner {
     for (const link of this.#links) {
       if (link.pending.size === 0) continue;
       for (const operation of link.pending.take((one) => this.#hasOtherPrimary(one, link))) {
-        if (this.#retries.takenBack(operation, link)) this.#sender.attempt(operation);
+        if (this.#retries.onPrimaryChanged(operation, link)) this.#sender.attempt(operation);
       }
     }
   }
@@ -380,7 +389,7 @@ export class Dispatcher implements LinkOwner {
 
   /** Closes the links to nodes that are no longer members of the cluster. */
   #closeFormerMembers(): void {
-    for (const link of this.#links.letGo(this.router.links)) {
+    for (const link of this.#links.closeFormerMembers(this.router.links)) {
       const error = new KeyvalError('KV_UNREACHABLE', `${link.endpoint} is no longer a member of the cluster`);
       this.linkFailed(link, error);
       this.#events.linkChanged(link, 'disconnected', error);

@@ -2,7 +2,7 @@
 import { KeyvalError } from '../../errors.ts';
 import type { CachedReads } from '../cache/cached-reads.ts';
 import type { FragmentedReplies } from '../connection/fragmented-replies.ts';
-import { naming } from '../input/naming.ts';
+import { withKeyInMessage } from '../input/naming.ts';
 import type { Operation } from './operation.ts';
 import { NO_SEQUENCE, type Session } from './session.ts';
 import { ambiguous, leavesWriteInDoubt } from './verdict.ts';
@@ -36,7 +36,7 @@ export class Endings {
     if (operation.done) return;
     operation.done = true;
     const error = leavesWriteInDoubt(operation, reason) ? ambiguous(operation, reason.message) : reason;
-    operation.reject(operation.body === null ? naming(error, operation.key) : error);
+    operation.reject(operation.body === null ? withKeyInMessage(error, operation.key) : error);
   }
 
   rejectUnknown(operation: Operation, why: string): void {

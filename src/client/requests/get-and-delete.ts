@@ -8,7 +8,7 @@
 import { KeyvalError } from '../../errors.ts';
 import type { Entry } from '../connection/answers.ts';
 import type { Key } from '../input/key-buffer.ts';
-import { naming } from '../input/naming.ts';
+import { withKeyInMessage } from '../input/naming.ts';
 import type { DeleteOptions, RequestOptions } from '../input/request-options.ts';
 
 export interface TakenKey<V> {
@@ -36,7 +36,7 @@ export async function getAndDelete<V>(taken: TakenKey<V>): Promise<V | null> {
   }
   const text =
     'the key was not deleted because other clients kept changing it until the deadline; retry or raise timeoutMs';
-  throw naming(new KeyvalError('KV_DEADLINE', text), taken.key);
+  throw withKeyInMessage(new KeyvalError('KV_DEADLINE', text), taken.key);
 }
 
 /** Deletes the key if its revision is still `ifRevision`. Returns false if the revision has changed. */

@@ -1,17 +1,17 @@
 /** The client methods that read and write keys. `Client` inherits them. */
 
 import { EventEmitter } from 'node:events';
-import { type OptionTable, shown } from '../../base/option-table.ts';
+import { describeValue, type OptionTable } from '../../base/option-table.ts';
 import type { Clock } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 import { CACHED_READ, ReadsFlag } from '../../protocol/client-codec.ts';
 import * as op from '../../protocol/opcode.ts';
-import { SPAN_AS_IT_IS } from '../../protocol/write.ts';
+import { TTL_UNCHANGED } from '../../protocol/write.ts';
 import { type Content, type Entry, Shape, type SwapResult } from '../connection/answers.ts';
 import type { ClientEvents } from '../events.ts';
 import type { Codec } from '../input/codecs.ts';
 import { requireRevision } from '../input/conditions.ts';
-import { guard } from '../input/fence.ts';
+import { applyFence } from '../input/fence.ts';
 import type { Key } from '../input/key-buffer.ts';
 import * as tables from '../input/option-tables.ts';
 import { type ClientSettings, readFlagsOf } from '../input/options.ts';
@@ -20,14 +20,14 @@ import {
   type DeleteOptions,
   type ExpireOptions,
   type IncrementOptions,
-  mustFit,
   type PutOptions,
   type ReadOptions,
   type RequestOptions,
   type SwapOptions,
+  validateOptions,
   type WriteOptions,
 } from '../input/request-options.ts';
-import { encodeSummand, encodeValue, spanOf } from '../input/values.ts';
+import { encodeIncrement, encodeTtl, encodeValue } from '../input/values.ts';
 import { type BatchOperation, type BatchResult, runBatch } from './batch.ts';
 import { getAndDelete } from './get-and-delete.ts';
 import { awaitAllWrites, validateKeys } from './many-keys.ts';
@@ -125,7 +125,7 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
    * ```
    */
   async getMany(keys: readonly Key[], options?: ReadOptions): Promise<(V | null)[]> {
-    mustFit(tables.getMany, options);
+    validateOptions(tables.getMany, options);
     validateKeys('getMany', keys);
     // When tracing is on, `get` is wrapped on the instance. Call it for each key, so that each read is traced.
     if (Object.hasOwn(this, 'get')) return Promise.all(keys.map((key: Key) => this.get(key, options)));
@@ -150,7 +150,7 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
 
   #read<T>(key: Key, shape: number, options: ReadOptions | undefined, table: OptionTable<ReadOptions>): Promise<T> {
     return this.#request(op.GETK, key, null, shape, options, (operation) => {
-      mustFit(table, options);
+      validateOptions(table, options);
       operation.flags = this.readFlags(options);
     });
   }
@@ -219,8 +219,8 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
       options,
       (operation) => {
         if (options !== undefined) validatePutOptions('put', tables.put, options);
-        operation.span = spanOf(options?.ttlMs);
-        guard(operation, options?.fence);
+        operation.span = encodeTtl(options?.ttlMs);
+        applyFence(operation, options?.fence);
         if (options?.ifAbsent === true && options.ifRevision !== undefined && options.ifRevision !== 0n) {
           throw new KeyvalError(
             'KV_USAGE',
@@ -259,8 +259,8 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
    */
   delete(key: Key, options?: DeleteOptions): Promise<boolean> {
     return this.#request(op.DELK, key, null, Shape.found, options, (operation) => {
-      mustFit(tables.remove, options);
-      guard(operation, options?.fence);
+      validateOptions(tables.remove, options);
+      applyFence(operation, options?.fence);
       if (options?.ifRevision !== undefined) requireRevision(operation, options.ifRevision);
     });
   }
@@ -276,7 +276,7 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
    * ```
    */
   async deleteMany(keys: readonly Key[], options?: WriteOptions): Promise<boolean[]> {
-    mustFit(tables.deleteMany, options);
+    validateOptions(tables.deleteMany, options);
     validateKeys('deleteMany', keys);
     return awaitAllWrites(keys.map((key) => this.delete(key, options)));
   }
@@ -292,7 +292,7 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
    * ```
    */
   async getAndDelete(key: Key, options?: WriteOptions): Promise<V | null> {
-    mustFit(tables.getAndDelete, options);
+    validateOptions(tables.getAndDelete, options);
     const deadlineMs = this.deadline(options) - this.pausedMs();
     const { fence, ...readOptions } = options ?? {};
     return getAndDelete({
@@ -323,9 +323,9 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
       Shape.swap,
       options,
       (operation) => {
-        mustFit(tables.cas, options);
-        operation.span = spanOf(options?.ttlMs);
-        guard(operation, options?.fence);
+        validateOptions(tables.cas, options);
+        operation.span = encodeTtl(options?.ttlMs);
+        applyFence(operation, options?.fence);
         requireRevision(operation, revision);
       },
     );
@@ -345,13 +345,13 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
     return this.#request<bigint>(
       op.INCR,
       key,
-      () => encodeSummand(by),
+      () => encodeIncrement(by),
       Shape.sum,
       options,
       (operation) => {
-        mustFit(tables.incr, options);
-        operation.span = spanOf(options?.ttlMs);
-        guard(operation, options?.fence);
+        validateOptions(tables.incr, options);
+        operation.span = encodeTtl(options?.ttlMs);
+        applyFence(operation, options?.fence);
       },
     );
   }
@@ -368,8 +368,11 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
    */
   async expire(key: Key, ttlMs: number, options?: ExpireOptions): Promise<boolean> {
     if (typeof ttlMs !== 'number')
-      throw new KeyvalError('KV_USAGE', `expire expects ttlMs to be a number of milliseconds, got ${shown(ttlMs)}`);
-    return this.#sendTtlRequest(key, spanOf(ttlMs), options, tables.expire);
+      throw new KeyvalError(
+        'KV_USAGE',
+        `expire expects ttlMs to be a number of milliseconds, got ${describeValue(ttlMs)}`,
+      );
+    return this.#sendTtlRequest(key, encodeTtl(ttlMs), options, tables.expire);
   }
 
   /**
@@ -383,7 +386,7 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
    * ```
    */
   async touch(key: Key, options?: ExpireOptions): Promise<boolean> {
-    return this.#sendTtlRequest(key, SPAN_AS_IT_IS, options, tables.touch);
+    return this.#sendTtlRequest(key, TTL_UNCHANGED, options, tables.touch);
   }
 
   #sendTtlRequest(
@@ -393,9 +396,9 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
     table: OptionTable<ExpireOptions>,
   ): Promise<boolean> {
     return this.#request(op.TTLK, key, null, Shape.found, options, (operation) => {
-      mustFit(table, options);
+      validateOptions(table, options);
       operation.span = span;
-      guard(operation, options?.fence);
+      applyFence(operation, options?.fence);
       if (options?.ifRevision !== undefined) requireRevision(operation, options.ifRevision);
     });
   }
@@ -411,7 +414,7 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
    * ```
    */
   async batch(operations: readonly BatchOperation<V>[], options?: RequestOptions): Promise<BatchResult<V>[]> {
-    mustFit(tables.batch, options);
+    validateOptions(tables.batch, options);
     return runBatch(this, operations, options);
   }
 }

@@ -125,7 +125,7 @@ export class Operation {
   /** For a read that any replica can serve, the node that was tried last. Null for other requests. */
   asked: NodeLink | null = null;
   /** True once a node has redirected the request. A `stale` read then prefers the primary. */
-  missed = false;
+  hasMissedReplica = false;
   /** The cache state of a read that started as a `cached` read. Null for other requests. */
   cached: CachedRead | null = null;
   /** The most recent retry delay in milliseconds, from which the next delay is computed. */

@@ -9,7 +9,7 @@ import * as answers from '../connection/answers.ts';
 import type { FragmentedReplies } from '../connection/fragmented-replies.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Router } from '../connection/router.ts';
-import { type Codec, undecodable } from '../input/codecs.ts';
+import { type Codec, decodeError } from '../input/codecs.ts';
 import type { Endings } from './endings.ts';
 import type { Operation } from './operation.ts';
 import type { Retries } from './retries.ts';
@@ -24,7 +24,7 @@ export interface ReplyParts {
   readonly decode: Codec<unknown>;
   readonly cache: CachedReads | null;
   /** Retries a read immediately, choosing the node again. */
-  askElsewhere(operation: Operation): void;
+  retryOnOtherNode(operation: Operation): void;
 }
 
 export class Replies {
@@ -37,7 +37,7 @@ export class Replies {
   readonly #cache: CachedReads | null;
   readonly #retryOnOtherNode: (operation: Operation) => void;
 
-  constructor({ router, session, endings, retries, fragments, decode, cache, askElsewhere }: ReplyParts) {
+  constructor({ router, session, endings, retries, fragments, decode, cache, retryOnOtherNode }: ReplyParts) {
     this.#router = router;
     this.#session = session;
     this.#endings = endings;
@@ -45,7 +45,7 @@ export class Replies {
     this.#fragments = fragments;
     this.#decode = decode;
     this.#cache = cache;
-    this.#retryOnOtherNode = askElsewhere;
+    this.#retryOnOtherNode = retryOnOtherNode;
   }
 
   /** Handles `frame`, which is a reply to `operation`. */
@@ -81,7 +81,7 @@ export class Replies {
         return this.#resolveRead(link, operation, answers.readGot(frame, operation.shape, this.#decode));
       this.#fragments.begin(link, operation, answers.bodyOf(frame));
     } catch (error) {
-      this.#reject(link, operation, undecodable(error));
+      this.#reject(link, operation, decodeError(error));
     }
   }
 
@@ -101,7 +101,7 @@ export class Replies {
     try {
       this.#resolve(link, operation, answers.readCopy(buffer, bodyStart, bodyEnd, shape, this.#decode));
     } catch (error) {
-      this.#reject(link, operation, undecodable(error));
+      this.#reject(link, operation, decodeError(error));
     }
   }
 
@@ -122,7 +122,7 @@ export class Replies {
     try {
       this.#resolveRead(link, operation, answers.readWhole(whole, operation.shape, this.#decode));
     } catch (error) {
-      this.#reject(link, operation, undecodable(error));
+      this.#reject(link, operation, decodeError(error));
     }
   }
 
@@ -147,7 +147,7 @@ export class Replies {
   #onMoved(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
     link.pending.remove(operation);
     if (operation.cached !== null && operation.asked === link) return this.#retryOnOtherNode(operation);
-    operation.missed = true;
+    operation.hasMissedReplica = true;
     this.#router.moved(operation.partition, link, answers.readMoved(frame));
     this.#retries.moved(operation, link, answers.movedUnknown(frame));
   }

@@ -18,7 +18,7 @@ import type { NodeLink } from '../connection/node-link.ts';
 import type { Endings } from './endings.ts';
 import type { Operation } from './operation.ts';
 import { NO_SEQUENCE, type Session } from './session.ts';
-import { retried, speaksOfTheWrite } from './verdict.ts';
+import { isFinalOutcome, retried } from './verdict.ts';
 import type { Waiting } from './waiting.ts';
 
 export interface RetryParts {
@@ -52,7 +52,7 @@ export class Retries {
     if (isStoreStall(error) && this.#parts.clock.monotonicMs() >= (operation.storeWaitUntilMs ?? Infinity))
       return endings.reject(operation, error);
     if (retried(error.code) && !(operation.once && error.code === 'KV_NO_QUORUM')) return this.#retryLater(operation);
-    if (operation.unknown && certain && !speaksOfTheWrite(error.code))
+    if (operation.unknown && certain && !isFinalOutcome(error.code))
       return endings.rejectUnknown(operation, error.message);
     endings.reject(operation, error);
   }
@@ -77,7 +77,7 @@ export class Retries {
    * Handles a request that is still pending on `link` although that node is no longer the primary. Returns true if the
    * request should be sent to the new primary.
    */
-  takenBack(operation: Operation, link: NodeLink): boolean {
+  onPrimaryChanged(operation: Operation, link: NodeLink): boolean {
     const error = new KeyvalError('KV_MOVED', `${link.endpoint} is no longer the primary of the partition`);
     if (!this.#abandonAttempt(operation, error)) return false;
     this.#onContactLost(operation, true);

@@ -11,10 +11,10 @@ import { SCAN } from '../../protocol/opcode.ts';
 import { NO_LIMIT_MS } from '../../protocol/time-left.ts';
 import type { Client } from '../client.ts';
 import { type Entry, Shape } from '../connection/answers.ts';
-import { type Codec, TextReader, undecodable } from '../input/codecs.ts';
+import { type Codec, decodeError, TextReader } from '../input/codecs.ts';
 import type { Key } from '../input/key-buffer.ts';
-import { naming } from '../input/naming.ts';
-import { mustFit, type ReadOptions, type RequestOptions, readKinds } from '../input/request-options.ts';
+import { withKeyInMessage } from '../input/naming.ts';
+import { type ReadOptions, type RequestOptions, readKinds, validateOptions } from '../input/request-options.ts';
 import { allPartitions } from './all-partitions.ts';
 import type { Dispatcher } from './dispatcher.ts';
 import { Operation } from './operation.ts';
@@ -70,7 +70,7 @@ export async function* scan<V>(
   readFlags: number,
   deadlineOf: (options: RequestOptions) => number,
 ): AsyncGenerator<ScannedEntry<V>> {
-  mustFit(scanTable, options);
+  validateOptions(scanTable, options);
   const { prefix = '', values = true, pageSize = DEFAULT_PAGE_SIZE, ...read } = options;
   if (!Number.isInteger(pageSize) || pageSize < 1 || pageSize > SCAN_PAGE_ENTRIES_MAX) {
     throw new KeyvalError(
@@ -192,7 +192,7 @@ function readPage<V>(body: Uint8Array, decode: Codec<V>, values: boolean): Page<
     try {
       if (included) entry.value = decode.decode(body, keyEnd, at);
     } catch (error) {
-      withoutValue(entry, naming(undecodable(error), keyBytes));
+      withoutValue(entry, withKeyInMessage(decodeError(error), keyBytes));
     }
     entries.push(entry);
   }

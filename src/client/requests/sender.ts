@@ -13,7 +13,7 @@ import * as op from '../../protocol/opcode.ts';
 import { WriteFlag } from '../../protocol/write.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Router } from '../connection/router.ts';
-import { type Fence, fenceElsewhere } from '../input/fence.ts';
+import { type Fence, fencePartitionError } from '../input/fence.ts';
 import { Attacher, leaseAboveLimit } from './attacher.ts';
 import type { Endings } from './endings.ts';
 import { uploadValue } from './large-values.ts';
@@ -154,9 +154,9 @@ export class Sender {
    */
   #anyReplica(operation: Operation): NodeLink | null {
     const primary = this.#primaryOf(operation);
-    const { asked, missed } = operation;
-    if (missed && primary?.up && primary !== asked) return primary;
-    return this.#router.someUp(this.#random, asked) ?? primary;
+    const { asked, hasMissedReplica } = operation;
+    if (hasMissedReplica && primary?.up && primary !== asked) return primary;
+    return this.#router.pickConnected(this.#random, asked) ?? primary;
   }
 
   /**
@@ -185,7 +185,7 @@ export class Sender {
    */
   #validateFence(fence: Fence, { key, partition }: Operation): void {
     this.#encoder.lockKey.set(fence.key);
-    if (this.#router.partitionOf(this.#encoder.lockKey) !== partition) throw fenceElsewhere(key, fence);
+    if (this.#router.partitionOf(this.#encoder.lockKey) !== partition) throw fencePartitionError(key, fence);
   }
 
   #waitFor(operation: Operation, link: NodeLink): void {
@@ -280,20 +280,20 @@ export class Sender {
     const held = this.#held.get(partition);
     if (held === undefined) this.#held.set(partition, { operations: [operation], at: 0 });
     else held.operations.push(operation);
-    this.#session.at(partition).holds = true;
+    this.#session.at(partition).hasHeldWrites = true;
   }
 
   #sendHeldWrites(partition: number): void {
     const attachment = this.#session.at(partition);
     const held = this.#held.get(partition);
-    attachment.holds = false;
+    attachment.hasHeldWrites = false;
     while (held !== undefined && held.at < held.operations.length && !attachment.isFull) {
       const operation = held.operations[held.at] as Operation;
       held.at += 1;
       if (this.#waiting.delete(operation)) this.attempt(operation);
     }
     if (held === undefined || held.at === held.operations.length) this.#held.delete(partition);
-    else attachment.holds = true;
+    else attachment.hasHeldWrites = true;
   }
 
   #writeFrame(operation: Operation, link: NodeLink, lowestUnanswered: number, payload: Uint8Array | null): void {

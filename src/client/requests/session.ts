@@ -35,7 +35,7 @@ export class Attachment {
   readonly #hasRoom: PartitionListener;
   readonly #onVerified: PartitionListener;
   /** True while writes are held back because too many writes are unacknowledged. */
-  holds = false;
+  hasHeldWrites = false;
   /** Until this monotonic time, writes are sent without first verifying that the session is still attached. */
   trustedUntilMs = 0;
   /** The number of replies in which the primary has confirmed that the session is attached. */
@@ -113,7 +113,7 @@ export class Attachment {
     do {
       this.lowestUnanswered = (this.lowestUnanswered + 1) | 0;
     } while (this.#answered !== null && this.#answered.size > 0 && this.#answered.delete(this.lowestUnanswered));
-    if (this.holds) this.#hasRoom(this.#partition);
+    if (this.hasHeldWrites) this.#hasRoom(this.#partition);
   }
 
   /** Records a successful attach. `epoch` and `operation` identify the log entry that created the attachment. */

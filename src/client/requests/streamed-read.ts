@@ -99,7 +99,7 @@ export class StreamedRead<V> implements ValueSink {
    */
   async next(): Promise<Uint8Array> {
     if (this.#chunks.length === 0) {
-      for (const link of this.#pausedLinks.splice(0)) link.readOn();
+      for (const link of this.#pausedLinks.splice(0)) link.resumeReading();
       this.#resetDeadline();
     }
     while (this.#chunks.length === 0) {

@@ -9,9 +9,9 @@ import { sendUploadPiece } from '../../protocol/pieces.ts';
 import { Shape } from '../connection/answers.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import { requireRevision } from '../input/conditions.ts';
-import { guard } from '../input/fence.ts';
+import { applyFence } from '../input/fence.ts';
 import type { PutOptions } from '../input/request-options.ts';
-import { spanOf } from '../input/values.ts';
+import { encodeTtl } from '../input/values.ts';
 import type { Dispatcher } from './dispatcher.ts';
 import { Operation, type Settle, type ValueSource } from './operation.ts';
 
@@ -21,7 +21,7 @@ import { Operation, type Settle, type ValueSource } from './operation.ts';
  */
 const COPIED_BYTES_PER_MS = 4096;
 
-export interface Pieces {
+export interface ChunkSource {
   /** The total length of all chunks, in bytes. */
   readonly length: number;
   /** Returns the next chunk, and may reuse the previous chunk's buffer. A rejection fails the write. */
@@ -34,7 +34,7 @@ export type StreamedOptions = Pick<PutOptions, 'ttlMs' | 'fence' | 'ifRevision'>
 export function putStreamed(
   dispatcher: Dispatcher,
   key: Uint8Array,
-  chunks: Pieces,
+  chunks: ChunkSource,
   options: StreamedOptions,
   timeoutMs: number,
 ): Promise<bigint> {
@@ -43,8 +43,8 @@ export function putStreamed(
     const write = new Operation(PUTK, key, null, deadlineMs, resolve as Settle, reject);
     write.shape = Shape.revision;
     write.timeoutMs = timeoutMs;
-    write.span = spanOf(options.ttlMs);
-    guard(write, options.fence);
+    write.span = encodeTtl(options.ttlMs);
+    applyFence(write, options.fence);
     if (options.ifRevision !== undefined) requireRevision(write, options.ifRevision);
     write.source = new Source(dispatcher, write, chunks);
     dispatcher.submit(write);
@@ -56,9 +56,9 @@ class Source implements ValueSource {
   isUsed = false;
   readonly #dispatcher: Dispatcher;
   readonly #write: Operation;
-  readonly #chunks: Pieces;
+  readonly #chunks: ChunkSource;
 
-  constructor(dispatcher: Dispatcher, write: Operation, chunks: Pieces) {
+  constructor(dispatcher: Dispatcher, write: Operation, chunks: ChunkSource) {
     this.length = chunks.length;
     this.#dispatcher = dispatcher;
     this.#write = write;

@@ -25,7 +25,7 @@ export function retried(code: Code): boolean {
  * Returns true if `code` reports the committed outcome of a write. Such an error is definite even if an earlier attempt
  * got no reply.
  */
-export function speaksOfTheWrite(code: Code): boolean {
+export function isFinalOutcome(code: Code): boolean {
   switch (code) {
     case 'KV_NOT_INTEGER':
     case 'KV_LOCK_BUSY':
@@ -44,7 +44,7 @@ export function speaksOfTheWrite(code: Code): boolean {
  * no reply. Lock requests are exempt, because the client cancels a failed one until the primary has logged the cancellation (L5).
  */
 export function leavesWriteInDoubt({ opcode, row, unknown }: Operation, { code, outcome }: KeyvalError): boolean {
-  return unknown && outcome === 'not-done' && !speaksOfTheWrite(code) && row.mutates && opcode !== op.LCKK;
+  return unknown && outcome === 'not-done' && !isFinalOutcome(code) && row.mutates && opcode !== op.LCKK;
 }
 
 /** Returns true if an in-flight request can be resent transparently on a new connection to the same node. */

@@ -3,7 +3,7 @@ import type { Timers } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 import { onAbort } from './abort-listeners.ts';
 
-export interface Patience {
+export interface WaitLimit {
   readonly timers: Pick<Timers, 'after'>;
   readonly ms: number;
   /** Creates the error to reject with when the timeout expires. */
@@ -15,7 +15,7 @@ export interface Patience {
  * Waits for `answer` for at most `ms` milliseconds.
  * @throws KeyvalError KV_ABORTED if `signal` fires, the error from `late` on timeout, or the rejection of `answer`.
  */
-export function within<T>(answer: Promise<T>, { timers, ms, late, signal }: Patience): Promise<T> {
+export function within<T>(answer: Promise<T>, { timers, ms, late, signal }: WaitLimit): Promise<T> {
   return new Promise((resolve, reject) => {
     const aborted = (): void => {
       reject(

@@ -3,7 +3,7 @@
  */
 import type { ElectionBackend, ElectionListener, ElectionRules, OpenElection } from '../../gossip/vine/backend.ts';
 import type { Client } from '../client.ts';
-import { outside } from '../locks/flows.ts';
+import { runOutsideFlow } from '../locks/flows.ts';
 import { ClusterElection, type Voter } from './cluster-election.ts';
 
 export class ClusterElections implements ElectionBackend {
@@ -21,7 +21,7 @@ export class ClusterElections implements ElectionBackend {
     this.#kv ??= this.#openClient();
     const election = new ClusterElection({ ...this.#voter, kv: this.#kv }, rules, listener);
     const forget = (): boolean => this.#running.delete(election);
-    outside(() => this.#running.set(election, election.run().then(forget)));
+    runOutsideFlow(() => this.#running.set(election, election.run().then(forget)));
     return election;
   }
 

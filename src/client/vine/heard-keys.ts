@@ -6,12 +6,12 @@ import { compareWireStamps, type WireChange, type WireStamp } from '../../protoc
 
 const DELETIONS_KEPT = 100_000;
 
-export interface Doubt {
+export interface UnverifiedKey {
   readonly key: string;
   readonly since: WireStamp;
 }
 
-export class HeardKeys {
+export class DeliveredKeys {
   readonly #values: Map<string, WireStamp> = new Map();
   /** The timestamps of the deletions delivered to the listener, oldest first. */
   readonly #deletions: Map<string, WireStamp> = new Map();
@@ -19,11 +19,11 @@ export class HeardKeys {
   #unverifiedValues: Set<string> = new Set();
   #unverifiedDeletions: Set<string> = new Set();
 
-  get hasDoubts(): boolean {
+  get hasUnverified(): boolean {
     return this.#unverifiedValues.size > 0;
   }
 
-  doubtAll(): void {
+  markAllUnverified(): void {
     this.#unverifiedValues = new Set(this.#values.keys());
     this.#unverifiedDeletions = new Set(this.#deletions.keys());
   }
@@ -32,7 +32,7 @@ export class HeardKeys {
    * Returns up to `count` keys to recheck with the node, because their deletion may have been missed. Successive calls
    * rotate through all such keys.
    */
-  nextDoubts(count: number): Doubt[] {
+  nextUnverified(count: number): UnverifiedKey[] {
     const keys = firstOf(this.#unverifiedValues, count);
     for (const key of keys) {
       this.#unverifiedValues.delete(key);

@@ -35,7 +35,7 @@ export class NodeChoice {
     return this.#searching;
   }
 
-  lost(node: VineNode): void {
+  onNodeLost(node: VineNode): void {
     if (node !== this.#chosen) return;
     this.#chosen = null;
     this.#failed.add(node.link);
@@ -48,7 +48,7 @@ export class NodeChoice {
     for (const link of this.#candidates()) {
       const node = new VineNode(this.#dispatcher, link);
       try {
-        const { isSynced } = await node.ask<{ isSynced: boolean }>(VineCommand.hello, '', {});
+        const { isSynced } = await node.request<{ isSynced: boolean }>(VineCommand.hello, '', {});
         this.#failed.delete(link);
         if (best === null || isSynced) best = node;
         if (isSynced) break;

@@ -101,7 +101,7 @@ export class OrderedCalls {
       if (result.status === 'fulfilled') call.resolve(result.value);
       else if (!isNodeLost(result.reason)) fail(call, result.reason);
       else {
-        this.#choice.lost(node);
+        this.#choice.onNodeLost(node);
         this.#queue = [...plain.slice(index), ...this.#queue];
         throw result.reason;
       }
@@ -114,7 +114,7 @@ export class OrderedCalls {
    * A write that may have been applied is not retried, because it could overwrite a later, completed write (V22).
    */
   #onQuorumError(node: VineNode, call: Call, error: KeyvalError): void {
-    if (isNodeLost(error)) this.#choice.lost(node);
+    if (isNodeLost(error)) this.#choice.onNodeLost(node);
     if (call.isInDoubt) fail(call, error);
     else if (this.#keepOrReject(call, error)) this.#add(call);
   }
@@ -131,7 +131,7 @@ export class OrderedCalls {
 async function send(node: VineNode, call: Call): Promise<unknown> {
   const { command, key, args, isInDoubt } = call;
   call.isInDoubt = command === VineCommand.set;
-  return node.ask(command, key, args).catch((error: KeyvalError) => {
+  return node.request(command, key, args).catch((error: KeyvalError) => {
     if (error.code === 'KV_MOVED' || !isNodeLost(error)) call.isInDoubt = isInDoubt;
     throw error;
   });

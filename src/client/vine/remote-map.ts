@@ -14,7 +14,7 @@ import {
   VineCommand,
   type WireChange,
 } from '../../protocol/vine-codec.ts';
-import { outside } from '../locks/flows.ts';
+import { runOutsideFlow } from '../locks/flows.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import { NodeChoice } from './node-choice.ts';
 import { OrderedCalls, RETRY_MS } from './ordered-calls.ts';
@@ -120,7 +120,7 @@ export class RemoteMap implements MapBackend<true> {
       if (!isNodeLost(error) && error.code !== 'KV_OVERLOADED') throw error;
       // Stay with an overloaded node. It rejects long polls but still returns changes, so the watch falls back to
       // polling.
-      if (node !== null && error.code !== 'KV_OVERLOADED') this.#choice.lost(node);
+      if (node !== null && error.code !== 'KV_OVERLOADED') this.#choice.onNodeLost(node);
       stop = new AbortController();
       await pause(this.#timers, RETRY_MS, stop.signal);
     };
@@ -136,7 +136,7 @@ export class RemoteMap implements MapBackend<true> {
         }
       }
     };
-    outside(() => void run().catch(failed));
+    runOutsideFlow(() => void run().catch(failed));
     return () => {
       hasEnded = true;
       stop.abort();

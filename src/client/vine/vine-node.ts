@@ -40,7 +40,7 @@ export class VineNode {
    * Sends a VINE command and returns the parsed reply.
    * @throws KeyvalError KV_MOVED if the node definitely did not execute the command, so another node can be tried.
    */
-  async ask<T>(
+  async request<T>(
     command: number,
     key: string,
     args: VineArguments,

@@ -12,7 +12,7 @@ import {
   VineCommand,
   type WireChange,
 } from '../../protocol/vine-codec.ts';
-import { type Doubt, HeardKeys } from './heard-keys.ts';
+import { DeliveredKeys, type UnverifiedKey } from './heard-keys.ts';
 import { pause } from './pause.ts';
 import type { VineNode } from './vine-node.ts';
 
@@ -30,7 +30,7 @@ export interface MembersReply {
 
 /** Returns a polling step that reports changes to `key`, or to all keys if `key` is empty. */
 export function changeWatch(key: string, changed: (change: WireChange) => void): WatchStep {
-  const delivered = new HeardKeys();
+  const delivered = new DeliveredKeys();
   let last = { feed: '', cursor: 0, floor: 0 };
   let waitMs = 0;
   const take = (change: WireChange | undefined): void => {
@@ -38,14 +38,14 @@ export function changeWatch(key: string, changed: (change: WireChange) => void):
   };
   return async (node, stop) => {
     const args: VineArguments = { feed: last.feed, cursor: last.cursor, waitMs };
-    const { changes, hasMore, ...page } = await node.ask<ChangePage>(VineCommand.changes, key, args, stop);
-    if (page.feed !== last.feed || page.floor > Math.max(last.floor, last.cursor)) delivered.doubtAll();
+    const { changes, hasMore, ...page } = await node.request<ChangePage>(VineCommand.changes, key, args, stop);
+    if (page.feed !== last.feed || page.floor > Math.max(last.floor, last.cursor)) delivered.markAllUnverified();
     last = page;
     changes.forEach(take);
-    const unverified = delivered.nextDoubts(hasMore ? 0 : RECHECK_BATCH_SIZE);
+    const unverified = delivered.nextUnverified(hasMore ? 0 : RECHECK_BATCH_SIZE);
     const answers = await Promise.all(unverified.map((unverifiedKey) => changeSince(node, delivered, unverifiedKey)));
     answers.forEach(take);
-    if (!delivered.hasDoubts) waitMs = VINE_WAIT_MS_MAX;
+    if (!delivered.hasUnverified) waitMs = VINE_WAIT_MS_MAX;
     else waitMs = answers.some((change) => change !== undefined) ? 0 : POLL_MS;
   };
 }
@@ -56,11 +56,11 @@ export function changeWatch(key: string, changed: (change: WireChange) => void):
  */
 async function changeSince(
   node: VineNode,
-  delivered: HeardKeys,
-  { key, since }: Doubt,
+  delivered: DeliveredKeys,
+  { key, since }: UnverifiedKey,
 ): Promise<WireChange | undefined> {
   try {
-    return (await node.ask<{ change?: WireChange }>(VineCommand.get, key, { since })).change;
+    return (await node.request<{ change?: WireChange }>(VineCommand.get, key, { since })).change;
   } catch (error) {
     if ((error as KeyvalError).code !== 'KV_FORBIDDEN') throw error;
     delivered.forget(key);
@@ -71,7 +71,7 @@ async function changeSince(
 export function memberWatch(timers: Timers, changed: (member: MemberInfo) => void): WatchStep {
   let before: ReadonlyMap<string, MemberInfo> | null = null;
   return async (node, stop) => {
-    const { members, announced } = await node.ask<MembersReply>(VineCommand.members, '', {}, stop);
+    const { members, announced } = await node.request<MembersReply>(VineCommand.members, '', {}, stop);
     const living = members.filter(({ isSelf, incarnation }) => isSelf || announced.includes(incarnation));
     const now = new Map(living.map((member) => [member.incarnation, member]));
     const goneNames = new Set<string>();
@@ -99,6 +99,6 @@ export function memberWatch(timers: Timers, changed: (member: MemberInfo) => voi
 export function heartbeat(timers: Timers): WatchStep {
   return async (node, stop) => {
     await pause(timers, POLL_MS, stop.signal);
-    await node.ask(VineCommand.hello, '', {}, stop);
+    await node.request(VineCommand.hello, '', {}, stop);
   };
 }

@@ -18,6 +18,6 @@ function lane(seed: number, text: string, numbers: readonly number[]): number {
 }
 
 /** Adds an item's hash to a checksum and returns the new checksum. Pass the negated hash to remove the item. */
-export function plus(sum: number, hash: number): number {
+export function addToChecksum(sum: number, hash: number): number {
   return (sum + hash + MODULUS) % MODULUS;
 }

@@ -37,7 +37,7 @@ export class GossipContext {
     return this.ports.clock.monotonicMs();
   }
 
-  below(count: number): number {
+  randomBelow(count: number): number {
     return this.ports.random.u32() % count;
   }
 
@@ -45,7 +45,7 @@ export class GossipContext {
   sample<T>(items: readonly T[], count: number): T[] {
     if (items.length <= count) return [...items];
     const places = new Set<number>();
-    while (places.size < count) places.add(this.below(items.length));
+    while (places.size < count) places.add(this.randomBelow(items.length));
     return [...places].map((at) => items[at] as T);
   }
 
@@ -70,7 +70,7 @@ export class GossipContext {
   }
 
   /** Resolves with the result of `work`, or with undefined if `forMs` elapses or the member stops first. */
-  within<T>(forMs: number, work?: Promise<T>): Promise<T | undefined> {
+  withTimeout<T>(forMs: number, work?: Promise<T>): Promise<T | undefined> {
     return new Promise((resolve, reject) => {
       const wake = (result?: T): void => {
         timer.cancel();
@@ -85,7 +85,7 @@ export class GossipContext {
   }
 
   sleep(forMs: number): Promise<void> {
-    return this.within(forMs);
+    return this.withTimeout(forMs);
   }
 
   /** Logs a warning, at most once a minute for each distinct `event`. */
@@ -95,7 +95,7 @@ export class GossipContext {
     this.ports.log.write('warn', event, fields);
   }
 
-  refuse(why: string, from: string): void {
+  recordRejection(why: string, from: string): void {
     this.counts.refused += 1;
     this.warn(`gossip refused: ${why}`, { from, refused: this.counts.refused });
   }

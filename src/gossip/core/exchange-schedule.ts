@@ -35,12 +35,12 @@ export class ExchangeSchedule {
     if (members.live.length === 0) this.#lastMs = context.nowMs;
     if (context.nowMs - this.#lastMs < (exchanges.isSynced ? INTERVAL_MS : this.#pauseMs)) return;
     // Add jitter so that members that started together do not all sync at the same time.
-    this.#lastMs = context.nowMs - (exchanges.isSynced ? context.below(INTERVAL_MS / 10) : 0);
+    this.#lastMs = context.nowMs - (exchanges.isSynced ? context.randomBelow(INTERVAL_MS / 10) : 0);
     this.#pauseMs = Math.min(INTERVAL_MS, 1.2 * this.#pauseMs);
     for (const member of context.sample(members.live, 1)) void this.#startExchange(member);
   }
 
-  heardNews(of: keyof Checksums): void {
+  onUpdateReceived(of: keyof Checksums): void {
     this.#mismatchSinceMs[of] = Infinity;
   }
 
@@ -68,7 +68,7 @@ export class ExchangeSchedule {
     const { exchanges } = this.#parts;
     if (exchanges.isBusy || this.#calls.size >= CALLS_MAX || this.#calls.has(member)) return false;
     this.#calls.add(member);
-    const hasRun = (await exchanges.with(member)) !== 'failed';
+    const hasRun = (await exchanges.runWith(member)) !== 'failed';
     this.#calls.delete(member);
     return hasRun;
   }

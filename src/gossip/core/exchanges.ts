@@ -14,7 +14,7 @@ import type { Slot } from './map/snapshot.ts';
 import { ADDRESS_BYTES_MAX, type Member } from './members/member.ts';
 import type { Parts } from './parts.ts';
 import { BATCH, CLOCK, DIGESTS, HASHES, MEETING, MEMBERS, type Meeting, RECEIPT, WRITERS } from './wire/messages.ts';
-import { type Stream, streamFailed } from './wire/stream.ts';
+import { ignoreStreamError, type Stream } from './wire/stream.ts';
 
 const CONCURRENCY_MAX = 2;
 /** The maximum size of a batch of entries. With the pause between batches, this limits an exchange to 10 MiB/s. */
@@ -45,8 +45,8 @@ export class Exchanges {
     return this.#running >= CONCURRENCY_MAX;
   }
 
-  async with(member: Member): Promise<Outcome> {
-    const stream = await this.#parts.streams.toMember(member, 'exchange').catch(streamFailed);
+  async runWith(member: Member): Promise<Outcome> {
+    const stream = await this.#parts.streams.toMember(member, 'exchange').catch(ignoreStreamError);
     return stream === null ? 'failed' : this.run(stream);
   }
 
@@ -59,7 +59,7 @@ export class Exchanges {
       return outcome;
     } catch (error) {
       stream.close();
-      return streamFailed(error) ?? 'failed';
+      return ignoreStreamError(error) ?? 'failed';
     }
   }
 
@@ -100,7 +100,7 @@ export class Exchanges {
       // Do not rebroadcast the state that a joining member downloads, because the other members already have it.
       const spreads = members.live.length > 0 && (mine.isSynced || calledAt === null);
       for (const record of theirs.records) members.merge(record);
-      if (calledAt !== null) members.get(id)?.answeredAs(id, calledAt);
+      if (calledAt !== null) members.get(id)?.recordReply(id, calledAt);
       if (theirs.calledAt !== null) members.reachedAt(theirs.calledAt);
       if (mine.memberSum !== theirs.memberSum) {
         members.mergeList(
@@ -149,7 +149,7 @@ export class Exchanges {
     const held = await stream.swap(HASHES, before.hashesOf(asked));
     const peerName = members.get(stream.id)?.name ?? '';
     for (const entry of after.droppedBy(differing, held)) if (!refused.has(entry.key)) map.drop(entry, peerName);
-    if (refused.size === 0) map.catchUp(theirs);
+    if (refused.size === 0) map.mergeVector(theirs);
     return refused.size === 0;
   }
 
@@ -167,7 +167,7 @@ export class Exchanges {
       }
       const theirs = await stream.swap(BATCH, { entries, isLast: at === unseen.length });
       for (const entry of theirs.entries) {
-        const outcome = map.take(entry);
+        const outcome = map.applyRemote(entry);
         if (outcome === 'refused') refused.add(entry.key);
         if (outcome === 'taken' && taken++ < newsMax) news.spread(entry.key);
       }

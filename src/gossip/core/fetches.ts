@@ -21,7 +21,7 @@ export class Fetches {
     this.#parts = parts;
   }
 
-  noticed(write: Write, teller: Member | undefined): void {
+  onNotice(write: Write, teller: Member | undefined): void {
     if (teller === undefined || !this.#parts.map.lacks(write) || this.#waiting.size >= WAITING_MAX) return;
     this.#waiting.set(write.key, { write, teller });
     this.#start();
@@ -39,10 +39,10 @@ export class Fetches {
   async #fetch(key: string, teller: Member): Promise<void> {
     const { context, requests } = this.#parts;
     this.#running.add(key);
-    const fetched = requests.ask(teller, { kind: 'read', key }).then((reply) => {
-      if (reply?.kind === 'found' && reply.entry !== null) this.#parts.take(reply.entry);
+    const fetched = requests.request(teller, { kind: 'read', key }).then((reply) => {
+      if (reply?.kind === 'found' && reply.entry !== null) this.#parts.applyRemote(reply.entry);
     });
-    await context.within(SLOT_TIMEOUT_MS, fetched);
+    await context.withTimeout(SLOT_TIMEOUT_MS, fetched);
     this.#running.delete(key);
     this.#start();
   }

@@ -8,7 +8,7 @@ import { KeyvalError } from '../../errors.ts';
 import { GossipContext } from './context.ts';
 import { handOver } from './hand-over.ts';
 import { NAME_BYTES_MAX } from './limits.ts';
-import { checkWrite, type Entry, shownKey } from './map/entry.ts';
+import { checkWrite, type Entry, quoteKey } from './map/entry.ts';
 import type { Member } from './members/member.ts';
 import { Parts } from './parts.ts';
 import type { Change, GossipCounts, GossipListener, GossipPorts, GossipSettings, MemberInfo, Quorum } from './ports.ts';
@@ -31,7 +31,7 @@ export class Gossip {
     if (name === '' || !name.isWellFormed() || utf8(name).length > NAME_BYTES_MAX) {
       throw new KeyvalError(
         'KV_USAGE',
-        `the gossip member name must be a string of 1 to ${NAME_BYTES_MAX} bytes, got ${shownKey(name)}`,
+        `the gossip member name must be a string of 1 to ${NAME_BYTES_MAX} bytes, got ${quoteKey(name)}`,
       );
     }
     this.#parts = new Parts(new GossipContext(settings, ports, listener));
@@ -64,7 +64,7 @@ export class Gossip {
     const parts = this.#parts;
     return parts.streams.accept(channel, async (stream, purpose) => {
       if (purpose === 'exchange') await parts.exchanges.run(stream).then(() => stream.end());
-      else if (parts.time.isSettled) await serveRequests(stream, (request) => parts.answer(request, stream.id));
+      else if (parts.time.isSettled) await serveRequests(stream, (request) => parts.handleRequest(request, stream.id));
     });
   }
 
@@ -128,7 +128,7 @@ export class Gossip {
     await new QuorumCall(this.#parts, key, quorum).set(value);
   }
 
-  placesOf(key: string, n: number): MemberInfo[] {
+  replicasOf(key: string, n: number): MemberInfo[] {
     return this.#infos(this.#parts.places.of(key, n));
   }
 
@@ -155,7 +155,8 @@ export class Gossip {
     news.flush();
     const linked = members.live.filter((member) => datagrams.linkTo(member) !== null);
     const record = members.self.record(context.nowMs);
-    for (const member of context.sample(linked, LEAVE_FANOUT)) datagrams.tell(member, { kind: 'member', record });
+    for (const member of context.sample(linked, LEAVE_FANOUT))
+      datagrams.sendMessage(member, { kind: 'member', record });
     context.stop();
     streams.close();
   }
@@ -168,8 +169,8 @@ export class Gossip {
     members.self.sinceMs = context.nowMs;
     const notifications = context
       .sample(members.live, LEAVE_FANOUT)
-      .map((member) => requests.ask(member, { kind: 'ping', sequence: 0, records: members.recordsFor(member.id) }));
-    await context.within(LEAVE_TIMEOUT_MS, Promise.all(notifications));
+      .map((member) => requests.request(member, { kind: 'ping', sequence: 0, records: members.recordsFor(member.id) }));
+    await context.withTimeout(LEAVE_TIMEOUT_MS, Promise.all(notifications));
     this.stop();
   }
 

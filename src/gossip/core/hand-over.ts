@@ -19,7 +19,7 @@ export async function handOver(parts: Parts): Promise<void> {
   const offer = async (member: Member): Promise<void> => {
     asked.add(member);
     running += 1;
-    const outcome = await exchanges.with(member);
+    const outcome = await exchanges.runWith(member);
     running -= 1;
     isKept ||= outcome === 'kept';
     if (outcome !== 'failed') return;
@@ -33,7 +33,7 @@ export async function handOver(parts: Parts): Promise<void> {
     );
     if (member === undefined && running === 0 && (parts.isSynced || asked.size > 0)) return;
     const waitMs = Math.min(member === undefined ? RETRY_MS : PEER_TIMEOUT_MS, untilMs - context.nowMs);
-    await context.within(waitMs, member && offer(member));
+    await context.withTimeout(waitMs, member && offer(member));
   }
   if (!isKept && parts.hasWritten) context.warn('gossip ends before another member has confirmed its last writes', {});
 }

@@ -4,7 +4,7 @@
  */
 import { TICK_MS } from './context.ts';
 import type { Parts } from './parts.ts';
-import { streamFailed } from './wire/stream.ts';
+import { ignoreStreamError } from './wire/stream.ts';
 
 const DIAL_INTERVAL_MS = 5000;
 const DIALS_WHEN_ALONE = 3;
@@ -79,8 +79,8 @@ export class Joiner {
     // Pick a recently dead member half of the time, so that the long-dead ones do not use up all reconnect attempts.
     const lost = members.lost();
     const recent = lost.filter(({ state }) => state === 'dead');
-    for (const member of context.sample(recent.length > 0 && context.below(2) === 0 ? recent : lost, 1))
-      void exchanges.with(member);
+    for (const member of context.sample(recent.length > 0 && context.randomBelow(2) === 0 ? recent : lost, 1))
+      void exchanges.runWith(member);
   }
 
   #isDue(source: Source): boolean {
@@ -115,7 +115,7 @@ export class Joiner {
     const lost = this.#unreachedAddresses(source);
     // A load-balanced address can hide members other than the one that replied. Recheck known addresses with a
     // probability such that about two members of the whole group do so in each round.
-    const shouldRecheck = lost.length === 0 && context.below(this.#parts.members.live.length + 1) < 2;
+    const shouldRecheck = lost.length === 0 && context.randomBelow(this.#parts.members.live.length + 1) < 2;
     const addresses = (shouldRecheck ? [...(source.addresses?.keys() ?? [])] : lost).filter(
       (address) => !this.#dialing.has(address) && !(shouldRecheck && context.settings.addresses.includes(address)),
     );
@@ -131,7 +131,7 @@ export class Joiner {
       if (stream.id === context.id || members.isLive(stream.id)) stream.close();
       else await exchanges.run(stream);
     } catch (error) {
-      streamFailed(error);
+      ignoreStreamError(error);
       this.#warnJoinFailed(source, address, error as Error);
     }
     this.#dialing.delete(address);

@@ -7,7 +7,7 @@
 export const GOSSIP_FIRST_BYTE = 0xd6;
 export const DATAGRAM_BYTES_MAX = 1200;
 /** The maximum number of incoming connections that have not finished the handshake. Beyond it, the oldest is closed. */
-export const STRANGERS_MAX = 256;
+export const PENDING_HANDSHAKES_MAX = 256;
 
 export const MEMBERS_MAX = 5000;
 export const NAME_BYTES_MAX = 128;

@@ -7,7 +7,7 @@ import type { Entry } from './map/entry.ts';
 import type { Member } from './members/member.ts';
 import type { Parts } from './parts.ts';
 import { PAYLOAD_BYTES_MAX } from './wire/datagrams.ts';
-import { encode, joined } from './wire/fields.ts';
+import { concatBytes, encode } from './wire/fields.ts';
 import { MESSAGE } from './wire/messages.ts';
 
 const FANOUT = 3;
@@ -42,7 +42,7 @@ type Subject = Member | string;
 class Round {
   readonly members = new Map<Subject, Item>();
   readonly keys = new Map<Subject, Item>();
-  isTimed = false;
+  isScheduled = false;
 
   of(subject: Subject): Map<Subject, Item> {
     return typeof subject === 'string' ? this.keys : this.members;
@@ -80,10 +80,10 @@ export class News {
   }
 
   #schedule(round: Round): void {
-    if (round.isTimed || round.members.size + round.keys.size === 0) return;
-    round.isTimed = true;
+    if (round.isScheduled || round.members.size + round.keys.size === 0) return;
+    round.isScheduled = true;
     this.#parts.context.after(round === this.#first ? FIRST_MS : REPEAT_MS, () => {
-      round.isTimed = false;
+      round.isScheduled = false;
       this.#send(round);
       this.#schedule(round);
     });
@@ -160,5 +160,5 @@ function packMessages(messages: readonly Uint8Array[]): Uint8Array[] {
     payloads.at(-1)?.push(message);
     room -= message.length;
   }
-  return payloads.map(joined);
+  return payloads.map(concatBytes);
 }

@@ -10,7 +10,7 @@ import { ClusterTime } from './map/cluster-time.ts';
 import { compareStamps, type Entry, type Stamp } from './map/entry.ts';
 import { GossipMap } from './map/gossip-map.ts';
 import { MemberTable } from './members/member-table.ts';
-import { Places } from './members/places.ts';
+import { ReplicaPlacement } from './members/places.ts';
 import { News } from './news.ts';
 import { Prober } from './prober.ts';
 import { Datagrams } from './wire/datagrams.ts';
@@ -29,7 +29,7 @@ export class Parts {
   readonly time: ClusterTime;
   readonly map: GossipMap;
   readonly members: MemberTable;
-  readonly places: Places;
+  readonly places: ReplicaPlacement;
   readonly datagrams: Datagrams;
   readonly streams: Streams;
   readonly requests: Requests;
@@ -51,20 +51,20 @@ export class Parts {
     this.map = new GossipMap(context, this.time);
     this.members = new MemberTable(context, {
       spread: (member) => this.news.spread(member),
-      came: (member) => this.#prober.came(member),
-      refuted: (wasDead) => {
-        this.#prober.doubtSelf();
-        if (wasDead) this.datagrams.doubtLinks();
+      onMemberJoined: (member) => this.#prober.onMemberJoined(member),
+      onRefuted: (wasDead) => {
+        this.#prober.penalizeLocalHealth();
+        if (wasDead) this.datagrams.markLinksUnconfirmed();
       },
     });
-    this.places = new Places(this.members);
+    this.places = new ReplicaPlacement(this.members);
     this.datagrams = new Datagrams(context, handshake, (messages, link) => this.#onMessages(messages, link));
     this.streams = new Streams(context, handshake);
     this.requests = new Requests(context, this.streams);
     this.schedule = new ExchangeSchedule(this);
     this.#tickedMs = context.nowMs;
     this.#sweptMs = context.nowMs;
-    context.after(context.below(TICK_MS), () => this.#tick());
+    context.after(context.randomBelow(TICK_MS), () => this.#tick());
   }
 
   get isSynced(): boolean {
@@ -79,19 +79,19 @@ export class Parts {
   }
 
   /** Applies another member's write, and rebroadcasts it if it is new. Returns false if the map rejected the write. */
-  take(entry: Entry): boolean {
-    const outcome = this.map.take(entry);
+  applyRemote(entry: Entry): boolean {
+    const outcome = this.map.applyRemote(entry);
     if (outcome === 'taken') {
       this.news.spread(entry.key);
-      this.schedule.heardNews('mapSum');
+      this.schedule.onUpdateReceived('mapSum');
     }
     return outcome !== 'refused';
   }
 
-  answer(request: Request, from: number): Reply {
-    if (request.kind === 'ping') return this.#prober.answer(request, from);
+  handleRequest(request: Request, from: number): Reply {
+    if (request.kind === 'ping') return this.#prober.onPing(request, from);
     if (request.kind === 'read') return { kind: 'found', entry: this.map.get(request.key), isSynced: this.isSynced };
-    if (!this.isSynced || !this.take(request.entry)) return { kind: 'written', outcome: 'refused', later: null };
+    if (!this.isSynced || !this.applyRemote(request.entry)) return { kind: 'written', outcome: 'refused', later: null };
     const held = this.map.get(request.entry.key);
     const order = held === null ? -1 : compareStamps(held, request.entry);
     return { kind: 'written', outcome: order < 0 ? 'gone' : 'held', later: order > 0 ? held : null };
@@ -101,26 +101,26 @@ export class Parts {
     if (!this.time.isSettled) return;
     const { sum } = this.members;
     for (const message of messages) this.#handle(message, link);
-    this.#prober.heardOn(link);
-    if (this.members.sum !== sum) this.schedule.heardNews('memberSum');
+    this.#prober.onDatagram(link);
+    if (this.members.sum !== sum) this.schedule.onUpdateReceived('memberSum');
   }
 
   #handle(message: Message, link: Link): void {
     switch (message.kind) {
       case 'ping':
-        return this.datagrams.answer(link, this.#prober.answer(message, link.id));
+        return this.datagrams.reply(link, this.#prober.onPing(message, link.id));
       case 'ack':
-        return this.#prober.acked(message);
+        return this.#prober.onAck(message);
       case 'pingFor':
-        return this.#prober.pingFor(link, message.sequence, message.target);
+        return this.#prober.onIndirectPing(link, message.sequence, message.target);
       case 'pinged':
-        return this.#prober.pinged(message.sequence, message.isAlive);
+        return this.#prober.onIndirectReply(message.sequence, message.isAlive);
       case 'member':
         return this.members.merge(message.record);
       case 'entry':
-        return void this.take(message.entry);
+        return void this.applyRemote(message.entry);
       case 'notice':
-        return this.#fetches.noticed(message.write, this.members.get(link.id));
+        return this.#fetches.onNotice(message.write, this.members.get(link.id));
       default:
         unreachable(message);
     }

@@ -57,7 +57,7 @@ export class Prober {
    * Adds a newly live member at a random position in the probe order. A member with the same name as this one is probed
    * next: it is either this member's dead previous run, or a name conflict that must be reported.
    */
-  came(member: Member): void {
+  onMemberJoined(member: Member): void {
     const { self } = this.#parts.members;
     if (member.name !== self.name) return this.#shuffleIn(member);
     this.#sameNameMembers.add(member);
@@ -66,13 +66,13 @@ export class Prober {
       : null;
   }
 
-  doubtSelf(): void {
+  penalizeLocalHealth(): void {
     this.#healthPenalty = Math.min(HEALTH_PENALTY_MAX, this.#healthPenalty + 1);
   }
 
   tick(hasPaused: boolean): void {
     const probe = this.#probe;
-    if (hasPaused) this.doubtSelf();
+    if (hasPaused) this.penalizeLocalHealth();
     if (probe === null) return this.#startProbe(this.#next());
     // Restart the probe after a process pause, but only once, so that a member that pauses often still detects
     // failures.
@@ -85,15 +85,15 @@ export class Prober {
     this.#startProbe(this.#next());
   }
 
-  heardOn(link: Link): void {
+  onDatagram(link: Link): void {
     const member = this.#parts.members.get(link.id);
     this.#tcpAnswers = 0;
     if (member === undefined) return;
     member.tcpAnswers = 0;
-    member.answeredAs(link.id, link.address);
+    member.recordReply(link.id, link.address);
   }
 
-  answer({ sequence, records }: Ping, from: number): Ack {
+  onPing({ sequence, records }: Ping, from: number): Ack {
     const { members, map, time } = this.#parts;
     for (const record of records) members.merge(record);
     return {
@@ -110,13 +110,13 @@ export class Prober {
    * Handles the acknowledgement of a ping.
    * @param askedMs The monotonic time at which the ping was sent over TCP, or undefined if it was sent over UDP.
    */
-  acked(ack: Ack, askedMs?: number): void {
+  onAck(ack: Ack, askedMs?: number): void {
     const { members, datagrams, time, schedule } = this.#parts;
     for (const record of ack.records) members.merge(record);
     const relay = this.#relays.get(ack.sequence);
     if (relay !== undefined) {
       this.#relays.delete(ack.sequence);
-      datagrams.answer(relay.link, { kind: 'pinged', sequence: relay.sequence, isAlive: true });
+      datagrams.reply(relay.link, { kind: 'pinged', sequence: relay.sequence, isAlive: true });
     }
     const probe = this.#probe;
     if (probe?.sequence !== ack.sequence) return;
@@ -126,18 +126,18 @@ export class Prober {
   }
 
   /** Handles an indirect probe request: pings the member `id` on behalf of the member at the other end of `link`. */
-  pingFor(link: Link, sequence: number, id: number): void {
+  onIndirectPing(link: Link, sequence: number, id: number): void {
     const { members, datagrams } = this.#parts;
     const target = members.get(id);
-    datagrams.answer(link, { kind: 'pinged', sequence, isAlive: false });
+    datagrams.reply(link, { kind: 'pinged', sequence, isAlive: false });
     if (target === undefined) return;
     this.#sequence += 1;
     this.#relays.set(this.#sequence, { link, sequence });
     if (this.#relays.size > RELAYS_MAX) this.#relays.delete(this.#relays.keys().next().value as number);
-    datagrams.tell(target, this.#ping(target, this.#sequence));
+    datagrams.sendMessage(target, this.#ping(target, this.#sequence));
   }
 
-  pinged(sequence: number, isAlive: boolean): void {
+  onIndirectReply(sequence: number, isAlive: boolean): void {
     if (this.#probe?.sequence !== sequence) return;
     this.#probe.isUnheard = false;
     this.#probe.isAnswered ||= isAlive;
@@ -145,7 +145,7 @@ export class Prober {
 
   #shuffleIn(member: Member): void {
     const order = this.#order;
-    const at = this.#parts.context.below(order.length + 1);
+    const at = this.#parts.context.randomBelow(order.length + 1);
     order.push(order[at] ?? member);
     order[at] = member;
   }
@@ -184,7 +184,7 @@ export class Prober {
       isUnheard: false,
     };
     target.isReplaced = false;
-    this.#parts.datagrams.tell(target, this.#ping(target, this.#sequence));
+    this.#parts.datagrams.sendMessage(target, this.#ping(target, this.#sequence));
   }
 
   #probeIndirectly(probe: Probe): void {
@@ -196,10 +196,10 @@ export class Prober {
       HELPERS,
     );
     probe.isUnheard = helpers.length > 0;
-    for (const helper of helpers) datagrams.tell(helper, { kind: 'pingFor', sequence, target: target.id });
+    for (const helper of helpers) datagrams.sendMessage(helper, { kind: 'pingFor', sequence, target: target.id });
     datagrams.greet(target, encode(MESSAGE, ping));
     const askedMs = context.nowMs;
-    void requests.ask(target, ping).then((reply) => reply?.kind === 'ack' && this.acked(reply, askedMs));
+    void requests.request(target, ping).then((reply) => reply?.kind === 'ack' && this.onAck(reply, askedMs));
   }
 
   #isBlocked(target: Member): boolean {
@@ -221,13 +221,13 @@ export class Prober {
       if (this.#sameNameMembers.delete(target)) this.#reportNameConflict(target);
       return;
     }
-    if (isUnheard) this.doubtSelf();
+    if (isUnheard) this.penalizeLocalHealth();
     if (!isLive(target) || target.refutation !== refutation) return;
     if (target.isReplaced) return members.declare(target, 'dead');
     members.declare(target, 'suspect', [context.id]);
     context.counts.suspicions += 1;
     context.listener.suspected?.(target.info());
-    datagrams.tell(target, this.#ping(target, sequence));
+    datagrams.sendMessage(target, this.#ping(target, sequence));
   }
 
   #reportNameConflict(other: Member): void {

@@ -3,7 +3,7 @@
  * when enough of them have replied (V20 to V22).
  */
 import { KeyvalError } from '../../errors.ts';
-import { compareStamps, type Entry, newestOf, shownKey } from './map/entry.ts';
+import { compareStamps, type Entry, newestOf, quoteKey } from './map/entry.ts';
 import { isLive, type Member } from './members/member.ts';
 import type { Parts } from './parts.ts';
 import type { Quorum } from './ports.ts';
@@ -39,7 +39,7 @@ export class QuorumCall {
     if (newest === null) return null;
     const agree = answers.every((answer) => answer !== null && compareStamps(answer, newest) === 0);
     const entry = agree ? newest : await this.#repair(newest, answers.includes(null));
-    if (entry !== null) this.#parts.take(entry);
+    if (entry !== null) this.#parts.applyRemote(entry);
     return entry;
   }
 
@@ -113,8 +113,8 @@ export class QuorumCall {
     const ask = async (member: Member): Promise<void> => {
       do {
         const reply = await (member === members.self
-          ? this.#parts.answer(request, member.id)
-          : requests.ask(member, request));
+          ? this.#parts.handleRequest(request, member.id)
+          : requests.request(member, request));
         const answer = reply === null ? undefined : answerOf(reply);
         if (answer !== undefined) {
           if (answers.set(member, answer).size >= needed) enough.resolve();
@@ -124,7 +124,7 @@ export class QuorumCall {
       } while (answers.size < needed && this.#leftMs > 0);
     };
     for (const member of this.#replicas) void ask(member);
-    await context.within(this.#leftMs, enough.promise);
+    await context.withTimeout(this.#leftMs, enough.promise);
     if (answers.size >= needed) return [...answers.values()];
     const silent = namesOf(this.#replicas.filter((member) => !answers.has(member)));
     const { n, timeoutMs } = this.#quorum;
@@ -135,7 +135,7 @@ export class QuorumCall {
 
   #error(why: string): KeyvalError {
     const { isStopped } = this.#parts.context;
-    const text = `no quorum for ${shownKey(this.#key)}: ${isStopped ? 'this member has shut down' : why}`;
+    const text = `no quorum for ${quoteKey(this.#key)}: ${isStopped ? 'this member has shut down' : why}`;
     if (this.#isWritten)
       return new KeyvalError('KV_AMBIGUOUS', `${text}; the write is still spreading by gossip and may take effect`);
     return new KeyvalError(isStopped ? 'KV_CLOSED' : 'KV_NO_QUORUM', `${text}; nothing was changed`);

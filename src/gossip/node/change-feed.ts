@@ -9,7 +9,7 @@ export const DELETIONS_KEPT = 10_000;
 /** How many superseded log entries are tolerated, beyond one per key, before the log is compacted. */
 const SLACK = 1000;
 
-export interface Place {
+export interface FeedEntry {
   readonly cursor: number;
   /** The change, or null if a later change superseded it or it is a deletion that was evicted. */
   change: Change | null;
@@ -21,10 +21,10 @@ export class ChangeFeed {
   cursor = 0;
   /** The cursor of the last evicted deletion. A client whose cursor is lower may have missed deletions. */
   floor = 0;
-  #entries: Place[] = [];
-  readonly #byKey: Map<string, Place> = new Map();
+  #entries: FeedEntry[] = [];
+  readonly #byKey: Map<string, FeedEntry> = new Map();
   /** The retained deletions by key, oldest first. */
-  readonly #deletions: Map<string, Place> = new Map();
+  readonly #deletions: Map<string, FeedEntry> = new Map();
 
   constructor(id: string) {
     this.id = id;
@@ -38,7 +38,7 @@ export class ChangeFeed {
     this.#byKey.set(change.key, entry);
     if (change.value === null) this.#deletions.set(change.key, entry);
     if (this.#deletions.size > DELETIONS_KEPT) {
-      const [key, oldest] = this.#deletions.entries().next().value as [string, Place];
+      const [key, oldest] = this.#deletions.entries().next().value as [string, FeedEntry];
       this.floor = oldest.cursor;
       this.#forget(key);
     }
@@ -52,16 +52,16 @@ export class ChangeFeed {
     this.#deletions.delete(key);
   }
 
-  placeOf(key: string): Place | undefined {
+  entryOf(key: string): FeedEntry | undefined {
     return this.#byKey.get(key);
   }
 
   /** Returns up to `count` log entries that follow `cursor`, including superseded ones. */
-  after(cursor: number, count: number): Place[] {
+  after(cursor: number, count: number): FeedEntry[] {
     let low = 0;
     for (let high = this.#entries.length; low < high; ) {
       const middle = (low + high) >>> 1;
-      if ((this.#entries[middle] as Place).cursor <= cursor) low = middle + 1;
+      if ((this.#entries[middle] as FeedEntry).cursor <= cursor) low = middle + 1;
       else high = middle;
     }
     return this.#entries.slice(low, low + count);

@@ -24,7 +24,7 @@ export function wireChange(change: Change, keysOnly = false): WireChange {
 }
 
 export function pageOfKey(feed: ChangeFeed, after: number, key: string): ChangePage {
-  const entry = feed.placeOf(key);
+  const entry = feed.entryOf(key);
   return page(feed, feed.cursor, entry?.change && entry.cursor > after ? [wireChange(entry.change)] : []);
 }
 

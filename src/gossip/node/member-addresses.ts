@@ -3,7 +3,7 @@
  * name, but gossip uses only IP addresses.
  */
 import { formatAddress, parseAddress } from '../../base/address.ts';
-import type { Address, LookUps } from '../../base/ports.ts';
+import type { Address, DnsResolver } from '../../base/ports.ts';
 import { resolveAddress } from '../vine/member/resolve.ts';
 
 const KNOWN_MAX = 1000;
@@ -11,11 +11,11 @@ const KNOWN_MAX = 1000;
 const REFRESH_INTERVAL_MS = 1000;
 
 export class MemberAddresses {
-  readonly #lookUps: LookUps;
+  readonly #lookUps: DnsResolver;
   readonly #nodes: Map<string, string> = new Map();
   #refreshedAtMs: number = Number.NEGATIVE_INFINITY;
 
-  constructor(lookUps: LookUps) {
+  constructor(lookUps: DnsResolver) {
     this.#lookUps = lookUps;
   }
 

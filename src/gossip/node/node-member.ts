@@ -3,20 +3,20 @@
  * influences the cluster map or any other decision of the node (V1).
  */
 import type { Channel, ChannelHandler } from '../../base/ports.ts';
-import { bareSecret } from '../../base/secret.ts';
+import { normalizeSecret } from '../../base/secret.ts';
 import { GOSSIP_VERSION } from '../../base/versions.ts';
 import type { Connection } from '../../node/connection/connection.ts';
 import type { NodeContext } from '../../node/context.ts';
 import type { GossipService } from '../../node/requests/gossip-service.ts';
 import type { GossipFacts } from '../../protocol/node-facts.ts';
 import { Gossip } from '../core/gossip.ts';
-import { NAME_BYTES_MAX, STRANGERS_MAX } from '../core/limits.ts';
+import { NAME_BYTES_MAX, PENDING_HANDSHAKES_MAX } from '../core/limits.ts';
 import type { GossipListener, GossipPorts } from '../core/ports.ts';
 import type { MemberMap } from '../vine/member/member-map.ts';
 import { VineServer } from './vine-server.ts';
 
 /** The I/O that a node's gossip member needs in addition to the node's own I/O interfaces. */
-export interface GossipEdges extends Pick<GossipPorts, 'cipher' | 'log' | 'transport' | 'send' | 'resolve'> {
+export interface GossipIo extends Pick<GossipPorts, 'cipher' | 'log' | 'transport' | 'send' | 'resolve'> {
   /** The IP addresses to advertise to other members, or null until they have been resolved. */
   readonly addresses: readonly string[] | null;
   readonly hasUdp: boolean;
@@ -24,7 +24,7 @@ export interface GossipEdges extends Pick<GossipPorts, 'cipher' | 'log' | 'trans
 
 export class NodeMember implements GossipService {
   readonly #context: NodeContext;
-  readonly #io: GossipEdges;
+  readonly #io: GossipIo;
   readonly #map: MemberMap;
   readonly #server: VineServer;
   #gossip: Gossip | null = null;
@@ -32,7 +32,7 @@ export class NodeMember implements GossipService {
   #joined: ReadonlySet<string> = new Set();
   #isEnding = false;
 
-  constructor(context: NodeContext, io: GossipEdges, map: MemberMap) {
+  constructor(context: NodeContext, io: GossipIo, map: MemberMap) {
     this.#context = context;
     this.#io = io;
     this.#map = map;
@@ -58,10 +58,10 @@ export class NodeMember implements GossipService {
     const settings = {
       name: name.slice(0, NAME_BYTES_MAX),
       cluster,
-      secret: secret && bareSecret(secret),
+      secret: secret && normalizeSecret(secret),
       acceptSecret,
       addresses,
-      strangersMax: Math.min(STRANGERS_MAX, Math.ceil(connectionsFit / 8)),
+      strangersMax: Math.min(PENDING_HANDSHAKES_MAX, Math.ceil(connectionsFit / 8)),
     };
     const gossip = new Gossip(settings, this.#ports(), combineListeners(this.#map, this.#server));
     this.#gossip = gossip;

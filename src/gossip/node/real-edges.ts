@@ -3,7 +3,7 @@
  * logging. These are set up in the background and never delay the node's startup.
  */
 import { isLoopback, isWildcard, parseAddress } from '../../base/address.ts';
-import type { Address, Log, LookUps, Transport } from '../../base/ports.ts';
+import type { Address, DnsResolver, Log, Transport } from '../../base/ports.ts';
 import { ownAddresses } from '../../io/net/gossip-addresses.ts';
 import { systemCipher } from '../../io/net/gossip-cipher.ts';
 import { type GossipSocket, openGossipSocket } from '../../io/net/gossip-socket.ts';
@@ -12,12 +12,12 @@ import { ADDRESSES_MAX } from '../core/limits.ts';
 import type { Cipher } from '../core/ports.ts';
 import { isIp } from '../vine/member/resolve.ts';
 import { MemberAddresses } from './member-addresses.ts';
-import type { GossipEdges, NodeMember } from './node-member.ts';
+import type { GossipIo, NodeMember } from './node-member.ts';
 
 /** Matches gossip warnings that are lowered to debug level, because the node already warns about unreachable peers. */
 const REDUNDANT_WARNINGS = /^gossip (?:cannot join|ends before|member flaps)/;
 
-export class RealEdges implements GossipEdges {
+export class SystemGossipIo implements GossipIo {
   readonly cipher: Cipher = systemCipher;
   addresses: readonly string[] | null = null;
   readonly #context: NodeContext;
@@ -33,7 +33,7 @@ export class RealEdges implements GossipEdges {
     this.#hasTls = hasTls;
     this.#context = context;
     this.#bound = bound;
-    this.#nodes = new MemberAddresses(context.ports.lookUps as LookUps);
+    this.#nodes = new MemberAddresses(context.ports.lookUps as DnsResolver);
   }
 
   get hasUdp(): boolean {

@@ -2,8 +2,8 @@
  * Validates the options of quorum calls, elections and `ready`, and applies defaults. Invalid options throw KV_USAGE.
  */
 import { isDate } from 'node:util/types';
-import { anything, number, OptionTable, shown } from '../../base/option-table.ts';
-import { durationMsOf } from '../../base/quantities.ts';
+import { anything, describeValue, number, OptionTable } from '../../base/option-table.ts';
+import { parseDurationMs } from '../../base/quantities.ts';
 import { KeyvalError } from '../../errors.ts';
 import { MEMBERS_MAX, QUORUM_TIMEOUT_MS } from '../core/limits.ts';
 import type { Quorum } from '../core/ports.ts';
@@ -35,14 +35,14 @@ export function usage(message: string): KeyvalError {
 }
 
 export function checked<T extends object>(table: OptionTable<T>, options: T): T {
-  const fault = table.fault(options);
+  const fault = table.validate(options);
   if (fault !== null) throw usage(fault);
   return options;
 }
 
-export function wholeNumber(name: string, value: number, lowest: number, highest: number): number {
+export function requireInteger(name: string, value: number, lowest: number, highest: number): number {
   if (Number.isInteger(value) && value >= lowest && value <= highest) return value;
-  throw usage(`${name} must be an integer from ${lowest} to ${highest}, got ${shown(value)}`);
+  throw usage(`${name} must be an integer from ${lowest} to ${highest}, got ${describeValue(value)}`);
 }
 
 function majorityOf(count: number): number {
@@ -56,9 +56,9 @@ function majorityOf(count: number): number {
 export function quorumOf(options: QuorumOptions, needed: 'r' | 'w'): Quorum {
   const { n = DEFAULT_N, timeoutMs = QUORUM_TIMEOUT_MS } = checked(quorumTable, options);
   return {
-    n: wholeNumber('quorum: n', n, 1, MEMBERS_MAX),
-    needed: wholeNumber(`quorum: ${needed} (with n = ${n})`, options[needed] ?? majorityOf(n), 1, n),
-    timeoutMs: wholeNumber('quorum: timeoutMs', Math.ceil(timeoutMs), 1, TIMEOUT_MS_MAX),
+    n: requireInteger('quorum: n', n, 1, MEMBERS_MAX),
+    needed: requireInteger(`quorum: ${needed} (with n = ${n})`, options[needed] ?? majorityOf(n), 1, n),
+    timeoutMs: requireInteger('quorum: timeoutMs', Math.ceil(timeoutMs), 1, TIMEOUT_MS_MAX),
   };
 }
 
@@ -71,14 +71,14 @@ export function readyTimeoutOf(options: VineReadyOptions): number {
 export function electionRulesOf(options: ElectionOptions, unixMs: number): ElectionRules {
   const { topic, total, min = majorityOf(total), expire = DEFAULT_EXPIRE_MS } = checked(electionTable, options);
   if (!isText(topic, TOPIC_BYTES_MAX))
-    throw usage(`election: topic must be a string of 1 to ${TOPIC_BYTES_MAX} bytes, got ${shown(topic)}`);
-  wholeNumber('election: total (the number of voters)', total, 1, MEMBERS_MAX);
+    throw usage(`election: topic must be a string of 1 to ${TOPIC_BYTES_MAX} bytes, got ${describeValue(topic)}`);
+  requireInteger('election: total (the number of voters)', total, 1, MEMBERS_MAX);
   // A majority ensures that only one value can win (V23).
-  wholeNumber('election: min (a majority of total, so that only one value can win)', min, majorityOf(total), total);
+  requireInteger('election: min (a majority of total, so that only one value can win)', min, majorityOf(total), total);
   const leftMs = msUntil(expire, unixMs);
   if (!(leftMs <= DURATION_MS_MAX))
     throw usage(
-      `election: expire must be a date, a number of milliseconds or a duration such as '30s', at most three years from now, got ${shown(expire)}`,
+      `election: expire must be a date, a number of milliseconds or a duration such as '30s', at most three years from now, got ${describeValue(expire)}`,
     );
   return { topic, total, min, leftMs: Math.max(0, Math.ceil(leftMs)) };
 }
@@ -90,5 +90,5 @@ function msUntil(expire: unknown, unixMs: number): number {
   if (typeof expire !== 'string') return Number.NaN;
   if (/^\d+$/.test(expire)) return msUntil(Number(expire), unixMs);
   // Require a four-digit year, because `Date.parse` would otherwise read 'in 5' as May 2001.
-  return durationMsOf(expire) ?? (/\d{4}/.test(expire) ? Date.parse(expire) - unixMs : Number.NaN);
+  return parseDurationMs(expire) ?? (/\d{4}/.test(expire) ? Date.parse(expire) - unixMs : Number.NaN);
 }

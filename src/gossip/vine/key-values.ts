@@ -2,7 +2,7 @@
  * Implements the object that `vine.on('data', key)` returns when called without a callback. It is both a promise and an
  * async iterable, and starts watching the key only when it is awaited or iterated.
  */
-import { shown } from '../../base/option-table.ts';
+import { describeValue } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { VineBackend } from './backend.ts';
 import { Subscription } from './subscription.ts';
@@ -55,7 +55,7 @@ export class Iterators {
 
   async #first(key: string): Promise<unknown> {
     for await (const value of this.valuesOf(key)) return value;
-    throw new KeyvalError('KV_CLOSED', `the vine ended before ${shown(key)} had a value`);
+    throw new KeyvalError('KV_CLOSED', `the vine ended before ${describeValue(key)} had a value`);
   }
 }
 

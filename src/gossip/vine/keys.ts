@@ -1,5 +1,5 @@
 /** Validates the keys that users pass to a vine. Keys that start with U+0000 are reserved for election votes. */
-import { shown } from '../../base/option-table.ts';
+import { describeValue } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { KEY_BYTES_MAX } from '../core/limits.ts';
 
@@ -22,7 +22,7 @@ export function checkedKey(key: unknown): string {
   if (!isText(key, KEY_BYTES_MAX))
     throw new KeyvalError(
       'KV_BAD_KEY',
-      `a vine key must be a string of 1 to ${KEY_BYTES_MAX} bytes of UTF-8, got ${shown(key)}`,
+      `a vine key must be a string of 1 to ${KEY_BYTES_MAX} bytes of UTF-8, got ${describeValue(key)}`,
     );
   if (isReserved(key))
     throw new KeyvalError(

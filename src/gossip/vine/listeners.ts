@@ -2,7 +2,7 @@
  * Manages a vine's event listeners. If a listener throws or rejects, the failure is emitted as an `error` event and
  * affects neither the gossip member nor the other listeners.
  */
-import { shown } from '../../base/option-table.ts';
+import { describeValue } from '../../base/option-table.ts';
 import type { Unwatch, VineBackend } from './backend.ts';
 import { usage } from './call-options.ts';
 import { checkedKey } from './keys.ts';
@@ -15,13 +15,13 @@ type EventName = (typeof EVENTS)[number];
 type Callback = (...values: unknown[]) => unknown;
 
 /** The parsed arguments of `on`, `once` or `off`. */
-export interface Interest {
+export interface ListenerSpec {
   readonly event: EventName;
   readonly key: string | null;
   readonly callback: Callback | undefined;
 }
 
-interface Listener extends Interest {
+interface Listener extends ListenerSpec {
   readonly isOnce: boolean;
   unwatch?: Unwatch;
 }
@@ -35,14 +35,14 @@ const NONE: ReadonlySet<Listener> = new Set();
  * @throws KeyvalError KV_USAGE for an unknown event or a listener that is not a function, or KV_BAD_KEY for an invalid
  *   key.
  */
-export function interestOf(name: unknown, second: unknown, third: unknown): Interest {
+export function parseListenerArguments(name: unknown, second: unknown, third: unknown): ListenerSpec {
   const event = name === 'gossip' ? 'data' : EVENTS.find((known) => known === name);
   if (event === undefined)
-    throw usage(`unknown vine event ${shown(name)}; expected one of gossip, ${EVENTS.join(', ')}`);
+    throw usage(`unknown vine event ${describeValue(name)}; expected one of gossip, ${EVENTS.join(', ')}`);
   const hasKey = event === 'data' && typeof second !== 'function';
   const callback = hasKey ? third : second;
   if (typeof callback !== 'function' && !(hasKey && callback === undefined))
-    throw usage(`the listener for '${name}' must be a function, got ${shown(callback)}`);
+    throw usage(`the listener for '${name}' must be a function, got ${describeValue(callback)}`);
   return { event, key: hasKey ? checkedKey(second) : null, callback: callback as Callback | undefined };
 }
 
@@ -58,7 +58,7 @@ export class Listeners {
     this.#backend = backend;
   }
 
-  add(interest: Interest, isOnce: boolean): void {
+  add(interest: ListenerSpec, isOnce: boolean): void {
     const listener: Listener = { ...interest, isOnce };
     if (interest.event === 'data') listener.unwatch = this.#watchData(listener);
     if (interest.event === 'member') listener.unwatch = this.#watchMembers(listener);
@@ -69,7 +69,7 @@ export class Listeners {
   }
 
   /** Removes the matching listeners. A null key matches any key, and an undefined callback matches any callback. */
-  remove({ event, key, callback }: Interest): void {
+  remove({ event, key, callback }: ListenerSpec): void {
     const ofKey = key === null ? this.#all : (this.#byKey.get(key) ?? NONE);
     const ofCallback = callback === undefined ? this.#all : (this.#byCallback.get(callback) ?? NONE);
     for (const one of ofKey.size < ofCallback.size ? ofKey : ofCallback)

@@ -4,7 +4,7 @@ import type { VineBackend } from './backend.ts';
 import { quorumOf, readyTimeoutOf } from './call-options.ts';
 import { Iterators } from './key-values.ts';
 import { checkedKey, isReserved } from './keys.ts';
-import { type Interest, interestOf, Listeners } from './listeners.ts';
+import { type ListenerSpec, Listeners, parseListenerArguments } from './listeners.ts';
 import type {
   Answer,
   ElectionOptions,
@@ -225,7 +225,7 @@ export class SharedVine<IsRemote extends boolean = boolean> implements AsyncDisp
    */
   on<E extends keyof VineEvents>(event: E, listener: VineEvents[E]): this;
   on(event: string, second: unknown, third?: unknown): unknown {
-    return this.#listen(interestOf(event, second, third), false);
+    return this.#listen(parseListenerArguments(event, second, third), false);
   }
 
   /**
@@ -261,7 +261,7 @@ export class SharedVine<IsRemote extends boolean = boolean> implements AsyncDisp
    */
   once<E extends keyof VineEvents>(event: E, listener: VineEvents[E]): this;
   once(event: string, second: unknown, third?: unknown): unknown {
-    const result = this.#listen(interestOf(event, second, third), true);
+    const result = this.#listen(parseListenerArguments(event, second, third), true);
     return 'then' in result ? result.then() : result;
   }
 
@@ -286,7 +286,7 @@ export class SharedVine<IsRemote extends boolean = boolean> implements AsyncDisp
    */
   off<E extends keyof VineEvents>(event: E, listener: VineEvents[E]): this;
   off(event: string, second: unknown, third?: unknown): this {
-    this.#listeners.remove(interestOf(event, second, third));
+    this.#listeners.remove(parseListenerArguments(event, second, third));
     return this;
   }
 
@@ -317,7 +317,7 @@ export class SharedVine<IsRemote extends boolean = boolean> implements AsyncDisp
    * ```
    */
   election(options: ElectionOptions): this {
-    this.mustBeOpen();
+    this.throwIfEnded();
     this.#voter.call(options);
     return this;
   }
@@ -335,7 +335,7 @@ export class SharedVine<IsRemote extends boolean = boolean> implements AsyncDisp
    * ```
    */
   vote(topic: string, value: unknown): this {
-    this.mustBeOpen();
+    this.throwIfEnded();
     this.#voter.vote(topic, value);
     return this;
   }
@@ -396,7 +396,7 @@ export class SharedVine<IsRemote extends boolean = boolean> implements AsyncDisp
   }
 
   /** @internal Throws if the vine has ended. */
-  mustBeOpen(): void {
+  throwIfEnded(): void {
     if (this.#ending !== null) throw this.#closedError();
   }
 
@@ -414,7 +414,7 @@ export class SharedVine<IsRemote extends boolean = boolean> implements AsyncDisp
   }
 
   get #map(): VineBackend['map'] {
-    this.mustBeOpen();
+    this.throwIfEnded();
     return this.#backend.map;
   }
 
@@ -426,8 +426,8 @@ export class SharedVine<IsRemote extends boolean = boolean> implements AsyncDisp
     return (answer instanceof Promise ? answer.then(convert) : convert(answer)) as Answer<U, IsRemote>;
   }
 
-  #listen(interest: Interest, isOnce: boolean): this | KeyValues {
-    if (interest.event !== 'error') this.mustBeOpen();
+  #listen(interest: ListenerSpec, isOnce: boolean): this | KeyValues {
+    if (interest.event !== 'error') this.throwIfEnded();
     if (interest.callback === undefined) return this.#iterators.valuesOf(interest.key as string);
     this.#listeners.add(interest, isOnce);
     return this;

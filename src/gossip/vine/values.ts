@@ -3,7 +3,7 @@
  * written with. Values that JSON would alter, such as a Date or NaN, are rejected.
  */
 import { isUint8Array } from 'node:util/types';
-import { shown } from '../../base/option-table.ts';
+import { describeValue } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { VALUE_BYTES_MAX, VALUE_TAG_BYTES } from '../core/limits.ts';
 
@@ -33,7 +33,7 @@ export function encodeValue(value: unknown, subject: string, bytesMax: number = 
   if (body.length > bytesMax)
     throw new KeyvalError(
       'KV_TOO_LARGE',
-      `the value for ${shown(subject)} is ${body.length} bytes, but the limit is ${bytesMax} bytes`,
+      `the value for ${describeValue(subject)} is ${body.length} bytes, but the limit is ${bytesMax} bytes`,
     );
   return withTag(tag, body);
 }
@@ -54,9 +54,13 @@ function tagged(value: unknown, subject: string): [number, Uint8Array] {
     return [Tag.json, Buffer.from(JSON.stringify(value, rejectLossyJson))];
   } catch (cause) {
     const [why] = (cause instanceof Error ? cause.message : String(cause)).split('\n');
-    throw new KeyvalError('KV_USAGE', `the value for ${shown(subject)} must be a string, bytes or JSON: ${why}`, {
-      cause,
-    });
+    throw new KeyvalError(
+      'KV_USAGE',
+      `the value for ${describeValue(subject)} must be a string, bytes or JSON: ${why}`,
+      {
+        cause,
+      },
+    );
   }
 }
 
@@ -64,7 +68,7 @@ function rejectLossyJson(this: Record<string, unknown>, name: string): unknown {
   const part = this[name]; // Read the original value, before `toJSON` converted it.
   if (isJson(part) || (part === undefined && !Array.isArray(this))) return part;
   throw new Error(
-    `${name === '' ? 'the value' : `property '${name}'`} is ${shown(part)}, which JSON cannot preserve; convert it first`,
+    `${name === '' ? 'the value' : `property '${name}'`} is ${describeValue(part)}, which JSON cannot preserve; convert it first`,
   );
 }
 

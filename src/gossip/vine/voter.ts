@@ -1,7 +1,7 @@
 /**
  * Tracks the elections that a vine takes part in. Allows one vote per election (V23) and emits the outcomes as events.
  */
-import { shown } from '../../base/option-table.ts';
+import { describeValue } from '../../base/option-table.ts';
 import type { OpenElection, VineBackend } from './backend.ts';
 import { electionRulesOf, usage } from './call-options.ts';
 import type { Listeners } from './listeners.ts';
@@ -30,7 +30,7 @@ export class Voter {
     const rules = electionRulesOf(options, this.#backend.unixMs());
     const { topic } = rules;
     if (this.#open.has(topic))
-      throw usage(`the election ${shown(topic)} is still open; wait for it to end or use a different topic`);
+      throw usage(`the election ${describeValue(topic)} is still open; wait for it to end or use a different topic`);
     const listeners = this.#listeners;
     const election = this.#backend.elections.open(rules, {
       // Emit synchronously. If the vine ended before a deferred emit, the quorum would count as handled although no
@@ -50,13 +50,13 @@ export class Voter {
     const open = this.#open.get(topic);
     if (open === undefined && !this.#past.has(topic))
       throw usage(
-        `this vine has no election ${shown(topic)}; each voter must call election({ topic, total }) before vote()`,
+        `this vine has no election ${describeValue(topic)}; each voter must call election({ topic, total }) before vote()`,
       );
     const vote = encodeValue(value, topic, VOTE_BYTES_MAX);
     if (open === undefined || isSameValue(open.vote, vote)) return;
     if (open.vote !== null)
       throw usage(
-        `this vine has already voted for a different value in the election ${shown(topic)}, and a vote is final`,
+        `this vine has already voted for a different value in the election ${describeValue(topic)}, and a vote is final`,
       );
     open.vote = vote;
     open.election.vote(vote);

@@ -44,11 +44,11 @@ const UNKNOWN_WAIT_MS = 500;
 /** The `cause` of the error thrown when another process holds the directory lock. */
 export class HeldElsewhere extends Error {
   /** How long the caller should keep retrying, because the holder may be about to exit. */
-  readonly patienceMs: number;
+  readonly retryForMs: number;
 
   constructor(patienceMs: number) {
     super('held by another process');
-    this.patienceMs = patienceMs;
+    this.retryForMs = patienceMs;
   }
 }
 

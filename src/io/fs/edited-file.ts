@@ -4,7 +4,7 @@
  */
 import { type FileHandle, open, realpath, rename, rm, stat } from 'node:fs/promises';
 import { KeyvalError } from '../../errors.ts';
-import { fileTrouble } from './file-trouble.ts';
+import { describeFileError } from './file-trouble.ts';
 import { type NamedFile, readNamedFile } from './watched-file.ts';
 
 /**
@@ -32,7 +32,7 @@ export async function editFile(file: NamedFile, edit: (text: string | null) => s
       const text = `${path} cannot be replaced because it is mounted as a single file; mount its directory instead`;
       throw new KeyvalError('KV_USAGE', `${file.option}: ${text}`, { cause });
     }
-    throw new KeyvalError('KV_USAGE', `${file.option}: ${fileTrouble(path, cause)}`, { cause });
+    throw new KeyvalError('KV_USAGE', `${file.option}: ${describeFileError(path, cause)}`, { cause });
   }
 }
 
@@ -43,7 +43,7 @@ async function openDraft(draft: string, option: string): Promise<FileHandle> {
     const why =
       (cause as NodeJS.ErrnoException).code === 'EEXIST'
         ? `another command is changing the file; try again, or remove ${draft} if none is running`
-        : `the folder cannot be written: ${fileTrouble(draft, cause)}`;
+        : `the folder cannot be written: ${describeFileError(draft, cause)}`;
     throw new KeyvalError('KV_USAGE', `${option}: ${why}`, { cause });
   }
 }

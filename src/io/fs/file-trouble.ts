@@ -15,7 +15,7 @@ const errorTexts: Readonly<Record<string, string>> = {
 };
 
 /** Describes a file system error as a clause that starts with `path`, such as "PATH does not exist". */
-export function fileTrouble(path: string, cause: unknown): string {
+export function describeFileError(path: string, cause: unknown): string {
   const code = (cause as NodeJS.ErrnoException | null)?.code;
   const known = code === undefined ? undefined : errorTexts[code];
   if (known !== undefined) return `${path} ${known}`;

@@ -1,7 +1,7 @@
 /** Reads the secret and configuration files that are named on the command line. */
 import { createReadStream } from 'node:fs';
 import { KeyvalError } from '../../errors.ts';
-import { fileTrouble } from './file-trouble.ts';
+import { describeFileError } from './file-trouble.ts';
 import { encodingOfJson } from './text-encoding.ts';
 
 /** The maximum size of a secret file. A larger file is almost certainly the wrong file. */
@@ -45,7 +45,7 @@ async function readSmallFile(path: string, bytesMax: number, what: string): Prom
   try {
     for await (const chunk of createReadStream(path, { end: bytesMax })) chunks.push(chunk as Buffer);
   } catch (cause) {
-    throw unusable(what, fileTrouble(path, cause), cause);
+    throw unusable(what, describeFileError(path, cause), cause);
   }
   const bytes = new Uint8Array(Buffer.concat(chunks));
   if (bytes.length > bytesMax) throw unusable(what, `${path} has more than ${bytesMax} bytes`);

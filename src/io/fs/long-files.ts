@@ -17,11 +17,11 @@ import {
 } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { KeyvalError } from '../../errors.ts';
-import { fileTrouble } from './file-trouble.ts';
+import { describeFileError } from './file-trouble.ts';
 
 const READ_BYTES: number = 1024 * 1024;
 
-export interface FileFacts {
+export interface FileInfo {
   readonly size: number;
   readonly mtimeMs: number;
   /** True for a regular file, which has a size and is seekable; false for a pipe or device. */
@@ -29,7 +29,7 @@ export interface FileFacts {
 }
 
 /** Returns the size, modification time and type of a file, or null if it does not exist. */
-export async function fileFacts(path: string): Promise<FileFacts | null> {
+export async function fileInfo(path: string): Promise<FileInfo | null> {
   try {
     const found = await stat(path);
     return { size: found.size, mtimeMs: found.mtimeMs, regular: found.isFile() };
@@ -48,7 +48,7 @@ export async function followLink(path: string): Promise<string> {
   const found = await lstat(path).catch(() => null);
   if (!found?.isSymbolicLink()) return path;
   // Call `stat` first: unlike `realpath`, it enforces the kernel's restrictions on following other users' symlinks.
-  const target = await fileFacts(path);
+  const target = await fileInfo(path);
   try {
     if (target !== null) return target.regular ? await realpath(path) : path;
     const text = `${path} is a symbolic link to ${await readlink(path)}, which does not exist; write to that path, or remove the link`;
@@ -59,7 +59,7 @@ export async function followLink(path: string): Promise<string> {
 }
 
 /** Reads a file in chunks, starting at the byte offset `start`. */
-export async function* readPieces(path: string, start: number): AsyncGenerator<Uint8Array> {
+export async function* readChunks(path: string, start: number): AsyncGenerator<Uint8Array> {
   try {
     const options = { highWaterMark: READ_BYTES, ...(start === 0 ? {} : { start }) };
     for await (const piece of createReadStream(path, options)) yield piece as Buffer;
@@ -113,7 +113,7 @@ export class GrowingFile {
   }
 
   /** Truncates the file to `length` bytes. */
-  async cutBack(length: number): Promise<void> {
+  async truncateTo(length: number): Promise<void> {
     try {
       await this.#handle.truncate(length);
       this.length = length;
@@ -137,7 +137,7 @@ export class GrowingFile {
 }
 
 /** Reads a small text file. Returns null if it does not exist. */
-export async function readNote(path: string): Promise<string | null> {
+export async function readSmallText(path: string): Promise<string | null> {
   try {
     return await readFile(path, 'utf8');
   } catch (cause) {
@@ -147,7 +147,7 @@ export async function readNote(path: string): Promise<string | null> {
 }
 
 /** Replaces a small text file atomically, so that a reader sees either the old or the new contents. */
-export async function writeNote(path: string, text: string): Promise<void> {
+export async function writeAtomically(path: string, text: string): Promise<void> {
   const temporary = `${path}.${process.pid}.tmp`;
   try {
     await writeFile(temporary, text);
@@ -181,7 +181,7 @@ export async function syncFolderOf(path: string): Promise<void> {
   }
 }
 
-export async function removeNote(path: string): Promise<void> {
+export async function removeFile(path: string): Promise<void> {
   await rm(path, { force: true });
 }
 
@@ -191,5 +191,5 @@ export async function removeLeftover(path: string): Promise<void> {
 }
 
 function failed(what: string, path: string, cause: unknown): KeyvalError {
-  return new KeyvalError('KV_USAGE', `cannot ${what}: ${fileTrouble(path, cause)}`, { cause });
+  return new KeyvalError('KV_USAGE', `cannot ${what}: ${describeFileError(path, cause)}`, { cause });
 }

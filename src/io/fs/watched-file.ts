@@ -5,7 +5,7 @@
 import { readFileSync, type Stats, statSync } from 'node:fs';
 import { readFile, stat } from 'node:fs/promises';
 import { KeyvalError } from '../../errors.ts';
-import { fileTrouble } from './file-trouble.ts';
+import { describeFileError } from './file-trouble.ts';
 import { encodingOfJson } from './text-encoding.ts';
 
 const POLL_MS = 1000;
@@ -69,11 +69,11 @@ export class WatchedFiles<T> {
     this.#texts = watch.firstTexts ?? watch.files.map(readNamedFile);
     this.current = watch.parse(this.#texts);
     const again = (): unknown => this.#timer?.refresh();
-    this.#timer = setTimeout(() => void this.look().then(again), watch.everyMs ?? POLL_MS).unref();
+    this.#timer = setTimeout(() => void this.poll().then(again), watch.everyMs ?? POLL_MS).unref();
   }
 
   /** Polls the files once and reloads them if they have changed. */
-  async look(): Promise<void> {
+  async poll(): Promise<void> {
     try {
       const texts: string[] = [];
       for (const file of this.#watch.files) texts.push(await readAgain(file));
@@ -162,5 +162,5 @@ function checkSmallRegularFile(stats: Stats): void {
 }
 
 function unreadable({ option, path }: NamedFile, cause: unknown): KeyvalError {
-  return new KeyvalError('KV_USAGE', `${option}: ${fileTrouble(path, cause)}`, { cause });
+  return new KeyvalError('KV_USAGE', `${option}: ${describeFileError(path, cause)}`, { cause });
 }

@@ -7,7 +7,7 @@ import { KeyvalError } from '../../errors.ts';
 import { FRAGMENT_BYTES } from '../../protocol/limits.ts';
 import type { HttpConnection } from './http-connections.ts';
 
-export class BodyPieces {
+export class BodyReader {
   readonly #connection: HttpConnection;
   readonly #request: IncomingMessage;
   readonly #chunk: Uint8Array = new Uint8Array(FRAGMENT_BYTES);
@@ -22,7 +22,7 @@ export class BodyPieces {
     this.#leftBytes = length;
     request.on('data', (chunk: Buffer) => {
       request.pause();
-      connection.moved(chunk.length);
+      connection.onTransferred(chunk.length);
       this.#rest = chunk;
       this.#wake?.();
     });
@@ -45,13 +45,13 @@ export class BodyPieces {
     this.#leftBytes -= piece.length;
     if (this.#leftBytes > 0) return piece;
     while (!this.#request.readableEnded) await this.#waitForData();
-    if (this.#connection.phase !== 'body') throw brokenOff();
+    if (this.#connection.phase !== 'body') throw bodyAbortedError();
     this.#connection.enter('work');
     return piece;
   }
 
   #waitForData(): Promise<void> {
-    if (this.#request.destroyed || this.#connection.phase !== 'body') throw brokenOff();
+    if (this.#request.destroyed || this.#connection.phase !== 'body') throw bodyAbortedError();
     this.#request.resume();
     return new Promise((resolve) => {
       this.#wake = resolve;
@@ -64,6 +64,6 @@ export class BodyPieces {
   }
 }
 
-export function brokenOff(): KeyvalError {
+export function bodyAbortedError(): KeyvalError {
   return new KeyvalError('KV_ABORTED', 'the connection closed before the body was complete');
 }

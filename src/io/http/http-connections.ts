@@ -2,7 +2,7 @@
 import type { Socket } from 'node:net';
 import { formatAddress } from '../../base/address.ts';
 import { type Code, KeyvalError } from '../../errors.ts';
-import type { HttpFacts } from '../net/acceptor.ts';
+import type { HttpConnectionInfo } from '../net/acceptor.ts';
 
 export interface HttpLimits {
   /** The maximum number of authenticated connections. */
@@ -19,7 +19,7 @@ export interface HttpLimits {
 
 type Phase = 'head' | 'body' | 'work' | 'answer' | 'idle' | 'closing';
 
-export const usualHttpLimits: HttpLimits = {
+export const defaultHttpLimits: HttpLimits = {
   connectionsMax: 4096,
   strangersMax: 1024,
   keptAliveMax: 1024,
@@ -45,7 +45,7 @@ const SWEEP_MS = 250;
 export class HttpConnection {
   readonly all: HttpConnections;
   readonly socket: Socket;
-  readonly facts: HttpFacts;
+  readonly facts: HttpConnectionInfo;
   readonly remoteHost: string;
   phase: Phase = 'head';
   /** The number of requests received whose responses have not been sent completely. */
@@ -53,12 +53,12 @@ export class HttpConnection {
   /** True if the connection is closed after the next response. */
   isLast = false;
   /** The parse error if the client has sent bytes that are not valid HTTP, otherwise null. */
-  damage: KeyvalError | null = null;
+  parseError: KeyvalError | null = null;
   #spentMs = 0;
   #bytesRead = 0;
   #abortController: AbortController | null = null;
 
-  constructor(all: HttpConnections, socket: Socket, facts: HttpFacts) {
+  constructor(all: HttpConnections, socket: Socket, facts: HttpConnectionInfo) {
     this.all = all;
     this.socket = socket;
     this.facts = facts;
@@ -69,20 +69,20 @@ export class HttpConnection {
     return formatAddress({ host: this.remoteHost, port: this.socket.remotePort ?? 0 });
   }
 
-  get isOver(): boolean {
+  get isClosed(): boolean {
     return !this.socket.writable;
   }
 
   /** A signal that is aborted when the client disconnects or sends invalid HTTP, or when the node stops. */
   get signal(): AbortSignal {
     this.#abortController ??= new AbortController();
-    if (this.isOver || this.damage !== null || this.all.isClosing) this.abort();
+    if (this.isClosed || this.parseError !== null || this.all.isClosing) this.abort();
     return this.#abortController.signal;
   }
 
   abort(): void {
     this.#abortController?.abort(
-      this.damage ?? new KeyvalError('KV_STOPPING', 'the node is stopping; send the request to another node'),
+      this.parseError ?? new KeyvalError('KV_STOPPING', 'the node is stopping; send the request to another node'),
     );
   }
 
@@ -93,7 +93,7 @@ export class HttpConnection {
     if (phase === 'idle') this.#bytesRead = this.socket.bytesRead;
   }
 
-  moved(bytes: number): void {
+  onTransferred(bytes: number): void {
     if (this.phase === 'closing') return;
     const creditMsMax = this.phase === 'answer' ? CREDIT_TIMEOUTS_MAX * this.all.limits.phaseMs.answer : 0;
     this.#spentMs = Math.max(-creditMsMax, this.#spentMs - bytes / BYTES_PER_MS);
@@ -109,7 +109,7 @@ export class HttpConnection {
 
   /** Sends an error response for a malformed or incomplete request, then closes the connection. */
   refuse(status: string, code: Code, message: string): void {
-    if (this.isOver) return;
+    if (this.isClosed) return;
     const body = `${JSON.stringify({ code, message, outcome: 'not-done' })}\n`;
     const head = `Content-Type: application/json\r\nContent-Length: ${Buffer.byteLength(body)}\r\nConnection: close`;
     this.socket.write(`HTTP/1.1 ${status}\r\nDate: ${new Date().toUTCString()}\r\n${head}\r\n\r\n${body}`);
@@ -153,7 +153,7 @@ export class HttpConnections {
    * Registers a new, unauthenticated connection. If there are too many of those, the oldest is closed. Authenticated
    * connections are never closed here.
    */
-  add(socket: Socket, facts: HttpFacts): HttpConnection {
+  add(socket: Socket, facts: HttpConnectionInfo): HttpConnection {
     const connection = new HttpConnection(this, socket, facts);
     if (this.#bySocket.size === 0) this.#timer = setInterval(() => this.#sweep(), SWEEP_MS).unref();
     this.#bySocket.set(socket, connection);

@@ -4,7 +4,7 @@
  */
 import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http';
 import { KeyvalError } from '../../errors.ts';
-import { BodyPieces, brokenOff } from './http-body.ts';
+import { BodyReader, bodyAbortedError } from './http-body.ts';
 import type { HttpConnection } from './http-connections.ts';
 
 /** Bodies up to this size do not count against the memory budget, so large transfers cannot starve small requests. */
@@ -29,7 +29,7 @@ export class HttpExchange {
   #reservedBytes = 0;
   /** True once the exchange can no longer reserve memory, because a later reservation would never be released. */
   #isFinished = false;
-  #bodyReader: BodyPieces | null = null;
+  #bodyReader: BodyReader | null = null;
 
   constructor(connection: HttpConnection, request: IncomingMessage, response: ServerResponse) {
     this.connection = connection;
@@ -93,7 +93,7 @@ export class HttpExchange {
           if (needed > bytesMax) throw tooLarge(bytesMax);
           if (needed > body.length) body = this.#grow(body, Math.min(announced, 4 * needed));
           length += chunk.copy(body, length);
-          connection.moved(chunk.length);
+          connection.onTransferred(chunk.length);
         } catch (error) {
           request.off('data', take).off('end', end);
           body = Buffer.alloc(0);
@@ -101,12 +101,12 @@ export class HttpExchange {
         }
       };
       const end = (): void => {
-        if (connection.phase !== 'body') return reject(brokenOff());
+        if (connection.phase !== 'body') return reject(bodyAbortedError());
         connection.enter('work');
         resolve(body.subarray(0, length));
       };
       request.on('data', take).on('end', end);
-      request.on('error', () => reject(brokenOff()));
+      request.on('error', () => reject(bodyAbortedError()));
     });
   }
 
@@ -114,15 +114,15 @@ export class HttpExchange {
    * Returns a reader that streams the request body in chunks. `length` is the request's Content-Length.
    * @throws KeyvalError KV_ABORTED if the connection has closed.
    */
-  pieces(length: number): BodyPieces {
+  streamBody(length: number): BodyReader {
     this.#startBody();
-    this.#bodyReader = new BodyPieces(this.connection, this.#request, length);
+    this.#bodyReader = new BodyReader(this.connection, this.#request, length);
     return this.#bodyReader;
   }
 
   #startBody(): void {
-    if (this.connection.damage !== null) throw this.connection.damage;
-    if (this.#request.destroyed) throw brokenOff();
+    if (this.connection.parseError !== null) throw this.connection.parseError;
+    if (this.#request.destroyed) throw bodyAbortedError();
     if (this.headers.expect !== undefined && this.#request.httpVersionMinor === 1) this.#response.writeContinue();
     this.connection.enter('body');
   }
@@ -157,7 +157,7 @@ export class HttpExchange {
       for (let left = this.method === 'HEAD' ? 0 : length; left > 0; ) {
         const part = await next();
         for (let at = 0; at < part.length; at += SMALL_BYTES) {
-          if (mayContinue?.() === false) throw brokenOff();
+          if (mayContinue?.() === false) throw bodyAbortedError();
           await this.#write(part.subarray(at, at + SMALL_BYTES));
         }
         left -= part.length;
@@ -173,7 +173,7 @@ export class HttpExchange {
     const { connection, answerHeaders } = this;
     const response = this.#response;
     this.#bodyReader?.discard();
-    if (connection.isOver) {
+    if (connection.isClosed) {
       this.#releaseMemory();
       return false;
     }
@@ -194,10 +194,10 @@ export class HttpExchange {
   /** Writes one chunk of the response body, then yields to the event loop. */
   #write(piece: Uint8Array): Promise<void> {
     return new Promise((resolve, reject) => {
-      if (this.connection.isOver) throw brokenOff();
+      if (this.connection.isClosed) throw bodyAbortedError();
       this.#response.once('close', reject).write(piece, () => {
         this.#response.off('close', reject);
-        this.connection.moved(piece.length);
+        this.connection.onTransferred(piece.length);
         setImmediate(resolve);
       });
     });

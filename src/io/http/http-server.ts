@@ -6,7 +6,7 @@ import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import { setTimeout as delay } from 'node:timers/promises';
 import { KeyvalError } from '../../errors.ts';
-import type { HttpFacts } from '../net/acceptor.ts';
+import type { HttpConnectionInfo } from '../net/acceptor.ts';
 import { upgradingOnlyToWebSocket, type WebSocketOwner, WebSocketUpgrades } from '../net/web-socket/server.ts';
 import { type HttpConnection, HttpConnections, type HttpLimits } from './http-connections.ts';
 import { HttpExchange } from './http-exchange.ts';
@@ -27,7 +27,7 @@ export class HttpServer {
     this.#serve = serve;
   }
 
-  accept(socket: Socket, facts: HttpFacts): void {
+  accept(socket: Socket, facts: HttpConnectionInfo): void {
     if (this.#connections.isClosing || socket.destroyed) return void socket.destroy();
     const connection = this.#connections.add(socket, facts);
     // Node.js calls `destroySoon` after the last response. Replace it with a graceful close.
@@ -78,7 +78,7 @@ export class HttpServer {
   }
 
   #startExchange(connection: HttpConnection, request: IncomingMessage, response: ServerResponse): void {
-    if (connection.isOver) return;
+    if (connection.isClosed) return;
     connection.enter('work');
     response.on('finish', () => {
       connection.requests -= 1;
@@ -96,7 +96,7 @@ export class HttpServer {
     // would mistake it for the response to that request.
     if (connection.phase === 'work' || connection.phase === 'answer') {
       connection.isLast = true;
-      connection.damage = new KeyvalError('KV_BAD_REQUEST', text);
+      connection.parseError = new KeyvalError('KV_BAD_REQUEST', text);
       connection.abort();
     } else if (code === 'HPE_HEADER_OVERFLOW') {
       const limit = `the URL and headers of the request exceed the limit of ${HEAD_BYTES_MAX} bytes`;
@@ -112,7 +112,7 @@ export class HttpServer {
       connection.isLast = true;
       connection.abort();
     }
-    const isBusy = (): boolean => [...connections].some(({ requests, isOver }) => requests > 0 && !isOver);
+    const isBusy = (): boolean => [...connections].some(({ requests, isClosed }) => requests > 0 && !isClosed);
     for (let ms = 0; ms < graceMs && isBusy(); ms += CLOSE_POLL_MS) await delay(CLOSE_POLL_MS);
     for (const { socket } of connections) socket.destroy();
   }

@@ -4,9 +4,9 @@ import { formatAddress } from '../../base/address.ts';
 import type { Address, Channel, ChannelHandler } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { TlsServer } from '../tls/tls-server.ts';
-import { type OnGossip, type OnHttp, sortAccepted } from './first-byte.ts';
+import { dispatchAccepted, type OnGossip, type OnHttp } from './first-byte.ts';
 
-export type { HttpFacts, OnHttp } from './first-byte.ts';
+export type { HttpConnectionInfo, OnHttp } from './first-byte.ts';
 
 const BACKLOG = 1024;
 
@@ -18,14 +18,14 @@ export interface Acceptor {
 }
 
 /** The limit on inbound connections from clients and nodes combined, with callbacks for when it is reached. */
-export interface Crowd {
+export interface ConnectionLimit {
   readonly connectionsMax: number;
-  readonly turnedAway: (from: string) => void;
+  readonly onRejected: (from: string) => void;
   /**
    * Called when the limit is reached. Closes an expendable connection and returns its address, or returns null if there
    * is none. This keeps idle connections from locking everyone out.
    */
-  readonly makeRoom: () => string | null;
+  readonly evictOne: () => string | null;
 }
 
 /**
@@ -38,13 +38,13 @@ export function listen(
   address: Address,
   accept: (channel: Channel) => ChannelHandler,
   onHttp: OnHttp | null = null,
-  crowd: Crowd | null = null,
+  crowd: ConnectionLimit | null = null,
   tls: TlsServer | null = null,
   onGossip: OnGossip | null = null,
 ): Promise<Acceptor> {
   return new Promise((resolve, reject) => {
     const server = createServer({ noDelay: true, allowHalfOpen: true }, (socket) =>
-      sortAccepted(socket, { accept, onHttp, onGossip, tls }),
+      dispatchAccepted(socket, { accept, onHttp, onGossip, tls }),
     );
     // Keep this listener after startup: a failed accept also emits 'error', which must not crash the process.
     server.on('error', (error: NodeJS.ErrnoException) => reject(toListenError(error, address)));
@@ -55,12 +55,12 @@ export function listen(
   });
 }
 
-function bound(server: Server, crowd: Crowd): void {
+function bound(server: Server, crowd: ConnectionLimit): void {
   server.maxConnections = crowd.connectionsMax;
-  server.on('drop', (dropped) => crowd.turnedAway(`${dropped?.remoteAddress ?? '?'}:${dropped?.remotePort ?? 0}`));
+  server.on('drop', (dropped) => crowd.onRejected(`${dropped?.remoteAddress ?? '?'}:${dropped?.remotePort ?? 0}`));
   const counted = (_: unknown, count: number): void => {
-    const from = count >= crowd.connectionsMax ? crowd.makeRoom() : null;
-    if (from !== null) crowd.turnedAway(from);
+    const from = count >= crowd.connectionsMax ? crowd.evictOne() : null;
+    if (from !== null) crowd.onRejected(from);
   };
   server.on('connection', () => server.getConnections(counted));
 }

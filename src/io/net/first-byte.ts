@@ -18,7 +18,7 @@ const TLS_ONLY =
   'this node accepts only TLS connections (--tls require); connect with keyvals:// and --tls-ca (the option tls), or start the connecting node with --tls-cert';
 const NO_TLS = 'the client started a TLS handshake, but this node has no --tls-cert';
 
-export interface HttpFacts {
+export interface HttpConnectionInfo {
   readonly isTls: boolean;
   /** The common name in the client's verified TLS certificate, or null if there is none. */
   readonly certificateName: string | null;
@@ -34,7 +34,7 @@ export interface HttpFacts {
  * Takes ownership of an HTTP socket, including its timeouts. No bytes have been consumed; they are delivered once a
  * `data` listener is attached.
  */
-export type OnHttp = (socket: Socket, facts: HttpFacts) => void;
+export type OnHttp = (socket: Socket, facts: HttpConnectionInfo) => void;
 
 /** Accepts a gossip connection and returns its handler, or returns null to close the connection. */
 export type OnGossip = (channel: Channel) => ChannelHandler | null;
@@ -46,7 +46,7 @@ export interface Protocols {
   readonly tls: TlsServer | null;
 }
 
-export function sortAccepted(socket: Socket, protocols: Protocols): void {
+export function dispatchAccepted(socket: Socket, protocols: Protocols): void {
   dispatchOnFirstByte(socket, new SocketChannel(socket, protocols.accept), protocols);
 }
 

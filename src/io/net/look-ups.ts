@@ -5,7 +5,7 @@
  */
 import { promises as dns, type LookupAddress } from 'node:dns';
 import { formatAddress, parseAddress } from '../../base/address.ts';
-import type { Address, LookUps } from '../../base/ports.ts';
+import type { Address, DnsResolver } from '../../base/ports.ts';
 
 /** The timeout of one DNS query to one server. The resolver increases it with each retry. */
 const TIMEOUT_MS = 1000;
@@ -25,7 +25,7 @@ const errorTexts: Readonly<Record<string, string>> = {
  * Creates the DNS lookup functions. `servers` lists DNS servers as `host:port`; if it is empty, the system
  * configuration is used. `cancel` aborts pending DNS queries.
  */
-export function lookUpsOf(servers: readonly string[]): LookUps & { cancel(): void } {
+export function lookUpsOf(servers: readonly string[]): DnsResolver & { cancel(): void } {
   const resolver = new dns.Resolver({ timeout: TIMEOUT_MS, tries: TRIES });
   if (servers.length > 0)
     resolver.setServers(servers.map((server) => formatAddress(parseAddress(server, DNS_PORT) as Address)));

@@ -2,7 +2,7 @@
 import { connect as connectSocket } from 'node:net';
 import type { Address, Channel, ChannelHandler, TlsSettings, Transport } from '../../base/ports.ts';
 import { systemTimers } from '../process/clock.ts';
-import { connectTls, handshakeError, NoTlsThere } from '../tls/tls-client.ts';
+import { connectTls, handshakeError, PeerHasNoTlsError } from '../tls/tls-client.ts';
 import { readingFor, SocketChannel } from './socket-channel.ts';
 import { upgradeToWebSocket } from './web-socket/client.ts';
 
@@ -44,7 +44,7 @@ export const tcpTransport: Transport = {
 function open(call: DialOptions, tls: TlsSettings | null): Promise<Channel> {
   if (tls?.allowsPlain !== true) return dial(call, tls);
   return dial(call, tls).catch((error) => {
-    if (error instanceof NoTlsThere) return dial(call, null);
+    if (error instanceof PeerHasNoTlsError) return dial(call, null);
     throw error;
   });
 }

@@ -13,10 +13,10 @@ const RETRY_MS = 100;
 const LAST_TRIES = 10;
 
 /** Called once the log buffer has been flushed, with the number of dropped lines and the time of the first drop. */
-export type TellDropped = (lines: number, since: Date) => void;
+export type OnDropped = (lines: number, since: Date) => void;
 
 /** Opens the log destination. Create only one per process, so that partly written lines are never interleaved. */
-export function openLogOutput(onDropped: TellDropped): DestinationStream {
+export function openLogOutput(onDropped: OnDropped): DestinationStream {
   let dropped = 0;
   let since = new Date();
   let timer: NodeJS.Timeout | null = null;

@@ -27,7 +27,7 @@ const legacy: Hierarchy = { mounts: ['sys/fs/cgroup/memory'], limits: ['memory.l
  * The rest is left for memory that the limit does not count: the V8 heap (up to a quarter), connection buffers,
  * fragmentation and other programs.
  */
-export function usualMemoryLimit(machineBytes: number, nodes = 1): number {
+export function defaultMemoryLimit(machineBytes: number, nodes = 1): number {
   const share = machineBytes / nodes;
   return Math.floor(Math.max(LIMIT_BYTES_MIN, Math.min(share / 2, share - OVERHEAD_BYTES)));
 }

@@ -7,7 +7,7 @@
  * handling is therefore opt-in and preserves the application's behaviour: the listener removes itself before other
  * listeners run, and if there are none, it runs the callbacks and raises the signal again.
  */
-import type { ProgramEnd } from '../../base/ports.ts';
+import type { ProcessExit } from '../../base/ports.ts';
 
 const SIGNALS: readonly NodeJS.Signals[] = ['SIGTERM', 'SIGINT', 'SIGHUP'];
 
@@ -17,7 +17,7 @@ const FIRST_PID = 1;
 const listeners: Set<() => void> = new Set();
 const signalListeners: Set<() => void> = new Set();
 
-export const programEnd: ProgramEnd = {
+export const programEnd: ProcessExit = {
   listen(ends, bySignal) {
     if (listeners.size === 0) process.on('exit', onExit);
     listeners.add(ends);

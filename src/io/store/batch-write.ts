@@ -2,7 +2,7 @@
  * Writes the rows and watermarks of one batch to the database. It runs inside a transaction that has already locked the
  * batch's partitions (S1, S3).
  */
-import type { BatchPart, Page, RefusedRow } from '../../durable/store-port.ts';
+import type { BatchPart, Page, RejectedRow } from '../../durable/store-port.ts';
 import { RowReader } from '../../durable/stored-rows.ts';
 import { Comparison } from './comparison.ts';
 import { CopyScan } from './copy-scan.ts';
@@ -25,7 +25,7 @@ export async function deleteRows(database: Database, partition: number): Promise
 }
 
 export class BatchWrite {
-  readonly refused: RefusedRow[] = [];
+  readonly refused: RejectedRow[] = [];
   readonly #database: Database;
   readonly #parts: readonly BatchPart[];
   /** The index in `#parts` of the part whose rows are currently arriving. */
@@ -78,7 +78,7 @@ export class BatchWrite {
   }
 
   async #nextPart(): Promise<void> {
-    for (const key of this.#comparison?.surplus() ?? []) {
+    for (const key of this.#comparison?.staleKeys() ?? []) {
       this.#remove(key);
       if (this.#changes.removals.length >= REMOVALS_MAX) await this.#flush();
     }
@@ -91,7 +91,7 @@ export class BatchWrite {
     await scan.run((rows) => comparison.add(rows));
     // Even the key of a corrupt row cannot be trusted, so all rows of the partition are deleted and rewritten.
     if (scan.damaged > 0) await deleteRows(this.#database, part.partition);
-    else if (scan.sound > 0) this.#comparison = comparison;
+    else if (scan.intact > 0) this.#comparison = comparison;
   }
 
   async #flush(): Promise<void> {

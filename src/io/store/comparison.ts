@@ -39,7 +39,7 @@ export class Comparison {
   }
 
   /** Yields the stored keys that were never passed to `match`, and thus no longer exist in memory. */
-  *surplus(): Generator<Uint8Array> {
+  *staleKeys(): Generator<Uint8Array> {
     for (const index of this.#indexes) {
       for (const [key, at] of index) if (this.#rowInfo[at] !== -1) yield Buffer.from(key, 'latin1');
     }

@@ -5,7 +5,7 @@ import type { Database } from './database.ts';
 import { indexKey, type KeyRow, PIECE_BYTES } from './key-rows.ts';
 
 export class CopyScan {
-  sound = 0;
+  intact = 0;
   damaged = 0;
   readonly #database: Database;
   readonly #page: RowWriter = new RowWriter();
@@ -24,7 +24,7 @@ export class CopyScan {
     try {
       for await (const rows of this.#database.scan(page.partition)) {
         for (const row of rows) {
-          if (this.#add(row, row[7] ?? (await this.#readChunkedValue(row)))) this.sound += 1;
+          if (this.#add(row, row[7] ?? (await this.#readChunkedValue(row)))) this.intact += 1;
           else this.damaged += 1;
           if (page.isFull) await take(page.take());
         }

@@ -2,7 +2,7 @@
  * The database driver interface that `SqlStore` uses. It hides all differences between SQLite and PostgreSQL. A driver
  * runs one transaction at a time.
  */
-import type { Copy, RefusedRow, StoreError, StoreKind } from '../../durable/store-port.ts';
+import type { RejectedRow, StoredCopy, StoreError, StoreKind } from '../../durable/store-port.ts';
 import type { Changes, KeyRow } from './key-rows.ts';
 import type { Dialect, Owner } from './tables.ts';
 
@@ -12,7 +12,7 @@ export type Row = readonly Value[];
 export interface Locked {
   /** The cluster that owns the store, read after the row locks were acquired. Null if the store has no owner. */
   readonly owner: Owner | null;
-  readonly copies: readonly Copy[];
+  readonly copies: readonly StoredCopy[];
 }
 
 export interface Database {
@@ -28,7 +28,7 @@ export interface Database {
   tables(): Promise<string[]>;
   /** Yields all stored rows of a partition, in chunks of at most a few MiB. */
   scan(partition: number): AsyncIterable<readonly KeyRow[]>;
-  apply(changes: Changes): Promise<RefusedRow[]>;
+  apply(changes: Changes): Promise<RejectedRow[]>;
   /**
    * Applies the last changes of a batch, writes the watermark rows (see `markRow`) and commits. Returns false, having
    * done none of this, if the database rejects one of the rows.

@@ -6,7 +6,7 @@ import { type FileHandle, open, readdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path';
 import { RESCUE_SUFFIX, type RescueFolder } from '../../durable/rescue-port.ts';
 import { StoreError } from '../../durable/store-port.ts';
-import { fileTrouble } from '../fs/file-trouble.ts';
+import { describeFileError } from '../fs/file-trouble.ts';
 
 const PRIVATE_FILE = 0o600;
 
@@ -71,5 +71,5 @@ async function withFile<T>(path: string, flags: 'r' | 'w', use: (file: FileHandl
 /** Throws a system error as a `StoreError`, and any other error unchanged. */
 function fail(path: string, cause: unknown): never {
   if ((cause as NodeJS.ErrnoException).syscall === undefined) throw cause;
-  throw new StoreError('passing', fileTrouble(path, cause));
+  throw new StoreError('passing', describeFileError(path, cause));
 }

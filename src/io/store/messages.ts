@@ -3,8 +3,16 @@
  * in both directions, and the receiver acknowledges each page for flow control.
  */
 import type { Revision } from '../../base/revision.ts';
-import type { BatchPart, Claim, Copy, Page, Roster, StoreTrouble, StoreUser } from '../../durable/store-port.ts';
-import type { StorePlace } from '../../durable/store-url.ts';
+import type {
+  BatchPart,
+  Claim,
+  Page,
+  Roster,
+  StoredCopy,
+  StoreErrorKind,
+  StoreIdentity,
+} from '../../durable/store-port.ts';
+import type { StoreLocation } from '../../durable/store-url.ts';
 
 /** The flow-control window. A sender pauses while this many bytes of pages are unacknowledged. */
 export const WINDOW_BYTES: number = 512 * 1024;
@@ -26,7 +34,7 @@ export interface StoreLimits {
   readonly silenceMs: number;
 }
 
-export const usualLimits: StoreLimits = {
+export const defaultLimits: StoreLimits = {
   answerMs: 5000,
   statementMs: 30_000,
   idleMs: 5000,
@@ -35,7 +43,7 @@ export const usualLimits: StoreLimits = {
 };
 
 export interface StoreSettings {
-  readonly place: StorePlace;
+  readonly place: StoreLocation;
   /** The ID of another cluster whose store this node may take over (`--store-adopt`), or null (S9). */
   readonly adopt: string | null;
   /**
@@ -48,22 +56,22 @@ export interface StoreSettings {
   readonly limits: StoreLimits;
 }
 
-export interface StoreWork {
+export interface StoreWorkerData {
   readonly settings: StoreSettings;
   /**
    * The identity with which a previous worker thread opened the store, or null if the store has not been opened yet.
    */
-  readonly user: StoreUser | null;
+  readonly user: StoreIdentity | null;
 }
 
-export interface Contents {
+export interface StoreContents {
   readonly cluster: string;
   readonly partitions: number;
-  readonly copies: readonly Copy[];
+  readonly copies: readonly StoredCopy[];
 }
 
 export type Call =
-  | { readonly kind: 'open'; readonly user: StoreUser }
+  | { readonly kind: 'open'; readonly user: StoreIdentity }
   | { readonly kind: 'claim'; readonly claims: readonly Claim[] }
   | { readonly kind: 'write'; readonly parts: readonly BatchPart[]; readonly page: Page | null }
   | { readonly kind: 'read'; readonly partition: number }
@@ -78,7 +86,7 @@ export type Flow =
 
 export type Outcome =
   | { readonly kind: 'done'; readonly result: unknown }
-  | { readonly kind: 'failed'; readonly trouble: StoreTrouble; readonly message: string };
+  | { readonly kind: 'failed'; readonly trouble: StoreErrorKind; readonly message: string };
 
 /** The log event under which a node reports a warning of its store. */
 export type WarningEvent = 'store is held up' | 'store settings need attention';

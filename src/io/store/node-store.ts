@@ -7,8 +7,8 @@ import type { Log } from '../../base/ports.ts';
 import type { RescueFolder } from '../../durable/rescue-port.ts';
 import type { ProgressFile, Store } from '../../durable/store-port.ts';
 import { DiskRescueFolder } from './disk-rescue-folder.ts';
-import { type StoreSettings, usualLimits, type WarningHandler } from './messages.ts';
-import { checkedPlace } from './place-check.ts';
+import { defaultLimits, type StoreSettings, type WarningHandler } from './messages.ts';
+import { validateLocation } from './place-check.ts';
 import { DiskProgressFile } from './progress-file.ts';
 import { StoreProxy } from './store-proxy.ts';
 
@@ -28,9 +28,9 @@ export function nodeStore(
   log: Log,
 ): NodeStore {
   const warn: WarningHandler = (message, event) => log.write('warn', event, { message });
-  const place = checkedPlace(options.place, 'write', warn);
+  const place = validateLocation(options.place, 'write', warn);
   const rescueFolder = directory ?? (place.kind === 'local' ? dirname(place.path) : resolve());
-  const settings = { ...options, place, rescueFolder, isReadOnly: false, limits: usualLimits };
+  const settings = { ...options, place, rescueFolder, isReadOnly: false, limits: defaultLimits };
   const store = new StoreProxy(settings, warn);
   const progressFile = directory === null ? null : new DiskProgressFile(directory);
   return {

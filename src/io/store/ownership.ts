@@ -2,10 +2,10 @@
  * Creates missing tables, and checks that a store belongs to this cluster or may be adopted by it (S9, S25). All
  * functions expect an open transaction.
  */
-import { StoreError, type StoreUser } from '../../durable/store-port.ts';
-import { areOfOneCluster, recoveriesOf } from '../../protocol/cluster-id.ts';
+import { StoreError, type StoreIdentity } from '../../durable/store-port.ts';
+import { haveSameOrigin, recoveriesOf } from '../../protocol/cluster-id.ts';
 import type { Database } from './database.ts';
-import { creationOf, type Owner, ownerOf, SELECT_OWNER, STORE_FORMAT, TABLES } from './tables.ts';
+import { createTableSql, type Owner, ownerOf, SELECT_OWNER, STORE_FORMAT, TABLES } from './tables.ts';
 
 /**
  * Throws a `StoreError` if the store's format version is not supported. It reads only the `format` column, which exists
@@ -20,7 +20,7 @@ export async function checkFormat(database: Database): Promise<void> {
   );
 }
 
-export function isOwnedBy(owner: Owner | null, { cluster, partitions }: StoreUser): boolean {
+export function isOwnedBy(owner: Owner | null, { cluster, partitions }: StoreIdentity): boolean {
   return owner?.cluster === cluster && owner.partitions === partitions && owner.format === STORE_FORMAT;
 }
 
@@ -28,7 +28,7 @@ export function isOwnedBy(owner: Owner | null, { cluster, partitions }: StoreUse
  * Creates missing tables and records this cluster as the store's owner. It writes nothing if the store is already set
  * up, so that a store on a full disk can still be loaded.
  */
-export async function takeOwnership(database: Database, user: StoreUser, adopt: string | null): Promise<void> {
+export async function takeOwnership(database: Database, user: StoreIdentity, adopt: string | null): Promise<void> {
   await createMissingTables(database);
   if (isOwnedBy(ownerOf((await database.query(SELECT_OWNER))[0]), user)) return;
   const { forUpdate } = database.dialect;
@@ -50,7 +50,7 @@ async function createMissingTables(database: Database): Promise<void> {
   const present = await database.tables();
   if (present.includes('keyval_store')) await checkFormat(database);
   const missing = TABLES.filter((table) => !present.includes(table));
-  for (const table of missing) await database.query(creationOf(table, database.dialect));
+  for (const table of missing) await database.query(createTableSql(table, database.dialect));
   // If a table of rows was dropped, the watermarks must be cleared too. Otherwise a node would write incremental
   // changes on top of missing rows (S8).
   const unmark = 'UPDATE keyval_partitions SET cluster = NULL';
@@ -59,7 +59,7 @@ async function createMissingTables(database: Database): Promise<void> {
     await database.query(`${unmark} WHERE partition IN (SELECT partition FROM keyval_keys WHERE value IS NULL)`);
 }
 
-function checkOwner({ cluster, partitions }: Owner, user: StoreUser, adopt: string | null): void {
+function checkOwner({ cluster, partitions }: Owner, user: StoreIdentity, adopt: string | null): void {
   checkCluster(cluster, user.cluster, adopt);
   if (partitions === user.partitions) return;
   throw new StoreError(
@@ -73,12 +73,12 @@ function checkCluster(owner: string, own: string, adopt: string | null): void {
   // A forced recovery changes the cluster ID, so the file of a member that was offline may still carry an earlier ID of
   // this cluster or of the adopted one.
   if (isRecoveryOf(owner, own) || (adopt !== null && isRecoveryOf(owner, adopt))) return;
-  const advice = areOfOneCluster(owner, own)
+  const advice = haveSameOrigin(owner, own)
     ? 'that cluster was recovered by force without this node; to join it, restart this node with an empty state directory'
     : `use a different store or, if that cluster no longer exists, take over its keys with --store-adopt ${owner}`;
   throw new StoreError('unfit', `the store belongs to cluster ${owner}, but this is cluster ${own}; ${advice}`);
 }
 
 function isRecoveryOf(earlier: string, later: string): boolean {
-  return areOfOneCluster(earlier, later) && recoveriesOf(later) > recoveriesOf(earlier);
+  return haveSameOrigin(earlier, later) && recoveriesOf(later) > recoveriesOf(earlier);
 }

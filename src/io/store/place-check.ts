@@ -4,10 +4,10 @@
  */
 import { accessSync, constants, statSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
-import { type StorePlace, storeName } from '../../durable/store-url.ts';
+import { type StoreLocation, storeName } from '../../durable/store-url.ts';
 import { KeyvalError } from '../../errors.ts';
-import { fileTrouble } from '../fs/file-trouble.ts';
-import { programOf } from '../threads/threads.ts';
+import { describeFileError } from '../fs/file-trouble.ts';
+import { workerFileUrl } from '../threads/threads.ts';
 import { resolveSettings } from './libpq/settings.ts';
 import type { WarningHandler } from './messages.ts';
 
@@ -15,7 +15,11 @@ import type { WarningHandler } from './messages.ts';
  * Validates a store location and returns it, with a SQLite path made absolute. Reports questionable settings to `warn`.
  * @throws KeyvalError KV_USAGE if the location cannot be used.
  */
-export function checkedPlace(requested: StorePlace, access: 'read' | 'write', warn: WarningHandler): StorePlace {
+export function validateLocation(
+  requested: StoreLocation,
+  access: 'read' | 'write',
+  warn: WarningHandler,
+): StoreLocation {
   const place = requested.kind === 'local' ? { ...requested, path: resolve(requested.path) } : requested;
   const problem =
     place.kind === 'local'
@@ -37,7 +41,7 @@ function findFileProblem(path: string, access: 'read' | 'write'): string | null 
     else for (const one of found ? [folder, path] : [folder]) accessSync(one, constants.W_OK);
     return null;
   } catch (cause) {
-    return fileTrouble(path, cause);
+    return describeFileError(path, cause);
   }
 }
 
@@ -53,7 +57,7 @@ function findSettingsProblem(url: string, warn: WarningHandler): string | null {
 function findPackageProblem(): string | null {
   try {
     // This indirect form stops bundlers from trying to resolve the optional `pg` package.
-    process.getBuiltinModule('node:module').createRequire(programOf('store/worker')).resolve('pg');
+    process.getBuiltinModule('node:module').createRequire(workerFileUrl('store/worker')).resolve('pg');
     return null;
   } catch {
     return 'a PostgreSQL store requires the pg package; install it next to keyval: npm install pg (add -g if keyval is installed globally)';

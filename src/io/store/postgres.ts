@@ -2,7 +2,7 @@
  * The PostgreSQL driver of the durable store (S13, S23). A small batch takes two round trips: one to lock its
  * partitions, and one to write and commit.
  */
-import type { NodeRow, RefusedRow, StoreError, StoreUser } from '../../durable/store-port.ts';
+import type { HeartbeatRow, RejectedRow, StoreError, StoreIdentity } from '../../durable/store-port.ts';
 import type { Database, Locked, Row, Value } from './database.ts';
 import { type Changes, type KeyRow, PIECE_BYTES, type Put, piecesOf, type RowKey } from './key-rows.ts';
 import { stateOf } from './libpq/failures.ts';
@@ -20,7 +20,7 @@ import {
   ownerOf,
   SELECT_COPIES,
   SELECT_OWNER,
-  upsertOf,
+  upsertSql,
 } from './tables.ts';
 
 const SCAN_ROWS = 4000;
@@ -37,8 +37,8 @@ const ROW_ERROR_STATES = /^(?:22|23|54)/;
 const CONFLICT_STATES = ['23505', '42P07', '42710', '40001', '40P01'];
 
 const unnest = (types: string): string => `SELECT * FROM unnest(${types.replaceAll(/\w+/g, '?::$&[]')})`;
-const PUT = upsertOf('keyval_keys', KEY_COLUMNS, 2, unnest('int8, bytea, bytea, int8, int8, int8, int8, int8, bytea'));
-const MARK = upsertOf(
+const PUT = upsertSql('keyval_keys', KEY_COLUMNS, 2, unnest('int8, bytea, bytea, int8, int8, int8, int8, int8, bytea'));
+const MARK = upsertSql(
   'keyval_partitions',
   MARK_COLUMNS,
   1,
@@ -120,8 +120,8 @@ export class Postgres implements Database {
     }
   }
 
-  async apply({ removals, puts }: Changes): Promise<RefusedRow[]> {
-    const refused: RefusedRow[] = [];
+  async apply({ removals, puts }: Changes): Promise<RejectedRow[]> {
+    const refused: RejectedRow[] = [];
     if (removals.length > 0) await this.#link.send(this.#removeStatements(removals));
     await this.#put(puts, refused);
     return refused;
@@ -131,7 +131,7 @@ export class Postgres implements Database {
    * Writes the rows. If the database rejects some, finds them by bisection, deletes their previous versions and adds
    * them to `refused` (S13).
    */
-  async #put(puts: readonly Put[], refused: RefusedRow[]): Promise<void> {
+  async #put(puts: readonly Put[], refused: RejectedRow[]): Promise<void> {
     const reason = await this.#attempt([...this.#putStatements(puts), ['RELEASE SAVEPOINT attempt']], puts);
     if (reason === null) return;
     if (puts.length > 1) {
@@ -204,14 +204,14 @@ export class Postgres implements Database {
    * Increments this node's heartbeat counter if `serves` is true, and returns the heartbeat rows of all nodes (S9).
    * Each node process adds one row, so it is enough for each to prune old rows once.
    */
-  async beat({ incarnation, address }: StoreUser, serves: boolean): Promise<NodeRow[]> {
+  async beat({ incarnation, address }: StoreIdentity, serves: boolean): Promise<HeartbeatRow[]> {
     const statements: Statement[] = serves ? [[BEAT, incarnation, address]] : [];
     if (serves && !this.#hasPruned) statements.push([PRUNE]);
     statements.push(['SELECT incarnation, address, beats FROM keyval_nodes ORDER BY incarnation'], ['COMMIT']);
     try {
       const rows = (await this.#heartbeatLink.begin('write', statements)).at(-2) as Row[];
       this.#hasPruned ||= serves;
-      return rows.map(([incarnation, address, beats]) => ({ incarnation, address, beats }) as NodeRow);
+      return rows.map(([incarnation, address, beats]) => ({ incarnation, address, beats }) as HeartbeatRow);
     } catch (cause) {
       throw this.#heartbeatLink.failed(cause);
     }

@@ -6,9 +6,9 @@ import { appendFileSync, closeSync, fsyncSync, openSync, renameSync, rmSync } fr
 import { join } from 'node:path';
 import { compareRevisions, type Revision } from '../../base/revision.ts';
 import { BackupWriter } from '../../durable/backup-writer.ts';
-import { type Copy, type Rescue, StoreError } from '../../durable/store-port.ts';
+import { type Rescue, type StoredCopy, StoreError } from '../../durable/store-port.ts';
 import { RowReader } from '../../durable/stored-rows.ts';
-import { fileTrouble } from '../fs/file-trouble.ts';
+import { describeFileError } from '../fs/file-trouble.ts';
 import { CopyScan } from './copy-scan.ts';
 import type { Database } from './database.ts';
 
@@ -25,7 +25,7 @@ export interface RescueSettings {
  */
 export async function rescue(
   database: Database,
-  copy: Copy | undefined,
+  copy: StoredCopy | undefined,
   above: Revision | null,
   { folder, partitions, version }: RescueSettings,
 ): Promise<Rescue[]> {
@@ -59,7 +59,7 @@ export async function rescue(
     if ((cause as NodeJS.ErrnoException).syscall === undefined) throw cause;
     throw new StoreError(
       'passing',
-      `cannot save the newer rows of partition ${partition} to a backup file: ${fileTrouble(folder, cause)}`,
+      `cannot save the newer rows of partition ${partition} to a backup file: ${describeFileError(folder, cause)}`,
     );
   } finally {
     rmSync(part, { force: true });

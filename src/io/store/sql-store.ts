@@ -8,19 +8,19 @@ import {
   type BatchPart,
   type BatchResult,
   type Claim,
-  type Copy,
-  type Mark,
   type Page,
   type ReadResult,
   type Rescue,
   type Roster,
+  type StoredCopy,
   StoreError,
-  type StoreUser,
+  type StoreIdentity,
+  type Watermark,
 } from '../../durable/store-port.ts';
 import { BatchWrite, deleteRows } from './batch-write.ts';
 import { CopyScan } from './copy-scan.ts';
 import type { Database } from './database.ts';
-import type { Contents, StoreSettings } from './messages.ts';
+import type { StoreContents, StoreSettings } from './messages.ts';
 import { checkFormat, isOwnedBy, takeOwnership } from './ownership.ts';
 import { rescue } from './rescue.ts';
 import { readRosters, writeRosters } from './roster-table.ts';
@@ -40,23 +40,23 @@ const CLAIM = `INSERT INTO keyval_partitions (partition, writer_epoch, writer)
 export class SqlStore {
   readonly #database: Database;
   readonly #settings: StoreSettings;
-  #user: StoreUser | null;
+  #user: StoreIdentity | null;
   /** True if the tables and their owner have been verified and no call has failed since. */
   #isChecked = false;
 
   /** @param user The identity with which a previous worker thread opened the store, or null. */
-  constructor(database: Database, settings: StoreSettings, user: StoreUser | null) {
+  constructor(database: Database, settings: StoreSettings, user: StoreIdentity | null) {
     this.#database = database;
     this.#settings = settings;
     this.#user = user;
   }
 
-  get user(): StoreUser {
+  get user(): StoreIdentity {
     if (this.#user === null) throw new StoreError('passing', 'the store is not open yet');
     return this.#user;
   }
 
-  async open(user: StoreUser): Promise<void> {
+  async open(user: StoreIdentity): Promise<void> {
     const database = this.#database;
     this.#isChecked = false;
     for (let races = 0; !this.#isChecked; races += 1) {
@@ -99,11 +99,11 @@ export class SqlStore {
     return ownerOf((await this.#database.query(SELECT_OWNER))[0]);
   }
 
-  async #copies(): Promise<Copy[]> {
+  async #copies(): Promise<StoredCopy[]> {
     return (await this.#database.query(`${SELECT_COPIES} ORDER BY partition`)).map(copyOf);
   }
 
-  contents(): Promise<Contents> {
+  contents(): Promise<StoreContents> {
     return this.#call(async (database) => {
       await database.begin('read');
       const isStore = (await database.tables()).includes('keyval_store');
@@ -120,7 +120,7 @@ export class SqlStore {
    * Claims partitions for this node and returns the metadata of all stored copies. ON CONFLICT locks each row even if
    * the claim changes nothing, so this also waits for an earlier batch whose outcome is unknown (S7).
    */
-  claim(claims: readonly Claim[]): Promise<Copy[]> {
+  claim(claims: readonly Claim[]): Promise<StoredCopy[]> {
     return this.#call(async (database) => {
       const sorted = claims.toSorted((one, other) => one.partition - other.partition);
       const list = (field: keyof Claim): string => `{${sorted.map((claim) => claim[field]).join()}}`;
@@ -156,7 +156,7 @@ export class SqlStore {
     });
   }
 
-  async #lock(partitions: readonly number[]): Promise<Map<number, Copy>> {
+  async #lock(partitions: readonly number[]): Promise<Map<number, StoredCopy>> {
     const { owner, copies } = await this.#database.beginWith(partitions);
     this.#checkOwner(owner);
     return new Map(copies.map((copy) => [copy.partition, copy]));
@@ -166,14 +166,14 @@ export class SqlStore {
    * Returns true if the stored copy is at the revision that the batch expects and, in a shared store, is claimed by
    * this node in the batch's epoch (S6).
    */
-  #accepts({ from, writerEpoch }: BatchPart, copy: Copy | undefined): boolean {
+  #accepts({ from, writerEpoch }: BatchPart, copy: StoredCopy | undefined): boolean {
     if (revisionText(copy?.mark ?? null) !== revisionText(from)) return false;
     return (
       this.#database.kind === 'local' || (copy?.writerEpoch === writerEpoch && copy.writer === this.user.incarnation)
     );
   }
 
-  #rescue(copy: Copy | undefined, above: Revision | null): Promise<Rescue[]> {
+  #rescue(copy: StoredCopy | undefined, above: Revision | null): Promise<Rescue[]> {
     const { rescueFolder: folder, version } = this.#settings;
     return rescue(this.#database, copy, above, { folder, version, partitions: this.user.partitions });
   }
@@ -225,7 +225,7 @@ export class SqlStore {
   }
 }
 
-function damageOf({ sound, damaged }: CopyScan, { keys, refused }: Mark): string | null {
-  if (damaged > 0) return `the checksum is wrong in ${damaged} of ${sound + damaged} rows`;
-  return sound === keys - refused ? null : `expected ${keys - refused} stored rows, found ${sound}`;
+function damageOf({ intact, damaged }: CopyScan, { keys, refused }: Watermark): string | null {
+  if (damaged > 0) return `the checksum is wrong in ${damaged} of ${intact + damaged} rows`;
+  return intact === keys - refused ? null : `expected ${keys - refused} stored rows, found ${intact}`;
 }

@@ -10,7 +10,7 @@ import { takeKernelLock } from '../fs/kernel-lock.ts';
 
 export class SqliteFile {
   /**
-   * The path of the database file. `hold` resolves symbolic links in it, because the lock file and the WAL must be next
+   * The path of the database file. `acquire` resolves symbolic links in it, because the lock file and the WAL must be next
    * to the real file.
    */
   path: string;
@@ -32,7 +32,7 @@ export class SqliteFile {
    * Takes the exclusive lock on the database file, and creates the file if it does not exist.
    * @throws StoreError if the file cannot be locked.
    */
-  hold(): void {
+  acquire(): void {
     if (this.#lock !== null) return;
     // SQLite creates the WAL with the same permissions as the database file.
     if (!existsSync(this.path)) writeFileSync(this.path, '', { flag: 'a', mode: 0o600 });
@@ -56,7 +56,7 @@ export class SqliteFile {
    * Throws if the database file was deleted or replaced since it was locked. SQLite would not notice, and would keep
    * writing to the unlinked file.
    */
-  checkInPlace(): void {
+  checkNotReplaced(): void {
     if (this.#inode === null || statSync(this.path, { throwIfNoEntry: false })?.ino === this.#inode) return;
     throw new StoreError('damaged', 'the file was removed or replaced while the node was running');
   }
@@ -70,7 +70,7 @@ export class SqliteFile {
    * renamed first: if it were left behind without its WAL, it would look like an intact but older database.
    */
   setAside(): string {
-    this.hold();
+    this.acquire();
     const aside = `${this.path}.damaged-${new Date().toISOString().replaceAll(/[-:.]/g, '')}`;
     for (const end of ['', '-wal', '-shm']) if (existsSync(this.path + end)) renameSync(this.path + end, aside + end);
     this.release();

@@ -4,8 +4,8 @@
  */
 import { DatabaseSync, type StatementSync } from 'node:sqlite';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { type RefusedRow, StoreError } from '../../durable/store-port.ts';
-import { fileTrouble } from '../fs/file-trouble.ts';
+import { type RejectedRow, StoreError } from '../../durable/store-port.ts';
+import { describeFileError } from '../fs/file-trouble.ts';
 import type { Database, Locked, Row, Value } from './database.ts';
 import { type Changes, type KeyRow, piecesOf } from './key-rows.ts';
 import type { SqliteFile } from './sqlite-file.ts';
@@ -19,7 +19,7 @@ import {
   ownerOf,
   SELECT_COPIES,
   SELECT_OWNER,
-  upsertOf,
+  upsertSql,
 } from './tables.ts';
 
 /**
@@ -33,8 +33,8 @@ const WAL_WARNING_BYTES = 1024 * 1024 * 1024;
 
 const PRAGMAS = `PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA fullfsync = ON; PRAGMA wal_autocheckpoint = 0;
   PRAGMA journal_size_limit = ${CHECKPOINT_BYTES}; PRAGMA cache_size = -16384; PRAGMA cell_size_check = ON`;
-const PUT = upsertOf('keyval_keys', KEY_COLUMNS, 2, 'VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)');
-const MARK = upsertOf('keyval_partitions', MARK_COLUMNS, 1, 'VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)');
+const PUT = upsertSql('keyval_keys', KEY_COLUMNS, 2, 'VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)');
+const MARK = upsertSql('keyval_partitions', MARK_COLUMNS, 1, 'VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)');
 const SELECT_COPY = `${SELECT_COPIES} WHERE partition = ?`;
 /**
  * Integer columns are read as floats, because `node:sqlite` throws on an integer above 2^53, which a corrupt row may
@@ -84,7 +84,7 @@ export class Sqlite implements Database {
   }
 
   async #connect(): Promise<void> {
-    if (!this.#isReadOnly) this.#file.hold();
+    if (!this.#isReadOnly) this.#file.acquire();
     try {
       await this.#open(this.#file.path);
     } catch (cause) {
@@ -137,7 +137,7 @@ export class Sqlite implements Database {
     const damage = this.#damage;
     this.#damage = null;
     if (damage !== null) throw damage;
-    this.#file.checkInPlace();
+    this.#file.checkNotReplaced();
     if (this.#connection === null) await this.#connect();
     this.#all(access === 'read' ? 'BEGIN' : 'BEGIN IMMEDIATE');
   }
@@ -169,7 +169,7 @@ export class Sqlite implements Database {
     yield rows;
   }
 
-  async apply({ removals, puts }: Changes): Promise<RefusedRow[]> {
+  async apply({ removals, puts }: Changes): Promise<RejectedRow[]> {
     const removePieces = this.#prepared('DELETE FROM keyval_pieces WHERE partition = ? AND key = ?');
     const remove = this.#prepared('DELETE FROM keyval_keys WHERE partition = ? AND key = ?');
     const put = this.#prepared(PUT);
@@ -195,7 +195,7 @@ export class Sqlite implements Database {
    * Checkpoints the WAL if it has outgrown its limit. The worker calls this between batches, after it has replied. The
    * next batch then restarts the WAL and truncates it to the limit.
    */
-  tidy(): void {
+  checkpointIfNeeded(): void {
     try {
       const bytes = this.#file.walBytes;
       if (bytes <= CHECKPOINT_BYTES || this.#connection?.isTransaction !== false) return;
@@ -227,7 +227,7 @@ export class Sqlite implements Database {
     if (cause instanceof StoreError) return cause;
     const { errcode, code, message } = cause as NodeJS.ErrnoException & { errcode?: number };
     if (code === 'ERR_OUT_OF_RANGE') return new StoreError('damaged', `the file is damaged: ${message}`);
-    if (errcode === undefined) return new StoreError('passing', fileTrouble(this.#file.path, cause));
+    if (errcode === undefined) return new StoreError('passing', describeFileError(this.#file.path, cause));
     if (OUT_OF_SPACE_CODES.includes(errcode))
       return new StoreError('passing', `the file cannot be written (${message}); free some space on its disk`);
     if (CORRUPTION_CODES.includes(errcode & 0xff))

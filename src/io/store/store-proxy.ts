@@ -6,18 +6,18 @@ import type {
   Batch,
   BatchResult,
   Claim,
-  Copy,
-  NodeRow,
+  HeartbeatRow,
   Page,
   ReadResult,
   Rescue,
   Roster,
+  StoredCopy,
+  StoreIdentity,
   StoreKind,
   StorePort,
-  StoreUser,
 } from '../../durable/store-port.ts';
 import { storeName } from '../../durable/store-url.ts';
-import { type Contents, type StoreSettings, type WarningHandler, WINDOW_BYTES } from './messages.ts';
+import { type StoreContents, type StoreSettings, type WarningHandler, WINDOW_BYTES } from './messages.ts';
 import { StoreThread } from './store-thread.ts';
 
 /**
@@ -39,16 +39,16 @@ export class StoreProxy implements StorePort {
     this.#thread = new StoreThread({ settings, user: null }, warn);
   }
 
-  async open(user: StoreUser): Promise<void> {
+  async open(user: StoreIdentity): Promise<void> {
     await this.#thread.call({ kind: 'open', user });
     this.#thread.work = { ...this.#thread.work, user };
   }
 
-  contents(): Promise<Contents> {
+  contents(): Promise<StoreContents> {
     return this.#thread.call({ kind: 'contents' });
   }
 
-  claim(claims: readonly Claim[]): Promise<readonly Copy[]> {
+  claim(claims: readonly Claim[]): Promise<readonly StoredCopy[]> {
     return this.#thread.call({ kind: 'claim', claims });
   }
 
@@ -93,7 +93,7 @@ export class StoreProxy implements StorePort {
     return this.#thread.call({ kind: 'setAside' });
   }
 
-  beat(serves: boolean): Promise<readonly NodeRow[]> {
+  beat(serves: boolean): Promise<readonly HeartbeatRow[]> {
     return this.#thread.call({ kind: 'beat', serves });
   }
 

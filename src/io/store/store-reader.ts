@@ -3,13 +3,13 @@
  * use, because the reader takes no lock and changes no table.
  */
 import type { StorePort } from '../../durable/store-port.ts';
-import { parseStoreUrl, STORE_MISTAKE } from '../../durable/store-url.ts';
+import { INVALID_STORE_URL_TEXT, parseStoreUrl } from '../../durable/store-url.ts';
 import { KeyvalError } from '../../errors.ts';
-import { type Contents, usualLimits } from './messages.ts';
-import { checkedPlace } from './place-check.ts';
+import { defaultLimits, type StoreContents } from './messages.ts';
+import { validateLocation } from './place-check.ts';
 import { StoreProxy } from './store-proxy.ts';
 
-export interface StoreReader extends Contents {
+export interface StoreReader extends StoreContents {
   /**
    * Reads the stored rows of one partition. Rejects with a `StoreError`, or with the error that the `take` callback
    * threw.
@@ -30,9 +30,9 @@ const IDLE_MS = 600_000;
  */
 export async function openStoreReader(url: string, warn: (message: string) => void = () => {}): Promise<StoreReader> {
   const requested = parseStoreUrl(url);
-  if (requested === null) throw new KeyvalError('KV_USAGE', `--store${STORE_MISTAKE}`);
-  const place = checkedPlace(requested, 'read', warn);
-  const limits = { ...usualLimits, idleMs: IDLE_MS };
+  if (requested === null) throw new KeyvalError('KV_USAGE', `--store${INVALID_STORE_URL_TEXT}`);
+  const place = validateLocation(requested, 'read', warn);
+  const limits = { ...defaultLimits, idleMs: IDLE_MS };
   const store = new StoreProxy({ place, limits, isReadOnly: true, adopt: null, rescueFolder: '', version: '' }, warn);
   try {
     return {

@@ -4,13 +4,13 @@
  */
 import { Worker } from 'node:worker_threads';
 import { StoreError } from '../../durable/store-port.ts';
-import { ownStart, programOf } from '../threads/threads.ts';
+import { isolatedWorkerOptions, workerFileUrl } from '../threads/threads.ts';
 import {
   ALIVE_MS,
   type Call,
   type Flow,
   type FromThread,
-  type StoreWork,
+  type StoreWorkerData,
   type ToThread,
   transferOf,
   type WarningHandler,
@@ -26,7 +26,7 @@ interface Pending {
 
 export class StoreThread {
   /** The `workerData` for the next worker thread that is started. */
-  work: StoreWork;
+  work: StoreWorkerData;
   readonly #warn: WarningHandler;
   readonly #pending: Map<number, Pending> = new Map();
   #worker: Worker | null = null;
@@ -40,7 +40,7 @@ export class StoreThread {
   #ended: Promise<unknown> = Promise.resolve();
   #closing: Promise<void> | null = null;
 
-  constructor(work: StoreWork, warn: WarningHandler) {
+  constructor(work: StoreWorkerData, warn: WarningHandler) {
     this.work = work;
     this.#warn = warn;
   }
@@ -129,12 +129,12 @@ export class StoreThread {
   }
 }
 
-function spawn(workerData: StoreWork): Worker {
+function spawn(workerData: StoreWorkerData): Worker {
   // Suppress Node.js warnings, such as that `node:sqlite` is experimental or `pg` deprecations. An operator cannot act
   // on them.
-  const options = { name: 'keyval store', ...ownStart(), execArgv: ['--no-warnings'], workerData };
+  const options = { name: 'keyval store', ...isolatedWorkerOptions(), execArgv: ['--no-warnings'], workerData };
   try {
-    return new Worker(new URL(programOf('../store/worker')), options);
+    return new Worker(new URL(workerFileUrl('../store/worker')), options);
   } catch (cause) {
     throw new StoreError('passing', `cannot start the store's worker thread: ${(cause as Error).message}`);
   }

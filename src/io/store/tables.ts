@@ -2,7 +2,7 @@
  * Defines the SQL tables of a durable store (docs/reference/store-format.md), and converts their owner and watermark
  * rows to and from objects.
  */
-import type { Copy, Mark } from '../../durable/store-port.ts';
+import type { StoredCopy, Watermark } from '../../durable/store-port.ts';
 
 export const STORE_FORMAT = 1;
 export const TABLES = ['keyval_store', 'keyval_partitions', 'keyval_keys', 'keyval_pieces', 'keyval_nodes'] as const;
@@ -17,7 +17,7 @@ export interface Dialect {
   readonly forUpdate: string;
 }
 
-export function creationOf(table: (typeof TABLES)[number], dialect: Dialect): string {
+export function createTableSql(table: (typeof TABLES)[number], dialect: Dialect): string {
   const numbers = (...names: string[]): string => names.map((name) => `${name} ${dialect.number} NOT NULL`).join(', ');
   const { number, bytes, tableOptions, keysOptions } = dialect;
   const columns = {
@@ -58,14 +58,14 @@ export const MARK_COLUMNS: readonly string[] = ['partition', 'cluster', ...MARK_
 export const SELECT_COPIES: string = `SELECT writer_epoch, writer, ${MARK_COLUMNS.join(', ')} FROM keyval_partitions`;
 
 /** Converts a partition's watermark to a table row, in the order of `MARK_COLUMNS`. */
-export function markRow(partition: number, mark: Mark): (string | number)[] {
+export function markRow(partition: number, mark: Watermark): (string | number)[] {
   const { cluster, epoch, operation, position, logMs, unixMs, keys, refused } = mark;
   return [partition, cluster, epoch, operation, position, Math.floor(logMs), Math.floor(unixMs), keys, refused];
 }
 
 type CopyRow = [number, string, number, string | null, number, number, number, number, number, number, number];
 
-export function copyOf(row: readonly unknown[]): Copy {
+export function copyOf(row: readonly unknown[]): StoredCopy {
   const [writerEpoch, writer, partition, cluster, epoch, operation, position, logMs, unixMs, keys, refused] =
     row as CopyRow;
   const mark = cluster === null ? null : { cluster, epoch, operation, position, logMs, unixMs, keys, refused };
@@ -89,7 +89,7 @@ export const INSERT_PIECE = 'INSERT INTO keyval_pieces (partition, key, piece, b
  * Returns a SQL statement that upserts the rows of `source` into `table`. The first `keyColumns` columns form the
  * conflict key.
  */
-export function upsertOf(table: string, columns: readonly string[], keyColumns: number, source: string): string {
+export function upsertSql(table: string, columns: readonly string[], keyColumns: number, source: string): string {
   const updates = columns.slice(keyColumns).map((name) => `${name} = excluded.${name}`);
   return `INSERT INTO ${table} (${columns.join(', ')}) ${source}
     ON CONFLICT (${columns.slice(0, keyColumns).join(', ')}) DO UPDATE SET ${updates.join(', ')}`;

@@ -9,7 +9,7 @@ import {
   type Call,
   type Flow,
   type FromThread,
-  type StoreWork,
+  type StoreWorkerData,
   type ToThread,
   transferOf,
   WINDOW_BYTES,
@@ -20,7 +20,7 @@ import type { Sqlite } from './sqlite.ts';
 import { SqliteFile } from './sqlite-file.ts';
 
 const port = parentPort as MessagePort;
-const { settings, user } = workerData as StoreWork;
+const { settings, user } = workerData as StoreWorkerData;
 
 function post(message: FromThread): void {
   port.postMessage(message, transferOf(message));
@@ -37,7 +37,7 @@ class PageChannel {
     this.#id = id;
   }
 
-  hear(flow: Flow): void {
+  onFlow(flow: Flow): void {
     if (flow.kind === 'page') this.#arrived.push(flow.page);
     else this.#bytesInFlight -= flow.bytes;
     this.#wake?.();
@@ -90,7 +90,7 @@ function perform(call: Call, pages: PageChannel): unknown {
     case 'claim':
       return store.claim(call.claims);
     case 'write':
-      pages.hear({ kind: 'page', page: call.page });
+      pages.onFlow({ kind: 'page', page: call.page });
       return store.write(call.parts, () => pages.next());
     case 'read':
       return store.read(call.partition, (rows) => pages.send(rows));
@@ -118,7 +118,7 @@ async function handleCall(id: number, call: Call): Promise<void> {
   calls.set(id, pages);
   try {
     post({ id, kind: 'done', result: await perform(call, pages) });
-    if (database.kind === 'local' && (call.kind === 'write' || call.kind === 'drop')) database.tidy();
+    if (database.kind === 'local' && (call.kind === 'write' || call.kind === 'drop')) database.checkpointIfNeeded();
   } catch (error) {
     if (!(error instanceof StoreError)) throw error;
     post({ id, kind: 'failed', trouble: error.trouble, message: error.message });
@@ -127,7 +127,7 @@ async function handleCall(id: number, call: Call): Promise<void> {
 }
 
 port.on('message', (message: ToThread) => {
-  if (message.kind === 'page' || message.kind === 'taken') calls.get(message.id)?.hear(message);
+  if (message.kind === 'page' || message.kind === 'taken') calls.get(message.id)?.onFlow(message);
   else void handleCall(message.id, message);
 });
 setInterval(() => calls.size > 0 && post({ kind: 'alive' }), ALIVE_MS);

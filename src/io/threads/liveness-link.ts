@@ -47,7 +47,7 @@ export class LivenessLink {
   }
 
   /** Reconnects if the connection is down, and enforces the login timeout. Call this periodically. */
-  keep(nowMs: number): void {
+  maintain(nowMs: number): void {
     if (this.#login !== null) return this.#login.check(nowMs - this.#dialledMs);
     if (this.#address === null || this.#isDialling || nowMs - this.#dialledMs < DIAL_AGAIN_MS) return;
     this.#dialledMs = nowMs;
@@ -77,8 +77,8 @@ export class LivenessLink {
     return login;
   }
 
-  tell(stall: Stall): void {
-    this.#login?.tell(stall);
+  sendStall(stall: Stall): void {
+    this.#login?.sendStall(stall);
   }
 
   close(): void {
@@ -127,7 +127,7 @@ class Login implements ChannelHandler {
     if (!this.#isLoggedIn && ageMs > LOGIN_TIMEOUT_MS) this.#channel.destroy();
   }
 
-  tell(stall: Stall): void {
+  sendStall(stall: Stall): void {
     if (this.#isLoggedIn && this.#queue.queuedBytes < UNSENT_BYTES_MAX) writeStall(this.#queue.frames, stall);
   }
 

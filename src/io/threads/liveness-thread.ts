@@ -8,7 +8,7 @@ import { Worker } from 'node:worker_threads';
 import type { TlsSettings } from '../../base/ports.ts';
 import type { HelloFields } from '../../protocol/login.ts';
 import type { LivenessPeers, LivenessWork } from './liveness-worker.ts';
-import { ownStart, programOf } from './threads.ts';
+import { isolatedWorkerOptions, workerFileUrl } from './threads.ts';
 
 export interface LivenessOptions {
   /** The host address that the node listens on. */
@@ -47,7 +47,7 @@ export class LivenessThread {
   }
 
   #start(): Worker {
-    const { host, secret, tls = null, filename = programOf('liveness-worker') } = this.#options;
+    const { host, secret, tls = null, filename = workerFileUrl('liveness-worker') } = this.#options;
     // Copy the secret: passing a typed array view to a worker would clone its entire underlying buffer.
     const work: LivenessWork = {
       rounds: this.#rounds,
@@ -58,7 +58,7 @@ export class LivenessThread {
     // `filename` is a complete URL. With `import.meta.url` as its base, webpack would try to bundle every file of this folder.
     const worker = new Worker(new URL(filename), {
       name: 'keyval liveness',
-      ...ownStart(),
+      ...isolatedWorkerOptions(),
       workerData: work,
       resourceLimits: { maxOldGenerationSizeMb: HEAP_MEBIBYTES_MAX },
     });

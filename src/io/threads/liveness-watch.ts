@@ -4,17 +4,17 @@
  */
 
 /** The interval between checks of the main thread's progress counter. */
-export const LOOK_MS = 50;
+export const CHECK_MS = 50;
 /**
  * The main thread counts as stalled after this long without progress. It normally increments its counter every 100 ms.
  */
 export const STALLED_AFTER_MS = 250;
 /** The interval at which an ongoing stall is reported to peers. */
-export const TELL_MS = 100;
+export const REPORT_MS = 100;
 /**
  * A longer gap between two checks means that the liveness thread itself was paused, probably with the whole process.
  */
-const OWN_PAUSE_MS: number = 3 * LOOK_MS;
+const OWN_PAUSE_MS: number = 3 * CHECK_MS;
 
 export class LivenessWatch {
   #rounds: number;
@@ -31,7 +31,7 @@ export class LivenessWatch {
   /**
    * Checks the main thread's counter. Returns the stall duration in milliseconds if a report is due now, otherwise 0.
    */
-  look(nowMs: number, rounds: number): number {
+  check(nowMs: number, rounds: number): number {
     const hasPaused = nowMs - this.#checkedMs > OWN_PAUSE_MS;
     this.#checkedMs = nowMs;
     if (rounds !== this.#rounds) {
@@ -41,7 +41,7 @@ export class LivenessWatch {
     }
     const stalledMs = nowMs - this.#progressMs;
     // After the whole process resumes from a pause, threads wake in any order, so wait one more check before reporting.
-    if (hasPaused || stalledMs <= STALLED_AFTER_MS || nowMs - this.#sentMs < TELL_MS - LOOK_MS / 2) return 0;
+    if (hasPaused || stalledMs <= STALLED_AFTER_MS || nowMs - this.#sentMs < REPORT_MS - CHECK_MS / 2) return 0;
     this.#sentMs = nowMs;
     return stalledMs;
   }

@@ -11,7 +11,7 @@ import type { HelloFields } from '../../protocol/login.ts';
 import { tcpTransportOf } from '../net/tcp-transport.ts';
 import { systemTimers } from '../process/clock.ts';
 import { LivenessLink, type LivenessLinkHost } from './liveness-link.ts';
-import { LivenessWatch, LOOK_MS } from './liveness-watch.ts';
+import { CHECK_MS, LivenessWatch } from './liveness-watch.ts';
 
 /** The `workerData` of the liveness thread. */
 export interface LivenessWork {
@@ -54,14 +54,14 @@ function updatePeers({ addresses, hello }: LivenessPeers): void {
 
 function checkMainThread(watch: LivenessWatch): void {
   const nowMs = performance.now();
-  const stalledMs = watch.look(nowMs, Atomics.load(rounds, 0));
-  for (const link of links.values()) link.keep(nowMs);
+  const stalledMs = watch.check(nowMs, Atomics.load(rounds, 0));
+  for (const link of links.values()) link.maintain(nowMs);
   const peer = self?.peer ?? null;
   if (stalledMs === 0 || peer === null) return;
   const { incarnation, nodeId } = peer;
-  for (const link of links.values()) link.tell({ incarnation, nodeId, stalledMs });
+  for (const link of links.values()) link.sendStall({ incarnation, nodeId, stalledMs });
 }
 
 const watch = new LivenessWatch(performance.now(), Atomics.load(rounds, 0));
 parentPort?.on('message', updatePeers);
-setInterval(checkMainThread, LOOK_MS, watch);
+setInterval(checkMainThread, CHECK_MS, watch);

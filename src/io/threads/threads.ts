@@ -4,13 +4,13 @@
  * Returns the URL of a worker's entry file, with the same extension as this file (.ts in the sources, .js in the
  * build). This is a function because `import.meta.url` is undefined in a CommonJS bundle.
  */
-export function programOf(name: string): string {
+export function workerFileUrl(name: string): string {
   return new URL(`${name}.${import.meta.url.endsWith('.ts') ? 'ts' : 'js'}`, import.meta.url).href;
 }
 
 /**
  * Returns worker options that keep a thread from inheriting the parent's Node.js flags, such as preloads or `--eval`.
  */
-export function ownStart(): { readonly execArgv: string[]; readonly env: NodeJS.ProcessEnv } {
+export function isolatedWorkerOptions(): { readonly execArgv: string[]; readonly env: NodeJS.ProcessEnv } {
   return { execArgv: [], env: { ...process.env, NODE_OPTIONS: '' } };
 }

@@ -10,7 +10,7 @@ import type { WorkerPool } from '../../bulk/worker-pool.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { WorkerFacts } from '../../protocol/node-facts.ts';
 import { Durations } from '../process/durations.ts';
-import { ownStart, programOf } from './threads.ts';
+import { isolatedWorkerOptions, workerFileUrl } from './threads.ts';
 import type { WorkerAnswer, WorkerJob } from './worker.ts';
 
 export interface WorkerPoolOptions {
@@ -60,7 +60,7 @@ export class ThreadPool implements WorkerPool {
     this.#options = options;
   }
 
-  takes(kind: TaskKind, bytes: number): boolean {
+  shouldOffload(kind: TaskKind, bytes: number): boolean {
     return this.#options.threadsMax > 0 && bytes >= WORKER_BYTES_MIN[kind];
   }
 
@@ -70,7 +70,7 @@ export class ThreadPool implements WorkerPool {
 
   run<K extends TaskKind>(kind: K, input: Uint8Array<ArrayBuffer>): Promise<TaskOutputs[K]> {
     return new Promise((resolve, reject) => {
-      if (!this.takes(kind, input.length)) {
+      if (!this.shouldOffload(kind, input.length)) {
         this.countInline();
         return resolve(runTask(kind, input));
       }
@@ -129,12 +129,12 @@ export class ThreadPool implements WorkerPool {
   async #start(): Promise<Piscina> {
     const { Piscina } = await import('piscina');
     const threads = new Piscina({
-      filename: this.#options.filename ?? programOf('worker'),
+      filename: this.#options.filename ?? workerFileUrl('worker'),
       minThreads: 0,
       maxThreads: this.#options.threadsMax,
       idleTimeout: IDLE_MS,
       recordTiming: false,
-      ...ownStart(),
+      ...isolatedWorkerOptions(),
       resourceLimits: { maxOldGenerationSizeMb: HEAP_MEBIBYTES_MAX },
     });
     // This fires if a thread dies without a task, such as during startup. Pending tasks would otherwise wait forever.

@@ -14,7 +14,7 @@ import {
 } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { KeyvalError } from '../../errors.ts';
-import { fileTrouble } from '../fs/file-trouble.ts';
+import { describeFileError } from '../fs/file-trouble.ts';
 import { type CertificateRequest, createCertificate, type Issuer } from './x509.ts';
 
 export const AUTHORITY_DAYS = 3650;
@@ -97,7 +97,7 @@ export class CertificateAuthority implements Issued {
       replace(join(work, 'cert'), issued.cert);
       return issued;
     } catch (error) {
-      throw error instanceof KeyvalError ? error : usage(fileTrouble(this.#folder, error));
+      throw error instanceof KeyvalError ? error : usage(describeFileError(this.#folder, error));
     } finally {
       if (work !== null) rmSync(work, { recursive: true, force: true });
     }

@@ -13,7 +13,7 @@ import { verifyChain } from './verify-chain.ts';
 const SERVER_AUTH = '1.3.6.1.5.5.7.3.1';
 
 /** The node settings that certificate validation needs: the node's own address and its configured peers. */
-export interface Place {
+export interface NodeAddresses {
   readonly address: string;
   readonly members: readonly string[];
   readonly joins?: readonly unknown[];
@@ -42,7 +42,7 @@ export function namedFilesOf({ cert, key, ca }: NodeTlsFiles): NamedFile[] {
   return all.flatMap(([option, path]) => (path === undefined ? [] : { option, path }));
 }
 
-function hasNoPeers({ members, joins = [] }: Place): boolean {
+function hasNoPeers({ members, joins = [] }: NodeAddresses): boolean {
   return members.length <= 1 && joins.length === 0;
 }
 
@@ -54,7 +54,7 @@ function hasNoPeers({ members, joins = [] }: Place): boolean {
 export async function nodeCertificate(
   files: NodeTlsFiles,
   [cert = '', key, ca]: readonly string[],
-  place: Place,
+  place: NodeAddresses,
 ): Promise<NodeCertificate> {
   const names = { cert: `--tls-cert ${files.cert}`, key: `--tls-key ${files.key}`, ca: `--tls-ca ${files.ca}` };
   const texts = { cert, key, ca };

@@ -8,10 +8,10 @@ import { readNamedFile, WatchedFiles } from '../fs/watched-file.ts';
 import { tcpTransportOf } from '../net/tcp-transport.ts';
 import {
   checkRenewal,
+  type NodeAddresses,
   type NodeCertificate,
   namedFilesOf,
   nodeCertificate,
-  type Place,
   validityTimes,
 } from './node-certificate.ts';
 import { TlsServer } from './tls-server.ts';
@@ -35,12 +35,18 @@ export class NodeTls {
    * Reads and validates the TLS files, and starts watching them for changes.
    * @throws KeyvalError KV_USAGE if the files cannot be used.
    */
-  static async open(files: NodeTlsFiles, place: Place, log: Log): Promise<NodeTls> {
+  static async open(files: NodeTlsFiles, place: NodeAddresses, log: Log): Promise<NodeTls> {
     const texts = namedFilesOf(files).map(readNamedFile);
     return new NodeTls(files, place, log, texts, await nodeCertificate(files, texts, place));
   }
 
-  private constructor(files: NodeTlsFiles, place: Place, log: Log, firstTexts: string[], first: NodeCertificate) {
+  private constructor(
+    files: NodeTlsFiles,
+    place: NodeAddresses,
+    log: Log,
+    firstTexts: string[],
+    first: NodeCertificate,
+  ) {
     this.#files = files;
     this.#log = log;
     this.#watched = new WatchedFiles({

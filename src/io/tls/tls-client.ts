@@ -16,7 +16,7 @@ const parts = ['ca', 'cert', 'key'] as const;
 const contexts: WeakMap<TlsSettings, SecureContext> = new WeakMap();
 
 /** The error for a peer that replied to the TLS handshake with something other than TLS. */
-export class NoTlsThere extends KeyvalError {}
+export class PeerHasNoTlsError extends KeyvalError {}
 
 class HostMismatchError extends Error {}
 
@@ -82,9 +82,13 @@ export function handshakeError(cause: NodeJS.ErrnoException, socket: Socket): Er
   if (!code.startsWith('ERR_SSL_') && code !== 'EPROTO') return cause;
   const reason = reasonOf(cause);
   if (/wrong version number|packet length too long/.test(reason)) {
-    return new NoTlsThere('KV_TLS', 'the node does not have TLS enabled; start it with --tls-cert and --tls-key', {
-      cause,
-    });
+    return new PeerHasNoTlsError(
+      'KV_TLS',
+      'the node does not have TLS enabled; start it with --tls-cert and --tls-key',
+      {
+        cause,
+      },
+    );
   }
   return new KeyvalError('KV_TLS', `the TLS handshake failed: ${reason}`, { cause });
 }

@@ -10,7 +10,7 @@ import { certificateFault, contextOptions, reasonOf } from './tls-context.ts';
  * The maximum number of concurrent TLS handshakes, each of which holds OpenSSL buffers. At the limit, the oldest
  * handshake is aborted, so that stalled clients cannot lock others out.
  */
-export const UNDER_WAY_MAX = 512;
+export const HANDSHAKES_MAX = 512;
 
 interface Handshake {
   readonly channel: SocketChannel;
@@ -95,7 +95,7 @@ export class TlsServer {
   #start(socket: Socket): void {
     this.#inProgress.add(socket.once('close', () => this.#inProgress.delete(socket)));
     const [oldest] = this.#inProgress;
-    if (this.#inProgress.size > UNDER_WAY_MAX) oldest?.destroy();
+    if (this.#inProgress.size > HANDSHAKES_MAX) oldest?.destroy();
     this.#server.emit('connection', socket);
   }
 

@@ -4,7 +4,7 @@
  */
 import { hexOf } from '../../base/bytes.ts';
 import type { Clock, Crypto } from '../../base/ports.ts';
-import { bareSecret } from '../../base/secret.ts';
+import { normalizeSecret } from '../../base/secret.ts';
 import { finish, StepCounter, type Steps } from '../../base/steps.ts';
 import { KeyvalError } from '../../errors.ts';
 import { NO_PROOF, OWNER_BYTES } from '../../protocol/hello-codec.ts';
@@ -76,9 +76,9 @@ export class Access {
     { acceptSecret, sessionKey }: RotationSettings = {},
   ) {
     this.isOpen = secret === null;
-    this.#secret = bareSecret(secret ?? NO_PROOF);
-    this.#acceptSecret = acceptSecret === undefined ? null : bareSecret(acceptSecret);
-    this.#sessionKey = sessionKey === undefined ? this.#secret : bareSecret(sessionKey);
+    this.#secret = normalizeSecret(secret ?? NO_PROOF);
+    this.#acceptSecret = acceptSecret === undefined ? null : normalizeSecret(acceptSecret);
+    this.#sessionKey = sessionKey === undefined ? this.#secret : normalizeSecret(sessionKey);
     this.#crypto = crypto;
     this.#guesses = new Guesses(clock);
   }
@@ -196,7 +196,7 @@ export class Access {
 
   #bySecret(secret: string, from: string): User {
     const refund = this.#guesses.charge(sourceOf(from), SUPERUSER.name);
-    const given = this.#digest('secret', bareSecret(utf8.encode(secret)));
+    const given = this.#digest('secret', normalizeSecret(utf8.encode(secret)));
     const matches = (known: Uint8Array | null): boolean =>
       known !== null && this.#crypto.equal(given, this.#digest('secret', known));
     if (!matches(this.#secret)) {

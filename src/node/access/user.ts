@@ -1,6 +1,6 @@
 /** An authenticated user and its rights by key prefix. Anything not granted is denied, and no right implies another. */
 import { finish, StepCounter } from '../../base/steps.ts';
-import { shown } from '../../protocol/deadlock-cycle.ts';
+import { toDisplayText } from '../../protocol/deadlock-cycle.ts';
 import { type Grants, Permissions, type Right } from './permissions.ts';
 
 export { type Grants, RIGHTS, type Right } from './permissions.ts';
@@ -48,6 +48,7 @@ export class User {
 
 /** Returns the KV_FORBIDDEN message for a user that lacks `right` for a key or prefix. */
 export function forbiddenText({ name }: User, right: Right, keyOrPrefix: Uint8Array): string {
-  const what = keyOrPrefix.length === 0 ? 'all keys (the prefix "")' : `'${shown(decoder.decode(keyOrPrefix))}'`;
+  const what =
+    keyOrPrefix.length === 0 ? 'all keys (the prefix "")' : `'${toDisplayText(decoder.decode(keyOrPrefix))}'`;
   return `user '${name}' lacks the right '${right}' for ${what}; rights are granted in the nodes' --users file`;
 }

@@ -7,7 +7,7 @@ import { type ClusterMap, type MapMember, type MapPartition, NO_MEMBER } from '.
 import {
   canLose,
   dataMembers,
-  isUpKeeper,
+  isUpDataMember,
   learnersOf,
   lossPolicyOf,
   memberAt,
@@ -115,7 +115,7 @@ function goesOnWithout(clusterMap: ClusterMap, voters: readonly string[]): numbe
   const spareVotes = voters.filter(isUp).length - (Math.floor(voters.length / 2) + 1);
   const spares = clusterMap.partitions.map((partition) => {
     if (partition.primary === NO_MEMBER) return 0;
-    return partition.isr.filter((slot) => isUpKeeper(clusterMap, slot)).length - minOf(clusterMap, partition);
+    return partition.isr.filter((slot) => isUpDataMember(clusterMap, slot)).length - minOf(clusterMap, partition);
   });
   return Math.max(0, smallestOf(new Set(spares), spareVotes));
 }

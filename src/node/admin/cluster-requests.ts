@@ -3,16 +3,16 @@
  * changes to it.
  */
 
-import { outlasting } from '../../base/clock-drift.ts';
+import { grantorWaitMs } from '../../base/clock-drift.ts';
 import type { Clock } from '../../base/ports.ts';
 import { REPLICAS_MAX } from '../../base/replicas.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import type { Command } from '../../cluster/commands.ts';
 import { versionNeededBy } from '../../cluster/commands.ts';
-import { isUpKeeper } from '../../cluster/electorate.ts';
+import { isUpDataMember } from '../../cluster/electorate.ts';
 import { WAIT_MS_MAX } from '../../cluster/record-fields.ts';
 import { applyCommand } from '../../cluster/reducer.ts';
-import { loadAsked } from '../../cluster/store-changes.ts';
+import { askLoadCommand } from '../../cluster/store-changes.ts';
 import { KeyvalError } from '../../errors.ts';
 import type {
   ClusterRequest,
@@ -37,10 +37,10 @@ import {
   partitionFacts,
   slotAt,
 } from './cluster-facts.ts';
-import { permitted } from './command-rights.ts';
+import { authorize } from './command-rights.ts';
 import { raiseEpochsCommand } from './epoch-request.ts';
-import { type Asker, lockRequestIn, type OperatorLockRequests } from './operator-lock-requests.ts';
-import { removalIn, removalRequestIn } from './removal-request.ts';
+import { type Asker, type OperatorLockRequests, parseLockRequest } from './operator-lock-requests.ts';
+import { parseRemovalRequest, removalCommand } from './removal-request.ts';
 
 /** The parts of the node that the cluster request handlers need. */
 export interface ClusterHost {
@@ -91,9 +91,9 @@ export function answerClusterFrame(
   to.units += ANSWER_UNITS;
   try {
     const document = parsed(bytes.subarray(start, end), LOCK_REQUEST_BYTES_MAX);
-    const ofLocks = locks === null || document === null ? null : lockRequestIn(document);
-    if (locks !== null && ofLocks !== null) return locks.answer(permitted(to.user, ofLocks), to, messageId);
-    const request = permitted(to.user, requestOf(bytes.subarray(start, end)));
+    const ofLocks = locks === null || document === null ? null : parseLockRequest(document);
+    if (locks !== null && ofLocks !== null) return locks.answer(authorize(to.user, ofLocks), to, messageId);
+    const request = authorize(to.user, requestOf(bytes.subarray(start, end)));
     replyDocument(to, messageId, answerClusterRequest(host, request));
   } catch (error) {
     if (!(error instanceof KeyvalError)) throw error;
@@ -146,7 +146,7 @@ export function requestOf(body: Uint8Array): ClusterRequest {
       };
     }
     case 'remove': {
-      const removal = removalRequestIn(request);
+      const removal = parseRemovalRequest(request);
       if (removal === null) throw malformed();
       return { command: 'remove', ...removal };
     }
@@ -225,9 +225,9 @@ export function answerClusterRequest(host: ClusterHost, request: ClusterRequest)
     case 'settings':
       return settings(host, request);
     case 'remove':
-      return proposeIfNeeded(host, removalIn(mapOf(host), request, Math.floor(host.context.ports.clock.unixMs())));
+      return proposeIfNeeded(host, removalCommand(mapOf(host), request, Math.floor(host.context.ports.clock.unixMs())));
     case 'load':
-      return proposeIfNeeded(host, loadAsked(mapOf(host), request.acceptsLoss));
+      return proposeIfNeeded(host, askLoadCommand(mapOf(host), request.acceptsLoss));
     case 'raise-epochs': {
       const command = raiseEpochsCommand(mapOf(host), request, host.context.ports.clock.unixMs());
       return { ...proposeIfNeeded(host, command), epoch: command.epoch };
@@ -282,7 +282,7 @@ function transfer(host: ClusterHost, index: number, address: string | undefined)
   if (to === partition.primary)
     throw new KeyvalError('KV_USAGE', `${answer.to} is already primary of partition ${index}`);
   if (!partition.isr.includes(to)) throw handOverError(index, `${answer.to} is not in sync`);
-  if (!isUpKeeper(clusterMap, to)) throw handOverError(index, `${answer.to} is not up`);
+  if (!isUpDataMember(clusterMap, to)) throw handOverError(index, `${answer.to} is not up`);
   const obstacle = host.requestTransfer(index, to);
   if (obstacle !== null) throw handOverError(index, obstacle);
   return answer;
@@ -294,7 +294,7 @@ function transfer(host: ClusterHost, index: number, address: string | undefined)
  */
 function successorOf(clusterMap: ClusterMap, { primary, isr, target }: MapPartition, index: number): number {
   const preferred = [...target.filter((slot) => isr.includes(slot)), ...isr];
-  const to = preferred.find((slot) => slot !== primary && isUpKeeper(clusterMap, slot));
+  const to = preferred.find((slot) => slot !== primary && isUpDataMember(clusterMap, slot));
   if (to === undefined) throw handOverError(index, 'no other in-sync replica is up');
   return to;
 }
@@ -376,7 +376,7 @@ function stepsOfRecovery(address: string, clusterMap: ClusterMap, { voters, comm
     `The other voters (${others.join(', ') || 'none'}) must be stopped permanently first, or they could form a second cluster.`,
     'The cluster gets a new ID and rejects all nodes and state directories with the old ID. Clients reconnect.',
     'Each of the other nodes can rejoin as a new, empty node after its state directory has been removed.',
-    `All other members are marked down, and no lock is granted for ${Math.round(outlasting(clusterMap.settings.maxLeaseMs) / 1000)} s, because the locks that they granted are unknown.`,
+    `All other members are marked down, and no lock is granted for ${Math.round(grantorWaitMs(clusterMap.settings.maxLeaseMs) / 1000)} s, because the locks that they granted are unknown.`,
     'Partitions with no remaining replica stay lost until keyval cluster settings on-loss=empty restarts them without data.',
   ];
 }

@@ -12,7 +12,7 @@ import { keyBytesOf } from '../locks/lock-facts.ts';
  * Returns the request if the user may execute it. A caller without a user account is unrestricted.
  * @throws KeyvalError KV_FORBIDDEN otherwise.
  */
-export function permitted<R extends ClusterRequest | LockRequest>(user: User | null | undefined, request: R): R {
+export function authorize<R extends ClusterRequest | LockRequest>(user: User | null | undefined, request: R): R {
   const refusal = user ? refusalOf(user, request) : null;
   if (refusal !== null) throw new KeyvalError('KV_FORBIDDEN', refusal);
   return request;

@@ -21,7 +21,7 @@ import { refusalText } from '../connection/texts.ts';
 import type { NodeContext } from '../context.ts';
 import { keyBytesOf, keyNameOf, lockFacts, lossFacts, tokenText, WHOLE } from '../locks/lock-facts.ts';
 import { lockPage } from '../locks/lock-pages.ts';
-import { answersForLocks, surveyLocks } from '../locks/lock-survey.ts';
+import { hasAuthoritativeLocks, surveyLocks } from '../locks/lock-survey.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 
 /** The connection that sent a request, with the client's name if it has one. */
@@ -38,7 +38,7 @@ const KEY_SHOWN_BYTES_MAX = 100;
 const NOTHING: Uint8Array = new Uint8Array(0);
 
 /** Parses a JSON document as a lock request. Returns null if it is not a valid lock request. */
-export function lockRequestIn(document: Readonly<Record<string, unknown>>): LockRequest | null {
+export function parseLockRequest(document: Readonly<Record<string, unknown>>): LockRequest | null {
   switch (document.command) {
     case 'locks':
       return parseLockListing(document);
@@ -105,7 +105,7 @@ export class OperatorLockRequests {
     const index = hashSlot(key, 0, key.length) >>> partitionShift(this.#context.partitionCount);
     const partition = this.#context.primaries[index] ?? null;
     if (partition === null) return replyMoved(to, messageId, index, this.#context.primaryOf(index));
-    if (!answersForLocks(partition)) throw new KeyvalError('KV_NO_QUORUM', partition.obstacle());
+    if (!hasAuthoritativeLocks(partition)) throw new KeyvalError('KV_NO_QUORUM', partition.obstacle());
     if (request.command === 'lock' && request.page !== undefined) {
       to.units += SURVEY_UNITS;
       return replyDocument(to, messageId, { page: lockPage(partition, key, request.page) });

@@ -52,7 +52,7 @@ export function readiness(context: NodeContext): string[] {
 export function partitionWithoutPrimary(clusterMap: ClusterMap | null, durability?: Durability): string | null {
   const partition = clusterMap?.partitions.findIndex(({ primary }) => primary === NO_MEMBER) ?? -1;
   if (partition < 0) return null;
-  const why = durability?.obstacleOf(partition)?.why;
+  const why = durability?.loadBlockerOf(partition)?.why;
   return `partition ${partition} has no primary${why === undefined ? '' : `: ${why}`}`;
 }
 

@@ -10,7 +10,7 @@ import { slotAt } from './cluster-facts.ts';
  * Returns the command for a removal request, or null if the member has already been removed.
  * @throws KeyvalError KV_USAGE if the address is not a member, or if a member that is declared lost has restarted.
  */
-export function removalIn(
+export function removalCommand(
   clusterMap: ClusterMap,
   { address, incarnation, to, isLost = false, mayLose = false, stays = false }: RemovalChange,
   nowMs: number,
@@ -30,7 +30,7 @@ export function removalIn(
 }
 
 /** Validates the fields of a removal request. Returns null if they are malformed. */
-export function removalRequestIn(request: Readonly<Record<string, unknown>>): RemovalChange | null {
+export function parseRemovalRequest(request: Readonly<Record<string, unknown>>): RemovalChange | null {
   const { address, incarnation, to, isLost, mayLose, stays } = request;
   const isText = (value: unknown): value is string | undefined => value === undefined || typeof value === 'string';
   const isFlag = (value: unknown): value is boolean | undefined => value === undefined || typeof value === 'boolean';

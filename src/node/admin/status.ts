@@ -13,7 +13,7 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
   const backups = context.backups.filter((partition) => partition !== null);
   const facts = ports.processFacts();
   const { durability } = node.dataPlane;
-  const store = durability.facts();
+  const store = durability.status();
   const gossip = node.gossip?.facts();
   const stalled = primaries.flatMap(({ kept }) => kept.gate?.stall ?? []);
   const stuck = primaries.find((partition) => !partition.writable);

@@ -15,7 +15,7 @@ import { LOAD_FLAGS, LOAD_LINES, writeLoaded } from '../../protocol/load-codec.t
 import { LODD } from '../../protocol/opcode.ts';
 import { forbiddenText } from '../access/user.ts';
 import type { Connection } from '../connection/connection.ts';
-import { lateness, layoutText, type Refusal, STOPPING } from '../connection/refusals.ts';
+import { lateness, malformedText, type Refusal, STOPPING } from '../connection/refusals.ts';
 import { replyFail } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
 import type { BulkWriter } from '../ports.ts';
@@ -83,7 +83,7 @@ export class BulkRequests {
     const text = new Uint8Array(end - start - LOAD_LINES);
     text.set(bytes.subarray(start + LOAD_LINES, end));
     const { workers } = this.#context.ports;
-    const isOffloaded = workers.takes('parseRows', text.length);
+    const isOffloaded = workers.shouldOffload('parseRows', text.length);
     if (!isOffloaded) workers.countInline();
     const untilMs = this.#context.touch() + timeForRows(readU32(bytes, start));
     const load = new Load(from, messageId, untilMs, text.length, isOffloaded ? new Uint8Array(0) : text);
@@ -94,7 +94,7 @@ export class BulkRequests {
   /** Returns the error with which a LOAD request must be rejected, or null if it is accepted. */
   #findRejection(from: Connection, bytes: Uint8Array, start: number, end: number): Refusal | null {
     if (end - start < LOAD_LINES || bytes[start + LOAD_FLAGS] !== 0) {
-      return ['KV_BAD_REQUEST', layoutText('LOAD')];
+      return ['KV_BAD_REQUEST', malformedText('LOAD')];
     }
     const length = end - start - LOAD_LINES;
     if (length > LOAD_BYTES_MAX) {
@@ -217,7 +217,7 @@ export class BulkRequests {
     const { bytes, line } = row;
     const key = bytes.subarray(row.keyStart, row.keyEnd);
     const value = bytes.subarray(row.valueStart, row.valueEnd);
-    load.underWay += 1;
+    load.inFlight += 1;
     const { user } = load.to;
     if (user && !user.may('write', key)) return load.failed(line, 'KV_FORBIDDEN', forbiddenText(user, 'write', key));
     this.#inFlight += 1;
@@ -235,7 +235,7 @@ export class BulkRequests {
 
   #onRowDone(load: Load, startedAtMs: number): void {
     const nowMs = this.#context.touch();
-    this.#window.ended(nowMs - startedAtMs, nowMs);
+    this.#window.onRowDone(nowMs - startedAtMs, nowMs);
     this.#inFlight -= 1;
     this.#replyIfDone(load);
     this.#schedule();
@@ -243,7 +243,7 @@ export class BulkRequests {
 
   /** Sends the result of a LOAD request if it has no queued or in-flight rows left. */
   #replyIfDone(load: Load): void {
-    if (load.underWay > 0 || load.waiting || !this.#loads.delete(load)) return;
+    if (load.inFlight > 0 || load.waiting || !this.#loads.delete(load)) return;
     if (!load.to.closed) writeLoaded(load.to.frames, LODD, load.messageId, load.result);
     this.#notifyIfIdle();
   }

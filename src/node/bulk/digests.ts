@@ -235,5 +235,5 @@ function sendWhenSettled(
 ): void {
   if (ended) replyFail(to, messageId, 'KV_NO_QUORUM', `partition ${id} has a new primary; retry the request`);
   else if (!gate?.isUnsettled) send();
-  else if (!gate.refuses(to, messageId)) gate.deferRead(to, messageId, send);
+  else if (!gate.rejectIfStalled(to, messageId)) gate.deferRead(to, messageId, send);
 }

@@ -90,7 +90,7 @@ export class Exports {
       );
     }
     const gate = partition.kept.gate?.isUnsettled ? partition.kept.gate : null;
-    if (gate?.refuses(to, messageId)) return;
+    if (gate?.rejectIfStalled(to, messageId)) return;
     const { state } = partition;
     const reserve = (bytes: number): boolean => this.#context.memory.reserveForCopy(bytes);
     this.#lastNumber = (this.#lastNumber + 1) >>> 0 || 1;

@@ -19,7 +19,7 @@ export class Load {
   /** The memory in bytes that the request's chunk holds. */
   readonly bytes: number;
   /** The number of row writes in flight. */
-  underWay = 0;
+  inFlight = 0;
   /** True while the request is queued to have more of its rows started. */
   waiting = false;
   #text: Uint8Array;
@@ -82,13 +82,13 @@ export class Load {
 
   /** Records that an in-flight row was written. */
   written(): void {
-    this.underWay -= 1;
+    this.inFlight -= 1;
     this.#written += 1;
   }
 
   /** Records that an in-flight row failed or has an unknown outcome. */
   failed(line: number, code: Code, message: string): void {
-    this.underWay -= 1;
+    this.inFlight -= 1;
     this.#fail(line, code, message);
   }
 

@@ -14,13 +14,13 @@ const SINGLE_STEP_BYTES_MAX: number = 1024 * 1024;
 export function poolWork(workers: WorkerPool, timers: Timers): BulkWork {
   return {
     encodeRows(rows) {
-      if (workers.takes('encodeRows', rows.length)) return workers.run('encodeRows', rows);
+      if (workers.shouldOffload('encodeRows', rows.length)) return workers.run('encodeRows', rows);
       workers.countInline();
       return runTask('encodeRows', rows);
     },
     sha256(bytes) {
       // A worker thread is given a copy, because the caller still needs its buffer.
-      const isOffloaded = workers.takes('sha256', bytes.length);
+      const isOffloaded = workers.shouldOffload('sha256', bytes.length);
       if (!isOffloaded) workers.countInline();
       if (bytes.length > SINGLE_STEP_BYTES_MAX) {
         if (!isOffloaded) return slicedSha256(bytes, timers);

@@ -35,7 +35,7 @@ export class RowWindow {
   }
 
   /** Records that a row write finished at `nowMs` with a latency of `tookMs`. */
-  ended(tookMs: number, nowMs: number): void {
+  onRowDone(tookMs: number, nowMs: number): void {
     this.#shortestMs = Math.min(this.#shortestMs, tookMs);
     this.#sumMs += tookMs;
     this.#count += 1;

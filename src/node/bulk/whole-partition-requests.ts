@@ -6,7 +6,7 @@ import { readU16, readU32 } from '../../base/bytes.ts';
 import { hashSlot, partitionShift } from '../../base/hash-slot.ts';
 import * as codec from '../../protocol/export-codec.ts';
 import type { Connection } from '../connection/connection.ts';
-import { emptyKey, malformed, refusedAsLate } from '../connection/refusals.ts';
+import { emptyKey, malformed, rejectIfLate } from '../connection/refusals.ts';
 import { replyFail, replyMoved } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
 import type { BulkWork } from './bulk-work.ts';
@@ -91,7 +91,7 @@ export class WholePartitionRequests {
   }
 
   #rejectIfLate(from: Connection, messageId: number, bytes: Uint8Array, start: number): boolean {
-    return refusedAsLate(this.#context.stopping, from, messageId, bytes, start);
+    return rejectIfLate(this.#context.stopping, from, messageId, bytes, start);
   }
 }
 

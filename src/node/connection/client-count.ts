@@ -12,12 +12,12 @@ export class ClientCount {
    * Returns whether another connection from `client` would increase the client count. `client` is null for a connection
    * that sent no owner ID, which always counts.
    */
-  countsAgain(client: string | null): boolean {
+  countsAsNewClient(client: string | null): boolean {
     return client === null || (this.#connections.get(client) ?? 0) % 2 === 0;
   }
 
   add(client: string | null): void {
-    if (this.countsAgain(client)) this.size += 1;
+    if (this.countsAsNewClient(client)) this.size += 1;
     if (client !== null) this.#connections.set(client, (this.#connections.get(client) ?? 0) + 1);
   }
 
@@ -25,6 +25,6 @@ export class ClientCount {
     const left = client === null ? 0 : (this.#connections.get(client) ?? 0) - 1;
     if (client !== null && left > 0) this.#connections.set(client, left);
     else if (client !== null) this.#connections.delete(client);
-    if (this.countsAgain(client)) this.size -= 1;
+    if (this.countsAsNewClient(client)) this.size -= 1;
   }
 }

@@ -33,7 +33,7 @@ export const STUCK_MS = 30_000;
 /** How long a client has to close its side of the connection after the node has ended it. */
 export const GOODBYE_MS = 5000;
 /** The `owner` of a connection that has not used a session yet. It is not a prefix of any session ID. */
-export const NOBODY = '-';
+export const NO_OWNER = '-';
 /** The time within which a client must finish sending a frame that it has started. */
 export const FRAME_MS = 30_000;
 
@@ -63,7 +63,7 @@ export class Connection implements ChannelHandler, Sharer {
   /** The name shown in connection listings. */
   name = '';
   /** The hex prefix shared by all session IDs on this connection. */
-  owner: string = NOBODY;
+  owner: string = NO_OWNER;
   /** The hex owner ID that identifies the client, from its HELO frame. Null if the client sent none. */
   client: string | null = null;
   /**
@@ -259,7 +259,7 @@ export class Connection implements ChannelHandler, Sharer {
   get full(): boolean {
     if (this.peer >= 0) return false;
     const { queue } = this.partner ?? this;
-    return queue.queuedBytes > this.pauseBytes || queue.rows >= LARGE_REPLIES_MAX;
+    return queue.queuedBytes > this.pauseBytes || queue.transfers >= LARGE_REPLIES_MAX;
   }
 
   #pause(): void {

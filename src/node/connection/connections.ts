@@ -17,7 +17,7 @@ import { LentValues } from './lent-values.ts';
  * The maximum number of unauthenticated connections. A new connection evicts the oldest one, so idle connections cannot
  * lock out other clients.
  */
-export const STRANGERS_MAX = 2000;
+export const UNAUTHENTICATED_MAX = 2000;
 /**
  * When the unsent data of all clients exceeds this many bytes, the node pauses each connection at the lower threshold
  * PAUSE_BYTES_CROWDED.
@@ -35,7 +35,7 @@ const SWEEP_MS = 1000;
 const LISTED_MAX = 100;
 
 /** The limits on the number of clients and of client connections. */
-export type Room = Pick<NodeSettings, 'connectionsMax' | 'connectionsFit'>;
+export type ConnectionLimits = Pick<NodeSettings, 'connectionsMax' | 'connectionsFit'>;
 
 export class Connections {
   /** Tracks the large values that are being sent to clients, over both the native protocol and HTTP. */
@@ -97,7 +97,7 @@ export class Connections {
     const { connectionsMax } = this.#context.settings;
     const withoutFiles = this.lacksFiles(1);
     if (withoutFiles !== null) return withoutFiles;
-    if (this.clients < connectionsMax || !this.#clients.countsAgain(client)) return null;
+    if (this.clients < connectionsMax || !this.#clients.countsAsNewClient(client)) return null;
     return `reached its limit of ${connectionsMax} clients; raise --max-connections`;
   }
 
@@ -139,7 +139,7 @@ export class Connections {
     if (this.#crowded) connection.pauseBytes = PAUSE_BYTES_CROWDED;
     this.#all.set(connection.id, connection);
     this.#unauthenticated.set(connection.id, connection);
-    if (this.#unauthenticated.size > STRANGERS_MAX) this.pushOutStranger();
+    if (this.#unauthenticated.size > UNAUTHENTICATED_MAX) this.evictUnauthenticated();
     return connection;
   }
 
@@ -147,7 +147,7 @@ export class Connections {
    * Closes the oldest unauthenticated connection and returns its remote address. Returns null, and closes nothing, if
    * there are fewer than two such connections.
    */
-  pushOutStranger(): string | null {
+  evictUnauthenticated(): string | null {
     const [oldest, next] = this.#unauthenticated.values();
     if (oldest === undefined || next === undefined) return null;
     this.#unauthenticated.delete(oldest.id);
@@ -180,7 +180,7 @@ export class Connections {
     this.#relayedConnections -= 1;
   }
 
-  strangerClosed(connection: Connection): void {
+  unauthenticatedClosed(connection: Connection): void {
     this.#unauthenticated.delete(connection.id);
     this.#all.delete(connection.id);
   }

@@ -19,7 +19,7 @@ import { FixedQueue } from '../../base/fixed-queue.ts';
  */
 export const TURN_UNITS = 1024;
 /** The work units that a connection without a backlog may always spend immediately, however busy the node is. */
-export const NEWCOMER_UNITS = 32;
+export const IMMEDIATE_UNITS = 32;
 /** The minimum number of work units that a connection with a backlog gets when it is served. */
 const QUANTUM_UNITS_MIN = 8;
 /**
@@ -85,8 +85,8 @@ export class FairShare {
 
   /** The work units that a connection without a backlog may spend now. */
   get allowance(): number {
-    if (this.#waiting.size > 0) return NEWCOMER_UNITS;
-    return Math.max(NEWCOMER_UNITS, TURN_UNITS - this.#spent);
+    if (this.#waiting.size > 0) return IMMEDIATE_UNITS;
+    return Math.max(IMMEDIATE_UNITS, TURN_UNITS - this.#spent);
   }
 
   /** Charges the work done for a connection without a backlog to the budget of the current event-loop turn. */

@@ -26,7 +26,7 @@ import type { User } from '../access/user.ts';
 import type { NodeContext } from '../context.ts';
 import type { Links } from '../peers/links.ts';
 import type { NodeSettings } from '../settings.ts';
-import { type Connection, type FrameHandler, NOBODY } from './connection.ts';
+import { type Connection, type FrameHandler, NO_OWNER } from './connection.ts';
 import type { Connections } from './connections.ts';
 import { checkCalled, checkPeerHello } from './peer-hello.ts';
 import { RefusalLog } from './refusal-log.ts';
@@ -165,7 +165,7 @@ export class LoginHandler implements FrameHandler {
     connection.loggedIn();
     connection.name = nameOf(hello, user);
     connection.client = client;
-    connection.owner = client ?? NOBODY;
+    connection.owner = client ?? NO_OWNER;
     connection.routes = (hello.flags & HelloFlag.routes) !== 0;
     connection.decoder.lengthMax = CLIENT_FRAME_LENGTH_MAX;
     const { nodeId, clusterId, address } = identity;
@@ -275,7 +275,7 @@ export class LoginHandler implements FrameHandler {
   }
 
   /** Closes a connection that has not logged in within the timeout. */
-  tooLate(connection: Connection): void {
+  onLoginTimeout(connection: Connection): void {
     if (connection.channel.tlsFault && connection.bytesIn === 0) return connection.destroy();
     this.#fail(connection, 0, 'KV_DEADLINE', `no login within ${LOGIN_TIMEOUT_MS} ms`);
     connection.endSoon();
@@ -285,7 +285,7 @@ export class LoginHandler implements FrameHandler {
     const { tlsFault, remoteAddress } = connection.channel;
     if (tlsFault && connection.bytesIn === 0) this.#unauthenticatedLog.refused(remoteAddress, 'KV_TLS', tlsFault);
     this.#pending.delete(connection.id);
-    this.#connections.strangerClosed(connection);
+    this.#connections.unauthenticatedClosed(connection);
   }
 }
 

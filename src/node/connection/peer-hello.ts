@@ -5,7 +5,7 @@
  */
 import { isLoopback, parseAddress } from '../../base/address.ts';
 import { KeyvalError } from '../../errors.ts';
-import { areOfOneCluster } from '../../protocol/cluster-id.ts';
+import { haveSameOrigin } from '../../protocol/cluster-id.ts';
 import type { PeerHello } from '../../protocol/hello-codec.ts';
 import { checkPeerVersion } from '../../protocol/login.ts';
 
@@ -70,7 +70,7 @@ export function checkCalled(called: string, ours: string): void {
  */
 export function checkClusters(address: string, theirs: string, ours: string): void {
   if (theirs === '' || ours === '' || theirs === ours) return;
-  if (areOfOneCluster(theirs, ours)) throw recovered(address, theirs, ours);
+  if (haveSameOrigin(theirs, ours)) throw recovered(address, theirs, ours);
   throw new KeyvalError(
     'KV_WRONG_CLUSTER',
     `${address} belongs to the cluster ${theirs}, but this node belongs to ${ours}; clusters cannot be merged, so check --peers and --data on both nodes`,

@@ -6,11 +6,11 @@
 import { readU32, readU48 } from '../../base/bytes.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import type { Code } from '../../errors.ts';
-import { shown } from '../../protocol/deadlock-cycle.ts';
+import { toDisplayText } from '../../protocol/deadlock-cycle.ts';
 import { LOCK_DELAY_MS_MAX } from '../../protocol/limits.ts';
 import { opcodeName } from '../../protocol/opcode.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
-import { delayAsked, WRITE_KEY, WRITE_SPAN } from '../../protocol/write.ts';
+import { requestedDelay, WRITE_KEY, WRITE_SPAN } from '../../protocol/write.ts';
 import { type ReplyTarget, replyFail } from './reply.ts';
 
 const utf8 = new TextDecoder();
@@ -24,12 +24,12 @@ export type Refusal = readonly [code: Code, text: string];
 export const STOPPING: Refusal = ['KV_STOPPING', 'this node is stopping'];
 const LATE: Refusal = ['KV_DEADLINE', 'the deadline passed before the request was started'];
 
-export function layoutText(what: string): string {
+export function malformedText(what: string): string {
   return `malformed ${what} request`;
 }
 
 export function malformed(to: ReplyTarget, messageId: number, what: string): typeof REFUSED {
-  replyFail(to, messageId, 'KV_BAD_REQUEST', layoutText(what));
+  replyFail(to, messageId, 'KV_BAD_REQUEST', malformedText(what));
   return REFUSED;
 }
 
@@ -42,7 +42,7 @@ export function emptyKey(to: ReplyTarget, messageId: number): typeof REFUSED {
  * Rejects a lock request (LCKK) and returns true if its lock-delay exceeds the maximum (L13). The request is
  * `bytes[start, end)`, and its key ends at `keyEnd`.
  */
-export function refusedAsDelay(
+export function rejectIfDelayTooLong(
   to: ReplyTarget,
   messageId: number,
   bytes: Uint8Array,
@@ -50,9 +50,9 @@ export function refusedAsDelay(
   keyEnd: number,
   end: number,
 ): boolean {
-  const delayMs = delayAsked(bytes, start, keyEnd, end);
+  const delayMs = requestedDelay(bytes, start, keyEnd, end);
   if (delayMs <= LOCK_DELAY_MS_MAX) return false;
-  const key = shown(utf8.decode(bytes.subarray(start + WRITE_KEY, keyEnd)));
+  const key = toDisplayText(utf8.decode(bytes.subarray(start + WRITE_KEY, keyEnd)));
   const text = `the lock-delay for '${key}' must be from 0 to ${LOCK_DELAY_MS_MAX} ms, got ${delayMs} ms`;
   replyFail(to, messageId, 'KV_BAD_REQUEST', text);
   return true;
@@ -63,7 +63,7 @@ export function unknownOpcode(to: ReplyTarget, messageId: number, opcode: number
 }
 
 /** Rejects a write that the oldest member of the cluster could not apply. Returns true if the write was rejected. */
-export function refusedAsTooNew(
+export function rejectIfUnsupported(
   clusterMap: ClusterMap | null,
   to: ReplyTarget,
   messageId: number,
@@ -90,7 +90,7 @@ export function lateness(stopping: boolean, bytes: Uint8Array, start: number): R
 }
 
 /** Rejects a request and returns true if the node is stopping or the request's deadline has passed. */
-export function refusedAsLate(
+export function rejectIfLate(
   stopping: boolean,
   to: ReplyTarget,
   messageId: number,

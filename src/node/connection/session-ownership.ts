@@ -10,7 +10,7 @@ import { readI32, readU32 } from '../../base/bytes.ts';
 import { OWNER_BYTES } from '../../protocol/hello-codec.ts';
 import { WRITE_ATTACH_EPOCH, WRITE_ATTACH_OPERATION } from '../../protocol/write.ts';
 import type { Attachments } from '../../replication/attachments.ts';
-import { NOBODY } from './connection.ts';
+import { NO_OWNER } from './connection.ts';
 import { type ReplyTarget, replyFail } from './reply.ts';
 
 const OWNER_DIGITS = OWNER_BYTES * 2;
@@ -22,8 +22,8 @@ const ATTACHMENT_TEXT =
  * Rejects the request and returns true if `session` (a hex ID) belongs to another client. A connection that has no
  * owner yet takes it from this session.
  */
-export function refusedAsOthers(from: ReplyTarget, messageId: number, session: string): boolean {
-  if (from.owner === NOBODY) from.owner = session.slice(0, OWNER_DIGITS);
+export function rejectIfForeignSession(from: ReplyTarget, messageId: number, session: string): boolean {
+  if (from.owner === NO_OWNER) from.owner = session.slice(0, OWNER_DIGITS);
   if (session.startsWith(from.owner)) return false;
   replyFail(from, messageId, 'KV_BAD_REQUEST', SESSION_TEXT);
   return true;
@@ -40,13 +40,13 @@ export function attachmentIn(attachments: Attachments, bytes: Uint8Array, start:
  * by small numbers, so a flipped bit or a request sent to the wrong partition can easily match another client's
  * attachment.
  */
-export function refusedAsForeign(
+export function rejectIfForeignAttachment(
   attachments: Attachments,
   attachment: number,
   from: ReplyTarget,
   messageId: number,
 ): boolean {
-  if (attachment < 0 || attachments.beginsWith(attachment, from.owner)) return false;
+  if (attachment < 0 || attachments.hasSessionPrefix(attachment, from.owner)) return false;
   replyFail(from, messageId, 'KV_NO_SESSION', ATTACHMENT_TEXT);
   return true;
 }

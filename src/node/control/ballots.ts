@@ -25,7 +25,7 @@ function isSame(one: Ballot, other: Ballot): boolean {
  * Returns this node's vote, updated with the promise and accepted proposal in another node's vote. Returns `own` itself
  * if nothing changes.
  */
-export function following(own: Vote, { promised, accepted }: Vote): Vote {
+export function mergeVote(own: Vote, { promised, accepted }: Vote): Vote {
   let vote = own;
   const isNews = accepted !== null && (own.accepted === null || isLater(accepted.ballot, own.accepted.ballot));
   if (isNews && !isLater(own.promised, accepted.ballot)) vote = { promised: accepted.ballot, accepted };

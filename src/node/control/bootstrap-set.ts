@@ -37,7 +37,7 @@ export function founderOf({ identity, nodeId, isVolatile }: Own): Founder {
   return { address, nodeId, incarnation, zone, role, isVolatile, mayVote: !isVolatile || isNew, ...asked };
 }
 
-export function drawClusterId(random: Random): string {
+export function randomClusterId(random: Random): string {
   const bytes = new Uint8Array(CLUSTER_ID_BYTES);
   random.fill(bytes);
   return hexOf(bytes);
@@ -90,7 +90,7 @@ function nodeAt(address: string, { identity, nodeId }: Own, peers: LinkedPeers):
 }
 
 /** Returns why this node rejects the bootstrap proposal `set` from `proposer`, or '' if it can accept it. */
-export function objection(set: BootstrapSet, proposer: LinkedPeer, own: Own): string {
+export function rejectionReason(set: BootstrapSet, proposer: LinkedPeer, own: Own): string {
   const { identity, nodeId } = own;
   if (!founderOf(own).mayVote) return 'it has no state directory and was not started with --new';
   const list = addressesOf(set);
@@ -115,7 +115,7 @@ export function objection(set: BootstrapSet, proposer: LinkedPeer, own: Own): st
  * withdraw its proposal by making a new one. A proposer without a state directory also forgets its proposal when it
  * restarts.
  */
-export function givesWay(promise: BootstrapSet, set: BootstrapSet, own: Own): boolean {
+export function canSupersede(promise: BootstrapSet, set: BootstrapSet, own: Own): boolean {
   const proposer = promise.founders[0];
   const newProposer = set.founders[0];
   if (proposer === undefined || newProposer === undefined) return false;

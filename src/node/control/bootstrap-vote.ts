@@ -8,10 +8,10 @@ import { ByteWriter } from '../../base/byte-writer.ts';
 import { HEALING_VERSION } from '../../base/versions.ts';
 import type { BootstrapSet } from '../../protocol/control-codec.ts';
 import * as op from '../../protocol/opcode.ts';
-import { type Ballot, encodeTold, encodeVote, type Told, type Vote } from '../../protocol/vote-codec.ts';
-import { decidedSet, following, nextBallot, noVote, proposal, type Votes } from './ballots.ts';
+import { type Ballot, encodeVote, encodeVoteMessage, type Vote, type VoteMessage } from '../../protocol/vote-codec.ts';
+import { decidedSet, mergeVote, nextBallot, noVote, proposal, type Votes } from './ballots.ts';
 import type { BootstrapHost } from './bootstrap.ts';
-import { differingSettings, drawClusterId, founderOf, settingsOf } from './bootstrap-set.ts';
+import { differingSettings, founderOf, randomClusterId, settingsOf } from './bootstrap-set.ts';
 
 const RESEND_MS = 500;
 /**
@@ -25,7 +25,7 @@ export class BootstrapVote {
   readonly #found: (set: BootstrapSet) => void;
   #vote: Vote;
   /** The latest vote message from each peer that has no cluster yet, by address. */
-  readonly #peerVotes = new Map<string, Told>();
+  readonly #peerVotes = new Map<string, VoteMessage>();
   /** The ID of the cluster that the nodes agreed on, or '' until this node has learned the decision. */
   #decidedId = '';
   #sentMs = Number.NEGATIVE_INFINITY;
@@ -41,7 +41,7 @@ export class BootstrapVote {
     this.#found = found;
   }
 
-  told(address: string, told: Told): void {
+  onVote(address: string, told: VoteMessage): void {
     const peer = this.#host.peers.at(address);
     if (peer === null || told.self.nodeId !== peer.nodeId || told.self.isVolatile) return;
     this.#peerVotes.set(address, told);
@@ -77,7 +77,7 @@ export class BootstrapVote {
   }
 
   /** Returns why this node cannot safely bootstrap a cluster with these peers, or '' if it can. */
-  #blockingReason(others: readonly Told[]): string {
+  #blockingReason(others: readonly VoteMessage[]): string {
     const { identity } = this.#host;
     const { expect } = identity;
     for (const { expected, self, settings } of others) {
@@ -95,9 +95,9 @@ export class BootstrapVote {
     );
   }
 
-  #step(others: readonly Told[]): void {
+  #step(others: readonly VoteMessage[]): void {
     const { keeper, identity, waiting } = this.#host;
-    const vote = others.reduce((own, told) => following(own, told.vote), this.#vote);
+    const vote = others.reduce((own, told) => mergeVote(own, told.vote), this.#vote);
     if (vote !== this.#vote) return this.#persist(vote);
     const votes: Votes = new Map([
       [keeper.nodeId, vote],
@@ -120,7 +120,7 @@ export class BootstrapVote {
     this.#host.waiting.for(`${founders} to bootstrap cluster ${set.clusterId}, as agreed`);
   }
 
-  #missingText(others: readonly Told[]): string {
+  #missingText(others: readonly VoteMessage[]): string {
     const { identity, searchReport } = this.#host;
     const missing = identity.expect - others.length - 1;
     const there = others.map(({ self }) => self.address).join(', ');
@@ -133,7 +133,7 @@ export class BootstrapVote {
    * Proposes a cluster if this node leads a ballot that a quorum has promised. Otherwise starts a new ballot if this
    * node has the lowest address.
    */
-  #propose(votes: Votes, others: readonly Told[]): void {
+  #propose(votes: Votes, others: readonly VoteMessage[]): void {
     const { keeper, identity, ports } = this.#host;
     const { nodeId } = keeper;
     const { promised, accepted } = this.#vote;
@@ -147,12 +147,12 @@ export class BootstrapVote {
     this.#persist({ promised: nextBallot(this.#vote, nodeId), accepted });
   }
 
-  #newSet({ round }: Ballot, nodes: readonly number[], others: readonly Told[]): BootstrapSet {
+  #newSet({ round }: Ballot, nodes: readonly number[], others: readonly VoteMessage[]): BootstrapSet {
     const { keeper, identity, ports } = this.#host;
     const self = founderOf({ identity, nodeId: keeper.nodeId, isVolatile: keeper.isVolatile });
     const founders = [self, ...others.map((told) => told.self)].filter(({ nodeId }) => nodes.includes(nodeId));
     return {
-      clusterId: drawClusterId(ports.random),
+      clusterId: randomClusterId(ports.random),
       attempt: round,
       foundedAtSeconds: Math.floor(ports.clock.unixMs() / 1000) + 1,
       settings: settingsOf(identity),
@@ -164,7 +164,7 @@ export class BootstrapVote {
   #persist(vote: Vote): void {
     const writer = new ByteWriter();
     encodeVote(writer, vote);
-    this.#host.keeper.keepPromise(writer.finish(), () => {
+    this.#host.keeper.savePromise(writer.finish(), () => {
       this.#vote = vote;
       this.#sentMs = Number.NEGATIVE_INFINITY;
       this.consider();
@@ -182,7 +182,7 @@ export class BootstrapVote {
     const told = { expected: identity.expect, isDecided, self, settings, vote: this.#vote };
     for (const { address, clusterId, protocolVersion } of peers.all) {
       if (clusterId !== '' || protocolVersion < HEALING_VERSION) continue;
-      this.#host.send(address, op.FNDV, (frames) => encodeTold(frames, told));
+      this.#host.send(address, op.FNDV, (frames) => encodeVoteMessage(frames, told));
     }
   }
 }

@@ -21,17 +21,17 @@ import { KeyvalError } from '../../errors.ts';
 import * as codec from '../../protocol/control-codec.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import * as op from '../../protocol/opcode.ts';
-import { decodeVote, type Told } from '../../protocol/vote-codec.ts';
+import { decodeVote, type VoteMessage } from '../../protocol/vote-codec.ts';
 import { IDENTITY_FILE } from '../../raft/identity.ts';
 import { damaged } from '../../raft/state-errors.ts';
 import {
-  drawClusterId,
+  canSupersede,
   founderOf,
-  givesWay,
   isCurrent,
   isVoid,
   type Own,
-  objection,
+  randomClusterId,
+  rejectionReason,
   settingsOf,
 } from './bootstrap-set.ts';
 import { BootstrapVote } from './bootstrap-vote.ts';
@@ -160,8 +160,8 @@ export class Bootstrap {
     if (asker !== identity.address) return waiting.for(this.#proposerText(asker));
     const silent = others.filter((address) => !this.#candidates.has(address));
     if (silent.length > 0) return waiting.for(`${silent.join(', ')} to report startup options`);
-    const nobodyKeepsKeys = [...this.#candidates.values(), this.#self].every(({ role }) => role === 'witness');
-    if (nobodyKeepsKeys)
+    const areAllWitnesses = [...this.#candidates.values(), this.#self].every(({ role }) => role === 'witness');
+    if (areAllWitnesses)
       return waiting.for('a node in --peers that is started without --witness, because witnesses store no keys');
     this.#requestPromises();
   }
@@ -228,7 +228,7 @@ export class Bootstrap {
     const { identity, ports } = this.#host;
     const founders = identity.founders.map((address) => this.#candidates.get(address) ?? this.#self);
     const foundedAtSeconds = Math.floor(ports.clock.unixMs() / MS_PER_SECOND) + 1;
-    const clusterId = drawClusterId(ports.random);
+    const clusterId = randomClusterId(ports.random);
     const set = { clusterId, attempt, foundedAtSeconds, settings: settingsOf(identity), founders };
     this.#persist(set, () => this.consider());
   }
@@ -236,7 +236,7 @@ export class Bootstrap {
   #persist(set: BootstrapSet, done: () => void): void {
     const writer = new ByteWriter();
     codec.encodeBootstrapSet(writer, set);
-    this.#host.keeper.keepPromise(writer.finish(), () => {
+    this.#host.keeper.savePromise(writer.finish(), () => {
       this.#promise = set;
       // Replies received in the meantime refer to the previous proposal.
       this.#promised.clear();
@@ -247,7 +247,7 @@ export class Bootstrap {
   }
 
   /** Records the identity and options that a peer without a cluster has reported. */
-  candidate(address: string, founder: codec.Founder): void {
+  onCandidate(address: string, founder: codec.Founder): void {
     const peer = this.#host.peers.at(address);
     if (peer === null || founder.address !== address || founder.nodeId !== peer.nodeId) return;
     this.#candidates.set(address, founder);
@@ -255,8 +255,8 @@ export class Bootstrap {
   }
 
   /** Handles a bootstrap vote from a peer that was started with `--expect`. */
-  told(address: string, told: Told): void {
-    this.#vote?.told(address, told);
+  onVote(address: string, told: VoteMessage): void {
+    this.#vote?.onVote(address, told);
     this.consider();
   }
 
@@ -266,7 +266,7 @@ export class Bootstrap {
     this.#candidates.delete(address);
   }
 
-  answered(address: string, { clusterId, isPromised, why }: codec.BootstrapAnswer): void {
+  onProposalReply(address: string, { clusterId, isPromised, why }: codec.BootstrapAnswer): void {
     if (clusterId !== this.#promise?.clusterId) return; // The reply is for an earlier proposal.
     if (isPromised) this.#promised.add(address);
     else this.#refused.set(address, why);
@@ -275,7 +275,7 @@ export class Bootstrap {
 
   // ── acceptors ──
 
-  asked(address: string, set: BootstrapSet): void {
+  onProposal(address: string, set: BootstrapSet): void {
     const { keeper, peers } = this.#host;
     const asker = peers.at(address);
     if (asker === null || keeper.clusterId !== '' || keeper.isBusy) return; // The proposer will retry.
@@ -292,9 +292,9 @@ export class Bootstrap {
     if (promise?.clusterId === set.clusterId) return '';
     const member = peers.all.find(({ clusterId }) => clusterId !== '');
     if (member !== undefined) return `${member.address} already belongs to cluster ${member.clusterId}`;
-    if (promise !== null && !givesWay(promise, set, own))
+    if (promise !== null && !canSupersede(promise, set, own))
       return `it has accepted a different proposal and is waiting for ${otherPromiseText(promise)}`;
-    return objection(set, asker, own);
+    return rejectionReason(set, asker, own);
   }
 
   #reject(address: string, set: BootstrapSet, why: string): void {

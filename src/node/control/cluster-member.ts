@@ -7,13 +7,13 @@ import { assert } from '../../base/assert.ts';
 import { Absences } from '../../cluster/absence.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import type { Command } from '../../cluster/commands.ts';
-import { ENDANGERED_PART, isAwayFor } from '../../cluster/healing.ts';
+import { isAwayFor, URGENT_FRACTION } from '../../cluster/healing.ts';
 import { KeyvalError } from '../../errors.ts';
 import { encodeFounder, type Founder, raftOpcodes } from '../../protocol/control-codec.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import * as op from '../../protocol/opcode.ts';
 import { encodeRaftMessage } from '../../protocol/raft-codec.ts';
-import { type Entry, EntryKind, type Message, NOBODY, type NodeId, type Snapshot } from '../../raft/messages.ts';
+import { type Entry, EntryKind, type Message, NO_NODE, type NodeId, type Snapshot } from '../../raft/messages.ts';
 import type { RaftStatus } from '../../raft/raft.ts';
 import { defaultRaftSettings } from '../../raft/settings.ts';
 import { applyCommand, decodeCommand, decodeMap, encodeCommand, encodeMap } from './cluster-map-machine.ts';
@@ -52,7 +52,7 @@ export class ClusterMember implements DriverHost {
   #hasLeft = false;
   readonly leadership: Leadership;
   #seniority: readonly NodeId[] = [];
-  #leader: NodeId = NOBODY;
+  #leader: NodeId = NO_NODE;
   /** The last time at which this node acted as commander. Raft itself records only messages from other leaders. */
   #actedMs = Number.NEGATIVE_INFINITY;
   clusterMap: ClusterMap | null = null;
@@ -83,7 +83,7 @@ export class ClusterMember implements DriverHost {
     if (this.clusterMap !== null) this.#onMapChanged(this.clusterMap, before);
     const { voters } = this.configuration;
     const isAlone = voters.length === 1 && voters[0] === self.nodeId;
-    if (isFirst || isAlone) this.#driver.stand(self.nodeId);
+    if (isFirst || isAlone) this.#driver.startElection(self.nodeId);
     else this.#driver.wake();
   }
 
@@ -113,7 +113,7 @@ export class ClusterMember implements DriverHost {
   /** The address of the Raft leader, or '' if it is unknown. */
   get leaderAddress(): string {
     const { leader } = this.raft;
-    return leader === NOBODY || this.#hasLeft ? '' : this.addressOf(leader);
+    return leader === NO_NODE || this.#hasLeft ? '' : this.addressOf(leader);
   }
 
   /** True if the local cluster map shows that an operator has removed this node. */
@@ -122,8 +122,8 @@ export class ClusterMember implements DriverHost {
   }
 
   /** True if this process was in the cluster map and has since been removed or replaced. */
-  get isOver(): boolean {
-    return this.#joining.isOver(this.clusterMap);
+  get wasEvicted(): boolean {
+    return this.#joining.wasEvicted(this.clusterMap);
   }
 
   /**
@@ -135,8 +135,8 @@ export class ClusterMember implements DriverHost {
     return mayAct ? this.ports.clock.monotonicMs() : Math.max(leaderHeardMs, this.#actedMs);
   }
 
-  get isTakenIn(): boolean {
-    return this.#joining.isTakenIn(this.clusterMap);
+  get hasJoined(): boolean {
+    return this.#joining.hasJoined(this.clusterMap);
   }
 
   /** Returns the address of a node, or '' if it is unknown. */
@@ -166,7 +166,7 @@ export class ClusterMember implements DriverHost {
   }
 
   /** Handles a proposal that another node has forwarded. Returns false if it is malformed. */
-  proposed(bytes: Uint8Array): boolean {
+  onProposal(bytes: Uint8Array): boolean {
     const command = decodeCommand(bytes);
     if (command === null) return false;
     if (this.raft.role === 'leader') this.#propose(command);
@@ -185,8 +185,8 @@ export class ClusterMember implements DriverHost {
    * Handles a node's request to join the cluster or to become a voter. A follower forwards the request to the leader,
    * unless it has been forwarded already.
    */
-  joinAsked(from: string, founder: Founder): void {
-    if (this.raft.role === 'leader') return this.#joinRequests.asked(founder, this.clusterMap);
+  onJoinRequest(from: string, founder: Founder): void {
+    if (this.raft.role === 'leader') return this.#joinRequests.onRequest(founder, this.clusterMap);
     const leader = this.leaderAddress;
     if (from !== founder.address || leader === '' || leader === from) return;
     this.#host.send(leader, op.JOIN, (frames) => encodeFounder(frames, founder));
@@ -196,8 +196,8 @@ export class ClusterMember implements DriverHost {
    * Handles a cluster map that shows that an operator has removed this node (H12). A process that was started after the
    * removal fails with KV_STATE. One that was running at the time stops serving.
    */
-  removedBy(clusterMap: ClusterMap): void {
-    if (!this.#joining.isOver(clusterMap))
+  onRemoved(clusterMap: ClusterMap): void {
+    if (!this.#joining.wasEvicted(clusterMap))
       return this.#host.failed(new KeyvalError('KV_STATE', removalText(this.#host.keeper.path)));
     this.#hasLeft = true;
     this.#driver.stop();
@@ -210,7 +210,7 @@ export class ClusterMember implements DriverHost {
    */
   linked(id: NodeId): void {
     this.#driver.raft.reconnected(id);
-    this.#joining.hurry();
+    this.#joining.resetRetryTimer();
     this.#requestJoin();
   }
 
@@ -254,16 +254,16 @@ export class ClusterMember implements DriverHost {
 
   #requestJoin(): void {
     const { ports, waiting, self, keeper } = this.#host;
-    const { isTakenIn } = this;
+    const { hasJoined } = this;
     if (this.isRemoved) return waiting.for(`shutdown: ${removalText(keeper.path)}`);
-    if (this.isOver)
+    if (this.wasEvicted)
       return waiting.for('a restart: this node was removed from the cluster map and must restart to rejoin');
-    if (isTakenIn) waiting.over();
+    if (hasJoined) waiting.over();
     else waiting.for(this.#absenceText());
-    if (isTakenIn && !this.#joining.wantsVote(this.configuration)) return;
-    if (!this.#joining.isDue(ports.clock.monotonicMs(), isTakenIn)) return;
-    if (this.raft.role === 'leader') return this.#joinRequests.asked(self, this.clusterMap);
-    const address = this.#joining.whom(keeper.clusterId, this.leaderAddress);
+    if (hasJoined && !this.#joining.wantsVote(this.configuration)) return;
+    if (!this.#joining.isDue(ports.clock.monotonicMs(), hasJoined)) return;
+    if (this.raft.role === 'leader') return this.#joinRequests.onRequest(self, this.clusterMap);
+    const address = this.#joining.nextRecipient(keeper.clusterId, this.leaderAddress);
     if (address !== '') this.#host.send(address, op.JOIN, (frames) => encodeFounder(frames, self));
   }
 
@@ -282,7 +282,7 @@ export class ClusterMember implements DriverHost {
     if (clusterMap === null || !this.raft.mayAct) return;
     const { progress } = this.#driver.raft;
     const { clock } = this.ports;
-    const absentees = this.#absences.look(clusterMap, clock.monotonicMs(), clock.unixMs());
+    const absentees = this.#absences.update(clusterMap, clock.monotonicMs(), clock.unixMs());
     const isAway = (id: NodeId, part: number): boolean =>
       absentees.some((one) => one.member.id === id && isAwayFor(one, clusterMap, part));
     const change = nextChange({
@@ -290,7 +290,7 @@ export class ClusterMember implements DriverHost {
       configuration: this.configuration,
       clusterMap,
       isHeard: (id) => this.#isResponsive(id),
-      isAway: (id) => isAway(id, ENDANGERED_PART),
+      isAway: (id) => isAway(id, URGENT_FRACTION),
       isLost: (id) => isAway(id, 1),
       isReadyToVote: (id) => this.#joinRequests.wantsVote(id) && progress.get(id)?.state === 'replicate',
     });
@@ -349,8 +349,8 @@ export class ClusterMember implements DriverHost {
     if (raft.leader === this.#leader) return;
     this.#leader = raft.leader;
     this.#joinRequests.reset();
-    this.#joining.hurry();
-    if (raft.leader !== NOBODY) this.#requestJoin();
+    this.#joining.resetRetryTimer();
+    if (raft.leader !== NO_NODE) this.#requestJoin();
   }
 
   failed(error: Error): void {

@@ -6,7 +6,7 @@
 import { hexOf } from '../../base/bytes.ts';
 import { clockProblem } from '../../cluster/clock-epochs.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
-import { Commander, type HeardMember } from '../../cluster/commander.ts';
+import { Commander, type ObservedMember } from '../../cluster/commander.ts';
 import { isDrained } from '../../cluster/removals.ts';
 import { REPT, WISH } from '../../protocol/opcode.ts';
 import type { NodeContext } from '../context.ts';
@@ -99,7 +99,7 @@ export class CommanderDuties {
     control.transferLeadership();
   }
 
-  #heartbeatState(slot: number, isDown: boolean): HeardMember | null {
+  #heartbeatState(slot: number, isDown: boolean): ObservedMember | null {
     const peer = this.#context.members.anyPeerOf(slot);
     if (peer === null) return null;
     const { heardAtMs: heardMs, protocolVersion } = peer;

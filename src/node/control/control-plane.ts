@@ -7,7 +7,7 @@
  *     state directory of an existing member ───────────────────────────┘
  */
 
-import { outlasting } from '../../base/clock-drift.ts';
+import { grantorWaitMs } from '../../base/clock-drift.ts';
 import type { Disk, TimerHandle } from '../../base/ports.ts';
 import { SETTINGS_VERSION } from '../../base/versions.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
@@ -17,7 +17,7 @@ import * as codec from '../../protocol/control-codec.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import * as op from '../../protocol/opcode.ts';
 import { decodeRaftMessage, type RaftMessageType } from '../../protocol/raft-codec.ts';
-import { decodeTold } from '../../protocol/vote-codec.ts';
+import { decodeVoteMessage } from '../../protocol/vote-codec.ts';
 import { noMembers } from '../../raft/configuration.ts';
 import type { Message, Snapshot } from '../../raft/messages.ts';
 import { Bootstrap, type BootstrapHost } from './bootstrap.ts';
@@ -199,17 +199,19 @@ export class ControlPlane implements BootstrapHost {
     if (type !== undefined) return this.#onRaftFrame(address, type, bytes.subarray(start, end));
     switch (opcode) {
       case op.FNDQ:
-        return ifPresent(codec.decodeBootstrapSet(bytes, start, end), (set) => this.#bootstrap.asked(address, set));
+        return ifPresent(codec.decodeBootstrapSet(bytes, start, end), (set) =>
+          this.#bootstrap.onProposal(address, set),
+        );
       case op.FNDA:
         return ifPresent(codec.decodeBootstrapAnswer(bytes, start, end), (answer) =>
-          this.#bootstrap.answered(address, answer),
+          this.#bootstrap.onProposalReply(address, answer),
         );
       case op.FNDC:
         return ifPresent(codec.decodeClusterId(bytes, start, end), (clusterId) =>
           this.#onClusterAnnounced(address, clusterId),
         );
       case op.FNDV:
-        return ifPresent(decodeTold(bytes, start, end), (told) => this.#bootstrap.told(address, told));
+        return ifPresent(decodeVoteMessage(bytes, start, end), (told) => this.#bootstrap.onVote(address, told));
       case op.JOIN:
         return ifPresent(codec.decodeFounder(bytes, start, end), (founder) => this.#onJoinRequest(address, founder));
       case op.GONE:
@@ -239,7 +241,7 @@ export class ControlPlane implements BootstrapHost {
 
   #onProposal(address: string, command: Uint8Array): boolean {
     const isSameCluster = this.clusterId !== '' && this.peers.at(address)?.clusterId === this.clusterId;
-    return !isSameCluster || this.#member === null || this.#member.proposed(command);
+    return !isSameCluster || this.#member === null || this.#member.onProposal(command);
   }
 
   #onRemoved(address: string, clusterMap: ClusterMap): void {
@@ -248,7 +250,7 @@ export class ControlPlane implements BootstrapHost {
     if (clusterId === this.#joiningClusterId)
       return this.failed(new KeyvalError('KV_STATE', removalText(this.keeper.path)));
     const fits = clusterId === this.clusterId && partitions === (this.clusterMap?.settings.partitions ?? partitions);
-    if (fits) this.#member?.removedBy(clusterMap);
+    if (fits) this.#member?.onRemoved(clusterMap);
   }
 
   #onClusterAnnounced(address: string, clusterId: string): void {
@@ -264,8 +266,8 @@ export class ControlPlane implements BootstrapHost {
     const theirs = this.peers.at(address)?.clusterId ?? '';
     // The peer is in another cluster, or a forced recovery has separated it from this one.
     if (theirs !== '' && theirs !== this.clusterId) return;
-    if (this.#member === null) this.#bootstrap.candidate(address, founder);
-    else this.#member.joinAsked(address, founder);
+    if (this.#member === null) this.#bootstrap.onCandidate(address, founder);
+    else this.#member.onJoinRequest(address, founder);
   }
 
   // ── bootstrap and joining ──
@@ -289,7 +291,8 @@ export class ControlPlane implements BootstrapHost {
     const clusterMap = firstMap(set);
     const snapshot = { index: 1, term: 1, configuration, data: encodeMap(clusterMap) };
     const founders = set.founders.map(({ address }) => address);
-    const locksAfterMs = clusterMap.partitions[0]?.locksFromMs === 0 ? 0 : outlasting(clusterMap.settings.maxLeaseMs);
+    const locksAfterMs =
+      clusterMap.partitions[0]?.locksFromMs === 0 ? 0 : grantorWaitMs(clusterMap.settings.maxLeaseMs);
     this.#enterCluster(clusterId, snapshot, FOUNDED, { founders, locksAfterMs });
   }
 
@@ -446,7 +449,7 @@ export class ControlPlane implements BootstrapHost {
    * replication requests from peers (R3).
    */
   get isMember(): boolean {
-    return this.#member?.isTakenIn ?? false;
+    return this.#member?.hasJoined ?? false;
   }
 
   /** True if this node is the Raft leader and a majority of the voters has confirmed its leadership. */

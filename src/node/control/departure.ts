@@ -4,7 +4,7 @@
  * only see redirects. Partitions that cannot be handed over are left to normal failure detection.
  */
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
-import { isUpKeeper, minOf } from '../../cluster/electorate.ts';
+import { isUpDataMember, minOf } from '../../cluster/electorate.ts';
 import type { NodeContext } from '../context.ts';
 import type { HandOvers } from '../replication/hand-overs.ts';
 
@@ -106,5 +106,5 @@ export class Departure {
  */
 function successorOf(clusterMap: ClusterMap, { isr, target }: MapPartition, self: number): number {
   const successors = [...target.filter((slot) => isr.includes(slot)), ...isr].filter((slot) => slot !== self);
-  return successors.find((slot) => isUpKeeper(clusterMap, slot)) ?? NO_MEMBER;
+  return successors.find((slot) => isUpDataMember(clusterMap, slot)) ?? NO_MEMBER;
 }

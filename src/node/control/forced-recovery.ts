@@ -11,8 +11,8 @@ import { epochAtClock } from '../../cluster/clock-epochs.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import { withLongestLeases } from '../../cluster/lease-bounds.ts';
 import { ALL_STOPPED_MS } from '../../cluster/membership-changes.ts';
-import { RECOVERY_MARK } from '../../protocol/cluster-id.ts';
-import { type DurableState, type Entry, EntryKind, NOBODY, type NodeId, type Ready } from '../../raft/messages.ts';
+import { RECOVERY_SEPARATOR } from '../../protocol/cluster-id.ts';
+import { type DurableState, type Entry, EntryKind, NO_NODE, type NodeId, type Ready } from '../../raft/messages.ts';
 import type { RaftStatus } from '../../raft/raft.ts';
 import { applyCommand, decodeCommand, encodeMap } from './cluster-map-machine.ts';
 
@@ -55,10 +55,10 @@ export function obstacleToRecovery({ nowMs, startedMs, commanderHeardMs, linkedM
  * recovery of cluster 0e0f101112131415.
  */
 export function nextClusterId(clusterId: string, random: Random): string {
-  const [first = '', count = ''] = clusterId.split(RECOVERY_MARK);
+  const [first = '', count = ''] = clusterId.split(RECOVERY_SEPARATOR);
   const bytes = new Uint8Array(RANDOM_BYTES);
   random.fill(bytes);
-  return `${first}${RECOVERY_MARK}${Number.parseInt(count || '0', 10) + 1}-${hexOf(bytes)}`;
+  return `${first}${RECOVERY_SEPARATOR}${Number.parseInt(count || '0', 10) + 1}-${hexOf(bytes)}`;
 }
 
 export interface RecoveredCluster {
@@ -125,7 +125,7 @@ export function recoveredState(
 ): DurableState {
   const configuration = { voters: [self], learners: [] };
   const snapshot = { index: lastIndex, term: lastTerm, configuration, data: encodeMap(clusterMap) };
-  return { hardState: { term: term + 1, vote: NOBODY, commit: lastIndex }, snapshot, entries: [] };
+  return { hardState: { term: term + 1, vote: NO_NODE, commit: lastIndex }, snapshot, entries: [] };
 }
 
 /**

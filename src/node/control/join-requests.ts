@@ -47,7 +47,7 @@ export class JoinRequests {
     this.#voteAskedMs.clear();
   }
 
-  asked(
+  onRequest(
     { nodeId: id, incarnation, address, zone, role, mayVote, ...founder }: Founder,
     clusterMap: ClusterMap | null,
   ): void {

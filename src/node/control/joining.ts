@@ -28,12 +28,12 @@ export class Joining {
   }
 
   /** Makes the next join request due immediately, regardless of the retry interval. */
-  hurry(): void {
+  resetRetryTimer(): void {
     this.#askedMs = Number.NEGATIVE_INFINITY;
   }
 
   /** Returns true if the cluster map lists this node's current incarnation. */
-  isTakenIn(clusterMap: ClusterMap | null): boolean {
+  hasJoined(clusterMap: ClusterMap | null): boolean {
     const { nodeId, incarnation, address } = this.#self;
     const own = clusterMap?.members.find((member) => member?.id === nodeId);
     const isTakenIn = own?.incarnation === incarnation && own.address === address;
@@ -45,8 +45,8 @@ export class Joining {
    * Returns true if the cluster map listed this node's current incarnation earlier but no longer does. The node must
    * then restart to rejoin.
    */
-  isOver(clusterMap: ClusterMap | null): boolean {
-    return !this.isTakenIn(clusterMap) && this.#hadJoined;
+  wasEvicted(clusterMap: ClusterMap | null): boolean {
+    return !this.hasJoined(clusterMap) && this.#hadJoined;
   }
 
   wantsVote({ learners }: Configuration): boolean {
@@ -64,7 +64,7 @@ export class Joining {
    * Returns the address to send the join request to: the leader if it is connected, otherwise each connected member in
    * turn, which forwards it. Returns '' if no member is connected.
    */
-  whom(clusterId: string, leader: string): string {
+  nextRecipient(clusterId: string, leader: string): string {
     if (leader !== '' && this.#peers.at(leader) !== null) return leader;
     const members = this.#peers.membersOf(clusterId);
     this.#turn += 1;

@@ -3,7 +3,7 @@
  * comparing the Raft status after each processing step with the previous one.
  */
 import type { Clock, Log } from '../../base/ports.ts';
-import { NOBODY, type NodeId } from '../../raft/messages.ts';
+import { NO_NODE, type NodeId } from '../../raft/messages.ts';
 import type { RaftStatus } from '../../raft/raft.ts';
 
 /** A warning is logged after this long without a leader, and repeated at the same interval. */
@@ -15,7 +15,7 @@ export class Leadership {
   readonly #self: NodeId;
   readonly #nameOf: (id: NodeId) => string;
   #before: RaftStatus;
-  #leader: NodeId = NOBODY;
+  #leader: NodeId = NO_NODE;
   #lostMs: number;
   #loggedMs: number;
   #withoutMs = 0;
@@ -38,7 +38,7 @@ export class Leadership {
 
   /** The total time spent without a leader, in milliseconds. */
   get withoutLeaderMs(): number {
-    const present = this.#leader === NOBODY ? this.#clock.monotonicMs() - this.#lostMs : 0;
+    const present = this.#leader === NO_NODE ? this.#clock.monotonicMs() - this.#lostMs : 0;
     return Math.round(this.#withoutMs + present);
   }
 
@@ -47,7 +47,7 @@ export class Leadership {
     this.#before = status;
     if (status.role !== before.role) this.#roleChanged(before, status);
     if (status.leader !== this.#leader) this.#leaderChanged(status);
-    if (status.leader === NOBODY) this.#logAbsence(status);
+    if (status.leader === NO_NODE) this.#logAbsence(status);
   }
 
   #roleChanged(before: RaftStatus, { role, term }: RaftStatus): void {
@@ -68,7 +68,7 @@ export class Leadership {
   #silence({ leader, leaderHeardMs }: RaftStatus): string {
     if (!Number.isFinite(leaderHeardMs)) return 'no message from a leader since startup';
     const silentMs = Math.round(this.#clock.monotonicMs() - leaderHeardMs);
-    const name = leader === NOBODY ? 'the previous leader' : this.#nameOf(leader);
+    const name = leader === NO_NODE ? 'the previous leader' : this.#nameOf(leader);
     return `${name} silent for ${silentMs} ms`;
   }
 
@@ -76,14 +76,14 @@ export class Leadership {
     const nowMs = this.#clock.monotonicMs();
     const former = this.#leader;
     this.#leader = leader;
-    if (leader === NOBODY) {
+    if (leader === NO_NODE) {
       // Count the outage from the leader's last message, not from when it was detected.
       this.#lostMs = Number.isFinite(leaderHeardMs) ? leaderHeardMs : nowMs;
       this.#loggedMs = nowMs;
       return;
     }
     this.#hasLoggedCandidacy = false;
-    const withoutLeaderMs = former === NOBODY ? nowMs - this.#lostMs : 0;
+    const withoutLeaderMs = former === NO_NODE ? nowMs - this.#lostMs : 0;
     this.#withoutMs += withoutLeaderMs;
     this.changes += 1;
     const isSelf = leader === this.#self;
@@ -101,5 +101,5 @@ export class Leadership {
 
 /** Returns the cause to log for an election that was not triggered by a timeout. */
 function immediateElectionCause(leader: NodeId): string {
-  return leader === NOBODY ? 'there cannot be a leader yet' : 'the leader is transferring leadership';
+  return leader === NO_NODE ? 'there cannot be a leader yet' : 'the leader is transferring leadership';
 }

@@ -8,7 +8,7 @@ import type { Change } from '../../raft/configuration.ts';
 import {
   type Entry,
   type Message,
-  NOBODY,
+  NO_NODE,
   type NodeId,
   type RaftStorage,
   type Ready,
@@ -82,8 +82,8 @@ export class RaftDriver {
   }
 
   /** Starts an election without waiting for a timeout. Used when there cannot be a leader yet. */
-  stand(id: NodeId): void {
-    this.step({ type: 'time-out-now', from: NOBODY, to: id, term: this.status.term });
+  startElection(id: NodeId): void {
+    this.step({ type: 'time-out-now', from: NO_NODE, to: id, term: this.status.term });
   }
 
   /** Schedules the processing of Raft's output for the end of the current event-loop turn. */

@@ -5,10 +5,10 @@
 import { assert } from '../../base/assert.ts';
 import type { Disk, Random } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
-import { areOfOneCluster } from '../../protocol/cluster-id.ts';
+import { haveSameOrigin } from '../../protocol/cluster-id.ts';
 import { DurableLog } from '../../raft/durable-log.ts';
 import { type Identity, identityStep, readIdentity } from '../../raft/identity.ts';
-import { type DurableState, NOBODY, type RaftStorage, type Snapshot } from '../../raft/messages.ts';
+import { type DurableState, NO_NODE, type RaftStorage, type Snapshot } from '../../raft/messages.ts';
 import { MemoryStorage } from './memory-storage.ts';
 import { WatchedDisk } from './watched-disk.ts';
 
@@ -61,7 +61,7 @@ export class StateKeeper {
    */
   belongsTo(clusterId: string): void {
     assert(
-      areOfOneCluster(clusterId, this.#identity.cluster),
+      haveSameOrigin(clusterId, this.#identity.cluster),
       'control: the cluster map belongs to a different cluster than the state directory',
     );
     this.#recovered = clusterId;
@@ -91,7 +91,7 @@ export class StateKeeper {
     this.#persist(this.#identity, done);
   }
 
-  keepPromise(promise: Uint8Array, done: () => void): void {
+  savePromise(promise: Uint8Array, done: () => void): void {
     assert(this.clusterId === '', 'control: a cluster member cannot make a bootstrap promise');
     this.#persist({ ...this.#identity, promise }, done);
   }
@@ -113,11 +113,11 @@ export class StateKeeper {
     const disk = this.#disk;
     if (disk === null) {
       this.#identity = identity;
-      const hardState = { term: snapshot.term, vote: NOBODY, commit: snapshot.index };
+      const hardState = { term: snapshot.term, vote: NO_NODE, commit: snapshot.index };
       return done({ storage: new MemoryStorage(), state: { hardState, snapshot, entries: [] }, tornBytes: 0 });
     }
     this.#isFresh = false;
-    DurableLog.found(disk, identity, snapshot, (error) => {
+    DurableLog.create(disk, identity, snapshot, (error) => {
       if (error !== null) return this.#fail(error);
       this.#identity = identity;
       done(this.open());

@@ -11,7 +11,7 @@ export function controlStatus(
 ): ControlStatus {
   const raft = member?.raft;
   const names = (ids: readonly number[] = []): string[] => ids.map((id) => member?.nameOf(id) ?? '');
-  const stateOfMember = member?.isTakenIn ? 'member' : 'joining';
+  const stateOfMember = member?.hasJoined ? 'member' : 'joining';
   return {
     nodeId: keeper.nodeId,
     clusterId: keeper.clusterId,

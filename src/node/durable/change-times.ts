@@ -24,7 +24,7 @@ export class ChangeTimes {
   }
 
   /** Records the log position of the partition's latest change. Must be called on every tick. */
-  look(lastChange: number, nowMs: number): void {
+  record(lastChange: number, nowMs: number): void {
     if (lastChange > this.#position) this.#samples.push({ position: lastChange, atMs: this.#recordedAtMs });
     this.#position = lastChange;
     this.#recordedAtMs = nowMs;

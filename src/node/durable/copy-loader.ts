@@ -6,13 +6,13 @@ import { largestOf, smallestOf } from '../../base/arrays.ts';
 import { compareRevisions, revisionText } from '../../base/revision.ts';
 import type { ClusterMap, MapPartition } from '../../cluster/cluster-map.ts';
 import { CHANGES_MAX, type Source } from '../../cluster/map-store.ts';
-import { type Mark, StoreError } from '../../durable/store-port.ts';
+import { StoreError, type Watermark } from '../../durable/store-port.ts';
 import { RowReader } from '../../durable/stored-rows.ts';
 import type { NodeContext } from '../context.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
 import type { Partitions } from '../partition/partitions.ts';
 import { LoadClock } from './load-clock.ts';
-import { fits as fitsCopy, isNewer, type RescueFiles, type Section } from './rescue-files.ts';
+import { appliesToCopy as fitsCopy, isNewer, type RescueFiles, type Section } from './rescue-files.ts';
 import type { StoreSession } from './store-session.ts';
 
 /** If the store has been failing for this long, the node gives up its pending loads so that another member can try. */
@@ -22,7 +22,7 @@ const LOADED = 1;
 
 interface Loaded {
   readonly source: Source;
-  readonly mark: Mark;
+  readonly mark: Watermark;
   readonly keys: number;
   /** The rescue file that was applied, or null. */
   readonly rescueFile: string | null;
@@ -82,7 +82,7 @@ export class CopyLoader {
   }
 
   /** Returns a job that loads the next pending partition, or null if none can be loaded now. */
-  loading(): (() => Promise<void>) | null {
+  nextJob(): (() => Promise<void>) | null {
     const next = this.pending.find((id) => this.#mayRead(id, this.#partitions.entry(id).epoch));
     return next === undefined ? null : () => this.#load(next, this.#partitions.entry(next));
   }
@@ -114,7 +114,7 @@ export class CopyLoader {
     try {
       const { mark, rescueFile } = await this.#read(partition, source, state);
       const hasTtls = state.keys.earliestDeadlineMs() < Number.POSITIVE_INFINITY;
-      const isRejected = (read: Mark): boolean => hasTtls && !this.clock.accepts(partition, entry.epoch, read);
+      const isRejected = (read: Watermark): boolean => hasTtls && !this.clock.accepts(partition, entry.epoch, read);
       if (mark === null || isRejected(mark)) return void this.#givenUp.set(partition, entry.epoch);
       // Rows from a rescue file are not in the store yet, so the stored watermark stays unchanged until the first full
       // comparison writes them.
@@ -150,7 +150,7 @@ export class CopyLoader {
     partition: number,
     source: Source,
     state: PartitionState,
-  ): Promise<{ readonly mark: Mark | null; readonly rescueFile: string | null }> {
+  ): Promise<{ readonly mark: Watermark | null; readonly rescueFile: string | null }> {
     const newest = this.#rescues?.newest(partition) ?? null;
     const section = newest !== null && compareRevisions(newest.mark, source) >= 0 ? newest : null;
     let mark = section?.since === null ? null : await this.#readCopy(partition, source, state);
@@ -201,7 +201,7 @@ export class CopyLoader {
    * Reads a partition's stored rows into `state` and returns their watermark. Returns null if nothing is stored, or if
    * the rows are corrupt and the commander has not chosen to salvage them.
    */
-  async #readCopy(partition: number, source: Source, state: PartitionState): Promise<Mark | null> {
+  async #readCopy(partition: number, source: Source, state: PartitionState): Promise<Watermark | null> {
     const session = this.#session;
     const { log } = this.#context;
     const { keys } = state;
@@ -210,7 +210,7 @@ export class CopyLoader {
       fits &&= this.#applyRows(bytes, state);
     });
     if (!fits) throw outOfMemoryError(partition);
-    session.succeeded();
+    session.onSuccess();
     if (damage !== null) {
       session.damaged.add(partition);
       session.suspect.add(partition);
@@ -232,7 +232,7 @@ export class CopyLoader {
   async #markAsLoaded(
     partition: number,
     { epoch, firstEpoch }: MapPartition,
-    from: Mark,
+    from: Watermark,
     logMs: number,
   ): Promise<void> {
     const session = this.#session;
@@ -244,7 +244,7 @@ export class CopyLoader {
     const parts = [{ partition, writerEpoch: epoch, from, to, isWhole: false, rescueAbove: null }];
     await session
       .write({ parts, next: () => ({ rows: new Uint8Array(0), isLast: true }) })
-      .catch((error) => session.failed(error));
+      .catch((error) => session.onFailure(error));
   }
 
   /**

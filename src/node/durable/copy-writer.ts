@@ -7,8 +7,8 @@ import { compareRevisions, NO_REVISION, type Revision, revisionText } from '../.
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { electorateOf } from '../../cluster/electorate.ts';
 import type { StoredPartition } from '../../cluster/map-store.ts';
-import { type BatchPart, type Mark, type RefusedRow, StoreError } from '../../durable/store-port.ts';
-import { areOfOneCluster } from '../../protocol/cluster-id.ts';
+import { type BatchPart, type RejectedRow, StoreError, type Watermark } from '../../durable/store-port.ts';
+import { haveSameOrigin } from '../../protocol/cluster-id.ts';
 import type { NodeContext } from '../context.ts';
 import { BatchPlanner } from './batch-planner.ts';
 import { type DurablePartition, keyText } from './durable-partition.ts';
@@ -90,7 +90,7 @@ export class CopyWriter {
    * Returns the watermark of the partition's stored copy. Returns null if the copy cannot be trusted or does not belong
    * to the partition's current log history.
    */
-  markOf({ id, entry, refused }: DurablePartition): Mark | null {
+  markOf({ id, entry, refused }: DurablePartition): Watermark | null {
     const session = this.#session;
     const mark = session.markOf(id);
     if (mark === null || session.damage !== null || session.suspect.has(id)) return null;
@@ -98,7 +98,7 @@ export class CopyWriter {
     return isKnown && this.#isInCurrentHistory(mark, entry) ? mark : null;
   }
 
-  #isInCurrentHistory({ cluster, epoch }: Mark, entry: MapPartition): boolean {
+  #isInCurrentHistory({ cluster, epoch }: Watermark, entry: MapPartition): boolean {
     return cluster === this.#clusterMap.settings.clusterId && epoch >= entry.firstEpoch && epoch <= entry.epoch;
   }
 
@@ -116,7 +116,7 @@ export class CopyWriter {
    * Returns true if this node has changes of the partition that it still has to store. Also true while a stopping node
    * has yet to check that its SQLite file still exists.
    */
-  owes(partition: DurablePartition): boolean {
+  hasPendingWrite(partition: DurablePartition): boolean {
     if (!this.isWriterOf(partition)) return false;
     return this.#session.needsLastRead || (this.markOf(partition)?.position ?? -1) < partition.notes.lastChange;
   }
@@ -141,7 +141,7 @@ export class CopyWriter {
    * Returns the age of the partition's oldest change that this node has not stored yet, or 0 if there is none (S20).
    */
   lagMs(partition: DurablePartition): number {
-    if (!this.owes(partition)) return 0;
+    if (!this.hasPendingWrite(partition)) return 0;
     return partition.times.ageMs(this.markOf(partition)?.position ?? 0, this.#context.nowMs);
   }
 
@@ -149,7 +149,7 @@ export class CopyWriter {
    * Returns the partitions for the next batch, or an empty array if none is due. The caller must start the batch
    * immediately.
    */
-  due(partitions: readonly DurablePartition[]): DurablePartition[] {
+  planBatch(partitions: readonly DurablePartition[]): DurablePartition[] {
     const comparisons: DurablePartition[] = [];
     const current: DurablePartition[] = [];
     for (const partition of partitions)
@@ -157,7 +157,7 @@ export class CopyWriter {
     // Skip the write-behind delay if waiting could push the record of changed keys over its memory budget (S4).
     const isUrgent = comparisons.length > 0 || notedBytesOf(current) > this.#notesBudget / 2;
     const differences = current.filter((partition) => {
-      const mark = this.markOf(partition) as Mark;
+      const mark = this.markOf(partition) as Watermark;
       return (isUrgent && mark.position < partition.notes.lastChange) || this.#isDue(partition, mark);
     });
     return this.#planner.next(differences, comparisons);
@@ -177,7 +177,7 @@ export class CopyWriter {
     return kept.applied >= Math.max(settled, Math.min(mark.position, kept.log.next));
   }
 
-  #isDue(partition: DurablePartition, mark: Mark): boolean {
+  #isDue(partition: DurablePartition, mark: Watermark): boolean {
     const { kept, notes, primary } = partition;
     const { nowMs, stopping } = this.#context;
     if (mark.position === kept.applied) return this.#needsClockRefresh(partition);
@@ -243,7 +243,7 @@ export class CopyWriter {
       this.#isWriting = false;
       for (const partition of partitions) partition.comparingAt = null;
     });
-    if (batch.lacksRoom) {
+    if (batch.isOutOfMemory) {
       this.#planner.onOutOfMemory(partitions.length);
       if (partitions.length === 1) this.#oversized.add((partitions[0] as DurablePartition).id);
       throw new StoreError(
@@ -252,7 +252,7 @@ export class CopyWriter {
       );
     }
     this.#planner.onCommitted();
-    this.#session.succeeded();
+    this.#session.onSuccess();
     this.batches += 1;
     for (const [index, partition] of partitions.entries()) {
       if (result.leftOut.includes(partition.id)) continue;
@@ -277,7 +277,7 @@ export class CopyWriter {
    * Adds a partition to the batch. Returns the rows that the database rejected earlier and that this batch does not
    * retry (S13).
    */
-  #add(batch: TableBatch, partition: DurablePartition): RefusedRow[] {
+  #add(batch: TableBatch, partition: DurablePartition): RejectedRow[] {
     const { id, entry, kept, notes } = partition;
     const { keys, appliedEpoch: epoch, appliedOperation: operation } = kept.state;
     const from = this.#session.markOf(id);
@@ -287,7 +287,7 @@ export class CopyWriter {
       const slot = keys.find(key, 0, key.length);
       return !isWhole && slot >= 0 && !notes.isWrittenAfter(position, slot);
     });
-    const to: Mark = {
+    const to: Watermark = {
       cluster: this.#clusterMap.settings.clusterId,
       epoch,
       operation,
@@ -317,7 +317,7 @@ export class CopyWriter {
    * Records the last revision that each local replica held when the cluster was recovered by force. `before` is the
    * cluster map from before the recovery.
    */
-  recovered(partitions: readonly DurablePartition[], before: ClusterMap): void {
+  onRecovered(partitions: readonly DurablePartition[], before: ClusterMap): void {
     for (const { id, kept } of partitions) {
       const { epoch } = before.partitions[id] as MapPartition;
       this.#recoveredAt.set(id, kept.replica.epochs.lastNotAbove(epoch, Number.POSITIVE_INFINITY, kept.log.next));
@@ -340,11 +340,11 @@ export class CopyWriter {
    * Returns the revision up to which the partition's current history is known to include the writes of the stored copy
    * with the watermark `mark`.
    */
-  #includedRevision(partition: number, mark: Mark): Revision {
+  #includedRevision(partition: number, mark: Watermark): Revision {
     const { partitions, settings, store } = this.#clusterMap;
     if (mark.epoch >= (partitions[partition] as MapPartition).firstEpoch) {
       if (mark.cluster === settings.clusterId) return mark;
-      if (areOfOneCluster(mark.cluster, settings.clusterId)) return this.#recoveredAt.get(partition) ?? NO_REVISION;
+      if (haveSameOrigin(mark.cluster, settings.clusterId)) return this.#recoveredAt.get(partition) ?? NO_REVISION;
     }
     const forks = store?.partitions[partition]?.forks.filter(({ firstEpoch }) => firstEpoch > mark.epoch) ?? [];
     return forks.sort(compareRevisions)[0] ?? NO_REVISION;
@@ -354,7 +354,7 @@ export class CopyWriter {
    * Returns a job that deletes a partition from the local store once this node no longer hosts it and other members
    * have stored it, or null if there is no such partition (S19).
    */
-  dropping(): (() => Promise<void>) | null {
+  nextDropJob(): (() => Promise<void>) | null {
     const { store, copies } = this.#session;
     const { control, replicas } = this.#context;
     if (store.kind !== 'local') return null;

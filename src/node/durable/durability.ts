@@ -13,7 +13,7 @@ import { largestOf } from '../../base/arrays.ts';
 import { RECOVERY_VERSION, STORE_VERSION } from '../../base/versions.ts';
 import { FIRST_VERSION } from '../../cluster/bootstrap-map.ts';
 import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
-import { isUpKeeper, memberAt } from '../../cluster/electorate.ts';
+import { isUpDataMember, memberAt } from '../../cluster/electorate.ts';
 import type { Obstacle } from '../../cluster/load-choice.ts';
 import { choiceText, isSameChoice, type StoreChoice } from '../../cluster/map-store.ts';
 import { canStore } from '../../cluster/standby.ts';
@@ -30,7 +30,7 @@ import { trimNotes } from './notes-budget.ts';
 import { OrderlyStop } from './orderly-stop.ts';
 import { OwnStore, type OwnStoreHost } from './own-store.ts';
 import { Settling, STALL_MS } from './settling.ts';
-import { SAID_MS, StoreDuties } from './store-duties.ts';
+import { REPORT_TTL_MS, StoreDuties } from './store-duties.ts';
 import { StoreLog } from './store-log.ts';
 
 /** Status messages about the store are resent to other members once per this many ticks. */
@@ -139,7 +139,7 @@ export class Durability implements OwnStoreHost {
    */
   clusterMapChanged({ store, partitions, settings }: ClusterMap, before: ClusterMap | null): void {
     if (before !== null && settings.clusterId !== before.settings.clusterId)
-      this.#own?.writer.recovered(this.kept, before);
+      this.#own?.writer.onRecovered(this.kept, before);
     this.isThrough = store?.mode === 'through';
     if (!isSameChoice(store, before?.store)) {
       this.#context.log.write('info', 'store of the cluster', {
@@ -176,7 +176,7 @@ export class Durability implements OwnStoreHost {
   epochEnded(id: number): void {
     const partition = this.#partitions.get(id);
     if (partition === undefined) return;
-    partition.held.move(id, this.#context.primaryOf(id));
+    partition.held.redirect(id, this.#context.primaryOf(id));
     partition.refused = [];
   }
 
@@ -222,12 +222,12 @@ export class Durability implements OwnStoreHost {
     if (member === null) return;
     switch (message.kind) {
       case 'offer':
-        return this.#duties?.offered(member, message);
+        return this.#duties?.onOffer(member, message);
       case 'offer-deferred':
         this.#isOfferDeferred = true;
         return;
       case 'copies':
-        return this.#duties?.reported(member, message.rows, message.rosters);
+        return this.#duties?.onCopyReports(member, message.rows, message.rosters);
       case 'stops':
         return this.#duties?.onStopReports(member, message.rows);
       case 'final-commits':
@@ -246,7 +246,7 @@ export class Durability implements OwnStoreHost {
         if (clusterMap?.store?.kind === 'shared' && slot !== members.self) return;
         for (const row of message.rows) {
           const partition = this.#partitions.get(row[0]);
-          if (partition?.firstEpoch === row[1]) this.#settling.marked(partition, member, row);
+          if (partition?.firstEpoch === row[1]) this.#settling.onWatermark(partition, member, row);
         }
         return;
       case 'settled':
@@ -258,7 +258,7 @@ export class Durability implements OwnStoreHost {
   }
 
   /** Reports the watermarks in this node's store to the primaries of the partitions, which may include this node. */
-  stored(): void {
+  reportWatermarks(): void {
     const own = this.#activeStore;
     if (own === null) return;
     const rows = new Map<number, MarkRow[]>();
@@ -289,11 +289,12 @@ export class Durability implements OwnStoreHost {
     for (let index = 0; index < kept.length; index += 1) {
       const partition = kept[index] as DurablePartition;
       const { primary, notes } = partition;
-      if (isLocal && primary !== null && primary.commitTold < notes.lastChange) this.#replicator.tellCommit(primary);
-      owes ||= own?.writer.owes(partition) === true;
+      if (isLocal && primary !== null && primary.commitSent < notes.lastChange)
+        this.#replicator.sendCommitPoint(primary);
+      owes ||= own?.writer.hasPendingWrite(partition) === true;
     }
-    this.#replicator.batchesTold();
-    if (owes) own?.work();
+    this.#replicator.closeBatches();
+    if (owes) own?.startNextJob();
   }
 
   tick(): void {
@@ -301,7 +302,7 @@ export class Durability implements OwnStoreHost {
     if (clusterMap === null || members.self === NO_MEMBER) return;
     this.#ticks += 1;
     const isRound = this.#ticks % TICKS_PER_ROUND === 0;
-    for (const { times, notes } of this.kept) times.look(notes.lastChange, nowMs);
+    for (const { times, notes } of this.kept) times.record(notes.lastChange, nowMs);
     this.#own?.tick();
     if (isRound) this.#runRound(clusterMap);
     if (clusterMap.store === undefined) return;
@@ -312,13 +313,13 @@ export class Durability implements OwnStoreHost {
 
   #runRound(clusterMap: ClusterMap): void {
     const { control, nowMs } = this.#context;
-    const facts = this.facts();
-    if (facts !== null) this.#log.look(facts, this.#configurationProblem, this.#awaitsFirstStore);
+    const facts = this.status();
+    if (facts !== null) this.#log.update(facts, this.#configurationProblem, this.#awaitsFirstStore);
     if (clusterMap.settings.clusterVersion < STORE_VERSION) return;
     this.#duties = control.isCommander ? (this.#duties ?? new StoreDuties(this.#context, this.#send)) : null;
-    if (nowMs - this.#obstaclesAtMs > SAID_MS && this.#obstacles.size > 0) this.#obstacles = new Map();
+    if (nowMs - this.#obstaclesAtMs > REPORT_TTL_MS && this.#obstacles.size > 0) this.#obstacles = new Map();
     this.#reportedPositions.clear();
-    this.stored();
+    this.reportWatermarks();
     this.#reportToCommander(clusterMap);
     this.#duties?.tick(clusterMap);
     this.#own?.loader.tick();
@@ -355,11 +356,13 @@ export class Durability implements OwnStoreHost {
     const own = this.#activeStore;
     const primaries = own?.isReachable ? new Set(this.kept.map(({ entry }) => entry.primary)) : [];
     for (const slot of primaries) if (slot !== members.self) this.#send(slot, { kind: 'reachable' });
-    if (own !== null && own.outOfReachMs < STALL_MS) return;
+    if (own !== null && own.unreachableMs < STALL_MS) return;
     const reaches = (slot: number): boolean =>
-      nowMs - (this.#reachableMs.get(slot) ?? Number.NEGATIVE_INFINITY) < SAID_MS;
+      nowMs - (this.#reachableMs.get(slot) ?? Number.NEGATIVE_INFINITY) < REPORT_TTL_MS;
     for (const { id, entry, primary } of this.kept) {
-      const to = entry.target.find((slot) => entry.isr.includes(slot) && isUpKeeper(clusterMap, slot) && reaches(slot));
+      const to = entry.target.find(
+        (slot) => entry.isr.includes(slot) && isUpDataMember(clusterMap, slot) && reaches(slot),
+      );
       if (primary !== null && to !== undefined) this.#transfer(id, to);
     }
   }
@@ -393,7 +396,8 @@ export class Durability implements OwnStoreHost {
    */
   get #configurationProblem(): string | null {
     const { clusterMap, settings } = this.#context;
-    if (settings.isWitness || isSameChoice(this.#configuredStore, clusterMap?.store)) return this.#own?.rivalry ?? null;
+    if (settings.isWitness || isSameChoice(this.#configuredStore, clusterMap?.store))
+      return this.#own?.duplicateClusterWarning ?? null;
     const both = `this node has ${choiceText(this.#configuredStore)}, but the cluster has ${choiceText(clusterMap?.store)}`;
     if (this.#isStandby && clusterMap !== null && !canStore(clusterMap, this.#configuredStore))
       return `${both}; this node is assigned no partitions until it is restarted with the cluster's kind of store`;
@@ -403,7 +407,7 @@ export class Durability implements OwnStoreHost {
   get #failure(): string | null {
     return (
       this.#own?.session.failure ??
-      (this.#activeStore === null ? this.#configurationProblem : this.#activeStore.rivalry)
+      (this.#activeStore === null ? this.#configurationProblem : this.#activeStore.duplicateClusterWarning)
     );
   }
 
@@ -411,7 +415,7 @@ export class Durability implements OwnStoreHost {
    * Returns the reason why a partition without a primary has not been loaded from the store yet, or null if the cluster
    * has no store.
    */
-  obstacleOf(partition: number): Obstacle | null {
+  loadBlockerOf(partition: number): Obstacle | null {
     if (this.#context.clusterMap?.store === undefined) return null;
     return this.#obstacles.get(partition) ?? { why: 'it is about to be loaded from the store', needsOperator: false };
   }
@@ -420,7 +424,7 @@ export class Durability implements OwnStoreHost {
    * Returns the store-related reason why this node is not ready after its start, such as partitions that are still
    * being loaded. Returns null if there is none.
    */
-  startObstacle(): string | null {
+  notReadyReason(): string | null {
     const { clusterMap, elected, members } = this.#context;
     if (clusterMap === null || members.self === NO_MEMBER) return null;
     if (this.#isStandby && canStore(clusterMap, this.#configuredStore))
@@ -433,10 +437,10 @@ export class Durability implements OwnStoreHost {
     if (this.#hasLoadedAll) return this.#catchUpReason();
     // The cluster map may still name a primary whose node has since restarted, so also require a link to that member.
     const isServed = (id: number, primary: number): boolean =>
-      primary === members.self || members.peerOf(primary) !== null || this.obstacleOf(id)?.needsOperator !== false;
+      primary === members.self || members.peerOf(primary) !== null || this.loadBlockerOf(id)?.needsOperator !== false;
     const next = clusterMap.partitions.findIndex(({ primary }, id) => !isServed(id, primary));
     this.#hasLoadedAll = next < 0;
-    return next < 0 ? this.#catchUpReason() : `partition ${next}: ${this.#failure ?? this.obstacleOf(next)?.why}`;
+    return next < 0 ? this.#catchUpReason() : `partition ${next}: ${this.#failure ?? this.loadBlockerOf(next)?.why}`;
   }
 
   /**
@@ -456,7 +460,7 @@ export class Durability implements OwnStoreHost {
    * Returns the store's status as this node sees it, or null if the node is a witness or neither it nor the cluster has
    * a store.
    */
-  facts(): StoreFacts | null {
+  status(): StoreFacts | null {
     const { clusterMap, settings } = this.#context;
     const own = this.#own;
     if (settings.isWitness || (own === null && clusterMap?.store === undefined)) return null;

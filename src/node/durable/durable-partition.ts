@@ -6,10 +6,10 @@
 
 import type { MapPartition } from '../../cluster/cluster-map.ts';
 import type { StoredPartition } from '../../cluster/map-store.ts';
-import type { Mark, RefusedRow } from '../../durable/store-port.ts';
-import { ChangeNotes } from '../../keyspace/change-notes.ts';
+import type { RejectedRow, Watermark } from '../../durable/store-port.ts';
+import { ChangeTracker } from '../../keyspace/change-notes.ts';
 import { AGE_UNKNOWN } from '../../protocol/client-codec.ts';
-import { shown } from '../../protocol/deadlock-cycle.ts';
+import { toDisplayText } from '../../protocol/deadlock-cycle.ts';
 import { keyEndOf, WRITE_KEY } from '../../protocol/write.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
@@ -56,7 +56,7 @@ export class DurablePartition {
    * The log position of the state that a running full comparison is writing to the store, or null if none is running.
    */
   comparingAt: number | null = null;
-  #refused: readonly RefusedRow[] = [];
+  #refused: readonly RejectedRow[] = [];
   readonly #rejectionTexts: Map<number, string> = new Map();
   readonly #context: NodeContext;
   readonly #ages: StaleReads;
@@ -73,11 +73,11 @@ export class DurablePartition {
     this.times = new ChangeTimes(context.nowMs);
     this.writtenAtMs = context.nowMs;
     this.comparedAtMs = context.nowMs;
-    kept.state.keys.notes = new ChangeNotes(kept.applied, context.clusterMap?.store?.mode === 'through');
+    kept.state.keys.notes = new ChangeTracker(kept.applied, context.clusterMap?.store?.mode === 'through');
   }
 
-  get notes(): ChangeNotes {
-    return this.kept.state.keys.notes as ChangeNotes;
+  get notes(): ChangeTracker {
+    return this.kept.state.keys.notes as ChangeTracker;
   }
 
   get entry(): MapPartition {
@@ -114,7 +114,7 @@ export class DurablePartition {
    * Returns the time up to which this replica is complete, as both log time and Unix time, so that a later load can
    * convert between the two clocks (S18).
    */
-  markTimes(): Pick<Mark, 'logMs' | 'unixMs'> {
+  markTimes(): Pick<Watermark, 'logMs' | 'unixMs'> {
     const ageMs = this.#ages.ageMs(this.id);
     const { nowMs } = this.#context;
     if (ageMs !== AGE_UNKNOWN) this.#upToDateAtMs = nowMs - ageMs;
@@ -127,11 +127,11 @@ export class DurablePartition {
   }
 
   /** The rows that the database rejected. Their keys exist only in memory (S13). */
-  get refused(): readonly RefusedRow[] {
+  get refused(): readonly RejectedRow[] {
     return this.#refused;
   }
 
-  set refused(rows: readonly RefusedRow[]) {
+  set refused(rows: readonly RejectedRow[]) {
     this.#refused = rows;
     this.#rejectionTexts.clear();
     for (const { key, reason } of rows) {
@@ -147,7 +147,7 @@ export class DurablePartition {
    */
   dropNotes(position: number): void {
     this.notes.forget(this.kept.gate === null ? position : Math.min(position, this.settled));
-    this.notes.forgetNames(position);
+    this.notes.forgetRemovedNames(position);
   }
 
   settle(position: number): void {
@@ -175,7 +175,7 @@ export class DurablePartition {
    * Sends an error reply and returns true if the store is stalled or too many replies are already waiting for it (R7,
    * S12). Otherwise returns false.
    */
-  refuses(to: ReplyTarget, messageId: number): boolean {
+  rejectIfStalled(to: ReplyTarget, messageId: number): boolean {
     if (this.stall !== null) replyFail(to, messageId, 'KV_NO_QUORUM', this.stall);
     else if (this.held.bytes > HELD_BYTES_MAX) replyFail(to, messageId, 'KV_OVERLOADED', FULL_TEXT);
     else return false;
@@ -206,5 +206,5 @@ export class DurablePartition {
 }
 
 export function keyText(key: Uint8Array): string {
-  return shown(utf8.decode(key));
+  return toDisplayText(utf8.decode(key));
 }

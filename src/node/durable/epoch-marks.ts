@@ -29,11 +29,11 @@ const UNSTORED_MS = 1000;
 
 type SetChange = DurableSetsCommand['changes'][number];
 
-export class EpochMarks {
+export class EpochWatermarks {
   readonly partition: DurablePartition;
   readonly primary: PartitionPrimary;
   /** The settled log position that was last sent to the followers. */
-  told = 0;
+  sentPosition = 0;
   /** Maps a node to the log position that its store has reached, and to the incarnation that reported this position. */
   readonly #marks: Map<NodeId, { readonly incarnation: string; readonly position: number }> = new Map();
   #highest: Revision = NO_REVISION;
@@ -52,7 +52,7 @@ export class EpochMarks {
     this.primary = primary;
   }
 
-  marked({ id, incarnation }: MapMember, position: number, revision: Revision): void {
+  onWatermark({ id, incarnation }: MapMember, position: number, revision: Revision): void {
     this.#marks.set(id, { incarnation, position });
     if (compareRevisions(revision, this.#highest) > 0) this.#highest = revision;
   }
@@ -66,7 +66,7 @@ export class EpochMarks {
     return this.#proposal?.version === this.partition.stored.durableVersion ? this.#proposal : null;
   }
 
-  settledIn(clusterMap: ClusterMap): number {
+  settledPosition(clusterMap: ClusterMap): number {
     const { entry, stored } = this.partition;
     if (clusterMap.store?.kind === 'shared') return this.#positionOf(clusterMap.members[entry.primary] ?? null);
     if (stored.durable.length < minOf(clusterMap, entry)) return 0;
@@ -75,7 +75,7 @@ export class EpochMarks {
   }
 
   /** Returns the addresses of the members that have not yet stored the partition's latest change. */
-  lacking(clusterMap: ClusterMap): string[] {
+  laggingMembers(clusterMap: ClusterMap): string[] {
     const { entry, notes, stored } = this.partition;
     return clusterMap.members.flatMap((member) => {
       const counts = member !== null && (entry.isr.includes(member.slot) || stored.durable.includes(member.id));
@@ -87,7 +87,7 @@ export class EpochMarks {
    * Returns the change to the partition's durable set that should be proposed now, or null if there is none. A pending
    * proposal is repeated periodically.
    */
-  setChange(clusterMap: ClusterMap, nowMs: number): SetChange | null {
+  nextSetChange(clusterMap: ClusterMap, nowMs: number): SetChange | null {
     if (this.#proposed === null) this.#proposal = this.#desiredSetChange(clusterMap, nowMs);
     else if (nowMs - this.#proposedAtMs < PROPOSE_AGAIN_MS) return null;
     this.#proposedAtMs = nowMs;

@@ -83,7 +83,7 @@ export class FinalFlush {
     const batchesBefore = this.#activeStore?.writer.batches ?? 0;
     for (;;) {
       const nowMs = context.touch();
-      this.#own?.work();
+      this.#own?.startNextJob();
       this.#continued = new Set(this.#partitions().filter((partition) => this.#hasRunningPrimary(partition)));
       const unstored = this.unstored();
       const writing = this.#partitions().filter((partition) => this.#isWriting(partition));
@@ -113,7 +113,7 @@ export class FinalFlush {
     if (this.#partitions().some(({ id }) => own?.session.hasLost(id)) && elapsedMs < FAILING_MS_MAX) return true;
     if (own !== null && own.session.failure !== null) {
       if (unstored.length === 0) return false;
-      if (unstored.some((partition) => own.writer.owes(partition))) return elapsedMs < FAILING_MS_MAX;
+      if (unstored.some((partition) => own.writer.hasPendingWrite(partition))) return elapsedMs < FAILING_MS_MAX;
     }
     return idleMs < IDLE_MS_MAX && elapsedMs < FLUSH_MS_MAX;
   }
@@ -134,7 +134,7 @@ export class FinalFlush {
     if (writer === undefined || !writer.isWriterOf(partition)) return false;
     const { applied = 0 } = this.#starts.get(partition) ?? {};
     if ((writer.markOf(partition)?.position ?? 0) < applied) return true;
-    return writer.owes(partition) && partition.notes.lastChange <= applied;
+    return writer.hasPendingWrite(partition) && partition.notes.lastChange <= applied;
   }
 
   #hasRunningPrimary({ entry }: DurablePartition): boolean {

@@ -121,7 +121,7 @@ export class HeldReplies {
    * Replaces all held replies with redirects to the member in slot `primary`. The outcome of writes is flagged as
    * unknown (R16).
    */
-  move(partition: number, primary: number): void {
+  redirect(partition: number, primary: number): void {
     for (; this.size > 0; this.#dropOldest()) {
       const flags = this.#keyHashes.peek() === READ ? 0 : MovedFlag.unknown;
       replyMoved(this.#targets.peek() as ReplyTarget, this.#messageIds.peek() as number, partition, primary, flags);

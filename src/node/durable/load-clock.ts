@@ -7,7 +7,7 @@ import { describeWrongClock, downtimeMs, isPlausibleDowntime } from '../../base/
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import type { ClockDoubt } from '../../cluster/load-choice.ts';
 import type { Source } from '../../cluster/map-store.ts';
-import type { Mark } from '../../durable/store-port.ts';
+import type { Watermark } from '../../durable/store-port.ts';
 import type { NodeContext } from '../context.ts';
 
 /**
@@ -43,7 +43,7 @@ export class LoadClock {
    * Returns a report for the commander if this node's wall clock is implausible compared with the time in the stored
    * watermark. Returns null if the clock is plausible, is not needed, or an operator has overridden the check.
    */
-  doubtAbout(partition: number, mark: Mark | null): ClockDoubt | null {
+  clockWarningFor(partition: number, mark: Watermark | null): ClockDoubt | null {
     const unixMs = this.#unixMs;
     if (mark === null || !this.#clusterMap.settings.countsDowntime) return null;
     if (isPlausibleDowntime(mark.unixMs, unixMs)) return null;
@@ -59,8 +59,8 @@ export class LoadClock {
    * Checks the wall clock before a stored partition with TTLs is loaded in `epoch`. If the clock looks wrong, logs the
    * reason and returns false.
    */
-  accepts(partition: number, epoch: number, mark: Mark): boolean {
-    const doubt = this.doubtAbout(partition, mark);
+  accepts(partition: number, epoch: number, mark: Watermark): boolean {
+    const doubt = this.clockWarningFor(partition, mark);
     if (doubt === null) return true;
     this.#rejectedIn.set(partition, epoch);
     const { log, nowMs, settings } = this.#context;
@@ -83,7 +83,7 @@ export class LoadClock {
    * stays unchanged. If downtime counts against TTLs, both times must describe the same moment, or the next load would
    * count the same downtime again.
    */
-  markedLogMs(source: Source, mark: Mark): number {
+  markedLogMs(source: Source, mark: Watermark): number {
     return this.#clusterMap.settings.countsDowntime ? mark.logMs : lastKnownLogMs(source, mark);
   }
 
@@ -91,7 +91,7 @@ export class LoadClock {
    * Returns the log time at which a loaded partition resumes. It includes the downtime if the cluster counts downtime
    * against TTLs.
    */
-  resumedLogMs(source: Source, mark: Mark): number {
+  resumedLogMs(source: Source, mark: Watermark): number {
     const pausedMs = lastKnownLogMs(source, mark);
     if (!this.#clusterMap.settings.countsDowntime) return pausedMs;
     return Math.max(pausedMs, mark.logMs + downtimeMs(mark.unixMs, this.#unixMs));
@@ -102,6 +102,6 @@ export class LoadClock {
  * Returns the latest log time that is known for a stored partition. If the stored copy has advanced to a later epoch
  * since the commander chose it, the time from the earlier epoch is ignored (R23).
  */
-function lastKnownLogMs(source: Source, mark: Mark): number {
+function lastKnownLogMs(source: Source, mark: Watermark): number {
   return mark.epoch > source.epoch ? mark.logMs : Math.max(source.logMs, mark.logMs);
 }

@@ -28,7 +28,7 @@ const AFTER_EVERY_WRITE: LogEnd = { epoch: EPOCH_MAX, operation: 0, firstEpoch: 
 
 export interface OrderlyStopHost {
   readonly kept: readonly DurablePartition[];
-  facts(): StoreFacts | null;
+  status(): StoreFacts | null;
 }
 
 /** A stopping node calls `flush.wait`, `seal` and `finish`, in this order. */
@@ -63,13 +63,13 @@ export class OrderlyStop {
       if (primary === null) continue;
       primary.primary.frozen = true;
       if (!primary.primary.serving) continue;
-      this.#replicator.tellCommit(primary);
+      this.#replicator.sendCommitPoint(primary);
       for (const { member } of primary.primary.followers) {
         if (!rows.has(member)) rows.set(member, []);
         rows.get(member)?.push([id, primary.epoch, primary.primary.commit]);
       }
     }
-    this.#replicator.batchesTold();
+    this.#replicator.closeBatches();
     if ((this.#context.clusterMap?.settings.clusterVersion ?? 0) < RECOVERY_VERSION) return;
     for (const [slot, some] of rows) this.#send(slot, { kind: 'final-commits', rows: some });
   }
@@ -84,7 +84,7 @@ export class OrderlyStop {
     const context = this.#context;
     this.isFinishing = true;
     const unstored = this.flush.unstored();
-    const facts = this.#host.facts();
+    const facts = this.#host.status();
     const held = this.#host.kept.flatMap((partition) =>
       partition.kept.replica.isEmpty ? [] : [[partition.id, this.#logEndOf(partition)] as const],
     );

@@ -5,8 +5,8 @@
 import { largestOf } from '../../base/arrays.ts';
 import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import type { CopyReport } from '../../cluster/load-choice.ts';
-import type { Claim, Mark, Store } from '../../durable/store-port.ts';
-import { areOfOneCluster } from '../../protocol/cluster-id.ts';
+import type { Claim, Store, Watermark } from '../../durable/store-port.ts';
+import { haveSameOrigin } from '../../protocol/cluster-id.ts';
 import type { NodeContext } from '../context.ts';
 import type { Partitions } from '../partition/partitions.ts';
 import { CopyLoader } from './copy-loader.ts';
@@ -43,7 +43,7 @@ export interface OwnStoreHost {
   /** The partitions that this node hosts, in ascending order of ID. */
   readonly kept: readonly DurablePartition[];
   /** Called after each store job, because the stored watermarks may have advanced. */
-  stored(): void;
+  reportWatermarks(): void;
 }
 
 export class OwnStore {
@@ -72,8 +72,8 @@ export class OwnStore {
     this.#context = context;
     this.#host = host;
     this.session = new StoreSession(context, store, () => {
-      if (!this.isStopped) host.stored();
-      this.work();
+      if (!this.isStopped) host.reportWatermarks();
+      this.startNextJob();
     });
     this.writer = new CopyWriter(context, this.session);
     const { rescueFolder } = context.ports;
@@ -92,12 +92,12 @@ export class OwnStore {
   }
 
   /** Starts the next store job, unless one is running or the store is backing off after a failure. */
-  work(): void {
+  startNextJob(): void {
     const { clusterMap, members } = this.#context;
     if (this.isStopped || !this.session.isFree || clusterMap === null || members.self === NO_MEMBER) return;
     const job = this.#nextSetupJob(clusterMap) ?? (this.isInUse && this.session.knowsCopies ? this.#nextJob() : null);
     if (job !== null) void this.session.run(job);
-    else if (this.session.knowsCopies && this.session.damage === null) this.session.succeeded();
+    else if (this.session.knowsCopies && this.session.damage === null) this.session.onSuccess();
   }
 
   #nextSetupJob(clusterMap: ClusterMap): Job | null {
@@ -162,14 +162,14 @@ export class OwnStore {
   }
 
   #nextJob(): Job | null {
-    const loading = this.loader.loading();
+    const loading = this.loader.nextJob();
     if (this.session.damage !== null) return loading;
     const { clusterMap, control } = this.#context;
     const roster = loading === null ? this.rosters?.updateJob(clusterMap as ClusterMap, control.nodeId) : null;
     if (roster) return roster;
-    const due = loading !== null && this.#hasWritten ? [] : this.writer.due(this.#host.kept);
+    const due = loading !== null && this.#hasWritten ? [] : this.writer.planBatch(this.#host.kept);
     this.#hasWritten = due.length > 0;
-    return due.length > 0 ? () => this.writer.write(due) : (loading ?? this.writer.dropping());
+    return due.length > 0 ? () => this.writer.write(due) : (loading ?? this.writer.nextDropJob());
   }
 
   /** Writes the progress file and returns the partitions that are being served. */
@@ -178,7 +178,7 @@ export class OwnStore {
     const served = this.#host.kept.filter(
       ({ entry, kept }) => !lacksCommander && entry.primary !== NO_MEMBER && kept.applied > 0,
     );
-    this.progress.note(served);
+    this.progress.record(served);
     return served;
   }
 
@@ -186,7 +186,7 @@ export class OwnStore {
     const served = this.noteProgress();
     this.#cleanup?.tick(this.#context.clusterMap as ClusterMap);
     if (this.session.isOpen) void this.#watch?.tick(served.length > 0 || this.loader.pending.length > 0);
-    this.work();
+    this.startNextJob();
   }
 
   /** True if this node's store holds partitions that another cluster wrote (S9). */
@@ -194,8 +194,8 @@ export class OwnStore {
     return [...this.session.copies.values()].some(({ mark }) => this.#isAdopted(mark));
   }
 
-  #isAdopted(mark: Mark | null): boolean {
-    return mark !== null && !areOfOneCluster(mark.cluster, this.#context.clusterMap?.settings.clusterId ?? '');
+  #isAdopted(mark: Watermark | null): boolean {
+    return mark !== null && !haveSameOrigin(mark.cluster, this.#context.clusterMap?.settings.clusterId ?? '');
   }
 
   /**
@@ -216,7 +216,7 @@ export class OwnStore {
       const rescued = this.rescues?.newest(partition);
       const mark = rescued?.mark ?? stored;
       const isDamaged = isUnreadable || (session.damaged.has(partition) && rescued?.since !== null);
-      const clockDoubt = this.loader.clock.doubtAbout(partition, mark);
+      const clockDoubt = this.loader.clock.clockWarningFor(partition, mark);
       return [
         {
           partition,
@@ -236,7 +236,7 @@ export class OwnStore {
    * How long the store has been unreachable: either its calls have been failing, or both batches and heartbeats have
    * gone unanswered. A slow batch alone does not count (S12).
    */
-  get outOfReachMs(): number {
+  get unreachableMs(): number {
     const { failure, failingSinceMs } = this.session;
     if (failure !== null) return this.#context.nowMs - failingSinceMs;
     const lagMs = largestOf(
@@ -263,10 +263,10 @@ export class OwnStore {
    * A warning if two clusters with the same ID appear to be using the shared store, or null if there is no sign of that
    * (S8, S9).
    */
-  get rivalry(): string | null {
+  get duplicateClusterWarning(): string | null {
     const advice = 'a copy of this cluster is running elsewhere; stop one of the two clusters';
-    if (this.#watch?.stranger)
-      return `${this.#watch.stranger} is using this store but is not a member of this cluster: ${advice}`;
+    if (this.#watch?.foreignNode)
+      return `${this.#watch.foreignNode} is using this store but is not a member of this cluster: ${advice}`;
     for (const [partition, { epoch, sinceMs }] of this.#claimed) {
       const isRefused =
         this.session.knowsCopies &&

@@ -30,7 +30,7 @@ export class Progress {
     const end = bytes.length < 2 ? 0 : 2 + readU16(bytes, 0) * ROW_BYTES;
     if (bytes.length < end + 4 || readU32(bytes, end) !== crc32(bytes, 0, end)) return;
     this.stopRecord = decodeStopRecord(bytes.subarray(end + 4));
-    for (const rows = new ByteReader(bytes, 2, end); rows.left > 0; ) {
+    for (const rows = new ByteReader(bytes, 2, end); rows.remaining > 0; ) {
       this.#reached.set(rows.u16(), {
         epoch: rows.u32(),
         operation: rows.u32(),
@@ -49,7 +49,7 @@ export class Progress {
    * Records the current progress of the given partitions and rewrites the file. The entries of all other partitions are
    * retained.
    */
-  note(partitions: readonly DurablePartition[]): void {
+  record(partitions: readonly DurablePartition[]): void {
     if (partitions.length === 0) return;
     for (const one of partitions) {
       const { appliedEpoch: epoch, appliedOperation: operation } = one.kept.state;

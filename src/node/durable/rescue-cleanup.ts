@@ -10,7 +10,7 @@ import { BackupWriter } from '../../durable/backup-writer.ts';
 import { RESCUE_SUFFIX } from '../../durable/rescue-port.ts';
 import { StoreError } from '../../durable/store-port.ts';
 import { RowReader } from '../../durable/stored-rows.ts';
-import { areOfOneCluster } from '../../protocol/cluster-id.ts';
+import { haveSameOrigin } from '../../protocol/cluster-id.ts';
 import type { NodeContext } from '../context.ts';
 import type { RescueFile, RescueFiles, Section } from './rescue-files.ts';
 
@@ -135,6 +135,6 @@ function includedRevision({ partition, mark }: Section, { settings, store }: Clu
   const [lowest] = forks.sort(compareRevisions);
   if (lowest !== undefined) return lowest;
   // A forced recovery continues from the memory of one survivor, which may have lacked any of the writes.
-  const wasRecovered = mark.cluster !== settings.clusterId && areOfOneCluster(mark.cluster, settings.clusterId);
+  const wasRecovered = mark.cluster !== settings.clusterId && haveSameOrigin(mark.cluster, settings.clusterId);
   return wasRecovered ? NO_REVISION : mark;
 }

@@ -4,8 +4,8 @@
  */
 import { compareRevisions, type Revision } from '../../base/revision.ts';
 import type { RescueFolder } from '../../durable/rescue-port.ts';
-import { type Mark, StoreError } from '../../durable/store-port.ts';
-import { areOfOneCluster } from '../../protocol/cluster-id.ts';
+import { StoreError, type Watermark } from '../../durable/store-port.ts';
+import { haveSameOrigin } from '../../protocol/cluster-id.ts';
 import type { NodeContext } from '../context.ts';
 import { type RescueHeader, type RescuePart, RescueReader } from './rescue-format.ts';
 import type { StoreSession } from './store-session.ts';
@@ -94,8 +94,8 @@ export class RescueFiles {
   isRelevant({ header }: RescueFile): boolean {
     const { clusterId = '', partitions } = this.#context.clusterMap?.settings ?? {};
     if (header.partitions !== partitions) return false;
-    if (areOfOneCluster(header.cluster, clusterId)) return true;
-    return [...this.#session.copies.values()].some(({ mark }) => mark && areOfOneCluster(mark.cluster, header.cluster));
+    if (haveSameOrigin(header.cluster, clusterId)) return true;
+    return [...this.#session.copies.values()].some(({ mark }) => mark && haveSameOrigin(mark.cluster, header.cluster));
   }
 
   /**
@@ -135,7 +135,7 @@ export class RescueFiles {
     if (section.damage !== null) return section.damage;
     const { damage, knowsCopies, store } = this.#session;
     if (!knowsCopies) return damage === null ? null : `${store.name} is damaged and must be moved away`;
-    if (fits(section, this.#session.markOf(section.partition))) return null;
+    if (appliesToCopy(section, this.#session.markOf(section.partition))) return null;
     return `${this.folder.pathOf(section.file)} contains changes to a newer copy than the one in ${store.name}`;
   }
 
@@ -161,7 +161,7 @@ export function isNewer(one: Revision, other: Revision | null): boolean {
  * Returns true if applying the rescued rows of `part` to the stored copy with the watermark `mark` yields the
  * partition's complete state.
  */
-export function fits({ since, firstEpoch, mark: { cluster } }: RescuePart, mark: Mark | null): boolean {
+export function appliesToCopy({ since, firstEpoch, mark: { cluster } }: RescuePart, mark: Watermark | null): boolean {
   if (since === null) return true;
   return mark !== null && mark.cluster === cluster && mark.epoch >= firstEpoch && mark.position >= since;
 }

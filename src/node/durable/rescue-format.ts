@@ -16,7 +16,7 @@ import { bytesEqual, readU16, readU32, writeU16, writeU32 } from '../../base/byt
 import { bytesOfJson, jsonOfBytes } from '../../cluster/json-fields.ts';
 import { EPOCH_MAX, PARTITIONS_MAX, UNIX_MS_MAX } from '../../cluster/record-fields.ts';
 import type { RescueFolder } from '../../durable/rescue-port.ts';
-import { type Mark, StoreError } from '../../durable/store-port.ts';
+import { StoreError, type Watermark } from '../../durable/store-port.ts';
 
 const MAGIC: Uint8Array = new TextEncoder().encode('KVRESCUE');
 const FORMAT = 1;
@@ -37,7 +37,7 @@ export interface RescuePart {
   /** The log position of the last change to a key. */
   readonly lastChange: number;
   /** The watermark of the state that results from applying the rows. */
-  readonly mark: Mark;
+  readonly mark: Watermark;
 }
 
 export interface RescueHeader {

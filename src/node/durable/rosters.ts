@@ -9,7 +9,7 @@ import { dataMembers } from '../../cluster/electorate.ts';
 import { isAdopting } from '../../cluster/map-store.ts';
 import { hasData } from '../../cluster/standby.ts';
 import type { LocalStore, Roster } from '../../durable/store-port.ts';
-import { areOfOneCluster, RECOVERY_MARK, recoveriesOf } from '../../protocol/cluster-id.ts';
+import { haveSameOrigin, RECOVERY_SEPARATOR, recoveriesOf } from '../../protocol/cluster-id.ts';
 
 export class Rosters {
   readonly #store: LocalStore;
@@ -34,13 +34,13 @@ export class Rosters {
   reports({ settings }: ClusterMap): ReportedRoster[] {
     return this.#ofOtherClusters(settings.clusterId).map(({ cluster, ...roster }) => ({
       ...roster,
-      origin: cluster.split(RECOVERY_MARK)[0] as string,
+      origin: cluster.split(RECOVERY_SEPARATOR)[0] as string,
       recoveries: recoveriesOf(cluster),
     }));
   }
 
   #ofOtherClusters(clusterId: string): Roster[] {
-    return this.#stored.filter(({ cluster }) => !areOfOneCluster(cluster, clusterId));
+    return this.#stored.filter(({ cluster }) => !haveSameOrigin(cluster, clusterId));
   }
 
   /**

@@ -8,7 +8,7 @@ import { CHANGES_MAX } from '../../cluster/map-store.ts';
 import { storeStallText } from '../../protocol/store-stall.ts';
 import type { NodeContext } from '../context.ts';
 import type { DurablePartition } from './durable-partition.ts';
-import { EpochMarks } from './epoch-marks.ts';
+import { EpochWatermarks } from './epoch-marks.ts';
 import type { MarkRow, Send, SettledRow } from './messages.ts';
 
 const FLOORS_MS = 10_000;
@@ -23,7 +23,7 @@ const HELD_MS_MAX = 30_000;
 export class Settling {
   readonly #context: NodeContext;
   readonly #send: Send;
-  readonly #epochs: WeakMap<DurablePartition, EpochMarks> = new WeakMap();
+  readonly #epochs: WeakMap<DurablePartition, EpochWatermarks> = new WeakMap();
   #floorsAtMs: number;
 
   constructor(context: NodeContext, send: Send) {
@@ -33,21 +33,21 @@ export class Settling {
   }
 
   /** Returns the partition's watermark tracker for the current epoch, or null if this node is not the primary. */
-  #marksOf(partition: DurablePartition): EpochMarks | null {
+  #marksOf(partition: DurablePartition): EpochWatermarks | null {
     const { primary } = partition;
     if (primary === null) return null;
     if (this.#epochs.get(partition)?.primary !== primary)
-      this.#epochs.set(partition, new EpochMarks(partition, primary));
+      this.#epochs.set(partition, new EpochWatermarks(partition, primary));
     return this.#epochs.get(partition) ?? null;
   }
 
-  marked(partition: DurablePartition, member: MapMember, [, , position, epoch, operation]: MarkRow): void {
-    this.#marksOf(partition)?.marked(member, position, { epoch, operation });
+  onWatermark(partition: DurablePartition, member: MapMember, [, , position, epoch, operation]: MarkRow): void {
+    this.#marksOf(partition)?.onWatermark(member, position, { epoch, operation });
     this.settle(partition);
   }
 
   settle(partition: DurablePartition): void {
-    partition.settle(this.#marksOf(partition)?.settledIn(this.#context.clusterMap as ClusterMap) ?? 0);
+    partition.settle(this.#marksOf(partition)?.settledPosition(this.#context.clusterMap as ClusterMap) ?? 0);
   }
 
   /**
@@ -66,8 +66,8 @@ export class Settling {
     const epochs = partitions.flatMap((partition) => this.#marksOf(partition) ?? []);
     for (const partition of partitions)
       if (partition.kept.gate !== null) this.#checkStall(partition, clusterMap, failure);
-    this.#sendSettled(epochs.filter(({ partition, told }) => resendsAll || told !== partition.settled));
-    const sets = isShared ? [] : epochs.flatMap((marks) => marks.setChange(clusterMap, nowMs) ?? []);
+    this.#sendSettled(epochs.filter(({ partition, sentPosition }) => resendsAll || sentPosition !== partition.settled));
+    const sets = isShared ? [] : epochs.flatMap((marks) => marks.nextSetChange(clusterMap, nowMs) ?? []);
     for (const changes of chunkChanges(sets)) control.propose({ kind: 'durable-sets', changes });
     // Propose the first floor immediately, so that the cluster map records that the shared store has data for the
     // partition (S14).
@@ -93,16 +93,17 @@ export class Settling {
     const ageMs = partition.times.ageMs(partition.settled, this.#context.nowMs);
     partition.stall = null;
     if (ageMs < STALL_MS) return;
-    const lacking = clusterMap.store?.kind === 'local' ? (this.#marksOf(partition)?.lacking(clusterMap) ?? []) : [];
+    const lacking =
+      clusterMap.store?.kind === 'local' ? (this.#marksOf(partition)?.laggingMembers(clusterMap) ?? []) : [];
     partition.stall = storeStallText(partition.id, lacking, ageMs, failure ?? 'run keyval status for details');
     if (failure !== null || ageMs > HELD_MS_MAX) partition.held.fail(partition.stall);
   }
 
-  #sendSettled(epochs: readonly EpochMarks[]): void {
+  #sendSettled(epochs: readonly EpochWatermarks[]): void {
     const rows = new Map<number, SettledRow[]>();
     for (const marks of epochs) {
       const { id, firstEpoch, settled } = marks.partition;
-      marks.told = settled;
+      marks.sentPosition = settled;
       for (const { member } of marks.primary.primary.followers) {
         if (!rows.has(member)) rows.set(member, []);
         rows.get(member)?.push([id, firstEpoch, settled]);

@@ -2,7 +2,7 @@
  * Writes this node's heartbeat to a shared store, and watches for heartbeats from nodes outside the cluster (S9). Such
  * a node exists only if this cluster's state directories were copied and started as a second cluster.
  */
-import { type NodeRow, type SharedStore, StoreError } from '../../durable/store-port.ts';
+import { type HeartbeatRow, type SharedStore, StoreError } from '../../durable/store-port.ts';
 import type { NodeContext } from '../context.ts';
 import type { StoreSession } from './store-session.ts';
 
@@ -12,7 +12,7 @@ const QUIET_MS = 2500;
 
 export class SharedWatch {
   /** The address of a non-member node that is serving from the shared store, or null if none was seen recently. */
-  stranger: string | null = null;
+  foreignNode: string | null = null;
   /**
    * True if no non-member node has sent a heartbeat for `QUIET_MS`, so that partitions may be loaded from the store.
    */
@@ -70,7 +70,7 @@ export class SharedWatch {
    * Writes this node's heartbeat and returns the heartbeat rows of all nodes, or null if the store is read-only.
    * @throws StoreError on any other failure.
    */
-  async #beat(): Promise<readonly NodeRow[] | null> {
+  async #beat(): Promise<readonly HeartbeatRow[] | null> {
     try {
       const rows = await this.#store.beat(true);
       this.wroteAtMs = this.#sentAtMs;
@@ -83,7 +83,7 @@ export class SharedWatch {
     }
   }
 
-  #onHeartbeats(rows: readonly NodeRow[]): void {
+  #onHeartbeats(rows: readonly HeartbeatRow[]): void {
     this.#polledAtMs = this.#sentAtMs;
     const members = this.#context.clusterMap?.members.flatMap((one) => (one === null ? [] : [one.incarnation])) ?? [];
     const before = this.#beats;
@@ -93,6 +93,6 @@ export class SharedWatch {
       rows.find(({ incarnation, beats }) => before.get(incarnation) !== beats && !members.includes(incarnation));
     if (before === null || stranger) this.#quietSinceMs = this.#context.touch();
     this.isAlone = this.#sentAtMs - this.#quietSinceMs >= QUIET_MS;
-    this.stranger = this.isAlone ? null : (stranger?.address ?? this.stranger);
+    this.foreignNode = this.isAlone ? null : (stranger?.address ?? this.foreignNode);
   }
 }

@@ -16,7 +16,7 @@ import type { NodeContext } from '../context.ts';
 import type { Offer, Send } from './messages.ts';
 
 /** A member's report about the store expires unless the member repeats it within this time. */
-export const SAID_MS = 1500;
+export const REPORT_TTL_MS = 1500;
 const LOG_AGAIN_MS = 60_000;
 
 interface Timestamped<T> {
@@ -49,11 +49,11 @@ export class StoreDuties {
     this.#startedMs = context.nowMs;
   }
 
-  offered({ incarnation }: MapMember, what: Offer): void {
+  onOffer({ incarnation }: MapMember, what: Offer): void {
     this.#offers.set(incarnation, { what, atMs: this.#context.nowMs });
   }
 
-  reported({ incarnation }: MapMember, rows: readonly CopyReport[], rosters: readonly ReportedRoster[]): void {
+  onCopyReports({ incarnation }: MapMember, rows: readonly CopyReport[], rosters: readonly ReportedRoster[]): void {
     this.#rosters.set(incarnation, { what: rosters, atMs: this.#context.nowMs });
     this.#reports.set(incarnation, {
       what: new Map(rows.map((row) => [row.partition, row])),
@@ -72,7 +72,7 @@ export class StoreDuties {
   tick(clusterMap: ClusterMap): void {
     const { nowMs, ports } = this.#context;
     for (const entries of [this.#offers, this.#reports, this.#stops, this.#rosters]) {
-      for (const [incarnation, { atMs }] of entries) if (nowMs - atMs > SAID_MS) entries.delete(incarnation);
+      for (const [incarnation, { atMs }] of entries) if (nowMs - atMs > REPORT_TTL_MS) entries.delete(incarnation);
     }
     const unixMs = Math.floor(ports.clock.unixMs());
     this.#admit(clusterMap);
@@ -100,7 +100,7 @@ export class StoreDuties {
    * new commander first waits long enough to have received all offers.
    */
   #deferOffers({ members, settings }: ClusterMap): void {
-    if (settings.clusterVersion < RECOVERY_VERSION || this.#context.nowMs - this.#startedMs <= SAID_MS) return;
+    if (settings.clusterVersion < RECOVERY_VERSION || this.#context.nowMs - this.#startedMs <= REPORT_TTL_MS) return;
     for (const member of members) {
       if (member !== null && this.#offers.has(member.incarnation)) this.#send(member.slot, { kind: 'offer-deferred' });
     }

@@ -26,7 +26,11 @@ export class StoreLog {
    * Logs the store's lag and the configuration problem `problem`, if either is due to be logged. Backups are allowed
    * twice the lag of primaries, because they delay their batches by five seconds.
    */
-  look({ name: store, lagMs, backupLagMs, failure }: StoreFacts, problem: string | null, isFirstStart: boolean): void {
+  update(
+    { name: store, lagMs, backupLagMs, failure }: StoreFacts,
+    problem: string | null,
+    isFirstStart: boolean,
+  ): void {
     const { log, nowMs } = this.#context;
     const lags = lagMs > FIRST_LOG_MS || backupLagMs > 2 * FIRST_LOG_MS;
     if (lags && nowMs - this.#lagLoggedAtMs >= LOG_AGAIN_MS) {

@@ -10,12 +10,12 @@ import {
   type Batch,
   type BatchResult,
   type Claim,
-  type Copy,
   type LocalStore,
-  type Mark,
   type Rescue,
   type Store,
+  type StoredCopy,
   StoreError,
+  type Watermark,
 } from '../../durable/store-port.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { NodeContext } from '../context.ts';
@@ -27,7 +27,7 @@ export class StoreSession {
   readonly store: Store;
   readonly incarnation: string;
   /** The metadata of each stored partition as this node last read or wrote it. */
-  copies: Map<number, Copy> = new Map();
+  copies: Map<number, StoredCopy> = new Map();
   /**
    * The partitions whose stored copy is not trusted until it has been fully compared with memory (S8). `damaged` lists
    * those that failed an integrity check (S24).
@@ -56,7 +56,7 @@ export class StoreSession {
   readonly #onIdle: () => void;
   readonly #backoff: Backoff;
   /** The watermarks of a batch whose outcome is unknown, by partition. The batch may have been committed. */
-  readonly #inDoubt: Map<number, Mark> = new Map();
+  readonly #inDoubt: Map<number, Watermark> = new Map();
   #openedFor = '';
   #pausedUntilMs = 0;
   #hasReadWhileStopping = false;
@@ -110,7 +110,7 @@ export class StoreSession {
     return this.#lost.has(partition) || (this.damage !== null && this.markOf(partition) !== null);
   }
 
-  markOf(partition: number): Mark | null {
+  markOf(partition: number): Watermark | null {
     return this.copies.get(partition)?.mark ?? null;
   }
 
@@ -132,14 +132,14 @@ export class StoreSession {
     try {
       await job();
     } catch (error) {
-      this.failed(error);
+      this.onFailure(error);
     }
     this.isBusy = false;
     this.#context.touch();
     this.#onIdle();
   }
 
-  failed(error: unknown): void {
+  onFailure(error: unknown): void {
     if (!(error instanceof StoreError)) throw error;
     const { clusterMap, control } = this.#context;
     const nowMs = this.#context.touch();
@@ -193,7 +193,7 @@ export class StoreSession {
    * reading watermarks succeeds even on a full disk. The recovery is logged only once the store has also accepted a
    * write.
    */
-  succeeded(): void {
+  onSuccess(): void {
     if (this.isReadOnly) return;
     if (this.failure !== null) this.#backoff.reset();
     this.failure = null;
@@ -237,7 +237,7 @@ export class StoreSession {
    * watermark that it did not write means that the database was restored or modified, so the stored copy becomes
    * suspect (S8).
    */
-  #checkForOutsideChange({ partition, writer, writerEpoch, mark }: Copy): void {
+  #checkForOutsideChange({ partition, writer, writerEpoch, mark }: StoredCopy): void {
     const expected = revisionText(mark);
     const found = revisionText(this.markOf(partition));
     if (found === expected) return;

@@ -22,7 +22,7 @@ export class TableBatch implements Batch {
    * True if the batch was aborted because there was no memory to preserve the keys that changed while it was being
    * read.
    */
-  lacksRoom = false;
+  isOutOfMemory = false;
   readonly #cursors: PartCursor[] = [];
   readonly #rows: RowWriter = new RowWriter();
   readonly #reserve: (bytes: number) => boolean;
@@ -54,7 +54,7 @@ export class TableBatch implements Batch {
       this.#rows.partition = (this.parts[this.#partIndex] as BatchPart).partition;
       const state = this.#read(this.#cursors[this.#partIndex] as PartCursor);
       if (state === SnapshotState.open) break;
-      this.lacksRoom = state === SnapshotState.noRoom;
+      this.isOutOfMemory = state === SnapshotState.noRoom;
       if (state !== SnapshotState.done) return null;
     }
     return { rows: this.#rows.take(), isLast: this.#partIndex === this.parts.length };

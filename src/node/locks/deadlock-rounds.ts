@@ -14,7 +14,7 @@
 
 import type { OwnerFilter } from '../../base/owner-filter.ts';
 import type { Steps } from '../../base/steps.ts';
-import { agreed, type Deadlock, deadlocksIn, type Suspects, suspectsIn } from '../../lock/deadlock.ts';
+import { type Deadlock, findDeadlocks, findSuspects, intersectReports, type Suspects } from '../../lock/deadlock.ts';
 import type { ReportPage } from '../../lock/messages.ts';
 import type { NodeContext } from '../context.ts';
 import { ReportRound } from './report-round.ts';
@@ -190,7 +190,7 @@ export class DeadlockRounds {
   }
 
   *#afterSuspects(search: Search, { locks }: ReportRound): Steps<void> {
-    const suspects = yield* suspectsIn(locks, this.#context.settings.deadlockAfterMs);
+    const suspects = yield* findSuspects(locks, this.#context.settings.deadlockAfterMs);
     if (suspects.count === 0) return this.#finish(search);
     this.onConfirming();
     this.#startRound(search, suspects.owners, (round) => this.#afterConfirmation(search, suspects, round));
@@ -198,8 +198,8 @@ export class DeadlockRounds {
 
   *#afterConfirmation(search: Search, suspects: Suspects, { locks, reporters, number }: ReportRound): Steps<void> {
     search.judging = number;
-    const confirmed = yield* agreed(suspects.locks, locks);
-    const { deadlocks, isComplete } = yield* deadlocksIn(confirmed, this.#context.settings.deadlockAfterMs);
+    const confirmed = yield* intersectReports(suspects.locks, locks);
+    const { deadlocks, isComplete } = yield* findDeadlocks(confirmed, this.#context.settings.deadlockAfterMs);
     if (!isComplete) search.gaps.add('too-many-deadlocks');
     this.found += deadlocks.length;
     this.dropped += Math.max(0, suspects.count - deadlocks.length);

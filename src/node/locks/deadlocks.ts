@@ -95,12 +95,12 @@ export class Deadlocks implements Inquiry {
     if (victim === undefined) return;
     const { epoch, operation, sequence } = victim.wait;
     const cycle = deadlock.slice(0, CYCLE_STEPS_MAX).map(stepOf);
-    const condemned: codec.Condemned = { partition: victim.lock.partition, epoch, operation, sequence, cycle };
+    const condemned: codec.DeadlockVictim = { partition: victim.lock.partition, epoch, operation, sequence, cycle };
     if (by === null) return this.end(condemned);
     const frames = this.#context.members.peerOf(by)?.control?.frames;
     if (frames === undefined) return;
     frames.begin(DLKV, round);
-    codec.encodeCondemned(frames, condemned);
+    codec.encodeVictim(frames, condemned);
     frames.end();
   }
 
@@ -120,7 +120,7 @@ export class Deadlocks implements Inquiry {
       return request !== null;
     }
     if (opcode === DLKV) {
-      const condemned = codec.decodeCondemned(buffer, bodyStart, bodyEnd);
+      const condemned = codec.decodeVictim(buffer, bodyStart, bodyEnd);
       if (condemned !== null && this.#replyingTo(peer, messageId) !== null) this.end(condemned);
       return condemned !== null;
     }
@@ -172,7 +172,7 @@ export class Deadlocks implements Inquiry {
   }
 
   /** Fails the lock request that the commander chose as a deadlock victim, if it is still waiting on this node. */
-  end({ partition: id, epoch, operation, sequence, cycle }: codec.Condemned): void {
+  end({ partition: id, epoch, operation, sequence, cycle }: codec.DeadlockVictim): void {
     const partition = this.#context.primaries[id] ?? null;
     if (partition === null || !partition.locks.condemn(epoch, operation, sequence, failText(cycle))) return;
     this.ended += 1;

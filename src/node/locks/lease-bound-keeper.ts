@@ -52,7 +52,7 @@ export class LeaseBoundKeeper {
     this.#parked = parked;
   }
 
-  epochBegan(primary: PartitionPrimary): void {
+  onEpochStarted(primary: PartitionPrimary): void {
     const clusterMap = this.#context.clusterMap as ClusterMap;
     const bound = leaseBoundOf(clusterMap, primary.id);
     this.#gates.set(primary.id, new LeaseGate(primary, bound, clusterMap.settings.maxLeaseMs));

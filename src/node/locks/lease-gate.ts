@@ -130,7 +130,7 @@ export class LeaseGate {
     if (locks.size === 0) return 0;
     let leaseMs = 0;
     for (let slot = attachments.next(0); slot >= 0; slot = attachments.next(slot + 1)) {
-      if (locks.heldOf(slot) + locks.waitsOf(slot) > 0) leaseMs = Math.max(leaseMs, attachments.leaseMs(slot));
+      if (locks.heldCount(slot) + locks.waitCount(slot) > 0) leaseMs = Math.max(leaseMs, attachments.leaseMs(slot));
     }
     return leaseMs + locks.requests.longestDelayMs();
   }

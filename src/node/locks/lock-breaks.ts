@@ -28,7 +28,7 @@ const utf8 = new TextEncoder();
  * Called once when a lock break completes. `losses` lists the grants that were revoked, or is null if the primary's
  * epoch ended and the outcome is unknown.
  */
-export type Broken = (losses: readonly Loss[] | null) => void;
+export type BreakCallback = (losses: readonly Loss[] | null) => void;
 
 interface Pending {
   /**
@@ -37,7 +37,7 @@ interface Pending {
   readonly until: number;
   readonly key: Uint8Array;
   readonly losses: Loss[];
-  readonly done: Broken;
+  readonly done: BreakCallback;
 }
 
 export class LockBreaks {
@@ -55,7 +55,7 @@ export class LockBreaks {
    * Starts breaking the grants on `key` that have one of the fencing `tokens`. `by` is the operator's name. Returns
    * false, without calling `done`, if no holder has any of the tokens.
    */
-  begin(key: Uint8Array, tokens: ReadonlySet<string>, by: string, done: Broken): boolean {
+  begin(key: Uint8Array, tokens: ReadonlySet<string>, by: string, done: BreakCallback): boolean {
     const { locks } = this.#partition.state;
     const slot = locks.find(key, 0, key.length);
     const named: { readonly held: number; readonly grants: readonly Conversion[] }[] = [];
@@ -92,7 +92,7 @@ export class LockBreaks {
     const { locks } = this.#partition.state;
     const isNamed = ({ epoch, operation }: Conversion): boolean => tokens.has(tokenText(epoch, operation));
     const present = locks.grantOf(held);
-    const former = locks.formerOf(held);
+    const former = locks.previousGrantOf(held);
     const grants = former === undefined || former.sequence === present.sequence ? [present] : [present, former];
     if (!grants.some(isNamed)) return [];
     return isNamed(present) ? grants : grants.reverse();
@@ -112,7 +112,7 @@ export class LockBreaks {
   }
 
   /** Notifies the holders of locks that the last applied entry broke, and completes finished break requests. */
-  tellNews(): void {
+  onApplied(): void {
     const { losses } = this.#partition.state;
     if (this.#seen !== losses.added) {
       for (const loss of losses.from(this.#seen)) this.#onLoss(loss);
@@ -140,14 +140,14 @@ export class LockBreaks {
    * Resends the notices about a session's broken locks after the session has moved to another connection, because the
    * earlier notices may have been lost.
    */
-  heardAnew(attachment: Attachment): void {
+  onSessionReconnected(attachment: Attachment): void {
     const { losses } = this.#partition.state;
     for (const loss of losses.from(0))
       if (loss.cause === LossCause.broken && loss.session === attachment.session) this.#sendLost(attachment, loss);
   }
 
   #sendLost({ slot }: Attachment, { cause, epoch, operation }: Loss): void {
-    const via = this.#partition.connectionOf(this.#partition.state.attachments.renewals.via(slot));
+    const via = this.#partition.connectionOf(this.#partition.state.attachments.renewals.connectionId(slot));
     if (cause !== LossCause.broken || !(via instanceof Connection) || via.closed || !via.routes) return;
     via.frames.begin(LOST, 0);
     via.frames.u16(this.#partition.id);

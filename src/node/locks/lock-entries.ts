@@ -95,7 +95,7 @@ export class LockEntries {
    * Sets the outcome to the current state of a previously queued lock request: still queued, granted, or ended without
    * a grant (busy).
    */
-  whatBecameOfWait(attachment: number, sequence: number): void {
+  reportWaitState(attachment: number, sequence: number): void {
     const waiter = this.#locks.waiterOf(attachment, sequence);
     this.#outcome.queuedRequest = waiter;
     if (waiter !== NONE) return this.#outcome.refuse(RecordStatus.queued, 0, 0);
@@ -111,7 +111,7 @@ export class LockEntries {
   holding(attachment: number, sequence: number): number {
     const { data, keyStart, keyEnd, namedEpoch, namedOperation } = this.#entry;
     const slot = this.#locks.find(data, keyStart, keyEnd);
-    return slot < 0 ? NONE : this.#locks.holding(slot, attachment, namedEpoch, namedOperation, sequence);
+    return slot < 0 ? NONE : this.#locks.findHolder(slot, attachment, namedEpoch, namedOperation, sequence);
   }
 
   /**
@@ -142,7 +142,7 @@ export class LockEntries {
     if (waiter !== NONE) locks.cancel(waiter, epoch, operation, timeMs);
     const held = takesBack ? locks.heldFor(attachment.slot, sequence) : NONE;
     if (held === NONE) return;
-    if (locks.formerOf(held) === undefined) locks.release(held, epoch, operation, timeMs);
+    if (locks.previousGrantOf(held) === undefined) locks.release(held, epoch, operation, timeMs);
     else if (this.#isRevertible(held, sequence)) locks.revert(held, epoch, operation, timeMs);
   }
 
@@ -151,7 +151,7 @@ export class LockEntries {
    * client that has since requested another conversion or converted downward must have seen the grant.
    */
   #isRevertible(held: number, sequence: number): boolean {
-    return this.#locks.formerOf(held)?.sequence !== sequence && this.#locks.conversionOf(held) === undefined;
+    return this.#locks.previousGrantOf(held)?.sequence !== sequence && this.#locks.conversionOf(held) === undefined;
   }
 
   /**
@@ -277,11 +277,11 @@ export class LockEntries {
     // An entry that carries an operator's name ends the delay even if it has not expired.
     const untilMs = keyEnd < end ? Number.POSITIVE_INFINITY : timeMs;
     const by = utf8.decode(data.subarray(keyEnd, end));
-    let due = this.#locks.abandonedUnder(slot, epoch, operation, untilMs);
+    let due = this.#locks.findExpiredDelay(slot, epoch, operation, untilMs);
     while (due !== NONE) {
       if (keyEnd < end) this.lost(due, null, LossCause.delayEnded, by);
       this.release(due);
-      due = this.#locks.abandonedUnder(slot, epoch, operation, untilMs);
+      due = this.#locks.findExpiredDelay(slot, epoch, operation, untilMs);
     }
   }
 }

@@ -108,7 +108,10 @@ function ownerFacts(partition: PartitionPrimary, request: number, mode: number):
   return {
     session: attachment?.session.slice(0, SESSION_SHOWN_DIGITS) ?? '',
     name: attachment?.name ?? '',
-    from: attachment === null ? null : addressOf(partition.connectionOf(attachments.renewals.via(attachment.slot))),
+    from:
+      attachment === null
+        ? null
+        : addressOf(partition.connectionOf(attachments.renewals.connectionId(attachment.slot))),
     flow: requests.flow(request) >>> 1,
     mode,
     label: requests.label(request),

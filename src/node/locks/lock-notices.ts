@@ -86,7 +86,7 @@ export class LockNotices {
   }
 
   /** Removes the subscriptions whose connection has closed or whose grant has ended. */
-  forgetGone(): void {
+  removeObsolete(): void {
     for (const slot of this.#announced.keys())
       if (this.#locks.firstWaiter(slot) === NONE && this.#locks.firstConverting(slot) === NONE)
         this.#announced.delete(slot);

@@ -8,7 +8,7 @@ import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import { LISTED, lockFacts, WHOLE } from './lock-facts.ts';
 
 /** The maximum number of locks and waiters that are visited for one page. */
-export const LOOKED_AT_MAX = 10_000;
+export const PAGE_VISITS_MAX = 10_000;
 /** The cost of visiting a partition, counted against the page's budget even if the partition has no locks. */
 const PARTITION_COST = 1;
 /** The approximate size limit of a page that lists locks with all their waiters. */
@@ -27,7 +27,7 @@ export interface Survey {
  * Returns whether the primary's lock state is authoritative: it is serving and holds its lease, so no other node can be
  * primary (R12).
  */
-export function answersForLocks(partition: PartitionPrimary): boolean {
+export function hasAuthoritativeLocks(partition: PartitionPrimary): boolean {
   return partition.serving && partition.lease.holds;
 }
 
@@ -51,7 +51,7 @@ export function surveyLocks(primaries: readonly (PartitionPrimary | null)[], sur
   }
   for (let index = survey.from.partition; index < primaries.length; index += 1) {
     const partition = primaries[index] ?? null;
-    if (partition !== null && answersForLocks(partition)) {
+    if (partition !== null && hasAuthoritativeLocks(partition)) {
       const next = walk.over(partition, slot);
       if (next !== NONE) return walk.answer({ partition: index, slot: next, epoch: partition.epoch });
     }
@@ -61,7 +61,7 @@ export function surveyLocks(primaries: readonly (PartitionPrimary | null)[], sur
 }
 
 function isOfEpoch({ epoch }: LocksCursor, partition: PartitionPrimary | null): boolean {
-  return partition !== null && answersForLocks(partition) && partition.epoch === epoch;
+  return partition !== null && hasAuthoritativeLocks(partition) && partition.epoch === epoch;
 }
 
 class Walk {
@@ -69,7 +69,7 @@ class Walk {
   readonly #seen: Seen[] = [];
   readonly #whole: LockFacts[] = [];
   readonly #walked: [number, number][] = [];
-  #left = LOOKED_AT_MAX;
+  #left = PAGE_VISITS_MAX;
   #bytesLeft = BYTES_MAX;
   #matching = 0;
   #partitions = 0;

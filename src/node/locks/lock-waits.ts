@@ -61,7 +61,7 @@ export class LockWaits {
   }
 
   /** Returns whether the waiter has an open connection on which it can receive its reply. */
-  isHeard(waiter: number): boolean {
+  isConnected(waiter: number): boolean {
     return this.#replyTargets[waiter]?.closed === false;
   }
 
@@ -87,7 +87,7 @@ export class LockWaits {
    * Returns false if the waiter has no open connection.
    */
   condemn(waiter: number, text: string): boolean {
-    if (!this.isHeard(waiter)) return false;
+    if (!this.isConnected(waiter)) return false;
     this.#victims.set(waiter, text);
     return true;
   }

@@ -7,7 +7,7 @@ import { isCompatible } from '../../base/lock-mode.ts';
 import { clientNumber, type OwnerFilter, ownerBucket } from '../../base/owner-filter.ts';
 import type { LockTable } from '../../lock/lock-table.ts';
 import type { ReportedGrant, ReportedLock, ReportedWait } from '../../lock/messages.ts';
-import { shown } from '../../protocol/deadlock-cycle.ts';
+import { toDisplayText } from '../../protocol/deadlock-cycle.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 
 const NONE = -1;
@@ -77,7 +77,12 @@ export class PartitionWaits {
     const key = new Uint8Array(locks.keyLength(slot));
     locks.copyKey(slot, key, 0);
     const modes = [...new Set(waits.map(({ mode }) => mode))];
-    return { partition: this.partition.id, key: shown(utf8.decode(key)), grants: this.#grants(slot, modes), waits };
+    return {
+      partition: this.partition.id,
+      key: toDisplayText(utf8.decode(key)),
+      grants: this.#grants(slot, modes),
+      waits,
+    };
   }
 
   /**
@@ -111,7 +116,7 @@ export class PartitionWaits {
     const attachment = attachments.atSlot(slot);
     assert(attachment !== null, 'wait reports: every waiter and holder must have an attached session');
     const { epoch, operation, session, name } = attachment;
-    const client = { epoch, operation, session, number: clientNumber(session), name: shown(name) };
+    const client = { epoch, operation, session, number: clientNumber(session), name: toDisplayText(name) };
     this.#clients.set(slot, client);
     return client;
   }

@@ -15,7 +15,7 @@ import type { Primary } from '../../replication/primary.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
 import { unitsOfRequests } from '../connection/fair-share.ts';
 import { type ReplyTarget, replyDone, replyFail } from '../connection/reply.ts';
-import { attachmentIn, refusedAsForeign } from '../connection/session-ownership.ts';
+import { attachmentIn, rejectIfForeignAttachment } from '../connection/session-ownership.ts';
 import { NO_SESSION_TEXT, NOT_HELD_TEXT, refusalText } from '../connection/texts.ts';
 import type { PartitionReplica } from '../partition/partition-replica.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
@@ -82,12 +82,12 @@ export class PrimaryLocks {
    * Replies to the waiters that the last applied entry granted or removed, and reports the locks that it broke. `kind`
    * is the kind of that entry.
    */
-  tellNews(kind: number): void {
+  onApplied(kind: number): void {
     const { locks } = this.#partition.state;
     for (let index = 0; index < locks.grantedCount; index += 1) this.waits.granted(locks.granted[index] as number);
     for (let index = 0; index < locks.endedCount; index += 1)
       this.waits.ended(locks.ended[index] as number, kind === EntryKind.detach);
-    this.breaks.tellNews();
+    this.breaks.onApplied();
   }
 
   // ---- client requests
@@ -98,16 +98,16 @@ export class PrimaryLocks {
     if (!partition.writable) return void partition.refuseNow(to, messageId);
     const { attachments, locks } = partition.state;
     const slot = attachmentIn(attachments, bytes, start);
-    if (refusedAsForeign(attachments, slot, to, messageId)) return;
+    if (rejectIfForeignAttachment(attachments, slot, to, messageId)) return;
     const attachment = attachments.atSlot(slot);
     if (attachment === null) return replyFail(to, messageId, 'KV_NO_SESSION', NO_SESSION_TEXT);
-    to.units += unitsOfRequests(locks.looksFor(slot));
+    to.units += unitsOfRequests(locks.scanCost(slot));
     const sequence = readI32(bytes, end - 4);
     const firstKept = (sequence - RECORDS_MAX + 1) | 0;
     if (partition.isBackedUp || !partition.hasRoomForRecord(attachment.slot, sequence, firstKept))
       return replyFail(to, messageId, 'KV_OVERLOADED', refusalText('KV_OVERLOADED'));
     const position = this.#appendCancel(attachment, sequence, true);
-    partition.log.own(position, to, messageId);
+    partition.log.setOwner(position, to, messageId);
     partition.changed();
   }
 
@@ -146,8 +146,8 @@ export class PrimaryLocks {
     if (!serving || !lease.holds) return void this.#partition.refuseNow(to, messageId);
     const { attachments, locks } = state;
     const slot = attachmentIn(attachments, bytes, start);
-    if (refusedAsForeign(attachments, slot, to, messageId)) return;
-    if (slot !== NONE) to.units += unitsOfRequests(locks.looksFor(slot));
+    if (rejectIfForeignAttachment(attachments, slot, to, messageId)) return;
+    if (slot !== NONE) to.units += unitsOfRequests(locks.scanCost(slot));
     const held = slot === NONE ? NONE : locks.heldFor(slot, readI32(bytes, end - 4));
     const epoch = readU32(bytes, start + WRITE_EPOCH);
     const operation = readI32(bytes, start + WRITE_OPERATION);
@@ -161,7 +161,7 @@ export class PrimaryLocks {
 
   /** Ends expired lock waits and lock-delays, and removes obsolete subscriptions. */
   tick(): void {
-    this.#notices.forgetGone();
+    this.#notices.removeObsolete();
     const partition = this.#partition;
     if (!partition.writable) return;
     const now = partition.logTimeMs();
@@ -183,13 +183,13 @@ export class PrimaryLocks {
   }
 
   /** Logs the locks that a session loses because its lease has expired (L14). */
-  ranOut({ slot, name }: Attachment): void {
+  onSessionExpired({ slot, name }: Attachment): void {
     const { locks } = this.#partition.state;
     const first = locks.firstHeld(slot);
     if (first === NONE) return;
     const lock = locks.requests.lock(first);
     const key = new Uint8Array(locks.keyLength(lock));
     locks.copyKey(lock, key, 0);
-    this.#losses.add(this.#partition.id, name, locks.heldOf(slot), key);
+    this.#losses.add(this.#partition.id, name, locks.heldCount(slot), key);
   }
 }

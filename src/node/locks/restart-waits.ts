@@ -7,7 +7,7 @@
  * map, so it never ends too early. It would end too late on a node that replays an old change after its own restart, so
  * such a node also looks for evidence that the wait is already over.
  */
-import { outlasting } from '../../base/clock-drift.ts';
+import { grantorWaitMs } from '../../base/clock-drift.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { leaseBoundOf } from '../../cluster/lease-bounds.ts';
 import type { NodeContext } from '../context.ts';
@@ -57,14 +57,14 @@ export class RestartWaits {
     // The state directory may have been restored from a backup, so the lease bound may be outdated. Any lock that it
     // does not cover was granted before this node started.
     const { maxLeaseMs } = clusterMap.settings;
-    return Math.max(fromMs, Math.min(this.#endMs(primary, entry, maxLeaseMs), startedAtMs + outlasting(maxLeaseMs)));
+    return Math.max(fromMs, Math.min(this.#endMs(primary, entry, maxLeaseMs), startedAtMs + grantorWaitMs(maxLeaseMs)));
   }
 
   /** Returns the monotonic time at which the wait for leases of up to `leaseMs` ends, or 0 if no wait is needed. */
   #endMs(primary: PartitionPrimary, { locksFromMs }: MapPartition, leaseMs: number): number {
     if (locksFromMs === 0 || leaseMs === 0) return 0;
     const { clusterMap, nowMs, ports } = this.#context;
-    const waitMs = outlasting(leaseMs);
+    const waitMs = grantorWaitMs(leaseMs);
     // `locksFromMs` is the commander's wall-clock time of the restart plus the longest lease that the cluster allows.
     const leftMs = locksFromMs - (clusterMap?.settings.maxLeaseMs ?? 0) + waitMs - ports.clock.unixMs();
     const start = this.#starts.get(primary.id);

@@ -258,7 +258,7 @@ function writeStoreMetrics(out: Exposition, { dataPlane }: Node): void {
     loading = 0,
     refusedRows = 0,
     failure = null,
-  } = dataPlane.durability.facts() ?? {};
+  } = dataPlane.durability.status() ?? {};
   out.gauge('keyval_store_in_use', 'Whether this node writes to a durable store.', mode !== 'off');
   out.gauge(
     'keyval_store_failing',

@@ -60,7 +60,7 @@ export class RequestStats {
   }
 
   /** Counts a read that was served synchronously inside the node, and records it in the lowest latency bucket. */
-  readAtOnce(): void {
+  countSyncRead(): void {
     const kind = kindOf('read');
     count(this.requests, kind);
     count(this.buckets[kind] as Float64Array, 0);

@@ -1,5 +1,5 @@
 /** Applies TTLK, which sets or clears a key's TTL. The key keeps its revision, because its value does not change. */
-import { SPAN_AS_IT_IS } from '../../protocol/write.ts';
+import { TTL_UNCHANGED } from '../../protocol/write.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
 import { deadlineOf, rejectIfConflict, succeedWithoutKey } from './common.ts';
 import { KeyChange } from './key-listeners.ts';
@@ -10,7 +10,7 @@ export function applyTimeToLive(state: PartitionState): void {
   const slot = keys.find(data, keyStart, keyEnd);
   if (rejectIfConflict(state, slot)) return;
   if (slot < 0) return succeedWithoutKey(state);
-  if (entry.span !== SPAN_AS_IT_IS) {
+  if (entry.span !== TTL_UNCHANGED) {
     keys.setDeadline(slot, deadlineOf(entry));
     state.keyListeners.notify(KeyChange.ttl, data, keyStart, keyEnd);
   }

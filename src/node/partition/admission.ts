@@ -8,7 +8,7 @@ import type { LockTable } from '../../lock/lock-table.ts';
 import { LOCK_BYTES } from '../../lock/lock-view.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { writesKey } from '../../protocol/operations.ts';
-import { keyEndOf, SPAN_AS_IT_IS, WRITE_KEY, WRITE_KEY_LENGTH, WRITE_SPAN } from '../../protocol/write.ts';
+import { keyEndOf, TTL_UNCHANGED, WRITE_KEY, WRITE_KEY_LENGTH, WRITE_SPAN } from '../../protocol/write.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
 
 /** The maximum number of uncommitted log entries per partition. Further writes are rejected with KV_OVERLOADED. */
@@ -56,15 +56,15 @@ export function isCongested(partitions: readonly (Appending | null)[]): boolean 
   return entries > CONGESTED_ENTRIES || bytes > CONGESTED_BYTES;
 }
 
-export function waitsTooMuch(locks: LockTable, attachment: number): boolean {
-  return locks.waitsOf(attachment) >= WAITS_PER_SESSION_MAX || locks.waiting >= WAITS_MAX;
+export function hasTooManyWaits(locks: LockTable, attachment: number): boolean {
+  return locks.waitCount(attachment) >= WAITS_PER_SESSION_MAX || locks.waiting >= WAITS_MAX;
 }
 
 /**
  * Returns the most memory that the write in `bytes[start, end)` can add as a lock or a key. A write for which this returns 0 is
  * accepted by a full node, except that a new deadline has its own limit (see `addsDeadline`).
  */
-export function bytesKept(row: OperationRow, bytes: Uint8Array, start: number, end: number): number {
+export function bytesAddedBy(row: OperationRow, bytes: Uint8Array, start: number, end: number): number {
   if (row.memory === 'lock') return LOCK_BYTES + end - start;
   if (row.memory !== 'key' || !writesKey(row, bytes, start)) return 0;
   return bytesNeeded(readU16(bytes, start + WRITE_KEY_LENGTH), end - start);
@@ -73,7 +73,7 @@ export function bytesKept(row: OperationRow, bytes: Uint8Array, start: number, e
 /** Returns whether the TTLK request at `start` gives a TTL to a key that has none, which takes memory. */
 export function addsDeadline(keys: KeyTable, bytes: Uint8Array, start: number): boolean {
   const span = readU48(bytes, start + WRITE_SPAN);
-  if (span === 0 || span === SPAN_AS_IT_IS) return false;
+  if (span === 0 || span === TTL_UNCHANGED) return false;
   const slot = keys.find(bytes, start + WRITE_KEY, keyEndOf(bytes, start));
   return slot >= 0 && keys.deadlineMs(slot) === 0;
 }

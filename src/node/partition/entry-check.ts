@@ -58,7 +58,7 @@ function hasKey(keyLength: number, length: number): boolean {
 /**
  * Returns the number of the uploaded large value that a well-formed log entry refers to, or −1 if it refers to none.
  */
-export function uploadNamedBy(bytes: Uint8Array, start: number): number {
+export function uploadOfEntry(bytes: Uint8Array, start: number): number {
   if (((operationOfEntry(bytes[start] as number)?.flags ?? 0) & WriteFlag.uploaded) === 0) return -1;
   const request = start + layout.ENTRY_REQUEST;
   return hasFlag(bytes, request, WriteFlag.uploaded) ? uploadIn(bytes, request) : -1;

@@ -18,7 +18,7 @@ export class EpochLease {
   }
 
   /** Sets the members that must grant the primary's lease from now on. */
-  needs(slots: readonly number[]): void {
+  setGrantors(slots: readonly number[]): void {
     this.#grantors = slots;
     this.#untilMs = 0;
   }

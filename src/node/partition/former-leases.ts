@@ -6,7 +6,7 @@
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import type { NodeContext } from '../context.ts';
 
-export class FormerLeases {
+export class PreviousLeases {
   readonly #context: NodeContext;
   /**
    * For each partition, the monotonic time until which a previous primary may serve reads, and that primary's epoch.

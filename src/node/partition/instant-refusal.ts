@@ -12,7 +12,7 @@ import { WriteKind } from '../../protocol/operations.ts';
 import {
   converts,
   keyEndOf,
-  modeAsked,
+  requestedMode,
   WRITE_EPOCH,
   WRITE_FLAGS,
   WRITE_KEY,
@@ -36,7 +36,7 @@ export interface SettledPartition {
 /**
  * Rejects the request in `bytes[start, end)` without a log entry if it is certain to fail. Returns true if it did so.
  */
-export function refusedAtOnce(
+export function rejectWithoutEntry(
   { state, lease }: SettledPartition,
   kind: number,
   to: ReplyTarget,
@@ -52,7 +52,7 @@ export function refusedAtOnce(
   if (kind === WriteKind.acquire) {
     if (readU48(bytes, start + WRITE_SPAN) > 0 || converts(bytes, start)) return false;
     const lock = state.locks.find(bytes, keyStart, keyEnd);
-    if (lock < 0 || state.locks.isFreeFor(lock, modeAsked(bytes, keyEnd, end)) || !lease.holds) return false;
+    if (lock < 0 || state.locks.isFreeFor(lock, requestedMode(bytes, keyEnd, end)) || !lease.holds) return false;
     replyFail(to, messageId, 'KV_LOCK_BUSY', BUSY_TEXT);
     return true;
   }

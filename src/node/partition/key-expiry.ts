@@ -13,12 +13,12 @@ import type { Primary } from '../../replication/primary.ts';
 /**
  * The maximum number of uncommitted background expiries per partition. Expiries that a request triggers may exceed it.
  */
-export const UNDER_WAY_MAX = 1024;
+export const EXPIRIES_IN_FLIGHT_MAX = 1024;
 /** The maximum total size of the keys expired in one batch, so that long keys do not crowd writes out of the log. */
 const BATCH_BYTES_MAX: number = 64 * 1024;
 
 /** A scratch array for the slots of expired keys, shared by all partitions. */
-const due: Int32Array = new Int32Array(UNDER_WAY_MAX);
+const due: Int32Array = new Int32Array(EXPIRIES_IN_FLIGHT_MAX);
 
 export class KeyExpiry {
   readonly #keys: KeyTable;
@@ -35,7 +35,7 @@ export class KeyExpiry {
   }
 
   /** The number of expiry entries that are appended but not yet applied. */
-  get underWay(): number {
+  get inFlight(): number {
     return this.#pending.size;
   }
 
@@ -46,7 +46,7 @@ export class KeyExpiry {
 
   /** Returns whether any key has expired by `dueMs` and at most half the maximum number of expiries are in flight. */
   hasMore(dueMs: number): boolean {
-    return this.#pending.size <= UNDER_WAY_MAX / 2 && this.#keys.earliestDeadlineMs() <= dueMs;
+    return this.#pending.size <= EXPIRIES_IN_FLIGHT_MAX / 2 && this.#keys.earliestDeadlineMs() <= dueMs;
   }
 
   /**

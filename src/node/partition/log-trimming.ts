@@ -26,11 +26,11 @@ function dropLarge(partition: PartitionPrimary, host: PrimaryHost): void {
   const from = firstNeeded(partition, host);
   for (const [position, holders] of partition.holders) {
     if (position >= kept.applied) continue;
-    if (position >= from && kept.takenBytes <= LARGE_KEPT_BYTES) continue; // A follower still needs this value.
+    if (position >= from && kept.retainedBytes <= LARGE_KEPT_BYTES) continue; // A follower still needs this value.
     const upload = position >= kept.log.first ? kept.uploadAt(position) : -1;
     partition.holders.delete(position);
-    host.largeWrites.gone(upload, holders);
-    kept.letGo(upload);
+    host.largeWrites.discardUpload(upload, holders);
+    kept.releaseValue(upload);
     if (position >= kept.log.first) kept.replica.dropBefore(position + 1);
   }
 }
@@ -42,7 +42,7 @@ function firstNeeded(partition: PartitionPrimary, host: PrimaryHost): number {
   for (let index = 0; index < followers.length; index += 1) {
     const follower = followers[index] as Follower;
     const { neededFrom } = follower;
-    if (neededFrom < from && (follower.mustHold || host.followers.isWaitedFor(follower, partition))) {
+    if (neededFrom < from && (follower.mustHold || host.followers.shouldRetainLogFor(follower, partition))) {
       from = neededFrom;
     }
   }

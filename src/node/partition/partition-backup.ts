@@ -7,7 +7,7 @@ import * as codec from '../../protocol/peer-codec.ts';
 import { AcceptStatus, Backup } from '../../replication/backup.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
 import type { Uploads } from '../connection/uploads.ts';
-import { uploadNamedBy } from './entry-check.ts';
+import { uploadOfEntry } from './entry-check.ts';
 import type { PartitionReplica } from './partition-replica.ts';
 
 export class PartitionBackup {
@@ -56,18 +56,18 @@ export class PartitionBackup {
   canTake(bytes: Uint8Array, at: number, uploads: Uploads): boolean {
     const epoch = readU32(bytes, at + codec.RECORD_EPOCH);
     const operation = readI32(bytes, at + codec.RECORD_OPERATION);
-    const upload = uploadNamedBy(bytes, at + codec.RECORD_KIND);
+    const upload = uploadOfEntry(bytes, at + codec.RECORD_KIND);
     if (upload < 0 && this.backup.isNext(epoch, operation)) return true; // This is the common case.
-    const place = this.backup.placeOf(epoch, operation, bytes, at + codec.RECORD_KIND);
-    if (this.backup.cutsCommitted(place)) return false;
+    const place = this.backup.appendPositionOf(epoch, operation, bytes, at + codec.RECORD_KIND);
+    if (this.backup.wouldTruncateCommitted(place)) return false;
     if (upload < 0 || place < 0) return true;
-    if (this.kept.hasNamed(upload)) {
+    if (this.kept.hasValue(upload)) {
       uploads.drop(upload); // The value is a duplicate.
       return true;
     }
     const value = uploads.take(upload);
     if (value === null) return false;
-    this.kept.name(upload, value);
+    this.kept.addValue(upload, value);
     return true;
   }
 
@@ -81,7 +81,7 @@ export class PartitionBackup {
     const isEntry = bytes[at + codec.RECORD_KIND] !== EntryKind.commitOnly;
     const { replica } = this.kept;
     if (isEntry) this.#accept(epoch, bytes, at, end, nowMs);
-    else if (epoch === replica.epochs.lastEpoch) replica.sawTime(readU48(bytes, at + codec.RECORD_KIND + 1), nowMs);
+    else if (epoch === replica.epochs.lastEpoch) replica.observeTime(readU48(bytes, at + codec.RECORD_KIND + 1), nowMs);
     if (backup.committed(epoch, readI32(bytes, at + codec.RECORD_COMMIT))) this.#applyCommitted();
     return isEntry;
   }
@@ -91,7 +91,7 @@ export class PartitionBackup {
     const { truncated } = backup;
     const operation = readI32(bytes, at + codec.RECORD_OPERATION);
     this.ackStatus = backup.accept(this.epoch, epoch, operation, bytes, at + codec.RECORD_KIND, end, nowMs);
-    if (backup.truncated !== truncated) this.kept.dropUnnamed();
+    if (backup.truncated !== truncated) this.kept.dropUnreferenced();
   }
 
   #applyCommitted(): void {

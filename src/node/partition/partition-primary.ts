@@ -30,15 +30,15 @@ import { isBeyondWindow } from '../../replication/outcomes.ts';
 import { Primary } from '../../replication/primary.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
 import { type ReplyTarget, replyFail, replyMoved } from '../connection/reply.ts';
-import { attachmentIn, refusedAsForeign } from '../connection/session-ownership.ts';
+import { attachmentIn, rejectIfForeignAttachment } from '../connection/session-ownership.ts';
 import { NO_COMMANDER_TEXT, NO_SESSION_TEXT, refusalText, sessionsText } from '../connection/texts.ts';
 import type { NodeContext } from '../context.ts';
 import type { DurablePartition } from '../durable/durable-partition.ts';
 import { fetchesAt } from '../locks/grant-replies.ts';
 import { PrimaryLocks } from '../locks/primary-locks.ts';
-import { addsDeadline, bytesKept, isBackedUp, waitsTooMuch } from './admission.ts';
+import { addsDeadline, bytesAddedBy, hasTooManyWaits, isBackedUp } from './admission.ts';
 import { EpochLease } from './epoch-lease.ts';
-import { refusedAtOnce } from './instant-refusal.ts';
+import { rejectWithoutEntry } from './instant-refusal.ts';
 import { KeyExpiry } from './key-expiry.ts';
 import { dropAcknowledged } from './log-trimming.ts';
 import { replyOutcome } from './outcome.ts';
@@ -69,7 +69,7 @@ export class PartitionPrimary {
   /** True if the partition is scheduled for replication at the end of this event-loop turn. */
   dirty = false;
   /** The commit point that was last sent to the followers. */
-  commitTold = 0;
+  commitSent = 0;
   /** The version of the partition's entry in the cluster map that this primary was last configured with. */
   version = 0;
   /** True once this primary's epoch has ended. */
@@ -107,7 +107,7 @@ export class PartitionPrimary {
     this.#host = host;
     const { replica, state } = kept;
     this.#initLogTime(primaryEpoch.unixMs);
-    kept.keepTaken(true);
+    kept.setRetainsApplied(true);
     for (let position = kept.log.first; position < kept.log.next; position += 1) {
       if (kept.uploadAt(position) < 0) continue;
       if (position >= kept.applied) this.holders.set(position, new Set());
@@ -195,7 +195,7 @@ export class PartitionPrimary {
    * True if the primary renews sessions, provided that it also holds its lease (L3, R12). Renewals continue even when
    * too few replicas are in sync for writes.
    */
-  get hearsSessions(): boolean {
+  get acceptsRenewals(): boolean {
     return this.primary.serving && !this.ended && !this.lacksCommander;
   }
 
@@ -247,7 +247,7 @@ export class PartitionPrimary {
 
   /** The number of unapplied log entries that expire keys. */
   get expiring(): number {
-    return this.#expiry.underWay;
+    return this.#expiry.inFlight;
   }
 
   /**
@@ -270,29 +270,30 @@ export class PartitionPrimary {
     if (!this.writable) return this.refuseNow(to, messageId);
     const { attachments } = this.state;
     const attachment = attachmentIn(attachments, bytes, start);
-    if (refusedAsForeign(attachments, attachment, to, messageId)) return false;
+    if (rejectIfForeignAttachment(attachments, attachment, to, messageId)) return false;
     if (attachment < 0 || attachments.renewals.isEnding(attachment))
       return reject(to, messageId, 'KV_NO_SESSION', NO_SESSION_TEXT);
     const sequence = readI32(bytes, start + WRITE_SEQUENCE);
     const gate = this.#gateFor(kind, bytes, start);
     const retryAt = to.frames.length;
-    if (this.#retries.answeredBefore(kind, attachment, sequence, to, messageId, bytes, start)) {
+    if (this.#retries.handleIfRetry(kind, attachment, sequence, to, messageId, bytes, start)) {
       gate?.holdWrite(to, retryAt, bytes, start);
       return false;
     }
-    if (gate?.refuses(to, messageId)) return false;
+    if (gate?.rejectIfStalled(to, messageId)) return false;
     const lowestUnanswered = readI32(bytes, start + WRITE_LOWEST_UNANSWERED);
     const refusal = this.#checkAdmission(kind, attachment, sequence, lowestUnanswered, bytes, start, end);
     if (refusal !== null) return reject(to, messageId, refusal, this.#refusalText(refusal));
     this.#expireIfDue(bytes, start);
-    if (kind === WriteKind.acquire) this.sessionEnds.asked(bytes, start);
+    if (kind === WriteKind.acquire) this.sessionEnds.onLockRequested(bytes, start);
     const isApplied = this.applied === this.log.next && this.#context.settings.reads === 'lease';
-    if (isApplied && !gate?.isUnsettled && refusedAtOnce(this, kind, to, messageId, bytes, start, end)) return false;
+    if (isApplied && !gate?.isUnsettled && rejectWithoutEntry(this, kind, to, messageId, bytes, start, end))
+      return false;
     const position = this.primary.append(kind, this.logTimeMs(), bytes, start + WRITE_ATTACH_EPOCH, end);
-    this.log.own(position, to, messageId);
+    this.log.setOwner(position, to, messageId);
     // A retry cannot be matched to this entry if its sequence number is outside the window of recorded outcomes. That
     // is safe, because a duplicate entry has no effect when it is applied.
-    attachments.outcomes.pend(attachment, sequence, position);
+    attachments.outcomes.markPending(attachment, sequence, position);
     this.changed();
     return true;
   }
@@ -325,14 +326,14 @@ export class PartitionPrimary {
     // A conversion changes a lock that is already held.
     if (kind === WriteKind.acquire && converts(bytes, start)) return null;
     if (kind === WriteKind.acquire && this.#context.nowMs < this.locksFromMs) return 'KV_NO_QUORUM';
-    if (kind === WriteKind.acquire && waitsTooMuch(this.state.locks, attachment)) return 'KV_OVERLOADED';
+    if (kind === WriteKind.acquire && hasTooManyWaits(this.state.locks, attachment)) return 'KV_OVERLOADED';
     return this.#hasRoom(operationOfEntry(kind) as OperationRow, bytes, start, end) ? null : 'KV_OUT_OF_MEMORY';
   }
 
   /** Returns whether there is memory for a write. Locks and new TTLs may use a reserve above the limit for keys (H9). */
   #hasRoom(row: OperationRow, bytes: Uint8Array, start: number, end: number): boolean {
     const { followers } = this.#host;
-    const needed = bytesKept(row, bytes, start, end);
+    const needed = bytesAddedBy(row, bytes, start, end);
     if (row.memory === 'lock') return followers.hasRoomForLock(needed, this);
     if (row.memory !== 'deadline') return needed === 0 || followers.hasRoom(needed, this);
     const { memory } = this.#context;
@@ -358,7 +359,7 @@ export class PartitionPrimary {
 
   /** Handles a follower's acknowledgement, and applies and replies to the entries that it commits. */
   acknowledged(follower: Follower, epoch: number, operation: number): void {
-    if (this.primary.acknowledged(follower, epoch, operation)) this.applyCommitted();
+    if (this.primary.onAcknowledged(follower, epoch, operation)) this.applyCommitted();
   }
 
   /**
@@ -416,7 +417,7 @@ export class PartitionPrimary {
     if (state.status === ApplyStatus.queued) this.locks.queued(state.queuedRequest, to, messageId, position);
     if (state.status === ApplyStatus.attached) this.#sessions.attached(state.epoch, state.operation, to?.id ?? 0);
     if (to !== null) {
-      log.own(position, null, 0);
+      log.setOwner(position, null, 0);
       const { status, epoch, operation, payloadHigh, payloadLow } = state;
       const at = to.frames.length;
       if (status === ApplyStatus.granted && fetchesAt(log, position))
@@ -425,7 +426,7 @@ export class PartitionPrimary {
       const request = requestStart(log, position);
       this.#gateFor(kind, log.data, request)?.holdWrite(to, at, log.data, request);
     }
-    this.locks.tellNews(kind);
+    this.locks.onApplied(kind);
   }
 
   // ---- sessions
@@ -452,21 +453,21 @@ export class PartitionPrimary {
       start + codec.ATTACH_PARTITION,
       end,
     );
-    this.log.own(position, to, messageId);
+    this.log.setOwner(position, to, messageId);
     this.changed();
   }
 
   /** Called when a session's lease has expired, just before the end of the session is appended to the log. */
-  ranOut(attachment: Attachment): void {
-    this.locks.ranOut(attachment);
+  onSessionExpired(attachment: Attachment): void {
+    this.locks.onSessionExpired(attachment);
   }
 
   connectionOf(id: number): ReplyTarget | null {
     return this.#host.connections.of(id);
   }
 
-  heardAnew(attachment: Attachment): void {
-    this.locks.breaks.heardAnew(attachment);
+  onSessionReconnected(attachment: Attachment): void {
+    this.locks.breaks.onSessionReconnected(attachment);
   }
 
   /**
@@ -491,7 +492,7 @@ export class PartitionPrimary {
    */
   end(): void {
     this.ended = true;
-    this.kept.keepTaken(false);
+    this.kept.setRetainsApplied(false);
     const { log, kept } = this;
     // Save the log's clock, so that it continues from here if this node becomes primary again. A primary has no receive
     // time for its own entries (R23).
@@ -500,7 +501,7 @@ export class PartitionPrimary {
     for (let position = kept.applied; position < log.next; position += 1) {
       const to = log.owner(position) as ReplyTarget | null;
       if (to !== null) replyMoved(to, log.tag(position), this.id, primary, codec.MovedFlag.unknown);
-      log.own(position, null, 0);
+      log.setOwner(position, null, 0);
     }
     this.locks.waits.moved(this.id, primary);
     this.locks.breaks.end();

@@ -157,7 +157,7 @@ export class PartitionReads {
       return this.#awaitExpiry(due, to, messageId, opcode, body);
     }
     const gate = this.#partition.kept.gate?.isUnsettled ? this.#partition.kept.gate : null;
-    if (gate?.refuses(to, messageId)) return;
+    if (gate?.rejectIfStalled(to, messageId)) return;
     const at = to.frames.length;
     writeScanPage(to, messageId, id, state.keys, nowMs, { epoch, operation }, bytes, bodyStart);
     gate?.holdRead(to, at);

@@ -7,7 +7,7 @@ import { assert } from '../../base/assert.ts';
 import { Replica } from '../../replication/replica.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
 import type { DurablePartition } from '../durable/durable-partition.ts';
-import { uploadNamedBy } from './entry-check.ts';
+import { uploadOfEntry } from './entry-check.ts';
 import type { PartitionState } from './partition-state.ts';
 
 export type TakeUpload = (upload: number) => Uint8Array;
@@ -35,7 +35,7 @@ export class PartitionReplica {
   #pendingBytes = 0;
   /** On a primary, the large values of applied entries that a follower may still need, by upload number. */
   readonly #retainedValues: Map<number, Uint8Array> = new Map();
-  takenBytes = 0;
+  retainedBytes = 0;
   #retainsApplied = false;
 
   /** `makeState` creates an empty partition state that obtains its large values from `takeUpload`. */
@@ -64,12 +64,12 @@ export class PartitionReplica {
     return this.#pendingBytes;
   }
 
-  hasNamed(upload: number): boolean {
+  hasValue(upload: number): boolean {
     return this.#pendingValues.has(upload);
   }
 
   /** Holds the large value of an entry that is about to be appended to the log, until that entry is applied. */
-  name(upload: number, value: Uint8Array): void {
+  addValue(upload: number, value: Uint8Array): void {
     assert(!this.#pendingValues.has(upload), 'an upload must be referenced by only one log entry');
     this.#pendingValues.set(upload, value);
     this.#pendingBytes += value.length;
@@ -82,10 +82,10 @@ export class PartitionReplica {
   #take(upload: number): Uint8Array {
     const value = this.#pendingValues.get(upload);
     assert(value !== undefined, 'a log entry must refer to a complete upload');
-    this.unname(upload);
+    this.removeValue(upload);
     if (this.#retainsApplied) {
       this.#retainedValues.set(upload, value);
-      this.takenBytes += value.length;
+      this.retainedBytes += value.length;
     }
     return value;
   }
@@ -93,18 +93,18 @@ export class PartitionReplica {
   /**
    * Sets whether large values are retained for followers after they are applied, and releases those retained so far.
    */
-  keepTaken(keeps: boolean): void {
+  setRetainsApplied(keeps: boolean): void {
     this.#retainsApplied = keeps;
     this.#retainedValues.clear();
-    this.takenBytes = 0;
+    this.retainedBytes = 0;
   }
 
-  letGo(upload: number): void {
-    this.takenBytes -= this.#retainedValues.get(upload)?.length ?? 0;
+  releaseValue(upload: number): void {
+    this.retainedBytes -= this.#retainedValues.get(upload)?.length ?? 0;
     this.#retainedValues.delete(upload);
   }
 
-  unname(upload: number): void {
+  removeValue(upload: number): void {
     const value = this.#pendingValues.get(upload);
     if (value === undefined) return;
     this.#pendingValues.delete(upload);
@@ -112,18 +112,18 @@ export class PartitionReplica {
   }
 
   /** Releases the large values that no entry refers to after the log has been truncated. */
-  dropUnnamed(): void {
+  dropUnreferenced(): void {
     if (this.#pendingValues.size === 0) return;
     const kept = new Set<number>();
     for (let position = this.applied; position < this.log.next; position += 1) kept.add(this.uploadAt(position));
-    for (const upload of [...this.#pendingValues.keys()]) if (!kept.has(upload)) this.unname(upload);
+    for (const upload of [...this.#pendingValues.keys()]) if (!kept.has(upload)) this.removeValue(upload);
   }
 
   /**
    * Returns the number of the uploaded large value that the log entry at `position` refers to, or −1 if there is none.
    */
   uploadAt(position: number): number {
-    return uploadNamedBy(this.log.data, this.log.offset(position));
+    return uploadOfEntry(this.log.data, this.log.offset(position));
   }
 
   // ---- replacing the state
@@ -136,7 +136,7 @@ export class PartitionReplica {
     this.#state.discard();
     this.#state = state;
     this.applied = position;
-    this.dropUnnamed();
+    this.dropUnreferenced();
   }
 
   /** Discards the partition's log and state, leaving an empty replica (R4, R9). */

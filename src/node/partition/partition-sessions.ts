@@ -6,7 +6,7 @@ import type { Attachment } from '../../replication/attachment.ts';
 import type { Attachments } from '../../replication/attachments.ts';
 import type { Primary } from '../../replication/primary.ts';
 import type { EpochLease } from './epoch-lease.ts';
-import { leaseHasRunOut, SessionClock } from './session-clock.ts';
+import { isLeaseExpired, SessionClock } from './session-clock.ts';
 import type { SessionEnds } from './session-ends.ts';
 
 /**
@@ -21,14 +21,14 @@ export interface SessionsHost {
   readonly nowMs: number;
   readonly lease: EpochLease;
   /** True if the primary renews sessions whenever it holds its own lease. */
-  readonly hearsSessions: boolean;
+  readonly acceptsRenewals: boolean;
   readonly writable: boolean;
   readonly sessionEnds: SessionEnds;
   changed(): void;
   /** Called when a session's lease has expired, just before the end of the session is appended to the log. */
-  ranOut(attachment: Attachment): void;
+  onSessionExpired(attachment: Attachment): void;
   /** Called when a session is renewed on a different connection than before. */
-  heardAnew(attachment: Attachment): void;
+  onSessionReconnected(attachment: Attachment): void;
 }
 
 export class PartitionSessions {
@@ -49,10 +49,10 @@ export class PartitionSessions {
 
   /** Advances the session clock, which runs only while renewals are possible, and returns its current time. */
   #advanceClock(): number {
-    const { nowMs, lease, hearsSessions } = this.#host;
+    const { nowMs, lease, acceptsRenewals } = this.#host;
     const fromMs = this.#wasRenewing ? lease.fromMs : nowMs;
-    this.#clock.look(nowMs, fromMs, hearsSessions ? lease.untilAsOf(nowMs) : Number.NEGATIVE_INFINITY);
-    this.#wasRenewing = hearsSessions;
+    this.#clock.advance(nowMs, fromMs, acceptsRenewals ? lease.untilAsOf(nowMs) : Number.NEGATIVE_INFINITY);
+    this.#wasRenewing = acceptsRenewals;
     return this.#clock.nowMs;
   }
 
@@ -61,10 +61,10 @@ export class PartitionSessions {
    * renewals.
    */
   silentMs({ slot }: Attachment): number {
-    return this.#advanceClock() - this.#attachments.renewals.heardAtMs(slot);
+    return this.#advanceClock() - this.#attachments.renewals.renewedAtMs(slot);
   }
 
-  /** Starts the lease of the session that attached at revision (epoch, operation), on the connection with id `via`. */
+  /** Starts the lease of the session that attached at revision (epoch, operation), on the connection with id `connectionId`. */
   attached(epoch: number, operation: number, via: number): void {
     const slot = this.#attachments.find(epoch, operation);
     if (slot !== NONE) this.#recordRenewal(slot, via);
@@ -74,9 +74,9 @@ export class PartitionSessions {
   #recordRenewal(slot: number, via: number): void {
     const { renewals } = this.#attachments;
     renewals.renew(slot, this.#advanceClock());
-    if (via === NO_CONNECTION || renewals.via(slot) === via) return;
-    renewals.setVia(slot, via);
-    this.#host.heardAnew(this.#attachments.atSlot(slot) as Attachment);
+    if (via === NO_CONNECTION || renewals.connectionId(slot) === via) return;
+    renewals.setConnectionId(slot, via);
+    this.#host.onSessionReconnected(this.#attachments.atSlot(slot) as Attachment);
   }
 
   /**
@@ -128,10 +128,10 @@ export class PartitionSessions {
     for (let slot = attachments.next(0); slot !== NONE; slot = attachments.next(slot + 1)) {
       if (renewals.isEnding(slot)) continue;
       const leaseMs = attachments.leaseMs(slot);
-      const heardAtMs = renewals.heardAtMs(slot);
-      if (!leaseHasRunOut(leaseMs, heardAtMs, now)) next = Math.min(next, heardAtMs + leaseMs);
+      const heardAtMs = renewals.renewedAtMs(slot);
+      if (!isLeaseExpired(leaseMs, heardAtMs, now)) next = Math.min(next, heardAtMs + leaseMs);
       else if (this.#host.writable) {
-        this.#host.ranOut(attachments.atSlot(slot) as Attachment);
+        this.#host.onSessionExpired(attachments.atSlot(slot) as Attachment);
         this.#end(slot, true);
       } else next = now; // Ending the previous sessions used up the epoch's operation numbers.
     }

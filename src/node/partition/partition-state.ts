@@ -109,7 +109,7 @@ export class PartitionState {
   apply(log: ReplicationLog, position: number): void {
     this.entry.read(log, position);
     if (this.keys.notes !== null) this.keys.notes.position = position + 1;
-    this.locks.forgetNews();
+    this.locks.clearChanges();
     if (this.losses.sinceMs === 0) this.losses.sinceMs = this.entry.timeMs;
     this.status = ApplyStatus.internal;
     this.#dispatch(log.kind(position));
@@ -197,13 +197,13 @@ export class PartitionState {
     const { outcomes } = this.attachments;
     if (outcomes.isAnswered(attachment, sequence)) {
       this.refuse(ApplyStatus.forgotten, 0, 0);
-      if (kind === WriteKind.acquire) this.lockEntries.whatBecameOfWait(attachment, sequence);
+      if (kind === WriteKind.acquire) this.lockEntries.reportWaitState(attachment, sequence);
       return true;
     }
     const status = outcomes.status(attachment, sequence);
     if (status <= RecordStatus.pending) return false;
     this.refuse(status, outcomes.epoch(attachment, sequence), outcomes.operation(attachment, sequence));
-    if (status === RecordStatus.queued) this.lockEntries.whatBecameOfWait(attachment, sequence);
+    if (status === RecordStatus.queued) this.lockEntries.reportWaitState(attachment, sequence);
     this.payloadHigh = outcomes.payloadHigh(attachment, sequence);
     this.payloadLow = outcomes.payloadLow(attachment, sequence);
     return true;

@@ -9,7 +9,7 @@ import { electorateOf, minOf, wantedMin } from '../../cluster/electorate.ts';
 import type { NodeContext } from '../context.ts';
 import { RestartWaits } from '../locks/restart-waits.ts';
 import type { Replicator } from '../replication/replicator.ts';
-import { FormerLeases } from './former-leases.ts';
+import { PreviousLeases } from './former-leases.ts';
 import { PartitionBackup } from './partition-backup.ts';
 import { PartitionPrimary } from './partition-primary.ts';
 import { PartitionReplica, type TakeUpload } from './partition-replica.ts';
@@ -19,7 +19,7 @@ import type { PrimaryHost } from './primary-host.ts';
 /** The callbacks through which the node is notified of changes to its partition roles. */
 export interface PartitionsHost {
   readonly durability: { awaitsStore(partition: number): boolean };
-  epochBegan(partition: PartitionPrimary): void;
+  onEpochStarted(partition: PartitionPrimary): void;
   /** Called when this node stops being a partition's primary, so that pending work outside the log can be aborted. */
   epochEnded(partition: PartitionPrimary): void;
   /** Called when this node's role for a partition or the partition's in-sync set may have changed. */
@@ -31,14 +31,14 @@ export class Partitions {
    * Counts how often a new primary had to wait for a previous primary's lease, and how often a backup's log was
    * truncated.
    */
-  waitsForFormerLeases = 0;
+  waitsForPreviousLeases = 0;
   truncations = 0;
   /** Creates the empty state of a partition. */
   makeState: (partition: number, takeUpload: TakeUpload) => PartitionState;
   readonly #context: NodeContext;
   readonly #replicator: Replicator;
   readonly #host: PartitionsHost & PrimaryHost;
-  readonly #formerLeases: FormerLeases;
+  readonly #previousLeases: PreviousLeases;
   readonly #restartWaits: RestartWaits;
 
   constructor(context: NodeContext, replicator: Replicator, host: PartitionsHost & PrimaryHost) {
@@ -46,7 +46,7 @@ export class Partitions {
     this.#replicator = replicator;
     this.#host = host;
     this.makeState = (_, takeUpload): PartitionState => new PartitionState(context.arena, takeUpload);
-    this.#formerLeases = new FormerLeases(context);
+    this.#previousLeases = new PreviousLeases(context);
     this.#restartWaits = new RestartWaits(context);
   }
 
@@ -68,7 +68,7 @@ export class Partitions {
       const entry = clusterMap.partitions[partition] as MapPartition;
       const old = before?.partitions[partition] ?? null;
       if (entry === old && !others) continue;
-      this.#formerLeases.changed(partition, entry, old, clusterMap, before);
+      this.#previousLeases.changed(partition, entry, old, clusterMap, before);
       this.#restartWaits.changed(partition, entry, old);
       this.#configure(partition, entry);
     }
@@ -166,13 +166,13 @@ export class Partitions {
     let waitsForLeases = false;
     for (const partition of [...this.#context.elected]) {
       if (this.#host.durability.awaitsStore(partition)) continue;
-      const leasesUntil = this.#formerLeases.untilMs(partition);
+      const leasesUntil = this.#previousLeases.untilMs(partition);
       const until = Math.max(leasesUntil, now + epochWaitMs(this.entry(partition).epoch, unixMs));
       waitsForLeases ||= now < leasesUntil;
       if (now >= until) this.#begin(partition);
       else earliest = Math.min(earliest, until);
     }
-    if (waitsForLeases) this.waitsForFormerLeases += 1;
+    if (waitsForLeases) this.waitsForPreviousLeases += 1;
     if (earliest < Number.POSITIVE_INFINITY) {
       this.#context.ports.timers.after(earliest - now, () => this.beginEpochs());
     }
@@ -192,7 +192,7 @@ export class Partitions {
     this.#context.primaries[partition] = primary;
     this.#reconfigure(primary, entry);
     primary.changed();
-    this.#host.epochBegan(primary);
+    this.#host.onEpochStarted(primary);
     this.#host.configured(partition);
   }
 
@@ -216,7 +216,7 @@ export class Partitions {
     }
     primary.frozen = entry.isr.length < minOf(this.#context.clusterMap as ClusterMap, entry);
     const proposed = primary.followers.filter((follower) => follower.proposed).map(({ member }) => member);
-    partition.lease.needs([...new Set([...electorateOf(entry), ...proposed])].filter((slot) => slot !== self));
+    partition.lease.setGrantors([...new Set([...electorateOf(entry), ...proposed])].filter((slot) => slot !== self));
     partition.advance();
     partition.changed();
   }
@@ -227,7 +227,7 @@ export class Partitions {
    */
   released(partition: number, epoch: number): void {
     if (partition >= this.#context.replicas.length) return;
-    this.#formerLeases.released(partition, epoch);
+    this.#previousLeases.released(partition, epoch);
     this.beginEpochs();
   }
 }

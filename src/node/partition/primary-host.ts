@@ -25,8 +25,11 @@ export const Until = {
 /** The node-wide services that a partition's primary uses. */
 export interface PrimaryHost {
   readonly replicator: Pick<Replicator, 'replicate'>;
-  readonly followers: Pick<Followers, 'hasRoom' | 'hasRoomForLock' | 'hasRoomForSession' | 'obstacle' | 'isWaitedFor'>;
-  readonly largeWrites: Pick<LargeWrites, 'gone'>;
+  readonly followers: Pick<
+    Followers,
+    'hasRoom' | 'hasRoomForLock' | 'hasRoomForSession' | 'obstacle' | 'shouldRetainLogFor'
+  >;
+  readonly largeWrites: Pick<LargeWrites, 'discardUpload'>;
   readonly clearance: Pick<Clearance, 'wait'>;
   readonly leasedAnswers: Pick<LeasedAnswers, 'may' | 'mayNow'>;
   readonly parked: Pick<ParkedRequests, 'park'>;

@@ -37,7 +37,7 @@ export class Retries {
    * Returns true if the write at `bytes[start]` is a retry. In that case the reply has been sent or will be sent when
    * the original request completes.
    */
-  answeredBefore(
+  handleIfRetry(
     kind: number,
     attachment: number,
     sequence: number,
@@ -54,7 +54,7 @@ export class Retries {
     const status = outcomes.status(attachment, sequence);
     if (status === RecordStatus.none) return false;
     if (status === RecordStatus.pending) {
-      this.#partition.log.own(outcomes.pendingPosition(attachment, sequence), to, messageId);
+      this.#partition.log.setOwner(outcomes.pendingPosition(attachment, sequence), to, messageId);
     } else if (
       status === RecordStatus.queued ||
       (status === RecordStatus.granted && this.#isHeld(attachment, sequence))
@@ -83,7 +83,7 @@ export class Retries {
   ): void {
     const { locks } = this.#partition.state;
     if (kind !== WriteKind.acquire) return replyFail(to, messageId, 'KV_AMBIGUOUS', FORGOTTEN_TEXT);
-    to.units += unitsOfRequests(locks.looksFor(attachment));
+    to.units += unitsOfRequests(locks.scanCost(attachment));
     const waiter = locks.waiterOf(attachment, sequence);
     if (waiter >= 0) {
       const fetches = this.#wantsValue(waiter, bytes, start);

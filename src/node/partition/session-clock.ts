@@ -12,7 +12,7 @@
  * primary counts from when it received the renewal and adds a margin. The holder therefore always considers its lock
  * lost before the primary does.
  */
-import { outlasting } from '../../base/clock-drift.ts';
+import { grantorWaitMs } from '../../base/clock-drift.ts';
 
 /**
  * The maximum time that the session clock advances in one update. Updates are normally one or a few heartbeats apart. A
@@ -34,7 +34,7 @@ export class SessionClock {
    * Advances the session clock by the part of the time since the last call in which renewals were possible, which is
    * from `fromMs` to `untilMs`.
    */
-  look(monotonicMs: number, fromMs: number, untilMs: number): void {
+  advance(monotonicMs: number, fromMs: number, untilMs: number): void {
     const passedMs = Math.min(monotonicMs, untilMs) - Math.max(this.#updatedAtMs, fromMs);
     this.#updatedAtMs = monotonicMs;
     if (passedMs > 0) this.nowMs += Math.min(passedMs, GAP_MS_MAX);
@@ -45,6 +45,6 @@ export class SessionClock {
  * Returns whether a session's lease has expired, including a margin for clock drift. Both times are on the session
  * clock.
  */
-export function leaseHasRunOut(leaseMs: number, renewedAtMs: number, nowMs: number): boolean {
-  return nowMs > renewedAtMs + outlasting(leaseMs);
+export function isLeaseExpired(leaseMs: number, renewedAtMs: number, nowMs: number): boolean {
+  return nowMs > renewedAtMs + grantorWaitMs(leaseMs);
 }

@@ -26,7 +26,7 @@ import type { Primary } from '../../replication/primary.ts';
  * The maximum number of locks for which a session is ended with a single entry. It is small because a session may leave
  * hundreds of partitions in one event-loop turn.
  */
-export const LOCKS_AT_ONCE_MAX = 32;
+export const SINGLE_ENTRY_LOCKS_MAX = 32;
 /**
  * The number of a large session's locks that are left for the entry that ends it. Only that entry records them as lost,
  * and this number exceeds the size of the history of lost locks, so the history is unaffected (L14).
@@ -78,7 +78,7 @@ export class SessionEnds {
 
   /** Starts ending the session in `slot`. `isLoss` is true if its lease expired. */
   begin(slot: number, isLoss: boolean): void {
-    if (this.#locks.heldOf(slot) <= LOCKS_AT_ONCE_MAX) return this.#detach(slot, isLoss);
+    if (this.#locks.heldCount(slot) <= SINGLE_ENTRY_LOCKS_MAX) return this.#detach(slot, isLoss);
     const { next } = this.#primary.replica.log;
     this.#endings.push({ slot, isLoss, askedUntil: next, from: next, waited: null });
     this.#host.clearSoon();
@@ -94,7 +94,7 @@ export class SessionEnds {
 
   #releaseBatch(ending: Ending, most: number): number {
     const { slot } = ending;
-    const held = this.#locks.heldOf(slot);
+    const held = this.#locks.heldCount(slot);
     const count = Math.min(most, held - LAST_LOCKS);
     let appended = 0;
     let request = this.#locks.firstHeld(slot);
@@ -118,9 +118,9 @@ export class SessionEnds {
   #canReleaseAlone(ending: Ending, request: number): boolean {
     const { slot, isLoss } = ending;
     const locks = this.#locks;
-    if (locks.formerOf(request) !== undefined || locks.conversionOf(request) !== undefined) return false;
+    if (locks.previousGrantOf(request) !== undefined || locks.conversionOf(request) !== undefined) return false;
     if (isLoss && locks.requests.delayMs(request) > 0) return false;
-    return locks.waitsOf(slot) === 0 || !this.#waitedBy(ending).has(locks.requests.lock(request));
+    return locks.waitCount(slot) === 0 || !this.#waitedBy(ending).has(locks.requests.lock(request));
   }
 
   /**
@@ -129,7 +129,7 @@ export class SessionEnds {
    */
   #waitedBy(ending: Ending): ReadonlySet<number> {
     const locks = this.#locks;
-    const waits = locks.waitsOf(ending.slot);
+    const waits = locks.waitCount(ending.slot);
     if (ending.waited !== null && 2 * waits > ending.waited.waits) return ending.waited.slots;
     const slots: Set<number> = new Set();
     for (let wait = locks.firstWait(ending.slot); wait !== NONE; wait = locks.waitAfter(wait))
@@ -170,7 +170,7 @@ export class SessionEnds {
   }
 
   /** Releases any grants that ending sessions have on the lock that the request at `bytes[start]` asks for. */
-  asked(bytes: Uint8Array, start: number): void {
+  onLockRequested(bytes: Uint8Array, start: number): void {
     if (this.#endings.length === 0) return;
     // An unapplied request of an ending session may be for the same lock, so such a session is ended immediately.
     for (const ending of this.#endings) if (this.#host.applied < ending.askedUntil) this.#finish(ending);

@@ -153,9 +153,9 @@ export class StaleReads {
    * Updates the staleness bound from a peer's heartbeat. `echo` is the timestamp, in microseconds, of the last
    * heartbeat that the peer received from this node, or 0 if there is none.
    */
-  beaten(peer: Peer, vouches: boolean, version: number, sent: number, echo: number): void {
+  onHeartbeat(peer: Peer, vouches: boolean, version: number, sent: number, echo: number): void {
     const askedMs = echo === 0 || echo / 1000 > this.#context.nowMs ? Number.NEGATIVE_INFINITY : echo / 1000;
-    peer.closedTimestamp.heard(vouches, sent, askedMs, version, this.#context.clusterMap?.version ?? 0);
+    peer.closedTimestamp.onHeartbeat(vouches, sent, askedMs, version, this.#context.clusterMap?.version ?? 0);
   }
 
   /**

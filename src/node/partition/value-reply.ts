@@ -24,7 +24,7 @@ export function replyValue(
   gate: DurablePartition | null,
   ageMs?: number,
 ): void {
-  if (gate?.refuses(to, messageId)) return;
+  if (gate?.rejectIfStalled(to, messageId)) return;
   const isOmitted = (flags & OmitFlag.mask) !== 0 && slot >= 0 && omits(flags, keys.valueLength(slot));
   const large = slot < 0 || isOmitted ? null : keys.largeValue(slot);
   if (large !== null && large.length > INLINE_VALUE_BYTES_MAX) {

@@ -35,7 +35,7 @@ export class ClosedTimestamp {
    * @param askedMs the local time at which this node sent the heartbeat that the peer echoes
    * @param applied the version of the cluster map that this node has applied
    */
-  heard(vouches: boolean, sent: number, askedMs: number, version: number, applied: number): void {
+  onHeartbeat(vouches: boolean, sent: number, askedMs: number, version: number, applied: number): void {
     const lagMs = (sent - this.#sent) / 1000;
     const isPair = vouches && this.#hasVouched && lagMs >= 0;
     const before = this.#sentVersion;

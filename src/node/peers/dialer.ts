@@ -17,7 +17,7 @@ const RETRY_CAP_MS = 1000;
 const CONNECT_TIMEOUT_MS = 2000;
 
 /** The callbacks that a dialer needs from the owner of the connection. */
-export interface LinkWanted {
+export interface DialerHost {
   hello(): HelloFields;
   /** Returns true if a connection already exists, for example because the peer opened it. */
   isThere(): boolean;
@@ -31,7 +31,7 @@ export interface LinkWanted {
 
 export class Dialer implements FrameHandler {
   readonly #peer: Peer;
-  readonly #wanted: LinkWanted;
+  readonly #wanted: DialerHost;
   readonly #context: NodeContext;
   readonly #connections: Connections;
   readonly #backoff: Backoff;
@@ -40,7 +40,7 @@ export class Dialer implements FrameHandler {
   #stopped = false;
   #loggedRejection = '';
 
-  constructor(context: NodeContext, connections: Connections, peer: Peer, wanted: LinkWanted) {
+  constructor(context: NodeContext, connections: Connections, peer: Peer, wanted: DialerHost) {
     this.#context = context;
     this.#connections = connections;
     this.#peer = peer;

@@ -16,7 +16,7 @@ import type { NodeContext } from '../context.ts';
 import { CANDIDATES_MAX, type Candidate, Candidates } from './candidates.ts';
 import { MulticastSearch } from './multicast-search.ts';
 import type { Peer } from './peer.ts';
-import { type Answer, whoIsAt } from './probe.ts';
+import { type Answer, probeAddress } from './probe.ts';
 
 /** The pause after the first discovery round. It doubles after each round, up to `LAST_PAUSE_MS`. */
 const FIRST_PAUSE_MS = 1000;
@@ -48,7 +48,7 @@ export class Discovery {
   readonly #context: NodeContext;
   readonly #connections: Connections;
   readonly #links: FoundLinks;
-  readonly #ask: typeof whoIsAt;
+  readonly #ask: typeof probeAddress;
   readonly #sources: readonly JoinSource[];
   /** The multicast search for each multicast `--join` source. */
   readonly #groups: ReadonlyMap<JoinSource, MulticastSearch>;
@@ -64,7 +64,12 @@ export class Discovery {
   #listenAtMs = Number.NEGATIVE_INFINITY;
   #isStopped = false;
 
-  constructor(context: NodeContext, connections: Connections, links: FoundLinks, ask: typeof whoIsAt = whoIsAt) {
+  constructor(
+    context: NodeContext,
+    connections: Connections,
+    links: FoundLinks,
+    ask: typeof probeAddress = probeAddress,
+  ) {
     this.#ask = ask;
     this.#context = context;
     this.#connections = connections;

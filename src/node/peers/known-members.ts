@@ -55,7 +55,7 @@ export class KnownMembers {
   }
 
   /** Checks a peer against the cluster map after it has logged in with a new incarnation. */
-  met(peer: Peer): void {
+  onNewIncarnation(peer: Peer): void {
     this.#checkIncarnation(peer);
   }
 

@@ -37,7 +37,7 @@ export class Leases {
    * Sends a heartbeat to a peer. It requests a lease from the peer, and grants the peer's pending lease request, if
    * any.
    */
-  beat(peer: Peer, connection: Connection): void {
+  sendHeartbeat(peer: Peer, connection: Connection): void {
     const { incarnation, memory, members, clusterMap, nowMs } = this.#context;
     const { frames } = connection;
     const grants = peer.isNamed && members.self !== NO_MEMBER && peer.lease.heardSent > 0;
@@ -58,9 +58,9 @@ export class Leases {
    * @param sent the peer's send time in microseconds, which identifies its lease request
    * @param echo the send time of this node's lease request that the peer grants, or 0 if it grants none
    */
-  beaten(peer: Peer, version: number, sent: number, echo: number): void {
+  onHeartbeat(peer: Peer, version: number, sent: number, echo: number): void {
     peer.lease.heardSent = sent;
-    peer.namedVersion(version);
+    peer.recordMapVersion(version);
     const askedMs = echo / 1000;
     if (echo === 0 || askedMs > this.#context.nowMs || askedMs < this.#fromMs) return;
     peer.lease.received(askedMs, version, this.#context.clusterMap?.version ?? 0, this.#context.nowMs);

@@ -18,7 +18,7 @@ import { Uploads } from '../connection/uploads.ts';
 import type { NodeContext } from '../context.ts';
 import type { DataPlane } from '../data-plane.ts';
 import type { Forwarder } from '../requests/forwarder.ts';
-import { Dialer, type LinkWanted } from './dialer.ts';
+import { Dialer, type DialerHost } from './dialer.ts';
 import { Discovery } from './discovery.ts';
 import { LivenessLinks } from './liveness-links.ts';
 import { HEARTBEAT_MS, Peer, type PeerState, SILENCE_MS } from './peer.ts';
@@ -147,7 +147,7 @@ export class Links {
   #dial(peer: Peer): void {
     if (this.#stopped || peer.forgotten || this.#dialers.has(peer)) return;
     const dialers = [Role.control, Role.bulk].map((role) => {
-      const wanted: LinkWanted = {
+      const wanted: DialerHost = {
         hello: () => this.#hello(role),
         isThere: () => linkOf(peer, role) !== null,
         linked: (connection, welcome) => this.#onDialed(peer, connection, welcome, role),
@@ -248,8 +248,8 @@ export class Links {
     peer.stalledUntilMs = Number.NEGATIVE_INFINITY;
     peer.uploads.clear();
     peer.lease.restart();
-    this.#context.members.met(peer);
-    this.#dataPlane.met(peer);
+    this.#context.members.onNewIncarnation(peer);
+    this.#dataPlane.onPeerRestarted(peer);
   }
 
   #adoptBulk(peer: Peer, connection: Connection): void {
@@ -257,14 +257,14 @@ export class Links {
     peer.bulk = connection;
     if (old !== null) {
       old.destroy();
-      this.#bulkLost(peer);
+      this.#onBulkLinkLost(peer);
     }
     this.#dataPlane.largeWrites.bulkLinked(peer);
   }
 
-  #bulkLost(peer: Peer): void {
+  #onBulkLinkLost(peer: Peer): void {
     peer.uploads.dropPartial();
-    this.#dataPlane.bulkLost(peer);
+    this.#dataPlane.onBulkLinkLost(peer);
   }
 
   #adoptControl(peer: Peer, connection: Connection, clusterId: string): void {
@@ -281,7 +281,7 @@ export class Links {
     const { nodeId, protocolVersion } = peer;
     const incarnation = peer.incarnation as Uint8Array;
     this.#context.control.linked(peer.name, { nodeId, clusterId, incarnation, protocolVersion });
-    this.#dataPlane.linked(peer);
+    this.#dataPlane.onControlLinked(peer);
   }
 
   /** Handles the loss of a control connection. Anything that was sent on it may not have arrived. */
@@ -301,11 +301,11 @@ export class Links {
     if (peer.liveness === connection) peer.liveness = null;
     if (peer.bulk === connection) {
       peer.bulk = null;
-      this.#bulkLost(peer);
+      this.#onBulkLinkLost(peer);
     }
     if (peer.control === connection) {
       peer.control = null;
-      peer.unsettled();
+      peer.resetMapVersions();
       peer.lostAtMs = this.#context.nowMs;
       peer.appending = false;
       peer.acknowledging = false;
@@ -340,7 +340,7 @@ export class Links {
 
   #tickPeer(peer: Peer, paused: boolean): void {
     const { nowMs } = this.#context;
-    if (paused) peer.presumeHeard(nowMs);
+    if (paused) peer.resetHeartbeatTimeout(nowMs);
     if (peer.control === null) {
       if (nowMs - peer.lostAtMs > FALLBACK_DIAL_MS) this.#dial(peer);
       return;
@@ -349,7 +349,7 @@ export class Links {
     if (silentMs > GIVE_UP_MS) return peer.control.destroy();
     if (silentMs > SILENCE_MS) this.#setState(peer, 'silent', `silent for ${silentMs} ms`);
     else if (peer.state === 'silent') this.#setState(peer, 'up', '');
-    if (peer.control.frames.queuedBytes <= FRAME_LENGTH_MAX) this.#dataPlane.leases.beat(peer, peer.control);
+    if (peer.control.frames.queuedBytes <= FRAME_LENGTH_MAX) this.#dataPlane.leases.sendHeartbeat(peer, peer.control);
   }
 
   /**

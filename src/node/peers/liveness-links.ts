@@ -16,7 +16,7 @@ import type { NodeContext } from '../context.ts';
 import type { Peer } from './peer.ts';
 
 /** How long a stall report stays valid. Reports are sent every 100 ms, so one of them may be late or lost. */
-export const BELIEVED_MS = 300;
+export const STALL_REPORT_TTL_MS = 300;
 
 export class LivenessLinks implements FrameHandler {
   readonly #context: NodeContext;
@@ -90,7 +90,7 @@ export class LivenessLinks implements FrameHandler {
     if (!isPresent || nodeId !== peer.nodeId) return;
     const { nowMs, ports } = this.#context;
     if (!peer.isStalled(nowMs)) ports.log.write('warn', 'peer stalled', { peer: peer.name, forMs: stalledMs });
-    peer.stalledUntilMs = nowMs + BELIEVED_MS;
+    peer.stalledUntilMs = nowMs + STALL_REPORT_TTL_MS;
   }
 
   #protocolError(connection: Connection, what: Readonly<Record<string, unknown>>): void {

@@ -12,7 +12,7 @@ import * as op from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/peer-codec.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
 import { FollowerState } from '../../replication/follower.ts';
-import { type Connection, type FrameHandler, NOBODY } from '../connection/connection.ts';
+import { type Connection, type FrameHandler, NO_OWNER } from '../connection/connection.ts';
 import type { NodeContext } from '../context.ts';
 import type { DataPlane } from '../data-plane.ts';
 import { isEntry } from '../partition/entry-check.ts';
@@ -110,7 +110,7 @@ export class PeerHandler implements FrameHandler {
   #onOwner(connection: Connection): void {
     const { buffer, bodyStart, bodyEnd } = connection.decoder;
     this.#check(bodyEnd === bodyStart || bodyEnd - bodyStart === OWNER_BYTES, connection);
-    connection.owner = bodyEnd === bodyStart ? NOBODY : hexOf(buffer, bodyStart, bodyEnd);
+    connection.owner = bodyEnd === bodyStart ? NO_OWNER : hexOf(buffer, bodyStart, bodyEnd);
   }
 
   #check(isValid: boolean, connection: Connection): void {
@@ -205,13 +205,13 @@ export class PeerHandler implements FrameHandler {
     if (!partition.primary.hasAppended(epoch, operation)) return false;
     // The follower was skipped when the commit point was sent. Send it again, because no further entry may come to
     // carry it (R13).
-    if (follower.state !== FollowerState.following) partition.commitTold = 0;
+    if (follower.state !== FollowerState.following) partition.commitSent = 0;
     if (buffer[at + codec.ACK_STATUS] === codec.AckStatus.held) partition.acknowledged(follower, epoch, operation);
     else if (buffer[at + codec.ACK_STATUS] === codec.AckStatus.mismatch) {
       // An entry of the current epoch came from this primary, so the follower's log matches up to that entry.
       if (epoch === partition.epoch) partition.acknowledged(follower, epoch, operation);
-      partition.primary.mismatched(follower, epoch, operation);
-      partition.commitTold = 0;
+      partition.primary.onMismatch(follower, epoch, operation);
+      partition.commitSent = 0;
       partition.changed();
     }
     return true;
@@ -226,7 +226,7 @@ export class PeerHandler implements FrameHandler {
     const version = readU32(buffer, bodyStart + codec.BEAT_VERSION);
     const sent = readU48(buffer, bodyStart + codec.BEAT_SENT);
     const echo = readU48(buffer, bodyStart + codec.BEAT_ECHO);
-    this.#dataPlane.beaten(peer, (flags & codec.BeatFlag.vouches) !== 0, version, sent, echo);
+    this.#dataPlane.onHeartbeat(peer, (flags & codec.BeatFlag.vouches) !== 0, version, sent, echo);
   }
 
   /** Handles a chunk of a large value, which the peer will reference in a later log entry. */

@@ -7,7 +7,7 @@
  * grantor's cluster map version and takes effect only once the holder has applied that version, so a deposed primary
  * learns of its replacement first.
  */
-import { outlastedBy } from '../../base/clock-drift.ts';
+import { holderLeaseMs } from '../../base/clock-drift.ts';
 
 /**
  * How long the grantor honors a lease. When a primary dies, this period overlaps with the failure detection timeout
@@ -15,7 +15,7 @@ import { outlastedBy } from '../../base/clock-drift.ts';
  */
 export const GRACE_MS = 600;
 /** How long the holder relies on a lease: 458 ms, which allows for clock drift. */
-export const LEASE_MS: number = outlastedBy(GRACE_MS);
+export const LEASE_MS: number = holderLeaseMs(GRACE_MS);
 
 export class PeerLease {
   /**

@@ -8,7 +8,7 @@ import type { Connection } from '../connection/connection.ts';
 import type { Uploads } from '../connection/uploads.ts';
 import { ClosedTimestamp } from './closed-timestamp.ts';
 import { PeerLease } from './peer-lease.ts';
-import { EntryDrops, PieceDrops } from './upload-drops.ts';
+import { ChunkDrops, EntryDrops } from './upload-drops.ts';
 
 /** The interval between heartbeats. */
 export const HEARTBEAT_MS = 100;
@@ -58,7 +58,7 @@ export class Peer {
    * The uploaded large values that the peer should discard: values of failed writes (`pieceDrops`) and of log entries
    * that it will not receive (`entryDrops`).
    */
-  readonly pieceDrops: PieceDrops = new PieceDrops();
+  readonly pieceDrops: ChunkDrops = new ChunkDrops();
   readonly entryDrops: EntryDrops = new EntryDrops();
   // True while a batch of entries or acknowledgements is being encoded at the end of an event-loop turn.
   appending = false;
@@ -89,7 +89,7 @@ export class Peer {
   }
 
   /** Records the cluster map version from a heartbeat of the peer. */
-  namedVersion(version: number): void {
+  recordMapVersion(version: number): void {
     this.settledVersion = this.#namedVersion;
     this.#namedVersion = version;
   }
@@ -98,7 +98,7 @@ export class Peer {
    * Resets the recorded cluster map versions after the control connection was lost, because messages in flight were
    * lost with it.
    */
-  unsettled(): void {
+  resetMapVersions(): void {
     this.settledVersion = 0;
     this.#namedVersion = 0;
   }
@@ -109,7 +109,7 @@ export class Peer {
   }
 
   /** Restarts the peer's heartbeat timeout after this process was paused and could not receive anything. */
-  presumeHeard(nowMs: number): void {
+  resetHeartbeatTimeout(nowMs: number): void {
     this.heardAtMs = nowMs;
     this.#presumedAtMs = nowMs;
   }

@@ -25,7 +25,7 @@ export interface Answer {
 }
 
 /** Returns the identity of the node at `address`. Rejects if the connection or the login fails. */
-export async function whoIsAt(address: Address, context: NodeContext, connections: Connections): Promise<Answer> {
+export async function probeAddress(address: Address, context: NodeContext, connections: Connections): Promise<Answer> {
   const probe = new Probe(formatAddress(address), context, connections);
   await context.ports.transport.connect(address, (channel) => probe.open(channel), PROBE_MS);
   return probe.answer;

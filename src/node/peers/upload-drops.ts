@@ -17,7 +17,7 @@ const NONE = -1;
  * Pending DROP messages for the values of failed writes. They are sent on the bulk connection, after the values'
  * chunks.
  */
-export class PieceDrops {
+export class ChunkDrops {
   /** The IDs of the uploads to drop, oldest first. NONE marks an upload that is being sent again. */
   readonly #uploads: number[] = [];
   /** The number of drops that have been confirmed and removed from the list. */
@@ -38,7 +38,7 @@ export class PieceDrops {
    * Cancels the pending drop of a value that is being uploaded again. A DROP that was already sent arrives before the
    * new chunks.
    */
-  takeBack(upload: number): void {
+  cancel(upload: number): void {
     const at = this.#uploads.indexOf(upload);
     if (at >= 0) this.#uploads[at] = NONE;
   }
@@ -82,7 +82,7 @@ export class EntryDrops {
   }
 
   /** Sends the DROP messages that have not been sent on the current connection yet. */
-  tell(control: Connection, nowMs: number): void {
+  flush(control: Connection, nowMs: number): void {
     if (this.#sentAtMs.size === 0) return;
     for (const [upload, sentAtMs] of this.#sentAtMs) {
       if (sentAtMs !== NOT_SENT) continue;

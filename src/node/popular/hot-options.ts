@@ -16,7 +16,7 @@ export interface HotOptions {
 }
 
 export const hotKinds: Kinds<HotOptions> = { hotReads: number, hotCopyMs: number };
-export const usualHotSettings: Required<HotOptions> = { hotReads: 1000, hotCopyMs: 1000 };
+export const defaultHotSettings: Required<HotOptions> = { hotReads: 1000, hotCopyMs: 1000 };
 export const HOT_READS_MAX = 1_000_000_000;
 const HOT_COPY_MS_MIN = 50;
 const HOT_COPY_MS_MAX = 60_000;
@@ -26,7 +26,7 @@ const HOT_COPY_MS_MAX = 60_000;
  * @throws KeyvalError KV_USAGE if a value is out of range.
  */
 export function hotSettingsOf(options: HotOptions): Required<HotOptions> {
-  const { hotReads = usualHotSettings.hotReads, hotCopyMs = usualHotSettings.hotCopyMs } = options;
+  const { hotReads = defaultHotSettings.hotReads, hotCopyMs = defaultHotSettings.hotCopyMs } = options;
   if (!isWithin(hotReads, 0, HOT_READS_MAX))
     throw new KeyvalError('KV_USAGE', `--hot-reads must be an integer from 0 to ${HOT_READS_MAX}, got ${hotReads}`);
   if (hotCopyMs !== 0 && !isWithin(hotCopyMs, HOT_COPY_MS_MIN, HOT_COPY_MS_MAX)) {

@@ -78,7 +78,7 @@ export class Followers {
    * Returns whether the primary should retain the log entries that the follower is missing. It does so, within size
    * limits, while the follower is connected or has only recently disconnected.
    */
-  isWaitedFor(follower: Follower, { log }: PartitionPrimary): boolean {
+  shouldRetainLogFor(follower: Follower, { log }: PartitionPrimary): boolean {
     const logBytes = log.usedBytes;
     const peer = this.#context.members.peerOf(follower.member);
     if (peer === null) return false;

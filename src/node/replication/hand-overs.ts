@@ -45,14 +45,14 @@ export class HandOvers {
   readonly #context: NodeContext;
   readonly #inSync: Pick<InSyncKeeper, 'isProposing'>;
   readonly #durability: Pick<Durability, 'isStoring'>;
-  readonly #replicator: Pick<Replicator, 'tellCommit' | 'batchesTold'>;
+  readonly #replicator: Pick<Replicator, 'sendCommitPoint' | 'closeBatches'>;
   readonly #active: Map<number, HandOver> = new Map();
 
   constructor(
     context: NodeContext,
     inSync: Pick<InSyncKeeper, 'isProposing'>,
     durability: Pick<Durability, 'isStoring'>,
-    replicator: Pick<Replicator, 'tellCommit' | 'batchesTold'>,
+    replicator: Pick<Replicator, 'sendCommitPoint' | 'closeBatches'>,
   ) {
     this.#replicator = replicator;
     this.#durability = durability;
@@ -110,8 +110,8 @@ export class HandOvers {
     if (hasCaughtUp && partition.applied === next) {
       // The next primary may never commit the first entry of its epoch. Followers that know the commit point can
       // persist the last writes anyway (S30).
-      this.#replicator.tellCommit(partition);
-      this.#replicator.batchesTold();
+      this.#replicator.sendCommitPoint(partition);
+      this.#replicator.closeBatches();
       handOver.version = entry.version;
       handOver.proposedMs = this.#context.nowMs;
       return this.#propose(id, handOver);

@@ -79,7 +79,7 @@ export class InSyncKeeper {
     if (gone.length > 0 && gone.length <= mayLose)
       return this.#propose('shrink', partition, clusterMap, entry, gone, gone);
     if (slow.length > 0 && slow.length <= mayLose) {
-      for (const { member } of slow) this.#slow.punish(member, nowMs);
+      for (const { member } of slow) this.#slow.penalize(member, nowMs);
       return this.#propose('shrink', partition, clusterMap, entry, slow);
     }
     // Adding a follower may make it possible to remove followers that the minimum size currently protects.
@@ -179,7 +179,7 @@ export class InSyncKeeper {
     ready: readonly Follower[],
   ): void {
     for (const follower of ready) follower.proposed = true;
-    partition.lease.needs([...new Set([...partition.lease.grantors, ...ready.map(({ member }) => member)])]);
+    partition.lease.setGrantors([...new Set([...partition.lease.grantors, ...ready.map(({ member }) => member)])]);
     this.#propose('expand', partition, clusterMap, entry, ready);
   }
 

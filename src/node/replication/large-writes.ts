@@ -105,7 +105,7 @@ export class LargeWrites {
   #newUpload(partition: PartitionPrimary): number {
     for (;;) {
       const upload = this.#context.random.u32();
-      if (!this.#writes.has(upload) && !partition.kept.hasNamed(upload)) return upload;
+      if (!this.#writes.has(upload) && !partition.kept.hasValue(upload)) return upload;
     }
   }
 
@@ -160,11 +160,11 @@ export class LargeWrites {
     this.#writes.delete(upload);
     this.#bytes -= write.value.length;
     renameUpload(body, 0, upload);
-    partition.kept.name(upload, write.value);
+    partition.kept.addValue(upload, write.value);
     const position = partition.log.next;
     const appended = partition.write(write.kind, write.to, write.messageId, body, 0, body.length);
     if (!appended) {
-      partition.kept.unname(upload);
+      partition.kept.removeValue(upload);
       return this.#dropAtAllMembers(write);
     }
     for (let at = position; at < partition.log.next; at += 1) {
@@ -172,9 +172,9 @@ export class LargeWrites {
         partition.holders.set(at, new Set(members));
     }
     if (partition.applied < partition.log.next) return;
-    partition.kept.letGo(upload);
+    partition.kept.releaseValue(upload);
     // The entry is already applied, so these members stopped following during the upload.
-    this.gone(upload, new Set(members));
+    this.discardUpload(upload, new Set(members));
   }
 
   #fail(write: LargeWrite, reason: string): void {
@@ -202,7 +202,7 @@ export class LargeWrites {
    * Returns true if the entry at `position` can be sent to `follower`. Returns false if the follower first needs the
    * entry's large value, and starts uploading that value.
    */
-  hasLarge(partition: PartitionPrimary, follower: Follower, position: number): boolean {
+  ensureValueSent(partition: PartitionPrimary, follower: Follower, position: number): boolean {
     const holders = partition.holders.get(position);
     if (holders === undefined || holders.has(follower.member)) return true;
     this.#startCatchUpUpload(partition, follower.member, position);
@@ -217,7 +217,7 @@ export class LargeWrites {
     if (peer === null || link === null || value === null) return;
     if (peer.entryDrops.has(upload)) return; // A pending drop notice for this ID would discard the new upload.
     for (const one of this.#catchUpUploads) if (one.peer === peer && one.upload === upload) return;
-    peer.pieceDrops.takeBack(upload);
+    peer.pieceDrops.cancel(upload);
     const carried: CatchUpUpload = {
       peer,
       upload,
@@ -238,7 +238,7 @@ export class LargeWrites {
         carried.sending = false;
         if (!carried.ended) return;
         this.#dropCatchUpUpload(carried);
-        this.goOn();
+        this.resumeUploads();
       })
       .catch((error: unknown) => this.#onSendError(peer, link, error));
   }
@@ -272,7 +272,7 @@ export class LargeWrites {
     }
     this.#cancelCatchUpUploads((carried) => carried.partition === partition);
     for (const [position, holders] of partition.holders)
-      if (position >= partition.log.first) this.gone(partition.kept.uploadAt(position), holders);
+      if (position >= partition.log.first) this.discardUpload(partition.kept.uploadAt(position), holders);
   }
 
   /**
@@ -280,7 +280,7 @@ export class LargeWrites {
    * matters for members that never received the entry, or received it before the value. For all others, the notice has
    * no effect.
    */
-  gone(upload: number, holders: ReadonlySet<number>): void {
+  discardUpload(upload: number, holders: ReadonlySet<number>): void {
     if (upload < 0) return;
     for (const member of holders) this.#context.members.peerOf(member)?.entryDrops.add(upload);
   }
@@ -288,7 +288,7 @@ export class LargeWrites {
   /** Sends pending drop notices to peers and discards abandoned uploads. Call it on every tick. */
   tick(): void {
     const { peers, backups, nowMs } = this.#context;
-    for (const { entryDrops, control } of peers) if (control !== null) entryDrops.tell(control, nowMs);
+    for (const { entryDrops, control } of peers) if (control !== null) entryDrops.flush(control, nowMs);
     dropLeftUploads(peers, backups, nowMs);
   }
 
@@ -296,12 +296,12 @@ export class LargeWrites {
    * Handles a peer's echo of the heartbeat that was sent at `sentMs`. The echo confirms the drop notices sent before
    * that heartbeat.
    */
-  beaten({ entryDrops }: Peer, sentMs: number): void {
-    if (entryDrops.answered(sentMs)) this.goOn();
+  onHeartbeat({ entryDrops }: Peer, sentMs: number): void {
+    if (entryDrops.answered(sentMs)) this.resumeUploads();
   }
 
   /** Resumes replication for partitions that may be waiting to upload a large value to a follower. */
-  goOn(): void {
+  resumeUploads(): void {
     for (const partition of this.#context.primaries)
       if (partition !== null && partition.holders.size > 0) partition.changed();
   }
@@ -326,14 +326,14 @@ export class LargeWrites {
 
   bulkLinked(peer: Peer): void {
     peer.pieceDrops.linked(peer.bulk as Connection);
-    this.goOn();
+    this.resumeUploads();
   }
 
   /**
    * Fails the pending large writes that involve a restarted member, because the member has lost the values that it
    * acknowledged.
    */
-  forgotten(member: number): void {
+  onMemberRestarted(member: number): void {
     for (const write of [...this.#writes.values()]) {
       if (write.members.includes(member)) this.#fail(write, `the member in slot ${member} was restarted`);
     }

@@ -76,7 +76,7 @@ export class Replicator {
     for (let index = 0; index < changed.length; index += 1) this.#sendPartition(changed[index] as PartitionPrimary);
     changed.length = 0;
     this.#spare = changed;
-    this.batchesTold();
+    this.closeBatches();
   }
 
   #sendPartition(partition: PartitionPrimary): void {
@@ -94,20 +94,20 @@ export class Replicator {
       // The follower's remaining entries are delayed, and so is the commit point.
       if (follower.sent < log.next) allHaveCommit = false;
     }
-    if (allHaveCommit) partition.commitTold = primary.commit;
+    if (allHaveCommit) partition.commitSent = primary.commit;
   }
 
   #sendTo(partition: PartitionPrimary, follower: Follower, peer: Peer, frames: FrameWriter): void {
     const { primary, log, holders } = partition;
     if (follower.state === FollowerState.needsSnapshot) return;
-    if (follower.sent < log.first) return primary.mismatched(follower, 0, 0);
+    if (follower.sent < log.first) return primary.onMismatch(follower, 0, 0);
     let position = follower.sent;
     for (; position < log.next; position += 1) {
       if (frames.queuedBytes > IN_FLIGHT_BYTES_MAX) {
         follower.sent = position;
         return this.#markChanged(partition);
       }
-      if (holders.size > 0 && !this.#largeWrites.hasLarge(partition, follower, position)) break;
+      if (holders.size > 0 && !this.#largeWrites.ensureValueSent(partition, follower, position)) break;
       const offset = log.offset(position);
       this.#record(
         partition,
@@ -162,10 +162,10 @@ export class Replicator {
   }
 
   /** Sends the partition's commit point to its followers, unless a log entry has already carried it. */
-  tellCommit(partition: PartitionPrimary): void {
+  sendCommitPoint(partition: PartitionPrimary): void {
     const { primary } = partition;
-    if (partition.commitTold === primary.commit || primary.commitOperation === 0) return;
-    partition.commitTold = primary.commit;
+    if (partition.commitSent === primary.commit || primary.commitOperation === 0) return;
+    partition.commitSent = primary.commit;
     writeU48(COMMIT_ONLY, 1, partition.logTimeMs());
     for (const follower of primary.followers) {
       const peer = this.#context.members.peerOf(follower.member);
@@ -184,7 +184,7 @@ export class Replicator {
   }
 
   /** Finishes all open APND frames so that they can be sent. */
-  batchesTold(): void {
+  closeBatches(): void {
     const { peers } = this.#context;
     for (let index = 0; index < peers.length; index += 1) {
       const peer = peers[index] as Peer;

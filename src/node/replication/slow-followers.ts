@@ -60,7 +60,7 @@ export class SlowFollowers {
   }
 
   /** Starts the penalty delay for a member that is being removed from an in-sync set for being slow. */
-  punish(member: number, nowMs: number): void {
+  penalize(member: number, nowMs: number): void {
     const before = this.#penalties.get(member);
     // Removals from several partitions at the same time count as one.
     if (before !== undefined && nowMs < before.untilMs) return;

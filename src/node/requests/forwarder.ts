@@ -14,7 +14,7 @@ import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { FAIL, MOVD, OWNR, WAIT } from '../../protocol/opcode.ts';
 import { operationOf } from '../../protocol/operations.ts';
-import { NOBODY } from '../connection/connection.ts';
+import { NO_OWNER } from '../connection/connection.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
 
 /**
@@ -124,7 +124,7 @@ export class Forwarder {
 /** Writes the OWNR frame, which identifies the client that sent the next request on the link. */
 function writeOwner(link: FrameWriter, owner: string): void {
   link.begin(OWNR, 0);
-  if (owner !== NOBODY) writeHex(link, owner);
+  if (owner !== NO_OWNER) writeHex(link, owner);
   link.end();
 }
 

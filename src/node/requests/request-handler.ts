@@ -49,20 +49,20 @@ import {
   malformed,
   noPrimaryText,
   REFUSED,
-  refusedAsDelay,
-  refusedAsLate,
-  refusedAsTooNew,
+  rejectIfDelayTooLong,
+  rejectIfLate,
+  rejectIfUnsupported,
   unknownOpcode,
 } from '../connection/refusals.ts';
 import { type ReplyTarget, replyFail, replyMoved } from '../connection/reply.ts';
-import { attachmentIn, refusedAsForeign } from '../connection/session-ownership.ts';
+import { attachmentIn, rejectIfForeignAttachment } from '../connection/session-ownership.ts';
 import type { NodeContext } from '../context.ts';
 import type { DataPlane } from '../data-plane.ts';
 import type { RequestStats } from '../metrics/request-stats.ts';
 import { Until } from '../partition/primary-host.ts';
 import type { Forwarder } from './forwarder.ts';
 import { answerVine, type GossipHost } from './gossip-service.ts';
-import { keepAlive, leave, refusedAsSession } from './session-requests.ts';
+import { keepAlive, leave, rejectIfSessionDenied } from './session-requests.ts';
 
 export interface RequestHost extends ClusterHost, GossipHost {
   readonly context: NodeContext;
@@ -186,7 +186,7 @@ export class RequestHandler implements FrameHandler {
   }
 
   #rejectIfLate(from: ReplyTarget, messageId: number, bytes: Uint8Array, start: number): boolean {
-    return refusedAsLate(this.#context.stopping, from, messageId, bytes, start);
+    return rejectIfLate(this.#context.stopping, from, messageId, bytes, start);
   }
 
   #get(from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {
@@ -258,8 +258,8 @@ export class RequestHandler implements FrameHandler {
       replyFail(from, messageId, 'KV_TOO_LARGE', text);
       return REFUSED;
     }
-    if (payload === Payload.lock && refusedAsDelay(from, messageId, bytes, start, keyEnd, end)) return REFUSED;
-    if (refusedAsTooNew(this.#context.clusterMap, from, messageId, row, bytes, start)) return REFUSED;
+    if (payload === Payload.lock && rejectIfDelayTooLong(from, messageId, bytes, start, keyEnd, end)) return REFUSED;
+    if (rejectIfUnsupported(this.#context.clusterMap, from, messageId, row, bytes, start)) return REFUSED;
     return this.#rejectIfLate(from, messageId, bytes, start) ? REFUSED : keyEnd;
   }
 
@@ -307,7 +307,7 @@ export class RequestHandler implements FrameHandler {
     const primary = this.#context.primaries[partition] ?? null;
     if (primary === null) return this.#redirect(partition, from, messageId);
     const { attachments } = primary.state;
-    if (refusedAsForeign(attachments, attachmentIn(attachments, bytes, start), from, messageId)) return;
+    if (rejectIfForeignAttachment(attachments, attachmentIn(attachments, bytes, start), from, messageId)) return;
     if (value === null) {
       return replyFail(
         from,
@@ -364,7 +364,7 @@ export class RequestHandler implements FrameHandler {
     if (leaseMs < LEASE_MS_MIN || leaseMs > leaseMsMax)
       return replyFail(from, messageId, 'KV_BAD_REQUEST', leaseRejectionText(leaseMs, leaseMsMax));
     if (this.#rejectIfLate(from, messageId, bytes, start)) return;
-    if (refusedAsSession(from, messageId, partition, bytes, start + codec.ATTACH_SESSION)) return;
+    if (rejectIfSessionDenied(from, messageId, partition, bytes, start + codec.ATTACH_SESSION)) return;
     const primary = this.#context.primaries[partition] ?? null;
     if (primary === null) return this.#forwardOrRedirect(partition, op.ATCH, from, messageId, bytes, start, end);
     if (primary.starting) return this.#parkUntilServing(partition, op.ATCH, from, messageId, bytes, start, end);
@@ -433,7 +433,7 @@ export class RequestHandler implements FrameHandler {
     if (elected.has(partition)) return this.#parkUntilServing(partition, opcode, from, messageId, bytes, start, end);
     const slot = this.#context.primaryOf(partition);
     if (slot === NO_MEMBER) {
-      const why = this.#host.dataPlane.durability.obstacleOf(partition)?.why;
+      const why = this.#host.dataPlane.durability.loadBlockerOf(partition)?.why;
       return replyFail(from, messageId, 'KV_NO_QUORUM', noPrimaryText(clusterMap, partition, why));
     }
     const { forwarding, flags } = operationOf(opcode) as OperationRow;

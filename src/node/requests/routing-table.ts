@@ -22,7 +22,7 @@ export function tableOf(
 }
 
 /** Returns whether two routing tables are equal apart from their version. */
-export function routeAlike(one: RoutingTable, other: RoutingTable): boolean {
+export function haveSameRoutes(one: RoutingTable, other: RoutingTable): boolean {
   return (
     one.self === other.self &&
     one.members.length === other.members.length &&

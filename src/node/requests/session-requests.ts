@@ -9,7 +9,7 @@ import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { KEPT } from '../../protocol/opcode.ts';
 import type { Connection } from '../connection/connection.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
-import { refusedAsOthers } from '../connection/session-ownership.ts';
+import { rejectIfForeignSession } from '../connection/session-ownership.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 
 /** The maximum number of sessions per connection. A typical client needs only a few. */
@@ -22,7 +22,7 @@ const TOO_MANY_TEXT = `this connection has reached the limit of ${SESSIONS_PER_C
  * Registers an attaching session with its connection. Replies with an error and returns true if the session belongs to
  * another client or the connection has too many sessions.
  */
-export function refusedAsSession(
+export function rejectIfSessionDenied(
   from: Connection,
   messageId: number,
   partition: number,
@@ -31,7 +31,7 @@ export function refusedAsSession(
 ): boolean {
   from.units += ATTACH_UNITS;
   const session = sessionIn(bytes, sessionStart);
-  if (refusedAsOthers(from, messageId, session)) return true;
+  if (rejectIfForeignSession(from, messageId, session)) return true;
   if (tryCountSession(from, session, partition)) return false;
   replyFail(from, messageId, 'KV_OVERLOADED', TOO_MANY_TEXT);
   return true;
@@ -79,7 +79,7 @@ export function keepAlive(
   start: number,
   end: number,
 ): void {
-  const serves = (primary: PartitionPrimary): boolean => primary.hearsSessions && primary.lease.holds;
+  const serves = (primary: PartitionPrimary): boolean => primary.acceptsRenewals && primary.lease.holds;
   replyPerPartition(primaries, to, messageId, bytes, start, end, serves, (primary, id) => primary.renew(id, to.id));
 }
 
@@ -120,7 +120,7 @@ function replyPerPartition(
   }
   const session = sessionIn(bytes, start + codec.KEEP_SESSION);
   const id = bytes.subarray(start + codec.KEEP_SESSION, start + codec.KEEP_SESSION + codec.SESSION_BYTES);
-  if (refusedAsOthers(to, messageId, session)) return;
+  if (rejectIfForeignSession(to, messageId, session)) return;
   const succeeded: number[] = [];
   const elsewhere: number[] = [];
   for (let index = 0; index < count; index += 1) {

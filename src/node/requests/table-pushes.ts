@@ -10,7 +10,7 @@ import { encodeTable, type RoutingTable } from '../../protocol/hello-codec.ts';
 import { TABL } from '../../protocol/opcode.ts';
 import type { Connection } from '../connection/connection.ts';
 import type { NodeContext } from '../context.ts';
-import { routeAlike } from './routing-table.ts';
+import { haveSameRoutes } from './routing-table.ts';
 
 /** The number of clients that receive the routing table in one batch. A batch takes 1–2 ms, mostly in system calls. */
 export const TABLES_AT_A_TIME = 64;
@@ -44,7 +44,7 @@ export class TablePushes {
   endOfTurn(): void {
     const table = this.#context.table;
     if (table === this.#table) return;
-    const hasNewRoutes = !routeAlike(table, this.#table);
+    const hasNewRoutes = !haveSameRoutes(table, this.#table);
     this.#table = table;
     for (const connection of this.#connections) {
       if (connection.routes && (hasNewRoutes || connection.turnedAway)) this.#add(connection);

@@ -7,10 +7,10 @@ import { ByteReader } from '../../base/byte-reader.ts';
 import { hexOf } from '../../base/bytes.ts';
 import { isCompatible, isDownward, LOCK_MODES } from '../../base/lock-mode.ts';
 import type { Conversion } from '../../lock/conversions.ts';
-import type { RequestFacts } from '../../lock/requests.ts';
+import type { RequestInfo } from '../../lock/requests.ts';
 import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
 import { NAME_BYTES_MAX, SLOTS_MAX } from '../../replication/attachments.ts';
-import { isKept, RECORDS_MAX, RecordStatus } from '../../replication/outcomes.ts';
+import { isStoredOutcome, RECORDS_MAX, RecordStatus } from '../../replication/outcomes.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
 import * as layout from './layout.ts';
 import { RequestState } from './layout.ts';
@@ -20,7 +20,7 @@ interface LoadedRequest {
   readonly number: number;
   readonly state: number;
   readonly lock: number;
-  readonly facts: RequestFacts;
+  readonly facts: RequestInfo;
   readonly epoch: number;
   readonly operation: number;
   readonly sinceMs: number;
@@ -71,8 +71,8 @@ export class ControlLoader {
     const lowestUnanswered = reader.u32() | 0;
     const leaseMs = reader.u32();
     const session = reader.bytes(layout.SESSION_ID_BYTES);
-    const name = reader.bytes(reader.left);
-    expect(!reader.isShort, 'truncated session');
+    const name = reader.bytes(reader.remaining);
+    expect(!reader.isTruncated, 'truncated session');
     expect(slot < SLOTS_MAX && name.length <= NAME_BYTES_MAX, 'session slot or name length is out of range');
     const { attachments } = this.#state;
     const isNew =
@@ -95,7 +95,7 @@ export class ControlLoader {
     expect(reader.isComplete, 'an outcome record has the wrong length');
     const session = this.#session;
     expect(session !== NONE && ahead < RECORDS_MAX, 'an outcome record has no session or its sequence is out of range');
-    expect(isKept(status), `an outcome record has the invalid status ${status}`);
+    expect(isStoredOutcome(status), `an outcome record has the invalid status ${status}`);
     const { outcomes } = this.#state.attachments;
     const lowestUnanswered = outcomes.lowestUnanswered(session);
     const sequence = (lowestUnanswered + ahead) | 0;
@@ -133,8 +133,8 @@ export class ControlLoader {
     const flow = reader.u32();
     const delayMs = reader.u32();
     const untilMs = reader.u48();
-    const label = utf8.decode(reader.bytes(reader.left));
-    expect(!reader.isShort && mode < LOCK_MODES, 'a lock request is truncated or has an invalid mode');
+    const label = utf8.decode(reader.bytes(reader.remaining));
+    expect(!reader.isTruncated && mode < LOCK_MODES, 'a lock request is truncated or has an invalid mode');
     const lock = this.#lock;
     expect(lock !== NONE && !this.#requests.has(number), 'a lock request is a duplicate or has no lock');
     expect(state <= RequestState.abandoned, `a lock request has the invalid state ${state}`);
@@ -209,7 +209,7 @@ export class ControlLoader {
       if ('conversion' in one) locks.restoreConversion(one.number, one.conversion);
       else this.#restore(one);
     }
-    for (const { number, conversion } of this.#previousModes.values()) locks.restoreFormer(number, conversion);
+    for (const { number, conversion } of this.#previousModes.values()) locks.restorePreviousGrant(number, conversion);
     for (const request of this.#held) locks.restoreHeld(request);
     for (const request of this.#waits) locks.restoreWait(request);
     locks.requests.restoreFreed(this.#freeRequests);
@@ -236,7 +236,7 @@ function hasSameNumbers(listed: readonly number[], wanted: readonly number[]): b
 
 function readList(bytes: Uint8Array, start: number, end: number, into: number[]): void {
   const reader = new ByteReader(bytes, start, end);
-  while (reader.left >= 4) into.push(reader.u32());
+  while (reader.remaining >= 4) into.push(reader.u32());
   expect(reader.isComplete, 'truncated list of numbers');
 }
 

@@ -89,7 +89,7 @@ function writeLocks(writer: ByteWriter, locks: LockTable): void {
       else writeConversion(writer, waiter, locks.conversionOf(waiter), false);
     }
     for (let held = locks.firstGranted(slot); held !== NONE; held = locks.grantedAfter(held))
-      writeConversion(writer, held, locks.formerOf(held), true);
+      writeConversion(writer, held, locks.previousGrantOf(held), true);
     for (let held = locks.firstConverting(slot); held !== NONE; held = locks.convertingAfter(held))
       writeConversion(writer, held, locks.conversionOf(held), false);
   }
@@ -101,7 +101,7 @@ function writeRequest(writer: ByteWriter, { requests }: LockTable, request: numb
   beginPart(writer, Part.request, layout.REQUEST_BYTES + label.length);
   writer.u32(request);
   writer.u8(stateOf(requests, request));
-  writer.u32(attachment < 0 ? layout.NOBODY : attachment);
+  writer.u32(attachment < 0 ? layout.NO_SESSION : attachment);
   writer.u32(requests.sequence(request));
   writer.u32(requests.tokenEpoch(request));
   writer.u32(requests.tokenOperation(request));

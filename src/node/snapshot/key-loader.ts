@@ -29,7 +29,7 @@ export class KeyLoader {
   }
 
   /** True if no partly received value is pending. */
-  get isWhole(): boolean {
+  get isComplete(): boolean {
     return this.#unfinished === null;
   }
 
@@ -39,7 +39,7 @@ export class KeyLoader {
   }
 
   entry(bytes: Uint8Array, start: number, end: number): void {
-    expect(this.isWhole, 'a key starts before the previous value is complete');
+    expect(this.isComplete, 'a key starts before the previous value is complete');
     expect(end - start >= ENTRY_BYTES, 'truncated key entry');
     const keyStart = start + ENTRY_BYTES;
     const keyEnd = keyStart + readU16(bytes, start);

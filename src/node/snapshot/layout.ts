@@ -65,7 +65,7 @@ export const Part = {
 } as const;
 
 export const RequestState = { granted: 0, waiting: 1, abandoned: 2 } as const;
-export const NOBODY = 0xffff_ffff;
+export const NO_SESSION = 0xffff_ffff;
 
 /** This and the following constants are the sizes of the fixed-length fields in the body of each kind of part. */
 export const HEAD_BYTES = 39;

@@ -85,8 +85,8 @@ export class LossLoader {
     };
     const session = readSessionId(reader);
     const [name, label, by] = [readText(reader), readText(reader), readText(reader)];
-    const key = reader.bytes(reader.left);
-    expect(!reader.isShort && head.mode < LOCK_MODES, 'a lost-lock record is truncated or has an invalid mode');
+    const key = reader.bytes(reader.remaining);
+    expect(!reader.isTruncated && head.mode < LOCK_MODES, 'a lost-lock record is truncated or has an invalid mode');
     expect(head.cause > 0 && head.cause <= LOSS_CAUSES, `a lost-lock record has the invalid cause ${head.cause}`);
     expect(key.length === Math.min(head.keyLength, LOSS_KEY_BYTES_MAX), 'a lost-lock record has the wrong key length');
     expect(this.#read.length < LOSSES_MAX, 'too many lost-lock records');

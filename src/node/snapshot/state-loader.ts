@@ -201,7 +201,7 @@ export class StateLoader {
     state.payloadHigh = reader.u32() | 0;
     state.payloadLow = reader.u32() | 0;
     const epochs: { epoch: number; start: number }[] = [];
-    while (reader.left >= layout.EPOCH_BYTES) epochs.push({ epoch: reader.u32(), start: reader.u48() });
+    while (reader.remaining >= layout.EPOCH_BYTES) epochs.push({ epoch: reader.u32(), start: reader.u48() });
     expect(reader.isComplete, 'the header has the wrong length');
     state.restoredAt(epoch, operation, timeMs);
     this.head = { partition, epoch, operation, position, timeMs, epochs };
@@ -212,7 +212,7 @@ export class StateLoader {
     const reader = new ByteReader(bytes, start, end);
     const announced = [reader.u32(), reader.u32(), reader.u32(), reader.u32()];
     expect(reader.isComplete && end === bytes.length, 'the end part has the wrong length or is followed by more data');
-    expect(this.#keys.isWhole, 'the value of the last key is truncated');
+    expect(this.#keys.isComplete, 'the value of the last key is truncated');
     const found = [attachments.size, locks.size, locks.waiting, keys.size];
     expect(announced.join() === found.join(), `expected ${announced} sessions, locks, waiters and keys, got ${found}`);
     this.#done = true;

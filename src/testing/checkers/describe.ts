@@ -6,7 +6,7 @@ import type { Operation, Value } from './history/operation.ts';
 const VALUE_CHARACTERS_MAX = 40;
 
 /** Formats an operation's request, for example `put "a"`, `cas "a" → "b"` or `acquire as s1`. */
-export function describeQuestion(operation: Operation): string {
+export function describeRequest(operation: Operation): string {
   const { kind, value, session, token } = operation;
   if (kind === 'put') return `put ${show(value)}${describeTtl(operation)}`;
   if (kind === 'cas') return `cas ${describeCondition(operation)} → ${show(value)}${describeTtl(operation)}`;
@@ -20,7 +20,7 @@ export function describeQuestion(operation: Operation): string {
 }
 
 /** Formats an operation's response, for example `ok` or `"a" version 7`. */
-export function describeAnswer(operation: Operation): string {
+export function describeResponse(operation: Operation): string {
   if (operation.outcome === 'fail') return 'fail (no effect)';
   if (operation.outcome === 'unknown') {
     return Number.isFinite(operation.answeredAt) ? 'unknown' : 'unknown (no response)';
@@ -30,7 +30,7 @@ export function describeAnswer(operation: Operation): string {
 
 /** Returns the name by which explanations refer to an operation, for example `c1's put "a" (id 5)`. */
 export function nameOf(operation: Operation): string {
-  return `${operation.client}'s ${describeQuestion(operation)} (id ${operation.id})`;
+  return `${operation.client}'s ${describeRequest(operation)} (id ${operation.id})`;
 }
 
 /** Formats a value as JSON, truncated if it is long. Returns `absent` for null. */

@@ -4,7 +4,7 @@
  */
 
 import { largestOf } from '../../base/arrays.ts';
-import { describeAnswer, describeQuestion, show } from './describe.ts';
+import { describeRequest, describeResponse, show } from './describe.ts';
 import type { Operation } from './history/operation.ts';
 import type { Verdict, Violation } from './judge.ts';
 import { rules } from './rules.ts';
@@ -53,8 +53,8 @@ function formatOperations(operations: readonly Operation[]): string[] {
     operation.client,
     formatTimestamp(operation.sentAt),
     formatTimestamp(operation.answeredAt),
-    describeQuestion(operation),
-    describeAnswer(operation),
+    describeRequest(operation),
+    describeResponse(operation),
     `line ${operation.line}`,
   ]);
   const lines = table([['', 'client', 'sent ms', 'returned ms', 'request', 'response', ''], ...rows], 2, 4);

@@ -5,8 +5,8 @@ import { storeFaults } from '../store/store-faults.ts';
 import type { Counters } from '../world/counters.ts';
 import type { SimProcess } from '../world/sim-process.ts';
 import {
-  BY_NEXT_CRASH,
   type CombinedFaultKind,
+  DISK_LOSS_KINDS,
   type Fault,
   faultText,
   isOrdinary,
@@ -56,7 +56,7 @@ export class FaultRunner {
     const { world } = this.#cluster;
     for (const fault of faults) world.schedule(null, fault.atMs - world.nowMs, () => this.#inject(fault));
     for (const { kind, target } of faults)
-      if (BY_NEXT_CRASH.has(kind)) this.#cluster.forgetful.add(this.#seat(target).address);
+      if (DISK_LOSS_KINDS.has(kind)) this.#cluster.forgetful.add(this.#seat(target).address);
   }
 
   #inject(fault: Fault): void {
@@ -80,7 +80,7 @@ export class FaultRunner {
     this.#isEnded = true;
     for (const undo of this.#undo) undo();
     this.#undo.clear();
-    for (const { disk } of this.#cluster.seats) disk.spare();
+    for (const { disk } of this.#cluster.seats) disk.cancelScheduledDamage();
   }
 
   /** Resumes fault injection after `end()`. */

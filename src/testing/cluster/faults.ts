@@ -162,12 +162,12 @@ const DURATIONS: Readonly<Record<OrdinaryFaultKind, readonly [low: number, high:
  * effect only at the node's next crash.
  */
 const CRASH_AFTER_DISK_FAULT_PROBABILITY = 0.8;
-export const BY_NEXT_CRASH: ReadonlySet<FaultKind> = new Set(['wipeDisk', 'damageDisk']);
+export const DISK_LOSS_KINDS: ReadonlySet<FaultKind> = new Set(['wipeDisk', 'damageDisk']);
 /**
  * The fault kinds that make a node lose data. Only a limited set of nodes may lose data, so these faults never inherit
  * the target of a preceding fault.
  */
-const DATA_LOSS_KINDS: ReadonlySet<FaultKind> = new Set(['crashNode', ...BY_NEXT_CRASH]);
+const DATA_LOSS_KINDS: ReadonlySet<FaultKind> = new Set(['crashNode', ...DISK_LOSS_KINDS]);
 
 /**
  * The probability that a fault starts shortly after the previous fault: within that fault's duration or within
@@ -223,14 +223,14 @@ export function planFaults(random: Prng, plan: FaultPlan): Fault[] {
     faults.push(
       before !== undefined && chance(random, BURST_PROBABILITY) ? soonAfter(random, fault, before, plan) : fault,
     );
-    if (BY_NEXT_CRASH.has(fault.kind) && chance(random, CRASH_AFTER_DISK_FAULT_PROBABILITY))
+    if (DISK_LOSS_KINDS.has(fault.kind) && chance(random, CRASH_AFTER_DISK_FAULT_PROBABILITY))
       faults.push(crashAfter(random, fault, plan));
   }
   return faults.sort((a, b) => a.atMs - b.atMs);
 }
 
 function isPossible(kind: FaultKind, plan: FaultPlan): boolean {
-  if (BY_NEXT_CRASH.has(kind)) return diskLossNodesMax(plan) > 0;
+  if (DISK_LOSS_KINDS.has(kind)) return diskLossNodesMax(plan) > 0;
   return kind !== 'crashNode' || plan.crashable > 0;
 }
 
@@ -269,7 +269,7 @@ function randomFault(random: Prng, plan: FaultPlan, kind: OrdinaryFaultKind, fir
   const forMs = high === 0 ? 0 : Math.round(spread(random, low, high));
   let target = random.below(targetsClient(kind) ? plan.clients : plan.nodes);
   if (kind === 'crashNode') target = (firstToCrash + random.below(plan.crashable)) % plan.nodes;
-  else if (BY_NEXT_CRASH.has(kind)) target = (firstToCrash + random.below(diskLossNodesMax(plan))) % plan.nodes;
+  else if (DISK_LOSS_KINDS.has(kind)) target = (firstToCrash + random.below(diskLossNodesMax(plan))) % plan.nodes;
   const others = plan.nodes + plan.clients;
   let peer = chance(random, 0.3) ? -1 : random.below(others);
   // Isolating a client together with a node tests a deposed primary that the client still regards as current.

@@ -13,7 +13,7 @@ import { KeyvalError } from '../../errors.ts';
 import { partitionWithoutPrimary } from '../../node/admin/readiness.ts';
 import { removalText } from '../../node/control/removal-notices.ts';
 import type { Node } from '../../node/node.ts';
-import { usualSettings } from '../../node/settings.ts';
+import { defaultSettings } from '../../node/settings.ts';
 import { PROTOCOL_VERSION, PROTOCOL_VERSION_OLDEST } from '../../protocol/limits.ts';
 import { MachineStore } from '../store/machine-store.ts';
 import { SimDatabase } from '../store/sim-database.ts';
@@ -244,7 +244,7 @@ export class SimCluster {
     // cluster-wide setting.
     const onLoss = isCareful && store.choice === null && seat.incarnations % 2 === 0 ? 'empty' : clusterMap.own.onLoss;
     const settings = {
-      ...usualSettings,
+      ...defaultSettings,
       ...clusterMap,
       ...this.settings.hot,
       ...(comparedKeysMax !== undefined && { comparedKeysMax }),

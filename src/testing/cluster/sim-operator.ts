@@ -46,7 +46,7 @@ export class SimOperator {
     );
     const node = commander?.node ?? null;
     if (node === null || node.clusterMap === null || node.clusterMap.settings.clusterVersion < HEALING_VERSION) return;
-    this.#removals.look(node, node.clusterMap);
+    this.#removals.poll(node, node.clusterMap);
     const isLost = node.clusterMap.partitions.some(({ lost }) => lost !== null);
     this.#pollsWithLoss = isLost ? this.#pollsWithLoss + 1 : 0;
     if (this.#pollsWithLoss >= POLLS_BEFORE_ACCEPTING_LOSS) this.#setLossPolicy(node, node.clusterMap, 'empty');

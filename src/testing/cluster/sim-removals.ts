@@ -41,7 +41,7 @@ export class SimRemovals {
    * Runs one polling step, which may start or cancel the removal of a member.
    * @param node The commander (the Raft leader), through which changes are proposed.
    */
-  look(node: Node, clusterMap: ClusterMap): void {
+  poll(node: Node, clusterMap: ClusterMap): void {
     if (clusterMap.settings.replaceAfterMs !== this.#replaceAfterMs) {
       const replaceAfterMs = this.#replaceAfterMs;
       node.propose({ kind: 'settings', min: null, onLoss: null, primaries: null, replaceAfterMs });

@@ -136,7 +136,7 @@ export class DeadlockWatch {
 
   #isClientConnected({ partition, request }: Wait): boolean {
     const primary = this.#primaryOf(partition);
-    return primary?.locks.waits.isHeard(request) === true;
+    return primary?.locks.waits.isConnected(request) === true;
   }
 
   #primaryOf(partition: number): PartitionPrimary | null {

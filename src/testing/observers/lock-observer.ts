@@ -56,7 +56,7 @@ export class LockObserver {
         );
       if (token > (this.#newest.get(key) ?? 0n)) this.#newest.set(key, token);
       present.add(token);
-      const former = locks.formerOf(held);
+      const former = locks.previousGrantOf(held);
       if (former !== undefined) present.add(tokenOf(former.epoch, former.operation));
     }
     this.#known.set(key, present);

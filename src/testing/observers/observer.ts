@@ -144,7 +144,7 @@ export class Observer {
     if (known !== undefined && known !== name)
       this.#fail('R1', `partition ${id}: two nodes became primary in epoch ${partition.epoch}`);
     epochs.set(partition.epoch, name);
-    this.#silence.epochBegan(partition);
+    this.#silence.onEpochStarted(partition);
     const append = partition.primary.append.bind(partition.primary);
     partition.primary.append = (kind, timeMs, source, start, end): number => {
       this.#checkAppend(seat, node, partition, kind);
@@ -413,7 +413,7 @@ export class Observer {
     const { catchUp, strictReads, parked, handOvers, partitions } = dataPlane;
     this.#counters.count('snapshotsInstalled', catchUp.installed);
     this.#counters.count('strictRounds', strictReads.rounds);
-    this.#counters.count('leaseWaits', parked.leaseWaits + partitions.waitsForFormerLeases);
+    this.#counters.count('leaseWaits', parked.leaseWaits + partitions.waitsForPreviousLeases);
     this.#counters.count('handOvers', handOvers.done);
     this.#counters.count('truncations', partitions.truncations);
   }

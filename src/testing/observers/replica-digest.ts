@@ -39,7 +39,7 @@ function locksDigest({ locks }: PartitionState): number {
     const words: number[] = [];
     for (let held = locks.firstGranted(slot); held >= 0; held = locks.grantedAfter(held)) {
       const { mode = -1, sequence = -1 } = locks.conversionOf(held) ?? {};
-      pushAll(words, [...wordsOf(locks.requests, held), mode, sequence, locks.formerOf(held)?.operation ?? -1]);
+      pushAll(words, [...wordsOf(locks.requests, held), mode, sequence, locks.previousGrantOf(held)?.operation ?? -1]);
     }
     for (let held = locks.firstConverting(slot); held >= 0; held = locks.convertingAfter(held))
       words.push(locks.requests.attachment(held), locks.requests.sequence(held));

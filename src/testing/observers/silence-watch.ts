@@ -59,16 +59,16 @@ export class SilenceWatch {
    * Wraps a new primary's session methods. A renewal restarts the measurement, because it may arrive after the client
    * that sent it has crashed.
    */
-  epochBegan(partition: PartitionPrimary): void {
+  onEpochStarted(partition: PartitionPrimary): void {
     const renew = partition.renew.bind(partition);
     partition.renew = (session, via): boolean => {
       this.#since.delete(nameOf(partition, hexOf(session)));
       return renew(session, via);
     };
-    const ranOut = partition.ranOut.bind(partition);
-    partition.ranOut = (attachment): void => {
+    const onSessionExpired = partition.onSessionExpired.bind(partition);
+    partition.onSessionExpired = (attachment): void => {
       if (this.#cluster.deadClients.has(attachment.name)) this.#counters.count('deadSessionsEnded');
-      ranOut(attachment);
+      onSessionExpired(attachment);
     };
   }
 

@@ -21,7 +21,7 @@ import { SimRescueFolder } from './sim-rescue-folder.ts';
  *   - `cut`: a commit fails and the transaction is rolled back.
  *   - `read-only`: a shared store rejects all writes, as a standby database does.
  */
-export type Trouble = 'down' | 'full' | 'stalled' | 'slow' | 'unanswered' | 'cut' | 'read-only';
+export type StoreFailureMode = 'down' | 'full' | 'stalled' | 'slow' | 'unanswered' | 'cut' | 'read-only';
 
 export interface StoreEvents {
   /**
@@ -52,7 +52,7 @@ export class MachineStore {
   readonly rescueFolder: SimRescueFolder;
   readonly world: World;
   readonly random: Prng;
-  readonly #failureModes: Trouble[] = [];
+  readonly #failureModes: StoreFailureMode[] = [];
   #lastFailureEndMs: number = Number.NEGATIVE_INFINITY;
   #progress: Uint8Array | null = null;
   /** The last version of the progress file that the operating system flushed to disk. */
@@ -79,7 +79,7 @@ export class MachineStore {
   };
 
   /** Puts the store into a failure mode until the returned function is called. */
-  suffer(trouble: Trouble): () => void {
+  injectFailure(trouble: StoreFailureMode): () => void {
     this.#failureModes.push(trouble);
     return () => {
       this.#failureModes.splice(this.#failureModes.indexOf(trouble), 1);
@@ -87,11 +87,11 @@ export class MachineStore {
     };
   }
 
-  is(trouble: Trouble): boolean {
+  is(trouble: StoreFailureMode): boolean {
     return this.#failureModes.includes(trouble);
   }
 
-  get untroubledMs(): number {
+  get healthyForMs(): number {
     return this.#failureModes.length > 0 ? 0 : this.world.nowMs - this.#lastFailureEndMs;
   }
 

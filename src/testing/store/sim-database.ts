@@ -7,18 +7,18 @@ import { compareRevisions, NO_REVISION, type Revision, revisionText } from '../.
 import {
   type BatchPart,
   type Claim,
-  type Copy,
-  type NodeRow,
-  type RefusedRow,
+  type HeartbeatRow,
+  type RejectedRow,
   type Rescue,
   type Roster,
+  type StoredCopy,
   StoreError,
-  type StoreUser,
+  type StoreIdentity,
 } from '../../durable/store-port.ts';
-import { areOfOneCluster } from '../../protocol/cluster-id.ts';
+import { haveSameOrigin } from '../../protocol/cluster-id.ts';
 import { keyOf, nameOf, type SimRow } from './sim-rows.ts';
 
-export interface SimCopy extends Copy {
+export interface SimCopy extends StoredCopy {
   /** The stored rows, by key. */
   readonly rows: ReadonlyMap<string, SimRow>;
 }
@@ -27,7 +27,7 @@ export class SimDatabase {
   /** The stored copy of each partition. Copies are immutable, so a write replaces the entry. */
   copies: Map<number, SimCopy> = new Map();
   rosters: readonly Roster[] = [];
-  readonly nodes: Map<string, NodeRow> = new Map();
+  readonly nodes: Map<string, HeartbeatRow> = new Map();
   /** For each locked partition, a function that returns true while the transaction holding the lock is still open. */
   readonly locks: Map<number, () => boolean> = new Map();
   /** Returns true if the database rejects the row with this key, as for a constraint violation (S13). */
@@ -38,7 +38,7 @@ export class SimDatabase {
   wasHarmed = false;
   /** The keys whose rows were saved to a backup file before being overwritten or dropped (S19). */
   readonly rescued: string[] = [];
-  #owner: StoreUser | null = null;
+  #owner: StoreIdentity | null = null;
   /** The highest revision that was ever committed for each partition. */
   readonly #highest: Map<number, Revision> = new Map();
   /** The highest committed revision of each partition at the time when a backup was last restored. */
@@ -62,11 +62,11 @@ export class SimDatabase {
    * @param adopts The ID of another cluster whose database may be taken over, or null.
    * @throws StoreError if the database has a different number of partitions or belongs to another cluster.
    */
-  open(user: StoreUser, adopts: string | null): void {
+  open(user: StoreIdentity, adopts: string | null): void {
     const { cluster, partitions } = this.#owner ?? user;
     if (partitions !== user.partitions)
       throw new StoreError('unfit', `the store has ${partitions} partitions, but the cluster has ${user.partitions}`);
-    if (cluster !== adopts) this.mustBelongTo(user);
+    if (cluster !== adopts) this.checkOwner(user);
     this.#owner = user;
   }
 
@@ -74,9 +74,9 @@ export class SimDatabase {
    * Checks that the database is unowned or belongs to the user's cluster.
    * @throws StoreError if it belongs to another cluster.
    */
-  mustBelongTo(user: StoreUser): void {
+  checkOwner(user: StoreIdentity): void {
     const { cluster } = this.#owner ?? user;
-    if (!areOfOneCluster(cluster, user.cluster))
+    if (!haveSameOrigin(cluster, user.cluster))
       throw new StoreError('unfit', `the store belongs to cluster ${cluster}`);
   }
 
@@ -96,10 +96,10 @@ export class SimDatabase {
     return isClaimed && revisionText(copy.mark) === revisionText(from);
   }
 
-  commit({ partition, isWhole, to }: BatchPart, changes: readonly SimRow[]): RefusedRow[] {
+  commit({ partition, isWhole, to }: BatchPart, changes: readonly SimRow[]): RejectedRow[] {
     const copy = this.copyOf(partition);
     const rows = new Map(isWhole ? [] : [...copy.rows].filter(([, row]) => to.refused > 0 || !row.isRefused));
-    const refused: RefusedRow[] = [];
+    const refused: RejectedRow[] = [];
     for (const row of changes.filter((one) => one.partition === partition)) {
       const { epoch, operation } = row;
       const name = nameOf(row);

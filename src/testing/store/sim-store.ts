@@ -10,15 +10,15 @@ import {
   type BatchPart,
   type BatchResult,
   type Claim,
-  type Copy,
-  type NodeRow,
+  type HeartbeatRow,
   type ReadResult,
   type Rescue,
   type Roster,
   type Store,
+  type StoredCopy,
   StoreError,
+  type StoreIdentity,
   type StoreKind,
-  type StoreUser,
 } from '../../durable/store-port.ts';
 import { RowWriter } from '../../durable/stored-rows.ts';
 import type { SimProcess } from '../world/sim-process.ts';
@@ -47,7 +47,7 @@ class SimStore<Kind extends StoreKind> {
   readonly #machine: MachineStore;
   readonly #database: SimDatabase;
   readonly #process: SimProcess;
-  #user: StoreUser | null = null;
+  #user: StoreIdentity | null = null;
   #isBusy = false;
 
   constructor(kind: Kind, machine: MachineStore, process: SimProcess) {
@@ -59,13 +59,13 @@ class SimStore<Kind extends StoreKind> {
     this.#process = process;
   }
 
-  async open(user: StoreUser): Promise<void> {
+  async open(user: StoreIdentity): Promise<void> {
     await this.#step();
     this.#database.open(user, this.#machine.adopts);
     this.#user = user;
   }
 
-  claim(claims: readonly Claim[]): Promise<readonly Copy[]> {
+  claim(claims: readonly Claim[]): Promise<readonly StoredCopy[]> {
     return this.#call(async ({ incarnation }) => {
       const database = this.#database;
       await this.#step(this.kind === 'local' ? [...database.locks.keys()] : claims.map(({ partition }) => partition));
@@ -206,8 +206,8 @@ class SimStore<Kind extends StoreKind> {
     return `${this.name}.damaged`;
   }
 
-  async beat(serves: boolean): Promise<readonly NodeRow[]> {
-    const { incarnation, address } = this.#user as StoreUser;
+  async beat(serves: boolean): Promise<readonly HeartbeatRow[]> {
+    const { incarnation, address } = this.#user as StoreIdentity;
     const { nodes } = this.#database;
     await this.#step();
     if (serves) this.#checkWritable();
@@ -224,7 +224,7 @@ class SimStore<Kind extends StoreKind> {
    * Runs one store operation and adds latency for its reply. Fails the simulation if the node makes concurrent calls or
    * uses a closed store.
    */
-  async #call<T>(body: (user: StoreUser) => Promise<T>): Promise<T> {
+  async #call<T>(body: (user: StoreIdentity) => Promise<T>): Promise<T> {
     const { world, random } = this.#machine;
     const user = this.#user;
     if (this.#isBusy || user === null)
@@ -235,7 +235,7 @@ class SimStore<Kind extends StoreKind> {
     if (user === null) throw new StoreError('passing', 'the store is closed');
     this.#isBusy = true;
     try {
-      this.#database.mustBelongTo(user);
+      this.#database.checkOwner(user);
       return await body(user);
     } finally {
       await this.#sleep(random.float() * STEP_MS_MAX);

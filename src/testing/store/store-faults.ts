@@ -2,16 +2,16 @@
 import type { Fault, StoreFaultKind } from '../cluster/faults.ts';
 import type { Seat, SimCluster } from '../cluster/sim-cluster.ts';
 import { chance, pick } from '../cluster/swarm.ts';
-import type { MachineStore, Trouble } from './machine-store.ts';
+import type { MachineStore, StoreFailureMode } from './machine-store.ts';
 
 /** Starts a fault and returns a function that ends it, or null if the fault had no suitable target. */
 type StoreFaultAction = (fault: Fault) => (() => void) | null;
 
 export function storeFaults(cluster: () => SimCluster): Record<StoreFaultKind, StoreFaultAction> {
   const storeOf = ({ target }: Fault): MachineStore => (cluster().seats[target % cluster().seats.length] as Seat).store;
-  const inject = (fault: Fault, modes: readonly Trouble[]): (() => void) => {
+  const inject = (fault: Fault, modes: readonly StoreFailureMode[]): (() => void) => {
     const stores = fault.peer < 0 ? cluster().seats.map(({ store }) => store) : [storeOf(fault)];
-    const ends = stores.map((store) => store.suffer(pick(store.random, modes)));
+    const ends = stores.map((store) => store.injectFailure(pick(store.random, modes)));
     return () => {
       for (const end of ends) end();
     };

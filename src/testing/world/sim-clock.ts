@@ -8,7 +8,7 @@ import type { SimProcess } from './sim-process.ts';
 import type { World } from './world.ts';
 
 /** The true Unix time at which every simulation starts: 2026-01-01 00:00 UTC. */
-export const WORLD_BEGAN_UNIX_MS = 1_767_225_600_000;
+export const WORLD_START_UNIX_MS = 1_767_225_600_000;
 
 /** The minimum timer delay. As in Node.js, shorter delays are rounded up to 1 ms. */
 const TIMER_MS_MIN = 1;
@@ -40,7 +40,7 @@ export class MachineClock {
    * its offset constant.
    */
   get unixMs(): number {
-    return WORLD_BEGAN_UNIX_MS + this.#offsetMs + this.#world.nowMs;
+    return WORLD_START_UNIX_MS + this.#offsetMs + this.#world.nowMs;
   }
 
   /** Moves the wall clock forward by `byMs`, or backward if `byMs` is negative. */

@@ -59,7 +59,7 @@ export class SimEnd implements Channel, PipeHost {
   readonly #net: ConnectionNet;
   readonly #out: SimPipe;
   readonly link: SimLink;
-  readonly wayBack: SimLink;
+  readonly reverseLink: SimLink;
   other: SimEnd | null = null;
   handler: ChannelHandler | null = null;
   #open = true;
@@ -79,7 +79,7 @@ export class SimEnd implements Channel, PipeHost {
     this.process = process;
     this.remoteAddress = remoteAddress;
     this.link = net.link(process.host, remote);
-    this.wayBack = net.link(remote, process.host);
+    this.reverseLink = net.link(remote, process.host);
     this.#out = new SimPipe(this, limits.roomBytes, limits.giveUpMs);
   }
 
@@ -121,7 +121,7 @@ export class SimEnd implements Channel, PipeHost {
   resume(): void {
     if (this.#reading) return;
     this.#reading = true;
-    if (this.#open) (this.other as SimEnd).#out.readOn();
+    if (this.#open) (this.other as SimEnd).#out.resumeDelivery();
   }
 
   end(): void {
@@ -187,8 +187,8 @@ export class SimEnd implements Channel, PipeHost {
   }
 
   /** Resumes sending after the route between the two machines has been restored. */
-  wayChanged(): void {
-    this.#out.goOn();
+  onRouteChanged(): void {
+    this.#out.resumeTransfer();
   }
 
   // ---- PipeHost implementation for the outgoing pipe
@@ -201,7 +201,7 @@ export class SimEnd implements Channel, PipeHost {
     return this.other as SimEnd;
   }
 
-  get receiverThere(): boolean {
+  get isReceiverUp(): boolean {
     return this.#net.isUp(this.#receiver.process.host);
   }
 

@@ -12,7 +12,7 @@
  * The disk can also be full, slow, wiped or silently corrupted. A node must detect lost or corrupt state, so that it
  * never contradicts a vote or promise that it made earlier.
  */
-import { outlasting } from '../../base/clock-drift.ts';
+import { grantorWaitMs } from '../../base/clock-drift.ts';
 import type { Disk, DiskStep } from '../../base/ports.ts';
 import type { Prng } from '../../base/prng.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -97,7 +97,7 @@ export class SimDisk {
     this.#writing = null;
     this.hasFailed = false;
     if (this.wasCopied) {
-      this.#world.schedule(user, outlasting(LEASE_MS_MAX), () => {
+      this.#world.schedule(user, grantorWaitMs(LEASE_MS_MAX), () => {
         this.wasCopied = false;
       });
     }
@@ -165,7 +165,7 @@ export class SimDisk {
   }
 
   /** Cancels the damage that was scheduled for the next crash. */
-  spare(): void {
+  cancelScheduledDamage(): void {
     this.#damageOnCrash = null;
   }
 

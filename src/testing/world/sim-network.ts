@@ -225,7 +225,7 @@ export class SimNetwork implements ConnectionNet {
 
   #notifyRouteChanged(concerns: (from: string, to: string) => boolean): void {
     for (const end of [...this.#ends]) {
-      if (concerns(end.process.host, (end.other as SimEnd).process.host)) end.wayChanged();
+      if (concerns(end.process.host, (end.other as SimEnd).process.host)) end.onRouteChanged();
     }
   }
 

@@ -24,9 +24,9 @@ export interface PipeHost {
   readonly nowMs: number;
   readonly link: SimLink;
   /** The link in the opposite direction, which carries acknowledgements. */
-  readonly wayBack: SimLink;
+  readonly reverseLink: SimLink;
   /** True if the receiver's machine is powered on. */
-  readonly receiverThere: boolean;
+  readonly isReceiverUp: boolean;
   /** True if the receiver has paused reading from the connection. */
   readonly receiverPaused: boolean;
   /** Schedules `run` as an event of the receiving process, at virtual time `atMs`. */
@@ -170,7 +170,7 @@ export class SimPipe {
   }
 
   /** Resumes a stalled transfer after the link has healed or the receiver's machine has restarted. */
-  goOn(): void {
+  resumeTransfer(): void {
     if (this.#closed) return;
     this.#acknowledge(0);
     if (this.#stalledSinceMs < 0) return;
@@ -185,7 +185,7 @@ export class SimPipe {
   }
 
   /** Resumes delivery after the receiver has resumed reading. */
-  readOn(): void {
+  resumeDelivery(): void {
     const first = this.#inFlight[0];
     if (first !== undefined && this.#stalledSinceMs < 0) this.#scheduleArrival(first.arriveAtMs);
   }
@@ -193,7 +193,7 @@ export class SimPipe {
   #arrive(): void {
     const host = this.#host;
     if (this.#closed) return;
-    if (host.link.cut || !host.receiverThere) return this.#stall();
+    if (host.link.cut || !host.isReceiverUp) return this.#stall();
     if (host.receiverPaused) return;
     const first = this.#inFlight[0] as Packet;
     if (first.bytes === null) {
@@ -238,7 +238,7 @@ export class SimPipe {
 
   #acknowledge(bytes: number): void {
     this.#unacknowledged += bytes;
-    if (this.#host.wayBack.cut) return;
+    if (this.#host.reverseLink.cut) return;
     this.#kernelBytes -= this.#unacknowledged;
     this.#unacknowledged = 0;
     if (this.#pending.length === 0) return;

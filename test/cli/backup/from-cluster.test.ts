@@ -16,7 +16,7 @@ async function writeWithFailover(output: BackupOutput): Promise<void> {
   await target.append(line('first', 1), { partition: 0, revision: 1n });
   await target.partitionDone();
   await target.append(Buffer.concat([line('written', 300_000), line('buffered', 1)]), { partition: 1, revision: 1n });
-  await target.takeBack();
+  await target.rollBack();
   await target.append(line('anew', 1), { partition: 1, revision: (2n << 32n) + 3n });
   await target.partitionDone();
   writer.finish();
@@ -39,5 +39,5 @@ test('S26: only whole partitions get into a pipe; one too large to hold back can
   output.add(new Uint8Array(65 * 2 ** 20));
   await output.drain();
   t.is(written.length, 1);
-  t.false(await output.takeBack());
+  t.false(await output.rollBack());
 });

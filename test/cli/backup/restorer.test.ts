@@ -2,7 +2,7 @@
 import test, { type ExecutionContext } from 'ava';
 import { Restorer } from '../../../src/cli/backup/restorer.ts';
 import { RowExpiry } from '../../../src/cli/backup/row-expiry.ts';
-import { Pace } from '../../../src/cli/bulk/pace.ts';
+import { RateLimiter } from '../../../src/cli/bulk/pace.ts';
 import { connect, startNode } from '../../../src/index.ts';
 
 const VALUE = Buffer.alloc(20_000, 1);
@@ -25,7 +25,7 @@ async function restorerOfFullNode(t: ExecutionContext): Promise<Restorer> {
   await t.throwsAsync(fill, { code: 'KV_OUT_OF_MEMORY' });
   const limits = { timeoutMs: 20_000, retryForMs: 0, signal: new AbortController().signal };
   const expiry = new RowExpiry(false, Date.now);
-  return new Restorer(client, { ...limits, pace: new Pace(undefined), expiry, note: () => undefined });
+  return new Restorer(client, { ...limits, pace: new RateLimiter(undefined), expiry, note: () => undefined });
 }
 
 test('a restore into a full node compares the keys that exist and fails only for a new key', async (t) => {

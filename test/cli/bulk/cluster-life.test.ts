@@ -1,7 +1,7 @@
 /** A long command and nodes that are restarted under it: it ends, whenever that is noticed. */
 import { EventEmitter } from 'node:events';
 import test from 'ava';
-import { ClusterLife } from '../../../src/cli/bulk/cluster-life.ts';
+import { RestartDetector } from '../../../src/cli/bulk/cluster-life.ts';
 import { Interruption } from '../../../src/cli/bulk/interruption.ts';
 import type { ClusterStatus } from '../../../src/client/admin/cluster-status.ts';
 import { KeyvalError } from '../../../src/errors.ts';
@@ -40,8 +40,8 @@ class Cluster extends EventEmitter {
 }
 
 const WHY = 'while it ran';
-const lifeOf = (cluster: Cluster): Promise<ClusterLife> =>
-  ClusterLife.of(cluster as unknown as Parameters<typeof ClusterLife.of>[0], 1000);
+const lifeOf = (cluster: Cluster): Promise<RestartDetector> =>
+  RestartDetector.of(cluster as unknown as Parameters<typeof RestartDetector.of>[0], 1000);
 
 test('a restart interrupts the work, and is told with what the nodes say', async (t) => {
   const cluster = new Cluster();

@@ -2,13 +2,13 @@
 import { appendFileSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
-import type { ClusterLife, Life } from '../../../src/cli/bulk/cluster-life.ts';
+import type { ClusterIdentity, RestartDetector } from '../../../src/cli/bulk/cluster-life.ts';
 import { FileTarget } from '../../../src/cli/bulk/export-target.ts';
-import { ImportNotes, importNoteOf } from '../../../src/cli/bulk/import-note.ts';
-import { type FileFacts, fileFacts } from '../../../src/io/fs/long-files.ts';
+import { ImportProgressFile, importProgressPathOf } from '../../../src/cli/bulk/import-note.ts';
+import { type FileInfo, fileInfo } from '../../../src/io/fs/long-files.ts';
 import { folderFor } from '../../helpers/notes.ts';
 
-const life: Life = { cluster: 'keyval', nodes: { '127.0.0.1:1': 'a1', '127.0.0.2:1': 'b1' } };
+const life: ClusterIdentity = { cluster: 'keyval', nodes: { '127.0.0.1:1': 'a1', '127.0.0.2:1': 'b1' } };
 const fresh = { partitions: 0, partitionsTotal: 16, prefix: 'user:', rows: 0, bytes: 0, life, force: false };
 const forced = { ...fresh, force: true };
 const anew = { resume: false };
@@ -21,7 +21,7 @@ test('an export goes on behind the partitions that are whole, and removes its no
   await first.append(Buffer.from('one\n'));
   await first.partitionDone(1);
   await first.append(Buffer.from('two\nthr'));
-  t.true(await first.takeBack());
+  t.true(await first.rollBack());
   t.is(readFileSync(`${file}.partial`, 'utf8'), 'one\n');
   await first.append(Buffer.from('two\n'));
   appendFileSync(`${file}.partial`, 'torn');
@@ -73,7 +73,7 @@ test('an export goes on only with what it has written', async (t) => {
   await t.throwsAsync(FileTarget.open(file, fresh, resume), { message: /not a valid export progress file/ });
 });
 
-const otherLives: readonly (readonly [Life, RegExp])[] = [
+const otherLives: readonly (readonly [ClusterIdentity, RegExp])[] = [
   [{ ...life, cluster: 'test' }, /interrupted run used the cluster 'keyval', not 'test'/],
   [
     { ...life, nodes: { ...life.nodes, '127.0.0.2:1': 'b2' } },
@@ -87,14 +87,14 @@ test('nothing is gone on with in another life of the cluster, or in another clus
   const file = join(folderFor(t), 'all.ndjson');
   await (await FileTarget.open(file, fresh, anew)).close(false);
   writeFileSync(file, 'one\n');
-  const facts = (await fileFacts(file)) as FileFacts;
-  const adopted: Life[] = [];
-  const clusterOf = (now: Life): ClusterLife =>
-    ({ life: now, adopt: (before: Life) => adopted.push(before) }) as unknown as ClusterLife;
-  const notes = await ImportNotes.open(file, facts, false, quiet);
+  const facts = (await fileInfo(file)) as FileInfo;
+  const adopted: ClusterIdentity[] = [];
+  const clusterOf = (now: ClusterIdentity): RestartDetector =>
+    ({ life: now, adopt: (before: ClusterIdentity) => adopted.push(before) }) as unknown as RestartDetector;
+  const notes = await ImportProgressFile.open(file, facts, false, quiet);
   notes.begin(clusterOf(life));
   await notes.write();
-  const resumed = await ImportNotes.open(file, facts, true, quiet);
+  const resumed = await ImportProgressFile.open(file, facts, true, quiet);
   for (const [now, message] of otherLives) {
     await t.throwsAsync(FileTarget.open(file, { ...forced, life: now }, resume), { code: 'KV_USAGE', message });
     const error = t.throws(() => resumed.begin(clusterOf(now)), { code: 'KV_USAGE', message });
@@ -112,16 +112,16 @@ test('nothing is gone on with in another life of the cluster, or in another clus
 test('an import goes on only with the same file', async (t) => {
   const file = join(folderFor(t), 'all.ndjson');
   writeFileSync(file, 'one\ntwo\n');
-  const facts = (await fileFacts(file)) as FileFacts;
-  await t.throwsAsync(ImportNotes.open(file, facts, true, quiet), {
+  const facts = (await fileInfo(file)) as FileInfo;
+  await t.throwsAsync(ImportProgressFile.open(file, facts, true, quiet), {
     code: 'KV_USAGE',
     message: /no import to resume/,
   });
-  const notes = await ImportNotes.open(file, facts, false, quiet);
-  notes.begin({ life } as ClusterLife);
+  const notes = await ImportProgressFile.open(file, facts, false, quiet);
+  notes.begin({ life } as RestartDetector);
   await notes.advance(4, 1, 1, 0);
   await Promise.all([notes.write(), notes.advance(8, 1, 0, 1), notes.write(), notes.write()]);
-  t.deepEqual((await ImportNotes.open(file, facts, true, quiet)).note, {
+  t.deepEqual((await ImportProgressFile.open(file, facts, true, quiet)).note, {
     size: 8,
     mtimeMs: facts.mtimeMs,
     offset: 8,
@@ -131,8 +131,8 @@ test('an import goes on only with the same file', async (t) => {
     life,
   });
   appendFileSync(file, 'three\n');
-  const changed = (await fileFacts(file)) as FileFacts;
-  await t.throwsAsync(ImportNotes.open(file, changed, true, quiet), { message: /has changed/ });
+  const changed = (await fileInfo(file)) as FileInfo;
+  await t.throwsAsync(ImportProgressFile.open(file, changed, true, quiet), { message: /has changed/ });
   await notes.remove();
   t.false(existsSync(`${file}.import-progress`));
 });
@@ -140,10 +140,10 @@ test('an import goes on only with the same file', async (t) => {
 test('an import whose note cannot be written says so once, and goes on', async (t) => {
   const file = join(folderFor(t), 'all.ndjson');
   writeFileSync(file, 'one\ntwo\n');
-  mkdirSync(importNoteOf(file)); // in the way, also of a user who may write everywhere
+  mkdirSync(importProgressPathOf(file)); // in the way, also of a user who may write everywhere
   const told: string[] = [];
-  const facts = (await fileFacts(file)) as FileFacts;
-  const notes = await ImportNotes.open(file, facts, false, (message) => told.push(message));
+  const facts = (await fileInfo(file)) as FileInfo;
+  const notes = await ImportProgressFile.open(file, facts, false, (message) => told.push(message));
   await notes.write();
   await notes.advance(4, 1, 1, 0);
   await notes.write();

@@ -78,7 +78,7 @@ for (const [name, write] of Object.entries(forms)) {
     const whole = await joined(new RowLines().of(each([bytes])));
     for (let offset = 0; offset >= 0; offset = whole.indexOf('\n', offset) + 1 || -1) {
       const open = (start: number): AsyncIterable<Uint8Array> => each(cut(bytes.subarray(start), [40, 41, 300]));
-      const rest = await joined(new RowLines().behind(offset, open));
+      const rest = await joined(new RowLines().fromOffset(offset, open));
       t.deepEqual(pairsIn(rest), pairsIn(whole.subarray(offset)));
     }
   });

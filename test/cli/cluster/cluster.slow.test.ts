@@ -5,7 +5,7 @@ import { handOver, handOversText } from '../../../src/cli/cluster/hand-overs.ts'
 import { membersText } from '../../../src/cli/cluster/members.ts';
 import { partitionsText } from '../../../src/cli/cluster/partitions.ts';
 import { longestLog } from '../../../src/cli/cluster/recover.ts';
-import { changeIn } from '../../../src/cli/cluster/setting-table.ts';
+import { parseSettingChange } from '../../../src/cli/cluster/setting-table.ts';
 import { settingsText, warningText } from '../../../src/cli/cluster/settings.ts';
 import { bestView, statusText } from '../../../src/cli/cluster/status.ts';
 import { program } from '../../../src/cli/program.ts';
@@ -240,14 +240,14 @@ test('settings: shown, changed in whatever case they are typed, and what a lower
   const summary = async (): Promise<ClusterSummary> => bestView(await admin.views())?.cluster as ClusterSummary;
   const before = await summary();
   t.regex(settingsText(before), /min +2 +derived from the number of members\non-loss +stop +set explicitly/);
-  await admin.changeSettings(changeIn('MIN = 1'));
+  await admin.changeSettings(parseSettingChange('MIN = 1'));
   const after = await summary();
   t.like(after.settings, { min: 1, asked: ['min', 'on-loss'] });
   t.regex(settingsText(after), /\nprimaries +together *\nreplicas +3 .*\nttl-downtime +count *\npartitions +4 /);
-  await admin.changeSettings(changeIn('Primaries=SPREAD'));
+  await admin.changeSettings(parseSettingChange('Primaries=SPREAD'));
   t.is((await summary()).settings.primaries, 'spread');
   t.notRegex(statusText(await admin.views()), /ttl-downtime/);
-  await admin.changeSettings(changeIn('ttl-downtime=pause'));
+  await admin.changeSettings(parseSettingChange('ttl-downtime=pause'));
   t.is((await summary()).settings.ttlDowntime, 'pause');
   t.regex(statusText(await admin.views()), /TTLs are paused while the cluster is down/);
   t.regex(

@@ -1,7 +1,7 @@
 /** How `keyval locks` writes what nodes tell: whatever clients call themselves and their locks. */
 import test from 'ava';
 import { brokenText } from '../../../src/cli/locks/break.ts';
-import { cutLines, lsText } from '../../../src/cli/locks/ls.ts';
+import { lsText, truncationNotes } from '../../../src/cli/locks/ls.ts';
 import { showText, whyText } from '../../../src/cli/locks/show.ts';
 import { lockDocument, lossText, missingLines, timeText } from '../../../src/cli/locks/text.ts';
 import type { LockHolder, LockInfo, LockState, LockWaiter, PastLoss } from '../../../src/client/admin/lock-admin.ts';
@@ -80,7 +80,7 @@ test('ls: a row for each holder, in columns', (t) => {
 test('ls: what is not shown, and why', (t) => {
   const nothing = { locks: [], matching: 0, truncated: false, silentPartitions: 0, errors: [] };
   t.is(lsText([]), 'no lock is held');
-  t.deepEqual([...cutLines(nothing), ...missingLines(nothing)], []);
+  t.deepEqual([...truncationNotes(nothing), ...missingLines(nothing)], []);
   const error = new KeyvalError('KV_UNREACHABLE', 'gone');
   const partly = {
     locks: [lock],
@@ -89,7 +89,7 @@ test('ls: what is not shown, and why', (t) => {
     silentPartitions: 2,
     errors: [{ endpoint: 'a:1', error }],
   };
-  t.deepEqual(cutLines(partly), ['1 of 30 locks; --limit shows more']);
+  t.deepEqual(truncationNotes(partly), ['1 of 30 locks; --limit shows more']);
   t.deepEqual(missingLines(partly), [
     'a:1 does not reply: KV_UNREACHABLE: gone',
     'the list is incomplete: 2 partitions had no reachable primary',

@@ -1,7 +1,7 @@
 /** The wait-for graph: who stands in whose way, and circles. */
 import test from 'ava';
 import { dotText, graphText, incompleteLines } from '../../../src/cli/locks/graph.ts';
-import { doubtOf, waitGraph } from '../../../src/cli/locks/wait-graph.ts';
+import { uncertaintyOf, waitGraph } from '../../../src/cli/locks/wait-graph.ts';
 import type { LockHolder, LockInfo, LockWaiter } from '../../../src/client/admin/lock-admin.ts';
 import type { FullLockModeName } from '../../../src/index.ts';
 
@@ -79,7 +79,7 @@ test('a circle over two locks is found; who only waits for it is not part of it'
   ];
   t.deepEqual(cycles(locks), ['b a']);
   const graph = waitGraph(locks);
-  t.is(doubtOf(graph.cycles[0] as never, graph), null);
+  t.is(uncertaintyOf(graph.cycles[0] as never, graph), null);
   const text = graphText(graph);
   t.regex(text, /^WHO +WAITS FOR +LOCK +WANTED +HELD +SINCE +CYCLE\n/);
   t.regex(text, /\nb flow 1 +a flow 1 +x +exclusive +exclusive +2s +1\n/);
@@ -107,7 +107,7 @@ test('without flows a circle is one perhaps', (t) => {
   ];
   const graph = waitGraph([lock('x', [holds(e)], [waits(f)]), lock('y', [holds(f)], [waits(e)])]);
   t.is(graph.cycles.length, 1);
-  t.regex(doubtOf(graph.cycles[0] as never, graph) ?? '', /outside flows/);
+  t.regex(uncertaintyOf(graph.cycles[0] as never, graph) ?? '', /outside flows/);
   t.regex(graphText(graph), /cycle 1: f → x → e → y → f \(unconfirmed: /);
 });
 

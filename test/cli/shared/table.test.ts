@@ -1,6 +1,6 @@
 /** Columns and numbers for people. */
 import test from 'ava';
-import { bytesText, fittedTable, shortened, spanText, table } from '../../../src/cli/shared/table.ts';
+import { bytesText, durationText, fittedTable, shortened, table } from '../../../src/cli/shared/table.ts';
 
 test('columns are as wide as their widest cell, the last one is not filled up', (t) => {
   t.is(
@@ -59,6 +59,6 @@ for (const [ms, text] of [
   [90_061_000, '1d 1h'],
 ] as const) {
   test(`${ms} ms are ${text}`, (t) => {
-    t.is(spanText(ms), text);
+    t.is(durationText(ms), text);
   });
 }

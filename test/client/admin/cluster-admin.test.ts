@@ -1,13 +1,13 @@
 /** Which node an operator's questions go to, in the simulator. */
 import test from 'ava';
-import { usualSettings } from '../../../src/node/settings.ts';
+import { defaultSettings } from '../../../src/node/settings.ts';
 import { SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 import { clusterSettings } from '../../../src/testing/cluster/swarm.ts';
 import { World } from '../../../src/testing/world/world.ts';
 
 test('members and partitions are told while the first node is frozen', async (t) => {
   const world = new World(1, {});
-  const fixed = { nodes: 3, partitions: 4, replicas: 3, clusterMap: usualSettings };
+  const fixed = { nodes: 3, partitions: 4, replicas: 3, clusterMap: defaultSettings };
   const cluster = new SimCluster(
     world,
     { ...clusterSettings(world.random('cluster')), ...fixed },

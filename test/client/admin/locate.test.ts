@@ -1,7 +1,7 @@
 /** `locate`, `check`, `status`, expiring waits and the commander in WLCM while nodes fail, in the simulator. */
 import test, { type ExecutionContext } from 'ava';
 import type { Client } from '../../../src/client/client.ts';
-import { usualSettings } from '../../../src/node/settings.ts';
+import { defaultSettings } from '../../../src/node/settings.ts';
 import { type Seat, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 import { clusterSettings } from '../../../src/testing/cluster/swarm.ts';
 import { World } from '../../../src/testing/world/world.ts';
@@ -17,7 +17,7 @@ interface Scene {
 
 async function start(t: ExecutionContext, nodes: number): Promise<Scene> {
   const world = new World(1, {});
-  const fixed = { nodes, partitions: 8, replicas: 3, clusterMap: usualSettings };
+  const fixed = { nodes, partitions: 8, replicas: 3, clusterMap: defaultSettings };
   const cluster = new SimCluster(
     world,
     { ...clusterSettings(world.random('cluster')), ...fixed },

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { together } from '../../../src/client/admin/lock-lists.ts';
+import { mergeListings } from '../../../src/client/admin/lock-lists.ts';
 import type { LockFacts, LocksAnswer } from '../../../src/protocol/lock-facts.ts';
 
 function lockOf(key: string, partition: number): LockFacts {
@@ -18,7 +18,7 @@ function released({ walked: _, ...rest }: LocksAnswer): LocksAnswer {
 }
 
 const partitionsOf = (answers: LocksAnswer[][]): unknown[] => {
-  const { locks, matching, partitions } = together(answers);
+  const { locks, matching, partitions } = mergeListings(answers);
   return [locks.map(({ partition }) => partition), matching, partitions];
 };
 

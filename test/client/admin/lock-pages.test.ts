@@ -1,6 +1,6 @@
 /** Reading the holders and waiters that a listing has left out. */
 import test from 'ava';
-import { completed, isCut } from '../../../src/client/admin/lock-pages.ts';
+import { fetchFullLists, isTruncated } from '../../../src/client/admin/lock-pages.ts';
 import type { LockFacts, LockPage, WaiterFacts } from '../../../src/protocol/lock-facts.ts';
 
 function waiters(labels: string): WaiterFacts[] {
@@ -32,13 +32,13 @@ test('a restarted list replaces the previous pages', async (t) => {
     { entries: waiters('bd'), isFirst: true, next: 'e' },
     { entries: waiters('e'), isFirst: false, next: null },
   ];
-  const lock = await completed(listed, async () => pages.shift());
-  t.deepEqual([lock.waiters, lock.waiterCount, isCut(lock)], [waiters('bde'), 3, false]);
+  const lock = await fetchFullLists(listed, async () => pages.shift());
+  t.deepEqual([lock.waiters, lock.waiterCount, isTruncated(lock)], [waiters('bde'), 3, false]);
 });
 
 test('a lock stays cut if its node has no pages, or if its list keeps restarting', async (t) => {
   for (const page of [undefined, { entries: waiters('ab'), isFirst: true, next: 'c' }]) {
-    const lock = await completed(listed, async () => page);
-    t.deepEqual([lock, isCut(lock)], [listed, true]);
+    const lock = await fetchFullLists(listed, async () => page);
+    t.deepEqual([lock, isTruncated(lock)], [listed, true]);
   }
 });

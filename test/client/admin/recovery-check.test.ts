@@ -1,6 +1,6 @@
 /** R9: a cluster is begun anew by one node only where nobody else of it is there, as far as the operator's client sees, too. */
 import test from 'ava';
-import { obstacleSeen, type SeenNode } from '../../../src/client/admin/recovery-check.ts';
+import { findRecoveryBlocker, type SeenNode } from '../../../src/client/admin/recovery-check.ts';
 import type { KeyvalError } from '../../../src/errors.ts';
 import { type SimulatedCluster, simulate } from '../../../src/testing/index.ts';
 
@@ -11,19 +11,26 @@ const [A, B, C] = ['a:1', 'b:1', 'c:1'].map((address) => ({ address, clusterId: 
 ];
 
 test('whoever answers and is of the cluster stands in the way, and a commander most of all', (t) => {
-  t.is(obstacleSeen(A, [A]), null);
-  t.is(obstacleSeen(A, [B]), 'b:1 is still reachable; permanently stop every other member of the cluster first');
-  t.regex(obstacleSeen(A, [A, B, C]) ?? '', /^b:1, c:1 are still reachable; permanently stop/);
+  t.is(findRecoveryBlocker(A, [A]), null);
+  t.is(findRecoveryBlocker(A, [B]), 'b:1 is still reachable; permanently stop every other member of the cluster first');
+  t.regex(findRecoveryBlocker(A, [A, B, C]) ?? '', /^b:1, c:1 are still reachable; permanently stop/);
   const led = { ...C, commander: 'c:1' };
-  t.regex(obstacleSeen(A, [B, led]) ?? '', /^c:1 sees a commander, c:1: the cluster is running without a:1; repair/);
   t.regex(
-    obstacleSeen(A, [{ ...B, clusterId: '0e0f~1-4f2a90c3' }]) ?? '',
+    findRecoveryBlocker(A, [B, led]) ?? '',
+    /^c:1 sees a commander, c:1: the cluster is running without a:1; repair/,
+  );
+  t.regex(
+    findRecoveryBlocker(A, [{ ...B, clusterId: '0e0f~1-4f2a90c3' }]) ?? '',
     /^b:1 is still reachable/,
     'another history of it',
   );
-  t.is(obstacleSeen(A, [{ ...B, clusterId: '' }]), null, 'an empty node');
-  t.is(obstacleSeen(A, [{ ...led, clusterId: '0e10' }]), null, 'another cluster');
-  t.is(obstacleSeen({ ...A, clusterId: '' }, [B]), null, 'the node itself says that there is nothing to recover');
+  t.is(findRecoveryBlocker(A, [{ ...B, clusterId: '' }]), null, 'an empty node');
+  t.is(findRecoveryBlocker(A, [{ ...led, clusterId: '0e10' }]), null, 'another cluster');
+  t.is(
+    findRecoveryBlocker({ ...A, clusterId: '' }, [B]),
+    null,
+    'the node itself says that there is nothing to recover',
+  );
 });
 
 /** Whoever has heard a commander serves for 30 s still. */

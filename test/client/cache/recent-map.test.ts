@@ -1,8 +1,8 @@
 import test from 'ava';
-import { RecentMap } from '../../../src/client/cache/recent-map.ts';
+import { LruMap } from '../../../src/client/cache/recent-map.ts';
 
 test('P6: names and items stay within their bytes, also when one grows', (t) => {
-  const map = new RecentMap<string>(10, 30);
+  const map = new LruMap<string>(10, 30);
   const kept = (): string => [...'abcd'].map((name) => map.peek(name)).join('');
   for (const name of 'abcd') map.set(name, name, 9);
   t.is(kept(), 'bcd');

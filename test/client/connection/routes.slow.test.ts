@@ -2,7 +2,7 @@
 import test, { type ExecutionContext } from 'ava';
 import type { Client } from '../../../src/client/client.ts';
 import type { ConnectOptions } from '../../../src/client/input/options.ts';
-import { usualSettings } from '../../../src/node/settings.ts';
+import { defaultSettings } from '../../../src/node/settings.ts';
 import { BALANCER, type Seat, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 import { clusterSettings } from '../../../src/testing/cluster/swarm.ts';
 import { World } from '../../../src/testing/world/world.ts';
@@ -20,7 +20,7 @@ async function start(t: ExecutionContext) {
     replicas: 3,
     memoryBytesMax: 0,
     isUpgraded: false,
-    clusterMap: usualSettings,
+    clusterMap: defaultSettings,
   };
   const cluster = new SimCluster(
     world,

@@ -1,6 +1,6 @@
 /** Endpoints as people write them. */
 import test from 'ava';
-import { asksForTls, type Endpoint, parseEndpoints, splitEndpoints } from '../../../src/client/input/endpoints.ts';
+import { type Endpoint, hasTlsScheme, parseEndpoints, splitEndpoints } from '../../../src/client/input/endpoints.ts';
 import { refusal } from '../../helpers/refusal.ts';
 
 const addresses = (given: Endpoint | readonly Endpoint[]): readonly string[] => parseEndpoints(given).addresses;
@@ -103,7 +103,7 @@ for (const [text, url] of [
   test(`${JSON.stringify(text)} is the WebSocket endpoint ${url}`, (t) => {
     t.deepEqual(addresses(text), [url]);
     t.deepEqual(addresses([url, new URL(url)]), [url]);
-    t.is(asksForTls(text), url.startsWith('wss'));
+    t.is(hasTlsScheme(text), url.startsWith('wss'));
   });
 }
 

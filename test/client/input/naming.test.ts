@@ -1,6 +1,6 @@
 // Errors say of which key.
 import test from 'ava';
-import { nameOf, naming } from '../../../src/client/input/naming.ts';
+import { formatKey, withKeyInMessage } from '../../../src/client/input/naming.ts';
 import { type Client, KeyvalError } from '../../../src/index.ts';
 import { FileNode } from '../../helpers/node.ts';
 
@@ -14,21 +14,21 @@ test.before(async () => {
 test('the key is named once, with everything else as it was', (t) => {
   const cause = new Error('why');
   const error = new KeyvalError('KV_CONFLICT', 'it was changed', { revision: 7n, outcome: 'unknown', cause });
-  const named = naming(error, 'job');
+  const named = withKeyInMessage(error, 'job');
   t.is(named.message, "it was changed (key 'job')");
   t.like(named, { code: 'KV_CONFLICT', revision: 7n, outcome: 'unknown', cause, retryable: error.retryable });
-  t.is(naming(named, 'job'), named);
-  t.is(naming(error, ''), error);
+  t.is(withKeyInMessage(named, 'job'), named);
+  t.is(withKeyInMessage(error, ''), error);
 });
 
 test('keys of any kind are named on one short line', (t) => {
-  t.is(nameOf(Buffer.from('größe')), "'größe'");
-  t.is(nameOf('a\nb\0'), "'a\\nb\\x00'");
-  t.is(nameOf(Uint8Array.of(0xff, 0, 1)), '0xff0001');
-  t.is(nameOf(new Uint8Array(1000).fill(0xff)), `0x${'ff'.repeat(32)}…`);
-  t.is(nameOf('k'.repeat(65)), `'${'k'.repeat(64)}…'`);
-  t.is(nameOf(new Uint8Array()), '');
-  t.is(nameOf(5 as never), '');
+  t.is(formatKey(Buffer.from('größe')), "'größe'");
+  t.is(formatKey('a\nb\0'), "'a\\nb\\x00'");
+  t.is(formatKey(Uint8Array.of(0xff, 0, 1)), '0xff0001');
+  t.is(formatKey(new Uint8Array(1000).fill(0xff)), `0x${'ff'.repeat(32)}…`);
+  t.is(formatKey('k'.repeat(65)), `'${'k'.repeat(64)}…'`);
+  t.is(formatKey(new Uint8Array()), '');
+  t.is(formatKey(5 as never), '');
 });
 
 test('what a node refuses names the key, and what to do', async (t) => {

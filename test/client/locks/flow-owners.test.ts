@@ -1,7 +1,7 @@
 /** Which flow is the owner of a lock where deadlocks are looked for (L10): a false owner would be a circle that is none. */
 import test from 'ava';
 import { LockMode } from '../../../src/base/lock-mode.ts';
-import { Flows, type Turn } from '../../../src/client/locks/flows.ts';
+import { type FlowClaim, Flows } from '../../../src/client/locks/flows.ts';
 import { HeldLock } from '../../../src/client/locks/held-lock.ts';
 import { Operation } from '../../../src/client/requests/operation.ts';
 import { LCKK } from '../../../src/protocol/opcode.ts';
@@ -15,17 +15,20 @@ function heldBy(flows: Flows, key: string): HeldLock {
 }
 
 /** As `withLock` does. */
-async function section<T>(flows: Flows, body: (turn: Turn) => Promise<T>, ...grants: HeldLock[]): Promise<T> {
-  const turn = flows.ask() ?? flows.begin();
+async function section<T>(flows: Flows, body: (turn: FlowClaim) => Promise<T>, ...grants: HeldLock[]): Promise<T> {
+  const turn = flows.claim() ?? flows.begin();
   try {
-    using below = flows.under({ grantOf: (name) => grants.find(({ keyText }) => keyText === name) ?? null }, turn);
+    using below = flows.contextUnder(
+      { grantOf: (name) => grants.find(({ keyText }) => keyText === name) ?? null },
+      turn,
+    );
     return await below.run(() => body(turn));
   } finally {
     turn.end();
   }
 }
 
-const numberOf = (turn: Turn | null): number | undefined => turn?.flow.number;
+const numberOf = (turn: FlowClaim | null): number | undefined => turn?.flow.number;
 
 test('one after the other is one flow, beside each other are several', async (t) => {
   const flows = new Flows(random);
@@ -35,7 +38,7 @@ test('one after the other is one flow, beside each other are several', async (t)
       t.is(third.flow, flow);
       await section(flows, async (fourth) => t.is(fourth.flow, flow));
     });
-    const [a, b] = [flows.ask(), flows.ask()];
+    const [a, b] = [flows.claim(), flows.claim()];
     t.is(a?.flow, flow);
     t.not(b?.flow, flow);
   });
@@ -44,12 +47,12 @@ test('one after the other is one flow, beside each other are several', async (t)
 test('what is left behind by a body, or by a flow, belongs to none', async (t) => {
   const flows = new Flows(random);
   const begin = Promise.withResolvers<void>();
-  const later = (): Promise<number | undefined>[] => [begin.promise.then(() => numberOf(flows.ask()))];
+  const later = (): Promise<number | undefined>[] => [begin.promise.then(() => numberOf(flows.claim()))];
   const left = [
     ...(await section(flows, async () => later())),
     ...flows.run(later),
     ...(await flows.run(async () => {
-      t.is(typeof numberOf(flows.ask()), 'number');
+      t.is(typeof numberOf(flows.claim()), 'number');
       return later();
     })),
   ];
@@ -86,15 +89,15 @@ test('a section that goes on by itself keeps its flow, and whoever goes on aroun
         return [
           section(flows, async (inner) => {
             await end.promise;
-            t.is(flows.ask()?.flow, inner.flow);
+            t.is(flows.claim()?.flow, inner.flow);
             return inner.flow;
           }),
         ];
       });
-      t.not(flows.ask()?.flow, flow, 'it would seem to wait for itself');
+      t.not(flows.claim()?.flow, flow, 'it would seem to wait for itself');
       return [going];
     });
-    t.not(flows.ask()?.flow, flow);
+    t.not(flows.claim()?.flow, flow);
     end.resolve();
     t.is(await left[0], flow);
   });
@@ -104,13 +107,13 @@ test('who listens to a lock is not called by the body in which the event came ab
   const flows = new Flows(random);
   const [leader, lost] = [heldBy(flows, 'leader'), heldBy(flows, 'lost')];
   const seen: unknown[] = [];
-  const look = (): unknown => seen.push(flows.again('leader', LockMode.exclusive));
-  lost.losing.add(look);
+  const look = (): unknown => seen.push(flows.findReentrant('leader', LockMode.exclusive));
+  lost.lostListeners.add(look);
   lost.signal.addEventListener('abort', look);
   await section(
     flows,
     async () => {
-      t.is(flows.again('leader', LockMode.exclusive), leader);
+      t.is(flows.findReentrant('leader', LockMode.exclusive), leader);
       lost.lose('lease', 'it ran out');
     },
     leader,

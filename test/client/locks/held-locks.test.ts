@@ -46,6 +46,6 @@ test('L4: a signal that is asked for after the loss has aborted, with its cause'
 test('L6: a release that failed aborts nothing', (t) => {
   const released = heldIn(1);
   released.state = 'released';
-  released.staysLocked('release', 'it was refused', { code: 'KV_OVERLOADED' } as never);
+  released.reportFailedRelease('release', 'it was refused', { code: 'KV_OVERLOADED' } as never);
   t.false(released.signal.aborted);
 });

@@ -1,16 +1,16 @@
 // L18: the sessions for other lease lengths, and the cluster's lease limit, on a simulated cluster.
-import { outlasting } from '../../../src/base/clock-drift.ts';
+import { grantorWaitMs } from '../../../src/base/clock-drift.ts';
 import type { Client } from '../../../src/client/client.ts';
 import type { ConnectOptions } from '../../../src/client/input/options.ts';
 import { IDLE_PERIOD_MS } from '../../../src/client/locks/lease-sessions.ts';
-import { usualSettings } from '../../../src/node/settings.ts';
+import { defaultSettings } from '../../../src/node/settings.ts';
 import { type Setup, type StoredCluster, scenario } from '../../node/support/stored-cluster.ts';
 
 const SESSIONS_MAX = 16;
 const IDLE_MS = 3 * IDLE_PERIOD_MS;
 
 function withLimit(maxLeaseMs: number, nodes = 1): Setup {
-  return { nodes, clusterMap: { ...usualSettings, maxLeaseMs, isNew: true } };
+  return { nodes, clusterMap: { ...defaultSettings, maxLeaseMs, isNew: true } };
 }
 
 function newClient({ sim }: StoredCluster, options: ConnectOptions = {}): Client {
@@ -112,7 +112,7 @@ scenario("the default lease adapts to the cluster's limit", withLimit(1000), asy
   t.true(lock.held);
   t.is((await leases(client)).get('job'), 1000);
   c.sim.network.cut(process.host, c.primary.host);
-  await c.sleep(outlasting(1000));
+  await c.sleep(grantorWaitMs(1000));
   t.false(lock.held, 'the client counts the shorter lease');
 });
 

@@ -2,7 +2,7 @@
 import test, { type ExecutionContext } from 'ava';
 import { LeaseBoard } from '../../../src/client/renewal/lease-board.ts';
 import { Pulse } from '../../../src/client/renewal/pulse.ts';
-import { lookMsOf, Renewer } from '../../../src/client/renewal/renewer.ts';
+import { checkIntervalMs, Renewer } from '../../../src/client/renewal/renewer.ts';
 import { A, type Asked, B, C, ClientWorld } from '../support/world.ts';
 
 const LEASE_MS = 3000;
@@ -53,11 +53,11 @@ class Thread {
 }
 
 test('it looks often enough for lease and budget', (t) => {
-  t.is(lookMsOf(10_000, 5000), 500);
-  t.is(lookMsOf(60_000, Number.POSITIVE_INFINITY), 500);
-  t.is(lookMsOf(3000, 60_000), 250);
-  t.is(lookMsOf(3000, 500), 50);
-  t.is(lookMsOf(100, 100), 20);
+  t.is(checkIntervalMs(10_000, 5000), 500);
+  t.is(checkIntervalMs(60_000, Number.POSITIVE_INFINITY), 500);
+  t.is(checkIntervalMs(3000, 60_000), 250);
+  t.is(checkIntervalMs(3000, 500), 50);
+  t.is(checkIntervalMs(100, 100), 20);
 });
 
 test('it says nothing while the main thread renews in time', async (t) => {

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { setTimeout as pause } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { Client } from '../../../src/client/client.ts';
-import { firstConnection } from '../../../src/client/first-connection.ts';
+import { waitForFirstConnection } from '../../../src/client/first-connection.ts';
 import { systemPorts } from '../../../src/client/index.ts';
 import { clientSettings } from '../../../src/client/input/options.ts';
 import { RenewalThread } from '../../../src/client/renewal/thread.ts';
@@ -56,7 +56,7 @@ async function clientWith(address: string, filename: string): Promise<Client> {
   const settings = clientSettings<string>(address, { leaseMs: 1000 }, 'failing');
   const renewal = new RenewalThread(threadOriginMs(), new URL(filename, import.meta.url).href);
   const client = new Client<string>(settings, { ...systemPorts(), renewal });
-  await firstConnection(client, settings.connectTimeoutMs, undefined);
+  await waitForFirstConnection(client, settings.connectTimeoutMs, undefined);
   return client;
 }
 

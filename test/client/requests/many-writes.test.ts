@@ -19,7 +19,7 @@ test('R22: an attachment has room for as many writes as the node keeps outcomes 
   attachment.answered(1);
   t.false(attachment.isFull);
   t.deepEqual(told, [], 'nobody waits');
-  attachment.holds = true;
+  attachment.hasHeldWrites = true;
   attachment.answered(3);
   t.deepEqual(told, [7]);
 });

@@ -97,17 +97,17 @@ function drawing(...numbers: readonly number[]): Random {
 
 test('stale reads are spread by chance; of two drawn the one that owes fewer answers is asked', (t) => {
   const { router, links } = routerOver([0, 0, 0]);
-  const drawn = [0, 1, 2].map((number) => links.indexOf(router.someUp(drawing(number), null) as NodeLink));
+  const drawn = [0, 1, 2].map((number) => links.indexOf(router.pickConnected(drawing(number), null) as NodeLink));
   t.deepEqual(drawn, [0, 1, 2]);
   const frozen = routerOver([0, 9, 0]);
-  t.is(frozen.router.someUp(drawing(1, 2), null), frozen.links[2] ?? null);
-  t.is(frozen.router.someUp(drawing(0, 1), null), frozen.links[0] ?? null);
+  t.is(frozen.router.pickConnected(drawing(1, 2), null), frozen.links[2] ?? null);
+  t.is(frozen.router.pickConnected(drawing(0, 1), null), frozen.links[0] ?? null);
 });
 
 test('stale reads go to nobody who is not connected, nor again to the one asked just now', (t) => {
   const { router, links } = routerOver([-1, 0, -1]);
-  for (const number of [0, 1, 2]) t.is(router.someUp(drawing(number), null), links[1] ?? null);
-  t.is(router.someUp(drawing(0), links[1] as NodeLink), null);
+  for (const number of [0, 1, 2]) t.is(router.pickConnected(drawing(number), null), links[1] ?? null);
+  t.is(router.pickConnected(drawing(0), links[1] as NodeLink), null);
 });
 
 test('R13: a member that does not keep the partition says so, and the primary is asked', async (t) => {

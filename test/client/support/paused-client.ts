@@ -1,7 +1,7 @@
 /** A client of a simulated three-node cluster that can be paused, and whose connections a NAT can drop silently. */
 import type { ExecutionContext } from 'ava';
 import type { Client } from '../../../src/client/client.ts';
-import { usualSettings } from '../../../src/node/settings.ts';
+import { defaultSettings } from '../../../src/node/settings.ts';
 import { type Seat, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 import { clusterSettings } from '../../../src/testing/cluster/swarm.ts';
 import type { SimProcess } from '../../../src/testing/world/sim-process.ts';
@@ -39,7 +39,7 @@ export class PausedClient {
 
   static async start(t: ExecutionContext, seed: number): Promise<PausedClient> {
     const world = new World(seed, {});
-    const fixed = { nodes: 3, partitions: 4, replicas: 3, clusterMap: usualSettings, isCareful: false, expect: 0 };
+    const fixed = { nodes: 3, partitions: 4, replicas: 3, clusterMap: defaultSettings, isCareful: false, expect: 0 };
     const cluster = new SimCluster(
       world,
       { ...clusterSettings(world.random('cluster')), ...fixed },

@@ -1,11 +1,11 @@
 import { readFile } from 'node:fs/promises';
 import test from 'ava';
-import { fileTrouble } from '../../../src/io/fs/file-trouble.ts';
+import { describeFileError } from '../../../src/io/fs/file-trouble.ts';
 
 async function troubleOf(path: string): Promise<string> {
   return await readFile(path).then(
     () => 'none',
-    (cause: unknown) => fileTrouble(path, cause),
+    (cause: unknown) => describeFileError(path, cause),
   );
 }
 
@@ -16,6 +16,6 @@ test('what the system says of a file is told in words', async (t) => {
 });
 
 test('what has no words of ours keeps its own', (t) => {
-  t.is(fileTrouble('/x', new Error('the disk is on fire')), '/x: the disk is on fire');
-  t.is(fileTrouble('/x', 'odd'), '/x: odd');
+  t.is(describeFileError('/x', new Error('the disk is on fire')), '/x: the disk is on fire');
+  t.is(describeFileError('/x', 'odd'), '/x: odd');
 });

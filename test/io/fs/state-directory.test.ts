@@ -67,7 +67,7 @@ test('a durable log lives in it across restarts', async (t) => {
   const first = StateDirectory.open(path);
   t.is(readIdentity(first), null);
   const snapshot = { index: 0, term: 0, configuration: { voters: [7], learners: [] }, data: new Uint8Array(0) };
-  t.is(await new Promise((resolve) => DurableLog.found(first, identity, snapshot, resolve)), null);
+  t.is(await new Promise((resolve) => DurableLog.create(first, identity, snapshot, resolve)), null);
   const { log } = DurableLog.open(first, identity);
   const ready = { hardState: { term: 3, vote: 7, commit: 1 }, snapshot: null, isInstalled: false };
   const rest = { entries: [entry(1, 3, 'x')], messages: [], committed: [], reads: [] };

@@ -20,8 +20,8 @@ test('a write, a rename and a swapped link are taken; a mistake is told once and
   });
   const after = async (change: () => void): Promise<unknown[]> => {
     change();
-    await watched.look();
-    await watched.look();
+    await watched.poll();
+    await watched.poll();
     return told.splice(0);
   };
   t.deepEqual(await after(() => writeFileSync(other, '3')), []);
@@ -71,7 +71,7 @@ test('an invalid file is parsed once until it changes', async (t) => {
   });
   for (const text of ['x', 'x', 'x', 'y', 'y', '2', '2', 'y']) {
     writeFileSync(path, text);
-    await watched.look();
+    await watched.poll();
   }
   t.deepEqual(parsed, ['1', 'x', 'y', '2', 'y']);
   t.is(watched.current, 2n);
@@ -91,7 +91,7 @@ test.serial('a rejected file is parsed again when the clock crosses a retry time
   writeFileSync(path, '2');
   for (const ms of [10, 99, 250, 300, 199]) {
     Date.now = (): number => ms;
-    await watched.look();
+    await watched.poll();
   }
   t.deepEqual(parsedAt, [10, 250, 199]);
   t.is(watched.current, 2n);

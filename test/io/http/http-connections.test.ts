@@ -1,17 +1,17 @@
 import type { Socket } from 'node:net';
 import { PassThrough } from 'node:stream';
 import test from 'ava';
-import { HttpConnection, HttpConnections, usualHttpLimits } from '../../../src/io/http/http-connections.ts';
+import { defaultHttpLimits, HttpConnection, HttpConnections } from '../../../src/io/http/http-connections.ts';
 
 /** Counted in sweeps, four to the second. */
 function secondsAllowed(phase: 'body' | 'answer', bytesMoved: number): number {
   const facts = { isTls: false, certificateName: null, isPlainRefused: false };
   const socket = new PassThrough() as unknown as Socket;
-  const connection = new HttpConnection(new HttpConnections(usualHttpLimits), socket, facts);
+  const connection = new HttpConnection(new HttpConnections(defaultHttpLimits), socket, facts);
   connection.enter(phase);
-  connection.moved(bytesMoved);
+  connection.onTransferred(bytesMoved);
   let sweeps = 0;
-  for (; !connection.isOver; sweeps += 1) connection.sweep();
+  for (; !connection.isClosed; sweeps += 1) connection.sweep();
   return Math.floor(sweeps / 4);
 }
 

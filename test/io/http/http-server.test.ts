@@ -4,13 +4,13 @@ import { type AddressInfo, createServer } from 'node:net';
 import test, { type ExecutionContext } from 'ava';
 import { KeyvalError } from '../../../src/errors.ts';
 import { answerError, statusOf } from '../../../src/http/answers.ts';
-import { type HttpLimits, usualHttpLimits } from '../../../src/io/http/http-connections.ts';
+import { defaultHttpLimits, type HttpLimits } from '../../../src/io/http/http-connections.ts';
 import type { HttpExchange } from '../../../src/io/http/http-exchange.ts';
 import { HttpServer } from '../../../src/io/http/http-server.ts';
 import { RawHttp, until } from '../../helpers/http.ts';
 
 const GET = 'GET / HTTP/1.1\r\n\r\n';
-const { phaseMs } = usualHttpLimits;
+const { phaseMs } = defaultHttpLimits;
 
 function put(announced: number, sent = announced): string {
   return `PUT / HTTP/1.1\r\nConnection: close\r\nContent-Length: ${announced}\r\n\r\n${'x'.repeat(sent)}`;
@@ -28,7 +28,7 @@ async function echo(t: ExecutionContext, limits: Partial<HttpLimits>) {
     }
   };
   const webSockets = { rejectionOf: () => null, accept: () => t.fail('no test opens a WebSocket') };
-  const http = new HttpServer({ ...usualHttpLimits, ...limits }, serve, webSockets);
+  const http = new HttpServer({ ...defaultHttpLimits, ...limits }, serve, webSockets);
   const facts = { isTls: false, certificateName: null, isPlainRefused: false };
   const server = createServer((socket) => http.accept(socket, facts)).listen(0, '127.0.0.1');
   await once(server, 'listening');
@@ -50,7 +50,7 @@ test('a connection that is idle, or does not read, is closed', async (t) => {
   const { send, seen, reserved } = await echo(t, { phaseMs: { ...phaseMs, idle: 500, answer: 500 } });
   const deaf = send(put(2 ** 24)).socket.pause();
   t.regex(await send(GET).closed, / 200 /);
-  await until(() => seen.length === 2 && seen.every(({ connection }) => connection.isOver) && reserved() === 0);
+  await until(() => seen.length === 2 && seen.every(({ connection }) => connection.isClosed) && reserved() === 0);
   deaf.destroy();
 });
 

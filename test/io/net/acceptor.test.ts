@@ -43,8 +43,8 @@ test('as many connections as allowed are served, and others once those have ende
   const turnedAway: string[] = [];
   const crowd = {
     connectionsMax: CONNECTIONS_MAX,
-    makeRoom: () => null,
-    turnedAway: (from: string) => void turnedAway.push(from),
+    evictOne: () => null,
+    onRejected: (from: string) => void turnedAway.push(from),
   };
   const acceptor = await listen({ host: '127.0.0.1', port: 0 }, (channel) => echoes.accept(channel), null, crowd);
   for (let round = 1; round <= 3; round += 1) {

@@ -7,7 +7,7 @@ import { text } from 'node:stream/consumers';
 import { connect as connectTls } from 'node:tls';
 import test, { type ExecutionContext } from 'ava';
 import type { Address, Channel, ChannelHandler } from '../../../src/base/ports.ts';
-import { type HttpFacts, listen, type OnHttp } from '../../../src/io/net/acceptor.ts';
+import { type HttpConnectionInfo, listen, type OnHttp } from '../../../src/io/net/acceptor.ts';
 import type { Issued } from '../../../src/io/tls/certificate-authority.ts';
 import { TlsServer } from '../../../src/io/tls/tls-server.ts';
 import { Certificates } from '../../../tools/certificates.ts';
@@ -23,12 +23,12 @@ const alice = read(own.authority.client('alice', 1));
 interface Port {
   readonly address: Address;
   readonly open: Set<Channel>;
-  readonly facts: HttpFacts[];
+  readonly facts: HttpConnectionInfo[];
 }
 
 /** HTTP is answered with its body, frames with the certificate's name. */
 async function port(t: ExecutionContext, trusted: { ca?: string } = { ca }): Promise<Port> {
-  const [open, facts] = [new Set<Channel>(), [] as HttpFacts[]];
+  const [open, facts] = [new Set<Channel>(), [] as HttpConnectionInfo[]];
   const http = createServer(async (request, response) => response.end(await text(request)));
   const accept = (channel: Channel): ChannelHandler => {
     open.add(channel);

@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir, totalmem } from 'node:os';
 import { dirname, join } from 'node:path';
 import test from 'ava';
-import { machineMemoryBytes, usualMemoryLimit } from '../../../src/io/process/machine-memory.ts';
+import { defaultMemoryLimit, machineMemoryBytes } from '../../../src/io/process/machine-memory.ts';
 
 const GIB = 2 ** 30;
 const MACHINE = 64 * GIB;
@@ -90,9 +90,9 @@ test('this very machine has some', (t) => {
 });
 
 test('a node counts up to half of it; where there is little, what is left beside itself; nodes of one machine share it', (t) => {
-  t.is(usualMemoryLimit(64 * GIB), 32 * GIB);
-  t.is(usualMemoryLimit(GIB / 2), GIB / 4);
-  t.is(usualMemoryLimit(GIB * 0.375), GIB / 8);
-  t.is(usualMemoryLimit(GIB / 8), 16 * 2 ** 20, 'never less than keyval-node takes as --max-memory');
-  t.is(usualMemoryLimit(12 * GIB, 3), 2 * GIB);
+  t.is(defaultMemoryLimit(64 * GIB), 32 * GIB);
+  t.is(defaultMemoryLimit(GIB / 2), GIB / 4);
+  t.is(defaultMemoryLimit(GIB * 0.375), GIB / 8);
+  t.is(defaultMemoryLimit(GIB / 8), 16 * 2 ** 20, 'never less than keyval-node takes as --max-memory');
+  t.is(defaultMemoryLimit(12 * GIB, 3), 2 * GIB);
 });

@@ -54,7 +54,7 @@ test('small tasks, and all without threads, are done at once', async (t) => {
   const none = pooled(t, { threadsMax: 0 }).pool;
   t.is((await small.run('sha256', new Uint8Array(10))).length, 32);
   t.is((await none.run('sha256', input('sha256'))).length, 32);
-  t.false(none.takes('sha256', 1_000_000));
+  t.false(none.shouldOffload('sha256', 1_000_000));
   for (const { stats } of [small, none]) t.like(stats, { threads: 0, tasks: 0, inline: 1 });
 });
 

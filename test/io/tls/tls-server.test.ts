@@ -8,7 +8,7 @@ import { connect } from 'node:tls';
 import test, { type ExecutionContext } from 'ava';
 import { listen } from '../../../src/io/net/acceptor.ts';
 import type { SocketChannel } from '../../../src/io/net/socket-channel.ts';
-import { TlsServer, UNDER_WAY_MAX } from '../../../src/io/tls/tls-server.ts';
+import { HANDSHAKES_MAX, TlsServer } from '../../../src/io/tls/tls-server.ts';
 import { Certificates } from '../../../tools/certificates.ts';
 
 const own = new Certificates();
@@ -56,7 +56,7 @@ test('handshakes beyond the bound push out the oldest under way, and no finished
   finished.write('1');
   await echoes.next();
 
-  const sockets = Array.from({ length: UNDER_WAY_MAX + 2 }, () => silentCaller(t, server, 'crowd'));
+  const sockets = Array.from({ length: HANDSHAKES_MAX + 2 }, () => silentCaller(t, server, 'crowd'));
   for (const _ of sockets) await nextTurn();
   t.deepEqual(
     sockets.flatMap(({ destroyed }, at) => (destroyed ? at : [])),

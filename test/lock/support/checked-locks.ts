@@ -36,7 +36,7 @@ export class CheckedLocks {
   }
 
   #next(): number {
-    this.table.forgetNews();
+    this.table.clearChanges();
     return this.model.next();
   }
 
@@ -176,7 +176,7 @@ export class CheckedLocks {
       token: requests.tokenOperation(number),
     };
     const { operation: _, epoch, ...pending } = this.table.conversionOf(number) ?? { operation: 0, epoch: 0 };
-    const former = this.table.formerOf(number);
+    const former = this.table.previousGrantOf(number);
     const isWaiting = requests.isWaiting(number);
     assert.equal(requests.tokenEpoch(number), isWaiting ? 0 : EPOCH);
     assert.equal(requests.isAbandoned(number), requests.attachment(number) === NONE);
@@ -288,15 +288,15 @@ export class CheckedLocks {
     const waits = chain(table.firstWait(session), (request) => table.waitAfter(request));
     assert.deepEqual(held, numbersOf(model.heldBy(session)));
     assert.deepEqual(waits, numbersOf(model.waitsOf(session)));
-    assert.equal(table.waitsOf(session), waits.length);
+    assert.equal(table.waitCount(session), waits.length);
     for (const { number, grant, key } of model.heldBy(session)) {
       const { sequence, token, mode } = grant as Grant;
       const slot = this.slot(key);
       assert.equal(table.heldFor(session, sequence), number);
       assert.equal(table.waiterOf(session, sequence), NONE);
-      assert.equal(table.holding(slot, session, EPOCH, token, sequence), number);
-      assert.equal(table.holding(slot, session, EPOCH - 1, token, sequence), NONE);
-      if (mode === LockMode.exclusive) assert.equal(table.holding(slot, session, EPOCH, token, 0), number);
+      assert.equal(table.findHolder(slot, session, EPOCH, token, sequence), number);
+      assert.equal(table.findHolder(slot, session, EPOCH - 1, token, sequence), NONE);
+      if (mode === LockMode.exclusive) assert.equal(table.findHolder(slot, session, EPOCH, token, 0), number);
     }
     for (const { number, wanted } of model.waitsOf(session)) {
       const { sequence } = wanted as Wanted;

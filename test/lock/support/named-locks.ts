@@ -26,7 +26,7 @@ export class NamedLocks {
 
   #next(): number {
     this.operation += 1;
-    this.table.forgetNews();
+    this.table.clearChanges();
     return this.operation;
   }
 
@@ -106,7 +106,7 @@ export class NamedLocks {
   endDelay(key: string, token: number, atMs: number = Number.POSITIVE_INFINITY): void {
     const now = this.#next();
     const { table } = this;
-    const due = (): number => (this.slot(key) < 0 ? NONE : table.abandonedUnder(this.slot(key), EPOCH, token, atMs));
+    const due = (): number => (this.slot(key) < 0 ? NONE : table.findExpiredDelay(this.slot(key), EPOCH, token, atMs));
     for (let request = due(); request !== NONE; request = due()) table.release(request, EPOCH, now, 1000 + now);
   }
 

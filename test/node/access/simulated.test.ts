@@ -2,7 +2,7 @@
 import test from 'ava';
 import { formatHash } from '../../../src/node/access/hash-text.ts';
 import type { UsersDocument } from '../../../src/node/access/users-document.ts';
-import { usualSettings } from '../../../src/node/settings.ts';
+import { defaultSettings } from '../../../src/node/settings.ts';
 import { hashPassword } from '../../../src/protocol/password-proofs.ts';
 import { SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 import { clusterSettings } from '../../../src/testing/cluster/swarm.ts';
@@ -24,7 +24,7 @@ for (const seed of [1, 2, 3]) {
       replicas: 3,
       memoryBytesMax: 0,
       secret: Buffer.from('s'),
-      clusterMap: usualSettings,
+      clusterMap: defaultSettings,
     };
     const cluster = new SimCluster(
       world,

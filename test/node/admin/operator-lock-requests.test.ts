@@ -2,9 +2,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
 import { type Client, connect, startNode } from '../../../src/index.ts';
-import { lockRequestIn } from '../../../src/node/admin/operator-lock-requests.ts';
+import { parseLockRequest } from '../../../src/node/admin/operator-lock-requests.ts';
 import { keyBytesOf, keyNameOf } from '../../../src/node/locks/lock-facts.ts';
-import { LOOKED_AT_MAX } from '../../../src/node/locks/lock-survey.ts';
+import { PAGE_VISITS_MAX } from '../../../src/node/locks/lock-survey.ts';
 import type { LockAnswer, LockFacts, LockPage, LocksAnswer } from '../../../src/protocol/lock-facts.ts';
 import { RawClient } from '../../helpers/raw-client.ts';
 import { codeIn, nextMessageId, RawSession } from '../../helpers/raw-session.ts';
@@ -63,7 +63,7 @@ test('requests that are none are refused, and nothing breaks', async (t) => {
   for (const body of ['', '[', 'null', '"lock"', '[]', '{"command":"lock","name":null}', 'x'.repeat(200_000)])
     t.is((await asked(body)).code, 'KV_BAD_REQUEST', body.slice(0, 40));
   t.is((await asked(JSON.stringify({ command: 'break-lock', name, tokens: ['99'] }))).code, 'KV_NOT_HELD');
-  t.is(lockRequestIn({ command: 'locks', from: null, limit: 1 }), null);
+  t.is(parseLockRequest({ command: 'locks', from: null, limit: 1 }), null);
 });
 
 test('a place that is out of bounds is the end', async (t) => {
@@ -144,7 +144,7 @@ test.serial('a listing of more than one piece holds all, and the largest come fi
   t.teardown(() => own.close());
   await own.ready();
   await using many = await connect([own.address], { timeoutMs: 30_000 });
-  const count = LOOKED_AT_MAX + 2000;
+  const count = PAGE_VISITS_MAX + 2000;
   for (let at = 0; at < count; at += 2000)
     await Promise.all(Array.from({ length: 2000 }, (_, more) => many.lock(`key ${at + more}`, { fetch: false })));
   const wanted = many.lock('key 77').then(

@@ -19,9 +19,9 @@ for (const [size, delayMs, next] of [
 /** Rounds at a server that does `perMs` rows a millisecond, `wayMs` away: what is more than fits waits in line. */
 function settled(perMs: number, wayMs: number): number {
   const window = new RowWindow();
-  window.ended(wayMs, 0); // the first row meets no queue
+  window.onRowDone(wayMs, 0); // the first row meets no queue
   for (let row = 1; row < 200_000; row += 1) {
-    window.ended(wayMs + Math.max(0, window.size / perMs - wayMs), row / perMs);
+    window.onRowDone(wayMs + Math.max(0, window.size / perMs - wayMs), row / perMs);
   }
   return window.size;
 }

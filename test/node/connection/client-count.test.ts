@@ -13,7 +13,7 @@ test('every two connections of one client count once, every one that names no cl
         const before = connected.get(name) ?? 0;
         if (leaves && before === 0) continue;
         const { size } = count;
-        const again = count.countsAgain(name);
+        const again = count.countsAsNewClient(name);
         if (leaves) count.remove(name);
         else count.add(name);
         connected.set(name, before + (leaves ? -1 : 1));

@@ -9,7 +9,7 @@ import {
   QUEUE_PAUSE_BYTES,
   STUCK_MS,
 } from '../../../src/node/connection/connection.ts';
-import { FairShare, NEWCOMER_UNITS, TURN_UNITS } from '../../../src/node/connection/fair-share.ts';
+import { FairShare, IMMEDIATE_UNITS, TURN_UNITS } from '../../../src/node/connection/fair-share.ts';
 import { LOGIN_FRAME_LENGTH_MAX } from '../../../src/protocol/limits.ts';
 import { opcodeName, PONG } from '../../../src/protocol/opcode.ts';
 import { frame } from '../../helpers/bodies.ts';
@@ -323,8 +323,8 @@ test('somebody who sends little is handled at once while others wait', (t) => {
   light.connection.received(pings(1, 2, 3));
   t.is(light.recorder.events.length, 3);
   t.false(light.channel.paused);
-  light.connection.received(pings(...Array.from({ length: 2 * NEWCOMER_UNITS }, () => 4)));
-  t.is(light.recorder.events.length, 3 + NEWCOMER_UNITS, 'and no more than little');
+  light.connection.received(pings(...Array.from({ length: 2 * IMMEDIATE_UNITS }, () => 4)));
+  t.is(light.recorder.events.length, 3 + IMMEDIATE_UNITS, 'and no more than little');
 });
 
 test('bytes that come in and go out count as well as frames', (t) => {

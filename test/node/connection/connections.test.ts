@@ -3,7 +3,7 @@ import { type Connection, type FrameHandler, QUEUE_PAUSE_BYTES } from '../../../
 import {
   Connections,
   PAUSE_BYTES_CROWDED,
-  STRANGERS_MAX,
+  UNAUTHENTICATED_MAX,
   UNSENT_BYTES_CROWDED,
   UNSENT_BYTES_MAX,
 } from '../../../src/node/connection/connections.ts';
@@ -59,7 +59,7 @@ function owe(connection: Connection, bytes: number): void {
 test('one stranger too many pushes out the one that came first; clients stay', (t) => {
   const { connections, client } = bench();
   const known = client();
-  const channels = Array.from({ length: STRANGERS_MAX + 1 }, () => {
+  const channels = Array.from({ length: UNAUTHENTICATED_MAX + 1 }, () => {
     const channel = new FakeChannel();
     connections.accept(channel, login);
     return channel;

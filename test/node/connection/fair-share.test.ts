@@ -1,7 +1,7 @@
 import test from 'ava';
 import {
   FairShare,
-  NEWCOMER_UNITS,
+  IMMEDIATE_UNITS,
   type Sharer,
   TURN_UNITS,
   unitsOf,
@@ -40,7 +40,7 @@ test('nobody waits: the whole turn is there for one', (t) => {
   t.is(share.allowance, TURN_UNITS - 10);
   t.is(turns.length, 0, 'little work needs no end of the turn');
   share.charge(TURN_UNITS);
-  t.is(share.allowance, NEWCOMER_UNITS);
+  t.is(share.allowance, IMMEDIATE_UNITS);
   t.is(turns.length, 1);
 });
 
@@ -55,7 +55,7 @@ test('who waits is served every turn until nothing is left', (t) => {
   const { share, turns, endTurn } = bench();
   const eater = new Eater(2.5 * TURN_UNITS);
   share.wait(eater);
-  t.is(share.allowance, NEWCOMER_UNITS, 'others get little at a time meanwhile');
+  t.is(share.allowance, IMMEDIATE_UNITS, 'others get little at a time meanwhile');
   for (let turn = 0; turn < 5; turn += 1) endTurn();
   t.deepEqual(eater.served, [TURN_UNITS, TURN_UNITS, TURN_UNITS]);
   t.is(turns.length, 0, 'then nothing is scheduled any more');
@@ -101,7 +101,7 @@ test('while the node is congested nobody who waits is served, then all go on', (
   endTurn();
   share.relieved();
   t.deepEqual([eater.served.length, turns.length], [1, 0], 'it neither serves nor spins');
-  t.is(share.allowance, NEWCOMER_UNITS, 'who sends little is still handled');
+  t.is(share.allowance, IMMEDIATE_UNITS, 'who sends little is still handled');
   share.tick();
   t.is(eater.served.length, 2, 'one turn now and then');
   const later = new Eater(TURN_UNITS);

@@ -136,7 +136,7 @@ test.serial('a client that does not read cannot make the relay buffer its replie
     await kv.ping(gateway);
     t.true(buffered(gateway) < 16_000_000, `${buffered(gateway)} of 200,000,000 bytes`);
   }
-  link?.readOn();
+  link?.resumeReading();
   t.deepEqual(new Set(await reads), new Set([500_000]));
 });
 

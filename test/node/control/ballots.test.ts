@@ -1,7 +1,7 @@
 /** Votes that come late, in any order, or never; ballots begun by anybody at any time: one set is decided, or none. */
 import test from 'ava';
 import { Prng } from '../../../src/base/prng.ts';
-import { decidedSet, following, nextBallot, noVote, proposal } from '../../../src/node/control/ballots.ts';
+import { decidedSet, mergeVote, nextBallot, noVote, proposal } from '../../../src/node/control/ballots.ts';
 import type { BootstrapSet } from '../../../src/protocol/control-codec.ts';
 import type { Vote } from '../../../src/protocol/vote-codec.ts';
 
@@ -33,7 +33,7 @@ function decidedBy(seed: number): Set<string> {
     else if (told.length > 0) {
       const one = told[Math.max(0, told.length - 1 - random.below(12))] as Told;
       view.set(one.nodeId, one.vote);
-      const next = following(vote, one.vote);
+      const next = mergeVote(vote, one.vote);
       if (next !== vote) tell(nodeId, next);
     }
     const votes = new Map([...view, [nodeId, own.get(nodeId) as Vote]]);

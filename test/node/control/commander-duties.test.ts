@@ -40,7 +40,7 @@ test('a dead member is not up again because the commander stood still', (t) => {
   t.deepEqual(proposed.splice(0), ['down 2']);
 
   context.clusterMap = withMember(clusterMap, 2, { health: 'down' });
-  dead.presumeHeard(SILENT_MS + 300);
+  dead.resetHeartbeatTimeout(SILENT_MS + 300);
   tick(SILENT_MS + 300);
   t.deepEqual(proposed, [], 'it has said nothing');
   dead.stalledUntilMs = SILENT_MS + 350;

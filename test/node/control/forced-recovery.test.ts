@@ -2,14 +2,14 @@
  * Forced recovery of a cluster whose voters are lost for good: when it may be, what it makes, and that the former one never wins.
  */
 import test from 'ava';
-import { outlasting } from '../../../src/base/clock-drift.ts';
+import { grantorWaitMs } from '../../../src/base/clock-drift.ts';
 import type { ClusterMap } from '../../../src/cluster/cluster-map.ts';
 import type { Command } from '../../../src/cluster/commands.ts';
 import { ALL_STOPPED_MS } from '../../../src/cluster/membership-changes.ts';
 import { checkClusters } from '../../../src/node/connection/peer-hello.ts';
 import { NO_COMMANDER_MS } from '../../../src/node/context.ts';
 import { nextClusterId } from '../../../src/node/control/forced-recovery.ts';
-import { areOfOneCluster } from '../../../src/protocol/cluster-id.ts';
+import { haveSameOrigin } from '../../../src/protocol/cluster-id.ts';
 import type { SimNode } from './support/sim-node.ts';
 import { textOf, World } from './support/world.ts';
 
@@ -59,7 +59,7 @@ test('R9: the last of three becomes the only voter of another history, and leads
   world.until('it leads', () => leads(node));
   t.deepEqual(node.plane?.status.voters, [node.address]);
   t.not(node.clusterId, former);
-  t.true(areOfOneCluster(node.clusterId, former));
+  t.true(haveSameOrigin(node.clusterId, former));
   t.is(mapAt(node).settings.clusterId, node.clusterId);
   t.true(mapAt(node).version > before.version);
   const warned = node.lines.filter((line) => line.startsWith('warn') && line.includes('recover'));
@@ -105,7 +105,7 @@ test('R9: it is refused while a commander leads, a member is linked, or a node w
 
 test('R9: a node without a commander has noticed that before others wait no longer, by whatever clock', (t) => {
   const noticedLateMs = 1000;
-  t.true(outlasting(NO_COMMANDER_MS + noticedLateMs) < ALL_STOPPED_MS);
+  t.true(grantorWaitMs(NO_COMMANDER_MS + noticedLateMs) < ALL_STOPPED_MS);
 });
 
 test('R9: a node that was started anew waits just as long: it does not know who was there before', (t) => {
@@ -238,8 +238,8 @@ test('ids of forced recoveries: one cluster, another number, another chance', (t
   t.is(first, '0e0f~1-00000000');
   t.is(nextClusterId(first, random), '0e0f~2-01010101');
   t.not(nextClusterId('0e0f', random), first);
-  t.true(areOfOneCluster(first, '0e0f'));
-  t.false(areOfOneCluster('0e0f', '0e10'));
+  t.true(haveSameOrigin(first, '0e0f'));
+  t.false(haveSameOrigin('0e0f', '0e10'));
 });
 
 test('the login of a former member says what to do', (t) => {

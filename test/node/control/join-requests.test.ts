@@ -51,17 +51,17 @@ const clusterMap = bootstrapMap({
 test('a new incarnation is proposed, and again when that may be lost', (t) => {
   const { requests, proposed, passMs } = setUp();
   const incarnation = peer(2, { incarnation: 'ab'.repeat(8) });
-  requests.asked(incarnation, clusterMap);
-  requests.asked(incarnation, clusterMap);
+  requests.onRequest(incarnation, clusterMap);
+  requests.onRequest(incarnation, clusterMap);
   t.is(proposed.length, 1);
   passMs(1001);
-  requests.asked(incarnation, clusterMap);
+  requests.onRequest(incarnation, clusterMap);
   t.is(proposed.length, 2);
 });
 
 test('who is named already is not proposed', (t) => {
   const { requests, proposed } = setUp();
-  requests.asked(peer(2), clusterMap);
+  requests.onRequest(peer(2), clusterMap);
   t.deepEqual(proposed, []);
   t.true(requests.wantsVote(2));
 });
@@ -69,39 +69,39 @@ test('who is named already is not proposed', (t) => {
 test('R3: a late word of a former incarnation does not bring it back', (t) => {
   const { requests, proposed, passMs } = setUp();
   const incarnation = peer(2, { incarnation: 'ab'.repeat(8) });
-  requests.asked(incarnation, clusterMap);
+  requests.onRequest(incarnation, clusterMap);
   const { clusterMap: second } = applyCommand(clusterMap, proposed[0] as Command);
   requests.clusterMapChanged(second, clusterMap);
-  requests.asked(peer(2, { incarnation: 'cd'.repeat(8) }), second);
+  requests.onRequest(peer(2, { incarnation: 'cd'.repeat(8) }), second);
   const { clusterMap: third } = applyCommand(second, proposed[1] as Command);
   requests.clusterMapChanged(third, second);
   passMs(2000);
-  requests.asked(peer(2), third);
-  requests.asked(incarnation, third);
+  requests.onRequest(peer(2), third);
+  requests.onRequest(incarnation, third);
   t.is(proposed.length, 2);
 });
 
 test('R3: only the incarnation that is linked is believed', (t) => {
   const { requests, proposed, peers } = setUp();
   peers.add('n2:1', { nodeId: 2, clusterId: '', incarnation: new Uint8Array(8).fill(0xcd), protocolVersion: 1 });
-  requests.asked(peer(2, { incarnation: 'ab'.repeat(8) }), clusterMap);
+  requests.onRequest(peer(2, { incarnation: 'ab'.repeat(8) }), clusterMap);
   t.deepEqual(proposed, []);
-  requests.asked(peer(2, { incarnation: 'cd'.repeat(8) }), clusterMap);
+  requests.onRequest(peer(2, { incarnation: 'cd'.repeat(8) }), clusterMap);
   t.is(proposed.length, 1);
 });
 
 test('what the cluster map would refuse costs no entry of the log, and is told once', (t) => {
   const { requests, proposed, lines } = setUp();
   const other = peer(9, { address: 'n2:1' });
-  requests.asked(other, clusterMap);
-  requests.asked(other, clusterMap);
+  requests.onRequest(other, clusterMap);
+  requests.onRequest(other, clusterMap);
   t.deepEqual(proposed, []);
   t.deepEqual(lines, ['join put off']);
 });
 
 test('a wish for a vote is forgotten unless it is repeated', (t) => {
   const { requests, passMs } = setUp();
-  requests.asked(peer(2), clusterMap);
+  requests.onRequest(peer(2), clusterMap);
   passMs(10_001);
   t.false(requests.wantsVote(2));
 });

@@ -1,5 +1,5 @@
 // L2: tokens and revisions grow even when the durable state of the cluster goes back in time.
-import { usualSettings } from '../../../src/node/settings.ts';
+import { defaultSettings } from '../../../src/node/settings.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import {
   LOCAL_BEHIND,
@@ -13,7 +13,12 @@ import { snapshotVolumes, truncateLog } from '../support/volumes.ts';
 
 const YEAR_MS = 365 * 86_400_000;
 const IN_MEMORY: Setup = {
-  clusterMap: { ...usualSettings, maxLeaseMs: 10_000, onLoss: 'empty', own: { ...usualSettings.own, onLoss: 'empty' } },
+  clusterMap: {
+    ...defaultSettings,
+    maxLeaseMs: 10_000,
+    onLoss: 'empty',
+    own: { ...defaultSettings.own, onLoss: 'empty' },
+  },
 };
 const SHAPES: Readonly<Record<string, Setup>> = {
   'one node without a store': { ...IN_MEMORY, nodes: 1 },

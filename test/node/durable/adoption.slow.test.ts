@@ -1,6 +1,6 @@
 // Adopting the stores of a cluster whose state directories are lost.
-import { loadAsked } from '../../../src/cluster/store-changes.ts';
-import { usualSettings } from '../../../src/node/settings.ts';
+import { askLoadCommand } from '../../../src/cluster/store-changes.ts';
+import { defaultSettings } from '../../../src/node/settings.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { SimDatabase } from '../../../src/testing/store/sim-database.ts';
 import { FLOOR_MS, LOCAL_THROUGH, type StoredCluster, scenario, THROUGH } from '../support/stored-cluster.ts';
@@ -52,7 +52,7 @@ function joinWithFileOf(heir: StoredCluster, previous: Seat): void {
 }
 
 function load(c: StoredCluster, acceptsLoss: boolean): void {
-  c.seats[0]?.node?.propose(loadAsked(c.map, acceptsLoss));
+  c.seats[0]?.node?.propose(askLoadCommand(c.map, acceptsLoss));
 }
 
 async function whyClosed(c: StoredCluster): Promise<string> {
@@ -148,7 +148,7 @@ scenario(
   },
 );
 
-const ON_LOSS_EMPTY = { ...usualSettings, own: { ...usualSettings.own, onLoss: 'empty' } } as const;
+const ON_LOSS_EMPTY = { ...defaultSettings, own: { ...defaultSettings.own, onLoss: 'empty' } } as const;
 
 scenario(
   'S29: --store-adopt on an empty store opens nothing, even with on-loss empty',

@@ -1,5 +1,5 @@
 // Partitions that no memory has any more come back from the store.
-import type { Mark } from '../../../src/durable/store-port.ts';
+import type { Watermark } from '../../../src/durable/store-port.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import {
   BEHIND,
@@ -241,7 +241,7 @@ scenario(
       answeredAtMs.set(Number(BigInt.asUintN(32, revision)), late.machine.unixMs);
       await c.sleep(200);
     }
-    const { operation, unixMs } = late.store.local.copyOf(0).mark as Mark;
+    const { operation, unixMs } = late.store.local.copyOf(0).mark as Watermark;
     t.true(unixMs <= Number(answeredAtMs.get(operation + 1)));
   },
 );

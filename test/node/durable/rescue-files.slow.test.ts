@@ -279,7 +279,7 @@ scenario(
     c.sim.database.flip('b');
     c.boot();
     await c.sleep(60_000);
-    const obstacle = holder.node?.dataPlane.durability.obstacleOf(0);
+    const obstacle = holder.node?.dataPlane.durability.loadBlockerOf(0);
     t.true(obstacle?.needsOperator);
     t.regex(
       obstacle?.why ?? '',

@@ -3,12 +3,12 @@ import type { ExecutionContext } from 'ava';
 import type { Client } from '../../../src/client/client.ts';
 import type { Deadlocks } from '../../../src/node/locks/deadlocks.ts';
 import type { Node } from '../../../src/node/node.ts';
-import { usualSettings } from '../../../src/node/settings.ts';
+import { defaultSettings } from '../../../src/node/settings.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { type Crowd, type CrowdShape, crowdKey, deadlockPair, formCrowd } from '../../../tools/bench/wait-crowds.ts';
 import { type Setup, type StoredCluster, scenario } from '../support/stored-cluster.ts';
 
-const PERIOD_MS = usualSettings.deadlockPeriodMs;
+const PERIOD_MS = defaultSettings.deadlockPeriodMs;
 /** The simulator's own deadlock check takes quadratic time, so these tests check the victims themselves. */
 const SETUP: Setup = { partitions: 8, isObserved: false };
 

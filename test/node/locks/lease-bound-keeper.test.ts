@@ -29,7 +29,7 @@ class Scene {
     this.context.clusterMap = withPartition(bounded, PARTITION, { epoch: EPOCH, firstEpoch: EPOCH });
     this.context.nowMs = this.world.nowMs;
     this.keeper = new LeaseBoundKeeper(this.context, { leaseBoundsChanged: () => undefined });
-    this.keeper.epochBegan(this.world.primary);
+    this.keeper.onEpochStarted(this.world.primary);
   }
 
   get map(): ClusterMap {

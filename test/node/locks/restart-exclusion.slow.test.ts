@@ -1,12 +1,12 @@
 // L15: under random restarts, no client is granted a lock while another one still believes that it holds it.
-import { usualSettings } from '../../../src/node/settings.ts';
+import { defaultSettings } from '../../../src/node/settings.ts';
 import { pick } from '../../../src/testing/cluster/swarm.ts';
 import { LOCAL_BEHIND, type Setup, type StoredCluster, scenario } from '../support/stored-cluster.ts';
 
 const ROUNDS = 25;
 const KEYS = ['a', 'b'];
 const LEASES_MS = [1000, 4000, 12_000];
-const clusterMap = { ...usualSettings, maxLeaseMs: 12_000 };
+const clusterMap = { ...defaultSettings, maxLeaseMs: 12_000 };
 const SHAPES: Readonly<Record<string, Setup>> = {
   'one node': { nodes: 1, store: LOCAL_BEHIND, clusterMap },
   'three nodes': { store: LOCAL_BEHIND, clusterMap },

@@ -1,10 +1,10 @@
 // L15: after all replicas are lost, locks wait for the longest lease that can be outstanding, and no longer.
-import { outlasting } from '../../../src/base/clock-drift.ts';
+import { grantorWaitMs } from '../../../src/base/clock-drift.ts';
 import type { Client } from '../../../src/client/client.ts';
 import { leaseBoundOf } from '../../../src/cluster/lease-bounds.ts';
 import type { KeyvalError } from '../../../src/errors.ts';
 import { LOWER_AFTER_MS } from '../../../src/node/locks/lease-bound-keeper.ts';
-import { usualSettings } from '../../../src/node/settings.ts';
+import { defaultSettings } from '../../../src/node/settings.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import {
   LOCAL_BEHIND,
@@ -17,13 +17,13 @@ import {
 import { snapshotDirectory, snapshotVolumes, truncateLog } from '../support/volumes.ts';
 
 const MAX_LEASE_MS = 60_000;
-const STORED: Setup = { clusterMap: { ...usualSettings, maxLeaseMs: MAX_LEASE_MS }, store: LOCAL_BEHIND };
+const STORED: Setup = { clusterMap: { ...defaultSettings, maxLeaseMs: MAX_LEASE_MS }, store: LOCAL_BEHIND };
 const IN_MEMORY: Setup = {
   clusterMap: {
-    ...usualSettings,
+    ...defaultSettings,
     maxLeaseMs: MAX_LEASE_MS,
     onLoss: 'empty',
-    own: { ...usualSettings.own, onLoss: 'empty' },
+    own: { ...defaultSettings.own, onLoss: 'empty' },
   },
 };
 const SHAPES: Readonly<Record<string, Setup>> = {
@@ -48,7 +48,7 @@ async function waitSeconds({ client }: StoredCluster, key = 'free'): Promise<num
 
 /** Whether a wait of `seconds` is the one for `leaseMs`, of which a restart may have used up a little. */
 function isWaitFor(seconds: number, leaseMs: number): boolean {
-  return seconds <= Math.ceil(outlasting(leaseMs) / 1000) && seconds >= outlasting(leaseMs) / 1000 - 4;
+  return seconds <= Math.ceil(grantorWaitMs(leaseMs) / 1000) && seconds >= grantorWaitMs(leaseMs) / 1000 - 4;
 }
 
 function otherClient({ sim }: StoredCluster): Client {

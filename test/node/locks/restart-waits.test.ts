@@ -1,6 +1,6 @@
 // R9, L15: the wait after a load or an empty start, on a node that sees the change late or replays it.
 import test from 'ava';
-import { outlasting } from '../../../src/base/clock-drift.ts';
+import { grantorWaitMs } from '../../../src/base/clock-drift.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../../src/cluster/cluster-map.ts';
 import type { MapStore } from '../../../src/cluster/map-store.ts';
 import { LOSSES_MAX, type Loss } from '../../../src/lock/losses.ts';
@@ -39,14 +39,14 @@ test('a replayed empty start causes no wait if it is long past', (t) => {
 });
 
 test('a wall clock that is ahead does not shorten the wait', (t) => {
-  t.is(waitMs(new PartitionWorld(), { agoMs: 200_000 }), outlasting(MAX_LEASE_MS));
-  t.is(waitMs(new PartitionWorld(), { agoMs: 3_600_000, isReplayed: false }), outlasting(MAX_LEASE_MS));
+  t.is(waitMs(new PartitionWorld(), { agoMs: 200_000 }), grantorWaitMs(MAX_LEASE_MS));
+  t.is(waitMs(new PartitionWorld(), { agoMs: 3_600_000, isReplayed: false }), grantorWaitMs(MAX_LEASE_MS));
 });
 
 test('the log time since a load counts towards the wait', (t) => {
   const world = new PartitionWorld();
   world.pass(30_000);
-  t.is(waitMs(world, { agoMs: 30_000, isLoaded: true }), outlasting(MAX_LEASE_MS) - 30_000);
+  t.is(waitMs(world, { agoMs: 30_000, isLoaded: true }), grantorWaitMs(MAX_LEASE_MS) - 30_000);
 });
 
 test('a held lock shows that the wait has ended', (t) => {

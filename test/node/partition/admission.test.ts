@@ -3,7 +3,7 @@ import test from 'ava';
 import { Arena } from '../../../src/base/arena.ts';
 import { LockMode } from '../../../src/base/lock-mode.ts';
 import { LockTable } from '../../../src/lock/lock-table.ts';
-import { WAITS_MAX, WAITS_PER_SESSION_MAX, waitsTooMuch } from '../../../src/node/partition/admission.ts';
+import { hasTooManyWaits, WAITS_MAX, WAITS_PER_SESSION_MAX } from '../../../src/node/partition/admission.ts';
 
 const KEY = Buffer.from('hot');
 const HOLDER = 0;
@@ -24,21 +24,21 @@ function heldLock(): { locks: LockTable; wait: (session: number) => void } {
 test('L12: the waits of one session are bounded; another session may wait', (t) => {
   const { locks, wait } = heldLock();
   for (let waits = 0; waits < WAITS_PER_SESSION_MAX; waits += 1) {
-    if (waitsTooMuch(locks, 1)) t.fail(`after ${waits} waits`);
+    if (hasTooManyWaits(locks, 1)) t.fail(`after ${waits} waits`);
     wait(1);
   }
-  t.true(waitsTooMuch(locks, 1));
-  t.false(waitsTooMuch(locks, 2));
+  t.true(hasTooManyWaits(locks, 1));
+  t.false(hasTooManyWaits(locks, 2));
 });
 
 test('L12: the waits of all sessions together are bounded', (t) => {
   const { locks, wait } = heldLock();
   const sessions = 2 * Math.ceil(WAITS_MAX / WAITS_PER_SESSION_MAX);
   for (let waits = 0; waits < WAITS_MAX; waits += 1) {
-    if (waitsTooMuch(locks, sessions + 1)) t.fail(`after ${waits} waits`);
+    if (hasTooManyWaits(locks, sessions + 1)) t.fail(`after ${waits} waits`);
     wait(1 + (waits % sessions));
   }
-  t.true(waitsTooMuch(locks, sessions + 1), 'who does not wait yet');
+  t.true(hasTooManyWaits(locks, sessions + 1), 'who does not wait yet');
   locks.cancel(locks.firstWait(1), 1, WAITS_MAX + 2, 0);
-  t.false(waitsTooMuch(locks, sessions + 1));
+  t.false(hasTooManyWaits(locks, sessions + 1));
 });

@@ -1,7 +1,7 @@
 /** What a replica takes into its log, and what not. */
 
 import test from 'ava';
-import { isEntry, uploadNamedBy } from '../../../src/node/partition/entry-check.ts';
+import { isEntry, uploadOfEntry } from '../../../src/node/partition/entry-check.ts';
 import { WriteKind } from '../../../src/protocol/operations.ts';
 import { EntryKind } from '../../../src/replication/entry-kind.ts';
 import * as bodies from '../../helpers/bodies.ts';
@@ -20,7 +20,7 @@ test('L8: a release that names an uploaded value stores it, or is none', (t) => 
   const reference = bodies.uploadReference(5, 70_000);
   const storing = entry(WriteKind.release, bodies.STORE | bodies.UPLOADED, reference);
   t.true(isTaken(storing));
-  t.is(uploadNamedBy(storing, 0), 5);
+  t.is(uploadOfEntry(storing, 0), 5);
   t.false(isTaken(entry(WriteKind.release, bodies.UPLOADED, reference)));
   t.false(isTaken(entry(WriteKind.release, bodies.STORE | bodies.UPLOADED, reference.subarray(1))));
   t.true(isTaken(entry(WriteKind.release, bodies.STORE, Buffer.from('v'))));

@@ -21,7 +21,7 @@ class World {
   readonly answers: LeasedAnswers = new LeasedAnswers(this.context, this);
 
   constructor() {
-    this.lease.needs([1]);
+    this.lease.setGrantors([1]);
   }
 
   /** What the node does where its clocks have jumped. */
@@ -61,7 +61,7 @@ test('R12: a process that slept in the middle of a turn answers nobody it had re
 test('R12: the shortest of the leases of a turn counts', (t) => {
   const world = new World();
   const longer = new EpochLease(contextOf({ members: { leaseUntilMs: () => 2000 } }));
-  longer.needs([1]);
+  longer.setGrantors([1]);
   const caller = new Caller();
   t.true(world.answers.may(longer, caller));
   t.true(world.answers.may(world.lease, caller));

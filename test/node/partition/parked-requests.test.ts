@@ -1,6 +1,6 @@
 /** Requests that wait for their partition, which comes to serve when the test says so. */
 import test from 'ava';
-import { NOBODY } from '../../../src/node/connection/connection.ts';
+import { NO_OWNER } from '../../../src/node/connection/connection.ts';
 import type { NodeContext } from '../../../src/node/context.ts';
 import { ParkedRequests, timeLeftOf } from '../../../src/node/partition/parked-requests.ts';
 import { Until } from '../../../src/node/partition/primary-host.ts';
@@ -30,7 +30,7 @@ test('L6: what was handed on and set aside is done in the name of its own sender
   for (const [messageId, owner] of [
     [1, 'aa'],
     [2, 'bb'],
-    [3, NOBODY],
+    [3, NO_OWNER],
   ] as const) {
     link.owner = owner;
     node.park(link, messageId, messageId === 2 ? ULKK : LCKK);
@@ -40,7 +40,7 @@ test('L6: what was handed on and set aside is done in the name of its own sender
   t.deepEqual(node.handled, []);
   node.context.elected.clear();
   node.parked.retry();
-  t.deepEqual(node.handled, ['1 of aa', '2 of bb', `3 of ${NOBODY}`]);
+  t.deepEqual(node.handled, ['1 of aa', '2 of bb', `3 of ${NO_OWNER}`]);
   t.is(link.owner, 'cc');
 });
 

@@ -209,5 +209,5 @@ test('R15: a value that only a cut off entry named is let go', (t) => {
     take(partition, [uploadedPut(operation, upload)]);
   }
   take(newBackup(kept, 8), [barrier(8, 5, 3)]);
-  t.deepEqual([kept.hasNamed(6), kept.hasNamed(7), kept.namedBytes], [true, false, 4]);
+  t.deepEqual([kept.hasValue(6), kept.hasValue(7), kept.namedBytes], [true, false, 4]);
 });

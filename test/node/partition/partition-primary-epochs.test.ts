@@ -276,7 +276,7 @@ test('R12: who is to join has to grant its lease before anything is read', (t) =
   world.lease(1, 6000);
   world.lease(5, 0);
   session.get('k');
-  world.primary.lease.needs([1, 5]);
+  world.primary.lease.setGrantors([1, 5]);
   t.deepEqual(session.get('k'), []);
 });
 

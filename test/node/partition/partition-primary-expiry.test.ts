@@ -1,6 +1,6 @@
 /** R23: time enters as log data, and a key that is due is gone only once its expiry has committed. */
 import test from 'ava';
-import { UNDER_WAY_MAX } from '../../../src/node/partition/key-expiry.ts';
+import { EXPIRIES_IN_FLIGHT_MAX } from '../../../src/node/partition/key-expiry.ts';
 import { PartitionWorld, UNIX_MS } from '../support/partition.ts';
 import { sessions, TestSession } from '../support/session.ts';
 
@@ -211,7 +211,7 @@ test('R23: many expiries are under way at once, and no more than the log bears',
   const { next } = world.primary.log;
   world.pass(10);
   const { expiring } = world.primary;
-  t.true(expiring > UNDER_WAY_MAX / 2 && expiring <= UNDER_WAY_MAX);
+  t.true(expiring > EXPIRIES_IN_FLIGHT_MAX / 2 && expiring <= EXPIRIES_IN_FLIGHT_MAX);
   t.is(world.primary.log.next - next, expiring);
   world.settle();
   t.is(world.primary.state.keys.size, 0);

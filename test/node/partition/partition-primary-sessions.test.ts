@@ -1,6 +1,6 @@
 /** Sessions at a partition's primary: leases (L3), and what a session's end does (L5). */
 import test from 'ava';
-import { outlasting } from '../../../src/base/clock-drift.ts';
+import { grantorWaitMs } from '../../../src/base/clock-drift.ts';
 import { keepAlive } from '../../../src/node/requests/session-requests.ts';
 import { keep } from '../../helpers/bodies.ts';
 import { Caller } from '../support/caller.ts';
@@ -9,7 +9,7 @@ import { sessions, TestSession } from '../support/session.ts';
 
 const LEASE_MS = 10_000;
 /** The primary waits this long after the last renewal. */
-const END_MS: number = outlasting(LEASE_MS);
+const END_MS: number = grantorWaitMs(LEASE_MS);
 
 test('L3: a session ends when ttl·(1+ρ)+δ have passed without a renewal, not before', (t) => {
   const world = new PartitionWorld();

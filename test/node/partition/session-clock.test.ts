@@ -1,36 +1,36 @@
 import test from 'ava';
-import { outlasting } from '../../../src/base/clock-drift.ts';
-import { leaseHasRunOut, SessionClock } from '../../../src/node/partition/session-clock.ts';
+import { grantorWaitMs } from '../../../src/base/clock-drift.ts';
+import { isLeaseExpired, SessionClock } from '../../../src/node/partition/session-clock.ts';
 
 const ALWAYS = Number.POSITIVE_INFINITY;
 
 test('L3: a lease has run out when it has for whoever holds it, by any clock, not before', (t) => {
   for (const leaseMs of [100, 10_000, 60_000]) {
-    const endMs = outlasting(leaseMs);
+    const endMs = grantorWaitMs(leaseMs);
     const renewedAtMs = 123_456;
-    t.false(leaseHasRunOut(leaseMs, renewedAtMs, renewedAtMs));
-    t.false(leaseHasRunOut(leaseMs, renewedAtMs, renewedAtMs + endMs));
-    t.true(leaseHasRunOut(leaseMs, renewedAtMs, renewedAtMs + endMs + 0.5));
+    t.false(isLeaseExpired(leaseMs, renewedAtMs, renewedAtMs));
+    t.false(isLeaseExpired(leaseMs, renewedAtMs, renewedAtMs + endMs));
+    t.true(isLeaseExpired(leaseMs, renewedAtMs, renewedAtMs + endMs + 0.5));
   }
 });
 
 test('L3: only the time counts in which sessions could be renewed', (t) => {
   const clock = new SessionClock(1000);
-  clock.look(1100, 0, ALWAYS);
+  clock.advance(1100, 0, ALWAYS);
   t.is(clock.nowMs, 100);
-  clock.look(1200, 0, 1140);
+  clock.advance(1200, 0, 1140);
   t.is(clock.nowMs, 140, 'the lease ran out between two looks');
-  clock.look(1300, 0, 1140);
+  clock.advance(1300, 0, 1140);
   t.is(clock.nowMs, 140);
-  clock.look(1400, 1370, ALWAYS);
+  clock.advance(1400, 1370, ALWAYS);
   t.is(clock.nowMs, 170, 'it was granted anew between two looks');
-  clock.look(1400, 1370, ALWAYS);
+  clock.advance(1400, 1370, ALWAYS);
   t.is(clock.nowMs, 170);
 });
 
 test('L3: while the node stood still nobody was heard, and nobody silent', (t) => {
   const clock = new SessionClock(0);
-  clock.look(60_000, 0, ALWAYS);
+  clock.advance(60_000, 0, ALWAYS);
   t.true(clock.nowMs > 0);
   t.true(clock.nowMs <= 500);
 });

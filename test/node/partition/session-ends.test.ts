@@ -1,7 +1,7 @@
 /** L3: a session with many locks ends a few locks at a time, and to everybody else at once. */
 import test from 'ava';
 import { CLEARED_PER_TURN } from '../../../src/node/partition/clearance.ts';
-import { LOCKS_AT_ONCE_MAX } from '../../../src/node/partition/session-ends.ts';
+import { SINGLE_ENTRY_LOCKS_MAX } from '../../../src/node/partition/session-ends.ts';
 import { EntryKind } from '../../../src/replication/entry-kind.ts';
 import { PartitionWorld } from '../support/partition.ts';
 import { sessions, TestSession } from '../support/session.ts';
@@ -59,13 +59,13 @@ test('L3: no entry lets go of many locks, whether the session says good-bye or i
 test('L3: a session with few locks ends in one entry', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
-  holdMany(world, session, LOCKS_AT_ONCE_MAX);
+  holdMany(world, session, SINGLE_ENTRY_LOCKS_MAX);
   t.deepEqual(
     letGo(world, () => {
       world.primary.leave(session.id);
       world.settle();
     }),
-    [LOCKS_AT_ONCE_MAX],
+    [SINGLE_ENTRY_LOCKS_MAX],
   );
 });
 

@@ -76,8 +76,8 @@ class Member {
     const version = this.context.clusterMap?.version ?? 0;
     const peer = this.peerOf(0) as Peer;
     const sent = this.#world.nowMs * 1000;
-    this.reads.beaten(peer, true, version, sent, 0);
-    this.reads.beaten(peer, true, version, sent + HEARTBEAT_MS * 1000, sent);
+    this.reads.onHeartbeat(peer, true, version, sent, 0);
+    this.reads.onHeartbeat(peer, true, version, sent + HEARTBEAT_MS * 1000, sent);
   }
 }
 

@@ -113,7 +113,7 @@ test('R10: another electorate has to confirm it, the former one does not count',
   subject.get();
   subject.reads.endOfTurn();
   subject.confirm(1, 1);
-  subject.primary.lease.needs([2]);
+  subject.primary.lease.setGrantors([2]);
   subject.reads.configured(PARTITION);
   subject.reads.endOfTurn();
   subject.confirm(2, 1);

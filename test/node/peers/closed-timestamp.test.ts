@@ -20,7 +20,7 @@ function heard(beats: readonly Beat[], applied = VERSION): ClosedTimestamp {
 
 function hear(time: ClosedTimestamp, beat: Beat, applied = VERSION): void {
   const { sent, asked = Number.NEGATIVE_INFINITY, vouches = true, version = VERSION } = beat;
-  time.heard(vouches, sent * 1000, asked, version, applied);
+  time.onHeartbeat(vouches, sent * 1000, asked, version, applied);
 }
 
 test('R13: two heartbeats in a row that vouch: everything before the first is told, and as much as clocks may differ by', (t) => {

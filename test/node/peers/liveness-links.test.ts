@@ -1,7 +1,7 @@
 /** Links of liveness threads at a node, and what a node tells its own. Nothing here waits: the clock is the test's. */
 import test from 'ava';
 import type { Connection } from '../../../src/node/connection/connection.ts';
-import { BELIEVED_MS, LivenessLinks } from '../../../src/node/peers/liveness-links.ts';
+import { LivenessLinks, STALL_REPORT_TTL_MS } from '../../../src/node/peers/liveness-links.ts';
 import type { Peer } from '../../../src/node/peers/peer.ts';
 import { encodeHello, Role } from '../../../src/protocol/hello-codec.ts';
 import { LOGIN_FRAME_LENGTH_MAX } from '../../../src/protocol/limits.ts';
@@ -77,10 +77,10 @@ test('a stall that is told is believed for 300 ms, and for longer while it is to
   t.false(bench.isStalled);
   link.send(stall());
   t.true(bench.isStalled);
-  bench.scripted.advance(BELIEVED_MS - 1);
+  bench.scripted.advance(STALL_REPORT_TTL_MS - 1);
   t.true(bench.isStalled);
   link.send(stall({ stalledMs: 700 }));
-  bench.scripted.advance(BELIEVED_MS - 1);
+  bench.scripted.advance(STALL_REPORT_TTL_MS - 1);
   t.true(bench.isStalled);
   bench.scripted.advance(1);
   t.false(bench.isStalled);

@@ -1,6 +1,6 @@
 // While a member is of version 1, nothing comes into the log that it would not understand.
 import test from 'ava';
-import { usualSettings } from '../../../src/node/settings.ts';
+import { defaultSettings } from '../../../src/node/settings.ts';
 import { A, ClientWorld } from '../../client/support/world.ts';
 import * as bodies from '../../helpers/bodies.ts';
 import { decodeOne } from '../../helpers/decode.ts';
@@ -10,7 +10,7 @@ const session = Buffer.alloc(16, 7);
 const VERSION = 7;
 
 test('a node refuses what is newer than the cluster', (t) => {
-  const own = { ...usualSettings.own, protocolVersion: 1 };
+  const own = { ...defaultSettings.own, protocolVersion: 1 };
   const connection = new ScriptedNode({ partitions: 1, own }).connect();
   connection.send(bodies.frame('HELO', 0, bodies.hello()));
   const attached = decodeOne(connection.send(bodies.frame('ATCH', 1, bodies.attach({ partition: 0, session }))));

@@ -1,10 +1,10 @@
 /** R12: what two nodes grant each other, and until when. */
 import test from 'ava';
-import { outlasting } from '../../../src/base/clock-drift.ts';
+import { grantorWaitMs } from '../../../src/base/clock-drift.ts';
 import { GRACE_MS, LEASE_MS, PeerLease } from '../../../src/node/peers/peer-lease.ts';
 
 test('R12: the grantor waits longer than the holder may believe, however long the answer took', (t) => {
-  t.true(GRACE_MS >= outlasting(LEASE_MS));
+  t.true(GRACE_MS >= grantorWaitMs(LEASE_MS));
   const [holder, grantor] = [new PeerLease(), new PeerLease()];
   holder.received(1000, 7, 7, 1000);
   grantor.granted(1003);

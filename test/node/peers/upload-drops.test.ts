@@ -1,7 +1,7 @@
 import test from 'ava';
 import fc from 'fast-check';
 import type { Connection } from '../../../src/node/connection/connection.ts';
-import { EntryDrops, PieceDrops } from '../../../src/node/peers/upload-drops.ts';
+import { ChunkDrops, EntryDrops } from '../../../src/node/peers/upload-drops.ts';
 
 /** A link that carries frames in order, until it breaks with some still on their way. */
 class Link {
@@ -38,7 +38,7 @@ test('a peer forgets the pieces of every write that came to nothing, whenever li
   fc.assert(
     fc.property(steps, (all) => {
       const peer = new Set<number>();
-      const drops = new PieceDrops();
+      const drops = new ChunkDrops();
       let link: Link | null = new Link(peer);
       all.forEach(([what, count], upload) => {
         if (what === 'value' && link !== null) {
@@ -66,10 +66,10 @@ test('a peer forgets the pieces of every write that came to nothing, whenever li
 
 test('what is sent again is not forgotten when the next link begins', (t) => {
   const peer = new Set([7, 8]);
-  const drops = new PieceDrops();
+  const drops = new ChunkDrops();
   drops.add(7, null);
   drops.add(8, null);
-  drops.takeBack(7);
+  drops.cancel(7);
   const link = new Link(peer);
   drops.linked(link.connection);
   link.carry(9);
@@ -81,13 +81,13 @@ test('values of entries that are not sent any more are told until a later heartb
   const drops = new EntryDrops();
   drops.add(7);
   const first = new Link(peer);
-  drops.tell(first.connection, 100);
+  drops.flush(first.connection, 100);
   t.false(drops.answered(100), 'it may have left before the drop');
   first.break();
   drops.linkChanged();
   const second = new Link(peer);
-  drops.tell(second.connection, 200);
-  drops.tell(second.connection, 300);
+  drops.flush(second.connection, 200);
+  drops.flush(second.connection, 300);
   second.carry(1);
   t.is(peer.size, 0);
   t.true(drops.has(7), 'the value must not be sent again before that is known');

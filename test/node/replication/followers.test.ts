@@ -9,7 +9,10 @@ const MIB = 1024 * 1024;
 function isKept(logMib: number, peer: object | null): boolean {
   const context = { nowMs: 60_000, members: { peerOf: () => peer } };
   const partition = { log: { usedBytes: logMib * MIB } };
-  return new Followers(context as unknown as NodeContext).isWaitedFor(new Follower(1), partition as PartitionPrimary);
+  return new Followers(context as unknown as NodeContext).shouldRetainLogFor(
+    new Follower(1),
+    partition as PartitionPrimary,
+  );
 }
 
 test('H7: no write is held back for a member that only lags', (t) => {

@@ -14,7 +14,7 @@ function subject(): { primaryEpoch: EpochSubject; handOvers: HandOvers; session:
       primaryEpoch.context,
       primaryEpoch,
       { isStoring: () => false },
-      { tellCommit: () => undefined, batchesTold: () => undefined },
+      { sendCommitPoint: () => undefined, closeBatches: () => undefined },
     ),
     session,
   };

@@ -150,7 +150,7 @@ function withCandidate(): { primaryEpoch: EpochSubject; keeper: InSyncKeeper } {
 
 test('R19: who has caught up in this epoch is proposed, and has to hold everything and grant its lease from then on', (t) => {
   const { primaryEpoch, keeper } = withCandidate();
-  primaryEpoch.primary.lease.needs([1]);
+  primaryEpoch.primary.lease.setGrantors([1]);
   keeper.tick();
   t.deepEqual(primaryEpoch.takeProposed(), [proposal(primaryEpoch, 'expand', 2)]);
   t.true(primaryEpoch.world.follower(1).proposed);
@@ -199,13 +199,13 @@ test('R19: what a member held before it knew of its place counts for nothing: it
   const { version } = primaryEpoch.entry;
   peer.settledVersion = version - 1;
   keeper.tick();
-  peer.namedVersion(version);
+  peer.recordMapVersion(version);
   keeper.tick();
   t.deepEqual(primaryEpoch.takeProposed(), [], 'what follows from that version may be under way');
-  peer.namedVersion(version);
+  peer.recordMapVersion(version);
   keeper.tick();
   t.is(primaryEpoch.takeProposed().length, 1);
-  peer.unsettled();
+  peer.resetMapVersions();
   t.is(peer.settledVersion, 0);
 });
 

@@ -29,8 +29,8 @@ test('it is let in again later and later, and after five minutes as at first', (
   const waits: number[] = [];
   let now = 0;
   for (let times = 0; times < 8; times += 1) {
-    slow.punish(3, now);
-    slow.punish(3, now + 1); // another partition, the same trouble
+    slow.penalize(3, now);
+    slow.penalize(3, now + 1); // another partition, the same trouble
     let wait = 0;
     while (!slow.mayReturn(3, now + wait)) wait += 500;
     waits.push(wait);
@@ -39,7 +39,7 @@ test('it is let in again later and later, and after five minutes as at first', (
   t.deepEqual(waits, [1000, 2000, 4000, 8000, 16_000, 32_000, 60_000, 60_000]);
   t.true(slow.mayReturn(4, 0), 'others are not concerned');
   now += 300_001;
-  slow.punish(3, now);
+  slow.penalize(3, now);
   t.true(slow.mayReturn(3, now + 1000));
   t.false(slow.mayReturn(3, now + 999));
 });

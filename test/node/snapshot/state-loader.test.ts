@@ -79,7 +79,11 @@ function load(t: ExecutionContext, slices: readonly Uint8Array[]): StateLoader |
 function holdersOf(locks: LockTable, slot: number): string[] {
   const found: string[] = [];
   for (let held = locks.firstGranted(slot); held >= 0; held = locks.grantedAfter(held)) {
-    const kind = locks.requests.isAbandoned(held) ? 'abandoned' : locks.formerOf(held) ? 'converted' : 'protected';
+    const kind = locks.requests.isAbandoned(held)
+      ? 'abandoned'
+      : locks.previousGrantOf(held)
+        ? 'converted'
+        : 'protected';
     found.push(`${kind} ${locks.requests.label(held)}`);
   }
   return found;

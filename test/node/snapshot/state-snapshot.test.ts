@@ -69,7 +69,7 @@ function look({ state: { locks } }: History, seen: Seen): void {
       if (held !== locks.firstGranted(slot)) seen.sharers += 1;
       if (locks.conversionOf(held) !== undefined && locks.requests.mode(held) !== 0) seen.conversions += 1;
       if (locks.conversionOf(held) !== undefined && locks.requests.mode(held) === 0) seen.conversionsInLine += 1;
-      if (locks.formerOf(held) !== undefined) seen.formers += 1;
+      if (locks.previousGrantOf(held) !== undefined) seen.formers += 1;
       if (locks.requests.label(held) !== '') seen.labels += 1;
     }
   }

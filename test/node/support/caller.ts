@@ -1,7 +1,7 @@
 /** Whoever asks a partition: its replies, decoded, one readable line each. */
 import { readBigU64, readU16, readU32, readU48 } from '../../../src/base/bytes.ts';
 import { codeOfWire } from '../../../src/errors.ts';
-import { NOBODY } from '../../../src/node/connection/connection.ts';
+import { NO_OWNER } from '../../../src/node/connection/connection.ts';
 import type { ReplyTarget } from '../../../src/node/connection/reply.ts';
 import { GotFlag, MovedFlag } from '../../../src/protocol/client-codec.ts';
 import { FrameWriter } from '../../../src/protocol/frame-writer.ts';
@@ -32,7 +32,7 @@ export class Caller implements ReplyTarget {
   readonly peer = -1;
   closed = false;
   forwards = 0;
-  owner: string = NOBODY;
+  owner: string = NO_OWNER;
   units = 0;
   leased = false;
   turnedAway = false;

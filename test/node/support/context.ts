@@ -4,7 +4,7 @@ import { systemCrypto } from '../../../src/io/process/random.ts';
 import { NodeContext } from '../../../src/node/context.ts';
 import type { ControlPlane } from '../../../src/node/control/control-plane.ts';
 import type { NodePorts } from '../../../src/node/ports.ts';
-import { type NodeSettings, usualSettings } from '../../../src/node/settings.ts';
+import { defaultSettings, type NodeSettings } from '../../../src/node/settings.ts';
 import { ManualTurn } from '../../helpers/manual-turn.ts';
 
 /** Of an object what is used. */
@@ -27,7 +27,7 @@ export type Given = Some<Omit<NodeContext, 'ports' | 'incarnation'>> & {
 const ADDRESS = '127.0.0.1:6234';
 
 const settings: NodeSettings = {
-  ...usualSettings,
+  ...defaultSettings,
   cluster: 'keyval',
   address: ADDRESS,
   members: [ADDRESS],

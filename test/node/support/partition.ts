@@ -108,7 +108,7 @@ export class PartitionWorld {
     const primary = new PartitionPrimary(kept, { epoch, unixMs, ...limit }, this.#context(), this.#host());
     const others = [...this.kept.keys()].filter((member) => member !== primaryMember);
     for (const member of others) primary.primary.follow(member).inSync = true;
-    primary.lease.needs(others);
+    primary.lease.setGrantors(others);
     return [primary, others.map((member) => new PartitionBackup(this.keptBy(member), epoch, primaryMember))];
   }
 
@@ -199,7 +199,7 @@ export class PartitionWorld {
     const { epoch, operation } = ackStatus === AcceptStatus.mismatch ? core.lacking : kept.replica.last;
     if (ackStatus === AcceptStatus.held) this.primary.acknowledged(this.follower(backup), epoch, operation);
     else if (ackStatus === AcceptStatus.mismatch) {
-      this.primary.primary.mismatched(this.follower(backup), epoch, operation);
+      this.primary.primary.onMismatch(this.follower(backup), epoch, operation);
     }
   }
 
@@ -279,9 +279,9 @@ export class PartitionWorld {
         hasRoomForLock: () => this.room,
         hasRoomForSession: () => this.roomForSessions,
         obstacle: (follower) => this.#obstacle(follower),
-        isWaitedFor: ({ member }) => !this.given.has(member),
+        shouldRetainLogFor: ({ member }) => !this.given.has(member),
       },
-      largeWrites: { gone: () => undefined },
+      largeWrites: { discardUpload: () => undefined },
       clearance: {
         wait: () => {
           this.#clears = true;

@@ -125,9 +125,9 @@ export class PlaneNode {
     peer.incarnation = other.incarnation;
     peer.state = 'up';
     peer.heardAtMs = context.nowMs;
-    context.members.met(peer);
-    if (isNew) this.dataPlane.met(peer);
-    if (kind === 'control') this.dataPlane.linked(peer);
+    context.members.onNewIncarnation(peer);
+    if (isNew) this.dataPlane.onPeerRestarted(peer);
+    if (kind === 'control') this.dataPlane.onControlLinked(peer);
     else this.dataPlane.largeWrites.bulkLinked(peer);
   }
 
@@ -140,7 +140,7 @@ export class PlaneNode {
     }
     if (peer.bulk === connection) {
       peer.bulk = null;
-      this.dataPlane.bulkLost(peer);
+      this.dataPlane.onBulkLinkLost(peer);
     }
   }
 
@@ -168,7 +168,7 @@ export class PlaneNode {
     const { context, dataPlane } = this;
     const { leases } = dataPlane;
     leases.checkClocks();
-    for (const peer of context.peers) if (peer.control !== null) leases.beat(peer, peer.control);
+    for (const peer of context.peers) if (peer.control !== null) leases.sendHeartbeat(peer, peer.control);
     dataPlane.tick();
     this.endTurn();
   }

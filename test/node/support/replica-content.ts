@@ -33,7 +33,7 @@ function locksOf(state: PartitionState): Record<string, string[]> {
     locks.copyKey(slot, key, 0);
     const lines: string[] = [];
     for (let held = locks.firstGranted(slot); held >= 0; held = locks.grantedAfter(held)) {
-      const former = locks.formerOf(held);
+      const former = locks.previousGrantOf(held);
       lines.push(`${requestText(state, held)}${former === undefined ? '' : ` was ${JSON.stringify(former)}`}`);
     }
     for (let held = locks.firstConverting(slot); held >= 0; held = locks.convertingAfter(held))

@@ -6,13 +6,13 @@ import type { ClusterMap } from '../../../src/cluster/cluster-map.ts';
 import { memberOf } from '../../../src/cluster/electorate.ts';
 import type { StoreChoice } from '../../../src/cluster/map-store.ts';
 import { nodeStatus } from '../../../src/node/admin/status.ts';
-import { usualSettings } from '../../../src/node/settings.ts';
+import { defaultSettings } from '../../../src/node/settings.ts';
 import type { StoreFacts } from '../../../src/protocol/node-facts.ts';
 import { type Seat, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 import type { ClusterSettings } from '../../../src/testing/cluster/swarm.ts';
 import { newestMapOf } from '../../../src/testing/observers/newest-state.ts';
 import { Observer } from '../../../src/testing/observers/observer.ts';
-import type { Trouble } from '../../../src/testing/store/machine-store.ts';
+import type { StoreFailureMode } from '../../../src/testing/store/machine-store.ts';
 import { Counters } from '../../../src/testing/world/counters.ts';
 import { World } from '../../../src/testing/world/world.ts';
 import { unservedOf } from '../../../tools/simulate/scenario/wholeness.ts';
@@ -45,7 +45,7 @@ const USUAL: ClusterSettings = {
   isUpgraded: false,
   isCareful: false,
   expect: 0,
-  clusterMap: { ...usualSettings, maxLeaseMs: 10_000 },
+  clusterMap: { ...defaultSettings, maxLeaseMs: 10_000 },
   network: {
     quality: { delayMs: 0.2, jitterMs: 0.05, bytesPerMs: 100_000, tears: 0 },
     roomBytes: 2 ** 20,
@@ -155,7 +155,7 @@ export class StoredCluster {
   }
 
   facts(seat: Seat = this.primary): StoreFacts {
-    return seat.node?.dataPlane.durability.facts() as StoreFacts;
+    return seat.node?.dataPlane.durability.status() as StoreFacts;
   }
 
   /** What `keyval status` says stands in the way. */
@@ -211,8 +211,8 @@ export class StoredCluster {
 
   // ---- what happens
 
-  suffer(trouble: Trouble, seats: readonly Seat[] = this.seats): () => void {
-    const ends = seats.map(({ store }) => store.suffer(trouble));
+  suffer(trouble: StoreFailureMode, seats: readonly Seat[] = this.seats): () => void {
+    const ends = seats.map(({ store }) => store.injectFailure(trouble));
     return () => {
       for (const end of ends) end();
     };

@@ -1,7 +1,7 @@
 /** Bodies of the control plane: Raft, bootstrap, joining, proposals. */
 import * as codec from '../../../src/protocol/control-codec.ts';
 import { decodeRaftMessage, encodeRaftMessage, type RaftMessageType } from '../../../src/protocol/raft-codec.ts';
-import { decodeTold, encodeTold, type Told } from '../../../src/protocol/vote-codec.ts';
+import { decodeVoteMessage, encodeVoteMessage, type VoteMessage } from '../../../src/protocol/vote-codec.ts';
 import type { Message } from '../../../src/raft/messages.ts';
 import { type BodyCodec, type Fields, type FieldValue, hex, textOf, unhex } from './layout.ts';
 
@@ -70,6 +70,6 @@ export const joinAsked: BodyCodec = {
 };
 
 export const voteTold: BodyCodec = {
-  read: (body) => sound(decodeTold(body, 0, body.length)),
-  write: (writer, fields) => encodeTold(writer, fields as unknown as Told),
+  read: (body) => sound(decodeVoteMessage(body, 0, body.length)),
+  write: (writer, fields) => encodeVoteMessage(writer, fields as unknown as VoteMessage),
 };

@@ -30,11 +30,11 @@ export const reported: BodyCodec = {
 
 export const condemned: BodyCodec = {
   read: (body) => {
-    const one = codec.decodeCondemned(body, 0, body.length);
+    const one = codec.decodeVictim(body, 0, body.length);
     if (one === null) throw new Error('refused as malformed');
     return { ...one } as unknown as Fields;
   },
-  write: (writer, fields) => codec.encodeCondemned(writer, fields as unknown as codec.Condemned),
+  write: (writer, fields) => codec.encodeVictim(writer, fields as unknown as codec.DeadlockVictim),
 };
 
 function ownersOf(buckets: FieldValue | undefined): OwnerFilter | null {

@@ -3,7 +3,7 @@
  * state machine safety; and that no queue passes its bound. Checked with every `Ready`.
  */
 import { crc32 } from '../../../src/base/crc32.ts';
-import { type DurableState, type Entry, NOBODY, type NodeId, type Ready } from '../../../src/raft/messages.ts';
+import { type DurableState, type Entry, NO_NODE, type NodeId, type Ready } from '../../../src/raft/messages.ts';
 import type { RaftSettings } from '../../../src/raft/settings.ts';
 import type { Member } from './member.ts';
 
@@ -96,7 +96,7 @@ export class Invariants {
   restored(member: Member, { hardState, snapshot, entries }: DurableState): void {
     const durable = this.#votes.get(member.id);
     const { term, vote } = hardState;
-    const isVoteKept = durable === undefined || durable.vote === NOBODY || vote === durable.vote;
+    const isVoteKept = durable === undefined || durable.vote === NO_NODE || vote === durable.vote;
     const isKept = durable === undefined || term > durable.term || (term === durable.term && isVoteKept);
     insist(isKept, 'durable term and vote', () => `node ${member.id} forgot its vote of term ${durable?.term}`);
     insist(!member.leads, 'nobody leads from the start', () => `node ${member.id}`);
@@ -115,7 +115,7 @@ export class Invariants {
     const before = this.#votes.get(id);
     if (before !== undefined) {
       insist(term >= before.term, 'terms never go back', () => `node ${id}`);
-      const isSame = term > before.term || before.vote === NOBODY || before.vote === vote;
+      const isSame = term > before.term || before.vote === NO_NODE || before.vote === vote;
       insist(isSame, 'one vote per term', () => `node ${id} voted for ${before.vote} and ${vote} in term ${term}`);
     }
     this.#votes.set(id, { term, vote });

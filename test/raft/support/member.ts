@@ -1,13 +1,13 @@
 /** One node of a group as a driver runs it: persists, sends, applies; over a simulated disk. */
 import type { Prng } from '../../../src/base/prng.ts';
 import { DurableLog } from '../../../src/raft/durable-log.ts';
-import type { Dice } from '../../../src/raft/election.ts';
+import type { RandomSource } from '../../../src/raft/election.ts';
 import type { Identity } from '../../../src/raft/identity.ts';
 import {
   type Configuration,
   type DurableState,
   type Message,
-  NOBODY,
+  NO_NODE,
   type NodeId,
   type Ready,
 } from '../../../src/raft/messages.ts';
@@ -30,7 +30,7 @@ export interface MemberOptions {
   readonly id: NodeId;
   readonly founders: Configuration;
   readonly settings: RaftSettings;
-  readonly dice: Dice;
+  readonly dice: RandomSource;
   readonly watcher: Watcher;
 }
 
@@ -52,7 +52,7 @@ export class Member {
     this.disk = new SimDisk(`/node-${options.id}`);
     this.#identity = { node: options.id, cluster: 'test', promise: new Uint8Array(0) };
     const snapshot = { index: 0, term: 0, configuration: options.founders, data: new Uint8Array(0) };
-    DurableLog.found(this.disk, this.#identity, snapshot, () => {});
+    DurableLog.create(this.disk, this.#identity, snapshot, () => {});
   }
 
   get isUp(): boolean {
@@ -115,6 +115,6 @@ export class Member {
   }
 
   get leader(): NodeId {
-    return this.#raft?.status.leader ?? NOBODY;
+    return this.#raft?.status.leader ?? NO_NODE;
   }
 }

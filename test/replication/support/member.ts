@@ -135,7 +135,7 @@ export class Member {
     if (primaryEpoch === null || follower === null) return null;
     if (follower.state === FollowerState.needsSnapshot) return this.#snapshotFor(follower, primaryEpoch);
     const { log } = this.replica;
-    if (follower.sent < log.first) primaryEpoch.mismatched(follower, 0, 0);
+    if (follower.sent < log.first) primaryEpoch.onMismatch(follower, 0, 0);
     const to = Math.min(log.next, follower.sent + entriesMax);
     const records: SentRecord[] = [];
     for (let position = follower.sent; position < to; position += 1)
@@ -171,7 +171,7 @@ export class Member {
   /** The link to `member`, in its incarnation `incarnation`, is new. */
   linked(member: number, incarnation: number): void {
     const follower = this.primaryEpoch?.follower(member) ?? null;
-    if (follower !== null && this.met[member] !== incarnation) this.primaryEpoch?.forgot(follower);
+    if (follower !== null && this.met[member] !== incarnation) this.primaryEpoch?.resetFollower(follower);
     this.met[member] = incarnation;
     if (follower === null) return;
     follower.snapshotAt = -1;
@@ -221,10 +221,10 @@ export class Member {
       this.violation = 'R6: somebody says to hold what was never appended';
       return;
     }
-    if (status === AcceptStatus.held) primaryEpoch.acknowledged(follower, epoch, operation);
+    if (status === AcceptStatus.held) primaryEpoch.onAcknowledged(follower, epoch, operation);
     else if (status === AcceptStatus.mismatch) {
-      if (epoch === primaryEpoch.epoch) primaryEpoch.acknowledged(follower, epoch, operation);
-      primaryEpoch.mismatched(follower, epoch, operation);
+      if (epoch === primaryEpoch.epoch) primaryEpoch.onAcknowledged(follower, epoch, operation);
+      primaryEpoch.onMismatch(follower, epoch, operation);
     }
   }
 
@@ -236,7 +236,10 @@ export class Member {
     if (configuration === this.clusterMap?.epoch) this.heard = true;
     for (const { epoch, operation, raw, commit } of records) {
       if (raw !== null) {
-        if (configuration === replica.promised && backup.cutsCommitted(backup.placeOf(epoch, operation, raw, 0))) {
+        if (
+          configuration === replica.promised &&
+          backup.wouldTruncateCommitted(backup.appendPositionOf(epoch, operation, raw, 0))
+        ) {
           this.violation = 'R15: a primary would cut off what is committed';
           return null;
         }

@@ -230,7 +230,7 @@ const readies: readonly Ready[] = [
 /** Founds a log and writes as far as it comes; `promised` counts the readies that were told durable, −1: not founded. */
 function writeAll(directory: Disk): { promised: number } {
   const progress = { promised: -1 };
-  DurableLog.found(directory, identity, start, (error) => {
+  DurableLog.create(directory, identity, start, (error) => {
     if (error !== null) return;
     progress.promised = 0;
     const { log } = DurableLog.open(directory, identity);

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import test, { type ExecutionContext } from 'ava';
-import { machineMemoryBytes, usualMemoryLimit } from '../../../src/io/process/machine-memory.ts';
+import { defaultMemoryLimit, machineMemoryBytes } from '../../../src/io/process/machine-memory.ts';
 import { format, planAddresses } from '../../../tools/start/addresses.ts';
 import { LocalCluster } from '../../../tools/start/local-cluster.ts';
 import { areFree, freePortFor } from './ports.ts';
@@ -39,7 +39,7 @@ test('starts all with the same peers, and stops them', async (t) => {
   await cluster.ready;
   t.true(cluster.nodes.every(({ isReady }) => isReady));
   const names = cluster.nodes.map(({ address }) => address);
-  const maxMemory = `${usualMemoryLimit(machineMemoryBytes(), nodes)}`;
+  const maxMemory = `${defaultMemoryLimit(machineMemoryBytes(), nodes)}`;
   for (const node of cluster.nodes)
     t.deepEqual(JSON.parse(node.logTail()), {
       msg: 'starting',

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { parseAddress } from '../../../src/base/address.ts';
 import type { Address } from '../../../src/base/ports.ts';
 import { Client } from '../../../src/client/client.ts';
-import { firstConnection } from '../../../src/client/first-connection.ts';
+import { waitForFirstConnection } from '../../../src/client/first-connection.ts';
 import { connect, systemPorts } from '../../../src/client/index.ts';
 import { type ConnectOptions, clientSettings } from '../../../src/client/input/options.ts';
 import type { Lock } from '../../../src/client/locks/lock.ts';
@@ -174,7 +174,7 @@ export const clientRows: Readonly<Record<string, Row>> = {
     const transport: typeof ports.transport = { connect: (_, ...rest) => ports.transport.connect(address, ...rest) };
     const names = keys.map((_, index) => `node${index}.invalid`);
     await using kv = new Client(clientSettings<string>(names, PATIENT, 'growth'), { ...ports, transport });
-    await inFlight(firstConnection(kv, 60_000, undefined), peak);
+    await inFlight(waitForFirstConnection(kv, 60_000, undefined), peak);
     await kv.get('key');
   }),
 };

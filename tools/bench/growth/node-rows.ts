@@ -4,7 +4,7 @@ import { systemClock } from '../../../src/io/process/clock.ts';
 import { systemCrypto } from '../../../src/io/process/random.ts';
 import { Access } from '../../../src/node/access/access.ts';
 import { parseUsers, type UserEntry } from '../../../src/node/access/users-document.ts';
-import { usualSettings } from '../../../src/node/settings.ts';
+import { defaultSettings } from '../../../src/node/settings.ts';
 import { SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 import type { ClusterSettings } from '../../../src/testing/cluster/swarm.ts';
 import { World } from '../../../src/testing/world/world.ts';
@@ -40,7 +40,7 @@ const CLUSTER: Omit<ClusterSettings, 'nodes'> = {
   isUpgraded: false,
   isCareful: false,
   expect: 0,
-  clusterMap: usualSettings,
+  clusterMap: defaultSettings,
   network: {
     quality: { delayMs: 0.2, jitterMs: 0.05, bytesPerMs: 100_000, tears: 0 },
     roomBytes: 2 ** 20,

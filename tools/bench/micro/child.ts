@@ -5,14 +5,14 @@ import { node, redis } from './memory/server.ts';
 import { type MemoryFigures, measureMemory, type Subject } from './memory/subject.ts';
 import { type PathGroup, pathsOf } from './paths/groups.ts';
 import { measurePath, type PathFigure } from './paths/path.ts';
-import { MapStore, TableStore } from './store.ts';
+import { MapKeyspace, TableKeyspace } from './store.ts';
 
 export type SubjectName = 'tables' | 'one-table' | 'map' | 'node' | 'redis';
 
 const subjects: Readonly<Record<SubjectName, (stack: AsyncDisposableStack) => Promise<Subject>>> = {
-  tables: async () => inProcess(new TableStore(256)),
-  'one-table': async () => inProcess(new TableStore(1)),
-  map: async () => inProcess(new MapStore()),
+  tables: async () => inProcess(new TableKeyspace(256)),
+  'one-table': async () => inProcess(new TableKeyspace(1)),
+  map: async () => inProcess(new MapKeyspace()),
   node,
   redis,
 };

@@ -4,7 +4,7 @@ import { hashSlot, partitionShift } from '../../../src/base/hash-slot.ts';
 import { KeyTable } from '../../../src/keyspace/key-table.ts';
 import { KEY_BYTES, VALUE_BYTES } from './data.ts';
 
-export interface Store {
+export interface Keyspace {
   readonly size: number;
   /** Allocates a buffer of the type that this keyspace uses: a Uint8Array for key tables, a Buffer for a Map. */
   bytes(length: number): Uint8Array;
@@ -15,7 +15,7 @@ export interface Store {
 }
 
 /** The keys of a node as it keeps them: a table for each partition, all over one arena. */
-export class TableStore implements Store {
+export class TableKeyspace implements Keyspace {
   readonly arena: Arena = new Arena();
   readonly #tables: readonly KeyTable[];
   readonly #shift: number;
@@ -65,7 +65,7 @@ export class TableStore implements Store {
 }
 
 /** As a server would do it with what JavaScript has: keys become strings, values are copied out of the message. */
-export class MapStore implements Store {
+export class MapKeyspace implements Keyspace {
   readonly #map: Map<string, Buffer> = new Map();
 
   get size(): number {

@@ -4,7 +4,7 @@ import { InlineWorkers } from '../../../src/bulk/worker-pool.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import { systemCrypto } from '../../../src/io/process/random.ts';
 import { Node } from '../../../src/node/node.ts';
-import { type NodeSettings, usualSettings } from '../../../src/node/settings.ts';
+import { defaultSettings, type NodeSettings } from '../../../src/node/settings.ts';
 import { RecordingChannel } from './channel.ts';
 import { CountingRandom, ManualTime } from './manual-time.ts';
 
@@ -25,7 +25,7 @@ const settingsAlone: NodeSettings = {
   secret: null,
   memoryBytesMax: 8 * 1024 * 1024,
   connectionsMax: 50,
-  ...usualSettings,
+  ...defaultSettings,
   version: '0.0.0',
 } as NodeSettings;
 

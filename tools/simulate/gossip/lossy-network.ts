@@ -77,7 +77,7 @@ export class LossyNetwork extends SimNetwork {
     this.#barriers.add(barrier);
     return () => {
       this.#barriers.delete(barrier);
-      for (const end of [...this.ends]) end.wayChanged();
+      for (const end of [...this.ends]) end.onRouteChanged();
     };
   }
 

@@ -86,7 +86,7 @@ export class QuorumModel {
 
 function placesOf({ gossip }: SimMember, key: string): string {
   return gossip
-    .placesOf(key, N)
+    .replicasOf(key, N)
     .map(({ incarnation }) => incarnation)
     .join();
 }

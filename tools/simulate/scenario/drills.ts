@@ -4,7 +4,7 @@
  * unless there is a store to load it from.
  */
 import type { Prng } from '../../../src/base/prng.ts';
-import { usualPartitions } from '../../../src/node/settings.ts';
+import { defaultPartitionCount } from '../../../src/node/settings.ts';
 import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
 import type { FaultKind } from '../../../src/testing/cluster/faults.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
@@ -64,7 +64,7 @@ export const DRILLS: Readonly<Record<DrillKind, Drill>> = {
     nodes: [100],
     nodesMin: LATECOMERS + 3,
     kinds: [],
-    settings: (nodes) => ({ nodes: nodes - LATECOMERS, partitions: usualPartitions(nodes), expect: 0 }),
+    settings: (nodes) => ({ nodes: nodes - LATECOMERS, partitions: defaultPartitionCount(nodes), expect: 0 }),
     run: growAndHeal,
   },
 };

@@ -38,7 +38,7 @@ export class KeptModes {
     const operation = Number(BigInt.asIntN(32, token));
     const modes: number[] = [];
     for (let held = slot < 0 ? -1 : locks.firstGranted(slot); held >= 0; held = locks.grantedAfter(held)) {
-      const former = locks.formerOf(held);
+      const former = locks.previousGrantOf(held);
       const isNamed =
         locks.requests.hasToken(held, epoch, operation) || (former?.epoch === epoch && former.operation === operation);
       if (isNamed && attachments.atSlot(locks.requests.attachment(held))?.session === session)

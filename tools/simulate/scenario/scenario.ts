@@ -12,7 +12,7 @@ import { judgeHistory } from '../../../src/testing/checkers/index.ts';
 import { formatVerdict } from '../../../src/testing/checkers/report.ts';
 import { FaultRunner } from '../../../src/testing/cluster/fault-runner.ts';
 import {
-  BY_NEXT_CRASH,
+  DISK_LOSS_KINDS,
   type Fault,
   type FaultKind,
   type FaultPlan,
@@ -237,7 +237,7 @@ class Scenario {
         crashable: nodes,
         firstToCrash,
         // While an operator removes a member, one lost disk may be half of the votes.
-        kinds: store && isCareful ? kinds.filter((kind) => !BY_NEXT_CRASH.has(kind)) : kinds,
+        kinds: store && isCareful ? kinds.filter((kind) => !DISK_LOSS_KINDS.has(kind)) : kinds,
         least: 5,
         most: Math.max(6, Math.round((untilMs - beginMs) / FAULT_EVERY_MS)),
       };
@@ -255,7 +255,7 @@ class Scenario {
   #planCombined(settings: ClusterSettings, kinds: readonly FaultKind[], chosen: ReadonlySet<Ingredient>): CombinedPlan {
     const random = this.#world.random('combined faults');
     // A majority must keep its disks, and who makes up a majority changes with the members.
-    const allowed = chosen.has('members') ? kinds.filter((kind) => !BY_NEXT_CRASH.has(kind)) : kinds;
+    const allowed = chosen.has('members') ? kinds.filter((kind) => !DISK_LOSS_KINDS.has(kind)) : kinds;
     const ordinary = this.#plan(settings, allowed, false).filter(() => chance(random, ORDINARY_SHARE));
     const untilMs = this.#seconds * 1000;
     return planCombined(random, chosen, settings, { fromMs: Math.min(CALM_MS, untilMs / 2), untilMs }, ordinary);

@@ -82,7 +82,7 @@ export class CopyWatch {
   #canStore({ store, process, node }: Seat, { id, epoch }: PartitionPrimary): boolean {
     const { database, choice } = store;
     if (process?.state !== 'running' || choice?.kind !== node?.clusterMap?.store?.kind) return false;
-    if (store.untroubledMs < RECOVERY_MS || database.wasHarmed || database.copyOf(id).writerEpoch > epoch) return false;
+    if (store.healthyForMs < RECOVERY_MS || database.wasHarmed || database.copyOf(id).writerEpoch > epoch) return false;
     return this.#cluster.world.nowMs - store.waitedAtMs > LOOK_EVERY_MS && this.#cluster.settings.memoryBytesMax === 0;
   }
 

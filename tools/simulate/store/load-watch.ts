@@ -4,7 +4,7 @@
  */
 import { largestOf } from '../../../src/base/arrays.ts';
 import { compareRevisions, NO_REVISION, type Revision, revisionText } from '../../../src/base/revision.ts';
-import type { Mark } from '../../../src/durable/store-port.ts';
+import type { Watermark } from '../../../src/durable/store-port.ts';
 import type { Node } from '../../../src/node/node.ts';
 import type { PartitionState } from '../../../src/node/partition/partition-state.ts';
 import { EntryKind } from '../../../src/replication/entry-kind.ts';
@@ -151,7 +151,7 @@ export class LoadWatch {
   loaded(
     { clusterMap }: Node,
     partition: number,
-    mark: Pick<Mark, keyof Revision | 'refused' | 'unixMs'> | null,
+    mark: Pick<Watermark, keyof Revision | 'refused' | 'unixMs'> | null,
     firstEpoch: number,
   ): void {
     const { seats, world } = this.#cluster;

@@ -69,7 +69,7 @@ export class StoreRun {
     const { node, process } = commanderOf(cluster) ?? {};
     if (!node?.clusterMap || process?.state !== 'running' || !(this.#wasHarmed || cluster.disksReplaced > 0)) return;
     const changes = node.clusterMap.partitions.flatMap(({ primary, epoch }, partition) =>
-      primary === NO_MEMBER && node.dataPlane.durability.obstacleOf(partition)?.needsOperator
+      primary === NO_MEMBER && node.dataPlane.durability.loadBlockerOf(partition)?.needsOperator
         ? [{ partition, epoch }]
         : [],
     );
@@ -104,7 +104,7 @@ export class StoreRun {
   /** Describes a node whose status reports a store lag or a store failure; null if there is none. */
   get #reportedLag(): string | null {
     for (const { host, node, store } of this.#cluster.seats) {
-      const status = store.choice === null ? null : node?.dataPlane.durability.facts();
+      const status = store.choice === null ? null : node?.dataPlane.durability.status();
       if (status && (status.lagMs > 0 || status.backupLagMs > 0 || status.failure !== null))
         return `${host} reports ${JSON.stringify(status)}`;
     }

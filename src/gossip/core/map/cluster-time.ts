@@ -71,7 +71,8 @@ export class ClusterTime {
     this.#lastSampleMs = sampleMs;
     // Skip one adjustment in four at random. Otherwise two members that probe each other in lockstep could swap their
     // times forever.
-    if (Math.abs(medianMs - this.#offsetMs) >= TOLERANCE_MS && this.#context.below(4) > 0) this.#offsetMs = medianMs;
+    if (Math.abs(medianMs - this.#offsetMs) >= TOLERANCE_MS && this.#context.randomBelow(4) > 0)
+      this.#offsetMs = medianMs;
     this.#checkWallClock();
   }
 

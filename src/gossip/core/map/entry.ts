@@ -65,7 +65,7 @@ export function sizeOf({ key, value }: Pick<Entry, 'key' | 'value'>): number {
 }
 
 /** Quotes a key for an error message, truncating it to 60 characters. */
-export function shownKey(key: string): string {
+export function quoteKey(key: string): string {
   return JSON.stringify(key.length > 60 ? `${key.slice(0, 60)}…` : key);
 }
 
@@ -78,20 +78,20 @@ export function checkWrite(key: string, value: Uint8Array | null): void {
   if (key === '' || (3 * key.length > KEY_BYTES_MAX && utf8(key).length > KEY_BYTES_MAX)) {
     throw new KeyvalError(
       'KV_BAD_KEY',
-      `a gossip key must be 1 to ${KEY_BYTES_MAX} bytes long, but ${shownKey(key)} is ${utf8(key).length} bytes`,
+      `a gossip key must be 1 to ${KEY_BYTES_MAX} bytes long, but ${quoteKey(key)} is ${utf8(key).length} bytes`,
     );
   }
   if (!key.isWellFormed()) {
     throw new KeyvalError(
       'KV_BAD_KEY',
-      `the key ${shownKey(key)} contains an unpaired surrogate, which cannot be encoded as UTF-8`,
+      `the key ${quoteKey(key)} contains an unpaired surrogate, which cannot be encoded as UTF-8`,
     );
   }
   const bytes = (value?.length ?? 0) - VALUE_TAG_BYTES;
   if (bytes > VALUE_BYTES_MAX) {
     throw new KeyvalError(
       'KV_TOO_LARGE',
-      `the value of ${shownKey(key)} is ${bytes} bytes, but the limit for gossip values is ${VALUE_BYTES_MAX} bytes (64 KiB)`,
+      `the value of ${quoteKey(key)} is ${bytes} bytes, but the limit for gossip values is ${VALUE_BYTES_MAX} bytes (64 KiB)`,
     );
   }
 }

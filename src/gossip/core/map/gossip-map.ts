@@ -3,7 +3,7 @@
  * vector alone can prevent the deleted value from coming back (V12 to V15, V18).
  */
 import { KeyvalError } from '../../../errors.ts';
-import { hashOf, plus } from '../checksum.ts';
+import { addToChecksum, hashOf } from '../checksum.ts';
 import { type GossipContext, randomId } from '../context.ts';
 import { KEYS_MAX, MAP_BYTES_MAX } from '../limits.ts';
 import type { ClusterTime } from './cluster-time.ts';
@@ -13,8 +13,8 @@ import {
   type Entry,
   NONE_BEATEN,
   newestOf,
+  quoteKey,
   type Stamp,
-  shownKey,
   sizeOf,
   stampAbove,
   type Write,
@@ -79,7 +79,7 @@ export class GossipMap {
       const held = `${this.valueCount} values, ${this.#deletions.size} tombstones (retained for at least an hour) and ${this.bytes} bytes`;
       throw new KeyvalError(
         'KV_OUT_OF_MEMORY',
-        `cannot write ${shownKey(key)}: the gossiped map is limited to ${KEYS_MAX} keys and 64 MiB, and already holds ${held}; delete keys or use fewer distinct keys`,
+        `cannot write ${quoteKey(key)}: the gossiped map is limited to ${KEYS_MAX} keys and 64 MiB, and already holds ${held}; delete keys or use fewer distinct keys`,
       );
     }
     const { timeMs, counter, writer } = stampAbove(newestOf([this.get(key), above]), this.#time.nowMs, this.#writer);
@@ -95,7 +95,7 @@ export class GossipMap {
       ageMs: 0,
       beaten: NONE_BEATEN,
     };
-    this.vector.saw(writer, number, timeMs, this.#context.nowMs);
+    this.vector.recordWrite(writer, number, timeMs, this.#context.nowMs);
     this.#replace(entry);
     return this.get(key) as Entry;
   }
@@ -116,12 +116,12 @@ export class GossipMap {
    * before or is superseded, or `refused` if the map is full or the timestamp is implausible. A rejected write is not
    * recorded in the version vector, so it can be accepted later.
    */
-  take(entry: Entry): 'taken' | 'old' | 'refused' {
+  applyRemote(entry: Entry): 'taken' | 'old' | 'refused' {
     if (entry.number <= this.vector.upTo(entry.writer)) return 'old';
     const isOld = this.#holds(entry);
     if (!isOld && this.#rejects(entry)) return 'refused';
     this.#checkOwnNumber(entry.writer, entry.number);
-    this.vector.saw(entry.writer, entry.number, entry.timeMs, this.#context.nowMs);
+    this.vector.recordWrite(entry.writer, entry.number, entry.timeMs, this.#context.nowMs);
     if (isOld) this.#recordSuperseded(this.#slots.get(entry.key) as Slot, entry, entry.beaten);
     else this.#replace(entry);
     return isOld ? 'old' : 'taken';
@@ -131,7 +131,7 @@ export class GossipMap {
    * Merges a peer's version vector into the local one. The caller must first apply every unseen entry of the snapshot
    * that the vector came from.
    */
-  catchUp(theirs: readonly WriterProgress[]): void {
+  mergeVector(theirs: readonly WriterProgress[]): void {
     for (const progress of theirs) {
       this.#checkOwnNumber(progress.writer, progress.upTo);
       this.vector.advance(progress, this.#context.nowMs);
@@ -257,7 +257,7 @@ export class GossipMap {
   }
 
   #count({ entry, hash }: Slot, sign: 1 | -1): void {
-    this.sum = plus(this.sum, sign * hash);
+    this.sum = addToChecksum(this.sum, sign * hash);
     this.bytes += sign * sizeOf(entry);
     this.vector.countEntries(entry.writer, sign);
   }

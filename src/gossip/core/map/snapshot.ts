@@ -2,7 +2,7 @@
  * A point-in-time view of the gossiped map's entries and version vector, used to sync with a peer. The two must be
  * captured together, because the peer may adopt the vector only after it has applied exactly these entries (V15).
  */
-import { plus } from '../checksum.ts';
+import { addToChecksum } from '../checksum.ts';
 import type { Entry } from './entry.ts';
 import type { WriterProgress } from './version-vector.ts';
 
@@ -73,6 +73,6 @@ export class Snapshot {
   }
 
   #sumUpTo({ writer, upTo }: WriterProgress): number {
-    return this.#valuesUpTo(writer, upTo).reduce((sum, { hash }) => plus(sum, hash), 0);
+    return this.#valuesUpTo(writer, upTo).reduce((sum, { hash }) => addToChecksum(sum, hash), 0);
   }
 }

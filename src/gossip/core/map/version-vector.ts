@@ -2,7 +2,7 @@
  * The version vector of the gossiped map. For each writer, it records the sequence number up to which this member has
  * seen every write, whether the write is still in the map or has been superseded (V14).
  */
-import { hashOf, plus } from '../checksum.ts';
+import { addToChecksum, hashOf } from '../checksum.ts';
 
 /** How many writers with no remaining entries the version vector retains. The most recent ones are kept (V15). */
 export const IDLE_WRITERS_MAX = 20_000;
@@ -40,7 +40,7 @@ export class VersionVector {
   }
 
   get sum(): number {
-    return this.progress().reduce((sum, { writer, upTo }) => plus(sum, hashOf('', writer, upTo)), 0);
+    return this.progress().reduce((sum, { writer, upTo }) => addToChecksum(sum, hashOf('', writer, upTo)), 0);
   }
 
   /**
@@ -56,7 +56,7 @@ export class VersionVector {
    * Records one write. The writer's position advances only if `number` is the next in sequence; otherwise there is a
    * gap.
    */
-  saw(writer: number, number: number, timeMs: number, nowMs: number): void {
+  recordWrite(writer: number, number: number, timeMs: number, nowMs: number): void {
     const row = this.#row(writer);
     row.highest = Math.max(row.highest, number);
     this.advance({ writer, upTo: number === row.upTo + 1 ? number : 0, lastMs: timeMs }, nowMs);

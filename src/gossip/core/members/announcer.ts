@@ -21,7 +21,7 @@ export class Announcer {
     this.#context = context;
   }
 
-  came(member: Member): void {
+  onMemberJoined(member: Member): void {
     if (this.#recentDeaths(member.name).length < FLAPS) return this.#announce(member, 'alive');
     this.#heldSinceMs.set(member, this.#context.nowMs);
     this.#context.warn('gossip member flaps: it is announced after 30 s without a gap', { member: member.name });
@@ -34,7 +34,7 @@ export class Announcer {
    *
    * @param live The other members that are still alive or suspect.
    */
-  went(member: Member, live: readonly Member[]): void {
+  onMemberGone(member: Member, live: readonly Member[]): void {
     const { name, state } = member;
     if (state !== 'left') this.#deathsMs.set(name, [...this.#recentDeaths(name), this.#context.nowMs].slice(-FLAPS));
     if (this.#heldSinceMs.delete(member)) return;

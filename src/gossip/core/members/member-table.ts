@@ -3,12 +3,12 @@
  * refutes claims that this member has failed (V5 to V9, V11).
  */
 import { isLoopback } from '../../../base/address.ts';
-import { hashOf, plus } from '../checksum.ts';
+import { addToChecksum, hashOf } from '../checksum.ts';
 import type { GossipContext } from '../context.ts';
 import { ADDRESSES_MAX, MEMBERS_MAX } from '../limits.ts';
 import { hostOf } from '../wire/private-address.ts';
 import { Announcer } from './announcer.ts';
-import { ACCUSERS_MAX, ADDRESS_BYTES_MAX, isLive, Member, type MemberRecord, NOBODY, STATES } from './member.ts';
+import { ACCUSERS_MAX, ADDRESS_BYTES_MAX, isLive, Member, type MemberRecord, NO_ACCUSERS, STATES } from './member.ts';
 
 const SUSPICION_MS = 4000;
 /**
@@ -27,9 +27,9 @@ const LEARNED_ADDRESSES_MAX = 2;
 export interface MemberEvents {
   /** Called when a member's current record should be broadcast to the group. */
   spread(member: Member): void;
-  came(member: Member): void;
+  onMemberJoined(member: Member): void;
   /** Called when this member has refuted a claim that it is suspect or, if `wasDead` is true, dead. */
-  refuted(wasDead: boolean): void;
+  onRefuted(wasDead: boolean): void;
 }
 
 export class MemberTable {
@@ -121,14 +121,14 @@ export class MemberTable {
     for (const record of records) {
       const isUnconfirmedDeath = (record.state === 'dead' || record.state === 'retired') && this.isLive(record.id);
       this.merge(
-        isUnconfirmedDeath ? { ...record, state: 'suspect', accusers: NOBODY, ageMs: 0 } : record,
+        isUnconfirmedDeath ? { ...record, state: 'suspect', accusers: NO_ACCUSERS, ageMs: 0 } : record,
         spreads || isUnconfirmedDeath,
       );
     }
   }
 
   /** Changes a member's state based on this member's own observation, rather than on a record from a peer. */
-  declare(member: Member, state: 'suspect' | 'dead' | 'retired', accusers: readonly number[] = NOBODY): void {
+  declare(member: Member, state: 'suspect' | 'dead' | 'retired', accusers: readonly number[] = NO_ACCUSERS): void {
     this.merge({ ...member.record(this.#context.nowMs), state, accusers });
   }
 
@@ -197,7 +197,7 @@ export class MemberTable {
     const { self } = this;
     if (compare(record, self) <= 0 || record.refutation < self.refutation) return;
     self.refutation = record.refutation + 1;
-    this.#events.refuted(!isLive(record));
+    this.#events.onRefuted(!isLive(record));
     this.#events.spread(self);
   }
 
@@ -219,7 +219,7 @@ export class MemberTable {
   }
 
   #forget(member: Member): void {
-    this.sum = plus(this.sum, -hashOfMember(member));
+    this.sum = addToChecksum(this.sum, -hashOfMember(member));
     this.#others.delete(member.id);
     this.#gone.delete(member);
   }
@@ -230,9 +230,9 @@ export class MemberTable {
     member.state = record.state;
     member.refutation = record.refutation;
     member.addresses = record.addresses;
-    member.accusers = record.accusers.length > 0 ? record.accusers : NOBODY;
+    member.accusers = record.accusers.length > 0 ? record.accusers : NO_ACCUSERS;
     member.sinceMs = Math.floor(this.#context.nowMs) - record.ageMs;
-    this.sum = plus(this.sum, hashOfMember(member) - hashBefore);
+    this.sum = addToChecksum(this.sum, hashOfMember(member) - hashBefore);
     if (member.state === 'suspect') this.#suspects.add(member);
     else this.#suspects.delete(member);
     if (isLive(member)) this.#gone.delete(member);
@@ -241,11 +241,11 @@ export class MemberTable {
     this.#neighbour = undefined;
     if (wasLive) {
       this.live.splice(this.live.indexOf(member), 1);
-      this.#announcer.went(member, this.live);
+      this.#announcer.onMemberGone(member, this.live);
     } else {
       this.live.push(member);
-      this.#events.came(member);
-      this.#announcer.came(member);
+      this.#events.onMemberJoined(member);
+      this.#announcer.onMemberJoined(member);
     }
   }
 

@@ -14,7 +14,7 @@ export type State = (typeof STATES)[number];
 /** The maximum number of members recorded as suspecting another: the first one and two confirmations (V7). */
 export const ACCUSERS_MAX = 3;
 export const ADDRESS_BYTES_MAX = 64;
-export const NOBODY: readonly number[] = [];
+export const NO_ACCUSERS: readonly number[] = [];
 
 export interface MemberRecord {
   readonly id: number;
@@ -44,7 +44,7 @@ export class Member {
   addresses: readonly string[];
   refutation = 0;
   state: State = 'retired';
-  accusers: readonly number[] = NOBODY;
+  accusers: readonly number[] = NO_ACCUSERS;
   /** The monotonic time at which the member entered its current state, such as suspect or dead. */
   sinceMs = 0;
   /**
@@ -71,7 +71,7 @@ export class Member {
   }
 
   /** Records that the incarnation `id` replied at `address`. Returns true if `id` is this member's. */
-  answeredAs(id: number, address: string): boolean {
+  recordReply(id: number, address: string): boolean {
     if (id === this.id) this.reachedAt = address;
     if (address === this.reachedAt) this.isReplaced = id !== this.id;
     return id === this.id;

@@ -7,7 +7,7 @@ import { Rendezvous } from '../../../base/rendezvous.ts';
 import { isLive, type Member } from './member.ts';
 import type { MemberTable } from './member-table.ts';
 
-export class Places {
+export class ReplicaPlacement {
   readonly #table: MemberTable;
   #candidates: { readonly member: Member; readonly scores: Rendezvous }[] = [];
   /**

@@ -8,7 +8,7 @@ import { assert } from '../../../base/assert.ts';
 import { type GossipContext, randomId } from '../context.ts';
 import { DATAGRAM_BYTES_MAX, GOSSIP_FIRST_BYTE, MEMBERS_MAX } from '../limits.ts';
 import type { Member } from '../members/member.ts';
-import { decode, encode, joined, struct, u8, u48, u53 } from './fields.ts';
+import { concatBytes, decode, encode, struct, u8, u48, u53 } from './fields.ts';
 import {
   COOKIE_PERIOD_MS,
   type Greeting,
@@ -67,11 +67,11 @@ export class Datagrams {
     this.#onMessages = onMessages;
   }
 
-  tell(member: Member, message: Message): void {
+  sendMessage(member: Member, message: Message): void {
     this.send(member, encode(MESSAGE, message));
   }
 
-  answer(link: Link, message: Message): void {
+  reply(link: Link, message: Message): void {
     this.#sendOn(link, encode(MESSAGE, message));
   }
 
@@ -84,7 +84,7 @@ export class Datagrams {
 
   linkTo(member: Member): Link | null {
     const link = this.#links.get(member.id)?.[0];
-    return link !== undefined && (link.isConfirmed || this.#context.nowMs - link.heardMs < UNCONFIRMED_MS)
+    return link !== undefined && (link.isConfirmed || this.#context.nowMs - link.lastReceivedMs < UNCONFIRMED_MS)
       ? link
       : null;
   }
@@ -93,7 +93,7 @@ export class Datagrams {
   greet(member: Member, payload: Uint8Array): void {
     let call = this.#pendingHandshakes.get(member);
     if (call === undefined) {
-      const addresses = member.routes.filter((address) => this.#handshake.talksTo(address));
+      const addresses = member.routes.filter((address) => this.#handshake.isAllowedAddress(address));
       call = { nonce: Math.floor(randomId(this.#context.ports.random) / 2), addresses, queued: [], hellosLeft: HELLOS };
       this.#pendingHandshakes.set(member, call);
       this.#sendHello(call);
@@ -111,7 +111,7 @@ export class Datagrams {
   /**
    * Marks all links as unconfirmed. Called when peers have declared this member dead and may have dropped their ends.
    */
-  doubtLinks(): void {
+  markLinksUnconfirmed(): void {
     for (const links of this.#links.values()) for (const link of links) link.isConfirmed = false;
   }
 
@@ -120,7 +120,7 @@ export class Datagrams {
     for (const [id, links] of this.#links) {
       const count = isLive(id) ? LINKS_KEPT : 0;
       if (links.length <= count) continue;
-      const kept = links.filter((link, at) => at < count || nowMs - link.heardMs < LINK_IDLE_MS);
+      const kept = links.filter((link, at) => at < count || nowMs - link.lastReceivedMs < LINK_IDLE_MS);
       this.#linkCount -= links.length - kept.length;
       if (kept.length === 0) this.#links.delete(id);
       else this.#links.set(id, kept);
@@ -128,7 +128,7 @@ export class Datagrams {
   }
 
   received(datagram: Uint8Array, from: string): void {
-    if (!this.#handshake.hears(from)) return;
+    if (!this.#handshake.admitSender(from)) return;
     const kind = datagram[0] === GOSSIP_FIRST_BYTE && datagram.length <= DATAGRAM_BYTES_MAX ? datagram[1] : undefined;
     if (kind === Kind.fromCaller || kind === Kind.fromCallee) {
       // Count the rejection without logging it. Networks duplicate datagrams, and a restarted member receives datagrams
@@ -154,7 +154,7 @@ export class Datagrams {
       const at = greeting.nonce - call.nonce;
       if (at < 0 || at >= call.addresses.length) continue;
       const address = call.addresses[at] as string;
-      if (!member.answeredAs(greeting.id, address)) return;
+      if (!member.recordReply(greeting.id, address)) return;
       this.#pendingHandshakes.delete(member);
       const link = this.#newLink(greeting, address, true);
       this.#prefer(link);
@@ -199,7 +199,7 @@ export class Datagrams {
   }
 
   #prefer(link: Link): void {
-    link.heardMs = this.#context.nowMs;
+    link.lastReceivedMs = this.#context.nowMs;
     const links = this.#links.get(link.id) ?? [];
     if (links[0] === link) return;
     const others = links.filter((other) => other !== link);
@@ -212,7 +212,7 @@ export class Datagrams {
     const { nonce, cookie, counter } = link;
     const kind = link.isCaller ? Kind.fromCaller : Kind.fromCallee;
     const header = encode(HEADER, { first: GOSSIP_FIRST_BYTE, kind, id: this.#context.id, nonce, cookie, counter });
-    this.#emit(joined([header, this.#handshake.seal(link.keys, counter, payload)]), link.address);
+    this.#emit(concatBytes([header, this.#handshake.seal(link.keys, counter, payload)]), link.address);
   }
 
   #emit(datagram: Uint8Array, to: string): void {

@@ -30,7 +30,7 @@ export function decode<T>(layout: Layout<T>, bytes: Uint8Array): T | null {
   return reader.isComplete ? value : null;
 }
 
-export function joined(parts: readonly Uint8Array[]): Uint8Array {
+export function concatBytes(parts: readonly Uint8Array[]): Uint8Array {
   const all = new Uint8Array(parts.reduce((sum, part) => sum + part.length, 0));
   let at = 0;
   for (const part of parts) {
@@ -67,7 +67,7 @@ export const flag: Layout<boolean> = oneOf([false, true]);
 
 function atMost(reader: ByteReader, value: number, max: number): number {
   if (value <= max) return value;
-  reader.isShort = true;
+  reader.isTruncated = true;
   return 0;
 }
 
@@ -82,7 +82,7 @@ export function oneOf<const T>(values: readonly T[]): Layout<T> {
 /** Returns a codec for a length prefix of 1, 2 or 4 bytes, whichever is the smallest that can hold `max`. */
 function lengthUpTo(max: number): Layout<number> {
   const { write, read } = max <= 0xff ? u8 : max <= 0xffff ? u16 : u32;
-  return { write, read: (reader) => atMost(reader, read(reader), Math.min(max, reader.left)) };
+  return { write, read: (reader) => atMost(reader, read(reader), Math.min(max, reader.remaining)) };
 }
 
 export function bytes(max: number): Layout<Uint8Array> {
@@ -113,7 +113,7 @@ export function text(bytesMax: number): Layout<string> {
       try {
         return decoder.decode(read);
       } catch {
-        reader.isShort = true;
+        reader.isTruncated = true;
         return '';
       }
     },
@@ -129,7 +129,7 @@ export function list<T>(item: Layout<T>, max: number = 2 ** 32 - 1): Layout<read
     },
     read(reader) {
       const items: T[] = [];
-      for (let left = length.read(reader); left > 0 && !reader.isShort; left -= 1) items.push(item.read(reader));
+      for (let left = length.read(reader); left > 0 && !reader.isTruncated; left -= 1) items.push(item.read(reader));
       return items;
     },
   };

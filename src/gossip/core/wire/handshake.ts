@@ -9,10 +9,10 @@
  * secrets the initiator used.
  */
 import { readU48 } from '../../../base/bytes.ts';
-import { bareSecret } from '../../../base/secret.ts';
+import { normalizeSecret } from '../../../base/secret.ts';
 import type { GossipContext } from '../context.ts';
 import { GOSSIP_FIRST_BYTE } from '../limits.ts';
-import { decode, encode, joined, list, struct, u8, u53, utf8 } from './fields.ts';
+import { concatBytes, decode, encode, list, struct, u8, u53, utf8 } from './fields.ts';
 import { isPrivateAddress } from './private-address.ts';
 
 export const GREETING_BYTES = 64;
@@ -61,7 +61,7 @@ export class Handshake {
     const { acceptSecret } = context.settings;
     this.#context = context;
     this.#secrets = (acceptSecret === undefined ? [secret] : [secret, acceptSecret]).map((one) => {
-      const bare = one === null ? new Uint8Array(0) : bareSecret(one);
+      const bare = one === null ? new Uint8Array(0) : normalizeSecret(one);
       return {
         greeting: crypto.hmac(bare, [utf8(`keyval gossip greetings ${cluster}`)]),
         root: one === null ? null : crypto.hmac(bare, [utf8(`keyval gossip links ${cluster}`)]),
@@ -70,14 +70,14 @@ export class Handshake {
     random.fill(this.#cookieKey);
   }
 
-  talksTo(address: string): boolean {
+  isAllowedAddress(address: string): boolean {
     return this.#context.settings.secret !== null || isPrivateAddress(address);
   }
 
   /** Returns true if traffic from this address is accepted. Otherwise counts and logs the rejection. */
-  hears(from: string): boolean {
-    if (this.talksTo(from)) return true;
-    this.#context.refuse('without a secret only private and loopback addresses are heard', from);
+  admitSender(from: string): boolean {
+    if (this.isAllowedAddress(from)) return true;
+    this.#context.recordRejection('without a secret only private and loopback addresses are heard', from);
     return false;
   }
 
@@ -86,7 +86,7 @@ export class Handshake {
     const { id, ports } = this.#context;
     const signed = new Uint8Array(SIGNED_BYTES);
     signed.set(encode(GREETING, { first: GOSSIP_FIRST_BYTE, kind, version: VERSION, id, nonce, cookie }));
-    return joined([signed, ports.crypto.hmac(key, [signed])]);
+    return concatBytes([signed, ports.crypto.hmac(key, [signed])]);
   }
 
   /** Parses and authenticates a handshake message. Returns null, and logs the reason, if it is invalid. */
@@ -94,13 +94,13 @@ export class Handshake {
     const { crypto } = this.#context.ports;
     const greeting = bytes.length === GREETING_BYTES ? decode(GREETING, bytes.subarray(0, FIELD_BYTES)) : null;
     if (greeting?.first !== GOSSIP_FIRST_BYTE || greeting.kind !== kind) {
-      this.#context.refuse('these bytes are not gossip', from);
+      this.#context.recordRejection('these bytes are not gossip', from);
       return null;
     }
     const [signed, proof] = [bytes.subarray(0, SIGNED_BYTES), bytes.subarray(SIGNED_BYTES)];
     const secretIndex = this.#secrets.findIndex((keys) => crypto.equal(crypto.hmac(keys.greeting, [signed]), proof));
     if (secretIndex >= 0) return { ...greeting, secretIndex };
-    this.#context.refuse('the sender has another cluster name or secret', from);
+    this.#context.recordRejection('the sender has another cluster name or secret', from);
     return null;
   }
 

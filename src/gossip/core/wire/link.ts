@@ -17,7 +17,7 @@ export class Link {
   /** The counter of the last datagram sent on this link. */
   counter = 0;
   /** The monotonic time at which the link was created or last received a datagram. */
-  heardMs = 0;
+  lastReceivedMs = 0;
   /** True once a datagram has arrived on this link, which proves that the peer has its end of the link. */
   isConfirmed = false;
   #highest = 0;

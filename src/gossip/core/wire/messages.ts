@@ -93,7 +93,7 @@ export const MESSAGE: Layout<Message> = union<Message>({
 export function readMessages(payload: Uint8Array): Message[] | null {
   const reader = new ByteReader(payload);
   const messages: Message[] = [];
-  while (reader.left > 0 && !reader.isShort) messages.push(MESSAGE.read(reader));
+  while (reader.remaining > 0 && !reader.isTruncated) messages.push(MESSAGE.read(reader));
   return reader.isComplete ? messages : null;
 }
 

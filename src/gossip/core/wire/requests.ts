@@ -5,7 +5,7 @@
 import type { GossipContext } from '../context.ts';
 import type { Member } from '../members/member.ts';
 import { REPLY, REQUEST, type Reply, type Request } from './messages.ts';
-import { type Stream, streamFailed } from './stream.ts';
+import { ignoreStreamError, type Stream } from './stream.ts';
 import type { Streams } from './streams.ts';
 
 /**
@@ -39,11 +39,11 @@ export class Requests {
    * Sends a request to a member. Resolves with null if the connection fails, times out or has too many pending
    * requests.
    */
-  async ask(member: Member, request: Request): Promise<Reply | null> {
+  async request(member: Member, request: Request): Promise<Reply | null> {
     const pipeline = this.#pipelineTo(member);
     if (pipeline.waiting >= WAITING_MAX) return null;
     pipeline.waiting += 1;
-    pipeline.last = replyTo(request, pipeline.stream, pipeline.last).catch(streamFailed);
+    pipeline.last = replyTo(request, pipeline.stream, pipeline.last).catch(ignoreStreamError);
     const reply = await pipeline.last;
     pipeline.waiting -= 1;
     pipeline.usedMs = this.#context.nowMs;
@@ -63,7 +63,7 @@ export class Requests {
     let pipeline = this.#pipelines.get(member);
     if (pipeline === undefined) {
       pipeline = {
-        stream: this.#streams.toMember(member, 'requests').catch(streamFailed),
+        stream: this.#streams.toMember(member, 'requests').catch(ignoreStreamError),
         last: null,
         waiting: 0,
         usedMs: 0,

@@ -5,7 +5,7 @@
 import { readU32 } from '../../../base/bytes.ts';
 import type { Channel, ChannelHandler } from '../../../base/ports.ts';
 import { type GossipContext, randomId } from '../context.ts';
-import { decode, encode, joined, type Layout, u32 } from './fields.ts';
+import { concatBytes, decode, encode, type Layout, u32 } from './fields.ts';
 import { GREETING_BYTES, type Handshake, type Keys, Kind, type VerifiedGreeting } from './handshake.ts';
 
 /** Reading from the socket pauses when this many bytes are buffered beyond what the current read needs. */
@@ -15,7 +15,7 @@ const UNREAD_BYTES_MAX = 64 * 1024;
 export class StreamError extends Error {}
 
 /** A `catch` handler that returns null for a `StreamError` and rethrows any other error. */
-export function streamFailed(error: unknown): null {
+export function ignoreStreamError(error: unknown): null {
   if (error instanceof StreamError) return null;
   throw error;
 }
@@ -74,7 +74,7 @@ export class Stream implements ChannelHandler {
   send<T>(layout: Layout<T>, message: T): void {
     this.#sentCount += 1;
     const sealed = this.#handshake.seal(this.#keys, this.#sentCount, encode(layout, message));
-    this.#write(joined([encode(u32, sealed.length), sealed]));
+    this.#write(concatBytes([encode(u32, sealed.length), sealed]));
   }
 
   /**
@@ -88,7 +88,7 @@ export class Stream implements ChannelHandler {
       length > this.bytesMax ? null : this.#handshake.open(this.#keys, this.#receivedCount, await this.#read(length));
     const message = plain && decode(layout, plain);
     if (message !== null) return message;
-    this.#context.refuse('a message is damaged, replayed or too large', this.#channel.remoteAddress);
+    this.#context.recordRejection('a message is damaged, replayed or too large', this.#channel.remoteAddress);
     throw this.#fail('received a corrupt, replayed or oversized message');
   }
 
@@ -153,7 +153,7 @@ export class Stream implements ChannelHandler {
     this.#throttle();
     await this.#until(() => this.#unread >= count);
     if (this.#context.isStopped) throw this.#fail('this gossip member has shut down');
-    const all = this.#chunks.length === 1 ? (this.#chunks[0] as Uint8Array) : joined(this.#chunks);
+    const all = this.#chunks.length === 1 ? (this.#chunks[0] as Uint8Array) : concatBytes(this.#chunks);
     this.#chunks = all.length > count ? [all.subarray(count)] : [];
     this.#unread -= count;
     this.#wanted = 0;

@@ -2,11 +2,11 @@
 import { parseAddress } from '../../../base/address.ts';
 import type { Channel, ChannelHandler } from '../../../base/ports.ts';
 import type { GossipContext } from '../context.ts';
-import { STRANGERS_MAX, VALUE_BYTES_MAX } from '../limits.ts';
+import { PENDING_HANDSHAKES_MAX, VALUE_BYTES_MAX } from '../limits.ts';
 import type { Member } from '../members/member.ts';
 import type { Handshake } from './handshake.ts';
 import { PURPOSE, type Purpose } from './messages.ts';
-import { Stream, StreamError, streamFailed } from './stream.ts';
+import { ignoreStreamError, Stream, StreamError } from './stream.ts';
 
 /** The connect timeout, long enough to survive one lost SYN packet. */
 const CONNECT_MS = 2500;
@@ -39,7 +39,7 @@ export class Streams {
     let isReached = false;
     const tries = addresses.map(async (address) => {
       const stream = await this.#dial(address);
-      if (isReached || !member.answeredAs(stream.id, address)) {
+      if (isReached || !member.recordReply(stream.id, address)) {
         stream.close();
         throw new StreamError('a different process replied at this address, or another address connected first');
       }
@@ -47,7 +47,7 @@ export class Streams {
       return stream;
     });
     const stream = await Promise.any(tries).catch(({ errors }: AggregateError) => {
-      errors.forEach(streamFailed);
+      errors.forEach(ignoreStreamError);
       return null;
     });
     member.connectsAt = stream?.calledAt ?? null;
@@ -58,10 +58,14 @@ export class Streams {
   accept(channel: Channel, serve: (stream: Stream, purpose: Purpose) => Promise<unknown>): ChannelHandler {
     const stream = this.#streamOn(channel);
     this.#unauthenticated.add(stream);
-    const { strangersMax = STRANGERS_MAX } = this.#context.settings;
+    const { strangersMax = PENDING_HANDSHAKES_MAX } = this.#context.settings;
     if (this.#unauthenticated.size > strangersMax) this.#unauthenticated.values().next().value?.close();
     const run = async (): Promise<void> => {
-      if (this.#context.isStopped || this.#all.size > STREAMS_MAX || !this.#handshake.hears(channel.remoteAddress))
+      if (
+        this.#context.isStopped ||
+        this.#all.size > STREAMS_MAX ||
+        !this.#handshake.admitSender(channel.remoteAddress)
+      )
         return;
       await stream.answerGreeting();
       const purpose = await stream.receive(PURPOSE);
@@ -70,7 +74,7 @@ export class Streams {
       await serve(stream, purpose);
     };
     void run()
-      .catch(streamFailed)
+      .catch(ignoreStreamError)
       .finally(() => stream.close());
     return stream;
   }
@@ -82,7 +86,7 @@ export class Streams {
   async #dial(address: string): Promise<Stream> {
     const parsed = parseAddress(address);
     if (parsed === null) throw new StreamError('the address is not a valid host:port');
-    if (!this.#handshake.talksTo(address))
+    if (!this.#handshake.isAllowedAddress(address))
       throw new StreamError(
         'gossip without a secret connects only to private and loopback addresses; configure a secret',
       );
@@ -97,7 +101,7 @@ export class Streams {
     });
     if (this.#context.isStopped) stream.close();
     await stream.greet(address).catch((error: Error) => {
-      streamFailed(error);
+      ignoreStreamError(error);
       throw new StreamError(
         `${error.message}; check that the peer is a gossip member with the same cluster name and secret`,
       );

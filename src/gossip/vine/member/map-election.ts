@@ -19,7 +19,7 @@ const TICK_MS = 250;
  */
 const LOST_AFTER_TICKS = 12;
 
-export interface ElectionSite {
+export interface ElectionHost {
   readonly clock: Clock;
   readonly timers: Timers;
   /** A number that distinguishes this election from the member's other elections. */
@@ -34,7 +34,7 @@ export class MapElection implements OpenElection {
   readonly topic: string;
   readonly #rules: ElectionRules;
   readonly #listener: ElectionListener;
-  readonly #host: ElectionSite;
+  readonly #host: ElectionHost;
   /** The election's deadline on the monotonic clock. */
   readonly #endsMs: number;
   /** The keys of all ballots that have been valid at some point during this election. */
@@ -50,7 +50,7 @@ export class MapElection implements OpenElection {
   #state: 'open' | 'telling' | 'over' = 'open';
   #isDue = false;
 
-  constructor(rules: ElectionRules, listener: ElectionListener, host: ElectionSite) {
+  constructor(rules: ElectionRules, listener: ElectionListener, host: ElectionHost) {
     this.topic = rules.topic;
     this.#rules = rules;
     this.#listener = listener;
@@ -61,10 +61,10 @@ export class MapElection implements OpenElection {
 
   vote(value: Uint8Array): void {
     this.#pendingVote = value;
-    this.judgeSoon();
+    this.scheduleEvaluation();
   }
 
-  judgeSoon(): void {
+  scheduleEvaluation(): void {
     if (this.#isDue) return;
     this.#isDue = true;
     this.#host.timers.atTurnEnd(() => {
@@ -96,7 +96,7 @@ export class MapElection implements OpenElection {
     for (const { incarnation, state } of this.#host.member()?.members() ?? [])
       if (state === 'alive' || state === 'suspect') absent.delete(incarnation);
     this.#absentTicks = new Map([...absent].map((voter) => [voter, (this.#absentTicks.get(voter) ?? 0) + 1]));
-    this.judgeSoon();
+    this.scheduleEvaluation();
   }
 
   #isAlive({ incarnation }: Ballot): boolean {

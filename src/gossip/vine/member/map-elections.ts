@@ -73,7 +73,7 @@ export class MapElections implements ElectionBackend {
       this.#topics.set(key, topic);
       this.#keysByTopic.set(topic, keys.add(key));
     }
-    for (const election of this.#open) if (election.topic === topic) election.judgeSoon();
+    for (const election of this.#open) if (election.topic === topic) election.scheduleEvaluation();
     this.#sweepLater();
   }
 

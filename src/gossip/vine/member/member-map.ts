@@ -2,7 +2,7 @@
  * The map backend for a vine whose gossip member runs in this process. It is created before the member starts, and
  * buffers any writes made until then.
  */
-import { shown } from '../../../base/option-table.ts';
+import { describeValue } from '../../../base/option-table.ts';
 import type { TimerHandle, Timers } from '../../../base/ports.ts';
 import { KeyvalError } from '../../../errors.ts';
 import { KEYS_MAX, MAP_BYTES_MAX } from '../../core/limits.ts';
@@ -95,7 +95,7 @@ export class MemberMap implements MapBackend<false>, GossipListener {
     if (bytes > MAP_BYTES_MAX || (isNew && this.#bufferedWrites.size >= KEYS_MAX))
       throw new KeyvalError(
         'KV_OUT_OF_MEMORY',
-        `cannot write ${shown(key)}: a vine is limited to ${KEYS_MAX} keys and ${MAP_BYTES_MAX} bytes`,
+        `cannot write ${describeValue(key)}: a vine is limited to ${KEYS_MAX} keys and ${MAP_BYTES_MAX} bytes`,
       );
     this.#bufferedBytes = bytes;
     this.#bufferedWrites.set(key, value);
@@ -141,7 +141,7 @@ export class MemberMap implements MapBackend<false>, GossipListener {
     if (this.#member?.isSynced) return call(this.#member, quorum);
     const { timeoutMs } = quorum;
     const synced = Promise.withResolvers<number>();
-    const late = `no quorum for ${shown(key)}: this member did not sync with the group within ${timeoutMs} ms; await ready() first`;
+    const late = `no quorum for ${describeValue(key)}: this member did not sync with the group within ${timeoutMs} ms; await ready() first`;
     const timer = this.#timers.after(timeoutMs, () => synced.reject(new KeyvalError('KV_NO_QUORUM', late)));
     const waitedMs = await this.#wait(synced).finally(() => timer.cancel());
     return call(this.#member as Member, { ...quorum, timeoutMs: Math.max(1, timeoutMs - waitedMs) });

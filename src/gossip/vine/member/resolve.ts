@@ -1,12 +1,12 @@
 /** Resolves the seeds passed to `join` to `IP:port` addresses, because gossip sends datagrams only to IP addresses. */
 import { formatAddress } from '../../../base/address.ts';
 import type { JoinSource } from '../../../base/join-source.ts';
-import type { Address, LookUps } from '../../../base/ports.ts';
+import type { Address, DnsResolver } from '../../../base/ports.ts';
 
 /** Resolves an address, host name, `dns:` name or `srv:` name. Rejects with the lookup error if resolution fails. */
 export async function resolveSource(
   source: Exclude<JoinSource, { kind: 'multicast' }>,
-  lookUps: LookUps,
+  lookUps: DnsResolver,
 ): Promise<string[]> {
   if (source.kind === 'address') return resolveAddress(source.address, lookUps);
   if (source.kind === 'dns') return resolveAddress({ host: source.name, port: source.port }, lookUps);
@@ -23,7 +23,7 @@ export function isIp(host: string): boolean {
   return host.includes(':') || /^[\d.]+$/.test(host);
 }
 
-export async function resolveAddress({ host, port }: Address, lookUps: LookUps): Promise<string[]> {
+export async function resolveAddress({ host, port }: Address, lookUps: DnsResolver): Promise<string[]> {
   const hosts = isIp(host) ? [host] : await lookUps.hosts(host);
   return hosts.map((found) => formatAddress({ host: found, port }));
 }

@@ -10,7 +10,7 @@ import { resolveSource } from '../member/resolve.ts';
 import type { VineSettings } from './options.ts';
 import { joinSourceOf } from './places.ts';
 
-export class Finder {
+export class SeedResolver {
   readonly #settings: VineSettings;
   readonly #bound: Address;
   readonly #lookUps: ReturnType<typeof lookUpsOf>;

@@ -1,9 +1,9 @@
 /** Declares and validates the options of `Vine()`, and applies their defaults. */
 import { formatAddress, isWildcard, parseAddress } from '../../../base/address.ts';
-import { CLUSTER_FORM, CLUSTER_RULE } from '../../../base/cluster-name.ts';
-import { bytes, type Kind, OptionTable, shown, text, texts } from '../../../base/option-table.ts';
+import { CLUSTER_NAME_PATTERN, CLUSTER_NAME_RULE } from '../../../base/cluster-name.ts';
+import { bytes, describeValue, type Kind, OptionTable, text, texts } from '../../../base/option-table.ts';
 import type { Address, Log } from '../../../base/ports.ts';
-import { bareSecret } from '../../../base/secret.ts';
+import { normalizeSecret } from '../../../base/secret.ts';
 import { DNS_PORT } from '../../../io/net/look-ups.ts';
 import { ADDRESSES_MAX, NAME_BYTES_MAX } from '../../core/limits.ts';
 import { checked, usage } from '../call-options.ts';
@@ -52,17 +52,23 @@ export interface VineSettings {
 
 const textOrTexts: Kind = {
   words: 'a string or a list of strings',
-  fits: (value) => text.fits(value) || texts.fits(value),
+  accepts: (value) => text.accepts(value) || texts.accepts(value),
 };
 
 const table = new OptionTable<VineOptions>('Vine', {
-  name: { words: `a string of 1 to ${NAME_BYTES_MAX} bytes`, fits: (value) => isText(value, NAME_BYTES_MAX) },
-  cluster: { words: CLUSTER_RULE, fits: (value) => typeof value === 'string' && CLUSTER_FORM.test(value) },
+  name: { words: `a string of 1 to ${NAME_BYTES_MAX} bytes`, accepts: (value) => isText(value, NAME_BYTES_MAX) },
+  cluster: {
+    words: CLUSTER_NAME_RULE,
+    accepts: (value) => typeof value === 'string' && CLUSTER_NAME_PATTERN.test(value),
+  },
   secret: bytes,
   advertise: textOrTexts,
   dnsServers: texts,
-  logLevel: { words: `one of ${LOG_LEVELS.join(', ')}`, fits: (value) => LOG_LEVELS.some((level) => level === value) },
-  log: { words: 'a function', fits: (value) => typeof value === 'function' },
+  logLevel: {
+    words: `one of ${LOG_LEVELS.join(', ')}`,
+    accepts: (value) => LOG_LEVELS.some((level) => level === value),
+  },
+  log: { words: 'a function', accepts: (value) => typeof value === 'function' },
 });
 
 /**
@@ -88,12 +94,12 @@ export function settingsOf(options: VineOptions, report: (error: unknown) => voi
 function ipOf(option: string, given: string, port: number): Address {
   const address = parseAddress(given, port);
   if (address === null || !isIp(address.host) || isWildcard(address.host))
-    throw usage(`Vine: ${option} must be a specific IP address with an optional port, got ${shown(given)}`);
+    throw usage(`Vine: ${option} must be a specific IP address with an optional port, got ${describeValue(given)}`);
   return { host: address.host, port: address.port || port };
 }
 
 function secretOf(given: string | Uint8Array): Uint8Array {
-  const secret = bareSecret(Buffer.from(given));
+  const secret = normalizeSecret(Buffer.from(given));
   if (secret.length === 0) throw usage('Vine: the secret is empty');
   return secret;
 }

@@ -11,9 +11,9 @@ import { systemCrypto, systemRandom } from '../../../io/process/random.ts';
 import { Gossip } from '../../core/gossip.ts';
 import { ADDRESSES_MAX } from '../../core/limits.ts';
 import type { GossipListener } from '../../core/ports.ts';
-import { Finder } from './finder.ts';
+import { SeedResolver } from './finder.ts';
 import type { VineSettings } from './options.ts';
-import { joinSourceOf, type Places } from './places.ts';
+import { joinSourceOf, type ParsedAddresses } from './places.ts';
 
 const HOSTNAME_MAX = 63;
 
@@ -21,7 +21,7 @@ export class OwnMember {
   readonly gossip: Gossip;
   readonly address: Address;
   readonly #port: GossipPort;
-  readonly #finder: Finder;
+  readonly #finder: SeedResolver;
 
   constructor(settings: VineSettings, port: GossipPort, listener: GossipListener) {
     const { cluster, secret, log } = settings;
@@ -29,7 +29,7 @@ export class OwnMember {
     const name = settings.name ?? defaultName(addresses[0] as string);
     this.address = port.address;
     this.#port = port;
-    this.#finder = new Finder(settings, port.address);
+    this.#finder = new SeedResolver(settings, port.address);
     const ports = {
       clock: systemClock,
       timers: systemTimers,
@@ -54,7 +54,7 @@ export class OwnMember {
   /**
    * Adds the hosts as seeds. The host defaults to this machine, and the port to the one that this member listens on.
    */
-  join({ hosts, port }: Places): void {
+  join({ hosts, port }: ParsedAddresses): void {
     const here = isWildcard(this.address.host) ? '127.0.0.1' : this.address.host;
     for (const host of hosts.length === 0 && port !== undefined ? [here] : hosts)
       this.gossip.join(joinSourceOf(host, port ?? this.address.port).text);

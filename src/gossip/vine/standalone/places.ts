@@ -4,8 +4,8 @@
  */
 import { parseAddress } from '../../../base/address.ts';
 import { JOIN_RULE, type JoinSource, parseJoinSource } from '../../../base/join-source.ts';
-import { anything, OptionTable, shown, text } from '../../../base/option-table.ts';
-import { checked, usage, wholeNumber } from '../call-options.ts';
+import { anything, describeValue, OptionTable, text } from '../../../base/option-table.ts';
+import { checked, requireInteger, usage } from '../call-options.ts';
 
 const PORT_MAX = 65_535;
 
@@ -22,7 +22,7 @@ export interface PlaceOptions {
 /** An argument of `listen` or `join`: a port, a host, `host:port`, a `{ host, port }` object or a callback. */
 export type PlaceArgument = number | string | PlaceOptions | (() => unknown) | undefined;
 
-export interface Places {
+export interface ParsedAddresses {
   readonly hosts: readonly string[];
   readonly port: number | undefined;
   readonly callback: (() => unknown) | undefined;
@@ -42,20 +42,20 @@ function isDigits(given: unknown): boolean {
 }
 
 function portOf(method: Method, port: number): number {
-  return wholeNumber(`${method}: port`, port, method === 'listen' ? 0 : 1, PORT_MAX);
+  return requireInteger(`${method}: port`, port, method === 'listen' ? 0 : 1, PORT_MAX);
 }
 
-function parseArguments(method: Method, given: readonly unknown[]): Places {
+function parseArguments(method: Method, given: readonly unknown[]): ParsedAddresses {
   const hosts: string[] = [];
   let port: number | undefined;
-  let callback: Places['callback'];
+  let callback: ParsedAddresses['callback'];
   for (const part of given.flat().flatMap((one) => partsOf(method, one))) {
     if (typeof part === 'string') hosts.push(part);
     else if (typeof part === 'number' && port === undefined) port = portOf(method, part);
     else if (typeof part === 'function' && callback === undefined) callback = part as () => unknown;
     else if (part !== undefined)
       throw usage(
-        `${method}: unexpected argument ${shown(part)}; expected a host, at most one port and at most one callback`,
+        `${method}: unexpected argument ${describeValue(part)}; expected a host, at most one port and at most one callback`,
       );
   }
   return { hosts, port, callback };
@@ -64,10 +64,10 @@ function parseArguments(method: Method, given: readonly unknown[]): Places {
 /**
  * Parses the arguments of `listen`. The returned host is null for all interfaces, and the port is 0 for any free port.
  */
-export function listenPlaceOf(given: readonly unknown[]): {
+export function parseListenArguments(given: readonly unknown[]): {
   host: string | null;
   port: number;
-  callback: Places['callback'];
+  callback: ParsedAddresses['callback'];
 } {
   const { hosts, port, callback } = parseArguments(
     'listen',
@@ -77,13 +77,15 @@ export function listenPlaceOf(given: readonly unknown[]): {
   if (host === undefined) return { host: null, port: port ?? 0, callback };
   const address = hosts.length === 1 ? parseAddress(host, port ?? 0) : null;
   if (address === null)
-    throw usage(`listen: expected a single host, host:port or [IPv6]:port, got ${hosts.map(shown).join(' and ')}`);
+    throw usage(
+      `listen: expected a single host, host:port or [IPv6]:port, got ${hosts.map(describeValue).join(' and ')}`,
+    );
   if (port !== undefined && port !== address.port)
-    throw usage(`listen: the port in ${shown(host)} conflicts with the port argument ${port}`);
+    throw usage(`listen: the port in ${describeValue(host)} conflicts with the port argument ${port}`);
   return { ...address, callback };
 }
 
-export function joinPlacesOf(given: readonly unknown[]): Places {
+export function parseJoinArguments(given: readonly unknown[]): ParsedAddresses {
   const places = parseArguments('join', given);
   // An empty list of hosts is valid and joins nothing, because the first member of a group has no seeds.
   if (places.hosts.length === 0 && given.some((one) => Array.isArray(one) && one.length === 0))
@@ -95,6 +97,6 @@ export function joinPlacesOf(given: readonly unknown[]): Places {
 
 export function joinSourceOf(host: string, port?: number): JoinSource {
   const source = parseJoinSource(host, port);
-  if (source === null) throw usage(`join: invalid address ${shown(host)}; expected ${JOIN_RULE}`);
+  if (source === null) throw usage(`join: invalid address ${describeValue(host)}; expected ${JOIN_RULE}`);
   return source;
 }

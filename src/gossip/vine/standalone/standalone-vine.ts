@@ -10,7 +10,13 @@ import { SharedVine } from '../shared-vine.ts';
 import type { VineReadyOptions } from '../types.ts';
 import { DEFAULT_CLUSTER, settingsOf, type VineOptions, type VineSettings } from './options.ts';
 import { OwnMember } from './own-member.ts';
-import { joinPlacesOf, joinSourceOf, listenPlaceOf, type PlaceArgument, type Places } from './places.ts';
+import {
+  joinSourceOf,
+  type ParsedAddresses,
+  type PlaceArgument,
+  parseJoinArguments,
+  parseListenArguments,
+} from './places.ts';
 
 /**
  * A vine that runs its own gossip member in this process and needs no keyval cluster. Create one with `Vine()`.
@@ -24,7 +30,7 @@ import { joinPlacesOf, joinSourceOf, listenPlaceOf, type PlaceArgument, type Pla
 export class StandaloneVine extends SharedVine<false> {
   readonly #settings: VineSettings;
   readonly #map: MemberMap;
-  readonly #earlyJoins: Places[] = [];
+  readonly #earlyJoins: ParsedAddresses[] = [];
   #member: OwnMember | null = null;
   /** Resolves when binding the port has succeeded or failed, and never rejects. Null until `listen` is called. */
   #starting: Promise<void> | null = null;
@@ -80,8 +86,8 @@ export class StandaloneVine extends SharedVine<false> {
    * ```
    */
   listen(...place: PlaceArgument[]): this {
-    this.mustBeOpen();
-    const { host, port, callback } = listenPlaceOf(place);
+    this.throwIfEnded();
+    const { host, port, callback } = parseListenArguments(place);
     if (this.#starting !== null)
       throw usage('the vine is already listening; call listen() only once, before join() or immediately after it');
     this.#starting = this.#start(host, port).catch((error) => this.fail(error));
@@ -105,8 +111,8 @@ export class StandaloneVine extends SharedVine<false> {
    * ```
    */
   join(...place: (PlaceArgument | readonly string[])[]): this {
-    this.mustBeOpen();
-    const places = joinPlacesOf(place);
+    this.throwIfEnded();
+    const places = parseJoinArguments(place);
     const sources = places.hosts.map((host) => joinSourceOf(host));
     const { cluster, secret } = this.#settings;
     // Unrelated groups with the default settings must not merge (V10).
@@ -135,7 +141,7 @@ export class StandaloneVine extends SharedVine<false> {
    * ```
    */
   override async ready(options?: VineReadyOptions): Promise<this> {
-    this.mustBeOpen();
+    this.throwIfEnded();
     if (this.#starting === null && this.#earlyJoins.length === 0) throw usage('ready: call listen or join first');
     return super.ready(options);
   }

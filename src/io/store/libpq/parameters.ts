@@ -9,8 +9,8 @@ import {
   parsePostgresUrl,
 } from '../../../durable/postgres-url.ts';
 import { StoreError } from '../../../durable/store-port.ts';
-import { STORE_MISTAKE } from '../../../durable/store-url.ts';
-import { fileTrouble } from '../../fs/file-trouble.ts';
+import { INVALID_STORE_URL_TEXT } from '../../../durable/store-url.ts';
+import { describeFileError } from '../../fs/file-trouble.ts';
 
 /** Returns the error for a setting that cannot be used. */
 export function invalidSetting(message: string): StoreError {
@@ -34,7 +34,7 @@ export function readSettingFile(setting: string, path: string): string {
   try {
     return readFileSync(path, 'utf8');
   } catch (cause) {
-    throw invalidSetting(`${setting}: ${fileTrouble(path, cause)}`);
+    throw invalidSetting(`${setting}: ${describeFileError(path, cause)}`);
   }
 }
 
@@ -51,7 +51,7 @@ export class Parameters {
   /** @throws StoreError if the URL is malformed, or if its service is not defined. */
   constructor(url: string, env: NodeJS.ProcessEnv) {
     const parsed = parsePostgresUrl(url);
-    if (parsed === null) throw invalidSetting(`the store${STORE_MISTAKE}`);
+    if (parsed === null) throw invalidSetting(`the store${INVALID_STORE_URL_TEXT}`);
     this.env = env;
     this.inUrl = parsed.parameters;
     this.warnings = [...parsed.warnings];

@@ -66,7 +66,7 @@ export function parseMeta(json: Fields): Meta {
 /**
  * Returns the shortest real time that `durationNs` on another machine's clock can take, given the maximum clock drift.
  */
-export function leastOf(meta: Meta, durationNs: number): number {
+export function shortestRealDuration(meta: Meta, durationNs: number): number {
   return Math.floor(durationNs * (1 - meta.driftPpm / 1e6));
 }
 

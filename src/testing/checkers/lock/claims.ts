@@ -44,7 +44,9 @@ function indexGrants(grants: readonly Grant[]): ReadonlyMap<string, Held> {
  * unknown outcome could have obtained the token.
  */
 function checkUnknownGrant(history: LockHistory, claim: Operation, rule: Rule, findings: Findings): void {
-  const shadow = history.shadows.some(({ acquire }) => acquire.session === claim.session && acquire.call <= claim.ret);
+  const shadow = history.unknownAcquires.some(
+    ({ acquire }) => acquire.session === claim.session && acquire.call <= claim.ret,
+  );
   if (shadow) return;
   const owner = history.grants.find(({ token }) => token === claim.token);
   const why = `${nameOf(claim)} was accepted, but that session was never granted this token`;

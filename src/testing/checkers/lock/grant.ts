@@ -8,7 +8,7 @@
  * acknowledged. Lease expiry does not end this interval, because a failover restarts the lease (L3).
  */
 
-import { leastOf, type Meta } from '../history/meta.ts';
+import { type Meta, shortestRealDuration } from '../history/meta.ts';
 import type { Operation } from '../history/operation.ts';
 
 export interface Interval {
@@ -59,12 +59,12 @@ export function toGrant(
  */
 function leaseEnd(acquire: Operation, events: readonly Operation[], meta: Meta): [until: number, by: Operation | null] {
   const ttl = acquire.ttl ?? meta.ttlNs ?? 0;
-  let until = acquire.call + leastOf(meta, ttl);
+  let until = acquire.call + shortestRealDuration(meta, ttl);
   let by: Operation | null = null;
   for (const event of events) {
     if (isGivingUp(event)) return [Math.min(until, event.call), by];
     if (!isRenewal(event, until)) continue;
-    const prolonged = event.call + leastOf(meta, event.ttl ?? ttl);
+    const prolonged = event.call + shortestRealDuration(meta, event.ttl ?? ttl);
     if (prolonged > until) [until, by] = [prolonged, event];
   }
   return [until, by];

@@ -41,7 +41,7 @@ function checkDefiniteHolder(query: Operation, grant: Grant, findings: Findings)
 /** The intervals in which a lock may have been held, indexed both by session and by session plus token. */
 type Holds = ReadonlyMap<string, PrefixBest<Interval>>;
 
-function possibleHolds({ grants, shadows }: LockHistory): Holds {
+function possibleHolds({ grants, unknownAcquires }: LockHistory): Holds {
   const intervals = new Map<string, Interval[]>();
   const add = (name: string, interval: Interval) => {
     const list = intervals.get(name);
@@ -53,7 +53,7 @@ function possibleHolds({ grants, shadows }: LockHistory): Holds {
     add(ownerKey(acquire), possibly);
   }
   // An acquire with an unknown outcome could have been granted any token.
-  for (const { acquire, possibly } of shadows) add(unknownAcquireKey(acquire.session), possibly);
+  for (const { acquire, possibly } of unknownAcquires) add(unknownAcquireKey(acquire.session), possibly);
   const index = (list: readonly Interval[]) =>
     new PrefixBest(
       list,

@@ -16,7 +16,7 @@ export type SessionEvents = ReadonlyMap<string, readonly Operation[]>;
 /**
  * An `acquire` with an unknown outcome. It may have obtained the lock, with a token that the history does not record.
  */
-export interface Shadow {
+export interface UnknownAcquire {
   readonly acquire: Operation;
   readonly possibly: Interval;
 }
@@ -27,7 +27,7 @@ export class LockHistory {
   readonly operations: readonly Operation[];
   /** The grants of the lock, sorted by fencing token. */
   readonly grants: readonly Grant[];
-  readonly shadows: readonly Shadow[];
+  readonly unknownAcquires: readonly UnknownAcquire[];
   readonly #sessions: SessionEvents;
 
   /** @throws KeyvalError KV_USAGE if an `acquire` has no lease duration and the history has no default. */
@@ -39,7 +39,7 @@ export class LockHistory {
     for (const acquire of acquires) requireLeaseDuration(acquire, meta);
     const granted = acquires.filter(({ certain, accepted }) => certain && accepted === true);
     this.grants = this.#toGrants(granted);
-    this.shadows = toUnknownAcquires(
+    this.unknownAcquires = toUnknownAcquires(
       acquires.filter(({ outcome }) => outcome === 'unknown'),
       granted,
     );
@@ -84,7 +84,7 @@ export function ownerKey({ session, token }: Pick<Operation, 'session' | 'token'
  * Computes when each `acquire` with an unknown outcome may have held the lock. The interval ends at the first grant
  * that was requested after that `acquire` could no longer take effect.
  */
-function toUnknownAcquires(unknown: readonly Operation[], granted: readonly Operation[]): Shadow[] {
+function toUnknownAcquires(unknown: readonly Operation[], granted: readonly Operation[]): UnknownAcquire[] {
   const later = new PrefixBest(
     granted,
     ({ call }) => -call,

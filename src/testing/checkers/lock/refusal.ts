@@ -8,12 +8,12 @@ import type { Findings } from '../finding.ts';
 import { order, PrefixBest } from '../prefix-best.ts';
 import { operationsOf } from './exclusion.ts';
 import type { Grant } from './grant.ts';
-import type { LockHistory, Shadow } from './lock-history.ts';
+import type { LockHistory, UnknownAcquire } from './lock-history.ts';
 
 export function checkRefusedAcquires(history: LockHistory, findings: Findings): void {
   if (history.meta.denyFree) return;
-  const holds = new PrefixBest<Grant | Shadow>(
-    [...history.grants, ...history.shadows],
+  const holds = new PrefixBest<Grant | UnknownAcquire>(
+    [...history.grants, ...history.unknownAcquires],
     ({ possibly }) => possibly.from,
     (a, b) => order(a.possibly.until, b.possibly.until),
   );

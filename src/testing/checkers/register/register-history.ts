@@ -4,15 +4,15 @@
  */
 
 import { compareDecimals } from '../history/decimal.ts';
-import { leastOf, type Meta } from '../history/meta.ts';
+import { type Meta, shortestRealDuration } from '../history/meta.ts';
 import type { Operation } from '../history/operation.ts';
 import { order } from '../prefix-best.ts';
 import { NONE, RegisterOperation, VERSION_ABSENT } from './register-operation.ts';
 import { withoutUnnoticed } from './unnoticed.ts';
-import { ABSENT, UNTOLD, ValueTable } from './value-table.ts';
+import { ABSENT, UNKNOWN_VALUE, ValueTable } from './value-table.ts';
 
 /** The constraints to relax while minimizing a counterexample. */
-export interface Doubts {
+export interface Relaxations {
   /**
    * The operations whose responses are disregarded. Such a read is ignored, and such a write may have taken effect
    * within its interval or not at all.
@@ -30,7 +30,7 @@ export class RegisterHistory {
   /** The operations that are checked for linearizability, sorted by invocation time. */
   readonly operations: readonly RegisterOperation[];
   readonly values: ValueTable = new ValueTable();
-  /** The ID of the key's initial value, or UNTOLD if that value is unknown. */
+  /** The ID of the key's initial value, or UNKNOWN_VALUE if that value is unknown. */
   readonly initial: number;
   /** True if the key's initial value may expire at any time. */
   readonly startExpires: boolean;
@@ -45,14 +45,14 @@ export class RegisterHistory {
   readonly dynamic: boolean;
   readonly #ranks: ReadonlyMap<string, number>;
 
-  constructor(key: string, sources: readonly Operation[], meta: Meta, relaxations: Doubts = {}) {
+  constructor(key: string, sources: readonly Operation[], meta: Meta, relaxations: Relaxations = {}) {
     const { relaxed, start } = relaxations;
     this.key = key;
     this.meta = meta;
     this.sources = sources;
     this.#ranks = rankVersions(sources);
     this.startExpires = start === 'any expiring';
-    this.initial = start !== undefined ? UNTOLD : this.values.intern(meta.initial.get(key) ?? null);
+    this.initial = start !== undefined ? UNKNOWN_VALUE : this.values.intern(meta.initial.get(key) ?? null);
     const compiled = sources.map((source) => this.#compile(source, relaxed?.has(source) ?? false));
     const judged = compiled.filter((operation) => operation !== null);
     const weak = sources.filter(({ kind, level }) => kind === 'get' && level !== 'lin');
@@ -108,7 +108,7 @@ export class RegisterHistory {
     operation.changes = true;
     operation.blind = kind === 'put';
     operation.makes = this.values.intern(value ?? null);
-    if (ttl !== undefined) operation.lifetime = leastOf(this.meta, ttl);
+    if (ttl !== undefined) operation.lifetime = shortestRealDuration(this.meta, ttl);
     if (operation.certain) operation.version = this.rankOf(operation.source.version);
     return operation;
   }
@@ -157,7 +157,7 @@ export class RegisterHistory {
     if (!operation.certain && ttl === undefined) return null;
     operation.renews = !operation.certain || accepted === true;
     if (!operation.renews) operation.needs = ABSENT;
-    else if (ttl !== undefined) operation.lifetime = leastOf(this.meta, ttl);
+    else if (ttl !== undefined) operation.lifetime = shortestRealDuration(this.meta, ttl);
     operation.needsPresence = operation.certain && operation.renews;
     return operation;
   }
@@ -166,7 +166,7 @@ export class RegisterHistory {
     const { found, value, version, ttl } = operation.source;
     operation.changes = true;
     operation.by = BigInt(value ?? '1');
-    if (ttl !== undefined) operation.lifetime = leastOf(this.meta, ttl);
+    if (ttl !== undefined) operation.lifetime = shortestRealDuration(this.meta, ttl);
     if (!operation.certain) return operation;
     operation.version = this.rankOf(version);
     operation.makes = this.values.intern(found ?? null);

@@ -8,7 +8,7 @@
 
 import type { RegisterHistory } from './register-history.ts';
 import { NONE, type RegisterOperation, VERSION_ABSENT } from './register-operation.ts';
-import { ABSENT, UNTOLD } from './value-table.ts';
+import { ABSENT, UNKNOWN_VALUE } from './value-table.ts';
 
 export interface Snapshot {
   readonly value: number;
@@ -59,7 +59,7 @@ export class RegisterState {
    */
   apply(operation: RegisterOperation): boolean {
     if (this.#history.timed && operation.call > this.now) this.now = operation.call;
-    if (operation.needs !== NONE && this.value === UNTOLD) this.value = operation.needs;
+    if (operation.needs !== NONE && this.value === UNKNOWN_VALUE) this.value = operation.needs;
     if (operation.needs !== NONE && operation.needs !== this.value) return false;
     if (operation.refused) return this.#applyFailedCas(operation);
     if (operation.renews) return this.value !== ABSENT && this.#setExpiry(operation);
@@ -104,7 +104,7 @@ export class RegisterState {
 
   #observe(rank: number): boolean {
     if (rank === NONE) return true;
-    if (rank === VERSION_ABSENT && this.value === UNTOLD) this.value = ABSENT;
+    if (rank === VERSION_ABSENT && this.value === UNKNOWN_VALUE) this.value = ABSENT;
     if (rank === VERSION_ABSENT) return this.value === ABSENT;
     if (this.value === ABSENT) return this.#raiseNewest(rank, rank >= this.newest);
     if (this.version !== NONE) return this.version === rank;
@@ -133,8 +133,8 @@ export class RegisterState {
   #add(operation: RegisterOperation): boolean {
     const { values } = this.#history;
     if (this.value === ABSENT) this.#setExpiry(operation);
-    if (this.value === UNTOLD)
-      return this.#write(operation.makes === NONE ? UNTOLD : operation.makes, operation.version);
+    if (this.value === UNKNOWN_VALUE)
+      return this.#write(operation.makes === NONE ? UNKNOWN_VALUE : operation.makes, operation.version);
     const base = values.integerOf(this.value);
     if (base === null) return false;
     const sum = values.intern(String(base + operation.by));

@@ -10,11 +10,11 @@
 import type { Effort } from '../effort.ts';
 import type { Operation } from '../history/operation.ts';
 import { order } from '../prefix-best.ts';
-import { type Doubts, RegisterHistory } from './register-history.ts';
+import { RegisterHistory, type Relaxations } from './register-history.ts';
 import type { RegisterOperation } from './register-operation.ts';
 import { searchOrder } from './search.ts';
 
-export interface Core {
+export interface Counterexample {
   /** The first operation whose response makes the history non-linearizable. */
   readonly last: RegisterOperation;
   /** The operations that form the counterexample, plus the writes of the values that they refer to. */
@@ -36,7 +36,7 @@ const WINDOW_LENGTH_MIN = 8;
  * Returns a small counterexample from a non-linearizable history.
  * @param effort The work budget. Shrinking stops early when it is exhausted.
  */
-export function shrink(history: RegisterHistory, effort: Effort): Core {
+export function shrink(history: RegisterHistory, effort: Effort): Counterexample {
   return new Shrinker(history, effort).run();
 }
 
@@ -54,7 +54,7 @@ class Shrinker {
     this.#operations = history.operations;
   }
 
-  run(): Core {
+  run(): Counterexample {
     const last = this.#findEnd();
     this.#findWindow(last);
     for (let size = this.#unrelaxed().length >>> 1; size >= 1; size >>>= 1) this.#relaxBlocks(size);
@@ -110,7 +110,7 @@ class Shrinker {
     const unrelaxed = this.#unrelaxed();
     for (let at = 0; at < unrelaxed.length; at += size) {
       const relaxed = new Set([...this.#relaxed, ...unrelaxed.slice(at, at + size)]);
-      const relaxations: Doubts = this.#start === null ? { relaxed } : { relaxed, start: this.#start };
+      const relaxations: Relaxations = this.#start === null ? { relaxed } : { relaxed, start: this.#start };
       if (this.#fails(this.#operations, relaxations)) this.#relaxed = relaxed;
     }
   }
@@ -119,7 +119,7 @@ class Shrinker {
    * Returns true if a short search proves the operations non-linearizable. Returns false if the search is undecided or
    * the budget is exhausted.
    */
-  #fails(operations: readonly RegisterOperation[], relaxations: Doubts): boolean {
+  #fails(operations: readonly RegisterOperation[], relaxations: Relaxations): boolean {
     if (!this.#effort.mayShrink) return false;
     const { key, meta } = this.#history;
     const sources = operations.map(({ source }) => source);

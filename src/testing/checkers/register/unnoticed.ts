@@ -4,7 +4,7 @@
  */
 
 import { NONE, type RegisterOperation, VERSION_ABSENT } from './register-operation.ts';
-import { ABSENT, NAMELESS } from './value-table.ts';
+import { ABSENT, UNOBSERVED_VALUE } from './value-table.ts';
 
 /**
  * Assigns the same ID to all values that are never observed, and returns the operations without the writes that have an
@@ -18,10 +18,10 @@ export function withoutUnnoticed(operations: RegisterOperation[], named: readonl
   if (operations.some(({ source }) => source.kind === 'incr')) return operations;
   const all = new Set([NONE, ABSENT, ...named]);
   for (const { needs, refusedValue } of operations) all.add(needs).add(refusedValue);
-  for (const operation of operations) if (!all.has(operation.makes)) operation.makes = NAMELESS;
+  for (const operation of operations) if (!all.has(operation.makes)) operation.makes = UNOBSERVED_VALUE;
   if (operations.some(noticesAnyValue)) return operations;
   return operations.filter(
-    ({ certain, makes, lifetime }) => certain || makes !== NAMELESS || lifetime < Number.POSITIVE_INFINITY,
+    ({ certain, makes, lifetime }) => certain || makes !== UNOBSERVED_VALUE || lifetime < Number.POSITIVE_INFINITY,
   );
 }
 

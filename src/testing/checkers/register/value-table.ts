@@ -6,10 +6,10 @@ import type { Value } from '../history/operation.ts';
 export const ABSENT = 0;
 
 /** The value ID shared by all values that no operation reads or compares against. */
-export const NAMELESS = 1;
+export const UNOBSERVED_VALUE = 1;
 
 /** The value ID for an unknown initial value. The first operation that reads the key determines the value. */
-export const UNTOLD = -2;
+export const UNKNOWN_VALUE = -2;
 
 const INTEGER = /^-?[0-9]{1,20}$/;
 

@@ -36,14 +36,14 @@ function* transfer(from: GossipMap, to: GossipMap): Generator<void> {
   const sent = from.snapshot();
   for (const slot of sent.unseenBy(to.vector.progress())) {
     yield;
-    to.take(from.entryOf(slot));
+    to.applyRemote(from.entryOf(slot));
   }
   const own = to.snapshot();
   const differing = own.differingFrom(sent.digests());
   yield;
   for (const entry of own.droppedBy(differing, sent.hashesOf(differing.map(({ writer }) => writer))))
     to.drop(entry, '');
-  to.catchUp(sent.digests());
+  to.mergeVector(sent.digests());
 }
 
 function reconcile(maps: readonly GossipMap[]): void {
@@ -63,7 +63,7 @@ test('V5, V14, V15: whatever is lost, repeated or broken off, replicas end equal
       const key = `k${pick % 3}`;
       if (kind === 'delete') deleted.add(idOf(map.get(key)));
       if (kind === 'set' || kind === 'delete') writes.push(map.write(key, kind === 'set' ? VALUE : null));
-      if (kind === 'news' && writes.length > 0) map.take(writes[pick % writes.length] as Entry);
+      if (kind === 'news' && writes.length > 0) map.applyRemote(writes[pick % writes.length] as Entry);
       if (kind === 'begin') transfers.push(transfer(map, all[(at + 1 + (pick % 2)) % 3] as GossipMap));
       if (kind === 'step') transfers[pick % transfers.length]?.next();
       if (kind === 'days') transfers = [];
@@ -97,14 +97,14 @@ test('V15: a deletion goes after an hour, also at a member that was handed it la
 test('V15: a gap keeps deletions for a day, and that of a value beyond it until it is closed', (t) => {
   const { a, b, pass } = replicas();
   const missed = a.write('k', VALUE);
-  b.take(a.write('k', VALUE));
+  b.applyRemote(a.write('k', VALUE));
   b.write('k', null);
   b.write('other', null);
   pass(23 * HOUR_MS);
   t.not(b.get('other'), null);
   pass(1000 * HOUR_MS);
   t.is(b.get('other'), null);
-  t.is(b.take(missed), 'old');
+  t.is(b.applyRemote(missed), 'old');
   reconcile([a, b]);
   pass(HOUR_MS);
   t.deepEqual([a.get('k'), b.get('k')], [null, null]);
@@ -114,11 +114,11 @@ test('V15: a newcomer is told which value beyond a gap a deletion keeps out', (t
   const { a, b, c, pass } = replicas();
   a.write('k', VALUE);
   const second = a.write('k', VALUE);
-  b.take(second);
+  b.applyRemote(second);
   b.write('k', null);
   reconcile([b, c]);
   pass(1000 * HOUR_MS);
-  t.is(c.take(second), 'old');
+  t.is(c.applyRemote(second), 'old');
 });
 
 test('V15: while members are missing, a deletion waits a day for their older writes', (t) => {
@@ -128,7 +128,7 @@ test('V15: while members are missing, a deletion waits a day for their older wri
   a.write('k', null);
   a.write('other', null);
   pass(23 * HOUR_MS, true);
-  t.is(a.take(older), 'old');
+  t.is(a.applyRemote(older), 'old');
   pass(HOUR_MS, true);
   t.is(a.get('other'), null);
 });
@@ -148,8 +148,8 @@ test('V15: a key that was stamped a year ahead and deleted can be written again'
 test('V15: of writers without entries the oldest are forgotten, and no writer with one', (t) => {
   const { a, b } = replicas();
   const entry = { ...b.write('k', VALUE), timeMs: 0 };
-  a.take(entry);
-  a.catchUp(Array.from({ length: IDLE_WRITERS_MAX + 1 }, (_, at) => ({ writer: at + 1, upTo: 7, lastMs: at + 1 })));
+  a.applyRemote(entry);
+  a.mergeVector(Array.from({ length: IDLE_WRITERS_MAX + 1 }, (_, at) => ({ writer: at + 1, upTo: 7, lastMs: at + 1 })));
   t.deepEqual(
     [1, 2, entry.writer].map((writer) => a.vector.upTo(writer)),
     [0, 7, 1],
@@ -159,9 +159,9 @@ test('V15: of writers without entries the oldest are forgotten, and no writer wi
 test('V14: a member that hears of a number which it never gave goes on as a new writer', (t) => {
   const { a } = replicas();
   const { writer } = a.write('k', VALUE);
-  a.catchUp([{ writer, upTo: 1, lastMs: 0 }]);
+  a.mergeVector([{ writer, upTo: 1, lastMs: 0 }]);
   t.is(a.write('k', VALUE).writer, writer);
-  a.catchUp([{ writer, upTo: 9, lastMs: 0 }]);
+  a.mergeVector([{ writer, upTo: 9, lastMs: 0 }]);
   t.not(a.write('k', VALUE).writer, writer);
 });
 

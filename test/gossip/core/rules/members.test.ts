@@ -39,7 +39,7 @@ test('V6: of two members with one name the older keeps its place, both are told,
   for (const member of [b, twin]) t.regex(logOf(member), /have one name/);
   for (const { gossip } of sim.members) {
     t.like(
-      gossip.placesOf('k', 4).filter(({ name }) => name === b.name),
+      gossip.replicasOf('k', 4).filter(({ name }) => name === b.name),
       [{ incarnation: b.incarnation }, undefined],
     );
   }

@@ -6,7 +6,7 @@ import { HOUR, MINUTE, scene, sleep, valuesOf } from './scene.ts';
 const NO_QUORUM = { code: 'KV_NO_QUORUM' };
 
 function placesOf({ gossip }: SimMember): string[] {
-  return gossip.placesOf('k', 3).map(({ name }) => name);
+  return gossip.replicasOf('k', 3).map(({ name }) => name);
 }
 
 /** For the next seconds only quorum calls carry writes. */
@@ -30,7 +30,7 @@ test('V20: only the side of a cut with most of the places says yes, and the map 
 
 test('V20: the dead lose their places after 10 minutes where most are alive; a member that ends, at once', async (t) => {
   const { sim, a, c, d, e } = await scene(5);
-  const places = (): number[] => [a, e].map(({ gossip }) => gossip.placesOf('k', 5).length);
+  const places = (): number[] => [a, e].map(({ gossip }) => gossip.replicasOf('k', 5).length);
   sim.cut([d, e]);
   await sim.run(MINUTE);
   await sleep(sim, 8 * MINUTE);
@@ -50,7 +50,7 @@ test('V20: a new member does not say that there is nothing before its first exch
   await sim.run(3000);
   const added = sim.start();
   await sim.run(1000, () => a.stateOf(added) === 'alive');
-  const key = keys.find((one) => a.gossip.placesOf(one, 1)[0]?.name === added.name) as string;
+  const key = keys.find((one) => a.gossip.replicasOf(one, 1)[0]?.name === added.name) as string;
   t.is(added.get(key), undefined);
   t.deepEqual(await sim.finish(Promise.all([a.quorumGet(key, 1, 1), added.quorumGet(key, 1, 1)])), ['v', 'v']);
 });

@@ -1,7 +1,7 @@
 import test from 'ava';
 import fc from 'fast-check';
 import { STATES } from '../../../../src/gossip/core/members/member.ts';
-import { decode, encode, joined, type Layout } from '../../../../src/gossip/core/wire/fields.ts';
+import { concatBytes, decode, encode, type Layout } from '../../../../src/gossip/core/wire/fields.ts';
 import * as wire from '../../../../src/gossip/core/wire/messages.ts';
 
 const RUNS = { seed: 20, numRuns: 200 };
@@ -44,7 +44,7 @@ const messages = fc.oneof(
 
 test('messages come back as they were written, several in a datagram', (t) => {
   for (const all of fc.sample(fc.array(messages), RUNS)) {
-    t.deepEqual(wire.readMessages(joined(all.map((message) => encode(wire.MESSAGE, message)))), all);
+    t.deepEqual(wire.readMessages(concatBytes(all.map((message) => encode(wire.MESSAGE, message)))), all);
   }
 });
 

@@ -2,7 +2,7 @@
 import type { ExecutionContext } from 'ava';
 import type { Channel, ChannelHandler } from '../../../../src/base/ports.ts';
 import type { Client } from '../../../../src/client/client.ts';
-import { type GossipEdges, NodeMember } from '../../../../src/gossip/node/node-member.ts';
+import { type GossipIo, NodeMember } from '../../../../src/gossip/node/node-member.ts';
 import { MemberMap } from '../../../../src/gossip/vine/member/member-map.ts';
 import { decodeValue, encodeValue } from '../../../../src/gossip/vine/values.ts';
 import { systemCipher } from '../../../../src/io/net/gossip-cipher.ts';
@@ -68,7 +68,7 @@ export class SimMembers {
       drained: () => handler?.drained(),
       ended: (error) => handler?.ended(error),
     });
-    const edges: GossipEdges = {
+    const edges: GossipIo = {
       addresses: [own],
       hasUdp: true,
       cipher: systemCipher,

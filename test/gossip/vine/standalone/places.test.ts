@@ -1,6 +1,6 @@
 /** The arguments of listen and join. */
 import test from 'ava';
-import { joinPlacesOf, listenPlaceOf } from '../../../../src/gossip/vine/standalone/places.ts';
+import { parseJoinArguments, parseListenArguments } from '../../../../src/gossip/vine/standalone/places.ts';
 
 const callback = (): void => undefined;
 
@@ -12,13 +12,13 @@ test('port, host, options and callback come in any order', (t) => {
     [{ host: 'a', port: '80' }, callback],
     [80, callback, { address: 'a' }],
   ]) {
-    t.deepEqual(listenPlaceOf(given), { host: 'a', port: 80, callback });
+    t.deepEqual(parseListenArguments(given), { host: 'a', port: 80, callback });
   }
-  t.like(listenPlaceOf([]), { host: null, port: 0 });
-  t.like(listenPlaceOf([':80']), { host: null, port: 80 });
-  t.like(listenPlaceOf(['::', 80]), { host: '::', port: 80 });
-  t.like(joinPlacesOf([['a', 'b:1'], 80]), { hosts: ['a', 'b:1'], port: 80 });
-  t.deepEqual(joinPlacesOf([[], 80]), { hosts: [], port: undefined, callback: undefined });
+  t.like(parseListenArguments([]), { host: null, port: 0 });
+  t.like(parseListenArguments([':80']), { host: null, port: 80 });
+  t.like(parseListenArguments(['::', 80]), { host: '::', port: 80 });
+  t.like(parseJoinArguments([['a', 'b:1'], 80]), { hosts: ['a', 'b:1'], port: 80 });
+  t.deepEqual(parseJoinArguments([[], 80]), { hosts: [], port: undefined, callback: undefined });
 });
 
 test('what is neither, or ambiguous, is refused', (t) => {
@@ -35,6 +35,6 @@ test('what is neither, or ambiguous, is refused', (t) => {
     [{ prot: 1 }],
     [{ port: 'a' }],
   ])
-    t.throws(() => listenPlaceOf(given), { code: 'KV_USAGE' }, JSON.stringify(given));
-  for (const given of [[], [undefined], [0], [true]]) t.throws(() => joinPlacesOf(given), { code: 'KV_USAGE' });
+    t.throws(() => parseListenArguments(given), { code: 'KV_USAGE' }, JSON.stringify(given));
+  for (const given of [[], [undefined], [0], [true]]) t.throws(() => parseJoinArguments(given), { code: 'KV_USAGE' });
 });

@@ -7,18 +7,18 @@ import type { Revision } from '../../../../src/base/revision.ts';
 import {
   type Batch,
   type BatchPart,
-  type Mark,
   StoreError,
+  type StoreErrorKind,
+  type StoreIdentity,
   type StorePort,
-  type StoreTrouble,
-  type StoreUser,
+  type Watermark,
 } from '../../../../src/durable/store-port.ts';
-import { parseStoreUrl, type StorePlace } from '../../../../src/durable/store-url.ts';
+import { parseStoreUrl, type StoreLocation } from '../../../../src/durable/store-url.ts';
 import { RowReader, RowWriter } from '../../../../src/durable/stored-rows.ts';
-import { type StoreLimits, usualLimits } from '../../../../src/io/store/messages.ts';
+import { defaultLimits, type StoreLimits } from '../../../../src/io/store/messages.ts';
 import { StoreProxy } from '../../../../src/io/store/store-proxy.ts';
 
-export const USER: StoreUser = { cluster: 'aa', partitions: 4, address: '127.0.0.1:1', incarnation: 'one' };
+export const USER: StoreIdentity = { cluster: 'aa', partitions: 4, address: '127.0.0.1:1', incarnation: 'one' };
 /** Above 2^31, as epochs will be. */
 export const EPOCH = 3_000_000_000;
 
@@ -31,7 +31,7 @@ export interface Site {
   sql(text: string): Promise<string[]>;
 }
 
-export interface Asked extends Partial<StoreUser> {
+export interface Asked extends Partial<StoreIdentity> {
   readonly adopt?: string;
   readonly limits?: Partial<StoreLimits>;
 }
@@ -44,8 +44,8 @@ export function folderOf(t: ExecutionContext): string {
 
 /** Its limits are for a busy machine. */
 export function proxyOf(url: string, rescueFolder: string, asked: Asked = {}): StoreProxy {
-  const limits = { ...usualLimits, answerMs: 50_000, idleMs: 50_000, ...asked.limits };
-  const place = parseStoreUrl(url) as StorePlace;
+  const limits = { ...defaultLimits, answerMs: 50_000, idleMs: 50_000, ...asked.limits };
+  const place = parseStoreUrl(url) as StoreLocation;
   return new StoreProxy(
     { place, limits, rescueFolder, adopt: asked.adopt ?? null, version: '1', isReadOnly: false },
     () => {},
@@ -80,7 +80,7 @@ export function revision(operation: number): Revision {
   return { epoch: EPOCH, operation };
 }
 
-export function markOf(operation: number, keys: number): Mark {
+export function markOf(operation: number, keys: number): Watermark {
   return { ...revision(operation), cluster: 'aa', position: 2 ** 40, logMs: 1000, unixMs: 1.8e12, keys, refused: 0 };
 }
 
@@ -159,7 +159,7 @@ export async function holds(
 export async function fails(
   t: ExecutionContext,
   call: Promise<unknown>,
-  trouble: StoreTrouble,
+  trouble: StoreErrorKind,
   message: RegExp,
 ): Promise<void> {
   t.is((await t.throwsAsync(call, { instanceOf: StoreError, message })).trouble, trouble);

@@ -4,7 +4,7 @@ import { ByteWriter } from '../../../../src/base/byte-writer.ts';
 import { Prng } from '../../../../src/base/prng.ts';
 import { ControlPlane } from '../../../../src/node/control/control-plane.ts';
 import type { ControlIdentity, ControlPorts } from '../../../../src/node/control/host.ts';
-import { usualSettings } from '../../../../src/node/settings.ts';
+import { defaultSettings } from '../../../../src/node/settings.ts';
 import * as codec from '../../../../src/protocol/control-codec.ts';
 import { FrameWriter } from '../../../../src/protocol/frame-writer.ts';
 import { PROTOCOL_VERSION } from '../../../../src/protocol/limits.ts';
@@ -91,7 +91,7 @@ export class ScriptedPlane {
       expect: 0,
       ...settings,
       isNew: false,
-      own: usualSettings.own,
+      own: defaultSettings.own,
     };
     this.plane = new ControlPlane(ports, disk, identity, {
       send: (to, opcode, encode) => this.#send(to, opcode, encode),

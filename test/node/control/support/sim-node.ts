@@ -6,7 +6,7 @@ import type { ClusterMap } from '../../../../src/cluster/cluster-map.ts';
 import type { KeyvalError } from '../../../../src/errors.ts';
 import { ControlPlane } from '../../../../src/node/control/control-plane.ts';
 import type { ControlHost, ControlIdentity, ControlPorts, PeerFacts } from '../../../../src/node/control/host.ts';
-import { usualSettings } from '../../../../src/node/settings.ts';
+import { defaultSettings } from '../../../../src/node/settings.ts';
 import { FrameWriter } from '../../../../src/protocol/frame-writer.ts';
 import { PROTOCOL_VERSION } from '../../../../src/protocol/limits.ts';
 import { ManualTurn } from '../../../helpers/manual-turn.ts';
@@ -112,7 +112,7 @@ export class SimNode {
       founders: [...founders].sort(),
       expect,
       ...defaults,
-      own: usualSettings.own,
+      own: defaultSettings.own,
       ...others,
     };
   }

@@ -207,7 +207,7 @@ export class History {
     const slot = this.state.attachments.find(epoch, operation);
     const sequence = ((this.#sequences[session] as number) + 1) | 0;
     if (slot < 0 || outcomes.isAnswered(slot, sequence) || outcomes.status(slot, sequence) !== 0) return;
-    outcomes.pend(slot, sequence, this.position + 5);
+    outcomes.markPending(slot, sequence, this.position + 5);
   }
 
   /** A new one mostly, else one of the last few. */

@@ -21,7 +21,7 @@ export function wholeState(state: PartitionState): unknown {
       const held = chain(locks.firstHeld(slot), (request) => locks.heldAfter(request));
       const waits = chain(locks.firstWait(slot), (request) => locks.waitAfter(request));
       const found = attachments.find(attachment.epoch, attachment.operation) === slot;
-      return { slot, session: attachment.session, held, waits, waitCount: locks.waitsOf(slot), found };
+      return { slot, session: attachment.session, held, waits, waitCount: locks.waitCount(slot), found };
     }),
   };
 }

@@ -3,14 +3,14 @@ import { performance } from 'node:perf_hooks';
 import { setImmediate as turn } from 'node:timers/promises';
 import { readU32 } from '../../../../src/base/bytes.ts';
 import { KEY_BYTES, VALUE_BYTES, writeKey, writeValue } from '../data.ts';
-import { type Store, TableStore } from '../store.ts';
+import { type Keyspace, TableKeyspace } from '../store.ts';
 import { GcWatch, settledUsage } from './gc-watch.ts';
 import type { Subject, TableParts } from './subject.ts';
 
 /** Operations of the mix between two looks at the clock. */
 const BATCH = 1000;
 
-export function inProcess(keyspace: Store): Subject {
+export function inProcess(keyspace: Keyspace): Subject {
   const key = keyspace.bytes(KEY_BYTES);
   const value = keyspace.bytes(VALUE_BYTES);
   return {
@@ -44,11 +44,11 @@ export function inProcess(keyspace: Store): Subject {
       } while (performance.now() < endMs);
       return operations;
     },
-    ...(keyspace instanceof TableStore ? { parts: (keys: number) => partsOf(keyspace, keys) } : {}),
+    ...(keyspace instanceof TableKeyspace ? { parts: (keys: number) => partsOf(keyspace, keys) } : {}),
   };
 }
 
-function partsOf({ arena, indexBytes }: TableStore, keys: number): TableParts {
+function partsOf({ arena, indexBytes }: TableKeyspace, keys: number): TableParts {
   const data = keys * (KEY_BYTES + VALUE_BYTES);
   return { data, blocks: arena.usedBytes - data, index: indexBytes, chunks: arena.reservedBytes - arena.usedBytes };
 }

@@ -1,10 +1,10 @@
 /** All hot paths by the structure they belong to. */
-import { MapStore, TableStore } from '../store.ts';
+import { MapKeyspace, TableKeyspace } from '../store.ts';
 import { decoderPaths } from './decoder.ts';
 import { hashSlotPaths } from './hash-slot.ts';
 import { lockTablePaths } from './lock-table.ts';
 import type { HotPath } from './path.ts';
-import { storePaths } from './store.ts';
+import { keyspacePaths } from './store.ts';
 import { writerPaths } from './writer.ts';
 
 const PARTITIONS = 256;
@@ -15,9 +15,9 @@ const makers: Readonly<Record<PathGroup, (keys: number) => HotPath[]>> = {
   decoder: decoderPaths,
   writer: writerPaths,
   'hash-slot': hashSlotPaths,
-  'key-table': (keys) => storePaths('', new TableStore(PARTITIONS), keys),
+  'key-table': (keys) => keyspacePaths('', new TableKeyspace(PARTITIONS), keys),
   'lock-table': lockTablePaths,
-  map: (keys) => storePaths('Map: ', new MapStore(), keys),
+  map: (keys) => keyspacePaths('Map: ', new MapKeyspace(), keys),
 };
 
 export const pathGroups: readonly PathGroup[] = Object.keys(makers) as PathGroup[];

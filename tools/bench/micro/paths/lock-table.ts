@@ -29,7 +29,7 @@ function free(): () => void {
       const at = lock * KEY_BYTES;
       if (acquire(table, keys, lock, lock & 63, ++operation) === AcquireOutcome.granted) granted++;
       table.release(table.firstGranted(table.find(keys, at, at + KEY_BYTES)), 1, ++operation, 0);
-      table.forgetNews();
+      table.clearChanges();
     }
     check(granted, LOCKS, 'locks granted');
     check(table.size, LOCKS, 'locks held');
@@ -49,7 +49,7 @@ function contended(): () => void {
       for (let waiter = 0; waiter < WAITERS; waiter++) acquire(table, keys, 0, waiter, ++operation);
       const slot = table.find(keys, 0, KEY_BYTES);
       for (let waiter = 0; waiter < WAITERS; waiter++) {
-        table.forgetNews();
+        table.clearChanges();
         table.release(table.firstGranted(slot), 1, ++operation, 0);
         const next = table.granted[0] as number;
         sum += table.firstGranted(slot) === next && table.requests.attachment(next) === waiter ? waiter : Number.NaN;

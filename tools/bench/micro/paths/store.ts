@@ -4,14 +4,14 @@
  */
 import { readU32 } from '../../../../src/base/bytes.ts';
 import { KEY_BYTES, scattered, VALUE_BYTES, writeKey, writeValue } from '../data.ts';
-import type { Store } from '../store.ts';
+import type { Keyspace } from '../store.ts';
 import { check, type HotPath } from './path.ts';
 
 /** Operations of one call. */
 const WINDOW = 1000;
 const WINDOWS = 64;
 
-export function storePaths(name: string, keyspace: Store, keys: number): HotPath[] {
+export function keyspacePaths(name: string, keyspace: Keyspace, keys: number): HotPath[] {
   fill(keyspace, keys);
   const known = new Sample(keyspace, scattered(WINDOW * WINDOWS, keys));
   const strange = new Sample(
@@ -46,7 +46,7 @@ export function storePaths(name: string, keyspace: Store, keys: number): HotPath
   ];
 }
 
-export function fill(keyspace: Store, keys: number): void {
+export function fill(keyspace: Keyspace, keys: number): void {
   const key = keyspace.bytes(KEY_BYTES);
   const value = keyspace.bytes(VALUE_BYTES);
   for (let index = 0; index < keys; index++) {
@@ -64,7 +64,7 @@ class Sample {
   readonly values: Uint8Array;
   #window = 0;
 
-  constructor(keyspace: Store, indexes: Uint32Array) {
+  constructor(keyspace: Keyspace, indexes: Uint32Array) {
     this.indexes = indexes;
     this.keys = keyspace.bytes(indexes.length * KEY_BYTES);
     this.values = keyspace.bytes(indexes.length * VALUE_BYTES);
