@@ -28,7 +28,7 @@ export type { CheckedReplica, PartitionCheck } from './client/bulk/check.ts';
 export type { ValueDigest } from './client/bulk/digest.ts';
 export type { ExportedPage, ExportOptions } from './client/bulk/export.ts';
 export { Client } from './client/client.ts';
-export type { Entry, SwapResult } from './client/connection/answers.ts';
+export type { Entry, SwapResult } from './client/connection/reply-decoders.ts';
 export type { StatusEvent } from './client/events.ts';
 export { connect } from './client/index.ts';
 export type { Codec } from './client/input/codecs.ts';

@@ -1,5 +1,5 @@
 /** The entry point of the `keyval-node` executable, which runs one cluster node. */
-import { watchParentProcess } from './shared/starter.ts';
+import { watchParentProcess } from './shared/parent-process.ts';
 
 watchParentProcess();
 // The program is imported only after `watchParentProcess` has recorded the parent processes, because a parent could exit

@@ -2,7 +2,7 @@
 import { rememberInheritedDescriptors } from '../io/process/inherited-descriptors.ts';
 import { keepTerminalSettings } from '../io/process/terminal.ts';
 import { reportFailure } from './shared/failure.ts';
-import { watchParentProcess } from './shared/starter.ts';
+import { watchParentProcess } from './shared/parent-process.ts';
 import { flushStderr, surviveClosedPipes } from './shared/streams.ts';
 
 rememberInheritedDescriptors();

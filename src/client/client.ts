@@ -40,13 +40,13 @@ import {
 import * as tables from './input/option-tables.ts';
 import { type ClientSettings, withLease } from './input/options.ts';
 import { type RequestOptions, validateOptions } from './input/request-options.ts';
+import { checkFenceLock, heldUnder } from './locks/fence-check.ts';
 import { type Flow, type FlowClaim, Flows } from './locks/flows.ts';
 import type { HeldLock } from './locks/held-lock.ts';
 import { LeaseSessions } from './locks/lease-sessions.ts';
 import type { Lock } from './locks/lock.ts';
 import { type LockGroup, lockAll } from './locks/lock-group.ts';
 import { Locks } from './locks/locks.ts';
-import { checkFenceLock, heldUnder } from './locks/standing-locks.ts';
 import { KeepAlive } from './renewal/keep-alive.ts';
 import { Renewal } from './renewal/renewal.ts';
 import { listen, throwIfAborted } from './requests/aborts.ts';

@@ -13,16 +13,16 @@ import { type ClusterMap, type LossPolicy, type MapMember, NO_MEMBER } from './c
 import type { Command } from './commands.ts';
 import { type CutOffReport, CutOffs } from './cut-offs.ts';
 import { lossPolicyOf } from './electorate.ts';
+import { type Observation, SILENT_MS, Silence } from './failure-detector.ts';
 import { Healing } from './healing.ts';
 import { placingOf } from './placing.ts';
 import { drainedMembers } from './removals.ts';
 import { Revivals } from './revivals.ts';
-import { type Observation, SILENT_MS, Silence } from './silence.ts';
 import { type TransferRequest, TransferRequests } from './transfer-requests.ts';
 import { upgradeOf, versionOf } from './upgrade.ts';
 
 export type { CutOffReport } from './cut-offs.ts';
-export type { Observation, ObservedMember } from './silence.ts';
+export type { Observation, ObservedMember } from './failure-detector.ts';
 export type { TransferRequest } from './transfer-requests.ts';
 
 export interface Decision {

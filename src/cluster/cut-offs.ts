@@ -8,7 +8,7 @@
 import { type ClusterMap, type MapPartition, NO_MEMBER } from './cluster-map.ts';
 import type { HandOverCommand } from './commands.ts';
 import { electorateOf, isFlapping, isUpDataMember, memberIn, minOf } from './electorate.ts';
-import type { Observation, Silence } from './silence.ts';
+import type { Observation, Silence } from './failure-detector.ts';
 
 /** A primary's report that it cannot reach enough replicas of a partition to commit writes. */
 export interface CutOffReport {

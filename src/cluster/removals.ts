@@ -9,8 +9,8 @@ import { type ClusterMap, type MapMember, NO_MEMBER } from './cluster-map.ts';
 import type { MapDraft } from './cluster-map-draft.ts';
 import type { DrainCommand, DropCommand, LeaveCommand } from './commands.ts';
 import { dataMembers, electorateOf, isUpDataMember, memberIn, memberOf, wantedMin } from './electorate.ts';
+import type { Observation } from './failure-detector.ts';
 import { findMember, removeMember, requestPlacement } from './membership-changes.ts';
-import type { Observation } from './silence.ts';
 
 /**
  * Starts or cancels moving a member's replicas to other members. The member stays in its in-sync sets until its

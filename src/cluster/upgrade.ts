@@ -12,8 +12,8 @@ import type { Absentee } from './absence.ts';
 import type { ClusterMap, MapMember } from './cluster-map.ts';
 import type { UpgradeCommand } from './commands.ts';
 import { electorateOf, isAlive } from './electorate.ts';
+import type { Observation } from './failure-detector.ts';
 import { REPLACE_AFTER_MS } from './healing.ts';
-import type { Observation } from './silence.ts';
 
 /** The default of `--min` on version 1 nodes, before it is capped at the replication factor. */
 const DEFAULT_MIN = 2;

@@ -3,7 +3,7 @@
  * rebinding and cross-site requests from forms, scripts or images.
  */
 import { parseAddress } from '../base/address.ts';
-import { formatKey } from '../client/input/naming.ts';
+import { formatKey } from '../client/input/key-in-errors.ts';
 import { KeyvalError } from '../errors.ts';
 import type { HttpExchange } from '../io/http/http-exchange.ts';
 import type { HttpSettings } from './http-options.ts';

@@ -1,6 +1,6 @@
 /** Looks up keys for the HTTP API: directly in this node's memory if possible, otherwise through an internal client. */
 import { hashSlot, partitionOfSlot } from '../base/hash-slot.ts';
-import { type Entry, type Outline, Shape } from '../client/connection/answers.ts';
+import { type Entry, type Outline, Shape } from '../client/connection/reply-decoders.ts';
 import { Operation, type Settle } from '../client/requests/operation.ts';
 import { KeyvalError } from '../errors.ts';
 import type { Node } from '../node/node.ts';

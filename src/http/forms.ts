@@ -1,7 +1,8 @@
 /** Extracts the key and the value from a URL-encoded or multipart form. */
-import { usage } from './answers.ts';
+
 import { parseMultipart } from './multipart.ts';
 import { Parameters } from './parameters.ts';
+import { usage } from './responses.ts';
 
 const FIELDS = ['key', 'value'];
 

@@ -7,7 +7,6 @@ import type { MemberMap } from '../gossip/vine/member/member-map.ts';
 import type { HttpExchange } from '../io/http/http-exchange.ts';
 import type { User } from '../node/access/user.ts';
 import type { Node } from '../node/node.ts';
-import { answerError, statusOf, usage } from './answers.ts';
 import { answerPreflight, BrowserGuard } from './browsers.ts';
 import { requirePermission } from './call.ts';
 import { Clients, type OpenClient } from './clients.ts';
@@ -16,6 +15,7 @@ import { Logins } from './logins.ts';
 import { Parameters, percentDecoded } from './parameters.ts';
 import { answerProbe } from './probes.ts';
 import { hostOf, parseTarget, type RequestTarget } from './request-target.ts';
+import { answerError, statusOf, usage } from './responses.ts';
 import { type Methods, routeOf, routes } from './routes.ts';
 
 const NO_QUERY = new Parameters('', []);

@@ -9,16 +9,16 @@
  * `session` string cannot be derived from the ID shown in a lock listing.
  */
 import { CLOCK_DRIFT } from '../base/clock-drift.ts';
-import { formatKey } from '../client/input/naming.ts';
+import { formatKey } from '../client/input/key-in-errors.ts';
 import { type DetachedGrant, DetachedLock } from '../client/locks/detached-lock.ts';
 import { KeyvalError } from '../errors.ts';
 import { SUPERUSER } from '../node/access/access.ts';
 import { SESSION_BYTES } from '../protocol/client-codec.ts';
 import { LEASE_MS_MAX, LEASE_MS_MIN } from '../protocol/limits.ts';
 import { tooEarlyMs } from '../protocol/too-early.ts';
-import { answerJson, usage } from './answers.ts';
 import { type Call, requirePermission } from './call.ts';
 import { LOCK_OWNER } from './clients.ts';
+import { answerJson, usage } from './responses.ts';
 
 const LEASE = 16;
 const ATTACHMENT = 20;

@@ -2,9 +2,9 @@
  * Parses multipart/form-data (RFC 7578). The parser of Node.js is not used, because it decodes fields as text and
  * accepts different input from one release to the next.
  */
-import { formatKey } from '../client/input/naming.ts';
+import { formatKey } from '../client/input/key-in-errors.ts';
 import type { KeyvalError } from '../errors.ts';
-import { usage } from './answers.ts';
+import { usage } from './responses.ts';
 
 export type Part = readonly [name: string, content: Buffer];
 

@@ -2,8 +2,8 @@
  * Parses query strings and URL-encoded forms. Values are percent-decoded exactly once, to bytes, and not normalized.
  */
 import { parseDurationMs } from '../base/quantities.ts';
-import { formatKey } from '../client/input/naming.ts';
-import { usage } from './answers.ts';
+import { formatKey } from '../client/input/key-in-errors.ts';
+import { usage } from './responses.ts';
 
 const PERCENT = 0x25;
 const BAD_ESCAPE = /%(?![0-9a-f]{2})/i;

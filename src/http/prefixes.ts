@@ -2,12 +2,12 @@
 import { isUtf8 } from 'node:buffer';
 import { KeyvalError } from '../errors.ts';
 import { OmitFlag } from '../protocol/client-codec.ts';
-import { answerJson, usage } from './answers.ts';
 import { type Call, requirePermission, yieldTurn } from './call.ts';
 import { type Found, readOutline, readWithValue } from './entries.ts';
 import { addLocalKeys } from './local-keys.ts';
 import { findPage, linkNextPage } from './paging.ts';
 import { notFound, setAgeHeader } from './reads.ts';
+import { answerJson, usage } from './responses.ts';
 
 const KEYS_PER_TURN = 256;
 /**

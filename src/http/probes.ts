@@ -3,7 +3,7 @@
  */
 import type { HttpExchange } from '../io/http/http-exchange.ts';
 import type { Node } from '../node/node.ts';
-import { answerJson } from './answers.ts';
+import { answerJson } from './responses.ts';
 
 const REASONS_MAX = 10;
 /**

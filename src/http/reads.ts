@@ -2,16 +2,16 @@
  * Handles HTTP GET and HEAD requests for a single key. A large value is fetched from the primary only if the response
  * needs it and this node has no copy.
  */
-import type { Outline } from '../client/connection/answers.ts';
-import { formatKey } from '../client/input/naming.ts';
+import type { Outline } from '../client/connection/reply-decoders.ts';
+import { formatKey } from '../client/input/key-in-errors.ts';
 import { StreamedRead } from '../client/requests/streamed-read.ts';
 import { KeyvalError } from '../errors.ts';
 import type { NextPart } from '../io/http/http-exchange.ts';
 import { AGE_UNKNOWN, OmitFlag } from '../protocol/client-codec.ts';
-import { answerJson, setContentType } from './answers.ts';
 import type { Call } from './call.ts';
 import { BUFFERED_BYTES_MAX } from './clients.ts';
 import { type Found, partitionOf, readOutline, readWithValue, storedValue, tryReadSync } from './entries.ts';
+import { answerJson, setContentType } from './responses.ts';
 
 /** Sends the response for a large value that was omitted from the initial lookup. */
 type SendLarge = (call: Call, outline: Outline<Buffer>) => Promise<void>;

@@ -4,12 +4,12 @@
 
 import type { Right } from '../node/access/user.ts';
 import { metricsText } from '../node/metrics/metrics-text.ts';
-import { answerBytes, answerJson } from './answers.ts';
 import type { Call } from './call.ts';
 import { acquireLock, releaseLock, renewLock } from './locks.ts';
 import { type Described, openApi } from './openapi.ts';
 import { deletePrefix, listPrefix } from './prefixes.ts';
 import { getKey } from './reads.ts';
+import { answerBytes, answerJson } from './responses.ts';
 import { deleteVineKey, getVineKey, listVine, putVineKey } from './vine.ts';
 import { deleteKey, postForm, postKey, putKey } from './writes.ts';
 

@@ -3,17 +3,17 @@
  * waits for another node or needs a quorum.
  */
 import { isUtf8 } from 'node:buffer';
-import { formatKey } from '../client/input/naming.ts';
+import { formatKey } from '../client/input/key-in-errors.ts';
 import { KeyvalError } from '../errors.ts';
 import { VALUE_BYTES_MAX } from '../gossip/core/limits.ts';
 import { checkedKey, isReserved } from '../gossip/vine/keys.ts';
 import type { Member } from '../gossip/vine/member/member-map.ts';
 import { joinValue, splitValue, type ValueType } from '../gossip/vine/values.ts';
-import { answerBytes, answerJson, usage } from './answers.ts';
 import { type Call, requirePermission, yieldTurn } from './call.ts';
 import { findPage, type KeySink, linkNextPage } from './paging.ts';
 import { field, VALUES_BYTES_MAX } from './prefixes.ts';
 import { notFound } from './reads.ts';
+import { answerBytes, answerJson, usage } from './responses.ts';
 import { bodyOf } from './writes.ts';
 
 const KEYS_PER_TURN = 2048;

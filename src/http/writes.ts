@@ -1,15 +1,15 @@
 /** Handles HTTP PUT, POST and DELETE requests for a single key, including conditions, fencing tokens and TTLs. */
-import { formatKey } from '../client/input/naming.ts';
+import { formatKey } from '../client/input/key-in-errors.ts';
 import type { DeleteOptions, SwapOptions, WriteOptions } from '../client/input/request-options.ts';
 import { putStreamed, type StreamedOptions } from '../client/requests/streamed-write.ts';
 import { KeyvalError } from '../errors.ts';
 import { VALUE_BYTES_MAX } from '../protocol/limits.ts';
-import { answerError, answerJson, usage } from './answers.ts';
 import { type Call, requirePermission } from './call.ts';
 import { BUFFERED_BYTES_MAX } from './clients.ts';
 import { parseForm } from './forms.ts';
 import { parseRevision, percentDecoded, percentEncoded } from './parameters.ts';
 import { notFound } from './reads.ts';
+import { answerError, answerJson, usage } from './responses.ts';
 
 const TTL_MS_MAX: number = 2 ** 47;
 /** The maximum size of a form. It is small because forms are parsed synchronously. */

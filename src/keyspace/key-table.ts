@@ -14,7 +14,7 @@
 import type { Arena } from '../base/arena.ts';
 import { copyBytes } from '../base/bytes.ts';
 import { indexBytesNeeded, KeyIndex } from '../base/key-index.ts';
-import type { ChangeTracker } from './change-notes.ts';
+import type { ChangeTracker } from './change-tracker.ts';
 import {
   ENTRY_HEADER_BYTES,
   readEpoch,

@@ -17,8 +17,8 @@
  */
 import { assert } from '../base/assert.ts';
 import { isCompatible, isDownward, LockMode, mayWrite } from '../base/lock-mode.ts';
-import type { LinkedLists } from './chains.ts';
 import type { Conversion } from './conversions.ts';
+import type { LinkedLists } from './linked-lists.ts';
 import { LockView } from './lock-view.ts';
 import { anyConflicts } from './wanted-modes.ts';
 

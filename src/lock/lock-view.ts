@@ -8,10 +8,10 @@
 import type { Arena } from '../base/arena.ts';
 import { KeyIndex } from '../base/key-index.ts';
 import { isCompatible, LOCK_MODES, LockMode, mayWrite } from '../base/lock-mode.ts';
-import { LinkedLists } from './chains.ts';
 import { type Conversion, Conversions } from './conversions.ts';
+import { LinkedLists } from './linked-lists.ts';
 import { Requests } from './requests.ts';
-import { SessionLists } from './session-chains.ts';
+import { SessionLists } from './session-lists.ts';
 import { WantedModes } from './wanted-modes.ts';
 
 const NONE = -1;

@@ -14,7 +14,7 @@ import { Deadlocks } from './locks/deadlocks.ts';
 import { LeaseBoundKeeper } from './locks/lease-bound-keeper.ts';
 import { LockLosses } from './locks/lock-losses.ts';
 import { Clearance } from './partition/clearance.ts';
-import { LeasedAnswers } from './partition/leased-answers.ts';
+import { LeasedAnswers } from './partition/leased-replies.ts';
 import { type HandleAgain, ParkedRequests } from './partition/parked-requests.ts';
 import type { PartitionPrimary } from './partition/partition-primary.ts';
 import { Partitions, type PartitionsHost } from './partition/partitions.ts';

@@ -22,7 +22,7 @@ import { LoginHandler } from './connection/login-handler.ts';
 import { NodeContext } from './context.ts';
 import { CommanderDuties } from './control/commander-duties.ts';
 import { ControlPlane } from './control/control-plane.ts';
-import { Departure } from './control/departure.ts';
+import { Departure } from './control/graceful-leave.ts';
 import type { ControlHost, ControlStatus } from './control/host.ts';
 import { DataPlane } from './data-plane.ts';
 import { identityOf } from './identity.ts';

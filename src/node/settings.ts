@@ -1,7 +1,7 @@
 /** Defines the validated settings with which a node starts, and their defaults. */
 import type { JoinSource } from '../base/join-source.ts';
 import type { LossPolicy } from '../cluster/cluster-map.ts';
-import type { OwnOptions } from '../cluster/silence.ts';
+import type { OwnOptions } from '../cluster/failure-detector.ts';
 import { LEASE_MS_MAX, PROTOCOL_VERSION } from '../protocol/limits.ts';
 import { defaultHotSettings, type HotOptions } from './popular/hot-options.ts';
 

@@ -4,7 +4,7 @@ import type { Client } from '../client/client.ts';
 import { ClusterElections } from '../client/vine/cluster-elections.ts';
 import { KeyvalError } from '../errors.ts';
 import { NodeMember } from '../gossip/node/node-member.ts';
-import { SystemGossipIo } from '../gossip/node/real-edges.ts';
+import { SystemGossipIo } from '../gossip/node/system-gossip-io.ts';
 import { MemberMap } from '../gossip/vine/member/member-map.ts';
 import { SharedVine } from '../gossip/vine/shared-vine.ts';
 import type { Node } from '../node/node.ts';

@@ -12,7 +12,7 @@ import { HeldElsewhere } from '../io/fs/directory-lock.ts';
 import { warnOfFileMounts } from '../io/fs/file-mounts.ts';
 import { StateDirectory } from '../io/fs/state-directory.ts';
 import { type Acceptor, listen } from '../io/net/acceptor.ts';
-import { lookUpsOf } from '../io/net/look-ups.ts';
+import { lookUpsOf } from '../io/net/dns.ts';
 import { multicastOf } from '../io/net/multicast.ts';
 import { withOwnPeer } from '../io/net/own-peer.ts';
 import { tcpTransportOf } from '../io/net/tcp-transport.ts';

@@ -9,8 +9,8 @@ import type { ClusterMap } from '../../src/cluster/cluster-map.ts';
 import { decodeCommand, decodeMap, encodeCommand, encodeMap } from '../../src/cluster/cluster-map-codec.ts';
 import type { Command, UpgradeCommand } from '../../src/cluster/commands.ts';
 import { lossPolicyOf, minOf, wantedMin } from '../../src/cluster/electorate.ts';
+import type { Observation, OwnOptions } from '../../src/cluster/failure-detector.ts';
 import { applyCommand } from '../../src/cluster/reducer.ts';
-import type { Observation, OwnOptions } from '../../src/cluster/silence.ts';
 import { upgradeOf } from '../../src/cluster/upgrade.ts';
 import { PROTOCOL_VERSION } from '../../src/protocol/limits.ts';
 import {

@@ -4,8 +4,8 @@ import { type ClusterMap, NO_MEMBER } from '../../src/cluster/cluster-map.ts';
 import { decodeCommand, encodeCommand } from '../../src/cluster/command-codec.ts';
 import { Commander, type Decision, type ObservedMember } from '../../src/cluster/commander.ts';
 import type { Command } from '../../src/cluster/commands.ts';
+import type { OwnOptions } from '../../src/cluster/failure-detector.ts';
 import { applyCommand } from '../../src/cluster/reducer.ts';
-import type { OwnOptions } from '../../src/cluster/silence.ts';
 import { PROTOCOL_VERSION } from '../../src/protocol/limits.ts';
 import {
   after,

@@ -2,10 +2,10 @@
 import test from 'ava';
 import { CLOCK_DRIFT } from '../../src/base/clock-drift.ts';
 import { KeyvalError } from '../../src/errors.ts';
-import { statusOf } from '../../src/http/answers.ts';
 import type { Call } from '../../src/http/call.ts';
 import { acquireLock } from '../../src/http/locks.ts';
 import { Parameters } from '../../src/http/parameters.ts';
+import { statusOf } from '../../src/http/responses.ts';
 import { SUPERUSER } from '../../src/node/access/access.ts';
 import { LKDK, WAIT } from '../../src/protocol/opcode.ts';
 import { WRITE_SPAN } from '../../src/protocol/write.ts';

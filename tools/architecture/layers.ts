@@ -30,7 +30,7 @@ export const clientEdges: readonly string[] = [
   'io/tls/tls-context.ts',
   'io/fs/watched-file.ts',
   'io/fs/text-encoding.ts',
-  'io/fs/file-trouble.ts',
+  'io/fs/file-errors.ts',
   'io/process/clock.ts',
   'io/process/random.ts',
   'io/process/program-end.ts',
@@ -154,7 +154,7 @@ export const layers: readonly Layer[] = [
     packages: false,
   },
   {
-    files: 'gossip/node/real-edges.ts',
+    files: 'gossip/node/system-gossip-io.ts',
     may: ['gossip/node/', 'gossip/core/', 'gossip/vine/member/', 'io/', 'base/'],
     mayTypes: ['node/context.ts'],
     builtins: 'none',

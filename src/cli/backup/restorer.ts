@@ -7,7 +7,7 @@ import type { BackupRow } from '../../durable/backup-reader.ts';
 import { KeyvalError } from '../../errors.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { Attempts, type LoaderOptions } from '../bulk/attempts.ts';
-import type { RateLimiter } from '../bulk/pace.ts';
+import type { RateLimiter } from '../bulk/rate-limiter.ts';
 import type { BytesClient } from '../shared/connection.ts';
 import { quoted } from '../shared/key.ts';
 import { oneLine } from '../shared/output.ts';

@@ -4,8 +4,8 @@
  */
 import { type Code, KeyvalError } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
-import { pause } from './pace.ts';
-import { isTransient, RetryBudget, reportsRestart } from './passing.ts';
+import { pause } from './rate-limiter.ts';
+import { isTransient, RetryBudget, reportsRestart } from './retry-policy.ts';
 
 export interface LoaderOptions {
   /** The timeout of a single request. */

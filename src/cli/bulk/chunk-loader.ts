@@ -11,7 +11,7 @@ import type { LoadFailure, LoadResult } from '../../protocol/load-codec.ts';
 import type { BytesClient } from '../shared/connection.ts';
 import { Attempts, type LoaderOptions, linesText } from './attempts.ts';
 import type { LineChunk } from './line-chunks.ts';
-import { isTransient, reportsRestart } from './passing.ts';
+import { isTransient, reportsRestart } from './retry-policy.ts';
 
 /** The number of rows stored from a chunk, and the lines that failed permanently, sorted by 1-based line number. */
 export interface ChunkOutcome {

@@ -9,9 +9,9 @@ import type { BytesClient } from '../shared/connection.ts';
 import { Failure } from '../shared/failure.ts';
 import type { ExportTarget } from './export-target.ts';
 import type { Interruption } from './interruption.ts';
-import { pause, type RateLimiter } from './pace.ts';
-import { isTransient, RetryBudget } from './passing.ts';
 import type { ProgressCounters } from './progress.ts';
+import { pause, type RateLimiter } from './rate-limiter.ts';
+import { isTransient, RetryBudget } from './retry-policy.ts';
 
 /** The destination to which an export writes its pages of rows. */
 export interface PageTarget extends Pick<ExportTarget, 'rollBack' | 'partitionDone'> {

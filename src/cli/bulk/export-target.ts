@@ -16,7 +16,7 @@ import {
 } from '../../io/fs/long-files.ts';
 import { print } from '../shared/streams.ts';
 import { usage } from '../shared/values.ts';
-import { type ClusterIdentity, checkNoRestart, isClusterIdentity } from './cluster-life.ts';
+import { type ClusterIdentity, checkNoRestart, isClusterIdentity } from './restart-detector.ts';
 
 /** The contents of an export's progress file. */
 export interface ExportProgress {

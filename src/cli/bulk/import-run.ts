@@ -3,11 +3,11 @@ import { parseRows } from '../../bulk/ndjson-rows.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { LoadFailure } from '../../protocol/load-codec.ts';
 import type { ChunkOutcome } from './chunk-loader.ts';
-import type { ImportProgressFile } from './import-note.ts';
+import type { ImportProgressFile } from './import-progress.ts';
 import type { Interruption } from './interruption.ts';
 import type { LineChunk } from './line-chunks.ts';
-import type { RateLimiter } from './pace.ts';
 import type { ProgressCounters } from './progress.ts';
+import type { RateLimiter } from './rate-limiter.ts';
 
 export interface ImportJob {
   readonly chunks: AsyncIterable<LineChunk>;

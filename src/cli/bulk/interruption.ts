@@ -2,8 +2,9 @@
  * Turns Ctrl-C, SIGTERM and SIGHUP into an abort signal, so that a long command can stop cleanly and be resumed.
  * Sending the same signal again terminates the process immediately.
  */
+
+import { signalsToHandle } from '../shared/parent-process.ts';
 import { signalExitCode } from '../shared/signal-exit-code.ts';
-import { signalsToHandle } from '../shared/starter.ts';
 
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 

@@ -6,7 +6,7 @@ import type { ClusterAdmin } from '../../client/admin/cluster-admin.ts';
 import { KeyvalError } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
 import type { TransferAnswer } from '../../protocol/cluster-facts.ts';
-import { pause } from '../bulk/pace.ts';
+import { pause } from '../bulk/rate-limiter.ts';
 import { counted } from './text.ts';
 import { planTransfers } from './transfer-plan.ts';
 

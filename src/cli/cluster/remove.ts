@@ -6,7 +6,7 @@ import type { ClusterAdmin, RemovalOptions } from '../../client/admin/cluster-ad
 import { ExitCode } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
 import type { MemberFacts } from '../../protocol/cluster-facts.ts';
-import { pause } from '../bulk/pace.ts';
+import { pause } from '../bulk/rate-limiter.ts';
 import { printResult } from '../shared/output.ts';
 import { usage, type Values } from '../shared/values.ts';
 import type { Action, ActionContext } from './action.ts';

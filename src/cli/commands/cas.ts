@@ -1,5 +1,5 @@
 /** `keyval cas KEY REVISION VALUE` writes a value only if the key has the expected revision (compare-and-swap). */
-import type { SwapResult } from '../../client/connection/answers.ts';
+import type { SwapResult } from '../../client/connection/reply-decoders.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { valueOption } from '../shared/command-line.ts';

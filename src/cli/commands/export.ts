@@ -1,13 +1,13 @@
 /** `keyval export` writes all keys and values of the cluster as NDJSON. */
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import { followLink } from '../../io/fs/long-files.ts';
-import { RestartDetector } from '../bulk/cluster-life.ts';
 import { ExportRun } from '../bulk/export-run.ts';
 import { type ExportTarget, FileTarget, OutputTarget, partialOf, progressPathOf } from '../bulk/export-target.ts';
 import { Interruption } from '../bulk/interruption.ts';
-import { RateLimiter } from '../bulk/pace.ts';
-import { DEFAULT_RETRY_FOR_MS } from '../bulk/passing.ts';
 import { NOTES_ONLY, Progress, type ProgressCounters, summaryText } from '../bulk/progress.ts';
+import { RateLimiter } from '../bulk/rate-limiter.ts';
+import { RestartDetector } from '../bulk/restart-detector.ts';
+import { DEFAULT_RETRY_FOR_MS } from '../bulk/retry-policy.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { type BytesClient, withClient } from '../shared/connection.ts';

@@ -1,5 +1,5 @@
 /** `keyval get KEY…` prints the values of one or more keys. */
-import type { Entry } from '../../client/connection/answers.ts';
+import type { Entry } from '../../client/connection/reply-decoders.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
 import type { ReadMode } from '../../client/input/options.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';

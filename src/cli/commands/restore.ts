@@ -6,9 +6,9 @@ import { checkBackup, type RestoreJob, restoreBackup, sourceAt } from '../backup
 import { Restorer } from '../backup/restorer.ts';
 import { RowExpiry } from '../backup/row-expiry.ts';
 import { adaptToSmallHeap } from '../backup/small-heap.ts';
-import { RateLimiter } from '../bulk/pace.ts';
-import { DEFAULT_RETRY_FOR_MS } from '../bulk/passing.ts';
 import { countText, Progress } from '../bulk/progress.ts';
+import { RateLimiter } from '../bulk/rate-limiter.ts';
+import { DEFAULT_RETRY_FOR_MS } from '../bulk/retry-policy.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { openClient } from '../shared/connection.ts';

@@ -8,10 +8,10 @@ import { nearest } from '../../base/nearest.ts';
 import { KeyvalError } from '../../errors.ts';
 import { readConfigText } from '../../io/fs/files.ts';
 import { JsonDocument, type JsonPath, JsonSyntaxError, type TextPosition } from '../../json/json-text.ts';
+import { shownJson } from './format-value.ts';
 import { resolvePaths, type Setting } from './kinds.ts';
 import type { ConfigOption } from './option.ts';
 import { fileSchema, unknownMembers } from './schema.ts';
-import { shownJson } from './shown.ts';
 
 export interface FileSettings {
   /** The valid settings by option name. Paths have been made absolute. */

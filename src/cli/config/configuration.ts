@@ -10,9 +10,9 @@ import { redactStoreUrl } from '../../durable/store-url.ts';
 import { requireUtf8Options } from '../shared/argument-bytes.ts';
 import { type RawValues, Values } from '../shared/values.ts';
 import { readConfigFile } from './config-file.ts';
+import { shownText } from './format-value.ts';
 import { resolvePaths, type Setting } from './kinds.ts';
 import type { ConfigOption } from './option.ts';
-import { shownText } from './shown.ts';
 
 export type Source =
   | { readonly from: 'flag' }

@@ -18,7 +18,7 @@ import { commandErrorCode } from '../../io/process/command-search.ts';
 import { inheritedDescriptors } from '../../io/process/inherited-descriptors.ts';
 import { environmentOf, findProcess } from '../../io/process/process-table.ts';
 import { Failure } from '../shared/failure.ts';
-import { ignoresHangUp } from '../shared/starter.ts';
+import { ignoresHangUp } from '../shared/parent-process.ts';
 
 export const SHELL = '/bin/sh';
 

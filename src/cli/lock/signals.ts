@@ -3,8 +3,8 @@
  * is forwarded to the job. Ctrl-Z stops the job before keyval, because a stopped keyval cannot renew the lock.
  */
 import { hasControllingTerminal } from '../../io/process/terminal.ts';
+import { signalsToHandle } from '../shared/parent-process.ts';
 import { signalExitCode } from '../shared/signal-exit-code.ts';
-import { signalsToHandle } from '../shared/starter.ts';
 
 /** The signals that ask a job to exit. They start the --kill-after timer. */
 export const TERMINATING: readonly NodeJS.Signals[] = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT'];

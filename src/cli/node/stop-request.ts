@@ -2,8 +2,9 @@
  * Handles SIGTERM, SIGINT and SIGHUP for a node. The first signal requests a graceful shutdown. A second signal exits
  * immediately with 128 plus the signal number.
  */
+
+import { signalsToHandle } from '../shared/parent-process.ts';
 import { signalExitCode } from '../shared/signal-exit-code.ts';
-import { signalsToHandle } from '../shared/starter.ts';
 
 const SIGNALS = ['SIGTERM', 'SIGINT', 'SIGHUP'] as const;
 

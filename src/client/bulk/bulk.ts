@@ -6,8 +6,8 @@ import { KeyvalError } from '../../errors.ts';
 import { LOAD_BYTES_MAX } from '../../protocol/limits.ts';
 import { decodeLoaded, encodeLoad, type LoadResult } from '../../protocol/load-codec.ts';
 import { LOAD } from '../../protocol/opcode.ts';
-import { Shape } from '../connection/answers.ts';
 import type { NodeLink } from '../connection/node-link.ts';
+import { Shape } from '../connection/reply-decoders.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import { Operation } from '../requests/operation.ts';
 

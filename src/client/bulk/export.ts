@@ -9,7 +9,7 @@ import { KeyvalError } from '../../errors.ts';
 import * as codec from '../../protocol/export-codec.ts';
 import { XPRT } from '../../protocol/opcode.ts';
 import { NO_LIMIT_MS } from '../../protocol/time-left.ts';
-import { type PageAnswer, Shape } from '../connection/answers.ts';
+import { type PageAnswer, Shape } from '../connection/reply-decoders.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
 import { allPartitions } from '../requests/all-partitions.ts';

@@ -17,8 +17,8 @@ import type { ClientPorts } from '../connection/node-link.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';
 import type { ClientSettings } from '../input/options.ts';
 import type { Operation } from '../requests/operation.ts';
+import { LruMap } from './lru-map.ts';
 import { NearCache } from './near-cache.ts';
-import { LruMap } from './recent-map.ts';
 
 /** How long the client uses the primary's list of nodes that hold a copy of a hot key. */
 const HOLDERS_TTL_MS = 1000;

@@ -6,14 +6,14 @@ import { readU32 } from '../../base/bytes.ts';
 import type { Clock } from '../../base/ports.ts';
 import { COPY_LENT } from '../../protocol/copy-codec.ts';
 import { type Asked, LentCopy } from '../../protocol/lent-copy.ts';
-import { readCopy } from '../connection/answers.ts';
 import type { ClientPorts } from '../connection/node-link.ts';
+import { readCopy } from '../connection/reply-decoders.ts';
 import { type Codec, decodeError } from '../input/codecs.ts';
-import { withKeyInMessage } from '../input/naming.ts';
+import { withKeyInMessage } from '../input/key-in-errors.ts';
 import type { NearCacheSettings } from '../input/near-cache-options.ts';
 import type { Operation } from '../requests/operation.ts';
 import { HitPacer } from './hit-pacer.ts';
-import { LruMap } from './recent-map.ts';
+import { LruMap } from './lru-map.ts';
 
 /** The memory limits for the cached values and for the per-key read counters (P6). */
 const COPIES_BYTES_MAX: number = 60 * 1024 * 1024;

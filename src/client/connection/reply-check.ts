@@ -7,7 +7,7 @@ import { isCopy } from '../../protocol/copy-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import * as op from '../../protocol/opcode.ts';
 import type { Operation } from '../requests/operation.ts';
-import { Shape } from './answers.ts';
+import { Shape } from './reply-decoders.ts';
 
 const SUM_BYTES = 8;
 /** The minimum length of a redirect (MOVD), whose trailing flags byte is optional. */

@@ -4,7 +4,7 @@ import { KeyvalError } from '../../errors.ts';
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import type { Codec } from './codecs.ts';
 import type { Key } from './key-buffer.ts';
-import { withKeyInMessage } from './naming.ts';
+import { withKeyInMessage } from './key-in-errors.ts';
 
 const TTL_MS_MAX: number = 2 ** 47;
 

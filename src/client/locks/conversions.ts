@@ -13,7 +13,7 @@
 import { isDownward, LockMode } from '../../base/lock-mode.ts';
 import { type Code, KeyvalError } from '../../errors.ts';
 import { isStoreStall } from '../../protocol/store-stall.ts';
-import type { Content } from '../connection/answers.ts';
+import type { Content } from '../connection/reply-decoders.ts';
 import type { Key } from '../input/key-buffer.ts';
 import {
   type ConvertOptions,
@@ -25,8 +25,8 @@ import {
 import type { ReadOptions } from '../input/request-options.ts';
 import { throwIfAborted } from '../requests/aborts.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
+import { ambiguous } from '../requests/error-classification.ts';
 import type { Operation } from '../requests/operation.ts';
-import { ambiguous } from '../requests/verdict.ts';
 import { type WaitLimit, within } from '../requests/within.ts';
 import type { HeldLock } from './held-lock.ts';
 import type { HeldLocks } from './held-locks.ts';

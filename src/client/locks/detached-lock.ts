@@ -8,14 +8,14 @@ import { hashSlot, partitionOfSlot } from '../../base/hash-slot.ts';
 import { KeyvalError } from '../../errors.ts';
 import * as op from '../../protocol/opcode.ts';
 import * as layout from '../../protocol/write.ts';
-import { type Grant, Shape } from '../connection/answers.ts';
-import { withKeyInMessage } from '../input/naming.ts';
+import { type Grant, Shape } from '../connection/reply-decoders.ts';
+import { withKeyInMessage } from '../input/key-in-errors.ts';
 import { keepBody, keptIn } from '../renewal/keep.ts';
 import { attachBody } from '../requests/attacher.ts';
 import { requestBody } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
+import { retried } from '../requests/error-classification.ts';
 import { Operation } from '../requests/operation.ts';
-import { retried } from '../requests/verdict.ts';
 
 /**
  * Identifies a granted lock by its fencing token and its attachment (the session's registration with the partition).

@@ -5,9 +5,9 @@
 import { hashSlot } from '../../base/hash-slot.ts';
 import { flag, OptionTable } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
+import { defineInspect } from '../input/inspect.ts';
 import { type Key, KeyBuffer } from '../input/key-buffer.ts';
 import { validateOptions } from '../input/request-options.ts';
-import { defineInspect } from '../input/shown.ts';
 import { onAbort } from '../requests/abort-listeners.ts';
 import type { HeldLock } from './held-lock.ts';
 import type { Lock, LockHost, ReleaseOptions } from './lock.ts';

@@ -11,13 +11,13 @@ import { KeyvalError } from '../../errors.ts';
 import * as op from '../../protocol/opcode.ts';
 import { tooEarlyMs } from '../../protocol/too-early.ts';
 import { conversionPayload, lockPayload, WAIT_FOREVER, WantSpan, WriteFlag } from '../../protocol/write.ts';
-import { type Grant, Shape } from '../connection/answers.ts';
+import { type Grant, Shape } from '../connection/reply-decoders.ts';
 import type { Key } from '../input/key-buffer.ts';
 import type { LockSettings, WaitSettings } from '../input/lock-options.ts';
 import { onAbort } from '../requests/abort-listeners.ts';
+import { Pauses } from '../requests/delays.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import { type Fail, Operation } from '../requests/operation.ts';
-import { Pauses } from '../requests/pauses.ts';
 import type { HeldLock } from './held-lock.ts';
 
 /** A lock grant and the request that obtained it. */

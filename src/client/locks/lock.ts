@@ -5,6 +5,7 @@
 import { mayWrite } from '../../base/lock-mode.ts';
 import { anything, describeValue, flag, number, OptionTable } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
+import { defineInspect } from '../input/inspect.ts';
 import type { Key } from '../input/key-buffer.ts';
 import {
   type ConvertOptions,
@@ -15,7 +16,6 @@ import {
 } from '../input/lock-options.ts';
 import * as tables from '../input/option-tables.ts';
 import { type DeleteOptions, type PutOptions, type ReadOptions, validateOptions } from '../input/request-options.ts';
-import { defineInspect } from '../input/shown.ts';
 import type { HeldLock, LockWanted } from './held-lock.ts';
 import type { LockLoss } from './lock-loss.ts';
 

@@ -7,7 +7,7 @@
 import type { TimerHandle } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 import { WriteFlag } from '../../protocol/write.ts';
-import type { Content } from '../connection/answers.ts';
+import type { Content } from '../connection/reply-decoders.ts';
 import type { Codec } from '../input/codecs.ts';
 import type { Fence } from '../input/fence.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';

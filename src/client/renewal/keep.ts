@@ -4,8 +4,8 @@
  */
 import { readU16, writeU16 } from '../../base/bytes.ts';
 import { KEEP_COUNT, KEEP_PARTITIONS, KEEP_SESSION } from '../../protocol/client-codec.ts';
-import { Shape } from '../connection/answers.ts';
 import type { NodeLink } from '../connection/node-link.ts';
+import { Shape } from '../connection/reply-decoders.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import { Operation } from '../requests/operation.ts';
 

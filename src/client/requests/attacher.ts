@@ -9,8 +9,8 @@ import * as codec from '../../protocol/client-codec.ts';
 import { leaseLimitIn } from '../../protocol/lease-limit.ts';
 import { NAME_BYTES_MAX } from '../../protocol/limits.ts';
 import { ATCH, CLOS } from '../../protocol/opcode.ts';
-import { Shape } from '../connection/answers.ts';
 import type { NodeLink } from '../connection/node-link.ts';
+import { Shape } from '../connection/reply-decoders.ts';
 import { Operation } from './operation.ts';
 import type { Session } from './session.ts';
 

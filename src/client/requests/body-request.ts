@@ -3,12 +3,12 @@
  * node.
  */
 import type { Code, KeyvalError } from '../../errors.ts';
-import { Shape } from '../connection/answers.ts';
 import type { NodeLink } from '../connection/node-link.ts';
+import { Shape } from '../connection/reply-decoders.ts';
 import { listen } from './aborts.ts';
 import type { Dispatcher } from './dispatcher.ts';
+import { ambiguous } from './error-classification.ts';
 import { Operation } from './operation.ts';
-import { ambiguous } from './verdict.ts';
 
 /** The deadline and abort signal that limit how long the caller waits for a reply. */
 export interface Bounds {

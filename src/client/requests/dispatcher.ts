@@ -14,22 +14,22 @@ import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import type { RoutingTable, Welcome } from '../../protocol/hello-codec.ts';
 import { ATCH, KEEP, PING } from '../../protocol/opcode.ts';
 import type { CachedReads } from '../cache/cached-reads.ts';
-import { Shape } from '../connection/answers.ts';
 import { FragmentedReplies } from '../connection/fragmented-replies.ts';
 import type { LinkOwner } from '../connection/link-owner.ts';
 import { LinkSet } from '../connection/link-set.ts';
 import { type ClientPorts, type LinkOptions, NodeLink } from '../connection/node-link.ts';
+import { Shape } from '../connection/reply-decoders.ts';
 import { Router } from '../connection/router.ts';
 import { TableRollback } from '../connection/table-rollback.ts';
 import type { Codec } from '../input/codecs.ts';
 import { Deadlines } from './deadlines.ts';
 import { Endings } from './endings.ts';
+import { ambiguous, survivesNewConnection } from './error-classification.ts';
 import { Operation } from './operation.ts';
 import { Replies } from './replies.ts';
 import { Retries } from './retries.ts';
 import { Sender } from './sender.ts';
 import { NO_SEQUENCE, Session } from './session.ts';
-import { ambiguous, survivesNewConnection } from './verdict.ts';
 import { Waiting } from './waiting.ts';
 
 /**

@@ -2,10 +2,10 @@
 import { KeyvalError } from '../../errors.ts';
 import type { CachedReads } from '../cache/cached-reads.ts';
 import type { FragmentedReplies } from '../connection/fragmented-replies.ts';
-import { withKeyInMessage } from '../input/naming.ts';
+import { withKeyInMessage } from '../input/key-in-errors.ts';
+import { ambiguous, leavesWriteInDoubt } from './error-classification.ts';
 import type { Operation } from './operation.ts';
 import { NO_SEQUENCE, type Session } from './session.ts';
-import { ambiguous, leavesWriteInDoubt } from './verdict.ts';
 import type { Waiting } from './waiting.ts';
 
 export class Endings {

@@ -6,9 +6,9 @@
  * the key in between.
  */
 import { KeyvalError } from '../../errors.ts';
-import type { Entry } from '../connection/answers.ts';
+import type { Entry } from '../connection/reply-decoders.ts';
 import type { Key } from '../input/key-buffer.ts';
-import { withKeyInMessage } from '../input/naming.ts';
+import { withKeyInMessage } from '../input/key-in-errors.ts';
 import type { DeleteOptions, RequestOptions } from '../input/request-options.ts';
 
 export interface TakenKey<V> {

@@ -7,7 +7,7 @@ import { KeyvalError } from '../../errors.ts';
 import { CACHED_READ, ReadsFlag } from '../../protocol/client-codec.ts';
 import * as op from '../../protocol/opcode.ts';
 import { TTL_UNCHANGED } from '../../protocol/write.ts';
-import { type Content, type Entry, Shape, type SwapResult } from '../connection/answers.ts';
+import { type Content, type Entry, Shape, type SwapResult } from '../connection/reply-decoders.ts';
 import type { ClientEvents } from '../events.ts';
 import type { Codec } from '../input/codecs.ts';
 import { requireRevision } from '../input/conditions.ts';

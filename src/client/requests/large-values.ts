@@ -4,8 +4,8 @@
  */
 import { writeU32 } from '../../base/bytes.ts';
 import type { KeyvalError } from '../../errors.ts';
+import { sendUpload } from '../../protocol/chunks.ts';
 import { DROP, STGE } from '../../protocol/opcode.ts';
-import { sendUpload } from '../../protocol/pieces.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import { Operation, type ValueSource } from './operation.ts';
 

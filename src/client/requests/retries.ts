@@ -16,9 +16,9 @@ import { tooEarlyMs } from '../../protocol/too-early.ts';
 import type { FragmentedReplies } from '../connection/fragmented-replies.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Endings } from './endings.ts';
+import { isFinalOutcome, retried } from './error-classification.ts';
 import type { Operation } from './operation.ts';
 import { NO_SEQUENCE, type Session } from './session.ts';
-import { isFinalOutcome, retried } from './verdict.ts';
 import type { Waiting } from './waiting.ts';
 
 export interface RetryParts {

@@ -7,8 +7,8 @@ import { KeyvalError } from '../../errors.ts';
 import { FRAG_BYTES } from '../../protocol/client-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import { GETK } from '../../protocol/opcode.ts';
-import { type Outline, Shape } from '../connection/answers.ts';
 import type { NodeLink } from '../connection/node-link.ts';
+import { type Outline, Shape } from '../connection/reply-decoders.ts';
 import type { Dispatcher } from './dispatcher.ts';
 import { Operation, type ValueSink } from './operation.ts';
 

@@ -4,10 +4,10 @@
  * its own dispatcher.
  */
 import type { KeyvalError } from '../../errors.ts';
+import { sendUploadPiece } from '../../protocol/chunks.ts';
 import { PUTK } from '../../protocol/opcode.ts';
-import { sendUploadPiece } from '../../protocol/pieces.ts';
-import { Shape } from '../connection/answers.ts';
 import type { NodeLink } from '../connection/node-link.ts';
+import { Shape } from '../connection/reply-decoders.ts';
 import { requireRevision } from '../input/conditions.ts';
 import { applyFence } from '../input/fence.ts';
 import type { PutOptions } from '../input/request-options.ts';

@@ -12,7 +12,7 @@ import {
   VineCommand,
   type WireChange,
 } from '../../protocol/vine-codec.ts';
-import { DeliveredKeys, type UnverifiedKey } from './heard-keys.ts';
+import { DeliveredKeys, type UnverifiedKey } from './delivered-keys.ts';
 import { pause } from './pause.ts';
 import type { VineNode } from './vine-node.ts';
 

@@ -10,7 +10,7 @@ import { ClusterTime } from './map/cluster-time.ts';
 import { compareStamps, type Entry, type Stamp } from './map/entry.ts';
 import { GossipMap } from './map/gossip-map.ts';
 import { MemberTable } from './members/member-table.ts';
-import { ReplicaPlacement } from './members/places.ts';
+import { ReplicaPlacement } from './members/replica-placement.ts';
 import { News } from './news.ts';
 import { Prober } from './prober.ts';
 import { Datagrams } from './wire/datagrams.ts';

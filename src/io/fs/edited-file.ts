@@ -4,7 +4,7 @@
  */
 import { type FileHandle, open, realpath, rename, rm, stat } from 'node:fs/promises';
 import { KeyvalError } from '../../errors.ts';
-import { describeFileError } from './file-trouble.ts';
+import { describeFileError } from './file-errors.ts';
 import { type NamedFile, readNamedFile } from './watched-file.ts';
 
 /**

@@ -1,7 +1,7 @@
 /** Reads the secret and configuration files that are named on the command line. */
 import { createReadStream } from 'node:fs';
 import { KeyvalError } from '../../errors.ts';
-import { describeFileError } from './file-trouble.ts';
+import { describeFileError } from './file-errors.ts';
 import { encodingOfJson } from './text-encoding.ts';
 
 /** The maximum size of a secret file. A larger file is almost certainly the wrong file. */

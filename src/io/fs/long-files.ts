@@ -17,7 +17,7 @@ import {
 } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { KeyvalError } from '../../errors.ts';
-import { describeFileError } from './file-trouble.ts';
+import { describeFileError } from './file-errors.ts';
 
 const READ_BYTES: number = 1024 * 1024;
 

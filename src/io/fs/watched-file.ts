@@ -5,7 +5,7 @@
 import { readFileSync, type Stats, statSync } from 'node:fs';
 import { readFile, stat } from 'node:fs/promises';
 import { KeyvalError } from '../../errors.ts';
-import { describeFileError } from './file-trouble.ts';
+import { describeFileError } from './file-errors.ts';
 import { encodingOfJson } from './text-encoding.ts';
 
 const POLL_MS = 1000;

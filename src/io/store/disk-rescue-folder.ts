@@ -6,7 +6,7 @@ import { type FileHandle, open, readdir, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path';
 import { RESCUE_SUFFIX, type RescueFolder } from '../../durable/rescue-port.ts';
 import { StoreError } from '../../durable/store-port.ts';
-import { describeFileError } from '../fs/file-trouble.ts';
+import { describeFileError } from '../fs/file-errors.ts';
 
 const PRIVATE_FILE = 0o600;
 

@@ -6,7 +6,7 @@ import { accessSync, constants, statSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { type StoreLocation, storeName } from '../../durable/store-url.ts';
 import { KeyvalError } from '../../errors.ts';
-import { describeFileError } from '../fs/file-trouble.ts';
+import { describeFileError } from '../fs/file-errors.ts';
 import { workerFileUrl } from '../threads/threads.ts';
 import { resolveSettings } from './libpq/settings.ts';
 import type { WarningHandler } from './messages.ts';

@@ -8,7 +8,7 @@ import { compareRevisions, type Revision } from '../../base/revision.ts';
 import { BackupWriter } from '../../durable/backup-writer.ts';
 import { type Rescue, type StoredCopy, StoreError } from '../../durable/store-port.ts';
 import { RowReader } from '../../durable/stored-rows.ts';
-import { describeFileError } from '../fs/file-trouble.ts';
+import { describeFileError } from '../fs/file-errors.ts';
 import { CopyScan } from './copy-scan.ts';
 import type { Database } from './database.ts';
 

@@ -5,7 +5,7 @@
 import { DatabaseSync, type StatementSync } from 'node:sqlite';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { type RejectedRow, StoreError } from '../../durable/store-port.ts';
-import { describeFileError } from '../fs/file-trouble.ts';
+import { describeFileError } from '../fs/file-errors.ts';
 import type { Database, Locked, Row, Value } from './database.ts';
 import { type Changes, type KeyRow, piecesOf } from './key-rows.ts';
 import type { SqliteFile } from './sqlite-file.ts';

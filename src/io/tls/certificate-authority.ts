@@ -14,7 +14,7 @@ import {
 } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { KeyvalError } from '../../errors.ts';
-import { describeFileError } from '../fs/file-trouble.ts';
+import { describeFileError } from '../fs/file-errors.ts';
 import { type CertificateRequest, createCertificate, type Issuer } from './x509.ts';
 
 export const AUTHORITY_DAYS = 3650;

@@ -9,6 +9,7 @@ import type { TimerHandle } from '../../base/ports.ts';
 import { RowWriter } from '../../bulk/rows.ts';
 import { type Code, KeyvalError } from '../../errors.ts';
 import { type EntrySink, SnapshotState, TableSnapshot } from '../../keyspace/table-snapshot.ts';
+import { sendFragments } from '../../protocol/chunks.ts';
 import * as codec from '../../protocol/export-codec.ts';
 import {
   EXPORT_FRAME_TEXT_BYTES_MAX,
@@ -18,7 +19,6 @@ import {
   EXPORTS_MAX,
 } from '../../protocol/limits.ts';
 import { XPRD } from '../../protocol/opcode.ts';
-import { sendFragments } from '../../protocol/pieces.ts';
 import type { Connection } from '../connection/connection.ts';
 import { unitsOfBulk, unitsOfSlots } from '../connection/fair-share.ts';
 import { replyFail } from '../connection/reply.ts';

@@ -2,9 +2,10 @@
  * Sends a value that is too large for one frame to a client: a GOTK frame with the length, followed by FRAG frames with
  * the data.
  */
+
+import { sendFragments } from '../../protocol/chunks.ts';
 import { GotFlag } from '../../protocol/client-codec.ts';
 import { GOTK } from '../../protocol/opcode.ts';
-import { sendFragments } from '../../protocol/pieces.ts';
 import type { Connection } from './connection.ts';
 
 /** The `ageMs` of a value that is current rather than the result of a stale read. */

@@ -3,7 +3,7 @@
  * operators.
  */
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
-import type { OwnOptions } from '../../cluster/silence.ts';
+import type { OwnOptions } from '../../cluster/failure-detector.ts';
 import type { KeyvalError } from '../../errors.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import type { RoleName } from '../../raft/core.ts';

@@ -7,7 +7,7 @@
 import type { MapPartition } from '../../cluster/cluster-map.ts';
 import type { StoredPartition } from '../../cluster/map-store.ts';
 import type { RejectedRow, Watermark } from '../../durable/store-port.ts';
-import { ChangeTracker } from '../../keyspace/change-notes.ts';
+import { ChangeTracker } from '../../keyspace/change-tracker.ts';
 import { AGE_UNKNOWN } from '../../protocol/client-codec.ts';
 import { toDisplayText } from '../../protocol/deadlock-cycle.ts';
 import { keyEndOf, WRITE_KEY } from '../../protocol/write.ts';

@@ -4,7 +4,7 @@
  */
 import type { Batch, BatchPart, Page } from '../../durable/store-port.ts';
 import { RowWriter } from '../../durable/stored-rows.ts';
-import { REMOVAL_KEY, removalEnd } from '../../keyspace/change-notes.ts';
+import { REMOVAL_KEY, removalEnd } from '../../keyspace/change-tracker.ts';
 import type { KeyTable } from '../../keyspace/key-table.ts';
 import { SnapshotState, TableSnapshot } from '../../keyspace/table-snapshot.ts';
 

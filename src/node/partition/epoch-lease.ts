@@ -1,7 +1,7 @@
 /**
  * The lease that lets a primary serve reads without contacting other replicas (R12). Every other replica that could be
  * elected primary must grant it, and each grant counts from when the primary requested it. The lease is checked against
- * the clock after the state is read and before the reply is sent (leased-answers.ts), so a process that was paused
+ * the clock after the state is read and before the reply is sent (leased-replies.ts), so a process that was paused
  * never returns stale data.
  */
 import type { NodeContext } from '../context.ts';

@@ -38,7 +38,7 @@ import { fetchesAt } from '../locks/grant-replies.ts';
 import { PrimaryLocks } from '../locks/primary-locks.ts';
 import { addsDeadline, bytesAddedBy, hasTooManyWaits, isBackedUp } from './admission.ts';
 import { EpochLease } from './epoch-lease.ts';
-import { rejectWithoutEntry } from './instant-refusal.ts';
+import { rejectWithoutEntry } from './fast-rejection.ts';
 import { KeyExpiry } from './key-expiry.ts';
 import { dropAcknowledged } from './log-trimming.ts';
 import { replyOutcome } from './outcome.ts';

@@ -9,11 +9,11 @@ import { electorateOf, minOf, wantedMin } from '../../cluster/electorate.ts';
 import type { NodeContext } from '../context.ts';
 import { RestartWaits } from '../locks/restart-waits.ts';
 import type { Replicator } from '../replication/replicator.ts';
-import { PreviousLeases } from './former-leases.ts';
 import { PartitionBackup } from './partition-backup.ts';
 import { PartitionPrimary } from './partition-primary.ts';
 import { PartitionReplica, type TakeUpload } from './partition-replica.ts';
 import { PartitionState } from './partition-state.ts';
+import { PreviousLeases } from './previous-leases.ts';
 import type { PrimaryHost } from './primary-host.ts';
 
 /** The callbacks through which the node is notified of changes to its partition roles. */

@@ -5,7 +5,7 @@ import type { Followers } from '../replication/followers.ts';
 import type { LargeWrites } from '../replication/large-writes.ts';
 import type { Replicator } from '../replication/replicator.ts';
 import type { Clearance } from './clearance.ts';
-import type { LeasedAnswers } from './leased-answers.ts';
+import type { LeasedAnswers } from './leased-replies.ts';
 import type { ParkedRequests } from './parked-requests.ts';
 import type { StrictReads } from './strict-reads.ts';
 

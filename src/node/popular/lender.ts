@@ -8,7 +8,7 @@ import { NO_MEMBER } from '../../cluster/cluster-map.ts';
 import type { ReplyTarget } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
 import type { KeyListener } from '../operations/key-listeners.ts';
-import type { LeasedAnswers } from '../partition/leased-answers.ts';
+import type { LeasedAnswers } from '../partition/leased-replies.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import { bytesInMap, KeyMap } from './key-map.ts';
 import { isBackedUp, Loan, UNFIT } from './loan.ts';

@@ -14,7 +14,7 @@ import { COPY, LEND } from '../../protocol/opcode.ts';
 import type { Connection } from '../connection/connection.ts';
 import type { ReplyTarget } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
-import type { LeasedAnswers } from '../partition/leased-answers.ts';
+import type { LeasedAnswers } from '../partition/leased-replies.ts';
 import type { Peer } from '../peers/peer.ts';
 import { Borrower, QUIET_SHARE } from './borrower.ts';
 import { Lender } from './lender.ts';

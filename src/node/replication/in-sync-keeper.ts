@@ -9,7 +9,7 @@
 import type { ClusterMap, MapPartition } from '../../cluster/cluster-map.ts';
 import type { Command } from '../../cluster/commands.ts';
 import { minOf } from '../../cluster/electorate.ts';
-import { STALLED_MS } from '../../cluster/silence.ts';
+import { STALLED_MS } from '../../cluster/failure-detector.ts';
 import { type Follower, FollowerState } from '../../replication/follower.ts';
 import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';

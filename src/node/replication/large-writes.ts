@@ -7,7 +7,7 @@
  * follower that catches up later also receives the value before the entry.
  */
 import type { KeyvalError } from '../../errors.ts';
-import { sendUpload } from '../../protocol/pieces.ts';
+import { sendUpload } from '../../protocol/chunks.ts';
 import { renameUpload } from '../../protocol/write.ts';
 import type { Follower } from '../../replication/follower.ts';
 import type { Connection } from '../connection/connection.ts';
@@ -15,7 +15,7 @@ import { replyFail, replyMoved } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { Peer } from '../peers/peer.ts';
-import { dropLeftUploads } from './left-uploads.ts';
+import { dropLeftUploads } from './abandoned-uploads.ts';
 
 interface LargeWrite {
   readonly upload: number;

@@ -2,7 +2,7 @@
 import test, { type ExecutionContext } from 'ava';
 import { Restorer } from '../../../src/cli/backup/restorer.ts';
 import { RowExpiry } from '../../../src/cli/backup/row-expiry.ts';
-import { RateLimiter } from '../../../src/cli/bulk/pace.ts';
+import { RateLimiter } from '../../../src/cli/bulk/rate-limiter.ts';
 import { connect, startNode } from '../../../src/index.ts';
 
 const VALUE = Buffer.alloc(20_000, 1);

@@ -2,9 +2,9 @@
 import { appendFileSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
-import type { ClusterIdentity, RestartDetector } from '../../../src/cli/bulk/cluster-life.ts';
 import { FileTarget } from '../../../src/cli/bulk/export-target.ts';
-import { ImportProgressFile, importProgressPathOf } from '../../../src/cli/bulk/import-note.ts';
+import { ImportProgressFile, importProgressPathOf } from '../../../src/cli/bulk/import-progress.ts';
+import type { ClusterIdentity, RestartDetector } from '../../../src/cli/bulk/restart-detector.ts';
 import { type FileInfo, fileInfo } from '../../../src/io/fs/long-files.ts';
 import { folderFor } from '../../helpers/notes.ts';
 

@@ -2,8 +2,8 @@
 import test from 'ava';
 import { RECOVERY_VERSION } from '../../../src/base/versions.ts';
 import type { Client } from '../../../src/client/client.ts';
+import { leavesWriteInDoubt } from '../../../src/client/requests/error-classification.ts';
 import { Operation } from '../../../src/client/requests/operation.ts';
-import { leavesWriteInDoubt } from '../../../src/client/requests/verdict.ts';
 import { type Code, codes, KeyvalError } from '../../../src/errors.ts';
 import * as op from '../../../src/protocol/opcode.ts';
 import { WRITE_FLAGS, WriteFlag } from '../../../src/protocol/write.ts';

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import test, { type ExecutionContext } from 'ava';
 import { KeyvalError } from '../../../src/errors.ts';
-import { answerError, statusOf } from '../../../src/http/answers.ts';
+import { answerError, statusOf } from '../../../src/http/responses.ts';
 import { defaultHttpLimits, type HttpLimits } from '../../../src/io/http/http-connections.ts';
 import type { HttpExchange } from '../../../src/io/http/http-exchange.ts';
 import { HttpServer } from '../../../src/io/http/http-server.ts';

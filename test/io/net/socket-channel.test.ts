@@ -4,7 +4,7 @@ import { Writable } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import test from 'ava';
 import { BURST_BYTES_MAX, SocketChannel } from '../../../src/io/net/socket-channel.ts';
-import { sendFragments } from '../../../src/protocol/pieces.ts';
+import { sendFragments } from '../../../src/protocol/chunks.ts';
 import { WriterQueue } from '../../../src/protocol/writer-queue.ts';
 import { ManualTurn } from '../../helpers/manual-turn.ts';
 

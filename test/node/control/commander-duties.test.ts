@@ -1,6 +1,6 @@
 /** What the commander makes of a dead member when it did not run for a moment itself. */
 import test from 'ava';
-import { SILENT_MS } from '../../../src/cluster/silence.ts';
+import { SILENT_MS } from '../../../src/cluster/failure-detector.ts';
 import type { Uploads } from '../../../src/node/connection/uploads.ts';
 import { CommanderDuties } from '../../../src/node/control/commander-duties.ts';
 import { Peer } from '../../../src/node/peers/peer.ts';

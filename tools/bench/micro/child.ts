@@ -1,11 +1,11 @@
 /** One measurement in a process of its own, so that nothing else is on the heap, or known to the engine. */
 import { answerQuestions } from '../../child.ts';
+import { MapKeyspace, TableKeyspace } from './keyspace.ts';
 import { inProcess } from './memory/in-process.ts';
 import { node, redis } from './memory/server.ts';
 import { type MemoryFigures, measureMemory, type Subject } from './memory/subject.ts';
 import { type PathGroup, pathsOf } from './paths/groups.ts';
 import { measurePath, type PathFigure } from './paths/path.ts';
-import { MapKeyspace, TableKeyspace } from './store.ts';
 
 export type SubjectName = 'tables' | 'one-table' | 'map' | 'node' | 'redis';
 

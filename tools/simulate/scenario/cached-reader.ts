@@ -3,7 +3,7 @@
  * that began as much earlier as it says that it is old: so the judge refuses a value that is older than it says (P1, P2).
  */
 import type { Prng } from '../../../src/base/prng.ts';
-import type { Entry } from '../../../src/client/connection/answers.ts';
+import type { Entry } from '../../../src/client/connection/reply-decoders.ts';
 import type { SimClient } from '../../../src/testing/cluster/sim-cluster.ts';
 import { chance, pick } from '../../../src/testing/cluster/swarm.ts';
 import { inHistory } from './recorder.ts';

@@ -4,7 +4,7 @@ import { CLUSTER_NAME_PATTERN, CLUSTER_NAME_RULE } from '../../../base/cluster-n
 import { bytes, describeValue, type Kind, OptionTable, text, texts } from '../../../base/option-table.ts';
 import type { Address, Log } from '../../../base/ports.ts';
 import { normalizeSecret } from '../../../base/secret.ts';
-import { DNS_PORT } from '../../../io/net/look-ups.ts';
+import { DNS_PORT } from '../../../io/net/dns.ts';
 import { ADDRESSES_MAX, NAME_BYTES_MAX } from '../../core/limits.ts';
 import { checked, usage } from '../call-options.ts';
 import { isText } from '../keys.ts';

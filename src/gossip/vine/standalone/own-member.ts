@@ -11,9 +11,9 @@ import { systemCrypto, systemRandom } from '../../../io/process/random.ts';
 import { Gossip } from '../../core/gossip.ts';
 import { ADDRESSES_MAX } from '../../core/limits.ts';
 import type { GossipListener } from '../../core/ports.ts';
-import { SeedResolver } from './finder.ts';
+import { joinSourceOf, type ParsedAddresses } from './address-arguments.ts';
 import type { VineSettings } from './options.ts';
-import { joinSourceOf, type ParsedAddresses } from './places.ts';
+import { SeedResolver } from './seed-resolver.ts';
 
 const HOSTNAME_MAX = 63;
 

@@ -8,15 +8,15 @@ import { MapElections } from '../member/map-elections.ts';
 import { MemberMap } from '../member/member-map.ts';
 import { SharedVine } from '../shared-vine.ts';
 import type { VineReadyOptions } from '../types.ts';
-import { DEFAULT_CLUSTER, settingsOf, type VineOptions, type VineSettings } from './options.ts';
-import { OwnMember } from './own-member.ts';
 import {
   joinSourceOf,
   type ParsedAddresses,
   type PlaceArgument,
   parseJoinArguments,
   parseListenArguments,
-} from './places.ts';
+} from './address-arguments.ts';
+import { DEFAULT_CLUSTER, settingsOf, type VineOptions, type VineSettings } from './options.ts';
+import { OwnMember } from './own-member.ts';
 
 /**
  * A vine that runs its own gossip member in this process and needs no keyval cluster. Create one with `Vine()`.

@@ -10,7 +10,7 @@ import {
 } from '../../../durable/postgres-url.ts';
 import { StoreError } from '../../../durable/store-port.ts';
 import { INVALID_STORE_URL_TEXT } from '../../../durable/store-url.ts';
-import { describeFileError } from '../../fs/file-trouble.ts';
+import { describeFileError } from '../../fs/file-errors.ts';
 
 /** Returns the error for a setting that cannot be used. */
 export function invalidSetting(message: string): StoreError {

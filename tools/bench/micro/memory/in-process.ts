@@ -3,7 +3,7 @@ import { performance } from 'node:perf_hooks';
 import { setImmediate as turn } from 'node:timers/promises';
 import { readU32 } from '../../../../src/base/bytes.ts';
 import { KEY_BYTES, VALUE_BYTES, writeKey, writeValue } from '../data.ts';
-import { type Keyspace, TableKeyspace } from '../store.ts';
+import { type Keyspace, TableKeyspace } from '../keyspace.ts';
 import { GcWatch, settledUsage } from './gc-watch.ts';
 import type { Subject, TableParts } from './subject.ts';
 

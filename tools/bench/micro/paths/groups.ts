@@ -1,10 +1,10 @@
 /** All hot paths by the structure they belong to. */
-import { MapKeyspace, TableKeyspace } from '../store.ts';
+import { MapKeyspace, TableKeyspace } from '../keyspace.ts';
 import { decoderPaths } from './decoder.ts';
 import { hashSlotPaths } from './hash-slot.ts';
+import { keyspacePaths } from './keyspace.ts';
 import { lockTablePaths } from './lock-table.ts';
 import type { HotPath } from './path.ts';
-import { keyspacePaths } from './store.ts';
 import { writerPaths } from './writer.ts';
 
 const PARTITIONS = 256;

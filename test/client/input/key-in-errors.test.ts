@@ -1,6 +1,6 @@
 // Errors say of which key.
 import test from 'ava';
-import { formatKey, withKeyInMessage } from '../../../src/client/input/naming.ts';
+import { formatKey, withKeyInMessage } from '../../../src/client/input/key-in-errors.ts';
 import { type Client, KeyvalError } from '../../../src/index.ts';
 import { FileNode } from '../../helpers/node.ts';
 

@@ -3,7 +3,7 @@ import test from 'ava';
 import fc from 'fast-check';
 import { Arena } from '../../src/base/arena.ts';
 import { RowReader } from '../../src/durable/stored-rows.ts';
-import { ChangeTracker } from '../../src/keyspace/change-notes.ts';
+import { ChangeTracker } from '../../src/keyspace/change-tracker.ts';
 import { KeyTable } from '../../src/keyspace/key-table.ts';
 import { TableBatch } from '../../src/node/durable/table-batch.ts';
 

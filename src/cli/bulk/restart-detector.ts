@@ -12,8 +12,8 @@ import { systemClock } from '../../io/process/clock.ts';
 import type { BytesClient } from '../shared/connection.ts';
 import { usage } from '../shared/values.ts';
 import type { Interruption } from './interruption.ts';
-import { pause } from './pace.ts';
-import { RetryBudget } from './passing.ts';
+import { pause } from './rate-limiter.ts';
+import { RetryBudget } from './retry-policy.ts';
 
 /** Identifies a cluster and its node processes. It is saved in progress files to detect restarts before a resume. */
 export interface ClusterIdentity {

@@ -1,14 +1,14 @@
 /** Resolves a standalone vine's seeds to addresses, using DNS or the same multicast discovery that nodes use. */
 import { formatAddress } from '../../../base/address.ts';
 import type { Address } from '../../../base/ports.ts';
-import { lookUpsOf } from '../../../io/net/look-ups.ts';
+import { lookUpsOf } from '../../../io/net/dns.ts';
 import { multicastOf } from '../../../io/net/multicast.ts';
 import { systemClock, systemTimers } from '../../../io/process/clock.ts';
 import { systemCrypto, systemRandom } from '../../../io/process/random.ts';
 import { MulticastSearch } from '../../../node/peers/multicast-search.ts';
 import { resolveSource } from '../member/resolve.ts';
+import { joinSourceOf } from './address-arguments.ts';
 import type { VineSettings } from './options.ts';
-import { joinSourceOf } from './places.ts';
 
 export class SeedResolver {
   readonly #settings: VineSettings;

@@ -1,6 +1,6 @@
 import test from 'ava';
 import fc from 'fast-check';
-import { LinkedLists } from '../../src/lock/chains.ts';
+import { LinkedLists } from '../../src/lock/linked-lists.ts';
 
 const NONE = -1;
 

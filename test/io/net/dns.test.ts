@@ -1,6 +1,6 @@
 /** Names to addresses: as the system knows them, and at name servers of one's own. */
 import test from 'ava';
-import { lookUpsOf } from '../../../src/io/net/look-ups.ts';
+import { lookUpsOf } from '../../../src/io/net/dns.ts';
 import { DnsServer } from '../../helpers/dns-server.ts';
 
 test('hosts of both kinds, services with their ports, from the server that is given', async (t) => {

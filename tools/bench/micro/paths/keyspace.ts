@@ -4,7 +4,7 @@
  */
 import { readU32 } from '../../../../src/base/bytes.ts';
 import { KEY_BYTES, scattered, VALUE_BYTES, writeKey, writeValue } from '../data.ts';
-import type { Keyspace } from '../store.ts';
+import type { Keyspace } from '../keyspace.ts';
 import { check, type HotPath } from './path.ts';
 
 /** Operations of one call. */

@@ -1,8 +1,8 @@
 /** A long command and nodes that are restarted under it: it ends, whenever that is noticed. */
 import { EventEmitter } from 'node:events';
 import test from 'ava';
-import { RestartDetector } from '../../../src/cli/bulk/cluster-life.ts';
 import { Interruption } from '../../../src/cli/bulk/interruption.ts';
+import { RestartDetector } from '../../../src/cli/bulk/restart-detector.ts';
 import type { ClusterStatus } from '../../../src/client/admin/cluster-status.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 

@@ -1,8 +1,8 @@
 import { setImmediate as turnOfLoop } from 'node:timers/promises';
 import test from 'ava';
+import { sendFragments, sendUpload } from '../../src/protocol/chunks.ts';
 import { FRAGMENT_BYTES } from '../../src/protocol/limits.ts';
 import { PING } from '../../src/protocol/opcode.ts';
-import { sendFragments, sendUpload } from '../../src/protocol/pieces.ts';
 import { WriterQueue } from '../../src/protocol/writer-queue.ts';
 import { type DecodedFrame, decodeChunks } from '../helpers/decode.ts';
 import { FakeChannel } from '../helpers/fake-channel.ts';

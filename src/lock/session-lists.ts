@@ -3,7 +3,7 @@
  * requests and one for waiting requests. A session with many requests also gets an index by sequence number, which is
  * built on first use.
  */
-import { LinkedLists } from './chains.ts';
+import { LinkedLists } from './linked-lists.ts';
 
 const NONE = -1;
 /** A session with at most this many requests is scanned instead of indexed. An index is dropped at half this number. */

@@ -1,6 +1,6 @@
 import { readFile } from 'node:fs/promises';
 import test from 'ava';
-import { describeFileError } from '../../../src/io/fs/file-trouble.ts';
+import { describeFileError } from '../../../src/io/fs/file-errors.ts';
 
 async function troubleOf(path: string): Promise<string> {
   return await readFile(path).then(

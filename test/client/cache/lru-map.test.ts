@@ -1,5 +1,5 @@
 import test from 'ava';
-import { LruMap } from '../../../src/client/cache/recent-map.ts';
+import { LruMap } from '../../../src/client/cache/lru-map.ts';
 
 test('P6: names and items stay within their bytes, also when one grows', (t) => {
   const map = new LruMap<string>(10, 30);

@@ -7,7 +7,7 @@
 import { type FileInfo, readSmallText, removeFile, writeAtomically } from '../../io/fs/long-files.ts';
 import { systemClock } from '../../io/process/clock.ts';
 import { usage } from '../shared/values.ts';
-import { type ClusterIdentity, checkNoRestart, isClusterIdentity, type RestartDetector } from './cluster-life.ts';
+import { type ClusterIdentity, checkNoRestart, isClusterIdentity, type RestartDetector } from './restart-detector.ts';
 
 export interface ImportProgress {
   /** The size of the input file. An import can resume only if the size and the modification time are unchanged. */

@@ -2,7 +2,7 @@
 import test from 'ava';
 import type { NodeContext } from '../../../src/node/context.ts';
 import { EpochLease } from '../../../src/node/partition/epoch-lease.ts';
-import { LeasedAnswers } from '../../../src/node/partition/leased-answers.ts';
+import { LeasedAnswers } from '../../../src/node/partition/leased-replies.ts';
 import { Caller } from '../support/caller.ts';
 import { contextOf } from '../support/context.ts';
 

@@ -1,6 +1,6 @@
 /** The arguments of listen and join. */
 import test from 'ava';
-import { parseJoinArguments, parseListenArguments } from '../../../../src/gossip/vine/standalone/places.ts';
+import { parseJoinArguments, parseListenArguments } from '../../../../src/gossip/vine/standalone/address-arguments.ts';
 
 const callback = (): void => undefined;
 
