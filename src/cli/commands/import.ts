@@ -127,7 +127,12 @@ async function run(path: string, values: Values): Promise<number> {
   const chunks = lineChunks(text, { linesMax: pace.batchSize, offset: before.offset, firstLine: before.lines + 1 });
   const concurrency = values.wholeNumber('concurrency', 1, CONCURRENCY_MAX) ?? DEFAULT_CONCURRENCY;
   const progress = new Progress(dryRun ? 'check' : 'import', figures);
-  const { tell } = new LineErrors(values.wholeNumber('max-errors') ?? DEFAULT_ERRORS_MAX, figures, progress, source);
+  const { reportFailure } = new LineErrors(
+    values.wholeNumber('max-errors') ?? DEFAULT_ERRORS_MAX,
+    figures,
+    progress,
+    source,
+  );
   const runImport = (load: (chunk: LineChunk) => Promise<ChunkOutcome>): Promise<boolean> =>
     new ImportRun({ chunks, load, reportFailure, notes, pace, concurrency, figures, interruption }).run();
   let isComplete = false;

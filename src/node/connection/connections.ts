@@ -6,7 +6,6 @@ import type { Channel } from '../../base/ports.ts';
 import type { ConnectionFacts } from '../../protocol/node-facts.ts';
 import type { User } from '../access/user.ts';
 import type { NodeContext } from '../context.ts';
-import type { NodeSettings } from '../settings.ts';
 import { ClientCount } from './client-count.ts';
 import type { ClientUploads } from './client-uploads.ts';
 import { Connection, type FrameHandler, QUEUE_PAUSE_BYTES } from './connection.ts';
@@ -33,9 +32,6 @@ export const UNSENT_BYTES_MAX: number = 512 * 1024 * 1024;
 const SWEEP_MS = 1000;
 /** The maximum number of connections in a listing. */
 const LISTED_MAX = 100;
-
-/** The limits on the number of clients and of client connections. */
-export type ConnectionLimits = Pick<NodeSettings, 'connectionsMax' | 'connectionsFit'>;
 
 export class Connections {
   /** Tracks the large values that are being sent to clients, over both the native protocol and HTTP. */
