@@ -1,4 +1,6 @@
-/** The native add-ons in this process, as Node.js itself reports them: shared objects whose name ends in `.node`. */
+/**
+ * Lists the native add-ons (`.node` files) loaded in this process, and detects whether Node.js has add-ons disabled.
+ */
 
 interface Report {
   readonly sharedObjects: readonly string[];

@@ -1,4 +1,7 @@
-/** Measures one mode once, in a process that was started in that mode, and tells which add-ons are loaded after it. */
+/**
+ * The child process of the add-on benchmark. Runs all measurements once, and reports the results and the native add-ons
+ * that were loaded.
+ */
 import { createHash } from 'node:crypto';
 import { performance } from 'node:perf_hooks';
 import { ThreadPool } from '../src/io/threads/worker-pool.ts';

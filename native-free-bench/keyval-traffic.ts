@@ -1,4 +1,7 @@
-/** Real keyval traffic over WebSocket. The node and the client share this process, so its CPU time is the work of both. */
+/**
+ * Generates keyval puts and gets over WebSocket for the add-on benchmark. The node and the client run in the same
+ * process, so the measured CPU time includes both.
+ */
 import { connect, startNode } from '../src/index.ts';
 import { payloadOf } from './web-socket.ts';
 

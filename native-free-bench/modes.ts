@@ -1,4 +1,7 @@
-/** The three ways to start the same Node.js, and what each of them must show. */
+/**
+ * Defines the three modes that the add-on benchmark compares: with bufferutil, without bufferutil, and without any
+ * native add-on. Runs a child process in a mode and verifies that it loaded the expected add-ons.
+ */
 import { Child } from '../tools/child.ts';
 import type { ModeAnswer, ModeQuestion } from './child.ts';
 

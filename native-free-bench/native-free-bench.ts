@@ -1,6 +1,7 @@
 /**
- * `npm run native-free-bench`: what native add-ons are worth. It measures the frames of ws, keyval requests over WebSocket
- * and keyval's own paths, which use no add-on, in three modes of the same Node.js. With `--suite` the tests run without add-ons.
+ * `npm run bench -- native-free`: measures how much native add-ons improve performance. It times `ws` framing, keyval
+ * requests over WebSocket and keyval's own hot paths, each with bufferutil, without bufferutil and with all add-ons
+ * disabled. With `--suite`, it runs the tests with add-ons disabled instead.
  */
 import { machineFacts } from '../tools/figures.ts';
 import { decimal, flag, runTool, usage, whole, wholes } from '../tools/options.ts';

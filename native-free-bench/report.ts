@@ -1,4 +1,7 @@
-/** What the figures of the three modes say: what was loaded, a table, and from which size on the add-on is worth it. */
+/**
+ * Formats the results of the add-on benchmark as Markdown: the add-ons loaded in each mode, a table of timings, and the
+ * payload size above which an add-on pays off.
+ */
 import { basename } from 'node:path';
 import { digits, type Machine, machineText, type Spread, spreadOf, spreadText, table } from '../tools/figures.ts';
 import type { ModeAnswer } from './child.ts';

@@ -1,6 +1,7 @@
 /**
- * The whole test suite, or a part of it, without add-ons: ava, its worker threads and all processes that tests start get
- * `--no-addons` by NODE_OPTIONS, and a witness besides that tells at their end what they had loaded.
+ * Runs the test suite, or selected files, with native add-ons disabled. NODE_OPTIONS passes `--no-addons` to ava, its
+ * worker threads and every process that a test starts. It also preloads witness.ts, which records the loaded add-ons on
+ * exit.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';

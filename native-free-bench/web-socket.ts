@@ -1,6 +1,6 @@
 /**
- * The frames of ws, without a socket and over one. A client masks what it sends, in a copy, as for whoever sends a Buffer; a
- * server unmasks it.
+ * Benchmarks WebSocket framing in the `ws` package, both in memory and over a loopback socket. It measures the client
+ * masking a copy of each payload, as it does when sending a Buffer, and the server unmasking it.
  */
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';

@@ -1,4 +1,7 @@
-/** Loaded by `--import` into every process and thread of a test run without add-ons: tells at its end what was loaded. */
+/**
+ * Preloaded with `--import` into every process and thread of a test run that has add-ons disabled. On exit, it writes
+ * the list of loaded native add-ons to a file.
+ */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { threadId } from 'node:worker_threads';

@@ -1,4 +1,7 @@
-/** `npm run build`: brings .dist/ up to date; run by npm before packing too (`prepare`). */
+/**
+ * `npm run build`: updates .dist/ if the sources have changed. npm also runs this file as the `prepare` script before
+ * packing.
+ */
 import { fileURLToPath } from 'node:url';
 import { buildIfChanged } from './build/build.ts';
 

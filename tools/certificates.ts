@@ -1,4 +1,4 @@
-/** Certificates for the nodes of a tool or a test, in a folder that goes with their scope. */
+/** Creates TLS certificates for the nodes of a tool or test, in a temporary directory that is deleted on disposal. */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -1,6 +1,6 @@
 /**
- * Work in a process of its own: a fresh heap, nothing compiled yet, its own processor time. It is asked over IPC, one
- * question after another, and ends with whoever asks.
+ * Runs work in a child process, which has a fresh heap, a cold JIT and its own CPU time. The parent sends requests over
+ * IPC, one at a time. The child exits when the parent does.
  */
 import { type ChildProcess, fork } from 'node:child_process';
 import { once } from 'node:events';

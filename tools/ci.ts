@@ -1,7 +1,7 @@
 /**
- * `node tools/ci.ts FAST CODE SLOW CODE SMOKE CODE` sums up a CI run. FAST, SLOW and SMOKE are files with the output of
- * `npm test`, `npm run test:slow` and the smoke run, each followed by its exit code. The last line of the output is
- * `N passed, N failed`. The exit code is 1 if anything failed.
+ * `node tools/ci.ts FAST CODE SLOW CODE SMOKE CODE` summarizes a CI run. FAST, SLOW and SMOKE are files with the output
+ * of `npm test`, `npm run test:slow` and the smoke test, and each CODE is the corresponding exit code. The last line
+ * printed is `N passed, N failed`. The exit code is 1 if anything failed.
  */
 import { readFileSync } from 'node:fs';
 import { tallySmoke, tallyTests } from './ci/tally.ts';

@@ -1,4 +1,7 @@
-/** What the benches make of their figures: medians with their spread, tables, and a line about the machine. */
+/**
+ * Statistics and formatting shared by the benchmarks: medians with their range, Markdown tables, and a description of
+ * the machine.
+ */
 import { cpus, loadavg, release, totalmem, type } from 'node:os';
 
 export interface Spread {

@@ -1,6 +1,7 @@
 /**
- * `npm run judge -- FILE…`: judges client histories in format kvh/1 and says why a history is wrong.
- * Of the exit codes of several, the first in the order 1, 2, 3 counts.
+ * `npm run judge -- FILE…`: checks recorded client histories (format kvh/1) for linearizability and explains each
+ * violation. With several files, the exit code is the first that applies: 1 (violation), 2 (invalid input), 3
+ * (undecided), otherwise 0.
  */
 import { KeyvalError } from '../src/errors.ts';
 import { formatVerdict, judgeHistory, type Verdict } from '../src/testing/checkers/index.ts';

@@ -1,4 +1,4 @@
-/** What Linux counts of the time of all processors, since it was started. */
+/** Reads the machine's total busy and stolen CPU time since boot from /proc/stat on Linux. */
 import { readFileSync } from 'node:fs';
 
 /** USER_HZ: a hundred ticks a second on every port of Linux that Node.js runs on. */

@@ -1,4 +1,7 @@
-/** Loaded into a node by `--import`: tells the tool that started it about its memory, CPU time and pauses, and makes CPU profiles. */
+/**
+ * Preloaded into a node process with `--import`. On request from the parent tool, it reports the node's memory usage,
+ * CPU time and garbage collection pauses, and records CPU profiles.
+ */
 
 import { GcWatch, settledUsage } from './bench/micro/memory/gc-watch.ts';
 import { answerQuestions } from './child.ts';

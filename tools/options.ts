@@ -1,10 +1,10 @@
 /**
- * The command lines of the tools: each has a table of options and a main part that gets their values. What is wrong with an
- * option is said in a sentence that names it, and ends the tool with 2; `--help` prints the table.
+ * Command-line parsing shared by the development tools. A tool declares a table of options and a main function that
+ * receives their values. An invalid option prints an error and exits with code 2, and `--help` prints the table.
  *
  *     await runTool(
  *       { name: 'sums', about: 'Adds numbers.', options: { upTo: whole('the last number', 10), json: flag('as JSON') } },
- *       async ({ upTo, json }) => …, // the exit code
+ *       async ({ upTo, json }) => …, // returns the exit code
  *     );
  */
 import {

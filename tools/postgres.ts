@@ -1,4 +1,7 @@
-/** A PostgreSQL server of the machine's installation, for tests and benchmarks: in a temporary folder, on a free loopback port. */
+/**
+ * Runs a temporary PostgreSQL server for tests and benchmarks. It uses the locally installed binaries, a temporary
+ * directory and a free loopback port.
+ */
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { chownSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';

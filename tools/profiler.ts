@@ -1,4 +1,7 @@
-/** CPU profiles of this process, for as long as something lasts. They cost time: what is measured meanwhile does not count. */
+/**
+ * Records a CPU profile of the current process and writes it to a file. Profiling adds overhead, so timings taken at
+ * the same time are not representative.
+ */
 import { writeFileSync } from 'node:fs';
 import { Session } from 'node:inspector/promises';
 

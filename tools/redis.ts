@@ -1,4 +1,7 @@
-/** Redis, to compare with: servers on free ports of this machine that keep nothing, and clients of them. */
+/**
+ * Starts temporary Redis servers and their clients for comparison benchmarks. The servers listen on free local ports
+ * and have persistence disabled.
+ */
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';

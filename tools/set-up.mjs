@@ -1,9 +1,10 @@
 /**
- * Installs what package-lock.json names, if it is not installed already; runs before `npm start` and `npm test`.
+ * Installs the dependencies from package-lock.json unless they are already installed. Runs before `npm start` and `npm
+ * test`.
  *
- * The one plain .mjs of the project: it may run on the machine's Node before the checkout's own Node is there. What npm
- * installed last stands in node_modules/.package-lock.json, which npm writes when an installation is complete; as long
- * as that agrees with package-lock.json nothing is run, so that later starts need no network.
+ * This file is plain JavaScript, because it may run on the system's Node.js before the project's own version is
+ * installed. npm writes node_modules/.package-lock.json after a complete installation. If that file matches
+ * package-lock.json, npm is not run, so later starts need no network.
  */
 import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';

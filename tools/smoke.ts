@@ -1,6 +1,7 @@
 /**
- * `node tools/smoke.ts`: the main job once, as a user would do it: three nodes by `npm start`, the command line by `npx`, load
- * on them, a restart, and the end. Prints `✔` or `✘` for each step and ends with 1 if any failed.
+ * `node tools/smoke.ts`: an end-to-end smoke test that follows the steps of a new user. It starts three nodes with `npm
+ * start`, runs the CLI with `npx`, generates load, restarts the cluster and stops it. Prints `✔` or `✘` for each step,
+ * and exits with 1 if any step failed.
  */
 import { execFile } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';

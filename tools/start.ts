@@ -1,7 +1,8 @@
 /**
- * `npm start`: three nodes as three processes on this machine, until Ctrl-C. A node that ends is restarted.
- * Exit codes: 0 stopped on request (Ctrl-C, SIGTERM, SIGHUP, the end of npm), 1 the cluster could not start or
- * no node is left, 2 wrong options.
+ * `npm start`: runs a local cluster, by default three node processes, until Ctrl-C. A node that exits is restarted.
+ *
+ * Exit codes: 0 after a requested stop (Ctrl-C, SIGTERM, SIGHUP, or npm exiting); 1 if the cluster could not start or
+ * all nodes failed; 2 for invalid options.
  */
 import { fileURLToPath } from 'node:url';
 import { runTool } from './options.ts';

@@ -1,6 +1,6 @@
 /**
- * An object on a thread of its own, called from here: the module of the thread hands it to `serve`, `startThread` gives its
- * methods, each of which answers with a promise.
+ * Runs an object on a worker thread and lets the parent call its methods. The worker module passes the object to
+ * `serve`. In the parent, `startThread` returns a proxy whose methods return promises.
  */
 import { once } from 'node:events';
 import { parentPort, Worker } from 'node:worker_threads';

@@ -1,8 +1,8 @@
 /**
- * Blanks what is not code: comments, and the insides of strings, templates and regular expressions become spaces. Line
- * breaks and lengths stay, so that positions in the result are positions in the source. Code inside `${}` stays.
+ * Replaces comments and the contents of strings, templates and regular expressions with spaces, so that the
+ * architecture rules match only code. Line breaks and offsets are preserved, and so is the code inside `${}`.
  *
- * A `/` begins a regular expression where no value can have ended: after an operator, an opening bracket or a keyword.
+ * A `/` is treated as the start of a regular expression if it follows an operator, an opening bracket or a keyword.
  */
 export function blank(text: string): string {
   return new Blanker(text).run();

@@ -1,4 +1,4 @@
-/** All rules over the source tree, by the sentence that each of them holds. */
+/** Lists the architecture rules that the source tree must satisfy, each keyed by a one-line description. */
 import { lengthRule, openingCommentRule, spreadRule } from './form-rules.ts';
 import { clientEntryRule, cycleRule, layerRule, packageRule, roomRule } from './import-rules.ts';
 import type { Rule } from './source-tree.ts';

@@ -1,4 +1,7 @@
-/** The rules about form: an opening comment, files of readable size, a tidy top level. */
+/**
+ * Architecture rules on file structure: every file has a header comment and a limited length, no array is spread into
+ * calls such as `push`, and the repository root contains only the expected entries.
+ */
 import { blank } from './blank.ts';
 import { at, type SourceTree, type Violation } from './source-tree.ts';
 

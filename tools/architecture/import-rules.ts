@@ -1,4 +1,7 @@
-/** The rules about imports: the table of layers, the client's entry point, no circles. */
+/**
+ * Architecture rules on imports: they must follow the layer table, use only declared dependencies and form no cycles.
+ * The client's entry point must not load server code.
+ */
 import { isBuiltin } from 'node:module';
 import type { Import } from './imports.ts';
 import { clientEdges, covers, ioModules, type Layer, layerOf } from './layers.ts';

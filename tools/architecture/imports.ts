@@ -1,7 +1,7 @@
 /**
- * The modules a source file names: `import` and `export … from`, `import()`, and `new URL('…', import.meta.url)`, by which
- * workers are started. Read with patterns over blanked code; good enough because the formatter ends every statement with
- * a semicolon.
+ * Extracts the modules that a source file references through `import`, `export … from`, `import()` and `new URL('…',
+ * import.meta.url)`, which is how workers are started. Regular expressions are sufficient, because comments and strings
+ * are blanked first and the formatter ends every statement with a semicolon.
  */
 import { posix } from 'node:path';
 

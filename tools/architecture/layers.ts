@@ -1,6 +1,6 @@
 /**
- * Who may import whom: the table. Paths are below src/; one that ends with a slash is a folder and all in it, any other is
- * a file. The first row that fits a file counts.
+ * The layer table, which defines what each part of src/ may import. Paths are relative to src/. A path with a trailing
+ * slash covers a whole folder, and any other path is a single file. The first row that matches a file applies.
  */
 export interface Layer {
   readonly files: string;

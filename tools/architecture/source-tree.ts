@@ -1,4 +1,7 @@
-/** The source files that the rules look at, read once: the text, what is code in it, and what it imports. */
+/**
+ * Loads the source files that the architecture rules check. For each file it provides the text, the code without
+ * comments and strings, and the imports.
+ */
 import { globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { blank } from './blank.ts';

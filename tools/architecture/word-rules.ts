@@ -1,6 +1,7 @@
 /**
- * The rules about words: what would make a core depend on the clock, on chance, on another turn of the event loop or on
- * the machine, and real timers outside io/. Comments and strings do not count.
+ * Architecture rules that keep the simulated code deterministic. They forbid identifiers that would make it depend on
+ * the real clock, randomness, the event loop or the machine, and they forbid real timers outside io/. Comments and
+ * strings are ignored.
  */
 import { cores } from './layers.ts';
 import { at, type SourceFile, type SourceTree, type Violation } from './source-tree.ts';

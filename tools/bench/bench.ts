@@ -1,6 +1,6 @@
 /**
- * `npm run bench`: how fast three nodes on this machine are, compared with a raw echo that runs in turn with them. Prints a
- * table and keeps all figures in `.bench/`.
+ * `npm run bench`: measures the throughput and latency of three local nodes. Samples alternate with those of a raw TCP
+ * echo server, which is the baseline. Prints a table and saves all results in `.bench/`.
  */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';

@@ -1,6 +1,7 @@
 /**
- * What is measured. Each case is compared with a raw echo that moves as many bytes in as many frames: requests and replies
- * differ in size and an echo's do not, so its frames have their mean size.
+ * Defines the cases of the cluster benchmark: an operation and a number of concurrent loops. Each case is compared with
+ * a raw echo that transfers the same number of frames and bytes. Echo frames have the same size in both directions, so
+ * they use the mean size of the operation's requests and replies.
  */
 
 import { DONE_PAYLOAD, GOT_VALUE, LOCKED_GOT, READ_KEY } from '../../src/protocol/client-codec.ts';

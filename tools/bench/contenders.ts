@@ -1,4 +1,7 @@
-/** Who is measured: each has a process for its client, and servers of its own. */
+/**
+ * Starts the systems that the cluster benchmark compares: keyval, Redis, redlock and the raw echo. Each has its own
+ * client process and its own servers.
+ */
 import { join } from 'node:path';
 import type { Certificates } from '../certificates.ts';
 import { Child } from '../child.ts';

@@ -1,4 +1,7 @@
-/** `npm run deadlock-bench`: how long deadlock detection takes among many waits on three real nodes, and what it costs them. */
+/**
+ * `npm run bench -- deadlock`: measures the latency and CPU cost of deadlock detection on three real nodes while many
+ * lock requests are waiting.
+ */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

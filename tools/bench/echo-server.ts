@@ -1,4 +1,7 @@
-/** Writes back whatever comes, chunk by chunk. Tells its port, and its processor time so far. */
+/**
+ * The TCP echo server that the cluster benchmark uses as its baseline. It reports its port and CPU time to the parent
+ * process on request.
+ */
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import { answerQuestions } from '../child.ts';

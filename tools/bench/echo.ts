@@ -1,6 +1,7 @@
 /**
- * The raw echo, as lean as a client can be written: one connection, one frame under way per loop, all frames of a turn in
- * one write. What was sent first comes back first, so frames need no names. The server is a process of its own.
+ * A minimal client for the TCP echo server, used as the baseline of the cluster benchmark. It uses one connection,
+ * keeps one frame in flight per loop, and sends all frames of an event-loop turn in one write. Replies arrive in order,
+ * so frames need no IDs. The server runs in a separate process.
  */
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';

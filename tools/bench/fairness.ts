@@ -1,4 +1,7 @@
-/** `npm run fairness`: many loops want one lock. How often each gets it, and how long each waits, on three nodes. */
+/**
+ * `npm run bench -- fairness`: lets many loops compete for one lock on a three-node cluster, and reports how often each
+ * loop acquires the lock and how long it waits.
+ */
 import { cpus } from 'node:os';
 import { performance } from 'node:perf_hooks';
 import { connect } from '../../src/index.ts';

@@ -1,4 +1,7 @@
-/** One client process of `npm run hot-bench`: reads one key as fast as it can, and tells its count when it is asked. */
+/**
+ * A client process of `npm run bench -- hot`. It reads one key as fast as possible and reports its read rate to the
+ * parent on request.
+ */
 import { type Client, type ConnectOptions, connect } from '../../src/client.ts';
 import { answerQuestions } from '../child.ts';
 

@@ -1,4 +1,7 @@
-/** `npm run hot-bench`: one key that several processes read as fast as they can, without copies and with, while it is written. */
+/**
+ * `npm run bench -- hot`: measures how fast several processes can read one hot key while it is being written. It
+ * compares reads from the primary, from cached copies on other nodes, and from the client's near cache.
+ */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, connect } from '../../src/client.ts';
 import { judgeHistory } from '../../src/testing/checkers/index.ts';

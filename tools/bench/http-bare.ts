@@ -1,4 +1,7 @@
-/** Node's own HTTP server in a process of its own, giving one answer to everything. Tells its port. */
+/**
+ * The baseline of the HTTP benchmark: a bare `node:http` server in a child process, which sends the same response to
+ * every request. It reports its port to the parent.
+ */
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';

@@ -1,4 +1,7 @@
-/** `npm run http-bench`: GET of a key beside Node's bare HTTP server, which answers the same bytes, in alternating rounds. */
+/**
+ * `npm run bench -- http`: measures the throughput of HTTP GET requests for one key. Rounds alternate between a keyval
+ * node and a bare `node:http` server that sends the same response.
+ */
 import { connect } from 'node:net';
 import { RawHttp, until } from '../../test/helpers/http.ts';
 import { Child } from '../child.ts';

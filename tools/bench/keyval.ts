@@ -1,6 +1,6 @@
 /**
- * A keyval client that measures: `keyval.ts CHECKOUT ENDPOINTS KEYS [CA_FILE]`. The client is that of the checkout, which may be
- * another version than the bench.
+ * The keyval client process of the cluster benchmark: `keyval.ts CHECKOUT ENDPOINTS KEYS [CA_FILE]`. It loads the
+ * client library from CHECKOUT, so it can measure a different version of keyval.
  */
 import { join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';

@@ -1,6 +1,7 @@
 /**
- * A contender's process: measures slices of time, one after another. One loop that gets or puts is timed by tinybench,
- * operation by operation; everything else is counted between two looks at the clock, so that a late timer changes nothing.
+ * Takes timed samples ("slices") inside the client process of a benchmarked system. For a single get or put loop,
+ * tinybench times each operation. Other cases count the operations between two clock readings, so a late timer does not
+ * distort the result.
  */
 import { cpus } from 'node:os';
 import { performance } from 'node:perf_hooks';

@@ -1,6 +1,6 @@
 /**
- * Redis and redlock, measured in the same way: `peers.ts PEER KEYS`. Each peer has servers of its own, and a client that
- * sends the requests of one turn together.
+ * The client process that runs the cluster benchmark against Redis or redlock: `peers.ts PEER KEYS`. Each system gets
+ * its own servers, and its client pipelines the requests of one event-loop turn.
  */
 import { createRequire } from 'node:module';
 import { RedisServer } from '../redis.ts';

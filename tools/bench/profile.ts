@@ -1,6 +1,7 @@
 /**
- * Self times of CPU profiles, as V8 writes them: a tree of call frames, and for each sample the frame on top of the stack
- * and the time since the sample before. A sample's time is that until the next.
+ * Summarizes V8 CPU profiles by the self time of each function. A profile contains a tree of call frames and, for each
+ * sample, the top frame and the time since the previous sample. Each sample is charged with the time until the next
+ * one.
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,4 +1,7 @@
-/** `npm run relay-bench`: the throughput of a client behind a TCP load balancer, relative to one that connects directly. */
+/**
+ * `npm run bench -- relay`: measures the throughput of a client behind a TCP load balancer, relative to a client that
+ * connects directly.
+ */
 import { type Client, connect } from '../../src/index.ts';
 import type { RelayNetwork } from '../chaos/relay.ts';
 import { digits, machineFacts, machineText, spreadOf, table } from '../figures.ts';

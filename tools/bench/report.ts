@@ -1,4 +1,7 @@
-/** The results as Markdown: a row for each contender of each case, compared with keyval slice by slice. */
+/**
+ * Formats the results of the cluster benchmark as a Markdown table, with one row per case and system. Each sample of
+ * another system is compared with the keyval sample of the same round.
+ */
 import { digits, type Machine, machineText, type Spread, spreadOf, spreadText, table } from '../figures.ts';
 import type { Measurement } from './measure.ts';
 

@@ -1,4 +1,7 @@
-/** `npm run size-bench`: what an idle node costs in clusters of real processes, and whether they heal when members are killed. */
+/**
+ * `npm run bench -- size`: measures the CPU usage of idle nodes in real clusters of several sizes, and the time to
+ * restore all replicas after members are killed.
+ */
 import { setTimeout as delay } from 'node:timers/promises';
 import { type Client, connect } from '../../src/client.ts';
 import { digits, machineFacts, machineText, spreadOf, spreadText, table } from '../figures.ts';

@@ -1,7 +1,7 @@
 /**
- * The operations of a case on any store with keys and locks. Keys are drawn uniformly; every value that is read is compared
- * with the one that belongs to its key, and while nothing is measured locks are held for a turn, so that a second holder
- * would be seen.
+ * Implements the benchmark operations for any system that offers keys and locks. Keys are chosen uniformly at random,
+ * and every value that is read is verified. During the warm-up, each lock is held for one event-loop turn, so that a
+ * second holder would be detected.
  */
 import { setImmediate as turn } from 'node:timers/promises';
 import { Prng } from '../../src/base/prng.ts';

@@ -1,4 +1,7 @@
-/** Large sets of lock waits in one partition, and small deadlocks next to them or through them. Works with real and simulated clients. */
+/**
+ * Builds large sets of waiting lock requests ("crowds") in one partition, and small deadlocks that either involve them
+ * or are unrelated. Used to test deadlock detection at scale, with real or simulated clients.
+ */
 import type { Client } from '../../src/client/client.ts';
 import type { KeyvalError } from '../../src/errors.ts';
 

@@ -1,4 +1,7 @@
-/** `npm run queue-bench`: the CPU time that one real node spends on a long queue of waiters, at two lengths. */
+/**
+ * `npm run bench -- queue`: measures the CPU time that a real node spends on a long queue of lock waiters, at two queue
+ * lengths.
+ */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, connect } from '../../src/index.ts';
 import { digits, machineFacts, machineText, table } from '../figures.ts';

@@ -1,7 +1,7 @@
 /**
- * Compiles src/ into .dist/ when anything that matters for the result has changed since the last build. The new tree is
- * built beside the old one and takes its place when it is whole, so that nobody sees half a build; each build has a place of
- * its own, for test files that build are threads of one process.
+ * Compiles src/ into .dist/ if any build input has changed since the last build. The output is written to a temporary
+ * directory that replaces .dist/ when it is complete, so readers never see a partial build. Each build has its own
+ * temporary directory, because test files can build concurrently from threads of one process.
  */
 import { createHash, randomUUID } from 'node:crypto';
 import { existsSync, globSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';

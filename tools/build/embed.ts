@@ -1,6 +1,6 @@
 /**
- * Modules that name files beside them are written anew, with what is in those files: where a program is bundled into one
- * file, nothing lies beside it.
+ * Rewrites the compiled modules that load other files at run time, such as worker scripts, so that they embed those
+ * files. This keeps keyval working when an application is bundled into a single file.
  */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';

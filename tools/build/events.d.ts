@@ -1,6 +1,6 @@
 /**
- * Stands in for `node:events` in the published types, which must work where `@types/node` is not installed: what an emitter of
- * events does. Where those types are installed, it fits their `EventEmitter`.
+ * Replaces `node:events` in the published type declarations, which must compile without `@types/node`. If `@types/node`
+ * is installed, this class is compatible with its `EventEmitter`.
  */
 // biome-ignore lint/suspicious/noExplicitAny: events that keyval does not know may bring anything
 type Listener = (...args: any[]) => void;

@@ -1,4 +1,4 @@
-/** Runs a program of node_modules with the Node.js that runs the build. */
+/** Runs a script from node_modules with the same Node.js executable that runs the build. */
 import { spawn } from 'node:child_process';
 import { join } from 'node:path';
 

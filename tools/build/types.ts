@@ -1,6 +1,7 @@
 /**
- * The published types: one file for each entry point, with what its users see and nothing else. They need neither
- * `@types/node` nor the DOM. Each comes twice, `.d.ts` and `.d.cts`, for programs in either kind of module.
+ * Bundles the published type declarations into one file per entry point, containing only the public API. The
+ * declarations need neither `@types/node` nor the DOM types. Each file is written as `.d.ts` for ES modules and as
+ * `.d.cts` for CommonJS.
  */
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

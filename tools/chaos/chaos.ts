@@ -1,8 +1,11 @@
 /**
- * `npm run chaos -- …`: a cluster of real processes behind relays, faults upon it, load with a history, and the judge.
- * Read in this order: scene.ts, faults.ts, injector.ts, relay.ts, generation.ts, report.ts; of the programs that hold locks:
- * locks/loop.ts, claim.ts, journal.ts, harms.ts, witness.ts. Exit codes: 0 all held; 1 something did not, or a cluster did
- * not start; 2 wrong options.
+ * `npm run chaos`: runs a cluster of real processes behind TCP proxies, injects faults under load, and checks the
+ * recorded history.
+ *
+ * Suggested reading order: scene.ts, faults.ts, injector.ts, relay.ts, generation.ts, report.ts. For the lock scenario,
+ * continue in locks/ with loop.ts, claim.ts, journal.ts, harms.ts and witness.ts.
+ *
+ * Exit codes: 0 if all checks passed; 1 if a check failed or a cluster did not start; 2 for invalid options.
  */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';

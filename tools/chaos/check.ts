@@ -1,4 +1,6 @@
-/** One thing that has to hold, and what was found. */
+/**
+ * Represents the result of one pass/fail check in a chaos or upgrade test, and formats a list of results as a table.
+ */
 import { tableText } from './table.ts';
 
 export interface Check {

@@ -1,4 +1,7 @@
-/** A client that calls from an address of its own. */
+/**
+ * Connects a keyval client from a given loopback source address, so that the chaos proxies can inject network faults
+ * for that client alone.
+ */
 import { Client } from '../../src/client/client.ts';
 import { waitForFirstConnection } from '../../src/client/first-connection.ts';
 import { systemPorts } from '../../src/client/index.ts';

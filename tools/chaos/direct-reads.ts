@@ -1,6 +1,6 @@
 /**
- * Reads sent straight to one node, whoever is primary, with values that only grow: an answer below what had been
- * acknowledged before the read was sent is one from the past.
+ * Detects stale reads by querying one node directly, whether or not it is the primary. The values of the test keys only
+ * increase, so a read is stale if it returns less than the value that was acknowledged before the read was sent.
  */
 
 import { setTimeout as delay } from 'node:timers/promises';

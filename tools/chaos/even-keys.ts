@@ -1,4 +1,7 @@
-/** Keys spread evenly over the partitions, so that each is asked as often as the others and a silence means something. */
+/**
+ * Selects keys that are spread evenly over the partitions. Every partition then receives the same request rate, so a
+ * gap in its replies indicates an outage.
+ */
 import { dataKey } from '../loadgen/keys.ts';
 import { partitionOfKey } from './watch.ts';
 

@@ -1,4 +1,4 @@
-/** The kinds of faults, and the order in which a seed brings them. */
+/** Defines the faults that a chaos run can inject, and generates a random sequence of them from a seed. */
 import type { Prng } from '../../src/base/prng.ts';
 
 export const faultKinds = [

@@ -1,6 +1,7 @@
 /**
- * A generation of the load: keys of its own and a history of its own. A history is judged key by key, so that a long run
- * in generations says as much as one in a piece, while neither the judge nor what stays unknown of a key grows with it.
+ * Runs one generation of the chaos workload: a period with its own keys and its own history file. Histories are checked
+ * key by key, so splitting a long run into generations does not weaken the check. It bounds the checker's work and the
+ * number of operations with unknown outcome per key.
  */
 import { Prng } from '../../src/base/prng.ts';
 import { type Client, KeyvalError } from '../../src/index.ts';

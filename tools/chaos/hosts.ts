@@ -1,11 +1,12 @@
 /**
- * Who calls from where. Each party has a loopback address of its own, so that a relay knows who calls; all on one port.
+ * Assigns the addresses of a chaos run. Every participant has its own loopback address, so a proxy ("relay") can
+ * identify the source of each connection. All listeners use the same port.
  *
- *     127.0.0.11 …   nodes, where they listen and call from
- *     127.0.1.11 …   their relays: what members and clients know a node by
- *     127.0.2.11 …   clients of the load
- *     127.0.3.11     the tool itself, which nothing is done to
- *     127.0.4.11     with --balancer: the load balancer in front of all nodes
+ *     127.0.0.11 …   the nodes' listen and source addresses
+ *     127.0.1.11 …   the nodes' proxies, which are the addresses that the nodes advertise
+ *     127.0.2.11 …   the workload's clients
+ *     127.0.3.11     the chaos tool itself, which is exempt from faults
+ *     127.0.4.11     with --balancer, the load balancer in front of all nodes
  */
 
 const FIRST = 11;

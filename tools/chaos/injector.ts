@@ -1,4 +1,6 @@
-/** Brings one fault about, waits for the cluster to get over it, and says what the load saw meanwhile. */
+/**
+ * Injects one fault, waits for the cluster to recover, and reports the downtime and errors that the workload observed.
+ */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Prng } from '../../src/base/prng.ts';
 import { type Fault, type FaultKind, shuffled } from './faults.ts';

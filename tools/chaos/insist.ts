@@ -1,4 +1,4 @@
-/** Requests that are repeated for as long as the cluster refuses them. */
+/** Retries a request until it succeeds or a deadline passes. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { KeyvalError } from '../../src/index.ts';
 

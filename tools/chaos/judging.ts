@@ -1,4 +1,7 @@
-/** Judges histories one after the other, each in a process of its own: memory for all at once would be much. */
+/**
+ * Runs the linearizability checker on recorded histories. To limit memory usage, they are checked one at a time, each
+ * in its own process.
+ */
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 

@@ -1,4 +1,7 @@
-/** The load's thread: its clients, and one generation of keys after the other. */
+/**
+ * The worker thread that generates the chaos workload. It owns the clients and periodically switches to a fresh set of
+ * keys with a new history file.
+ */
 import { workerData } from 'node:worker_threads';
 import type { Client } from '../../src/index.ts';
 import { clockFrom } from '../loadgen/clock.ts';

@@ -1,4 +1,4 @@
-/** The load's thread, from outside. */
+/** Starts and controls the worker thread that generates the chaos workload (load-thread.ts). */
 import { clockFrom } from '../loadgen/clock.ts';
 import { startThread, type Thread } from '../thread.ts';
 import type { LoadTask, LoadThread, Recorded } from './load-thread.ts';

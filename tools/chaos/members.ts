@@ -1,4 +1,7 @@
-/** Waiting for changes of the membership, as an operator does. Each wait gives what stands in the way when its time is up, or null. */
+/**
+ * Polls a cluster until a membership change has completed. Each function returns null on success, or the blocking
+ * reason if it times out.
+ */
 import { setTimeout as delay } from 'node:timers/promises';
 import { type Client, KeyvalError } from '../../src/index.ts';
 

@@ -1,4 +1,7 @@
-/** Nodes as processes: started, killed, paused, started again with or without what they kept; looked at from outside. */
+/**
+ * Manages the node processes of a chaos run. It starts, kills and pauses them, restarts them with or without their
+ * state directories, and scans their logs for errors.
+ */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';

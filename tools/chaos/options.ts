@@ -1,4 +1,4 @@
-/** The command line of `npm run chaos -- …`. */
+/** Defines the command-line options of `npm run chaos`. */
 import { flag, seed, someOf, type Tool, text, whole } from '../options.ts';
 import type { FaultCounts } from './faults.ts';
 

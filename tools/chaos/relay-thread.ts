@@ -1,4 +1,4 @@
-/** The relays on a thread of their own, so that nothing else of the tool delays what passes. */
+/** Runs the chaos tool's TCP proxies on a worker thread, so that other work in the tool does not delay the traffic. */
 import { workerData } from 'node:worker_threads';
 import { serve } from '../thread.ts';
 import { type RelayAddress, RelayNetwork } from './relay.ts';

@@ -1,7 +1,7 @@
 /**
- * Relays in front of the nodes: each listens where its node is said to be and hands everything on to where it really
- * listens. Callers are told apart by the address they call from, so that each direction between two hosts is a *lane*
- * with faults of its own.
+ * TCP proxies ("relays") that inject network faults. Each relay listens on a node's advertised address and forwards to
+ * its real address. Callers are identified by their source address, so each direction between two hosts (a "lane") can
+ * have its own faults.
  *
  *     node .11 ──► relay 127.0.1.12 ──► node .12        bytes of lane .11>.12
  *              ◄──                  ◄──                 bytes of lane .12>.11, on the same connection

@@ -1,4 +1,7 @@
-/** A machine is lost for good, and a new one with another address takes its place. The load's clients are told nothing. */
+/**
+ * Simulates the permanent loss of a machine and replaces it with a new node at a different address. The workload's
+ * clients are not reconfigured.
+ */
 import type { Fault } from './faults.ts';
 import type { NodeHosts } from './hosts.ts';
 import { untilKeptBy, untilMember, untilRemoved } from './members.ts';

@@ -1,4 +1,4 @@
-/** What a run with faults came to: the figures, the tables, and all that did not hold. */
+/** Builds the report of a chaos run: statistics, tables per fault type, and the failed checks. */
 import { faultKinds } from './faults.ts';
 import type { Incident } from './injector.ts';
 import type { Judgement } from './judging.ts';

@@ -1,4 +1,7 @@
-/** All that a scenario works on: nodes behind relays, the load, and a client of the tool's own that nothing is done to. */
+/**
+ * Sets up the environment of a chaos scenario: the nodes behind their proxies, the workload, and a control client that
+ * is exempt from faults.
+ */
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Client } from '../../src/index.ts';

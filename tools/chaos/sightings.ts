@@ -1,15 +1,10 @@
 /**
- * When the load saw each partition answer, in memory shared by its thread and the main one. The main thread sets a mark,
- * right behind a fault, and reads what was seen since: the first success of a request sent after the mark, and the longest
- * time without any success.
+ * Records when each partition last replied successfully, in memory shared by the workload thread and the main thread.
+ * The main thread sets a time mark when it injects a fault. It can then read, for each partition, the first success of
+ * a request sent after the mark, and the longest gap between successes.
  *
- *     mark    last success before    ✕ fault                first one sent after it
- *      │            │                │                        │
- *      ▼            ▼                ▼                        ▼
- *     ─┴────────────┴────────────────┴────────────────────────┴──────► time        each partition for itself
- *
- * Single cells are written by one side at a time but for the mark, where an answer that comes in that very moment may count
- * on either side of it.
+ * Each cell has one writer at a time, except while the mark is being set. A reply that arrives at that moment may be
+ * counted on either side of the mark.
  */
 
 /** Cells before those of the partitions. */

@@ -1,4 +1,4 @@
-/** Tables and numbers as people read them; percentiles of a few. */
+/** Formats tables and numbers for the chaos reports, and computes percentiles of small samples. */
 
 /** Columns as wide as they need to be: the first to the left, the others to the right. */
 export function tableText(heads: readonly string[], rows: readonly (readonly string[])[]): string {

@@ -1,4 +1,7 @@
-/** What a man in the middle does to the frames of links between nodes; clients pass untouched. */
+/**
+ * Simulates a man in the middle that duplicates, drops, reorders, delays, replays or misroutes frames between nodes.
+ * Client connections are not modified.
+ */
 import { Prng } from '../../src/base/prng.ts';
 
 export const tamperings = ['duplicate', 'drop', 'swap', 'delay', 'replay', 'cross'] as const;

@@ -1,4 +1,4 @@
-/** Requests as the load sends them, each noted: when its partition answered, how long it took, what failed and how. */
+/** Wraps the requests of the chaos workload to record their latency, their errors, and when each partition replied. */
 import { createHistogram, type RecordableHistogram } from 'node:perf_hooks';
 import { hashSlot, partitionOfSlot } from '../../src/base/hash-slot.ts';
 import { KeyvalError, type Lock } from '../../src/index.ts';

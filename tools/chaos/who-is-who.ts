@@ -1,4 +1,7 @@
-/** Who leads what at this moment, and whether all is as it should be, as the nodes themselves say. */
+/**
+ * Queries the nodes for the current commander (the Raft leader) and the primary of each partition, and checks whether
+ * the cluster has fully recovered.
+ */
 import type { Client, ClusterView } from '../../src/index.ts';
 import type { StatusAnswer } from '../../src/protocol/cluster-facts.ts';
 

@@ -1,7 +1,7 @@
 /**
- * Counts what passed and failed in the output of `npm test` and of the smoke run. ava ends with how many passed, or with
- * how many failed and then the passed ones are to be counted. Output that cannot be read is a failure, and so is
- * a test that was skipped for something that CI can install.
+ * Counts the passed and failed tests in the output of `npm test` and of the smoke test. If tests failed, ava's summary
+ * omits the number that passed, so the passed tests are counted individually. Unparsable output counts as a failure,
+ * and so does a test that was skipped for lack of a program that CI could install.
  */
 import { stripVTControlCharacters } from 'node:util';
 import { findSkips, isAvoidable } from '../test/skips.ts';

@@ -1,4 +1,7 @@
-/** `npm run full-cluster`: checks that a cluster at its memory limit recovers without an operator. */
+/**
+ * `npm run full-cluster`: checks that a cluster at its memory limit recovers from restarts and lost nodes without
+ * operator intervention.
+ */
 import { machineFacts, machineText } from '../figures.ts';
 import { bytes, runTool, someOf, text, whole } from '../options.ts';
 import { present, released } from '../upgrade/versions.ts';

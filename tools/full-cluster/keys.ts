@@ -1,4 +1,7 @@
-/** Fills a cluster with values of mixed sizes until it rejects even small ones, and checks that all of them are there. */
+/**
+ * Fills a cluster with values of mixed sizes until it rejects even small writes for lack of memory, and later verifies
+ * that every acknowledged key is intact.
+ */
 import { createReadStream } from 'node:fs';
 import { setTimeout } from 'node:timers/promises';
 import { readBackup } from '../../src/durable/backup-reader.ts';

@@ -1,4 +1,7 @@
-/** Real nodes with a store and a memory limit, which can be stopped, killed and replaced one by one. */
+/**
+ * Manages the node processes of `npm run full-cluster`. They have a durable store and a memory limit, and can be
+ * stopped, killed and replaced individually.
+ */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

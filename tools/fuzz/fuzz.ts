@@ -1,6 +1,8 @@
 /**
- * `npm run fuzz -- …`: mutated inputs on decoder, codecs, handlers of a node and a client, guided by V8's precise coverage.
- * Exit codes: 0 nothing was found; 1 something was; 2 wrong options.
+ * `npm run fuzz`: a coverage-guided fuzzer for the frame decoder, the codecs, and the message handlers of the node and
+ * the client.
+ *
+ * Exit codes: 0 if nothing was found; 1 if there are findings; 2 for invalid options.
  */
 import { ExitCode } from '../../src/errors.ts';
 import { decimal, flag, runTool, seed, someOf, text, whole } from '../options.ts';

@@ -1,4 +1,4 @@
-/** The figures of a run, for people. */
+/** Formats the progress, statistics and findings of a fuzzing run for the terminal. */
 import { count, percent, tableText, whole } from '../chaos/table.ts';
 import type { Finding } from './engine/finding.ts';
 import type { TargetFigures } from './engine/worker.ts';

@@ -1,6 +1,6 @@
 /**
- * Starts the fuzzing threads and watches them: one that makes no progress hangs in its input, one that runs out of memory
- * took too much for it; both are findings, and another thread goes on.
+ * Starts and monitors the fuzzing threads. If a thread stops making progress or runs out of memory, the supervisor
+ * records its current input as a finding and starts a replacement thread.
  */
 import { join } from 'node:path';
 import { Worker } from 'node:worker_threads';

@@ -1,4 +1,4 @@
-/** What is fuzzed: a way to run one input, the state it runs in, and what to begin with. */
+/** The interface of a fuzz target, which provides seed inputs, runs one input and resets its state. */
 
 export interface Target {
   readonly name: string;

@@ -1,4 +1,7 @@
-/** What an attack is: it says what it does, does it, and counts what it met against what should be. */
+/**
+ * Defines the interface of an attack in `npm run hostile`, and the tally in which an attack records the node's
+ * responses and any unexpected behaviour.
+ */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Prng } from '../../src/base/prng.ts';
 

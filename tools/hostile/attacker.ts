@@ -1,6 +1,6 @@
 /**
- * The attacking client, a process of its own: what it costs itself must not look like a cost of the node. It gives way to
- * the others on the machine, as one on another machine would.
+ * The child process that runs the attacks of `npm run hostile`. It is a separate, low-priority process, so that its own
+ * CPU usage is not mistaken for a slowdown of the node.
  */
 import { constants, setPriority } from 'node:os';
 import { Prng } from '../../src/base/prng.ts';

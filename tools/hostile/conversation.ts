@@ -1,6 +1,6 @@
 /**
- * A valid conversation, message by message: one of each request, which can be played again on any connection, because a
- * session that is attached already gets the attachment it has.
+ * Builds a valid sequence of client messages, with one request of each type, as raw material for attacks. The sequence
+ * can be replayed on any connection, because attaching an already attached session returns its existing attachment.
  */
 import * as bodies from '../../test/helpers/bodies.ts';
 import { frame } from '../../test/helpers/bodies.ts';

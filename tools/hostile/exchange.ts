@@ -1,6 +1,7 @@
 /**
- * Attacks that are many short connections: what is sent on each, how the attacker goes on, and what must come of it. A list
- * of them is tried whole; an endless source is drawn from until time is up.
+ * Runs attacks that consist of many short connections. An `Exchange` describes what to send on one connection, how to
+ * end it, and how the node must respond. A finite list of exchanges is run once, and an endless generator runs until
+ * the time limit.
  */
 import { type Attack, type AttackContext, onEach, patience, pause, untilOver } from './attack.ts';
 import { codeIn, told, Wire } from './wire.ts';

@@ -1,4 +1,4 @@
-/** What Linux says of a process: its memory and its time. */
+/** Reads the memory usage and CPU time of a process from /proc on Linux. */
 import { readFileSync, writeFileSync } from 'node:fs';
 
 /** Of the system's clock in which /proc counts CPU time: 100 a second on every Linux there is. */

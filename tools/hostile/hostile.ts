@@ -1,6 +1,6 @@
 /**
- * `npm run hostile -- …`: everything that a peer can do to a cluster that it should not, with honest clients beside it that
- * must not notice.
+ * `npm run hostile`: starts a local cluster and attacks it with malformed, unauthorized and excessive traffic.
+ * Well-behaved clients run at the same time and must be unaffected.
  */
 import { decimal, flag, runTool, seed, text, usage, whole } from '../options.ts';
 import type { Attack } from './attack.ts';

@@ -1,4 +1,7 @@
-/** Keys, sessions and attachments at the node under attack, found from the table that it hands out. */
+/**
+ * Helpers for attacks: finds keys and partitions whose primary is the attacked node, using its routing table, and
+ * creates and attaches sessions.
+ */
 import type { Prng } from '../../src/base/prng.ts';
 import type { RoutingTable } from '../../src/protocol/hello-codec.ts';
 import { attach } from '../../test/helpers/bodies.ts';

@@ -1,4 +1,4 @@
-/** The table of a run, and its last line. */
+/** Formats the results of `npm run hostile` as a table with one row per attack, followed by a summary. */
 import type { Row } from './run.ts';
 
 const columns: readonly (readonly [head: string, of: (row: Row) => string | number])[] = [

@@ -1,4 +1,7 @@
-/** One run: nodes, honest clients and the watch beside them, then one attack after the other, each judged by itself. */
+/**
+ * The main flow of `npm run hostile`. Starts the nodes, the well-behaved clients and a liveness probe, then runs the
+ * attacks one at a time and evaluates each separately.
+ */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

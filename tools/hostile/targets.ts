@@ -1,4 +1,7 @@
-/** What is attacked: a cluster of three without a secret, with honest clients that live beside every attack, and a node with one. */
+/**
+ * Starts the targets of `npm run hostile`: a three-node cluster without a secret, which well-behaved clients use during
+ * every attack, and a standalone node with a secret.
+ */
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { connect } from '../../src/index.ts';

@@ -1,4 +1,7 @@
-/** Looks from time to time whether a node still answers, on a connection of its own. */
+/**
+ * A liveness probe that polls a node's status on a dedicated connection during attacks, and records timeouts and
+ * disconnects.
+ */
 import { patience, pause } from './attack.ts';
 import { Wire } from './wire.ts';
 

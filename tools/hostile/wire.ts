@@ -1,4 +1,4 @@
-/** A socket of the attacker: it sends whatever it is told to, and hears frames. */
+/** A raw connection for attacks. It sends arbitrary bytes to a node and parses the replies into frames. */
 import { EventEmitter } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';

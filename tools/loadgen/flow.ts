@@ -1,4 +1,6 @@
-/** One loop of a thread: an operation, its answer, the next operation, until the run ends. */
+/**
+ * One request loop of the load generator. It sends an operation, waits for the reply, and repeats until the run ends.
+ */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Prng } from '../../src/base/prng.ts';
 import type { Increments } from './increments.ts';

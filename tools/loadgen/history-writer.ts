@@ -1,6 +1,6 @@
 /**
- * Writes a client history (format kvh/1) as it happens: a line when a request is about to be sent, a line when its answer
- * has come. Lines are gathered and written in blocks, so that memory stays bounded however long the run.
+ * Streams a client history (format kvh/1) to a file, with one line before each request is sent and one when its reply
+ * arrives. Lines are written in blocks, so memory usage stays bounded in long runs.
  */
 import { closeSync, openSync, writeSync } from 'node:fs';
 import { KeyvalError } from '../../src/errors.ts';

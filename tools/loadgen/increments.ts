@@ -1,9 +1,9 @@
 /**
- * `--verify`: counters that are incremented in the two ways a program can do it safely, and that would show it if one
- * were not safe.
+ * Implements the counter increments of `--verify`. Counters are incremented in two ways that must both be safe, so a
+ * lost update reveals a bug.
  *
  *     under a lock        lock, get n, put n + 1, release
- *     by compare and set  get n with its revision, cas to n + 1, again if somebody else was faster
+ *     by compare-and-set  get n and its revision, cas to n + 1, retry on conflict
  */
 import type { Prng } from '../../src/base/prng.ts';
 import { KeyvalError } from '../../src/errors.ts';

@@ -1,4 +1,7 @@
-/** Names of keys. Operations use the same ones in every run; counters have a name of the run in theirs. */
+/**
+ * Builds the key names that the load generator uses. Ordinary operations reuse the same keys in every run. The counters
+ * of `--verify` include the run's ID in their names.
+ */
 
 export function dataKey(index: number): string {
   return `loadgen:key:${index}`;

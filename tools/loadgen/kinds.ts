@@ -1,4 +1,4 @@
-/** The kinds of operations that a run counts and times, each on its own. */
+/** The operation types for which the load generator reports separate counts and latencies. */
 
 /** What `--mix` may name. The time of a lock is that of taking it and letting go; a trylock that fails is refused. */
 export const mixKinds = ['get', 'put', 'cas', 'delete', 'incr', 'lock', 'trylock'] as const;

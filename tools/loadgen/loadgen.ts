@@ -1,6 +1,6 @@
 /**
- * `npm run loadgen -- …`: load on a cluster, from a mix of random operations. SIGTERM, Ctrl-C and SIGHUP end the run early,
- * with its table.
+ * `npm run loadgen`: sends a random mix of operations to a cluster, and reports throughput and latency. Ctrl-C, SIGTERM
+ * and SIGHUP stop the run early and print the results so far.
  */
 import { runTool } from '../options.ts';
 import { checkOptions, loadTool } from './options.ts';

@@ -1,4 +1,7 @@
-/** The mix of operations: `get=80,put=15,lock=5` means 80 gets in 100 operations. The weights need not add up to 100. */
+/**
+ * Parses the load generator's `--mix` option and picks operations according to its weights. For example,
+ * `get=80,put=15,lock=5` makes 80 % of the operations gets. The weights need not add up to 100.
+ */
 import { KeyvalError } from '../../src/errors.ts';
 import { type MixKind, mixKinds } from './kinds.ts';
 

@@ -1,4 +1,7 @@
-/** The operations of the mix, each on one key, by its index. Each resolves with false when it was refused. */
+/**
+ * Implements the operations that the load generator's `--mix` can select. Each takes a key index, and resolves with
+ * false if its condition failed or the lock was busy.
+ */
 
 import { dataKey, lockKey, numberKey } from './keys.ts';
 import type { MixKind } from './kinds.ts';

@@ -1,4 +1,4 @@
-/** The options of `npm run loadgen -- …`. */
+/** Defines and validates the command-line options of `npm run loadgen`. */
 import { parseEndpoints } from '../../src/client/input/endpoints.ts';
 import { VALUE_BYTES_MAX } from '../../src/protocol/limits.ts';
 import { bytes, decimal, flag, type Option, oneOf, seed, type Tool, text, usage, whole } from '../options.ts';

@@ -1,10 +1,10 @@
 /**
- * The timetable of a given rate: operation k is meant to start at first + k · interval, whether or not the one before has
- * been answered. Its time counts from that moment, so that requests which a slow cluster held up are not left out
- * ("coordinated omission", Gil Tene, "How NOT to Measure Latency"; wrk2).
+ * Schedules operations at a fixed rate. Operation k is due at first + k · interval, whether or not earlier operations
+ * have completed. Latency is measured from the due time, so that it includes the delay caused by a slow cluster. This
+ * avoids "coordinated omission" (Gil Tene, "How NOT to Measure Latency"; wrk2).
  *
- *     slots     │    │    │    │    │          a loop that is free waits for its slot;
- *     a loop    ├────────────┤├─┤├─┤           one that comes late begins at once, and its time counts from the slot
+ *     slots     │    │    │    │    │          an idle loop waits for its slot;
+ *     a loop    ├────────────┤├─┤├─┤           a late loop starts immediately, but is timed from its slot
  */
 
 /** A timer fires up to this much late; that is our own inaccuracy, not the cluster's, and is not counted. */

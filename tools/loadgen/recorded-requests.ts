@@ -1,7 +1,7 @@
 /**
- * Requests with a history of them (format kvh/1). Each loop is a client of its own in the history, and the owner of its
- * locks: the loops of a thread share a session, but exclude each other all the same. Releases wait for their answers here,
- * so that the history knows when a lock was free again.
+ * Sends the load generator's requests and records them in a history (format kvh/1). Each loop appears in the history as
+ * a separate client and lock owner, because the loops of a thread exclude each other even though they share a session.
+ * Releases wait for the reply, so that the history shows when each lock became free.
  */
 import { type Client, type Entry, KeyvalError, type Lock, type SwapResult } from '../../src/index.ts';
 import type { HistoryWriter, Outcome } from './history-writer.ts';

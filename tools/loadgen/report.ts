@@ -1,4 +1,4 @@
-/** The result of a run, as `--output json` prints it, and as a person reads it. */
+/** Builds the result of a load generator run, both as the object that `--output json` prints and as a table. */
 import { digits, table } from '../figures.ts';
 import { type Kind, kinds } from './kinds.ts';
 import type { LoadOptions } from './options.ts';

@@ -1,4 +1,7 @@
-/** What the operations ask of a client, in two forms: as it is, and with a history of it (recorded-requests.ts). */
+/**
+ * The interface through which the load generator calls the client, and its plain implementation. recorded-requests.ts
+ * has a second implementation that also records a history.
+ */
 import type { Client, Entry, Lock, SwapResult } from '../../src/index.ts';
 
 /** Longest wait in line for a lock, ms; nobody holds one for long, so that only a fault makes it last. */

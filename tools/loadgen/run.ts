@@ -1,6 +1,6 @@
 /**
- * The course of a run: connect, give every key a value, start the threads, wait for time or a stop, add up, compare the
- * counters.
+ * The main flow of the load generator: connects, populates the keys, runs the worker threads until the run ends, merges
+ * their statistics, and verifies the counters.
  */
 import { randomUUID } from 'node:crypto';
 import { createReadStream, createWriteStream, rmSync } from 'node:fs';

@@ -1,4 +1,7 @@
-/** What came of the operations: times, refusals, and errors by code. Each thread counts for itself; then they are added. */
+/**
+ * Collects the load generator's statistics: latencies, rejected operations and errors by code. Each thread has its own
+ * tally, and the tallies are merged at the end.
+ */
 import { createHistogram, type RecordableHistogram } from 'node:perf_hooks';
 import { KeyvalError } from '../../src/errors.ts';
 import { type Kind, kinds } from './kinds.ts';

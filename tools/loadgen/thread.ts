@@ -1,4 +1,7 @@
-/** A thread of a run: one client, many loops, their counts. */
+/**
+ * The work of one load generator thread, which runs many request loops on a single client and collects their
+ * statistics.
+ */
 import { Prng } from '../../src/base/prng.ts';
 import { type Client, connect } from '../../src/index.ts';
 import { readSecretFile } from '../../src/io/fs/files.ts';

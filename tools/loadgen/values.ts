@@ -1,7 +1,8 @@
 /**
- * Values: each is written once in a run, so that a reader can tell whose write it sees; filled up to the size asked for.
+ * Generates the load generator's values. Each value is unique within a run, so a read identifies the write that it
+ * observed. Values are padded to the requested size.
  *
- *     1a.3f~~~~~~~~~~~      writer in base 36 . count in base 36, filled with ~
+ *     1a.3f~~~~~~~~~~~      writer in base 36, a dot, a counter in base 36, padded with ~
  */
 import { createHash } from 'node:crypto';
 

@@ -1,4 +1,7 @@
-/** The end of `--verify`: what the counters hold, against what was acknowledged. */
+/**
+ * Sets up the counters for the load generator's `--verify`, and compares their final values with the number of
+ * acknowledged increments.
+ */
 import { KeyvalError } from '../../src/errors.ts';
 import { COUNTER_COUNT, type IncrementCounts, isUnderLock } from './increments.ts';
 import { counterKey } from './keys.ts';

@@ -1,4 +1,7 @@
-/** The program of a thread: connects, and runs when it is asked to. */
+/**
+ * The entry point of a load generator worker thread. It connects a client and waits for the main thread to start the
+ * run.
+ */
 import { workerData } from 'node:worker_threads';
 import { serve } from '../thread.ts';
 import { connectTo, LoadThread, type ThreadTask } from './thread.ts';

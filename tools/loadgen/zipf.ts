@@ -1,10 +1,10 @@
 /**
- * Zipf's law over the ranks 1 to n: rank k comes with a probability proportional to 1 / k^exponent. Rejection-inversion
- * (W. Hörmann and G. Derflinger, "Rejection-inversion to generate variates from monotone discrete distributions", ACM
- * TOMACS 6, 1996): no table, and on average less than 1.1 tries per draw.
+ * Samples ranks from 1 to n from a Zipf distribution, in which rank k has a probability proportional to 1 / k^exponent.
+ * It uses rejection-inversion (W. Hörmann and G. Derflinger, "Rejection-inversion to generate variates from monotone
+ * discrete distributions", ACM TOMACS 6, 1996), which needs no table and fewer than 1.1 attempts per sample on average.
  *
- *     h(x) = x^-exponent          H(x) = ∫ h          a point under H's curve is drawn and rounded to a rank; the few
- *                                                     points that lie beyond the rank's own bar are drawn again
+ * With h(x) = x^-exponent and its integral H, a point is drawn by inverting H and rounded to a rank. The few points
+ * that fall outside that rank's share of the area are rejected and drawn again.
  */
 import type { Prng } from '../../src/base/prng.ts';
 

@@ -1,4 +1,7 @@
-/** `npm run lock-jobs`: checks that jobs under `keyval lock` never overlap, whatever interrupts them. */
+/**
+ * `npm run lock-jobs`: checks that two jobs run by `keyval lock` never overlap when the first is interrupted by a
+ * signal, and that a job is terminated promptly when it loses its lock.
+ */
 import { join } from 'node:path';
 import { Prng } from '../../src/base/prng.ts';
 import { connect } from '../../src/index.ts';

@@ -1,8 +1,9 @@
 /**
- * One trial: a job with many kinds of children runs under `keyval lock`, a second job waits, and the first is disturbed.
+ * Runs one trial of `npm run lock-jobs`. A job with several kinds of child processes runs under `keyval lock` and is
+ * interrupted while a second job waits for the lock.
  *
- * The kernel is the judge, so the result does not depend on keyval's own way of finding processes. The first job takes a
- * flock(2) on a file, and all its processes inherit the descriptor. The file lock is free exactly when all have exited.
+ * Overlaps are detected with flock(2), independently of how keyval tracks processes. The first job locks a file, and
+ * all of its processes inherit the descriptor, so the file lock is released exactly when the last of them exits.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';

@@ -1,4 +1,7 @@
-/** Tries whether something notices what is wrong with the source in a scratch directory: seeds in a process, or a test file. */
+/**
+ * Runs simulation seeds or a test file against a scratch copy of the source, and reports whether they detect the
+ * injected bug.
+ */
 import { spawn } from 'node:child_process';
 import { join } from 'node:path';
 import type { Scratch } from './scratch.ts';

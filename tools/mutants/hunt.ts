@@ -1,6 +1,6 @@
 /**
- * Hunts one mutant: seeds until one notices, and the same seed on the source as it is, which must pass: a seed that fails
- * anyway would seem to notice whatever is broken.
+ * Tests one mutant (an injected bug) by running its test file, or simulation seeds until one fails. The same test or
+ * seed must pass on the unmodified source, because otherwise it would appear to detect every mutant.
  */
 import { KeyvalError } from '../../src/errors.ts';
 import { DEFAULT_MIX } from '../simulate/seed-mix.ts';

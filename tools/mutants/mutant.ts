@@ -1,5 +1,6 @@
 /**
- * A mutant: one rule switched off by a change of the source. The files of patches/ list them for people to read:
+ * Parses and applies mutants, which are small source patches that each break one design rule. They are listed in
+ * patches/ in this format:
  *
  *     ## R5: committed as soon as the first backup holds it
  *     simulate 60
@@ -7,9 +8,10 @@
  *     - if (held < commit) commit = held;
  *     + if (backup === 0 && held < commit) commit = held;
  *
- * The second line names what must detect the mutant: a test file, or at most this many seeds of plain clusters (`simulate`), of
- * the default mix of `npm run simulate` (`campaign`) or of the Raft core alone (`raft`). The lines with `-` must appear in the file
- * exactly once, in any layout; the lines with `+` replace them. More changes may follow, each with its file.
+ * The second line names what must detect the mutant: a test file, or a simulation and the maximum number of seeds. The
+ * simulations are plain clusters (`simulate`), the default mix of `npm run simulate` (`campaign`) and the Raft core
+ * alone (`raft`). The `-` lines must occur exactly once in the file, ignoring formatting, and the `+` lines replace
+ * them. More changes may follow, each with its file name.
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';

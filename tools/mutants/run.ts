@@ -1,8 +1,9 @@
 /**
- * `npm run mutants`: breaks one rule after the other, each in a copy of the source; seeds or tests must notice every one.
+ * `npm run mutants`: mutation testing. Injects known bugs into a copy of the source, one at a time, and checks that a
+ * simulation or a test detects each of them.
  *
- * Exit codes: 0 all were noticed; 1 one was not; 2 a wrong option, a mutant that no longer fits the source, or a seed that
- * fails although nothing is broken.
+ * Exit codes: 0 if all mutants were detected; 1 if one survived; 2 for invalid options, a patch that no longer applies,
+ * or a seed that fails on the unmodified source.
  */
 import { decimal, flag, runTool, text, usage, whole } from '../options.ts';
 import { type Hunted, hunt, Unbroken } from './hunt.ts';

@@ -1,4 +1,7 @@
-/** A copy of what tests need of the checkout, in a temporary directory, in which one mutant at a time breaks a rule. */
+/**
+ * A temporary copy of the checkout for mutation testing. One mutant (an injected bug) at a time is applied to the copy
+ * and then reverted.
+ */
 import { cpSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

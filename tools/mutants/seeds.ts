@@ -1,6 +1,6 @@
 /**
- * Runs seeds one after the other until one notices something, in the copy of the source that this file lies in:
- * `seeds.ts simulate|campaign|raft FIRST COUNT SECONDS`. Prints a line of JSON before each seed and after one that noticed.
+ * `seeds.ts simulate|campaign|raft FIRST COUNT SECONDS`: runs simulation seeds until one fails. Mutation testing runs
+ * this file inside the mutated copy of the source. It prints a JSON line before each seed and after a failure.
  */
 import type { SeedEvent } from './attempt.ts';
 

@@ -1,4 +1,4 @@
-/** The Debian package: what lies where, its control files, and the call of dpkg-deb. */
+/** Builds the Debian package: lays out its files, writes the control files and runs dpkg-deb. */
 import { spawnSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { mkdirSync, readFileSync } from 'node:fs';

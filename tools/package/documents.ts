@@ -1,4 +1,4 @@
-/** What the package has below /usr/share: documents, licences, manual pages and completion. */
+/** Adds the files under /usr/share to the Debian package: documentation, licences, man pages and shell completion. */
 import { execFileSync } from 'node:child_process';
 import { globSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';

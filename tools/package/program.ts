@@ -1,6 +1,7 @@
 /**
- * What runs: the build, its libraries and a Node.js in /usr/lib/keyval, and the two commands. Debian's own Node.js is too old,
- * so the package takes the one of package-lock.json, with which keyval is tested. Nothing is downloaded.
+ * Adds the executables to the Debian package: the two commands and, in /usr/lib/keyval, the compiled code, its
+ * dependencies and Node.js. Debian's Node.js is too old, so the package bundles the version from package-lock.json,
+ * which keyval is tested with. Nothing is downloaded.
  */
 import { existsSync, readFileSync } from 'node:fs';
 import { dirname, join, relative } from 'node:path';

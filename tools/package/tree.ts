@@ -1,4 +1,7 @@
-/** The files of a package in a temporary directory. Their modes depend neither on the umask nor on the checkout. */
+/**
+ * A temporary directory in which the files of the Debian package are staged. File modes are set explicitly, so they do
+ * not depend on the umask or the checkout.
+ */
 import { chmodSync, copyFileSync, mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';

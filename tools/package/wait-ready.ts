@@ -1,7 +1,7 @@
 /**
- * `wait-ready.js PID OPTION…`, run by the unit and the init script: waits until the node with this process id and these
- * options answers /readyz. It fails only if the node ends. A node that is not ready in time is left running, because its
- * peers may be started only after this start has returned.
+ * `wait-ready.js PID OPTION…`: waits until the node with this process ID and these options reports ready on /readyz.
+ * The systemd unit and the init script run it at startup. It fails only if the node exits. A node that is not ready in
+ * time is left running, because its peers may not be started until this command returns.
  */
 import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';

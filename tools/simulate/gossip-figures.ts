@@ -1,4 +1,7 @@
-/** The figures of one simulated gossip cluster with a secret, a line as soon as it is measured. */
+/**
+ * Measures one simulated gossip cluster that uses a secret, and yields each result as a line of text as soon as it is
+ * available.
+ */
 
 import { digits, spreadOf, spreadText } from '../figures.ts';
 import { bytesPerSecond, falseAlarms, healing, spread } from './gossip/measures.ts';

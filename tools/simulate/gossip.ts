@@ -1,4 +1,7 @@
-/** `npm run simulate:gossip`: figures of large simulated clusters, or many small ones under random faults. */
+/**
+ * `npm run simulate:gossip`: measures the gossip protocol in large simulated clusters, or tests it in many small
+ * clusters under random faults.
+ */
 import { MEMBERS_MAX } from '../../src/gossip/core/limits.ts';
 import { digits } from '../figures.ts';
 import { decimal, runTool, someOf, usage, whole, wholes } from '../options.ts';

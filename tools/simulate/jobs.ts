@@ -1,4 +1,7 @@
-/** The seeds of a campaign shared among processes: each takes the next one when it is done. */
+/**
+ * Distributes simulation seeds over child processes. Each process takes the next seed when it has finished the previous
+ * one.
+ */
 import { Counters, type CountersData } from '../../src/testing/world/counters.ts';
 import { Child } from '../child.ts';
 import type { RunOptions } from './scenario/scenario.ts';

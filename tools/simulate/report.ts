@@ -1,4 +1,4 @@
-/** What came of a campaign, as tables for people. */
+/** Formats the results of `npm run simulate`: tables of event counts, and the details of a failing run. */
 
 import { countedKinds, faultText } from '../../src/testing/cluster/faults.ts';
 import type { Counters } from '../../src/testing/world/counters.ts';

@@ -1,4 +1,7 @@
-/** Decides what kind of run each seed of a campaign is. `npm run simulate` and `npm run mutants` share this mix. */
+/**
+ * Maps each simulation seed to a kind of run, such as one with membership changes, a durable store or hot keys. `npm
+ * run simulate` and `npm run mutants` share this mapping.
+ */
 import type { StoreChoice } from '../../src/cluster/map-store.ts';
 import type { LoadKind } from '../../src/testing/cluster/swarm.ts';
 import { usage } from '../options.ts';

@@ -1,4 +1,4 @@
-/** One process of a campaign: runs the seeds that it is given. */
+/** The child process of `npm run simulate`. It runs the seeds that the parent sends and returns their results. */
 
 import { answerQuestions } from '../child.ts';
 import type { SeedAnswer, SeedQuestion } from './jobs.ts';

@@ -1,4 +1,7 @@
-/** `npm run simulate`: whole clusters in one process, decided by seeds, through faults. */
+/**
+ * `npm run simulate`: deterministic simulation testing. Runs whole clusters inside one process under random faults,
+ * where a seed determines every event.
+ */
 
 import { writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';

@@ -1,4 +1,4 @@
-/** `npm start` as a child process, seen from outside: what it prints, how it ends. */
+/** Runs `npm start` as a child process for tests, and captures its output and exit code. */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 

@@ -1,6 +1,7 @@
 /**
- * Where the nodes listen: every node on its own loopback address and all on one port, as on machines of their own. Where
- * the system has only 127.0.0.1 (macOS, unless aliases are set up), on that with one port each.
+ * Chooses the listen addresses for a local cluster. Each node gets its own loopback address, and all use the same port,
+ * as they would on separate machines. If the system has only 127.0.0.1 (macOS without aliases), the nodes use
+ * consecutive ports instead.
  */
 import { type AddressInfo, createServer } from 'node:net';
 

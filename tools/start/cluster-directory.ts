@@ -1,6 +1,7 @@
 /**
- * What `npm start` keeps between runs. Each port and number of nodes is a cluster of its own, because a cluster remembers its
- * members: `PORT/3-nodes/` has a state directory and a SQLite file for each node, and `PORT/` the logs of the last run.
+ * Manages the data directory that `npm start` reuses between runs. A cluster remembers its members, so each combination
+ * of port and node count has its own directory. `PORT/3-nodes/` holds a state directory and a SQLite file per node, and
+ * `PORT/` holds the logs of the last run.
  */
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';

@@ -1,4 +1,4 @@
-/** The load generator as a child process, for `npm start -- --load`. */
+/** Runs the load generator as a child process for `npm start -- --load`. */
 import { spawn } from 'node:child_process';
 import { join } from 'node:path';
 

@@ -1,4 +1,4 @@
-/** Several nodes as processes on this machine, started together, stopped together. */
+/** Starts, restarts and stops a cluster of node processes on the local machine. */
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { defaultMemoryLimit, machineMemoryBytes } from '../../src/io/process/machine-memory.ts';

@@ -1,6 +1,6 @@
 /**
- * One `keyval-node` as a child process. Its log goes straight to a file; over the IPC channel it says when it serves or
- * why it cannot, and by the closing of that channel it learns that the launcher is gone, however that ended.
+ * Runs one `keyval-node` as a child process, with its log redirected to a file. The node reports readiness or a startup
+ * failure over IPC. It exits when the IPC channel closes, which happens however the launcher terminates.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, openSync, readFileSync } from 'node:fs';

@@ -1,4 +1,4 @@
-/** The options of `npm start -- …`. */
+/** Defines the command-line options of `npm start`. */
 import { valueOption } from '../../src/cli/shared/command-line.ts';
 import { flag, type Option, type Tool, text, usage, whole } from '../options.ts';
 

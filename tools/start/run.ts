@@ -1,4 +1,7 @@
-/** The course of `npm start`: build, find addresses, start the nodes, wait until somebody or something ends it. */
+/**
+ * The main flow of `npm start`: builds the project, chooses addresses, starts the nodes, and supervises them until a
+ * stop is requested or the cluster fails.
+ */
 import { join } from 'node:path';
 import { buildIfChanged } from '../build/build.ts';
 import { type Address, nextFreePort, planAddresses } from './addresses.ts';

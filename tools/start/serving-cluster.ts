@@ -1,4 +1,7 @@
-/** Nodes for a tool that measures: on free ports, without anything kept, ended with their scope. */
+/**
+ * Starts a temporary local cluster for benchmarks and other tools. The nodes use free ports, persist nothing, and are
+ * stopped on disposal.
+ */
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';

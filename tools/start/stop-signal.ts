@@ -1,5 +1,6 @@
 /**
- * When to stop: on Ctrl-C, SIGTERM or SIGHUP (unless `nohup` is to outlive that), or when the npm that started us is gone.
+ * Provides the AbortSignal that stops `npm start`. It aborts on Ctrl-C, SIGTERM, SIGHUP (except under `nohup`), or when
+ * the parent npm process exits.
  */
 import { outlivesHangUp } from '../../src/io/process/nohup.ts';
 import { npmParents, watchParents } from '../../src/io/process/npm-parent.ts';

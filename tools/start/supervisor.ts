@@ -1,4 +1,4 @@
-/** Restarts the nodes of `npm start` when they end, so that users can kill one and watch the failover. */
+/** Restarts the nodes of `npm start` when they exit, so that users can kill a node and watch the failover. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { LocalCluster } from './local-cluster.ts';
 import type { NodeEnd, NodeProcess } from './node-process.ts';

@@ -1,4 +1,4 @@
-/** What `npm start` says. */
+/** The messages that `npm start` prints. */
 import { relative } from 'node:path';
 import { grantorWaitMs } from '../../src/base/clock-drift.ts';
 import type { Address } from './addresses.ts';

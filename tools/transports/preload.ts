@@ -1,4 +1,7 @@
-/** Replaces the modules that read options with ones that have other defaults, so that the product needs no switch for tests. */
+/**
+ * Preloaded into test runs over another transport (TLS, WebSocket or a TCP relay). It replaces the modules that read
+ * options with versions that have other defaults, so production code needs no test switch.
+ */
 import { registerHooks } from 'node:module';
 
 const urlOf = (path: string): string => new URL(path, import.meta.url).href;

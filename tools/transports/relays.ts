@@ -1,6 +1,7 @@
 /**
- * Round-robin TCP relays for a test run, one for each list of endpoints. They run in the runner's process, because tests block and
- * stop their own. A client's settings are computed synchronously, so a test requests a relay through files in a shared folder.
+ * Provides round-robin TCP load balancers ("relays") for `npm run test:relay`, one per list of endpoints. They run in
+ * the test runner's process, because tests may block or pause their own process. Client settings are computed
+ * synchronously, so a test requests a relay through files in a shared directory.
  */
 import { createHash, randomUUID } from 'node:crypto';
 import {

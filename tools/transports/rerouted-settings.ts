@@ -1,4 +1,7 @@
-/** Sends a client over WebSocket or through a relay, unless its test has chosen a route itself. */
+/**
+ * Overrides the client settings in test runs, so that clients connect over WebSocket or through a TCP relay. Tests that
+ * configure their own routing are left unchanged.
+ */
 import { isWebSocketEndpoint } from '../../src/base/endpoint.ts';
 import { clientSettings as asGiven } from '../../src/client/input/options.ts';
 import { requestRelay } from './relays.ts';

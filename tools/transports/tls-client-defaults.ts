@@ -1,4 +1,7 @@
-/** A client that is not given the option `tls` speaks TLS, and trusts the authority of the run. */
+/**
+ * Overrides the client defaults for `npm run test:tls`. A client without a `tls` option uses TLS and trusts the test
+ * run's CA.
+ */
 import { tlsSettingsOf as asGiven } from '../../src/client/input/tls-options.ts';
 
 export const tlsSettingsOf: typeof asGiven = (given, isAsked) =>

@@ -1,4 +1,7 @@
-/** A node that is given no certificate has that of the run. */
+/**
+ * Overrides the node defaults for `npm run test:tls`. A node without its own certificate uses the test run's
+ * certificate.
+ */
 import { tlsFilesOf as asGiven } from '../../src/server/tls-options.ts';
 
 export { tlsKinds, tlsModes } from '../../src/server/tls-options.ts';

@@ -1,4 +1,4 @@
-/** Waits for a cluster to switch to the present protocol version. */
+/** Waits for a cluster to switch to the current protocol version after an upgrade. */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Client, ClusterView } from '../../src/index.ts';
 import { PROTOCOL_VERSION } from '../../src/protocol/limits.ts';

@@ -1,6 +1,7 @@
 /**
- * State directories that released nodes have written are opened by present ones, however those ended. Identity, members and
- * epochs go on. The nodes have a secret, so that old and new prove themselves to each other.
+ * Checks that current nodes can open state directories written by a released version, however the old nodes were
+ * stopped. The cluster's identity, members and epochs must carry over. The nodes use a secret, so that authentication
+ * between old and new nodes is tested too.
  */
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';

@@ -1,4 +1,7 @@
-/** What a cluster is to keep across an upgrade: keys, times to live, locks that are held and those who wait for them. */
+/**
+ * Creates state that must survive a rolling upgrade, and verifies it afterwards: keys, TTLs, held locks and waiting
+ * lock requests.
+ */
 import type { Client, Lock } from '../../src/index.ts';
 import { type Check, nothing } from '../chaos/check.ts';
 import { library, type Version } from './versions.ts';

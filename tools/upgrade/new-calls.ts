@@ -1,4 +1,7 @@
-/** Calls that need every node to be newer than the released version: refused until then, whichever node is asked. */
+/**
+ * Tests the operations that require all nodes to be upgraded. Every node must reject them until the upgrade is
+ * complete.
+ */
 import { type Client, KeyvalError } from '../../src/index.ts';
 
 const KEYS = 20;

@@ -1,7 +1,7 @@
 /**
- * A program as the released README has it: something of each function and class, with what it must come to. It runs in each
- * checkout with the library that lies there, against the nodes named in its arguments. It stays as it is: what it asks for was
- * released.
+ * A compatibility test program that exercises each function and class in the released README and checks the results. It
+ * runs with the client library of either version, against the nodes given as arguments. Do not adapt it to API changes,
+ * because it represents code that users have already written.
  */
 import assert from 'node:assert/strict';
 import { subscribe } from 'node:diagnostics_channel';

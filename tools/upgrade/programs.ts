@@ -1,6 +1,7 @@
 /**
- * Programs written for the released version: `program.ts` with either library against nodes of either version, the examples of
- * the released README with the present library, and commands, which must end as they did.
+ * Checks that code written for a released version still works. Runs `program.ts` with each client library against each
+ * node version, runs the released README's examples with the current library, and compares the results of CLI commands
+ * between versions.
  */
 import { execFile } from 'node:child_process';
 import { cp, mkdir, readFile, writeFile } from 'node:fs/promises';

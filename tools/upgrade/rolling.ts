@@ -1,6 +1,6 @@
 /**
- * Three released nodes become present ones, one after the other, under the load of clients of both versions; one goes back in
- * between. All that the clients saw is judged, as `npm run chaos` does it.
+ * Tests a rolling upgrade of three nodes from a released version to the current one, including rollbacks, under load
+ * from clients of both versions. The clients' histories are checked as in `npm run chaos`.
  */
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';

@@ -1,4 +1,7 @@
-/** Stores, state directories and backups that released nodes have written open intact in the present version. */
+/**
+ * Checks that the current version can open the durable stores, state directories and backups written by a released
+ * version without losing data.
+ */
 import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';

@@ -1,8 +1,8 @@
 /**
- * `npm run upgrade`: what was released keeps working. A cluster of released nodes is upgraded under load, its state directories,
- * stores and backups are opened, and programs written for it run with the present library.
+ * `npm run upgrade`: tests backward compatibility with a released version. It upgrades a cluster under load, opens the
+ * release's state directories, stores and backups, and runs programs written for the release with the current library.
  *
- * Exit codes: 0 all of it holds; 1 something does not, or could not be tried; 2 a wrong option.
+ * Exit codes: 0 if all checks passed; 1 if a check failed or could not run; 2 for invalid options.
  */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';

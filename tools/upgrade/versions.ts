@@ -1,4 +1,7 @@
-/** The version that was released, taken out of git into a folder outside of the project, and the present one. */
+/**
+ * Provides the two versions that the upgrade tests compare: a release, which is extracted from git into a temporary
+ * directory, and the current checkout.
+ */
 import { execFile } from 'node:child_process';
 import { access, mkdtemp, rm, symlink } from 'node:fs/promises';
 import { tmpdir } from 'node:os';

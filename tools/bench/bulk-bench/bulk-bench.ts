@@ -1,6 +1,7 @@
 /**
- * `npm run bulk-bench`: does a large import disturb small requests, with worker threads and without? Every import goes into
- * a new cluster of three processes; which of the two comes first alternates.
+ * `npm run bench -- bulk`: measures how a large import affects the latency of small requests, with and without worker
+ * threads. Each import runs against a new three-node cluster, and the order of the two variants alternates between
+ * rounds.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { connect } from '../../../src/index.ts';

@@ -1,4 +1,7 @@
-/** A process that loads rows, some chunks under way at a time, as fast as they are taken. */
+/**
+ * The child process of the bulk benchmark that imports rows as fast as the cluster accepts them, with several chunks in
+ * flight.
+ */
 import { performance } from 'node:perf_hooks';
 import { connect } from '../../../src/index.ts';
 import { answerQuestions } from '../../child.ts';

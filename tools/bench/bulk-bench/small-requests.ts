@@ -1,4 +1,7 @@
-/** A process that gets and puts small values in turn, at a modest rate however long the answers take, and times them. */
+/**
+ * The child process of the bulk benchmark that measures the latency of small requests. It alternates gets and puts at a
+ * low, fixed rate, without waiting for earlier replies.
+ */
 import { performance } from 'node:perf_hooks';
 import { connect } from '../../../src/index.ts';
 import { answerQuestions } from '../../child.ts';

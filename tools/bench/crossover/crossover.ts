@@ -1,6 +1,7 @@
 /**
- * `npm run crossover`: from which size of its input on a task is better done by a worker thread. The thresholds in
- * src/bulk/tasks.ts come from it. What counts is how long the main thread is busy, which is what other requests wait for.
+ * `npm run bench -- crossover`: finds the input size above which a task should run on a worker thread. The thresholds
+ * in src/bulk/tasks.ts are based on its results. The criterion is the busy time of the main thread, because that is
+ * what delays other requests.
  */
 import { performance } from 'node:perf_hooks';
 import { Piscina } from 'piscina';

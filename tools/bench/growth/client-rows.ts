@@ -1,4 +1,4 @@
-/** The rows in which real clients use a real node. */
+/** The cases ("rows") of the growth benchmark that run real clients against a real node. */
 import { equal, ok } from 'node:assert/strict';
 import { once } from 'node:events';
 import { parseAddress } from '../../../src/base/address.ts';

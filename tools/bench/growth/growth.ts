@@ -1,4 +1,7 @@
-/** `npm run growth`: checks that CPU time and memory grow no faster than each input that a user can scale. */
+/**
+ * `npm run bench -- growth`: checks that CPU time and memory grow at most linearly with each input that a user can
+ * scale, such as the number of keys or locks.
+ */
 import { Child } from '../../child.ts';
 import { machineFacts, machineText, table } from '../../figures.ts';
 import { flag, runTool, someOf, whole } from '../../options.ts';

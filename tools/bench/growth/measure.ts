@@ -1,8 +1,10 @@
 /**
- * Measures one row, in a process of its own and against a fresh node.
+ * The child process that measures one case of the growth benchmark against a fresh node, at a typical and a large input
+ * size.
  *
- * Memory comes first, because a node keeps the capacity that it once needed: after a warm-up at a small size, the baseline is
- * taken once, and both peaks are compared with it. CPU time follows, when both sizes have run and the code is compiled.
+ * Memory is measured first, because a node retains capacity once it has allocated it. After a warm-up at a small size,
+ * the baseline is taken once, and the peaks of both sizes are compared with it. CPU time is measured last, when the JIT
+ * has compiled the code.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { answerQuestions } from '../../child.ts';

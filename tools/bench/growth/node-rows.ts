@@ -1,4 +1,7 @@
-/** The rows that run a node's code in the measuring process: loading users, and simulated members. */
+/**
+ * The cases ("rows") of the growth benchmark that run server code inside the measuring process: loading the users file,
+ * and simulating cluster members.
+ */
 import { ok } from 'node:assert/strict';
 import { systemClock } from '../../../src/io/process/clock.ts';
 import { systemCrypto } from '../../../src/io/process/random.ts';

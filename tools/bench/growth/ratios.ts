@@ -1,4 +1,7 @@
-/** Turns the figures of a row into cells of the table and decides whether they grow too fast. */
+/**
+ * Computes how much a cost increases when the growth benchmark scales an input tenfold, checks the ratio against the
+ * limit, and formats it as a table cell.
+ */
 import { digits } from '../../figures.ts';
 
 export const FACTOR = 10;

@@ -1,4 +1,7 @@
-/** A row of the growth table: one input that a user can scale, and the work that is measured for it. */
+/**
+ * Types and helpers for the cases ("rows") of the growth benchmark. A row defines one input that a user can scale, and
+ * the work that is measured for it.
+ */
 
 /** Work of one size. It can be run any number of times. */
 export interface Job {

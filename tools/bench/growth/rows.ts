@@ -1,4 +1,4 @@
-/** All rows of the growth table, by the name that `--rows` takes. */
+/** All cases of the growth benchmark, keyed by the names that `--rows` accepts. */
 import { clientRows } from './client-rows.ts';
 import { nodeRows } from './node-rows.ts';
 import type { Row } from './row.ts';

@@ -1,4 +1,7 @@
-/** What is done to the cluster while the load runs. */
+/**
+ * The membership changes that the healing benchmark performs under load: moving the cluster to other machines, and
+ * permanently killing a member.
+ */
 import { setTimeout as delay } from 'node:timers/promises';
 import { type Client, KeyvalError } from '../../../src/index.ts';
 import type { NodeHosts } from '../../chaos/hosts.ts';

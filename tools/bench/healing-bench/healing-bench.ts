@@ -1,4 +1,7 @@
-/** `npm run healing-bench -- …`: how long copies take to move or to be made anew, and what requests notice of it. */
+/**
+ * `npm run bench -- healing`: measures how long it takes to move or rebuild replicas after a membership change, and how
+ * that affects concurrent requests.
+ */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -1,4 +1,7 @@
-/** The load generator's loops with `--verify`, over one client from beginning to end, their times counted phase by phase. */
+/**
+ * Runs the load generator with `--verify` on a single client throughout the healing benchmark, and records latencies
+ * separately for each phase.
+ */
 import { createHistogram, type RecordableHistogram } from 'node:perf_hooks';
 import { digits, table } from '../../figures.ts';
 import type { Kind } from '../../loadgen/kinds.ts';

@@ -1,4 +1,7 @@
-/** One measurement in a process of its own, so that nothing else is on the heap, or known to the engine. */
+/**
+ * The child process of the microbenchmarks. Each measurement runs in a fresh process, so that earlier ones cannot
+ * affect the heap or the JIT.
+ */
 import { answerQuestions } from '../../child.ts';
 import { MapKeyspace, TableKeyspace } from './keyspace.ts';
 import { inProcess } from './memory/in-process.ts';

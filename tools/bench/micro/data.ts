@@ -1,6 +1,6 @@
 /**
- * The keys and values that are measured: key number n is 16 hexadecimal digits that look random, its value 64 bytes that
- * begin with n, so that whoever reads one knows whether it is the right one.
+ * Generates the keys and values for the microbenchmarks. Key number n consists of 16 pseudo-random hex digits. Its
+ * 64-byte value starts with n, so a reader can verify that it got the right value.
  */
 import { writeU32 } from '../../../src/base/bytes.ts';
 import { finish } from '../../../src/base/mix.ts';

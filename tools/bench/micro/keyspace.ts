@@ -1,4 +1,4 @@
-/** What holds keys in this process: the tables of a node, or a Map to compare with. */
+/** The two in-process keyspaces that the microbenchmarks compare: keyval's key tables and a plain Map. */
 import { Arena } from '../../../src/base/arena.ts';
 import { hashSlot, partitionShift } from '../../../src/base/hash-slot.ts';
 import { KeyTable } from '../../../src/keyspace/key-table.ts';

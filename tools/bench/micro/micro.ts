@@ -1,6 +1,6 @@
 /**
- * `npm run micro`: what one operation of each structure on the hot paths takes, what a key takes in memory, and how long
- * the garbage collector stops a process that holds many. Every piece is measured in a process of its own.
+ * `npm run bench -- micro`: measures the time per operation of the data structures on the hot paths, the memory per
+ * key, and the garbage collection pauses of a process with many keys. Each measurement runs in its own process.
  */
 import { Child } from '../../child.ts';
 import { machineFacts, spreadOf } from '../../figures.ts';

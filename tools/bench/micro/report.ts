@@ -1,4 +1,4 @@
-/** The figures as tables in Markdown. */
+/** Formats the results of the microbenchmarks as Markdown tables. */
 import { digits, type Machine, machineText, type Spread, table } from '../../figures.ts';
 import type { SubjectName } from './child.ts';
 import type { Pauses } from './memory/gc-watch.ts';

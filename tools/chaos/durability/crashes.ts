@@ -1,6 +1,7 @@
 /**
- * Kills all nodes under load and starts them again, round after round. What clients wrote before and read afterwards is one
- * history, which must be linearizable; with `behind`, writes answered after the moment that the log names count as unanswered.
+ * Repeatedly kills all nodes under load and restarts them from the durable store. The writes before each crash and the
+ * reads after it form one history, which must be linearizable. In write-behind mode, the nodes log the time up to which
+ * the loaded data is complete, and writes acknowledged after that time are treated as unacknowledged.
  */
 import { setTimeout } from 'node:timers/promises';
 import { type Client, connect } from '../../../src/index.ts';

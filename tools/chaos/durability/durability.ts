@@ -1,4 +1,7 @@
-/** `npm run durability`: whether stores keep what they promise when all nodes are killed or stopped, and what they cost. */
+/**
+ * `npm run durability`: checks that the durable stores meet their guarantees when all nodes are killed or stopped, and
+ * measures their performance overhead.
+ */
 import { digits, machineFacts, machineText, spreadOf, spreadText, table } from '../../figures.ts';
 import { decimal, flag, runTool, someOf, whole } from '../../options.ts';
 import { type CrashOptions, crashes } from './crashes.ts';

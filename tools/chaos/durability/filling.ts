@@ -1,4 +1,7 @@
-/** The keys that a cluster is tried with: 16 bytes each, with values of 64. */
+/**
+ * Fills a cluster with 16-byte keys and 64-byte values for the durability tests, and waits until they have been written
+ * to the durable store.
+ */
 import { setTimeout } from 'node:timers/promises';
 import type { Client } from '../../../src/index.ts';
 

@@ -1,4 +1,7 @@
-/** What a store costs: puts as fast as they go, and their latency at a fixed rate. The clusters run side by side and take turns. */
+/**
+ * Measures the overhead of each durable store: the maximum put throughput, and the put latency at a fixed rate. One
+ * cluster per configuration stays running, and the clusters are measured in alternation.
+ */
 import { setTimeout } from 'node:timers/promises';
 import { type Client, connect } from '../../../src/index.ts';
 import { quantile } from '../../figures.ts';

@@ -1,6 +1,7 @@
 /**
- * Stops all nodes with SIGTERM under load, in random order and with random gaps, and starts them again. In every second round the
- * store fails from shortly before the first signal until the last node has exited. Every acknowledged write must be there afterwards.
+ * Stops all nodes with SIGTERM under load, in random order and with random gaps, and restarts them. In every second
+ * round, the durable store is unavailable from shortly before the first signal until the last node has exited. Every
+ * acknowledged write must survive.
  */
 import { setTimeout } from 'node:timers/promises';
 import { Prng } from '../../../src/base/prng.ts';

@@ -1,4 +1,7 @@
-/** Three nodes with state directories and a store, that can be killed and started again. */
+/**
+ * A three-node cluster with state directories and a durable store, which the durability tests can kill, stop and
+ * restart.
+ */
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';

@@ -1,4 +1,7 @@
-/** A lock that a loop has been granted: what is done under it, and what the history is told of it. */
+/**
+ * Represents a lock held by a client in the chaos lock scenario. Performs fenced writes under the lock, and records
+ * them and the lock's lifetime in the history.
+ */
 import type { Client, KeyvalError, Lock, ReleaseOptions } from '../../../src/index.ts';
 import { systemClock } from '../../../src/io/process/clock.ts';
 import { hotKey, sumIn, sumText } from './hot-keys.ts';

@@ -1,4 +1,7 @@
-/** What the history of all programs comes to in figures. */
+/**
+ * Computes the statistics of the chaos lock scenario from the merged history, such as grant counts, wait times and the
+ * time to take over from a killed holder.
+ */
 import type { Operation } from '../../../src/testing/checkers/index.ts';
 import { type Spread, spreadOf } from '../table.ts';
 import { LOST, WOKEN } from './claim.ts';

@@ -1,4 +1,7 @@
-/** The grants in a history, each lock's in the order of their tokens, with what ended them. */
+/**
+ * Extracts the lock grants from a history, sorted by fencing token for each lock, together with the release or loss
+ * that ended each grant.
+ */
 import type { Operation } from '../../../src/testing/checkers/index.ts';
 import { partsOf } from './hot-keys.ts';
 

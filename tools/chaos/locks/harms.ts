@@ -1,4 +1,7 @@
-/** What is done to programs that hold locks: which harms come, by seed, and how they are brought about. */
+/**
+ * Plans and injects the faults ("harms") for client processes that hold locks: kills, pauses and network cuts. The seed
+ * determines the sequence.
+ */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Prng } from '../../../src/base/prng.ts';
 import { shuffled } from '../faults.ts';

@@ -1,6 +1,7 @@
 /**
- * The locks that a program holds, and whether it has been stopped meanwhile. Whoever wakes writes under all of its tokens
- * at once, before its own client has looked at the clock: nobody but the store can refuse that.
+ * Tracks the locks that a chaos client process holds, and detects when the process has been paused. On resuming, the
+ * process immediately writes with all of its fencing tokens, before its client can notice that the leases have expired.
+ * Only the server's fencing check can reject those writes.
  */
 import { performance } from 'node:perf_hooks';
 import type { Claim } from './claim.ts';

@@ -1,9 +1,10 @@
 /**
- * The few keys that all programs want, by a number that is their tag: a lock and what it guards share a partition (L9).
+ * Names the few keys that all clients compete for in the chaos lock scenario. A numeric hash tag puts each lock in the
+ * same partition as the keys that it guards, which fenced writes require (L9).
  *
- *     chaos:lock:{3}    the lock; its own value counts the sections that stored with their release (L8)
- *     chaos:guard:{3}   written under the lock's token, by late holders too
- *     chaos:count:{3}   read, incremented and written back under the lock's token
+ *     chaos:lock:{3}    the lock; its value counts the releases that also stored a value (L8)
+ *     chaos:guard:{3}   written with the lock's fencing token, even by holders whose lease has expired
+ *     chaos:count:{3}   read, incremented and written back with the lock's fencing token
  */
 
 export const kinds = ['lock', 'guard', 'count'] as const;

@@ -1,6 +1,6 @@
 /**
- * The history that one life of a program leaves behind (kvh/1). Each line is handed to the operating system before what
- * it tells of goes on, so that nothing but a line torn in the middle is lost with the process.
+ * Writes the operation history (format kvh/1) of one client process in the chaos lock scenario. Each line is written
+ * synchronously before the operation proceeds, so killing the process loses at most one partial line.
  */
 import { closeSync, openSync, writeSync } from 'node:fs';
 import { KeyvalError } from '../../../src/index.ts';

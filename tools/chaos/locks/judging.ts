@@ -1,6 +1,6 @@
 /**
- * The end of a run with locks: the journals of all lives are one history, which is judged; what the locks guard is read, and
- * every other witness heard.
+ * Verifies the chaos lock scenario after the run. Merges the journals of all client processes into one history and
+ * checks it. Also reads the guarded keys and runs the additional mutual exclusion checks in witness.ts.
  */
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import type { Client } from '../../../src/index.ts';

@@ -1,4 +1,7 @@
-/** One loop of a program: it wants a lock, works under it and lets go, again and again. */
+/**
+ * The client loop of the chaos lock scenario, which repeatedly acquires a lock, works while holding it, and releases
+ * it.
+ */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Prng } from '../../../src/base/prng.ts';
 import { type Client, KeyvalError, type Lock } from '../../../src/index.ts';

@@ -1,4 +1,7 @@
-/** A program that holds and waits for locks: a process of its own, to be killed, stopped and cut off. Its task is an argument. */
+/**
+ * The entry point of a client process in the chaos lock scenario. It competes for locks in a separate process, so that
+ * it can be killed, paused and disconnected. Its configuration is passed as a command-line argument.
+ */
 import { Prng } from '../../../src/base/prng.ts';
 import { clockFrom } from '../../loadgen/clock.ts';
 import { connectFrom } from '../client.ts';

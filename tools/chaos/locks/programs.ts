@@ -1,4 +1,7 @@
-/** The programs that want locks, from outside: started, killed, paused, started again under another name. */
+/**
+ * Manages the client processes of the chaos lock scenario: starts, kills and pauses them, and restarts them under a new
+ * name.
+ */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { on, once } from 'node:events';
 import { closeSync, existsSync, openSync, readFileSync } from 'node:fs';

@@ -1,4 +1,4 @@
-/** What a run with locks came to: figures, and all that did not hold. */
+/** Builds the report of the chaos lock scenario, with its statistics and failed checks. */
 import type { Incident } from '../injector.ts';
 import { incidentFailures, type Outcome } from '../report.ts';
 import { count, milliseconds, percent, type Spread, tableText, whole } from '../table.ts';

@@ -1,6 +1,7 @@
 /**
- * Witnesses of mutual exclusion besides the judge. Counters need no clock: had two holders counted at once, one section
- * would be missing. Fences: what is accepted under a token after another holder was granted a newer one, was let through.
+ * Checks mutual exclusion independently of the history checker. A counter that is incremented under a lock loses an
+ * update if two holders overlap, and detecting that needs no clock. The fencing check finds writes that were accepted
+ * with an old token after a newer token had been granted.
  */
 import type { Operation } from '../../../src/testing/checkers/index.ts';
 import { PrefixBest } from '../../../src/testing/checkers/prefix-best.ts';

@@ -1,4 +1,7 @@
-/** The main scenario: faults of all kinds, one after the other, under load with a history that is judged afterwards. */
+/**
+ * The main chaos scenario. It injects faults of all kinds under load, one at a time, and then checks the recorded
+ * history for linearizability.
+ */
 import { setTimeout as delay } from 'node:timers/promises';
 import { Prng } from '../../../src/base/prng.ts';
 import { type Fault, planFaults } from '../faults.ts';

@@ -1,6 +1,7 @@
 /**
- * Programs hold and want a few hot locks while they are killed, stopped and cut off, and the nodes are, too. Their journals
- * are judged as one history; counters and fenced writes are witnesses that need no clock.
+ * The chaos scenario for locks. Client processes compete for a few locks while both clients and nodes are killed,
+ * paused and disconnected. The clients' journals are checked as one history. Counters and fenced writes provide
+ * additional checks that do not depend on clocks.
  */
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';

@@ -1,4 +1,7 @@
-/** SIGTERM to each node in turn, under load: a node that leaves hands over first, so that clients see no error. */
+/**
+ * The chaos scenario for graceful shutdown. It sends SIGTERM to each node in turn under load. A node hands over its
+ * partitions before it exits, so clients must see no errors.
+ */
 import { setTimeout as delay } from 'node:timers/promises';
 import { DEADLINE_MS } from '../client.ts';
 import { judgeHistories } from '../judging.ts';

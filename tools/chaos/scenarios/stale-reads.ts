@@ -1,6 +1,7 @@
 /**
- * A primary is paused until another has taken over, and is asked for keys before, while and after it sleeps, by
- * connections that go nowhere else. It may refuse or send on; it must not answer from the past.
+ * The chaos scenario for stale reads. It pauses a primary until another node has taken over, and sends reads directly
+ * to the old primary before, during and after the pause. That node may reject or forward the reads, but must never
+ * return stale data.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { Prng } from '../../../src/base/prng.ts';

@@ -1,6 +1,7 @@
 /**
- * All nodes are killed at once and started again with their state directories, once for each --on-loss: the cluster is the
- * same one and not founded anew, tokens grow, lost partitions do what they were told to, and the log says what was lost.
+ * The chaos scenario that kills all nodes simultaneously and restarts them with their state directories, once for each
+ * `--on-loss` policy. The cluster must keep its identity, fencing tokens must keep increasing, lost partitions must
+ * follow the policy, and the log must report the loss.
  */
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';

@@ -1,7 +1,8 @@
 /**
- * One target under fuzz: mutants in batches, a look at the coverage after each, which takes milliseconds. In a batch that
- * reached something new the first input that did is searched for by halving, in the state that the inputs before it in its
- * life made; it joins the corpus, from which mutants are made. While there is news batches stay small, then they grow.
+ * Fuzzes one target. Reading the coverage takes milliseconds, so mutated inputs run in batches and coverage is read
+ * once per batch. If a batch reaches new code, bisection finds the first input responsible, replaying the earlier
+ * inputs to restore the target's state. That input is added to the corpus for further mutation. Batches stay small
+ * while they find new code, and grow afterwards.
  */
 import type { Prng } from '../../../src/base/prng.ts';
 import type { Target } from '../target.ts';

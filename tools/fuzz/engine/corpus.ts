@@ -1,4 +1,7 @@
-/** Inputs worth keeping: a folder with one file each, and committed ones as lines of hex. */
+/**
+ * Reads and writes the fuzzer's corpus. The working corpus is a directory with one file per input. The corpus committed
+ * to git has one hex-encoded input per line.
+ */
 import { createHash } from 'node:crypto';
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

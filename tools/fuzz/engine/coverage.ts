@@ -1,8 +1,8 @@
 /**
- * What has been reached so far. V8 tells nested ranges with counts, and leaves out a range whose count is that of its
- * parent: the same block has another name from one look to the next. So ranges are painted over the text of the file, the
- * inner over the outer, and a character that was never painted before is news. Blocks are counted for people: the pieces
- * between all edges that were ever told.
+ * Accumulates the code coverage of a fuzzing run. V8 reports nested ranges and omits a range whose count equals its
+ * parent's, so ranges cannot be compared between snapshots. Coverage is therefore tracked per source character, with
+ * inner ranges overriding outer ones, and a character that runs for the first time is new coverage. For reports, a
+ * block is the text between two adjacent range boundaries.
  */
 import type { Profiler } from 'node:inspector';
 import type { ScriptCoverage } from './tracer.ts';

@@ -1,4 +1,7 @@
-/** What went wrong, with all that is needed to see it again; kept as a file. */
+/**
+ * Defines a fuzzer finding (an exception, hang or memory failure, with the inputs that reproduce it), and saves and
+ * loads findings as files.
+ */
 import { createHash } from 'node:crypto';
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';

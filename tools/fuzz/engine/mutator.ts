@@ -1,7 +1,7 @@
 /**
- * Makes inputs out of inputs: a few small changes each. Where inputs are frames, most changes of a body's length are
- * followed up in the frame's length field, so that what lies behind it stays readable; and whole frames come, go and
- * change places.
+ * Creates fuzz inputs by applying a few small mutations to existing ones. If the input consists of protocol frames,
+ * most mutations that resize a body also update its length field, so that later frames still parse. Whole frames are
+ * also inserted, removed and reordered.
  */
 import type { Prng } from '../../../src/base/prng.ts';
 import { NUMBERS, OPCODES } from './words.ts';

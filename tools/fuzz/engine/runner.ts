@@ -1,6 +1,7 @@
 /**
- * Runs inputs on a target, life after life, and tells what failed. What promises throw that nobody waits for comes to
- * light only when the event loop turns: then the inputs since the last turn are run again one by one.
+ * Runs fuzz inputs against a target, resets the target periodically, and reports the first failure. Unhandled promise
+ * rejections surface only on the next event-loop turn. When one occurs, the inputs since the previous turn are rerun
+ * individually to find the cause.
  */
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Target } from '../target.ts';

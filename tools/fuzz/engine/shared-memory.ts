@@ -1,6 +1,6 @@
 /**
- * What a fuzzing thread tells the one that watches it while it cannot answer: how many inputs it has begun, on which
- * target, and the inputs of the present life.
+ * Shared memory that lets the supervisor inspect a fuzzing thread even when that thread hangs. It holds the number of
+ * inputs started, the current target, and the inputs since the target was last reset.
  *
  *     begun i32 | target i32 | bytes i32 || length u32 | input | length u32 | input | …
  */

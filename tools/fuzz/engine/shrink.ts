@@ -1,4 +1,4 @@
-/** Makes what shows a failure, or reaches a block, smaller while it still does so. */
+/** Minimizes a sequence of fuzz inputs while it still reproduces a failure or reaches the same code. */
 
 export type StillShows = (inputs: readonly Uint8Array[]) => Promise<boolean>;
 

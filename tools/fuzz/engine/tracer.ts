@@ -1,4 +1,7 @@
-/** V8's precise coverage of the thread this runs in: which functions and blocks ran since the last look. */
+/**
+ * Collects V8's precise coverage for the current thread: the functions and blocks that have run since the previous
+ * snapshot.
+ */
 import { type Profiler, Session } from 'node:inspector';
 
 export interface ScriptCoverage {

@@ -1,4 +1,7 @@
-/** Numbers and byte strings that code is likely to treat specially: edges of limits, opcodes. */
+/**
+ * The fuzzer's dictionary of numbers and byte strings that are likely to trigger special cases, such as boundary values
+ * and opcodes.
+ */
 import * as limits from '../../../src/protocol/limits.ts';
 import * as opcodes from '../../../src/protocol/opcode.ts';
 

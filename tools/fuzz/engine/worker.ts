@@ -1,4 +1,7 @@
-/** The thread that fuzzes: all targets in turns, until time is up. It tells findings and figures. */
+/**
+ * The fuzzing worker thread. It cycles through the targets until the time limit, and sends findings and statistics to
+ * the supervisor.
+ */
 import { join } from 'node:path';
 import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';

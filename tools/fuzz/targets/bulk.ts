@@ -1,6 +1,6 @@
 /**
- * NDJSON of imports and exports: any bytes are rows or errors of their lines; rows that were read, written and read again are the
- * same.
+ * Fuzzes the NDJSON format of imports and exports. Every line must parse as a row or produce an error for that line,
+ * and parsed rows must survive a round trip unchanged.
  */
 import { parseRows } from '../../../src/bulk/ndjson-rows.ts';
 import { encodeRows } from '../../../src/bulk/row-text.ts';

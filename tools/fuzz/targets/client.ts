@@ -1,6 +1,7 @@
 /**
- * A client whose node is hostile: any frames, in the login and as answers. Nothing is thrown where nobody catches it; every
- * request ends, with an answer or with a KeyvalError, soon after its deadline; and so does closing.
+ * Fuzzes the client with arbitrary frames from a node, during login and as replies. The client must not throw an
+ * uncaught exception. Every request must end with a result or a KeyvalError soon after its deadline, and closing the
+ * client must complete too.
  */
 import { KeyvalError } from '../../../src/errors.ts';
 import { A, ClientWorld } from '../../../test/client/support/world.ts';

@@ -1,5 +1,6 @@
 /**
- * Codecs of the login and of tables: what can be read can be written, and reads the same again; everything else is a KeyvalError.
+ * Fuzzes the codecs for login messages and routing tables. An input must either be rejected with a KeyvalError or
+ * decode to a value that survives a round trip.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { Turn } from '../../../src/base/turn.ts';

@@ -1,6 +1,7 @@
 /**
- * The frame decoder: a stream means the same whole, byte by byte, split anywhere, and read on after a pause, and that is
- * what the definition of frames says. Chunks are overwritten when the decoder has asked for more, as a socket does.
+ * Fuzzes the frame decoder against a simple reference parser. The result must be the same whether the stream arrives in
+ * one chunk, byte by byte, split at any offset, or with a pause. Consumed chunks are overwritten, because a real socket
+ * reuses its buffer.
  */
 import { hashBytes } from '../../../src/base/bytes.ts';
 import { DecodeStatus, FrameDecoder } from '../../../src/protocol/frame-decoder.ts';

@@ -1,4 +1,7 @@
-/** All targets, by name. Frames of the golden files of the protocol are seeds of those that read frames. */
+/**
+ * Registers all fuzz targets by name. The protocol's golden test frames are the seed inputs of the targets that parse
+ * frames.
+ */
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';

@@ -1,7 +1,7 @@
 /**
- * Whoever connects, before the login: at a node without a secret and at one with. Nothing is thrown; answers are CHAL,
- * WLCM or FAIL; with a secret nobody is let in without the proof. Where an input has a proof of zeros, the right one is put in
- * its place, so that what comes behind it is reached.
+ * Fuzzes the login handshake of a node, with and without a cluster secret. The node must not throw, may reply only with
+ * CHAL, WLCM or FAIL frames, and must require a valid proof if it has a secret. An all-zero proof in the input is
+ * replaced with the correct one, so that the fuzzer can reach the code after authentication.
  */
 import { systemCrypto } from '../../../src/io/process/random.ts';
 import { LOGIN_FRAME_LENGTH_MAX, PROTOCOL_VERSION, PROTOCOL_VERSION_OLDEST } from '../../../src/protocol/limits.ts';

@@ -1,7 +1,7 @@
 /**
- * Frames of a peer that is logged in, at a node of three: any bytes on its control link or its bulk link. Nothing is thrown
- * and nothing asserted, whatever a peer says; what is answered has its layout. Both other members are there, and a client
- * with writes under way; after a link was closed the member comes back.
+ * Fuzzes a node of a three-node cluster with arbitrary bytes from an authenticated peer, on the control or bulk
+ * connection. The node must not throw or fail an assertion, and its replies must be well-formed. Both other members are
+ * connected, and a client has writes in flight. A peer reconnects if its connection is closed.
  */
 import * as op from '../../../src/protocol/opcode.ts';
 import { attach, getk, write } from '../../../test/helpers/bodies.ts';

@@ -1,4 +1,4 @@
-/** Whether what a node answers has the layout that the protocol gives it. */
+/** Checks that the replies of a fuzzed node are well-formed according to the wire protocol. */
 import { codeOfWire } from '../../../src/errors.ts';
 import * as op from '../../../src/protocol/opcode.ts';
 import { mustHold } from '../target.ts';

@@ -1,7 +1,7 @@
 /**
- * Requests of a client that is logged in, at a node of its own: any bytes. Nothing is thrown, every request is answered
- * once (a queued wait: told that it waits, and once more when it ends) or the connection is closed, and every answer has
- * its layout. The node lives through a number of such clients, and time passes.
+ * Fuzzes a standalone node with arbitrary bytes from a logged-in client. The node must not throw. It must either close
+ * the connection or send exactly one well-formed reply per request; a queued lock request also gets a notification that
+ * it is waiting. The node is reused for several clients, and its clock advances.
  */
 import { BATCH_FRAMES_MAX, CLIENT_FRAME_LENGTH_MAX } from '../../../src/protocol/limits.ts';
 import * as op from '../../../src/protocol/opcode.ts';

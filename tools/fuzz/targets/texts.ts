@@ -1,5 +1,6 @@
 /**
- * What people write: addresses, endpoints, options, numbers. A text is read, or refused with a KeyvalError; never anything else.
+ * Fuzzes the parsers for user input: addresses, endpoints, options and numbers. Each parser must either accept the text
+ * or throw a KeyvalError.
  */
 import { DEFAULT_PORT, formatAddress, isLoopback, parseAddress } from '../../../src/base/address.ts';
 import { Values } from '../../../src/cli/shared/values.ts';

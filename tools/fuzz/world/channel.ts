@@ -1,4 +1,6 @@
-/** A channel that takes everything at once and keeps it until the fuzzer looks. */
+/**
+ * A fake network channel for the fuzzer. It accepts all writes without backpressure and buffers them for inspection.
+ */
 import type { Channel, ChannelHandler } from '../../../src/base/ports.ts';
 
 export class RecordingChannel implements Channel {

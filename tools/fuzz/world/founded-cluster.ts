@@ -1,4 +1,7 @@
-/** The cluster of a fuzzed node: the other founders say what makes it found one with them, without any node behind them. */
+/**
+ * Bootstraps a cluster for a fuzzed node by faking the messages of the other initial members, which do not actually
+ * run.
+ */
 import { ByteWriter } from '../../../src/base/byte-writer.ts';
 import { hexOf } from '../../../src/base/bytes.ts';
 import { encodeBootstrapSet, type Founder } from '../../../src/protocol/control-codec.ts';

@@ -1,4 +1,7 @@
-/** Frames written and read by the plainest code there is: the fuzzer's own idea of the wire. */
+/**
+ * A minimal frame encoder and parser that is independent of the production code. The fuzzer uses it as the reference
+ * for the wire format.
+ */
 
 export function bytes(...parts: readonly (number | string | Uint8Array)[]): Uint8Array {
   return new Uint8Array(

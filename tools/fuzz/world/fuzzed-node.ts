@@ -1,4 +1,4 @@
-/** A real node over recording channels and manual time: nothing in it waits for the system. */
+/** Runs a real node on fake channels and a manual clock, so that the fuzzer never waits for I/O or timers. */
 import { Turn } from '../../../src/base/turn.ts';
 import { InlineWorkers } from '../../../src/bulk/worker-pool.ts';
 import { KeyvalError } from '../../../src/errors.ts';

@@ -1,4 +1,4 @@
-/** Clock, timers and randomness that do what the fuzzer says, and the same every time. */
+/** A deterministic clock, timers and random source for the fuzzer. Time advances only when the fuzzer requests it. */
 import type { Clock, Random, TimerHandle, Timers } from '../../../src/base/ports.ts';
 
 /** Half a second past a full one: the first epoch is the next full second. */

@@ -1,4 +1,7 @@
-/** Tens of thousands of requests in one write on one connection, every second again; every one is answered. */
+/**
+ * Attacks that send tens of thousands of requests in a single write on one connection, once per second. The node must
+ * reply to every request.
+ */
 import type { RoutingTable } from '../../../src/protocol/hello-codec.ts';
 import { BATCH_FRAMES_MAX } from '../../../src/protocol/limits.ts';
 import * as bodies from '../../../test/helpers/bodies.ts';

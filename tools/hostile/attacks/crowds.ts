@@ -1,4 +1,7 @@
-/** Many of something: connections, logins, values under way, sessions, packets. */
+/**
+ * Attacks that try to exhaust a node's resources with large numbers of connections, logins, unfinished uploads,
+ * sessions or packets.
+ */
 import { attach, frame, getk, keep, u32, upload } from '../../../test/helpers/bodies.ts';
 import { type Attack, onEach, patience, pause, sourceAddress, untilOver } from '../attack.ts';
 import { exchange } from '../exchange.ts';

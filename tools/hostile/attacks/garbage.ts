@@ -1,4 +1,7 @@
-/** Bytes that nobody could mean, messages that end too early, lengths at every edge, peers that say nothing. */
+/**
+ * Attacks with malformed input: random bytes, truncated messages, boundary values in length fields, and connections
+ * that send nothing.
+ */
 import {
   CLIENT_FRAME_LENGTH_MAX,
   FRAME_LENGTH_MAX,

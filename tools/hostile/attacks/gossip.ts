@@ -1,4 +1,7 @@
-/** Strangers at the gossip of a node, by datagram and by connection. None gets an answer, and writes still spread. */
+/**
+ * Attacks on a node's gossip protocol by unauthenticated senders, over UDP and TCP. The node must not reply to them,
+ * and legitimate gossip writes must still propagate.
+ */
 import { createSocket } from 'node:dgram';
 import { parseAddress } from '../../../src/base/address.ts';
 import type { Address } from '../../../src/base/ports.ts';

@@ -1,4 +1,7 @@
-/** Bad beginnings of TLS, at a cluster that requires it, beside honest clients that speak it. */
+/**
+ * Attacks with invalid TLS handshakes on a cluster that requires TLS, while well-behaved TLS clients continue to use
+ * it.
+ */
 
 import { connect, type KeyvalError } from '../../../src/index.ts';
 import { CertificateAuthority } from '../../../src/io/tls/certificate-authority.ts';

@@ -1,4 +1,7 @@
-/** Bad HTTP: lengths that lie, keys that try to become headers, requests that never end, idle crowds. */
+/**
+ * Attacks on a node's HTTP API: incorrect lengths, header injection through keys, requests that never finish, and many
+ * idle connections.
+ */
 import { once } from 'node:events';
 import { RawHttp } from '../../../test/helpers/http.ts';
 import { type Attack, onEach, patience, pause, sourceAddress, type Tally, untilOver } from '../attack.ts';

@@ -1,4 +1,7 @@
-/** Whoever is not let in, or claims to be somebody else: false secrets, false peers, guessed sessions, frames of nodes. */
+/**
+ * Attacks on authentication: wrong secrets, fake peers, guessed session IDs, and clients that send frames reserved for
+ * nodes.
+ */
 import { createHmac } from 'node:crypto';
 import * as opcodes from '../../../src/protocol/opcode.ts';
 import * as bodies from '../../../test/helpers/bodies.ts';

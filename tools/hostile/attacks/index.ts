@@ -1,4 +1,4 @@
-/** Every attack there is, in the order in which they run. */
+/** Lists all attacks of `npm run hostile` in the order in which they run. */
 import { type Attack, pause } from '../attack.ts';
 import { bursts } from './bursts.ts';
 import { crowds } from './crowds.ts';

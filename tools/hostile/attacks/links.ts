@@ -1,6 +1,7 @@
 /**
- * Frames of the links between three nodes duplicated, dropped, swapped, delayed, replayed and played to the wrong link. The
- * partitions may refuse writes meanwhile; what was confirmed must be there, and afterwards all goes on as before.
+ * Attacks the connections between three nodes by duplicating, dropping, reordering, delaying, replaying and misrouting
+ * frames. Partitions may reject writes during the attack, but no acknowledged write may be lost, and the cluster must
+ * recover afterwards.
  */
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';

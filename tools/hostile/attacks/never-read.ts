@@ -1,4 +1,7 @@
-/** Peers that ask for much and do not read it: the node must stop asking itself to remember it. */
+/**
+ * Attacks by clients that request a lot of data and never read the replies. The node must apply backpressure instead of
+ * buffering the replies without limit.
+ */
 import { connect } from '../../../src/index.ts';
 import { BATCH_FRAMES_MAX } from '../../../src/protocol/limits.ts';
 import { frame, getk, scan } from '../../../test/helpers/bodies.ts';

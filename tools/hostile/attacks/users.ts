@@ -1,4 +1,7 @@
-/** Against the node with users: guessed passwords, a user that asks for more than it may, a spoiled users file. */
+/**
+ * Attacks on a node with user accounts: password guessing, requests beyond a user's permissions, and a corrupted users
+ * file.
+ */
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import type { UserEntry } from '../../../src/node/access/users-document.ts';
 import * as opcodes from '../../../src/protocol/opcode.ts';

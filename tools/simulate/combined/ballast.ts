@@ -1,4 +1,7 @@
-/** Keys that are written once and then left alone: a few small ones in every partition, and as many large ones as fill the cluster. */
+/**
+ * Fills a simulated cluster with keys that are written once and verified later: a few small ones in every partition,
+ * and enough large ones to reach the memory limit.
+ */
 import { KeyvalError } from '../../../src/errors.ts';
 import type { SideClient } from './side-client.ts';
 

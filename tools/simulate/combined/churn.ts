@@ -1,4 +1,7 @@
-/** Short-lived keys with long names. Their removals overflow the change notes (S4) within seconds when the store is unavailable. */
+/**
+ * Writes short-lived keys with long names to a simulated cluster. While the durable store is unavailable, their expiry
+ * overflows the node's bounded list of unstored changes within seconds (S4).
+ */
 import type { SideClient } from './side-client.ts';
 
 const ROUND_MS = 200;

@@ -1,4 +1,7 @@
-/** What a combined run adds to a scenario: its faults, its extra clients, and the checks that the cluster has recovered. */
+/**
+ * Coordinates a combined simulation run, which mixes conditions such as full memory, store outages and restarts. Adds
+ * the extra faults and clients to the scenario, and checks that the cluster recovers.
+ */
 import { FLAPPING_MS } from '../../../src/cluster/electorate.ts';
 import type { Node } from '../../../src/node/node.ts';
 import type { FaultAction } from '../../../src/testing/cluster/fault-runner.ts';

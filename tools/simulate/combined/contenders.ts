@@ -1,6 +1,7 @@
 /**
- * Two clients that compete for one key or lock at a time, so that the reason for a rejection disappears right after it. The rejected
- * client then sends nothing for a while, because its next write would tell the primary to ignore earlier attempts.
+ * Runs two simulated clients that compete for one key or lock at a time, so that the cause of a rejection disappears
+ * right after it. This exposes rejected requests that still take effect. The rejected client then stays idle for a
+ * while, because its next write would make the primary ignore its earlier attempts.
  */
 import { KeyvalError } from '../../../src/errors.ts';
 import type { SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';

@@ -1,6 +1,7 @@
 /**
- * Writes keys with long TTLs to every partition and follows them at the primaries. No key may expire before its TTL has elapsed on the
- * fastest clock. And when a partition is loaded from the store, no key may come back whose TTL ran out during the downtime.
+ * Checks key expiry in the simulator by writing keys with long TTLs to every partition and tracking them at the
+ * primaries. No key may expire before its TTL has elapsed on the fastest clock. A key that expired while the cluster
+ * was down must not reappear when its partition is loaded from the durable store.
  */
 import { compareRevisions, type Revision } from '../../../src/base/revision.ts';
 import type { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';

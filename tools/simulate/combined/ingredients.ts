@@ -1,6 +1,7 @@
 /**
- * A combined run mixes the conditions under which a cluster has to recover. Each seed draws a subset of these ingredients, and the
- * ingredients decide the cluster settings, the extra faults (plan.ts) and the extra load.
+ * Chooses the conditions ("ingredients") that a combined simulation run mixes, such as full memory, store outages and
+ * membership changes. Each seed selects a subset, which determines the cluster settings, the extra faults (plan.ts) and
+ * the extra load.
  */
 import type { Prng } from '../../../src/base/prng.ts';
 import { STORE_KINDS, type StoreChoice } from '../../../src/cluster/map-store.ts';

@@ -1,4 +1,4 @@
-/** An operator who adds and removes machines while faults go on. */
+/** Simulates an operator who adds and removes machines while faults are being injected. */
 import { NO_MEMBER } from '../../../src/cluster/cluster-map.ts';
 import { isFlapping } from '../../../src/cluster/electorate.ts';
 import type { Fault } from '../../../src/testing/cluster/faults.ts';

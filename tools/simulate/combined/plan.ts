@@ -1,4 +1,7 @@
-/** Plans the faults that the ingredients of a combined run add to the ordinary ones. */
+/**
+ * Plans the extra faults of a combined simulation run, such as store outages, restarts and membership changes, and
+ * merges them with the ordinary faults.
+ */
 import type { Prng } from '../../../src/base/prng.ts';
 import type { Fault, FaultKind } from '../../../src/testing/cluster/faults.ts';
 import { type ClusterSettings, chance, pick, spread } from '../../../src/testing/cluster/swarm.ts';

@@ -1,4 +1,7 @@
-/** Faults that take several nodes down in sequence: an orderly stop of all, a restore of all disks, and two failovers in a row. */
+/**
+ * Simulated faults that affect several nodes in sequence: a graceful stop of all nodes, a restore of all disks from
+ * snapshots, and two consecutive failovers.
+ */
 import { largestOf } from '../../../src/base/arrays.ts';
 import type { Prng } from '../../../src/base/prng.ts';
 import type { Fault } from '../../../src/testing/cluster/faults.ts';

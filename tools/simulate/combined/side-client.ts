@@ -1,4 +1,7 @@
-/** A client for the extra load of a combined run. Faults do not pause or kill it, and the history does not record its requests. */
+/**
+ * A simulated client that generates background load in a combined run. It is never paused or killed, and its requests
+ * are not recorded in the history.
+ */
 import type { Prng } from '../../../src/base/prng.ts';
 import type { Client } from '../../../src/client/client.ts';
 import { KeyvalError } from '../../../src/errors.ts';

@@ -1,4 +1,7 @@
-/** One seed: some members write, delete and make quorum calls under random faults. Three times everything heals, and all must agree. */
+/**
+ * Runs one seed of the gossip simulation. Members write, delete and make quorum calls under random faults. At three
+ * points all faults are lifted, and the members must converge.
+ */
 import type { Prng } from '../../../src/base/prng.ts';
 import type { World } from '../../../src/testing/world/world.ts';
 import { NO_PACKET_FAULTS } from './lossy-network.ts';

@@ -1,6 +1,7 @@
 /**
- * The simulated network with packet loss, and with datagrams beside its connections. A lost packet costs a datagram its life and
- * a connection a retransmission time-out. Cuts are predicates, so nothing is stored for each pair of a thousand machines.
+ * Extends the simulated network with datagrams and packet loss. A lost packet drops a datagram, or delays a connection
+ * by a retransmission timeout. Network partitions are predicates, so no state is needed per pair of machines, even with
+ * a thousand of them.
  */
 import type { Address, Channel, ChannelHandler } from '../../../src/base/ports.ts';
 import type { Prng } from '../../../src/base/prng.ts';

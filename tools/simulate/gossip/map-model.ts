@@ -1,4 +1,7 @@
-/** What a last-writer-wins map may show, judged by the writes made and the changes told. Every value is written once. */
+/**
+ * A reference model of the gossip's last-writer-wins map. It checks the changes that members report against the writes
+ * that were made. Every written value is unique.
+ */
 import type { Change } from '../../../src/gossip/core/ports.ts';
 import type { World } from '../../../src/testing/world/world.ts';
 import { type SimMember, textOf, type Watcher } from './sim-member.ts';

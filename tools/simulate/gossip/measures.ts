@@ -1,4 +1,7 @@
-/** What is measured of a simulated gossip: how a change spreads, traffic, false alarms, and how long healing takes. */
+/**
+ * Measurements on a simulated gossip cluster: the propagation time of a change, network traffic, false failure
+ * detections, and the recovery time after a network partition.
+ */
 import { largestOf } from '../../../src/base/arrays.ts';
 import type { SimGossip } from './sim-gossip.ts';
 import type { SimMember, Watcher } from './sim-member.ts';

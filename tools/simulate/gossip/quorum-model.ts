@@ -1,6 +1,7 @@
 /**
- * Makes quorum calls with n = 3 and r + w > n, and judges them (V21, V22): among calls that name the same three incarnations, a `get` shows
- * nothing older than a `set` that completed, or a value that was read, before it began. A refused `set` is never read.
+ * Makes quorum calls with n = 3 and r + w > n in the gossip simulation, and checks their results (V21, V22). Among
+ * calls served by the same three member incarnations, a `get` must not return anything older than a value that was set
+ * or read before the `get` started. The value of a rejected `set` must never be read.
  */
 import { KeyvalError } from '../../../src/errors.ts';
 import type { World } from '../../../src/testing/world/world.ts';

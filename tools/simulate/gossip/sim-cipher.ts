@@ -1,4 +1,7 @@
-/** Stands in for AES-GCM: as long, as sensitive to key, counter and bytes, and not secret. A nonce that comes twice is a breach (V4). */
+/**
+ * An insecure replacement for AES-GCM in the simulator. Its output has the same length and also depends on the key, the
+ * counter and the data. Reusing a nonce fails the run (V4).
+ */
 import { hashBytes, readI32, writeU32 } from '../../../src/base/bytes.ts';
 import { absorb, finish } from '../../../src/base/mix.ts';
 import type { Cipher } from '../../../src/gossip/core/ports.ts';

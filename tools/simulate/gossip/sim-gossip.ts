@@ -1,4 +1,7 @@
-/** Members of the gossip in one world: starts them, cuts them apart, lets time pass, and tells where they disagree. */
+/**
+ * A simulated gossip cluster. It starts members, partitions the network, advances time, and reports differences between
+ * the members' states.
+ */
 import { hashBytes } from '../../../src/base/bytes.ts';
 import { World } from '../../../src/testing/world/world.ts';
 import { LossyNetwork, type PacketFaults } from './lossy-network.ts';

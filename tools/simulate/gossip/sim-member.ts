@@ -1,4 +1,7 @@
-/** One incarnation of a member: the real core on the ports of a simulated process, with texts for values. */
+/**
+ * One incarnation of a simulated gossip member. It runs the real gossip core on a simulated clock and network, with
+ * string values.
+ */
 import type { Channel, ChannelHandler, LogLevel } from '../../../src/base/ports.ts';
 import { Gossip } from '../../../src/gossip/core/gossip.ts';
 import { DATAGRAM_BYTES_MAX, QUORUM_TIMEOUT_MS } from '../../../src/gossip/core/limits.ts';

@@ -1,6 +1,7 @@
 /**
- * A loop of cached reads of keys that the flows write, delete and let expire. Each read goes into the history as a linearizable one
- * that began as much earlier as it says that it is old: so the judge refuses a value that is older than it says (P1, P2).
+ * A simulated client loop that makes cached reads of keys while other loops write, delete and expire them. Each read is
+ * recorded as a linearizable read whose start time is moved back by the age that the read reported. The history checker
+ * therefore rejects any value that is staler than reported (P1, P2).
  */
 import type { Prng } from '../../../src/base/prng.ts';
 import type { Entry } from '../../../src/client/connection/reply-decoders.ts';

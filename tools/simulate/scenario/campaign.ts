@@ -1,4 +1,4 @@
-/** A seed and its second run, which must be the same to the last event. */
+/** Runs one simulation seed, optionally twice to verify that it is deterministic. */
 import { type RunOptions, type RunResult, runScenario } from './scenario.ts';
 
 /** One seed; run twice, a difference between the two is a breach of its own. */

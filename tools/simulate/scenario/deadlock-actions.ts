@@ -1,6 +1,6 @@
 /**
- * Flows that take several locks in whatever order chance gives, and wait for a long time: they get in each other's way in
- * circles (L10). One of each circle is told so; what a flow holds it lets go of then, as it does when all went well.
+ * Simulated client actions that provoke deadlocks by acquiring several locks in random order with long timeouts (L10).
+ * One client in each cycle receives a deadlock error, and then releases its locks as it would after a success.
  */
 import type { Prng } from '../../../src/base/prng.ts';
 import type { LockModeName } from '../../../src/client/input/lock-options.ts';

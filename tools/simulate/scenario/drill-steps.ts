@@ -1,4 +1,7 @@
-/** The steps that drills are made of: machines come and go, an operator gives commands through a client, results are awaited. */
+/**
+ * The building blocks of simulated membership scenarios ("drills"): adding and removing machines, sending operator
+ * commands, and waiting for their results.
+ */
 import type { RemovalOptions } from '../../../src/client/admin/cluster-admin.ts';
 import type { Client } from '../../../src/client/client.ts';
 import type { ClusterMap } from '../../../src/cluster/cluster-map.ts';

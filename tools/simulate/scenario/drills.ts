@@ -1,7 +1,7 @@
 /**
- * Drills: runs in which the machines of a cluster change, under the usual load and checkers. Each step takes away no more than
- * three replicas are to survive, and the next waits until the cluster is whole again; so no partition may be lost,
- * unless there is a store to load it from.
+ * Defines the drills: simulation runs in which the cluster's machines change under the normal workload and checks. Each
+ * step causes only failures that three replicas can tolerate, and the next step waits for full recovery. No partition
+ * may therefore be lost, unless it can be reloaded from a durable store.
  */
 import type { Prng } from '../../../src/base/prng.ts';
 import { defaultPartitionCount } from '../../../src/node/settings.ts';

@@ -1,4 +1,4 @@
-/** One loop of a simulated client: what it does next is chance, what came of it goes into the history. */
+/** One request loop of a simulated client. It picks each operation at random and records the result in the history. */
 
 import type { Prng } from '../../../src/base/prng.ts';
 import type { Client } from '../../../src/client/client.ts';

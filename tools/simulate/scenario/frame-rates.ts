@@ -1,4 +1,4 @@
-/** Counts the frames that nodes get from each other. */
+/** Measures how many frames per second each simulated node receives from its peers. */
 import type { SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 
 /** Lets `forMs` pass; gives the frames a second of each node that has a link. */

@@ -1,6 +1,6 @@
 /**
- * In which modes the nodes keep locks (L7): in that which the holder believes, and while a conversion is not answered never in
- * one that would let somebody in beside it.
+ * Checks that the simulated nodes record each lock in the mode that its holder expects (L7). While a mode conversion is
+ * unacknowledged, the recorded mode may be stronger, but never so weak that a conflicting lock could be granted.
  */
 import { isDownward, LOCK_MODE_NAMES } from '../../../src/base/lock-mode.ts';
 import { modeOf } from '../../../src/client/input/lock-options.ts';

@@ -1,7 +1,7 @@
 /**
- * How the keys of the workload are called: `{k3}.0`, or `{k3}.0/more`, where the number tells the era of its partition. What a
- * partition kept may be lost for good by the rules (R9): then its next era begins, with keys that nobody has used, and nothing is
- * held against anybody who finds the former ones gone. The tag keeps a key in its partition whatever the era.
+ * Names the keys of the simulated workload, such as `{k3}.0` or `{k3}.0/more`. The number after the dot is the
+ * partition's era. When a partition loses its data in a way that the design permits (R9), a new era starts with fresh
+ * keys, and the checks ignore the old ones. The hash tag keeps a key in the same partition in every era.
  */
 import { hashSlot, partitionOfSlot } from '../../../src/base/hash-slot.ts';
 

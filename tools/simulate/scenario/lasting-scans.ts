@@ -1,6 +1,7 @@
 /**
- * Scans of keys that stay, while others come and go, and primaries change: each must come exactly once, or the scan fails.
- * Reads of single keys cannot tell: a key that a scan has missed looks like one that was not asked for.
+ * Checks scans in the simulator while other keys are written and deleted and primaries change. A successful scan must
+ * return each permanent key exactly once. The history checker cannot verify this, because a key that a scan missed
+ * looks like a key that was never read.
  */
 import type { Prng } from '../../../src/base/prng.ts';
 import type { BatchOperation } from '../../../src/client/requests/batch.ts';

@@ -1,6 +1,6 @@
 /**
- * Watches who works under a lock, from outside: at the very moment at which a client is told that it holds a lock, nobody
- * with a newer token may have been told so before (L2, L4). It is also the resource that a fencing token guards.
+ * Checks mutual exclusion in the simulator by acting as a resource protected by fencing tokens. When a client learns
+ * that it holds a lock, no client may already have held that lock with a newer token (L2, L4).
  */
 import type { World } from '../../../src/testing/world/world.ts';
 

@@ -1,4 +1,7 @@
-/** What a simulated client does with locks in several modes (L7): takes them, converts them, writes under them, lets go. */
+/**
+ * Simulated client actions for locks with several modes (L7): acquiring a lock, converting it to another mode, writing
+ * under it, and releasing it.
+ */
 import { mayWrite } from '../../../src/base/lock-mode.ts';
 import type { Prng } from '../../../src/base/prng.ts';
 import type { Client } from '../../../src/client/client.ts';

@@ -1,6 +1,6 @@
 /**
- * Watches the modes in which locks are held (L7), from outside: at the very moment at which a client is told that it holds
- * one, nobody whose mode does not go with it may believe to hold it, by the client's own clock and lease (L4).
+ * Checks lock mode compatibility in the simulator (L7). When a client is granted a lock, no other client may still
+ * consider itself a holder in a conflicting mode, according to its own clock and lease (L4).
  */
 import { isCompatible } from '../../../src/base/lock-mode.ts';
 import { modeOf } from '../../../src/client/input/lock-options.ts';

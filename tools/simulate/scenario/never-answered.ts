@@ -1,4 +1,4 @@
-/** Errors that a cluster and clients without bugs never answer. */
+/** The error codes that indicate a bug if a simulated client ever receives them, whatever faults are injected. */
 export const NEVER_ANSWERED: ReadonlySet<string> = new Set([
   'KV_INTERNAL',
   'KV_BAD_FRAME',

@@ -1,4 +1,4 @@
-/** What a simulated client does now and then, beside single keys: scans, loads of rows, comparisons of replicas, status. */
+/** The less frequent actions of a simulated client: scans, bulk imports, replica comparisons and status requests. */
 import type { Prng } from '../../../src/base/prng.ts';
 import type { Client } from '../../../src/client/client.ts';
 import { KeyvalError } from '../../../src/errors.ts';

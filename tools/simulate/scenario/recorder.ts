@@ -1,4 +1,4 @@
-/** The history of what clients did (format kvh/1), kept in memory and stamped with virtual time. */
+/** Records the operations of simulated clients as an in-memory history (format kvh/1) with simulated timestamps. */
 import { absorb, finish } from '../../../src/base/mix.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import type { Counters, Outcome } from '../../../src/testing/world/counters.ts';

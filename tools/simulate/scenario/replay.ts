@@ -1,6 +1,6 @@
 /**
- * A run as text that fits a command line: seed, seconds, and which faults of the seed's own list are kept, each perhaps
- * shortened: `--replay 17 --seconds 60 --until 12 --only 3,7:250`.
+ * Converts a subset of a seed's faults to and from the `--only` syntax, so that a minimized run can be replayed from
+ * the command line. For example, `--only 3,7:250` selects faults 3 and 7, and shortens fault 7 to 250 ms.
  */
 import { KeyvalError } from '../../../src/errors.ts';
 import type { Fault } from '../../../src/testing/cluster/faults.ts';

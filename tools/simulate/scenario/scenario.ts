@@ -1,8 +1,10 @@
 /**
- * One seed from beginning to end: a cluster and its clients start, faults come and go, everything heals and has to work
- * again within a bound, and the history is judged; long runs do so every ten minutes. Where nothing outlives a node, what a
- * crashed one was part of takes no writes until all nodes have been stopped and started; then this is done, and tokens must
- * have grown over it.
+ * Runs one simulation seed from start to finish. It starts a cluster and its clients, injects faults, lifts them,
+ * checks that the cluster recovers in time, and verifies the history. Long runs repeat the recovery and the checks
+ * every ten simulated minutes.
+ *
+ * If the nodes persist no state, a crash can leave partitions unable to accept writes until all nodes restart. The
+ * scenario then restarts all nodes and checks that fencing tokens still increase.
  */
 
 import { pushAll } from '../../../src/base/arrays.ts';

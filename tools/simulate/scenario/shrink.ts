@@ -1,7 +1,7 @@
 /**
- * Makes a failing run small enough to be read: leaves out faults, shortens those that are left, and ends it soon after
- * the breach, for as long as the same rule breaks. Delta debugging (Zeller and Hildebrandt, 2002), with a bound on the
- * number of runs.
+ * Minimizes a failing simulation run. It removes faults, shortens the remaining ones and ends the run soon after the
+ * violation, as long as the same invariant still fails. This is delta debugging (Zeller and Hildebrandt, 2002) with a
+ * limit on the number of runs.
  */
 import type { Fault } from '../../../src/testing/cluster/faults.ts';
 import { type RunOptions, type RunResult, runScenario } from './scenario.ts';

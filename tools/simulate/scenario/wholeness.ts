@@ -1,4 +1,7 @@
-/** Whether a simulated cluster serves, and whether it is whole: judged by the machines that really run, not by who is believed to. */
+/**
+ * Checks whether a simulated cluster is available and fully replicated. The checks use the processes that are actually
+ * running, rather than the cluster's own view of which nodes are up.
+ */
 import { hexOf } from '../../../src/base/bytes.ts';
 import type { Seat, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 

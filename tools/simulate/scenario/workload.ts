@@ -1,6 +1,6 @@
 /**
- * What the clients of a simulated cluster do: loops that read, write, compare and set, count, delete, let keys expire, and
- * work under locks, all recorded for the judge. Each loop has luck of its own.
+ * Runs the client loops of a simulated cluster. They read, write, compare-and-set, increment, delete, expire keys and
+ * use locks, and record every operation for the history checker. Each loop has its own random number generator.
  */
 import type { Prng } from '../../../src/base/prng.ts';
 import type { Client } from '../../../src/client/client.ts';

@@ -1,4 +1,7 @@
-/** Checks the copies in simulated stores: after each batch (S1, S2, S3), as time passes (S10), and at each answer (S11, S12). */
+/**
+ * Checks the partition data in simulated durable stores. It must be consistent after each batch (S1, S2, S3), must not
+ * lag too far behind (S10), and in write-through mode must contain every change that a client has seen (S11, S12).
+ */
 import { compareRevisions, type Revision, revisionText } from '../../../src/base/revision.ts';
 import { memberOf } from '../../../src/cluster/electorate.ts';
 import type { BatchPart } from '../../../src/durable/store-port.ts';

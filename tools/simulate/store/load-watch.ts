@@ -1,6 +1,7 @@
 /**
- * Checks each load from a simulated store: it brings the rows that were read (S17), and all that was answered before the moment that
- * the log names (S21). It tells when a load may lack answered writes by the rules; of all others the judge of histories notices it.
+ * Checks each load of a partition from a simulated durable store. The partition must contain the rows that were read
+ * (S17), and every write acknowledged before the time that the node logs as complete (S21). This module also reports
+ * when the design permits a load to lose acknowledged writes; the history checker detects any other loss.
  */
 import { largestOf } from '../../../src/base/arrays.ts';
 import { compareRevisions, NO_REVISION, type Revision, revisionText } from '../../../src/base/revision.ts';

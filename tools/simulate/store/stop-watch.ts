@@ -1,6 +1,7 @@
 /**
- * Checks that an orderly stop loses nothing silently. When the last running replica that holds a committed write exits, a store must
- * have that write, or a stopping node must have reported that it could not store it.
+ * Checks that a graceful stop in the simulator never loses data silently. When the last running replica that holds a
+ * committed write exits, either a durable store must have the write, or a stopping node must have reported that it
+ * could not store it.
  */
 import { compareRevisions, NO_REVISION, type Revision, revisionText } from '../../../src/base/revision.ts';
 import type { Node } from '../../../src/node/node.ts';

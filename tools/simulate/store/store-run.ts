@@ -1,4 +1,7 @@
-/** What a seed with a store has beyond others: its settings, its checks, and an operator who accepts losses that faults have caused. */
+/**
+ * Adds a durable store to a simulation run: the cluster settings, the store checks, and a simulated operator who
+ * accepts data loss caused by injected faults.
+ */
 import { compareRevisions } from '../../../src/base/revision.ts';
 import { NO_MEMBER } from '../../../src/cluster/cluster-map.ts';
 import type { StoreChoice } from '../../../src/cluster/map-store.ts';

@@ -1,4 +1,7 @@
-/** The garbage collector's pauses in this process, as `node:perf_hooks` tells them. */
+/**
+ * Records the garbage collection pauses of this process with `node:perf_hooks`, and measures memory usage after a full
+ * collection.
+ */
 import { PerformanceObserver, performance } from 'node:perf_hooks';
 import { setImmediate as turn } from 'node:timers/promises';
 

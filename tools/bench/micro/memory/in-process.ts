@@ -1,4 +1,4 @@
-/** A keyspace inside this process: the tables of a node, or a Map. */
+/** Adapts an in-process keyspace (keyval's key tables or a Map) for the memory benchmark. */
 import { performance } from 'node:perf_hooks';
 import { setImmediate as turn } from 'node:timers/promises';
 import { readU32 } from '../../../../src/base/bytes.ts';

@@ -1,4 +1,7 @@
-/** A server in a process of its own, filled and then used through its client: a whole node, or redis-server. */
+/**
+ * Adapts a keyval node or redis-server for the memory benchmark. The server runs in a separate process, and is filled
+ * and queried through its client.
+ */
 import { performance } from 'node:perf_hooks';
 import { setTimeout as delay } from 'node:timers/promises';
 import { connect } from '../../../../src/index.ts';

@@ -1,4 +1,7 @@
-/** What some number of keys takes in memory, and how long whoever holds them pauses: the same course for every subject. */
+/**
+ * Measures the memory usage and the pauses of a key container (the "subject") with a given number of keys. The same
+ * procedure is used for key tables, a Map, a keyval node and Redis.
+ */
 import type { Pauses, Usage } from './gc-watch.ts';
 
 export interface Subject {

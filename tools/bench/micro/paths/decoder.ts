@@ -1,4 +1,7 @@
-/** Decoding requests, whole and cut: the smallest frequent frame, a get of a 16-byte key. */
+/**
+ * Microbenchmarks for the frame decoder, with complete frames and with frames split across chunks. The input is the
+ * smallest common request, a get with a 16-byte key.
+ */
 import { writeU32 } from '../../../../src/base/bytes.ts';
 import { READ_KEY } from '../../../../src/protocol/client-codec.ts';
 import { DecodeStatus, FrameDecoder } from '../../../../src/protocol/frame-decoder.ts';

@@ -1,4 +1,4 @@
-/** All hot paths by the structure they belong to. */
+/** Groups the microbenchmarks by the component that they measure. */
 import { MapKeyspace, TableKeyspace } from '../keyspace.ts';
 import { decoderPaths } from './decoder.ts';
 import { hashSlotPaths } from './hash-slot.ts';

@@ -1,4 +1,4 @@
-/** From a key to its slot, for a whole key and for one with a tag. */
+/** Microbenchmarks for computing the hash slot of a key, with and without a hash tag. */
 import { hashSlot, SLOTS } from '../../../../src/base/hash-slot.ts';
 import { KEY_BYTES, keysOf } from '../data.ts';
 import { check, type HotPath } from './path.ts';

@@ -1,6 +1,7 @@
 /**
- * Gets and puts: slot, partition, table, value; or a Map. Keys come in scattered order, so that with many of them most
- * look-ups miss the processor's caches, as they do in a node.
+ * Microbenchmarks for gets and puts on keyval's key tables, including the slot and partition lookup, and on a Map for
+ * comparison. Keys are accessed in pseudo-random order, so that with many keys most lookups miss the CPU caches, as
+ * they do in a real node.
  */
 import { readU32 } from '../../../../src/base/bytes.ts';
 import { KEY_BYTES, scattered, VALUE_BYTES, writeKey, writeValue } from '../data.ts';

@@ -1,4 +1,4 @@
-/** Acquire and release, of a free lock and of one that others wait for. */
+/** Microbenchmarks for acquiring and releasing locks in the lock table, with and without waiters. */
 import { Arena } from '../../../../src/base/arena.ts';
 import { LockMode } from '../../../../src/base/lock-mode.ts';
 import { AcquireOutcome, LockTable } from '../../../../src/lock/lock-table.ts';

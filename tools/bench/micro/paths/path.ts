@@ -1,4 +1,7 @@
-/** A hot path that is measured, and how: tinybench over many operations at a time, since one alone is too quick to time. */
+/**
+ * Defines a microbenchmark and times it with tinybench. Each timed call runs many operations, because a single
+ * operation is too fast to measure.
+ */
 import { Bench } from 'tinybench';
 
 export interface HotPath {

@@ -1,4 +1,7 @@
-/** Writing replies: those of one turn into one buffer, and that to a channel that takes everything at once. */
+/**
+ * Microbenchmarks for writing replies. The replies of one event-loop turn are encoded into one buffer and flushed to a
+ * channel that has no backpressure.
+ */
 import { readU32 } from '../../../../src/base/bytes.ts';
 import type { Channel } from '../../../../src/base/ports.ts';
 import { Turn } from '../../../../src/base/turn.ts';
