@@ -7,13 +7,16 @@ interface Report {
 }
 
 export function loadedAddons(): string[] {
-  // Looking up the names of the other ends of sockets takes time and does not matter here.
+  // Skip the reverse DNS lookups for open sockets, which are slow and not needed here.
   (process.report as { excludeNetwork?: boolean }).excludeNetwork = true;
   const { sharedObjects } = process.report.getReport() as unknown as Report;
   return sharedObjects.filter((path) => path.endsWith('.node'));
 }
 
-/** Whether Node.js refuses add-ons in this process or thread; told by the error, since the file does not exist. */
+/**
+ * Returns true if Node.js has native add-ons disabled in this process or thread. Tries to load a file that does not
+ * exist, and checks the error code.
+ */
 export function areAddonsRefused(): boolean {
   try {
     process.dlopen({ exports: {} }, '/there-is-no-such-file.node');

@@ -14,12 +14,12 @@ import { framesPerCall, masking, openEcho, payloadOf, unmasking } from './web-so
 
 export interface ModeQuestion {
   readonly sizes: readonly number[];
-  /** Keys in the tables of keyval's own paths. */
+  /** The number of keys in the key table benchmarks. */
   readonly keys: number;
   readonly seconds: number;
 }
 
-/** What is measured, for a size of payload; 0: it has none. */
+/** The time per operation of one code path at one payload size. `payloadBytes` is 0 if the path has no payload. */
 export interface ModeFigure {
   readonly path: string;
   readonly payloadBytes: number;
@@ -27,14 +27,14 @@ export interface ModeFigure {
 }
 
 export interface ModeAnswer {
-  /** The `.node` files in this process. */
+  /** The paths of the native add-ons (`.node` files) that the child process has loaded. */
   readonly addons: readonly string[];
   readonly execArgv: readonly string[];
   readonly figures: readonly ModeFigure[];
 }
 
 const WARM_UP_BYTES = 256;
-/** A thread takes digests of this size. */
+/** The input size of the SHA-256 task, which is large enough to be sent to a worker thread. */
 const DIGEST_BYTES: number = 1024 * 1024;
 
 answerQuestions(async (question: ModeQuestion): Promise<ModeAnswer> => {
@@ -54,7 +54,7 @@ async function webSocket({ sizes, seconds }: ModeQuestion): Promise<ModeFigure[]
     const [payload, frames] = [payloadOf(bytes), framesPerCall(bytes)];
     return cpuNanosOf(duration, frames, () => echo.exchange(payload, frames));
   };
-  // The first frames are slow while the engine compiles, whatever their size.
+  // Warm up first, because the first frames are slow at any size while the JIT compiles the code.
   await echoNanos(WARM_UP_BYTES, 2 * seconds);
   for (const payloadBytes of sizes) {
     const { nanos: mask } = await measurePath(masking(payloadBytes), seconds);
@@ -80,7 +80,7 @@ async function keyvalOverWebSocket({ sizes, seconds }: ModeQuestion): Promise<Mo
   return figures;
 }
 
-/** keyval's own: what happens to a frame on a bare socket, and what it does to the tables. */
+/** Measures keyval's own hot paths, such as frame decoding and key table operations, which use no add-on. */
 async function ownPaths({ keys, seconds }: ModeQuestion): Promise<ModeFigure[]> {
   const figures: ModeFigure[] = [];
   for (const path of pathGroups.filter((group) => group !== 'map').flatMap((group) => pathsOf(group, keys))) {
@@ -90,7 +90,10 @@ async function ownPaths({ keys, seconds }: ModeQuestion): Promise<ModeFigure[]> 
   return figures;
 }
 
-/** As a node hands it over. @throws Error when the thread's digest is wrong, or no thread took the task */
+/**
+ * Measures the CPU time of a SHA-256 task that is sent to a worker thread through the node's thread pool.
+ * @throws Error if the digest is wrong or the task did not run on a worker thread.
+ */
 async function workerTask({ seconds }: ModeQuestion): Promise<ModeFigure> {
   const failures: string[] = [];
   const pool = new ThreadPool({ threadsMax: 1, onFailure: (message) => failures.push(message) });
@@ -107,7 +110,10 @@ async function workerTask({ seconds }: ModeQuestion): Promise<ModeFigure> {
   return { path: 'digest of 1 MiB in a worker thread', payloadBytes: 0, nanos };
 }
 
-/** Processor time of all threads: unlike the clock it does not run on while others have the processor. */
+/**
+ * Repeats `work` for `seconds` after a warm-up, and returns the CPU time of all threads per operation, in nanoseconds.
+ * Unlike elapsed time, CPU time excludes periods in which other processes run.
+ */
 async function cpuNanosOf(seconds: number, operations: number, work: () => Promise<void>): Promise<number> {
   const repeat = async (milliseconds: number): Promise<number> => {
     const before = process.cpuUsage();

@@ -5,7 +5,9 @@
 import { connect, startNode } from '../src/index.ts';
 import { payloadOf } from './web-socket.ts';
 
-/** The bytes that are in flight at a time, and the limit on requests for small values. */
+/**
+ * The target number of value bytes in flight. `WINDOW_MAX` limits the number of concurrent requests for small values.
+ */
 const WINDOW_BYTES: number = 1024 * 1024;
 const WINDOW_MAX = 64;
 
@@ -13,7 +15,10 @@ export interface Workload {
   /** The number of requests in one call of `put` or `get`. */
   readonly requests: number;
   put(): Promise<void>;
-  /** @throws Error if a value differs from the one that was put */
+  /**
+   * Reads all keys of the workload.
+   * @throws Error if a value differs from the one that was written.
+   */
   get(): Promise<void>;
 }
 

@@ -9,7 +9,7 @@ export interface Mode {
   readonly name: string;
   readonly execArgv: readonly string[];
   readonly env: Readonly<Record<string, string>>;
-  /** What is wrong with the add-ons that were loaded; null: nothing. */
+  /** Returns an error message if the loaded add-ons do not match this mode, or null if they do. */
   fault(addons: readonly string[]): string | null;
 }
 
@@ -48,7 +48,10 @@ export const withoutAddons: Mode = {
 
 export const modes: readonly Mode[] = [native, withoutBufferutil, withoutAddons];
 
-/** @throws Error when the process had loaded what it must not have, or lacked what it must have */
+/**
+ * Runs the measurements in a new child process in the given mode, and returns the results.
+ * @throws Error if the add-ons that the process loaded do not match the mode.
+ */
 export async function ask(mode: Mode, question: ModeQuestion): Promise<ModeAnswer> {
   const { execArgv } = mode;
   await using child = new Child(new URL('./child.ts', import.meta.url), { execArgv, env: environmentOf(mode) });
@@ -58,7 +61,10 @@ export async function ask(mode: Mode, question: ModeQuestion): Promise<ModeAnswe
   return answer;
 }
 
-/** Ours, without what would put a mode on all of them. */
+/**
+ * Returns the environment for a child process in this mode. Inherited variables that could override the mode are
+ * removed.
+ */
 export function environmentOf({ env }: Mode): NodeJS.ProcessEnv {
   const { NODE_OPTIONS: _options, WS_NO_BUFFER_UTIL: _without, ...others } = process.env;
   return { ...others, ...env };

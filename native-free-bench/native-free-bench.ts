@@ -42,7 +42,7 @@ Exit codes: 0 success; 1 failure, or the loaded add-ons did not match the mode; 
     const machine = machineFacts();
     const answers: Record<string, ModeAnswer[]> = Object.fromEntries(modes.map(({ name }) => [name, []]));
     for (let turn = 0; turn < rounds * modes.length; turn += 1) {
-      // Each mode is the first one of a round as often as the others.
+      // Rotate the order in each round, so that every mode runs first equally often.
       const mode = modes[(turn + Math.floor(turn / modes.length)) % modes.length] as (typeof modes)[number];
       process.stderr.write(`${mode.name}, ${turn + 1} of ${rounds * modes.length}\n`);
       answers[mode.name]?.push(await ask(mode, question));

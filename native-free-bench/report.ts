@@ -7,23 +7,26 @@ import { digits, type Machine, machineText, type Spread, spreadOf, spreadText, t
 import type { ModeAnswer } from './child.ts';
 import { modes, native } from './modes.ts';
 
-/** Of each mode, the answers of its rounds. */
+/** The results of every round, keyed by mode name. */
 export type Answers = Readonly<Record<string, readonly ModeAnswer[]>>;
 
-/** One path at one size. */
+/** The timings of one code path at one payload size, compared across the modes. */
 interface Comparison {
   readonly path: string;
   readonly payloadBytes: number;
-  /** Microseconds with the add-ons. */
+  /** The time per operation with add-ons enabled, in microseconds. */
   readonly micros: Spread;
-  /** Time in each of the other modes, in times of that with the add-ons in the same round. */
+  /** For each of the other modes, its time divided by the time with add-ons in the same round. */
   readonly ratios: readonly Spread[];
 }
 
 const others = modes.filter((mode) => mode !== native).map(({ name }) => name);
-/** Savings below this are not worth an add-on. */
+/** An add-on is considered worthwhile only if it saves more than this percentage of CPU time. */
 const WORTH_PERCENT = 10;
-/** The paths that get a conclusion, and their names in it. A get is left out because only a client masks its frames. */
+/**
+ * The code paths for which the report prints a conclusion, with their descriptions. Gets are omitted, because WebSocket
+ * masks only the frames that a client sends.
+ */
 const CONCLUDED: Readonly<Record<string, string>> = {
   echo: 'a WebSocket echo',
   'keyval put': 'a keyval put over WebSocket',

@@ -10,16 +10,19 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
-/** The environment's name for where testimonies are written; not one of those that tests take out of it. */
+/**
+ * The environment variable that names the directory for the add-on reports. It must not be one of the variables that
+ * tests remove from the environment.
+ */
 export const WITNESS_FOLDER = 'NATIVE_FREE_WITNESSES';
 
-/** What a process or thread says at its end. */
+/** The report that a process or thread writes on exit about the native add-ons that it loaded. */
 export interface Testimony {
   readonly process: number;
-  /** 0: the main thread. */
+  /** The thread ID, which is 0 for the main thread. */
   readonly thread: number;
   readonly addonsRefused: boolean;
-  /** The `.node` files in its process report. */
+  /** The paths of the loaded native add-ons (`.node` files). */
   readonly addons: readonly string[];
 }
 
@@ -28,12 +31,15 @@ const ava = join(root, 'node_modules', 'ava', 'entrypoints', 'cli.js');
 const witness = new URL('./witness.ts', import.meta.url).href;
 
 export interface SuiteOutcome {
-  /** Of ava. */
+  /** The exit code of ava. */
   readonly exitCode: number;
   readonly testimonies: readonly Testimony[];
 }
 
-/** `output`: where what ava prints goes. */
+/**
+ * Runs the given test files, or all tests if there are none, with add-ons disabled. Returns ava's exit code and the
+ * add-on reports. `output` determines whether ava's output is shown.
+ */
 export async function runSuite(files: readonly string[], output: 'inherit' | 'ignore'): Promise<SuiteOutcome> {
   const folder = mkdtempSync(join(tmpdir(), 'keyval-native-free-'));
   try {
@@ -50,7 +56,10 @@ function testimonyIn(file: string): Testimony {
   return JSON.parse(readFileSync(file, 'utf8')) as Testimony;
 }
 
-/** Whether nothing native was loaded anywhere, and how we know. */
+/**
+ * Summarizes a test run. `isGood` is true if the tests passed and every process and thread reported that add-ons were
+ * disabled and none was loaded.
+ */
 export function verdictOf({ exitCode, testimonies }: SuiteOutcome): {
   readonly isGood: boolean;
   readonly text: string;

@@ -8,24 +8,24 @@ import type { Writable } from 'node:stream';
 import * as ws from 'ws';
 import { check, type HotPath } from '../tools/bench/micro/paths/path.ts';
 
-/** What ws exports besides, without types. */
+/** `ws` exports these classes but has no type declarations for them. */
 const { Receiver, Sender } = ws as unknown as {
   readonly Receiver: new (options: { isServer: boolean; allowSynchronousEvents: boolean }) => Writable;
   readonly Sender: { frame(data: Buffer, options: Readonly<Record<string, unknown>>): Buffer[] };
 };
 
 const BINARY = 2;
-/** Bytes of one call, about: small frames come many at a time. */
+/** The approximate number of payload bytes per timed call. Small frames are batched to reach this size. */
 const CALL_BYTES: number = 256 * 1024;
 const FRAMES_MAX = 500;
-/** Frames under way over a socket. */
+/** The maximum number of frames in flight on the echo connection. */
 const WINDOW_MAX = 64;
 
 export function framesPerCall(payloadBytes: number): number {
   return Math.max(1, Math.min(FRAMES_MAX, Math.floor(CALL_BYTES / payloadBytes)));
 }
 
-/** The same bytes every time. */
+/** Returns a deterministic payload of the given size. */
 export function payloadOf(bytes: number): Buffer {
   return Buffer.from(Uint8Array.from({ length: bytes }, (_, i) => (i * 31 + (i >>> 8)) & 255));
 }
@@ -53,7 +53,7 @@ export function unmasking(payloadBytes: number): HotPath {
   });
   const run = (): void => {
     right = 0;
-    // It unmasks in place, so each needs a copy; the copy is the same work in every mode.
+    // The receiver unmasks in place, so each write needs a copy of the frame. The copy costs the same in every mode.
     for (let i = 0; i < operations; i++) receiver.write(Buffer.from(frame));
     check(right, operations, 'frames that came out as they went in');
   };
@@ -64,17 +64,23 @@ function maskedFrame(payload: Buffer): Buffer {
   return Buffer.concat(Sender.frame(payload, { fin: true, opcode: BINARY, mask: true, readOnly: true, rsv1: false }));
 }
 
-/** The first and the last byte of each are looked at: comparing all would be most of the work. */
+/**
+ * Returns true if the message matches the payload in length and in its first and last byte. A full comparison would
+ * dominate the measured time.
+ */
 function isRight(message: Buffer, payload: Buffer): boolean {
   return message.length === payload.length && message[0] === payload[0] && message.at(-1) === payload.at(-1);
 }
 
 export interface Echo extends AsyncDisposable {
-  /** Resolves when so many frames are back. */
+  /** Sends `payload` in the given number of frames, and resolves when all of them have been echoed. */
   exchange(payload: Buffer, frames: number): Promise<void>;
 }
 
-/** Over a loopback socket, both ends in this process, so that its processor time is the work of both. */
+/**
+ * Starts a WebSocket echo server on a loopback port and connects a client. Both run in this process, so its CPU time
+ * includes both ends.
+ */
 export async function openEcho(): Promise<Echo> {
   const options = { perMessageDeflate: false, maxPayload: 2 ** 26, allowSynchronousEvents: true };
   const server = new ws.WebSocketServer({ ...options, host: '127.0.0.1', port: 0 });
