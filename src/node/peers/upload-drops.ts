@@ -68,7 +68,7 @@ const NOT_SENT: number = Number.POSITIVE_INFINITY;
  */
 export class EntryDrops {
   /**
-   * For each upload, the monotonic time at which its DROP was sent on the current connection, or NOT_ORDERED if it is
+   * For each upload, the monotonic time at which its DROP was sent on the current connection, or NOT_SENT if it is
    * unsent.
    */
   readonly #sentAtMs: Map<number, number> = new Map();

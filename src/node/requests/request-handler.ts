@@ -11,14 +11,7 @@ import { codes, KeyvalError } from '../../errors.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import { encodeTable } from '../../protocol/hello-codec.ts';
 import { leaseRejectionText } from '../../protocol/lease-limit.ts';
-import {
-  BATCH_FRAMES_MAX,
-  FRAME_HEADER_BYTES,
-  FRAME_LENGTH_MIN,
-  INLINE_VALUE_BYTES_MAX,
-  LEASE_MS_MAX,
-  LEASE_MS_MIN,
-} from '../../protocol/limits.ts';
+import { INLINE_VALUE_BYTES_MAX, LEASE_MS_MAX, LEASE_MS_MIN } from '../../protocol/limits.ts';
 import * as op from '../../protocol/opcode.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { operationOf, WriteKind } from '../../protocol/operations.ts';
@@ -60,6 +53,7 @@ import type { NodeContext } from '../context.ts';
 import type { DataPlane } from '../data-plane.ts';
 import type { RequestStats } from '../metrics/request-stats.ts';
 import { Until } from '../partition/primary-host.ts';
+import { echo, enterBatch } from './connection-requests.ts';
 import type { Forwarder } from './forwarder.ts';
 import { answerVine, type GossipHost } from './gossip-service.ts';
 import { keepAlive, leave, rejectIfSessionDenied } from './session-requests.ts';
@@ -163,7 +157,7 @@ export class RequestHandler implements FrameHandler {
       case op.STGE:
         return this.#upload(from, messageId, bytes, start, end);
       case op.BTCH:
-        return this.#batch(from, messageId, bytes, start, end);
+        return enterBatch(from, messageId, bytes, start, end);
       case op.PING:
         return echo(from, messageId, bytes, start, end);
       case op.STAT:
@@ -392,18 +386,6 @@ export class RequestHandler implements FrameHandler {
     primary.reads.scan(from, messageId, bytes, start, end, op.SCAN);
   }
 
-  /** Validates a batch of frames, and then lets the decoder deliver them as if they had arrived individually. */
-  #batch(from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {
-    let count = 0;
-    for (let at = start; at < end; count += 1) {
-      const length = end - at < FRAME_HEADER_BYTES ? 0 : readU32(bytes, at);
-      const opcode = length < FRAME_LENGTH_MIN ? op.BTCH : readU32(bytes, at + 4);
-      at += 4 + length;
-      if (opcode === op.BTCH || at > end || count >= BATCH_FRAMES_MAX) return void malformed(from, messageId, 'BTCH');
-    }
-    from.decoder.enter();
-  }
-
   #status(from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {
     const what = end > start ? (bytes[start] as number) : codec.StatusOf.node;
     if (end - start > 1 || what > codec.StatusOf.connections) return void malformed(from, messageId, 'STAT');
@@ -479,10 +461,4 @@ export class RequestHandler implements FrameHandler {
     this.#bulk.closed(connection);
     this.#host.connections.clientClosed(connection);
   }
-}
-
-function echo(to: ReplyTarget, messageId: number, bytes: Uint8Array, start: number, end: number): void {
-  to.frames.begin(op.PONG, messageId);
-  to.frames.bytes(bytes, start, end);
-  to.frames.end();
 }
