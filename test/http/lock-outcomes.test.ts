@@ -26,7 +26,7 @@ async function inLine() {
     key: Buffer.from('job'),
     query: new Parameters(`lease=1m&wait=${WAIT_MS}`, ['lease', 'wait']),
     node: { context: { ports, random: ports.random } },
-    clients: { locking: (_: number, work: (through: unknown) => unknown) => work(dispatcher) },
+    clients: { withLockClient: (_: number, work: (through: unknown) => unknown) => work(dispatcher) },
     exchange: {
       connection: { signal: stopping.signal },
       answerHeaders: [],

@@ -27,7 +27,7 @@ test('init and issue make what a node and a client need', async (t) => {
     await keyval(t, '', ['tls', 'init', folder, '--nodes', 'db1:7000', '--also', '*.kv.test'], { env: { PATH: '' } }),
     fine,
   );
-  await t.throwsAsync(run('init', folder, { nodes: 'db1' }), { message: /ca\.pem exists already/ });
+  await t.throwsAsync(run('init', folder, { nodes: 'db1' }), { message: /ca\.pem already exists/ });
   t.like(await keyval(t, '', ['tls', 'issue', folder, '--clients', 'alice']), fine);
   t.is(readdirSync(folder).length, 6);
   for (const name of ['ca', 'node-db1', 'client-alice']) t.is(statSync(file(`${name}.key`)).mode & 0o777, 0o600);

@@ -11,7 +11,7 @@ test('a listener to all keys goes on at another node after its user has lost the
   const step = changeWatch('', ({ key }) => heard.push(key));
   const nodeWith = (feed: string, key: string) =>
     ({
-      async ask(command: number, asked: string) {
+      async request(command: number, asked: string) {
         if (command === VineCommand.changes) return { feed, cursor: 1, floor: 0, changes: [{ key, value: 'v' }] };
         refused.push(asked);
         throw new KeyvalError('KV_FORBIDDEN', 'no right');
@@ -34,7 +34,7 @@ test('a restarted member is announced again when its previous incarnation is fou
   const step = memberWatch(timers, ({ incarnation, state }) => events.push(`${incarnation} ${state}`));
   for (const announced of [['old'], ['old', 'new'], ['new'], ['new']]) {
     const members = announced.map((incarnation) => ({ name: 'bob', incarnation, state: 'alive', isSelf: false }));
-    await step({ ask: async () => ({ members, announced }) } as unknown as VineNode, new AbortController());
+    await step({ request: async () => ({ members, announced }) } as unknown as VineNode, new AbortController());
   }
   t.deepEqual(events, ['new alive', 'old dead', 'new alive']);
 });

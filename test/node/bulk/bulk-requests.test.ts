@@ -136,7 +136,7 @@ class Bench {
   #timers: (() => void)[] = [];
 
   constructor({ threads = false, opens = true }: { threads?: boolean; opens?: boolean } = {}) {
-    const threaded = { takes: () => true, run: () => this.parsed.promise } as unknown as WorkerPool;
+    const threaded = { shouldOffload: () => true, run: () => this.parsed.promise } as unknown as WorkerPool;
     const workers = threads ? threaded : new InlineWorkers();
     const put = (): Promise<unknown> => {
       const row = Promise.withResolvers<unknown>();

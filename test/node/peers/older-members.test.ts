@@ -29,7 +29,7 @@ test('a node refuses what is newer than the cluster', (t) => {
 test('a client sends a node of version 1 nothing that is newer', async (t) => {
   const world = await ClientWorld.connected({ version: 1, primaries: [0] });
   await world.attach(A, 'k');
-  const refused = { code: 'KV_VERSION', message: /127\.0\.0\.1:6234 is older.*upgrade.*'k'/ };
+  const refused = { code: 'KV_VERSION', message: /127\.0\.0\.1:6234 is too old.*upgrade.*'k'/ };
   await t.throwsAsync(world.client.expire('k', 1000), refused);
   await t.throwsAsync(world.client.incr('k', 1, { ttlMs: 1000 }), refused);
   t.deepEqual(world.end(A).asked(), []);
