@@ -92,7 +92,10 @@ function withoutZeros(groups: readonly string[]): string {
   return `${groups.slice(0, start).join(':')}::${groups.slice(start + length).join(':')}`;
 }
 
-/** Returns true for `0.0.0.0` and `::` in any spelling. They mean all interfaces to a listener and are not a destination. */
+/**
+ * Returns true for `0.0.0.0` and `::` in any spelling. They mean all interfaces to a listener and are not a
+ * destination.
+ */
 export function isWildcard(host: string): boolean {
   return /^(?:[0.:]+|::ffff:0\.0\.0\.0)$/i.test(host);
 }

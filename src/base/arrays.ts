@@ -1,4 +1,7 @@
-/** Replacements for calls that spread an array into arguments. Such a call overflows the stack at about 120,000 elements. */
+/**
+ * Replacements for calls that spread an array into arguments. Such a call overflows the stack at about 120,000
+ * elements.
+ */
 
 /** Returns the largest of `values` and `least`. */
 export function largestOf(values: Iterable<number>, least: number = Number.NEGATIVE_INFINITY): number {

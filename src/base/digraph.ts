@@ -1,6 +1,6 @@
 /**
- * A directed graph whose vertices are the integers from 0, with searches for cycles. Each search takes time linear in the
- * vertices and edges that it covers, uses no recursion, and can be paused. Only one search may run at a time.
+ * A directed graph whose vertices are the integers from 0, with searches for cycles. Each search takes time linear in
+ * the vertices and edges that it covers, uses no recursion, and can be paused. Only one search may run at a time.
  *
  * Strongly connected components: R. Tarjan, Depth-First Search and Linear Graph Algorithms, SIAM J. Comput. 1 (1972).
  */
@@ -90,7 +90,10 @@ export class Digraph {
     return components;
   }
 
-  /** Backtracks from the last vertex of `path`. If that vertex is the root of a component, takes the component off `stack`. */
+  /**
+   * Backtracks from the last vertex of `path`. If that vertex is the root of a component, takes the component off
+   * `stack`.
+   */
   #leave(path: number[], stack: number[], components: number[][]): void {
     const low = this.#low;
     const vertex = path.pop() as number;
@@ -106,7 +109,10 @@ export class Digraph {
     }
   }
 
-  /** Returns a shortest cycle through `start`, beginning with `start`. `component` is a result of `components` that contains it. */
+  /**
+   * Returns a shortest cycle through `start`, beginning with `start`. `component` is a result of `components` that
+   * contains it.
+   */
   *shortestCycle(start: number, component: readonly number[]): Steps<number[]> {
     this.#select(component);
     const [order, parents] = [this.#order, this.#cursor];

@@ -11,7 +11,9 @@ export function isWebSocketEndpoint(endpoint: string): boolean {
   return /^\s*wss?:\/\//i.test(endpoint);
 }
 
-/** Returns the address to give to a `Transport`, or null if `endpoint` is invalid. A URL's default port is 80 or 443. */
+/**
+ * Returns the address to give to a `Transport`, or null if `endpoint` is invalid. A URL's default port is 80 or 443.
+ */
 export function parseEndpoint(endpoint: string): Address | null {
   if (!isWebSocketEndpoint(endpoint)) return parseAddress(endpoint);
   const [, anyCaseScheme = '', authority = '', target = ''] = WEB_SOCKET_URL.exec(endpoint.trim()) ?? [];

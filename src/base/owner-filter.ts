@@ -6,7 +6,9 @@
 export const OWNER_BUCKETS: number = 1 << 20;
 export const OWNER_BITMAP_BYTES: number = OWNER_BUCKETS / 8;
 
-/** Returns the first 4 bytes of a session ID as a number. They are random, and the same for all sessions of a client. */
+/**
+ * Returns the first 4 bytes of a session ID as a number. They are random, and the same for all sessions of a client.
+ */
 export function clientNumber(session: string): number {
   return Number.parseInt(session.slice(0, 8), 16);
 }

@@ -20,7 +20,10 @@ const PATTERNS: Readonly<Record<Layout, RegExp>> = {
 };
 const NAMED: Readonly<Record<string, string>> = { '\\': '\\\\', '\n': '\\n', '\r': '\\r', '\t': '\\t' };
 
-/** In a string, the lone surrogate `RAW_BYTE_BASE + n` represents the byte n (0x80 to 0xff) of input that is not valid UTF-8. */
+/**
+ * In a string, the lone surrogate `RAW_BYTE_BASE + n` represents the byte n (0x80 to 0xff) of input that is not valid
+ * UTF-8.
+ */
 export const RAW_BYTE_BASE = 0xdc00;
 
 /**

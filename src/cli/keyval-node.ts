@@ -2,7 +2,7 @@
 import { watchParentProcess } from './shared/parent-process.ts';
 
 watchParentProcess();
-// The program is imported only after `watchParentProcess` has recorded the parent processes, because a parent could exit
-// during the slow import.
+// The program is imported only after `watchParentProcess` has recorded the parent processes, because a parent could
+// exit during the slow import.
 const { program } = await import('./node/program.ts');
 process.exit(await program(process.argv.slice(2)));

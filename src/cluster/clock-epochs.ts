@@ -1,7 +1,7 @@
 /**
- * Ties epochs to the wall clock, so that revisions and fencing tokens do not repeat when the cluster's durable state goes back
- * in time (L2). A restored or truncated state directory does not know which epochs were used after it was saved. Two rules
- * replace that knowledge:
+ * Ties epochs to the wall clock, so that revisions and fencing tokens do not repeat when the cluster's durable state
+ * goes back in time (L2). A restored or truncated state directory does not know which epochs were used after it was
+ * saved. Two rules replace that knowledge:
  *
  * 1. A primary does not start an epoch that is more than one above the current Unix second (`epochWaitMs`).
  * 2. A partition that is loaded or starts empty serves in an epoch above the current Unix second (`epochAtClock`). This
@@ -34,8 +34,8 @@ const EPOCH_WAIT_MS_MAX = 3000;
 const REPORTED_LEAD_SECONDS = 60;
 
 /**
- * Returns the Unix second of `unixMs` as an epoch, or 0 if the clock is implausibly far ahead. The reducer calls this function,
- * so its results must never change.
+ * Returns the Unix second of `unixMs` as an epoch, or 0 if the clock is implausibly far ahead. The reducer calls this
+ * function, so its results must never change.
  */
 export function epochAtClock({ partitions }: Pick<ClusterMap, 'partitions'>, unixMs: number): number {
   const seconds = Math.floor(unixMs / MS_PER_SECOND);

@@ -12,7 +12,10 @@ import type { JoinCommand } from './commands.ts';
 import { electorateOf, memberAt, memberOf } from './electorate.ts';
 import type { StoreChoice } from './map-store.ts';
 
-/** Returns the role in which a node joins. A node that replaces a member at the same address counts as a restart of that member. */
+/**
+ * Returns the role in which a node joins. A node that replaces a member at the same address counts as a restart of that
+ * member.
+ */
 export function roleAtJoin(clusterMap: ClusterMap, { id, address, role }: JoinCommand): MapMember['role'] {
   if (role !== 'data' || clusterMap.store === undefined || clusterMap.settings.clusterVersion < RECOVERY_VERSION)
     return role;

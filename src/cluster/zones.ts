@@ -52,8 +52,8 @@ export function replicaCountsByZone(
 }
 
 /**
- * Builds the copysets from the replica counts of `replicaCountsByZone`. There are at most as many sets as members, because a
- * new set starts only where a member's replicas end (H24).
+ * Builds the copysets from the replica counts of `replicaCountsByZone`. There are at most as many sets as members,
+ * because a new set starts only where a member's replicas end (H24).
  */
 export function copysetsByZone(places: ReadonlyMap<number, number>, partitions: number): Copyset[] {
   const line = [...places].flatMap(([slot, count]) => new Array<number>(count).fill(slot));

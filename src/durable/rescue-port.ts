@@ -14,8 +14,8 @@ export interface RescueFolder {
   /** Returns `length` bytes from `offset`, or fewer at the end of the file. */
   read(name: string, offset: number, length: number): Promise<Uint8Array>;
   /**
-   * Creates or replaces a file and syncs it. A failed write removes the file, so that it does not fill the disk. A process that
-   * is killed during the write leaves a truncated file.
+   * Creates or replaces a file and syncs it. A failed write removes the file, so that it does not fill the disk. A
+   * process that is killed during the write leaves a truncated file.
    */
   write(name: string, chunks: Iterable<Uint8Array> | AsyncIterable<Uint8Array>): Promise<void>;
   /** Removes a file. A file that does not exist is not an error. */

@@ -12,8 +12,9 @@ export interface HttpOptions {
   /** Origins that may call the HTTP API from a browser, such as `https://app.example.com`. Default: none. */
   readonly httpOrigins?: readonly string[];
   /**
-   * With `path`, the default, `DELETE /kv/PREFIX/` deletes a prefix. With `explicit`, the request must have the parameter
-   * `all` or `prefix`, so that a proxy that rewrites paths cannot turn the deletion of a key into that of a prefix.
+   * With `path`, the default, `DELETE /kv/PREFIX/` deletes a prefix. With `explicit`, the request must have the
+   * parameter `all` or `prefix`, so that a proxy that rewrites paths cannot turn the deletion of a key into that of a
+   * prefix.
    */
   readonly httpPrefixDelete?: PrefixDeleteMode;
 }

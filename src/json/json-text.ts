@@ -1,8 +1,8 @@
 /**
  * Parses JSON files that people edit, and reports errors with their line and column.
  *
- * `JSON.parse` builds the value. jsonc-parser supplies what it lacks: the location of a syntax error or of a value, and the
- * detection of duplicate property names, which `JSON.parse` accepts silently.
+ * `JSON.parse` builds the value. jsonc-parser supplies what it lacks: the location of a syntax error or of a value, and
+ * the detection of duplicate property names, which `JSON.parse` accepts silently.
  */
 import { finish, StepCounter, type Steps } from '../base/steps.ts';
 import { createScanner, printParseErrorCode, visit } from './jsonc.ts';
@@ -83,8 +83,8 @@ export function* locateInJson(text: string, path: JsonPath): Steps<TextPosition>
 }
 
 /**
- * Checks the nesting depth and the property names, and returns the offset of the value at `sought` or of its nearest ancestor.
- * It does not check the grammar.
+ * Checks the nesting depth and the property names, and returns the offset of the value at `sought` or of its nearest
+ * ancestor. It does not check the grammar.
  */
 function* walk(text: string, sought: JsonPath): Steps<number> {
   const scanner = createScanner(text, true);

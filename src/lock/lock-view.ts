@@ -53,7 +53,10 @@ export class LockView {
     return this.index.bytes + this.#modeCounts.length * 4 + this.requests.bytes + sessions;
   }
 
-  /** Estimates the memory of the current holders and waiters. Unlike `bytes`, it returns to 0 when all locks are released. */
+  /**
+   * Estimates the memory of the current holders and waiters. Unlike `bytes`, it returns to 0 when all locks are
+   * released.
+   */
   get liveBytes(): number {
     return this.index.blockBytes + this.requests.size * LOCK_BYTES;
   }

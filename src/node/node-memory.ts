@@ -1,9 +1,10 @@
 /**
  * Counts the memory that a node uses and decides what may still be allocated (thresholds: memory-limits.ts).
  *
- * Arena blocks are counted as they are used. Everything else (large values, columns, logs, uploads, sessions) is measured
- * periodically. Between two measurements, admitted writes are added up as an upper estimate. When that estimate reaches a
- * threshold the node measures again, so that a burst neither overshoots the limit nor is rejected below it.
+ * Arena blocks are counted as they are used. Everything else (large values, columns, logs, uploads, sessions) is
+ * measured periodically. Between two measurements, admitted writes are added up as an upper estimate. When that
+ * estimate reaches a threshold the node measures again, so that a burst neither overshoots the limit nor is rejected
+ * below it.
  */
 import type { Arena } from '../base/arena.ts';
 import { type MemoryLimits, memoryLimitsOf } from './memory-limits.ts';

@@ -51,8 +51,9 @@ export function resolveAddresses(
 }
 
 /**
- * Replaces a wildcard host with the host that the node listens on, if that is a specific one, and otherwise with loopback.
- * Loopback is where a connection to a wildcard ends up, and unlike the address of a container it survives a restart.
+ * Replaces a wildcard host with the host that the node listens on, if that is a specific one, and otherwise with
+ * loopback. Loopback is where a connection to a wildcard ends up, and unlike the address of a container it survives a
+ * restart.
  */
 function withoutWildcard(address: string, listenHost: string | null, machine: readonly string[]): string {
   const { host, port } = addressOf('advertise', address, 0);
@@ -115,7 +116,8 @@ function ownAddress({ advertise, members, joins, port }: PlaceOptions, listen: A
       `--listen ${listen.host} is a wildcard that other nodes cannot connect to; specify this node's entry in --peers, for example: --listen ${listen.host} --advertise ${members[0]}`,
     );
   }
-  // With --join, a node outside --peers joins the cluster of those peers. All replicas of a StatefulSet can then share one command line.
+  // With --join, a node outside --peers joins the cluster of those peers. All replicas of a StatefulSet can then share
+  // one command line.
   if (members.length > 0 && joins.length === 0 && !members.includes(address)) {
     const option = advertise === undefined ? 'listen' : 'advertise';
     throw usage(

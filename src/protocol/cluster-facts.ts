@@ -76,7 +76,9 @@ export interface SettingsChange {
   readonly primaries?: 'together' | 'spread';
   /** How long a member may be down, in milliseconds, before its replicas are moved to other members. */
   readonly replaceAfterMs?: number | 'auto';
-  /** Whether TTLs keep running (`count`) or are paused while the cluster is down and its keys exist only in the store. */
+  /**
+   * Whether TTLs keep running (`count`) or are paused while the cluster is down and its keys exist only in the store.
+   */
   readonly ttlDowntime?: 'count' | 'pause';
 }
 

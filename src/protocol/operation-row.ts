@@ -1,6 +1,8 @@
 /** The columns of the operation table in operations.ts. */
 
-/** The permission that a user needs to send a request. Clients that log in with the cluster secret have all permissions. */
+/**
+ * The permission that a user needs to send a request. Clients that log in with the cluster secret have all permissions.
+ */
 export type Permission =
   /** Requires the permission of the same name (`read`, `write` or `lock`) for the request's key or prefix. */
   | 'read'
@@ -28,16 +30,21 @@ export interface OperationSpec {
   readonly feature: string;
   /** The `WriteKind` under which the primary appends the request to its log, or null if it has its own handler. */
   readonly entryKind: number | null;
-  /** The `Payload` after the key if the request has the common write layout of write.ts, or null if it has its own layout. */
+  /**
+   * The `Payload` after the key if the request has the common write layout of write.ts, or null if it has its own
+   * layout.
+   */
   readonly payload: number | null;
   /** The allowed `WriteFlag` bits. The node rejects any other bit, so that a later version can give it a meaning. */
   readonly flags: number;
-  /** The offset in the body of the key, prefix or session id to which `permission` applies, or null if there is none. */
+  /**
+   * The offset in the body of the key, prefix or session id to which `permission` applies, or null if there is none.
+   */
   readonly keyOffset: number | null;
   readonly permission: Permission;
   /**
-   * The oldest protocol version that understands the request. The client requires it of the node that it sends to. For a write,
-   * the node also requires it of the whole cluster, because every replica must apply the entry.
+   * The oldest protocol version that understands the request. The client requires it of the node that it sends to. For
+   * a write, the node also requires it of the whole cluster, because every replica must apply the entry.
    */
   readonly minVersion: number;
   /** Replaces `minVersion` for a write whose span field (its TTL) is not zero. */
@@ -50,23 +57,24 @@ export interface OperationSpec {
   /** Whether it matters to the caller if the request took effect. If so, a lost reply can end in KV_AMBIGUOUS (R24). */
   readonly mutates: boolean;
   /**
-   * Whether the request's log entry may change a key; 'if-storing' means only with the `store` flag. In `through` mode, the reply
-   * to such a request waits until the durable store has the change (S11).
+   * Whether the request's log entry may change a key; 'if-storing' means only with the `store` flag. In `through` mode,
+   * the reply to such a request waits until the durable store has the change (S11).
    */
   readonly writesKey: 'always' | 'if-storing' | 'never';
   /**
-   * What the request's log entry may allocate: a key and its value, a lock, or the deadline of an existing key. Each has its own
-   * limit. A full node still accepts requests with 'none'.
+   * What the request's log entry may allocate: a key and its value, a lock, or the deadline of an existing key. Each
+   * has its own limit. A full node still accepts requests with 'none'.
    */
   readonly memory: 'key' | 'lock' | 'deadline' | 'none';
   /**
-   * Whether a node forwards the request to the primary for a client that does not route by itself. If the connection to the
-   * primary breaks, a 'read' fails with a retryable error and a 'write' fails with KV_AMBIGUOUS.
+   * Whether a node forwards the request to the primary for a client that does not route by itself. If the connection to
+   * the primary breaks, a 'read' fails with a retryable error and a 'write' fails with KV_AMBIGUOUS.
    */
   readonly forwarding: 'read' | 'write' | 'never';
   /**
    * Whether the client can repeat a request in flight on a new connection to the same node without the caller noticing.
-   * 'if-routed' excludes requests that are pinned to one node or that stream a value. 'if-gossip-read' excludes setting a key.
+   * 'if-routed' excludes requests that are pinned to one node or that stream a value. 'if-gossip-read' excludes setting
+   * a key.
    */
   readonly resend: 'always' | 'if-routed' | 'if-gossip-read' | 'never';
 }

@@ -1,6 +1,6 @@
 /**
- * The operation table: one row for each request that a client can send. Permissions, the version gate, the durability gate,
- * memory admission, retries, forwarding and metrics all read this table, and keep no lists of opcodes.
+ * The operation table: one row for each request that a client can send. Permissions, the version gate, the durability
+ * gate, memory admission, retries, forwarding and metrics all read this table, and keep no lists of opcodes.
  *
  * Every field is required, and an opcode in request-opcodes.ts without a row fails the type check. See
  * docs/design/adding-an-operation.md.
@@ -16,8 +16,8 @@ import { VINE_KEY } from './vine-codec.ts';
 import { hasFlag, Payload, WRITE_KEY, WriteFlag } from './write.ts';
 
 /**
- * The kinds of log entries that hold a client's write. The numbers are part of the wire format and never change. They must not
- * collide with those of the internal entries in replication/entry-kind.ts.
+ * The kinds of log entries that hold a client's write. The numbers are part of the wire format and never change. They
+ * must not collide with those of the internal entries in replication/entry-kind.ts.
  */
 export const WriteKind = { put: 2, remove: 3, increment: 4, acquire: 8, release: 9, timeToLive: 12 } as const;
 
@@ -209,8 +209,8 @@ export function operationOf(opcode: number): OperationRow | null {
 }
 
 /**
- * Returns the row of the write that creates log entries of this kind, or null for an internal or unknown kind. Requests that share
- * a kind (PUTK and CASK) have the same layout and effects.
+ * Returns the row of the write that creates log entries of this kind, or null for an internal or unknown kind. Requests
+ * that share a kind (PUTK and CASK) have the same layout and effects.
  */
 export function operationOfEntry(kind: number): OperationRow | null {
   return byEntryKind[kind] ?? null;

@@ -1,6 +1,6 @@
 /**
- * The kinds of internal entries in a partition's log. The numbers are part of the wire format and never change. The numbers that
- * are missing here belong to client writes: see `WriteKind` in protocol/operations.ts.
+ * The kinds of internal entries in a partition's log. The numbers are part of the wire format and never change. The
+ * numbers that are missing here belong to client writes: see `WriteKind` in protocol/operations.ts.
  */
 export const EntryKind = {
   /** Carries only the primary's commit point. Backups do not append it. */

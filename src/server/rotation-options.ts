@@ -11,8 +11,8 @@ export interface RotationOptions {
    */
   readonly acceptSecret?: string | Uint8Array;
   /**
-   * The key from which the session IDs of users are derived. It must be the same on all nodes, and users lose their locks
-   * if it changes. Default: `secret`. It is not accepted for logins.
+   * The key from which the session IDs of users are derived. It must be the same on all nodes, and users lose their
+   * locks if it changes. Default: `secret`. It is not accepted for logins.
    */
   readonly sessionKey?: string | Uint8Array;
 }

@@ -1,4 +1,7 @@
-/** Reads the output of `consul kv export` and of Consul's `GET /v1/kv/?recurse`. In both, keys are text and values are base64. */
+/**
+ * Reads the output of `consul kv export` and of Consul's `GET /v1/kv/?recurse`. In both, keys are text and values are
+ * base64.
+ */
 import { decodeBase64 } from './base64-text.ts';
 import { InputError, quoted } from './input-error.ts';
 import { JsonCursor } from './json-cursor.ts';

@@ -1,6 +1,6 @@
 /**
- * Detects the format of an input from its start. In JSON the first entry decides, so the result does not depend on how a pipe
- * delivers the bytes. Anything that is not recognised is NDJSON, whose reader reports each invalid line.
+ * Detects the format of an input from its start. In JSON the first entry decides, so the result does not depend on how
+ * a pipe delivers the bytes. Anything that is not recognised is NDJSON, whose reader reports each invalid line.
  */
 import { basename } from 'node:path';
 import { isAssignment } from './env.ts';
@@ -56,7 +56,10 @@ function startsJson(text: string, offset: number): boolean {
   return JSON_START.test(text);
 }
 
-/** Returns the offset of the first line that starts JSON, or -1 if there is none or it may be part of a quoted field or value. */
+/**
+ * Returns the offset of the first line that starts JSON, or -1 if there is none or it may be part of a quoted field or
+ * value.
+ */
 function findJsonBelowTitle(sample: string): number {
   for (const { 0: line, index } of sample.matchAll(/[^\r\n]+/g)) {
     if (/^\s*[[{]/.test(line) && startsJson(sample, index)) return index;

@@ -1,6 +1,7 @@
 /**
- * Reads `.env` files. Shells, Docker Compose and the dotenv libraries disagree on the details. This reader follows Compose for
- * quotes and comments, but never expands a variable or runs a command. `util.parseEnv` is not used because it skips invalid lines.
+ * Reads `.env` files. Shells, Docker Compose and the dotenv libraries disagree on the details. This reader follows
+ * Compose for quotes and comments, but never expands a variable or runs a command. `util.parseEnv` is not used because
+ * it skips invalid lines.
  */
 import { InputError, quoted } from './input-error.ts';
 import type { RowSet } from './row-set.ts';

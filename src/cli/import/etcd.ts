@@ -1,6 +1,6 @@
 /**
- * Reads the output of `etcdctl get -w json`: one or more range responses, or the entries of their `kvs`. Keys and values are
- * base64. etcd omits every member that is empty, zero or false, including `value` and `kvs`.
+ * Reads the output of `etcdctl get -w json`: one or more range responses, or the entries of their `kvs`. Keys and
+ * values are base64. etcd omits every member that is empty, zero or false, including `value` and `kvs`.
  */
 import { decodeBase64 } from './base64-text.ts';
 import { InputError, quoted } from './input-error.ts';

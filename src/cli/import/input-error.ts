@@ -7,7 +7,10 @@ export class InputError extends Error {
 
 const QUOTED_LENGTH_MAX = 60;
 
-/** Returns a name from the input in quotes, shortened for a message. Messages never contain values, which may be secrets. */
+/**
+ * Returns a name from the input in quotes, shortened for a message. Messages never contain values, which may be
+ * secrets.
+ */
 export function quoted(name: string): string {
   return `'${name.length > QUOTED_LENGTH_MAX ? `${name.slice(0, QUOTED_LENGTH_MAX)}…` : name}'`;
 }

@@ -12,7 +12,9 @@ const NOT_SPACE = /[^ \t\r\n]/g;
 const END_OF_LITERAL = /[\s,\]}]/g;
 const STRUCTURE = /["[\]{}]/g;
 
-/** Returns a member or column name without case and word separators, so that `ttlMs`, `TTL_MS` and `TTL (ms)` are equal. */
+/**
+ * Returns a member or column name without case and word separators, so that `ttlMs`, `TTL_MS` and `TTL (ms)` are equal.
+ */
 export function normalizeName(name: string): string {
   return name.toLowerCase().replace(/[\s_()-]/g, '');
 }

@@ -1,4 +1,7 @@
-/** Reads keyval's own listings: `keyval scan --output json` or `ndjson`, and one or more pages of `GET /kv/PREFIX/?values`. */
+/**
+ * Reads keyval's own listings: `keyval scan --output json` or `ndjson`, and one or more pages of `GET
+ * /kv/PREFIX/?values`.
+ */
 import { Base64Evidence, decodeBase64 } from './base64-text.ts';
 import { InputError, quoted } from './input-error.ts';
 import { JsonCursor, type Members } from './json-cursor.ts';

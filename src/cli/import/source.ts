@@ -1,6 +1,6 @@
 /**
- * The input of an import as a stream of NDJSON lines. NDJSON passes through, whatever its size. Every other format is read into
- * memory, validated and converted before the first line is returned.
+ * The input of an import as a stream of NDJSON lines. NDJSON passes through, whatever its size. Every other format is
+ * read into memory, validated and converted before the first line is returned.
  */
 import { createHash } from 'node:crypto';
 import { KeyvalError } from '../../errors.ts';

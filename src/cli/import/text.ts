@@ -1,4 +1,7 @@
-/** Decodes an input and finds its line numbers. A legacy encoding is never guessed, because most bytes are valid in all of them. */
+/**
+ * Decodes an input and finds its line numbers. A legacy encoding is never guessed, because most bytes are valid in all
+ * of them.
+ */
 import { encodingOfJson } from '../../io/fs/text-encoding.ts';
 import { InputError } from './input-error.ts';
 
@@ -56,7 +59,9 @@ function validPrefix(bytes: Uint8Array, encoding: string): string {
   return decodeUntilError(decodeUntilError(bytes.length).end).text;
 }
 
-/** Converts offsets to line numbers in linear total time. Offsets must not decrease. LF, CRLF and CR each end a line. */
+/**
+ * Converts offsets to line numbers in linear total time. Offsets must not decrease. LF, CRLF and CR each end a line.
+ */
 export class LineCounter {
   readonly #text: string | Uint8Array;
   #offset = 0;

@@ -57,7 +57,10 @@ export class Guard {
   readonly #pings: (() => void)[] = [];
   #isRunning = true;
 
-  /** Starts the guard, in a new session if `detached` is true. Without a shell there is no guard and nothing is reported. */
+  /**
+   * Starts the guard, in a new session if `detached` is true. Without a shell there is no guard and nothing is
+   * reported.
+   */
   constructor(identity: JobIdentity, detached: boolean) {
     const parameters = { GUARD_RUNTIME: process.execPath, GUARD_PROGRAM: END_JOB, GUARD_JOB: JSON.stringify(identity) };
     const env = { ...process.env, ...parameters };

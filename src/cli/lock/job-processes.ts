@@ -21,7 +21,9 @@ export const JOB_VARIABLE = 'KEYVAL_LOCK_JOB';
 
 /** The delay between SIGTERM and SIGKILL when the lock is lost, chosen so that the job is gone within one second. */
 const GRACE_MS = 500;
-/** How long to wait for processes that survive SIGKILL, because they are blocked in the kernel or cannot be signalled. */
+/**
+ * How long to wait for processes that survive SIGKILL, because they are blocked in the kernel or cannot be signalled.
+ */
 const GIVE_UP_MS = 3000;
 const POLL_MS = 10;
 

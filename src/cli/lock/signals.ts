@@ -1,6 +1,6 @@
 /**
- * Catches the signals that `keyval lock` receives. While keyval waits for the lock, a signal ends the wait. Afterwards it
- * is forwarded to the job. Ctrl-Z stops the job before keyval, because a stopped keyval cannot renew the lock.
+ * Catches the signals that `keyval lock` receives. While keyval waits for the lock, a signal ends the wait. Afterwards
+ * it is forwarded to the job. Ctrl-Z stops the job before keyval, because a stopped keyval cannot renew the lock.
  */
 import { hasControllingTerminal } from '../../io/process/terminal.ts';
 import { signalsToHandle } from '../shared/parent-process.ts';

@@ -1,6 +1,6 @@
 /**
- * Finds the cycles of the wait-for graph in linear time. The search uses shared vertices, so that N waiters and M holders need
- * N + M edges and not N × M:
+ * Finds the cycles of the wait-for graph in linear time. The search uses shared vertices, so that N waiters and M
+ * holders need N + M edges and not N × M:
  *
  *     owner ─► each of its waits ─► the wait ahead of it, and the holders that block its mode ─► their owners
  */

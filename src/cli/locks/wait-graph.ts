@@ -1,11 +1,14 @@
-/** The wait-for graph that `keyval locks graph` prints: an edge leads from a waiter to a holder or waiter that blocks it. */
+/**
+ * The wait-for graph that `keyval locks graph` prints: an edge leads from a waiter to a holder or waiter that blocks
+ * it.
+ */
 import type { LockInfo } from '../../client/admin/lock-admin.ts';
 import { ListedLock, type Wait } from './listed-lock.ts';
 import { cyclesIn } from './wait-cycles.ts';
 
 /**
- * If more holders than this block a mode, only the first waiter in that mode gets edges to them. The graph then has a linear
- * number of edges. Cycles are searched among all edges, and the edges of a cycle are always listed.
+ * If more holders than this block a mode, only the first waiter in that mode gets edges to them. The graph then has a
+ * linear number of edges. Cycles are searched among all edges, and the edges of a cycle are always listed.
  */
 export const HOLDERS_REPEATED_MAX = 8;
 

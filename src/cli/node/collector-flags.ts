@@ -11,7 +11,8 @@ import { setFlagsFromString } from 'node:v8';
 const AFFECTED_V8 = '13.6.';
 
 const FLAGS: Readonly<Record<string, number>> = {
-  // Triggers a scavenge after 16 MiB of new buffers. It does not change the size of this thread's young generation.
+  // V8 derives its limit for new buffers from this value, so 4 triggers a scavenge after 16 MiB of them. The young
+  // generation of this thread already exists and keeps its size.
   '--scavenger-max-new-space-capacity-mb': 4,
   // Keys are stored outside the JavaScript heap, so letting the heap double costs little memory.
   '--heap-growing-percent': 100,

@@ -82,7 +82,9 @@ export async function nodeConfiguration(
   };
 }
 
-/** A witness has no store, so it ignores the store variables that an image or a shared environment sets for all nodes. */
+/**
+ * A witness has no store, so it ignores the store variables that an image or a shared environment sets for all nodes.
+ */
 function withoutInheritedStore(found: FoundByName): FoundByName {
   if (found.get('witness')?.value !== true) return found;
   const result = new Map(found);

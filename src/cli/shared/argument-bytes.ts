@@ -15,8 +15,8 @@ const KEY_OPTIONS: readonly string[] = ['lock-key'];
 type Environment = Readonly<Record<string, string | undefined>>;
 
 /**
- * Returns `argv`, the last arguments of this process, with invalid bytes restored as `decodeLosslessly` represents them. It also
- * checks the KEYVAL_* variables.
+ * Returns `argv`, the last arguments of this process, with invalid bytes restored as `decodeLosslessly` represents
+ * them. It also checks the KEYVAL_* variables.
  * @throws KeyvalError KV_USAGE if a variable is not valid UTF-8, or if a U+FFFD may have replaced bytes that are lost
  */
 export function exactArguments(

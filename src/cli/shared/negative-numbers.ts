@@ -1,6 +1,6 @@
 /**
- * Lets operands such as `-5`, `-0.5` and `-1e3` pass through yargs, which would take them for options. No option starts with a
- * digit, so they are masked before parsing and restored afterwards.
+ * Lets operands such as `-5`, `-0.5` and `-1e3` pass through yargs, which would take them for options. No option starts
+ * with a digit, so they are masked before parsing and restored afterwards.
  */
 import type { RawValues } from './values.ts';
 

@@ -57,7 +57,10 @@ export function bytesField(name: string, bytes: Uint8Array): Document {
   return { [`${name}Base64`]: viewOf(bytes).toString('base64') };
 }
 
-/** Returns a key or a value as text on one line. Control characters and bytes that are not valid UTF-8 become `\n`, `\x1b`. */
+/**
+ * Returns a key or a value as text on one line. Control characters and bytes that are not valid UTF-8 become `\n`,
+ * `\x1b`.
+ */
 export function oneLine(bytes: Uint8Array): string {
   return printable(decodeLosslessly(bytes), 'exact');
 }

@@ -2,7 +2,10 @@
 import { isUtf8 } from 'node:buffer';
 import { RAW_BYTE_BASE } from '../../base/printable.ts';
 
-/** Decodes UTF-8. If `bytes` is not valid UTF-8, each byte above 0x7f becomes a lone surrogate, which valid text never contains. */
+/**
+ * Decodes UTF-8. If `bytes` is not valid UTF-8, each byte above 0x7f becomes a lone surrogate, which valid text never
+ * contains.
+ */
 export function decodeLosslessly(bytes: Uint8Array): string {
   const view = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
   if (isUtf8(view)) return view.toString('utf8');

@@ -53,7 +53,10 @@ export function print(data: string | Uint8Array): Promise<void> {
   return printRaw(process.stdout.isTTY ? printable(decodeLosslessly(data), 'lines') : data);
 }
 
-/** Does the same as `print` without escaping, even on a terminal. Use it only if the user has requested that, as with `--raw`. */
+/**
+ * Does the same as `print` without escaping, even on a terminal. Use it only if the user has requested that, as with
+ * `--raw`.
+ */
 export function printRaw(data: string | Uint8Array): Promise<void> {
   return new Promise((resolve, reject) => {
     process.stdout.write(data, (error) => {

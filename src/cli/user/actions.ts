@@ -131,7 +131,10 @@ async function change(
   await printResult(format, { user: name, done }, `user '${name}' ${done}`);
 }
 
-/** Formats the file with indentation, or without it if it would otherwise be too large for a node. @throws KeyvalError KV_TOO_LARGE */
+/**
+ * Formats the file with indentation, or without it if it would otherwise be too large for a node. @throws KeyvalError
+ * KV_TOO_LARGE
+ */
 function fileText(document: UsersDocument, { path }: NamedFile): string {
   const indented = `${JSON.stringify(document, null, 2)}\n`;
   if (Buffer.byteLength(indented) <= FILE_BYTES_MAX) return indented;

@@ -273,7 +273,8 @@ export class ClusterAdmin {
 
   /**
    * @internal Raises the epoch of every partition above `above` and above a node's wall clock, and returns the new lowest epoch.
-   * Resolves once every primary has applied the change, so that each later write gets a revision in that epoch or a higher one.
+   * Resolves once every primary has applied the change, so that each later write gets a revision in that epoch or a
+   * higher one.
    * @throws KeyvalError KV_USAGE if `above` is far ahead of the clock; KV_FORBIDDEN, KV_VERSION, KV_AMBIGUOUS
    */
   async raiseEpochs(above: number): Promise<number> {

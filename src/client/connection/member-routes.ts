@@ -5,9 +5,9 @@
  * 2. Its advertised address, unless direct routing is off.
  * 3. Other endpoints, with a request to relay the connection.
  *
- * When a node dies, all its clients lose their connections together. Relaying cannot help them and would load the other nodes
- * with logins during the failover, so if the advertised address used to work, relaying starts late and only for a member that a
- * request needs.
+ * When a node dies, all its clients lose their connections together. Relaying cannot help them and would load the other
+ * nodes with logins during the failover, so if the advertised address used to work, relaying starts late and only for a
+ * member that a request needs.
  */
 import { Backoff } from '../../base/jitter.ts';
 import type { Clock } from '../../base/ports.ts';

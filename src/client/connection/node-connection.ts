@@ -1,4 +1,6 @@
-/** One connection of a client: dials an endpoint, logs in, and then passes each frame to its reader. It is never reused. */
+/**
+ * One connection of a client: dials an endpoint, logs in, and then passes each frame to its reader. It is never reused.
+ */
 import { parseEndpoint } from '../../base/endpoint.ts';
 import type { Channel, ChannelHandler, TimerHandle } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';

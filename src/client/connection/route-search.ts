@@ -1,6 +1,7 @@
 /**
- * One round of attempts to reach a node. The routes are tried in order. The next one starts as soon as the previous one has
- * failed, or while it is still pending if it is slow, because an unreachable address often drops packets instead of rejecting them.
+ * One round of attempts to reach a node. The routes are tried in order. The next one starts as soon as the previous one
+ * has failed, or while it is still pending if it is slow, because an unreachable address often drops packets instead of
+ * rejecting them.
  */
 import type { TimerHandle } from '../../base/ports.ts';
 import type { Welcome } from '../../protocol/hello-codec.ts';

@@ -16,8 +16,9 @@ export interface ConnectArguments<V> {
 const FOREIGN_ADDRESS_OPTIONS: readonly string[] = ['url', 'hosts', 'endpoints', 'socket'];
 
 /**
- * Returns the endpoints and the options of a `connect` call. If the call names no node, the endpoints are `variable`, the value
- * of KEYVAL_ENDPOINTS, or else the local node. An option in the second argument overrides the same option in the first.
+ * Returns the endpoints and the options of a `connect` call. If the call names no node, the endpoints are `variable`,
+ * the value of KEYVAL_ENDPOINTS, or else the local node. An option in the second argument overrides the same option in
+ * the first.
  * @throws KeyvalError KV_USAGE
  */
 export function resolveConnectArguments<V>(

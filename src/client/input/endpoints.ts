@@ -71,7 +71,10 @@ export function parseEndpoints(given: Endpoint | readonly Endpoint[]): Endpoints
   return { addresses: [...new Set(addresses)], secret: undefined, ...logins[0] };
 }
 
-/** Returns the URL in `text` without its credentials, which are added to `logins`. Errors omit `text`: it may hold a password. */
+/**
+ * Returns the URL in `text` without its credentials, which are added to `logins`. Errors omit `text`: it may hold a
+ * password.
+ */
 function parseWebSocketUrl(text: string, logins: Login[]): string {
   const [, scheme, user, rest] = WEB_SOCKET_ENDPOINT.exec(text) ?? [];
   // The second host of `wss://a,b` must not become a TCP endpoint.

@@ -65,8 +65,8 @@ export function modeOf(name: LockModeName): number {
 /** The options of `Lock.convert`. They also apply when a lock is acquired. */
 export interface ConvertOptions extends RequestOptions {
   /**
-   * How long to retry while the cluster cannot take the request, in milliseconds; default: the client's `timeoutMs`. It does
-   * not limit the wait for a lock that another client holds: use `waitMs` for that.
+   * How long to retry while the cluster cannot take the request, in milliseconds; default: the client's `timeoutMs`. It
+   * does not limit the wait for a lock that another client holds: use `waitMs` for that.
    */
   readonly timeoutMs?: number;
   /**

@@ -84,8 +84,9 @@ export interface ConnectOptions<V = string> {
    */
   readonly tls?: boolean | TlsOptions;
   /**
-   * Whether the client also dials the addresses that the nodes advertise; default true, or false with WebSocket endpoints.
-   * With `false` it only dials the given endpoints, and the nodes there relay its connections to the other nodes.
+   * Whether the client also dials the addresses that the nodes advertise; default true, or false with WebSocket
+   * endpoints. With `false` it only dials the given endpoints, and the nodes there relay its connections to the other
+   * nodes.
    */
   readonly directRouting?: boolean;
   /** The name of the cluster, which must match the nodes' `--cluster`. The default is `keyval`. */

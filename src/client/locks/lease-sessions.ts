@@ -1,7 +1,7 @@
 /**
- * The sessions for locks whose lease differs from the client's (L18). A lease belongs to a session, and each session is a client
- * with its own connections, so their number is bounded: a few lengths get an exact session, and further lengths share a longer
- * one. A lease is never shortened. Sessions that are no longer used are closed.
+ * The sessions for locks whose lease differs from the client's (L18). A lease belongs to a session, and each session is
+ * a client with its own connections, so their number is bounded: a few lengths get an exact session, and further
+ * lengths share a longer one. A lease is never shortened. Sessions that are no longer used are closed.
  */
 import { smallestOf } from '../../base/arrays.ts';
 import type { TimerHandle, Timers } from '../../base/ports.ts';

@@ -1,4 +1,6 @@
-/** The deadlines of locks taken with `renew: false`, ordered so that the next one is found without visiting every lock. */
+/**
+ * The deadlines of locks taken with `renew: false`, ordered so that the next one is found without visiting every lock.
+ */
 import { BinaryHeap } from '../../base/binary-heap.ts';
 import type { HeldLock } from './held-lock.ts';
 

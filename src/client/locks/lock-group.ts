@@ -34,7 +34,9 @@ export class LockGroup<V = string> implements AsyncDisposable {
    * of `aborted`.
    */
   readonly #loss: AbortController = new AbortController();
-  /** The sessions that hold the locks. There are several if the flow already held some of the locks under other leases. */
+  /**
+   * The sessions that hold the locks. There are several if the flow already held some of the locks under other leases.
+   */
   readonly #hosts: ReadonlySet<LockHost<V>>;
   /** The locks, indexed by `keyText`. The map is built when a nested call first tries to re-enter a lock. */
   #byKey: Map<string, Lock<V>> | null = null;

@@ -49,7 +49,10 @@ interface LockAttempt {
  */
 const PAUSE_MS = 50;
 const PAUSE_MS_MAX = 200;
-/** A node ends expired waits at its next 100 ms tick. The client allows this long for that reply, even with a shorter `timeoutMs`. */
+/**
+ * A node ends expired waits at its next 100 ms tick. The client allows this long for that reply, even with a shorter
+ * `timeoutMs`.
+ */
 const WAIT_END_MS = 500;
 /** The wait settings of a downgrade, which never has to wait for other holders. */
 const NO_WAIT: WaitSettings = { waitMs: 0, timeoutMs: 0, fetch: false, signal: undefined };

@@ -1,6 +1,7 @@
 /**
- * Lets any number of requests wait for one AbortSignal. Node.js searches a signal's list of listeners whenever one is added or
- * removed, so a listener per request would cost quadratic time. All callbacks of a signal therefore share one listener.
+ * Lets any number of requests wait for one AbortSignal. Node.js searches a signal's list of listeners whenever one is
+ * added or removed, so a listener per request would cost quadratic time. All callbacks of a signal therefore share one
+ * listener.
  */
 
 const callbacksBySignal: WeakMap<AbortSignal, AbortCallbacks> = new WeakMap();
@@ -33,8 +34,8 @@ class AbortCallbacks {
 }
 
 /**
- * Calls `callback` once when `signal` aborts, and returns a function that cancels the subscription. As with `addEventListener`,
- * nothing is called if the signal has already aborted. The callback must not throw.
+ * Calls `callback` once when `signal` aborts, and returns a function that cancels the subscription. As with
+ * `addEventListener`, nothing is called if the signal has already aborted. The callback must not throw.
  */
 export function onAbort(signal: AbortSignal, callback: () => void): () => void {
   const callbacks = callbacksBySignal.get(signal) ?? new AbortCallbacks(signal);

@@ -40,8 +40,9 @@ export function isFinalOutcome(code: Code): boolean {
 }
 
 /**
- * Returns true if `error` claims that a write did nothing although it only describes the latest attempt, and an earlier one got
- * no reply. Lock requests are exempt, because the client cancels a failed one until the primary has logged the cancellation (L5).
+ * Returns true if `error` claims that a write did nothing although it only describes the latest attempt, and an earlier
+ * one got no reply. Lock requests are exempt, because the client cancels a failed one until the primary has logged the
+ * cancellation (L5).
  */
 export function leavesWriteInDoubt({ opcode, row, unknown }: Operation, { code, outcome }: KeyvalError): boolean {
   return unknown && outcome === 'not-done' && !isFinalOutcome(code) && row.mutates && opcode !== op.LCKK;

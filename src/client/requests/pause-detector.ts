@@ -1,9 +1,10 @@
 /**
- * Detects that this process did not run for a while: a blocking step, SIGSTOP, a serverless freeze or a suspended machine.
+ * Detects that this process did not run for a while: a blocking step, SIGSTOP, a serverless freeze or a suspended
+ * machine.
  *
- * The client calls `observe` for each request, at each deadline check and at each keep-alive check, so a long gap between two
- * calls is a pause. The monotonic clock may stop while a machine is suspended; that pause shows only on the wall clock. A wall
- * clock that is set forward looks the same, and costs one needless renewal.
+ * The client calls `observe` for each request, at each deadline check and at each keep-alive check, so a long gap
+ * between two calls is a pause. The monotonic clock may stop while a machine is suspended; that pause shows only on the
+ * wall clock. A wall clock that is set forward looks the same, and costs one needless renewal.
  */
 import type { Clock, TimerHandle, Timers } from '../../base/ports.ts';
 import type { Operation } from './operation.ts';

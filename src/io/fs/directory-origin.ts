@@ -1,7 +1,7 @@
 /**
- * Detects that a state directory is a copy, for example one that was restored with cp, tar or rsync. At every start the node
- * creates the file `lock-origin` and writes that file's own inode number and creation time into it. In a copy they do not match.
- * A snapshot of a block device or of a file system preserves both, and is not detected.
+ * Detects that a state directory is a copy, for example one that was restored with cp, tar or rsync. At every start the
+ * node creates the file `lock-origin` and writes that file's own inode number and creation time into it. In a copy they
+ * do not match. A snapshot of a block device or of a file system preserves both, and is not detected.
  */
 import {
   closeSync,

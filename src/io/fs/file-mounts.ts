@@ -1,13 +1,17 @@
 /**
- * Detects files that are bind-mounted on their own, as by `docker run -v FILE:FILE` or a Kubernetes `subPath`. Such a mount
- * stays attached to one inode. When the file is replaced by a rename outside the container, the node keeps reading the old one.
+ * Detects files that are bind-mounted on their own, as by `docker run -v FILE:FILE` or a Kubernetes `subPath`. Such a
+ * mount stays attached to one inode. When the file is replaced by a rename outside the container, the node keeps
+ * reading the old one.
  */
 import { readFileSync, realpathSync } from 'node:fs';
 import type { Log } from '../../base/ports.ts';
 
 const MOUNT_POINT_FIELD = 4;
 
-/** Logs a warning for each of the files that is a mount point. Skips undefined paths, and does nothing without Linux's /proc. */
+/**
+ * Logs a warning for each of the files that is a mount point. Skips undefined paths, and does nothing without Linux's
+ * /proc.
+ */
 export function warnOfFileMounts(paths: readonly (string | undefined)[], log: Log): void {
   const given = new Set(paths.filter((path) => path !== undefined));
   if (given.size === 0) return;

@@ -1,6 +1,6 @@
 /**
- * Finds the descriptors above 2 that this process inherited. Node.js marks them close-on-exec when it starts, so a child
- * process only gets them if they are passed explicitly.
+ * Finds the descriptors above 2 that this process inherited. Node.js marks them close-on-exec when it starts, so a
+ * child process only gets them if they are passed explicitly.
  */
 import { constants, fstatSync, lstatSync, readdirSync } from 'node:fs';
 import { descriptorsOf } from './process-table.ts';

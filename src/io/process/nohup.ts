@@ -1,7 +1,7 @@
 /**
  * Guesses whether this process should survive a hang-up (SIGHUP), as under `nohup`. Node.js resets ignored signals at
- * startup, so only indirect evidence is left: the shell's record of the command that it ran (`_`), the standard input and
- * output that `nohup` sets up in a terminal, and a parent that ignores the signal itself.
+ * startup, so only indirect evidence is left: the shell's record of the command that it ran (`_`), the standard input
+ * and output that `nohup` sets up in a terminal, and a parent that ignores the signal itself.
  */
 import { readFileSync, readlinkSync } from 'node:fs';
 

@@ -8,7 +8,9 @@ export interface ProcessInfo {
   readonly group: number;
   /** The session ID. `ps` does not report it portably, so outside Linux this is the process group ID. */
   readonly session: number;
-  /** The start time in a system-specific unit. Together with the pid it identifies a process even if pids are reused. */
+  /**
+   * The start time in a system-specific unit. Together with the pid it identifies a process even if pids are reused.
+   */
   readonly started: number;
   readonly isStopped: boolean;
   /** Bit n - 1 is set if the process ignores signal n. Always 0 outside Linux. */

@@ -10,8 +10,8 @@ import { takeKernelLock } from '../fs/kernel-lock.ts';
 
 export class SqliteFile {
   /**
-   * The path of the database file. `acquire` resolves symbolic links in it, because the lock file and the WAL must be next
-   * to the real file.
+   * The path of the database file. `acquire` resolves symbolic links in it, because the lock file and the WAL must be
+   * next to the real file.
    */
   path: string;
   readonly #lockWaitMs: number;

@@ -55,7 +55,8 @@ export class LivenessThread {
       tls,
       secret: secret === null ? null : Uint8Array.from(secret),
     };
-    // `filename` is a complete URL. With `import.meta.url` as its base, webpack would try to bundle every file of this folder.
+    // `filename` is a complete URL. With `import.meta.url` as its base, webpack would try to bundle every file of this
+    // folder.
     const worker = new Worker(new URL(filename), {
       name: 'keyval liveness',
       ...isolatedWorkerOptions(),

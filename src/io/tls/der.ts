@@ -45,14 +45,18 @@ export function objectId(dotted: string): Buffer {
   return encode(Tag.objectId, Uint8Array.from(bytes));
 }
 
-/** Encodes a time in whole seconds. RFC 5280 requires a two-digit year before 2050 and a four-digit year from then on. */
+/**
+ * Encodes a time in whole seconds. RFC 5280 requires a two-digit year before 2050 and a four-digit year from then on.
+ */
 export function time(date: Date): Buffer {
   const text = `${date.toISOString().slice(0, 19).replaceAll(/\D/g, '')}Z`;
   if (date.getUTCFullYear() < 2050) return encode(Tag.utcTime, Buffer.from(text.slice(2)));
   return encode(Tag.generalizedTime, Buffer.from(text));
 }
 
-/** Splits consecutive elements. It does not validate them: pass only bytes that `node:crypto` has parsed or produced. */
+/**
+ * Splits consecutive elements. It does not validate them: pass only bytes that `node:crypto` has parsed or produced.
+ */
 export function decode(bytes: Buffer): Element[] {
   const elements: Element[] = [];
   for (let at = 0; at < bytes.length; ) {

@@ -1,7 +1,7 @@
 /**
- * Lets OpenSSL verify a certificate chain. Node.js exposes path validation only as part of a handshake, so this module runs
- * one in memory. The result is the one a real client gets: it covers signatures, dates, CA flags, path lengths, name
- * constraints and key usages, and it uses whichever trust store Node.js was started with.
+ * Lets OpenSSL verify a certificate chain. Node.js exposes path validation only as part of a handshake, so this module
+ * runs one in memory. The result is the one a real client gets: it covers signatures, dates, CA flags, path lengths,
+ * name constraints and key usages, and it uses whichever trust store Node.js was started with.
  */
 import { duplexPair } from 'node:stream';
 import { connect, createSecureContext, TLSSocket } from 'node:tls';

@@ -1,4 +1,6 @@
-/** Builds and signs X.509 version 3 certificates (RFC 5280). `node:crypto` can sign and parse them, but not build them. */
+/**
+ * Builds and signs X.509 version 3 certificates (RFC 5280). `node:crypto` can sign and parse them, but not build them.
+ */
 import { createHash, createPublicKey, type KeyObject, randomBytes, sign, X509Certificate } from 'node:crypto';
 import { isIP } from 'node:net';
 import { KeyvalError } from '../../errors.ts';

@@ -1,4 +1,7 @@
-/** Logs which clients log in with `--accept-secret-file`, so that an operator can find them before that secret is removed. */
+/**
+ * Logs which clients log in with `--accept-secret-file`, so that an operator can find them before that secret is
+ * removed.
+ */
 import type { Log } from '../../base/ports.ts';
 import { sourceOf } from './guesses.ts';
 

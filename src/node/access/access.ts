@@ -89,8 +89,8 @@ export class Access {
   }
 
   /**
-   * Does the same as `replace` in small steps. The previous users apply until the last step, which switches to the new ones
-   * atomically. The caller must not start another replacement before this one has finished.
+   * Does the same as `replace` in small steps. The previous users apply until the last step, which switches to the new
+   * ones atomically. The caller must not start another replacement before this one has finished.
    */
   *replaceInSteps({ seed = '', users }: UsersDocument): Steps<void> {
     const before = this.#accounts;
@@ -186,9 +186,9 @@ export class Access {
   }
 
   /**
-   * Returns the prefix of a user's session IDs in the cluster, given the prefix that its client claims. A user cannot choose
-   * the result, so it cannot name another user's session. All nodes must compute the same result for as long as a session
-   * lives, which is why the session key stays the same while the secret is rotated.
+   * Returns the prefix of a user's session IDs in the cluster, given the prefix that its client claims. A user cannot
+   * choose the result, so it cannot name another user's session. All nodes must compute the same result for as long as
+   * a session lives, which is why the session key stays the same while the secret is rotated.
    */
   ownerOf({ name }: User, claimed: Uint8Array): Uint8Array {
     return this.#crypto.hmac(this.#sessionKey, [utf8.encode(`owner ${name} `), claimed]).slice(0, OWNER_BYTES);

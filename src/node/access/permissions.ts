@@ -1,6 +1,7 @@
 /**
  * The rights of one user, indexed by key prefix. A check hashes the key byte by byte and looks up each length that a
- * granted prefix may have. Its cost depends on the length of the key, not on the number of prefixes, and it allocates nothing.
+ * granted prefix may have. Its cost depends on the length of the key, not on the number of prefixes, and it allocates
+ * nothing.
  */
 import type { StepCounter, Steps } from '../../base/steps.ts';
 

@@ -9,7 +9,9 @@ import { fullFollowerOf } from '../replication/followers.ts';
 
 /** The interval at which a persistent condition is logged again. */
 const REPEAT_MS = 60_000;
-/** The warning is cleared below this fraction of its threshold, so that usage near the threshold does not flood the log. */
+/**
+ * The warning is cleared below this fraction of its threshold, so that usage near the threshold does not flood the log.
+ */
 const CLEARED_SHARE = 0.95;
 /** If a primary has sent no snapshot data for this long, it is assumed to be unable to. */
 const NO_SNAPSHOT_MS = 10_000;

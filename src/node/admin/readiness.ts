@@ -20,7 +20,10 @@ function isWithoutCommander({ control, nowMs }: NodeContext): boolean {
   return nowMs - control.commanderHeardMs > NO_COMMANDER_MS;
 }
 
-/** Returns true if writes to `partition` wait for an unreachable backup, which only a commander could remove from the in-sync set. */
+/**
+ * Returns true if writes to `partition` wait for an unreachable backup, which only a commander could remove from the
+ * in-sync set.
+ */
 export function waitsForLostBackup(context: NodeContext, partition: number): boolean {
   const { clusterMap, members } = context;
   const isLost = (slot: number): boolean => slot !== members.self && members.anyPeerOf(slot)?.healthy !== true;

@@ -180,8 +180,8 @@ export class BulkRequests {
   }
 
   /**
-   * Starts writing up to `rowsMax` rows of a LOAD request, and requeues the request if it has more. Returns the number of
-   * rows started.
+   * Starts writing up to `rowsMax` rows of a LOAD request, and requeues the request if it has more. Returns the number
+   * of rows started.
    */
   #startRows(load: Load, rowsMax: number, nowMs: number): number {
     const end = this.#stopReason(load, nowMs);

@@ -4,9 +4,9 @@
  *      client ── HELO, target B ──► this node ── HELO, on behalf of the user ──► B
  *             ◄── B's WLCM, with this node's proof ──
  *
- * This node authenticates the client. It then logs in at the target with the cluster secret and names the user, so the target
- * applies that user's permissions and its own limits. From then on frames pass in both directions unchanged. The relay keeps no
- * state about requests, so a failure looks to both ends like a broken connection.
+ * This node authenticates the client. It then logs in at the target with the cluster secret and names the user, so the
+ * target applies that user's permissions and its own limits. From then on frames pass in both directions unchanged. The
+ * relay keeps no state about requests, so a failure looks to both ends like a broken connection.
  */
 import type { Channel } from '../../base/ports.ts';
 import { RECOVERY_VERSION } from '../../base/versions.ts';

@@ -183,7 +183,8 @@ export class ControlPlane implements BootstrapHost {
     this.#introducedMs = nowMs;
     for (const { address, clusterId, protocolVersion } of peers.all) {
       if (clusterId !== this.#joiningClusterId) continue;
-      // An older node that bootstraps the cluster proposes again without end if a member reports a version above that of its link.
+      // An older node that bootstraps the cluster proposes again without end if a member reports a version above that
+      // of its link.
       const founder =
         clusterId === '' ? { ...self, protocolVersion: Math.min(self.protocolVersion, protocolVersion) } : self;
       this.send(address, op.JOIN, (frames) => codec.encodeFounder(frames, founder));

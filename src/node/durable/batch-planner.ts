@@ -35,7 +35,9 @@ export class BatchPlanner {
     this.#comparedKeysMax = comparedKeysMax;
   }
 
-  /** Returns the partitions of the next batch in ascending order. The caller must start that batch, unless it is empty. */
+  /**
+   * Returns the partitions of the next batch in ascending order. The caller must start that batch, unless it is empty.
+   */
   next<P extends PlannedPartition>(differences: readonly P[], comparisons: readonly P[]): P[] {
     if (differences.length + comparisons.length === 0) return [];
     this.#comparedLast = comparisons.length > 0 && !(this.#comparedLast && differences.length > 0);

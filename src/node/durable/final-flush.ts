@@ -1,9 +1,9 @@
 /**
  * Decides which writes a stopping node is responsible for, and waits until they are in the store (S30).
  *
- * A node is responsible for every write in its logs that may have been acknowledged, whatever its role: the primary may have
- * crashed, and a successor may never start its epoch. The node keeps replicating and voting while it waits, so that the other
- * nodes can still elect a primary, commit these writes and store them.
+ * A node is responsible for every write in its logs that may have been acknowledged, whatever its role: the primary may
+ * have crashed, and a successor may never start its epoch. The node keeps replicating and voting while it waits, so
+ * that the other nodes can still elect a primary, commit these writes and store them.
  */
 import type { NodeContext } from '../context.ts';
 import type { DurablePartition } from './durable-partition.ts';

@@ -17,8 +17,9 @@ export function lastUnappliedWrite({ log, applied }: PartitionReplica, end: numb
 }
 
 /**
- * Applies the entries before `end`, committed or not, as this replica would if it were elected (R15). The state may then differ
- * from that of the other replicas, so the node must have closed its connections and must not write to its store again.
+ * Applies the entries before `end`, committed or not, as this replica would if it were elected (R15). The state may
+ * then differ from that of the other replicas, so the node must have closed its connections and must not write to its
+ * store again.
  */
 export function applyTail(kept: PartitionReplica, end: number): void {
   kept.state.onApplied = null;

@@ -105,7 +105,9 @@ function checksumOf(head: Uint8Array, payload: Uint8Array): number {
   return payload.length === 0 ? ofLength : crc32(payload, ofLength);
 }
 
-/** Reads a rescue file sequentially. Its methods reject with a `StoreError` if the file is damaged or cannot be read. */
+/**
+ * Reads a rescue file sequentially. Its methods reject with a `StoreError` if the file is damaged or cannot be read.
+ */
 export class RescueReader {
   /** The offset of the next frame. */
   offset: number;

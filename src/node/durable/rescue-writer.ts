@@ -16,8 +16,8 @@ export interface WrittenRescue {
 }
 
 /**
- * Saves the state of `partitions`, including the writes that this node has not applied yet. The node must have closed its
- * connections. The rows are streamed page by page, so a node at its memory limit can write the file.
+ * Saves the state of `partitions`, including the writes that this node has not applied yet. The node must have closed
+ * its connections. The rows are streamed page by page, so a node at its memory limit can write the file.
  * @throws StoreError if the file cannot be written
  */
 export async function writeRescueFile(

@@ -44,8 +44,8 @@ export class Rosters {
   }
 
   /**
-   * Returns the job that updates the stored rosters, or null if they are current. Below cluster version 5 nothing is written,
-   * because the node could still be downgraded to a version that does not update them.
+   * Returns the job that updates the stored rosters, or null if they are current. Below cluster version 5 nothing is
+   * written, because the node could still be downgraded to a version that does not update them.
    */
   updateJob(clusterMap: ClusterMap, node: NodeId): (() => Promise<void>) | null {
     const { settings, store, version: mapVersion } = clusterMap;

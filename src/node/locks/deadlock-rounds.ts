@@ -74,7 +74,9 @@ export class DeadlockRounds {
   #search: Search | null = null;
   #lastNumber = 0;
   #nextAtMs: number = Number.NEGATIVE_INFINITY;
-  /** Called just before a confirmation round starts. The simulator checks the verdicts against the state at that moment. */
+  /**
+   * Called just before a confirmation round starts. The simulator checks the verdicts against the state at that moment.
+   */
   onConfirming: () => void = () => undefined;
 
   constructor(context: NodeContext, inquiry: Inquiry, gaps: SearchGaps) {

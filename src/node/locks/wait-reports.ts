@@ -152,8 +152,8 @@ function partOf(lock: ReportedLock, from: number, to: number): ReportedLock {
 }
 
 /**
- * Returns the report for a commander below protocol version 5, which reads a single frame. A lock that does not fit is skipped,
- * so one long queue does not hide the other locks.
+ * Returns the report for a commander below protocol version 5, which reads a single frame. A lock that does not fit is
+ * skipped, so one long queue does not hide the other locks.
  */
 export function singleReport(primaries: Primaries, afterMs: number): { locks: ReportedLock[]; isCut: boolean } {
   const walk = new Walk(primaries, afterMs, null);

@@ -4,7 +4,10 @@ import { RecordStatus } from '../../replication/outcomes.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
 import { KeyChange } from './key-listeners.ts';
 
-/** Returns true, and records the conflict as the outcome, if the entry requires a revision that the key in `slot` does not have. */
+/**
+ * Returns true, and records the conflict as the outcome, if the entry requires a revision that the key in `slot` does
+ * not have.
+ */
 export function rejectIfConflict(state: PartitionState, slot: number): boolean {
   const { entry, keys } = state;
   if (!entry.hasFlag(WriteFlag.ifRevision)) return false;

@@ -1,4 +1,7 @@
-/** Applies INCR, which adds to a key that holds a decimal 64-bit integer. The request's TTL applies only if it creates the key. */
+/**
+ * Applies INCR, which adds to a key that holds a decimal 64-bit integer. The request's TTL applies only if it creates
+ * the key.
+ */
 import { readI32, readU32 } from '../../base/bytes.ts';
 import { RecordStatus } from '../../replication/outcomes.ts';
 import type { PartitionState } from '../partition/partition-state.ts';

@@ -1,9 +1,10 @@
 /**
  * Registers the apply function of each kind of client write. A `WriteKind` without a function fails the type check.
  *
- * Every replica runs these functions on committed entries, so they must be deterministic (R16). The caller has already checked the
- * session and the fence, and has skipped duplicates. Each function reads `state.entry`, changes the state, notifies
- * `state.keyListeners` of each key that it changed, and sets the outcome with `state.applied()` or `state.refuse()`.
+ * Every replica runs these functions on committed entries, so they must be deterministic (R16). The caller has already
+ * checked the session and the fence, and has skipped duplicates. Each function reads `state.entry`, changes the state,
+ * notifies `state.keyListeners` of each key that it changed, and sets the outcome with `state.applied()` or
+ * `state.refuse()`.
  */
 import { WriteKind } from '../../protocol/operations.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
@@ -13,7 +14,9 @@ import { applyPut } from './put.ts';
 import { applyRemove } from './remove.ts';
 import { applyTimeToLive } from './ttl.ts';
 
-/** `attachment` is the slot of the session that sent the write, and `sequence` is the write's number in that session. */
+/**
+ * `attachment` is the slot of the session that sent the write, and `sequence` is the write's number in that session.
+ */
 type Apply = (state: PartitionState, attachment: number, sequence: number) => void;
 
 const byName: Readonly<Record<keyof typeof WriteKind, Apply>> = {

@@ -11,8 +11,9 @@ export const KeyChange = {
 } as const;
 
 /**
- * Receives a `KeyChange` and the key, which is `bytes[start, end)` and is valid only during the call. The key table already
- * contains the change, and the state's `entry` is the log entry that made it. A listener must not modify the state.
+ * Receives a `KeyChange` and the key, which is `bytes[start, end)` and is valid only during the call. The key table
+ * already contains the change, and the state's `entry` is the log entry that made it. A listener must not modify the
+ * state.
  */
 export type KeyListener = (change: number, bytes: Uint8Array, start: number, end: number) => void;
 

@@ -13,8 +13,8 @@ export function applyAcquire(state: PartitionState, attachment: number, sequence
 }
 
 /**
- * Releases a lock only if the entry has the holder's session and fencing token (L6). With the `store` flag it also writes the key
- * in the same step, before the next holder gets the lock (L8).
+ * Releases a lock only if the entry has the holder's session and fencing token (L6). With the `store` flag it also
+ * writes the key in the same step, before the next holder gets the lock (L8).
  */
 export function applyRelease(state: PartitionState, attachment: number): void {
   const { entry, lockEntries } = state;

@@ -61,8 +61,8 @@ export function hasTooManyWaits(locks: LockTable, attachment: number): boolean {
 }
 
 /**
- * Returns the most memory that the write in `bytes[start, end)` can add as a lock or a key. A write for which this returns 0 is
- * accepted by a full node, except that a new deadline has its own limit (see `addsDeadline`).
+ * Returns the most memory that the write in `bytes[start, end)` can add as a lock or a key. A write for which this
+ * returns 0 is accepted by a full node, except that a new deadline has its own limit (see `addsDeadline`).
  */
 export function bytesAddedBy(row: OperationRow, bytes: Uint8Array, start: number, end: number): number {
   if (row.memory === 'lock') return LOCK_BYTES + end - start;

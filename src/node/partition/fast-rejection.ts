@@ -1,9 +1,9 @@
 /**
- * Fast path for conditional writes and lock attempts that are certain to fail. If the log has no uncommitted entries, the
- * primary rejects the request without appending it. This is effectively a read, so it requires a valid lease (R12).
+ * Fast path for conditional writes and lock attempts that are certain to fail. If the log has no uncommitted entries,
+ * the primary rejects the request without appending it. This is effectively a read, so it requires a valid lease (R12).
  *
- * Such a rejection leaves no record that would stop a delayed duplicate. The fast path is therefore limited to requests whose
- * client states that no other attempt is in flight (R24).
+ * Such a rejection leaves no record that would stop a delayed duplicate. The fast path is therefore limited to requests
+ * whose client states that no other attempt is in flight (R24).
  */
 
 import { readI32, readU32, readU48 } from '../../base/bytes.ts';

@@ -330,7 +330,9 @@ export class PartitionPrimary {
     return this.#hasRoom(operationOfEntry(kind) as OperationRow, bytes, start, end) ? null : 'KV_OUT_OF_MEMORY';
   }
 
-  /** Returns whether there is memory for a write. Locks and new TTLs may use a reserve above the limit for keys (H9). */
+  /**
+   * Returns whether there is memory for a write. Locks and new TTLs may use a reserve above the limit for keys (H9).
+   */
   #hasRoom(row: OperationRow, bytes: Uint8Array, start: number, end: number): boolean {
     const { followers } = this.#host;
     const needed = bytesAddedBy(row, bytes, start, end);

@@ -64,7 +64,10 @@ export class PartitionSessions {
     return this.#advanceClock() - this.#attachments.renewals.renewedAtMs(slot);
   }
 
-  /** Starts the lease of the session that attached at revision (epoch, operation), on the connection with id `connectionId`. */
+  /**
+   * Starts the lease of the session that attached at revision (epoch, operation), on the connection with id
+   * `connectionId`.
+   */
   attached(epoch: number, operation: number, via: number): void {
     const slot = this.#attachments.find(epoch, operation);
     if (slot !== NONE) this.#recordRenewal(slot, via);

@@ -227,7 +227,10 @@ export class PartitionState {
     this.payloadLow = 0;
   }
 
-  /** Returns the uploaded value that the current entry refers to, or null if its value is inline. Call it once per entry. */
+  /**
+   * Returns the uploaded value that the current entry refers to, or null if its value is inline. Call it once per
+   * entry.
+   */
   takeUpload(): Uint8Array | null {
     const { entry } = this;
     return entry.hasFlag(WriteFlag.uploaded) ? this.#takeUpload(uploadIn(entry.data, entry.request)) : null;

@@ -157,7 +157,9 @@ export class Partitions {
     this.beginEpochs();
   }
 
-  /** Starts the epochs that no longer wait for the store, for a predecessor's leases (R12) or for the wall clock (L2). */
+  /**
+   * Starts the epochs that no longer wait for the store, for a predecessor's leases (R12) or for the wall clock (L2).
+   */
   beginEpochs(): void {
     if (this.#context.elected.size === 0) return;
     const now = this.#context.touch();

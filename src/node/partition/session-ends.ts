@@ -124,8 +124,8 @@ export class SessionEnds {
   }
 
   /**
-   * Returns the slots of the locks that the session may wait for; such a lock would pass to the session itself (L5). An ending
-   * session starts no waits, so the set stays sufficient. It is rebuilt when half of the waits have ended.
+   * Returns the slots of the locks that the session may wait for; such a lock would pass to the session itself (L5). An
+   * ending session starts no waits, so the set stays sufficient. It is rebuilt when half of the waits have ended.
    */
   #waitedBy(ending: Ending): ReadonlySet<number> {
     const locks = this.#locks;

@@ -1,9 +1,9 @@
 /**
  * Decides how much memory a node may fill with the partitions that it receives (H6).
  *
- * A node that restarts, or that replaces another, must get its share back even if the cluster is full, so it may use the
- * recovery reserve. A node that takes over partitions of an absent member in addition to its share must not: above its limit it
- * would stop the writes to all of its partitions, only to add a copy of data that is being served anyway.
+ * A node that restarts, or that replaces another, must get its share back even if the cluster is full, so it may use
+ * the recovery reserve. A node that takes over partitions of an absent member in addition to its share must not: above
+ * its limit it would stop the writes to all of its partitions, only to add a copy of data that is being served anyway.
  */
 import { largestOf } from '../../base/arrays.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
@@ -19,7 +19,9 @@ export class CopyAllowance {
   readonly #context: NodeContext;
   /** The largest number of partitions that one member was assigned while no member was down. */
   #share = 0;
-  /** The share before nodes were added, and the sizes of this node's partitions at that time or when it received them. */
+  /**
+   * The share before nodes were added, and the sizes of this node's partitions at that time or when it received them.
+   */
   #previousShare = 0;
   readonly #sizes: Map<number, number> = new Map();
   #seen: ClusterMap | null = null;

@@ -57,7 +57,8 @@ export class UserGate implements FrameHandler {
       case 'lock':
       case 'write-if-storing':
         if (keyStart > bodyEnd) return rejectTruncated(from);
-        // Outside the write layout, the key or prefix is the rest of the body. The request handler checks its length field.
+        // Outside the write layout, the key or prefix is the rest of the body. The request handler checks its length
+        // field.
         return row.payload === null ? admitsKey(from, row, keyStart, bodyEnd) : this.#admitsWrite(from, row, keyStart);
       case 'write-any-key':
         return (from.user as User).mayAnywhere('write') || rejectReadOnlyUser(from);
@@ -102,7 +103,8 @@ function admitsKey(from: Connection, row: OperationRow, start: number, end: numb
   if (permission === 'write-if-storing' && !writesKey(row, buffer, bodyStart)) return true;
   if (!requireRight(from, permission === 'read' || permission === 'lock' ? permission : 'write', start, end))
     return false;
-  // By default clients request the value with every lock. A user who may not read the key gets the lock without the value.
+  // By default clients request the value with every lock. A user who may not read the key gets the lock without the
+  // value.
   if ((row.flags & WriteFlag.wantsValue) !== 0 && !from.user?.may('read', buffer, start, end)) {
     buffer[bodyStart + WRITE_FLAGS] = (buffer[bodyStart + WRITE_FLAGS] as number) & ~WriteFlag.wantsValue;
   }

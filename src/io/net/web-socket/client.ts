@@ -11,7 +11,8 @@ import { loadWs } from './library.ts';
 const REJECTION_CHARACTERS_MAX = 4096;
 
 /**
- * Upgrades `socket` to a WebSocket for `url`. Redirects are not followed. If this fails, the caller must destroy the socket.
+ * Upgrades `socket` to a WebSocket for `url`. Redirects are not followed. If this fails, the caller must destroy the
+ * socket.
  * @throws KeyvalError KV_TLS or KV_FORBIDDEN if a node rejects the upgrade; Error for any other failure
  */
 export function upgradeToWebSocket(

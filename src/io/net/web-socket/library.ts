@@ -1,6 +1,6 @@
 /**
- * Loads the `ws` package when the first WebSocket is opened. Bundlers do not see this load, which is intended: `ws` is CommonJS
- * with optional native add-ons, so it breaks an ES module made by esbuild and causes warnings in webpack.
+ * Loads the `ws` package when the first WebSocket is opened. Bundlers do not see this load, which is intended: `ws` is
+ * CommonJS with optional native add-ons, so it breaks an ES module made by esbuild and causes warnings in webpack.
  */
 import type * as ws from 'ws';
 import { evaluateEmbeddedWs } from './embedded-ws.ts';
@@ -11,7 +11,10 @@ const OWN_URL = /^file:.*\/io\/net\/web-socket\/library\.[jt]s$/;
 
 let library: WsLibrary | undefined;
 
-/** Returns the installed `ws`, which uses `bufferutil` if that is installed, or else the copy that the build has embedded. */
+/**
+ * Returns the installed `ws`, which uses `bufferutil` if that is installed, or else the copy that the build has
+ * embedded.
+ */
 export function loadWs(): WsLibrary {
   library ??= (requireInstalledWs() ?? evaluateEmbeddedWs?.(requireBuiltin)) as WsLibrary;
   return library;

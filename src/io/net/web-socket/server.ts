@@ -61,8 +61,9 @@ function createServer(): WebSocketServer {
 }
 
 /**
- * Returns a request class with which Node's HTTP server emits `upgrade` only for WebSocket. Other offers, such as the `h2c` of
- * `curl --http2`, remain ordinary requests. The server's option `shouldUpgradeCallback` does this from Node.js 22.21 and 24.9 on.
+ * Returns a request class with which Node's HTTP server emits `upgrade` only for WebSocket. Other offers, such as the
+ * `h2c` of `curl --http2`, remain ordinary requests. The server's option `shouldUpgradeCallback` does this from Node.js
+ * 22.21 and 24.9 on.
  */
 export function upgradingOnlyToWebSocket(Request: typeof IncomingMessage): typeof IncomingMessage {
   return class extends Request {
