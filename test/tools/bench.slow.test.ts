@@ -50,7 +50,7 @@ test('fairness: says how often each loop had the lock, and how long it waited', 
 });
 
 test('fairness: measures every loop even if the run is shorter than one section', async (t) => {
-  const { stdout } = await tool('bench/fairness.ts', '--loops 8 --seconds 0.0001 --warm-up 0.0001 --port 23140');
+  const { stdout } = await tool('bench/fairness.ts', '--loops 8 --seconds 0.0001 --warm-up 0.0001 --port 23190');
   t.regex(stdout, /\nsections of a loop: [1-9]\d* to /);
   t.notRegex(stdout, /^sections of a loop.*NaN/m);
 });
