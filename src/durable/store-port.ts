@@ -237,18 +237,18 @@ export interface ProgressFile {
 /**
  * Classifies a store failure.
  *
- * - `passing`: a transient failure; the store is unreachable, slow or full.
+ * - `transient`: the store is unreachable, slow or full.
  * - `read-only`: a transient failure in which a shared store serves reads but rejects writes.
  * - `damaged`: a local database file is corrupt and can no longer be trusted.
  * - `unfit`: the store belongs to another cluster, or has a newer format or another partition count. The node stops.
  */
-export type StoreErrorKind = 'passing' | 'read-only' | 'damaged' | 'unfit';
+export type StoreErrorKind = 'transient' | 'read-only' | 'damaged' | 'unfit';
 
 export class StoreError extends Error {
-  readonly trouble: StoreErrorKind;
+  readonly category: StoreErrorKind;
 
-  constructor(trouble: StoreErrorKind, message: string) {
+  constructor(category: StoreErrorKind, message: string) {
     super(message);
-    this.trouble = trouble;
+    this.category = category;
   }
 }

@@ -58,7 +58,7 @@ async function readCopy(store: ReadableStore, partition: number, job: StoreJob):
   const { mark, damage } = await store
     .read(partition, (page) => void pages.push(page))
     .catch((error: unknown) => {
-      if (error instanceof StoreError && error.trouble === 'damaged') return { mark: null, damage: error.message };
+      if (error instanceof StoreError && error.category === 'damaged') return { mark: null, damage: error.message };
       throw error;
     });
   if (damage === null) return mark === null ? null : { partition, mark, pages };

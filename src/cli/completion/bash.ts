@@ -31,13 +31,13 @@ function programScript({ name, options, commands }: CompletedProgram): string {
   const functionName = `_${name.replaceAll('-', '_')}_complete`;
   return `${functionName}() {
   local word=\${COMP_WORDS[COMP_CWORD]} before=\${COMP_WORDS[COMP_CWORD - 1]} command=
-  local -i at operands=0 behind=0
+  local -i at operands=0 command_start=0
   COMPREPLY=()
   if [[ $word == '=' ]]; then word=
   elif [[ $before == '=' ]]; then before=\${COMP_WORDS[COMP_CWORD - 2]}; fi
   for ((at = 1; at < COMP_CWORD; at++)); do
     case "\${COMP_WORDS[at]}" in
-      --) behind=$((at + 1)); break ;;
+      --) command_start=$((at + 1)); break ;;
       ${[...valued].join('|')})
         [[ \${COMP_WORDS[at + 1]} == '=' ]] && at+=1
         at+=1 ;;
@@ -81,9 +81,9 @@ function afterDashesScript(commands: readonly CompletedCommand[]): string {
   const running = commands.filter((one) => one.takesCommand).map(({ name }) => name);
   const own = `    case "$command" in
       ${running.join('|')})
-        if ((COMP_CWORD == behind)); then COMPREPLY=($(compgen -c -- "$word")); else _keyval_offer_files "$word"; fi ;;
+        if ((COMP_CWORD == command_start)); then COMPREPLY=($(compgen -c -- "$word")); else _keyval_offer_files "$word"; fi ;;
     esac\n`;
-  return `  if ((behind > 0)); then
+  return `  if ((command_start > 0)); then
 ${running.length === 0 ? '' : own}    return
   fi`;
 }

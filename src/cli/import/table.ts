@@ -124,7 +124,7 @@ class Table {
     if (keyText !== keyText.trim()) rows.suspect(line, 'a key starts or ends with white space', 'remove the space');
     if (keyText.startsWith('#')) rows.suspect(line, 'a key starts with #, so the row may be a comment', 'remove it');
     if (TOTAL.test(keyText) && (valueText === '' || Math.abs(Number(valueText) - this.#sum) < 0.005)) {
-      rows.suspect(line, 'the row looks like the total of a spreadsheet', 'remove it');
+      rows.suspect(line, 'the row looks like the totals row of a spreadsheet', 'remove it');
     }
     this.#sum += Number(valueText);
     if (BACKSLASH_ESCAPE.test(valueText)) rows.remark(line, 'backslash sequences such as \\n are stored as they are');

@@ -71,5 +71,5 @@ async function withFile<T>(path: string, flags: 'r' | 'w', use: (file: FileHandl
 /** Throws a system error as a `StoreError`, and any other error unchanged. */
 function fail(path: string, cause: unknown): never {
   if ((cause as NodeJS.ErrnoException).syscall === undefined) throw cause;
-  throw new StoreError('passing', describeFileError(path, cause));
+  throw new StoreError('transient', describeFileError(path, cause));
 }

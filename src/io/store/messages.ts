@@ -86,7 +86,7 @@ export type Flow =
 
 export type Outcome =
   | { readonly kind: 'done'; readonly result: unknown }
-  | { readonly kind: 'failed'; readonly trouble: StoreErrorKind; readonly message: string };
+  | { readonly kind: 'failed'; readonly category: StoreErrorKind; readonly message: string };
 
 /** The log event under which a node reports a warning of its store. */
 export type WarningEvent = 'store is held up' | 'store settings need attention';

@@ -58,7 +58,7 @@ export async function rescue(
   } catch (cause) {
     if ((cause as NodeJS.ErrnoException).syscall === undefined) throw cause;
     throw new StoreError(
-      'passing',
+      'transient',
       `cannot save the newer rows of partition ${partition} to a backup file: ${describeFileError(folder, cause)}`,
     );
   } finally {

@@ -52,7 +52,7 @@ export class SqlStore {
   }
 
   get user(): StoreIdentity {
-    if (this.#user === null) throw new StoreError('passing', 'the store is not open yet');
+    if (this.#user === null) throw new StoreError('transient', 'the store is not open yet');
     return this.#user;
   }
 
@@ -85,14 +85,14 @@ export class SqlStore {
     } catch (cause) {
       this.#isChecked = false;
       const error = this.#database.failed(cause);
-      throw error.trouble === 'unfit' && this.#user !== null ? new StoreError('passing', error.message) : error;
+      throw error.category === 'unfit' && this.#user !== null ? new StoreError('transient', error.message) : error;
     }
   }
 
   #checkOwner(owner: Owner | null): void {
     if (this.#settings.isReadOnly || isOwnedBy(owner, this.user)) return;
     const ownerName = owner === null ? 'no cluster' : `cluster ${owner.cluster}`;
-    throw new StoreError('passing', `the store was restored or taken over, and now belongs to ${ownerName}`);
+    throw new StoreError('transient', `the store was restored or taken over, and now belongs to ${ownerName}`);
   }
 
   async #owner(): Promise<Owner | null> {
@@ -190,7 +190,7 @@ export class SqlStore {
         await database.query('COMMIT');
       } catch (cause) {
         const error = database.failed(cause);
-        if (error.trouble !== 'damaged') throw error;
+        if (error.category !== 'damaged') throw error;
         return { mark, damage: error.message };
       }
       return { mark, damage: mark === null ? null : damageOf(scan, mark) };

@@ -40,11 +40,11 @@ export class SqliteFile {
     const outcome = takeKernelLock(`${this.path}.lock`, `${this.path}.lock-${randomUUID()}`);
     if (outcome.kind === 'unsupported') {
       const advice = 'its folder must be writable, and on a local disk';
-      throw new StoreError('passing', `${this.path}.lock cannot be locked (${outcome.why}); ${advice}`);
+      throw new StoreError('transient', `${this.path}.lock cannot be locked (${outcome.why}); ${advice}`);
     }
     if (outcome.kind === 'held') {
       this.#blockedSinceMs ??= performance.now();
-      const trouble = performance.now() - this.#blockedSinceMs < this.#lockWaitMs ? 'passing' : 'unfit';
+      const trouble = performance.now() - this.#blockedSinceMs < this.#lockWaitMs ? 'transient' : 'unfit';
       throw new StoreError(trouble, 'the file is locked by another node; each node needs its own file');
     }
     this.#lock = outcome.lock;

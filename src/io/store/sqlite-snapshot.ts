@@ -22,7 +22,7 @@ export class SqliteSnapshot {
     const log = this.#findLog();
     if (log !== undefined)
       throw new StoreError(
-        'passing',
+        'transient',
         `${log} may hold the latest writes, and SQLite cannot read it there; copy it and the database file to a writable folder`,
       );
   }
@@ -30,7 +30,7 @@ export class SqliteSnapshot {
   /** Returns an error if a writer has opened or changed the file, and null otherwise. */
   findChange(): StoreError | null {
     if (this.#findLog() === undefined && this.#takeFingerprint() === this.#fingerprint) return null;
-    return new StoreError('passing', 'another program opened or changed the file while it was read; try again');
+    return new StoreError('transient', 'another program opened or changed the file while it was read; try again');
   }
 
   #findLog(): string | undefined {

@@ -114,7 +114,7 @@ export class Sqlite implements Database {
   #prepared(text: string): StatementSync {
     let statement = this.#statements.get(text);
     if (statement === undefined) {
-      if (this.#connection === null) throw new StoreError('passing', 'the store was closed');
+      if (this.#connection === null) throw new StoreError('transient', 'the store was closed');
       statement = this.#connection.prepare(text);
       statement.setReturnArrays(true);
       this.#statements.set(text, statement);
@@ -208,7 +208,7 @@ export class Sqlite implements Database {
       this.#hasWarnedOfWal = isHeldUp;
     } catch (cause) {
       const error = this.#errorOf(cause);
-      if (error.trouble === 'damaged') this.#damage = error;
+      if (error.category === 'damaged') this.#damage = error;
     }
   }
 
@@ -227,12 +227,12 @@ export class Sqlite implements Database {
     if (cause instanceof StoreError) return cause;
     const { errcode, code, message } = cause as NodeJS.ErrnoException & { errcode?: number };
     if (code === 'ERR_OUT_OF_RANGE') return new StoreError('damaged', `the file is damaged: ${message}`);
-    if (errcode === undefined) return new StoreError('passing', describeFileError(this.#file.path, cause));
+    if (errcode === undefined) return new StoreError('transient', describeFileError(this.#file.path, cause));
     if (OUT_OF_SPACE_CODES.includes(errcode))
-      return new StoreError('passing', `the file cannot be written (${message}); free some space on its disk`);
+      return new StoreError('transient', `the file cannot be written (${message}); free some space on its disk`);
     if (CORRUPTION_CODES.includes(errcode & 0xff))
       return new StoreError('damaged', `the file is damaged, or is not a keyval store (${message})`);
-    return new StoreError('passing', `${message}${advice[errcode & 0xff] ?? ''}`);
+    return new StoreError('transient', `${message}${advice[errcode & 0xff] ?? ''}`);
   }
 
   isRace(): boolean {

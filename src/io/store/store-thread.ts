@@ -47,7 +47,7 @@ export class StoreThread {
 
   call<T>(call: Call, onFlow?: FlowHandler): Promise<T> {
     return new Promise<T>((resolve, reject) => {
-      if (this.#closing !== null) throw new StoreError('passing', 'the store was closed');
+      if (this.#closing !== null) throw new StoreError('transient', 'the store was closed');
       this.#worker ??= this.#start();
       this.#lastId += 1;
       this.#post({ ...call, id: this.#lastId });
@@ -63,7 +63,7 @@ export class StoreThread {
   #start(): Worker {
     const worker = spawn(this.work);
     const onEnded = (why: string): void => {
-      if (this.#worker === worker) this.#terminate(new StoreError('passing', `the store's worker thread ${why}`));
+      if (this.#worker === worker) this.#terminate(new StoreError('transient', `the store's worker thread ${why}`));
     };
     worker.on('message', (message: FromThread) => this.#worker === worker && this.#onMessage(message));
     worker.on('error', (error) => onEnded(`failed: ${error instanceof Error ? error.message : error}`));
@@ -88,13 +88,13 @@ export class StoreThread {
         return pending.onFlow?.(message, (flow) => this.#post({ ...flow, id }));
       } catch (error) {
         pending.reject(error);
-        return this.#terminate(new StoreError('passing', 'aborted because another store call failed'));
+        return this.#terminate(new StoreError('transient', 'aborted because another store call failed'));
       }
     }
     this.#pending.delete(id);
     if (this.#pending.size === 0) this.#worker?.unref();
     if (message.kind === 'done') pending.resolve(message.result as never);
-    else pending.reject(new StoreError(message.trouble, message.message));
+    else pending.reject(new StoreError(message.category, message.message));
   }
 
   /**
@@ -123,7 +123,7 @@ export class StoreThread {
     const { promise: timedOut, resolve } = Promise.withResolvers<void>();
     const timer = setTimeout(resolve, this.work.settings.limits.answerMs);
     if (this.#worker !== null) await Promise.race([Promise.allSettled([this.call({ kind: 'close' })]), timedOut]);
-    this.#terminate(new StoreError('passing', 'the store was closed'));
+    this.#terminate(new StoreError('transient', 'the store was closed'));
     await Promise.race([this.#ended, timedOut]);
     clearTimeout(timer);
   }
@@ -136,6 +136,6 @@ function spawn(workerData: StoreWorkerData): Worker {
   try {
     return new Worker(new URL(workerFileUrl('../store/worker')), options);
   } catch (cause) {
-    throw new StoreError('passing', `cannot start the store's worker thread: ${(cause as Error).message}`);
+    throw new StoreError('transient', `cannot start the store's worker thread: ${(cause as Error).message}`);
   }
 }

@@ -121,7 +121,7 @@ async function handleCall(id: number, call: Call): Promise<void> {
     if (database.kind === 'local' && (call.kind === 'write' || call.kind === 'drop')) database.checkpointIfNeeded();
   } catch (error) {
     if (!(error instanceof StoreError)) throw error;
-    post({ id, kind: 'failed', trouble: error.trouble, message: error.message });
+    post({ id, kind: 'failed', category: error.category, message: error.message });
   }
   calls.delete(id);
 }

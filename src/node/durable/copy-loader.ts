@@ -40,7 +40,7 @@ export function awaitedSource({ clusterMap, elected, replicas }: NodeContext, pa
 }
 
 function outOfMemoryError(partition: number): StoreError {
-  return new StoreError('passing', `partition ${partition} does not fit into memory; raise --max-memory`);
+  return new StoreError('transient', `partition ${partition} does not fit into memory; raise --max-memory`);
 }
 
 export class CopyLoader {

@@ -247,7 +247,7 @@ export class CopyWriter {
       this.#planner.onOutOfMemory(partitions.length);
       if (partitions.length === 1) this.#oversized.add((partitions[0] as DurablePartition).id);
       throw new StoreError(
-        'passing',
+        'transient',
         'not enough memory to retain the keys that changed while a batch was being stored; raise --max-memory',
       );
     }

@@ -77,7 +77,7 @@ export class SharedWatch {
       this.#session.onWritten();
       return rows;
     } catch (error) {
-      if (!(error instanceof StoreError) || error.trouble !== 'read-only') throw error;
+      if (!(error instanceof StoreError) || error.category !== 'read-only') throw error;
       this.#session.onReadOnly(error);
       return null;
     }

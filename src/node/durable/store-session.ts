@@ -143,17 +143,17 @@ export class StoreSession {
     if (!(error instanceof StoreError)) throw error;
     const { clusterMap, control } = this.#context;
     const nowMs = this.#context.touch();
-    const { message, trouble } = error;
+    const { message, category } = error;
     this.#recordFailure(error);
     this.readAtMs = Number.NEGATIVE_INFINITY;
     this.#pausedUntilMs = nowMs + this.#backoff.next();
     // If this cluster does not use a local store yet, an unreadable file could be any unrelated file, so stop the node
     // rather than rename the file.
-    if (trouble === 'unfit' || (trouble === 'damaged' && clusterMap?.store?.kind !== this.store.kind)) {
+    if (category === 'unfit' || (category === 'damaged' && clusterMap?.store?.kind !== this.store.kind)) {
       this.#pausedUntilMs = Number.POSITIVE_INFINITY;
       return control.failed(new KeyvalError('KV_STORE', `--store ${this.store.name}: ${message}`));
     }
-    if (trouble === 'damaged' && this.store.kind === 'local') this.damage = message;
+    if (category === 'damaged' && this.store.kind === 'local') this.damage = message;
     this.#logFailure();
   }
 
@@ -163,12 +163,12 @@ export class StoreSession {
     this.#logFailure();
   }
 
-  #recordFailure({ message, trouble }: StoreError): void {
+  #recordFailure({ message, category }: StoreError): void {
     const nowMs = this.#context.touch();
     if (this.failure === null) this.failingSinceMs = nowMs;
     this.failure = message;
     this.failedAtMs = nowMs;
-    this.isReadOnly = trouble === 'read-only';
+    this.isReadOnly = category === 'read-only';
     this.wasReadOnly ||= this.isReadOnly;
     // After any failure, the database may come back as a read-only standby.
     if (this.store.kind === 'shared') this.writableSinceMs = Number.POSITIVE_INFINITY;

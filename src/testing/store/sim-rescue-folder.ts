@@ -40,7 +40,7 @@ export class SimRescueFolder {
       read: async (name, offset, length) => {
         await step();
         const bytes = files.get(name);
-        if (bytes === undefined) throw new StoreError('passing', `${pathOf(name)} does not exist`);
+        if (bytes === undefined) throw new StoreError('transient', `${pathOf(name)} does not exist`);
         return bytes.slice(offset, offset + length);
       },
       write: async (name, chunks) => {
@@ -50,7 +50,7 @@ export class SimRescueFolder {
           await step();
           if (this.isFull) {
             files.delete(name);
-            throw new StoreError('passing', `cannot write ${pathOf(name)}: the disk is full`);
+            throw new StoreError('transient', `cannot write ${pathOf(name)}: the disk is full`);
           }
           files.set(name, concat(files.get(name) ?? new Uint8Array(0), chunk));
         }

@@ -117,8 +117,8 @@ class SimStore<Kind extends StoreKind> {
           activeMs = world.nowMs;
           if (isWhole) await this.#sleep(Math.min(to.keys * this.#machine.comparedRowMs, COMPARISON_MS_MAX));
         }
-        if (!lock.holds()) throw new StoreError('passing', 'the transaction was aborted');
-        if (this.#machine.is('full')) throw new StoreError('passing', 'the disk is full');
+        if (!lock.holds()) throw new StoreError('transient', 'the transaction was aborted');
+        if (this.#machine.is('full')) throw new StoreError('transient', 'the disk is full');
         if (page.isLast) return rows;
         activeMs = world.nowMs;
       }
@@ -130,7 +130,7 @@ class SimStore<Kind extends StoreKind> {
 
   async #commit(parts: readonly BatchPart[], apply: () => BatchResult): Promise<BatchResult> {
     const machine = this.#machine;
-    if (machine.is('cut')) throw new StoreError('passing', 'COMMIT got no response');
+    if (machine.is('cut')) throw new StoreError('transient', 'COMMIT got no response');
     const isUnanswered = machine.is('unanswered');
     const afterMs = machine.random.float() * (isUnanswered ? LATE_COMMIT_MS_MAX : STEP_MS_MAX);
     const lock = this.#lock(parts, () => true);
@@ -140,7 +140,7 @@ class SimStore<Kind extends StoreKind> {
       lock.release();
     });
     if (!isUnanswered) await this.#sleep(afterMs);
-    if (result === null) throw new StoreError('passing', 'COMMIT got no response');
+    if (result === null) throw new StoreError('transient', 'COMMIT got no response');
     return result;
   }
 
@@ -195,7 +195,7 @@ class SimStore<Kind extends StoreKind> {
   writeRosters(rosters: readonly Roster[]): Promise<void> {
     return this.#call(async () => {
       await this.#step();
-      if (this.#machine.is('full')) throw new StoreError('passing', 'the disk is full');
+      if (this.#machine.is('full')) throw new StoreError('transient', 'the disk is full');
       this.#database.rosters = rosters;
     });
   }
@@ -232,7 +232,7 @@ class SimStore<Kind extends StoreKind> {
         'store port',
         `${this.#process.name} called the store after closing it or while another call was in progress`,
       );
-    if (user === null) throw new StoreError('passing', 'the store is closed');
+    if (user === null) throw new StoreError('transient', 'the store is closed');
     this.#isBusy = true;
     try {
       this.#database.checkOwner(user);
@@ -252,11 +252,11 @@ class SimStore<Kind extends StoreKind> {
     const untilMs = machine.world.nowMs + STATEMENT_MS;
     await this.#sleep(machine.random.float() * (machine.is('slow') ? SLOW_STEP_MS_MAX : STEP_MS_MAX));
     while (machine.is('stalled') || partitions.some((partition) => this.#database.locks.get(partition)?.())) {
-      if (machine.world.nowMs > untilMs) throw new StoreError('passing', 'the statement timed out');
+      if (machine.world.nowMs > untilMs) throw new StoreError('transient', 'the statement timed out');
       machine.waitedAtMs = machine.world.nowMs;
       await this.#sleep(LOCK_POLL_MS);
     }
-    if (machine.is('down')) throw new StoreError('passing', 'the store is unreachable');
+    if (machine.is('down')) throw new StoreError('transient', 'the store is unreachable');
     if (this.#database.isUnreadable) throw new StoreError('damaged', 'the file is not a database');
   }
 

@@ -66,7 +66,7 @@ test('S9: nodes make the tables at the same time, and one cluster gets them', as
     ['aa', 'aa', 'bb', 'bb'].map((cluster) =>
       opened(t, site, { cluster }).then(
         () => 'open',
-        (error) => error.trouble,
+        (error) => error.category,
       ),
     ),
   );
@@ -136,7 +136,7 @@ test('S13: refused rows are named and lose their former rows; all others are wri
   t.regex(String(refused[0]?.reason), /polite.*23514/);
   await holds(t, store, [C, ...good]);
   await site.sql('ALTER TABLE keyval_partitions ADD CONSTRAINT early CHECK (operation < 3)');
-  await fails(t, store.write(batchOf(step(2, [A]))), 'passing', /early/);
+  await fails(t, store.write(batchOf(step(2, [A]))), 'transient', /early/);
   await holds(t, store, [C, ...good]);
 });
 
@@ -146,7 +146,7 @@ test('S13: a full disk is no fault of a row, and a read-only database can be rea
   await store.write(batchOf(step(0, [A])));
   await site.sql(`CREATE FUNCTION fill() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE disk_full; END';
     CREATE TRIGGER filled BEFORE INSERT ON keyval_keys EXECUTE FUNCTION fill()`);
-  await fails(t, store.write(batchOf(step(1, [B]))), 'passing', /53100.*free some space/);
+  await fails(t, store.write(batchOf(step(1, [B]))), 'transient', /53100.*free some space/);
   const standby = storeOf(t, { ...site, url: `${site.url}%20-cdefault_transaction_read_only%3Don` });
   await standby.open(USER);
   await fails(t, marksOf(standby), 'read-only', /read-only/);
@@ -171,14 +171,14 @@ test('S9: nodes that serve count up their rows, and old rows go', async (t) => {
 test('S23: the password may be in PGPASSWORD or a password file, and is not shown', async (t) => {
   const site = await siteOf(t);
   const wrong = storeOf(t, { ...site, url: site.url.replace(server.password, 'hunter2') });
-  await fails(t, wrong.open(USER), 'passing', /^(?!.*hunter2)password authentication failed/);
+  await fails(t, wrong.open(USER), 'transient', /^(?!.*hunter2)password authentication failed/);
   const bare = { ...site, url: site.url.replace(`:${server.password}`, '') };
   t.is(wrong.name, bare.url);
   process.env.PGPASSFILE = join(site.folder, 'pgpass');
   process.env.PGPASSWORD = server.password;
   await opened(t, bare);
   delete process.env.PGPASSWORD;
-  await fails(t, opened(t, bare), 'passing', /requires a password/);
+  await fails(t, opened(t, bare), 'transient', /requires a password/);
   writeFileSync(process.env.PGPASSFILE, `127.0.0.1:*:*:keyval:${server.password}\n`, { mode: 0o600 });
   await opened(t, bare);
 });
@@ -219,7 +219,7 @@ test('S23: existing tables further down the search path stay in use, also while 
   const store = await opened(t, later);
   await holds(t, store, [A]);
   await site.sql(`REVOKE ALL ON ALL TABLES IN SCHEMA s${schemas} FROM ${later.role}`);
-  await fails(t, store.open(USER), 'passing', /42501/);
+  await fails(t, store.open(USER), 'transient', /42501/);
   t.deepEqual(await tablesOf(site, later.role), []);
 });
 
@@ -255,15 +255,15 @@ test('S7: calls to a database that hangs end, and so does closing', async (t) =>
   // On a busy machine it may time out before anything hangs.
   while (await hasty.open(USER).catch(() => true));
   hangs = true;
-  await fails(t, hasty.write(batchOf(step(0, [A]))), 'passing', /no reply within 700 ms/);
-  await fails(t, hasty.beat(true), 'passing', /timeout/);
-  await Promise.all([fails(t, marksOf(patient), 'passing', /closed/), patient.close()]);
+  await fails(t, hasty.write(batchOf(step(0, [A]))), 'transient', /no reply within 700 ms/);
+  await fails(t, hasty.beat(true), 'transient', /timeout/);
+  await Promise.all([fails(t, marksOf(patient), 'transient', /closed/), patient.close()]);
 });
 
 test('a thread that is silent beyond its limit is given up', async (t) => {
   const site = await siteOf(t);
   await holding(t, site, 'CREATE TABLE keyval_store ()');
-  await fails(t, opened(t, site, { limits: { silenceMs: 1 } }), 'passing', /worker thread was blocked/);
+  await fails(t, opened(t, site, { limits: { silenceMs: 1 } }), 'transient', /worker thread was blocked/);
 });
 
 test('S23: a server that has crashed is connected to anew', async (t) => {
@@ -271,7 +271,7 @@ test('S23: a server that has crashed is connected to anew', async (t) => {
   await store.write(batchOf(step(0, [A])));
   await store.beat(true);
   await server.stop('crash');
-  await fails(t, store.write(batchOf(step(1, [B]))), 'passing', /cannot be reached/);
+  await fails(t, store.write(batchOf(step(1, [B]))), 'transient', /cannot be reached/);
   await server.start();
   await holds(t, store, [A]);
   t.like(await store.beat(true), [{ beats: 2 }]);

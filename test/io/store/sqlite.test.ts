@@ -59,17 +59,17 @@ test('S22: a large WAL is moved into the file between batches', async (t) => {
 test('S22: a batch that finds no room leaves nothing, and the next is written', async (t) => {
   const program = [process.execPath, join(import.meta.dirname, 'support/small-disk.ts'), siteOf(t).url];
   const { stdout, stderr } = await promisify(execFile)('sh', ['-c', 'ulimit -f 1000; exec "$@"', 'sh', ...program]);
-  t.like(JSON.parse(stdout), { trouble: 'passing', rows: [A], damage: null });
+  t.like(JSON.parse(stdout), { category: 'transient', rows: [A], damage: null });
   t.regex(stdout, /free some space/);
   t.is(stderr, '');
 });
 
-test('S22: another writer is a passing trouble', async (t) => {
+test('S22: another writer is a transient failure', async (t) => {
   const site = siteOf(t);
   const store = await opened(t, site);
   using other = new DatabaseSync(site.path);
   other.exec('BEGIN IMMEDIATE');
-  await fails(t, store.write(batchOf(step(0, [A]))), 'passing', /another program is writing/);
+  await fails(t, store.write(batchOf(step(0, [A]))), 'transient', /another program is writing/);
   other.exec('ROLLBACK');
   await store.write(batchOf(step(0, [B])));
   await holds(t, store, [B]);
@@ -86,7 +86,7 @@ test('S9: a file has one node, by whatever name; a holder that may be ending is 
     /locked by another node/,
   );
   const next = storeOf(t, site);
-  await fails(t, next.open(USER), 'passing', /locked by another node/);
+  await fails(t, next.open(USER), 'transient', /locked by another node/);
   await t.throwsAsync(next.setAside(), { message: /locked by another node/ });
   await holder.close();
   await next.open(USER);

@@ -198,7 +198,7 @@ function summarize({ servers, tls }: ConnectionSettings, failures: readonly Fail
       const reason = describeFailure(cause).message;
       return servers.length === 1 ? reason : `${server.address} port ${server.port}: ${reason}`;
     });
-  return new StoreError('passing', [...new Set(reasons)].join('. Then: '));
+  return new StoreError('transient', [...new Set(reasons)].join('. Then: '));
 }
 
 function shuffled<T>(items: readonly T[]): T[] {

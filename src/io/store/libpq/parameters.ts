@@ -14,7 +14,7 @@ import { describeFileError } from '../../fs/file-errors.ts';
 
 /** Returns the error for a setting that cannot be used. */
 export function invalidSetting(message: string): StoreError {
-  return new StoreError('passing', message);
+  return new StoreError('transient', message);
 }
 
 /** Returns the account that this process runs as, or null if its user id has no entry, as in some containers. */

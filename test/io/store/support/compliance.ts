@@ -49,7 +49,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     ];
     await store.write(batchOf(step(1, [gone, gone, ['b', '', 0], again, C], { keys: 2 })));
     await store.close();
-    await fails(t, store.claim([]), 'passing', /was closed/);
+    await fails(t, store.claim([]), 'transient', /was closed/);
     const next = await opened(t, site);
     t.deepEqual(
       (await next.claim([])).map(({ mark }) => mark),
@@ -88,7 +88,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     await fails(
       t,
       broken(() => worker.terminate()),
-      'passing',
+      'transient',
       /worker thread exited/,
     );
     t.deepEqual(await marksOf(store), []);
@@ -184,7 +184,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     await fails(
       t,
       unable.write(batchOf(step(1, [A], rescuing))),
-      'passing',
+      'transient',
       /cannot save the newer rows .* to a backup file: .*gone does not exist/,
     );
     await unable.close();
@@ -235,8 +235,8 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
   test('S6: a store that has become another cluster’s is not written, and stops no running node', async (t, site) => {
     const store = await opened(t, site);
     await site.sql("UPDATE keyval_store SET cluster = 'bb'");
-    await fails(t, store.write(batchOf(step(0, [A]))), 'passing', /cluster bb/);
-    await fails(t, marksOf(store), 'passing', /cluster bb/);
+    await fails(t, store.write(batchOf(step(0, [A]))), 'transient', /cluster bb/);
+    await fails(t, marksOf(store), 'transient', /cluster bb/);
     await site.sql("UPDATE keyval_store SET cluster = 'aa'");
     t.deepEqual(await marksOf(store), []);
   });
@@ -246,7 +246,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     for (const tables of [['keys'], ['pieces'], ['store', 'partitions', 'keys', 'pieces', 'nodes']]) {
       await store.write(batchOf(step(0, manyRows(1, MIB + 1), { isWhole: true })));
       for (const table of tables) await site.sql(`DROP TABLE keyval_${table}`);
-      await fails(t, store.write(batchOf(step(1, [B]))), 'passing', /keyval_/);
+      await fails(t, store.write(batchOf(step(1, [B]))), 'transient', /keyval_/);
       t.deepEqual(await marksOf(store), []);
     }
   });

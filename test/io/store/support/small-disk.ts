@@ -3,6 +3,6 @@ import { batchOf, copyIn, manyRows, proxyOf, step, USER } from './stores.ts';
 
 const store = proxyOf(process.argv[2] as string, '');
 await store.open(USER);
-const { trouble, message } = await store.write(batchOf(step(0, manyRows(4000, 800)))).catch((error) => error);
+const { category, message } = await store.write(batchOf(step(0, manyRows(4000, 800)))).catch((error) => error);
 await store.write(batchOf(step(0, [['a', 'one', 1]])));
-console.log(JSON.stringify({ trouble, message, ...(await copyIn(store)) }));
+console.log(JSON.stringify({ category, message, ...(await copyIn(store)) }));

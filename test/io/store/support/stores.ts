@@ -159,8 +159,8 @@ export async function holds(
 export async function fails(
   t: ExecutionContext,
   call: Promise<unknown>,
-  trouble: StoreErrorKind,
+  category: StoreErrorKind,
   message: RegExp,
 ): Promise<void> {
-  t.is((await t.throwsAsync(call, { instanceOf: StoreError, message })).trouble, trouble);
+  t.is((await t.throwsAsync(call, { instanceOf: StoreError, message })).category, category);
 }
