@@ -62,7 +62,7 @@ test.serial('a key outlives a restart, which says that locks may wait; tokens gr
   const args = ['--nodes', `${nodes}`, '--port', `${port}`];
   const first = npmStart(t, [...args, '--empty', '--max-lease', '2s']);
   await first.served();
-  t.notRegex(first.output, /locks wait/);
+  t.notRegex(first.output, /This is a restart|lock requests wait/);
   const before = await connect(`keyval://127.0.0.1:${port}`, { leaseMs: 2000 });
   const { token } = await before.lock('job');
   await before.put('greeting', 'hello');

@@ -92,7 +92,7 @@ test('where a secret is set a stranger learns nothing of node and cluster, whate
     'KV_UNAUTHORIZED',
     'KV_UNAUTHORIZED',
   ]);
-  for (const one of said) t.notRegex(describe(one), /vault|127\.0\.0\.1|this node \d/);
+  for (const one of said) t.notRegex(describe(one), /vault|127\.0\.0\.1|this node supports \d/);
 });
 
 test('who has proven the secret is told what the cluster is called', async (t) => {
