@@ -57,7 +57,7 @@ function findSettingsProblem(url: string, warn: WarningHandler): string | null {
 function findPackageProblem(): string | null {
   try {
     // This indirect form stops bundlers from trying to resolve the optional `pg` package.
-    process.getBuiltinModule('node:module').createRequire(workerFileUrl('store/worker')).resolve('pg');
+    process.getBuiltinModule('node:module').createRequire(workerFileUrl('../store/worker')).resolve('pg');
     return null;
   } catch {
     return 'a PostgreSQL store requires the pg package; install it next to keyval: npm install pg (add -g if keyval is installed globally)';
