@@ -11,6 +11,7 @@ import { installed, publishedFiles } from '../helpers/installed-package.ts';
 import { FileNode, readyNode } from '../helpers/node.ts';
 
 const require = createRequire(import.meta.url);
+// The tests are serial, because a bundler blocks this thread, in which the nodes of the other tests would run.
 const run = promisify(execFile);
 const server = new FileNode();
 let files: string[] = [];
@@ -56,7 +57,7 @@ for (const [title, bundle, format, source] of [
   ['webpack, ES modules', webpack, 'esm', `import { connect } from 'keyval';`],
   ['webpack, CommonJS', webpack, 'cjs', `const { connect } = require('keyval/client');`],
 ] as const) {
-  test(`${title}: one file, without server and packages`, async (t) => {
+  test.serial(`${title}: one file, without server and packages`, async (t) => {
     const app = installed(t, files);
     const entry = join(app, format === 'esm' ? 'program.mjs' : 'program.cjs');
     writeFileSync(entry, source + main);
@@ -84,7 +85,7 @@ for (const [title, bundle, format, source] of [
   ['esbuild', esbuild, 'cjs', `const { Vine } = require('keyval/vine');`],
   ['webpack', webpack, 'esm', `import Vine from 'keyval/vine';`],
 ] as const) {
-  test(`${title}: a vine in one file, without packages`, async (t) => {
+  test.serial(`${title}: a vine in one file, without packages`, async (t) => {
     const app = installed(t, files);
     const name = format === 'esm' ? 'program.mjs' : 'program.cjs';
     const program = `const vine = Vine().listen('127.0.0.1').set('k', 'v');
@@ -98,7 +99,7 @@ for (const [title, bundle, format, source] of [
 }
 
 for (const [title, bundle] of Object.entries({ esbuild, webpack })) {
-  test(`${title}: require('keyval'), which includes the server, builds and runs`, async (t) => {
+  test.serial(`${title}: require('keyval'), which includes the server, builds and runs`, async (t) => {
     const app = installed(t, files);
     writeFileSync(join(app, 'program.cjs'), `const { connect } = require('keyval');${main}`);
     const folder = mkdtempSync(join(tmpdir(), 'keyval-'));
