@@ -27,7 +27,7 @@ await runTool(
       warmUp: decimal('duration in seconds of each of the two warm-up runs per system and case', 4),
       pairs: whole('number of samples per system and case', 5),
       cases: someOf(
-        'cases to run',
+        'cases to run, named by operation and number of concurrent loops',
         cases.map(({ name }) => name),
       ),
       keys: whole('number of keys to store before measuring', 100_000, 1, 10_000_000),

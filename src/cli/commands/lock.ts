@@ -29,7 +29,7 @@ export const lock: Command = {
   details: [
     'The command receives the fencing token in KEYVAL_FENCE, and KEY as it was given in KEYVAL_LOCK_KEY. The job is the command and every process that it starts.',
     `${joinWithAnd(FORWARDED)} are forwarded to the whole job. After a signal the lock is held until every process of the job has exited; --kill-after limits that time. While keyval waits for the lock, each of these signals except SIGWINCH ends the wait. If the command exits normally and there was no signal, the lock is released and background processes are left running.`,
-    'If the lock is lost, the whole job is terminated within a second: first with SIGTERM, then with SIGKILL. If keyval itself is killed, a guard process starts and does the same. keyval cannot end the job while keyval is stopped with SIGSTOP, and it cannot signal processes of another user, so the job may then overlap with the next holder. To be safe in those cases, pass KEYVAL_FENCE with every write (keyval put --fence).',
+    'If the lock is lost, the whole job is terminated within a second: first with SIGTERM, then with SIGKILL. If keyval itself is killed, a separate process terminates the job in the same way. keyval cannot end the job while keyval is stopped with SIGSTOP, and it cannot signal processes of another user, so the job may then overlap with the next holder. To be safe in those cases, pass KEYVAL_FENCE with every write (keyval put --fence).',
     'As with flock(1), the command keeps the controlling terminal and the inherited file descriptors. Unlike flock(1), it does not inherit ignored signals or the soft limit on open files, because Node.js resets both at startup. keyval usually recognizes nohup and keeps SIGHUP ignored; to be certain, write: keyval lock KEY -- nohup COMMAND. On a system without /bin/sh, nohup is not inherited, the job outlives a killed keyval, and a command that a real-time signal kills is reported as exit code 0. On Windows only the command itself is terminated.',
     "The exit code is the command's own, or 128 + n if signal n killed it. It is 127 if the command was not found and 126 if it is not executable. It is --conflict-exit-code if the lock was not acquired within --wait or was lost. Other failures exit with 1 (no node is reachable), 2 (invalid options) or 5 (too few replicas).",
   ].join('\n\n'),
@@ -43,7 +43,7 @@ export const lock: Command = {
       'time after which the cluster releases the lock if its holder stops responding: 100ms to 60s',
       '10s',
     ),
-    mode: valueOption(`the lock mode: ${MODE_NAMES.join(', ')}`, 'exclusive', MODE_NAMES),
+    mode: valueOption(`the lock mode: ${MODE_NAMES.join(', ')} (see docs/guide/locks.md)`, 'exclusive', MODE_NAMES),
     label: valueOption(
       `description of the lock that \`keyval locks\` shows, up to ${LABEL_BYTES_MAX} bytes`,
       'the name of the command',

@@ -189,8 +189,8 @@ function storeOf({ endpoint, store }: UpNode): string[] {
   const { name, mode, lagMs, backupLagMs, loading, refusedRows, refusedKeys, failure } = store;
   const parts = [
     `${endpoint}: store ${name}`,
-    mode === 'off' ? ', not in use' : `, ${mode}, lag ${lagMs} ms`,
-    backupLagMs > 0 ? ` (${backupLagMs} ms as a backup)` : '',
+    mode === 'off' ? ', not in use' : `, write-${mode}, lag ${lagMs} ms`,
+    backupLagMs > 0 ? ` (${backupLagMs} ms for its backup replicas)` : '',
     loading > 0 ? `; ${loading} partitions to load` : '',
     refusedRows > 0 ? `; rows rejected: ${refusedRows} (${refusedKeys.join(', ')})` : '',
     failure === null ? '' : `; ${failure}`,
