@@ -115,15 +115,18 @@ test('what is wrong is told: no such name, nobody there, two clusters', async (t
     /waiting for a member of an existing cluster; 127\.0\.0\.21:26932: .*ECONNREFUSED/,
   );
 
+  // A node that is already searching would rightly join whichever cluster is ready first.
+  await early.close();
   const [one] = await startedAll(t, [
     { listen: '127.0.0.21:26932', new: true },
     { listen: '127.0.0.22:26932', new: true },
   ]);
+  const late = await started(t, { ...options, join: ['dns:kv.test:26932'], listen: '127.0.0.24:26932' });
   t.regex(
-    await obstacle(early, /two/),
+    await obstacle(late, /two/),
     /two clusters were found, and this node joins neither: 127\.0\.0\.21:26932 belongs to \w+, 127\.0\.0\.22:26932 belongs to \w+; check --join$/,
   );
   await one?.close();
-  await early.ready();
-  t.deepEqual(membersOf(early), ['127.0.0.22:26932', '127.0.0.24:26932']);
+  await late.ready();
+  t.deepEqual(membersOf(late), ['127.0.0.22:26932', '127.0.0.24:26932']);
 });
