@@ -20,7 +20,7 @@
  * `timeLeftMs` (replication/entry-layout.ts). `start` is always the offset of `timeLeftMs`, or of where that field
  * would be in a log entry.
  */
-import { copyBytes, readI32, readU16, readU32, writeU16, writeU32, writeU48 } from '../base/bytes.ts';
+import { copyBytes, highU32, lowU32, readI32, readU16, readU32, writeU16, writeU32, writeU48 } from '../base/bytes.ts';
 import { LOCK_MODES, LockMode } from '../base/lock-mode.ts';
 import type { FrameWriter } from './frame-writer.ts';
 
@@ -243,8 +243,8 @@ export function fenceOperation(bytes: Uint8Array, end: number): number {
 /** Encodes the last part of a fenced write: the fencing token and the length of the lock key. */
 export function fenceTail(token: bigint, lockKeyLength: number): Uint8Array {
   const tail = new Uint8Array(FENCE_TAIL_BYTES);
-  writeU32(tail, 0, Number((token >> 32n) & 0xffff_ffffn));
-  writeU32(tail, 4, Number(token & 0xffff_ffffn));
+  writeU32(tail, 0, highU32(token));
+  writeU32(tail, 4, lowU32(token));
   writeU16(tail, 8, lockKeyLength);
   return tail;
 }

@@ -2,6 +2,7 @@
  * Backs up a running cluster by exporting it and writing the exported pages as blocks of the backup file. A partition
  * whose export fails is exported again (S26).
  */
+import { highU32, lowU32 } from '../../base/bytes.ts';
 import { NO_REVISION } from '../../base/revision.ts';
 import { parseRows } from '../../bulk/ndjson-rows.ts';
 import { RowReader } from '../../bulk/rows.ts';
@@ -42,7 +43,7 @@ export class BackupTarget implements PageTarget {
 
   append(text: Uint8Array, { partition, revision }: Pick<ExportedPage, 'partition' | 'revision'>): Promise<void> {
     if (!this.#isPartitionStarted) {
-      const state = { epoch: Number(revision >> 32n), operation: Number(revision & 0xffff_ffffn) };
+      const state = { epoch: highU32(revision), operation: lowU32(revision) };
       this.#writer.partition(partition, state, systemClock.unixMs());
       this.#isPartitionStarted = true;
     }

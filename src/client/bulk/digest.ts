@@ -1,5 +1,5 @@
 /** Requests digests from the nodes (HASH), either of a single value or of an entire replica of a partition. */
-import { hexOf, readBigU64, readU32, readU48, writeU16, writeU32 } from '../../base/bytes.ts';
+import { hexOf, highU32, lowU32, readBigU64, readU32, readU48, writeU16, writeU32 } from '../../base/bytes.ts';
 import * as codec from '../../protocol/export-codec.ts';
 import { HASH } from '../../protocol/opcode.ts';
 import { NO_LIMIT_MS, toTimeLeft } from '../../protocol/time-left.ts';
@@ -65,8 +65,8 @@ export async function digestOfReplica(
   writeU32(body, 0, toTimeLeft(waitMs));
   body[codec.HASH_KIND] = codec.HashKind.partition;
   writeU16(body, codec.HASH_PARTITION, partition);
-  writeU32(body, codec.HASH_EPOCH, Number(revision >> 32n));
-  writeU32(body, codec.HASH_OPERATION, Number(revision & 0xffff_ffffn));
+  writeU32(body, codec.HASH_EPOCH, highU32(revision));
+  writeU32(body, codec.HASH_OPERATION, lowU32(revision));
   const answer = await requestBody(dispatcher, { opcode: HASH, body, partition, link, ...bounds, once: true });
   const state = answer[codec.HASHED_STATE];
   const { passed, notReached } = codec.HashedState;

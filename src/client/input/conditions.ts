@@ -1,5 +1,6 @@
 /** Adds a compare-and-set condition on the key's revision to a write request. */
 
+import { highU32, lowU32 } from '../../base/bytes.ts';
 import { describeValue } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { WriteFlag } from '../../protocol/write.ts';
@@ -14,6 +15,6 @@ export function requireRevision(operation: Operation, revision: bigint): void {
     throw new KeyvalError('KV_USAGE', `revision must be an unsigned 64-bit bigint, got ${describeValue(revision)}`);
   }
   operation.flags |= WriteFlag.ifRevision;
-  operation.epoch = Number(revision >> 32n);
-  operation.operation = Number(revision & 0xffff_ffffn);
+  operation.epoch = highU32(revision);
+  operation.operation = lowU32(revision);
 }
