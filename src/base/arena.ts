@@ -45,11 +45,14 @@ const SIZE_CLASSES = classOf(BLOCK_BYTES_MAX) + 1;
 const NONE = -1;
 const PUBLIC_HASH_KEY: HashKey = { low: 0, high: 0 };
 const NO_MEMORY = new Uint8Array(0);
+const NO_WORDS = new Int32Array(0);
 
 export class Arena {
   /** The per-process secret with which the hash tables stored in this arena hash their keys. */
   readonly hashKey: HashKey;
   #chunks: Uint8Array[] = [];
+  /** The same chunks as arrays of 32-bit words. */
+  #words: Int32Array[] = [];
   /** The size class of each chunk. This array and the following five are indexed by chunk number. */
   #sizeClass = new Int32Array(4);
   #liveBlocks = new Int32Array(4);
@@ -117,6 +120,11 @@ export class Arena {
     return this.#chunks[ref >>> UNIT_BITS] as Uint8Array;
   }
 
+  /** Returns the block's chunk as 32-bit words. The block starts at word `offset(ref) / 4`. */
+  words(ref: number): Int32Array {
+    return this.#words[ref >>> UNIT_BITS] as Int32Array;
+  }
+
   offset(ref: number): number {
     return (ref & UNIT_MASK) * UNIT_BYTES;
   }
@@ -174,6 +182,7 @@ export class Arena {
       return;
     }
     this.#chunks[number] = NO_MEMORY;
+    this.#words[number] = NO_WORDS;
     this.#reservedBytes -= CHUNK_BYTES;
     this.#next[number] = this.#vacant;
     this.#vacant = number;
@@ -193,6 +202,7 @@ export class Arena {
     const number = this.#vacant;
     this.#vacant = this.#next[number] as number;
     this.#chunks[number] = chunk;
+    this.#words[number] = new Int32Array(chunk.buffer);
     return number;
   }
 
@@ -201,6 +211,7 @@ export class Arena {
     assert(number < CHUNKS_MAX, 'the memory arena has reached its limit of 32 GiB');
     if (number === this.#next.length) this.#growColumns();
     this.#chunks.push(chunk);
+    this.#words.push(new Int32Array(chunk.buffer));
     return number;
   }
 

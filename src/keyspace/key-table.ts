@@ -8,6 +8,9 @@
  * it after the key has been overwritten or removed. All other data read from a slot is valid only until the table next
  * changes.
  *
+ * A hash table finds a key, and a B+tree (key-order.ts) lists the keys in byte order. Only adding and removing a key
+ * touch the tree.
+ *
  * Methods allocate only when an array or the arena grows, or when a large value is stored.
  */
 
@@ -24,6 +27,7 @@ import {
   writeEntryHeader,
 } from './entry.ts';
 import { Expiration } from './expiration.ts';
+import { type KeyCursor, KeyOrder, ORDER_BYTES_PER_KEY_MAX } from './key-order.ts';
 
 const NONE = -1;
 
@@ -49,6 +53,7 @@ export class KeyTable {
   /** Records changed keys for the durable store. Null if the cluster has no durable store. */
   notes: ChangeTracker | null = null;
   readonly #index: KeyIndex;
+  readonly #order: KeyOrder;
   readonly #expiration: Expiration;
   /** The values that do not fit into an arena block, by slot. */
   readonly #largeValues: Map<number, Uint8Array>;
@@ -58,6 +63,7 @@ export class KeyTable {
 
   constructor(arena: Arena) {
     this.#index = new KeyIndex(arena);
+    this.#order = new KeyOrder(arena, this.#index);
     this.#expiration = new Expiration();
     this.#largeValues = new Map();
     this.#largeBytes = 0;
@@ -75,11 +81,22 @@ export class KeyTable {
   }
 
   /**
-   * The table's total memory usage in bytes: arena blocks, large values, index arrays, deadlines, change tracking and
+   * The table's total memory usage in bytes: arena blocks, large values, both indexes, deadlines, change tracking and
    * data retained by snapshots.
    */
   get bytes(): number {
-    return this.#index.bytes + this.#largeBytes + this.#expiration.bytes + this.watchedBytes + (this.notes?.bytes ?? 0);
+    const indexBytes = this.#index.bytes + this.#order.bytes;
+    return indexBytes + this.#largeBytes + this.#expiration.bytes + this.watchedBytes + (this.notes?.bytes ?? 0);
+  }
+
+  /** The part of `bytes` that the ordered index uses. */
+  get orderBytes(): number {
+    return this.#order.bytes;
+  }
+
+  /** The table's only cursor, which iterates over the keys in byte order. */
+  get ordered(): KeyCursor {
+    return this.#order;
   }
 
   /** The part of `bytes` that snapshots of the table retain. */
@@ -171,12 +188,14 @@ export class KeyTable {
     this.#dropLargeValue(slot);
     this.#expiration.set(slot, 0, this.#index.capacity);
     this.notes?.removed(this.keyChunk(slot), this.keyOffset(slot), this.keyOffset(slot) + this.keyLength(slot));
+    this.#order.remove(slot);
     this.#index.remove(slot);
   }
 
   /** Removes all keys and returns their blocks to the arena. */
   clear(): void {
     for (const watcher of this.#watchers ?? []) watcher.cleared();
+    this.#order.clear();
     this.#index.clear();
     this.#expiration.clear();
     this.#largeValues.clear();
@@ -289,10 +308,16 @@ export class KeyTable {
    */
   #findOrInsert(key: Uint8Array, start: number, end: number, payloadBytes: number): number {
     const slot = this.#index.find(key, start, end);
-    if (slot === NONE) return this.#index.insert(key, start, end, payloadBytes);
+    if (slot === NONE) return this.#insert(key, start, end, payloadBytes);
     if (this.#watchers !== null) this.#notifyWatchers(this.#watchers, slot);
     this.#dropLargeValue(slot);
     this.#index.resizePayload(slot, payloadBytes);
+    return slot;
+  }
+
+  #insert(key: Uint8Array, start: number, end: number, payloadBytes: number): number {
+    const slot = this.#index.insert(key, start, end, payloadBytes);
+    this.#order.insert(slot, key, start, end);
     return slot;
   }
 
@@ -321,7 +346,8 @@ export class KeyTable {
 export function bytesNeeded(keyLength: number, valueLength: number): number {
   const fits = valueFitsBlock(keyLength, valueLength);
   const payloadBytes = ENTRY_HEADER_BYTES + (fits ? valueLength : 0);
-  return indexBytesNeeded(keyLength, payloadBytes) + DEADLINE_BYTES_MAX + (fits ? 0 : largeValueBytes(valueLength));
+  const indexBytes = indexBytesNeeded(keyLength, payloadBytes) + ORDER_BYTES_PER_KEY_MAX;
+  return indexBytes + DEADLINE_BYTES_MAX + (fits ? 0 : largeValueBytes(valueLength));
 }
 
 function largeValueBytes(length: number): number {

@@ -270,7 +270,7 @@ test('bytes grow by less than was announced and fall back to the columns', (t) =
   fc.assert(
     fc.property(size, ({ length, count, deadlines }) => {
       const table = new KeyTable(new Arena());
-      let allowed = table.bytes + bytesNeeded(1, 0); // an empty table's first columns
+      let allowed = table.bytes + bytesNeeded(1, 0) + 512; // The first columns and the first leaf of the index.
       for (let number = 0; number < count; number++) {
         const key = bytesOf(`key ${number}`);
         put(table, {
@@ -293,6 +293,7 @@ test('bytes grow by less than was announced and fall back to the columns', (t) =
 
 test('a long key counts', (t) => {
   const table = new KeyTable(new Arena());
+  putText(table, 'allocates the first leaf of the index', '');
   const before = table.bytes;
   put(table, { key: new Uint8Array(KEY_BYTES_MAX), value: new Uint8Array(1), epoch: 1, operation: 1, deadlineMs: 0 });
   t.true(table.bytes >= before + KEY_BYTES_MAX);
