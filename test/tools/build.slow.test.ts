@@ -32,7 +32,7 @@ function read(folder: string, path: string): string {
 test('builds what can be loaded without the sources', async (t) => {
   const folder = makeCheckout(t);
   t.deepEqual(await buildIfChanged(folder), { built: true, exitCode: 0 });
-  t.regex(read(folder, 'index.js'), /from '\.\/base\/one\.js'/);
+  rmSync(join(folder, 'src'), { recursive: true });
   t.is((await import(join(folder, '.dist', 'index.js'))).one, 1);
   t.regex(read(folder, 'types/index.d.ts'), /declare const one: number;[\s\S]*export \{ one \};/);
 });
@@ -43,7 +43,7 @@ test("builds of one process at the same time do not get in each other's way", as
     write(folder, 'index.ts', `export { one } from './base/one.ts';\nexport const round: number = ${round};\n`);
     const results = await Promise.all([buildIfChanged(folder), buildIfChanged(folder), buildIfChanged(folder)]);
     for (const { exitCode } of results) t.is(exitCode, 0);
-    t.regex(read(folder, 'base/one.js'), /one = 1/);
+    t.regex(read(folder, 'index.js'), /one = 1/);
     t.regex(read(folder, 'index.js'), new RegExp(`round = ${round}`));
   }
 });
@@ -54,17 +54,17 @@ test('builds again only when something has changed', async (t) => {
   t.deepEqual(await buildIfChanged(folder), { built: false, exitCode: 0 });
   write(folder, 'base/one.ts', 'export const one: number = 2;\n');
   t.deepEqual(await buildIfChanged(folder), { built: true, exitCode: 0 });
-  t.regex(read(folder, 'base/one.js'), /one = 2/);
+  t.regex(read(folder, 'index.js'), /one = 2/);
 });
 
 test('leaves nothing of a source that is gone', async (t) => {
   const folder = makeCheckout(t);
-  write(folder, 'base/two.ts', 'export const two: number = 2;\n');
+  write(folder, 'base/worker.ts', 'export const two: number = 2;\n');
   await buildIfChanged(folder);
-  t.true(existsSync(join(folder, '.dist', 'base', 'two.js')));
-  rmSync(join(folder, 'src', 'base', 'two.ts'));
+  t.true(existsSync(join(folder, '.dist', 'base', 'worker.js')));
+  rmSync(join(folder, 'src', 'base', 'worker.ts'));
   t.true((await buildIfChanged(folder)).built);
-  t.false(existsSync(join(folder, '.dist', 'base', 'two.js')));
+  t.false(existsSync(join(folder, '.dist', 'base', 'worker.js')));
 });
 
 test('keeps the last good build when the sources have an error', async (t) => {
@@ -74,5 +74,19 @@ test('keeps the last good build when the sources have an error', async (t) => {
   const { built, exitCode } = await buildIfChanged(folder, 'hidden');
   t.false(built);
   t.not(exitCode, 0);
-  t.regex(read(folder, 'base/one.js'), /one = 1/);
+  t.regex(read(folder, 'index.js'), /one = 1/);
+});
+
+test('entry points share one copy of a module, and a module that uses its own URL keeps its path', async (t) => {
+  const folder = makeCheckout(t);
+  write(folder, 'base/one.ts', 'export class Shared {}\n');
+  write(folder, 'base/where.ts', 'export const url: string = import.meta.url;\n');
+  write(folder, 'client.ts', `export { Shared } from './base/one.ts';\n`);
+  write(folder, 'index.ts', `export { Shared } from './base/one.ts';\nexport { url } from './base/where.ts';\n`);
+  t.is((await buildIfChanged(folder)).exitCode, 0);
+  const index = await import(join(folder, '.dist', 'index.js'));
+  const client = await import(join(folder, '.dist', 'client.js'));
+  t.is(index.Shared.name, 'Shared');
+  t.is(index.Shared, client.Shared);
+  t.true(index.url.endsWith('/.dist/base/where.js'));
 });

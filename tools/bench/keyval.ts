@@ -1,6 +1,6 @@
 /**
  * The keyval client process of the cluster benchmark: `keyval.ts CHECKOUT ENDPOINTS KEYS [CA_FILE]`. It loads the
- * client library from CHECKOUT, so it can measure a different version of keyval.
+ * client library from the build in CHECKOUT, so it can measure a different version of keyval.
  */
 import { join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
@@ -11,7 +11,7 @@ import { KeySpace, lockKeys, type Store, wrongValue } from './store.ts';
 
 serveContender(async (): Promise<Contender> => {
   const [checkout = '.', endpoints = '', keys = '0', caFile] = process.argv.slice(2);
-  const entry = pathToFileURL(join(resolve(checkout), 'src', 'index.ts')).href;
+  const entry = pathToFileURL(join(resolve(checkout), '.dist', 'index.js')).href;
   const { connect } = (await import(entry)) as typeof import('../../src/index.ts');
   const client = await connect(endpoints.split(','), caFile ? { tls: { caFile } } : {});
   const space = new KeySpace(Number(keys));

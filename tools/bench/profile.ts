@@ -57,9 +57,9 @@ function nameOf({ functionName, url, lineNumber }: CallFrame): string {
   return url === '' ? name : `${name} ${shortUrl(url)}:${lineNumber + 1}`;
 }
 
-/** From the last `src/` or `tools/` on. */
+/** Shortens a URL to the part that starts with the last `src/`, `.dist/` or `tools/`. */
 function shortUrl(url: string): string {
-  const at = Math.max(url.lastIndexOf('/src/'), url.lastIndexOf('/tools/'));
+  const at = Math.max(url.lastIndexOf('/src/'), url.lastIndexOf('/.dist/'), url.lastIndexOf('/tools/'));
   return at < 0 ? url : url.slice(at + 1);
 }
 

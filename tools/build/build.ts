@@ -1,11 +1,12 @@
 /**
- * Compiles src/ into .dist/ if any build input has changed since the last build. The output is written to a temporary
- * directory that replaces .dist/ when it is complete, so readers never see a partial build. Each build has its own
- * temporary directory, because test files can build concurrently from threads of one process.
+ * Compiles and bundles src/ into .dist/ if any build input has changed since the last build. The output is written to a
+ * temporary directory that replaces .dist/ when it is complete, so readers never see a partial build. Each build has
+ * its own temporary directory, because test files can build concurrently from threads of one process.
  */
 import { createHash, randomUUID } from 'node:crypto';
 import { existsSync, globSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { bundle } from './bundle.ts';
 import { embedFiles } from './embed.ts';
 import { type Complaints, run } from './run.ts';
 import { rollUpTypes } from './types.ts';
@@ -56,14 +57,18 @@ function fingerprint(root: string): string {
 
 /** Gives an exit code. */
 async function makeDist(root: string, dist: string, complaints: Complaints): Promise<number> {
+  const compiled = `${dist}-compiled`;
   const declarations = `${dist}-types`;
   try {
-    const args = ['-p', 'tools/build/tsconfig.json', '--outDir', dist, '--declarationDir', declarations];
+    const args = ['-p', 'tools/build/tsconfig.json', '--outDir', compiled, '--declarationDir', declarations];
     const exitCode = await run(root, 'typescript/bin/tsc', args, complaints);
     if (exitCode !== 0) return exitCode;
-    embedFiles(root, dist);
-    return await rollUpTypes(root, declarations, join(dist, 'types'), complaints);
+    embedFiles(root, compiled);
+    const types = rollUpTypes(root, declarations, join(dist, 'types'), complaints);
+    await bundle(compiled, dist).finally(() => types);
+    return await types;
   } finally {
+    rmSync(compiled, { recursive: true, force: true });
     rmSync(declarations, { recursive: true, force: true });
   }
 }

@@ -54,7 +54,7 @@ async function course(root: string, options: StartOptions, stop: AbortSignal): P
 
   console.log(startingText(plan.addresses.length));
   const cluster = new LocalCluster({
-    entry: join(root, 'src', 'cli', 'keyval-node.ts'),
+    entry: join(root, '.dist', 'cli', 'keyval-node.js'),
     addresses: plan.addresses,
     logFolder: directory.logFolder,
     dataFolder: directory.path,

@@ -2,10 +2,12 @@
  * Starts a temporary local cluster for benchmarks and other tools. The nodes use free ports, persist nothing, and are
  * stopped on disposal.
  */
+import { execFile } from 'node:child_process';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
 import { usage } from '../options.ts';
 import { nextFreePort, planAddresses } from './addresses.ts';
 import { LocalCluster } from './local-cluster.ts';
@@ -31,7 +33,7 @@ export class ServingCluster implements AsyncDisposable {
   readonly #logFolder: string;
   readonly #casualty: Promise<never>;
 
-  /** Resolves when all nodes serve. */
+  /** Builds the checkout if necessary, because users run the build, and resolves when all nodes serve. */
   static async start({
     port,
     nodes = 3,
@@ -39,11 +41,12 @@ export class ServingCluster implements AsyncDisposable {
     args = [],
     execArgv = [],
   }: ServingOptions): Promise<ServingCluster> {
+    await promisify(execFile)(process.execPath, [resolve(checkout, 'tools', 'build.ts')]);
     const free = await nextFreePort(nodes, port - 1);
     if (free === null) throw usage(`no free port found at or above ${port}; choose another with --port`);
     const { addresses } = await planAddresses(nodes, free);
     const logFolder = mkdtempSync(join(tmpdir(), 'keyval-nodes-'));
-    const entry = resolve(checkout, 'src', 'cli', 'keyval-node.ts');
+    const entry = resolve(checkout, '.dist', 'cli', 'keyval-node.js');
     const cluster = new ServingCluster(new LocalCluster({ entry, addresses, logFolder, args, execArgv }), logFolder);
     try {
       await cluster.whileServing(cluster.#cluster.ready);

@@ -1,0 +1,43 @@
+/** The rewriting of a chunk's bindings to constants, which must not change what the chunk does. */
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import test from 'ava';
+import { parseAst } from 'rollup/parseAst';
+import { bindConstants } from '../../../tools/build/constants.ts';
+
+function rewrite(code: string): string {
+  return bindConstants(code, parseAst(code), 'chunk.js');
+}
+
+test('a rewritten chunk declares only constants and has the same behaviour, names and exports', async (t) => {
+  const folder = mkdtempSync(join(tmpdir(), 'keyval-'));
+  t.teardown(() => rmSync(folder, { recursive: true }));
+  const chunk = rewrite(`
+    import { two as base } from './other.mjs';
+    import { sep } from 'node:path';
+    const early = double(base); // Größe: non-ASCII text must not shift the offsets.
+    function double(value) { return 2 * value; }
+    class Box { static size = early; }
+    let Box$1 = class Box {};
+    let calls = 0;
+    async function* count() { yield ++calls; }
+    export { two } from './other.mjs';
+    export { Box, Box$1 as Other, count, double as default, double, sep };`);
+  writeFileSync(join(folder, 'other.mjs'), rewrite('const two = 2;\nexport { two };'));
+  writeFileSync(join(folder, 'chunk.mjs'), chunk);
+  t.notRegex(chunk, /^\s*(?:function|async function|class|let Box)/m);
+  t.regex(chunk, /const base = /);
+  t.regex(chunk, /double\$export as double/);
+
+  const loaded = await import(join(folder, 'chunk.mjs'));
+  t.deepEqual(Object.keys(loaded), ['Box', 'Other', 'count', 'default', 'double', 'sep', 'two']);
+  t.deepEqual([loaded.Box.name, loaded.Other.name, loaded.double.name], ['Box', 'Box', 'double']);
+  t.is(loaded.Box.size, 4);
+  t.is(loaded.default, loaded.double);
+  t.is((await loaded.count().next()).value, 1);
+});
+
+test('rejects a chunk that exports a mutable variable, whose copy would become stale', (t) => {
+  t.throws(() => rewrite('let count = 0;\nexport { count };'), { message: /chunk\.js exports the variable count/ });
+});

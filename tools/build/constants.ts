@@ -1,0 +1,88 @@
+/**
+ * Rewrites a chunk so that its imports, exports, functions and classes are plain `const` bindings.
+ *
+ * V8's optimizing compiler treats only such a binding as a constant. It reloads and checks an import, an exported
+ * variable, a `var`, and a function or class declaration at every use, which on the hot path means every field offset,
+ * opcode and helper call.
+ *
+ * Copying an import is equivalent to using it as long as no chunk exports a mutable variable, which is checked here,
+ * and there are no import cycles, which test/architecture.test.ts checks.
+ */
+import type { ProgramNode } from 'rollup';
+
+type Statement = ProgramNode['body'][number];
+type Import = Extract<Statement, { type: 'ImportDeclaration' }>;
+type Export = Extract<Statement, { type: 'ExportNamedDeclaration' }>;
+type Name = Export['specifiers'][number]['local'];
+
+/**
+ * Returns the rewritten code of a chunk from Rollup, whose syntax tree is `program`.
+ * @throws Error if the chunk exports a `let` or `var`.
+ */
+export function bindConstants(code: string, program: ProgramNode, fileName: string): string {
+  // Imports and function declarations are hoisted, so the constants that replace them must come first.
+  const imports: string[] = [];
+  const functions: string[] = [];
+  const others: string[] = [];
+  const mutable = mutableNames(program);
+  let previousEnd = 0;
+  for (const statement of program.body) {
+    const { start, end } = statement as Statement & { start: number; end: number };
+    const comments = code.slice(previousEnd, start);
+    const text = code.slice(start, end);
+    previousEnd = end;
+    if (statement.type === 'ImportDeclaration') {
+      imports.push(comments, bindImport(statement) ?? text);
+    } else if (statement.type === 'FunctionDeclaration' || statement.type === 'ClassDeclaration') {
+      const section = statement.type === 'FunctionDeclaration' ? functions : others;
+      section.push(comments, `const ${statement.id.name} = ${text};`);
+    } else if (isRenamedClass(statement)) {
+      others.push(comments, text.replace('let', 'const'));
+    } else if (statement.type === 'ExportNamedDeclaration' && !statement.source) {
+      others.push(comments, bindExport(statement, mutable, fileName));
+    } else {
+      others.push(comments, text);
+    }
+  }
+  return [...imports, '\n', ...functions, '\n', ...others, code.slice(previousEnd)].join('');
+}
+
+/** Returns the import followed by its constants, or null if it is not a list of names from another chunk. */
+function bindImport({ source, specifiers }: Import): string | null {
+  const named = specifiers.filter((specifier) => specifier.type === 'ImportSpecifier');
+  if (!String(source.value).startsWith('.') || named.length === 0 || named.length < specifiers.length) return null;
+  const list = named.map(({ imported, local }) => `${nameOf(imported)} as ${local.name}$import`);
+  const constants = named.map(({ local }) => `\nconst ${local.name} = ${local.name}$import;`);
+  return `import { ${list.join(', ')} } from ${source.raw};${constants.join('')}`;
+}
+
+/** Exports copies of the bindings, so that the chunk's own code does not use exported variables. */
+function bindExport({ specifiers }: Export, mutable: ReadonlySet<string>, fileName: string): string {
+  const locals = new Set(specifiers.map(({ local }) => nameOf(local)));
+  for (const local of locals) {
+    if (mutable.has(local))
+      throw new Error(`${fileName} exports the variable ${local}; export a constant or a function`);
+  }
+  const copies = [...locals].map((local) => `const ${local}$export = ${local};\n`);
+  const list = specifiers.map(({ local, exported }) => `${nameOf(local)}$export as ${nameOf(exported)}`);
+  return `${copies.join('')}export { ${list.join(', ')} };`;
+}
+
+/** Rollup writes `let Name$1 = class Name {}` if two modules of a chunk declare the same name. */
+function isRenamedClass(statement: Statement): boolean {
+  if (statement.type !== 'VariableDeclaration' || statement.kind !== 'let') return false;
+  return statement.declarations.every(({ init }) => init?.type === 'ClassExpression' && Boolean(init.id));
+}
+
+function mutableNames(program: ProgramNode): Set<string> {
+  const names = new Set<string>();
+  for (const statement of program.body) {
+    if (statement.type !== 'VariableDeclaration' || statement.kind === 'const' || isRenamedClass(statement)) continue;
+    for (const { id } of statement.declarations) if (id.type === 'Identifier') names.add(id.name);
+  }
+  return names;
+}
+
+function nameOf(name: Name): string {
+  return name.type === 'Identifier' ? name.name : JSON.stringify(name.value);
+}
