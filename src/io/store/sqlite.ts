@@ -7,33 +7,18 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { type RejectedRow, StoreError } from '../../durable/store-port.ts';
 import { describeFileError } from '../fs/file-errors.ts';
 import type { Database, Locked, Row, Value } from './database.ts';
-import { type Changes, type KeyRow, piecesOf } from './key-rows.ts';
+import type { Changes, KeyRow } from './key-rows.ts';
 import type { SqliteFile } from './sqlite-file.ts';
+import { writeRows } from './sqlite-rows.ts';
 import { SqliteSnapshot } from './sqlite-snapshot.ts';
-import {
-  copyOf,
-  type Dialect,
-  INSERT_PIECE,
-  KEY_COLUMNS,
-  MARK_COLUMNS,
-  ownerOf,
-  SELECT_COPIES,
-  SELECT_OWNER,
-  upsertSql,
-} from './tables.ts';
+import { copyOf, type Dialect, MARK_COLUMNS, ownerOf, SELECT_COPIES, SELECT_OWNER, upsertSql } from './tables.ts';
 
-/**
- * Larger values are stored in `keyval_pieces`, because a lookup in a WITHOUT ROWID table reads every row that it
- * compares in full.
- */
-const INLINE_BYTES_MAX = 8192;
 const SCAN_ROWS = 512;
 const CHECKPOINT_BYTES = 64 * 1024 * 1024;
 const WAL_WARNING_BYTES = 1024 * 1024 * 1024;
 
 const PRAGMAS = `PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA fullfsync = ON; PRAGMA wal_autocheckpoint = 0;
   PRAGMA journal_size_limit = ${CHECKPOINT_BYTES}; PRAGMA cache_size = -16384; PRAGMA cell_size_check = ON`;
-const PUT = upsertSql('keyval_keys', KEY_COLUMNS, 2, 'VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)');
 const MARK = upsertSql('keyval_partitions', MARK_COLUMNS, 1, 'VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)');
 const SELECT_COPY = `${SELECT_COPIES} WHERE partition = ?`;
 /**
@@ -169,18 +154,8 @@ export class Sqlite implements Database {
     yield rows;
   }
 
-  async apply({ removals, puts }: Changes): Promise<RejectedRow[]> {
-    const removePieces = this.#prepared('DELETE FROM keyval_pieces WHERE partition = ? AND key = ?');
-    const remove = this.#prepared('DELETE FROM keyval_keys WHERE partition = ? AND key = ?');
-    const put = this.#prepared(PUT);
-    if (this.#hasPieces) for (const { partition, key } of [...removals, ...puts]) removePieces.run(partition, key);
-    for (const { partition, key } of removals) remove.run(partition, key);
-    for (const { partition, key, wholeKey, epoch, operation, deadlineMs, checksum, value } of puts) {
-      const isInline = value.length <= INLINE_BYTES_MAX;
-      put.run(partition, key, wholeKey, epoch, operation, deadlineMs, checksum, value.length, isInline ? value : null);
-      if (isInline) continue;
-      for (const [piece, bytes] of piecesOf(value).entries()) this.#all(INSERT_PIECE, partition, key, piece, bytes);
-    }
+  async apply(changes: Changes): Promise<RejectedRow[]> {
+    writeRows((text) => this.#prepared(text), changes, this.#hasPieces);
     return [];
   }
 
