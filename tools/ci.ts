@@ -4,7 +4,7 @@
  * printed is `N passed, N failed`. The exit code is 1 if anything failed.
  */
 import { readFileSync } from 'node:fs';
-import { tallySmoke, tallyTests } from './ci/tally.ts';
+import { failureReport, tallySmoke, tallyTests } from './ci/tally.ts';
 
 const [fastFile = '', fastCode, slowFile = '', slowCode, smokeFile = '', smokeCode] = process.argv.slice(2);
 const tallies = {
@@ -12,6 +12,9 @@ const tallies = {
   'npm run test:slow': tallyTests(readFileSync(slowFile, 'utf8'), Number(slowCode)),
   'smoke run': tallySmoke(readFileSync(smokeFile, 'utf8'), Number(smokeCode)),
 };
+
+for (const file of [fastFile, slowFile])
+  for (const line of failureReport(readFileSync(file, 'utf8'))) console.log(line);
 
 const total = { passed: 0, failed: 0 };
 for (const [name, { passed, failed, closing }] of Object.entries(tallies)) {

@@ -18,6 +18,8 @@ const badLine =
   /^\s*(\d+) (?:tests? failed|hooks? failed|known failures?|unhandled rejections?|uncaught exceptions?|tests? remained pending after a timeout)/;
 const passedLine = /^\s*(\d+) tests? passed/;
 const otherLine = /^\s*\d+ tests? (?:skipped|todo)/;
+const TITLES_MAX = 10;
+const DETAIL_LINES_MAX = 40;
 
 /** `output`: all that `npm test` printed; `exitCode`: with which it ended. */
 export function tallyTests(output: string, exitCode: number): Tally {
@@ -32,6 +34,18 @@ export function tallyTests(output: string, exitCode: number): Tally {
     ...avoidable.map(({ title, missing }) => `  CI must not skip this test: ${title} (${missing.join(', ')} missing)`),
   );
   return { passed, failed: (isUnclear ? Math.max(failed, 1) : failed) + avoidable.length, closing };
+}
+
+/**
+ * Returns the beginning of ava's report on the failed tests, which follows the list of all tests. CI repeats it at the
+ * very end, because a log viewer may show only the last lines.
+ */
+export function failureReport(output: string): string[] {
+  const lines = lastStage(output);
+  const titles = lines.filter((line) => line.trimStart().startsWith('✘')).slice(0, TITLES_MAX);
+  const start = lines.findIndex((line) => line.trim() === '─');
+  const details = titles.length === 0 || start < 0 ? [] : lines.slice(start + 1).filter((line) => line.trim() !== '');
+  return [...titles, ...details.slice(0, DETAIL_LINES_MAX)];
 }
 
 /** `output`: what tools/smoke.ts printed, `✔` or `✘` for each check. */

@@ -1,6 +1,6 @@
 /** Reading the numbers of a test run from its output. */
 import test from 'ava';
-import { tallySmoke, tallyTests } from '../../../tools/ci/tally.ts';
+import { failureReport, tallySmoke, tallyTests } from '../../../tools/ci/tally.ts';
 
 const before =
   '── 3/4: Architecture ──\n\n  ✔ the source was found\n  ─\n\n  11 tests passed\n── 4/4: Tests (ava) ──\n\n';
@@ -22,6 +22,12 @@ test('some failed: the passed ones are counted', (t) => {
     failed: 2,
     closing: ['  1 test failed', '  1 uncaught exception'],
   });
+});
+
+test('the failure report has the titles and details of failed tests, and is empty if all passed', (t) => {
+  const output = `${before}  ✔ a\n  ✘ [fail]: c\n  ✔ b\n  ─\n\n  c\n\n  Difference: 1\n  ─\n\n  1 test failed\n`;
+  t.deepEqual(failureReport(output), ['  ✘ [fail]: c', '  c', '  Difference: 1', '  ─', '  1 test failed']);
+  t.deepEqual(failureReport(`${before}  ✔ a\n  ─\n\n  1 test passed\n`), []);
 });
 
 test('an earlier stage failed', (t) => {
