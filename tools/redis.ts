@@ -1,6 +1,6 @@
 /**
  * Starts temporary Redis servers and their clients for comparison benchmarks. The servers listen on free local ports
- * and have persistence disabled.
+ * and persist nothing unless their options say so.
  */
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -11,7 +11,7 @@ import { join } from 'node:path';
 import { freePort } from './start/addresses.ts';
 
 const HOST = '127.0.0.1';
-/** Somebody else may take a port between our look at it and the server's. */
+/** Another process may take a free port before the server listens on it. */
 const TRIES = 5;
 
 /** What is used here of a client of the package ioredis. */
@@ -22,6 +22,7 @@ export interface Redis {
   wait(replicas: number, timeoutMs: number): Promise<number>;
   info(section: string): Promise<string>;
   dbsize(): Promise<number>;
+  save(): Promise<string>;
   pipeline(commands: readonly (readonly unknown[])[]): {
     exec(): Promise<readonly (readonly [Error | null, unknown])[]>;
   };
@@ -46,7 +47,10 @@ export class RedisServer implements AsyncDisposable {
     rmSync(this.#folder, { recursive: true, force: true });
   };
 
-  /** Resolves when it serves; `args`: options besides. */
+  /**
+   * Resolves when the server accepts requests, which is after it has loaded any dump in its `--dir`.
+   * @param args Additional options for `redis-server`.
+   */
   static async start(args: readonly string[] = []): Promise<RedisServer> {
     for (let tries = 1; ; tries += 1) {
       const port = await freePort();
@@ -69,7 +73,11 @@ export class RedisServer implements AsyncDisposable {
     this.client = new Redis({ host: HOST, port, enableAutoPipelining: true });
   }
 
-  /** A number that `INFO` tells. */
+  get pid(): number {
+    return this.#process.pid as number;
+  }
+
+  /** Returns a numeric field of the `INFO` command. */
   async fact(section: string, name: string): Promise<number> {
     return Number(new RegExp(`^${name}:([\\d.]+)`, 'm').exec(await this.client.info(section))?.[1]);
   }

@@ -6,8 +6,8 @@ import { join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type { Client } from '../../src/index.ts';
 import { VALUE_BYTES } from './cases.ts';
+import { KeySpace, lockKeys, type Store, wrongValue } from './key-space.ts';
 import { type Contender, type Repeated, serveContender } from './measure.ts';
-import { KeySpace, lockKeys, type Store, wrongValue } from './store.ts';
 
 serveContender(async (): Promise<Contender> => {
   const [checkout = '.', endpoints = '', keys = '0', caFile] = process.argv.slice(2);

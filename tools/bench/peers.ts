@@ -4,8 +4,8 @@
  */
 import { createRequire } from 'node:module';
 import { RedisServer } from '../redis.ts';
+import { KeySpace, type Store } from './key-space.ts';
 import { serveContender } from './measure.ts';
-import { KeySpace, type Store } from './store.ts';
 
 const LOCK_MS = 10_000;
 const WAIT_MS = 5000;

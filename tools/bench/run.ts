@@ -2,6 +2,10 @@
 
 const SUITES: Readonly<Record<string, readonly [program: string, about: string]>> = {
   cluster: ['./bench.ts', 'throughput and latency of three nodes, optionally compared with Redis'],
+  store: [
+    './store/store-bench.ts',
+    'listing, restart, durable writes and bulk transfers, compared with Redis and etcd',
+  ],
   micro: ['./micro/micro.ts', 'the hot paths in isolation, and memory per key'],
   http: ['./http.ts', "requests over HTTP, compared with Node's bare server"],
   hot: ['./hot.ts', 'reads of one hot key, with and without copies'],

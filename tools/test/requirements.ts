@@ -25,6 +25,7 @@ export type RequirementName =
   | 'bash'
   | 'curl'
   | 'dpkg'
+  | 'etcd'
   | 'fish'
   | 'flock'
   | 'git-history'
@@ -53,6 +54,7 @@ export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
     advice: 'run the tests on Debian or Ubuntu',
     isSystemFeature: true,
   },
+  etcd: program('etcd', 'etcd-server'),
   fish: program('fish', 'fish'),
   flock: program('flock', 'util-linux'),
   'git-history': {

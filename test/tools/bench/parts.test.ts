@@ -1,9 +1,9 @@
 /** What the bench compares with, what it would notice, and how it tells the figures. */
 import test from 'ava';
 import { cases, frameBytes } from '../../../tools/bench/cases.ts';
+import { KeySpace, lockKeys, type Store } from '../../../tools/bench/key-space.ts';
 import type { Measurement } from '../../../tools/bench/measure.ts';
 import { toMarkdown } from '../../../tools/bench/report.ts';
-import { KeySpace, lockKeys, type Store } from '../../../tools/bench/store.ts';
 
 test('the echo moves as many bytes as requests and replies together', (t) => {
   t.is(frameBytes('get') * 2, 12 + 7 + 16 + (12 + 15 + 64));

@@ -1,0 +1,137 @@
+/** Starts and fills the systems that the store benchmark compares. keyval runs from its build, as it does for users. */
+import { execFile, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { closeSync, mkdtempSync, openSync, rmSync } from 'node:fs';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { type Client, connect } from '../../../src/client.ts';
+import { ETCD_BATCH_OPERATIONS, type EtcdCluster } from '../../etcd.ts';
+import { usage } from '../../options.ts';
+import type { RedisServer } from '../../redis.ts';
+import { type Address, format, nextFreePort, planAddresses } from '../../start/addresses.ts';
+import { LocalCluster } from '../../start/local-cluster.ts';
+import { root } from '../../start/serving-cluster.ts';
+import { untilIdle } from './cpu-time.ts';
+import { type DataSet, valueFor } from './data-set.ts';
+
+const STOP_GRACE_MS = 120_000;
+const REQUEST_TIMEOUT_MS = 300_000;
+
+export interface KeyvalOptions {
+  readonly nodes: number;
+  /** The mode of the nodes' SQLite stores, or `none` for no store. */
+  readonly store: 'none' | 'behind' | 'through';
+  /** The folder in which the cluster creates its own. */
+  readonly folder: string;
+  /** The first port to try. */
+  readonly port: number;
+  /** A built checkout. The default is this one. */
+  readonly checkout?: string;
+}
+
+/** A keyval cluster that can be stopped and started again with the same files. */
+export class KeyvalCluster implements AsyncDisposable {
+  readonly endpoints: readonly string[];
+  readonly #options: KeyvalOptions;
+  readonly #addresses: readonly Address[];
+  readonly #folder: string;
+  #processes: LocalCluster | null = null;
+
+  /** Resolves when all nodes are ready. */
+  static async start(options: KeyvalOptions): Promise<KeyvalCluster> {
+    const port = await nextFreePort(options.nodes, options.port - 1);
+    if (port === null) throw usage(`no free port found at or above ${options.port}; choose another with --port`);
+    const cluster = new KeyvalCluster(options, (await planAddresses(options.nodes, port)).addresses);
+    await cluster.startNodes();
+    return cluster;
+  }
+
+  private constructor(options: KeyvalOptions, addresses: readonly Address[]) {
+    this.endpoints = addresses.map(format);
+    this.#options = options;
+    this.#addresses = addresses;
+    this.#folder = mkdtempSync(join(options.folder, 'keyval-'));
+  }
+
+  get pids(): number[] {
+    return (this.#processes?.nodes ?? []).map(({ pid }) => pid as number);
+  }
+
+  /** Starts the node processes, and resolves when all of them are ready. */
+  async startNodes(): Promise<void> {
+    const { store } = this.#options;
+    const processes = new LocalCluster({
+      entry: this.#program('keyval-node'),
+      addresses: this.#addresses,
+      logFolder: this.#folder,
+      ...(store === 'none' ? {} : { dataFolder: this.#folder, args: ['--store-mode', store] }),
+    });
+    this.#processes = processes;
+    const failure = await Promise.race([processes.ready, processes.firstEnd]);
+    if (failure !== undefined) throw new Error(`node ${failure.node.address} exited:\n${failure.node.logTail()}`);
+  }
+
+  /** Stops all nodes with SIGTERM. */
+  async stopNodes(): Promise<void> {
+    await this.#processes?.stop(STOP_GRACE_MS);
+  }
+
+  connect(): Promise<Client> {
+    return connect([...this.endpoints], { timeoutMs: REQUEST_TIMEOUT_MS });
+  }
+
+  /** Runs a `keyval` command against the cluster. Rejects if the command fails. */
+  async command(...args: string[]): Promise<void> {
+    const all = [this.#program('keyval'), ...args, '--endpoints', this.endpoints.join(',')];
+    await promisify(execFile)(process.execPath, all);
+  }
+
+  /** Imports the data set, and resolves when the nodes have stored it. */
+  async fill(data: DataSet): Promise<void> {
+    await this.command('import', data.ndjsonFile());
+    await this.untilStored();
+  }
+
+  /** Resolves when the nodes are idle and no store lags. */
+  async untilStored(): Promise<void> {
+    await using client = await this.connect();
+    do await untilIdle(this.pids);
+    while ((await client.status()).nodes.some((node) => node.state !== 'up' || (node.store?.lagMs ?? 0) > 0));
+  }
+
+  /** Throws unless the cluster has exactly as many keys as the data set, and a sample has the right values. */
+  async verify(data: DataSet): Promise<void> {
+    await using client = await this.connect();
+    await data.verifySample((key) => client.get(key));
+    let count = 0;
+    for await (const _ of client.scan({ values: false, pageSize: 10_000 })) count += 1;
+    data.verifyCount('keyval', count);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.#processes?.stop(0);
+    rmSync(this.#folder, { recursive: true, force: true });
+  }
+
+  #program(name: string): string {
+    return join(this.#options.checkout ?? root, 'src', 'cli', 'bin', `${name}.js`);
+  }
+}
+
+/** Loads the data set with `redis-cli --pipe`. */
+export async function fillRedis(server: RedisServer, data: DataSet): Promise<void> {
+  const input = openSync(data.redisCommandsFile(), 'r');
+  const child = spawn('redis-cli', ['-p', `${server.port}`, '--pipe'], { stdio: [input, 'ignore', 'inherit'] });
+  closeSync(input);
+  const [code] = await once(child, 'exit');
+  if (code !== 0) throw new Error(`redis-cli --pipe exited with code ${code}`);
+}
+
+/** Loads the data set in large transactions. */
+export async function fillEtcd(cluster: EtcdCluster, data: DataSet): Promise<void> {
+  for (const keys of data.batches(ETCD_BATCH_OPERATIONS)) {
+    const success = keys.map((key) => ({ request_put: { key: Buffer.from(key), value: Buffer.from(valueFor(key)) } }));
+    await cluster.client.kv.txn({ success });
+  }
+  await untilIdle(cluster.pids);
+}

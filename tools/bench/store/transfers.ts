@@ -1,0 +1,67 @@
+/** Measures the commands that move all keys: `keyval import`, `keyval backup` and `keyval restore`. */
+import { join } from 'node:path';
+import { RedisServer } from '../../redis.ts';
+import { alternate, type Comparison, type Settings, secondsFor } from './comparison.ts';
+import { processCpuMs } from './cpu-time.ts';
+import { fillRedis, KeyvalCluster } from './systems.ts';
+
+/** Compares the nodes' CPU time for an import, until all rows are in SQLite, with that of another checkout. */
+export async function compareImport({ data, folder, port, rounds, against }: Settings): Promise<Comparison[]> {
+  const cpuSeconds = async (version: { checkout?: string }): Promise<number> => {
+    await using cluster = await KeyvalCluster.start({ nodes: 3, store: 'behind', folder, port, ...version });
+    const before = processCpuMs(cluster.pids);
+    await cluster.fill(data);
+    const seconds = (processCpuMs(cluster.pids) - before) / 1000;
+    await cluster.verify(data);
+    return seconds;
+  };
+  const results = await alternate(rounds, {
+    keyval: () => cpuSeconds({}),
+    other: () => cpuSeconds({ checkout: against as string }),
+  });
+  const measure = 'import into three nodes with SQLite: node CPU s';
+  return [{ measure, keyval: results.keyval, reference: 'the other checkout', referenceFigures: results.other }];
+}
+
+/** The times of keyval's commands and of `redis-cli` include starting the program. */
+export async function compareBackupAndRestore(settings: Settings): Promise<Comparison[]> {
+  const file = join(settings.folder, 'backup.kvb');
+  const backup = await compareBackup(settings, file);
+  return [backup, await compareRestore(settings, file)];
+}
+
+async function compareBackup({ data, folder, port, rounds }: Settings, file: string): Promise<Comparison> {
+  await using cluster = await KeyvalCluster.start({ nodes: 1, store: 'none', folder, port });
+  await using redis = await RedisServer.start(['--dir', folder]);
+  await cluster.fill(data);
+  await fillRedis(redis, data);
+  const results = await alternate(rounds, {
+    keyval: () => secondsFor(() => cluster.command('backup', '--force', file)),
+    redis: () => secondsFor(() => redis.client.save()),
+  });
+  return {
+    measure: 'back up one node: s',
+    keyval: results.keyval,
+    reference: 'Redis SAVE',
+    referenceFigures: results.redis,
+  };
+}
+
+async function compareRestore({ data, folder, port, rounds }: Settings, file: string): Promise<Comparison> {
+  const results = await alternate(rounds, {
+    keyval: async () => {
+      await using cluster = await KeyvalCluster.start({ nodes: 1, store: 'none', folder, port });
+      const seconds = await secondsFor(() => cluster.command('restore', file));
+      await cluster.verify(data);
+      return seconds;
+    },
+    redis: async () => {
+      await using redis = await RedisServer.start();
+      const seconds = await secondsFor(() => fillRedis(redis, data));
+      data.verifyCount('Redis', await redis.client.dbsize());
+      return seconds;
+    },
+  });
+  const measure = 'restore into one node: s';
+  return { measure, keyval: results.keyval, reference: 'redis-cli --pipe', referenceFigures: results.redis };
+}
