@@ -8,6 +8,7 @@ import type { Turn } from '../base/turn.ts';
 import type { WorkerPool } from '../bulk/worker-pool.ts';
 import type { RescueFolder } from '../durable/rescue-port.ts';
 import type { ProgressFile, Store } from '../durable/store-port.ts';
+import type { KeyvalError } from '../errors.ts';
 import type { HelloFields } from '../protocol/login.ts';
 
 export interface NodePorts {
@@ -60,6 +61,10 @@ export interface BulkWriter {
    * `value` until the promise settles.
    */
   put(key: Uint8Array, value: Uint8Array, ttlMs: number, timeoutMs: number): Promise<unknown>;
+  /** Writes rows of one partition (base/wire-rows.ts) in one request. It requires cluster version 5. */
+  putRows(rows: Uint8Array, timeoutMs: number): Promise<unknown>;
+  /** Returns the message that `put` would have reported for one key of a failed `putRows`. */
+  messageFor(error: KeyvalError, key: Uint8Array): string;
   close(): Promise<void>;
 }
 

@@ -5,7 +5,7 @@
  * Every field is required, and an opcode in request-opcodes.ts without a row fails the type check. See
  * docs/design/adding-an-operation.md.
  */
-import { EXPIRE_VERSION, GOSSIP_VERSION } from '../base/versions.ts';
+import { EXPIRE_VERSION, GOSSIP_VERSION, RECOVERY_VERSION } from '../base/versions.ts';
 import * as codec from './client-codec.ts';
 import { EXPORT_PREFIX, EXPORTED_TEXT, HASH_KEY, HASHED_DIGEST } from './export-codec.ts';
 import { LOADED_FAILURES } from './load-codec.ts';
@@ -19,13 +19,22 @@ import { hasFlag, Payload, WRITE_KEY, WriteFlag } from './write.ts';
  * The kinds of log entries that hold a client's write. The numbers are part of the wire format and never change. They
  * must not collide with those of the internal entries in replication/entry-kind.ts.
  */
-export const WriteKind = { put: 2, remove: 3, increment: 4, acquire: 8, release: 9, timeToLive: 12 } as const;
+export const WriteKind = {
+  put: 2,
+  remove: 3,
+  increment: 4,
+  acquire: 8,
+  release: 9,
+  timeToLive: 12,
+  putRows: 13,
+} as const;
 
 export type RequestName = keyof typeof requestOpcodes;
 
 const { ifRevision, uploaded, fenced, wantsValue, store, namesGrant, givenBack, onlyAttempt } = WriteFlag;
 const TOKEN_BYTES = 8;
 const COUNT_BYTES = 2;
+const PUT_COUNTS_BYTES = 8;
 
 // biome-ignore format: related fields share a line, so that rows are easy to compare.
 const specs: Readonly<Record<RequestName, OperationSpec>> = {
@@ -45,6 +54,13 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
     feature: 'cas', entryKind: WriteKind.put, payload: Payload.value, flags: ifRevision | uploaded | fenced | onlyAttempt,
     keyOffset: WRITE_KEY, permission: 'write', minVersion: 1, minVersionWithSpan: 1,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'write', mutates: true,
+    writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
+  },
+  // The permission, the memory check and the wait for the store apply to every row.
+  PUTS: {
+    feature: 'writing a batch of rows', entryKind: WriteKind.putRows, payload: Payload.rows, flags: 0,
+    keyOffset: WRITE_KEY, permission: 'write', minVersion: RECOVERY_VERSION, minVersionWithSpan: RECOVERY_VERSION,
+    reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD + PUT_COUNTS_BYTES, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
   },
   DELK: {
@@ -142,7 +158,7 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
     reply: null, replyBytesMin: 0, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
   },
-  // The node turns each row into a put, which is checked, admitted and gated like any other.
+  // The node turns the rows into writes, which are checked, admitted and gated like any other.
   LOAD: {
     feature: 'import', entryKind: null, payload: null, flags: 0,
     keyOffset: null, permission: 'write-any-key', minVersion: 1, minVersionWithSpan: 1,

@@ -2,6 +2,7 @@
 
 export const GETK = 0x4745544b;
 export const PUTK = 0x5055544b;
+export const PUTS = 0x50555453;
 export const DELK = 0x44454c4b;
 export const CASK = 0x4341534b;
 export const INCR = 0x494e4352;

@@ -1,6 +1,6 @@
 /**
- * Encodes and validates write requests. PUTK, CASK, DELK, INCR, TTLK, LCKK, ULKK, CNCL and WANT share one layout, so
- * that routing, deduplication and replication can treat them alike:
+ * Encodes and validates write requests. PUTK, PUTS, CASK, DELK, INCR, TTLK, LCKK, ULKK, CNCL and WANT share one layout,
+ * so that routing, deduplication and replication can treat them alike:
  *
  *   timeLeftMs u32
  *   attachment u64         the revision at which the session attached to the partition (R22)
@@ -23,6 +23,7 @@
 import { copyBytes, highU32, lowU32, readI32, readU16, readU32, writeU16, writeU32, writeU48 } from '../base/bytes.ts';
 import { LOCK_MODES, LockMode } from '../base/lock-mode.ts';
 import type { FrameWriter } from './frame-writer.ts';
+import { isRowsPayload } from './put-rows-codec.ts';
 
 export const WRITE_ATTACH_EPOCH = 4;
 export const WRITE_ATTACH_OPERATION = 8;
@@ -128,6 +129,8 @@ export const Payload = {
   release: 4,
   /** The u32 sequence number of the wait to cancel (CNCL) or of the grant to watch (WANT). */
   sequence: 5,
+  /** A batch of rows, as described in put-rows-codec.ts (PUTS). */
+  rows: 6,
 } as const;
 
 /** The fixed size of each kind of `Payload`, excluding any value. */
@@ -168,6 +171,7 @@ export function payloadExcess(payload: number, bytes: Uint8Array, start: number,
   const fence = hasFlag(bytes, start, WriteFlag.fenced) ? fenceLength(bytes, keyEnd, end) : 0;
   if (keyEnd === start + WRITE_KEY || keyEnd > end || fence < 0) return -1;
   if (payload === Payload.lock) return isLockPayload(bytes, keyEnd, end, converts(bytes, start)) ? 0 : -1;
+  if (payload === Payload.rows) return isRowsPayload(bytes, keyEnd, end) ? 0 : -1;
   const needed = bytesNeeded(payload, bytes[start + WRITE_FLAGS] as number);
   return Math.max(-1, end - keyEnd - fence - needed);
 }

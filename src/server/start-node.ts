@@ -7,6 +7,7 @@ import { formatAddress } from '../base/address.ts';
 import type { Address, Log } from '../base/ports.ts';
 import { Turn } from '../base/turn.ts';
 import { isWeakSecret, WEAK_SECRET } from '../base/weak-secret.ts';
+import { bulkWriterOf } from '../client/bulk/bulk-writer.ts';
 import type { KeyvalError } from '../errors.ts';
 import { HeldElsewhere } from '../io/fs/directory-lock.ts';
 import { warnOfFileMounts } from '../io/fs/file-mounts.ts';
@@ -223,10 +224,7 @@ function logStartup({ settings }: CheckedNodeOptions, directory: StateDirectory 
 /** Creates the in-process client that writes the rows of bulk imports. */
 async function bulkWriter(node: RunningNode): Promise<BulkWriter> {
   const client = await node.client<Uint8Array>({ codec: 'buffer', name: `${node.address} (bulk loads)` });
-  return {
-    put: (key, value, ttlMs, timeoutMs) => client.put(key, value, ttlMs === 0 ? { timeoutMs } : { timeoutMs, ttlMs }),
-    close: () => client.close(),
-  };
+  return bulkWriterOf(client);
 }
 
 /** Replaces port 0 in the node's address with the port that the operating system assigned. */

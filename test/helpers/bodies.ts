@@ -136,6 +136,23 @@ export function write(parts: WriteParts): Buffer {
   return Buffer.concat([...numbers, bytes16(Buffer.from(key)), Buffer.from(payload)]);
 }
 
+export type RowParts = readonly [key: string | Uint8Array, value: string | Uint8Array, ttlMs?: number];
+
+/** Encodes the rows of a PUTS request or a packed export page. */
+export function wireRows(rows: readonly RowParts[]): Buffer {
+  return Buffer.concat(
+    rows.flatMap(([key, value, ttlMs = 0]) => {
+      const [keyBytes, valueBytes] = [Buffer.from(key), Buffer.from(value)];
+      return [u16(keyBytes.length), u32(valueBytes.length), u64(0n), u48(ttlMs), keyBytes, valueBytes];
+    }),
+  );
+}
+
+/** Encodes the payload of a PUTS request. */
+export function rowsPayload(rows: readonly RowParts[], mode = 0): Buffer {
+  return Buffer.concat([u8(mode), wireRows(rows)]);
+}
+
 /** Behind the payload of a write with FENCED; without a lock key the lock of the key itself. */
 export function fence(token: bigint, lockKey: string | Uint8Array = ''): Buffer {
   const key = Buffer.from(lockKey);

@@ -5,10 +5,12 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
+import { putRows } from '../../src/client/bulk/put-rows.ts';
 import type { Client, Lock } from '../../src/index.ts';
 import type { Right } from '../../src/node/access/user.ts';
 import { defaultSettings } from '../../src/node/settings.ts';
 import { operationOfEntry, operations, WriteKind } from '../../src/protocol/operations.ts';
+import { PutMode } from '../../src/protocol/put-rows-codec.ts';
 import { EntryKind } from '../../src/replication/entry-kind.ts';
 import * as b from '../helpers/bodies.ts';
 import { decodeOne } from '../helpers/decode.ts';
@@ -44,6 +46,13 @@ const WRITES: readonly Write[] = [
     opcode: 'CASK',
     parts: { ...value, flags: b.IF_REVISION },
     send: (kv, lock) => kv.cas('k', lock.revision, '2'),
+  },
+  {
+    ...keyWrite,
+    opcode: 'PUTS',
+    parts: { payload: b.rowsPayload([['k', '2']]) },
+    version: 5,
+    send: (kv) => putRows(kv.dispatcher, b.wireRows([['k', '2']]), PutMode.overwrite, kv.timeoutMs),
   },
   { ...keyWrite, opcode: 'DELK', parts: {}, send: (kv) => kv.delete('k') },
   { ...keyWrite, opcode: 'TTLK', parts: { span: 1 }, version: 2, send: (kv) => kv.expire('k', 600_000) },

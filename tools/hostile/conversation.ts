@@ -37,9 +37,18 @@ export async function conversation({ nodes, random }: AttackContext): Promise<Bu
     ['DELK', write()],
     ['INCR', write({ payload: bodies.i64(1n) })],
     ['TTLK', write({ span: 60_000 })],
+    [
+      'PUTS',
+      write({
+        payload: bodies.rowsPayload([
+          [key, 'first'],
+          [key, 'second', 60_000],
+        ]),
+      }),
+    ],
     ['LCKK', write({ span: 1000 })],
     ['ULKK', write({ revision: 1n })],
-    ['CNCL', write({ payload: bodies.u32(6) })],
+    ['CNCL', write({ payload: bodies.u32(7) })],
     ['KEEP', bodies.keep(session, [partition])],
     ['SCAN', bodies.scan({ partition })],
     ['STGE', bodies.upload(1, LARGE_BYTES, 0, piece)],

@@ -1,18 +1,22 @@
 /**
  * Handles LOAD requests, which import a chunk of NDJSON rows. A worker thread parses the chunk or, if none takes it,
- * the main thread parses it incrementally. The rows are then written as ordinary puts through an in-process client.
+ * the main thread parses it incrementally. The rows are then grouped by partition, and an in-process client writes each
+ * batch with one PUTS request. Below cluster version 5, it writes each row with an ordinary put.
  *
- * To keep the latency of other requests low, the number of rows in flight is limited (row-window.ts), and only a few
- * rows are started per event-loop turn. Concurrent loads are served round-robin.
+ * To keep the latency of other requests low, the work in flight is limited (row-window.ts), and only a little is
+ * started per event-loop turn. Work is counted in units of one put. Concurrent loads are served round-robin.
  */
 import { readU32 } from '../../base/bytes.ts';
 import { FixedQueue } from '../../base/fixed-queue.ts';
 import type { TimerHandle } from '../../base/ports.ts';
-import type { RowReader } from '../../bulk/rows.ts';
+import { RECOVERY_VERSION } from '../../base/versions.ts';
+import { WireRowReader, WireRowWriter } from '../../base/wire-rows.ts';
+import type { BatchLimits, RowBatch } from '../../bulk/row-batches.ts';
 import { type Code, KeyvalError } from '../../errors.ts';
 import { LOAD_BYTES_MAX } from '../../protocol/limits.ts';
 import { LOAD_FLAGS, LOAD_LINES, writeLoaded } from '../../protocol/load-codec.ts';
 import { LODD } from '../../protocol/opcode.ts';
+import { PUT_ROWS_BYTES_MAX } from '../../protocol/put-rows-codec.ts';
 import { forbiddenText } from '../access/user.ts';
 import type { Connection } from '../connection/connection.ts';
 import { lateness, malformedText, type Refusal, STOPPING } from '../connection/refusals.ts';
@@ -24,15 +28,19 @@ import { RowWindow } from './row-window.ts';
 
 export const LOADS_PER_CONNECTION_MAX = 4;
 export const LOADS_MAX = 32;
-/** The maximum number of row writes started per event-loop turn, which takes about 100 microseconds. */
-const ROWS_PER_TURN_MAX = 32;
-/** The maximum number of consecutive rows started for one LOAD request before the next request is served. */
-const CONSECUTIVE_ROWS_MAX = 8;
+/** The maximum work that is started per event-loop turn, which takes about 100 microseconds. */
+const UNITS_PER_TURN_MAX = 32;
+/** The work that is started for one LOAD request before the next request is served. */
+const CONSECUTIVE_UNITS_MAX = 8;
 /**
- * The minimum number of rows charged to the event-loop turn's budget for each LOAD request served, because serving it
- * may have involved parsing text.
+ * The minimum work that is charged to the event-loop turn's budget for each LOAD request served, because serving it may
+ * have involved parsing text.
  */
-const MIN_ROWS_CHARGED = 8;
+const MIN_UNITS_CHARGED = 8;
+/** The number of rows in a batch that cost the nodes about as much as one put. */
+const ROWS_PER_UNIT = 16;
+/** The maximum number of rows in a batch, so that one batch does not delay other requests noticeably. */
+const BATCH_ROWS_MAX = 256;
 /**
  * The interval at which queued LOAD requests are checked for expired deadlines while the window of in-flight rows is
  * full.
@@ -170,39 +178,41 @@ export class BulkRequests {
   #endOfTurn(): void {
     this.#scheduled = false;
     const nowMs = this.#context.touch();
-    let left = Math.min(ROWS_PER_TURN_MAX, this.#window.size - this.#inFlight);
+    let left = Math.min(UNITS_PER_TURN_MAX, this.#window.size - this.#inFlight);
     while (left > 0 && this.#ready.size > 0) {
       const load = this.#ready.shift() as Load;
-      const started = this.#startRows(load, Math.min(left, CONSECUTIVE_ROWS_MAX), nowMs);
-      left -= Math.max(started, MIN_ROWS_CHARGED);
+      const started = this.#startRows(load, Math.min(left, CONSECUTIVE_UNITS_MAX), nowMs);
+      left -= Math.max(started, MIN_UNITS_CHARGED);
     }
     this.#schedule();
   }
 
   /**
-   * Starts writing up to `rowsMax` rows of a LOAD request, and requeues the request if it has more. Returns the number
-   * of rows started.
+   * Starts about `unitsMax` of work for a LOAD request, and requeues the request if it has more rows. Returns the work
+   * started.
    */
-  #startRows(load: Load, rowsMax: number, nowMs: number): number {
+  #startRows(load: Load, unitsMax: number, nowMs: number): number {
     const end = this.#stopReason(load, nowMs);
-    if (end !== null) {
-      load.failRows(...end);
-      return this.#requeueOrFinish(load, load.hasText, 0);
-    }
+    if (end !== null) load.failRows(...end);
+    const limits = this.#batchLimits;
     let started = 0;
-    for (; started < rowsMax; started += 1) {
-      const row = load.next();
-      if (row === null) break;
-      this.#write(load, row, nowMs);
+    while (end === null && started < unitsMax) {
+      const batch = load.next(limits);
+      if (batch === null) break;
+      const units = Math.ceil(batch.lines.length / ROWS_PER_UNIT);
+      this.#write(load, withoutForbidden(load, batch), units, nowMs);
+      started += units;
     }
-    return this.#requeueOrFinish(load, started === rowsMax || load.hasText, started);
-  }
-
-  #requeueOrFinish(load: Load, hasMore: boolean, started: number): number {
-    load.waiting = hasMore;
-    if (hasMore) this.#ready.push(load);
+    load.waiting = load.hasMore;
+    if (load.waiting) this.#ready.push(load);
     else this.#replyIfDone(load);
     return started;
+  }
+
+  get #batchLimits(): BatchLimits {
+    const { clusterMap, partitionCount } = this.#context;
+    const hasBatches = (clusterMap?.settings.clusterVersion ?? 1) >= RECOVERY_VERSION;
+    return { partitions: partitionCount, rowsMax: hasBatches ? BATCH_ROWS_MAX : 1, bytesMax: PUT_ROWS_BYTES_MAX };
   }
 
   /**
@@ -213,30 +223,29 @@ export class BulkRequests {
     return nowMs < load.untilMs ? null : ['KV_DEADLINE', 'the deadline passed before the row could be written'];
   }
 
-  #write(load: Load, row: RowReader, nowMs: number): void {
-    const { bytes, line } = row;
-    const key = bytes.subarray(row.keyStart, row.keyEnd);
-    const value = bytes.subarray(row.valueStart, row.valueEnd);
+  #write(load: Load, batch: RowBatch, units: number, nowMs: number): void {
+    const { lines } = batch;
+    if (lines.length === 0) return;
     load.inFlight += 1;
-    const { user } = load.to;
-    if (user && !user.may('write', key)) return load.failed(line, 'KV_FORBIDDEN', forbiddenText(user, 'write', key));
-    this.#inFlight += 1;
-    (this.#opened as BulkWriter).put(key, value, row.ttlMs, load.untilMs - nowMs).then(
+    this.#inFlight += units;
+    const writer = this.#opened as BulkWriter;
+    send(writer, batch, load.untilMs - nowMs).then(
       () => {
-        load.written();
-        this.#onRowDone(load, nowMs);
+        load.written(lines.length);
+        this.#onWriteDone(load, units, nowMs);
       },
       (error: unknown) => {
-        load.failed(line, codeOf(error), error instanceof Error ? error.message : String(error));
-        this.#onRowDone(load, nowMs);
+        failBatch(load, writer, batch, error);
+        this.#onWriteDone(load, units, nowMs);
       },
     );
   }
 
-  #onRowDone(load: Load, startedAtMs: number): void {
+  #onWriteDone(load: Load, units: number, startedAtMs: number): void {
     const nowMs = this.#context.touch();
-    this.#window.onRowDone(nowMs - startedAtMs, nowMs);
-    this.#inFlight -= 1;
+    for (let unit = 0; unit < units; unit += 1) this.#window.onRowDone(nowMs - startedAtMs, nowMs);
+    load.inFlight -= 1;
+    this.#inFlight -= units;
     this.#replyIfDone(load);
     this.#schedule();
   }
@@ -274,6 +283,41 @@ export class BulkRequests {
 
   #rejectAll(code: Code, message: string): void {
     for (const load of [...this.#loads]) this.#reject(load, code, message);
+  }
+}
+
+/** Fails the rows of a batch that the request's user may not write, and returns the other rows. */
+function withoutForbidden(load: Load, batch: RowBatch): RowBatch {
+  const { user } = load.to;
+  if (!user) return batch;
+  const allowed = new WireRowWriter(batch.rows.length);
+  const lines: number[] = [];
+  const row = new WireRowReader(batch.rows);
+  for (const line of batch.lines) {
+    row.next();
+    if (user.may('write', row.bytes, row.keyStart, row.keyEnd)) {
+      allowed.append(row.bytes, row.keyStart, row.keyEnd, row.valueEnd, row.ttlMs);
+      lines.push(line);
+    } else load.fail(line, 'KV_FORBIDDEN', forbiddenText(user, 'write', row.key));
+  }
+  return { rows: allowed.take(), lines };
+}
+
+/** Writes a batch. A single row is sent as a put, which has no size limit and works in every cluster version. */
+function send(writer: BulkWriter, { rows, lines }: RowBatch, timeoutMs: number): Promise<unknown> {
+  if (lines.length > 1) return writer.putRows(rows, timeoutMs);
+  const row = new WireRowReader(rows);
+  row.next();
+  return writer.put(row.key, row.value, row.ttlMs, timeoutMs);
+}
+
+function failBatch(load: Load, writer: BulkWriter, { rows, lines }: RowBatch, error: unknown): void {
+  const message = error instanceof Error ? error.message : String(error);
+  const lacksKey = lines.length > 1 && error instanceof KeyvalError;
+  const row = new WireRowReader(rows);
+  for (const line of lines) {
+    row.next();
+    load.fail(line, codeOf(error), lacksKey ? writer.messageFor(error, row.key) : message);
   }
 }
 

@@ -1,5 +1,6 @@
-/** Tracks one LOAD request: its remaining rows, the number of rows in flight, and the rows that failed. */
+/** Tracks one LOAD request: its remaining rows, the number of writes in flight, and the rows that failed. */
 import { type LineError, type ParsedRows, parseRows } from '../../bulk/ndjson-rows.ts';
+import { type BatchLimits, type RowBatch, RowBatcher } from '../../bulk/row-batches.ts';
 import { RowReader } from '../../bulk/rows.ts';
 import type { Code } from '../../errors.ts';
 import { LOAD_FAILURES_MAX } from '../../protocol/limits.ts';
@@ -8,6 +9,10 @@ import type { Connection } from '../connection/connection.ts';
 
 /** The amount of text that the main thread parses in one step, which takes about half a millisecond. */
 const PARSE_STEP_BYTES: number = 32 * 1024;
+/** The number of rows that are grouped into batches in one step, which takes about as long. */
+const BATCH_STEP_ROWS = 4096;
+/** The factor by which a batch's buffer exceeds the mean size of a batch, so that few buffers have to grow. */
+const BATCH_HEADROOM = 1.5;
 const NEWLINE = 0x0a;
 const EMPTY = new Uint8Array(0);
 
@@ -18,7 +23,7 @@ export class Load {
   readonly untilMs: number;
   /** The memory in bytes that the request's chunk holds. */
   readonly bytes: number;
-  /** The number of row writes in flight. */
+  /** The number of writes in flight. */
   inFlight = 0;
   /** True while the request is queued to have more of its rows started. */
   waiting = false;
@@ -26,6 +31,9 @@ export class Load {
   #textAt = 0;
   #nextLine = 1;
   #rows: RowReader = new RowReader(EMPTY);
+  #hasRows = false;
+  /** The batches that have not been started, last one first. */
+  #batches: RowBatch[] = [];
   #written = 0;
   #failed = 0;
   #abandoned = false;
@@ -49,23 +57,38 @@ export class Load {
   take({ rows, errors, failed }: ParsedRows): void {
     if (this.#abandoned) return;
     this.#rows = new RowReader(rows);
+    this.#hasRows = rows.length > 0;
     this.#failed += failed;
     for (const error of errors) this.#recordError(error);
   }
 
   /**
-   * Advances to the next row and returns the reader positioned on it. Parses at most one more block of text, so a null
-   * result means the end only if `hasText` is false.
+   * Returns the next batch of rows. Parses at most one more block of text, so a null result means the end only if
+   * `hasMore` is false.
    */
-  next(): RowReader | null {
-    if (this.#rows.next()) return this.#rows;
-    if (!this.hasText) return null;
-    this.#parseStep();
-    return this.#rows.next() ? this.#rows : null;
+  next(limits: BatchLimits): RowBatch | null {
+    if (this.#batches.length === 0) {
+      if (!this.#hasRows && this.#hasText) this.#parseStep();
+      if (this.#hasRows) this.#batchStep(limits);
+    }
+    return this.#batches.pop() ?? null;
   }
 
-  get hasText(): boolean {
+  /** True if there may be rows that have not been started. */
+  get hasMore(): boolean {
+    return this.#batches.length > 0 || this.#hasRows || this.#hasText;
+  }
+
+  get #hasText(): boolean {
     return this.#textAt < this.#text.length;
+  }
+
+  #batchStep(limits: BatchLimits): void {
+    const row = this.#rows;
+    const batcher = new RowBatcher(limits, (BATCH_HEADROOM * row.bytes.length) / limits.partitions);
+    for (let left = BATCH_STEP_ROWS; left > 0 && row.next(); left -= 1) batcher.add(row, row.slot, row.line);
+    this.#hasRows = row.valueEnd < row.bytes.length;
+    this.#batches = batcher.finish().reverse();
   }
 
   #parseStep(): void {
@@ -80,16 +103,9 @@ export class Load {
     this.take(parsed);
   }
 
-  /** Records that an in-flight row was written. */
-  written(): void {
-    this.inFlight -= 1;
-    this.#written += 1;
-  }
-
-  /** Records that an in-flight row failed or has an unknown outcome. */
-  failed(line: number, code: Code, message: string): void {
-    this.inFlight -= 1;
-    this.#fail(line, code, message);
+  /** Records that `rows` rows were written. */
+  written(rows: number): void {
+    this.#written += rows;
   }
 
   /**
@@ -97,9 +113,10 @@ export class Load {
    * rows.
    */
   failRows(code: Code, message: string): void {
-    for (let row = this.next(); row !== null; row = this.#rows.next() ? this.#rows : null) {
-      this.#fail(row.line, code, message);
-    }
+    if (this.#batches.length === 0 && !this.#hasRows && this.#hasText) this.#parseStep();
+    for (const { lines } of this.#batches.splice(0).reverse()) for (const line of lines) this.fail(line, code, message);
+    while (this.#rows.next()) this.fail(this.#rows.line, code, message);
+    this.#hasRows = false;
   }
 
   /** Discards all rows that have not been started. Called when the client has disconnected. */
@@ -107,9 +124,12 @@ export class Load {
     this.#abandoned = true;
     this.#text = EMPTY;
     this.#rows = new RowReader(EMPTY);
+    this.#hasRows = false;
+    this.#batches = [];
   }
 
-  #fail(line: number, code: Code, message: string): void {
+  /** Records that a row failed or has an unknown outcome. */
+  fail(line: number, code: Code, message: string): void {
     this.#failed += 1;
     this.#recordError({ line, code, message });
   }

@@ -3,6 +3,8 @@
  * rows in flight, every other request waits for about w rows. The window therefore shrinks when rows take longer than
  * they would without queuing, and grows otherwise. Like LEDBAT (RFC 6817), it aims at a target for the added delay.
  *
+ * A batch of rows counts as the number of single rows that would cost as much.
+ *
  * The window is adjusted after each round, which is as many rows as the window allows:
  *
  *     delay  = mean latency of the round's rows − lowest known latency

@@ -10,6 +10,7 @@ import type { RejectedRow, Watermark } from '../../durable/store-port.ts';
 import { ChangeTracker } from '../../keyspace/change-tracker.ts';
 import { AGE_UNKNOWN } from '../../protocol/client-codec.ts';
 import { toDisplayText } from '../../protocol/deadlock-cycle.ts';
+import { WriteKind } from '../../protocol/operations.ts';
 import { keyEndOf, WRITE_KEY } from '../../protocol/write.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
@@ -17,7 +18,7 @@ import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { PartitionReplica } from '../partition/partition-replica.ts';
 import type { StaleReads } from '../partition/stale-reads.ts';
 import { ChangeTimes } from './change-times.ts';
-import { HeldReplies, keyHashOf, READ } from './held-replies.ts';
+import { HeldReplies, keyHashOf, READ, rowHashesOf } from './held-replies.ts';
 
 /**
  * The limit on the size of a partition's replies that wait for the store. Above it, further requests that would have to
@@ -197,10 +198,13 @@ export class DurablePartition {
 
   /**
    * Holds back a write's reply, which starts at offset `at` in the output buffer of `to`, until the write is durably
-   * stored. The request's body starts at `bytes[start]`.
+   * stored. The request is `bytes[start, end)`, and `kind` is its `WriteKind`.
    */
-  holdWrite(to: ReplyTarget, at: number, bytes: Uint8Array, start: number): void {
-    this.held.hold(to, at, this.notes.lastChange, keyHashOf(bytes, start + WRITE_KEY, keyEndOf(bytes, start)));
+  holdWrite(to: ReplyTarget, at: number, kind: number, bytes: Uint8Array, start: number, end: number): void {
+    const keyEnd = keyEndOf(bytes, start);
+    const keys =
+      kind === WriteKind.putRows ? rowHashesOf(bytes, keyEnd, end) : keyHashOf(bytes, start + WRITE_KEY, keyEnd);
+    this.held.hold(to, at, this.notes.lastChange, keys);
     if (!this.isUnsettled) this.settle(0);
   }
 }

@@ -10,6 +10,7 @@ import { copyBytes, hashBytes, readU32 } from '../../base/bytes.ts';
 import { FixedQueue } from '../../base/fixed-queue.ts';
 import { MovedFlag } from '../../protocol/client-codec.ts';
 import { FRAME_HEADER_BYTES } from '../../protocol/limits.ts';
+import { rowsIn } from '../../protocol/put-rows-codec.ts';
 import { type ReplyTarget, replyFail, replyMoved } from '../connection/reply.ts';
 
 /** The value that is recorded instead of a key hash when a held reply belongs to a read. */
@@ -23,12 +24,27 @@ export function keyHashOf(key: Uint8Array, start: number, end: number): number {
   return hashBytes(key, start, end) >>> 2;
 }
 
+/** Returns the hashes of the keys in the PUTS payload `bytes[start, end)`. */
+export function rowHashesOf(bytes: Uint8Array, start: number, end: number): number[] {
+  const hashes: number[] = [];
+  for (const row = rowsIn(bytes, start, end); row.next(); ) hashes.push(keyHashOf(bytes, row.keyStart, row.keyEnd));
+  return hashes;
+}
+
+/** The hash of a write's key, the hashes of all keys of a batch of rows, or `READ`. */
+type KeyHashes = number | readonly number[];
+
+/** Returns the reason why the database rejected one of the keys, or undefined if it rejected none. */
+function refusalOf(keys: KeyHashes, refusals: ReadonlyMap<number, string>): string | undefined {
+  return refusals.get(typeof keys === 'number' ? keys : (keys.find((hash) => refusals.has(hash)) ?? READ));
+}
+
 export class HeldReplies {
   /** The held replies are stored in parallel queues, oldest first. Their log positions never decrease. */
   readonly #targets: FixedQueue<ReplyTarget> = new FixedQueue();
   readonly #messageIds: FixedQueue<number> = new FixedQueue();
   readonly #positions: FixedQueue<number> = new FixedQueue();
-  readonly #keyHashes: FixedQueue<number> = new FixedQueue();
+  readonly #keyHashes: FixedQueue<KeyHashes> = new FixedQueue();
   /**
    * For each held reply, a callback that sends it if it is too large to copy, or null if the reply is the next frame in
    * `#frames[#start, #end)`.
@@ -50,7 +66,7 @@ export class HeldReplies {
    * Removes the reply frame that starts at offset `at` from the output buffer of `to`, and holds it until the log
    * position `position` is stored. Does nothing if no frame was written.
    */
-  hold(to: ReplyTarget, at: number, position: number, keyHash: number): void {
+  hold(to: ReplyTarget, at: number, position: number, keyHash: KeyHashes): void {
     const { frames } = to;
     const length = frames.length - at;
     if (length === 0) return;
@@ -66,7 +82,7 @@ export class HeldReplies {
     this.#add(to, messageId, position, READ, send);
   }
 
-  #add(to: ReplyTarget, messageId: number, position: number, keyHash: number, send: (() => void) | null): void {
+  #add(to: ReplyTarget, messageId: number, position: number, keyHash: KeyHashes, send: (() => void) | null): void {
     this.#targets.push(to);
     this.#messageIds.push(messageId);
     this.#positions.push(position);
@@ -92,7 +108,7 @@ export class HeldReplies {
       const to = this.#targets.peek() as ReplyTarget;
       if (to.closed) continue;
       const messageId = this.#messageIds.peek() as number;
-      const refusal = refusals.size === 0 ? undefined : refusals.get(this.#keyHashes.peek() as number);
+      const refusal = refusals.size === 0 ? undefined : refusalOf(this.#keyHashes.peek() as KeyHashes, refusals);
       const send = this.#senders.peek();
       if (refusal !== undefined) replyFail(to, messageId, 'KV_AMBIGUOUS', refusal);
       else if (send !== null) send();

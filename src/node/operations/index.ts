@@ -11,6 +11,7 @@ import type { PartitionState } from '../partition/partition-state.ts';
 import { applyIncrement } from './increment.ts';
 import { applyAcquire, applyRelease } from './lock.ts';
 import { applyPut } from './put.ts';
+import { applyPutRows } from './put-rows.ts';
 import { applyRemove } from './remove.ts';
 import { applyTimeToLive } from './ttl.ts';
 
@@ -21,6 +22,7 @@ type Apply = (state: PartitionState, attachment: number, sequence: number) => vo
 
 const byName: Readonly<Record<keyof typeof WriteKind, Apply>> = {
   put: applyPut,
+  putRows: applyPutRows,
   remove: applyRemove,
   increment: applyIncrement,
   acquire: applyAcquire,

@@ -8,7 +8,8 @@ import type { LockTable } from '../../lock/lock-table.ts';
 import { LOCK_BYTES } from '../../lock/lock-view.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { writesKey } from '../../protocol/operations.ts';
-import { keyEndOf, TTL_UNCHANGED, WRITE_KEY, WRITE_KEY_LENGTH, WRITE_SPAN } from '../../protocol/write.ts';
+import { rowsIn } from '../../protocol/put-rows-codec.ts';
+import { keyEndOf, Payload, TTL_UNCHANGED, WRITE_KEY, WRITE_KEY_LENGTH, WRITE_SPAN } from '../../protocol/write.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
 
 /** The maximum number of uncommitted log entries per partition. Further writes are rejected with KV_OVERLOADED. */
@@ -17,6 +18,11 @@ export const PENDING_ENTRIES_MAX = 65_536;
  * The maximum size of the log entries that are retained for backups. Above it, writes are rejected with KV_OVERLOADED.
  */
 export const PENDING_BYTES_MAX: number = 32 * 1024 * 1024;
+/**
+ * The size of a partition's uncommitted entries above which a batch of rows is rejected with KV_OVERLOADED. A batch
+ * takes more time to apply and adds more memory than other entries of its size, so its limit is lower.
+ */
+export const PENDING_ROWS_BYTES_MAX: number = 1024 * 1024;
 /**
  * The number and the size of uncommitted entries, summed over all partitions, above which a node counts as congested.
  */
@@ -67,7 +73,15 @@ export function hasTooManyWaits(locks: LockTable, attachment: number): boolean {
 export function bytesAddedBy(row: OperationRow, bytes: Uint8Array, start: number, end: number): number {
   if (row.memory === 'lock') return LOCK_BYTES + end - start;
   if (row.memory !== 'key' || !writesKey(row, bytes, start)) return 0;
+  if (row.payload === Payload.rows) return bytesOfRows(bytes, keyEndOf(bytes, start), end);
   return bytesNeeded(readU16(bytes, start + WRITE_KEY_LENGTH), end - start);
+}
+
+function bytesOfRows(bytes: Uint8Array, start: number, end: number): number {
+  let needed = 0;
+  for (const row = rowsIn(bytes, start, end); row.next(); )
+    needed += bytesNeeded(row.keyEnd - row.keyStart, row.valueEnd - row.keyEnd);
+  return needed;
 }
 
 /** Returns whether the TTLK request at `start` gives a TTL to a key that has none, which takes memory. */

@@ -28,7 +28,8 @@ export function replyOutcome(
 ): void {
   switch (status) {
     case ApplyStatus.applied:
-      if (kind === WriteKind.increment) return replySum(to, messageId, epoch, operation, payloadHigh, payloadLow);
+      if (kind === WriteKind.increment || kind === WriteKind.putRows)
+        return replySum(to, messageId, epoch, operation, payloadHigh, payloadLow);
       return replyDone(to, messageId, DoneOutcome.applied, epoch, operation);
     case ApplyStatus.attached:
       return replyDone(to, messageId, DoneOutcome.applied, epoch, operation);

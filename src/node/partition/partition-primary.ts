@@ -36,7 +36,7 @@ import type { NodeContext } from '../context.ts';
 import type { DurablePartition } from '../durable/durable-partition.ts';
 import { fetchesAt } from '../locks/grant-replies.ts';
 import { PrimaryLocks } from '../locks/primary-locks.ts';
-import { addsDeadline, bytesAddedBy, hasTooManyWaits, isBackedUp } from './admission.ts';
+import { addsDeadline, bytesAddedBy, hasTooManyWaits, isBackedUp, PENDING_ROWS_BYTES_MAX } from './admission.ts';
 import { EpochLease } from './epoch-lease.ts';
 import { rejectWithoutEntry } from './fast-rejection.ts';
 import { KeyExpiry } from './key-expiry.ts';
@@ -277,7 +277,7 @@ export class PartitionPrimary {
     const gate = this.#gateFor(kind, bytes, start);
     const retryAt = to.frames.length;
     if (this.#retries.handleIfRetry(kind, attachment, sequence, to, messageId, bytes, start)) {
-      gate?.holdWrite(to, retryAt, bytes, start);
+      gate?.holdWrite(to, retryAt, kind, bytes, start, end);
       return false;
     }
     if (gate?.rejectIfStalled(to, messageId)) return false;
@@ -322,6 +322,7 @@ export class PartitionPrimary {
   ): Code | null {
     if (isBeyondWindow(sequence, lowestUnanswered)) return 'KV_OVERLOADED';
     if (this.isBackedUp) return 'KV_OVERLOADED';
+    if (kind === WriteKind.putRows && this.log.bytesFrom(this.applied) > PENDING_ROWS_BYTES_MAX) return 'KV_OVERLOADED';
     if (!this.hasRoomForRecord(attachment, sequence, lowestUnanswered)) return 'KV_OUT_OF_MEMORY';
     // A conversion changes a lock that is already held.
     if (kind === WriteKind.acquire && converts(bytes, start)) return null;
@@ -426,7 +427,7 @@ export class PartitionPrimary {
         this.locks.grants.grantedAt(position, to, messageId);
       else replyOutcome(kind, status, to, messageId, epoch, operation, payloadHigh, payloadLow);
       const request = requestStart(log, position);
-      this.#gateFor(kind, log.data, request)?.holdWrite(to, at, log.data, request);
+      this.#gateFor(kind, log.data, request)?.holdWrite(to, at, kind, log.data, request, state.entry.end);
     }
     this.locks.onApplied(kind);
   }

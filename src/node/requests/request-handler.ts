@@ -56,6 +56,7 @@ import { Until } from '../partition/primary-host.ts';
 import { echo, enterBatch } from './connection-requests.ts';
 import type { Forwarder } from './forwarder.ts';
 import { answerVine, type GossipHost } from './gossip-service.ts';
+import { rejectIfRowsElsewhere } from './row-routing.ts';
 import { keepAlive, leave, rejectIfSessionDenied } from './session-requests.ts';
 
 export interface RequestHost extends ClusterHost, GossipHost {
@@ -217,6 +218,11 @@ export class RequestHandler implements FrameHandler {
     if (
       hasFlag(bytes, start, WriteFlag.fenced) &&
       !this.#checkFencePartition(partition, from, messageId, bytes, keyEnd, end)
+    )
+      return;
+    if (
+      row.payload === Payload.rows &&
+      rejectIfRowsElsewhere(from, messageId, partition, this.#shift, bytes, keyEnd, end)
     )
       return;
     const primary = this.#context.primaries[partition] ?? null;

@@ -10,8 +10,18 @@ import { OWNER_BYTES } from '../../protocol/hello-codec.ts';
 import * as op from '../../protocol/opcode.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { operationOf, writesKey } from '../../protocol/operations.ts';
+import { PutMode, rowsIn } from '../../protocol/put-rows-codec.ts';
 import { VINE_COMMAND, VineCommand, vineKeyEnd } from '../../protocol/vine-codec.ts';
-import { fenceLength, hasFlag, keyEndOf, lockKeyEnd, uploadIn, WRITE_FLAGS, WriteFlag } from '../../protocol/write.ts';
+import {
+  fenceLength,
+  hasFlag,
+  keyEndOf,
+  lockKeyEnd,
+  Payload,
+  uploadIn,
+  WRITE_FLAGS,
+  WriteFlag,
+} from '../../protocol/write.ts';
 import { forbiddenText, type Right, type User } from '../access/user.ts';
 import type { ClientUploads } from '../connection/client-uploads.ts';
 import type { Connection, FrameHandler } from '../connection/connection.ts';
@@ -77,7 +87,8 @@ export class UserGate implements FrameHandler {
     const { buffer, bodyStart, bodyEnd } = from.decoder;
     const keyEnd = keyEndOf(buffer, bodyStart);
     if (keyEnd > bodyEnd) return rejectTruncated(from);
-    if (admitsKey(from, row, keyStart, keyEnd) && admitsFence(from, keyStart, keyEnd)) return true;
+    if (admitsKey(from, row, keyStart, keyEnd) && admitsFence(from, keyStart, keyEnd))
+      return row.payload !== Payload.rows || admitsRows(from, keyEnd);
     // A write consumes its uploaded value even if it is rejected.
     const namesUpload = hasFlag(buffer, bodyStart, WriteFlag.uploaded) && keyEnd + 4 <= bodyEnd;
     if (namesUpload) this.#uploads.drop(from, uploadIn(buffer, bodyStart));
@@ -109,6 +120,20 @@ function admitsKey(from: Connection, row: OperationRow, start: number, end: numb
     buffer[bodyStart + WRITE_FLAGS] = (buffer[bodyStart + WRITE_FLAGS] as number) & ~WriteFlag.wantsValue;
   }
   return permission !== 'read-write' || requireRight(from, 'read', start, end);
+}
+
+/**
+ * Checks that the user may write every key in the PUTS payload that starts at `start`. Comparing values reveals them,
+ * so the comparison is turned off unless the user may also read every key. The request handler rejects malformed rows.
+ */
+function admitsRows(from: Connection, start: number): boolean {
+  const { buffer, bodyEnd } = from.decoder;
+  for (const row = rowsIn(buffer, start, bodyEnd); row.next(); ) {
+    if (!requireRight(from, 'write', row.keyStart, row.keyEnd)) return false;
+    if (buffer[start] === PutMode.ifAbsentOrCompare && !from.user?.may('read', buffer, row.keyStart, row.keyEnd))
+      buffer[start] = PutMode.ifAbsent;
+  }
+  return true;
 }
 
 /**

@@ -6,6 +6,7 @@
 import type { Disk, Log, LogLevel } from '../../base/ports.ts';
 import { Turn } from '../../base/turn.ts';
 import { InlineWorkers } from '../../bulk/worker-pool.ts';
+import { bulkWriterOf } from '../../client/bulk/bulk-writer.ts';
 import { Client } from '../../client/client.ts';
 import { clientSettings } from '../../client/input/options.ts';
 import { Node } from '../../node/node.ts';
@@ -83,10 +84,7 @@ export function startIncarnation(options: NodeIncarnationOptions): NodeIncarnati
 async function bulkWriter(ports: NodePorts, { address, cluster, secret }: NodeSettings): Promise<BulkWriter> {
   const options = { codec: 'buffer', cluster, ...(secret === null ? {} : { secret }) } as const;
   const client = new Client<Uint8Array>(clientSettings<Uint8Array>([address], options, address), ports);
-  return {
-    put: (key, value, ttlMs, timeoutMs) => client.put(key, value, ttlMs === 0 ? { timeoutMs } : { timeoutMs, ttlMs }),
-    close: () => client.close(),
-  };
+  return bulkWriterOf(client);
 }
 
 function simLog({ world, process, onError }: NodeIncarnationOptions): Log {

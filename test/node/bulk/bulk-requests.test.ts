@@ -148,7 +148,9 @@ class Bench {
       ports: {
         workers,
         openBulkWriter: () =>
-          opens ? Promise.resolve({ put, close: () => Promise.resolve() }) : new Promise(() => undefined),
+          opens
+            ? Promise.resolve({ put, putRows: put, messageFor: String, close: () => Promise.resolve() })
+            : new Promise(() => undefined),
         timers: {
           atTurnEnd: (run) => void this.#turns.push(run),
           after: (_, run) => {

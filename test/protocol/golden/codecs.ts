@@ -24,6 +24,7 @@ export const bodyCodecs: Readonly<Record<string, BodyCodec>> = {
   WLCM: login.welcome,
   GETK: request.get,
   PUTK: request.write,
+  PUTS: request.write,
   CASK: request.write,
   DELK: request.write,
   INCR: request.write,

@@ -5,7 +5,8 @@
  */
 import { BATCH_FRAMES_MAX, CLIENT_FRAME_LENGTH_MAX } from '../../../src/protocol/limits.ts';
 import * as op from '../../../src/protocol/opcode.ts';
-import { attach, hello } from '../../../test/helpers/bodies.ts';
+import { PutMode } from '../../../src/protocol/put-rows-codec.ts';
+import { attach, hello, rowsPayload, write } from '../../../test/helpers/bodies.ts';
 import { mustHold, type Target } from '../target.ts';
 import type { RecordingChannel } from '../world/channel.ts';
 import { bytes, frame, number, type PlainFrame, readStream } from '../world/frames.ts';
@@ -38,7 +39,7 @@ export function requestsTarget(seeds: readonly Uint8Array[]): Target {
     framesFrom: 0,
     inputBytesMax: 4096,
     inputsPerLife: LIFE,
-    seeds,
+    seeds: [...seeds, batchOfRows()],
     words: [
       number(4, FIRST_EPOCH),
       bytes(number(4, FIRST_EPOCH), number(4, 2)),
@@ -57,6 +58,19 @@ export function requestsTarget(seeds: readonly Uint8Array[]): Target {
       return settle(node, client, input, turn);
     },
   };
+}
+
+/** Returns a PUTS request under the session that `reset` attaches. The golden frames of version 1 contain none. */
+function batchOfRows(): Uint8Array {
+  const payload = rowsPayload(
+    [
+      ['{k}1', 'value'],
+      ['{k}2', '', 1000],
+    ],
+    PutMode.ifAbsentOrCompare,
+  );
+  const attachment = (BigInt(FIRST_EPOCH) << 32n) + 2n;
+  return frame(op.PUTS, 1, write({ attachment, sequence: 1, key: '{k}1', payload }));
 }
 
 function login(node: FuzzedNode): RecordingChannel {

@@ -1,0 +1,41 @@
+/**
+ * Writes a batch of rows with one PUTS request, which is retried like any other write (R22, R26). Imports and restores
+ * use it. It does not update the client's cache of hot keys, so it is not part of the public API.
+ */
+import { WireRowReader } from '../../base/wire-rows.ts';
+import { KeyvalError } from '../../errors.ts';
+import { PUTS } from '../../protocol/opcode.ts';
+import { decodePutCounts, encodeRowsPayload, type PutCounts } from '../../protocol/put-rows-codec.ts';
+import { Shape } from '../connection/reply-decoders.ts';
+import { formatKey } from '../input/key-in-errors.ts';
+import type { Dispatcher } from '../requests/dispatcher.ts';
+import { Operation } from '../requests/operation.ts';
+
+/**
+ * Writes `rows` (base/wire-rows.ts), whose keys must all belong to one partition. `mode` is a `PutMode`.
+ * @throws KeyvalError the errors of `put`, or KV_VERSION below cluster version 5. An error applies to all rows.
+ */
+export async function putRows(
+  dispatcher: Dispatcher,
+  rows: Uint8Array,
+  mode: number,
+  timeoutMs: number,
+): Promise<PutCounts> {
+  const first = new WireRowReader(rows);
+  first.next();
+  const { promise, resolve, reject } = Promise.withResolvers<unknown>();
+  const deadlineMs = dispatcher.ports.clock.monotonicMs() + timeoutMs;
+  const fail = (error: KeyvalError): void => reject(withoutKey(error, first.key));
+  const operation = new Operation(PUTS, first.key, encodeRowsPayload(mode, rows), deadlineMs, resolve, fail);
+  // The counts take the place of an increment's sum in the reply.
+  operation.shape = Shape.sum;
+  dispatcher.submit(operation);
+  return decodePutCounts((await promise) as bigint);
+}
+
+/** Removes the key by which the request was routed from an error message, because the error concerns all rows. */
+function withoutKey(error: KeyvalError, key: Uint8Array): KeyvalError {
+  const { code, message, outcome, cause } = error;
+  const suffix = ` (key ${formatKey(key)})`;
+  return message.endsWith(suffix) ? new KeyvalError(code, message.slice(0, -suffix.length), { outcome, cause }) : error;
+}
