@@ -50,6 +50,8 @@ const NO_WORDS = new Int32Array(0);
 export class Arena {
   /** The per-process secret with which the hash tables stored in this arena hash their keys. */
   readonly hashKey: HashKey;
+  /** The part of `usedBytes` that holds the nodes of ordered key indexes. The indexes maintain it. */
+  orderBytes = 0;
   #chunks: Uint8Array[] = [];
   /** The same chunks as arrays of 32-bit words. */
   #words: Int32Array[] = [];

@@ -47,11 +47,13 @@ export class OrderNodes {
     const node = this.#arena.allocate(nodeBytes(stride));
     this.#arena.words(node)[this.#start(node) + COUNT] = 0;
     this.bytes += nodeBytes(stride);
+    this.#arena.orderBytes += nodeBytes(stride);
     return node;
   }
 
   free(node: number): void {
     this.bytes -= this.#arena.capacity(node);
+    this.#arena.orderBytes -= this.#arena.capacity(node);
     this.#arena.free(node);
   }
 

@@ -125,11 +125,16 @@ export class TableSnapshot implements ChangeWatcher {
    */
   page(sink: EntrySink): number {
     if (this.state !== SnapshotState.open) return this.state;
-    const cursor = this.#cursor;
+    const before = this.#visited;
     this.visits = 0;
     if (this.#emitCopies(sink) && this.#walk(sink)) this.#end(SnapshotState.done);
-    this.visits = this.#cursor - cursor;
+    this.visits = this.#visited - before;
     return this.state;
+  }
+
+  /** The number of slots that have been scanned so far. */
+  get #visited(): number {
+    return this.#only === null ? this.#cursor : lowerBound(this.#only, this.#cursor);
   }
 
   /** Aborts the snapshot if it is still open, and frees its memory. */

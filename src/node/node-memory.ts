@@ -78,16 +78,21 @@ export class NodeMemory {
 
   /**
    * Returns whether `bytes` more fit below `limit`, and counts them until the next measurement if so.
+   * `replacedBytes` is memory in use that the new data will replace.
+   *
+   * The recovery limits do not count the ordered key indexes. Versions without the index could fill a node with more
+   * keys, and those keys must still load (H9).
    *
    * @example
    * if (!memory.admit(slice.length, memory.limits.recovery)) return rejected;
    */
-  admit(bytes: number, limit: number = this.limits.writes): boolean {
-    if (this.chargedBytes + this.#admittedBytes + bytes > limit) {
+  admit(bytes: number, limit: number = this.limits.writes, replacedBytes = 0): boolean {
+    const allowed = limit + replacedBytes + (limit >= this.limits.recovery ? this.#arena.orderBytes : 0);
+    if (this.chargedBytes + this.#admittedBytes + bytes > allowed) {
       if (this.#admittedBytes === 0) return false;
       this.#admittedBytes = 0;
       this.remeasure();
-      if (this.chargedBytes + bytes > limit) return false;
+      if (this.chargedBytes + bytes > allowed) return false;
     }
     this.#admittedBytes += bytes;
     return true;

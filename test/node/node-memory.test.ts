@@ -1,6 +1,7 @@
 /** What a node has in memory, and how often it looks. */
 import test from 'ava';
 import { Arena } from '../../src/base/arena.ts';
+import { KeyTable } from '../../src/keyspace/key-table.ts';
 import { NodeMemory } from '../../src/node/node-memory.ts';
 
 /** In how many of so many ticks it is measured. */
@@ -14,4 +15,22 @@ test('every tick at first, then every fourth, and every one again near the limit
   t.is(measured(memory, 40), 10);
   t.true(memory.admit(950));
   t.is(measured(memory, 40), 40);
+});
+
+test('H9: the ordered index counts against writes, but not against loading a partition', (t) => {
+  const arena = new Arena();
+  const keys = new KeyTable(arena);
+  for (let number = 0; number < 2000; number += 1) {
+    const key = Buffer.from(`${number}`);
+    keys.put(key, 0, key.length, key, 0, 0, 1, 1, 0);
+  }
+  const withoutIndex = arena.usedBytes - arena.orderBytes;
+  t.true(arena.orderBytes > withoutIndex / 4, 'the index alone exceeds the recovery reserve');
+  const memory = new NodeMemory(arena, withoutIndex + 100);
+  t.false(memory.admit(1));
+  t.false(memory.admit(1, memory.limits.takeover, 1000));
+  t.false(memory.admit(withoutIndex / 2, memory.limits.recovery));
+  t.true(memory.admit(withoutIndex / 4, memory.limits.recovery));
+  keys.clear();
+  t.is(arena.orderBytes, 0);
 });

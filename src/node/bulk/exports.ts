@@ -8,6 +8,7 @@ import { bytesEqual } from '../../base/bytes.ts';
 import type { TimerHandle } from '../../base/ports.ts';
 import { RowWriter } from '../../bulk/rows.ts';
 import { type Code, KeyvalError } from '../../errors.ts';
+import { KeyRange } from '../../keyspace/key-range.ts';
 import { type EntrySink, SnapshotState, TableSnapshot } from '../../keyspace/table-snapshot.ts';
 import { sendFragments } from '../../protocol/chunks.ts';
 import * as codec from '../../protocol/export-codec.ts';
@@ -41,6 +42,12 @@ interface Export {
   /** A page request that is waiting for memory, or null. */
   waiting: { readonly messageId: number; readonly rowsMax: number } | null;
 }
+
+/**
+ * A prefix export looks up its keys in the ordered index, in one step. If a partition has more matching keys than this,
+ * that step would block the event loop for too long, so the export visits all slots instead.
+ */
+const INDEXED_KEYS_MAX = 65_536;
 
 const NO_TEXT = new Uint8Array(0);
 const NO_CHECK = new Uint8Array(codec.CHECK_BYTES);
@@ -93,12 +100,14 @@ export class Exports {
     if (gate?.rejectIfStalled(to, messageId)) return;
     const { state } = partition;
     const reserve = (bytes: number): boolean => this.#context.memory.reserveForCopy(bytes);
+    const range = prefix.length === 0 ? null : new KeyRange().setPrefix(prefix, 0, prefix.length);
+    const slots = range?.slots(state.keys, INDEXED_KEYS_MAX) ?? null;
     this.#lastNumber = (this.#lastNumber + 1) >>> 0 || 1;
     const one: Export = {
       number: this.#lastNumber,
       connection: to,
       partition,
-      snapshot: new TableSnapshot(state.keys, state.appliedEpoch, state.appliedOperation, reserve),
+      snapshot: new TableSnapshot(state.keys, state.appliedEpoch, state.appliedOperation, reserve, slots),
       sink: new PageSink(prefix, partition.logTimeMs()),
       check: createHash('sha256'),
       usedAtMs: this.#context.nowMs,

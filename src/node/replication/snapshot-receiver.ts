@@ -147,7 +147,7 @@ export class SnapshotReceiver {
   #hasRoom({ limitBytes }: Loading, bytes: number): boolean {
     let replacedBytes = 0;
     for (const { backup } of this.#loading.values()) replacedBytes += backup.kept.state.bytes;
-    return this.#context.memory.admit(bytes, limitBytes + replacedBytes);
+    return this.#context.memory.admit(bytes, limitBytes, replacedBytes);
   }
 
   /** Aborts a snapshot for lack of memory, logs a warning and returns the status to send to the primary. */

@@ -44,7 +44,7 @@ test('while one connection asks for many digests of a large value, another is an
   light.destroy();
 });
 
-test('a page of a scan looks at so many slots, those in use or not', async (t) => {
+test('a SCAN page comes from the index if all matches fit, and otherwise visits a bounded number of slots', async (t) => {
   const node = await readyNode(t, { partitions: 1 });
   await using client = await connect([node.address]);
   const count = SCAN_PAGE_SLOTS_MAX + 1000;
@@ -52,9 +52,16 @@ test('a page of a scan looks at so many slots, those in use or not', async (t) =
   for (let at = 0; at < count; at += 5000)
     await client.load(`${lines.slice(at, at + 5000).join('\n')}\n`, { timeoutMs: 30_000 });
   const raw = await RawClient.login(node.address);
-  const page = await raw.request('SCAN', 1, scan({ partition: 0, prefix: 'nothing', cursor: 0 }));
-  t.is(page.body.readUInt32BE(codec.SCANNED_COUNT), 0);
-  t.not(page.body.readUInt32BE(codec.SCANNED_CURSOR), 0, 'there is more');
+  const firstPage = async (prefix: string, entriesMax: number): Promise<[count: number, hasMore: boolean]> => {
+    const request = scan({ partition: 0, prefix, cursor: 0 });
+    request.writeUInt32BE(entriesMax, codec.SCAN_ENTRIES_MAX);
+    const { body } = await raw.request('SCAN', entriesMax, request);
+    return [body.readUInt32BE(codec.SCANNED_COUNT), body.readUInt32BE(codec.SCANNED_CURSOR) !== 0];
+  };
+  t.deepEqual(await firstPage('nothing', 1), [0, false]);
+  // The matches are key-3370 and, beyond the slots of the first page, key-33700 to key-33709.
+  t.deepEqual(await firstPage('key-3370', 11), [11, false]);
+  t.deepEqual(await firstPage('key-3370', 10), [1, true]);
   const keys: string[] = [];
   for await (const { key } of client.scan({ prefix: `key-${count - 1}` })) keys.push(key);
   t.deepEqual(keys, [`key-${count - 1}`]);
