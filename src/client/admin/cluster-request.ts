@@ -25,14 +25,17 @@ export async function requestCluster<T>(
     link,
     ...bounds,
     once: true,
-    changes:
-      request.command === 'transfer' ||
-      request.command === 'settings' ||
-      (request.command === 'reform' && !request.isTrial),
+    changes: changesCluster(request),
   });
   try {
     return JSON.parse(decoder.decode(reply)) as T;
   } catch (cause) {
     throw new KeyvalError('KV_BAD_FRAME', `the reply of ${link.endpoint} to CLUS is not valid JSON`, { cause });
   }
+}
+
+/** Returns true if the request may change the cluster, so that its outcome is unknown when the reply is lost. */
+function changesCluster(request: ClusterRequest): boolean {
+  if (request.command === 'reform') return !request.isTrial;
+  return request.command !== 'status' && request.command !== 'members' && request.command !== 'partitions';
 }

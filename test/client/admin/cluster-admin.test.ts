@@ -1,11 +1,12 @@
-/** Which node an operator's questions go to, in the simulator. */
-import test from 'ava';
+/** Administration requests to frozen nodes, in the simulator. */
+import test, { type ExecutionContext } from 'ava';
+import type { ClusterAdmin } from '../../../src/client/admin/cluster-admin.ts';
 import { defaultSettings } from '../../../src/node/settings.ts';
 import { SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 import { clusterSettings } from '../../../src/testing/cluster/swarm.ts';
 import { World } from '../../../src/testing/world/world.ts';
 
-test('members and partitions are told while the first node is frozen', async (t) => {
+async function startCluster(t: ExecutionContext) {
   const world = new World(1, {});
   const fixed = { nodes: 3, partitions: 4, replicas: 3, clusterMap: defaultSettings };
   const cluster = new SimCluster(
@@ -17,6 +18,11 @@ test('members and partitions are told while the first node is frozen', async (t)
   await world.run(30_000, () => cluster.serving);
   const admin = cluster.addClient({}).client.admin({ timeoutMs: 2000 });
   await world.run(1000, () => false);
+  return { world, cluster, admin };
+}
+
+test('members and partitions are listed while the first node is frozen', async (t) => {
+  const { world, cluster, admin } = await startCluster(t);
   cluster.seats[0]?.process?.pause();
   const [{ members }, partitions] = await Promise.all([
     admin.members(),
@@ -25,3 +31,20 @@ test('members and partitions are told while the first node is frozen', async (t)
   ]);
   t.deepEqual([members.length, partitions.length], [3, 4]);
 });
+
+const requests = {
+  loadFromStore: ['KV_AMBIGUOUS', (admin: ClusterAdmin) => admin.loadFromStore()],
+  raiseEpochs: ['KV_AMBIGUOUS', (admin: ClusterAdmin) => admin.raiseEpochs(5)],
+  changeSettings: ['KV_AMBIGUOUS', (admin: ClusterAdmin) => admin.changeSettings({ replaceAfterMs: 60_000 })],
+  members: ['KV_DEADLINE', (admin: ClusterAdmin) => admin.members()],
+} as const;
+
+for (const [name, [code, request]] of Object.entries(requests)) {
+  test(`${name} fails with ${code} if it was sent but no reply arrives`, async (t) => {
+    const { world, cluster } = await startCluster(t);
+    const admin = cluster.addClient({}).client.admin({ timeoutMs: 300 });
+    await world.run(1000, () => false);
+    for (const seat of cluster.seats) seat.process?.pause();
+    await Promise.all([t.throwsAsync(request(admin), { code }), world.run(3000, () => false)]);
+  });
+}
