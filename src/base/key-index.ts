@@ -72,7 +72,7 @@ export class KeyIndex {
     return this.#size;
   }
 
-  /** The number of allocated slots. Every slot number is less than this. Only `insert` and `clear` change it. */
+  /** The number of allocated slots. Every slot number is less than this. */
   get capacity(): number {
     return this.#refs.length;
   }
@@ -89,7 +89,7 @@ export class KeyIndex {
 
   /** Returns the slot of the key `key[start, end)`, or -1 if the key does not exist. */
   find(key: Uint8Array, start: number, end: number): number {
-    return this.#findHashed(key, start, end, keyedHash(key, start, end, this.#hashKey));
+    return this.findHashed(key, start, end, keyedHash(key, start, end, this.#hashKey));
   }
 
   /**
@@ -97,11 +97,21 @@ export class KeyIndex {
    * payload of `payloadBytes`, which must not exceed `payloadBytesMax` for the key's length.
    */
   insert(key: Uint8Array, start: number, end: number, payloadBytes: number): number {
+    const hash = this.hashOf(key, start, end);
+    assert(this.findHashed(key, start, end, hash) === NONE, 'cannot insert a key that already exists');
+    return this.insertHashed(key, start, end, hash, payloadBytes);
+  }
+
+  /** Returns the hash of a key, so that a caller that first looks a key up and then inserts it hashes it only once. */
+  hashOf(key: Uint8Array, start: number, end: number): number {
+    return keyedHash(key, start, end, this.#hashKey);
+  }
+
+  /** Like `insert`, for a key that `findHashed` has just failed to find with the same `hash`. */
+  insertHashed(key: Uint8Array, start: number, end: number, hash: number, payloadBytes: number): number {
     const length = end - start;
     assert(length >= 1 && length <= KEY_BYTES_MAX, 'key length must be from 1 to 65,535 bytes');
-    const hash = keyedHash(key, start, end, this.#hashKey);
-    assert(this.#findHashed(key, start, end, hash) === NONE, 'cannot insert a key that already exists');
-    if ((this.#size + 1) * 4 > (this.#mask + 1) * 3) this.#growBuckets();
+    if ((this.#size + 1) * 4 > (this.#mask + 1) * 3) this.#growBuckets(2 * (this.#mask + 1));
     const slot = this.#takeSlot();
     this.#allocateBlock(slot, length, payloadBytes);
     if (length > INLINE_KEY_BYTES_MAX) this.#allocateLongKey(slot, length);
@@ -109,6 +119,13 @@ export class KeyIndex {
     this.#fillBucket(slot, hash, this.#lastRef);
     this.#size++;
     return slot;
+  }
+
+  /** Grows the arrays in one step to the size that they would reach after `count` insertions into an empty index. */
+  reserve(count: number): void {
+    const buckets = powerOfTwoFrom((count * 4) / 3);
+    if (buckets > this.#mask + 1) this.#growBuckets(buckets);
+    if (count > this.capacity) this.#growRefs(powerOfTwoFrom(count));
   }
 
   /** Resizes a key's payload without preserving its contents. The block may move, but the slot stays the same. */
@@ -218,7 +235,8 @@ export class KeyIndex {
     return this.#arena.offset(this.#ref(slot)) + KEY_LENGTH_BYTES;
   }
 
-  #findHashed(key: Uint8Array, start: number, end: number, hash: number): number {
+  /** Like `find`, for a key whose `hashOf` is known. */
+  findHashed(key: Uint8Array, start: number, end: number, hash: number): number {
     const buckets = this.#buckets;
     const mask = this.#mask;
     for (let bucket = hash & mask; ; bucket = (bucket + 1) & mask) {
@@ -271,10 +289,10 @@ export class KeyIndex {
     buckets[BUCKET * gap] = 0;
   }
 
-  #growBuckets(): void {
+  #growBuckets(count: number): void {
     const old = this.#buckets;
-    this.#buckets = new Int32Array(old.length * 2);
-    this.#mask = this.#mask * 2 + 1;
+    this.#buckets = new Int32Array(BUCKET * count);
+    this.#mask = count - 1;
     for (let at = 0; at < old.length; at += BUCKET) {
       const slot = (old[at] as number) - 1;
       if (slot !== NONE) this.#fillBucket(slot, old[at + 1] as number, old[at + 2] as number);
@@ -283,7 +301,7 @@ export class KeyIndex {
 
   #takeSlot(): number {
     if (this.#freeSlot === NONE) {
-      if (this.#slotsTouched === this.capacity) this.#growRefs();
+      if (this.#slotsTouched === this.capacity) this.#growRefs(2 * this.capacity);
       return this.#slotsTouched++;
     }
     const slot = this.#freeSlot;
@@ -291,8 +309,8 @@ export class KeyIndex {
     return slot;
   }
 
-  #growRefs(): void {
-    const grown = new Int32Array(this.#refs.length * 2);
+  #growRefs(count: number): void {
+    const grown = new Int32Array(count);
     grown.set(this.#refs);
     this.#refs = grown;
   }
@@ -339,6 +357,12 @@ export function indexBytesNeeded(keyLength: number, payloadBytes: number): numbe
  * buckets are unused.
  */
 const COLUMN_BYTES_PER_KEY_MAX = 2 * 4 + (12 * 8) / 3;
+
+function powerOfTwoFrom(count: number): number {
+  let power = 1;
+  while (power < count) power *= 2;
+  return power;
+}
 
 function blockLength(keyLength: number, payloadBytes: number): number {
   return KEY_LENGTH_BYTES + inlineKeyBytes(keyLength) + payloadBytes;

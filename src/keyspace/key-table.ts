@@ -118,6 +118,11 @@ export class KeyTable {
     for (const watcher of watchers) watcher.beforeChange(slot);
   }
 
+  /** Sizes the hash table for `count` keys in advance, which saves rehashing while a known number of keys is loaded. */
+  reserve(count: number): void {
+    this.#index.reserve(count);
+  }
+
   /** Returns the slot of the key `key[start, end)`, or -1 if the key does not exist. */
   find(key: Uint8Array, start: number, end: number): number {
     return this.#index.find(key, start, end);
@@ -307,16 +312,17 @@ export class KeyTable {
    * Finds or inserts the key, sizes its block for `payloadBytes` and returns its slot. Frees any previous large value.
    */
   #findOrInsert(key: Uint8Array, start: number, end: number, payloadBytes: number): number {
-    const slot = this.#index.find(key, start, end);
-    if (slot === NONE) return this.#insert(key, start, end, payloadBytes);
+    const hash = this.#index.hashOf(key, start, end);
+    const slot = this.#index.findHashed(key, start, end, hash);
+    if (slot === NONE) return this.#insert(key, start, end, hash, payloadBytes);
     if (this.#watchers !== null) this.#notifyWatchers(this.#watchers, slot);
     this.#dropLargeValue(slot);
     this.#index.resizePayload(slot, payloadBytes);
     return slot;
   }
 
-  #insert(key: Uint8Array, start: number, end: number, payloadBytes: number): number {
-    const slot = this.#index.insert(key, start, end, payloadBytes);
+  #insert(key: Uint8Array, start: number, end: number, hash: number, payloadBytes: number): number {
+    const slot = this.#index.insertHashed(key, start, end, hash, payloadBytes);
     this.#order.insert(slot, key, start, end);
     return slot;
   }
