@@ -9,7 +9,7 @@
  */
 import { copyBytes, readU16, readU32, readU48, writeU16, writeU32, writeU48 } from '../base/bytes.ts';
 
-const HEAD_BYTES = 22;
+export const ROW_HEAD_BYTES = 22;
 /** The target size of a page of rows. The main thread encodes or decodes this much in about half a millisecond. */
 export const PAGE_BYTES: number = 128 * 1024;
 
@@ -38,7 +38,7 @@ export class RowWriter {
   ): boolean {
     const at = this.#length;
     this.#lastAt = at;
-    const valueAt = at + HEAD_BYTES + keyEnd - keyStart;
+    const valueAt = at + ROW_HEAD_BYTES + keyEnd - keyStart;
     this.#length = valueAt + valueEnd - valueStart;
     if (this.#length > this.#bytes.length) this.#grow();
     const bytes = this.#bytes;
@@ -48,7 +48,7 @@ export class RowWriter {
     writeU32(bytes, at + 8, epoch);
     writeU32(bytes, at + 12, operation);
     writeU48(bytes, at + 16, deadlineMs);
-    copyBytes(key, keyStart, keyEnd, bytes, at + HEAD_BYTES);
+    copyBytes(key, keyStart, keyEnd, bytes, at + ROW_HEAD_BYTES);
     copyBytes(value, valueStart, valueEnd, bytes, valueAt);
     return !this.isFull;
   }
@@ -112,7 +112,7 @@ export class RowReader {
     this.operation = readU32(bytes, at + 12);
     this.deadlineMs = readU48(bytes, at + 16);
     this.start = at;
-    this.keyStart = at + HEAD_BYTES;
+    this.keyStart = at + ROW_HEAD_BYTES;
     this.keyEnd = this.keyStart + readU16(bytes, at + 2);
     this.end = this.keyEnd + readU32(bytes, at + 4);
     return true;

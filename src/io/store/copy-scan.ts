@@ -4,6 +4,8 @@ import { RowWriter } from '../../durable/stored-rows.ts';
 import type { Database } from './database.ts';
 import { indexKey, type KeyRow, PIECE_BYTES } from './key-rows.ts';
 
+type TakePage = (rows: Uint8Array) => void | Promise<void>;
+
 export class CopyScan {
   intact = 0;
   damaged = 0;
@@ -19,20 +21,30 @@ export class CopyScan {
    * Passes all intact rows to `take`, page by page. The caller must have started a transaction. If the scan fails,
    * `take` still receives the intact rows read before the failure.
    */
-  async run(take: (rows: Uint8Array) => void | Promise<void>): Promise<void> {
+  async run(take: TakePage): Promise<void> {
     const page = this.#page;
     try {
-      for await (const rows of this.#database.scan(page.partition)) {
-        for (const row of rows) {
+      for await (const chunk of this.#database.scan(page.partition)) {
+        if ('count' in chunk) {
+          this.intact += chunk.count;
+          await this.#flush(take);
+          await take(chunk.rows);
+          continue;
+        }
+        for (const row of chunk) {
           if (this.#add(row, row[7] ?? (await this.#readChunkedValue(row)))) this.intact += 1;
           else this.damaged += 1;
           if (page.isFull) await take(page.take());
         }
       }
     } finally {
-      const rest = page.take();
-      if (rest.length > 0) await take(rest);
+      await this.#flush(take);
     }
+  }
+
+  async #flush(take: TakePage): Promise<void> {
+    const rows = this.#page.take();
+    if (rows.length > 0) await take(rows);
   }
 
   /**

@@ -4,10 +4,14 @@
  */
 import type { RejectedRow, StoredCopy, StoreError, StoreKind } from '../../durable/store-port.ts';
 import type { Changes, KeyRow } from './key-rows.ts';
+import type { VerifiedPage } from './packed-rows.ts';
 import type { Dialect, Owner } from './tables.ts';
 
 export type Value = string | number | Uint8Array | null;
 export type Row = readonly Value[];
+
+/** Consecutive stored rows: either a page that has been verified, or rows that the caller must verify. */
+export type ScanChunk = VerifiedPage | readonly KeyRow[];
 
 export interface Locked {
   /** The cluster that owns the store, read after the row locks were acquired. Null if the store has no owner. */
@@ -27,7 +31,7 @@ export interface Database {
   /** Returns the names of the keyval tables that exist in the database. */
   tables(): Promise<string[]>;
   /** Yields all stored rows of a partition, in chunks of at most a few MiB. */
-  scan(partition: number): AsyncIterable<readonly KeyRow[]>;
+  scan(partition: number): AsyncIterable<ScanChunk>;
   apply(changes: Changes): Promise<RejectedRow[]>;
   /**
    * Applies the last changes of a batch, writes the watermark rows (see `markRow`) and commits. Returns false, having

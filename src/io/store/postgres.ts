@@ -3,13 +3,14 @@
  * partitions, and one to write and commit.
  */
 import type { HeartbeatRow, RejectedRow, StoreError, StoreIdentity } from '../../durable/store-port.ts';
-import type { Database, Locked, Row, Value } from './database.ts';
-import { type Changes, type KeyRow, PIECE_BYTES, type Put, piecesOf, type RowKey } from './key-rows.ts';
+import type { Database, Locked, Row, ScanChunk, Value } from './database.ts';
+import { type Changes, PIECE_BYTES, type Put, piecesOf, type RowKey } from './key-rows.ts';
 import { stateOf } from './libpq/failures.ts';
 import { type ConnectionSettings, resolveSettings } from './libpq/settings.ts';
 import type { StoreLimits } from './messages.ts';
 import { bytesArray, numberArray } from './postgres-arrays.ts';
 import { PostgresLink, type Statement } from './postgres-link.ts';
+import { scanPostgres } from './postgres-scan.ts';
 import { PostgresTables } from './postgres-tables.ts';
 import {
   copyOf,
@@ -23,8 +24,6 @@ import {
   upsertSql,
 } from './tables.ts';
 
-const SCAN_ROWS = 4000;
-const SCAN_BYTES = 4 * 1024 * 1024;
 /** A node's heartbeat row is deleted once it has not been updated for this long. */
 const NODE_ROW_MS = 3_600_000;
 
@@ -45,12 +44,6 @@ const MARK = upsertSql(
   unnest('int8, text, int8, int8, int8, int8, int8, int8, int8'),
 );
 const LOCK = `${SELECT_COPIES} WHERE partition = ANY (?::int8[]) ORDER BY partition FOR UPDATE`;
-const SCANNED = KEY_COLUMNS.slice(1).join(', ');
-const SCAN = `SELECT ${SCANNED} FROM (
-    SELECT *, sum(coalesce(octet_length(value), 0) + coalesce(octet_length(whole_key), 0))
-      OVER (ORDER BY key ROWS UNBOUNDED PRECEDING) - coalesce(octet_length(value), 0) AS bytes_before
-    FROM (SELECT ${SCANNED} FROM keyval_keys WHERE partition = ? AND key >= ? ORDER BY key LIMIT ?) AS next_rows
-  ) AS counted WHERE bytes_before < ${SCAN_BYTES} ORDER BY key`;
 const NOW_MS = '(extract(epoch FROM now()) * 1000)::int8';
 const BEAT = `INSERT INTO keyval_nodes (incarnation, address, beats, unix_ms) VALUES (?, ?, 1, ${NOW_MS})
   ON CONFLICT (incarnation) DO UPDATE SET beats = keyval_nodes.beats + 1, unix_ms = excluded.unix_ms`;
@@ -103,21 +96,8 @@ export class Postgres implements Database {
     return this.#tables.list(this);
   }
 
-  /**
-   * Yields the stored rows of a partition in chunks. The next chunk is prefetched while the caller processes the
-   * current one.
-   */
-  async *scan(partition: number): AsyncGenerator<KeyRow[]> {
-    for (let nextChunk = this.query(SCAN, partition, new Uint8Array(0), SCAN_ROWS); ; ) {
-      const rows = (await nextChunk) as unknown as KeyRow[];
-      const last = rows.at(-1);
-      if (last === undefined) return;
-      const from = Buffer.concat([last[0], Uint8Array.of(0)]);
-      nextChunk = this.query(SCAN, partition, from, Math.min(SCAN_ROWS, 2 * rows.length));
-      // Avoid an unhandled rejection if the prefetch fails before it is awaited.
-      nextChunk.catch(() => undefined);
-      yield rows;
-    }
+  scan(partition: number): AsyncIterable<ScanChunk> {
+    return scanPostgres(this, partition);
   }
 
   async apply({ removals, puts }: Changes): Promise<RejectedRow[]> {

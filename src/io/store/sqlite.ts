@@ -3,17 +3,16 @@
  * thread.
  */
 import { DatabaseSync, type StatementSync } from 'node:sqlite';
-import { setImmediate as nextTurn } from 'node:timers/promises';
 import { type RejectedRow, StoreError } from '../../durable/store-port.ts';
 import { describeFileError } from '../fs/file-errors.ts';
-import type { Database, Locked, Row, Value } from './database.ts';
-import type { Changes, KeyRow } from './key-rows.ts';
+import type { Database, Locked, Row, ScanChunk, Value } from './database.ts';
+import type { Changes } from './key-rows.ts';
 import type { SqliteFile } from './sqlite-file.ts';
 import { writeRows } from './sqlite-rows.ts';
+import { scanSqlite } from './sqlite-scan.ts';
 import { SqliteSnapshot } from './sqlite-snapshot.ts';
 import { copyOf, type Dialect, MARK_COLUMNS, ownerOf, SELECT_COPIES, SELECT_OWNER, upsertSql } from './tables.ts';
 
-const SCAN_ROWS = 512;
 const CHECKPOINT_BYTES = 64 * 1024 * 1024;
 const WAL_WARNING_BYTES = 1024 * 1024 * 1024;
 
@@ -21,12 +20,6 @@ const PRAGMAS = `PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA fu
   PRAGMA journal_size_limit = ${CHECKPOINT_BYTES}; PRAGMA cache_size = -16384; PRAGMA cell_size_check = ON`;
 const MARK = upsertSql('keyval_partitions', MARK_COLUMNS, 1, 'VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)');
 const SELECT_COPY = `${SELECT_COPIES} WHERE partition = ?`;
-/**
- * Integer columns are read as floats, because `node:sqlite` throws on an integer above 2^53, which a corrupt row may
- * contain.
- */
-const SCAN = `SELECT key, whole_key, epoch + 0.0, operation + 0.0, deadline_ms + 0.0, checksum + 0.0, length + 0.0, value
-  FROM keyval_keys WHERE partition = ?`;
 
 const Code = { busy: 5, readOnly: 8, io: 10, corrupt: 11, full: 13, cannotOpen: 14, noDatabase: 26 } as const;
 /**
@@ -138,20 +131,8 @@ export class Sqlite implements Database {
     return this.#all("SELECT name FROM sqlite_schema WHERE name GLOB 'keyval_*'").map(([name]) => name as string);
   }
 
-  async *scan(partition: number): AsyncGenerator<KeyRow[]> {
-    let rows: KeyRow[] = [];
-    try {
-      for (const row of this.#prepared(SCAN).iterate(partition)) {
-        if (rows.push(row as unknown as KeyRow) < SCAN_ROWS) continue;
-        yield rows;
-        rows = [];
-        await nextTurn();
-      }
-    } catch (cause) {
-      yield rows;
-      throw cause;
-    }
-    yield rows;
+  scan(partition: number): AsyncIterable<ScanChunk> {
+    return scanSqlite((text) => this.#prepared(text), partition);
   }
 
   async apply(changes: Changes): Promise<RejectedRow[]> {

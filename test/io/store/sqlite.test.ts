@@ -120,6 +120,25 @@ test('S24: a file with a ruined page gives the rows before it, and is set aside'
   t.deepEqual(await marksOf(store), []);
 });
 
+test('S24: a corrupt key that misdirects lookups hides no other row', async (t) => {
+  const site = siteOf(t);
+  const first = await opened(t, site);
+  await first.write(batchOf(step(0, manyRows(1000, 20))));
+  await first.close();
+  const intact = readFileSync(site.path);
+  // The first range ends before row 256.
+  for (const row of [100, 255, 256, 257, 900]) {
+    for (const letter of ['a', 'z']) {
+      const key = `k${1_000_000 + row}`;
+      writeFileSync(site.path, intact.toString('latin1').replaceAll(key, letter + key.slice(1)), 'latin1');
+      const store = await opened(t, site);
+      const { rows, damage } = await copyIn(store);
+      t.deepEqual([damage, rows.length], ['the checksum is wrong in 1 of 1000 rows', 999], `${letter} in row ${row}`);
+      await store.close();
+    }
+  }
+});
+
 test('S24: a file that is removed under a node is not written on', async (t) => {
   const site = siteOf(t);
   const store = await opened(t, site);

@@ -177,6 +177,22 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     }
   });
 
+  test('S24: among many packed rows, long keys and large values are read, and each damaged row is found', async (t, site) => {
+    const store = await opened(t, site);
+    const rows = manyRows(9000, 20);
+    rows[100] = [`${rows[100]?.[0]}${'k'.repeat(2000)}`, 'long key', 1];
+    rows[4500] = [rows[4500]?.[0] as string, noise(9000), 1, 2 ** 47];
+    rows[700] = [rows[700]?.[0] as string, '\0,\0', 2];
+    rows[8000] = [rows[8000]?.[0] as string, '', 3];
+    await store.write(batchOf(step(0, rows)));
+    await holds(t, store, rows);
+    await site.sql('UPDATE keyval_keys SET checksum = checksum + 1 WHERE operation = 2');
+    await site.sql('UPDATE keyval_keys SET epoch = -1 WHERE operation = 3');
+    const copy = await copyIn(store);
+    t.regex(String(copy.damage), /wrong in 2 of 9000 rows/);
+    t.is(copy.rows.length, 8998);
+  });
+
   test('S19: newer rows go to a backup file first, or stay', async (t, site) => {
     const unable = await opened(t, { ...site, folder: join(site.folder, 'gone') });
     await unable.write(batchOf(step(0, [A, ['c', 'late', 2, 1500]])));

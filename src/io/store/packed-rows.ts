@@ -1,0 +1,129 @@
+/**
+ * Converts a range of stored rows that the database has concatenated column by column into a page of rows, and verifies
+ * each row's checksum (S24). Fetching eight strings per thousand rows is several times cheaper than fetching the rows,
+ * for which a driver creates an array and two buffers each.
+ */
+import { crc32 } from 'node:zlib';
+import { ROW_HEAD_BYTES } from '../../durable/stored-rows.ts';
+
+/** The numeric columns of `PackedColumns`, as SQL expressions that both databases understand. */
+export const PACKED_NUMBERS: readonly string[] = [
+  'length(key)',
+  'length',
+  'epoch',
+  'operation',
+  'deadline_ms',
+  'checksum',
+];
+
+/**
+ * The number of rows, their concatenated keys, their concatenated values, and a list of comma-separated decimals for
+ * each of `PACKED_NUMBERS`. A column is null if it is null in every row.
+ */
+export type PackedColumns = readonly [count: number, ...columns: (Uint8Array | null)[]];
+
+/** A page of rows (stored-rows.ts) whose checksums are all correct. */
+export interface VerifiedPage {
+  readonly rows: Uint8Array;
+  readonly count: number;
+  readonly firstKey: Uint8Array;
+  readonly lastKey: Uint8Array;
+}
+
+const COMMA = 0x2c;
+const ZERO = 0x30;
+const TWO_TO_32 = 0x1_0000_0000;
+const EMPTY: Uint8Array = new Uint8Array(0);
+/** Below this length, copying word by word is faster than creating a subarray. */
+const COPY_BY_SET_BYTES = 128;
+
+/**
+ * Returns the packed rows as a page. Returns null if there are none, or if any row is damaged or incomplete, as rows
+ * with a shortened key or a chunked value are. The caller must then read these rows one by one.
+ */
+export function unpackRows(partition: number, [count, ...columns]: PackedColumns): VerifiedPage | null {
+  const [keys = EMPTY, values = EMPTY, ...lists] = columns.map((column) => column ?? EMPTY);
+  if (count === 0) return null;
+  const numbers = new Float64Array(count * lists.length);
+  if (!lists.every((list, column) => parseList(list, numbers, column, lists.length))) return null;
+  const rows = new Uint8Array(count * ROW_HEAD_BYTES + keys.length + values.length);
+  if (!writeRows(partition, numbers, keys, values, rows)) return null;
+  const lastKeyLength = numbers[numbers.length - lists.length] as number;
+  return { rows, count, firstKey: keys.subarray(0, numbers[0]), lastKey: keys.subarray(keys.length - lastKeyLength) };
+}
+
+/**
+ * Parses a list of decimals into every `step`-th element of `numbers`, starting at `first`. Returns false unless it
+ * holds exactly one non-negative integer for each of these elements.
+ */
+function parseList(list: Uint8Array, numbers: Float64Array, first: number, step: number): boolean {
+  let index = first;
+  let number = 0;
+  for (let at = 0; at < list.length; at += 1) {
+    const byte = list[at] as number;
+    if (byte === COMMA) {
+      numbers[index] = number;
+      index += step;
+      number = 0;
+    } else if (byte >= ZERO && byte <= ZERO + 9) number = number * 10 + (byte - ZERO);
+    else return false;
+  }
+  numbers[index] = number;
+  return list.length > 0 && index === numbers.length - step + first;
+}
+
+/** Fills `rows` and returns true if the lengths add up and every checksum is correct. */
+function writeRows(
+  partition: number,
+  numbers: Float64Array,
+  keys: Uint8Array,
+  values: Uint8Array,
+  rows: Uint8Array,
+): boolean {
+  const view = viewOf(rows);
+  const keysView = viewOf(keys);
+  const valuesView = viewOf(values);
+  let at = 0;
+  let keyAt = 0;
+  let valueAt = 0;
+  for (let index = 0; index < numbers.length; index += PACKED_NUMBERS.length) {
+    const keyLength = numbers[index] as number;
+    const valueLength = numbers[index + 1] as number;
+    const deadlineMs = numbers[index + 4] as number;
+    if (keyAt + keyLength > keys.length || valueAt + valueLength > values.length) return false;
+    view.setUint16(at, partition);
+    view.setUint16(at + 2, keyLength);
+    view.setUint32(at + 4, valueLength);
+    view.setUint32(at + 8, numbers[index + 2] as number);
+    view.setUint32(at + 12, numbers[index + 3] as number);
+    view.setUint16(at + 16, deadlineMs / TWO_TO_32);
+    view.setUint32(at + 18, deadlineMs);
+    const keyEnd = at + ROW_HEAD_BYTES + keyLength;
+    copyShort(keysView, keyAt, keyLength, view, at + ROW_HEAD_BYTES);
+    if (valueLength < COPY_BY_SET_BYTES) copyShort(valuesView, valueAt, valueLength, view, keyEnd);
+    else rows.set(values.subarray(valueAt, valueAt + valueLength), keyEnd);
+    if (crc32(rows.subarray(at, keyEnd + valueLength)) !== numbers[index + 5]) return false;
+    at = keyEnd + valueLength;
+    keyAt += keyLength;
+    valueAt += valueLength;
+  }
+  return at === rows.length;
+}
+
+function copyShort(source: DataView, start: number, length: number, target: DataView, at: number): void {
+  let done = 0;
+  for (; done + 4 <= length; done += 4) target.setInt32(at + done, source.getInt32(start + done, true), true);
+  for (; done < length; done += 1) target.setUint8(at + done, source.getUint8(start + done));
+}
+
+function viewOf(bytes: Uint8Array): DataView {
+  return new DataView(bytes.buffer, bytes.byteOffset, bytes.length);
+}
+
+/**
+ * Returns how many rows to fetch next so that they take about `bytes`, judging by the previous page. The number at most
+ * doubles, because later rows may be larger.
+ */
+export function nextRowCount({ rows, count }: VerifiedPage, bytes: number): number {
+  return Math.min(2 * count, Math.ceil((count * bytes) / rows.length));
+}
