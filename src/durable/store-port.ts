@@ -119,6 +119,8 @@ export interface Page {
 export interface Batch {
   /** One entry per partition, in ascending order of partition number. */
   readonly parts: readonly BatchPart[];
+  /** True if clients are waiting for the batch and the cluster version allows a local store to use a journal (S34). */
+  readonly mayJournal?: boolean;
   /**
    * Returns the next page of rows, which may be empty. Rows follow the order of `parts`, and within a part removals
    * come first. A key may be removed several times but is written at most once.
@@ -152,6 +154,8 @@ export interface BatchResult {
   readonly leftOut: readonly number[];
   readonly refused: readonly RejectedRow[];
   readonly rescued: readonly Rescue[];
+  /** True if the store has read all its watermarks back since the previous batch, and found them unchanged (S8). */
+  readonly isReadBack?: boolean;
 }
 
 export interface ReadResult {

@@ -13,6 +13,7 @@ import type {
   StoreIdentity,
 } from '../../durable/store-port.ts';
 import type { StoreLocation } from '../../durable/store-url.ts';
+import type { Generation } from './journal-format.ts';
 
 /** The flow-control window. A sender pauses while this many bytes of pages are unacknowledged. */
 export const WINDOW_BYTES: number = 512 * 1024;
@@ -32,6 +33,8 @@ export interface StoreLimits {
   readonly holderMs: number;
   /** How long the store's worker thread may be unresponsive, for example on a hung disk, before it is terminated. */
   readonly silenceMs: number;
+  /** The interval at which a journal is merged into the tables, unless half of it fills up sooner (S34). */
+  readonly mergeMs: number;
 }
 
 export const defaultLimits: StoreLimits = {
@@ -40,6 +43,7 @@ export const defaultLimits: StoreLimits = {
   idleMs: 5000,
   holderMs: 5000,
   silenceMs: 120_000,
+  mergeMs: 1000,
 };
 
 export interface StoreSettings {
@@ -78,6 +82,8 @@ export type Call =
   | { readonly kind: 'drop'; readonly partition: number; readonly rescueAbove: Revision | null }
   | { readonly kind: 'writeRosters'; readonly rosters: readonly Roster[] }
   | { readonly kind: 'beat'; readonly serves: boolean }
+  | { readonly kind: 'mergeJournal'; readonly records: Generation }
+  | { readonly kind: 'startJournal' | 'endJournal' }
   | { readonly kind: 'contents' | 'readRosters' | 'setAside' | 'close' };
 
 export type Flow =

@@ -7,6 +7,7 @@ import type { Log } from '../../base/ports.ts';
 import type { RescueFolder } from '../../durable/rescue-port.ts';
 import type { ProgressFile, Store } from '../../durable/store-port.ts';
 import { DiskRescueFolder } from './disk-rescue-folder.ts';
+import { JournaledStore } from './journaled-store.ts';
 import { defaultLimits, type StoreSettings, type WarningHandler } from './messages.ts';
 import { validateLocation } from './place-check.ts';
 import { DiskProgressFile } from './progress-file.ts';
@@ -31,7 +32,7 @@ export function nodeStore(
   const place = validateLocation(options.place, 'write', warn);
   const rescueFolder = directory ?? (place.kind === 'local' ? dirname(place.path) : resolve());
   const settings = { ...options, place, rescueFolder, isReadOnly: false, limits: defaultLimits };
-  const store = new StoreProxy(settings, warn);
+  const store = place.kind === 'local' ? new JournaledStore(settings, warn) : new StoreProxy(settings, warn);
   const progressFile = directory === null ? null : new DiskProgressFile(directory);
   return {
     ports: { store, rescueFolder: new DiskRescueFolder(rescueFolder), ...(progressFile && { progressFile }) },

@@ -5,7 +5,7 @@
 import { StoreError, type StoreIdentity } from '../../durable/store-port.ts';
 import { haveSameOrigin, recoveriesOf } from '../../protocol/cluster-id.ts';
 import type { Database } from './database.ts';
-import { createTableSql, type Owner, ownerOf, SELECT_OWNER, STORE_FORMAT, TABLES } from './tables.ts';
+import { createTableSql, JOURNAL_FORMAT, type Owner, ownerOf, SELECT_OWNER, STORE_FORMAT, TABLES } from './tables.ts';
 
 /**
  * Throws a `StoreError` if the store's format version is not supported. It reads only the `format` column, which exists
@@ -13,15 +13,17 @@ import { createTableSql, type Owner, ownerOf, SELECT_OWNER, STORE_FORMAT, TABLES
  */
 export async function checkFormat(database: Database): Promise<void> {
   const format = (await database.query('SELECT format FROM keyval_store'))[0]?.[0] ?? STORE_FORMAT;
-  if (format === STORE_FORMAT) return;
+  const newest = database.kind === 'local' ? JOURNAL_FORMAT : STORE_FORMAT;
+  if (format === STORE_FORMAT || format === newest) return;
   throw new StoreError(
     'unfit',
-    `the store has format ${format}, but this version of keyval supports format ${STORE_FORMAT}; upgrade keyval, or run keyval backup --store with the newer version and keyval restore with this one`,
+    `the store has format ${format}, but this version of keyval supports formats up to ${newest}; upgrade keyval, or run keyval backup --store with the newer version and keyval restore with this one`,
   );
 }
 
 export function isOwnedBy(owner: Owner | null, { cluster, partitions }: StoreIdentity): boolean {
-  return owner?.cluster === cluster && owner.partitions === partitions && owner.format === STORE_FORMAT;
+  if (owner?.format !== STORE_FORMAT && owner?.format !== JOURNAL_FORMAT) return false;
+  return owner.cluster === cluster && owner.partitions === partitions;
 }
 
 /**

@@ -20,6 +20,7 @@ import {
 import { BatchWrite, deleteRows } from './batch-write.ts';
 import { CopyScan } from './copy-scan.ts';
 import type { Database } from './database.ts';
+import type { JournalFile } from './journal-file.ts';
 import type { StoreContents, StoreSettings } from './messages.ts';
 import { checkFormat, isOwnedBy, takeOwnership } from './ownership.ts';
 import { rescue } from './rescue.ts';
@@ -39,14 +40,19 @@ const CLAIM = `INSERT INTO keyval_partitions (partition, writer_epoch, writer)
 
 export class SqlStore {
   readonly #database: Database;
+  readonly #journal: JournalFile | null;
   readonly #settings: StoreSettings;
   #user: StoreIdentity | null;
   /** True if the tables and their owner have been verified and no call has failed since. */
   #isChecked = false;
 
-  /** @param user The identity with which a previous worker thread opened the store, or null. */
-  constructor(database: Database, settings: StoreSettings, user: StoreIdentity | null) {
+  /**
+   * @param journal The journal of a SQLite store. Reads include its records. The caller must empty it before a write.
+   * @param user The identity with which a previous worker thread opened the store, or null.
+   */
+  constructor(database: Database, journal: JournalFile | null, settings: StoreSettings, user: StoreIdentity | null) {
     this.#database = database;
+    this.#journal = journal;
     this.#settings = settings;
     this.#user = user;
   }
@@ -103,14 +109,30 @@ export class SqlStore {
     return (await this.#database.query(`${SELECT_COPIES} ORDER BY partition`)).map(copyOf);
   }
 
+  /** Returns the copies as they are with the records in `journal`, the result of `JournalFile.load`. */
+  async #latestCopies(journal: Buffer | null): Promise<StoredCopy[]> {
+    const copies = await this.#copies();
+    const changes = await this.#journal?.changes(journal, copies);
+    return copies.map((copy) => changes?.advance(copy) ?? copy);
+  }
+
+  /** Starts a write transaction, and passes the copies in the tables to `work`, which must commit it. */
+  transact<T>(work: (copies: StoredCopy[]) => Promise<T>): Promise<T> {
+    return this.#call(async () => {
+      await this.#lock([]);
+      return work(await this.#copies());
+    });
+  }
+
   contents(): Promise<StoreContents> {
     return this.#call(async (database) => {
       await database.begin('read');
+      const journal = this.#journal?.load() ?? null;
       const isStore = (await database.tables()).includes('keyval_store');
       if (isStore) await checkFormat(database);
       const owner = isStore ? await this.#owner() : null;
       if (owner === null) throw new StoreError('unfit', 'the database contains no keyval store');
-      const copies = await this.#copies();
+      const copies = await this.#latestCopies(journal);
       await database.query('COMMIT');
       return { cluster: owner.cluster, partitions: owner.partitions, copies };
     });
@@ -127,7 +149,7 @@ export class SqlStore {
       await database.begin(claims.length > 0 ? 'write' : 'read');
       if (claims.length > 0) await database.query(CLAIM, this.user.incarnation, list('partition'), list('epoch'));
       this.#checkOwner(await this.#owner());
-      const copies = await this.#copies();
+      const copies = await this.#latestCopies(this.#journal?.load() ?? null);
       await database.query('COMMIT');
       return copies;
     });
@@ -181,19 +203,27 @@ export class SqlStore {
   read(partition: number, take: (rows: Uint8Array) => Promise<void>): Promise<ReadResult> {
     return this.#call(async (database) => {
       await database.begin('read');
+      const journal = this.#journal?.load() ?? null;
       this.#checkOwner(await this.#owner());
-      const [copy] = (await database.query(`${SELECT_COPIES} WHERE partition = ?`, partition)).map(copyOf);
-      const mark = copy?.mark ?? null;
+      const copies = (await database.query(`${SELECT_COPIES} WHERE partition = ?`, partition)).map(copyOf);
+      const changes = await this.#journal?.changes(journal, copies);
+      const mark = copies.map((copy) => changes?.advance(copy) ?? copy)[0]?.mark ?? null;
       const scan = new CopyScan(database, partition);
+      let growth = 0;
       try {
-        if (mark !== null) await scan.run(take);
+        if (mark !== null && changes !== undefined)
+          growth = await changes.overlay(partition, (sink) => scan.run(sink), take);
+        else if (mark !== null) await scan.run(take);
         await database.query('COMMIT');
       } catch (cause) {
         const error = database.failed(cause);
         if (error.category !== 'damaged') throw error;
         return { mark, damage: error.message };
       }
-      return { mark, damage: mark === null ? null : damageOf(scan, mark) };
+      return {
+        mark,
+        damage: mark === null ? null : (changes?.damage ?? damageOf(scan.intact + growth, scan.damaged, mark)),
+      };
     });
   }
 
@@ -225,7 +255,7 @@ export class SqlStore {
   }
 }
 
-function damageOf({ intact, damaged }: CopyScan, { keys, refused }: Watermark): string | null {
+function damageOf(intact: number, damaged: number, { keys, refused }: Watermark): string | null {
   if (damaged > 0) return `the checksum is wrong in ${damaged} of ${intact + damaged} rows`;
   return intact === keys - refused ? null : `expected ${keys - refused} stored rows, found ${intact}`;
 }

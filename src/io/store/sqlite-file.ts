@@ -8,6 +8,9 @@ import type { DatabaseSync } from 'node:sqlite';
 import { StoreError } from '../../durable/store-port.ts';
 import { takeKernelLock } from '../fs/kernel-lock.ts';
 
+/** SQLite itself uses the suffix `-journal`. */
+const JOURNAL_SUFFIX = '.journal';
+
 export class SqliteFile {
   /**
    * The path of the database file. `acquire` resolves symbolic links in it, because the lock file and the WAL must be
@@ -61,18 +64,24 @@ export class SqliteFile {
     throw new StoreError('damaged', 'the file was removed or replaced while the node was running');
   }
 
+  /** The path of the journal, which is next to the real database file (S34). */
+  get journalPath(): string {
+    return (this.#lock === null ? realpathSync(this.path) : this.path) + JOURNAL_SUFFIX;
+  }
+
   get walBytes(): number {
     return statSync(`${this.path}-wal`, { throwIfNoEntry: false })?.size ?? 0;
   }
 
   /**
-   * Renames the corrupt database and its WAL files, releases the lock, and returns the new path. The database is
+   * Renames the corrupt database and its WAL and journal, releases the lock, and returns the new path. The database is
    * renamed first: if it were left behind without its WAL, it would look like an intact but older database.
    */
   setAside(): string {
     this.acquire();
     const aside = `${this.path}.damaged-${new Date().toISOString().replaceAll(/[-:.]/g, '')}`;
-    for (const end of ['', '-wal', '-shm']) if (existsSync(this.path + end)) renameSync(this.path + end, aside + end);
+    for (const end of ['', '-wal', '-shm', JOURNAL_SUFFIX])
+      if (existsSync(this.path + end)) renameSync(this.path + end, aside + end);
     this.release();
     return aside;
   }

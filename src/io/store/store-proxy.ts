@@ -17,8 +17,8 @@ import type {
   StorePort,
 } from '../../durable/store-port.ts';
 import { storeName } from '../../durable/store-url.ts';
-import { type StoreContents, type StoreSettings, type WarningHandler, WINDOW_BYTES } from './messages.ts';
-import { StoreThread } from './store-thread.ts';
+import { type Call, type StoreContents, type StoreSettings, type WarningHandler, WINDOW_BYTES } from './messages.ts';
+import { type FlowHandler, StoreThread } from './store-thread.ts';
 
 /**
  * The maximum number of pages that are encoded per acknowledged page. The limit lets the main thread serve requests
@@ -39,17 +39,21 @@ export class StoreProxy implements StorePort {
     this.#thread = new StoreThread({ settings, user: null }, warn);
   }
 
+  protected call<T>(call: Call, onFlow?: FlowHandler): Promise<T> {
+    return this.#thread.call(call, onFlow);
+  }
+
   async open(user: StoreIdentity): Promise<void> {
-    await this.#thread.call({ kind: 'open', user });
+    await this.call({ kind: 'open', user });
     this.#thread.work = { ...this.#thread.work, user };
   }
 
   contents(): Promise<StoreContents> {
-    return this.#thread.call({ kind: 'contents' });
+    return this.call({ kind: 'contents' });
   }
 
   claim(claims: readonly Claim[]): Promise<readonly StoredCopy[]> {
-    return this.#thread.call({ kind: 'claim', claims });
+    return this.call({ kind: 'claim', claims });
   }
 
   write(batch: Batch): Promise<BatchResult> {
@@ -61,7 +65,7 @@ export class StoreProxy implements StorePort {
       bytesInFlight += page?.rows.length ?? 0;
       return page;
     };
-    return this.#thread.call({ kind: 'write', parts: batch.parts, page: next() }, (flow, reply) => {
+    return this.call({ kind: 'write', parts: batch.parts, page: next() }, (flow, reply) => {
       if (flow.kind === 'taken') bytesInFlight -= flow.bytes;
       for (let pages = 0; pages < PAGES_PER_ACK && hasMore && bytesInFlight < WINDOW_BYTES; pages += 1)
         reply({ kind: 'page', page: next() });
@@ -69,7 +73,7 @@ export class StoreProxy implements StorePort {
   }
 
   read(partition: number, take: (rows: Uint8Array) => void): Promise<ReadResult> {
-    return this.#thread.call({ kind: 'read', partition }, (flow, reply) => {
+    return this.call({ kind: 'read', partition }, (flow, reply) => {
       if (flow.kind !== 'page' || flow.page === null) return;
       const bytes = flow.page.rows.length;
       take(flow.page.rows);
@@ -78,23 +82,23 @@ export class StoreProxy implements StorePort {
   }
 
   drop(partition: number, rescueAbove: Revision | null): Promise<readonly Rescue[]> {
-    return this.#thread.call({ kind: 'drop', partition, rescueAbove });
+    return this.call({ kind: 'drop', partition, rescueAbove });
   }
 
   readRosters(): Promise<readonly Roster[]> {
-    return this.#thread.call({ kind: 'readRosters' });
+    return this.call({ kind: 'readRosters' });
   }
 
   writeRosters(rosters: readonly Roster[]): Promise<void> {
-    return this.#thread.call({ kind: 'writeRosters', rosters });
+    return this.call({ kind: 'writeRosters', rosters });
   }
 
   setAside(): Promise<string> {
-    return this.#thread.call({ kind: 'setAside' });
+    return this.call({ kind: 'setAside' });
   }
 
   beat(serves: boolean): Promise<readonly HeartbeatRow[]> {
-    return this.#thread.call({ kind: 'beat', serves });
+    return this.call({ kind: 'beat', serves });
   }
 
   close(): Promise<void> {

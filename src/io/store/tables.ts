@@ -5,6 +5,8 @@
 import type { StoredCopy, Watermark } from '../../durable/store-port.ts';
 
 export const STORE_FORMAT = 1;
+/** The format of a SQLite store while it has a journal, which releases that know only format 1 would overlook (S34). */
+export const JOURNAL_FORMAT = 2;
 export const TABLES = ['keyval_store', 'keyval_partitions', 'keyval_keys', 'keyval_pieces', 'keyval_nodes'] as const;
 
 export interface Dialect {

@@ -4,6 +4,7 @@
  */
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
 import { type Page, StoreError } from '../../durable/store-port.ts';
+import { JournalFile } from './journal-file.ts';
 import {
   ALIVE_MS,
   type Call,
@@ -18,6 +19,8 @@ import type { Postgres } from './postgres.ts';
 import { SqlStore } from './sql-store.ts';
 import type { Sqlite } from './sqlite.ts';
 import { SqliteFile } from './sqlite-file.ts';
+
+const WRITING_CALLS: readonly Call['kind'][] = ['write', 'drop', 'mergeJournal', 'endJournal'];
 
 const port = parentPort as MessagePort;
 const { settings, user } = workerData as StoreWorkerData;
@@ -63,22 +66,23 @@ class PageChannel {
   }
 }
 
-async function loadDatabase(): Promise<Sqlite | Postgres> {
+async function loadDatabase(): Promise<[Sqlite | Postgres, JournalFile | null]> {
   const { place, limits, isReadOnly } = settings;
   if (place.kind === 'shared') {
     const { Postgres } = await import('./postgres.ts');
-    return new Postgres(place.url, limits, isReadOnly, (message) =>
-      post({ kind: 'warning', event: 'store settings need attention', message }),
-    );
+    const warn = (message: string): void => post({ kind: 'warning', event: 'store settings need attention', message });
+    return [new Postgres(place.url, limits, isReadOnly, warn), null];
   }
   const { Sqlite } = await import('./sqlite.ts');
-  return new Sqlite(new SqliteFile(place.path, limits.holderMs), isReadOnly, (message) =>
+  const file = new SqliteFile(place.path, limits.holderMs);
+  const sqlite = new Sqlite(file, isReadOnly, (message) =>
     post({ kind: 'warning', event: 'store is held up', message }),
   );
+  return [sqlite, new JournalFile(file, sqlite, isReadOnly)];
 }
 
-const database = await loadDatabase();
-const store = new SqlStore(database, settings, user);
+const [database, journal] = await loadDatabase();
+const store = new SqlStore(database, journal, settings, user);
 const calls = new Map<number, PageChannel>();
 
 function perform(call: Call, pages: PageChannel): unknown {
@@ -96,6 +100,12 @@ function perform(call: Call, pages: PageChannel): unknown {
       return store.read(call.partition, (rows) => pages.send(rows));
     case 'drop':
       return store.drop(call.partition, call.rescueAbove);
+    case 'startJournal':
+      return store.transact((copies) => (journal as JournalFile).start(copies));
+    case 'mergeJournal':
+      return store.transact((copies) => (journal as JournalFile).merge(call.records, copies));
+    case 'endJournal':
+      return store.transact((copies) => (journal as JournalFile).end(copies));
     case 'readRosters':
       return store.readRosters();
     case 'writeRosters':
@@ -118,7 +128,7 @@ async function handleCall(id: number, call: Call): Promise<void> {
   calls.set(id, pages);
   try {
     post({ id, kind: 'done', result: await perform(call, pages) });
-    if (database.kind === 'local' && (call.kind === 'write' || call.kind === 'drop')) database.checkpointIfNeeded();
+    if (database.kind === 'local' && WRITING_CALLS.includes(call.kind)) database.checkpointIfNeeded();
   } catch (error) {
     if (!(error instanceof StoreError)) throw error;
     post({ id, kind: 'failed', category: error.category, message: error.message });

@@ -4,6 +4,7 @@
  * copy can be deleted (S19).
  */
 import { compareRevisions, NO_REVISION, type Revision, revisionText } from '../../base/revision.ts';
+import { RECOVERY_VERSION } from '../../base/versions.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { electorateOf } from '../../cluster/electorate.ts';
 import type { StoredPartition } from '../../cluster/map-store.ts';
@@ -235,7 +236,10 @@ export class CopyWriter {
     // --max-memory, so client writes may be rejected until the batch finishes (S4).
     const isOversized = partitions.some(({ id }) => this.#oversized.has(id));
     const reserve = isOversized ? Number.POSITIVE_INFINITY : memory.limits.storeReserve;
-    const batch = new TableBatch((bytes) => memory.reserveForCopy(bytes, reserve));
+    const { store, settings } = this.#clusterMap;
+    // Below this cluster version, the node could be downgraded to a release that cannot read a journal (S34).
+    const mayJournal = store?.mode === 'through' && settings.clusterVersion >= RECOVERY_VERSION;
+    const batch = new TableBatch((bytes) => memory.reserveForCopy(bytes, reserve), mayJournal);
     const stillRefused = partitions.map((partition) => this.#add(batch, partition));
     this.#isWriting = true;
     const result = await this.#session.write(batch).finally(() => {

@@ -270,6 +270,7 @@ export class StoreSession {
       });
       if (isWhole) this.#markTrusted(partition);
     }
+    if (result.isReadBack) this.readAtMs = this.#context.nowMs;
     if (result.leftOut.length > 0) this.readAtMs = Number.NEGATIVE_INFINITY;
     this.#logRescued(result.rescued);
     return result;

@@ -18,6 +18,7 @@ interface PartCursor {
 
 export class TableBatch implements Batch {
   readonly parts: BatchPart[] = [];
+  readonly mayJournal: boolean;
   /**
    * True if the batch was aborted because there was no memory to preserve the keys that changed while it was being
    * read.
@@ -28,7 +29,8 @@ export class TableBatch implements Batch {
   readonly #reserve: (bytes: number) => boolean;
   #partIndex = 0;
 
-  constructor(reserve: (bytes: number) => boolean) {
+  constructor(reserve: (bytes: number) => boolean, mayJournal = false) {
+    this.mayJournal = mayJournal;
     this.#reserve = reserve;
   }
 

@@ -4,38 +4,24 @@ import { readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { promisify } from 'node:util';
-import test, { type ExecutionContext } from 'ava';
+import test from 'ava';
 import { Sqlite } from '../../../src/io/store/sqlite.ts';
 import { SqliteFile } from '../../../src/io/store/sqlite-file.ts';
 import { A, B, C, compliance } from './support/compliance.ts';
+import { sqliteSiteOf as siteOf } from './support/sqlite-site.ts';
 import {
   batchOf,
   copyIn,
   fails,
-  folderOf,
   holds,
   manyRows,
   marksOf,
   opened,
   revision,
-  type Site,
   step,
   storeOf,
   USER,
 } from './support/stores.ts';
-
-function siteOf(t: ExecutionContext): Site & { readonly path: string } {
-  const folder = folderOf(t);
-  const path = join(folder, 'keys.db');
-  const sql = async (text: string): Promise<string[]> => {
-    using database = new DatabaseSync(path, { timeout: 30_000 });
-    return database
-      .prepare(text)
-      .all()
-      .map((row) => String(Object.values(row)[0]));
-  };
-  return { url: `sqlite:${path}`, folder, path, sql };
-}
 
 compliance(async (t) => siteOf(t));
 

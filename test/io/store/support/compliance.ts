@@ -243,9 +243,9 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
   test('S25: other partitions and a newer format are refused', async (t, site) => {
     const store = await opened(t, site);
     await fails(t, store.open({ ...USER, partitions: 8 }), 'unfit', /has 4 partitions.*keyval backup --store/);
-    await site.sql('UPDATE keyval_store SET format = 2');
-    await fails(t, store.open(USER), 'unfit', /has format 2/);
-    await t.throwsAsync(openStoreReader(site.url), { code: 'KV_STORE', message: /has format 2/ });
+    await site.sql('UPDATE keyval_store SET format = 3');
+    await fails(t, store.open(USER), 'unfit', /has format 3/);
+    await t.throwsAsync(openStoreReader(site.url), { code: 'KV_STORE', message: /has format 3/ });
   });
 
   test('S6: a store that has become another cluster’s is not written, and stops no running node', async (t, site) => {

@@ -15,6 +15,7 @@ import {
 } from '../../../../src/durable/store-port.ts';
 import { parseStoreUrl, type StoreLocation } from '../../../../src/durable/store-url.ts';
 import { RowReader, RowWriter } from '../../../../src/durable/stored-rows.ts';
+import { JournaledStore } from '../../../../src/io/store/journaled-store.ts';
 import { defaultLimits, type StoreLimits } from '../../../../src/io/store/messages.ts';
 import { StoreProxy } from '../../../../src/io/store/store-proxy.ts';
 
@@ -46,7 +47,7 @@ export function folderOf(t: ExecutionContext): string {
 export function proxyOf(url: string, rescueFolder: string, asked: Asked = {}): StoreProxy {
   const limits = { ...defaultLimits, answerMs: 50_000, idleMs: 50_000, ...asked.limits };
   const place = parseStoreUrl(url) as StoreLocation;
-  return new StoreProxy(
+  return new (place.kind === 'local' ? JournaledStore : StoreProxy)(
     { place, limits, rescueFolder, adopt: asked.adopt ?? null, version: '1', isReadOnly: false },
     () => {},
   );

@@ -1,0 +1,151 @@
+/**
+ * The worker thread's side of a SQLite store's journal (S34). It creates and deletes the file, reads it, and merges its
+ * records into the tables. The table `keyval_journal` names the journal and the last generation that was merged. It
+ * exists only while there is a journal, and for that time the store has format 2.
+ */
+import { randomInt } from 'node:crypto';
+import { closeSync, fdatasyncSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { type StoredCopy, StoreError } from '../../durable/store-port.ts';
+import { describeFileError } from '../fs/file-errors.ts';
+import { syncFolderOf } from '../fs/long-files.ts';
+import type { Database } from './database.ts';
+import { JournalChanges } from './journal-changes.ts';
+import { decodeRecords, type Generation, JOURNAL_BYTES } from './journal-format.ts';
+import type { SqliteFile } from './sqlite-file.ts';
+import { JOURNAL_FORMAT, markRow, STORE_FORMAT } from './tables.ts';
+
+const TABLE = 'keyval_journal';
+const ID_MAX = 2 ** 48 - 1;
+const NO_BYTES: Buffer = Buffer.alloc(0);
+/** The file is filled in small writes, so that the kernel caches it in small pages, which it writes back one by one. */
+const FILL_BYTES = 4096;
+
+/** A new, empty journal, and the copies in the tables from which it continues. */
+export interface StartedJournal {
+  readonly path: string;
+  readonly id: number;
+  readonly copies: readonly StoredCopy[];
+}
+
+export class JournalFile {
+  readonly #file: SqliteFile;
+  readonly #database: Database;
+  readonly #isReadOnly: boolean;
+
+  constructor(file: SqliteFile, database: Database, isReadOnly: boolean) {
+    this.#file = file;
+    this.#database = database;
+    this.#isReadOnly = isReadOnly;
+  }
+
+  /**
+   * Returns the contents of the journal, or null if there is no such file. Call it before a transaction reads anything:
+   * a running node may overwrite records as soon as they are in the tables.
+   */
+  load(): Buffer | null {
+    const path = this.#file.journalPath;
+    let descriptor: number | null = null;
+    try {
+      descriptor = openSync(path, this.#isReadOnly ? 'r' : 'r+');
+      // A process that was killed may have left a record that is not on the disk yet.
+      if (!this.#isReadOnly) fdatasyncSync(descriptor);
+      return readFileSync(descriptor);
+    } catch (cause) {
+      if ((cause as NodeJS.ErrnoException).code === 'ENOENT') return null;
+      throw new StoreError('transient', describeFileError(path, cause));
+    } finally {
+      if (descriptor !== null) closeSync(descriptor);
+    }
+  }
+
+  /** Returns the changes that `contents`, the result of `load`, makes to `copies`. Requires an open transaction. */
+  async changes(contents: Buffer | null, copies: readonly StoredCopy[]): Promise<JournalChanges> {
+    return this.#decode(contents, copies, await this.#lastMerged(), 2);
+  }
+
+  async #lastMerged(): Promise<Generation | null> {
+    if (!(await this.#database.tables()).includes(TABLE)) return null;
+    const [[id = 0, generation = 0] = []] = await this.#database.query(`SELECT id, generation FROM ${TABLE}`);
+    return { id, generation } as Generation;
+  }
+
+  /** Combines the `count` generations after `merged`. */
+  #decode(
+    contents: Buffer | null,
+    copies: readonly StoredCopy[],
+    merged: Generation | null,
+    count: number,
+  ): JournalChanges {
+    const file = contents ?? NO_BYTES;
+    const changes = new JournalChanges(file, copies);
+    if (merged === null) return changes;
+    let isIntact = file.length === JOURNAL_BYTES;
+    for (let next = 1; next <= count; next += 1) {
+      const { records, hasGap } = decodeRecords(file, { id: merged.id, generation: merged.generation + next });
+      for (const record of records) changes.add(record);
+      isIntact &&= !hasGap;
+    }
+    // A reader cannot tell damage from a journal that a running node is creating or appending to.
+    if (!isIntact && !this.#isReadOnly)
+      changes.damage = `${this.#file.journalPath}, which holds the latest writes, is ${contents === null ? 'missing' : 'damaged'}`;
+    return changes;
+  }
+
+  /** Creates a journal, and commits the open write transaction. There must be no journal yet. */
+  async start(copies: readonly StoredCopy[]): Promise<StartedJournal> {
+    const path = this.#file.journalPath;
+    await createFile(path);
+    const id = randomInt(1, ID_MAX);
+    await this.#database.query(`CREATE TABLE ${TABLE} (id integer NOT NULL, generation integer NOT NULL) STRICT`);
+    await this.#database.query(`INSERT INTO ${TABLE} VALUES (?, 0)`, id);
+    await this.#database.query('UPDATE keyval_store SET format = ?', JOURNAL_FORMAT);
+    await this.#database.query('COMMIT');
+    return { path, id, copies };
+  }
+
+  /**
+   * Writes the records of a complete generation to the tables, and commits the open write transaction. Returns the
+   * resulting copies.
+   */
+  async merge({ id, generation }: Generation, copies: readonly StoredCopy[]): Promise<StoredCopy[]> {
+    const merged = await this.#lastMerged();
+    if (merged?.id !== id || merged.generation !== generation - 1)
+      throw new StoreError('transient', 'the database was restored or modified, and no longer matches its journal');
+    const changes = this.#decode(this.load(), copies, merged, 1);
+    await this.#database.query(`UPDATE ${TABLE} SET generation = ?`, generation);
+    await this.#commit(changes);
+    return copies.map((copy) => changes.advance(copy));
+  }
+
+  /** Writes all remaining records to the tables, commits the open write transaction, and deletes the journal. */
+  async end(copies: readonly StoredCopy[]): Promise<void> {
+    const merged = await this.#lastMerged();
+    if (merged !== null) {
+      await this.#database.query(`DROP TABLE ${TABLE}`);
+      await this.#database.query('UPDATE keyval_store SET format = ?', STORE_FORMAT);
+    }
+    await this.#commit(this.#decode(merged && this.load(), copies, merged, 2));
+    rmSync(this.#file.journalPath, { force: true });
+  }
+
+  async #commit(changes: JournalChanges): Promise<void> {
+    if (changes.damage !== null) throw new StoreError('damaged', changes.damage);
+    const { marks } = changes;
+    for (const [partition] of marks) await this.#database.apply(changes.changesOf(partition));
+    const rows = marks.map(([partition, mark]) => markRow(partition, mark));
+    await this.#database.finish({ removals: [], puts: [] }, rows);
+  }
+}
+
+/** Writes the file in full, so that appending a record later changes no metadata and needs no free space. */
+async function createFile(path: string): Promise<void> {
+  const descriptor = openSync(path, 'wx', 0o600);
+  try {
+    const zeros = new Uint8Array(FILL_BYTES);
+    for (let at = 0; at < JOURNAL_BYTES; at += FILL_BYTES) writeFileSync(descriptor, zeros);
+    fdatasyncSync(descriptor);
+  } finally {
+    closeSync(descriptor);
+  }
+  await syncFolderOf(path);
+}

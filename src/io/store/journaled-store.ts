@@ -1,0 +1,249 @@
+/**
+ * A SQLite store with a journal in front of its tables (S34). A small batch that clients are waiting for is committed
+ * by one synced write to the journal, without involving the worker thread. The worker merges the journal into the
+ * tables in the background, while further batches commit. Any other batch is written to the tables, after the journal.
+ */
+import { compareRevisions, type Revision } from '../../base/revision.ts';
+import {
+  type Batch,
+  type BatchResult,
+  type Claim,
+  type Page,
+  type Rescue,
+  type StoredCopy,
+  StoreError,
+} from '../../durable/store-port.ts';
+import type { StartedJournal } from './journal-file.ts';
+import { HALF_BYTES } from './journal-format.ts';
+import { JournalWriter } from './journal-writer.ts';
+import type { Call, StoreLimits, StoreSettings, WarningHandler } from './messages.ts';
+import { StoreProxy } from './store-proxy.ts';
+import type { FlowHandler } from './store-thread.ts';
+
+/** A batch with more pages is written to the tables, where its fixed cost no longer matters. */
+const PAGES_MAX = 4;
+/** If the journal cannot be created, for example on a nearly full disk, batches go to the tables for this long. */
+const RETRY_START_MS = 10_000;
+
+const APPENDED: BatchResult = { leftOut: [], refused: [], rescued: [] };
+const APPENDED_AFTER_MERGE: BatchResult = { ...APPENDED, isReadBack: true };
+
+export class JournaledStore extends StoreProxy {
+  readonly #limits: StoreLimits;
+  #writer: JournalWriter | null = null;
+  /** True if a journal may exist that `#writer` does not own. It must be ended before the tables are written. */
+  #mayHaveLeftover = true;
+  /** The revision of each copy, including the journal's records. It is valid while there is a writer. */
+  readonly #revisions: Map<number, Revision> = new Map();
+  /** Settles when the worker thread has finished all calls. It runs one transaction at a time. */
+  #lastCall: Promise<unknown> = Promise.resolve();
+  /** The running merge. It never rejects: its error is stored in `#mergeError`, which the next call throws. */
+  #merging: Promise<void> | null = null;
+  #mergeError: unknown = null;
+  #isMergeDue = false;
+  #isReadBack = false;
+  #timer: NodeJS.Timeout | undefined;
+  /** How long the append in flight has been running, counted in timer ticks. */
+  #appendingMs = 0;
+  #nextStartMs = 0;
+  #hasStarted = false;
+  #isClosing = false;
+
+  constructor(settings: StoreSettings, warn: WarningHandler) {
+    super(settings, warn);
+    this.#limits = settings.limits;
+  }
+
+  protected override call<T>(call: Call, onFlow?: FlowHandler): Promise<T> {
+    const result = this.#lastCall.then(() => super.call<T>(call, onFlow));
+    this.#lastCall = result.catch(() => undefined);
+    return result;
+  }
+
+  override async claim(claims: readonly Claim[]): Promise<readonly StoredCopy[]> {
+    const copies = await super.claim(claims);
+    this.#throwMergeError();
+    if (!haveRevisions(copies, this.#revisions)) this.#stopWriter();
+    return copies;
+  }
+
+  override async write(batch: Batch): Promise<BatchResult> {
+    this.#throwMergeError();
+    if (!batch.mayJournal) this.#stopWriter();
+    const { parts } = batch;
+    if (!batch.mayJournal || parts.some(({ isWhole }) => isWhole)) return this.#writeTables(batch, []);
+    if (this.#writer === null && performance.now() >= this.#nextStartMs) await this.#start();
+    const writer = this.#writer;
+    if (writer === null || !this.#continuesCopies(batch)) return this.#writeTables(batch, []);
+    const pages: (Page | null)[] = [batch.next()];
+    while (pages.at(-1)?.isLast === false && pages.length < PAGES_MAX) pages.push(batch.next());
+    if (!pages.at(-1)?.isLast) return this.#writeTables(batch, pages);
+    const rows = pages.map((page) => (page as Page).rows);
+    const bytes = writer.sizeOf(parts, rows);
+    if (bytes > HALF_BYTES) return this.#writeTables(batch, pages);
+    if (!writer.hasRoomFor(bytes)) await this.#startMerge();
+    if (writer !== this.#writer) return this.#writeTables(batch, pages);
+    this.#appendingMs = 0;
+    try {
+      await writer.append(parts, rows);
+    } catch (error) {
+      this.#fail(error);
+    }
+    for (const { partition, to } of parts) this.#revisions.set(partition, to);
+    this.#mergeIfDue();
+    const result = this.#isReadBack ? APPENDED_AFTER_MERGE : APPENDED;
+    this.#isReadBack = false;
+    return result;
+  }
+
+  /** Returns true if every part starts at its copy's revision (S6), and a record can represent its watermark. */
+  #continuesCopies({ parts }: Batch): boolean {
+    const cluster = parts[0]?.to.cluster;
+    for (const { partition, from, to } of parts) {
+      const revision = this.#revisions.get(partition);
+      if (from === null || revision === undefined || compareRevisions(revision, from) !== 0) return false;
+      if (to.cluster !== cluster || to.refused > 0) return false;
+    }
+    return cluster !== undefined;
+  }
+
+  /** Writes a batch to the tables. `pages` are the pages that have been taken from it already. */
+  async #writeTables(batch: Batch, pages: (Page | null)[]): Promise<BatchResult> {
+    await this.#emptyJournal();
+    const next = (): Page | null => (pages.length > 0 ? (pages.shift() as Page | null) : batch.next());
+    const result = await super.write({ parts: batch.parts, next }).catch((error) => this.#fail(error));
+    for (const { partition, to } of batch.parts)
+      if (!result.leftOut.includes(partition)) this.#revisions.set(partition, to);
+    return result;
+  }
+
+  override async drop(partition: number, rescueAbove: Revision | null): Promise<readonly Rescue[]> {
+    await this.#emptyJournal();
+    this.#revisions.delete(partition);
+    return super.drop(partition, rescueAbove).catch((error) => this.#fail(error));
+  }
+
+  override async setAside(): Promise<string> {
+    this.#stopWriter();
+    await this.#merging;
+    this.#mergeError = null;
+    return super.setAside();
+  }
+
+  /** Merges and deletes the journal, which returns the store to format 1. If that fails, the next start does it. */
+  override async close(): Promise<void> {
+    const needsEnd = this.#hasStarted && !this.#isClosing;
+    this.#isClosing = true;
+    this.#writer?.abort('the store was closed');
+    this.#stopWriter();
+    if (needsEnd) {
+      const { promise: timedOut, resolve } = Promise.withResolvers<void>();
+      const timer = setTimeout(resolve, this.#limits.answerMs);
+      await Promise.race([Promise.allSettled([this.call({ kind: 'endJournal' })]), timedOut]);
+      clearTimeout(timer);
+    }
+    await super.close();
+  }
+
+  async #start(): Promise<void> {
+    await this.#emptyJournal();
+    if (this.#isClosing) return;
+    this.#hasStarted = true;
+    this.#mayHaveLeftover = true;
+    try {
+      const { path, id, copies } = await this.call<StartedJournal>({ kind: 'startJournal' });
+      this.#writer = await JournalWriter.open(path, id);
+      this.#mayHaveLeftover = false;
+      this.#revisions.clear();
+      for (const { partition, mark } of copies) if (mark !== null) this.#revisions.set(partition, mark);
+      this.#timer = setInterval(() => this.#onTimer(), this.#limits.mergeMs).unref();
+      if (this.#isClosing) this.#stopWriter();
+    } catch (error) {
+      if (!(error instanceof StoreError) || error.category === 'damaged') throw error;
+      this.#nextStartMs = performance.now() + RETRY_START_MS;
+    }
+  }
+
+  #stopWriter(): void {
+    if (this.#writer === null) return;
+    clearInterval(this.#timer);
+    this.#writer.close();
+    this.#writer = null;
+    this.#mayHaveLeftover = true;
+  }
+
+  /** After a failed write the revisions are unknown, so the next batch starts a new journal. */
+  #fail(error: unknown): never {
+    this.#stopWriter();
+    throw error;
+  }
+
+  #onTimer(): void {
+    const writer = this.#writer as JournalWriter;
+    if (writer.isAppending) this.#appendingMs += this.#limits.mergeMs;
+    if (writer.isAppending && this.#appendingMs > this.#limits.silenceMs)
+      return writer.abort(`a write to the journal was blocked for ${this.#limits.silenceMs} ms; check the disk`);
+    this.#isMergeDue = writer.usedBytes > 0;
+    this.#mergeIfDue();
+  }
+
+  #mergeIfDue(): void {
+    if (this.#isMergeDue && this.#merging === null && this.#writer?.isAppending === false) this.#switchGeneration();
+  }
+
+  /** Waits until the other half of the journal is free, and then starts to merge the current half. */
+  async #startMerge(): Promise<void> {
+    while (this.#merging !== null) await this.#merging;
+    this.#throwMergeError();
+    this.#switchGeneration();
+  }
+
+  /** Starts to merge the current generation, if it has records. No merge or append may be running. */
+  #switchGeneration(): void {
+    const writer = this.#writer;
+    this.#isMergeDue = false;
+    if (writer === null || writer.usedBytes === 0) return;
+    const { id, generation } = writer;
+    writer.startNextGeneration();
+    this.#merging = this.#merge({ kind: 'mergeJournal', records: { id, generation } }, new Map(this.#revisions));
+  }
+
+  async #merge(call: Call, expected: ReadonlyMap<number, Revision>): Promise<void> {
+    try {
+      if (!haveRevisions(await this.call<StoredCopy[]>(call), expected))
+        throw new StoreError('transient', 'the database or its journal was modified by another program');
+      this.#isReadBack = true;
+    } catch (error) {
+      this.#mergeError = error;
+      this.#stopWriter();
+    }
+    this.#merging = null;
+  }
+
+  #throwMergeError(): void {
+    const error = this.#mergeError;
+    this.#mergeError = null;
+    if (error !== null) throw error;
+  }
+
+  /** Moves all records to the tables, so that the tables can be written directly. */
+  async #emptyJournal(): Promise<void> {
+    await this.#startMerge();
+    await this.#merging;
+    this.#throwMergeError();
+    if (!this.#mayHaveLeftover) return;
+    await this.call({ kind: 'endJournal' });
+    this.#mayHaveLeftover = false;
+  }
+}
+
+function haveRevisions(copies: readonly StoredCopy[], revisions: ReadonlyMap<number, Revision>): boolean {
+  const marked = copies.filter(({ mark }) => mark !== null);
+  return (
+    marked.length === revisions.size &&
+    marked.every(({ partition, mark }) => {
+      const revision = revisions.get(partition);
+      return revision !== undefined && compareRevisions(revision, mark as Revision) === 0;
+    })
+  );
+}

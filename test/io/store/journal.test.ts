@@ -1,0 +1,231 @@
+/** The journal of a SQLite store: what survives a crash, torn and damaged records, and the store's format (S34). */
+import {
+  constants,
+  copyFileSync,
+  existsSync,
+  readdirSync,
+  readFileSync,
+  readlinkSync,
+  realpathSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
+import { setTimeout } from 'node:timers/promises';
+import test, { type ExecutionContext } from 'ava';
+import { Prng } from '../../../src/base/prng.ts';
+import type { Batch } from '../../../src/durable/store-port.ts';
+import { HALF_BYTES } from '../../../src/io/store/journal-format.ts';
+import type { StoreProxy } from '../../../src/io/store/store-proxy.ts';
+import { openStoreReader } from '../../../src/io/store/store-reader.ts';
+import { A, B, C } from './support/compliance.ts';
+import { type SqliteSite, sqliteSiteOf } from './support/sqlite-site.ts';
+import {
+  batchOf,
+  copyIn,
+  fails,
+  holds,
+  manyRows,
+  markOf,
+  marksOf,
+  opened,
+  type Part,
+  type Row,
+  step,
+  USER,
+} from './support/stores.ts';
+
+const journaled = (...parts: Part[]): Batch => ({ ...batchOf(...parts), mayJournal: true });
+const formatOf = async (site: SqliteSite): Promise<string> =>
+  (await site.sql('SELECT format FROM keyval_store')).join();
+const keysInTables = (site: SqliteSite): Promise<string[]> => site.sql('SELECT CAST(key AS text) FROM keyval_keys');
+
+/** Copies the files of a running store, as a crash would leave them. No merge may be running. */
+function crashImage(t: ExecutionContext, site: SqliteSite): SqliteSite {
+  const image = sqliteSiteOf(t);
+  for (const suffix of ['', '-wal', '.journal']) copyFileSync(site.path + suffix, image.path + suffix);
+  return image;
+}
+
+/** Returns a store whose tables hold A and whose journal adds B, and then C while it removes A. */
+async function withRecords(t: ExecutionContext): Promise<{ site: SqliteSite; store: StoreProxy }> {
+  const site = sqliteSiteOf(t);
+  const store = await opened(t, site, { limits: { mergeMs: 3_600_000 } });
+  await store.write(batchOf(step(0, [A])));
+  await store.write(journaled(step(1, [B], { keys: 2 })));
+  await store.write(journaled(step(2, [['a', '', 0], C], { keys: 2 })));
+  return { site, store };
+}
+
+function changeJournal({ path }: SqliteSite, change: (bytes: Buffer) => unknown): void {
+  const bytes = readFileSync(`${path}.journal`);
+  change(bytes);
+  writeFileSync(`${path}.journal`, bytes);
+}
+
+test('S34: journaled batches are read before they are in the tables, by the node and by a reader', async (t) => {
+  const { site, store } = await withRecords(t);
+  t.deepEqual(await keysInTables(site), ['a']);
+  t.deepEqual(await marksOf(store), [3]);
+  await holds(t, store, [B, C]);
+  const reader = await openStoreReader(site.url);
+  t.teardown(() => reader.close());
+  t.like(reader, { copies: [{ mark: markOf(3, 2) }] });
+  await holds(t, reader, [B, C]);
+  t.is(statSync(`${site.path}.journal`).mode & 0o777, 0o600);
+});
+
+test('S34: a store has format 2 only while it has a journal', async (t) => {
+  const { site, store } = await withRecords(t);
+  t.is(await formatOf(site), '2');
+  await store.write(batchOf(step(3, [A], { keys: 3 })));
+  t.deepEqual([await formatOf(site), existsSync(`${site.path}.journal`)], ['1', false]);
+  await store.write(journaled(step(4, [['b', '', 0]], { keys: 2 })));
+  t.is(await formatOf(site), '2');
+  await store.close();
+  t.deepEqual([await formatOf(site), existsSync(`${site.path}.journal`)], ['1', false]);
+  t.deepEqual(await keysInTables(site), ['a', 'c']);
+});
+
+test('S34: after a crash the journal is read without writing, and merged before the next batch', async (t) => {
+  const image = crashImage(t, (await withRecords(t)).site);
+  const store = await opened(t, image);
+  await holds(t, store, [B, C]);
+  t.deepEqual(await keysInTables(image), ['a']);
+  t.deepEqual((await store.write(batchOf(step(3, [A], { keys: 3 })))).leftOut, []);
+  t.deepEqual(await keysInTables(image), ['a', 'b', 'c']);
+});
+
+test('S1: a torn last record is ignored as a whole', async (t) => {
+  const { site } = await withRecords(t);
+  const end = readFileSync(`${site.path}.journal`).indexOf('three') + 5;
+  for (const lost of [1, 40, 100]) {
+    const image = crashImage(t, site);
+    changeJournal(image, (bytes) => bytes.fill(0, end - lost, end));
+    const store = await opened(t, image);
+    t.deepEqual(await marksOf(store), [2]);
+    await store.write(journaled(step(2, [], { keys: 2 })));
+    await holds(t, store, [A, B]);
+  }
+});
+
+test('S24: a journal that is missing, truncated or damaged before its last record makes the store damaged', async (t) => {
+  const { site } = await withRecords(t);
+  const harms: ((image: SqliteSite) => void)[] = [
+    ({ path }) => rmSync(`${path}.journal`),
+    ({ path }) => writeFileSync(`${path}.journal`, ''),
+    (image) => changeJournal(image, (bytes) => bytes.write('TWO', bytes.indexOf('btwo') + 1)),
+  ];
+  for (const harm of harms) {
+    const image = crashImage(t, site);
+    harm(image);
+    const store = await opened(t, image);
+    const { rows, damage } = await copyIn(store);
+    t.deepEqual(rows, [A]);
+    t.regex(String(damage), /keys\.db\.journal, which holds the latest writes, is (missing|damaged)/);
+    await fails(t, store.write(journaled(step(1, [C]))), 'damaged', /keys\.db\.journal/);
+    await store.setAside();
+    await store.open(USER);
+    await store.write(journaled(step(0, [C])));
+    await holds(t, store, [C]);
+  }
+});
+
+test('S34: the journal of another database is ignored', async (t) => {
+  const [one, other] = [await withRecords(t), await withRecords(t)];
+  const image = crashImage(t, one.site);
+  copyFileSync(`${other.site.path}.journal`, `${image.path}.journal`);
+  t.deepEqual(await marksOf(await opened(t, image)), [1]);
+});
+
+test('S6: a part that starts from another watermark is not journaled', async (t) => {
+  const { store } = await withRecords(t);
+  t.deepEqual((await store.write(journaled(step(2, [A])))).leftOut, [0]);
+  await holds(t, store, [B, C]);
+});
+
+test('S19: a dropped copy does not return from the journal', async (t) => {
+  const { site, store } = await withRecords(t);
+  t.like(await store.drop(0, markOf(1, 1)), [{ partition: 0, rows: 1 }]);
+  await store.write(journaled(step(0, [A])));
+  await holds(t, await opened(t, crashImage(t, site)), [A]);
+});
+
+test('S34: the journal is merged in the background', async (t) => {
+  t.timeout(60_000);
+  const site = sqliteSiteOf(t);
+  const store = await opened(t, site, { limits: { mergeMs: 10 } });
+  await store.write(batchOf(step(0, [A])));
+  await store.write(journaled(step(1, [B], { keys: 2 })));
+  while ((await keysInTables(site)).length < 2) await setTimeout(10);
+  for (let from = 2; !(await store.write(journaled(step(from, [], { keys: 2 })))).isReadBack; from += 1);
+  await holds(t, store, [A, B]);
+});
+
+test('S8: a merge detects that the tables were modified, and fails the next call', async (t) => {
+  const { site, store } = await withRecords(t);
+  await site.sql('UPDATE keyval_partitions SET operation = 9');
+  await fails(t, store.write(journaled(step(3, [A], { isWhole: true }))), 'transient', /modified by another program/);
+  t.deepEqual(await marksOf(store), [9]);
+});
+
+test('S34: records survive a merge that fails', async (t) => {
+  const { site, store } = await withRecords(t);
+  await site.sql("CREATE TRIGGER failing AFTER INSERT ON keyval_keys BEGIN SELECT RAISE(ABORT, 'no room'); END");
+  for (const _ of [1, 2]) await fails(t, store.write(batchOf(step(3, [A], { keys: 3 }))), 'transient', /no room/);
+  await holds(t, store, [B, C]);
+  await site.sql('DROP TRIGGER failing');
+  await store.write(journaled(step(3, [A], { keys: 3 })));
+  await holds(t, store, [A, B, C]);
+});
+
+test('S34: a crash while one half is being merged loses neither half', async (t) => {
+  const site = sqliteSiteOf(t);
+  const store = await opened(t, site, { limits: { mergeMs: 3_600_000 } });
+  await store.write(batchOf(step(0, [])));
+  await store.write(journaled(step(1, [])));
+  const image = crashImage(t, site);
+  const rows = manyRows(Math.ceil(HALF_BYTES / 100_000) + 3, 100_000);
+  for (const [at, row] of rows.entries()) await store.write(journaled(step(2 + at, [row], { keys: at + 1 })));
+  copyFileSync(`${site.path}.journal`, `${image.path}.journal`);
+  await holds(t, await opened(t, image), rows);
+});
+
+test('S1: random batches of all sizes agree with a model while the halves are reused', async (t) => {
+  t.timeout(120_000);
+  const random = new Prng(1);
+  const site = sqliteSiteOf(t);
+  const store = await opened(t, site, { limits: { mergeMs: 20 } });
+  const model = new Map<string, Row>();
+  const expected = (): Row[] => [...model.values()].sort(([one], [other]) => (one < other ? -1 : 1));
+  for (let from = 0; from < 300; from += 1) {
+    const keyOf = (index: number): string => `k${index}`.padEnd(index % 10 === 0 ? 2000 : 0, '.');
+    const keys = [...new Set(Array.from({ length: random.below(6) }, () => keyOf(random.below(40))))];
+    const removals = keys.slice(0, random.below(3)).map((key): Row => [key, '', 0]);
+    const size = (): number => (random.below(40) === 0 ? 600_000 : random.below(30_000));
+    const puts = keys.slice(random.below(3)).map((key): Row => [key, `${from}`.padEnd(size(), '.'), from + 1]);
+    for (const [key] of removals) model.delete(key);
+    for (const row of puts) model.set(row[0], row);
+    t.deepEqual((await store.write(journaled(step(from, [...removals, ...puts], { keys: model.size })))).leftOut, []);
+    if (from % 25 === 0) await holds(t, store, expected());
+  }
+  await store.close();
+  await holds(t, await opened(t, site), expected());
+});
+
+(process.platform === 'linux' ? test : test.skip)('S22: every write to the journal is synchronous', async (t) => {
+  const { site } = await withRecords(t);
+  const journal = realpathSync(`${site.path}.journal`);
+  const flags = readdirSync('/proc/self/fd').flatMap((descriptor) => {
+    try {
+      if (readlinkSync(`/proc/self/fd/${descriptor}`) !== journal) return [];
+    } catch {
+      return []; // The descriptor was closed after it was listed.
+    }
+    return /flags:\s+(\d+)/.exec(readFileSync(`/proc/self/fdinfo/${descriptor}`, 'utf8'))?.slice(1) ?? [];
+  });
+  t.deepEqual(
+    flags.map((octal) => Number.parseInt(octal, 8) & constants.O_DSYNC),
+    [constants.O_DSYNC],
+  );
+});
