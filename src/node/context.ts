@@ -12,6 +12,7 @@ import { Access } from './access/access.ts';
 import type { PeerIdentity } from './connection/peer-hello.ts';
 import type { ControlPlane } from './control/control-plane.ts';
 import { identityOf } from './identity.ts';
+import { IdleWatch } from './idle-watch.ts';
 import { NodeMemory } from './node-memory.ts';
 import type { PartitionBackup } from './partition/partition-backup.ts';
 import type { PartitionPrimary } from './partition/partition-primary.ts';
@@ -46,6 +47,7 @@ export class NodeContext {
   readonly arena: Arena;
   readonly memory: NodeMemory;
   readonly access: Access;
+  readonly idle: IdleWatch = new IdleWatch(this);
 
   /** Every other node to which this node has ever had a link, indexed by peer index. `Links` adds the entries. */
   readonly peers: Peer[] = [];

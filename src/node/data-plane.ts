@@ -252,7 +252,8 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
   }
 
   tick(): void {
-    const { lacksCommander, members, ports } = this.#context;
+    const { lacksCommander, members, ports, idle } = this.#context;
+    const isMaintenanceDue = idle.isMaintenanceDue || this.parked.size > 0;
     for (const partition of this.#context.primaries) {
       if (partition === null) continue;
       partition.lacksCommander = lacksCommander;
@@ -263,14 +264,14 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.replicator.closeBatches();
     this.#announceAgain();
     this.partitions.beginEpochs();
-    this.#inSync.tick();
-    this.handOvers.tick();
-    this.catchUp.tick();
+    if (isMaintenanceDue) this.#inSync.tick();
+    if (this.handOvers.size > 0) this.handOvers.tick();
+    if (isMaintenanceDue) this.catchUp.tick();
     this.largeWrites.tick();
     this.strictReads.tick();
     this.popularKeys.tick();
     this.deadlocks.tick();
-    this.leaseBounds.tick();
+    if (isMaintenanceDue) this.leaseBounds.tick();
     this.durability.tick();
     if (this.parked.size > 0 || this.replicator.pending) ports.turn.wake();
   }

@@ -4,7 +4,7 @@
  * simulator implements.
  */
 
-import type { Channel, ChannelHandler, TimerHandle } from '../base/ports.ts';
+import type { Channel, ChannelHandler } from '../base/ports.ts';
 import type { ClusterMap } from '../cluster/cluster-map.ts';
 import type { Command } from '../cluster/commands.ts';
 import { codes, type KeyvalError } from '../errors.ts';
@@ -30,7 +30,7 @@ import { RequestStats } from './metrics/request-stats.ts';
 import { isCongested } from './partition/admission.ts';
 import { Links } from './peers/links.ts';
 import { logLost, logMembers } from './peers/member-log.ts';
-import { HEARTBEAT_MS, type Peer } from './peers/peer.ts';
+import type { Peer } from './peers/peer.ts';
 import { PeerHandler, type PeerHost } from './peers/peer-handler.ts';
 import type { NodePorts } from './ports.ts';
 import { Forwarder } from './requests/forwarder.ts';
@@ -39,6 +39,7 @@ import { RequestHandler, type RequestHost } from './requests/request-handler.ts'
 import { TablePushes } from './requests/table-pushes.ts';
 import { UserGate } from './requests/user-gate.ts';
 import type { NodeSettings } from './settings.ts';
+import { Ticker } from './ticker.ts';
 
 /**
  * The time allowed for sending the last frames at shutdown, even if flushing to the durable store has used up the grace
@@ -64,7 +65,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
   readonly #login: LoginHandler;
   readonly #pushes: TablePushes;
   readonly #turnHook: () => void;
-  #tickTimer: TimerHandle | null = null;
+  readonly #ticker: Ticker;
   readonly #whenServing: (() => void)[] = [];
 
   /**
@@ -108,6 +109,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     context.access.onCurtailed = (users): void => this.connections.dropUsers(users);
     this.#pushes = new TablePushes(context, this.connections);
     this.#turnHook = (): void => this.#endOfTurn();
+    this.#ticker = new Ticker(ports.clock, ports.timers, () => this.#tick());
     for (const address of settings.members) if (address !== settings.address) this.#links.to(address);
   }
 
@@ -118,7 +120,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     this.context.touch();
     ports.turn.onEnd(this.#turnHook);
     this.#links.start();
-    this.#tickTimer = ports.timers.after(HEARTBEAT_MS, () => this.#tick());
+    this.#ticker.start();
     control.start();
     ports.turn.wake();
   }
@@ -177,7 +179,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     await orderlyStop.flush.wait();
     await context.control.stop();
     orderlyStop.seal();
-    this.#tickTimer?.cancel();
+    this.#ticker.stop();
     for (const connection of connections) connection.endSoon();
     const drainDeadline = Math.max(deadline, clock.monotonicMs() + Math.min(graceMs, DRAIN_MS));
     while (connections.size > 0 && clock.monotonicMs() < drainDeadline) await context.pause(5);
@@ -258,6 +260,10 @@ export class Node implements ControlHost, PeerHost, RequestHost {
 
   // ---- time
 
+  onLeaderHeartbeat(): void {
+    this.#ticker.onLeaderHeartbeat();
+  }
+
   #endOfTurn(): void {
     this.connections.relieved();
     this.#pushes.endOfTurn();
@@ -267,22 +273,24 @@ export class Node implements ControlHost, PeerHost, RequestHost {
 
   #tick(): void {
     const { context, dataPlane } = this;
-    const { memory, ports } = context;
+    const { memory, control, idle } = context;
     dataPlane.leases.checkClocks();
     context.ticked();
-    this.#tickTimer = ports.timers.after(HEARTBEAT_MS, () => this.#tick());
-    if (memory.isDue()) memory.remeasure();
-    this.memoryReport.tick();
+    idle.tick();
+    const { isMaintenanceDue } = idle;
+    control.tick(isMaintenanceDue);
+    if (idle.isIdle ? isMaintenanceDue : memory.isDue()) memory.remeasure();
+    if (isMaintenanceDue) this.memoryReport.tick();
     dataPlane.staleReads.vouch();
     this.#links.tick();
     dataPlane.tick();
-    this.#duties.tick(dataPlane.durability.withoutStore);
+    if (isMaintenanceDue) this.#duties.tick(dataPlane.durability.withoutStore);
     this.forwarder.tick();
     this.connections.tick();
     this.#pushes.tick();
     this.#login.tick();
     this.#requests.tick();
-    this.gossip?.tick();
+    if (isMaintenanceDue) this.gossip?.tick();
     this.#checkServing();
   }
 

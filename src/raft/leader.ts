@@ -58,8 +58,16 @@ export class Leader implements Role {
     return this.#isConfirmed && this.#isTermCommitted;
   }
 
+  /** True if every follower has acknowledged the entire log. */
+  get isReplicated(): boolean {
+    const { lastIndex } = this.#core.log;
+    for (const { match } of this.#progress.values()) if (match < lastIndex) return false;
+    return true;
+  }
+
   get #isConfirmed(): boolean {
-    return this.#confirmedRound() >= this.#actsFromRound;
+    // Round 0 needs no confirmation, which saves the count in a term without a pause.
+    return this.#actsFromRound === 0 || this.#confirmedRound() >= this.#actsFromRound;
   }
 
   #confirmedRound(): number {
@@ -247,6 +255,11 @@ export class Leader implements Role {
 
   get dueMs(): number {
     return Math.min(this.#heartbeatDueMs, this.#transfer?.dueMs ?? Number.POSITIVE_INFINITY);
+  }
+
+  /** Makes the next heartbeat due immediately. */
+  advanceHeartbeat(): void {
+    this.#heartbeatDueMs = this.#core.nowMs;
   }
 
   tick(): void {

@@ -119,6 +119,12 @@ export class Raft {
     this.#role.tick();
   }
 
+  /** Like `tick`, but a leader sends its next heartbeat now, so that the caller can align it with its own messages. */
+  tickWithHeartbeat(nowMs: number): void {
+    if (this.#role instanceof Leader) this.#role.advanceHeartbeat();
+    this.tick(nowMs);
+  }
+
   #observe(nowMs: number): void {
     if (this.#core.clock.observe(nowMs)) this.#role.onResume();
   }
@@ -250,6 +256,11 @@ export class Raft {
     // A snapshot installed in the meantime may already have moved the applied index past this entry.
     if (applied !== undefined && applied.index > log.applied) log.appliedTo(applied.index);
     this.#role.onAdvanced();
+  }
+
+  /** True if this node is the leader, has no message to send, and every follower has acknowledged its entire log. */
+  get isLeaderAtRest(): boolean {
+    return this.#role instanceof Leader && this.#core.outbox.length === 0 && this.#role.isReplicated;
   }
 
   /** The latest time at which the caller must call `tick`. */

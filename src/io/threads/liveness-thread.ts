@@ -1,12 +1,14 @@
 /**
  * Starts and controls the liveness thread, which notifies other nodes when this node's main thread is stalled but the
- * process is still alive. The main thread increments a counter in shared memory to show progress.
+ * process is still alive. The main thread writes the time of each tick to shared memory.
  *
  * The thread starts once the node has a peer. If the thread fails, peers cannot distinguish a stall from a crash.
  */
+import { performance } from 'node:perf_hooks';
 import { Worker } from 'node:worker_threads';
 import type { TlsSettings } from '../../base/ports.ts';
 import type { HelloFields } from '../../protocol/login.ts';
+import { threadOriginMs } from '../process/clock.ts';
 import type { LivenessPeers, LivenessWork } from './liveness-worker.ts';
 import { isolatedWorkerOptions, workerFileUrl } from './threads.ts';
 
@@ -26,17 +28,19 @@ const HEAP_MEBIBYTES_MAX = 64;
 
 export class LivenessThread {
   readonly #options: LivenessOptions;
-  readonly #rounds: Int32Array<SharedArrayBuffer> = new Int32Array(new SharedArrayBuffer(4));
+  readonly #originMs: number = threadOriginMs();
+  readonly #tickedMs: Int32Array<SharedArrayBuffer> = new Int32Array(new SharedArrayBuffer(4));
   #worker: Worker | null = null;
   #isStopped = false;
   #closing: Promise<void> | null = null;
 
   constructor(options: LivenessOptions) {
     this.#options = options;
+    this.ticked();
   }
 
   ticked(): void {
-    Atomics.add(this.#rounds, 0, 1);
+    Atomics.store(this.#tickedMs, 0, (performance.now() + this.#originMs) | 0);
   }
 
   peers(addresses: readonly string[], hello: HelloFields): void {
@@ -50,7 +54,7 @@ export class LivenessThread {
     const { host, secret, tls = null, filename = workerFileUrl('liveness-worker') } = this.#options;
     // Copy the secret: passing a typed array view to a worker would clone its entire underlying buffer.
     const work: LivenessWork = {
-      rounds: this.#rounds,
+      tickedMs: this.#tickedMs,
       host,
       tls,
       secret: secret === null ? null : Uint8Array.from(secret),

@@ -1,48 +1,37 @@
 /**
- * Detects stalls of the main thread from the liveness thread. The main thread increments a counter in shared memory,
- * and this class measures, with its own clock, how long the counter has not changed.
+ * Detects stalls of the main thread from the liveness thread. The main thread writes the time of each tick to shared
+ * memory, and the liveness thread sleeps until that time could be old enough to count as a stall.
  */
 
-/** The interval between checks of the main thread's progress counter. */
+/** The shortest interval between two checks, which applies while the main thread is late. */
 export const CHECK_MS = 50;
-/**
- * The main thread counts as stalled after this long without progress. It normally increments its counter every 100 ms.
- */
+/** The main thread counts as stalled after this long without a tick. It normally ticks every 100 ms. */
 export const STALLED_AFTER_MS = 250;
 /** The interval at which an ongoing stall is reported to peers. */
 export const REPORT_MS = 100;
 /**
- * A longer gap between two checks means that the liveness thread itself was paused, probably with the whole process.
+ * While the main thread is late, a longer gap between two checks means that the liveness thread itself was paused,
+ * probably with the whole process.
  */
 const OWN_PAUSE_MS: number = 3 * CHECK_MS;
 
+/** Returns the time until the next check, given that the main thread last ticked `silentMs` ago. */
+export function checkDelayMs(silentMs: number): number {
+  return Math.max(CHECK_MS, STALLED_AFTER_MS - Math.max(0, silentMs));
+}
+
 export class LivenessWatch {
-  #rounds: number;
-  #progressMs: number;
-  #checkedMs: number;
+  /** The time of the last check that found the main thread late. */
+  #suspectedMs: number = Number.NEGATIVE_INFINITY;
   #sentMs: number = Number.NEGATIVE_INFINITY;
 
-  constructor(nowMs: number, rounds: number) {
-    this.#rounds = rounds;
-    this.#progressMs = nowMs;
-    this.#checkedMs = nowMs;
-  }
-
-  /**
-   * Checks the main thread's counter. Returns the stall duration in milliseconds if a report is due now, otherwise 0.
-   */
-  check(nowMs: number, rounds: number): number {
-    const hasPaused = nowMs - this.#checkedMs > OWN_PAUSE_MS;
-    this.#checkedMs = nowMs;
-    if (rounds !== this.#rounds) {
-      this.#rounds = rounds;
-      this.#progressMs = nowMs;
-      return 0;
-    }
-    const stalledMs = nowMs - this.#progressMs;
-    // After the whole process resumes from a pause, threads wake in any order, so wait one more check before reporting.
-    if (hasPaused || stalledMs <= STALLED_AFTER_MS || nowMs - this.#sentMs < REPORT_MS - CHECK_MS / 2) return 0;
+  /** Returns true if a stall report is due, given that the main thread last ticked `silentMs` ago. */
+  check(nowMs: number, silentMs: number): boolean {
+    // After the whole process resumes from a pause, threads wake in any order, so a stall must be seen by two checks.
+    const isConfirmed = nowMs - this.#suspectedMs <= OWN_PAUSE_MS;
+    if (silentMs >= STALLED_AFTER_MS - CHECK_MS) this.#suspectedMs = nowMs;
+    if (!isConfirmed || silentMs <= STALLED_AFTER_MS || nowMs - this.#sentMs < REPORT_MS - CHECK_MS / 2) return false;
     this.#sentMs = nowMs;
-    return stalledMs;
+    return true;
   }
 }

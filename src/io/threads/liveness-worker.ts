@@ -1,6 +1,6 @@
 /**
- * The entry point of the liveness thread (see liveness-thread.ts). It monitors the main thread's progress counter and
- * sends stall reports to the other nodes while the counter does not advance. It keeps running when the main thread is
+ * The entry point of the liveness thread (see liveness-thread.ts). It monitors the main thread's ticks and
+ * sends stall reports to the other nodes while the ticks are overdue. It keeps running when the main thread is
  * busy, but not when the whole process is paused or dead.
  */
 import { performance } from 'node:perf_hooks';
@@ -9,14 +9,14 @@ import type { TlsSettings } from '../../base/ports.ts';
 import { Turn } from '../../base/turn.ts';
 import type { HelloFields } from '../../protocol/login.ts';
 import { tcpTransportOf } from '../net/tcp-transport.ts';
-import { systemTimers } from '../process/clock.ts';
+import { systemTimers, threadOriginMs } from '../process/clock.ts';
 import { LivenessLink, type LivenessLinkHost } from './liveness-link.ts';
-import { CHECK_MS, LivenessWatch } from './liveness-watch.ts';
+import { checkDelayMs, LivenessWatch } from './liveness-watch.ts';
 
 /** The `workerData` of the liveness thread. */
 export interface LivenessWork {
-  /** The shared counter that the main thread increments periodically to show that it is making progress. */
-  readonly rounds: Int32Array<SharedArrayBuffer>;
+  /** The time of the main thread's last tick on the process-wide clock, in milliseconds modulo 2³². */
+  readonly tickedMs: Int32Array<SharedArrayBuffer>;
   /** The host address that the node listens on. */
   readonly host: string;
   readonly secret: Uint8Array | null;
@@ -29,7 +29,7 @@ export interface LivenessPeers {
   readonly hello: HelloFields;
 }
 
-const { rounds, host, secret, tls } = workerData as LivenessWork;
+const { tickedMs, host, secret, tls } = workerData as LivenessWork;
 const linkHost: LivenessLinkHost = {
   transport: tcpTransportOf(host, tls),
   turn: new Turn(systemTimers.atTurnEnd),
@@ -50,18 +50,21 @@ function updatePeers({ addresses, hello }: LivenessPeers): void {
     if (link === undefined) links.set(address, new LivenessLink(address, hello, linkHost));
     else link.hello = hello;
   }
+  for (const link of links.values()) link.maintain(performance.now());
 }
 
-function checkMainThread(watch: LivenessWatch): void {
+function checkMainThread(): void {
   const nowMs = performance.now();
-  const stalledMs = watch.check(nowMs, Atomics.load(rounds, 0));
+  const stalledMs = (nowMs + originMs - Atomics.load(tickedMs, 0)) | 0;
+  setTimeout(checkMainThread, checkDelayMs(stalledMs));
   for (const link of links.values()) link.maintain(nowMs);
   const peer = self?.peer ?? null;
-  if (stalledMs === 0 || peer === null) return;
+  if (!watch.check(nowMs, stalledMs) || peer === null) return;
   const { incarnation, nodeId } = peer;
   for (const link of links.values()) link.sendStall({ incarnation, nodeId, stalledMs });
 }
 
-const watch = new LivenessWatch(performance.now(), Atomics.load(rounds, 0));
+const originMs = threadOriginMs();
+const watch = new LivenessWatch();
 parentPort?.on('message', updatePeers);
-setInterval(checkMainThread, CHECK_MS, watch);
+checkMainThread();

@@ -236,7 +236,9 @@ export class ClusterMember implements DriverHost {
 
   // ── periodic work ──
 
-  tick(): void {
+  tick(checksMembership: boolean): void {
+    this.#driver.tick();
+    if (!checksMembership) return;
     this.#requestJoin();
     if (this.#hasLeft) return;
     this.#updateConfiguration();

@@ -47,6 +47,7 @@ export class CommanderDuties {
    */
   report(by: number, partition: number, epoch: number, slots: readonly number[]): void {
     if (partition >= (this.#context.clusterMap?.partitions.length ?? 0)) return;
+    this.#context.idle.wake();
     this.#policy?.report({ partition, epoch, by, unreachable: slots }, this.#context.nowMs);
   }
 

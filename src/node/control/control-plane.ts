@@ -8,7 +8,7 @@
  */
 
 import { grantorWaitMs } from '../../base/clock-drift.ts';
-import type { Disk, TimerHandle } from '../../base/ports.ts';
+import type { Disk } from '../../base/ports.ts';
 import { SETTINGS_VERSION } from '../../base/versions.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import type { Command } from '../../cluster/commands.ts';
@@ -32,7 +32,6 @@ import { type Opened, StateKeeper, stateError } from './state-keeper.ts';
 import { controlStatus } from './status.ts';
 import { Waiting } from './waiting.ts';
 
-const TICK_MS = 100;
 /** The interval at which a node without a cluster resends its identity and options to its peers. */
 const INTRODUCE_AGAIN_MS = 500;
 
@@ -69,7 +68,6 @@ export class ControlPlane implements BootstrapHost {
   /** The ID of the cluster that this node is trying to join, or '' if there is none. */
   #joiningClusterId = '';
   #introducedMs = Number.NEGATIVE_INFINITY;
-  #timer: TimerHandle | null = null;
   #isStopped = false;
   #hasFailed = false;
 
@@ -114,16 +112,19 @@ export class ControlPlane implements BootstrapHost {
   start(): void {
     this.keeper.start(() => this.#consider());
     this.#member?.start(false);
-    this.#tick();
+    this.tick();
   }
 
-  #tick(): void {
+  /**
+   * Runs the periodic work, which includes Raft's heartbeats. The host must call it once per heartbeat interval.
+   * @param checksMembership false to skip the search for changes of the Raft configuration on this tick
+   */
+  tick(checksMembership = true): void {
     if (this.#isStopped) return;
-    this.#timer = this.ports.timers.after(TICK_MS, () => this.#tick());
     this.#consider();
     this.#introduce();
-    if (this.peers.membersOf(this.clusterId).length > 0) this.#linkedMs = this.ports.clock.monotonicMs();
-    this.#member?.tick();
+    if (this.peers.hasMemberOf(this.clusterId)) this.#linkedMs = this.ports.clock.monotonicMs();
+    this.#member?.tick(checksMembership);
   }
 
   // ── links ──
@@ -478,7 +479,6 @@ export class ControlPlane implements BootstrapHost {
   /** Stops the control plane. Resolves when no disk write is in progress. */
   stop(): Promise<void> {
     this.#isStopped = true;
-    this.#timer?.cancel();
     this.#bootstrap.stop();
     this.#member?.stop();
     return this.keeper.stop();

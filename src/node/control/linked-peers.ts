@@ -51,6 +51,11 @@ export class LinkedPeers {
     return this.all.filter((peer) => peer.clusterId === clusterId);
   }
 
+  hasMemberOf(clusterId: string): boolean {
+    for (const peer of this.#byAddress.values()) if (peer.clusterId === clusterId) return true;
+    return false;
+  }
+
   /** The IDs of the clusters that the connected peers belong to. */
   get clusters(): string[] {
     return [...new Set(this.all.flatMap(({ clusterId }) => (clusterId === '' ? [] : [clusterId])))];

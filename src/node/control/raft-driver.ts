@@ -1,7 +1,8 @@
 /**
  * Connects the Raft state machine (raft/raft.ts) to storage, the network and timers. Inputs are passed to Raft
  * immediately. At the end of the event-loop turn, the driver persists Raft's output, then sends its messages, then
- * applies committed entries. A single timer is set for Raft's next deadline.
+ * applies committed entries. Heartbeats are sent on the node's periodic tick, and a timer is set only for a
+ * deadline that falls before the next tick.
  */
 import type { TimerHandle } from '../../base/ports.ts';
 import type { Change } from '../../raft/configuration.ts';
@@ -16,6 +17,7 @@ import {
 } from '../../raft/messages.ts';
 import type { Proposed } from '../../raft/proposals.ts';
 import { Raft, type RaftStatus } from '../../raft/raft.ts';
+import { defaultRaftSettings } from '../../raft/settings.ts';
 import type { ControlPorts } from './host.ts';
 import type { Opened } from './state-keeper.ts';
 
@@ -38,6 +40,7 @@ export class RaftDriver {
   readonly #storage: RaftStorage;
   #timer: TimerHandle | null = null;
   #timerDueMs = 0;
+  #nextTickMs: number = Number.POSITIVE_INFINITY;
   #isTurnDue = false;
   #isPersisting = false;
   #isStopped = false;
@@ -61,7 +64,19 @@ export class RaftDriver {
 
   step(message: Message): void {
     this.raft.step(message, this.#nowMs);
-    this.wake();
+    // A heartbeat is answered before the turn's flush, so that the reply shares a socket write with this node's own
+    // heartbeat (ticker.ts).
+    if (message.type === 'heartbeat') this.#host.ports.timers.soon(this.#turn);
+    else if (message.type !== 'heartbeat-reply' || !this.raft.isLeaderAtRest) this.wake();
+  }
+
+  /** Runs the timeouts that are due and, on the leader, sends a heartbeat. Call it once per heartbeat interval. */
+  tick(): void {
+    if (this.#isStopped) return;
+    const nowMs = this.#nowMs;
+    this.#nextTickMs = nowMs + defaultRaftSettings.heartbeatMs;
+    this.raft.tickWithHeartbeat(nowMs);
+    this.#handleOutput();
   }
 
   propose(data: Uint8Array): Proposed {
@@ -98,9 +113,13 @@ export class RaftDriver {
 
   // ── output ──
 
-  #turn(): void {
+  readonly #turn = (): void => {
     if (this.#isStopped) return;
     this.raft.tick(this.#nowMs);
+    this.#handleOutput();
+  };
+
+  #handleOutput(): void {
     this.#perform();
     if (this.#isStopped) return;
     this.#arm();
@@ -113,11 +132,13 @@ export class RaftDriver {
       const ready = this.raft.ready();
       if (ready === null) return;
       this.#isPersisting = true;
+      let isInLoop = true;
       this.#storage.persist(ready, (error) => {
         this.#isPersisting = false;
         this.#persisted(ready, error);
-        this.wake();
+        if (!isInLoop) this.wake();
       });
+      isInLoop = false;
     }
   }
 
@@ -143,12 +164,12 @@ export class RaftDriver {
   }
 
   /**
-   * Sets the timer for Raft's next deadline. An existing timer is replaced only by an earlier one, because firing too
-   * early is harmless.
+   * Sets the timer for Raft's next deadline, unless the next tick comes first. An existing timer is replaced only by an
+   * earlier one, because firing too early is harmless.
    */
   #arm(): void {
     const dueMs = this.raft.nextTimerMs;
-    if (this.#timer !== null && this.#timerDueMs <= dueMs) return;
+    if (dueMs >= this.#nextTickMs || (this.#timer !== null && this.#timerDueMs <= dueMs)) return;
     this.#timer?.cancel();
     this.#timerDueMs = dueMs;
     this.#timer = this.#host.ports.timers.after(Math.max(0, dueMs - this.#nowMs), () => {

@@ -67,6 +67,8 @@ export class Durability implements OwnStoreHost {
    */
   #isOfferDeferred = false;
   #ticks = 0;
+  /** True while the node is idle and its store has nothing to do, so that only maintenance ticks run. */
+  #isIdle = false;
 
   constructor(
     context: NodeContext,
@@ -298,10 +300,13 @@ export class Durability implements OwnStoreHost {
   }
 
   tick(): void {
-    const { clusterMap, members, nowMs } = this.#context;
+    const { clusterMap, members, nowMs, idle } = this.#context;
     if (clusterMap === null || members.self === NO_MEMBER) return;
+    if (!idle.isIdle) this.#isIdle = false;
+    else if (idle.isMaintenanceDue) this.#isIdle = this.#isAllStored(clusterMap);
+    if (this.#isIdle && !idle.isMaintenanceDue) return;
     this.#ticks += 1;
-    const isRound = this.#ticks % TICKS_PER_ROUND === 0;
+    const isRound = this.#isIdle || this.#ticks % TICKS_PER_ROUND === 0;
     for (const { times, notes } of this.kept) times.record(notes.lastChange, nowMs);
     this.#own?.tick();
     if (isRound) this.#runRound(clusterMap);
@@ -309,6 +314,17 @@ export class Durability implements OwnStoreHost {
     this.#settling.tick(this.kept, clusterMap, this.#failure, isRound);
     if (this.#activeStore === null && !this.isThrough) this.#settling.outdateCopies(this.kept, clusterMap);
     this.#forgetNotes();
+  }
+
+  /**
+   * Returns true if there is no store, or if the local store works and holds every change. A shared store never counts,
+   * because the nodes watch each other through it (S12).
+   */
+  #isAllStored({ store }: ClusterMap): boolean {
+    const own = this.#own;
+    if (own === null) return store === undefined;
+    if (store?.kind !== 'local' || this.#failure !== null) return false;
+    return this.kept.every((one) => !own.writer.isBehind(one) && one.settled >= one.notes.lastChange);
   }
 
   #runRound(clusterMap: ClusterMap): void {

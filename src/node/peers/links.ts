@@ -269,6 +269,7 @@ export class Links {
 
   #adoptControl(peer: Peer, connection: Connection, clusterId: string): void {
     const old = peer.control;
+    this.#context.idle.wake();
     peer.control = connection;
     peer.heardAtMs = this.#context.nowMs;
     peer.appending = false;

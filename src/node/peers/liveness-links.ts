@@ -41,6 +41,7 @@ export class LivenessLinks implements FrameHandler {
     const { liveness } = this.#context.ports;
     if (liveness === undefined || this.#stopped) return;
     liveness.ticked();
+    if (!this.#context.idle.isMaintenanceDue) return;
     const addresses = this.#context.peers.filter(({ control }) => control !== null).map(({ name }) => name);
     const fields = hello();
     const news = `${fields.peer?.clusterId} ${fields.clusterVersion} ${addresses.join(' ')}`;

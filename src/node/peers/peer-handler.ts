@@ -27,6 +27,8 @@ export interface PeerHost {
   /** Handles a primary's report that it cannot reach the replicas in `slots` (R18). */
   reported(peer: Peer, partition: number, epoch: number, slots: readonly number[]): void;
   peerClosed(connection: Connection, error: Error | null): void;
+  /** Called after a heartbeat of the Raft leader has been passed to the control plane. */
+  onLeaderHeartbeat(): void;
 }
 
 export class PeerHandler implements FrameHandler {
@@ -98,6 +100,9 @@ export class PeerHandler implements FrameHandler {
       case op.REPT:
       case op.WISH:
         return this.#onPartitionFrame(peer, connection);
+      case op.RBEA:
+        this.#check(this.#context.control.frame(peer.name, opcode, buffer, bodyStart, bodyEnd), connection);
+        return this.#host.onLeaderHeartbeat();
       case op.OWNR:
         return this.#onOwner(connection);
       default:

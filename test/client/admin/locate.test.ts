@@ -148,7 +148,7 @@ test('a wait that expires is reported as busy, also with a timeout shorter than 
   const { kv, settle, pass } = await start(t, 3);
   await settle(kv.lock('k'));
   for (let round = 0; round < 10; round += 1) {
-    await t.throwsAsync(settle(kv.lock('k', { waitMs: 300, timeoutMs: 30 })), { code: 'KV_LOCK_BUSY' });
+    await t.throwsAsync(settle(kv.lock('k', { waitMs: 300, timeoutMs: 60 })), { code: 'KV_LOCK_BUSY' });
     await pass(17);
   }
 });

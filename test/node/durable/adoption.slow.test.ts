@@ -22,12 +22,19 @@ async function readResults(c: StoredCluster): Promise<unknown[]> {
   return [...new Set(await Promise.all(reads))].sort();
 }
 
-/** Doubles the cluster, waits until the initial members have given up half of the partitions, and overwrites every key. */
+/** Doubles the cluster, moves half of the partitions to the added members, and overwrites every key. */
 async function grow(c: StoredCluster): Promise<Seat[]> {
   const initial = c.seats;
   await putAll(c, 'old');
   const added = initial.map(() => c.sim.addSeat(''));
   const isMoved = (isr: readonly number[]): boolean => isr.every((slot) => slot >= initial.length);
+  await c.until(() => c.map.members.filter((member) => member?.role === 'data').length === c.seats.length);
+  await c.sleep(5000);
+  // The commander's own placement depends on the order in which it admits the members.
+  for (const [partition, { version }] of c.map.partitions.entries()) {
+    const target = initial.map((_, index) => index + (partition % 2) * initial.length);
+    initial[0]?.node?.propose({ kind: 'retarget', partition, version, target });
+  }
   await c.until(() => c.map.partitions.filter(({ isr }) => isMoved(isr)).length === 2);
   await c.sleep(3000);
   await putAll(c, 'new');

@@ -87,6 +87,7 @@ export class PlaneNode {
     this.handler = new PeerHandler(this.context, this.dataPlane, new Forwarder(), {
       request: () => undefined,
       reported: () => undefined,
+      onLeaderHeartbeat: () => undefined,
       peerClosed: (connection) => this.#closed(connection),
     });
     this.context.ports.turn.onEnd(() => this.dataPlane.endOfTurn());

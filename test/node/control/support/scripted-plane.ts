@@ -5,6 +5,7 @@ import { Prng } from '../../../../src/base/prng.ts';
 import { ControlPlane } from '../../../../src/node/control/control-plane.ts';
 import type { ControlIdentity, ControlPorts } from '../../../../src/node/control/host.ts';
 import { defaultSettings } from '../../../../src/node/settings.ts';
+import { Ticker } from '../../../../src/node/ticker.ts';
 import * as codec from '../../../../src/protocol/control-codec.ts';
 import { FrameWriter } from '../../../../src/protocol/frame-writer.ts';
 import { PROTOCOL_VERSION } from '../../../../src/protocol/limits.ts';
@@ -100,6 +101,7 @@ export class ScriptedPlane {
         throw error;
       },
     });
+    new Ticker(ports.clock, ports.timers, () => this.plane.tick()).start();
     this.plane.start();
   }
 
