@@ -12,6 +12,7 @@ export const REMOVAL_KEY = 8;
 const REMOVAL_KEY_LENGTH = 6;
 const SPARE_BYTES = 4096;
 const INITIAL_CAPACITY = 64;
+export const NO_REMOVALS: Uint8Array = new Uint8Array(0);
 
 export class ChangeTracker {
   /** The log position that is recorded for subsequent changes. */
@@ -124,11 +125,26 @@ export class ChangeTracker {
   }
 
   /**
+   * Copies the slots written after log position `position` to `target`, in no particular order, and returns their
+   * number. Returns −1 if they do not fit. Some may have been freed since.
+   */
+  copySlotsAfter(position: number, target: Int32Array): number {
+    let count = 0;
+    for (let index = 0; index < this.#count; index += 1) {
+      if ((this.#positions[index] as number) <= position) continue;
+      if (count === target.length) return -1;
+      target[count++] = this.#slots[index] as number;
+    }
+    return count;
+  }
+
+  /**
    * Returns the records of the keys removed after log position `position`. Use `removalEnd` to iterate over them. Some
    * of the keys may have been written again since.
    */
   removalsAfter(position: number): Uint8Array {
-    return this.#removals.subarray(this.#firstRemovalAfter(position), this.#removalsEnd);
+    const start = this.#firstRemovalAfter(position);
+    return start === this.#removalsEnd ? NO_REMOVALS : this.#removals.subarray(start, this.#removalsEnd);
   }
 
   #firstRemovalAfter(position: number): number {

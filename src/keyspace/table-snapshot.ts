@@ -200,7 +200,7 @@ export class TableSnapshot implements ChangeWatcher {
       const slot = table.next(this.#cursor, end);
       this.#cursor = slot < 0 ? end : slot + 1;
       if (slot < 0) break;
-      if (this.#isPending(slot) && !this.#emitSlot(slot, sink)) return false;
+      if (this.#isPending(slot) && !emitSlot(this.#table, slot, sink)) return false;
     }
     return this.#cursor >= this.#slotsEnd;
   }
@@ -212,26 +212,9 @@ export class TableSnapshot implements ChangeWatcher {
       const slot = slots[index] as number;
       this.#cursor = slot + 1;
       const isInUse = this.#table.next(slot, slot + 1) >= 0;
-      if (isInUse && this.#isPending(slot) && !this.#emitSlot(slot, sink)) return false;
+      if (isInUse && this.#isPending(slot) && !emitSlot(this.#table, slot, sink)) return false;
     }
     return end === slots.length;
-  }
-
-  #emitSlot(slot: number, sink: EntrySink): boolean {
-    const table = this.#table;
-    const key = table.keyOffset(slot);
-    const value = table.valueOffset(slot);
-    return sink.entry(
-      table.keyChunk(slot),
-      key,
-      key + table.keyLength(slot),
-      table.valueChunk(slot),
-      value,
-      value + table.valueLength(slot),
-      table.epoch(slot),
-      table.operation(slot),
-      table.deadlineMs(slot),
-    );
   }
 
   // ---- copies of changed entries
@@ -308,6 +291,23 @@ export class TableSnapshot implements ChangeWatcher {
     this.#bytes -= large.length;
     return sink.entry(bytes, keyStart, keyEnd, large, 0, large.length, epoch, operation, deadlineMs);
   }
+}
+
+/** Passes the entry in `slot` to `sink`, and returns the sink's result. */
+export function emitSlot(table: KeyTable, slot: number, sink: EntrySink): boolean {
+  const key = table.keyOffset(slot);
+  const value = table.valueOffset(slot);
+  return sink.entry(
+    table.keyChunk(slot),
+    key,
+    key + table.keyLength(slot),
+    table.valueChunk(slot),
+    value,
+    value + table.valueLength(slot),
+    table.epoch(slot),
+    table.operation(slot),
+    table.deadlineMs(slot),
+  );
 }
 
 /** Returns the index of the first element of the sorted array `slots` that is greater than or equal to `slot`. */

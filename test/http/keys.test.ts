@@ -1,10 +1,12 @@
 /** Keys and prefixes over HTTP. */
+
 import { randomBytes } from 'node:crypto';
 import { DatabaseSync } from 'node:sqlite';
 import test from 'ava';
 import fc from 'fast-check';
 import { FirstKeys } from '../../src/http/first-keys.ts';
 import { percentEncoded } from '../../src/http/parameters.ts';
+import { HALF_BYTES } from '../../src/io/store/journal-format.ts';
 import { description, httpOf, RawHttp, until } from '../helpers/http.ts';
 import { FileNode, readyNode, startedNode } from '../helpers/node.ts';
 import { folderFor } from '../helpers/notes.ts';
@@ -224,7 +226,8 @@ test('S11: what the store lacks is neither read nor listed, not even locally', a
   await until(async () => (await ask('PUT /kv/a')).status === 200);
   using database = new DatabaseSync(`${folder}/keys.db`, { timeout: 30_000 });
   database.exec('BEGIN IMMEDIATE');
-  const writing = ask('PUT /kv/b');
+  // The value is too large for the journal, so it must be written to the locked tables.
+  const writing = ask('PUT /kv/b', 'v'.repeat(HALF_BYTES));
   await until(() => node.status().keys === 2);
   for (const { status } of await Promise.all([ask('GET /kv/?local'), ask('GET /kv/b')])) t.is(status, 503);
   t.like(await writing, { status: 504, json: { outcome: 'unknown' } });

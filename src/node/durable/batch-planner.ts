@@ -47,6 +47,11 @@ export class BatchPlanner {
     return chosen.slice(0, this.#partsMax).sort((one, other) => one.id - other.id);
   }
 
+  /** Returns true if one batch may contain this many partitions. */
+  allows(parts: number): boolean {
+    return parts <= this.#partsMax;
+  }
+
   #longestWaiting<P extends PlannedPartition>(comparisons: readonly P[]): P[] {
     const chosen: P[] = [];
     let keys = 0;

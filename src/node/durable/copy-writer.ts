@@ -8,7 +8,13 @@ import { RECOVERY_VERSION } from '../../base/versions.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { electorateOf } from '../../cluster/electorate.ts';
 import type { StoredPartition } from '../../cluster/map-store.ts';
-import { type BatchPart, type RejectedRow, StoreError, type Watermark } from '../../durable/store-port.ts';
+import {
+  type BatchPart,
+  type BatchResult,
+  type RejectedRow,
+  StoreError,
+  type Watermark,
+} from '../../durable/store-port.ts';
 import { haveSameOrigin } from '../../protocol/cluster-id.ts';
 import type { NodeContext } from '../context.ts';
 import { BatchPlanner } from './batch-planner.ts';
@@ -47,6 +53,8 @@ const LOGGED_ROWS_MAX = 10;
 
 export class CopyWriter {
   batches = 0;
+  /** True if the last call of `planBatch` found a comparison, or more differences than fit into one batch. */
+  hasBacklog = false;
   readonly #context: NodeContext;
   readonly #session: StoreSession;
   /** Maps a partition to the revision of its last log entry on this node at the time of a forced recovery. */
@@ -161,7 +169,27 @@ export class CopyWriter {
       const mark = this.markOf(partition) as Watermark;
       return (isUrgent && mark.position < partition.notes.lastChange) || this.#isDue(partition, mark);
     });
+    this.hasBacklog = comparisons.length > 0 || !this.#planner.allows(differences.length);
     return this.#planner.next(differences, comparisons);
+  }
+
+  /**
+   * The fast alternative to `planBatch` in write-through mode. It checks only the partitions that have changed since
+   * its last call, and returns those that must be written. Returns null if one batch of differences is not enough.
+   */
+  planChanges(partitions: readonly DurablePartition[]): DurablePartition[] | null {
+    const due: DurablePartition[] = [];
+    let isSimple = true;
+    for (let index = 0; index < partitions.length; index += 1) {
+      const partition = partitions[index] as DurablePartition;
+      const { lastChange } = partition.notes;
+      if (lastChange === partition.plannedChange) continue;
+      partition.plannedChange = lastChange;
+      if (!this.isWriterOf(partition)) continue;
+      if (this.needsComparison(partition)) isSimple = false;
+      else if ((this.#session.markOf(partition.id) as Watermark).position < lastChange) due.push(partition);
+    }
+    return isSimple && this.#planner.allows(due.length) ? due : null;
   }
 
   /**
@@ -234,7 +262,7 @@ export class CopyWriter {
     const { memory, log } = this.#context;
     // A partition that ran out of memory on its own may exceed the store's memory reserve. The excess counts against
     // --max-memory, so client writes may be rejected until the batch finishes (S4).
-    const isOversized = partitions.some(({ id }) => this.#oversized.has(id));
+    const isOversized = this.#oversized.size > 0 && partitions.some(({ id }) => this.#oversized.has(id));
     const reserve = isOversized ? Number.POSITIVE_INFINITY : memory.limits.storeReserve;
     const { store, settings } = this.#clusterMap;
     // Below this cluster version, the node could be downgraded to a release that cannot read a journal (S34).
@@ -242,11 +270,14 @@ export class CopyWriter {
     const batch = new TableBatch((bytes) => memory.reserveForCopy(bytes, reserve), mayJournal);
     const stillRefused = partitions.map((partition) => this.#add(batch, partition));
     this.#isWriting = true;
-    const result = await this.#session.write(batch).finally(() => {
+    let result: BatchResult;
+    try {
+      result = await this.#session.write(batch);
+    } finally {
       batch.close();
       this.#isWriting = false;
       for (const partition of partitions) partition.comparingAt = null;
-    });
+    }
     if (batch.isOutOfMemory) {
       this.#planner.onOutOfMemory(partitions.length);
       if (partitions.length === 1) this.#oversized.add((partitions[0] as DurablePartition).id);
@@ -258,10 +289,12 @@ export class CopyWriter {
     this.#planner.onCommitted();
     this.#session.onSuccess();
     this.batches += 1;
-    for (const [index, partition] of partitions.entries()) {
+    for (let index = 0; index < partitions.length; index += 1) {
+      const partition = partitions[index] as DurablePartition;
       if (result.leftOut.includes(partition.id)) continue;
       this.#written.add(partition.id);
       this.#oversized.delete(partition.id);
+      if (result.refused.length + partition.refused.length === 0) continue;
       const refused = result.refused.filter((row) => row.partition === partition.id);
       if (refused.length + partition.refused.length > 0)
         partition.refused = [...(stillRefused[index] ?? []), ...refused];
@@ -291,12 +324,14 @@ export class CopyWriter {
       const slot = keys.find(key, 0, key.length);
       return !isWhole && slot >= 0 && !notes.isWrittenAfter(position, slot);
     });
+    const { logMs, unixMs } = partition.markTimes();
     const to: Watermark = {
       cluster: this.#clusterMap.settings.clusterId,
       epoch,
       operation,
       position: kept.applied,
-      ...partition.markTimes(),
+      logMs,
+      unixMs,
       keys: keys.size,
       refused: refused.length,
     };
@@ -306,7 +341,7 @@ export class CopyWriter {
       from,
       to,
       isWhole,
-      rescueAbove: this.#rescueAbove(id),
+      rescueAbove: isWhole ? this.#rescueAbove(id) : null,
     };
     batch.add(part, keys, position);
     partition.writtenAtMs = this.#context.nowMs;

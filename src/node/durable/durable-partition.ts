@@ -57,6 +57,8 @@ export class DurablePartition {
    * The log position of the state that a running full comparison is writing to the store, or null if none is running.
    */
   comparingAt: number | null = null;
+  /** In write-through mode, the log position of the latest change for which a batch has been planned. */
+  plannedChange = 0;
   #refused: readonly RejectedRow[] = [];
   readonly #rejectionTexts: Map<number, string> = new Map();
   readonly #context: NodeContext;

@@ -11,7 +11,6 @@
  * has stored the settled position and the epoch's barrier entry, which follows everything that a previous primary could
  * acknowledge. Removing a member is always safe.
  */
-import { smallestOf } from '../../base/arrays.ts';
 import { compareRevisions, NO_REVISION, type Revision } from '../../base/revision.ts';
 import type { ClusterMap, MapMember, NodeId } from '../../cluster/cluster-map.ts';
 import { memberOf, minOf } from '../../cluster/electorate.ts';
@@ -70,8 +69,15 @@ export class EpochWatermarks {
     const { entry, stored } = this.partition;
     if (clusterMap.store?.kind === 'shared') return this.#positionOf(clusterMap.members[entry.primary] ?? null);
     if (stored.durable.length < minOf(clusterMap, entry)) return 0;
-    const needed = [...stored.durable, ...(this.#proposed?.members ?? [])];
-    return smallestOf(needed.map((id) => this.#positionOf(memberOf(clusterMap, id))));
+    const position = this.#lowestPosition(clusterMap, stored.durable);
+    const proposed = this.#proposed;
+    return proposed === null ? position : Math.min(position, this.#lowestPosition(clusterMap, proposed.members));
+  }
+
+  #lowestPosition(clusterMap: ClusterMap, members: readonly NodeId[]): number {
+    let lowest = Number.POSITIVE_INFINITY;
+    for (const id of members) lowest = Math.min(lowest, this.#positionOf(memberOf(clusterMap, id)));
+    return lowest;
   }
 
   /** Returns the addresses of the members that have not yet stored the partition's latest change. */

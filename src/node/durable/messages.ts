@@ -1,14 +1,17 @@
 /**
- * Defines the messages that members exchange about the durable store. Each is one JSON object in a STOR frame on a
- * control link. Messages are not acknowledged; senders repeat them periodically instead.
+ * Defines the messages that members exchange about the durable store. Each is one STOR frame on a control link,
+ * and holds a JSON object or packed watermarks. Messages are not acknowledged; senders repeat them periodically instead.
  */
 import * as v from 'valibot';
+import { readU16, readU32, readU48, writeU16, writeU32, writeU48 } from '../../base/bytes.ts';
+import { RECOVERY_VERSION } from '../../base/versions.ts';
 import type { ReportedRoster } from '../../cluster/adoption.ts';
 import { bytesOfJson, jsonOfBytes } from '../../cluster/json-fields.ts';
 import type { CopyReport, Obstacle } from '../../cluster/load-choice.ts';
 import { STORE_KINDS, STORE_MODES, type StoreChoice } from '../../cluster/map-store.ts';
 import { EPOCH_MAX, NODE_ID_MAX, PARTITIONS_MAX, UNIX_MS_MAX } from '../../cluster/record-fields.ts';
 import type { LogEnd, StopReport } from '../../cluster/stop-reports.ts';
+import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { STOR } from '../../protocol/opcode.ts';
 import type { Peer } from '../peers/peer.ts';
 
@@ -129,17 +132,57 @@ const schema = v.variant('kind', [
  */
 const UNSENT_BYTES_MAX: number = 16 * 1024 * 1024;
 
-export function sendMessage(peer: Peer | null, message: StoreMessage): void {
+/**
+ * From cluster version 5 on, a `marks` message is packed, because one follows every batch. It is this byte, which starts
+ * no JSON text, and then the rows: partition u16 | first epoch u32 | position u48 | epoch u32 | operation u32.
+ */
+const PACKED_MARKS = 1;
+const MARK_ROW_BYTES = 20;
+
+export function sendMessage(peer: Peer | null, message: StoreMessage, clusterVersion = 0): void {
   const frames = peer?.control?.frames;
   if (frames === undefined || frames.queuedBytes > UNSENT_BYTES_MAX) return;
-  const bytes = bytesOfJson(message);
   frames.begin(STOR, 0);
-  frames.bytes(bytes, 0, bytes.length);
+  if (message.kind === 'marks' && clusterVersion >= RECOVERY_VERSION) packMarks(frames, message.rows);
+  else {
+    const bytes = bytesOfJson(message);
+    frames.bytes(bytes, 0, bytes.length);
+  }
   frames.end();
+}
+
+function packMarks(frames: FrameWriter, rows: readonly MarkRow[]): void {
+  frames.reserve(1 + rows.length * MARK_ROW_BYTES);
+  const { buffer } = frames;
+  buffer[frames.length++] = PACKED_MARKS;
+  for (const row of rows) {
+    const at = frames.length;
+    writeU16(buffer, at, row[0]);
+    writeU32(buffer, at + 2, row[1]);
+    writeU48(buffer, at + 6, row[2]);
+    writeU32(buffer, at + 12, row[3]);
+    writeU32(buffer, at + 16, row[4]);
+    frames.length = at + MARK_ROW_BYTES;
+  }
+}
+
+function unpackMarks(bytes: Uint8Array): StoreMessage | null {
+  if ((bytes.length - 1) % MARK_ROW_BYTES !== 0) return null;
+  const rows: MarkRow[] = [];
+  for (let at = 1; at < bytes.length; at += MARK_ROW_BYTES)
+    rows.push([
+      readU16(bytes, at),
+      readU32(bytes, at + 2),
+      readU48(bytes, at + 6),
+      readU32(bytes, at + 12),
+      readU32(bytes, at + 16),
+    ]);
+  return { kind: 'marks', rows };
 }
 
 /** Parses and validates the body of a STOR frame. Returns null if it is malformed. */
 export function decodeMessage(bytes: Uint8Array): StoreMessage | null {
+  if (bytes[0] === PACKED_MARKS) return unpackMarks(bytes);
   const parsed = v.safeParse(schema, jsonOfBytes(bytes), { abortEarly: true });
   return parsed.success ? parsed.output : null;
 }

@@ -42,8 +42,8 @@ type Job = () => Promise<void>;
 export interface OwnStoreHost {
   /** The partitions that this node hosts, in ascending order of ID. */
   readonly kept: readonly DurablePartition[];
-  /** Called after each store job, because the stored watermarks may have advanced. */
-  reportWatermarks(): void;
+  /** Called after each store job with the partitions whose stored watermarks may have changed. */
+  reportWatermarks(partitions: readonly DurablePartition[]): void;
 }
 
 export class OwnStore {
@@ -67,14 +67,15 @@ export class OwnStore {
   readonly #claimed: Map<number, { readonly epoch: number; readonly sinceMs: number }> = new Map();
   /** True if the last job was a write batch. Loads and write batches alternate, so that neither starves. */
   #hasWritten = false;
+  /** The partitions of the running job if it is a write batch in write-through mode, and null otherwise. */
+  #awaitedBatch: readonly DurablePartition[] | null = null;
+  /** True if there may be other work than the latest changes, so that `startNextJob` must choose the next job. */
+  #mayHaveOtherWork = true;
 
   constructor(context: NodeContext, store: Store, partitions: Partitions, host: OwnStoreHost) {
     this.#context = context;
     this.#host = host;
-    this.session = new StoreSession(context, store, () => {
-      if (!this.isStopped) host.reportWatermarks();
-      this.startNextJob();
-    });
+    this.session = new StoreSession(context, store, () => this.#onJobEnded());
     this.writer = new CopyWriter(context, this.session);
     const { rescueFolder } = context.ports;
     this.rescues = rescueFolder === undefined ? null : new RescueFiles(context, this.session, rescueFolder);
@@ -94,10 +95,37 @@ export class OwnStore {
   /** Starts the next store job, unless one is running or the store is backing off after a failure. */
   startNextJob(): void {
     const { clusterMap, members } = this.#context;
+    this.#mayHaveOtherWork = true;
     if (this.isStopped || !this.session.isFree || clusterMap === null || members.self === NO_MEMBER) return;
     const job = this.#nextSetupJob(clusterMap) ?? (this.isInUse && this.session.knowsCopies ? this.#nextJob() : null);
     if (job !== null) void this.session.run(job);
     else if (this.session.knowsCopies && this.session.damage === null) this.session.onSuccess();
+  }
+
+  /**
+   * Starts a batch for the changes that clients are waiting for in write-through mode, unless a job is running. It
+   * avoids the search for other work, which each tick requests through `startNextJob`.
+   */
+  storeChanges(): void {
+    const { session, writer } = this;
+    if (this.isStopped || !session.isFree) return;
+    const due = writer.planChanges(this.#host.kept);
+    if (due?.length === 0) return;
+    if (due === null || this.#mayHaveOtherWork || !session.knowsCopies) return this.startNextJob();
+    this.#awaitedBatch = due;
+    void session.run(() => writer.write(due));
+  }
+
+  #onJobEnded(): void {
+    const batch = this.session.failure === null && this.session.knowsCopies ? this.#awaitedBatch : null;
+    this.#awaitedBatch = null;
+    if (!this.isStopped) this.#host.reportWatermarks(batch ?? this.#host.kept);
+    if (batch === null || this.#mayHaveOtherWork || !this.#isThrough) this.startNextJob();
+    else this.storeChanges();
+  }
+
+  get #isThrough(): boolean {
+    return this.isInUse && this.#context.clusterMap?.store?.mode === 'through';
   }
 
   #nextSetupJob(clusterMap: ClusterMap): Job | null {
@@ -169,7 +197,10 @@ export class OwnStore {
     if (roster) return roster;
     const due = loading !== null && this.#hasWritten ? [] : this.writer.planBatch(this.#host.kept);
     this.#hasWritten = due.length > 0;
-    return due.length > 0 ? () => this.writer.write(due) : (loading ?? this.writer.nextDropJob());
+    const job = due.length > 0 ? () => this.writer.write(due) : (loading ?? this.writer.nextDropJob());
+    this.#mayHaveOtherWork = loading !== null || this.writer.hasBacklog;
+    if (due.length > 0 && this.#isThrough) this.#awaitedBatch = due;
+    return job;
   }
 
   /** Writes the progress file and returns the partitions that are being served. */

@@ -36,13 +36,15 @@ export class Settling {
   #marksOf(partition: DurablePartition): EpochWatermarks | null {
     const { primary } = partition;
     if (primary === null) return null;
-    if (this.#epochs.get(partition)?.primary !== primary)
-      this.#epochs.set(partition, new EpochWatermarks(partition, primary));
-    return this.#epochs.get(partition) ?? null;
+    const known = this.#epochs.get(partition);
+    if (known?.primary === primary) return known;
+    const marks = new EpochWatermarks(partition, primary);
+    this.#epochs.set(partition, marks);
+    return marks;
   }
 
-  onWatermark(partition: DurablePartition, member: MapMember, [, , position, epoch, operation]: MarkRow): void {
-    this.#marksOf(partition)?.onWatermark(member, position, { epoch, operation });
+  onWatermark(partition: DurablePartition, member: MapMember, row: MarkRow): void {
+    this.#marksOf(partition)?.onWatermark(member, row[2], { epoch: row[3], operation: row[4] });
     this.settle(partition);
   }
 

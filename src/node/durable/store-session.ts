@@ -251,22 +251,25 @@ export class StoreSession {
   }
 
   async write(batch: Batch): Promise<BatchResult> {
-    for (const { partition, to } of batch.parts) this.#inDoubt.set(partition, to);
-    const result = await this.store.write(batch).catch((error) => {
+    let result: BatchResult;
+    try {
+      result = await this.store.write(batch);
+    } catch (error) {
+      for (const { partition, to } of batch.parts) this.#inDoubt.set(partition, to);
       this.writableSinceMs = Number.POSITIVE_INFINITY;
       throw error;
-    });
+    }
     if (result.leftOut.length < batch.parts.length) this.onWritten();
-    this.#inDoubt.clear();
     for (const { partition, to, isWhole } of batch.parts) {
       if (result.leftOut.includes(partition)) continue;
-      const refused = to.refused + result.refused.filter((row) => row.partition === partition).length;
+      let refused = to.refused;
+      for (const row of result.refused) if (row.partition === partition) refused += 1;
+      const before = this.copies.get(partition);
       this.copies.set(partition, {
         partition,
-        writerEpoch: 0,
-        writer: '',
-        ...this.copies.get(partition),
-        mark: { ...to, refused },
+        writerEpoch: before?.writerEpoch ?? 0,
+        writer: before?.writer ?? '',
+        mark: refused === to.refused ? to : { ...to, refused },
       });
       if (isWhole) this.#markTrusted(partition);
     }

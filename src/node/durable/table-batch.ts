@@ -4,13 +4,16 @@
  */
 import type { Batch, BatchPart, Page } from '../../durable/store-port.ts';
 import { RowWriter } from '../../durable/stored-rows.ts';
-import { REMOVAL_KEY, removalEnd } from '../../keyspace/change-tracker.ts';
+import { NO_REMOVALS, REMOVAL_KEY, removalEnd } from '../../keyspace/change-tracker.ts';
 import type { KeyTable } from '../../keyspace/key-table.ts';
-import { SnapshotState, TableSnapshot } from '../../keyspace/table-snapshot.ts';
+import { emitSlot, SnapshotState, TableSnapshot } from '../../keyspace/table-snapshot.ts';
 
-const NO_REMOVALS: Uint8Array = new Uint8Array(0);
+/** A difference is copied immediately if it fits these limits, because that costs less than a snapshot. */
+const SMALL_SLOTS: Int32Array = new Int32Array(256);
+const SMALL_BYTES = 16 * 1024;
 
 interface PartCursor {
+  readonly partition: number;
   readonly snapshot: TableSnapshot;
   readonly removals: Uint8Array;
   removalAt: number;
@@ -24,10 +27,11 @@ export class TableBatch implements Batch {
    * read.
    */
   isOutOfMemory = false;
+  /** The parts that have not been copied yet. They follow all the parts that were copied immediately. */
   readonly #cursors: PartCursor[] = [];
   readonly #rows: RowWriter = new RowWriter();
   readonly #reserve: (bytes: number) => boolean;
-  #partIndex = 0;
+  #cursorIndex = 0;
 
   constructor(reserve: (bytes: number) => boolean, mayJournal = false) {
     this.mayJournal = mayJournal;
@@ -40,26 +44,45 @@ export class TableBatch implements Batch {
    */
   add(part: BatchPart, keys: KeyTable, position: number): void {
     const notes = part.isWhole ? null : keys.notes;
-    const snapshot = new TableSnapshot(
-      keys,
-      part.to.epoch,
-      part.to.operation,
-      this.#reserve,
-      notes?.slotsAfter(position),
-    );
+    const { partition, to } = part;
+    const removals = notes?.removalsAfter(position) ?? NO_REMOVALS;
     this.parts.push(part);
-    this.#cursors.push({ snapshot, removals: notes?.removalsAfter(position) ?? NO_REMOVALS, removalAt: 0 });
+    if (notes !== null && this.#cursors.length === 0 && !this.#rows.isFull) {
+      this.#rows.partition = partition;
+      if (this.#copyIfSmall(keys, removals, notes.copySlotsAfter(position, SMALL_SLOTS))) return;
+    }
+    const snapshot = new TableSnapshot(keys, to.epoch, to.operation, this.#reserve, notes?.slotsAfter(position));
+    this.#cursors.push({ partition, snapshot, removals, removalAt: 0 });
+  }
+
+  /** Copies the removals and the first `count` of `SMALL_SLOTS` to the page. Returns false if they are too large. */
+  #copyIfSmall(keys: KeyTable, removals: Uint8Array, count: number): boolean {
+    if (count < 0) return false;
+    let bytes = removals.length;
+    let used = 0;
+    for (let index = 0; index < count; index += 1) {
+      const slot = SMALL_SLOTS[index] as number;
+      if (keys.next(slot, slot + 1) < 0) continue;
+      bytes += keys.keyLength(slot) + keys.valueLength(slot);
+      SMALL_SLOTS[used++] = slot;
+    }
+    if (bytes > SMALL_BYTES) return false;
+    for (let at = 0; at < removals.length; at = removalEnd(removals, at))
+      this.#rows.removal(removals, at + REMOVAL_KEY, removalEnd(removals, at));
+    for (let index = 0; index < used; index += 1) emitSlot(keys, SMALL_SLOTS[index] as number, this.#rows);
+    return true;
   }
 
   next(): Page | null {
-    for (; this.#partIndex < this.parts.length && !this.#rows.isFull; this.#partIndex += 1) {
-      this.#rows.partition = (this.parts[this.#partIndex] as BatchPart).partition;
-      const state = this.#read(this.#cursors[this.#partIndex] as PartCursor);
+    for (; this.#cursorIndex < this.#cursors.length && !this.#rows.isFull; this.#cursorIndex += 1) {
+      const cursor = this.#cursors[this.#cursorIndex] as PartCursor;
+      this.#rows.partition = cursor.partition;
+      const state = this.#read(cursor);
       if (state === SnapshotState.open) break;
       this.isOutOfMemory = state === SnapshotState.noRoom;
       if (state !== SnapshotState.done) return null;
     }
-    return { rows: this.#rows.take(), isLast: this.#partIndex === this.parts.length };
+    return { rows: this.#rows.take(), isLast: this.#cursorIndex === this.#cursors.length };
   }
 
   #read(cursor: PartCursor): number {
