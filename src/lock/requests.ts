@@ -1,13 +1,26 @@
 /**
- * Stores the granted and waiting lock requests of one partition. A request is a small integer that indexes typed
- * arrays, and it retains that number when it is granted. Rarely used fields, such as the lock-delay and the label, are
- * stored in maps.
+ * Stores the granted and waiting lock requests of one partition. A request is a small integer that indexes rows
+ * in a typed array, and it retains that number when it is granted. Rarely used fields, such as the lock-delay and the
+ * label, are stored in maps.
  */
 import { assert } from '../base/assert.ts';
 
 const NONE = -1;
 const REQUESTS_MIN = 8;
 const FIELDS_BYTES = 76;
+
+/** The columns of a request's row. One array for all of them costs fewer cache misses than one each. */
+const STATE_AND_MODE = 0;
+const LOCK = 1;
+const ATTACHMENT = 2;
+const SEQUENCE = 3;
+const FLOW = 4;
+const EPOCH = 5;
+const OPERATION = 6;
+const COLUMNS = 7;
+/** The state is the low byte of its column, and the mode is the next byte. */
+const STATE_MASK = 0xff;
+const MODE_SHIFT = 8;
 
 const State = { free: 0, taken: 1, waiting: 2, granted: 3, abandoned: 4 } as const;
 
@@ -23,14 +36,7 @@ export interface RequestInfo {
 }
 
 export class Requests {
-  #states: Uint8Array = new Uint8Array(REQUESTS_MIN);
-  #locks: Int32Array = new Int32Array(REQUESTS_MIN);
-  #attachments: Int32Array = new Int32Array(REQUESTS_MIN);
-  #sequences: Int32Array = new Int32Array(REQUESTS_MIN);
-  #modes: Uint8Array = new Uint8Array(REQUESTS_MIN);
-  #flows: Uint32Array = new Uint32Array(REQUESTS_MIN);
-  #epochs: Uint32Array = new Uint32Array(REQUESTS_MIN);
-  #operations: Int32Array = new Int32Array(REQUESTS_MIN);
+  #rows: Int32Array = new Int32Array(REQUESTS_MIN * COLUMNS);
   #sinceMs: Float64Array = new Float64Array(REQUESTS_MIN);
   readonly #delays: Map<number, number> = new Map();
   readonly #labels: Map<number, string> = new Map();
@@ -40,7 +46,7 @@ export class Requests {
   #end = 0;
 
   get bytes(): number {
-    return this.#states.length * FIELDS_BYTES + (this.#delays.size + this.#labels.size) * 64;
+    return this.#sinceMs.length * FIELDS_BYTES + (this.#delays.size + this.#labels.size) * 64;
   }
 
   /** The number of requests in use: holders and waiters. */
@@ -51,92 +57,92 @@ export class Requests {
   /** Allocates a request to pass to `LockTable.acquire`, and returns its number. */
   take(attachment: number, sequence: number, mode: number, flow: number): number {
     const request = this.#freed.pop() ?? this.#allocateNumber();
-    this.#states[request] = State.taken;
     this.#fill(request, attachment, sequence, mode, flow);
     return request;
   }
 
   #fill(request: number, attachment: number, sequence: number, mode: number, flow: number): void {
-    this.#locks[request] = NONE;
-    this.#attachments[request] = attachment;
-    this.#sequences[request] = sequence;
-    this.#modes[request] = mode;
-    this.#flows[request] = flow;
-    this.#epochs[request] = 0;
-    this.#operations[request] = 0;
+    this.#rows[request * COLUMNS + LOCK] = NONE;
+    this.#rows[request * COLUMNS + ATTACHMENT] = attachment;
+    this.#rows[request * COLUMNS + SEQUENCE] = sequence;
+    this.#rows[request * COLUMNS + STATE_AND_MODE] = State.taken | (mode << MODE_SHIFT);
+    this.#rows[request * COLUMNS + FLOW] = flow;
+    this.#rows[request * COLUMNS + EPOCH] = 0;
+    this.#rows[request * COLUMNS + OPERATION] = 0;
   }
 
   #allocateNumber(): number {
     const request = this.#end;
     this.#end += 1;
-    if (request < this.#states.length) return request;
-    const size = this.#states.length * 2;
-    this.#states = copyInto(this.#states, new Uint8Array(size));
-    this.#locks = copyInto(this.#locks, new Int32Array(size));
-    this.#attachments = copyInto(this.#attachments, new Int32Array(size));
-    this.#sequences = copyInto(this.#sequences, new Int32Array(size));
-    this.#modes = copyInto(this.#modes, new Uint8Array(size));
-    this.#flows = copyInto(this.#flows, new Uint32Array(size));
-    this.#epochs = copyInto(this.#epochs, new Uint32Array(size));
-    this.#operations = copyInto(this.#operations, new Int32Array(size));
+    if (request < this.#sinceMs.length) return request;
+    const size = this.#sinceMs.length * 2;
+    this.#rows = copyInto(this.#rows, new Int32Array(size * COLUMNS));
     this.#sinceMs = copyInto(this.#sinceMs, new Float64Array(size));
     return request;
   }
 
   free(request: number): void {
-    assert(this.#states[request] !== State.free, 'lock request was freed twice');
-    this.#states[request] = State.free;
+    assert(this.#state(request) !== State.free, 'lock request was freed twice');
+    this.#setState(request, State.free);
     if (this.#delays.size > 0) this.#delays.delete(request);
     if (this.#labels.size > 0) this.#labels.delete(request);
     if (this.#untilMs.size > 0) this.#untilMs.delete(request);
     this.#freed.push(request);
   }
 
+  #state(request: number): number {
+    return (this.#rows[request * COLUMNS + STATE_AND_MODE] as number) & STATE_MASK;
+  }
+
+  #setState(request: number, state: number): void {
+    this.#rows[request * COLUMNS + STATE_AND_MODE] = state | (this.mode(request) << MODE_SHIFT);
+  }
+
   isWaiting(request: number): boolean {
-    return this.#states[request] === State.waiting;
+    return this.#state(request) === State.waiting;
   }
 
   isGranted(request: number): boolean {
-    return this.#states[request] === State.granted;
+    return this.#state(request) === State.granted;
   }
 
   /** Returns true if the holder has lost the lock but the key stays locked until the lock-delay ends (L13). */
   isAbandoned(request: number): boolean {
-    return this.#states[request] === State.abandoned;
+    return this.#state(request) === State.abandoned;
   }
 
   /** Returns the slot of the lock that the request is for. */
   lock(request: number): number {
-    return this.#locks[request] as number;
+    return this.#rows[request * COLUMNS + LOCK] as number;
   }
 
   /** Returns the attachment slot of the session that made the request, or -1 if the request is abandoned. */
   attachment(request: number): number {
-    return this.#attachments[request] as number;
+    return this.#rows[request * COLUMNS + ATTACHMENT] as number;
   }
 
   sequence(request: number): number {
-    return this.#sequences[request] as number;
+    return this.#rows[request * COLUMNS + SEQUENCE] as number;
   }
 
   mode(request: number): number {
-    return this.#modes[request] as number;
+    return (this.#rows[request * COLUMNS + STATE_AND_MODE] as number) >> MODE_SHIFT;
   }
 
   flow(request: number): number {
-    return this.#flows[request] as number;
+    return (this.#rows[request * COLUMNS + FLOW] as number) >>> 0;
   }
 
   tokenEpoch(request: number): number {
-    return this.#epochs[request] as number;
+    return (this.#rows[request * COLUMNS + EPOCH] as number) >>> 0;
   }
 
   tokenOperation(request: number): number {
-    return this.#operations[request] as number;
+    return this.#rows[request * COLUMNS + OPERATION] as number;
   }
 
   hasToken(request: number, epoch: number, operation: number): boolean {
-    return this.#operations[request] === operation && this.#epochs[request] === epoch;
+    return this.#rows[request * COLUMNS + OPERATION] === operation && this.tokenEpoch(request) === epoch;
   }
 
   /** Returns the log time at which the request was granted, or at which it started waiting. */
@@ -185,32 +191,32 @@ export class Requests {
   }
 
   setLock(request: number, slot: number): void {
-    this.#locks[request] = slot;
+    this.#rows[request * COLUMNS + LOCK] = slot;
   }
 
   setMode(request: number, mode: number): void {
-    this.#modes[request] = mode;
+    this.#rows[request * COLUMNS + STATE_AND_MODE] = this.#state(request) | (mode << MODE_SHIFT);
   }
 
   setSequence(request: number, sequence: number): void {
-    this.#sequences[request] = sequence;
+    this.#rows[request * COLUMNS + SEQUENCE] = sequence;
   }
 
   grant(request: number, epoch: number, operation: number, nowMs: number): void {
-    this.#states[request] = State.granted;
-    this.#epochs[request] = epoch;
-    this.#operations[request] = operation;
+    this.#setState(request, State.granted);
+    this.#rows[request * COLUMNS + EPOCH] = epoch;
+    this.#rows[request * COLUMNS + OPERATION] = operation;
     this.#sinceMs[request] = nowMs;
   }
 
   wait(request: number, nowMs: number): void {
-    this.#states[request] = State.waiting;
+    this.#setState(request, State.waiting);
     this.#sinceMs[request] = nowMs;
   }
 
   abandon(request: number, untilMs: number): void {
-    this.#states[request] = State.abandoned;
-    this.#attachments[request] = NONE;
+    this.#setState(request, State.abandoned);
+    this.#rows[request * COLUMNS + ATTACHMENT] = NONE;
     this.#untilMs.set(request, untilMs);
   }
 
@@ -227,8 +233,7 @@ export class Requests {
    */
   restore(request: number, slot: number, { attachment, sequence, mode, flow }: RequestInfo): void {
     while (this.#end <= request) this.#allocateNumber();
-    assert(this.#states[request] === State.free, 'snapshot has a duplicate lock request number');
-    this.#states[request] = State.taken;
+    assert(this.#state(request) === State.free, 'snapshot has a duplicate lock request number');
     this.#fill(request, attachment, sequence, mode, flow);
     this.setLock(request, slot);
   }
@@ -242,7 +247,7 @@ export class Requests {
   }
 }
 
-function copyInto<T extends Int32Array | Uint32Array | Float64Array | Uint8Array>(old: T, larger: T): T {
+function copyInto<T extends Int32Array | Float64Array>(old: T, larger: T): T {
   larger.set(old);
   return larger;
 }

@@ -22,6 +22,14 @@ const BYTES_KEPT_MAX: number = 16 * 1024;
 /** The size of a log entry's header: kind u8 | timeMs u48. */
 export const ENTRY_HEAD_BYTES = 7;
 
+/** The columns of an entry's row of metadata. One array for all of them costs fewer cache misses than one each. */
+const OFFSET = 0;
+const LENGTH = 1;
+const EPOCH = 2;
+const OPERATION = 3;
+const TAG = 4;
+const COLUMNS = 5;
+
 export class ReplicationLog {
   /** The position of the oldest retained entry. */
   first = 0;
@@ -29,12 +37,8 @@ export class ReplicationLog {
   next = 0;
   /** The buffer that holds all entries. It is replaced when the log grows, so callers must not cache it. */
   data: Uint8Array = new Uint8Array(BYTES_MIN);
-  #offsets: Int32Array = new Int32Array(ENTRIES_MIN);
-  #lengths: Int32Array = new Int32Array(ENTRIES_MIN);
-  #epochs: Uint32Array = new Uint32Array(ENTRIES_MIN);
-  #operations: Int32Array = new Int32Array(ENTRIES_MIN);
+  #rows: Int32Array = new Int32Array(ENTRIES_MIN * COLUMNS);
   #owners: (object | null)[] = new Array(ENTRIES_MIN).fill(null);
-  #tags: Int32Array = new Int32Array(ENTRIES_MIN);
   #mask: number = ENTRIES_MIN - 1;
   #used = 0;
   #tail = 0; // The offset just after the last entry's bytes.
@@ -85,11 +89,12 @@ export class ReplicationLog {
 
   #register(epoch: number, operation: number, offset: number, length: number): number {
     const position = this.next;
-    const at = position & this.#mask;
-    this.#offsets[at] = offset;
-    this.#lengths[at] = length;
-    this.#epochs[at] = epoch;
-    this.#operations[at] = operation;
+    const rows = this.#rows;
+    const row = this.#rowOf(position);
+    rows[row + OFFSET] = offset;
+    rows[row + LENGTH] = length;
+    rows[row + EPOCH] = epoch;
+    rows[row + OPERATION] = operation;
     this.#tail = offset + length;
     this.#used += length;
     this.next = position + 1;
@@ -100,7 +105,7 @@ export class ReplicationLog {
   #allocate(length: number): number {
     if (this.next - this.first > this.#mask) this.#growRing();
     if (this.first === this.next) this.#tail = 0;
-    const head = this.first === this.next ? 0 : (this.#offsets[this.first & this.#mask] as number);
+    const head = this.first === this.next ? 0 : this.offset(this.first);
     const wrapped = this.first !== this.next && this.#tail <= head;
     if (wrapped) {
       if (this.#tail + length < head) return this.#tail;
@@ -124,7 +129,7 @@ export class ReplicationLog {
       const offset = this.offset(position);
       const bytes = this.length(position);
       larger.set(this.data.subarray(offset, offset + bytes), at);
-      this.#offsets[position & this.#mask] = at;
+      this.#rows[this.#rowOf(position) + OFFSET] = at;
       at += bytes;
     }
     this.data = larger;
@@ -134,42 +139,37 @@ export class ReplicationLog {
   #growRing(): void {
     const from = this.#mask;
     const size = (from + 1) * 2;
-    const old = [this.#offsets, this.#lengths, this.#epochs, this.#operations, this.#tags] as const;
-    const fresh = [
-      new Int32Array(size),
-      new Int32Array(size),
-      new Uint32Array(size),
-      new Int32Array(size),
-      new Int32Array(size),
-    ] as const;
+    // A position's new index is its old index in either the first or the second half, so both halves get a copy.
+    const rows = new Int32Array(size * COLUMNS);
+    rows.set(this.#rows);
+    rows.set(this.#rows, this.#rows.length);
     const owners: (object | null)[] = new Array(size).fill(null);
-    for (let position = this.first; position < this.next; position += 1) {
-      for (let column = 0; column < old.length; column += 1) {
-        const column32 = fresh[column] as Int32Array | Uint32Array;
-        column32[position & (size - 1)] = (old[column] as Int32Array | Uint32Array)[position & from] as number;
-      }
+    for (let position = this.first; position < this.next; position += 1)
       owners[position & (size - 1)] = this.#owners[position & from] as object | null;
-    }
-    [this.#offsets, this.#lengths, this.#epochs, this.#operations, this.#tags] = fresh;
+    this.#rows = rows;
     this.#owners = owners;
     this.#mask = size - 1;
   }
 
+  #rowOf(position: number): number {
+    return (position & this.#mask) * COLUMNS;
+  }
+
   /** Returns the offset in `data` at which the entry at `position` starts. */
   offset(position: number): number {
-    return this.#offsets[position & this.#mask] as number;
+    return this.#rows[this.#rowOf(position) + OFFSET] as number;
   }
 
   length(position: number): number {
-    return this.#lengths[position & this.#mask] as number;
+    return this.#rows[this.#rowOf(position) + LENGTH] as number;
   }
 
   epoch(position: number): number {
-    return this.#epochs[position & this.#mask] as number;
+    return (this.#rows[this.#rowOf(position) + EPOCH] as number) >>> 0;
   }
 
   operation(position: number): number {
-    return this.#operations[position & this.#mask] as number;
+    return this.#rows[this.#rowOf(position) + OPERATION] as number;
   }
 
   kind(position: number): number {
@@ -185,13 +185,13 @@ export class ReplicationLog {
   }
 
   tag(position: number): number {
-    return this.#tags[position & this.#mask] as number;
+    return this.#rows[this.#rowOf(position) + TAG] as number;
   }
 
   /** Sets the requester that is waiting for the reply to the entry at `position`, or clears it if `owner` is null. */
   setOwner(position: number, owner: object | null, tag: number): void {
     this.#owners[position & this.#mask] = owner;
-    this.#tags[position & this.#mask] = tag;
+    this.#rows[this.#rowOf(position) + TAG] = tag;
   }
 
   /** Discards all entries and restarts the log at `position`. */
