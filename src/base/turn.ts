@@ -20,6 +20,11 @@ const ROUNDS_MAX = 10_000;
 /** After this many consecutive immediate flushes, the next flush waits for pending I/O events. */
 const SOON_IN_A_ROW_MAX = 64;
 
+/** After this many consecutive holds during which no other work arrived, turns are rarely held. */
+export const FUTILE_HOLDS_MAX = 8;
+/** While holding is futile, one in this many requested holds is tried, to notice when the load has changed. */
+export const HOLD_RETRY_PERIOD = 16;
+
 export interface TurnOptions {
   /** Schedules a callback to run after the current event and before the next I/O event. Defaults to `schedule`. */
   readonly soon?: (run: () => void) => void;
@@ -36,12 +41,18 @@ export class Turn {
   readonly #lingers: number;
   readonly #run: () => void;
   readonly #hooks: (() => void)[] = [];
-  #marked: Flushable[] = [];
-  #flushing: Flushable[] = [];
+  /** The first `#markedCount` elements wait for a flush. The arrays are never shortened, which would reallocate them. */
+  #marked: (Flushable | null)[] = [];
+  #markedCount = 0;
+  #flushing: (Flushable | null)[] = [];
   #scheduled = false;
   #lingersLeft = 0;
   #held = false;
   #soonInARow = 0;
+  /** The number of holds that were requested since work last arrived during a postponement. */
+  #futileHolds = 0;
+  /** The value of `work` when this turn last postponed its flush, or −1 if it has not. */
+  #workWhenPostponed = -1;
   /** The number of frames and log entries written in this turn. The code that writes them increments it. */
   work = 0;
 
@@ -67,14 +78,27 @@ export class Turn {
   }
 
   #onFlushDue(): void {
-    const busy = this.work >= this.#busyAt || this.#held;
+    if (this.#workWhenPostponed >= 0 && this.work > this.#workWhenPostponed) this.#futileHolds = 0;
+    const busy = this.work >= this.#busyAt || (this.#held && this.#tryHold());
     if (!busy || this.#lingersLeft === 0) return this.end();
     this.#held = false;
+    this.#workWhenPostponed = this.work;
     this.#lingersLeft -= 1;
     this.#schedule(this.#run);
   }
 
-  /** Postpones this turn's flush once even if it has little work, because more output is likely to join the batch. */
+  /** Counts a requested hold and returns true if it is worth an iteration of the event loop. */
+  #tryHold(): boolean {
+    this.#futileHolds += 1;
+    if (this.#futileHolds < FUTILE_HOLDS_MAX + HOLD_RETRY_PERIOD) return this.#futileHolds <= FUTILE_HOLDS_MAX;
+    this.#futileHolds = FUTILE_HOLDS_MAX;
+    return true;
+  }
+
+  /**
+   * Postpones this turn's flush once even if it has little work, because more output is likely to join the batch. Most
+   * holds are ignored while none does, as with a single writer.
+   */
   hold(): void {
     this.#held = true;
   }
@@ -101,7 +125,8 @@ export class Turn {
    * flushed.
    */
   mark(flushable: Flushable): void {
-    this.#marked.push(flushable);
+    this.#marked[this.#markedCount] = flushable;
+    this.#markedCount += 1;
     this.wake();
   }
 
@@ -109,15 +134,21 @@ export class Turn {
     for (let round = 0; round < ROUNDS_MAX; round += 1) {
       for (let i = 0; i < this.#hooks.length; i += 1) (this.#hooks[i] as () => void)();
       const flushing = this.#marked;
-      if (flushing.length === 0) break;
+      const count = this.#markedCount;
+      if (count === 0) break;
       this.#marked = this.#flushing;
+      this.#markedCount = 0;
       this.#flushing = flushing;
-      for (let i = 0; i < flushing.length; i += 1) (flushing[i] as Flushable).flush();
-      flushing.length = 0;
+      for (let i = 0; i < count; i += 1) {
+        const flushable = flushing[i] as Flushable;
+        flushing[i] = null;
+        flushable.flush();
+      }
     }
     this.#scheduled = false;
     this.#held = false;
+    this.#workWhenPostponed = -1;
     this.work = 0;
-    if (this.#marked.length > 0) this.wake();
+    if (this.#markedCount > 0) this.wake();
   }
 }

@@ -5,8 +5,11 @@
  */
 import { assert } from '../base/assert.ts';
 
-/** The sizes of the smallest and the largest pooled buffer. Larger buffers are left to the garbage collector. */
-export const POOLED_BYTES_MIN: number = 16 * 1024;
+/**
+ * The sizes of the smallest and the largest pooled buffer. Larger buffers are left to the garbage collector. Every
+ * connection that gets a reply holds a buffer until the turn ends, so the pool must retain thousands of the smallest.
+ */
+export const POOLED_BYTES_MIN = 512;
 const POOLED_BYTES_MAX: number = 1024 * 1024;
 /** The maximum total bytes of free buffers that the pool retains for each buffer size. */
 const FREE_BYTES_MAX: number = 1024 * 1024;

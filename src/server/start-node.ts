@@ -13,6 +13,7 @@ import { HeldElsewhere } from '../io/fs/directory-lock.ts';
 import { warnOfFileMounts } from '../io/fs/file-mounts.ts';
 import { StateDirectory } from '../io/fs/state-directory.ts';
 import { type Acceptor, listen } from '../io/net/acceptor.ts';
+import { afterRead } from '../io/net/after-read.ts';
 import { lookUpsOf } from '../io/net/dns.ts';
 import { multicastOf } from '../io/net/multicast.ts';
 import { withOwnPeer } from '../io/net/own-peer.ts';
@@ -163,7 +164,7 @@ function run(
   tls: NodeTls | null,
 ): { readonly node: Node; readonly running: RunningNode } {
   const stored = checked.store && nodeStore({ ...checked.store, version }, directory?.path ?? null, log);
-  const turn = new Turn(systemTimers.atTurnEnd, { soon: systemTimers.soon, busyAt: BUSY_TURN, lingers: 2 });
+  const turn = new Turn(systemTimers.atTurnEnd, { soon: afterRead, busyAt: BUSY_TURN, lingers: 2 });
   const workers = new ThreadPool({
     threadsMax: checked.workerThreads,
     onFailure: (message) => log.write('error', 'worker thread failed', { message }),

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { Turn } from '../../src/base/turn.ts';
+import { FUTILE_HOLDS_MAX, HOLD_RETRY_PERIOD, Turn } from '../../src/base/turn.ts';
 import { ManualTurn } from '../helpers/manual-turn.ts';
 
 const nothing = (): void => undefined;
@@ -157,4 +157,27 @@ test('a quiet turn ends soon; a busy one, or one that is held, waits for what el
   t.is(flushes, 2, 'busy: it lingers twice');
   later.shift()?.();
   t.is(flushes, 3);
+});
+
+test('turns are rarely held while no work joins them, and held again once some does', (t) => {
+  const soon: (() => void)[] = [];
+  const later: (() => void)[] = [];
+  const turn = new Turn((run) => later.push(run), { soon: (run) => soon.push(run) });
+  let flushes = 0;
+  const runHeldTurn = (joiningWork: number): boolean => {
+    turn.mark({ flush: () => (flushes += 1) });
+    turn.hold();
+    (soon.shift() ?? later.shift())?.();
+    const isHeld = later.length > 0;
+    if (isHeld) turn.work += joiningWork;
+    later.shift()?.();
+    return isHeld;
+  };
+  const countHeld = (turns: number, joiningWork: number): number =>
+    Array.from({ length: turns }, () => runHeldTurn(joiningWork)).filter(Boolean).length;
+  t.is(countHeld(FUTILE_HOLDS_MAX, 0), FUTILE_HOLDS_MAX);
+  t.is(countHeld(4 * HOLD_RETRY_PERIOD, 0), 4);
+  t.is(countHeld(HOLD_RETRY_PERIOD, 1), 1);
+  t.is(countHeld(100, 1), 100);
+  t.is(flushes, FUTILE_HOLDS_MAX + 5 * HOLD_RETRY_PERIOD + 100);
 });

@@ -20,6 +20,8 @@ export const cores = ['keyspace', 'lock', 'replication', 'cluster', 'raft'] as c
 /** The edges a client runs on: real sockets, clocks and randomness. They are all of io/ that its entry point loads. */
 export const clientEdges: readonly string[] = [
   'io/net/tcp-transport.ts',
+  'io/net/after-read.ts',
+  'io/net/direct-write.ts',
   'io/net/hang-ups.ts',
   'io/net/socket-channel.ts',
   'io/net/web-socket/channel.ts',

@@ -4,6 +4,8 @@
  */
 import type { OnReadOpts, Socket } from 'node:net';
 import type { Channel, ChannelHandler } from '../../base/ports.ts';
+import { deliverChunk } from './after-read.ts';
+import { descriptorOf, NO_DESCRIPTOR, writeDirectly } from './direct-write.ts';
 import { paceHangUp, paceResets } from './hang-ups.ts';
 
 /** How long a connection is idle before the kernel sends TCP keep-alive probes. */
@@ -42,6 +44,7 @@ export class SocketChannel implements Channel {
   protected readonly onWritten: () => void = () => this.#afterWrite();
   protected failure: Error | null = null;
   #socket: Socket;
+  #descriptor: number = NO_DESCRIPTOR;
   #waiting = false;
   #burstBytes = 0;
   #isReleased = false;
@@ -80,6 +83,7 @@ export class SocketChannel implements Channel {
   }
 
   #listenTo(socket: Socket): void {
+    this.#descriptor = descriptorOf(socket);
     paceResets(socket);
     socket.on('end', () => {
       if (this.#owns(socket)) paceHangUp(() => this.#onPeerEnd(socket));
@@ -110,6 +114,7 @@ export class SocketChannel implements Channel {
     if (socket.destroyed) return false;
     if (socket.writableEnded || this.isInHandshake || this.#isReleased) return true;
     this.send(bytes);
+    if (socket.destroyed) return false;
     if (bytes.length >= LARGE_WRITE_BYTES) this.#countBurst(bytes.length);
     // Node.js writes synchronously if it can, so `writableLength` excludes what the kernel accepted. With TLS, the
     // bytes are counted until the end of the event-loop turn.
@@ -120,7 +125,12 @@ export class SocketChannel implements Channel {
 
   /** Writes `bytes` to the socket. An override must pass `onWritten` as the callback of its last write. */
   protected send(bytes: Uint8Array): void {
-    this.#socket.write(bytes, this.onWritten);
+    const socket = this.#socket;
+    const isDirect =
+      this.#descriptor !== NO_DESCRIPTOR && socket.writableLength === 0 && bytes.length < LARGE_WRITE_BYTES;
+    const written = isDirect ? writeDirectly(socket, this.#descriptor, bytes) : 0;
+    if (written === bytes.length || socket.destroyed) return;
+    socket.write(written === 0 ? bytes : bytes.subarray(written), this.onWritten);
   }
 
   get #canWriteMore(): boolean {
@@ -177,7 +187,7 @@ export function readingFor(reader: { readonly handler: ChannelHandler | null }):
   return {
     buffer: READ_BUFFER,
     callback: (bytes: number, buffer: Uint8Array): boolean => {
-      reader.handler?.received(buffer.subarray(0, bytes));
+      if (reader.handler !== null) deliverChunk(reader.handler, buffer.subarray(0, bytes));
       return true;
     },
   };

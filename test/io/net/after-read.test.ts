@@ -1,0 +1,35 @@
+/** Callbacks that run at the end of a socket read. */
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import test from 'ava';
+import { afterRead, deliverChunk } from '../../../src/io/net/after-read.ts';
+
+function deliver(received: () => void): void {
+  deliverChunk({ received, drained: () => undefined, ended: () => undefined }, new Uint8Array(1));
+}
+
+test('the first callback runs when the chunk has been handled, and any others in a tick', async (t) => {
+  const events: string[] = [];
+  deliver(() => {
+    afterRead(() => {
+      events.push('first');
+      afterRead(() => events.push('nested'));
+    });
+    afterRead(() => events.push('second'));
+    events.push('handled');
+  });
+  afterRead(() => events.push('outside'));
+  t.deepEqual(events, ['handled', 'first']);
+  await nextTurn();
+  t.deepEqual(events, ['handled', 'first', 'second', 'nested', 'outside']);
+});
+
+test('the callback runs once even if the handler throws', (t) => {
+  let runs = 0;
+  const failing = (): void => {
+    afterRead(() => (runs += 1));
+    throw new Error('handler failed');
+  };
+  t.throws(() => deliver(failing), { message: 'handler failed' });
+  deliver(() => undefined);
+  t.is(runs, 1);
+});
