@@ -114,11 +114,10 @@ export class SocketChannel implements Channel {
     if (socket.destroyed) return false;
     if (socket.writableEnded || this.isInHandshake || this.#isReleased) return true;
     this.send(bytes);
-    if (socket.destroyed) return false;
     if (bytes.length >= LARGE_WRITE_BYTES) this.#countBurst(bytes.length);
     // Node.js writes synchronously if it can, so `writableLength` excludes what the kernel accepted. With TLS, the
     // bytes are counted until the end of the event-loop turn.
-    if (this.#canWriteMore) return true;
+    if (this.#canWriteMore && !socket.destroyed) return true;
     this.#waiting = true;
     return false;
   }
