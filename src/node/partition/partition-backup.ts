@@ -58,6 +58,7 @@ export class PartitionBackup {
     const operation = readI32(bytes, at + codec.RECORD_OPERATION);
     const upload = uploadOfEntry(bytes, at + codec.RECORD_KIND);
     if (upload < 0 && this.backup.isNext(epoch, operation)) return true; // This is the common case.
+    this.kept.applyDeferred(); // The checks below depend on how far the log has been trimmed.
     const place = this.backup.appendPositionOf(epoch, operation, bytes, at + codec.RECORD_KIND);
     if (this.backup.wouldTruncateCommitted(place)) return false;
     if (upload < 0 || place < 0) return true;
@@ -82,7 +83,7 @@ export class PartitionBackup {
     const { replica } = this.kept;
     if (isEntry) this.#accept(epoch, bytes, at, end, nowMs);
     else if (epoch === replica.epochs.lastEpoch) replica.observeTime(readU48(bytes, at + codec.RECORD_KIND + 1), nowMs);
-    if (backup.committed(epoch, readI32(bytes, at + codec.RECORD_COMMIT))) this.#applyCommitted();
+    if (backup.committed(epoch, readI32(bytes, at + codec.RECORD_COMMIT))) this.kept.onCommitted();
     return isEntry;
   }
 
@@ -92,12 +93,5 @@ export class PartitionBackup {
     const operation = readI32(bytes, at + codec.RECORD_OPERATION);
     this.ackStatus = backup.accept(this.epoch, epoch, operation, bytes, at + codec.RECORD_KIND, end, nowMs);
     if (backup.truncated !== truncated) this.kept.dropUnreferenced();
-  }
-
-  #applyCommitted(): void {
-    const { kept } = this;
-    const { replica, log, state } = kept;
-    for (; kept.applied < replica.commit; kept.applied += 1) state.apply(log, kept.applied);
-    replica.dropBefore(kept.applied);
   }
 }

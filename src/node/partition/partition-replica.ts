@@ -1,6 +1,9 @@
 /**
  * The data that a node holds for one partition in any role: the log, the applied state, and the large values that
  * unapplied log entries refer to.
+ *
+ * A backup applies committed entries in groups, because visiting a partition's tables once per entry costs many cache
+ * misses. This is not observable: reading `state` or `applied` first applies the deferred entries (R27).
  */
 
 import { assert } from '../../base/assert.ts';
@@ -12,11 +15,15 @@ import type { PartitionState } from './partition-state.ts';
 
 export type TakeUpload = (upload: number) => Uint8Array;
 
+/** A backup applies its committed entries once this many have accumulated, or its log holds this many bytes. */
+export const GROUP_ENTRIES = 32;
+export const GROUP_BYTES: number = 6 * 1024;
+
 export class PartitionReplica {
   readonly id: number;
   readonly replica: Replica = new Replica();
-  /** The log position of the first entry that has not been applied yet. */
-  applied = 0;
+  /** The number of times that the state has been replaced by another one. */
+  replacements = 0;
   /**
    * The latest monotonic time at which the applied state is known to have been current. It bounds the age of stale
    * reads (R13).
@@ -28,6 +35,9 @@ export class PartitionReplica {
    */
   gate: DurablePartition | null = null;
   #state: PartitionState;
+  #applied = 0;
+  /** The number of committed entries, starting at `#applied`, that a backup has not applied yet. */
+  #deferred = 0;
   readonly #makeState: (takeUpload: TakeUpload) => PartitionState;
   readonly #takeUpload: TakeUpload = (upload) => this.#take(upload);
   /** The large values that unapplied log entries refer to, by upload number. */
@@ -54,8 +64,43 @@ export class PartitionReplica {
     return this.replica.log;
   }
 
+  /** The applied state. On a backup, a reference that is retained across events may lag until this is read again. */
   get state(): PartitionState {
+    if (this.#deferred !== 0) this.applyDeferred();
     return this.#state;
+  }
+
+  /** The log position of the first entry that has not been applied yet. */
+  get applied(): number {
+    if (this.#deferred !== 0) this.applyDeferred();
+    return this.#applied;
+  }
+
+  set applied(position: number) {
+    assert(this.#deferred === 0, 'cannot skip deferred log entries (R27)');
+    this.#applied = position;
+  }
+
+  /**
+   * Handles an advance of the commit point on a backup. The entries are applied immediately if they complete a group or
+   * something is waiting for them: a write-through store, a digest or the memory of a large value.
+   */
+  onCommitted(): void {
+    const { commit, log } = this.replica;
+    this.#deferred = commit - this.#applied;
+    const isAwaited = this.gate !== null || this.#pendingBytes > 0 || this.#state.onApplied !== null;
+    if (isAwaited || this.#deferred >= GROUP_ENTRIES || log.usedBytes >= GROUP_BYTES) this.applyDeferred();
+  }
+
+  /** Applies the entries that a backup has deferred, if any, and trims them from the log. */
+  applyDeferred(): void {
+    if (this.#deferred === 0) return;
+    const { replica } = this;
+    const state = this.#state;
+    const end = this.#applied + this.#deferred;
+    this.#deferred = 0;
+    for (; this.#applied < end; this.#applied += 1) state.apply(replica.log, this.#applied);
+    replica.dropBefore(end);
   }
 
   // ---- large values
@@ -135,7 +180,9 @@ export class PartitionReplica {
     state.keys.notes = this.#state.keys.notes?.restartedAt(position) ?? null;
     this.#state.discard();
     this.#state = state;
-    this.applied = position;
+    this.#applied = position;
+    this.#deferred = 0;
+    this.replacements += 1;
     this.dropUnreferenced();
   }
 

@@ -79,7 +79,7 @@ export class Observer {
    * The last observed commit index of each replica. The key is the replica's state object, which is replaced when a
    * partition restarts empty.
    */
-  readonly #commits: WeakMap<object, number> = new WeakMap();
+  readonly #commits: WeakMap<object, { readonly commit: number; readonly replacements: number }> = new WeakMap();
   /**
    * The IDs (partition, session and sequence number) of client writes that have reached a primary, used to count
    * retries.
@@ -325,14 +325,17 @@ export class Observer {
     this.#silence.stepped();
     for (const kept of node.context.replicas) {
       if (kept === null) continue;
-      const before = this.#commits.get(kept.state) ?? 0;
+      // Reading `kept.state` here would apply a backup's deferred entries after every event (R27).
+      const { replacements } = kept;
+      const known = this.#commits.get(kept);
+      const before = known?.replacements === replacements ? known.commit : 0;
       const { commit } = kept.replica;
       if (commit < before && commit > 0)
         this.#fail(
           'R5',
           `partition ${kept.id}: the commit index of ${node.address} decreased from ${before} to ${commit}`,
         );
-      if (commit !== before) this.#commits.set(kept.state, commit);
+      if (commit !== before) this.#commits.set(kept, { commit, replacements });
     }
     const { world } = this.#cluster;
     if (world.nowMs < this.#boundsAtMs) return;

@@ -3,8 +3,9 @@
 import test from 'ava';
 import { Arena } from '../../../src/base/arena.ts';
 import { Uploads } from '../../../src/node/connection/uploads.ts';
+import type { DurablePartition } from '../../../src/node/durable/durable-partition.ts';
 import { PartitionBackup } from '../../../src/node/partition/partition-backup.ts';
-import { PartitionReplica } from '../../../src/node/partition/partition-replica.ts';
+import { GROUP_BYTES, GROUP_ENTRIES, PartitionReplica } from '../../../src/node/partition/partition-replica.ts';
 import { PartitionState } from '../../../src/node/partition/partition-state.ts';
 import { WriteKind } from '../../../src/protocol/operations.ts';
 import { AckStatus } from '../../../src/protocol/peer-codec.ts';
@@ -210,4 +211,61 @@ test('R15: a value that only a cut off entry named is let go', (t) => {
   }
   take(newBackup(kept, 8), [barrier(8, 5, 3)]);
   t.deepEqual([kept.hasValue(6), kept.hasValue(7), kept.namedBytes], [true, false, 4]);
+});
+
+/** Returns a backup with an attached session, and its key table, which can be inspected without applying anything. */
+function attachedBackup() {
+  const partition = newBackup();
+  take(partition, [barrier(), { ...attached, commit: 2 }]);
+  return { partition, kept: partition.kept, keys: partition.kept.state.keys };
+}
+
+/** Returns `count` puts of different keys, each of which is committed on arrival. */
+function committedPuts(count: number, prefix = 'key'): RecordParts[] {
+  return Array.from({ length: count }, (_, index) => put(3 + index, `${prefix}${index}`, 3 + index));
+}
+
+test('committed entries are applied and trimmed in groups (R27)', (t) => {
+  const { partition, kept, keys } = attachedBackup();
+  const puts = committedPuts(GROUP_ENTRIES);
+  take(partition, puts.slice(0, -1));
+  t.is(keys.size, 0);
+  take(partition, puts.slice(-1));
+  t.is(keys.size, GROUP_ENTRIES);
+  t.is(kept.log.usedBytes, 0);
+});
+
+test('large entries end a group early (R27)', (t) => {
+  const { partition, keys } = attachedBackup();
+  take(partition, committedPuts(2, 'k'.repeat(GROUP_BYTES / 2)));
+  t.is(keys.size, 2);
+});
+
+test('reading the state or the applied position applies the committed entries and no others (R27)', (t) => {
+  const { partition, kept, keys } = attachedBackup();
+  take(partition, [put(3, 'a'), put(4, 'b', 3)]);
+  t.is(kept.state.keys.size, 1);
+  take(partition, [put(5, 'c', 4)]);
+  t.is(kept.applied, 4);
+  t.is(keys.size, 2);
+});
+
+test('nothing is deferred in write-through mode, for a waiting digest or with a large value (R27)', (t) => {
+  for (const prepare of [
+    (kept: PartitionReplica) => Object.assign(kept, { gate: {} as DurablePartition }),
+    (kept: PartitionReplica) => Object.assign(kept.state, { onApplied: () => undefined }),
+    (kept: PartitionReplica) => kept.addValue(1, new Uint8Array(1)),
+  ]) {
+    const { partition, kept, keys } = attachedBackup();
+    prepare(kept);
+    take(partition, committedPuts(1));
+    t.is(keys.size, 1);
+  }
+});
+
+test('deferred entries are not applied to a state that replaces theirs (R27)', (t) => {
+  const { partition, kept } = attachedBackup();
+  take(partition, committedPuts(3));
+  kept.forget();
+  t.deepEqual([kept.applied, kept.state.appliedOperation], [0, 0]);
 });
