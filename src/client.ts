@@ -54,7 +54,8 @@ export { Lock, type ReleaseOptions } from './client/locks/lock.ts';
 export { LockGroup } from './client/locks/lock-group.ts';
 export { LOCK_LOST_CHANNEL, type LockLoss, type LossCause } from './client/locks/lock-loss.ts';
 export type { BatchOperation, BatchResult } from './client/requests/batch.ts';
-export type { ScannedEntry, ScanOptions } from './client/requests/scan.ts';
+export type { RangeOptions, ScanOptions } from './client/requests/scan.ts';
+export type { ScannedEntry } from './client/requests/scan-entries.ts';
 export { type Code, type CodeInfo, codes, type DeadlockStep, ExitCode, KeyvalError, type Outcome } from './errors.ts';
 export type { SharedVine } from './gossip/vine/shared-vine.ts';
 export type {

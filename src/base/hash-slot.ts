@@ -32,6 +32,13 @@ export function hashSlot(key: Uint8Array, start: number, end: number): number {
   return crc16(key, tagStart, tagEnd) & SLOT_MASK;
 }
 
+/** Returns the hash slot of all keys that start with `prefix`, or -1 if the prefix contains no complete hash tag. */
+export function slotOfPrefix(prefix: Uint8Array): number {
+  const tagStart = prefix.indexOf(OPENING_BRACE) + 1;
+  const hasTag = tagStart > 0 && prefix.indexOf(CLOSING_BRACE, tagStart) > tagStart;
+  return hasTag ? hashSlot(prefix, 0, prefix.length) : -1;
+}
+
 /** Returns the CRC16/XMODEM checksum of `bytes[start, end)`. For example, `123456789` yields 0x31C3. */
 export function crc16(bytes: Uint8Array, start: number, end: number): number {
   let crc = 0;

@@ -13,6 +13,7 @@ const loaders: Readonly<Record<string, () => Promise<Command>>> = {
   incr: async () => (await import('./commands/incr.ts')).incr,
   expire: async () => (await import('./commands/expire.ts')).expire,
   scan: async () => (await import('./commands/scan.ts')).scan,
+  range: async () => (await import('./commands/range.ts')).range,
   import: async () => (await import('./commands/import.ts')).importCommand,
   export: async () => (await import('./commands/export.ts')).exportCommand,
   backup: async () => (await import('./commands/backup.ts')).backup,

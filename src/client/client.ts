@@ -54,7 +54,8 @@ import type { Bounds } from './requests/body-request.ts';
 import { Dispatcher } from './requests/dispatcher.ts';
 import { KeyRequests } from './requests/key-requests.ts';
 import type { Operation } from './requests/operation.ts';
-import { type ScannedEntry, type ScanOptions, scan } from './requests/scan.ts';
+import { listEntries, type RangeOptions, type ScanOptions, type ScanParts } from './requests/scan.ts';
+import type { ScannedEntry } from './requests/scan-entries.ts';
 import { clientVine } from './vine/client-vine.ts';
 
 /** How long `close` waits for the nodes to acknowledge the end of the session. */
@@ -284,17 +285,39 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
   /**
    * Iterates over all keys, or those that start with `options.prefix`, in no particular order.
    *
-   * Entries are fetched in pages, and each page reflects a committed state of one partition. A key that exists during
-   * the entire scan is returned exactly once, even across a failover.
-   * @throws KeyvalError KV_MOVED if a partition's primary changes after about three million of its keys were read;
-   *   restart the scan.
+   * Entries are fetched in pages, which contain only committed data. A key that exists during the entire scan is
+   * returned exactly once, even across a failover. Use `range` if the order matters.
+   * @throws KeyvalError KV_MOVED if the cluster has nodes older than protocol version 5 and a partition's primary
+   *   changes after about three million of its keys were read; restart the scan.
    * @example
    * ```ts
    * for await (const { key, value } of kv.scan({ prefix: 'user:' })) console.log(key, value);
    * ```
    */
   scan(options: ScanOptions = {}): AsyncIterable<ScannedEntry<V>> {
-    return scan(this, this.#dispatcher, this.#codec, options, this.readFlags(options), (o) => this.deadline(o));
+    return listEntries('scan', this.#scanParts(options), options);
+  }
+
+  /**
+   * Iterates in byte order over the keys that start with `prefix` and are between `from` (inclusive) and `to`
+   * (exclusive). The cost is proportional to the number of keys returned.
+   *
+   * A range is not a snapshot. As with `scan`, a key that exists during the entire iteration is returned exactly once,
+   * even across a failover.
+   * @throws KeyvalError KV_USAGE if `from` is greater than `to`, or if `limit` is not a positive integer.
+   * @example
+   * ```ts
+   * for await (const { key } of kv.range({ prefix: 'event:', reverse: true, limit: 10 })) console.log(key);
+   * ```
+   */
+  range(options: RangeOptions = {}): AsyncIterable<ScannedEntry<V>> {
+    return listEntries('range', this.#scanParts(options), options);
+  }
+
+  #scanParts(options: ScanOptions): ScanParts<V> {
+    const deadlineOf = (request: RequestOptions): number => this.deadline(request);
+    const readFlags = this.readFlags(options);
+    return { client: this, dispatcher: this.#dispatcher, codec: this.#codec, readFlags, deadlineOf };
   }
 
   /** The number of partitions in the cluster. */

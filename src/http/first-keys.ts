@@ -3,7 +3,8 @@
  * using bounded memory.
  */
 
-const PAGE_BYTES_MAX: number = 1024 * 1024;
+/** The maximum total size of the keys on one page. */
+export const PAGE_BYTES_MAX: number = 1024 * 1024;
 
 export class FirstKeys {
   readonly #limit: number;

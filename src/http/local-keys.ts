@@ -2,50 +2,67 @@
  * Lists the keys in this node's own replicas for `?local` listings, which may be stale (R13). The binary protocol has
  * no request for this, so the key tables are read directly.
  */
+import { type KeySpan, partitionOfPrefix, spanAfter } from '../client/requests/key-span.ts';
 import { KeyvalError } from '../errors.ts';
+import { KeyRange, RangeMerge } from '../keyspace/key-range.ts';
 import type { PartitionReplica } from '../node/partition/partition-replica.ts';
 import { AGE_UNKNOWN } from '../protocol/client-codec.ts';
 import { type Call, yieldTurn } from './call.ts';
-import type { KeySink } from './paging.ts';
+import type { PageBuilder } from './paging.ts';
 
-const SLOTS_PER_TURN = 2048;
+const KEYS_PER_TURN = 2048;
 const SETTLE_POLL_MS = 5;
 const SETTLE_MS_MAX = 5000;
 
+const range = new KeyRange();
+const merge = new RangeMerge();
+
 /**
- * Adds every local key that has the requested prefix to `found`. Returns the age of the most outdated replica in
- * milliseconds, or `AGE_UNKNOWN`.
+ * Fills `page` with the first local keys of `span`. Returns the age of the most outdated replica in milliseconds, or
+ * `AGE_UNKNOWN`.
  */
-export async function addLocalKeys(call: Call, found: KeySink): Promise<number> {
+export async function readLocalPage(call: Call, span: KeySpan, page: PageBuilder): Promise<number> {
   const { context, dataPlane } = call.node;
-  let ageMs = -1;
-  for (let partition = 0; partition < context.partitionCount; partition += 1) {
-    const replica = dataPlane.staleReads.readable(partition);
-    if (replica === null) continue;
-    ageMs = Math.max(ageMs, dataPlane.staleReads.ageMs(partition));
-    await scanReplica(call, replica, found);
-    await settled(call, replica);
+  const { staleReads } = dataPlane;
+  const only = partitionOfPrefix(span.prefix, context.partitionCount);
+  const ids = only >= 0 ? [only] : Array.from({ length: context.partitionCount }, (_, id) => id);
+  const replicas = ids.flatMap((id) => staleReads.readable(id) ?? []);
+  const tables = replicas.map(({ state }) => state.keys);
+  const ageMs = replicas.reduce((most, { id }) => Math.max(most, staleReads.ageMs(id)), -1);
+  for (
+    let unread = addKeys(call, replicas, span, page);
+    unread !== null;
+    unread = addKeys(call, replicas, unread, page)
+  ) {
+    await yieldTurn(call);
+    const replaced = replicas.find(({ id }, at) => staleReads.readable(id)?.state.keys !== tables[at]);
+    if (replaced !== undefined)
+      throw new KeyvalError(
+        'KV_MOVED',
+        `the local replica of partition ${replaced.id} was replaced during the listing; try again`,
+      );
   }
+  await Promise.all(replicas.map((replica) => settled(call, replica)));
   return ageMs < 0 ? AGE_UNKNOWN : ageMs;
 }
 
-async function scanReplica(call: Call, replica: PartitionReplica, found: KeySink): Promise<void> {
-  const { keys } = replica.state;
-  for (let first = 0; first < keys.capacity; first += SLOTS_PER_TURN) {
-    const end = Math.min(keys.capacity, first + SLOTS_PER_TURN);
-    for (let slot = keys.next(first, end); slot >= 0; slot = keys.next(slot + 1, end)) {
-      if (!keys.keyStartsWith(slot, call.key, 0, call.key.length)) continue;
-      if (call.node.dataPlane.staleReads.isLoadedAndExpired(replica, slot)) continue;
-      const at = keys.keyOffset(slot);
-      found.add(keys.keyChunk(slot).subarray(at, at + keys.keyLength(slot)));
-    }
-    await yieldTurn(call);
-    if (call.node.dataPlane.staleReads.readable(replica.id)?.state.keys !== keys)
-      throw new KeyvalError(
-        'KV_MOVED',
-        `the local replica of partition ${replica.id} was replaced during the listing; try again`,
-      );
+/** Adds keys to `page` for one event-loop turn. Returns the rest of the span, or null if the page is complete. */
+function addKeys(call: Call, replicas: readonly PartitionReplica[], span: KeySpan, page: PageBuilder): KeySpan | null {
+  range.setPrefix(span.prefix, 0, span.prefix.length);
+  range.limitFrom(span.from, 0, span.from.length);
+  range.limitTo(span.to, 0, span.to.length);
+  merge.begin(range, span.reverse);
+  for (const [at, { state }] of replicas.entries()) merge.add(state.keys, at);
+  let rest: KeySpan | null = null;
+  for (let visited = 1; !merge.isDone && rest === null; visited += 1, merge.advance()) {
+    const { keys, slot, source } = merge;
+    const key = keys.keyChunk(slot).subarray(keys.keyOffset(slot), keys.keyOffset(slot) + keys.keyLength(slot));
+    const isExpired = call.node.dataPlane.staleReads.isLoadedAndExpired(replicas[source] as PartitionReplica, slot);
+    if (!isExpired && !page.add(key)) break;
+    if (visited === KEYS_PER_TURN) rest = spanAfter(span, key);
   }
+  merge.end();
+  return rest;
 }
 
 /**

@@ -37,7 +37,10 @@ const parameters: Fields = {
     schema: { ...count, minimum: 1, maximum: LIMIT_MAX, default: DEFAULT_LIMIT },
     description: 'The maximum number of keys to return.',
   },
-  after: { schema: text, description: 'Lists only keys that sort after this key.' },
+  from: { schema: text, description: 'Lists only this key and greater ones.' },
+  to: { schema: text, description: 'Lists only keys that are less than this key.' },
+  reverse: { schema: flag, description: 'Lists the keys in descending order.' },
+  after: { schema: text, description: 'Lists only keys that follow this key in the order of the listing.' },
   afterHash: { schema: text, description: 'Identifies a long key that the Link header has shortened in after.' },
   values: { schema: flag, description: 'Returns objects with keys and values instead of only the keys.' },
   wait: {

@@ -5,9 +5,13 @@
  * the complete key, in `afterHash`. The next request finds the key by that hash. If the key has been deleted, the
  * listing resumes after the shortened key: it may repeat keys with the same start, but it skips none.
  */
+import { compareKeys, writePrefixEnd } from '../base/byte-order.ts';
+import { type KeySpan, spanAfter, spanOf } from '../client/requests/key-span.ts';
+import { KEY_BYTES_MAX } from '../protocol/limits.ts';
 import type { Call } from './call.ts';
-import { FirstKeys } from './first-keys.ts';
+import { FirstKeys, PAGE_BYTES_MAX } from './first-keys.ts';
 import { percentEncoded } from './parameters.ts';
+import { usage } from './responses.ts';
 
 export const DEFAULT_LIMIT = 1000;
 export const LIMIT_MAX = 10_000;
@@ -29,39 +33,85 @@ export interface Page {
   readonly hasMore: boolean;
 }
 
-/** Passes every key with the request's prefix to `sink`, in any order. */
-type Walk = (sink: KeySink) => Promise<void>;
+/** Collects the keys of a page, which must arrive in order. */
+export class PageBuilder implements Page {
+  readonly keys: Buffer[] = [];
+  hasMore = false;
+  readonly #limit: number;
+  #bytes = 0;
 
-/** Returns the sorted keys of the page that the request's parameters select. */
-export async function findPage(call: Call, walk: Walk): Promise<Page> {
-  const found = new FirstKeys(limitOf(call), await resolveAfter(call, walk));
-  await walk(found);
-  return found.page();
+  constructor(limit: number) {
+    this.#limit = limit;
+  }
+
+  /** Copies a key to the page. Returns false if the page is full, in which case the key belongs to the next one. */
+  add(key: Uint8Array): boolean {
+    this.#bytes += key.length;
+    this.hasMore = this.keys.length === this.#limit || this.#bytes > PAGE_BYTES_MAX;
+    if (!this.hasMore) this.keys.push(Buffer.from(key));
+    return !this.hasMore;
+  }
 }
 
-async function resolveAfter(call: Call, walk: Walk): Promise<Buffer | undefined> {
+/** Returns a page with up to `limit` of the first keys of a span. */
+type ReadPage = (span: KeySpan, limit: number) => Promise<Page>;
+
+/**
+ * Returns the page that the request's parameters select from an ordered source.
+ * @throws KeyvalError KV_USAGE if `from` is greater than `to`.
+ */
+export async function readPage(call: Call, read: ReadPage): Promise<Page> {
+  const { query, key: prefix } = call;
+  const limit = limitOf(call);
+  const all = spanOf({ prefix, from: query.bytes('from'), to: query.bytes('to'), reverse: query.flag('reverse') });
+  const span = all && (await resume(call, all, read));
+  return span === null ? { keys: [], hasMore: false } : read(span, limit);
+}
+
+/** Returns the part of a span that follows the previous page, or null if that part is empty. */
+async function resume(call: Call, span: KeySpan, read: ReadPage): Promise<KeySpan | null> {
   const start = call.query.bytes('after');
   const hash = call.query.text('afterHash');
-  if (start === undefined || hash === undefined) return start;
-  let after = start;
-  await walk({
-    add(key) {
-      if (start.equals(key.subarray(0, start.length)) && hashOf(call, key) === hash) after = Buffer.from(key);
-    },
-  });
-  return after;
+  if (start === undefined || start.length === 0) return span;
+  if (start.length > KEY_BYTES_MAX) throw usage(`after must have at most ${KEY_BYTES_MAX} bytes, got ${start.length}`);
+  if (hash === undefined) return intersect(span, spanAfter(span, start));
+  const end = new Uint8Array(start.length);
+  const sameStart = { ...span, from: start, to: end.subarray(0, writePrefixEnd(start, 0, start.length, end)) };
+  for (let unread = intersect(span, sameStart); unread !== null; ) {
+    const { keys, hasMore } = await read(unread, DEFAULT_LIMIT);
+    const found = keys.find((key) => hashOf(call, key) === hash);
+    if (found !== undefined) return intersect(span, spanAfter(span, found));
+    unread = hasMore ? spanAfter(unread, keys.at(-1) as Buffer) : null;
+  }
+  return intersect(span, span.reverse ? { ...span, to: sameStart.to } : spanAfter(span, start));
+}
+
+/** Returns `span` restricted to the bounds of `other`, or null if no key is within both. */
+function intersect(span: KeySpan, other: KeySpan): KeySpan | null {
+  const from = compareKeys(other.from, span.from) > 0 ? other.from : span.from;
+  const to = other.to.length > 0 && (span.to.length === 0 || compareKeys(other.to, span.to) < 0) ? other.to : span.to;
+  return to.length > 0 && compareKeys(from, to) >= 0 ? null : { ...span, from, to };
+}
+
+/** Returns the page that the request's parameters select. `walk` passes every key to its sink, in any order. */
+export async function findPage(call: Call, walk: (sink: KeySink) => Promise<void>): Promise<Page> {
+  const found = new FirstKeys(limitOf(call), call.query.bytes('after'));
+  await walk(found);
+  return found.page();
 }
 
 /** Adds the Link header for the page that follows `lastKey`. */
 export function linkNextPage(call: Call, lastKey: Buffer): void {
   const { query, exchange } = call;
-  const prefix = query.bytes('prefix');
   const parameters = [
-    ...(prefix === undefined ? [] : [`prefix=${percentEncoded(prefix)}`]),
+    ...['prefix', 'from', 'to'].flatMap((name) => {
+      const bytes = query.bytes(name);
+      return bytes === undefined ? [] : [`${name}=${percentEncoded(bytes)}`];
+    }),
     `after=${percentEncoded(lastKey.subarray(0, AFTER_BYTES_MAX))}`,
     ...(lastKey.length > AFTER_BYTES_MAX ? [`afterHash=${hashOf(call, lastKey)}`] : []),
     `limit=${limitOf(call)}`,
-    ...['values', 'local'].filter((name) => query.flag(name)),
+    ...['reverse', 'values', 'local'].filter((name) => query.flag(name)),
   ];
   exchange.answerHeaders.push('Link', `<?${parameters.join('&')}>; rel="next"`);
 }

@@ -1,15 +1,18 @@
 /** Handles HTTP requests that list (GET) or delete (DELETE) all keys with a given prefix. */
 import { isUtf8 } from 'node:buffer';
+import type { KeySpan } from '../client/requests/key-span.ts';
 import { KeyvalError } from '../errors.ts';
-import { OmitFlag } from '../protocol/client-codec.ts';
+import { AGE_UNKNOWN, OmitFlag } from '../protocol/client-codec.ts';
 import { type Call, requirePermission, yieldTurn } from './call.ts';
 import { type Found, readOutline, readWithValue } from './entries.ts';
-import { addLocalKeys } from './local-keys.ts';
-import { findPage, linkNextPage } from './paging.ts';
+import { readLocalPage } from './local-keys.ts';
+import { linkNextPage, PageBuilder, readPage } from './paging.ts';
 import { notFound, setAgeHeader } from './reads.ts';
 import { answerJson, usage } from './responses.ts';
 
 const KEYS_PER_TURN = 256;
+/** The number of keys that a listing requests at a time. It covers a page of the default size and one more key. */
+const KEYS_PER_REQUEST = 1024;
 /**
  * The number of concurrent value reads per listing. It is low because all HTTP callers share one connection, and a
  * primary stops reading from a connection that has 16 large replies in flight.
@@ -23,10 +26,12 @@ export function listPrefix(call: Call): Promise<void> {
   const { exchange, query, clients } = call;
   const [isLocal, withValues] = [query.flag('local'), query.flag('values')];
   return clients.runScan(async () => {
-    let ageMs = 0;
-    const { keys, hasMore } = await findPage(call, async (sink) => {
-      if (isLocal) ageMs = await addLocalKeys(call, sink);
-      else for await (const batch of batchesOf(call)) for (const key of batch) sink.add(key);
+    let ageMs = AGE_UNKNOWN;
+    const { keys, hasMore } = await readPage(call, async (span, limit) => {
+      const page = new PageBuilder(limit);
+      if (isLocal) ageMs = await readLocalPage(call, span, page);
+      else await readClusterPage(call, span, limit, page);
+      return page;
     });
     if (isLocal) setAgeHeader(call, ageMs);
     const rows = withValues ? await rowsOf(call, keys) : keys.map(keyToJson);
@@ -35,6 +40,15 @@ export function listPrefix(call: Call): Promise<void> {
     const present = rows.filter((row) => row !== null);
     answerJson(exchange, 200, present);
   });
+}
+
+async function readClusterPage(call: Call, span: KeySpan, limit: number, page: PageBuilder): Promise<void> {
+  const { prefix, from, to, reverse } = span;
+  const { signal } = call.exchange.connection;
+  // One additional key shows whether there is a next page.
+  const size = { limit: limit + 1, pageSize: Math.min(limit + 1, KEYS_PER_REQUEST) };
+  const options = { prefix, from, ...(to.length > 0 && { to }), reverse, ...size, values: false, signal };
+  for await (const { keyBytes } of call.clients.keys.range(options)) if (!page.add(keyBytes)) return;
 }
 
 async function* batchesOf(call: Call): AsyncGenerator<Uint8Array[]> {

@@ -67,7 +67,7 @@ const prefix: Methods = {
     summary: 'List keys in byte order',
     right: 'read',
     serve: listPrefix,
-    query: ['limit', 'after', 'afterHash', 'values', 'local'],
+    query: ['from', 'to', 'reverse', 'limit', 'after', 'afterHash', 'values', 'local'],
     answers: { 200: 'Listing' },
   },
   DELETE: {

@@ -22,6 +22,7 @@ export const WNTD = 0x574e5444;
 export const LOST = 0x4c4f5354;
 export const KEPT = 0x4b455054;
 export const SCND = 0x53434e44;
+export const RNGD = 0x524e4744;
 export const XPRD = 0x58505244;
 export const HSHD = 0x48534844;
 export const STGD = 0x53544744;

@@ -11,6 +11,7 @@ import { EXPORT_PREFIX, EXPORTED_TEXT, HASH_KEY, HASHED_DIGEST } from './export-
 import { LOADED_FAILURES } from './load-codec.ts';
 import * as op from './opcode.ts';
 import type { OperationRow, OperationSpec } from './operation-row.ts';
+import { RANGE_PREFIX, RANGED_SKIPPED } from './range-codec.ts';
 import * as requestOpcodes from './request-opcodes.ts';
 import { VINE_KEY } from './vine-codec.ts';
 import { hasFlag, Payload, WRITE_KEY, WriteFlag } from './write.ts';
@@ -131,6 +132,12 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
     keyOffset: codec.SCAN_PREFIX, permission: 'read', minVersion: 1, minVersionWithSpan: 1,
     reply: op.SCND, replyBytesMin: codec.SCANNED_ENTRIES, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'read', resend: 'if-routed',
+  },
+  RNGE: {
+    feature: 'range', entryKind: null, payload: null, flags: 0,
+    keyOffset: RANGE_PREFIX, permission: 'read', minVersion: RECOVERY_VERSION, minVersionWithSpan: RECOVERY_VERSION,
+    reply: op.RNGD, replyBytesMin: RANGED_SKIPPED, metric: 'other', mutates: false,
+    writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
   },
   XPRT: {
     feature: 'export', entryKind: null, payload: null, flags: 0,

@@ -213,6 +213,22 @@ export function scan(parts: ScanParts): Buffer {
   return Buffer.concat([...numbers, bytes16(Buffer.from(prefix))]);
 }
 
+export interface RangeParts {
+  readonly partitions: readonly number[];
+  readonly flags?: number;
+  readonly entriesMax?: number;
+  readonly prefix?: string;
+  readonly from?: string;
+  readonly to?: string;
+}
+
+/** RNGE. By default it requests values. */
+export function range({ partitions, flags = 1, entriesMax = 1000, prefix = '', ...bounds }: RangeParts): Buffer {
+  const [from, to] = [Buffer.from(bounds.from ?? ''), Buffer.from(bounds.to ?? '')];
+  const head = [u32(PLENTY_MS), u8(flags), u16(entriesMax), u16(partitions.length), u32(from.length), u32(to.length)];
+  return Buffer.concat([...head, bytes16(Buffer.from(prefix)), from, to, ...partitions.map(u16)]);
+}
+
 export function upload(number: number, total: number, offset: number, bytes: Uint8Array): Buffer {
   return Buffer.concat([u32(number), u32(total), u32(offset), bytes]);
 }

@@ -10,6 +10,7 @@ import * as loading from '../../src/protocol/load-codec.ts';
 import * as opcodes from '../../src/protocol/opcode.ts';
 import { WriteKind } from '../../src/protocol/operations.ts';
 import * as peer from '../../src/protocol/peer-codec.ts';
+import * as ranging from '../../src/protocol/range-codec.ts';
 import { VINE_KEY, VINE_KEY_LENGTH } from '../../src/protocol/vine-codec.ts';
 import {
   LOCK_DELAY,
@@ -121,6 +122,12 @@ const places: readonly [heading: string, field: string, at: number][] = [
   ['ATCH', 'name', client.ATTACH_NAME_LENGTH],
   ['KEEP', 'count', client.KEEP_COUNT],
   ['KEEP', 'partitions', client.KEEP_PARTITIONS],
+  ['RNGE', 'entries max', ranging.RANGE_ENTRIES_MAX],
+  ['RNGE', 'partition count', ranging.RANGE_PARTITION_COUNT],
+  ['RNGE', 'to length', ranging.RANGE_TO_LENGTH],
+  ['RNGE', 'prefix', ranging.RANGE_PREFIX],
+  ['RNGD', 'count', ranging.RANGED_COUNT],
+  ['RNGD', 'skipped', ranging.RANGED_SKIPPED],
   ['SCAN', 'partition', client.SCAN_PARTITION],
   ['SCAN', 'cursor', client.SCAN_CURSOR],
   ['SCAN', 'entries max', client.SCAN_ENTRIES_MAX],

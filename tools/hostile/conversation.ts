@@ -50,6 +50,7 @@ export async function conversation({ nodes, random }: AttackContext): Promise<Bu
     ['ULKK', write({ revision: 1n })],
     ['CNCL', write({ payload: bodies.u32(7) })],
     ['KEEP', bodies.keep(session, [partition])],
+    ['RNGE', bodies.range({ partitions: [partition], from: key, to: `${key}z` })],
     ['SCAN', bodies.scan({ partition })],
     ['STGE', bodies.upload(1, LARGE_BYTES, 0, piece)],
     ['STGE', bodies.upload(1, LARGE_BYTES, piece.length, piece)],

@@ -15,7 +15,7 @@ import { type RequestOptions, requestKinds, validateOptions } from '../input/req
 import { allPartitions } from '../requests/all-partitions.ts';
 import { requestBody } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
-import { bytesOfPrefix } from '../requests/scan.ts';
+import { bytesOfPrefix } from '../requests/key-span.ts';
 import { ExportKeeper } from './export-keeper.ts';
 
 /** The options of `Client.export` and `Client.exportPartition`. `timeoutMs` applies to each page. */

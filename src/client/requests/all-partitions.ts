@@ -1,4 +1,4 @@
-/** Iterates over all partitions of the cluster, for calls such as `scan` that visit each partition in turn. */
+/** Iterates over all partitions of the cluster, for calls such as `export` that visit each partition in turn. */
 import { KeyvalError } from '../../errors.ts';
 import type { Router } from '../connection/router.ts';
 
@@ -12,10 +12,14 @@ export function* allPartitions(router: Pick<Router, 'partitions'>): Generator<nu
   let { partitions } = router;
   for (let partition = 0; partition === 0 || partition < partitions; partition += 1) {
     yield partition;
-    if (partitions !== 0 && router.partitions !== partitions) {
-      const text = `the cluster was bootstrapped again and now has ${router.partitions} partitions instead of ${partitions}; start the operation again`;
-      throw new KeyvalError('KV_RESTARTED', text);
-    }
+    if (partitions !== 0) throwIfPartitionsChanged(router, partitions);
     ({ partitions } = router);
   }
+}
+
+/** @throws KeyvalError KV_RESTARTED if the cluster no longer has `partitions` partitions. */
+export function throwIfPartitionsChanged(router: Pick<Router, 'partitions'>, partitions: number): void {
+  if (router.partitions === partitions) return;
+  const text = `the cluster was bootstrapped again and now has ${router.partitions} partitions instead of ${partitions}; start the operation again`;
+  throw new KeyvalError('KV_RESTARTED', text);
 }

@@ -6,12 +6,14 @@
 
 import { readU16 } from '../../base/bytes.ts';
 import * as codec from '../../protocol/client-codec.ts';
+import { RNGE } from '../../protocol/opcode.ts';
 import type { ReplyTarget } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
 import type { EpochLease } from './epoch-lease.ts';
 import type { PartitionReplica } from './partition-replica.ts';
 import type { PartitionState } from './partition-state.ts';
 import { type PrimaryHost, Until } from './primary-host.ts';
+import { writeRangePage } from './range-page.ts';
 import { writeScanPage } from './scan-page.ts';
 import { replyValue } from './value-reply.ts';
 
@@ -68,14 +70,18 @@ export class PartitionReads {
   ): boolean {
     if (!this.#partition.serving) return this.#partition.refuseNow(to, messageId);
     if (confirmed) return true;
-    const asked = (bytes[start + codec.READ_FLAGS] as number) & codec.ReadsFlag.mask;
-    const { reads } = this.#context.settings;
-    const strict = asked === codec.ReadsFlag.strict || (asked === codec.ReadsFlag.byNode && reads === 'strict');
+    const strict = this.#isStrict(bytes[start + codec.READ_FLAGS] as number);
     if (!strict && this.#host.leasedAnswers.may(this.#lease, to)) return true;
     const body = this.#copy(bytes, start, end);
     if (strict) this.#host.strictReads.add(this.#partition.id, to, messageId, opcode, body);
     else this.#host.parked.park(this.#partition.id, Until.leased, to, messageId, opcode, body);
     return false;
+  }
+
+  #isStrict(flags: number): boolean {
+    const asked = flags & codec.ReadsFlag.mask;
+    const { reads } = this.#context.settings;
+    return asked === codec.ReadsFlag.strict || (asked === codec.ReadsFlag.byNode && reads === 'strict');
   }
 
   /**
@@ -136,7 +142,17 @@ export class PartitionReads {
     this.#partition.changed();
   }
 
-  /** Serves one page of a scan of the partition's committed keys. */
+  /**
+   * Returns whether the partition's keys may be added to a reply to `to` in this event-loop turn, which is the case if
+   * `scan` would neither defer nor hold back a request with these flags.
+   */
+  canListNow(to: ReplyTarget, flags: number): boolean {
+    const { serving, state, kept } = this.#partition;
+    if (!serving || this.#isStrict(flags) || kept.gate?.isUnsettled) return false;
+    return this.#host.leasedAnswers.may(this.#lease, to) && state.keys.dueSlot(this.#partition.logTimeMs()) < 0;
+  }
+
+  /** Serves one page of a scan (SCAN), or of a range (RNGE) whose first partition is this one. */
   scan(
     to: ReplyTarget,
     messageId: number,
@@ -159,7 +175,8 @@ export class PartitionReads {
     const gate = this.#partition.kept.gate?.isUnsettled ? this.#partition.kept.gate : null;
     if (gate?.rejectIfStalled(to, messageId)) return;
     const at = to.frames.length;
-    writeScanPage(to, messageId, id, state.keys, nowMs, { epoch, operation }, bytes, bodyStart);
+    if (opcode === RNGE) writeRangePage(to, messageId, this.#context.primaries, bytes, bodyStart, bodyEnd);
+    else writeScanPage(to, messageId, id, state.keys, nowMs, { epoch, operation }, bytes, bodyStart);
     gate?.holdRead(to, at);
   }
 }

@@ -23,6 +23,14 @@ const CURSORS_SEED = 0x9e3779b9;
 
 const range = new KeyRange();
 
+/** Validates a SCAN body for a cluster with `partitions` partitions. Returns its partition, or -1 if it is invalid. */
+export function checkScan(body: Uint8Array, start: number, end: number, partitions: number): number {
+  if (end - start < codec.SCAN_PREFIX) return -1;
+  const partition = readU16(body, start + codec.SCAN_PARTITION);
+  const prefixEnd = start + codec.SCAN_PREFIX + readU16(body, start + codec.SCAN_PREFIX_LENGTH);
+  return prefixEnd === end && partition < partitions ? partition : -1;
+}
+
 /**
  * Writes the reply to a SCAN request. Keys never change slots, so a key that exists throughout the scan is returned
  * exactly once. A key that is added or removed during the scan may or may not be returned.
@@ -133,7 +141,7 @@ function includesValue(keys: KeyTable, slot: number, withValues: boolean): boole
 }
 
 /** Writes one entry of a SCND or RNGD reply. */
-function writeEntry(to: ReplyTarget, keys: KeyTable, slot: number, nowMs: number, withValues: boolean): void {
+export function writeEntry(to: ReplyTarget, keys: KeyTable, slot: number, nowMs: number, withValues: boolean): void {
   const { frames } = to;
   const keyLength = keys.keyLength(slot);
   const valueLength = keys.valueLength(slot);

@@ -4,7 +4,7 @@
  * epoch. Each round has a new number.
  */
 
-import { CONF, SCAN } from '../../protocol/opcode.ts';
+import { CONF, GETK } from '../../protocol/opcode.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
 import type { Peer } from '../peers/peer.ts';
@@ -107,8 +107,8 @@ export class StrictReads {
     this.#untrack(round.reads);
     for (const { to, messageId, opcode, body } of round.reads) {
       if (to.closed) continue;
-      if (opcode === SCAN) partition.reads.scan(to, messageId, body, 0, body.length, opcode, true);
-      else partition.reads.get(to, messageId, body, 0, opcode, true);
+      if (opcode === GETK) partition.reads.get(to, messageId, body, 0, opcode, true);
+      else partition.reads.scan(to, messageId, body, 0, body.length, opcode, true);
     }
     if (this.#queued.has(id)) this.#context.ports.turn.wake();
   }

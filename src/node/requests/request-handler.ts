@@ -15,6 +15,7 @@ import { INLINE_VALUE_BYTES_MAX, LEASE_MS_MAX, LEASE_MS_MIN } from '../../protoc
 import * as op from '../../protocol/opcode.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { operationOf, WriteKind } from '../../protocol/operations.ts';
+import { checkRange } from '../../protocol/range-codec.ts';
 import {
   clearOnlyAttempt,
   fenceLength,
@@ -53,6 +54,7 @@ import type { NodeContext } from '../context.ts';
 import type { DataPlane } from '../data-plane.ts';
 import type { RequestStats } from '../metrics/request-stats.ts';
 import { Until } from '../partition/primary-host.ts';
+import { checkScan } from '../partition/scan-page.ts';
 import { echo, enterBatch } from './connection-requests.ts';
 import type { Forwarder } from './forwarder.ts';
 import { answerVine, type GossipHost } from './gossip-service.ts';
@@ -146,7 +148,8 @@ export class RequestHandler implements FrameHandler {
       case op.CLOS:
         return leave(this.#context.primaries, from, messageId, bytes, start, end);
       case op.SCAN:
-        return this.#scan(from, messageId, bytes, start, end);
+      case op.RNGE:
+        return this.#scan(opcode, from, messageId, bytes, start, end);
       case op.XPRT:
         return this.#wholePartitions.export(from, messageId, bytes, start, end);
       case op.HASH:
@@ -377,19 +380,15 @@ export class RequestHandler implements FrameHandler {
     this.#host.dataPlane.parked.park(partition, Until.leaseBound, from, messageId, opcode, body);
   }
 
-  #scan(from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {
-    if (end - start < codec.SCAN_PREFIX) return void malformed(from, messageId, 'SCAN');
-    const partition = readU16(bytes, start + codec.SCAN_PARTITION);
-    const prefixLength = readU16(bytes, start + codec.SCAN_PREFIX_LENGTH);
-    if (start + codec.SCAN_PREFIX + prefixLength !== end || partition >= this.#context.partitionCount) {
-      return void malformed(from, messageId, 'SCAN');
-    }
+  #scan(opcode: number, from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {
+    const partition = (opcode === op.SCAN ? checkScan : checkRange)(bytes, start, end, this.#context.partitionCount);
+    if (partition < 0) return void malformed(from, messageId, op.opcodeName(opcode));
     if (this.#rejectIfLate(from, messageId, bytes, start)) return;
     const primary = this.#context.primaries[partition] ?? null;
-    if (primary === null) return this.#forwardOrRedirect(partition, op.SCAN, from, messageId, bytes, start, end);
+    if (primary === null) return this.#forwardOrRedirect(partition, opcode, from, messageId, bytes, start, end);
     if (!primary.serving && primary.starting)
-      return this.#parkUntilServing(partition, op.SCAN, from, messageId, bytes, start, end);
-    primary.reads.scan(from, messageId, bytes, start, end, op.SCAN);
+      return this.#parkUntilServing(partition, opcode, from, messageId, bytes, start, end);
+    primary.reads.scan(from, messageId, bytes, start, end, opcode);
   }
 
   #status(from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {

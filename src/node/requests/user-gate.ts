@@ -11,6 +11,7 @@ import * as op from '../../protocol/opcode.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { operationOf, writesKey } from '../../protocol/operations.ts';
 import { PutMode, rowsIn } from '../../protocol/put-rows-codec.ts';
+import { rangeFromAt } from '../../protocol/range-codec.ts';
 import { VINE_COMMAND, VineCommand, vineKeyEnd } from '../../protocol/vine-codec.ts';
 import {
   fenceLength,
@@ -67,8 +68,9 @@ export class UserGate implements FrameHandler {
       case 'lock':
       case 'write-if-storing':
         if (keyStart > bodyEnd) return rejectTruncated(from);
-        // Outside the write layout, the key or prefix is the rest of the body. The request handler checks its length
-        // field.
+        if (row.opcode === op.RNGE) return admitsRange(from, keyStart);
+        // In the other requests without the write layout, the key or prefix is the rest of the body. The request
+        // handler checks its length field.
         return row.payload === null ? admitsKey(from, row, keyStart, bodyEnd) : this.#admitsWrite(from, row, keyStart);
       case 'write-any-key':
         return (from.user as User).mayAnywhere('write') || rejectReadOnlyUser(from);
@@ -106,6 +108,13 @@ function admitsGossip(from: Connection, start: number): boolean {
   if (end < 0) return rejectTruncated(from);
   const right = buffer[bodyStart + VINE_COMMAND] === VineCommand.set ? 'write' : 'read';
   return end === start || requireRight(from, right, start, end);
+}
+
+/** Checks the permission for the prefix of a range. The bounds that follow it must not count as a part of it. */
+function admitsRange(from: Connection, prefixStart: number): boolean {
+  const { buffer, bodyStart, bodyEnd } = from.decoder;
+  const prefixEnd = rangeFromAt(buffer, bodyStart);
+  return prefixEnd > bodyEnd ? rejectTruncated(from) : requireRight(from, 'read', prefixStart, prefixEnd);
 }
 
 function admitsKey(from: Connection, row: OperationRow, start: number, end: number): boolean {

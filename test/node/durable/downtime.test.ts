@@ -1,8 +1,8 @@
 // S18: TTLs of keys that are loaded from the store.
 import { RECOVERY_VERSION } from '../../../src/base/versions.ts';
 import type { Call } from '../../../src/http/call.ts';
-import { FirstKeys } from '../../../src/http/first-keys.ts';
-import { addLocalKeys } from '../../../src/http/local-keys.ts';
+import { readLocalPage } from '../../../src/http/local-keys.ts';
+import { PageBuilder } from '../../../src/http/paging.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import {
   BEHIND,
@@ -32,10 +32,11 @@ async function putLongKey(c: StoredCluster): Promise<(reader?: StoredCluster) =>
 
 /** Returns what `GET /kv/?local` lists. */
 async function listLocalKeys({ node }: Seat): Promise<string[]> {
-  const found = new FirstKeys(10, undefined);
+  const page = new PageBuilder(10);
   const exchange = { connection: { signal: new AbortController().signal } };
-  await addLocalKeys({ node, exchange, key: Buffer.alloc(0) } as Call, found);
-  return found.page().keys.map(String);
+  const empty = Buffer.alloc(0);
+  await readLocalPage({ node, exchange } as Call, { prefix: empty, from: empty, to: empty, reverse: false }, page);
+  return page.keys.map(String);
 }
 
 function jumpClocks({ seats }: StoredCluster, byMs: number): void {

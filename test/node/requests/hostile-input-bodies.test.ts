@@ -30,6 +30,7 @@ const requests: readonly [opcode: string, body: Buffer, fixedBytes: number][] = 
   ['KEEP', bodies.keep(session, [0, 1]), 22],
   ['CLOS', bodies.keep(session, [0, 1]), 22],
   ['SCAN', bodies.scan({ partition: 1, prefix: 'k' }), 18],
+  ['RNGE', bodies.range({ partitions: [0, 1], prefix: 'k', from: 'k1', to: 'k2' }), 28],
   ['STGE', bodies.upload(1, 10, 0, Buffer.alloc(10)), 12],
 ];
 
@@ -117,6 +118,19 @@ test('a partition that does not exist', (t) => {
   t.is(answer(connection, 'SCAN', bodies.scan({ partition: 65_535 })), BAD_REQUEST);
   const kept = decodeOne(connection.send(bodies.frame('KEEP', 1, bodies.keep(session, [65_535, 1]))));
   t.deepEqual(Buffer.from(kept.body), Buffer.concat([bodies.u16(1), bodies.u16(1), bodies.u16(0)]));
+});
+
+test('a range with invalid partitions, limits or flags is rejected', (t) => {
+  const connection = attached();
+  const invalid: bodies.RangeParts[] = [
+    ...[[], [0, 0], [1, 0], [0, PARTITIONS]].map((partitions) => ({ partitions })),
+    ...[0, 10_001].map((entriesMax) => ({ partitions: [0], entriesMax })),
+    { partitions: [0], flags: 4 },
+    { partitions: [0], to: 'k'.repeat(65_537) },
+  ];
+  for (const parts of invalid) t.is(answer(connection, 'RNGE', bodies.range(parts)), BAD_REQUEST);
+  const backwards = bodies.range({ partitions: [0, 1], from: 'z', to: 'a' });
+  t.deepEqual([...decodeOne(connection.send(bodies.frame('RNGE', 1, backwards))).body], [0, 0, 0, 0, 0]);
 });
 
 test('a lease that is too short or too long', (t) => {

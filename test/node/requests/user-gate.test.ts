@@ -3,9 +3,10 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
-import { connect } from '../../../src/index.ts';
+import { connect, type RangeOptions } from '../../../src/index.ts';
 import { RIGHTS, type Right } from '../../../src/node/access/user.ts';
 import * as b from '../../helpers/bodies.ts';
+import { keysOf } from '../../helpers/listing.ts';
 import { LocalCluster } from '../../helpers/local-cluster.ts';
 import { RawClient } from '../../helpers/raw-client.ts';
 import { codeIn, nextMessageId, RawSession, revisionIn, type SessionWrite } from '../../helpers/raw-session.ts';
@@ -62,6 +63,9 @@ const hash = (kind: number, key: string): Buffer =>
 const needs: readonly (readonly [what: string, body: Buffer, ...rights: Right[]])[] = [
   ['GETK', b.getk('k'), 'read'],
   ['SCAN', b.scan({ partition: 0, prefix: 'own' }), 'read'],
+  ['RNGE below the prefix', b.range({ partitions: [0], prefix: 'own/' })],
+  ['RNGE whose bound completes the prefix', b.range({ partitions: [0], prefix: 'own', from: '/' }), 'read'],
+  ['RNGE without a prefix', b.range({ partitions: [0], from: 'own/' }), 'read'],
   ['XPRT', b.scan({ partition: 0, values: false }), 'read'],
   ['HASH of a key', hash(0, 'k'), 'read'],
   ['HASH of a partition', hash(1, ''), 'read'],
@@ -106,6 +110,16 @@ for (const right of RIGHTS) {
     }
   });
 }
+
+test.serial('a range needs the right to read its prefix, or the common prefix of its bounds', async (t) => {
+  await root.put('own/range/1', 'v');
+  await using kv = await connect(addresses, { password: PASSWORD, user: 'tenant', connectTimeoutMs: 30_000 });
+  const list = (options: RangeOptions): Promise<string[]> => keysOf(kv.range(options));
+  t.deepEqual(await list({ prefix: 'own/range/' }), ['own/range/1']);
+  t.deepEqual(await list({ from: 'own/range/0', to: 'own/range/9' }), ['own/range/1']);
+  await t.throwsAsync(list({ from: 'own/range/' }), { code: 'KV_FORBIDDEN' });
+  await t.throwsAsync(list({ from: 'own/', to: 'own0' }), { code: 'KV_FORBIDDEN' });
+});
 
 test.serial('locks are listed and shown below the prefix only', async (t) => {
   const client = await as(t, 'tenant');

@@ -2,6 +2,7 @@
 import * as codec from '../../../src/protocol/client-codec.ts';
 import * as exporting from '../../../src/protocol/export-codec.ts';
 import { DONE, FAIL } from '../../../src/protocol/opcode.ts';
+import * as ranging from '../../../src/protocol/range-codec.ts';
 import { decodeOne } from '../../helpers/decode.ts';
 import { encoded } from '../../helpers/encode.ts';
 import {
@@ -148,6 +149,13 @@ export const scanned: BodyCodec = {
     }
   },
 };
+
+export const ranged: BodyCodec = ofLayout([
+  ['flags', 'u8', ranging.RANGED_FLAGS],
+  ['count', 'u16', ranging.RANGED_COUNT],
+  ['skippedCount', 'u16', ranging.RANGED_SKIPPED_COUNT],
+  ['skippedAndEntries', 'rest', ranging.RANGED_SKIPPED],
+]);
 
 function readEntry(body: Uint8Array, at: number): { fields: Fields; end: number } {
   const head = readFields(entryHead, body, at);

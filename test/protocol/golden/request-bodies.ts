@@ -5,6 +5,7 @@ import * as codec from '../../../src/protocol/client-codec.ts';
 import * as exporting from '../../../src/protocol/export-codec.ts';
 import type { FrameWriter } from '../../../src/protocol/frame-writer.ts';
 import { FRAME_HEADER_BYTES } from '../../../src/protocol/limits.ts';
+import * as ranging from '../../../src/protocol/range-codec.ts';
 import {
   WRITE_ATTACH_EPOCH,
   WRITE_EPOCH,
@@ -62,6 +63,17 @@ export const scan: BodyCodec = ofLayout([
   ['cursor', 'u32', codec.SCAN_CURSOR],
   ['entriesMax', 'u32', codec.SCAN_ENTRIES_MAX],
   ['prefix', 'bytes16', codec.SCAN_PREFIX_LENGTH],
+]);
+
+export const range: BodyCodec = ofLayout([
+  ['timeLeftMs', 'u32', 0],
+  ['flags', 'u8', ranging.RANGE_FLAGS],
+  ['entriesMax', 'u16', ranging.RANGE_ENTRIES_MAX],
+  ['partitionCount', 'u16', ranging.RANGE_PARTITION_COUNT],
+  ['fromLength', 'u32', ranging.RANGE_FROM_LENGTH],
+  ['toLength', 'u32', ranging.RANGE_TO_LENGTH],
+  ['prefix', 'bytes16', ranging.RANGE_PREFIX_LENGTH],
+  ['boundsAndPartitions', 'rest'],
 ]);
 
 export const exportPage: BodyCodec = ofLayout([

@@ -4,15 +4,17 @@
  * client must complete too.
  */
 import { KeyvalError } from '../../../src/errors.ts';
+import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
+import { RNGD } from '../../../src/protocol/opcode.ts';
 import { A, ClientWorld } from '../../../test/client/support/world.ts';
 import { mustHold, type Target } from '../target.ts';
-import { bytes, number, readStream } from '../world/frames.ts';
+import { bytes, frame, number, readStream } from '../world/frames.ts';
 
 const SECRET = new TextEncoder().encode('the secret');
 const LARGE = 'x'.repeat(70_000);
 const ENTRIES_MAX = 10_000;
 /** Bits of an input's first byte. */
-const Mode = { fuzzedLogin: 1, secret: 2, atOnce: 4, large: 8 } as const;
+const Mode = { fuzzedLogin: 1, secret: 2, atOnce: 4, large: 8, currentVersion: 16 } as const;
 const LENGTH_MAX = 2 ** 24 - 1;
 const REQUEST_MS = 300;
 const OPTIONS = { timeoutMs: REQUEST_MS, connectTimeoutMs: REQUEST_MS, leaseMs: 1000, renewal: 'main' } as const;
@@ -28,18 +30,26 @@ export function clientTarget(seeds: readonly Uint8Array[]): Target {
     framesFrom: 1,
     inputBytesMax: 2048,
     inputsPerLife: 1,
-    seeds: seeds.flatMap((seed) => [bytes(0, seed), bytes(Mode.fuzzedLogin, seed)]),
+    seeds: [...seeds.flatMap((seed) => [bytes(0, seed), bytes(Mode.fuzzedLogin, seed)]), ...rangeReplies()],
     words: [bytes(A.length, A), number(4, 0xffff_ffff), bytes(1, number(8, 5n))],
     reset: () => undefined,
     run,
   };
 }
 
+/** Returns a reply to a range for each of the first message IDs: one entry, more to follow and partition 1 skipped. */
+function rangeReplies(): Uint8Array[] {
+  const entry = bytes(number(2, 6), number(4, 1), number(8, 5n), number(2, 0), number(4, 0), 'user:2v');
+  const body = bytes(1, number(2, 1), number(2, 1), number(2, 1), entry);
+  return Array.from({ length: 12 }, (_, id) => bytes(Mode.currentVersion, frame(RNGD, id, body)));
+}
+
 async function run(input: Uint8Array): Promise<void> {
   const mode = input[0] ?? 0;
   const world = new ClientWorld([A], { ...OPTIONS, ...(mode & Mode.secret ? { secret: SECRET } : {}) });
   await world.rest();
-  if ((mode & Mode.fuzzedLogin) === 0) await world.end(A).welcome({ version: 1, primaries: [0, 0], members: [A] });
+  const version = (mode & Mode.currentVersion) === 0 ? 1 : PROTOCOL_VERSION;
+  if ((mode & Mode.fuzzedLogin) === 0) await world.end(A).welcome({ version, primaries: [0, 0], members: [A] });
   const requests = new Requests();
   ask(world, requests, (mode & Mode.large) !== 0);
   await world.rest();
@@ -76,6 +86,7 @@ function ask({ client }: ClientWorld, requests: Requests, large: boolean): void 
   requests.add('get', client.get('a'));
   requests.add('getEntry', client.getEntry('b'));
   requests.add('scan', walk(client.scan({ pageSize: 10 })));
+  requests.add('range', walk(client.range({ from: 'user:1', reverse: true, limit: 5 })));
   requests.add('ping', client.ping());
   requests.add('status', client.status());
   requests.add('put', client.put('key', large ? LARGE : 'value'));

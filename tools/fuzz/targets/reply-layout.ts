@@ -41,7 +41,11 @@ function checkReply({ opcode, body }: PlainFrame): void {
       mustHold(body.length >= 2, 'FAIL has its layout');
       return void codeOfWire(view.getUint16(0));
     case op.SCND:
-      return checkPage(body, view);
+      mustHold(body.length >= 18, 'SCND has its layout');
+      return checkEntries(name, view, 18, view.getUint32(14));
+    case op.RNGD:
+      mustHold(body.length >= 5 && (body[0] as number) <= Math.min(1, view.getUint16(1)), 'RNGD has its layout');
+      return checkEntries(name, view, 5 + 2 * view.getUint16(3), view.getUint16(1));
   }
 }
 
@@ -63,13 +67,12 @@ function isTwoLists(view: DataView): boolean {
   return end > 0 && end + 2 <= view.byteLength && view.byteLength === end + 2 + 2 * view.getUint16(end);
 }
 
-function checkPage(body: Uint8Array, view: DataView): void {
-  mustHold(body.length >= 18, 'SCND has its layout');
-  let at = 18;
-  for (let left = view.getUint32(14); left > 0; left -= 1) {
-    mustHold(at + 20 <= body.length, 'SCND: every entry has its head');
+function checkEntries(name: string, view: DataView, start: number, count: number): void {
+  let at = start;
+  for (let left = count; left > 0; left -= 1) {
+    mustHold(at + 20 <= view.byteLength, `${name}: every entry has its head`);
     const valueBytes = view.getUint32(at + 2);
     at += 20 + view.getUint16(at) + (valueBytes === 0xffff_ffff ? 0 : valueBytes);
   }
-  mustHold(at === body.length, 'SCND: the entries fill the body');
+  mustHold(at === view.byteLength, `${name}: the entries fill the body`);
 }

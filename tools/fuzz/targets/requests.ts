@@ -6,7 +6,7 @@
 import { BATCH_FRAMES_MAX, CLIENT_FRAME_LENGTH_MAX } from '../../../src/protocol/limits.ts';
 import * as op from '../../../src/protocol/opcode.ts';
 import { PutMode } from '../../../src/protocol/put-rows-codec.ts';
-import { attach, hello, rowsPayload, write } from '../../../test/helpers/bodies.ts';
+import { attach, hello, range, rowsPayload, write } from '../../../test/helpers/bodies.ts';
 import { mustHold, type Target } from '../target.ts';
 import type { RecordingChannel } from '../world/channel.ts';
 import { bytes, frame, number, type PlainFrame, readStream } from '../world/frames.ts';
@@ -39,7 +39,7 @@ export function requestsTarget(seeds: readonly Uint8Array[]): Target {
     framesFrom: 0,
     inputBytesMax: 4096,
     inputsPerLife: LIFE,
-    seeds: [...seeds, batchOfRows()],
+    seeds: [...seeds, batchOfRows(), frame(op.RNGE, 1, range({ partitions: [0, 1], from: 'a', to: 'z' }))],
     words: [
       number(4, FIRST_EPOCH),
       bytes(number(4, FIRST_EPOCH), number(4, 2)),

@@ -117,7 +117,7 @@ function writes(
 }
 
 const NO_LOCK = ['KV_NO_SESSION', 'KV_LOCK_BUSY'];
-const nonsense = ['ZZZZ', 'GETK', 'PUTK', 'ATCH', 'SCAN', 'KEEP', 'APND', 'GOTK'];
+const nonsense = ['ZZZZ', 'GETK', 'PUTK', 'ATCH', 'SCAN', 'RNGE', 'KEEP', 'APND', 'GOTK'];
 
 const attacks: readonly Burst[] = [
   { name: 'burst-gets', does: 'gets', frames: async ({ requests }, table) => gets(table, requests) },
@@ -159,6 +159,11 @@ const attacks: readonly Burst[] = [
       const own = partitionsOf(table).map((partition) => bodies.scan({ partition }));
       return row('SCAN', requests, (index) => own[index % own.length] as Buffer);
     },
+  },
+  {
+    name: 'burst-ranges',
+    does: 'pages of a range over all partitions of the node',
+    frames: async ({ requests }, table) => same('RNGE', requests, bodies.range({ partitions: partitionsOf(table) })),
   },
   { name: 'burst-status', does: 'how the node is (STAT)', frames: async ({ requests }) => same('STAT', requests) },
   { name: 'burst-tables', does: 'the table (TABL)', frames: async ({ requests }) => same('TABL', requests) },

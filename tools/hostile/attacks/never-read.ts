@@ -4,7 +4,7 @@
  */
 import { connect } from '../../../src/index.ts';
 import { BATCH_FRAMES_MAX } from '../../../src/protocol/limits.ts';
-import { frame, getk, scan } from '../../../test/helpers/bodies.ts';
+import { frame, getk, range, scan } from '../../../test/helpers/bodies.ts';
 import { partitionOfKey } from '../../chaos/watch.ts';
 import { type Attack, type AttackContext, patience, pause } from '../attack.ts';
 import { keysOf } from '../place.ts';
@@ -98,6 +98,12 @@ const asking: readonly Asking[] = [
     does: `${GETS} pages of scans each, nothing read`,
     asked: (key, partitions) =>
       many(GETS, (id) => frame('SCAN', id, scan({ partition: partitionOfKey(key, partitions) }))),
+  },
+  {
+    name: 'never-read-ranges',
+    does: `${GETS} pages of ranges each, nothing read`,
+    asked: (key, partitions) =>
+      many(GETS, (id) => frame('RNGE', id, range({ partitions: [partitionOfKey(key, partitions)] }))),
   },
   {
     name: 'never-read-batches',

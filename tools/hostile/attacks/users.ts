@@ -69,6 +69,7 @@ const trespass: Attack = {
     const whole = [
       bodies.getk(key),
       bodies.scan({ partition: 0, prefix: key }),
+      bodies.range({ partitions: [0], prefix: key }),
       bodies.write({ attachment: 1n, sequence: 1, key }),
     ];
     const cuts = whole.flatMap((body) => Array.from(body, (_, at) => body.subarray(0, at + 1)));

@@ -1,0 +1,96 @@
+/** Decodes the entries of scan and range replies (SCND and RNGD). */
+import { readBigU64, readU16, readU32, readU48 } from '../../base/bytes.ts';
+import { KeyvalError } from '../../errors.ts';
+import { VALUE_NOT_INCLUDED } from '../../protocol/client-codec.ts';
+import { type Codec, decodeError, TextReader } from '../input/codecs.ts';
+import { withKeyInMessage } from '../input/key-in-errors.ts';
+
+/** A key returned by `scan` or `range`, with its value and metadata. */
+export interface ScannedEntry<V> {
+  /** The key decoded as UTF-8 text. */
+  readonly key: string;
+  /** The exact bytes of the key. Use them if keys may not be valid UTF-8. */
+  readonly keyBytes: Uint8Array;
+  /**
+   * The value, or null if the scan was started with `values: false`.
+   * @throws KeyvalError KV_USAGE on access if the codec cannot decode the value. The scan itself continues.
+   */
+  readonly value: V | null;
+  /** The revision of the write that set the value. */
+  readonly revision: bigint;
+  /** The remaining time to live in milliseconds, or null if the key does not expire. */
+  readonly ttlMs: number | null;
+}
+
+/** An entry of a page. `large` means that its value did not fit and must be fetched separately. */
+export type PageEntry<V> = ScannedEntry<V> & { readonly large: boolean };
+
+/** Sends the requests of one scan or range. */
+export interface PageReader<V> {
+  /** The flags for the read consistency and for values, which are the same in SCAN and RNGE. */
+  readonly flags: number;
+  readonly pageSize: number;
+  /** Sends a request to the primary of `partition` and returns the body of the reply. */
+  request(opcode: number, partition: number, body: Uint8Array): Promise<Uint8Array>;
+  /** Decodes `count` entries, starting at `body[start]`. */
+  decode(body: Uint8Array, start: number, count: number): PageEntry<V>[];
+}
+
+/** The size of the header of each entry: keyLength u16 | valueLength u32 | revision u64 | ttlMs u48. */
+const ENTRY_HEAD_BYTES = 20;
+
+/**
+ * Decodes `count` entries, starting at `body[start]`. `values` is true if the request asked for values.
+ * @throws KeyvalError KV_BAD_FRAME if the body is too short.
+ */
+export function readEntries<V>(
+  body: Uint8Array,
+  start: number,
+  count: number,
+  codec: Codec<V>,
+  values: boolean,
+): PageEntry<V>[] {
+  const text = new TextReader();
+  const entries: PageEntry<V>[] = [];
+  let at = start;
+  for (let index = 0; index < count; index += 1) {
+    if (at + ENTRY_HEAD_BYTES > body.length) throw malformedPage('the body is truncated');
+    const keyLength = readU16(body, at);
+    const valueLength = readU32(body, at + 2);
+    const revision = readBigU64(body, at + 6);
+    const ttl = readU48(body, at + 14);
+    const keyStart = at + ENTRY_HEAD_BYTES;
+    const keyEnd = keyStart + keyLength;
+    const included = valueLength !== VALUE_NOT_INCLUDED;
+    at = keyEnd + (included ? valueLength : 0);
+    if (at > body.length) throw malformedPage('the body is truncated');
+    const keyBytes = body.slice(keyStart, keyEnd);
+    const entry = {
+      key: text.read(body, keyStart, keyEnd),
+      keyBytes,
+      value: null as V | null,
+      revision,
+      ttlMs: ttl === 0 ? null : ttl,
+      large: values && !included,
+    };
+    try {
+      if (included) entry.value = codec.decode(body, keyEnd, at);
+    } catch (error) {
+      withoutValue(entry, withKeyInMessage(decodeError(error), keyBytes));
+    }
+    entries.push(entry);
+  }
+  return entries;
+}
+
+/** Makes `entry.value` throw `error` on access, so that one undecodable value does not fail the whole scan. */
+export function withoutValue<T extends object>(entry: T, error: unknown): T {
+  const value = (): never => {
+    throw error;
+  };
+  return Object.defineProperty(entry, 'value', { get: value, enumerable: true });
+}
+
+export function malformedPage(reason: string): KeyvalError {
+  return new KeyvalError('KV_BAD_FRAME', `malformed scan reply: ${reason}`);
+}

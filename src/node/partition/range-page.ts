@@ -1,0 +1,75 @@
+/**
+ * Encodes one page of a range: the committed keys of several partitions, merged in byte order. The node keeps no state
+ * between pages, because the client resumes with a narrower range.
+ */
+import { readU16, writeU16 } from '../../base/bytes.ts';
+import { KeyRange, RangeMerge } from '../../keyspace/key-range.ts';
+import type { KeyTable } from '../../keyspace/key-table.ts';
+import { SCAN_PAGE_BYTES_MAX } from '../../protocol/limits.ts';
+import { RNGD } from '../../protocol/opcode.ts';
+import * as codec from '../../protocol/range-codec.ts';
+import { unitsOf, unitsOfSlots } from '../connection/fair-share.ts';
+import type { ReplyTarget } from '../connection/reply.ts';
+import { writeEntry } from './scan-page.ts';
+
+interface RangePartition {
+  readonly state: { readonly keys: KeyTable };
+  readonly reads: { canListNow(to: ReplyTarget, flags: number): boolean };
+  logTimeMs(): number;
+}
+
+const range = new KeyRange();
+const merge = new RangeMerge();
+
+/**
+ * Writes the reply to the valid RNGE request in `body[start, end)`. The caller must have checked that the request's
+ * first partition may be read.
+ */
+export function writeRangePage(
+  to: ReplyTarget,
+  messageId: number,
+  primaries: readonly (RangePartition | null)[],
+  body: Uint8Array,
+  start: number,
+  end: number,
+): void {
+  if (to.closed) return;
+  const { frames } = to;
+  const flags = body[start + codec.RANGE_FLAGS] as number;
+  const partitionsAt = codec.rangePartitionsAt(body, start);
+  range.setPrefix(body, start + codec.RANGE_PREFIX, codec.rangeFromAt(body, start));
+  range.limitFrom(body, codec.rangeFromAt(body, start), codec.rangeToAt(body, start));
+  range.limitTo(body, codec.rangeToAt(body, start), partitionsAt);
+  merge.begin(range, (flags & codec.RangeFlag.reverse) !== 0);
+
+  frames.begin(RNGD, messageId);
+  const headAt = frames.length;
+  frames.u8(0);
+  frames.u32(0);
+  let skipped = 0;
+  for (let at = partitionsAt; at < end; at += 2) {
+    const id = readU16(body, at);
+    const primary = primaries[id] ?? null;
+    if (primary !== null && (at === partitionsAt || primary.reads.canListNow(to, flags))) {
+      merge.add(primary.state.keys, id);
+    } else {
+      frames.u16(id);
+      skipped += 1;
+    }
+  }
+
+  const entriesMax = readU16(body, start + codec.RANGE_ENTRIES_MAX);
+  const withValues = (flags & codec.RangeFlag.values) !== 0;
+  let count = 0;
+  for (; !merge.isDone && count < entriesMax && frames.frameBytes < SCAN_PAGE_BYTES_MAX; merge.advance()) {
+    writeEntry(to, merge.keys, merge.slot, (primaries[merge.source] as RangePartition).logTimeMs(), withValues);
+    count += 1;
+  }
+  frames.buffer[headAt + codec.RANGED_FLAGS] = merge.isDone ? 0 : codec.RangedFlag.more;
+  writeU16(frames.buffer, headAt + codec.RANGED_COUNT, count);
+  writeU16(frames.buffer, headAt + codec.RANGED_SKIPPED_COUNT, skipped);
+  frames.end();
+  merge.end();
+  // Every partition costs a search, which compares keys that can be as long as the bounds.
+  to.units += readU16(body, start + codec.RANGE_PARTITION_COUNT) * unitsOf(partitionsAt - start) + unitsOfSlots(count);
+}
