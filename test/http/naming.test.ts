@@ -87,6 +87,35 @@ test('a listing returns each of the longest keys once and in order, even if they
   }
 });
 
+test('a listing can be bounded and reversed, and Link retains both', async (t) => {
+  const { ask, client } = await started;
+  const long = 'x'.repeat(2000);
+  const keys = ['1', '2', `3${long}a`, `3${long}b`, '4', '5'].map((end) => `span/${end}`);
+  for (const key of keys) await client.put(key, 'v');
+  for (const flags of ['', '&local', '&reverse', '&reverse&local']) {
+    const listed: string[] = [];
+    for (let query: string | undefined = `?from=span/2&to=span/5&limit=1${flags}`; query && listed.length < 9; ) {
+      const reply = await ask(`GET /kv/span/${query}`);
+      listed.push(...reply.json);
+      query = nextOf(reply);
+    }
+    t.deepEqual(flags.includes('reverse') ? listed.reverse() : listed, keys.slice(1, 5), flags);
+  }
+  t.deepEqual((await ask('GET /kv/span/?to=span/2&after=span/4')).json, []);
+  t.like(await ask('GET /kv/span/?from=b&to=a'), { status: 400, json: { code: 'KV_USAGE' } });
+
+  const first = await ask('GET /kv/span/?to=span/4&reverse&limit=1');
+  await client.delete(first.json[0]);
+  t.deepEqual((await ask(`GET /kv/span/${nextOf(first)}`)).json, [keys[2]], 'a deleted long key skips nothing');
+});
+
+test('a local listing continues across event-loop turns', async (t) => {
+  const { ask, client } = await started;
+  const keys = Array.from({ length: 2500 }, (_, number) => `turns/${number}`).sort();
+  await client.load(keys.map((key) => JSON.stringify({ key, value: '' })).join('\n'), { timeoutMs: 30_000 });
+  for (const flags of ['', '&local']) t.deepEqual((await ask(`GET /kv/turns/?limit=3000${flags}`)).json, keys);
+});
+
 test('a listing skips no key if the long key at the end of a page is deleted', async (t) => {
   const { ask, client } = await started;
   const keys = ['1', '2', '3'].map((end) => `gone/${'x'.repeat(2000)}${end}`);

@@ -1,4 +1,4 @@
-/** `keyval scan`: formats, limits, and a reader that has seen enough. */
+/** `keyval scan` and `keyval range`: formats, limits, and a reader that has seen enough. */
 import { once } from 'node:events';
 import test, { type ExecutionContext } from 'ava';
 import { type Client, type RunningNode, startNode } from '../../../src/index.ts';
@@ -49,6 +49,15 @@ test.serial('json is one array, ndjson one document a line', async (t) => {
   const many = lines((await run(t, ['--prefix', 'many-', '--output', 'ndjson', '--keys-only'])).stdout);
   t.is(new Set(many.map((line) => JSON.parse(line).key)).size, 3000);
   t.deepEqual(Object.keys(JSON.parse(many[0] ?? '')), ['key', 'revision', 'ttlMs']);
+});
+
+test.serial('range lists the keys between two bounds in order', async (t) => {
+  const range = (...args: string[]): Promise<Ended> => keyval(t, node.address, ['range', '--keys-only', ...args]);
+  t.deepEqual(lines((await range('--from', 'a-2', '--to', 'many-1')).stdout), ['a-2', 'b\\xff', 'many-0']);
+  t.deepEqual(lines((await range('--prefix', 'many-', '--reverse', '--limit', '2')).stdout), ['many-999', 'many-998']);
+  const invalid = await range('--from', 'b', '--to', 'a');
+  t.regex(invalid.stderr, /^keyval: KV_USAGE: from must not be greater than to/);
+  t.is(invalid.code, 2);
 });
 
 test.serial('--limit ends early, over pages too', async (t) => {

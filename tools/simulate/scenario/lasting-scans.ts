@@ -1,10 +1,11 @@
 /**
- * Checks scans in the simulator while other keys are written and deleted and primaries change. A successful scan must
- * return each permanent key exactly once. The history checker cannot verify this, because a key that a scan missed
- * looks like a key that was never read.
+ * Checks scans and ranges in the simulator while other keys are written and deleted and primaries change. A successful
+ * one must return each permanent key within its bounds exactly once, and a range must return its keys in order. The
+ * history checker cannot verify this, because a key that a scan missed looks like a key that was never read.
  */
 import type { Prng } from '../../../src/base/prng.ts';
 import type { BatchOperation } from '../../../src/client/requests/batch.ts';
+import type { RangeOptions } from '../../../src/client/requests/scan.ts';
 import type { SimClient } from '../../../src/testing/cluster/sim-cluster.ts';
 import { chance } from '../../../src/testing/cluster/swarm.ts';
 import type { Workload } from './workload.ts';
@@ -14,6 +15,19 @@ const KEYS = 24;
 const PAGE_SIZE_MAX = 4;
 /** So many entries keep the caller busy for a while: a scan is to outlast some faults. */
 const PAUSES = 0.5;
+/** The share of the listings that use `range` instead of `scan`. */
+const RANGES = 0.5;
+
+/** The simulator's keys are ASCII, so they compare as strings in byte order. */
+interface Bounds extends RangeOptions {
+  readonly from: string;
+  readonly to: string;
+  readonly reverse: boolean;
+}
+
+function isWithin({ from, to }: Bounds, key: string): boolean {
+  return key >= from && key < to;
+}
 
 export class LastingScans {
   readonly #load: Workload;
@@ -43,12 +57,19 @@ export class LastingScans {
       const there = [...lasting].filter((key) => names.isCurrent(key));
       const found = new Map<string, number>();
       const pageSize = 1 + this.#random.below(PAGE_SIZE_MAX);
-      for await (const { key } of this.#sim.client.scan({ prefix: '{lasting', values: false, pageSize })) {
+      const options = { prefix: '{lasting', values: false, pageSize };
+      const bounds = chance(this.#random, RANGES) ? this.#chooseBounds(there) : null;
+      const { client } = this.#sim;
+      let previous: string | null = null;
+      for await (const { key } of bounds === null ? client.scan(options) : client.range({ ...options, ...bounds })) {
+        if (bounds !== null && !(isWithin(bounds, key) && (previous === null || key < previous === bounds.reverse)))
+          cluster.world.fail('scan', `${this.#name} found '${key}' after '${previous}' in ${JSON.stringify(bounds)}`);
+        previous = key;
         found.set(key, (found.get(key) ?? 0) + 1);
         if (chance(this.#random, PAUSES)) await this.#sleep(this.#random.float() * this.#load.settings.thinkMs);
       }
-      counters.operation('lasting scan', 'ok');
-      for (const key of there) {
+      counters.operation(bounds === null ? 'lasting scan' : 'lasting range', 'ok');
+      for (const key of there.filter((one) => bounds === null || isWithin(bounds, one))) {
         const times = found.get(key) ?? 0;
         if (times !== 1 && names.isCurrent(key))
           cluster.world.fail('scan', `${this.#name} found '${key}' ${times} times, which was there all the time`);
@@ -57,6 +78,14 @@ export class LastingScans {
       recorder.mustBeForeseen('lasting scan', error);
       counters.operation('lasting scan', 'fail');
     }
+  }
+
+  /** Returns a random direction, and in half of the cases bounds, which are two of the given keys. */
+  #chooseBounds(keys: readonly string[]): Bounds {
+    const reverse = chance(this.#random, 0.5);
+    if (keys.length === 0 || chance(this.#random, 0.5)) return { from: '', to: '~', reverse };
+    const [from, to] = [0, 1].map(() => keys[this.#random.below(keys.length)] as string).sort() as [string, string];
+    return { from, to, reverse };
   }
 
   /** Each beside one that goes again: where that was, a replica that is filled anew has another key. */
