@@ -25,6 +25,12 @@ const ENTRIES = 2;
 const SLOT = 1;
 const CHILD = 2;
 
+/** The number of leaf entries in a cache line. */
+const SAMPLE_STEP = 8;
+
+/** The number of equal neighbouring heads that a node tolerates before it extends its prefix. */
+const TIES_MAX = 1;
+
 const HEAD_BYTES = 4;
 /** Heads are stored with the top bit inverted, so that their order as signed integers is the order of their bytes. */
 const SIGN = 1 << 31;
@@ -96,7 +102,17 @@ export class OrderNodes {
     let high = words[at + COUNT] as number;
     if (this.matched < prefixLength) return high - 1;
     const head = headOf(key, start + prefixLength, end);
-    let low = 0;
+    // Sample one head per cache line first. Unlike the steps of a binary search, these reads do not depend on each other
+    // and need no branches, so their cache misses overlap.
+    let less = 0;
+    let notGreater = 0;
+    for (let index = SAMPLE_STEP; index < high; index += SAMPLE_STEP) {
+      const other = words[at + ENTRIES + index * stride] as number;
+      less += Number(other < head);
+      notGreater += Number(other <= head);
+    }
+    let low = less * SAMPLE_STEP;
+    high = Math.min(high, (notGreater + 1) * SAMPLE_STEP);
     let matchedLow = this.matched;
     let matchedHigh = prefixLength;
     while (high - low > 1) {
@@ -246,21 +262,27 @@ export class OrderNodes {
     }
   }
 
-  /** Extends the prefix as far as possible. That reads every key, so it is done only if two heads are equal. */
+  /** Extends the prefix as far as possible. That reads every key, so it is done only if some heads are equal. */
   #extendPrefix(node: number, stride: number): void {
     const words = this.#arena.words(node);
     const at = this.#start(node);
     const first = at + ENTRIES;
     const last = first + ((words[at + COUNT] as number) - 1) * stride;
-    let tie = first;
-    while (tie < last && words[tie] !== words[tie + stride]) tie += stride;
-    if (tie >= last) return;
+    let ties = 0;
+    for (let entry = first; entry < last; entry += stride) ties += Number(words[entry] === words[entry + stride]);
+    if (ties <= TIES_MAX) return;
     const before = words[at + PREFIX_LENGTH] as number;
     const length = this.#sharedLength(words[first + SLOT] as number, words[last + SLOT] as number, before);
     if (length === before) return;
     words[at + PREFIX_LENGTH] = length;
+    // This loop is short enough for the processor to overlap its cache misses, which the next one then avoids.
     for (let entry = first; entry <= last; entry += stride) {
-      words[entry] = this.#headOfSlot(words[entry + SLOT] as number, length);
+      words[entry] = this.#keys.keyLength(words[entry + SLOT] as number);
+    }
+    for (let entry = first; entry <= last; entry += stride) {
+      const slot = words[entry + SLOT] as number;
+      const start = this.#keys.keyOffset(slot);
+      words[entry] = headOf(this.#keys.keyChunk(slot), start + length, start + (words[entry] as number));
     }
   }
 
