@@ -4,7 +4,7 @@
  */
 import { type KeySpan, partitionOfPrefix, spanAfter } from '../client/requests/key-span.ts';
 import { KeyvalError } from '../errors.ts';
-import { KeyRange, RangeMerge } from '../keyspace/key-range.ts';
+import { visitLocalRange } from '../node/partition/local-range.ts';
 import type { PartitionReplica } from '../node/partition/partition-replica.ts';
 import { AGE_UNKNOWN } from '../protocol/client-codec.ts';
 import { type Call, yieldTurn } from './call.ts';
@@ -13,9 +13,6 @@ import type { PageBuilder } from './paging.ts';
 const KEYS_PER_TURN = 2048;
 const SETTLE_POLL_MS = 5;
 const SETTLE_MS_MAX = 5000;
-
-const range = new KeyRange();
-const merge = new RangeMerge();
 
 /**
  * Fills `page` with the first local keys of `span`. Returns the age of the most outdated replica in milliseconds, or
@@ -48,20 +45,15 @@ export async function readLocalPage(call: Call, span: KeySpan, page: PageBuilder
 
 /** Adds keys to `page` for one event-loop turn. Returns the rest of the span, or null if the page is complete. */
 function addKeys(call: Call, replicas: readonly PartitionReplica[], span: KeySpan, page: PageBuilder): KeySpan | null {
-  range.setPrefix(span.prefix, 0, span.prefix.length);
-  range.limitFrom(span.from, 0, span.from.length);
-  range.limitTo(span.to, 0, span.to.length);
-  merge.begin(range, span.reverse);
-  for (const [at, { state }] of replicas.entries()) merge.add(state.keys, at);
+  const { staleReads } = call.node.dataPlane;
   let rest: KeySpan | null = null;
-  for (let visited = 1; !merge.isDone && rest === null; visited += 1, merge.advance()) {
-    const { keys, slot, source } = merge;
-    const key = keys.keyChunk(slot).subarray(keys.keyOffset(slot), keys.keyOffset(slot) + keys.keyLength(slot));
-    const isExpired = call.node.dataPlane.staleReads.isLoadedAndExpired(replicas[source] as PartitionReplica, slot);
-    if (!isExpired && !page.add(key)) break;
+  let visited = 0;
+  visitLocalRange(replicas, span, span.reverse, (key, replica, slot) => {
+    if (!staleReads.isLoadedAndExpired(replica, slot) && !page.add(key)) return false;
+    visited += 1;
     if (visited === KEYS_PER_TURN) rest = spanAfter(span, key);
-  }
-  merge.end();
+    return rest === null;
+  });
   return rest;
 }
 
