@@ -16,8 +16,13 @@ import { copyOf, type Dialect, MARK_COLUMNS, ownerOf, SELECT_COPIES, SELECT_OWNE
 const CHECKPOINT_BYTES = 64 * 1024 * 1024;
 const WAL_WARNING_BYTES = 1024 * 1024 * 1024;
 
+/**
+ * A statement that writes several rows saves each page that it changes, in case it must be undone. `temp_store` keeps
+ * these pages out of a temporary file.
+ */
 const PRAGMAS = `PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA fullfsync = ON; PRAGMA wal_autocheckpoint = 0;
-  PRAGMA journal_size_limit = ${CHECKPOINT_BYTES}; PRAGMA cache_size = -16384; PRAGMA cell_size_check = ON`;
+  PRAGMA journal_size_limit = ${CHECKPOINT_BYTES}; PRAGMA cache_size = -16384; PRAGMA cell_size_check = ON;
+  PRAGMA temp_store = MEMORY`;
 const MARK = upsertSql('keyval_partitions', MARK_COLUMNS, 1, 'VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)');
 const SELECT_COPY = `${SELECT_COPIES} WHERE partition = ?`;
 
