@@ -143,6 +143,8 @@ export class Durability implements OwnStoreHost {
     if (before !== null && settings.clusterId !== before.settings.clusterId)
       this.#own?.writer.onRecovered(this.kept, before);
     this.isThrough = store?.mode === 'through';
+    // A new role can make this node the writer of changes that it has already checked.
+    for (const partition of this.kept) partition.plannedChange = 0;
     if (!isSameChoice(store, before?.store)) {
       this.#context.log.write('info', 'store of the cluster', {
         kind: store?.kind ?? 'none',
@@ -206,9 +208,9 @@ export class Durability implements OwnStoreHost {
   // ---- Messages between nodes
 
   readonly #send: Send = (slot, message) => {
-    const { members } = this.#context;
+    const { clusterMap, members } = this.#context;
     if (slot === members.self) this.#onMessage(slot, message);
-    else sendMessage(members.peerOf(slot), message);
+    else sendMessage(members.peerOf(slot), message, clusterMap?.settings.clusterVersion ?? 0);
   };
 
   /** Handles a STOR frame from another node. Returns false if the frame is malformed. */
@@ -260,12 +262,13 @@ export class Durability implements OwnStoreHost {
   }
 
   /** Reports the watermarks in this node's store to the primaries of the partitions, which may include this node. */
-  reportWatermarks(): void {
+  reportWatermarks(partitions: readonly DurablePartition[] = this.kept): void {
     const own = this.#activeStore;
     if (own === null) return;
     const rows = new Map<number, MarkRow[]>();
-    for (const partition of this.kept) {
+    for (const partition of partitions) {
       const { id, firstEpoch, entry } = partition;
+      if (this.#partitions.get(id) !== partition) continue;
       if (own.session.store.kind === 'shared' && partition.primary === null) continue;
       const { position = 0, epoch = 0, operation = 0 } = own.writer.markOf(partition) ?? {};
       if (this.#reportedPositions.get(id) === position) continue;
@@ -284,19 +287,16 @@ export class Durability implements OwnStoreHost {
    */
   endOfTurn(): void {
     if (!this.isThrough) return;
-    const { kept } = this;
-    const isLocal = this.#context.clusterMap?.store?.kind === 'local';
-    const own = this.#activeStore?.session.isFree ? this.#activeStore : null;
-    let owes = false;
-    for (let index = 0; index < kept.length; index += 1) {
-      const partition = kept[index] as DurablePartition;
-      const { primary, notes } = partition;
-      if (isLocal && primary !== null && primary.commitSent < notes.lastChange)
-        this.#replicator.sendCommitPoint(primary);
-      owes ||= own?.writer.hasPendingWrite(partition) === true;
+    const { clusterMap, primaries } = this.#context;
+    if (clusterMap?.store?.kind === 'local') {
+      for (const partition of this.kept) {
+        const primary = primaries[partition.id] ?? null;
+        if (primary !== null && primary.commitSent < partition.notes.lastChange)
+          this.#replicator.sendCommitPoint(primary);
+      }
+      this.#replicator.closeBatches();
     }
-    this.#replicator.closeBatches();
-    if (owes) own?.startNextJob();
+    this.#activeStore?.storeChanges();
   }
 
   tick(): void {

@@ -139,7 +139,7 @@ const UNSENT_BYTES_MAX: number = 16 * 1024 * 1024;
 const PACKED_MARKS = 1;
 const MARK_ROW_BYTES = 20;
 
-export function sendMessage(peer: Peer | null, message: StoreMessage, clusterVersion = 0): void {
+export function sendMessage(peer: Peer | null, message: StoreMessage, clusterVersion: number): void {
   const frames = peer?.control?.frames;
   if (frames === undefined || frames.queuedBytes > UNSENT_BYTES_MAX) return;
   frames.begin(STOR, 0);

@@ -1,0 +1,31 @@
+/** The encodings of the watermarks that a replica reports to its primary. */
+import test from 'ava';
+import { decodeMessage, type StoreMessage, sendMessage } from '../../../src/node/durable/messages.ts';
+import type { Peer } from '../../../src/node/peers/peer.ts';
+import { FrameWriter } from '../../../src/protocol/frame-writer.ts';
+import { FRAME_HEADER_BYTES } from '../../../src/protocol/limits.ts';
+import { ManualTurn } from '../../helpers/manual-turn.ts';
+
+const MARKS: StoreMessage = {
+  kind: 'marks',
+  rows: [
+    [0, 1, 0, 0, 0],
+    [255, 2 ** 32 - 1, 2 ** 47, 3_000_000_000, 2 ** 31],
+  ],
+};
+
+function bodyOf(clusterVersion: number): Uint8Array {
+  const frames = new FrameWriter(new ManualTurn().turn, { flush: () => undefined });
+  sendMessage({ control: { frames } } as unknown as Peer, MARKS, clusterVersion);
+  return frames.buffer.slice(FRAME_HEADER_BYTES, frames.length);
+}
+
+test('marks are JSON below cluster version 5, and packed from then on', (t) => {
+  t.deepEqual(JSON.parse(new TextDecoder().decode(bodyOf(4))), MARKS);
+  t.is(bodyOf(5).length, 41);
+  for (const version of [4, 5]) t.deepEqual(decodeMessage(bodyOf(version)), MARKS);
+});
+
+test('packed marks that end within a row are malformed', (t) => {
+  for (const length of [2, 20, 40]) t.is(decodeMessage(bodyOf(5).subarray(0, length)), null);
+});
