@@ -74,8 +74,8 @@ export class PostgresLink {
   }
 
   /**
-   * Pipelines the statements and returns the rows of each. If any fails, throws the first error after all replies have
-   * arrived.
+   * Pipelines the statements and returns the rows of each. For a text with several commands, these are the rows of all
+   * its commands. If any statement fails, throws the first error after all replies have arrived.
    */
   async send(statements: readonly Statement[]): Promise<Row[][]> {
     const client = this.#client;
@@ -86,14 +86,15 @@ export class PostgresLink {
     const replies = statements.map(([text, ...values]) => ({
       limitMs: text.startsWith('BEGIN') ? answerMs : statementMs + answerMs,
       answer: client
-        .query({ text: numberPlaceholders(text), values, rowMode: 'array' })
+        .query({ text: values.length === 0 ? text : numberPlaceholders(text), values, rowMode: 'array' })
         .catch((error) => void errors.push(error)),
     }));
     client.connection.stream.uncork();
     const rows: Row[][] = [];
     for (const { answer: reply, limitMs } of replies) {
       const timer = setTimeout(() => this.#disconnect(new Error(`no reply within ${limitMs} ms`)), limitMs);
-      rows.push((await reply)?.rows ?? []);
+      const result = (await reply) as pg.QueryArrayResult | pg.QueryArrayResult[] | undefined;
+      rows.push(Array.isArray(result) ? result.flatMap((one) => one.rows) : (result?.rows ?? []));
       clearTimeout(timer);
     }
     if (errors.length > 0) throw errors[0];

@@ -2,6 +2,7 @@
  * The PostgreSQL driver of the durable store (S13, S23). A small batch takes two round trips: one to lock its
  * partitions, and one to write and commit.
  */
+import { isDeepStrictEqual } from 'node:util';
 import type { HeartbeatRow, RejectedRow, StoreError, StoreIdentity } from '../../durable/store-port.ts';
 import type { Database, Locked, Row, ScanChunk, Value } from './database.ts';
 import { type Changes, PIECE_BYTES, type Put, piecesOf, type RowKey } from './key-rows.ts';
@@ -43,11 +44,18 @@ const MARK = upsertSql(
   1,
   unnest('int8, text, int8, int8, int8, int8, int8, int8, int8'),
 );
-const LOCK = `${SELECT_COPIES} WHERE partition = ANY (?::int8[]) ORDER BY partition FOR UPDATE`;
+const MARK_AND_PUT = `WITH marks AS (${MARK}) ${PUT}`;
+/** The number of columns of `SELECT_OWNER`, which distinguishes its row from those of `SELECT_COPIES`. */
+const OWNER_COLUMNS = 4;
 const NOW_MS = '(extract(epoch FROM now()) * 1000)::int8';
 const BEAT = `INSERT INTO keyval_nodes (incarnation, address, beats, unix_ms) VALUES (?, ?, 1, ${NOW_MS})
   ON CONFLICT (incarnation) DO UPDATE SET beats = keyval_nodes.beats + 1, unix_ms = excluded.unix_ms`;
 const PRUNE = `DELETE FROM keyval_nodes WHERE unix_ms < ${NOW_MS} - ${NODE_ROW_MS}`;
+
+interface JustLocked {
+  readonly partitions: readonly number[];
+  readonly locked: Locked;
+}
 
 export class Postgres implements Database {
   readonly kind = 'shared';
@@ -63,6 +71,8 @@ export class Postgres implements Database {
   readonly #heartbeatLink: PostgresLink;
   readonly #tables: PostgresTables;
   #hasPieces = true;
+  /** The partitions and the result of `beginWith`, until the transaction runs another statement. */
+  #justLocked: JustLocked | null = null;
   #hasPruned = false;
 
   constructor(url: string, limits: StoreLimits, isReadOnly: boolean, warn: (message: string) => void) {
@@ -76,20 +86,25 @@ export class Postgres implements Database {
   }
 
   async query(text: string, ...values: Value[]): Promise<Row[]> {
+    this.#justLocked = null;
     return (await this.#link.send([[text, ...values]]))[0] as Row[];
   }
 
   async begin(access: 'read' | 'write'): Promise<void> {
+    this.#justLocked = null;
     await this.#link.begin(access, []);
   }
 
   async beginWith(partitions: readonly number[]): Promise<Locked> {
-    const [copies = [], [owner] = []] = await this.#link.begin('write', [
-      [LOCK, numberArray(partitions, Number)],
-      [SELECT_OWNER],
-    ]);
+    // Commands without parameters can share one query, which costs both sides less than one query each. The owner is
+    // read by a separate command, so that it sees any change that committed while the locks were awaited.
+    const lock = `${SELECT_COPIES} WHERE partition = ANY ('${numberArray(partitions, Number)}') ORDER BY partition FOR UPDATE`;
+    const [rows = []] = await this.#link.begin('write', [[`${lock}; ${SELECT_OWNER}`]]);
+    const owner = rows.at(-1)?.length === OWNER_COLUMNS ? rows.pop() : undefined;
     this.#hasPieces = Boolean(owner?.[3]);
-    return { owner: ownerOf(owner), copies: copies.map(copyOf) };
+    const locked = { owner: ownerOf(owner), copies: rows.map(copyOf) };
+    this.#justLocked = { partitions, locked };
+    return locked;
   }
 
   tables(): Promise<string[]> {
@@ -101,6 +116,7 @@ export class Postgres implements Database {
   }
 
   async apply({ removals, puts }: Changes): Promise<RejectedRow[]> {
+    this.#justLocked = null;
     const refused: RejectedRow[] = [];
     if (removals.length > 0) await this.#link.send(this.#removeStatements(removals));
     await this.#put(puts, refused);
@@ -141,6 +157,8 @@ export class Postgres implements Database {
 
   async finish({ removals, puts }: Changes, marks: readonly Row[]): Promise<boolean> {
     const columns = MARK_COLUMNS.map((_, at) => `{${marks.map((mark) => JSON.stringify(mark[at])).join()}}`);
+    if (this.#justLocked !== null && !puts.some(isInPieces)) return this.#finishSmall({ removals, puts }, columns);
+    this.#justLocked = null;
     // If an earlier statement fails, RELEASE fails too and the COMMIT in the same query string is skipped, so the
     // transaction stays open.
     const ending: Statement[] = [[MARK, ...columns], ['RELEASE SAVEPOINT attempt; COMMIT']];
@@ -148,6 +166,28 @@ export class Postgres implements Database {
       (await this.#attempt([...this.#removeStatements(removals), ...this.#putStatements(puts), ...ending], puts)) ===
       null
     );
+  }
+
+  /**
+   * Finishes a batch that has not written anything yet, without the cost of a savepoint. If the database rejects a row,
+   * the transaction is started again.
+   */
+  async #finishSmall({ removals, puts }: Changes, markColumns: readonly string[]): Promise<boolean> {
+    const { partitions, locked } = this.#justLocked as JustLocked;
+    this.#justLocked = null;
+    const writes: Statement[] =
+      puts.length === 0
+        ? [[MARK, ...markColumns]]
+        : [...this.#removePieceStatements(puts), [MARK_AND_PUT, ...markColumns, ...putColumns(puts)]];
+    try {
+      // After an error, COMMIT rolls back.
+      await this.#link.send([...this.#removeStatements(removals), ...writes, ['COMMIT']]);
+      return true;
+    } catch (cause) {
+      if (puts.length === 0 || !ROW_ERROR_STATES.test(stateOf(cause))) throw cause;
+      if (!isDeepStrictEqual(await this.beginWith(partitions), locked)) throw cause;
+      return false;
+    }
   }
 
   #removeStatements(keys: readonly RowKey[]): Statement[] {
@@ -160,24 +200,12 @@ export class Postgres implements Database {
 
   #putStatements(puts: readonly Put[]): Statement[] {
     if (puts.length === 0) return [];
-    const rows: Statement = [
-      PUT,
-      numberArray(puts, (put) => put.partition),
-      bytesArray(puts, (put) => put.key),
-      bytesArray(puts, (put) => put.wholeKey),
-      numberArray(puts, (put) => put.epoch),
-      numberArray(puts, (put) => put.operation),
-      numberArray(puts, (put) => put.deadlineMs),
-      numberArray(puts, (put) => put.checksum),
-      numberArray(puts, (put) => put.value.length),
-      bytesArray(puts, (put) => (isInPieces(put) ? null : put.value)),
-    ];
     const pieces = puts
       .filter(isInPieces)
       .flatMap(({ partition, key, value }) =>
         piecesOf(value).map((bytes, piece): Statement => [INSERT_PIECE, partition, key, piece, bytes]),
       );
-    return [...this.#removePieceStatements(puts), rows, ...pieces];
+    return [...this.#removePieceStatements(puts), [PUT, ...putColumns(puts)], ...pieces];
   }
 
   /**
@@ -209,6 +237,21 @@ export class Postgres implements Database {
     this.#link.close();
     this.#heartbeatLink.close();
   }
+}
+
+/** Returns the parameters of `PUT`. */
+function putColumns(puts: readonly Put[]): Value[] {
+  return [
+    numberArray(puts, (put) => put.partition),
+    bytesArray(puts, (put) => put.key),
+    bytesArray(puts, (put) => put.wholeKey),
+    numberArray(puts, (put) => put.epoch),
+    numberArray(puts, (put) => put.operation),
+    numberArray(puts, (put) => put.deadlineMs),
+    numberArray(puts, (put) => put.checksum),
+    numberArray(puts, (put) => put.value.length),
+    bytesArray(puts, (put) => (isInPieces(put) ? null : put.value)),
+  ];
 }
 
 function isInPieces({ value }: Put): boolean {

@@ -140,6 +140,16 @@ test('S13: refused rows are named and lose their former rows; all others are wri
   await holds(t, store, [C, ...good]);
 });
 
+test('S13: a refused row of a small batch does not stop its other rows and removals', async (t) => {
+  const site = await siteOf(t);
+  const store = await opened(t, site);
+  await store.write(batchOf(step(0, [A, B])));
+  await site.sql("ALTER TABLE keyval_keys ADD CONSTRAINT polite CHECK (value <> 'rude')");
+  const { refused } = await store.write(batchOf(step(1, [['b', '', 0], ['a', 'rude', 2], C], { keys: 2 })));
+  t.like(refused, [{ operation: 2 }]);
+  await holds(t, store, [C]);
+});
+
 test('S13: a full disk is no fault of a row, and a read-only database can be read', async (t) => {
   const site = await siteOf(t);
   const store = await opened(t, site);
