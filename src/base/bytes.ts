@@ -125,6 +125,14 @@ function copyBackward(source: Uint8Array, start: number, end: number, target: Ui
   for (let index = end - 1; index >= start; index--) target[index + shift] = source[index] as number;
 }
 
+/** Returns a new array with the bytes of `first` followed by those of `second`. */
+export function concatBytes(first: Uint8Array, second: Uint8Array): Uint8Array {
+  const both = new Uint8Array(first.length + second.length);
+  both.set(first);
+  both.set(second, first.length);
+  return both;
+}
+
 /** Returns `bytes[start, end)` as a lower-case hex string. */
 export function hexOf(bytes: Uint8Array, start = 0, end: number = bytes.length): string {
   let text = '';

@@ -82,12 +82,12 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.leases = new Leases(context, () => this.#invalidateLeases());
     this.largeWrites = new LargeWrites(context);
     this.replicator = new Replicator(context, this.largeWrites);
-    this.catchUp = new CatchUp(context, this.replicator);
     this.followers = new Followers(context);
     this.partitions = new Partitions(context, this.replicator, this);
     this.#inSync = new InSyncKeeper(context, host.reportUnreachable);
     this.staleReads = new StaleReads(context);
     this.durability = new Durability(context, this.partitions, this.replicator, this.staleReads, host.transfer);
+    this.catchUp = new CatchUp(context, this.replicator, this.durability.baseCopies);
     this.handOvers = new HandOvers(context, this.#inSync, this.durability, this.replicator);
     this.leasedAnswers = new LeasedAnswers(context, this.leases);
     this.popularKeys = new PopularKeys(context, this.leasedAnswers);

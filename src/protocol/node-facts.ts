@@ -105,6 +105,16 @@ export interface ConnectionFacts {
   readonly tls?: boolean;
 }
 
+/** How far a node has got with reading the partitions that it needs from its store. */
+export interface ReadProgress {
+  readonly keysRead: number;
+  /** The number of keys to read in total, including `keysRead`. */
+  readonly keys: number;
+  readonly partitionsRead: number;
+  /** The number of partitions to read in total, including `partitionsRead`. */
+  readonly partitions: number;
+}
+
 /** The status of a node's durable store. */
 export interface StoreFacts {
   /**
@@ -123,6 +133,8 @@ export interface StoreFacts {
   readonly batches: number;
   /** The number of partitions that the node still has to load from the store. */
   readonly loading: number;
+  /** The progress of reading keys from the store. Absent if the node has nothing to read. */
+  readonly reading?: ReadProgress;
   /** The number of keys that exist only in memory because the database rejects their rows. */
   readonly refusedRows: number;
   /** The first few of the keys whose rows the database rejects. */

@@ -39,9 +39,11 @@
  *   WISH   partition u16 | epoch u32 | slot u16
  *          The commander's request that a primary hand the partition over to that member.
  *   SNAP   partition u16 | configuration u32 | number u32 | slice …
- *          One chunk of a snapshot, sent on the bulk link (R21).
+ *          One chunk of a snapshot, sent on the bulk link (R21). From cluster version 5 on, a frame with number 0
+ *          and no slice asks for the digest of the receiver's base copy (S36).
  *   SNPD   partition u16 | configuration u32 | number u32 | status u8
- *          Acknowledges a chunk: 0 send more, 1 snapshot installed, 2 start over, 3 out of memory.
+ *          Acknowledges a chunk: 0 send more, 1 snapshot installed, 2 start over, 3 out of memory. The reply to number
+ *          0 continues with keys u32 | sum u32 u32 × buckets, if the sender has a base copy.
  *   STLL   incarnation 8 bytes | nodeId u48 | stalledMs u32
  *          Reports how long the sender's main thread has been blocked. Another thread sends it on the liveness
  *          link. A report is valid for 300 ms and is repeated while the stall lasts.
@@ -104,6 +106,8 @@ export const SNAP_SLICE = 10;
 export const SnapStatus = { more: 0, installed: 1, again: 2, noMemory: 3 } as const;
 export const SNAPPED_STATUS = 10;
 export const SNAPPED_BYTES = 11;
+export const SNAPPED_KEYS = 11;
+export const SNAPPED_DIGEST = 15;
 
 export const STALL_NODE: number = INCARNATION_BYTES;
 export const STALL_MS: number = INCARNATION_BYTES + 6;

@@ -3,7 +3,7 @@ import { RECOVERY_VERSION } from '../../base/versions.ts';
 import type { ClusterStatus, NodeFacts, NodeStatus } from '../../client/admin/cluster-status.ts';
 import { ExitCode } from '../../errors.ts';
 import type { StatusAnswer } from '../../protocol/cluster-facts.ts';
-import type { SpreadMs } from '../../protocol/node-facts.ts';
+import type { ReadProgress, SpreadMs } from '../../protocol/node-facts.ts';
 import { hotRows, hotText } from '../cluster/hot-keys.ts';
 import { countPartitions, obstacleText, type UpNode, upNodes } from '../cluster/serving.ts';
 import { bestView, canLoseText, NO_COMMANDER } from '../cluster/status.ts';
@@ -37,7 +37,7 @@ export const status: Command = {
     const [found, views] = await withClient(values, (client) => Promise.all([client.status(), client.admin().views()]));
     const best = bestView(views);
     const partitions = countPartitions(found);
-    const keptIn = 'memory';
+    const keptIn = upNodes(found).some(({ store }) => (store?.mode ?? 'off') !== 'off') ? 'store' : 'memory';
     const document = { cluster: found.cluster, ...faultToleranceFields(best), nodes: found.nodes, partitions, keptIn };
     if (values.flag('hot')) {
       const hot = hotRows(found).map((row) => ({ ...row }));
@@ -186,16 +186,21 @@ function gossipOf({ endpoint, gossip }: UpNode): string[] {
 
 function storeOf({ endpoint, store }: UpNode): string[] {
   if (store === undefined) return [];
-  const { name, mode, lagMs, backupLagMs, loading, refusedRows, refusedKeys, failure } = store;
+  const { name, mode, lagMs, backupLagMs, loading, reading, refusedRows, refusedKeys, failure } = store;
   const parts = [
     `${endpoint}: store ${name}`,
     mode === 'off' ? ', not in use' : `, write-${mode}, lag ${lagMs} ms`,
     backupLagMs > 0 ? ` (${backupLagMs} ms for its backup replicas)` : '',
+    reading === undefined ? '' : `; ${readingText(reading)}`,
     loading > 0 ? `; ${loading} partitions to load` : '',
     refusedRows > 0 ? `; rows rejected: ${refusedRows} (${refusedKeys.join(', ')})` : '',
     failure === null ? '' : `; ${failure}`,
   ];
   return [parts.join('')];
+}
+
+function readingText({ keysRead, keys, partitionsRead, partitions }: ReadProgress): string {
+  return `reading: ${keysRead} of ${keys} keys, ${partitionsRead} of ${partitions} partitions`;
 }
 
 function spreadText({ p50, p99, max }: SpreadMs): string {

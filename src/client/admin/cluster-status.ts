@@ -45,8 +45,11 @@ export interface NodeFacts {
   readonly cpuMicros: number;
   /** The node's memory usage and limit. */
   readonly memory: MemoryFacts;
-  /** Where the node serves its keys from. The value is always `memory`. */
-  readonly keptIn: 'memory';
+  /**
+   * `store` if the node persists its keys in the cluster's durable store, and `memory` if it does not. A node before
+   * protocol version 5 always reports `memory`.
+   */
+  readonly keptIn: 'memory' | 'store';
   /** The status of the durable store. Absent if the node has no store. */
   readonly store?: StoreFacts;
   /** Up to 100 of the node's hot (frequently read) keys. Absent if there are none. */

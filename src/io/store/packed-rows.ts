@@ -47,7 +47,7 @@ export function unpackRows(partition: number, [count, ...columns]: PackedColumns
   const numbers = new Float64Array(count * lists.length);
   if (!lists.every((list, column) => parseList(list, numbers, column, lists.length))) return null;
   const rows = new Uint8Array(count * ROW_HEAD_BYTES + keys.length + values.length);
-  if (!writeRows(partition, numbers, keys, values, rows)) return null;
+  if (!writeRows(partition, numbers, keys, values, rows) || !hasChecksums(rows, numbers)) return null;
   const lastKeyLength = numbers[numbers.length - lists.length] as number;
   return { rows, count, firstKey: keys.subarray(0, numbers[0]), lastKey: keys.subarray(keys.length - lastKeyLength) };
 }
@@ -72,7 +72,7 @@ function parseList(list: Uint8Array, numbers: Float64Array, first: number, step:
   return list.length > 0 && index === numbers.length - step + first;
 }
 
-/** Fills `rows` and returns true if the lengths add up and every checksum is correct. */
+/** Fills `rows` and returns true if the lengths add up. */
 function writeRows(
   partition: number,
   numbers: Float64Array,
@@ -87,10 +87,12 @@ function writeRows(
   let keyAt = 0;
   let valueAt = 0;
   for (let index = 0; index < numbers.length; index += PACKED_NUMBERS.length) {
-    const keyLength = numbers[index] as number;
-    const valueLength = numbers[index + 1] as number;
+    if (keyAt + (numbers[index] as number) > keys.length) return false;
+    if (valueAt + (numbers[index + 1] as number) > values.length) return false;
+    // Converting the lengths to 32-bit integers keeps the offsets out of floating-point arithmetic.
+    const keyLength = (numbers[index] as number) | 0;
+    const valueLength = (numbers[index + 1] as number) | 0;
     const deadlineMs = numbers[index + 4] as number;
-    if (keyAt + keyLength > keys.length || valueAt + valueLength > values.length) return false;
     view.setUint16(at, partition);
     view.setUint16(at + 2, keyLength);
     view.setUint32(at + 4, valueLength);
@@ -102,12 +104,34 @@ function writeRows(
     copyShort(keysView, keyAt, keyLength, view, at + ROW_HEAD_BYTES);
     if (valueLength < COPY_BY_SET_BYTES) copyShort(valuesView, valueAt, valueLength, view, keyEnd);
     else rows.set(values.subarray(valueAt, valueAt + valueLength), keyEnd);
-    if (crc32(rows.subarray(at, keyEnd + valueLength)) !== numbers[index + 5]) return false;
     at = keyEnd + valueLength;
     keyAt += keyLength;
     valueAt += valueLength;
   }
   return at === rows.length;
+}
+
+/**
+ * Verifies the checksums of all rows with one call of `crc32`, because a call per row would cost more than the CRC
+ * itself. CRC-32 is linear, so XORing the first four bytes of a row with the correct checksum of the previous row has
+ * the same effect as restarting the computation. The CRC of the page is then the checksum of its last row. A wrong
+ * checksum in any row carries over into the result.
+ */
+function hasChecksums(rows: Uint8Array, numbers: Float64Array): boolean {
+  toggleChaining(viewOf(rows), numbers);
+  const isIntact = crc32(rows) === numbers.at(-1);
+  toggleChaining(viewOf(rows), numbers);
+  return isIntact;
+}
+
+function toggleChaining(rows: DataView, numbers: Float64Array): void {
+  let at = 0;
+  let previous = 0;
+  for (let index = 0; index < numbers.length; index += PACKED_NUMBERS.length) {
+    rows.setInt32(at, rows.getInt32(at, true) ^ previous, true);
+    at += ROW_HEAD_BYTES + (numbers[index] as number) + (numbers[index + 1] as number);
+    previous = (numbers[index + 5] as number) | 0;
+  }
 }
 
 function copyShort(source: DataView, start: number, length: number, target: DataView, at: number): void {

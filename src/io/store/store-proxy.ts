@@ -77,7 +77,9 @@ export class StoreProxy implements StorePort {
       if (flow.kind !== 'page' || flow.page === null) return;
       const bytes = flow.page.rows.length;
       take(flow.page.rows);
-      reply({ kind: 'taken', bytes });
+      // A message port delivers up to a thousand messages in one turn. An immediate reply would let the worker refill
+      // it, and the node could not send heartbeats meanwhile.
+      setImmediate(reply, { kind: 'taken', bytes });
     });
   }
 

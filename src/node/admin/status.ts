@@ -37,7 +37,7 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
       rejectedRequests: memoryReport.rejectedRequests,
       partitionsWithoutMemory: node.dataPlane.catchUp.partitionsWithoutMemory,
     },
-    keptIn: 'memory',
+    keptIn: store === null || store.mode === 'off' ? 'memory' : 'store',
     ...(store === null
       ? {}
       : { store: user === null || user.may('read', ALL_KEYS) ? store : { ...store, refusedKeys: [] } }),

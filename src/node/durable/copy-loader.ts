@@ -9,9 +9,12 @@ import { CHANGES_MAX, type Source } from '../../cluster/map-store.ts';
 import { StoreError, type Watermark } from '../../durable/store-port.ts';
 import { RowReader } from '../../durable/stored-rows.ts';
 import type { NodeContext } from '../context.ts';
+import type { PartitionReplica } from '../partition/partition-replica.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
 import type { Partitions } from '../partition/partitions.ts';
+import { type CopyPreloader, isSameCopy } from './copy-preloader.ts';
 import { LoadClock } from './load-clock.ts';
+import type { LoadProgress } from './load-progress.ts';
 import { appliesToCopy as fitsCopy, isNewer, type RescueFiles, type Section } from './rescue-files.ts';
 import type { StoreSession } from './store-session.ts';
 
@@ -19,6 +22,18 @@ import type { StoreSession } from './store-session.ts';
 const GIVE_UP_MS = 10_000;
 /** The log position and operation number that a partition has right after it is loaded from the store. */
 const LOADED = 1;
+
+/** A partition's keys that have been read into a new state, which is not installed yet. */
+interface ReadCopy {
+  readonly partition: number;
+  readonly entry: MapPartition;
+  readonly source: Source;
+  readonly kept: PartitionReplica;
+  readonly state: PartitionState;
+  readonly mark: Watermark;
+  /** The rescue file that was applied, or null. */
+  readonly rescueFile: string | null;
+}
 
 interface Loaded {
   readonly source: Source;
@@ -54,12 +69,25 @@ export class CopyLoader {
    * because the `give-up-load` proposal may still be committed later.
    */
   readonly #givenUp: Map<number, number> = new Map();
-  #loading: PartitionState | null = null;
+  readonly #preloader: CopyPreloader | null;
+  readonly #progress: LoadProgress;
+  /** The states that the running job is filling, and the partitions whose keys it has in memory. */
+  readonly #loading: Set<PartitionState> = new Set();
+  readonly #inMemory: Set<number> = new Set();
   /** The completed loads that have not been logged yet. They are summarized in one log line when no load is pending. */
   #loaded: Loaded[] = [];
   #startedMs = 0;
 
-  constructor(context: NodeContext, session: StoreSession, partitions: Partitions, rescues: RescueFiles | null) {
+  constructor(
+    context: NodeContext,
+    session: StoreSession,
+    partitions: Partitions,
+    rescues: RescueFiles | null,
+    preloader: CopyPreloader | null,
+    progress: LoadProgress,
+  ) {
+    this.#preloader = preloader;
+    this.#progress = progress;
     this.#rescues = rescues;
     this.#context = context;
     this.#session = session;
@@ -68,7 +96,7 @@ export class CopyLoader {
   }
 
   get bytes(): number {
-    return this.#loading?.bytes ?? 0;
+    return [...this.#loading].reduce((sum, state) => sum + state.bytes, 0);
   }
 
   /** The partitions that this node still has to load from the store. */
@@ -76,15 +104,24 @@ export class CopyLoader {
     return [...this.#context.elected].filter((id) => this.#isWanted(id, this.#partitions.entry(id).epoch));
   }
 
+  /** The pending partitions whose keys are not in memory yet. */
+  get unread(): number[] {
+    return this.pending.filter((id) => !this.#preloader?.get(id) && !this.#inMemory.has(id));
+  }
+
   #isWanted(partition: number, epoch: number): boolean {
     const isCurrent = this.#partitions.entry(partition).epoch === epoch && this.#givenUp.get(partition) !== epoch;
     return isCurrent && !this.#context.stopping && awaitedSource(this.#context, partition) !== null;
   }
 
-  /** Returns a job that loads the next pending partition, or null if none can be loaded now. */
+  /** Returns a job that loads all pending partitions that are preloaded, or else the next one. Null if there is none. */
   nextJob(): (() => Promise<void>) | null {
-    const next = this.pending.find((id) => this.#mayRead(id, this.#partitions.entry(id).epoch));
-    return next === undefined ? null : () => this.#load(next, this.#partitions.entry(next));
+    const readable = this.pending.filter((id) => this.#mayRead(id, this.#partitions.entry(id).epoch));
+    const preloaded = readable.filter((id) => this.#preloader?.get(id)).slice(0, CHANGES_MAX);
+    if (preloaded.length > 0) return () => this.#loadPreloaded(preloaded);
+    const [next] = readable;
+    if (next === undefined) return null;
+    return this.#preloader?.jobFor(next) ?? (() => this.#load([next]));
   }
 
   /**
@@ -105,41 +142,68 @@ export class CopyLoader {
     return this.#session.isReadOnly && this.#context.clusterMap?.store?.mode === 'behind';
   }
 
-  async #load(partition: number, entry: MapPartition): Promise<void> {
+  /** Reads the watermarks again first, so that a preloaded copy is not used if its file has changed since (S35). */
+  async #loadPreloaded(partitions: readonly number[]): Promise<void> {
+    await this.#session.claim([]);
+    for (const partition of partitions) {
+      const copy = this.#preloader?.get(partition);
+      if (copy && !isSameCopy(copy.mark, this.#session.markOf(partition))) this.#preloader?.discard(partition);
+    }
+    await this.#load(partitions.filter((id) => this.#preloader?.get(id)));
+  }
+
+  async #load(partitions: readonly number[]): Promise<void> {
+    if (this.#loaded.length === 0) this.#startedMs = this.#context.nowMs;
+    try {
+      const copies: ReadCopy[] = [];
+      for (const partition of partitions) {
+        const copy = await this.#prepare(partition);
+        if (copy !== null) copies.push(copy);
+      }
+      await this.#markAsLoaded(copies);
+      for (const copy of copies) this.#install(copy);
+      this.#partitions.beginEpochs();
+    } finally {
+      for (const state of this.#loading) state.discard();
+      this.#loading.clear();
+      this.#inMemory.clear();
+    }
+  }
+
+  /** Reads a partition into a new state. Returns null if the load is no longer wanted or has been given up. */
+  async #prepare(partition: number): Promise<ReadCopy | null> {
+    const entry = this.#partitions.entry(partition);
+    if (!this.#isWanted(partition, entry.epoch)) return null;
     const source = awaitedSource(this.#context, partition) as Source;
     const kept = this.#partitions.keep(partition);
     const state = kept.newState();
-    if (this.#loaded.length === 0) this.#startedMs = this.#context.nowMs;
-    this.#loading = state;
-    try {
-      const { mark, rescueFile } = await this.#read(partition, source, state);
-      const hasTtls = state.keys.earliestDeadlineMs() < Number.POSITIVE_INFINITY;
-      const isRejected = (read: Watermark): boolean => hasTtls && !this.clock.accepts(partition, entry.epoch, read);
-      if (mark === null || isRejected(mark)) return void this.#givenUp.set(partition, entry.epoch);
-      // Rows from a rescue file are not in the store yet, so the stored watermark stays unchanged until the first full
-      // comparison writes them.
-      if (rescueFile === null && this.#isWanted(partition, entry.epoch))
-        await this.#markAsLoaded(partition, entry, mark, this.clock.markedLogMs(source, mark));
-      if (!this.#isWanted(partition, entry.epoch)) return;
-      // Check again, because the wall clock or the `ttl-downtime` setting may have changed during the write.
-      if (isRejected(mark)) return void this.#givenUp.set(partition, entry.epoch);
-      const logMs = this.clock.resumedLogMs(source, mark);
-      this.clock.onLoaded(partition);
-      state.restoredAt(entry.firstEpoch, LOADED, logMs);
-      kept.replica.restart(LOADED, [{ epoch: entry.firstEpoch, start: 0 }], logMs, this.#context.touch());
-      kept.switchTo(state, LOADED);
-      this.#loaded.push({
-        source,
-        mark,
-        keys: state.keys.size,
-        rescueFile,
-        downtimeMs: Math.max(0, logMs - Math.max(source.logMs, mark.logMs)),
-      });
-      this.#partitions.beginEpochs();
-    } finally {
-      this.#loading = null;
-      if (kept.state !== state) state.discard();
-    }
+    this.#loading.add(state);
+    const { mark, rescueFile } = await this.#read(partition, source, state);
+    this.#inMemory.add(partition);
+    const copy = mark && { partition, entry, source, kept, state, mark, rescueFile };
+    if (copy !== null && this.#isClockAccepted(copy)) return copy;
+    this.#givenUp.set(partition, entry.epoch);
+    return null;
+  }
+
+  #isClockAccepted({ partition, entry, state, mark }: ReadCopy): boolean {
+    const hasTtls = state.keys.earliestDeadlineMs() < Number.POSITIVE_INFINITY;
+    return !hasTtls || this.clock.accepts(partition, entry.epoch, mark);
+  }
+
+  #install(copy: ReadCopy): void {
+    const { partition, entry, source, kept, state, mark, rescueFile } = copy;
+    if (!this.#isWanted(partition, entry.epoch)) return;
+    // Check again, because the wall clock or the `ttl-downtime` setting may have changed during the write.
+    if (!this.#isClockAccepted(copy)) return void this.#givenUp.set(partition, entry.epoch);
+    const logMs = this.clock.resumedLogMs(source, mark);
+    this.clock.onLoaded(partition);
+    state.restoredAt(entry.firstEpoch, LOADED, logMs);
+    kept.replica.restart(LOADED, [{ epoch: entry.firstEpoch, start: 0 }], logMs, this.#context.touch());
+    kept.switchTo(state, LOADED);
+    this.#loading.delete(state);
+    const downtimeMs = Math.max(0, logMs - Math.max(source.logMs, mark.logMs));
+    this.#loaded.push({ source, mark, keys: state.keys.size, rescueFile, downtimeMs });
   }
 
   /**
@@ -153,6 +217,7 @@ export class CopyLoader {
   ): Promise<{ readonly mark: Watermark | null; readonly rescueFile: string | null }> {
     const newest = this.#rescues?.newest(partition) ?? null;
     const section = newest !== null && compareRevisions(newest.mark, source) >= 0 ? newest : null;
+    if (section?.since === null) this.#preloader?.discard(partition);
     let mark = section?.since === null ? null : await this.#readCopy(partition, source, state);
     let rescueFile: string | null = null;
     if (section !== null && fitsCopy(section, mark) && isNewer(section.mark, mark)) {
@@ -186,7 +251,11 @@ export class CopyLoader {
    */
   #applyRows(bytes: Uint8Array, { keys }: PartitionState): boolean {
     const { memory } = this.#context;
-    if (!memory.admit(bytes.length, memory.limits.emergency)) return false;
+    if (!memory.admit(bytes.length, memory.limits.emergency)) {
+      this.#preloader?.discardAll();
+      memory.remeasure();
+      if (!memory.admit(bytes.length, memory.limits.emergency)) return false;
+    }
     for (const row = new RowReader(bytes); row.next(); ) {
       const { keyStart, keyEnd } = row;
       if (row.isRemoval) {
@@ -204,11 +273,21 @@ export class CopyLoader {
   async #readCopy(partition: number, source: Source, state: PartitionState): Promise<Watermark | null> {
     const session = this.#session;
     const { log } = this.#context;
+    const preloaded = this.#preloader?.take(partition);
+    if (preloaded) {
+      state.adoptKeys(preloaded.keys);
+      session.onSuccess();
+      return session.markOf(partition);
+    }
     const { keys } = state;
     let fits = true;
-    const { mark, damage } = await session.store.read(partition, (bytes) => {
-      fits &&= this.#applyRows(bytes, state);
-    });
+    const { mark, damage } = await session.store
+      .read(partition, (bytes) => {
+        const before = keys.size;
+        fits &&= this.#applyRows(bytes, state);
+        this.#progress.onKeysRead(keys.size - before);
+      })
+      .finally(() => this.#progress.onPartitionRead());
     if (!fits) throw outOfMemoryError(partition);
     session.onSuccess();
     if (damage !== null) {
@@ -226,22 +305,25 @@ export class CopyLoader {
   }
 
   /**
-   * Advances the watermark of the loaded copy to the partition's new epoch, so that it outranks other nodes' copies in
-   * any later load. A failed write, for example on a full disk, does not stop the partition from serving.
+   * Advances the watermarks of the loaded copies to their partitions' new epochs, so that they outrank other nodes'
+   * copies in any later load. A failed write, for example on a full disk, does not stop the partitions from serving.
    */
-  async #markAsLoaded(
-    partition: number,
-    { epoch, firstEpoch }: MapPartition,
-    from: Watermark,
-    logMs: number,
-  ): Promise<void> {
+  async #markAsLoaded(copies: readonly ReadCopy[]): Promise<void> {
     const session = this.#session;
-    if (session.damaged.has(partition)) return;
-    if (!session.hasClaimed(partition, epoch)) return;
     const { clusterId: cluster } = (this.#context.clusterMap as ClusterMap).settings;
-    const counts = { keys: from.keys - from.refused, refused: 0 };
-    const to = { ...from, ...counts, cluster, epoch: firstEpoch, operation: LOADED, position: LOADED, logMs };
-    const parts = [{ partition, writerEpoch: epoch, from, to, isWhole: false, rescueAbove: null }];
+    const parts = copies.flatMap(({ partition, entry: { epoch, firstEpoch }, source, mark: from, rescueFile }) => {
+      // Rows from a rescue file are not in the store yet, so the stored watermark stays unchanged until the first full
+      // comparison writes them.
+      if (rescueFile !== null || !this.#isWanted(partition, epoch)) return [];
+      if (session.damaged.has(partition)) return [];
+      if (!session.hasClaimed(partition, epoch)) return [];
+      const logMs = this.clock.markedLogMs(source, from);
+      const counts = { keys: from.keys - from.refused, refused: 0 };
+      const to = { ...from, ...counts, cluster, epoch: firstEpoch, operation: LOADED, position: LOADED, logMs };
+      return [{ partition, writerEpoch: epoch, from, to, isWhole: false, rescueAbove: null }];
+    });
+    if (parts.length === 0) return;
+    parts.sort((one, other) => one.partition - other.partition);
     await session
       .write({ parts, next: () => ({ rows: new Uint8Array(0), isLast: true }) })
       .catch((error) => session.onFailure(error));

@@ -17,7 +17,9 @@ import {
 } from '../../durable/store-port.ts';
 import { haveSameOrigin } from '../../protocol/cluster-id.ts';
 import type { NodeContext } from '../context.ts';
+import type { StoredDifference } from '../snapshot/base-copy.ts';
 import { BatchPlanner } from './batch-planner.ts';
+import { isSameCopy } from './copy-preloader.ts';
 import { type DurablePartition, keyText } from './durable-partition.ts';
 import { notedBytesOf, notesBudgetBytes } from './notes-budget.ts';
 import type { StoreSession } from './store-session.ts';
@@ -293,6 +295,7 @@ export class CopyWriter {
       const partition = partitions[index] as DurablePartition;
       if (result.leftOut.includes(partition.id)) continue;
       this.#written.add(partition.id);
+      partition.kept.state.storedDifference = null;
       this.#oversized.delete(partition.id);
       if (result.refused.length + partition.refused.length === 0) continue;
       const refused = result.refused.filter((row) => row.partition === partition.id);
@@ -319,7 +322,8 @@ export class CopyWriter {
     const { keys, appliedEpoch: epoch, appliedOperation: operation } = kept.state;
     const from = this.#session.markOf(id);
     const position = from?.position ?? 0;
-    const isWhole = this.needsComparison(partition);
+    const known = this.#knownDifference(partition);
+    const isWhole = known === null && this.needsComparison(partition);
     const refused = partition.refused.filter(({ key }) => {
       const slot = keys.find(key, 0, key.length);
       return !isWhole && slot >= 0 && !notes.isWrittenAfter(position, slot);
@@ -343,13 +347,25 @@ export class CopyWriter {
       isWhole,
       rescueAbove: isWhole ? this.#rescueAbove(id) : null,
     };
-    batch.add(part, keys, position);
+    if (known === null) batch.add(part, keys, position);
+    else batch.addKnown(part, keys, known);
     partition.writtenAtMs = this.#context.nowMs;
     if (isWhole) {
       partition.comparedAtMs = this.#context.nowMs;
       partition.comparingAt = to.position;
     }
     return refused;
+  }
+
+  /**
+   * Returns the keys that a differential snapshot changed in the stored copy, if writing them and the later changes can
+   * replace a comparison. Only a comparison repairs an untrusted copy and saves rows to a backup file (S19, S36).
+   */
+  #knownDifference({ id, kept, notes }: DurablePartition): StoredDifference | null {
+    const session = this.#session;
+    const known = kept.state.storedDifference;
+    if (known === null || session.suspect.has(id) || notes.since > known.position) return null;
+    return isSameCopy(known.mark, session.markOf(id)) && this.#rescueAbove(id) === null ? known : null;
   }
 
   /**

@@ -12,7 +12,7 @@
 import { largestOf } from '../../base/arrays.ts';
 import { RECOVERY_VERSION, STORE_VERSION } from '../../base/versions.ts';
 import { FIRST_VERSION } from '../../cluster/bootstrap-map.ts';
-import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
+import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { isUpDataMember, memberAt } from '../../cluster/electorate.ts';
 import type { Obstacle } from '../../cluster/load-choice.ts';
 import { choiceText, isSameChoice, type StoreChoice } from '../../cluster/map-store.ts';
@@ -23,6 +23,7 @@ import type { Partitions } from '../partition/partitions.ts';
 import type { StaleReads } from '../partition/stale-reads.ts';
 import type { Peer } from '../peers/peer.ts';
 import type { Replicator } from '../replication/replicator.ts';
+import type { BaseCopies } from '../snapshot/base-copy.ts';
 import { awaitedSource } from './copy-loader.ts';
 import { DurablePartition, keyText } from './durable-partition.ts';
 import { decodeMessage, type MarkRow, type Send, type StoreMessage, sendMessage } from './messages.ts';
@@ -35,6 +36,8 @@ import { StoreLog } from './store-log.ts';
 
 /** Status messages about the store are resent to other members once per this many ticks. */
 const TICKS_PER_ROUND = 3;
+/** For this long after a partition was lost, they are sent on every tick, so that its load starts sooner. */
+const HURRY_MS = 2500;
 const KEYS_SHOWN_MAX = 10;
 
 /** Permanently moves the primary role of a partition to the member in slot `to`. */
@@ -67,6 +70,7 @@ export class Durability implements OwnStoreHost {
    */
   #isOfferDeferred = false;
   #ticks = 0;
+  #hurriesUntilMs = 0;
   /** True while the node is idle and its store has nothing to do, so that only maintenance ticks run. */
   #isIdle = false;
 
@@ -96,7 +100,13 @@ export class Durability implements OwnStoreHost {
   }
 
   get bytes(): number {
-    return this.kept.reduce((sum, { held }) => sum + held.bytes, this.#own?.loader.bytes ?? 0);
+    const loadingBytes = (this.#own?.loader.bytes ?? 0) + (this.#own?.preloader?.bytes ?? 0);
+    return this.kept.reduce((sum, { held }) => sum + held.bytes, loadingBytes);
+  }
+
+  /** The copies that this node has read from its local store at startup, or null if it has no local store (S35). */
+  get baseCopies(): BaseCopies | null {
+    return this.#own?.preloader ?? null;
   }
 
   /** The slots of the members that run without the cluster's store (S27). Empty unless this node is the commander. */
@@ -154,6 +164,12 @@ export class Durability implements OwnStoreHost {
       for (const id of partitions.keys()) this.configured(id);
     }
     if (store !== before?.store) for (const partition of this.kept) this.#settling.settle(partition);
+    const { elected, members, nowMs } = this.#context;
+    // A load that was given up has no waiting period, and is retried at the normal pace.
+    const isNewlyLost = (entry: MapPartition, id: number): boolean =>
+      (entry.lost?.waitMs ?? 0) > 0 && before?.partitions[id]?.lost === null;
+    if (store !== undefined && partitions.some(isNewlyLost)) this.#hurriesUntilMs = nowMs + HURRY_MS;
+    if (store?.kind === 'local' && (members.self === NO_MEMBER || elected.size > 0)) this.#own?.startNextJob();
   }
 
   configured(id: number): void {
@@ -301,12 +317,12 @@ export class Durability implements OwnStoreHost {
 
   tick(): void {
     const { clusterMap, members, nowMs, idle } = this.#context;
-    if (clusterMap === null || members.self === NO_MEMBER) return;
+    if (clusterMap === null || members.self === NO_MEMBER) return this.#own?.tickReading();
     if (!idle.isIdle) this.#isIdle = false;
     else if (idle.isMaintenanceDue) this.#isIdle = this.#isAllStored(clusterMap);
     if (this.#isIdle && !idle.isMaintenanceDue) return;
     this.#ticks += 1;
-    const isRound = this.#isIdle || this.#ticks % TICKS_PER_ROUND === 0;
+    const isRound = this.#isIdle || this.#ticks % TICKS_PER_ROUND === 0 || nowMs < this.#hurriesUntilMs;
     for (const { times, notes } of this.kept) times.record(notes.lastChange, nowMs);
     this.#own?.tick();
     if (isRound) this.#runRound(clusterMap);
@@ -489,6 +505,7 @@ export class Durability implements OwnStoreHost {
         ),
       );
     };
+    const reading = own?.readProgress;
     const refused = this.kept.flatMap((partition) => partition.refused);
     return {
       name: own?.session.store.name ?? 'none',
@@ -497,6 +514,7 @@ export class Durability implements OwnStoreHost {
       backupLagMs: lagOf(false),
       batches: own?.writer.batches ?? 0,
       loading: own?.loader.pending.length ?? 0,
+      ...(reading && { reading }),
       refusedRows: refused.length,
       refusedKeys: refused.slice(0, KEYS_SHOWN_MAX).map(({ key }) => keyText(key)),
       failure: own?.session.failure ?? this.#configurationProblem,

@@ -4,14 +4,18 @@
  */
 import { largestOf } from '../../base/arrays.ts';
 import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
+import { memberOf } from '../../cluster/electorate.ts';
 import type { CopyReport } from '../../cluster/load-choice.ts';
 import type { Claim, Store, Watermark } from '../../durable/store-port.ts';
 import { haveSameOrigin } from '../../protocol/cluster-id.ts';
+import type { ReadProgress } from '../../protocol/node-facts.ts';
 import type { NodeContext } from '../context.ts';
 import type { Partitions } from '../partition/partitions.ts';
 import { CopyLoader } from './copy-loader.ts';
+import { CopyPreloader } from './copy-preloader.ts';
 import { CopyWriter } from './copy-writer.ts';
 import type { DurablePartition } from './durable-partition.ts';
+import { LoadProgress } from './load-progress.ts';
 import { Progress } from './progress.ts';
 import { RescueCleanup } from './rescue-cleanup.ts';
 import { RescueFiles } from './rescue-files.ts';
@@ -50,6 +54,8 @@ export class OwnStore {
   readonly session: StoreSession;
   readonly writer: CopyWriter;
   readonly loader: CopyLoader;
+  /** Null if the store is shared. */
+  readonly preloader: CopyPreloader | null;
   readonly progress: Progress;
   /** Null if the node has no folder for rescue files. */
   readonly rescues: RescueFiles | null;
@@ -58,6 +64,7 @@ export class OwnStore {
   isStopped = false;
   readonly #context: NodeContext;
   readonly #host: OwnStoreHost;
+  readonly #loadProgress: LoadProgress;
   readonly #cleanup: RescueCleanup | null;
   readonly #watch: SharedWatch | null;
   /**
@@ -81,7 +88,9 @@ export class OwnStore {
     this.rescues = rescueFolder === undefined ? null : new RescueFiles(context, this.session, rescueFolder);
     this.#cleanup = this.rescues && new RescueCleanup(context, this.rescues);
     void this.rescues?.scan();
-    this.loader = new CopyLoader(context, this.session, partitions, this.rescues);
+    this.#loadProgress = new LoadProgress(context, this.session);
+    this.preloader = store.kind === 'local' ? new CopyPreloader(context, this.session, this.#loadProgress) : null;
+    this.loader = new CopyLoader(context, this.session, partitions, this.rescues, this.preloader, this.#loadProgress);
     this.progress = new Progress(context.ports.progressFile);
     this.rosters = store.kind === 'local' ? new Rosters(store) : null;
     this.#watch = store.kind === 'shared' ? new SharedWatch(context, store, this.session) : null;
@@ -96,7 +105,8 @@ export class OwnStore {
   startNextJob(): void {
     const { clusterMap, members } = this.#context;
     this.#mayHaveOtherWork = true;
-    if (this.isStopped || !this.session.isFree || clusterMap === null || members.self === NO_MEMBER) return;
+    if (this.isStopped || !this.session.isFree || clusterMap === null) return;
+    if (members.self === NO_MEMBER) return this.#startEarlyJob(clusterMap);
     const job = this.#nextSetupJob(clusterMap) ?? (this.isInUse && this.session.knowsCopies ? this.#nextJob() : null);
     if (job !== null) void this.session.run(job);
     else if (this.session.knowsCopies && this.session.damage === null) this.session.onSuccess();
@@ -126,6 +136,18 @@ export class OwnStore {
 
   get #isThrough(): boolean {
     return this.isInUse && this.#context.clusterMap?.store?.mode === 'through';
+  }
+
+  /**
+   * Opens and preloads a local store while the restarted node is waiting to rejoin its cluster (S35). The cluster map
+   * may be outdated until then, so nothing else is done, and a failure is not retried.
+   */
+  #startEarlyJob(clusterMap: ClusterMap): void {
+    const { session, preloader } = this;
+    const isListed = memberOf(clusterMap, this.#context.control.nodeId) !== null;
+    if (preloader === null || !this.isInUse || !isListed || session.failure !== null) return;
+    const job = session.knowsCopies ? preloader.nextJob() : this.#nextSetupJob(clusterMap);
+    if (job !== null) void session.run(job);
   }
 
   #nextSetupJob(clusterMap: ClusterMap): Job | null {
@@ -190,8 +212,8 @@ export class OwnStore {
   }
 
   #nextJob(): Job | null {
-    const loading = this.loader.nextJob();
-    if (this.session.damage !== null) return loading;
+    if (this.session.damage !== null) return this.loader.nextJob();
+    const loading = this.loader.nextJob() ?? this.preloader?.nextJob() ?? null;
     const { clusterMap, control } = this.#context;
     const roster = loading === null ? this.rosters?.updateJob(clusterMap as ClusterMap, control.nodeId) : null;
     if (roster) return roster;
@@ -217,7 +239,23 @@ export class OwnStore {
     const served = this.noteProgress();
     this.#cleanup?.tick(this.#context.clusterMap as ClusterMap);
     if (this.session.isOpen) void this.#watch?.tick(served.length > 0 || this.loader.pending.length > 0);
+    this.tickReading();
+  }
+
+  /** The part of `tick` that also runs before the node has joined its cluster. */
+  tickReading(): void {
+    this.preloader?.tick();
     this.startNextJob();
+    this.#loadProgress.tick(this.#unread);
+  }
+
+  /** The partitions that this node is reading or about to read from its store. */
+  get #unread(): ReadonlySet<number> {
+    return new Set([...(this.preloader?.unread ?? []), ...this.loader.unread]);
+  }
+
+  get readProgress(): ReadProgress | null {
+    return this.#loadProgress.status(this.#unread);
   }
 
   /** True if this node's store holds partitions that another cluster wrote (S9). */

@@ -2,11 +2,13 @@
  * A write batch for the durable store that takes point-in-time snapshots of several partitions' key tables. It yields
  * their rows page by page while the partitions keep changing (S1).
  */
+import { concatBytes } from '../../base/bytes.ts';
 import type { Batch, BatchPart, Page } from '../../durable/store-port.ts';
 import { RowWriter } from '../../durable/stored-rows.ts';
-import { NO_REMOVALS, REMOVAL_KEY, removalEnd } from '../../keyspace/change-tracker.ts';
+import { type ChangeTracker, NO_REMOVALS, REMOVAL_KEY, removalEnd } from '../../keyspace/change-tracker.ts';
 import type { KeyTable } from '../../keyspace/key-table.ts';
 import { emitSlot, SnapshotState, TableSnapshot } from '../../keyspace/table-snapshot.ts';
+import type { StoredDifference } from '../snapshot/base-copy.ts';
 
 /** A difference is copied immediately if it fits these limits, because that costs less than a snapshot. */
 const SMALL_SLOTS: Int32Array = new Int32Array(256);
@@ -55,6 +57,16 @@ export class TableBatch implements Batch {
     this.#cursors.push({ partition, snapshot, removals, removalAt: 0 });
   }
 
+  /** Adds a partition to the batch with the keys in `known` and the keys that changed after it (S36). */
+  addKnown(part: BatchPart, keys: KeyTable, known: StoredDifference): void {
+    const notes = keys.notes as ChangeTracker;
+    const slots = unionOf(known.slots, notes.slotsAfter(known.position));
+    const removals = concatBytes(known.removals, notes.removalsAfter(known.position));
+    const snapshot = new TableSnapshot(keys, part.to.epoch, part.to.operation, this.#reserve, slots);
+    this.parts.push(part);
+    this.#cursors.push({ partition: part.partition, snapshot, removals, removalAt: 0 });
+  }
+
   /** Copies the removals and the first `count` of `SMALL_SLOTS` to the page. Returns false if they are too large. */
   #copyIfSmall(keys: KeyTable, removals: Uint8Array, count: number): boolean {
     if (count < 0) return false;
@@ -98,4 +110,12 @@ export class TableBatch implements Batch {
   close(): void {
     for (const { snapshot } of this.#cursors) snapshot.close();
   }
+}
+
+/** Returns the slots that are in either list, in ascending order. */
+function unionOf(one: Int32Array, other: Int32Array): Int32Array {
+  const slots = new Int32Array(one.length + other.length);
+  slots.set(one);
+  slots.set(other, one.length);
+  return slots.sort().filter((slot, index) => slot !== slots[index - 1]);
 }

@@ -24,6 +24,7 @@ import type { ReplicationLog } from '../../replication/replication-log.ts';
 import { LockEntries } from '../locks/lock-entries.ts';
 import { applyWrite } from '../operations/index.ts';
 import { KeyChange, KeyListeners } from '../operations/key-listeners.ts';
+import type { StoredDifference } from '../snapshot/base-copy.ts';
 import { EntryView } from './entry-view.ts';
 
 /**
@@ -55,7 +56,7 @@ export const ApplyStatus = {
 const NONE = -1;
 
 export class PartitionState {
-  readonly keys: KeyTable;
+  keys: KeyTable;
   readonly locks: LockTable;
   readonly attachments: Attachments;
   /** The recent history of locks that their holders lost, for operators to inspect (L14). */
@@ -64,6 +65,8 @@ export class PartitionState {
   readonly entry: EntryView = new EntryView();
   readonly lockEntries: LockEntries;
   readonly keyListeners: KeyListeners = new KeyListeners();
+  /** Set after a differential snapshot, until the local store has been brought up to date (S36). */
+  storedDifference: StoredDifference | null = null;
 
   // These fields hold the outcome of the last applied entry.
   status: number = ApplyStatus.internal;
@@ -93,6 +96,11 @@ export class PartitionState {
     this.lockEntries = new LockEntries(this.locks, this.entry, this);
   }
 
+  /** Replaces the empty key table of a state that is being restored with one that is already filled. */
+  adoptKeys(keys: KeyTable): void {
+    this.keys = keys;
+  }
+
   /** Frees the state's memory after another state has replaced it. */
   discard(): void {
     this.keys.clear();
@@ -102,7 +110,9 @@ export class PartitionState {
 
   /** The approximate memory usage of the partition's state. */
   get bytes(): number {
-    return this.keys.bytes + this.locks.bytes + this.attachments.bytes + this.losses.bytes;
+    const difference = this.storedDifference;
+    const differenceBytes = difference === null ? 0 : difference.slots.byteLength + difference.removals.length;
+    return this.keys.bytes + this.locks.bytes + this.attachments.bytes + this.losses.bytes + differenceBytes;
   }
 
   /** Applies the log entry at `position`, and leaves its outcome in `status` and the related fields. */

@@ -3,7 +3,8 @@
  *
  * The primary sends a snapshot in slices over the bulk link, paced so that it does not delay client requests (H8).
  * snapshot-receiver.ts assembles the slices. Meanwhile, the primary retains the log entries that follow the snapshot
- * (followers.ts). A transfer that cannot finish is aborted and retried later (H7).
+ * (followers.ts). A transfer that cannot finish is aborted and retried later (H7). A follower that has read the
+ * partition from its local store receives only the keys that differ (S36).
  */
 import { readU32 } from '../../base/bytes.ts';
 import type { TimerHandle } from '../../base/ports.ts';
@@ -13,7 +14,9 @@ import { type Follower, FollowerState } from '../../replication/follower.ts';
 import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { Peer } from '../peers/peer.ts';
+import type { BaseCopies } from '../snapshot/base-copy.ts';
 import { StateSnapshot } from '../snapshot/state-snapshot.ts';
+import { BaseQuestions, QUESTION } from './base-offers.ts';
 import { LONG_LOG_BYTES } from './followers.ts';
 import type { Replicator } from './replicator.ts';
 import { SLICES_MAX, SliceWindow } from './slice-window.ts';
@@ -59,8 +62,11 @@ interface Retry {
 export class CatchUp {
   /** The number of snapshots that this node has sent successfully. */
   sent = 0;
+  /** The total size of the slices that this node has sent. */
+  sentBytes = 0;
   readonly #context: NodeContext;
   readonly #receiver: SnapshotReceiver;
+  readonly #questions: BaseQuestions;
   readonly #sending: Set<Transfer> = new Set();
   readonly #windows: WeakMap<Peer, SliceWindow> = new WeakMap();
   readonly #retries: WeakMap<Follower, Retry> = new WeakMap();
@@ -68,9 +74,10 @@ export class CatchUp {
   /** The partition at which the next scan for lagging followers starts. It rotates so that no partition is starved. */
   #nextPartition = 0;
 
-  constructor(context: NodeContext, replicator: Replicator) {
+  constructor(context: NodeContext, replicator: Replicator, bases: BaseCopies | null) {
     this.#context = context;
-    this.#receiver = new SnapshotReceiver(context, replicator);
+    this.#receiver = new SnapshotReceiver(context, replicator, bases);
+    this.#questions = new BaseQuestions(context);
   }
 
   /** The number of snapshots that this node has received and installed. */
@@ -89,7 +96,7 @@ export class CatchUp {
   }
 
   get bytes(): number {
-    let { bytes } = this.#receiver;
+    let bytes = this.#receiver.bytes + this.#questions.bytes;
     for (const { snapshot } of this.#sending) bytes += snapshot.bytes;
     return bytes;
   }
@@ -102,6 +109,7 @@ export class CatchUp {
    */
   tick(): void {
     this.#receiver.tick();
+    this.#questions.tick();
     for (const transfer of [...this.#sending]) this.#checkTransfer(transfer);
     const { primaries } = this.#context;
     for (let step = 0; step < primaries.length; step += 1) {
@@ -133,6 +141,8 @@ export class CatchUp {
     for (const transfer of this.#sending) if (transfer.follower === follower) return;
     const retry = this.#retries.get(follower);
     if (retry !== undefined && this.#context.nowMs < retry.atMs) return;
+    const offer = this.#questions.takeOffer(partition, follower, peer.bulk);
+    if (offer === undefined) return;
     const window = this.#windows.get(peer) ?? new SliceWindow();
     this.#windows.set(peer, window);
     const { kept, state } = partition;
@@ -145,8 +155,8 @@ export class CatchUp {
       timeMs: partition.logTimeMs(),
       epochs: epochs.list.filter(({ start }) => start < kept.applied),
     };
-    const snapshot = new StateSnapshot(state, head, (bytes) => this.#context.memory.reserveForCopy(bytes));
-    this.#lastNumber = (this.#lastNumber + 1) >>> 0;
+    const snapshot = new StateSnapshot(state, head, (bytes) => this.#context.memory.reserveForCopy(bytes), offer);
+    this.#lastNumber = (this.#lastNumber % 0xffff_ffff) + 1;
     const transfer: Transfer = {
       number: this.#lastNumber,
       partition,
@@ -168,7 +178,19 @@ export class CatchUp {
       to: peer.name,
       keys: state.keys.size,
     });
-    this.#send(transfer);
+    if (snapshot.isPreparing) this.#prepareSoon(transfer);
+    else this.#send(transfer);
+  }
+
+  /** Compares the keys with the follower's base copy, one step per event-loop turn, and then starts sending. */
+  #prepareSoon(transfer: Transfer): void {
+    this.#context.ports.timers.atTurnEnd(() => {
+      if (!this.#sending.has(transfer) || !this.#isWanted(transfer)) return;
+      transfer.snapshot.prepare();
+      transfer.progressAtMs = this.#context.touch();
+      if (transfer.snapshot.isPreparing) this.#prepareSoon(transfer);
+      else this.#send(transfer);
+    });
   }
 
   /**
@@ -210,6 +232,7 @@ export class CatchUp {
         transfer.sentAll = true;
         return;
       }
+      this.sentBytes += slice.length;
       transfer.open.push(this.#context.nowMs);
       const { frames } = peer.bulk;
       frames.begin(SNAP, 0);
@@ -247,6 +270,8 @@ export class CatchUp {
   received(peer: Peer, bytes: Uint8Array, start: number, end: number): boolean {
     if (end - start < codec.SNAPPED_BYTES) return false;
     const number = readU32(bytes, start + codec.SNAP_NUMBER);
+    const answered = number === QUESTION ? this.#questions.onReply(peer, bytes, start, end) : null;
+    if (answered !== null) this.#startTransfer(...answered);
     for (const transfer of this.#sending) {
       if (transfer.number !== number || transfer.peer !== peer) continue;
       this.#onSliceStatus(transfer, bytes[start + codec.SNAPPED_STATUS] as number);
@@ -272,7 +297,11 @@ export class CatchUp {
       follower.state = FollowerState.unknown;
       follower.sent = position;
     }
-    this.#context.log.write('debug', 'snapshot installed', { partition: partition.id, by: peer.name });
+    this.#context.log.write('debug', 'snapshot installed', {
+      partition: partition.id,
+      by: peer.name,
+      isDifferential: transfer.snapshot.isDifferential,
+    });
     partition.changed();
     this.tick();
   }

@@ -12,8 +12,10 @@ import type { NodeContext } from '../context.ts';
 import type { PartitionBackup } from '../partition/partition-backup.ts';
 import type { PartitionReplica } from '../partition/partition-replica.ts';
 import type { Peer } from '../peers/peer.ts';
+import type { BaseCopies } from '../snapshot/base-copy.ts';
 import { isLaterSlice, StateLoader } from '../snapshot/state-loader.ts';
 import type { SnapshotHead } from '../snapshot/state-snapshot.ts';
+import { BaseReplies } from './base-offers.ts';
 import { CopyAllowance } from './copy-allowance.ts';
 import type { Replicator } from './replicator.ts';
 
@@ -45,11 +47,15 @@ export class SnapshotReceiver {
   /** The snapshots being received, by partition ID. */
   readonly #loading: Map<number, Loading> = new Map();
   readonly #allowance: CopyAllowance;
+  readonly #bases: BaseCopies | null;
+  readonly #baseReplies: BaseReplies;
   /** The partitions whose last snapshot did not fit in memory. */
   readonly #withoutMemory: Set<number> = new Set();
   #warnedAtMs: number = Number.NEGATIVE_INFINITY;
 
-  constructor(context: NodeContext, replicator: Replicator) {
+  constructor(context: NodeContext, replicator: Replicator, bases: BaseCopies | null) {
+    this.#bases = bases;
+    this.#baseReplies = new BaseReplies(bases);
     this.#context = context;
     this.#replicator = replicator;
     this.#allowance = new CopyAllowance(context);
@@ -67,6 +73,7 @@ export class SnapshotReceiver {
 
   tick(): void {
     this.#allowance.observe();
+    this.#baseReplies.tick();
     for (const one of this.#loading.values())
       if (this.#context.nowMs - one.heardAtMs > STALLED_FILL_MS) this.#abort(one);
   }
@@ -81,6 +88,10 @@ export class SnapshotReceiver {
     const isFollowed = backup !== null && backup.epoch === configuration && backup.primaryMember === peer.slot;
     if (!isFollowed || !peer.isNamed)
       return this.#replyStatus(peer, partition, configuration, number, codec.SnapStatus.again);
+    if (end - start === codec.SNAP_SLICE) {
+      this.#baseReplies.onQuestion(peer, partition, configuration);
+      return true;
+    }
     this.lastSliceMs = this.#context.nowMs;
     const status = this.#receiveSlice(peer, backup, number, bytes.slice(start + codec.SNAP_SLICE, end));
     return this.#replyStatus(peer, partition, configuration, number, status);
@@ -122,6 +133,8 @@ export class SnapshotReceiver {
       });
       return codec.SnapStatus.again;
     }
+    // A differential snapshot has taken the base copy in its first slice, and a complete one makes it useless.
+    this.#bases?.discard(backup.id);
     if (!loading.loader.done) return codec.SnapStatus.more;
     this.#loading.delete(backup.id);
     this.#withoutMemory.delete(backup.id);
@@ -162,6 +175,7 @@ export class SnapshotReceiver {
         bytesMax: settings.memoryBytesMax,
       });
     }
+    this.#bases?.discardAll();
     this.#withoutMemory.add(loading.backup.id);
     this.#abort(loading);
     memory.remeasure();
@@ -176,7 +190,11 @@ export class SnapshotReceiver {
 
   #begin(peer: Peer, backup: PartitionBackup, number: number): Loading {
     this.#loading.get(backup.id)?.loader.abandon();
-    const loader = new StateLoader(this.#context.arena, () => backup.kept.newState());
+    const loader = new StateLoader(
+      this.#context.arena,
+      () => backup.kept.newState(),
+      () => this.#bases?.take(backup.id) ?? null,
+    );
     const limitBytes = this.#allowance.limitFor(backup.id, peer.memoryFull);
     const loading: Loading = { number, peer, backup, loader, limitBytes, heardAtMs: this.#context.nowMs };
     this.#loading.set(backup.id, loading);

@@ -5,6 +5,7 @@
 import { readU16, readU32 } from '../../base/bytes.ts';
 import type { KeyTable } from '../../keyspace/key-table.ts';
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
+import type { BasePatch } from './base-copy.ts';
 import { ENTRY_BYTES } from './layout.ts';
 import { expect } from './malformed.ts';
 
@@ -22,10 +23,13 @@ interface Unfinished {
 
 export class KeyLoader {
   readonly #keys: KeyTable;
+  readonly #patch: BasePatch | null;
   #unfinished: Unfinished | null = null;
 
-  constructor(keys: KeyTable) {
+  /** `patch` is set if `keys` is the base copy of a differential snapshot. */
+  constructor(keys: KeyTable, patch: BasePatch | null = null) {
     this.#keys = keys;
+    this.#patch = patch;
   }
 
   /** True if no partly received value is pending. */
@@ -55,10 +59,12 @@ export class KeyLoader {
       valueLength <= VALUE_BYTES_MAX && Number.isSafeInteger(deadlineMs),
       'a value or a deadline is out of bounds',
     );
-    expect(this.#keys.find(bytes, keyStart, keyEnd) < 0, 'duplicate key');
     if (end - keyEnd === valueLength) {
+      if (this.#patch?.isChange(bytes, keyStart, keyEnd, bytes, keyEnd, end, epoch, operation, deadlineMs) === false)
+        return;
+      const { size } = this.#keys;
       this.#keys.put(bytes, keyStart, keyEnd, bytes, keyEnd, end, epoch, operation, deadlineMs);
-      return;
+      return this.#expectNewKey(size);
     }
     const value = new Uint8Array(valueLength);
     value.set(bytes.subarray(keyEnd, end));
@@ -73,7 +79,17 @@ export class KeyLoader {
     one.received += end - start;
     if (one.received < one.value.length) return;
     this.#unfinished = null;
-    this.#keys.putLarge(one.key, 0, one.key.length, one.value, one.epoch, one.operation, one.deadlineMs);
+    const { key, value, epoch, operation, deadlineMs } = one;
+    if (this.#patch?.isChange(key, 0, key.length, value, 0, value.length, epoch, operation, deadlineMs) === false)
+      return;
+    const { size } = this.#keys;
+    this.#keys.putLarge(key, 0, key.length, value, epoch, operation, deadlineMs);
+    this.#expectNewKey(size);
+  }
+
+  /** A patch overwrites keys of its base copy, and detects duplicates itself. */
+  #expectNewKey(sizeBefore: number): void {
+    expect(this.#patch !== null || this.#keys.size > sizeBefore, 'duplicate key');
   }
 
   abandon(): void {

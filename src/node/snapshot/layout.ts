@@ -11,6 +11,8 @@
  *
  *      1 head          version u8 | partition u16 | epoch u32 | operation u32 | position u48 | timeMs u48 |
  *                      last outcome (epoch u32, operation u32, payload u32 u32) | per epoch (epoch u32, start u48)
+ *     16 base          Only in a differential snapshot (S36): the sum of all buckets of the digest u32 u32 |
+ *                      one bit per bucket, lowest first. The snapshot has the keys of the buckets whose bit is set.
  *      2 freeSlots     The free session slots, u32 each. They are reused from the end of the list.
  *      3 session       slot u32 | epoch u32 | operation u32 | lowest unanswered sequence u32 | leaseMs u32 |
  *                      session ID 16 bytes | name
@@ -62,6 +64,7 @@ export const Part = {
   held: 13,
   losses: 14,
   loss: 15,
+  base: 16,
 } as const;
 
 export const RequestState = { granted: 0, waiting: 1, abandoned: 2 } as const;
@@ -69,6 +72,7 @@ export const NO_SESSION = 0xffff_ffff;
 
 /** This and the following constants are the sizes of the fixed-length fields in the body of each kind of part. */
 export const HEAD_BYTES = 39;
+export const BASE_BYTES = 8;
 export const EPOCH_BYTES = 10;
 export const SESSION_BYTES = 36;
 export const RECORD_BYTES = 19;

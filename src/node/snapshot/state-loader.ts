@@ -10,6 +10,7 @@ import { assert } from '../../base/assert.ts';
 import { ByteReader } from '../../base/byte-reader.ts';
 import { readU32 } from '../../base/bytes.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
+import { type BaseCopy, BasePatch } from './base-copy.ts';
 import { ControlLoader } from './control-loader.ts';
 import { KeyLoader } from './key-loader.ts';
 import * as layout from './layout.ts';
@@ -22,19 +23,21 @@ import type { SnapshotHead } from './state-snapshot.ts';
 const Section = {
   none: 0,
   head: 1,
-  freeSlots: 2,
-  sessions: 3,
-  locks: 4,
-  held: 5,
-  waits: 6,
-  freeRequests: 7,
-  losses: 8,
-  keys: 9,
-  end: 10,
+  base: 2,
+  freeSlots: 3,
+  sessions: 4,
+  locks: 5,
+  held: 6,
+  waits: 7,
+  freeRequests: 8,
+  losses: 9,
+  keys: 10,
+  end: 11,
 };
 
 const sectionOf: Readonly<Record<number, number>> = {
   [Part.head]: Section.head,
+  [Part.base]: Section.base,
   [Part.freeSlots]: Section.freeSlots,
   [Part.session]: Section.sessions,
   [Part.record]: Section.sessions,
@@ -61,15 +64,21 @@ export class StateLoader {
   head: SnapshotHead | null = null;
   #state: PartitionState | null;
   readonly #control: ControlLoader;
-  readonly #keys: KeyLoader;
+  #keys: KeyLoader;
+  readonly #takeBase: () => BaseCopy | null;
+  #patch: BasePatch | null = null;
   readonly #losses: LossLoader;
   #sequence = 0;
   #checksum = 0;
   #section: number = Section.none;
   #done = false;
 
-  /** @param makeState Creates an empty partition state that allocates its keys in `arena`. */
-  constructor(arena: Arena, makeState: (arena: Arena) => PartitionState) {
+  /**
+   * @param makeState Creates an empty partition state that allocates its keys in `arena`.
+   * @param takeBase Hands over the base copy if the snapshot turns out to be differential.
+   */
+  constructor(arena: Arena, makeState: (arena: Arena) => PartitionState, takeBase: () => BaseCopy | null = () => null) {
+    this.#takeBase = takeBase;
     const state = makeState(arena);
     this.#state = state;
     this.#control = new ControlLoader(state);
@@ -144,6 +153,8 @@ export class StateLoader {
     switch (tag) {
       case Part.head:
         return this.#readHead(bytes, start, end);
+      case Part.base:
+        return this.#readBase(bytes, start, end);
       case Part.freeSlots:
         return this.#control.freeSlots(bytes, start, end);
       case Part.session:
@@ -179,7 +190,7 @@ export class StateLoader {
     const before = this.#section;
     if (before === Section.losses && section !== before) this.#losses.done();
     expect(before !== Section.none || section === Section.head, 'the first part is not the header');
-    if (section === before && section !== Section.head) return;
+    if (section === before && section > Section.base) return;
     expect(section > before, 'a part is unknown or out of order');
     if (before <= Section.sessions && section > Section.sessions) this.#control.sessionsDone();
     if (before <= Section.freeRequests && section > Section.freeRequests) this.#control.locksDone();
@@ -207,12 +218,24 @@ export class StateLoader {
     this.head = { partition, epoch, operation, position, timeMs, epochs };
   }
 
+  #readBase(bytes: Uint8Array, start: number, end: number): void {
+    expect(end - start > layout.BASE_BYTES, 'truncated base part');
+    const base = this.#takeBase();
+    expect(base !== null, 'this node no longer has the base copy');
+    (this.#state as PartitionState).adoptKeys(base.keys);
+    const total = [readU32(bytes, start), readU32(bytes, start + 4)];
+    this.#patch = new BasePatch(base, bytes.slice(start + layout.BASE_BYTES, end), total);
+    this.#keys = new KeyLoader(base.keys, this.#patch);
+  }
+
   #readEnd(bytes: Uint8Array, start: number, end: number): void {
-    const { attachments, locks, keys } = this.#state as PartitionState;
+    const state = this.#state as PartitionState;
+    const { attachments, locks, keys } = state;
     const reader = new ByteReader(bytes, start, end);
     const announced = [reader.u32(), reader.u32(), reader.u32(), reader.u32()];
     expect(reader.isComplete && end === bytes.length, 'the end part has the wrong length or is followed by more data');
     expect(this.#keys.isComplete, 'the value of the last key is truncated');
+    state.storedDifference = this.#patch?.finish((this.head as SnapshotHead).position) ?? null;
     const found = [attachments.size, locks.size, locks.waiting, keys.size];
     expect(announced.join() === found.join(), `expected ${announced} sessions, locks, waiters and keys, got ${found}`);
     this.#done = true;

@@ -1,7 +1,8 @@
 /**
  * Takes a snapshot of a partition's committed state at one revision, and encodes it in slices of bounded size while
  * further log entries are applied (R21). Sessions and locks are copied up front. Keys are copy-on-write: a key is
- * copied before it changes, unless it has already been sent (table-snapshot.ts).
+ * copied before it changes, unless it has already been sent (table-snapshot.ts). A differential snapshot omits the keys
+ * that the receiver already has (base-comparison.ts).
  *
  *     ┌──────┬────────────────────┬────────────────────────────────┬─────┐
  *     │ head │ sessions and locks │ keys, a page of the table each │ end │
@@ -11,10 +12,11 @@
 import { crc32 } from 'node:zlib';
 import { assert } from '../../base/assert.ts';
 import { ByteWriter } from '../../base/byte-writer.ts';
-import { readU32, writeU32 } from '../../base/bytes.ts';
+import { concatBytes, readU32, writeU32 } from '../../base/bytes.ts';
 import { valueFitsBlock } from '../../keyspace/entry.ts';
 import { type EntrySink, SnapshotState, TableSnapshot } from '../../keyspace/table-snapshot.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
+import { BaseComparison, type BaseOffer, type Replacement } from './base-comparison.ts';
 import { beginPart, controlParts } from './control-parts.ts';
 import * as layout from './layout.ts';
 import { Part } from './layout.ts';
@@ -37,6 +39,10 @@ const EMPTY: Uint8Array = new Uint8Array(0);
 
 export class StateSnapshot implements EntrySink {
   readonly #table: TableSnapshot;
+  /** Set while the keys are being compared with the receiver's base copy. */
+  #comparison: BaseComparison | null;
+  /** The keys to send, or null if all are sent. */
+  #replacement: Replacement | null = null;
   /** The encoded header, sessions and locks. The bytes before `#preparedAt` have already been sent. */
   #prepared: Uint8Array = EMPTY;
   #preparedAt = 0;
@@ -52,18 +58,48 @@ export class StateSnapshot implements EntrySink {
   /**
    * Takes a snapshot of `state`, whose last applied log entry `head` must describe. `reserve` returns whether there is
    * memory to retain the old values of keys that change later. Starting a snapshot never fails, so that a node at its
-   * memory limit can still be replicated.
+   * memory limit can still be replicated. `offer` describes the receiver's base copy, if it has one.
    */
-  constructor(state: PartitionState, head: SnapshotHead, reserve: (bytes: number) => boolean = () => true) {
+  constructor(
+    state: PartitionState,
+    head: SnapshotHead,
+    reserve: (bytes: number) => boolean = () => true,
+    offer: BaseOffer | null = null,
+  ) {
     const { appliedEpoch, appliedOperation } = state;
     assert(
       head.epoch === appliedEpoch && head.operation === appliedOperation,
       'snapshot: the header must match the applied revision',
     );
     const control = controlParts(state);
-    this.#prepared = concat(headPart(state, head), control);
+    this.#prepared = concatBytes(headPart(state, head), control);
     this.#end = endPart(state);
     this.#table = new TableSnapshot(state.keys, appliedEpoch, appliedOperation, reserve);
+    this.#comparison =
+      offer && new BaseComparison(new TableSnapshot(state.keys, appliedEpoch, appliedOperation, reserve), offer);
+  }
+
+  /** True while `prepare` must be called before the first slice can be built. */
+  get isPreparing(): boolean {
+    return this.#comparison !== null && !this.failed;
+  }
+
+  /** True if the snapshot omits the keys that the receiver's base copy already has. */
+  get isDifferential(): boolean {
+    return this.#replacement !== null;
+  }
+
+  /** Compares the next keys with the receiver's base copy. A call does a bounded amount of work. */
+  prepare(): void {
+    if (!this.#comparison?.step()) return;
+    const replacement = this.#comparison.result();
+    this.#comparison = null;
+    if (replacement === null) return;
+    this.#replacement = replacement;
+    const headEnd = layout.PART_HEAD_BYTES + readU32(this.#prepared, 1);
+    const head = concatBytes(this.#prepared.subarray(0, headEnd), replacement.part);
+    this.#prepared = concatBytes(head, this.#prepared.subarray(headEnd));
+    if (replacement.isEmpty) this.#table.close();
   }
 
   /**
@@ -79,8 +115,7 @@ export class StateSnapshot implements EntrySink {
    * new one.
    */
   get failed(): boolean {
-    const { state } = this.#table;
-    return state === SnapshotState.noRoom || state === SnapshotState.cleared;
+    return hasFailed(this.#table) || (this.#comparison !== null && hasFailed(this.#comparison.table));
   }
 
   /**
@@ -103,6 +138,7 @@ export class StateSnapshot implements EntrySink {
   /** Ends the snapshot, finished or not, and releases its memory. */
   close(): void {
     this.#table.close();
+    this.#comparison?.table.close();
     this.#prepared = EMPTY;
     this.#preparedAt = 0;
     this.#rest = EMPTY;
@@ -148,7 +184,8 @@ export class StateSnapshot implements EntrySink {
   #writeKeys(): void {
     this.#writeRemainder();
     if (!this.#wantsMore()) return;
-    if (this.#table.page(this) !== SnapshotState.done || this.#rest.length > 0) return;
+    const isDone = this.#replacement?.isEmpty || this.#table.page(this) === SnapshotState.done;
+    if (!isDone || this.#rest.length > 0) return;
     this.#slice.bytes(this.#end);
     this.#ended = true;
   }
@@ -179,6 +216,7 @@ export class StateSnapshot implements EntrySink {
     operation: number,
     deadlineMs: number,
   ): boolean {
+    if (this.#replacement?.includes(key, keyStart, keyEnd) === false) return true;
     const out = this.#slice;
     const keyLength = keyEnd - keyStart;
     const valueLength = valueEnd - valueStart;
@@ -239,9 +277,6 @@ function endPart({ attachments, locks, keys }: PartitionState): Uint8Array {
   return writer.finish();
 }
 
-function concat(a: Uint8Array, b: Uint8Array): Uint8Array {
-  const both = new Uint8Array(a.length + b.length);
-  both.set(a);
-  both.set(b, a.length);
-  return both;
+function hasFailed({ state }: TableSnapshot): boolean {
+  return state === SnapshotState.noRoom || state === SnapshotState.cleared;
 }

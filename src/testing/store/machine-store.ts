@@ -45,8 +45,10 @@ export class MachineStore {
   /** The time that the durable store takes to compare one row. */
   comparedRowMs = 0;
   events: StoreEvents | null = null;
-  /** The stored partition that this machine's node read most recently, or null if it has read none. */
-  lastRead: SimCopy | null = null;
+  /** The number of times that a node on this machine has read a partition. */
+  reads = 0;
+  /** The copy of each partition that this machine's node read most recently. */
+  readonly lastRead: Map<number, SimCopy> = new Map();
   /** The last time at which the node had to wait for an open transaction or a stalled store. */
   waitedAtMs: number = Number.NEGATIVE_INFINITY;
   readonly rescueFolder: SimRescueFolder;

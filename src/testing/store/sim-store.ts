@@ -159,6 +159,7 @@ class SimStore<Kind extends StoreKind> {
   read(partition: number, take: (rows: Uint8Array) => void): Promise<ReadResult> {
     return this.#call(async () => {
       await this.#step();
+      this.#machine.reads += 1;
       const copy = this.#database.copyOf(partition);
       const intact = new Map([...copy.rows].filter(([, row]) => !row.isRefused && row.checksum === checksumOf(row)));
       const page = new RowWriter();
@@ -169,7 +170,7 @@ class SimStore<Kind extends StoreKind> {
         await this.#step();
       }
       take(page.take());
-      this.#machine.lastRead = { ...copy, rows: intact };
+      this.#machine.lastRead.set(partition, { ...copy, rows: intact });
       const { mark } = copy;
       const missing = mark === null ? 0 : mark.keys - mark.refused - intact.size;
       return { mark, damage: missing === 0 ? null : `${missing} rows are missing or fail their checksums` };

@@ -76,6 +76,7 @@ const happenings = {
   copiesCompared: 'stored partitions updated by comparison',
   copiesWithRefusals: 'stored partitions written with rejected rows',
   answersFoundStored: 'replies verified to be durable',
+  differentialSnapshots: 'snapshots applied to a locally stored copy',
   rescuesLoaded: 'partitions loaded from a rescue file',
   partitionsLoaded: 'partitions loaded from a store',
   loadsBehindMemory: 'store loads that missed recent writes',

@@ -85,10 +85,16 @@ export class LoadWatch {
           return this.loaded(node, partition, { ...source, refused: 0, unixMs: 0 }, epoch);
         }
       }
-      if (store.lastRead === null) return;
-      if (rowsDigest(store.lastRead.rows.values()) !== keysDigest(state))
+      const read = store.lastRead.get(partition);
+      if (read === undefined) return;
+      if (rowsDigest(read.rows.values()) !== keysDigest(state))
         this.#cluster.world.fail('S17', `partition ${partition}: ${host} has not loaded what it read`);
-      this.loaded(node, partition, store.lastRead.mark, epoch);
+      this.loaded(node, partition, read.mark, epoch);
+    };
+    const adopt = state.adoptKeys.bind(state);
+    state.adoptKeys = (keys): void => {
+      adopt(keys);
+      if (!node.context.elected.has(partition)) this.#counters.count('differentialSnapshots');
     };
     const apply = state.apply.bind(state);
     state.apply = (log, position): void => {

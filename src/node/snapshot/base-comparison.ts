@@ -1,0 +1,84 @@
+/**
+ * The first phase of a differential snapshot on the primary (S36). It computes the digest of the snapshot's keys in
+ * short steps, and compares it with the digest of the follower's base copy.
+ */
+import { ByteWriter } from '../../base/byte-writer.ts';
+import { BucketDigest, hasBucket } from '../../keyspace/bucket-digest.ts';
+import { type EntrySink, SnapshotState, type TableSnapshot } from '../../keyspace/table-snapshot.ts';
+import { beginPart } from './control-parts.ts';
+import { BASE_BYTES, Part } from './layout.ts';
+
+/** One step hashes about this many bytes, which takes less than a millisecond. Each key counts `ENTRY_BYTES` extra. */
+const STEP_BYTES = 512 * 1024;
+const ENTRY_BYTES = 100;
+/**
+ * The base copy is not used if the differing buckets hold more of its keys, because the follower may have to remove all
+ * of them in one event-loop turn.
+ */
+const REPLACED_KEYS_MAX = 100_000;
+
+/** A follower's description of its base copy. */
+export interface BaseOffer {
+  readonly keys: number;
+  readonly digest: BucketDigest;
+}
+
+/** The keys that a differential snapshot must send. */
+export interface Replacement {
+  /** The encoded `base` part of the snapshot. */
+  readonly part: Uint8Array;
+  readonly isEmpty: boolean;
+  includes(key: Uint8Array, start: number, end: number): boolean;
+}
+
+export class BaseComparison implements EntrySink {
+  /** The snapshot of the keys from which the digest is computed. */
+  readonly table: TableSnapshot;
+  readonly #offer: BaseOffer;
+  readonly #digest: BucketDigest;
+  #bytesLeft = 0;
+
+  constructor(table: TableSnapshot, offer: BaseOffer) {
+    this.table = table;
+    this.#offer = offer;
+    this.#digest = new BucketDigest(offer.digest.buckets);
+  }
+
+  /** Hashes the next keys. Returns true once all keys have been hashed. */
+  step(): boolean {
+    this.#bytesLeft = STEP_BYTES;
+    return this.table.page(this) === SnapshotState.done;
+  }
+
+  entry(
+    key: Uint8Array,
+    keyStart: number,
+    keyEnd: number,
+    value: Uint8Array,
+    valueStart: number,
+    valueEnd: number,
+    epoch: number,
+    operation: number,
+    deadlineMs: number,
+  ): boolean {
+    this.#digest.entry(key, keyStart, keyEnd, value, valueStart, valueEnd, epoch, operation, deadlineMs);
+    this.#bytesLeft -= ENTRY_BYTES + keyEnd - keyStart + valueEnd - valueStart;
+    return this.#bytesLeft > 0;
+  }
+
+  /** Returns the keys to send after the last step, or null if the follower should get a complete snapshot instead. */
+  result(): Replacement | null {
+    const digest = this.#digest;
+    const { count, bitmap } = digest.differingBuckets(this.#offer.digest);
+    if ((count / digest.buckets) * this.#offer.keys > REPLACED_KEYS_MAX) return null;
+    const writer = new ByteWriter();
+    beginPart(writer, Part.base, BASE_BYTES + bitmap.length);
+    for (const half of digest.total()) writer.u32(half);
+    writer.bytes(bitmap);
+    return {
+      part: writer.finish(),
+      isEmpty: count === 0,
+      includes: (key, start, end) => hasBucket(bitmap, digest.bucketOf(key, start, end)),
+    };
+  }
+}
