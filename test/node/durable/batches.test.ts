@@ -1,0 +1,54 @@
+/** Which batches a node gives its store for one write. */
+import type { ClusterMap } from '../../../src/cluster/cluster-map.ts';
+import type { Batch, Store } from '../../../src/durable/store-port.ts';
+import type { Node } from '../../../src/node/node.ts';
+import { LOCAL_BEHIND, LOCAL_THROUGH, type StoredCluster, scenario } from '../support/stored-cluster.ts';
+
+/** Writes a key, and returns the first batch that the primary starts afterwards. */
+async function batchOfPut(c: StoredCluster): Promise<Batch> {
+  await c.client.put('a', 'attaches the session');
+  await c.stored();
+  const store = (c.primary.node as Node).context.ports.store as Store;
+  const write = store.write.bind(store);
+  const batches: Batch[] = [];
+  store.write = (batch) => {
+    batches.push(batch);
+    return write(batch);
+  };
+  await c.client.put('a', '1');
+  await c.until(() => batches.length > 0);
+  return batches[0] as Batch;
+}
+
+scenario(
+  'S34: only write-through batches may be journaled',
+  { stores: [LOCAL_BEHIND, LOCAL_THROUGH] },
+  async (t, c) => {
+    t.is((await batchOfPut(c)).mayJournal, c.map.store?.mode === 'through');
+  },
+);
+
+scenario('S34: no batch is journaled below cluster version 5', { stores: [LOCAL_THROUGH], nodes: 1 }, async (t, c) => {
+  const { context } = c.primary.node as Node;
+  // The simulator has no nodes of version 4, so the version is lowered in each cluster map that the node adopts.
+  const lowered = (map: ClusterMap): ClusterMap => ({ ...map, settings: { ...map.settings, clusterVersion: 4 } });
+  let clusterMap = lowered(context.clusterMap as ClusterMap);
+  Object.defineProperty(context, 'clusterMap', {
+    get: () => clusterMap,
+    set: (map: ClusterMap) => {
+      clusterMap = lowered(map);
+    },
+  });
+  t.false((await batchOfPut(c)).mayJournal);
+});
+
+scenario(
+  'a write-through batch holds only the changed partition',
+  { stores: [LOCAL_THROUGH], partitions: 8 },
+  async (t, c) => {
+    t.deepEqual(
+      (await batchOfPut(c)).parts.map(({ isWhole }) => isWhole),
+      [false],
+    );
+  },
+);
