@@ -4,6 +4,7 @@ import { WIRE_ROW_HEAD_BYTES, WireRowWriter } from '../base/wire-rows.ts';
 
 /** Rows of one partition. A batch of several rows is within the limits, while a single row may be of any size. */
 export interface RowBatch {
+  readonly partition: number;
   /** The rows, in the layout of base/wire-rows.ts. */
   readonly rows: Uint8Array;
   /** For each row, the number that was passed to `add`. */
@@ -26,6 +27,7 @@ export interface BatchLimits {
 }
 
 interface OpenBatch {
+  readonly partition: number;
   readonly writer: WireRowWriter;
   readonly lines: number[];
 }
@@ -56,7 +58,9 @@ export class RowBatcher {
     const { rowsMax, bytesMax } = this.#limits;
     const open = this.#open.get(partition);
     if (open !== undefined && open.writer.rows < rowsMax && open.writer.length + rowBytes <= bytesMax) return open;
-    const batch = { writer: new WireRowWriter(Math.max(rowBytes, this.#capacityBytes)), lines: [] };
+    // A partition that has filled one batch is likely to fill the next one too.
+    const capacityBytes = open === undefined ? this.#capacityBytes : Math.min(bytesMax, open.writer.length);
+    const batch = { partition, writer: new WireRowWriter(Math.max(rowBytes, capacityBytes)), lines: [] };
     this.#open.set(partition, batch);
     this.#batches.push(batch);
     return batch;
@@ -64,6 +68,6 @@ export class RowBatcher {
 
   /** Returns the batches. The rows of each partition are in the order in which they were added. */
   finish(): RowBatch[] {
-    return this.#batches.map(({ writer, lines }) => ({ rows: writer.take(), lines }));
+    return this.#batches.map(({ partition, writer, lines }) => ({ partition, rows: writer.take(), lines }));
   }
 }

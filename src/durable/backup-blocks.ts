@@ -18,6 +18,7 @@ import {
 
 export interface Block {
   readonly kind: number;
+  /** The body is valid only until the next block is read. */
   readonly body: Uint8Array;
 }
 
@@ -34,6 +35,9 @@ export class BackupBlocks {
   readonly #chunks: AsyncIterator<Uint8Array>;
   readonly #hash: Hash = createHash('sha256');
   #chunk: Uint8Array = new Uint8Array(0);
+  readonly #head: Uint8Array = new Uint8Array(BLOCK_HEAD_BYTES);
+  /** The reused buffer for the body and checksum of the current block. */
+  readonly #rest: Uint8Array = new Uint8Array(BODY_BYTES_MAX + CHECKSUM_BYTES);
   #checksum = 0;
   #blockOffset = 0;
   /** The number of bytes read from the stream so far. */
@@ -50,7 +54,7 @@ export class BackupBlocks {
    * @throws KeyvalError KV_STORE if the file is empty, truncated, not a backup, or in a newer format.
    */
   async open(): Promise<void> {
-    const opening = await this.#readUpTo(OPENING_BYTES);
+    const opening = await this.#readUpTo(new Uint8Array(OPENING_BYTES));
     if (opening.length === 0) throw this.#error('is empty; the backup command that created it probably failed');
     if (!bytesEqual(opening, 0, MAGIC, 0, Math.min(opening.length, MAGIC.length))) {
       const text = String.fromCharCode(...opening);
@@ -74,10 +78,10 @@ export class BackupBlocks {
    */
   async next(): Promise<Block> {
     this.#blockOffset = this.offset;
-    const head = await this.#readExactly(BLOCK_HEAD_BYTES);
+    const head = await this.#readExactly(this.#head);
     const length = readU32(head, 1);
     if (length > BODY_BYTES_MAX) throw this.corruptionError(`invalid block length ${length}`);
-    const rest = await this.#readExactly(length + CHECKSUM_BYTES);
+    const rest = await this.#readExactly(this.#rest.subarray(0, length + CHECKSUM_BYTES));
     const body = rest.subarray(0, length);
     this.#checksum = crc32(body, crc32(head, this.#checksum));
     if (this.#checksum !== readU32(rest, length)) throw this.corruptionError('block checksum mismatch');
@@ -93,7 +97,8 @@ export class BackupBlocks {
   async end(sha256: Uint8Array): Promise<void> {
     if (!this.#hash.digest().equals(sha256)) throw this.corruptionError('SHA-256 mismatch');
     this.#blockOffset = this.offset;
-    if ((await this.#readUpTo(1)).length > 0) throw this.corruptionError('unexpected data after the end of the backup');
+    if ((await this.#readUpTo(new Uint8Array(1))).length > 0)
+      throw this.corruptionError('unexpected data after the end of the backup');
   }
 
   /** Returns an error that reports corruption at the offset of the most recently read block. */
@@ -109,15 +114,14 @@ export class BackupBlocks {
     return new KeyvalError('KV_STORE', `${this.#name} ${text}`);
   }
 
-  async #readExactly(length: number): Promise<Uint8Array> {
-    const bytes = await this.#readUpTo(length);
-    if (bytes.length < length) throw this.#truncatedError();
+  async #readExactly(bytes: Uint8Array): Promise<Uint8Array> {
+    if ((await this.#readUpTo(bytes)).length < bytes.length) throw this.#truncatedError();
     return bytes;
   }
 
-  /** Reads `length` bytes. Returns fewer only if the stream ends first. */
-  async #readUpTo(length: number): Promise<Uint8Array> {
-    const bytes = new Uint8Array(length);
+  /** Fills `bytes` from the stream and returns the filled part, which is shorter only if the stream ends first. */
+  async #readUpTo(bytes: Uint8Array): Promise<Uint8Array> {
+    const { length } = bytes;
     let filled = 0;
     while (filled < length) {
       if (this.#chunk.length === 0) {

@@ -4,6 +4,8 @@
  *
  *     file    "KVBACKUP" | format u16 | head | (partition | (rows | more…)… | end)… | finish
  *     block   kind u8 | length u32 | body | CRC-32 of kind, length and body, seeded with the previous block's CRC
+ *
+ * The body of a `rows` block has the layout of base/wire-rows.ts. Its last value may continue in `more` blocks.
  */
 
 export const MAGIC: Uint8Array = new TextEncoder().encode('KVBACKUP');
@@ -18,11 +20,6 @@ export const BODY_BYTES_MAX: number = 2 * 1024 * 1024;
 
 /** The body size of a `partition` block: partition u16 | epoch u32 | operation u32 | Unix ms u48. */
 export const PARTITION_BYTES = 16;
-/**
- * The size of the header that precedes each row's key and value: key length u16 | value length u32 | epoch u32 |
- * operation u32 | remaining TTL in ms u48 (0 if the key does not expire).
- */
-export const ROW_HEAD_BYTES = 20;
 /** The body size of an `end` block, which holds the partition's key count as a u64. */
 export const END_BYTES = 8;
 /** The body size of the `finish` block: partition count u16 | key count u64 | SHA-256 of all preceding bytes. */

@@ -4,40 +4,32 @@
  */
 import { readBigU64, readU16, readU32, readU48 } from '../base/bytes.ts';
 import type { Revision } from '../base/revision.ts';
+import { WIRE_ROW_HEAD_BYTES, WireRowReader } from '../base/wire-rows.ts';
 import { VALUE_BYTES_MAX } from '../protocol/limits.ts';
 import { BackupBlocks, type Block } from './backup-blocks.ts';
-import {
-  type BackupHead,
-  BlockKind,
-  END_BYTES,
-  FINISH_BYTES,
-  PARTITION_BYTES,
-  ROW_HEAD_BYTES,
-} from './backup-format.ts';
+import { type BackupHead, BlockKind, END_BYTES, FINISH_BYTES, PARTITION_BYTES } from './backup-format.ts';
 
 export interface BackupPartition extends Revision {
   readonly partition: number;
   readonly unixMs: number;
 }
 
-/**
- * One key of a backup. If `epoch` and `operation` are 0, the key's revision is unknown, but it is no higher than the
- * revision of its partition.
- */
-export interface BackupRow extends Revision {
-  readonly key: Uint8Array;
-  readonly value: Uint8Array;
-  /** The remaining TTL in milliseconds, or 0 if the key does not expire. */
-  readonly ttlMs: number;
+/** Consecutive rows of a backup. A row's revision is 0 if it is unknown, but never above that of its partition. */
+export interface BackupRows {
+  /** Complete and valid rows in the layout of base/wire-rows.ts. Each TTL is the time that the key had left. */
+  readonly bytes: Uint8Array;
+  readonly count: number;
+  /** True if at least one of the rows has a TTL. */
+  readonly hasTtls: boolean;
 }
 
 export interface BackupVisitor {
-  partition(partition: BackupPartition, head: BackupHead): void;
+  partition(partition: BackupPartition, head: BackupHead): Promise<void> | void;
   /**
    * Receives rows of the partition that was last passed to `partition()`. `offset` is the number of bytes read from the
-   * file so far.
+   * file so far. The rows are valid only until the returned promise settles.
    */
-  rows(rows: readonly BackupRow[], offset: number): Promise<void> | void;
+  rows(rows: BackupRows, offset: number): Promise<void> | void;
 }
 
 export interface BackupContents {
@@ -80,7 +72,7 @@ async function readFile(blocks: BackupBlocks, visitor: BackupVisitor): Promise<B
       throw blocks.corruptionError(`partition ${partition} is out of range for ${head.partitions} partitions`);
     if (seen.has(partition)) throw blocks.corruptionError(`duplicate partition ${partition}`);
     seen.add(partition);
-    visitor.partition(
+    await visitor.partition(
       { partition, epoch: readU32(body, 2), operation: readU32(body, 6), unixMs: readU48(body, 10) },
       head,
     );
@@ -101,49 +93,52 @@ async function readPartition(blocks: BackupBlocks, visitor: BackupVisitor): Prom
   let keys = 0;
   let block = await blocks.next();
   for (; block.kind === BlockKind.rows; block = await blocks.next()) {
-    const rows = await readRows(blocks, block.body);
-    keys += rows.length;
-    await visitor.rows(rows, blocks.offset);
+    const rows = completeRows(block.body);
+    const rest = block.body.subarray(rows.bytes.length);
+    const longRow = rest.length === 0 ? null : startLongRow(blocks, rest);
+    if (rows.count > 0) await visitor.rows(rows, blocks.offset);
+    keys += rows.count;
+    if (longRow === null) continue;
+    await finishLongRow(blocks, longRow, rest.length);
+    await visitor.rows(completeRows(longRow), blocks.offset);
+    keys += 1;
   }
   const written = readBigU64(bodyOf(blocks, block, 'end', END_BYTES), 0);
   if (written !== BigInt(keys)) throw blocks.corruptionError(`a partition has ${keys} keys instead of ${written}`);
   return keys;
 }
 
-async function readRows(blocks: BackupBlocks, body: Uint8Array): Promise<BackupRow[]> {
-  const rows: BackupRow[] = [];
-  for (let at = 0; at < body.length; ) {
-    const keyAt = at + ROW_HEAD_BYTES;
-    if (keyAt > body.length) throw blocks.corruptionError('truncated row header');
-    const valueAt = keyAt + readU16(body, at);
-    const length = readU32(body, at + 2);
-    if (valueAt === keyAt || valueAt > body.length || length > VALUE_BYTES_MAX) {
-      throw blocks.corruptionError(`invalid row with key length ${valueAt - keyAt} and value length ${length}`);
-    }
-    const first = body.subarray(valueAt, valueAt + length);
-    rows.push({
-      key: body.subarray(keyAt, valueAt),
-      value: first.length === length ? first : await readLongValue(blocks, first, length),
-      epoch: readU32(body, at + 6),
-      operation: readU32(body, at + 10),
-      ttlMs: readU48(body, at + 14),
-    });
-    at = valueAt + length;
-  }
-  return rows;
+/** Returns the rows at the start of `body` that are complete and valid. */
+function completeRows(body: Uint8Array): BackupRows {
+  const row = new WireRowReader(body);
+  let count = 0;
+  let hasTtls = false;
+  for (; row.next(); count += 1) hasTtls ||= row.ttlMs !== 0;
+  return { bytes: body.subarray(0, row.valueEnd), count, hasTtls };
 }
 
-async function readLongValue(blocks: BackupBlocks, first: Uint8Array, length: number): Promise<Uint8Array> {
-  const value = new Uint8Array(length);
-  value.set(first);
-  for (let filled = first.length; filled < length; ) {
+/** Validates `first`, the start of a row whose value continues in further blocks. Returns a buffer for the whole row. */
+function startLongRow(blocks: BackupBlocks, first: Uint8Array): Uint8Array {
+  if (first.length < WIRE_ROW_HEAD_BYTES) throw blocks.corruptionError('truncated row header');
+  const keyLength = readU16(first, 0);
+  const length = readU32(first, 2);
+  const valueAt = WIRE_ROW_HEAD_BYTES + keyLength;
+  if (keyLength === 0 || valueAt > first.length || length > VALUE_BYTES_MAX)
+    throw blocks.corruptionError(`invalid row with key length ${keyLength} and value length ${length}`);
+  const row = new Uint8Array(valueAt + length);
+  row.set(first);
+  return row;
+}
+
+/** Reads the part of `row` from offset `from` on. */
+async function finishLongRow(blocks: BackupBlocks, row: Uint8Array, from: number): Promise<void> {
+  for (let filled = from; filled < row.length; ) {
     const more = bodyOf(blocks, await blocks.next(), 'more');
-    if (filled + more.length > length)
-      throw blocks.corruptionError(`a value exceeds its declared length of ${length} bytes`);
-    value.set(more, filled);
+    if (filled + more.length > row.length)
+      throw blocks.corruptionError(`a value exceeds its declared length of ${readU32(row, 2)} bytes`);
+    row.set(more, filled);
     filled += more.length;
   }
-  return value;
 }
 
 function bodyOf(

@@ -7,6 +7,7 @@ import { crc32 } from 'node:zlib';
 import { assert } from '../base/assert.ts';
 import { writeU16, writeU32, writeU48 } from '../base/bytes.ts';
 import type { Revision } from '../base/revision.ts';
+import { WIRE_ROW_HEAD_BYTES, WireRowReader } from '../base/wire-rows.ts';
 import {
   BACKUP_FORMAT,
   type BackupHead,
@@ -19,10 +20,9 @@ import {
   MAGIC,
   OPENING_BYTES,
   PARTITION_BYTES,
-  ROW_HEAD_BYTES,
 } from './backup-format.ts';
 
-/** The maximum body size of a `rows` block. It is large enough for the longest possible key. */
+/** The body size up to which single rows are collected in one block. It is large enough for the longest possible key. */
 const ROWS_BYTES = 256 * 1024;
 
 export class BackupWriter {
@@ -72,7 +72,7 @@ export class BackupWriter {
   row(key: Uint8Array, value: Uint8Array, revision: Revision, ttlMs: number): void {
     assert(this.#current !== null, 'backup: a partition must be started before rows are added');
     this.#current.keys += 1;
-    if (this.#rowsLength + ROW_HEAD_BYTES + key.length + value.length > ROWS_BYTES) this.#flushRows();
+    if (this.#rowsLength + WIRE_ROW_HEAD_BYTES + key.length + value.length > ROWS_BYTES) this.#flushRows();
     const rows = this.#rows;
     const at = this.#rowsLength;
     writeU16(rows, at, key.length);
@@ -80,8 +80,8 @@ export class BackupWriter {
     writeU32(rows, at + 6, revision.epoch);
     writeU32(rows, at + 10, revision.operation);
     writeU48(rows, at + 14, Math.ceil(ttlMs));
-    rows.set(key, at + ROW_HEAD_BYTES);
-    const valueAt = at + ROW_HEAD_BYTES + key.length;
+    rows.set(key, at + WIRE_ROW_HEAD_BYTES);
+    const valueAt = at + WIRE_ROW_HEAD_BYTES + key.length;
     const first = value.subarray(0, ROWS_BYTES - valueAt);
     rows.set(first, valueAt);
     this.#rowsLength = valueAt + first.length;
@@ -89,6 +89,27 @@ export class BackupWriter {
     this.#flushRows();
     for (let from = first.length; from < value.length; from += BODY_BYTES_MAX) {
       this.#writeBlock(BlockKind.more, value.subarray(from, from + BODY_BYTES_MAX));
+    }
+  }
+
+  /**
+   * Adds `count` valid rows in the layout of base/wire-rows.ts to the current partition. The caller must not
+   * modify them afterwards, because they are passed to `out` without being copied.
+   */
+  rows(rows: Uint8Array, count: number): void {
+    assert(this.#current !== null, 'backup: a partition must be started before rows are added');
+    if (rows.length > BODY_BYTES_MAX) {
+      for (const row = new WireRowReader(rows); row.next(); ) this.row(row.key, row.value, row, row.ttlMs);
+    } else if (count > 0) {
+      this.#flushRows();
+      this.#current.keys += count;
+      const head = new Uint8Array(BLOCK_HEAD_BYTES);
+      const checksum = new Uint8Array(CHECKSUM_BYTES);
+      head[0] = BlockKind.rows;
+      writeU32(head, 1, rows.length);
+      this.#checksum = crc32(rows, crc32(head, this.#checksum));
+      writeU32(checksum, 0, this.#checksum);
+      for (const part of [head, rows, checksum]) this.#emit(part);
     }
   }
 

@@ -3,7 +3,7 @@
  * next, so that reading a range allocates nothing.
  */
 
-import { compareBytes, writePrefixEnd } from '../base/byte-order.ts';
+import { compareBytes, keyAfter, writePrefixEnd } from '../base/byte-order.ts';
 import type { KeyTable } from './key-table.ts';
 
 const NONE = -1;
@@ -72,13 +72,16 @@ export class KeyRange {
     return count <= most ? count : NONE;
   }
 
-  /** Returns the slots of the range in ascending order of their numbers, or null if there are more than `most`. */
-  slots(keys: KeyTable, most: number): Int32Array | null {
-    const count = this.count(keys, most);
-    if (count === NONE) return null;
-    const slots = new Int32Array(count);
-    for (let at = 0; at < count; at++) slots[at] = at === 0 ? this.first(keys, false) : keys.ordered.next();
-    return slots.sort();
+  /** Excludes the key in `slot` and all smaller keys. It allocates a copy of that key. */
+  limitAfter(keys: KeyTable, slot: number): void {
+    const start = keys.keyOffset(slot);
+    const bound = keyAfter(keys.keyChunk(slot).subarray(start, start + keys.keyLength(slot)));
+    this.limitFrom(bound, 0, bound.length);
+  }
+
+  /** Returns whether the key in `slot` is in the range. */
+  includes(keys: KeyTable, slot: number): boolean {
+    return this.#ifBelowTo(keys, this.#ifAtLeastFrom(keys, slot)) !== NONE;
   }
 
   get #hasTo(): boolean {

@@ -14,9 +14,12 @@
  *
  * Every key that existed when the snapshot was taken is thus emitted exactly once, with its value, revision and
  * deadline at that time.
+ *
+ * A snapshot of a key range walks the ordered index instead, and its cursor is the lower bound of the remaining range.
  */
 import { assert } from '../base/assert.ts';
 import { copyBytes, readU16, readU32, writeU16, writeU32 } from '../base/bytes.ts';
+import type { KeyRange } from './key-range.ts';
 import type { ChangeWatcher, KeyTable } from './key-table.ts';
 
 /**
@@ -78,8 +81,11 @@ export class TableSnapshot implements ChangeWatcher {
   readonly #reserve: (bytes: number) => boolean;
   readonly #slotsEnd: number;
   #cursor = 0;
+  #keysVisited = 0;
   /** The slots to which the snapshot is restricted, in ascending order, or null if it covers all slots. */
   readonly #only: Int32Array | null;
+  /** The keys that have not been visited yet, or null if the snapshot walks the slots. */
+  readonly #range: KeyRange | null;
   /**
    * The entries that were copied before they changed, oldest first. `#large` holds their large values in the same
    * order.
@@ -95,16 +101,18 @@ export class TableSnapshot implements ChangeWatcher {
    * Takes a snapshot of the table at revision (epoch, operation). No existing entry may be newer than that revision,
    * and all later writes must be newer.
    * @param reserve Returns true if the snapshot may allocate the given number of bytes.
-   * @param only Restricts the snapshot to these slots, which must be in ascending order.
+   * @param only Restricts the snapshot to these slots, which must be in ascending order, or to a range of keys. The
+   *   snapshot takes ownership of the range, and emits the keys that do not change in byte order.
    */
   constructor(
     table: KeyTable,
     epoch: number,
     operation: number,
     reserve: (bytes: number) => boolean,
-    only: Int32Array | null = null,
+    only: Int32Array | KeyRange | null = null,
   ) {
-    this.#only = only;
+    this.#only = only instanceof Int32Array ? only : null;
+    this.#range = only instanceof Int32Array ? null : only;
     this.#table = table;
     this.epoch = epoch;
     this.operation = operation;
@@ -134,6 +142,7 @@ export class TableSnapshot implements ChangeWatcher {
 
   /** The number of slots that have been scanned so far. */
   get #visited(): number {
+    if (this.#range !== null) return this.#keysVisited;
     return this.#only === null ? this.#cursor : lowerBound(this.#only, this.#cursor);
   }
 
@@ -176,6 +185,7 @@ export class TableSnapshot implements ChangeWatcher {
   }
 
   #isWanted(slot: number): boolean {
+    if (this.#range !== null) return this.#range.includes(this.#table, slot);
     return this.#only === null || this.#only[lowerBound(this.#only, slot)] === slot;
   }
 
@@ -193,6 +203,7 @@ export class TableSnapshot implements ChangeWatcher {
 
   /** Emits entries from the cursor onwards, up to the page limit. Returns true once all slots have been scanned. */
   #walk(sink: EntrySink): boolean {
+    if (this.#range !== null) return this.#walkRange(this.#range, sink);
     if (this.#only !== null) return this.#walkOnly(this.#only, sink);
     const table = this.#table;
     const end = Math.min(this.#slotsEnd, this.#cursor + VISITS_PER_PAGE_MAX);
@@ -203,6 +214,19 @@ export class TableSnapshot implements ChangeWatcher {
       if (this.#isPending(slot) && !emitSlot(this.#table, slot, sink)) return false;
     }
     return this.#cursor >= this.#slotsEnd;
+  }
+
+  #walkRange(range: KeyRange, sink: EntrySink): boolean {
+    const table = this.#table;
+    const end = this.#keysVisited + VISITS_PER_PAGE_MAX;
+    for (let slot = range.first(table, false); slot >= 0; slot = range.next(table, false)) {
+      this.#keysVisited += 1;
+      if ((this.#isPending(slot) && !emitSlot(table, slot, sink)) || this.#keysVisited === end) {
+        range.limitAfter(table, slot);
+        return false;
+      }
+    }
+    return true;
   }
 
   #walkOnly(slots: Int32Array, sink: EntrySink): boolean {

@@ -5,17 +5,16 @@
  *
  * The key in the request's header only selects the partition. The reply (DONE) ends with:
  *
- *   written u32 | same u16 | different u16
+ *   written u32 | same u32
  */
+import { highU32, lowU32 } from '../base/bytes.ts';
 import { WireRowReader } from '../base/wire-rows.ts';
 import { INLINE_VALUE_BYTES_MAX } from './limits.ts';
 
 export const PutMode = {
   overwrite: 0,
-  /** Writes only the keys that do not exist. */
+  /** Writes only the keys that do not exist, and compares the values of the others. */
   ifAbsent: 1,
-  /** Like `ifAbsent`, and also counts the existing keys that have the same value and those that have another. */
-  ifAbsentOrCompare: 2,
 } as const;
 
 /** The offset of the first row in the payload. */
@@ -27,9 +26,8 @@ const TTL_MS_LIMIT = 2 ** 47;
 
 export interface PutCounts {
   readonly written: number;
-  /** The existing keys with an equal value. Like `different`, it is 0 if the node did not compare the values. */
+  /** The number of rows that were not written and whose key has an equal value. */
   readonly same: number;
-  readonly different: number;
 }
 
 const reader = new WireRowReader();
@@ -45,29 +43,21 @@ export function rowsIn(bytes: Uint8Array, start: number, end: number): WireRowRe
 /** Returns whether `bytes[start, end)` is a valid payload. */
 export function isRowsPayload(bytes: Uint8Array, start: number, end: number): boolean {
   const length = end - start - PUT_ROWS;
-  if (length <= 0 || length > PUT_ROWS_BYTES_MAX || (bytes[start] as number) > PutMode.ifAbsentOrCompare) return false;
+  if (length <= 0 || length > PUT_ROWS_BYTES_MAX || (bytes[start] as number) > PutMode.ifAbsent) return false;
   const row = rowsIn(bytes, start, end);
   while (row.next()) if (row.ttlMs >= TTL_MS_LIMIT) return false;
   return row.isAtEnd;
 }
 
-export function encodeRowsPayload(mode: number, rows: Uint8Array): Uint8Array {
-  const payload = new Uint8Array(PUT_ROWS + rows.length);
+/** Writes the payload to the start of `buffer`, and returns a view of it. */
+export function encodeRowsPayload(mode: number, rows: Uint8Array, buffer: Uint8Array): Uint8Array {
+  const payload = buffer.subarray(0, PUT_ROWS + rows.length);
   payload[0] = mode;
   payload.set(rows, PUT_ROWS);
   return payload;
 }
 
-/** Returns the last four bytes of the reply as a signed 32-bit integer. */
-export function encodeCompared(same: number, different: number): number {
-  return (same << 16) | different;
-}
-
 /** Decodes the last eight bytes of the reply. */
 export function decodePutCounts(payload: bigint): PutCounts {
-  return {
-    written: Number(payload >> 32n),
-    same: Number((payload >> 16n) & 0xffffn),
-    different: Number(payload & 0xffffn),
-  };
+  return { written: highU32(payload), same: lowU32(payload) };
 }

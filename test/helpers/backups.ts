@@ -1,7 +1,15 @@
 /** Backup files from plain data, and back. */
+import type { Revision } from '../../src/base/revision.ts';
+import { WireRowReader } from '../../src/base/wire-rows.ts';
 import type { BackupHead } from '../../src/durable/backup-format.ts';
-import { type BackupPartition, type BackupRow, readBackup } from '../../src/durable/backup-reader.ts';
+import { type BackupPartition, readBackup } from '../../src/durable/backup-reader.ts';
 import { BackupWriter } from '../../src/durable/backup-writer.ts';
+
+export interface BackupRow extends Revision {
+  readonly key: Uint8Array;
+  readonly value: Uint8Array;
+  readonly ttlMs: number;
+}
 
 export interface Saved extends BackupPartition {
   readonly rows: BackupRow[];
@@ -54,7 +62,12 @@ export async function partitionsIn(file: Uint8Array, pieceBytes = 65_536): Promi
   const found: Saved[] = [];
   await readBackup('the file', pieces(), {
     partition: (one) => void found.push({ ...one, rows: [] }),
-    rows: (rows) => void found.at(-1)?.rows.push(...rows),
+    rows: ({ bytes }) => {
+      for (const reader = new WireRowReader(bytes.slice()); reader.next(); ) {
+        const { key, value, epoch, operation, ttlMs } = reader;
+        found.at(-1)?.rows.push({ key, value, epoch, operation, ttlMs });
+      }
+    },
   });
   return found;
 }

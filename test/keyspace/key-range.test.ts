@@ -46,9 +46,11 @@ test('a range over several tables agrees with a filtered, sorted array', (t) => 
     t.deepEqual(listed, reverse ? sorted.reverse() : sorted);
 
     // The first table received every `count`-th key, in slots 0, 1, 2 and so on.
-    const slots = all.flatMap((key, at) => (at % count === 0 && isInRange(key) ? [at / count] : []));
-    t.deepEqual(range.slots(tables[0] as KeyTable, slots.length), Int32Array.from(slots));
-    if (slots.length > 0) t.is(range.slots(tables[0] as KeyTable, slots.length - 1), null);
+    const own = all.filter((_, at) => at % count === 0);
+    for (const [slot, key] of own.entries()) t.is(range.includes(tables[0] as KeyTable, slot), isInRange(key));
+    const { length } = own.filter(isInRange);
+    t.is(range.count(tables[0] as KeyTable, length), length);
+    if (length > 0) t.is(range.count(tables[0] as KeyTable, length - 1), -1);
   });
   fc.assert(property, { seed: 1, numRuns: 400 });
 });

@@ -2,6 +2,7 @@ import test from 'ava';
 import fc from 'fast-check';
 import { Arena } from '../../src/base/arena.ts';
 import { contentDigest } from '../../src/keyspace/content-digest.ts';
+import { KeyRange } from '../../src/keyspace/key-range.ts';
 import { KeyTable } from '../../src/keyspace/key-table.ts';
 import { SlicedDigest } from '../../src/keyspace/sliced-digest.ts';
 import { type EntrySink, SnapshotState, TableSnapshot } from '../../src/keyspace/table-snapshot.ts';
@@ -145,6 +146,49 @@ test('pages between any changes hand out the content at the snapshot, each key o
     }),
     { numRuns: 300 },
   );
+});
+
+test('a snapshot of a key range hands out each key of the range once, between any changes', (t) => {
+  const bounds = fc.constantFrom(['', ''], ['f', 't'], ['l', 'm']);
+  const steps = fc.array(step, { maxLength: 150 });
+  const property = fc.property(
+    fc.array(change, { maxLength: 60, size: 'max' }),
+    steps,
+    bounds,
+    (before, after, [from, to]) => {
+      const subject = new Subject();
+      for (const one of before) apply(subject, one);
+      const expected = [...subject.content()].filter(([name]) => name >= from && (to === '' || name < to));
+      const range = new KeyRange();
+      range.limitFrom(Buffer.from(from), 0, from.length);
+      range.limitTo(Buffer.from(to), 0, to.length);
+      const snapshot = new TableSnapshot(subject.table, subject.epoch, subject.operation, anyRoom, range);
+      const collector = new Collector();
+      for (const one of after) {
+        collector.left = one.act === 'page' ? one.most : 1;
+        if (one.act === 'page' || one.act === 'open') snapshot.page(collector);
+        else apply(subject, one);
+      }
+      while (snapshot.page(collector) === SnapshotState.open);
+      t.is(snapshot.state, SnapshotState.done);
+      t.deepEqual(sorted(collector.entries), sorted(new Map(expected)));
+    },
+  );
+  fc.assert(property, { seed: 1, numRuns: 300 });
+});
+
+test('a snapshot of a prefix visits and copies only its keys, in byte order', (t) => {
+  const subject = new Subject();
+  for (const name of ['b3', 'c', 'b1', 'a', 'b2']) subject.put(name, 1, 0);
+  const range = new KeyRange().setPrefix(Buffer.from('b'), 0, 1);
+  const snapshot = new TableSnapshot(subject.table, subject.epoch, subject.operation, () => false, range);
+  const collector = new Collector();
+  snapshot.page(collector);
+  for (const name of ['a', 'b1', 'c']) subject.put(name, 2, 0);
+  collector.left = Number.POSITIVE_INFINITY;
+  t.is(snapshot.page(collector), SnapshotState.done);
+  t.is(snapshot.visits, 2);
+  t.deepEqual([...collector.entries.keys()], ['b1', 'b2', 'b3']);
 });
 
 test('the table grows and shrinks under a snapshot', (t) => {

@@ -4,6 +4,7 @@
  */
 import { createReadStream } from 'node:fs';
 import { setTimeout } from 'node:timers/promises';
+import { WireRowReader } from '../../src/base/wire-rows.ts';
 import { readBackup } from '../../src/durable/backup-reader.ts';
 import { type Client, KeyvalError } from '../../src/index.ts';
 
@@ -80,7 +81,7 @@ export async function verifyBackup(file: string, written: Written): Promise<void
   await readBackup(file, createReadStream(file), {
     partition: () => undefined,
     rows: (rows) => {
-      for (const row of rows) {
+      for (const row = new WireRowReader(rows.bytes); row.next(); ) {
         const key = Buffer.from(row.key).toString();
         const bytes = missing.get(key);
         if (bytes === undefined || Buffer.from(row.value).toString() !== valueFor(key, bytes))

@@ -3,17 +3,22 @@
  * whose export fails is exported again (S26).
  */
 import { highU32, lowU32 } from '../../base/bytes.ts';
-import { NO_REVISION } from '../../base/revision.ts';
+import { RECOVERY_VERSION } from '../../base/versions.ts';
+import { WireRowReader, WireRowWriter } from '../../base/wire-rows.ts';
 import { parseRows } from '../../bulk/ndjson-rows.ts';
 import { RowReader } from '../../bulk/rows.ts';
-import type { ExportedPage } from '../../client/bulk/export.ts';
+import { type ExportedPage, type ExportOptions, exportPartition } from '../../client/bulk/export.ts';
 import type { BackupWriter } from '../../durable/backup-writer.ts';
 import { KeyvalError } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
+import { ExportFlag } from '../../protocol/export-codec.ts';
 import { type ExportJob, ExportRun, type PageTarget } from '../bulk/export-run.ts';
 import { checkNoDataLoss, clusterStateOf } from './cluster-state.ts';
 import { type BackupJob, beginBackup } from './job.ts';
 import type { BackupOutput } from './output.ts';
+
+/** The timeout of the requests that only keep an export open. */
+const KEEP_TIMEOUT_MS = 10_000;
 
 /**
  * Writes a backup of the cluster. Returns true if it completed, or false if a signal interrupted it.
@@ -24,12 +29,37 @@ export async function backUpCluster(job: BackupJob & Omit<ExportJob, 'target'>):
   const limits = { timeoutMs, retryForMs, signal: job.interruption.signal };
   const cluster = await clusterStateOf(client, limits);
   const writer = await beginBackup(job, cluster.id, client.partitions);
-  if (!(await new ExportRun({ ...job, target: new BackupTarget(writer, output) }).run())) return false;
+  const pagesOf = (partition: number, options: ExportOptions): AsyncIterable<ExportedPage> =>
+    cluster.clusterVersion >= RECOVERY_VERSION
+      ? exportPartition(client.dispatcher, partition, options, deadlineOf, ExportFlag.packed)
+      : packed(client.exportPartition(partition, options));
+  if (!(await new ExportRun({ ...job, pagesOf, target: new BackupTarget(writer, output) }).run())) return false;
   await checkNoDataLoss(client, limits, cluster, 'the backup was aborted because keys might be missing; run it again');
   writer.finish();
   return true;
 }
 
+function deadlineOf({ timeoutMs = KEEP_TIMEOUT_MS }: ExportOptions): number {
+  return systemClock.monotonicMs() + timeoutMs;
+}
+
+/** Converts the NDJSON pages of a cluster below version 5 to packed rows. */
+async function* packed(pages: AsyncIterable<ExportedPage>): AsyncGenerator<ExportedPage> {
+  for await (const page of pages) {
+    const { rows, errors } = parseRows(page.text);
+    if (errors[0] !== undefined) throw invalidRowError(page.partition, errors[0].message);
+    const writer = new WireRowWriter(page.text.length);
+    for (const row = new RowReader(rows); row.next(); )
+      writer.append(rows, row.keyStart, row.keyEnd, row.valueEnd, row.ttlMs);
+    yield { ...page, text: writer.take() };
+  }
+}
+
+function invalidRowError(partition: number, problem: string): KeyvalError {
+  return new KeyvalError('KV_INTERNAL', `partition ${partition}: the node sent an invalid row: ${problem}`);
+}
+
+/** Writes pages of packed rows (base/wire-rows.ts) to a backup. */
 export class BackupTarget implements PageTarget {
   readonly before: PageTarget['before'] = { partitions: 0, rows: 0 };
   readonly #writer: BackupWriter;
@@ -41,23 +71,17 @@ export class BackupTarget implements PageTarget {
     this.#output = output;
   }
 
-  append(text: Uint8Array, { partition, revision }: Pick<ExportedPage, 'partition' | 'revision'>): Promise<void> {
+  append(rows: Uint8Array, { partition, revision }: Pick<ExportedPage, 'partition' | 'revision'>): Promise<void> {
     if (!this.#isPartitionStarted) {
       const state = { epoch: highU32(revision), operation: lowU32(revision) };
       this.#writer.partition(partition, state, systemClock.unixMs());
       this.#isPartitionStarted = true;
     }
-    const { rows, errors } = parseRows(text);
-    if (errors[0] !== undefined) {
-      throw new KeyvalError(
-        'KV_INTERNAL',
-        `partition ${partition}: the node sent an invalid row: ${errors[0].message}`,
-      );
-    }
-    for (const row = new RowReader(rows); row.next(); ) {
-      const key = rows.subarray(row.keyStart, row.keyEnd);
-      this.#writer.row(key, rows.subarray(row.valueStart, row.valueEnd), NO_REVISION, row.ttlMs);
-    }
+    const row = new WireRowReader(rows);
+    let count = 0;
+    while (row.next()) count += 1;
+    if (!row.isAtEnd) throw invalidRowError(partition, 'it is truncated or has an empty key');
+    this.#writer.rows(rows, count);
     return this.#output.drain();
   }
 

@@ -3,7 +3,8 @@
  * buffered in memory, because its log position and integrity are known only after it has been read completely (S25,
  * S26).
  */
-import { bytesEqual } from '../../base/bytes.ts';
+import { bytesEqual, copyBytes } from '../../base/bytes.ts';
+import { WireRowWriter } from '../../base/wire-rows.ts';
 import type { BackupWriter } from '../../durable/backup-writer.ts';
 import { type StoredCopy, StoreError, type StorePort, type Watermark } from '../../durable/store-port.ts';
 import { RowReader } from '../../durable/stored-rows.ts';
@@ -83,13 +84,16 @@ async function writeCopy(writer: BackupWriter, { partition, mark, pages }: Intac
 
 /** Writes the rows that have the prefix and have not expired at the log time `logMs`. Returns their number. */
 function writeRows(writer: BackupWriter, page: Uint8Array, prefix: Uint8Array, logMs: number): number {
-  let count = 0;
+  const rows = new WireRowWriter(page.length);
   for (const row = new RowReader(page); row.next(); ) {
-    const key = page.subarray(row.keyStart, row.keyEnd);
-    if (key.length < prefix.length || !bytesEqual(key, 0, prefix, 0, prefix.length)) continue;
-    if (row.deadlineMs !== 0 && row.deadlineMs <= logMs) continue;
-    writer.row(key, page.subarray(row.keyEnd, row.end), row, row.deadlineMs === 0 ? 0 : row.deadlineMs - logMs);
-    count += 1;
+    const { keyStart, keyEnd, end, deadlineMs } = row;
+    if (keyEnd - keyStart < prefix.length || !bytesEqual(page, keyStart, prefix, 0, prefix.length)) continue;
+    if (deadlineMs !== 0 && deadlineMs <= logMs) continue;
+    const ttlMs = deadlineMs === 0 ? 0 : Math.ceil(deadlineMs - logMs);
+    const at = rows.begin(keyEnd - keyStart, end - keyEnd, ttlMs, row.epoch, row.operation);
+    copyBytes(page, keyStart, end, rows.bytes, at);
   }
+  const count = rows.rows;
+  writer.rows(rows.take(), count);
   return count;
 }

@@ -105,8 +105,8 @@ export class FileOutput implements BackupOutput {
     this.#blocks.push(block);
   }
 
-  async drain(): Promise<void> {
-    for (const block of this.#blocks.splice(0)) await this.#file.append(block);
+  drain(): Promise<void> {
+    return this.#file.appendAll(this.#blocks.splice(0));
   }
 
   async commit(): Promise<void> {

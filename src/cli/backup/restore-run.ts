@@ -2,10 +2,11 @@
  * Drives a restore. A backup file is read twice, first only to validate it. A pipe can be read only once, so its blocks
  * are validated as they are restored (S26).
  */
-import { bytesEqual } from '../../base/bytes.ts';
-import { type BackupContents, type BackupRow, type BackupVisitor, readBackup } from '../../durable/backup-reader.ts';
+import { bytesEqual, copyBytes } from '../../base/bytes.ts';
+import { WireRowReader, WireRowWriter } from '../../base/wire-rows.ts';
+import { type BackupContents, type BackupRows, type BackupVisitor, readBackup } from '../../durable/backup-reader.ts';
 import { KeyvalError } from '../../errors.ts';
-import { fileInfo, readChunks } from '../../io/fs/long-files.ts';
+import { fileInfo, readChunksInPlace } from '../../io/fs/long-files.ts';
 import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
 import type { LoaderOptions } from '../bulk/attempts.ts';
 import { countText, type ProgressCounters } from '../bulk/progress.ts';
@@ -38,7 +39,7 @@ export async function sourceAt(path: string): Promise<BackupSource> {
   const facts = await fileInfo(path);
   if (facts === null) throw usage(`${path} does not exist`);
   const size = facts.regular ? facts.size : null;
-  return { name: path, size, read: (visitor) => readBackup(path, readChunks(path, 0), visitor) };
+  return { name: path, size, read: (visitor) => readBackup(path, readChunksInPlace(path), visitor) };
 }
 
 export interface RestoreJob {
@@ -73,12 +74,14 @@ export async function checkBackup(
   const contents = await source.read({
     partition: (saved, head) => {
       expiry.onPartition(saved, head);
-      partition(saved, head);
+      return partition(saved, head);
     },
     rows: (rows) => {
       const wanted = wantedRows(rows, job);
       clockProblem ??= expiry.clockProblem(wanted);
-      expired += wanted.filter((row) => expiry.remainingMs(row) === null).length;
+      if (!wanted.hasTtls) return;
+      for (const row = new WireRowReader(wanted.bytes); row.next(); )
+        if (expiry.remainingMs(row) === null) expired += 1;
     },
   });
   return { ...contents, expired, clockProblem };
@@ -93,7 +96,9 @@ export async function restoreBackup(
   const { source, expiry, figures } = job;
   const cluster = await clusterStateOf(client, limits);
   const guard = new RevisionGuard(client, cluster, { ...limits, acceptsLowerRevisions: job.acceptsLowerRevisions });
-  const partition: BackupVisitor['partition'] = (saved, head) => {
+  const partition: BackupVisitor['partition'] = async (saved, head) => {
+    // The rows in flight still need the age of their own partition.
+    await restorer.settle();
     expiry.onPartition(saved, head);
     // With `--under`, the restored keys are new keys, so the backup's revisions are irrelevant.
     if (job.under.length === 0) guard.add(saved, head);
@@ -103,16 +108,18 @@ export async function restoreBackup(
     rejectWrongClock(expiry.clockProblem(wanted));
     await guard.ensure();
     await restorer.restore(wanted);
-    figures.rows += found.length;
+    figures.rows += found.count;
     figures.done = offset;
   };
   if (source.size !== null) rejectWrongClock((await checkBackup(job, partition)).clockProblem);
   let contents: BackupContents;
   try {
     contents = await source.read({ partition, rows });
+    await restorer.settle();
     // A partition without keys may have issued fencing tokens too.
     await guard.ensure();
   } catch (error) {
+    await restorer.settle().catch(() => undefined);
     throw withRestoredCount(error, restorer.counts.restored);
   }
   await checkNoDataLoss(client, limits, cluster, 'restored keys may be gone; run the restore again');
@@ -133,13 +140,23 @@ function withRestoredCount(error: unknown, restored: number): unknown {
  * Returns the rows that match the prefix, with `under` prepended to their keys.
  * @throws KeyvalError KV_BAD_KEY if a key becomes too long.
  */
-function wantedRows(rows: readonly BackupRow[], { prefix, under }: RestoreJob): readonly BackupRow[] {
-  const wanted = rows.filter(({ key }) => key.length >= prefix.length && bytesEqual(key, 0, prefix, 0, prefix.length));
-  if (under.length === 0) return wanted;
-  return wanted.map((row) => {
-    const key = Buffer.concat([under, row.key]);
-    if (key.length <= KEY_BYTES_MAX) return { ...row, key };
-    const text = `key ${quoted(oneLine(row.key))} would have ${key.length} bytes, more than ${KEY_BYTES_MAX}; shorten --under`;
-    throw new KeyvalError('KV_BAD_KEY', text);
-  });
+function wantedRows(rows: BackupRows, { prefix, under }: RestoreJob): BackupRows {
+  if (prefix.length === 0 && under.length === 0) return rows;
+  const { bytes } = rows;
+  const wanted = new WireRowWriter();
+  let hasTtls = false;
+  for (const row = new WireRowReader(bytes); row.next(); ) {
+    const { keyStart, keyEnd, valueEnd, ttlMs } = row;
+    if (keyEnd - keyStart < prefix.length || !bytesEqual(bytes, keyStart, prefix, 0, prefix.length)) continue;
+    const keyLength = under.length + keyEnd - keyStart;
+    if (keyLength > KEY_BYTES_MAX) {
+      const text = `key ${quoted(oneLine(row.key))} would have ${keyLength} bytes, more than ${KEY_BYTES_MAX}; shorten --under`;
+      throw new KeyvalError('KV_BAD_KEY', text);
+    }
+    const at = wanted.begin(keyLength, valueEnd - keyEnd, ttlMs);
+    copyBytes(under, 0, under.length, wanted.bytes, at);
+    copyBytes(bytes, keyStart, valueEnd, wanted.bytes, at + under.length);
+    hasTtls ||= ttlMs !== 0;
+  }
+  return { count: wanted.rows, bytes: wanted.take(), hasTtls };
 }

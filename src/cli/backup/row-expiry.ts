@@ -4,7 +4,7 @@
  */
 import { CLOCK_BEHIND_MS_MAX, DOWNTIME_MS_MAX, downtimeMs } from '../../base/downtime.ts';
 import type { BackupHead } from '../../durable/backup-format.ts';
-import type { BackupPartition, BackupRow } from '../../durable/backup-reader.ts';
+import type { BackupPartition, BackupRows } from '../../durable/backup-reader.ts';
 
 export class RowExpiry {
   /** `--keep-expired`: every key gets the TTL that it had in the backup. */
@@ -32,7 +32,7 @@ export class RowExpiry {
   }
 
   /** Returns the TTL that the row has left now, or null if it has expired. 0 means that the row has no TTL. */
-  remainingMs({ ttlMs }: Pick<BackupRow, 'ttlMs'>): number | null {
+  remainingMs({ ttlMs }: { readonly ttlMs: number }): number | null {
     if (ttlMs === 0 || this.#savedUnixMs === null) return ttlMs;
     const ageMs = downtimeMs(this.#savedUnixMs, this.#unixMs());
     if (ageMs < ttlMs) return ttlMs - ageMs;
@@ -46,10 +46,9 @@ export class RowExpiry {
    * Returns an error message if this machine's clock is behind the time of the backup, which would bring expired keys
    * back. Otherwise returns null.
    */
-  clockProblem(rows: readonly Pick<BackupRow, 'ttlMs'>[]): string | null {
+  clockProblem({ hasTtls }: BackupRows): string | null {
     if (this.keepsExpired || this.#savedUnixMs === null) return null;
-    if (this.#unixMs() >= this.#savedUnixMs - CLOCK_BEHIND_MS_MAX || rows.every(({ ttlMs }) => ttlMs === 0))
-      return null;
+    if (this.#unixMs() >= this.#savedUnixMs - CLOCK_BEHIND_MS_MAX || !hasTtls) return null;
     return `${this.#describeTimes(this.#savedUnixMs)}, so expired keys cannot be recognized. Correct the clock, or use --keep-expired to restore every key with the TTL that it had in the backup`;
   }
 

@@ -2,7 +2,7 @@
  * Exports all partitions in order. If the export of a partition fails, for example because its node stopped or dropped
  * the snapshot, the partial output is rolled back and that partition is exported again.
  */
-import type { ExportedPage } from '../../client/bulk/export.ts';
+import type { ExportedPage, ExportOptions } from '../../client/bulk/export.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
 import type { BytesClient } from '../shared/connection.ts';
@@ -22,6 +22,8 @@ export interface PageTarget extends Pick<ExportTarget, 'rollBack' | 'partitionDo
 export interface ExportJob {
   readonly client: BytesClient;
   readonly target: PageTarget;
+  /** Starts the export of one partition. The default is `client.exportPartition`. */
+  readonly pagesOf?: (partition: number, options: ExportOptions) => AsyncIterable<ExportedPage>;
   readonly prefix: string;
   readonly pace: RateLimiter;
   readonly timeoutMs: number;
@@ -98,11 +100,14 @@ export class ExportRun {
     const { pages, first } = this.#started.get(partition) as StartedExport;
     this.#started.delete(partition);
     try {
-      for (let page = await first; page.done !== true; page = await pages.next()) {
+      for (let page = await first; page.done !== true; ) {
         await pace.take(page.value.rows, interruption.signal);
         if (interruption.signal.aborted) throw new KeyvalError('KV_ABORTED', 'the export was interrupted');
+        // The node prepares the next page while this one is written.
+        const next = requestNext(pages);
         await target.append(page.value.text, page.value);
         figures.rows += page.value.rows;
+        page = await next;
       }
     } finally {
       await pages.return?.();
@@ -110,17 +115,22 @@ export class ExportRun {
   }
 
   #prefetch(partition: number, timeoutMs: number): void {
-    const { client, pace, prefix } = this.#job;
+    const { client, pace, prefix, pagesOf = client.exportPartition.bind(client) } = this.#job;
     const ahead = pace.limited ? 0 : PREFETCH_PARTITIONS;
     for (let next = partition; next <= partition + ahead && next < client.partitions; next += 1) {
       if (this.#started.has(next)) continue;
       const pageRows = pace.limited ? { pageRows: pace.batchSize } : {};
-      const pages = client.exportPartition(next, { prefix, timeoutMs, ...pageRows })[Symbol.asyncIterator]();
-      const first = pages.next();
-      first.catch(() => undefined); // A failure is handled later, when this partition's first page is awaited.
-      this.#started.set(next, { pages, first });
+      const pages = pagesOf(next, { prefix, timeoutMs, ...pageRows })[Symbol.asyncIterator]();
+      this.#started.set(next, { pages, first: requestNext(pages) });
     }
   }
+}
+
+/** Requests the next page ahead of time. A failure is handled later, when the page is awaited. */
+function requestNext(pages: Pages): Promise<IteratorResult<ExportedPage>> {
+  const page = pages.next();
+  page.catch(() => undefined);
+  return page;
 }
 
 /** Returns the error for a partition whose partial output cannot be rolled back, because it went to a pipe. */

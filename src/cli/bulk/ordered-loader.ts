@@ -1,5 +1,5 @@
 /**
- * The import strategy for `--concurrency 1`, which guarantees that the last line for a key wins.
+ * Imports a chunk row by row for `--concurrency 1`, which guarantees that the last line for a key wins.
  *
  * A node applies the rows of a LOAD request in no particular order, so this loader uses `put` instead and waits for a
  * key's previous write before sending the next. The guarantee also holds for retries after an unknown outcome, because

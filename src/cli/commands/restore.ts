@@ -96,8 +96,7 @@ async function write(job: RestoreJob, values: Values): Promise<Result> {
   const options = { ...limits, note: (line: string) => progress.note(`keyval: ${line}`) };
   const restorer = new Restorer(client, { ...options, pace, expiry });
   const contents = await restoreBackup(client, options, restorer, job);
-  const { restored, same, different, expired } = restorer.counts;
-  const { keptExpired } = restorer;
+  const { restored, same, different, expired, keptExpired } = restorer.counts;
   const skipped = contents.keys - restored - same - different - expired;
   const seconds = progress.elapsedMs / 1000;
   const parts = [`restored ${countText(restored)} keys in ${seconds.toFixed(1)} s`];

@@ -50,7 +50,7 @@ export interface ExportedPage {
 type DeadlineOf = (options: RequestOptions) => number;
 
 /**
- * Yields the pages of a snapshot of one partition.
+ * Yields the pages of a snapshot of one partition. If `format` is `ExportFlag.packed`, their `text` holds packed rows.
  * @throws KeyvalError KV_NOT_FOUND if the node has discarded the snapshot or the primary has changed; restart the
  *   export.
  */
@@ -59,6 +59,7 @@ export async function* exportPartition(
   partition: number,
   options: ExportOptions,
   deadlineOf: DeadlineOf,
+  format = 0,
 ): AsyncGenerator<ExportedPage> {
   validateOptions(exportPartitionTable, options);
   const { known, partitions } = dispatcher.router;
@@ -73,7 +74,8 @@ export async function* exportPartition(
       if (options.signal?.aborted === true) {
         throw new KeyvalError('KV_ABORTED', 'the export was aborted', { cause: options.signal.reason });
       }
-      const { head, text } = await requestPage(dispatcher, partition, snapshot, 0, options, deadlineOf(options));
+      const flags = snapshot === 0 ? format : 0;
+      const { head, text } = await requestPage(dispatcher, partition, snapshot, flags, options, deadlineOf(options));
       const revision = readBigU64(head, codec.EXPORTED_EPOCH);
       if (snapshot === 0) firstRevision = revision;
       else if (revision !== firstRevision) {

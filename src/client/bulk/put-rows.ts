@@ -4,10 +4,12 @@
  */
 import { WireRowReader } from '../../base/wire-rows.ts';
 import { KeyvalError } from '../../errors.ts';
+import { returnBuffer, takeBuffer } from '../../protocol/buffer-pool.ts';
 import { PUTS } from '../../protocol/opcode.ts';
-import { decodePutCounts, encodeRowsPayload, type PutCounts } from '../../protocol/put-rows-codec.ts';
+import { decodePutCounts, encodeRowsPayload, PUT_ROWS, type PutCounts } from '../../protocol/put-rows-codec.ts';
 import { Shape } from '../connection/reply-decoders.ts';
 import { formatKey } from '../input/key-in-errors.ts';
+import { listen } from '../requests/aborts.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import { Operation } from '../requests/operation.ts';
 
@@ -20,17 +22,23 @@ export async function putRows(
   rows: Uint8Array,
   mode: number,
   timeoutMs: number,
+  signal?: AbortSignal,
 ): Promise<PutCounts> {
   const first = new WireRowReader(rows);
   first.next();
   const { promise, resolve, reject } = Promise.withResolvers<unknown>();
   const deadlineMs = dispatcher.ports.clock.monotonicMs() + timeoutMs;
   const fail = (error: KeyvalError): void => reject(withoutKey(error, first.key));
-  const operation = new Operation(PUTS, first.key, encodeRowsPayload(mode, rows), deadlineMs, resolve, fail);
+  const buffer = takeBuffer(PUT_ROWS + rows.length);
+  const operation = new Operation(PUTS, first.key, encodeRowsPayload(mode, rows, buffer), deadlineMs, resolve, fail);
   // The counts take the place of an increment's sum in the reply.
   operation.shape = Shape.sum;
-  dispatcher.submit(operation);
-  return decodePutCounts((await promise) as bigint);
+  if (signal === undefined || listen(dispatcher, operation, signal)) dispatcher.submit(operation);
+  try {
+    return decodePutCounts((await promise) as bigint);
+  } finally {
+    returnBuffer(buffer);
+  }
 }
 
 /** Removes the key by which the request was routed from an error message, because the error concerns all rows. */

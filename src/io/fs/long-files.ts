@@ -68,6 +68,24 @@ export async function* readChunks(path: string, start: number): AsyncGenerator<U
   }
 }
 
+/**
+ * Reads a file in chunks into one buffer, so a chunk is valid only until the next one is requested. Allocating a buffer
+ * per chunk would make V8 run a full garbage collection every few chunks.
+ */
+export async function* readChunksInPlace(path: string): AsyncGenerator<Uint8Array> {
+  const buffer = new Uint8Array(READ_BYTES);
+  try {
+    await using file = await open(path, 'r');
+    for (;;) {
+      const { bytesRead } = await file.read(buffer, 0, buffer.length, null);
+      if (bytesRead === 0) return;
+      yield buffer.subarray(0, bytesRead);
+    }
+  } catch (cause) {
+    throw failed('read', path, cause);
+  }
+}
+
 /** An output file that is written by appending and can be truncated to an earlier length. */
 export class GrowingFile {
   readonly #path: string;
@@ -109,6 +127,19 @@ export class GrowingFile {
       }
     } catch (cause) {
       throw failed('write', this.#path, cause);
+    }
+  }
+
+  /** Appends several arrays, usually with one system call. */
+  async appendAll(parts: readonly Uint8Array[]): Promise<void> {
+    if (parts.length === 0) return;
+    let { bytesWritten } = await this.#handle.writev(parts, this.length).catch((cause: unknown) => {
+      throw failed('write', this.#path, cause);
+    });
+    this.length += bytesWritten;
+    for (const part of parts) {
+      if (bytesWritten < part.length) await this.append(part.subarray(bytesWritten));
+      bytesWritten = Math.max(0, bytesWritten - part.length);
     }
   }
 

@@ -300,7 +300,7 @@ function withoutForbidden(load: Load, batch: RowBatch): RowBatch {
       lines.push(line);
     } else load.fail(line, 'KV_FORBIDDEN', forbiddenText(user, 'write', row.key));
   }
-  return { rows: allowed.take(), lines };
+  return { ...batch, rows: allowed.take(), lines };
 }
 
 /** Writes a batch. A single row is sent as a put, which has no size limit and works in every cluster version. */

@@ -1,21 +1,19 @@
 /**
  * Serves partition exports (XPRT requests, XPRD replies). An export is a snapshot of one partition, which a client
- * reads page by page as NDJSON. Pages are packed on the main thread, and large ones are converted to text by a worker
- * thread. The last page carries a checksum of all pages. An export that the client stops reading is discarded.
+ * reads page by page, as NDJSON or as packed rows. Pages are packed on the main thread, and large ones are converted to
+ * text and hashed by a worker thread. The last page carries a checksum of all pages. An export that the client stops
+ * reading is discarded.
  */
 import { createHash, type Hash } from 'node:crypto';
-import { bytesEqual } from '../../base/bytes.ts';
 import type { TimerHandle } from '../../base/ports.ts';
-import { RowWriter } from '../../bulk/rows.ts';
 import { type Code, KeyvalError } from '../../errors.ts';
 import { KeyRange } from '../../keyspace/key-range.ts';
-import { type EntrySink, SnapshotState, TableSnapshot } from '../../keyspace/table-snapshot.ts';
+import { SnapshotState, TableSnapshot } from '../../keyspace/table-snapshot.ts';
 import { sendFragments } from '../../protocol/chunks.ts';
 import * as codec from '../../protocol/export-codec.ts';
 import {
   EXPORT_FRAME_TEXT_BYTES_MAX,
   EXPORT_IDLE_MS,
-  EXPORT_PAGE_BYTES_MAX,
   EXPORT_TEXT_BYTES_MAX,
   EXPORTS_MAX,
 } from '../../protocol/limits.ts';
@@ -26,6 +24,7 @@ import { replyFail } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { BulkWork } from './bulk-work.ts';
+import { PageSink } from './page-sink.ts';
 
 interface Export {
   readonly number: number;
@@ -42,12 +41,6 @@ interface Export {
   /** A page request that is waiting for memory, or null. */
   waiting: { readonly messageId: number; readonly rowsMax: number } | null;
 }
-
-/**
- * A prefix export looks up its keys in the ordered index, in one step. If a partition has more matching keys than this,
- * that step would block the event loop for too long, so the export visits all slots instead.
- */
-const INDEXED_KEYS_MAX = 65_536;
 
 const NO_TEXT = new Uint8Array(0);
 const NO_CHECK = new Uint8Array(codec.CHECK_BYTES);
@@ -87,7 +80,14 @@ export class Exports {
    * Starts an export of the partition's keys that begin with `prefix`, and sends its first page. The partition must be
    * serving.
    */
-  begin(partition: PartitionPrimary, to: Connection, messageId: number, rowsMax: number, prefix: Uint8Array): void {
+  begin(
+    partition: PartitionPrimary,
+    to: Connection,
+    messageId: number,
+    rowsMax: number,
+    prefix: Uint8Array,
+    isPacked: boolean,
+  ): void {
     if (this.#open.size >= EXPORTS_MAX) {
       return replyFail(
         to,
@@ -100,15 +100,15 @@ export class Exports {
     if (gate?.rejectIfStalled(to, messageId)) return;
     const { state } = partition;
     const reserve = (bytes: number): boolean => this.#context.memory.reserveForCopy(bytes);
-    const range = prefix.length === 0 ? null : new KeyRange().setPrefix(prefix, 0, prefix.length);
-    const slots = range?.slots(state.keys, INDEXED_KEYS_MAX) ?? null;
+    // Rows in key order are also cheaper to import or restore, for both the ordered index and the durable store.
+    const range = new KeyRange().setPrefix(prefix, 0, prefix.length);
     this.#lastNumber = (this.#lastNumber + 1) >>> 0 || 1;
     const one: Export = {
       number: this.#lastNumber,
       connection: to,
       partition,
-      snapshot: new TableSnapshot(state.keys, state.appliedEpoch, state.appliedOperation, reserve, slots),
-      sink: new PageSink(prefix, partition.logTimeMs()),
+      snapshot: new TableSnapshot(state.keys, state.appliedEpoch, state.appliedOperation, reserve, range),
+      sink: new PageSink(partition.logTimeMs(), isPacked),
       check: createHash('sha256'),
       usedAtMs: this.#context.nowMs,
       busyBytes: 0,
@@ -196,13 +196,13 @@ export class Exports {
     const state = snapshot.page(sink);
     connection.units += unitsOfSlots(snapshot.visits);
     if (state !== SnapshotState.open && state !== SnapshotState.done) return this.#abort(one, messageId, state);
-    const { rows: count } = sink.rows;
-    const rows = sink.rows.take();
+    const { count } = sink;
+    const rows = sink.take();
     one.busyBytes = rows.length;
     const last = state === SnapshotState.done;
     if (rows.length > EXPORT_FRAME_TEXT_BYTES_MAX) this.#context.memory.remeasure();
     connection.units += unitsOfBulk(rows.length);
-    const text = this.#work.encodeRows(rows);
+    const text = sink.isPacked ? rows : this.#work.encodeRows(rows);
     if (text instanceof Uint8Array) return this.#send(one, messageId, text, count, last);
     one.busy = true;
     text.then(
@@ -271,40 +271,6 @@ const reasons: Readonly<Record<number, readonly [Code, string]>> = {
   [SnapshotState.noRoom]: ['KV_OUT_OF_MEMORY', 'not enough memory to retain its snapshot while writes continue'],
   [SnapshotState.cleared]: ['KV_NOT_FOUND', 'the partition was emptied'],
 };
-
-/**
- * Collects the rows of one export page. It skips keys that lack the prefix or had expired when the snapshot was taken.
- */
-class PageSink implements EntrySink {
-  readonly rows: RowWriter = new RowWriter();
-  rowsMax: number = Number.POSITIVE_INFINITY;
-  readonly #prefix: Uint8Array;
-  readonly #openedMs: number;
-
-  constructor(prefix: Uint8Array, openedMs: number) {
-    this.#prefix = prefix;
-    this.#openedMs = openedMs;
-  }
-
-  entry(
-    key: Uint8Array,
-    keyStart: number,
-    keyEnd: number,
-    value: Uint8Array,
-    valueStart: number,
-    valueEnd: number,
-    _epoch: number,
-    _operation: number,
-    deadlineMs: number,
-  ): boolean {
-    const { length } = this.#prefix;
-    if (length > keyEnd - keyStart || !bytesEqual(this.#prefix, 0, key, keyStart, length)) return true;
-    const ttlMs = deadlineMs === 0 ? 0 : deadlineMs - this.#openedMs;
-    if (ttlMs < 0 || (ttlMs === 0 && deadlineMs !== 0)) return true;
-    this.rows.append(key, keyStart, keyEnd, value, valueStart, valueEnd, ttlMs, 0);
-    return this.rows.length < EXPORT_PAGE_BYTES_MAX && this.rows.rows < this.rowsMax;
-  }
-}
 
 function writePage(
   { connection, partition, snapshot, number }: Export,

@@ -44,15 +44,18 @@ export class WholePartitionRequests {
     }
     const partition = readU16(bytes, start + codec.EXPORT_PARTITION);
     const flags = bytes[start + codec.EXPORT_FLAGS] as number;
-    if (partition >= partitionCount || flags > codec.ExportFlag.keep) return void malformed(from, messageId, 'XPRT');
+    const isPacked = flags === codec.ExportFlag.packed;
+    if (partition >= partitionCount || (flags > codec.ExportFlag.keep && !isPacked))
+      return void malformed(from, messageId, 'XPRT');
     if (this.#rejectIfLate(from, messageId, bytes, start)) return;
     const primary = primaries[partition] ?? null;
     if (primary === null) return this.#redirect(from, messageId, partition);
     const snapshot = readU32(bytes, start + codec.EXPORT_SNAPSHOT);
     const rowsMax = readU32(bytes, start + codec.EXPORT_ROWS_MAX) || Number.POSITIVE_INFINITY;
-    if (snapshot === 0 && flags !== 0) return void malformed(from, messageId, 'XPRT');
+    if (flags !== 0 && isPacked !== (snapshot === 0)) return void malformed(from, messageId, 'XPRT');
     if (!primary.serving || !primary.lease.holds) return replyNotServing(from, messageId, primary.obstacle());
-    if (snapshot === 0) return this.#exports.begin(primary, from, messageId, rowsMax, bytes.slice(prefixStart, end));
+    if (snapshot === 0)
+      return this.#exports.begin(primary, from, messageId, rowsMax, bytes.slice(prefixStart, end), isPacked);
     this.#exports.next(partition, snapshot, from, messageId, rowsMax, flags);
   }
 

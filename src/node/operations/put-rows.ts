@@ -2,7 +2,7 @@
 import { bytesEqual } from '../../base/bytes.ts';
 import { WireRowReader } from '../../base/wire-rows.ts';
 import type { KeyTable } from '../../keyspace/key-table.ts';
-import { encodeCompared, PUT_ROWS, PutMode } from '../../protocol/put-rows-codec.ts';
+import { PUT_ROWS, PutMode } from '../../protocol/put-rows-codec.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
 import { KeyChange } from './key-listeners.ts';
 
@@ -14,7 +14,6 @@ export function applyPutRows(state: PartitionState): void {
   const mode = data[payload];
   let written = 0;
   let same = 0;
-  let different = 0;
   for (const row = cursor.reset(data, payload + PUT_ROWS, end); row.next(); ) {
     const { keyStart, keyEnd, valueEnd, ttlMs } = row;
     const slot = mode === PutMode.overwrite ? -1 : findUnexpired(state, row);
@@ -22,14 +21,11 @@ export function applyPutRows(state: PartitionState): void {
       keys.put(data, keyStart, keyEnd, data, keyEnd, valueEnd, epoch, operation, ttlMs === 0 ? 0 : timeMs + ttlMs);
       keyListeners.notify(KeyChange.written, data, keyStart, keyEnd);
       written += 1;
-    } else if (mode === PutMode.ifAbsentOrCompare) {
-      if (hasValueOf(keys, slot, row)) same += 1;
-      else different += 1;
-    }
+    } else if (hasValueOf(keys, slot, row)) same += 1;
   }
   state.applied();
   state.payloadHigh = written;
-  state.payloadLow = encodeCompared(same, different);
+  state.payloadLow = same;
 }
 
 /** Returns the slot of the row's key, or -1 if the key does not exist or its TTL has ended at the entry's log time. */

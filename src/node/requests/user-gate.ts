@@ -132,15 +132,14 @@ function admitsKey(from: Connection, row: OperationRow, start: number, end: numb
 }
 
 /**
- * Checks that the user may write every key in the PUTS payload that starts at `start`. Comparing values reveals them,
- * so the comparison is turned off unless the user may also read every key. The request handler rejects malformed rows.
+ * Checks that the user may write every key in the PUTS payload that starts at `start`. The conditional mode
+ * compares values, so it also requires the permission to read them. The request handler rejects malformed rows.
  */
 function admitsRows(from: Connection, start: number): boolean {
   const { buffer, bodyEnd } = from.decoder;
   for (const row = rowsIn(buffer, start, bodyEnd); row.next(); ) {
     if (!requireRight(from, 'write', row.keyStart, row.keyEnd)) return false;
-    if (buffer[start] === PutMode.ifAbsentOrCompare && !from.user?.may('read', buffer, row.keyStart, row.keyEnd))
-      buffer[start] = PutMode.ifAbsent;
+    if (buffer[start] === PutMode.ifAbsent && !requireRight(from, 'read', row.keyStart, row.keyEnd)) return false;
   }
   return true;
 }

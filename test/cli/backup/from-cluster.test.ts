@@ -6,9 +6,10 @@ import { BackupTarget } from '../../../src/cli/backup/from-cluster.ts';
 import { beginBackup } from '../../../src/cli/backup/job.ts';
 import { type BackupOutput, FileOutput, StreamOutput } from '../../../src/cli/backup/output.ts';
 import { keysIn, partitionsIn } from '../../helpers/backups.ts';
+import { wireRows } from '../../helpers/bodies.ts';
 import { folderFor } from '../../helpers/notes.ts';
 
-const line = (key: string, length: number): Buffer => Buffer.from(`{"key":"${key}","value":"${'v'.repeat(length)}"}\n`);
+const line = (key: string, length: number): Buffer => wireRows([[key, 'v'.repeat(length)]]);
 
 async function writeWithFailover(output: BackupOutput): Promise<void> {
   const writer = await beginBackup({ output, prefix: '' }, 'c', 2);

@@ -1,38 +1,108 @@
-/** What a restore does with a cluster that has reached its memory limit. */
+/** How a restore writes batches of rows, and when it falls back to single rows. */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { Restorer } from '../../../src/cli/backup/restorer.ts';
 import { RowExpiry } from '../../../src/cli/backup/row-expiry.ts';
 import { RateLimiter } from '../../../src/cli/bulk/rate-limiter.ts';
-import { connect, startNode } from '../../../src/index.ts';
+import type { BytesClient } from '../../../src/cli/shared/connection.ts';
+import { connect } from '../../../src/index.ts';
+import { type RowParts, wireRows } from '../../helpers/bodies.ts';
+import { readyNode } from '../../helpers/node.ts';
+import { folderFor } from '../../helpers/notes.ts';
+import { PASSWORD, usersText } from '../../helpers/users.ts';
 
-const VALUE = Buffer.alloc(20_000, 1);
+const NONE = { restored: 0, same: 0, different: 0, expired: 0, keptExpired: 0 };
+const AGE_MS = 1_000_000;
 
-function row(key: string, value: Buffer = VALUE) {
-  return { key: Buffer.from(key), value, ttlMs: 0, epoch: 0, operation: 0 };
-}
-
-/** Returns a restorer for a full node that holds key0, key1 and more. */
-async function restorerOfFullNode(t: ExecutionContext): Promise<Restorer> {
-  const options = { port: 0, partitions: 1, maxMemoryBytes: 16 * 1024 * 1024 };
-  const node = await startNode({ ...options, listen: '127.0.0.1', logLevel: 'silent', gossip: 'off' });
-  t.teardown(() => node.close());
-  await node.ready();
-  const client = await connect(node.address, { codec: 'buffer' });
+async function clientOf(t: ExecutionContext, options: Parameters<typeof readyNode>[1] = {}): Promise<BytesClient> {
+  const client = await connect((await readyNode(t, { partitions: 1, ...options })).address, { codec: 'buffer' });
   t.teardown(() => client.close());
-  const fill = async (): Promise<never> => {
-    for (let index = 0; ; index += 1) await client.put(`key${index}`, VALUE);
-  };
-  await t.throwsAsync(fill, { code: 'KV_OUT_OF_MEMORY' });
-  const limits = { timeoutMs: 20_000, retryForMs: 0, signal: new AbortController().signal };
-  const expiry = new RowExpiry(false, Date.now);
-  return new Restorer(client, { ...limits, pace: new RateLimiter(undefined), expiry, note: () => undefined });
+  return client;
 }
+
+/** Restores rows from a backup that is `AGE_MS` old. Returns the counts and the printed notes. */
+async function restore(client: BytesClient, rows: readonly RowParts[], keepsExpired = false, retryForMs = 0) {
+  const notes: string[] = [];
+  const limits = { timeoutMs: 20_000, retryForMs, signal: new AbortController().signal };
+  const expiry = new RowExpiry(keepsExpired, () => AGE_MS);
+  expiry.onPartition({ unixMs: 0 }, { countsDowntime: true });
+  const pace = new RateLimiter(undefined);
+  const restorer = new Restorer(client, { ...limits, pace, expiry, note: (line) => notes.push(line) });
+  await restorer.restore({ bytes: wireRows(rows), count: rows.length, hasTtls: rows.some((row) => row.length > 2) });
+  await restorer.settle();
+  return { counts: restorer.counts, notes };
+}
+
+function numbered(count: number, value: string | Uint8Array, prefix = 'key'): RowParts[] {
+  return Array.from({ length: count }, (_, index) => [`${prefix}${index}`, value]);
+}
+
+test('a restore takes one log entry per batch, and one per value that is too large for a batch', async (t) => {
+  const client = await clientOf(t);
+  const before = await client.put('marker', Buffer.alloc(0));
+  const large = Buffer.alloc(100_000, 1);
+  const { counts } = await restore(client, [...numbered(1000, 'v'), ['large', large]]);
+  t.deepEqual(counts, { ...NONE, restored: 1001 });
+  t.is(await client.put('marker', Buffer.alloc(0)), before + 4n);
+  t.true(large.equals((await client.get('large')) as Uint8Array));
+});
+
+test('S26: existing keys are compared and not overwritten, and the first 100 that differ are named', async (t) => {
+  const client = await clientOf(t, { partitions: 4 });
+  await restore(client, [...numbered(300, 'old'), ...numbered(20, 'new', 'same')]);
+  const { counts, notes } = await restore(client, [...numbered(400, 'new'), ...numbered(20, 'new', 'same')]);
+  t.deepEqual(counts, { ...NONE, restored: 100, same: 20, different: 300 });
+  t.is(notes.pop(), 'further keys with different values are counted but not listed');
+  const named = notes.map((note) => Number(/^key 'key(\d+)' already exists with a different value/.exec(note)?.[1]));
+  t.is(new Set(named.filter((index) => index < 300)).size, 100);
+  t.deepEqual((await restore(client, numbered(1, 'new'))).counts, { ...NONE, different: 1 });
+  t.is(Buffer.from((await client.get('key0')) ?? []).toString(), 'old');
+});
+
+const WITH_TTLS: readonly RowParts[] = [
+  ['none', 'v'],
+  ['live', 'v', AGE_MS + 600_000],
+  ['expired1', 'v', AGE_MS],
+  ['expired2', 'v', AGE_MS],
+  ['expired3', 'v', AGE_MS],
+];
+
+test('S26: the TTLs in a batch are reduced by the age of the backup', async (t) => {
+  const client = await clientOf(t);
+  await client.put('expired1', Buffer.from('other'));
+  t.deepEqual(await restore(client, WITH_TTLS), { counts: { ...NONE, restored: 2, expired: 3 }, notes: [] });
+  t.like(await client.getEntry('none'), { ttlMs: null });
+  t.true(((await client.getEntry('live'))?.ttlMs ?? Number.NaN) <= 600_000);
+  t.is(await client.get('expired2'), null);
+  t.deepEqual((await restore(client, WITH_TTLS.slice(2))).counts, { ...NONE, expired: 3 });
+});
+
+test('S26: --keep-expired counts only the expired keys that it writes', async (t) => {
+  const client = await clientOf(t);
+  await client.put('expired1', Buffer.from('v'));
+  t.deepEqual((await restore(client, WITH_TTLS, true)).counts, { ...NONE, restored: 4, same: 1, keptExpired: 2 });
+  t.true(((await client.getEntry('live'))?.ttlMs ?? 0) > AGE_MS);
+});
+
+test('a user who may only write can restore new keys', async (t) => {
+  const users = join(folderFor(t), 'users.json');
+  writeFileSync(users, usersText([{ name: 'ada', write: ['key'] }]), { mode: 0o600 });
+  const { address } = await readyNode(t, { users, secret: 's', partitions: 1 });
+  await using client = await connect(address, { codec: 'buffer', user: 'ada', password: PASSWORD });
+  t.deepEqual((await restore(client, numbered(10, 'v'))).counts, { ...NONE, restored: 10 });
+  await t.throwsAsync(restore(client, numbered(10, 'v', 'other')), { code: 'KV_FORBIDDEN', message: /'write'/ });
+});
 
 test('a restore into a full node compares the keys that exist and fails only for a new key', async (t) => {
-  const restorer = await restorerOfFullNode(t);
-  const large = Buffer.alloc(60_000, 2);
-  await restorer.restore([row('key0'), row('key1', large)]);
-  t.deepEqual(restorer.counts, { restored: 0, same: 1, different: 1, expired: 0 });
-  const many = Array.from({ length: 100 }, (_, index) => row(`new${index}`, large));
-  await t.throwsAsync(restorer.restore(many), { code: 'KV_OUT_OF_MEMORY' });
+  const client = await clientOf(t, { maxMemoryBytes: 16 * 1024 * 1024 });
+  const value = Buffer.alloc(20_000, 1);
+  const fill = async (): Promise<never> => {
+    for (let index = 0; ; index += 1) await client.put(`key${index}`, value);
+  };
+  await t.throwsAsync(fill, { code: 'KV_OUT_OF_MEMORY' });
+  const other = Buffer.alloc(30_000, 2);
+  const { counts } = await restore(client, [...numbered(1, value), ['key1', other]], false, 600_000);
+  t.deepEqual(counts, { ...NONE, same: 1, different: 1 });
+  await t.throwsAsync(restore(client, numbered(200, other, 'new')), { code: 'KV_OUT_OF_MEMORY' });
 });

@@ -1,7 +1,9 @@
 /** XPRT and HASH at a node whose clock the test moves: what is exported, and how exports end. */
 import { createHash } from 'node:crypto';
 import test from 'ava';
+import { WireRowReader } from '../../../src/base/wire-rows.ts';
 import { codeOfWire } from '../../../src/errors.ts';
+import { ExportFlag } from '../../../src/protocol/export-codec.ts';
 import { attach, bytes16, frame, hello, PLENTY_MS, u8, u16, u32, u64, write } from '../../helpers/bodies.ts';
 import { type DecodedFrame, decodeChunks } from '../../helpers/decode.ts';
 import { type ScriptedConnection, ScriptedNode } from '../../helpers/scripted-node.ts';
@@ -45,6 +47,7 @@ interface Answer {
   readonly error: string | null;
   readonly snapshot: number;
   readonly last: boolean;
+  readonly bytes: Buffer;
   readonly text: string;
   readonly check: string;
 }
@@ -52,12 +55,13 @@ interface Answer {
 function answerOf([reply]: readonly DecodedFrame[]): Answer {
   const body = Buffer.from((reply as DecodedFrame).body);
   if (reply?.opcode === 'FAIL') {
-    return { error: codeOfWire(body.readUInt16BE(0)), snapshot: 0, last: false, text: '', check: '' };
+    return { error: codeOfWire(body.readUInt16BE(0)), snapshot: 0, last: false, bytes: body, text: '', check: '' };
   }
   return {
     error: null,
     snapshot: body.readUInt32BE(11),
     last: (body.readUInt8(0) & 1) !== 0,
+    bytes: body.subarray(55),
     text: body.toString('utf8', 55),
     check: body.toString('hex', 23, 55),
   };
@@ -86,6 +90,24 @@ test('pages show the state of the first one, with the time that was left then', 
   const sha256 = (bytes: string | Buffer): Buffer => createHash('sha256').update(bytes).digest();
   t.is(second.check, sha256(Buffer.concat([sha256(first.text), sha256(second.text)])).toString('hex'));
   t.is(caller.export(first.snapshot).error, 'KV_NOT_FOUND');
+});
+
+test('the first request can select pages of packed rows, which include the revisions', (t) => {
+  const { caller } = subject();
+  caller.put('a', '1', 10_000);
+  caller.put('b', '');
+  const first = caller.export(0, 1, ExportFlag.packed);
+  t.is(caller.export(first.snapshot, 0, ExportFlag.packed).error, 'KV_BAD_REQUEST');
+  t.is(caller.export(0, 0, ExportFlag.packed | ExportFlag.close).error, 'KV_BAD_REQUEST');
+  const second = caller.export(first.snapshot);
+  const found: unknown[] = [];
+  for (const row = new WireRowReader(Buffer.concat([first.bytes, second.bytes])); row.next(); )
+    found.push([`${row.key}`, `${row.value}`, row.ttlMs, row.operation]);
+  t.deepEqual(found, [
+    ['a', '1', 10_000, 3],
+    ['b', '', 0, 4],
+  ]);
+  t.true(second.last);
 });
 
 test('a key that is due and whose expiry has not come yet is not exported', (t) => {

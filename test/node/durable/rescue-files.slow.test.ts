@@ -1,7 +1,6 @@
 // The next start applies the newest rescue file, and never one that is stale or damaged.
-import { Readable } from 'node:stream';
-import { readBackup } from '../../../src/durable/backup-reader.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
+import { partitionsIn } from '../../helpers/backups.ts';
 import { BEHIND, FLOOR_MS, SHARED_BEHIND, type StoredCluster, scenario } from '../support/stored-cluster.ts';
 
 const LOADED = 'partitions loaded from the store';
@@ -17,13 +16,8 @@ function onlyFileOf(seat: Seat): [string, Uint8Array] {
 }
 
 async function rowsOfBackup(bytes: Uint8Array): Promise<string[][]> {
-  const found: string[][] = [];
-  await readBackup('backup', Readable.from([bytes]), {
-    partition: () => undefined,
-    rows: (rows) =>
-      void found.push(...rows.map(({ key, value }) => [key, value].map((one) => Buffer.from(one).toString()))),
-  });
-  return found;
+  const rows = (await partitionsIn(bytes)).flatMap((partition) => partition.rows);
+  return rows.map(({ key, value }) => [key, value].map((one) => Buffer.from(one).toString()));
 }
 
 /** Stores `a` as 'old', writes 'new' during an outage, and stops all nodes. The store then works again. */

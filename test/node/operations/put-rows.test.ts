@@ -33,18 +33,17 @@ test('the rows are applied in order, with their TTLs and a new revision', async 
   const kv = await clientOf(t);
   const before = await kv.put('a', 'old', { ttlMs: 600_000 });
   const counts = await put(kv, [...rowsOf('ab', 'first'), ...rowsOf('b', 'last', 600_000), ...rowsOf('c', '')]);
-  t.deepEqual(counts, { written: 4, same: 0, different: 0 });
+  t.deepEqual(counts, { written: 4, same: 0 });
   t.like(await kv.getEntry('a'), { value: 'first', revision: before + 1n, ttlMs: null });
   t.deepEqual(await kv.getMany(['b', 'c']), ['last', '']);
   t.true(((await kv.getEntry('b'))?.ttlMs ?? 0) > 0);
   t.is(await kv.put('c', 'later'), before + 2n);
 });
 
-test('the conditional modes write only absent keys, and one of them compares the others', async (t) => {
+test('the conditional mode writes only absent keys, and counts the others that have the same value', async (t) => {
   const kv = await clientOf(t);
-  await put(kv, [...rowsOf('a', 'new'), ...rowsOf('b', 'old'), ...rowsOf('c', 'newer')]);
-  t.deepEqual(await put(kv, rowsOf('abcd', 'new'), PutMode.ifAbsent), { written: 1, same: 0, different: 0 });
-  t.deepEqual(await put(kv, rowsOf('abcde', 'new'), PutMode.ifAbsentOrCompare), { written: 1, same: 2, different: 2 });
+  await put(kv, [...rowsOf('ad', 'new'), ...rowsOf('b', 'old'), ...rowsOf('c', 'newer')]);
+  t.deepEqual(await put(kv, rowsOf('abcde', 'new'), PutMode.ifAbsent), { written: 1, same: 2 });
   t.deepEqual(await kv.getMany([...'abcde']), ['new', 'old', 'newer', 'new', 'new']);
 });
 
@@ -58,7 +57,7 @@ test('malformed rows and rows of another partition are rejected without any effe
   const payloads = [
     Buffer.alloc(0),
     rowsPayload([]),
-    rowsPayload([good], 3),
+    rowsPayload([good], 2),
     rowsPayload([good, good]).subarray(0, -1),
     Buffer.concat([rowsPayload([good]), Buffer.alloc(1)]),
     rowsPayload([good, ['', 'v']]),
@@ -80,8 +79,11 @@ test('a user must be allowed to write every row, and to read every row for a com
   await t.throwsAsync(put(kv, rowsOf('ac', 'v')), { code: 'KV_FORBIDDEN', message: /'write' for 'c'/ });
   t.is(await kv.get('a'), null);
   await put(kv, rowsOf('ab', 'v'));
-  t.like(await put(kv, rowsOf('a', 'v'), PutMode.ifAbsentOrCompare), { same: 1 });
-  t.deepEqual(await put(kv, rowsOf('ab', 'v'), PutMode.ifAbsentOrCompare), { written: 0, same: 0, different: 0 });
+  t.like(await put(kv, rowsOf('a', 'v'), PutMode.ifAbsent), { same: 1 });
+  await t.throwsAsync(put(kv, rowsOf('ab', 'v'), PutMode.ifAbsent), {
+    code: 'KV_FORBIDDEN',
+    message: /'read' for 'b'/,
+  });
 });
 
 scenario('a key whose TTL has ended counts as absent before it is removed', { store: LOCAL_BEHIND }, async (t, c) => {
@@ -99,11 +101,11 @@ scenario('a batch that is retried after a failover is applied once', { stores: E
   const end = primary.node?.context.replicas[0]?.log.next as number;
   // The backups receive the entry, but the primary dies without their acknowledgements.
   for (const { host } of backups) c.sim.network.cut(host, primary.host);
-  const counts = put(c.client, rowsOf('abc', 'new'), PutMode.ifAbsentOrCompare);
+  const counts = put(c.client, rowsOf('abc', 'new'), PutMode.ifAbsent);
   await c.until(() => backups.every(({ node }) => (node?.context.replicas[0]?.log.next as number) > end));
   c.kill([primary]);
   for (const { host } of backups) c.sim.network.heal(host, primary.host);
-  t.deepEqual(await counts, { written: 2, same: 1, different: 0 });
+  t.deepEqual(await counts, { written: 2, same: 1 });
   await c.start([primary]);
   await c.stored();
   await c.killAndStart();

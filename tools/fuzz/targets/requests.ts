@@ -67,7 +67,7 @@ function batchOfRows(): Uint8Array {
       ['{k}1', 'value'],
       ['{k}2', '', 1000],
     ],
-    PutMode.ifAbsentOrCompare,
+    PutMode.ifAbsent,
   );
   const attachment = (BigInt(FIRST_EPOCH) << 32n) + 2n;
   return frame(op.PUTS, 1, write({ attachment, sequence: 1, key: '{k}1', payload }));
