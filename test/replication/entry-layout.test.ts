@@ -27,6 +27,7 @@ test('the kinds of entries have their numbers for ever', (t) => {
       ['cancel', 10],
       ['endDelay', 11],
       ['timeToLive', 12],
+      ['putRows', 13],
     ],
   );
 });
