@@ -15,6 +15,7 @@ import type { Comparison, Settings } from './comparison.ts';
 import { DataSet } from './data-set.ts';
 import { compareDurableWrites } from './durable-writes.ts';
 import { compareIdleCpu } from './idle.ts';
+import { comparePageCost, comparePrefixListing } from './listing.ts';
 import { compareRestart } from './restart.ts';
 import { compareBackupAndRestore, compareImport } from './transfers.ts';
 
@@ -26,6 +27,8 @@ interface Group {
 }
 
 const GROUPS: Readonly<Record<string, Group>> = {
+  prefix: { requires: ['etcd'], run: comparePrefixListing },
+  page: { requires: [], run: comparePageCost },
   restart: { requires: ['redis'], run: compareRestart },
   durable: { requires: ['redis', 'etcd'], run: compareDurableWrites },
   import: { requires: ['checkout'], run: compareImport },

@@ -1,0 +1,38 @@
+/** Runs the store benchmark with few keys. The tests check that it measures and reports, not how fast anything is. */
+import { execFile } from 'node:child_process';
+import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
+import type { ExecutionContext } from 'ava';
+import { needs } from '../../helpers/needs.ts';
+
+const root = fileURLToPath(new URL('../../..', import.meta.url));
+
+async function storeBench(t: ExecutionContext, args: string, env = process.env): Promise<string> {
+  const folder = mkdtempSync(join(tmpdir(), 'keyval-store-bench-test-'));
+  t.teardown(() => rmSync(folder, { recursive: true }));
+  const all = [join(root, 'tools/bench/run.ts'), 'store', '--folder', folder, ...args.split(' ')];
+  const { stdout } = await promisify(execFile)(process.execPath, all, { env });
+  t.deepEqual(readdirSync(folder), [], 'the benchmark deletes its files');
+  return stdout;
+}
+
+needs(
+  'linux',
+  'redis',
+  'etcd',
+)('every measurement reports a ratio', async (t) => {
+  t.timeout(600_000, 'the benchmark starts several dozen servers');
+  const stdout = await storeBench(t, `--keys 2000 --rounds 1 --seconds 0.05 --port 23240 --against ${root}`);
+  const rows = stdout.split('\n').filter((line) => line.startsWith('| '));
+  t.is(rows.length, 2 + 14);
+  for (const row of rows.slice(2)) t.regex(row, /\| +[\d.,]+ \([\d.,]+–[\d.,]+\) \|$/);
+});
+
+needs('linux')('it says which programs are missing', async (t) => {
+  const stdout = await storeBench(t, '--groups durable,import', { ...process.env, PATH: '' });
+  t.regex(stdout, /durable was not measured: redis is not installed \(apt-get install redis-server\), and etcd is not/);
+  t.regex(stdout, /import was not measured: it needs another checkout \(--against DIR\)/);
+});
