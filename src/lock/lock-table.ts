@@ -64,9 +64,10 @@ export class LockTable extends LockView {
     mayWait: boolean,
   ): number {
     const mode = this.requests.mode(request);
-    let slot = this.index.find(key, start, end);
+    const hash = this.index.hashOf(key, start, end);
+    let slot = this.index.findHashed(key, start, end, hash);
     if (slot < 0) {
-      slot = this.index.insert(key, start, end, 0);
+      slot = this.index.insertHashed(key, start, end, hash, 0);
       this.ensureLockCapacity(slot);
     } else if (!this.isFreeFor(slot, mode)) {
       if (mayWait) this.#enqueue(slot, request, nowMs);

@@ -17,8 +17,10 @@ import { copyBytes, readU48, writeU48 } from '../base/bytes.ts';
 
 const ENTRIES_MIN = 16;
 const BYTES_MIN = 2048;
-/** A data buffer larger than this is released when the log becomes empty. */
+/** An empty log gives up a data buffer larger than this in `releaseSpareBytes`. */
 const BYTES_KEPT_MAX: number = 16 * 1024;
+/** A data buffer larger than this is released as soon as the log becomes empty. */
+const BYTES_REUSED_MAX: number = 512 * 1024;
 /** The size of a log entry's header: kind u8 | timeMs u48. */
 export const ENTRY_HEAD_BYTES = 7;
 
@@ -208,6 +210,14 @@ export class ReplicationLog {
       this.#owners[this.first & this.#mask] = null;
       this.#used -= this.length(this.first);
     }
+    if (this.data.length > BYTES_REUSED_MAX) this.releaseSpareBytes();
+  }
+
+  /**
+   * Releases a large data buffer if the log is empty. Call it periodically. Doing so whenever the log becomes empty would
+   * allocate a new buffer for every batch of a bulk write.
+   */
+  releaseSpareBytes(): void {
     if (this.first === this.next && this.data.length > BYTES_KEPT_MAX) this.data = new Uint8Array(BYTES_MIN);
   }
 

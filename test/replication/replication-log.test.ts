@@ -199,3 +199,19 @@ test('refuses to drop or cut what it does not hold', (t) => {
   log.dropBefore(1);
   t.is(log.first, 2);
 });
+
+test('reuses the buffer of a batch until its spare bytes are released', (t) => {
+  const log = new ReplicationLog();
+  const bytesAtFirst = log.bytes;
+  const batch = new Uint8Array(50_000).fill(7);
+  log.append(1, 1, 2, 6, batch, 0, batch.length);
+  const { data } = log;
+  log.dropBefore(1);
+  log.append(1, 2, 2, 6, batch, 0, batch.length);
+  log.releaseSpareBytes();
+  t.true(log.data === data);
+  t.deepEqual(entryAt(log, 1).body, batch);
+  log.dropBefore(2);
+  log.releaseSpareBytes();
+  t.is(log.bytes, bytesAtFirst);
+});

@@ -6,6 +6,7 @@
  * are closed instead, and the clients retry. When a lease is about to expire, the clock is read for each reply.
  */
 
+import { FixedQueue } from '../../base/fixed-queue.ts';
 import type { ReplyTarget } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
 import type { Leases } from '../peers/leases.ts';
@@ -21,7 +22,7 @@ export class LeasedAnswers {
   readonly #context: NodeContext;
   readonly #leases: Pick<Leases, 'checkClocks'>;
   /** The connections with read replies that are waiting for the lease check at the end of this event-loop turn. */
-  readonly #targets: ReplyTarget[] = [];
+  readonly #targets: FixedQueue<ReplyTarget> = new FixedQueue();
   /** The earliest expiry time among the leases that the pending replies depend on. */
   #untilMs: number = Number.POSITIVE_INFINITY;
 
@@ -60,7 +61,7 @@ export class LeasedAnswers {
 
   /** Invalidates all leases for this event-loop turn, so that the pending read replies are discarded. */
   void(): void {
-    if (this.#targets.length > 0) this.#untilMs = Number.NEGATIVE_INFINITY;
+    if (this.#targets.size > 0) this.#untilMs = Number.NEGATIVE_INFINITY;
   }
 
   /**
@@ -69,17 +70,16 @@ export class LeasedAnswers {
    */
   endOfTurn(): void {
     const targets = this.#targets;
-    if (targets.length === 0) return;
+    const { size } = targets;
+    if (size === 0) return;
     this.#leases.checkClocks();
     const isExpired = this.#context.nowMs >= this.#untilMs;
-    for (let index = 0; index < targets.length; index += 1) {
-      const to = targets[index] as ReplyTarget;
+    while (targets.size > 0) {
+      const to = targets.shift() as ReplyTarget;
       to.leased = false;
       if (isExpired) to.destroy();
     }
-    if (isExpired)
-      this.#context.log.write('warn', 'this process slept past its leases', { connectionsClosed: targets.length });
-    targets.length = 0;
+    if (isExpired) this.#context.log.write('warn', 'this process slept past its leases', { connectionsClosed: size });
     this.#untilMs = Number.POSITIVE_INFINITY;
   }
 }

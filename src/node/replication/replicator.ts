@@ -4,6 +4,7 @@
  * into the link's frame writer.
  */
 import { copyBytes, writeU16, writeU32, writeU48 } from '../../base/bytes.ts';
+import { FixedQueue } from '../../base/fixed-queue.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { ACKN, APND } from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/peer-codec.ts';
@@ -27,9 +28,8 @@ export class Replicator {
   readonly #context: NodeContext;
   readonly #incarnation: Uint8Array;
   readonly #largeWrites: LargeWrites;
-  #changed: PartitionPrimary[] = [];
-  #toAcknowledge: PartitionBackup[] = [];
-  #spare: PartitionPrimary[] = [];
+  readonly #changed: FixedQueue<PartitionPrimary> = new FixedQueue();
+  readonly #toAcknowledge: FixedQueue<PartitionBackup> = new FixedQueue();
 
   constructor(context: NodeContext, largeWrites: LargeWrites) {
     this.#context = context;
@@ -62,20 +62,18 @@ export class Replicator {
 
   /** True if some partition still has entries to send, for example because a link was full. */
   get pending(): boolean {
-    return this.#changed.length > 0;
+    return this.#changed.size > 0;
   }
 
   endOfTurn(): void {
-    if (this.#changed.length > 0) this.#sendEntries();
-    if (this.#toAcknowledge.length > 0) this.#sendAcknowledgements();
+    if (this.#changed.size > 0) this.#sendEntries();
+    if (this.#toAcknowledge.size > 0) this.#sendAcknowledgements();
   }
 
   #sendEntries(): void {
     const changed = this.#changed;
-    this.#changed = this.#spare;
-    for (let index = 0; index < changed.length; index += 1) this.#sendPartition(changed[index] as PartitionPrimary);
-    changed.length = 0;
-    this.#spare = changed;
+    // A partition that is queued again during this loop waits for the next call.
+    for (let left = changed.size; left > 0; left -= 1) this.#sendPartition(changed.shift() as PartitionPrimary);
     this.closeBatches();
   }
 
@@ -194,8 +192,7 @@ export class Replicator {
 
   #sendAcknowledgements(): void {
     const taken = this.#toAcknowledge;
-    for (let index = 0; index < taken.length; index += 1) this.#acknowledge(taken[index] as PartitionBackup);
-    taken.length = 0;
+    while (taken.size > 0) this.#acknowledge(taken.shift() as PartitionBackup);
     const { peers } = this.#context;
     for (let index = 0; index < peers.length; index += 1) {
       const peer = peers[index] as Peer;
