@@ -9,9 +9,9 @@ import { withOwnPeer } from '../../io/net/own-peer.ts';
 import { machineMemoryBytes } from '../../io/process/machine-memory.ts';
 import { PROCESS_BYTES_PER_LIMIT } from '../../node/memory-limits.ts';
 import { withProcessDefaults } from '../../server/node-options.ts';
-import { tuneCollector } from './collector-flags.ts';
 import type { Launcher } from './launcher.ts';
 import { StopRequest } from './stop-request.ts';
+import { tuneV8 } from './v8-flags.ts';
 
 /**
  * Runs a node until it is stopped or fails, and returns the exit code.
@@ -25,7 +25,7 @@ export async function serve(options: NodeOptions, launcher: Launcher): Promise<n
   logStart(node, options);
   void node.ready().then(
     async () => {
-      tuneCollector();
+      tuneV8();
       await announce(node, launcher);
     },
     () => undefined, // `node.failed` reports the same error below.

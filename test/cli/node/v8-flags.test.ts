@@ -1,15 +1,19 @@
 import { spawnSync } from 'node:child_process';
 import test from 'ava';
-import { collectorFlags } from '../../../src/cli/node/collector-flags.ts';
+import { v8Flags } from '../../../src/cli/node/v8-flags.ts';
 
-const source = new URL('../../../src/cli/node/collector-flags.ts', import.meta.url);
+const source = new URL('../../../src/cli/node/v8-flags.ts', import.meta.url);
 
 test('other versions of V8, and flags that Node.js was given, are left alone', (t) => {
-  for (const version of ['12.4.254.21', '13.60.1', '14.1.146.11']) t.deepEqual(collectorFlags(version, []), []);
-  t.deepEqual(collectorFlags('13.6.233.17', ['--heap_growing_percent=0']), ['--scavenger-max-new-space-capacity-mb=4']);
+  for (const version of ['12.4.254.21', '13.60.1', '14.1.146.11']) t.deepEqual(v8Flags(version, []), []);
+  t.deepEqual(v8Flags('13.6.233.17', ['--heap_growing_percent=0', '--max-inlined-bytecode-size-absolute=9']), [
+    '--scavenger-max-new-space-capacity-mb=4',
+    '--max-inlined-bytecode-size=1000',
+    '--max-inlined-bytecode-size-cumulative=4000',
+  ]);
 });
 
-const whereSet = collectorFlags(process.versions.v8, []).length > 0 ? test : test.skip;
+const whereSet = v8Flags(process.versions.v8, []).length > 0 ? test : test.skip;
 
 whereSet('V8 knows the flags, and with them scavenges free short-lived buffers', (t) => {
   const scavengesAfter = (setUp: string): number => {
@@ -19,7 +23,7 @@ whereSet('V8 knows the flags, and with them scavenges free short-lived buffers',
     t.is(stderr, '');
     return stdout.match(/Scavenge.*external memory pressure/g)?.length ?? 0;
   };
-  const [usual, tuned] = [scavengesAfter(''), scavengesAfter(`(await import('${source}')).tuneCollector()`)];
+  const [usual, tuned] = [scavengesAfter(''), scavengesAfter(`(await import('${source}')).tuneV8()`)];
   t.log({ usual, tuned });
   t.true(tuned > usual + 4);
 });

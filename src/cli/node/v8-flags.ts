@@ -1,0 +1,45 @@
+/**
+ * Tunes the garbage collector and the optimizing compiler of a `keyval-node` process. A program that embeds a node is
+ * not affected.
+ *
+ * The V8 version in Node.js 24 lets up to 128 MiB of short-lived buffers (large values, TLS, HTTP bodies) accumulate
+ * before a scavenge. It counts them against the old generation, whose limit grows by only about 10 MiB at a time, so it
+ * marks the entire heap several times per second.
+ *
+ * This V8 version rereads these flags whenever it uses them, so they are safe to change at run time. Other versions are
+ * not tuned.
+ */
+import { setFlagsFromString } from 'node:v8';
+
+const AFFECTED_V8 = '13.6.';
+
+const FLAGS: Readonly<Record<string, number>> = {
+  // V8 derives its limit for new buffers from this value, so 4 triggers a scavenge after 16 MiB of them. The young
+  // generation of this thread already exists and keeps its size.
+  '--scavenger-max-new-space-capacity-mb': 4,
+  // Keys are stored outside the JavaScript heap, so letting the heap double costs little memory.
+  '--heap-growing-percent': 100,
+  // A request passes through hundreds of small functions, and by default V8 stops inlining after 920 bytes of bytecode.
+  '--max-inlined-bytecode-size': 1000,
+  '--max-inlined-bytecode-size-cumulative': 4000,
+  '--max-inlined-bytecode-size-absolute': 20_000,
+};
+
+/**
+ * Returns the V8 flags to set for this V8 version. Flags that the user passed to Node.js (`execArgv`) are not
+ * overridden.
+ */
+export function v8Flags(v8Version: string, execArgv: readonly string[]): string[] {
+  if (!v8Version.startsWith(AFFECTED_V8)) return [];
+  return Object.entries(FLAGS)
+    .filter(([name]) => !execArgv.some((given) => given.replaceAll('_', '-').split('=')[0] === name))
+    .map(([name, value]) => `${name}=${value}`);
+}
+
+/**
+ * Applies the flags. Call it after all modules are loaded, because V8 rejects cached code that was
+ * compiled with different flags.
+ */
+export function tuneV8(): void {
+  for (const flag of v8Flags(process.versions.v8, process.execArgv)) setFlagsFromString(flag);
+}
