@@ -427,7 +427,7 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
   lock(wanted: Key | readonly Key[], options?: LockOptions): Promise<Lock<V> | LockGroup<V>>;
   lock(wanted: Key | readonly Key[], options: LockOptions = NO_OPTIONS): Promise<Lock<V> | LockGroup<V>> {
     try {
-      validateOptions(lockTable, options);
+      if (options !== NO_OPTIONS) validateOptions(lockTable, options);
       const turn = this.#flows.claim();
       return turn === null ? this.#take(wanted, options, null) : this.#takeInFlow(turn, wanted, options);
     } catch (error) {
@@ -574,9 +574,11 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
     second: LockOptions | Body<never, T> | undefined,
     third?: Body<never, T>,
   ): Promise<T> {
-    const [options = {}, body] = typeof second === 'function' && third === undefined ? [{}, second] : [second, third];
+    const hasOptions = typeof second !== 'function' || third !== undefined;
+    const options = hasOptions && second !== undefined ? second : NO_OPTIONS;
+    const body = hasOptions ? third : second;
     if (typeof body !== 'function') throw missingBodyError(second, third);
-    validateOptions(withLockTable, options as LockOptions);
+    if (options !== NO_OPTIONS) validateOptions(withLockTable, options as LockOptions);
     const turn = this.#flows.claim() ?? this.#flows.begin();
     try {
       await using lock = await this.#take(wanted, options as LockOptions, turn.flow);

@@ -269,14 +269,15 @@ const CONVERSION_BYTES = 5;
 export const LABEL_BYTES_MAX = 255;
 
 const utf8 = new TextEncoder();
+const NO_LABEL: Uint8Array = new Uint8Array(0);
 
 export function lockPayload(mode: number, flow: number, delayMs: number, label: string): Uint8Array {
-  const text = utf8.encode(label);
+  const text = label === '' ? NO_LABEL : utf8.encode(label);
   const payload = new Uint8Array(LOCK_LABEL + text.length);
   payload[LOCK_MODE] = mode;
   writeU32(payload, LOCK_FLOW, flow);
   writeU32(payload, LOCK_DELAY, delayMs);
-  payload.set(text, LOCK_LABEL);
+  if (text.length > 0) payload.set(text, LOCK_LABEL);
   return payload;
 }
 

@@ -188,6 +188,7 @@ test('getMany refuses what is no list of keys, and too many', async (t) => {
 test('an AbortSignal: before sending nothing happens, afterwards nobody knows', async (t) => {
   await t.throwsAsync(kv.put('abort', 'v', { signal: AbortSignal.abort() }), { code: 'KV_ABORTED' });
   t.is(await kv.get('abort'), null);
+  await kv.put('aborted', '0'); // A write is sent immediately only if the session is attached to its partition.
   const stop = new AbortController();
   const put = kv.put('aborted', '0', { signal: stop.signal });
   stop.abort();

@@ -21,6 +21,10 @@ export class LinkSet {
     this.#make = make;
   }
 
+  get size(): number {
+    return this.#links.size;
+  }
+
   /** Returns the link to `endpoint`, creating it on first use. */
   to(endpoint: string): NodeLink {
     let link = this.#links.get(endpoint);

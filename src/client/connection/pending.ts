@@ -5,7 +5,8 @@
 import { STGE } from '../../protocol/opcode.ts';
 import type { Operation } from '../requests/operation.ts';
 
-const SIZE_MIN = 256;
+/** The ring grows on demand. A small one stays in the CPU cache when a process has many clients. */
+const SIZE_MIN = 8;
 /** The message ID of frames that a node pushes without a request. It is never assigned to a request. */
 export const PUSH_MESSAGE_ID = 0;
 
@@ -29,8 +30,13 @@ export class Pending {
     } while (this.#lastId === PUSH_MESSAGE_ID || this.#ring[this.#lastId & this.#mask] !== null);
     operation.messageId = this.#lastId;
     this.#ring[this.#lastId & this.#mask] = operation;
+    this.#dueMs = this.#count === 0 ? dueMsOf(operation) : Math.min(this.#dueMs, dueMsOf(operation));
     this.#count += 1;
-    this.#dueMs = Math.min(this.#dueMs, dueMsOf(operation));
+  }
+
+  /** Returns false if no request can have timed out by `nowMs`. */
+  mayBeDue(nowMs: number): boolean {
+    return this.#count > 0 && nowMs >= this.#dueMs;
   }
 
   /**

@@ -29,26 +29,40 @@ const encoder = new TextEncoder();
  */
 const SHARED_BUFFER_BYTES: number = 64 * 1024;
 const SHORT_TEXT_MAX = 1024;
-let sharedBuffer = new Uint8Array(SHARED_BUFFER_BYTES);
+/** `Buffer.write` has a fixed cost, so a loop is faster for strings up to this length. */
+const LOOPED_TEXT_MAX = 24;
+/** The length of the longest UTF-8 sequence. */
+const CHARACTER_BYTES_MAX = 4;
+let sharedMemory = new ArrayBuffer(SHARED_BUFFER_BYTES);
+let sharedBuffer = Buffer.from(sharedMemory);
 let sharedBufferUsed = 0;
 
 /** Encodes a short ASCII string into the shared buffer. Returns null if the string is too long or is not ASCII. */
 function encodeShort(text: string): Uint8Array | null {
   const { length } = text;
   if (length > SHORT_TEXT_MAX) return null;
-  if (sharedBufferUsed + length > SHARED_BUFFER_BYTES) {
-    sharedBuffer = new Uint8Array(SHARED_BUFFER_BYTES);
+  // With space for one more character, a string that is not ASCII always writes more bytes than it has characters.
+  if (sharedBufferUsed + length + CHARACTER_BYTES_MAX > SHARED_BUFFER_BYTES) {
+    sharedMemory = new ArrayBuffer(SHARED_BUFFER_BYTES);
+    sharedBuffer = Buffer.from(sharedMemory);
     sharedBufferUsed = 0;
   }
-  const bytes = sharedBuffer;
   const start = sharedBufferUsed;
-  for (let at = 0; at < length; at += 1) {
+  const isAscii = length > LOOPED_TEXT_MAX ? sharedBuffer.write(text, start) === length : writeAscii(text, start);
+  if (!isAscii) return null;
+  sharedBufferUsed = start + length;
+  return new Uint8Array(sharedMemory, start, length);
+}
+
+/** Copies `text` to the shared buffer at `start`. Returns false if it is not ASCII. */
+function writeAscii(text: string, start: number): boolean {
+  const bytes = sharedBuffer;
+  for (let at = 0; at < text.length; at += 1) {
     const code = text.charCodeAt(at);
-    if (code > 127) return null;
+    if (code > 127) return false;
     bytes[start + at] = code;
   }
-  sharedBufferUsed = start + length;
-  return new Uint8Array(bytes.buffer, start, length);
+  return true;
 }
 
 /** Decodes UTF-8 strings from received chunks. It creates one Buffer view per chunk instead of one per value. */

@@ -21,7 +21,8 @@ const FLOW_NUMBER_MAX = 2 ** 31 - 1;
 
 export class Flow {
   readonly number: number;
-  readonly #held: Set<HeldLock> = new Set();
+  /** The number of locks that the flow holds. `HeldLocks` maintains it. */
+  heldCount = 0;
 
   constructor(number: number) {
     this.number = number;
@@ -32,19 +33,13 @@ export class Flow {
    * lock.
    */
   get tag(): number {
-    return (this.number * 2 + (this.#held.size > 0 ? 1 : 0)) >>> 0;
-  }
-
-  add(held: HeldLock): void {
-    this.#held.add(held);
-  }
-
-  remove(held: HeldLock): void {
-    this.#held.delete(held);
+    return (this.number * 2 + (this.heldCount > 0 ? 1 : 0)) >>> 0;
   }
 }
 
+/** The flow state of one client within an async context. */
 interface Slot {
+  readonly owner: Flows;
   flow: Flow;
   /**
    * True while a lock call is in progress in this flow. A call that starts meanwhile is concurrent and gets a new flow.
@@ -73,12 +68,13 @@ const NOTHING: Holding = { grantOf: () => null };
  * callback still run in this context, but after it is disposed they belong to no flow and cannot re-enter its locks.
  */
 export class Body implements Disposable {
-  readonly slots: Map<Flows, Slot> = new Map();
+  readonly slots: Slot[];
   #parent: Body | null;
   #holding: Holding;
   #hasEnded = false;
 
-  constructor(parent: Body | null, holding: Holding) {
+  constructor(parent: Body | null, holding: Holding, slots: Slot[] = []) {
+    this.slots = slots;
     this.#parent = parent;
     this.#holding = holding;
   }
@@ -149,9 +145,10 @@ export class Flows {
   claim(): FlowClaim | null {
     const body = Body.current;
     if (body === null) return null;
-    const slot = body.slots.get(this) ?? { flow: this.#newFlow(), isBusy: false };
+    const known = body.slots.find(({ owner }) => owner === this);
+    const slot = known ?? { owner: this, flow: this.#newFlow(), isBusy: false };
     if (slot.isBusy) return this.begin();
-    body.slots.set(this, slot);
+    if (known === undefined) body.slots.push(slot);
     slot.isBusy = true;
     const { flow } = slot;
     const turn: FlowClaim = {
@@ -174,10 +171,8 @@ export class Flows {
 
   /** Creates the context for a `withLock` body that runs under the locks that the claimed flow has acquired. */
   contextUnder(holding: Holding, turn: FlowClaim): Body {
-    const body = new Body(Body.current, holding);
-    turn.below = { flow: turn.flow, isBusy: false };
-    body.slots.set(this, turn.below);
-    return body;
+    turn.below = { owner: this, flow: turn.flow, isBusy: false };
+    return new Body(Body.current, holding, [turn.below]);
   }
 
   /** Runs `body` as a new flow that inherits no locks from the caller. */

@@ -23,6 +23,7 @@ export class HeldLocks {
     }
     bag.add(held);
     this.#size += 1;
+    if (held.flow !== null) held.flow.heldCount += 1;
     this.#index(held);
   }
 
@@ -30,6 +31,7 @@ export class HeldLocks {
   delete(held: HeldLock): void {
     if (!this.#bags[held.partition]?.delete(held)) return;
     this.#size -= 1;
+    if (held.flow !== null) held.flow.heldCount -= 1;
     this.#unindex(held);
   }
 

@@ -5,6 +5,7 @@
 import { mayWrite } from '../../base/lock-mode.ts';
 import { anything, describeValue, flag, number, OptionTable } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
+import type { Content } from '../connection/reply-decoders.ts';
 import { defineInspect } from '../input/inspect.ts';
 import type { Key } from '../input/key-buffer.ts';
 import {
@@ -30,6 +31,7 @@ export interface LockHost<V> {
    */
   release(held: HeldLock, options: { readonly confirm?: boolean }): Promise<void> | undefined;
   store(held: HeldLock, value: V, ttlMs: number | undefined): Promise<void>;
+  decode(bytes: Uint8Array): V;
   /**
    * Changes the lock's mode and returns the key's value and revision. Returns null if no value was fetched, an error if
    * the durable store lacks the key's last change, and undefined if the read failed for another reason.
@@ -38,7 +40,7 @@ export interface LockHost<V> {
     held: HeldLock,
     mode: LockModeName,
     options: ConvertOptions,
-  ): Promise<LockContent<V> | KeyvalError | null | undefined>;
+  ): Promise<Content | KeyvalError | null | undefined>;
   extend(held: HeldLock, ms: number | undefined): void;
   /** Subscribes to `wanted` notifications for the lock. It is called when the first listener is added. */
   watch(held: HeldLock): void;
@@ -50,11 +52,7 @@ export interface LockHost<V> {
 /** A shared resolved promise, which saves an allocation for each release that does not wait for confirmation. */
 const SENT: Promise<void> = Promise.resolve();
 
-/** The value and revision of the lock's key at the time of the grant (L8). */
-export interface LockContent<V> {
-  readonly revision: bigint;
-  readonly decode: () => V | null;
-}
+const NO_OPTIONS: ReleaseOptions<never> = {};
 
 /** The options of {@link Lock.release}. */
 export interface ReleaseOptions<V = string> {
@@ -102,10 +100,10 @@ export class Lock<V = string> implements AsyncDisposable {
    * The key's value at the time of the grant, or null if it was not fetched. It is an error if the read failed because
    * the unavailable durable store lacked the key's last change (S11).
    */
-  #content: LockContent<V> | KeyvalError | null;
+  #content: Content | KeyvalError | null;
 
   /** @internal Applications get locks from `Client.lock`. */
-  constructor(host: LockHost<V>, held: HeldLock, content: LockContent<V> | KeyvalError | null) {
+  constructor(host: LockHost<V>, held: HeldLock, content: Content | KeyvalError | null) {
     this.#host = host;
     this.#held = held;
     this.#content = content;
@@ -174,7 +172,8 @@ export class Lock<V = string> implements AsyncDisposable {
    *   error, usually KV_NO_QUORUM, if an unavailable write-through store lacks the key's last change.
    */
   get value(): V | null {
-    return this.#fetched.decode();
+    const { bytes } = this.#fetched;
+    return bytes === null ? null : this.#host.decode(bytes);
   }
 
   /**
@@ -185,7 +184,7 @@ export class Lock<V = string> implements AsyncDisposable {
     return this.#fetched.revision;
   }
 
-  get #fetched(): LockContent<V> {
+  get #fetched(): Content {
     if (this.#content instanceof KeyvalError) throw this.#content;
     if (this.#content !== null) return this.#content;
     const text = `the value of the lock on ${this.#held.name} was not fetched (fetch: false, or the read failed); use lock.get()`;
@@ -398,7 +397,7 @@ export class Lock<V = string> implements AsyncDisposable {
    * await lock.release({ value: String(Number(lock.value ?? 0) + 10) });
    * ```
    */
-  release(options: ReleaseOptions<V> = {}): Promise<void> {
+  release(options: ReleaseOptions<V> = NO_OPTIONS): Promise<void> {
     try {
       return this.#release(options) ?? SENT;
     } catch (error) {
@@ -407,7 +406,7 @@ export class Lock<V = string> implements AsyncDisposable {
   }
 
   #release(options: ReleaseOptions<V>): Promise<void> | undefined {
-    validateOptions(releaseTable, options);
+    if (options !== NO_OPTIONS) validateOptions(releaseTable, options);
     const held = this.#held;
     if (!this.held) {
       const how = this.#released || held.state === 'released' ? 'released' : held.state;
@@ -454,7 +453,8 @@ export class Lock<V = string> implements AsyncDisposable {
   /** Releases the lock at the end of an `await using` block. Does nothing if the lock was already released or lost. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.#storing?.catch(() => undefined); // If a release that stores a value fails, the lock may still be held.
-    if (this.held) await this.#releaseHandle({});
+    const releasing = this.held ? this.#releaseHandle(NO_OPTIONS) : undefined;
+    if (releasing !== undefined) await releasing;
   }
 }
 

@@ -23,7 +23,7 @@ import { Conversions, isUnstored, UNREAD } from './conversions.ts';
 import type { Flow, Flows } from './flows.ts';
 import { HeldLock } from './held-lock.ts';
 import { HeldLocks } from './held-locks.ts';
-import { isHeldAfter, Lock, type LockContent, type LockHost } from './lock.ts';
+import { isHeldAfter, Lock, type LockHost } from './lock.ts';
 import { LockExpiries } from './lock-expiries.ts';
 import type { LossCause } from './lock-loss.ts';
 import { LockRequests } from './lock-requests.ts';
@@ -117,7 +117,7 @@ export class Locks<V> implements LockHost<V> {
     this.#register(held);
     if (suspicions !== this.#breakSuspicions) this.#verifyHeld(held);
     if (settings.fetch && grant.content === null) return this.#fetchValue(held, settings, grant.awaitsStore);
-    return new Lock(this, held, grant.content === null ? null : this.#decoded(grant.content));
+    return new Lock(this, held, grant.content);
   }
 
   /**
@@ -144,7 +144,7 @@ export class Locks<V> implements LockHost<V> {
         signal === undefined ? { timeoutMs } : { timeoutMs, signal },
       );
       lock.assertHeld(); // If the lock was lost meanwhile, the next holder may have written this value.
-      return new Lock(this, held, this.#decoded(content));
+      return new Lock(this, held, content);
     } catch (error) {
       // The user may have permission to lock the key but not to read it.
       if ((error as KeyvalError).code === 'KV_FORBIDDEN' && lock.held) return lock;
@@ -154,8 +154,8 @@ export class Locks<V> implements LockHost<V> {
     }
   }
 
-  #decoded({ bytes, revision }: Content): LockContent<V> {
-    return { revision, decode: () => (bytes === null ? null : this.#codec.decode(bytes, 0, bytes.length)) };
+  decode(bytes: Uint8Array): V {
+    return this.#codec.decode(bytes, 0, bytes.length);
   }
 
   /**
@@ -182,7 +182,6 @@ export class Locks<V> implements LockHost<V> {
     }
     this.#held.add(held);
     if (held.untilMs !== Number.POSITIVE_INFINITY) this.#expiries.add(held);
-    held.flow?.add(held);
     this.#wakeBy(leaseUntilMs);
     if (this.#held.size === 1) this.#leaseTimer?.keepProcess?.(true); // Held locks keep the process alive.
   }
@@ -318,7 +317,6 @@ export class Locks<V> implements LockHost<V> {
   }
 
   #drop(held: HeldLock): void {
-    held.flow?.remove(held);
     this.#held.delete(held);
     this.#expiries.delete(held);
     if (this.#held.size === 0) this.#leaseTimer?.keepProcess?.(false);
@@ -387,13 +385,12 @@ export class Locks<V> implements LockHost<V> {
     held: HeldLock,
     mode: LockModeName,
     options: ConvertOptions,
-  ): Promise<LockContent<V> | KeyvalError | null | undefined> {
+  ): Promise<Content | KeyvalError | null | undefined> {
     const suspicions = this.#breakSuspicions;
     try {
       const content = await this.#conversions.convert(held, mode, options);
       if (held.state === 'held') this.#wanted.resubscribe(held);
-      if (content === UNREAD) return undefined;
-      return content === null || content instanceof KeyvalError ? content : this.#decoded(content);
+      return content === UNREAD ? undefined : content;
     } catch (error) {
       if (!(error instanceof KeyvalError && error.code === 'KV_USAGE')) this.#breakSuspicions += 1;
       throw error;

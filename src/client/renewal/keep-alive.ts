@@ -106,19 +106,24 @@ export class KeepAlive {
   #checkLeases(): void {
     const { router, session, ports } = this.#dispatcher;
     const nowMs = session.pauses.observe(ports.clock);
-    const attached = session.attached();
-    if (attached.length === 0) return;
+    const leaseEndMs = session.earliestLeaseEndMs();
+    if (leaseEndMs === Number.POSITIVE_INFINITY) return;
+    const attached = this.#isDueAt(leaseEndMs, nowMs) ? session.attached() : null;
     for (const link of router.links) {
       const silentMs = nowMs - Math.max(link.lastReceivedAtMs, session.pauses.resumedAtMs);
       if (link.up && link.pending.size > 0 && silentMs > session.leaseMs + SILENCE_MS) link.reset();
+      if (attached === null) continue;
       const owned = router.ownedBy(link, attached);
       if (owned.some((partition) => this.#isDue(partition, nowMs))) this.#renew(link, owned);
     }
   }
 
   #isDue(partition: number, nowMs: number): boolean {
-    const { session } = this.#dispatcher;
-    return session.at(partition).leaseUntilMs - nowMs <= session.leaseMs * (1 - DUE_FRACTION);
+    return this.#isDueAt(this.#dispatcher.session.at(partition).leaseUntilMs, nowMs);
+  }
+
+  #isDueAt(leaseEndMs: number, nowMs: number): boolean {
+    return leaseEndMs - nowMs <= this.#dispatcher.session.leaseMs * (1 - DUE_FRACTION);
   }
 
   /**

@@ -9,13 +9,18 @@
  * late reply for a previous attachment cannot extend the current one. The stamp and the expiry are updated atomically.
  */
 
+import { highU32, lowU32 } from '../../base/bytes.ts';
+
 const UNTIL_BITS = 40n;
 const UNTIL_MASK: bigint = (1n << UNTIL_BITS) - 1n;
+/** The bits of the expiry within the upper half of a cell. */
+const UNTIL_HIGH_MASK: number = Number(UNTIL_MASK >> 32n);
 const STAMP_MASK: bigint = (1n << 23n) - 1n;
 /** A sentinel expiry which means that the session is not attached to the partition. */
 const NONE = 0n;
 /** A sentinel expiry which means that the partition's primary no longer has the session. */
 const FORGOTTEN = 1n;
+const SENTINEL_MAX: number = Number(FORGOTTEN);
 /**
  * A safety margin that is subtracted from shared lease expiries, because the two threads' clocks are not aligned
  * exactly.
@@ -103,8 +108,10 @@ export class LeaseBoard {
 
   /** Returns the lease expiry on this thread's monotonic clock, or 0 if the session has no lease in the partition. */
   untilMs(partition: number): number {
-    const until = Atomics.load(this.cells, partition) & UNTIL_MASK;
-    return until === NONE || until === FORGOTTEN ? 0 : Number(until) - this.#originMs;
+    // This runs for every grant and release, so it avoids bigint arithmetic.
+    const cell = Atomics.load(this.cells, partition);
+    const until = (highU32(cell) & UNTIL_HIGH_MASK) * 2 ** 32 + lowU32(cell);
+    return until <= SENTINEL_MAX ? 0 : until - this.#originMs;
   }
 
   isForgotten(partition: number): boolean {

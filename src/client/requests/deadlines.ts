@@ -45,8 +45,25 @@ export class Deadlines {
     // replies that have already arrived are processed first.
     this.#onTimer = (): void => {
       const nowMs = parts.session.pauses.observe(parts.clock);
-      parts.timers.atTurnEnd(() => this.#sweep(nowMs));
+      if (this.#needsSweep(nowMs)) return parts.timers.atTurnEnd(() => this.#sweep(nowMs));
+      this.#timer = null;
+      if (parts.endings.active > 0) this.watch();
     };
+  }
+
+  /**
+   * Returns false if a sweep would find nothing to do: every request is in flight on a responsive connection and has
+   * time left, the process has not been paused, and every link leads to a member.
+   */
+  #needsSweep(nowMs: number): boolean {
+    const { waiting, session, links, router } = this.#parts;
+    const members = router.links;
+    if (waiting.size > 0 || session.pauses.pausedMs !== this.#pausedMs || links.size !== members.length) return true;
+    for (let index = 0; index < members.length; index += 1) {
+      const link = members[index] as NodeLink;
+      if (link.pending.mayBeDue(nowMs) || link.isStalled(nowMs)) return true;
+    }
+    return false;
   }
 
   /** Starts the periodic deadline check unless it is running. The check repeats as long as any request is active. */

@@ -239,6 +239,16 @@ export class Session {
     for (const attachment of this.#attachments) attachment?.share(board);
   }
 
+  /** Returns the time at which the first of the session's leases expires, or Infinity if it is attached nowhere. */
+  earliestLeaseEndMs(): number {
+    let earliestMs = Number.POSITIVE_INFINITY;
+    for (let partition = 0; partition < this.#attachments.length; partition += 1) {
+      const attachment = this.#attachments[partition];
+      if (attachment?.attached) earliestMs = Math.min(earliestMs, attachment.leaseUntilMs);
+    }
+    return earliestMs;
+  }
+
   /** Returns the partitions to which the session is attached. */
   attached(): number[] {
     const partitions: number[] = [];

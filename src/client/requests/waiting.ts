@@ -33,7 +33,11 @@ export class Waiting {
   }
 
   delete(operation: Operation): boolean {
-    return this.#idle.delete(operation);
+    return this.#idle.size > 0 && this.#idle.delete(operation);
+  }
+
+  get size(): number {
+    return this.#idle.size;
   }
 
   all(): Operation[] {

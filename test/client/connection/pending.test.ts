@@ -133,3 +133,15 @@ test('requests are not visited until one of them is due', (t) => {
   visits = 0;
   t.deepEqual([pending.due(10_000), visits], [[], 0]);
 });
+
+test('completed requests do not make later requests due for a deadline check', (t) => {
+  const pending = new Pending();
+  pending.remove(add(pending));
+  t.false(pending.mayBeDue(100));
+  const later = newOperation();
+  later.deadlineMs = 200;
+  pending.add(later);
+  t.false(pending.mayBeDue(199));
+  t.true(pending.mayBeDue(200));
+  t.deepEqual(pending.due(200), [later]);
+});

@@ -108,3 +108,16 @@ test('one reader reads from one chunk after the other', (t) => {
   one.set(Buffer.from('fiery'));
   t.is(reader.read(one, 0, 5), 'fiery');
 });
+
+test('encoded strings stay intact while the shared buffer fills up, wherever their non-ASCII characters are', (t) => {
+  const texts = Array.from({ length: 40_000 }, (_, index) => {
+    const ascii = String(index).padEnd(index % 61, 'x');
+    return [ascii, `${ascii}é`, `😀${ascii}`, `${ascii}😀`, `${ascii}€€`][index % 5] as string;
+  });
+  const encoded = texts.map((text) => stringCodec.encode(text));
+  t.deepEqual(
+    texts.filter((text, index) => !Buffer.from(text).equals(encoded[index] as Uint8Array)),
+    [],
+  );
+  t.throws(() => stringCodec.encode(`${'x'.repeat(100)}\ud800`), { code: 'KV_USAGE' });
+});

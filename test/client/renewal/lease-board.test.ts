@@ -122,3 +122,11 @@ test('any order of what two threads do gives what one object without shared memo
   });
   t.notThrows(() => fc.assert(holds, { numRuns: 200 }));
 });
+
+test('an expiry beyond 32 bits is read back without the stamp', (t) => {
+  const board = LeaseBoard.of(1, 0);
+  for (const untilMs of [2 ** 32 + 1, 2 ** 32 + 2, 2 ** 39 + 12_345, 2 ** 40]) {
+    board.begin(0, untilMs);
+    t.is(board.untilMs(0), untilMs - 1);
+  }
+});
