@@ -280,7 +280,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     idle.tick();
     const { isMaintenanceDue } = idle;
     control.tick(isMaintenanceDue);
-    if (idle.isIdle ? isMaintenanceDue : memory.isDue()) memory.remeasure();
+    if (isMaintenanceDue && memory.isDue()) memory.remeasure();
     if (isMaintenanceDue) this.memoryReport.tick();
     dataPlane.staleReads.vouch();
     this.#links.tick();
