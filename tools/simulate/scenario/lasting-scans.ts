@@ -52,13 +52,14 @@ export class LastingScans {
 
   async #scan(): Promise<void> {
     const { recorder, counters, lasting, names, cluster } = this.#load;
+    const kind = chance(this.#random, RANGES) ? 'lasting range' : 'lasting scan';
     try {
       await this.#putMissing();
       const there = [...lasting].filter((key) => names.isCurrent(key));
       const found = new Map<string, number>();
       const pageSize = 1 + this.#random.below(PAGE_SIZE_MAX);
       const options = { prefix: '{lasting', values: false, pageSize };
-      const bounds = chance(this.#random, RANGES) ? this.#chooseBounds(there) : null;
+      const bounds = kind === 'lasting range' ? this.#chooseBounds(there) : null;
       const { client } = this.#sim;
       let previous: string | null = null;
       for await (const { key } of bounds === null ? client.scan(options) : client.range({ ...options, ...bounds })) {
@@ -68,15 +69,15 @@ export class LastingScans {
         found.set(key, (found.get(key) ?? 0) + 1);
         if (chance(this.#random, PAUSES)) await this.#sleep(this.#random.float() * this.#load.settings.thinkMs);
       }
-      counters.operation(bounds === null ? 'lasting scan' : 'lasting range', 'ok');
+      counters.operation(kind, 'ok');
       for (const key of there.filter((one) => bounds === null || isWithin(bounds, one))) {
         const times = found.get(key) ?? 0;
         if (times !== 1 && names.isCurrent(key))
           cluster.world.fail('scan', `${this.#name} found '${key}' ${times} times, which was there all the time`);
       }
     } catch (error) {
-      recorder.mustBeForeseen('lasting scan', error);
-      counters.operation('lasting scan', 'fail');
+      recorder.mustBeForeseen(kind, error);
+      counters.operation(kind, 'fail');
     }
   }
 
