@@ -13,6 +13,7 @@ import { type Setup, StoredCluster } from './stored-cluster.ts';
 const KEYS = 2048;
 const LOOPS = 16;
 const PAUSE_MS_MAX = 40;
+const FAILURE_MS_MAX = 60_000;
 const LOAD_MS = 700;
 /** Gaps are drawn on a logarithmic scale, so that both races and complete hand-overs occur. */
 const GAP_MS_MAX = 3000;
@@ -54,6 +55,7 @@ export async function stops(options: StopOptions, onRound?: (round: StopRound) =
     const load = startLoad(kv, keys, rounds.length);
     await setTimeout(LOAD_MS);
     const endOutage = isOutage ? await cluster.startOutage() : null;
+    if (isOutage && options.store === 'sqlite' && options.mode === 'through') await untilJournalsFail(cluster);
     const outageMs = nowMs();
     await setTimeout(LOAD_MS * (0.5 + random.float()));
     const ends = await stopAll(cluster, random, options.killsFirst);
@@ -135,4 +137,11 @@ async function stopAll(
     await setTimeout(GAP_MS_MAX ** random.float());
   }
   return Promise.all(ends);
+}
+
+/** Waits until every node's store fails. A journal still stores writes until a merge finds the tables locked (S34). */
+async function untilJournalsFail(cluster: StoredCluster): Promise<void> {
+  for (const untilMs = performance.now() + FAILURE_MS_MAX; performance.now() < untilMs; await setTimeout(100))
+    if (cluster.logged('store fails').length >= cluster.endpoints.length) return;
+  throw new Error(`some stores still work ${FAILURE_MS_MAX} ms after their tables were locked`);
 }
