@@ -47,6 +47,8 @@ export interface ClockDoubt {
 export interface CopyReport extends InEpoch {
   readonly writerEpoch: number;
   readonly mark: Reached | null;
+  /** Set if the copy has lost its latest writes, so that `mark` may be lower than what the member stored (S34). */
+  readonly isTruncated?: true;
   /** True if the copy or its database file has failed an integrity check. */
   readonly isDamaged: boolean;
   /** True if the copy was written by another cluster. */
@@ -212,7 +214,7 @@ function adoptionObstacle(
   if (hasOwnCopies(stored) || isDamaged) return null;
   if (mark === null) return isAdopting(stored) ? missingCopyText(clusterMap, adoption) : null;
   if (!isAdopted || clusterMap.store?.kind !== 'local') return null;
-  const newer = all.find((one) => one.isDamaged && compareRevisions(one.mark ?? mark, mark) > 0);
+  const newer = all.find((one) => one.isTruncated || (one.isDamaged && compareRevisions(one.mark ?? mark, mark) > 0));
   if (newer === undefined) return adoptionBlocker(adoption, mark.unixMs, isAsked);
   return `the newest copy, on ${newer.member.address}, is damaged; restore that file, or run keyval cluster load --accept-loss to load an older copy`;
 }
@@ -235,8 +237,9 @@ function lossRiskOf(
   if (mark === null) return awaited.length > 0 ? `${namesOf(awaited)} may have a copy` : null;
   if (best.isAdopted) return hasOwnCopies(stored) ? 'the best copy was written by another cluster' : null;
   if (compareRevisions(mark, floor) < 0) return 'the best copy is older than what the cluster has stored';
-  const vouches = ({ member, mark: own }: Candidate): boolean =>
+  const vouches = ({ member, mark: own, isTruncated }: Candidate): boolean =>
     durable.includes(member.id) &&
+    !isTruncated &&
     own !== null &&
     compareRevisions(own, floor) >= 0 &&
     compareRevisions(mark, own) >= 0;

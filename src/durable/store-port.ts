@@ -49,6 +49,11 @@ export interface StoredCopy {
   readonly writer: string;
   /** The watermark of the stored copy, or null if a primary has claimed the copy but nothing has been written yet. */
   readonly mark: Watermark | null;
+  /**
+   * Set if the store's journal is missing or damaged, so that the copy may have had a higher watermark than `mark`
+   * (S34).
+   */
+  readonly isTruncated?: true;
 }
 
 /** Identifies the node that opens a store, and its cluster. */

@@ -51,7 +51,8 @@ export class JournalChanges {
 
   /** Returns `copy` with the watermark that it reaches through the journal. */
   advance(copy: StoredCopy): StoredCopy {
-    return { ...copy, mark: this.#partitions.get(copy.partition)?.mark ?? null };
+    const mark = this.#partitions.get(copy.partition)?.mark ?? null;
+    return { ...copy, mark, ...(this.damage !== null && { isTruncated: true }) };
   }
 
   /** The new watermarks of the partitions that the journal changes. */

@@ -4,7 +4,7 @@
  * exists only while there is a journal, and for that time the store has format 2.
  */
 import { randomInt } from 'node:crypto';
-import { closeSync, fdatasyncSync, openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { closeSync, fdatasyncSync, openSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { type StoredCopy, StoreError } from '../../durable/store-port.ts';
 import { describeFileError } from '../fs/file-errors.ts';
 import { syncFolderOf } from '../fs/long-files.ts';
@@ -80,15 +80,24 @@ export class JournalFile {
     const changes = new JournalChanges(file, copies);
     if (merged === null) return changes;
     let isIntact = file.length === JOURNAL_BYTES;
+    let previousBytes: number | null = null;
     for (let next = 1; next <= count; next += 1) {
       const { records, hasGap } = decodeRecords(file, { id: merged.id, generation: merged.generation + next });
       for (const record of records) changes.add(record);
-      isIntact &&= !hasGap;
+      // A generation starts only after the last record of the previous one has been synced.
+      const followsAll = previousBytes === null || (records[0]?.previousBytes ?? previousBytes) === previousBytes;
+      isIntact &&= !hasGap && followsAll;
+      previousBytes = records.reduce((sum, { bytes }) => sum + bytes, 0);
     }
-    // A reader cannot tell damage from a journal that a running node is creating or appending to.
-    if (!isIntact && !this.#isReadOnly)
-      changes.damage = `${this.#file.journalPath}, which holds the latest writes, is ${contents === null ? 'missing' : 'damaged'}`;
+    if (isIntact || (this.#isReadOnly && this.#hasChanged(contents))) return changes;
+    changes.damage = `${this.#file.journalPath}, which holds the latest writes, is ${contents === null ? 'missing' : 'damaged'}`;
     return changes;
+  }
+
+  /** A journal that a running node is creating or appending to can look damaged, but not the same way twice. */
+  #hasChanged(contents: Buffer | null): boolean {
+    const current = this.load();
+    return current === null || contents === null ? current !== contents : !current.equals(contents);
   }
 
   /** Creates a journal, and commits the open write transaction. There must be no journal yet. */
@@ -124,8 +133,12 @@ export class JournalFile {
       await this.#database.query(`DROP TABLE ${TABLE}`);
       await this.#database.query('UPDATE keyval_store SET format = ?', STORE_FORMAT);
     }
-    await this.#commit(this.#decode(merged && this.load(), copies, merged, 2));
-    rmSync(this.#file.journalPath, { force: true });
+    const contents = this.load();
+    await this.#commit(this.#decode(contents, copies, merged, 2));
+    const path = this.#file.journalPath;
+    // Records that these tables know nothing of may belong to a database that was moved away.
+    if (merged === null && contents?.some((byte) => byte !== 0)) renameSync(path, `${path}.orphaned-${Date.now()}`);
+    else rmSync(path, { force: true });
   }
 
   async #commit(changes: JournalChanges): Promise<void> {

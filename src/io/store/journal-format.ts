@@ -2,14 +2,14 @@
  * Encodes and decodes the journal of a SQLite store (S34). The file has two halves, which take turns: the records of
  * generation g start at the beginning of half g mod 2. A record is one batch. Numbers are big-endian:
  *
- *     record: CRC-32 u32 | journal ID u48 | generation u32 | length u32 | cluster length u16 | cluster |
- *             part count u32 | parts | rows
+ *     record: CRC-32 u32 | journal ID u48 | generation u32 | length u32 | previous bytes u32 |
+ *             cluster length u16 | cluster | part count u32 | parts | rows
  *     part:   partition u16 | previous epoch u32 | previous operation u32 | epoch u32 | operation u32 | position u48 |
  *             log ms u48 | Unix ms u48 | keys u48
  *
- * `length` is the size of the entire record, and the CRC covers everything after itself. The rows are encoded as in
- * stored-rows.ts. The journal ID is random, so that neither another journal's records nor a client's value can pass
- * for a record.
+ * `length` is the size of the entire record, and the CRC covers everything after itself. `previous bytes` is the size
+ * of all records of the previous generation. The rows are encoded as in stored-rows.ts. The journal ID is random, so
+ * that neither another journal's records nor a client's value can pass for a record.
  */
 import { crc32 } from 'node:zlib';
 import { ByteReader } from '../../base/byte-reader.ts';
@@ -22,7 +22,8 @@ export const JOURNAL_BYTES: number = 2 * HALF_BYTES;
 
 const TAG = 4;
 const LENGTH = 14;
-const HEADER_BYTES = 18;
+const PREVIOUS_BYTES = 18;
+const HEADER_BYTES = 22;
 const PART_BYTES = 42;
 
 /** Identifies one generation of one journal. */
@@ -38,6 +39,8 @@ export interface JournalPart {
 }
 
 export interface JournalRecord {
+  readonly bytes: number;
+  readonly previousBytes: number;
   readonly parts: readonly JournalPart[];
   readonly rows: Uint8Array;
 }
@@ -54,13 +57,14 @@ export function recordBytes(cluster: Uint8Array, parts: number, rowBytes: number
 /** Fills `record`, which must have the size that `recordBytes` returns. Every part must have a `from` revision. */
 export function encodeRecord(
   record: Uint8Array,
-  tag: Generation,
+  tag: Generation & { readonly previousBytes: number },
   cluster: Uint8Array,
   parts: readonly BatchPart[],
   pages: readonly Uint8Array[],
 ): void {
   writeTag(record, TAG, tag);
   writeU32(record, LENGTH, record.length);
+  writeU32(record, PREVIOUS_BYTES, tag.previousBytes);
   writeU16(record, HEADER_BYTES, cluster.length);
   record.set(cluster, HEADER_BYTES + 2);
   let at = HEADER_BYTES + 2 + cluster.length;
@@ -142,5 +146,6 @@ function decodeRecord(record: Buffer): JournalRecord {
       },
     });
   }
-  return { parts, rows: record.subarray(record.length - fields.remaining) };
+  const rows = record.subarray(record.length - fields.remaining);
+  return { bytes: record.length, previousBytes: readU32(record, PREVIOUS_BYTES), parts, rows };
 }

@@ -19,6 +19,7 @@ export class JournalWriter implements Generation {
   generation = 1;
   /** The size of the records in the current generation. */
   usedBytes = 0;
+  previousBytes = 0;
   readonly #path: string;
   readonly #descriptor: number;
   #buffer: Uint8Array = new Uint8Array(4096);
@@ -64,6 +65,7 @@ export class JournalWriter implements Generation {
   /** Continues in the other half of the file, whose records must be in the tables. */
   startNextGeneration(): void {
     this.generation += 1;
+    this.previousBytes = this.usedBytes;
     this.usedBytes = 0;
   }
 

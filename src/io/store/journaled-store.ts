@@ -33,6 +33,11 @@ export class JournaledStore extends StoreProxy {
   #writer: JournalWriter | null = null;
   /** True if a journal may exist that `#writer` does not own. It must be ended before the tables are written. */
   #mayHaveLeftover = true;
+  /**
+   * True after a failed append. Its record may be readable without being on the disk, and a later sync would not report
+   * that. No watermark is returned until the journal is in the tables (S7, S22).
+   */
+  #hasUnsyncedRecord = false;
   /** The revision of each copy, including the journal's records. It is valid while there is a writer. */
   readonly #revisions: Map<number, Revision> = new Map();
   /** Settles when the worker thread has finished all calls. It runs one transaction at a time. */
@@ -61,8 +66,11 @@ export class JournaledStore extends StoreProxy {
   }
 
   override async claim(claims: readonly Claim[]): Promise<readonly StoredCopy[]> {
+    if (this.#hasUnsyncedRecord) await this.#emptyJournal();
     const copies = await super.claim(claims);
     this.#throwMergeError();
+    if (this.#writer !== null && copies.some(({ isTruncated }) => isTruncated))
+      this.#fail(new StoreError('damaged', 'the journal was removed or damaged while the node was running'));
     if (!haveRevisions(copies, this.#revisions)) this.#stopWriter();
     return copies;
   }
@@ -87,6 +95,7 @@ export class JournaledStore extends StoreProxy {
     try {
       await writer.append(parts, rows);
     } catch (error) {
+      this.#hasUnsyncedRecord = true;
       this.#fail(error);
     }
     for (const { partition, to } of parts) this.#revisions.set(partition, to);
@@ -127,6 +136,7 @@ export class JournaledStore extends StoreProxy {
     this.#stopWriter();
     await this.#merging;
     this.#mergeError = null;
+    this.#hasUnsyncedRecord = false;
     return super.setAside();
   }
 
@@ -234,6 +244,7 @@ export class JournaledStore extends StoreProxy {
     if (!this.#mayHaveLeftover) return;
     await this.call({ kind: 'endJournal' });
     this.#mayHaveLeftover = false;
+    this.#hasUnsyncedRecord = false;
   }
 }
 

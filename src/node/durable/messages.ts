@@ -90,6 +90,7 @@ const report = v.object({
   writerEpoch: u32,
   mark: reached,
   isDamaged: flag,
+  isTruncated: v.exactOptional(v.literal(true)),
   isAdopted: flag,
   progress: reached,
   clockDoubt: v.exactOptional(v.object({ unixMs: u48, isBlocking: flag })),

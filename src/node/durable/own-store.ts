@@ -279,12 +279,13 @@ export class OwnStore {
     if (this.rescues !== null && this.rescues.state !== 'verified') return [];
     return partitions.flatMap(({ primary, epoch }, partition) => {
       if (primary !== NO_MEMBER) return [];
-      const { mark: stored = null, writerEpoch = 0 } = session.copies.get(partition) ?? {};
+      const { mark: stored = null, writerEpoch = 0, isTruncated } = session.copies.get(partition) ?? {};
       // Report the watermark that the stored copy reaches once a newer rescue file is applied. A rescue file with the
       // complete state does not need the stored copy at all (S32).
       const rescued = this.rescues?.newest(partition);
       const mark = rescued?.mark ?? stored;
-      const isDamaged = isUnreadable || (session.damaged.has(partition) && rescued?.since !== null);
+      const isCorrupt = isTruncated === true || session.damaged.has(partition);
+      const isDamaged = isUnreadable || (isCorrupt && rescued?.since !== null);
       const clockDoubt = this.loader.clock.clockWarningFor(partition, mark);
       return [
         {
@@ -293,6 +294,7 @@ export class OwnStore {
           writerEpoch,
           mark,
           isDamaged,
+          ...(isTruncated && { isTruncated }),
           isAdopted: this.#isAdopted(mark),
           progress: this.progress.of(partition),
           ...(clockDoubt && { clockDoubt }),

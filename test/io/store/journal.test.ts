@@ -1,5 +1,5 @@
 /** The journal of a SQLite store: what survives a crash, torn and damaged records, and the store's format (S34). */
-import {
+import fs, {
   constants,
   copyFileSync,
   existsSync,
@@ -11,6 +11,7 @@ import {
   statSync,
   writeFileSync,
 } from 'node:fs';
+import { syncBuiltinESMExports } from 'node:module';
 import { setTimeout } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { Prng } from '../../../src/base/prng.ts';
@@ -35,6 +36,8 @@ import {
   USER,
 } from './support/stores.ts';
 
+type WriteArguments = [number, Uint8Array, number, number, number, (error: Error) => void];
+
 const journaled = (...parts: Part[]): Batch => ({ ...batchOf(...parts), mayJournal: true });
 const formatOf = async (site: SqliteSite): Promise<string> =>
   (await site.sql('SELECT format FROM keyval_store')).join();
@@ -55,6 +58,11 @@ async function withRecords(t: ExecutionContext): Promise<{ site: SqliteSite; sto
   await store.write(journaled(step(1, [B], { keys: 2 })));
   await store.write(journaled(step(2, [['a', '', 0], C], { keys: 2 })));
   return { site, store };
+}
+
+async function readOffline({ url }: SqliteSite): ReturnType<typeof copyIn> {
+  const reader = await openStoreReader(url);
+  return copyIn(reader).finally(() => reader.close());
 }
 
 function changeJournal({ path }: SqliteSite, change: (bytes: Buffer) => unknown): void {
@@ -122,6 +130,8 @@ test('S24: a journal that is missing, truncated or damaged before its last recor
     const store = await opened(t, image);
     const { rows, damage } = await copyIn(store);
     t.deepEqual(rows, [A]);
+    t.like(await store.claim([]), [{ isTruncated: true }]);
+    t.is((await readOffline(image)).damage, damage);
     t.regex(String(damage), /keys\.db\.journal, which holds the latest writes, is (missing|damaged)/);
     await fails(t, store.write(journaled(step(1, [C]))), 'damaged', /keys\.db\.journal/);
     await store.setAside();
@@ -188,7 +198,11 @@ test('S34: a crash while one half is being merged loses neither half', async (t)
   const rows = manyRows(Math.ceil(HALF_BYTES / 100_000) + 3, 100_000);
   for (const [at, row] of rows.entries()) await store.write(journaled(step(2 + at, [row], { keys: at + 1 })));
   copyFileSync(`${site.path}.journal`, `${image.path}.journal`);
-  await holds(t, await opened(t, image), rows);
+  const restarted = await opened(t, image);
+  await holds(t, restarted, rows);
+  // The last record of the first half is not a torn one, because the second half has records.
+  changeJournal(image, (bytes) => bytes.write('!', bytes.lastIndexOf('...')));
+  t.regex(String((await copyIn(restarted)).damage), /journal, which holds the latest writes, is damaged/);
 });
 
 test('S1: random batches of all sizes agree with a model while the halves are reused', async (t) => {
@@ -228,4 +242,53 @@ test('S1: random batches of all sizes agree with a model while the halves are re
     flags.map((octal) => Number.parseInt(octal, 8) & constants.O_DSYNC),
     [constants.O_DSYNC],
   );
+});
+
+test.serial('S22: a record whose sync failed counts only once it is in the tables', async (t) => {
+  const { site, store } = await withRecords(t);
+  const { write } = fs;
+  const restore = (): void => {
+    fs.write = write;
+    syncBuiltinESMExports();
+  };
+  t.teardown(restore);
+  fs.write = ((...[descriptor, bytes, offset, length, position, done]: WriteArguments) => {
+    restore();
+    write(descriptor, bytes, offset, length, position, () => done(new Error('EIO: i/o error, write')));
+  }) as typeof write;
+  syncBuiltinESMExports();
+  await fails(t, store.write(journaled(step(3, [A], { keys: 3 }))), 'transient', /EIO/);
+  t.deepEqual(await marksOf(store), [4]);
+  t.deepEqual(await keysInTables(site), ['a', 'b', 'c']);
+});
+
+test('S8: reading the watermarks detects that an empty journal was deleted', async (t) => {
+  const { site, store } = await withRecords(t);
+  await store.drop(1, null);
+  rmSync(`${site.path}.journal`);
+  await fails(t, store.claim([]), 'damaged', /journal was removed/);
+});
+
+test('S34: a journal whose database was moved away is renamed, not deleted', async (t) => {
+  const journal = readFileSync(`${(await withRecords(t)).site.path}.journal`);
+  const site = sqliteSiteOf(t);
+  writeFileSync(`${site.path}.journal`, journal);
+  await (await opened(t, site)).write(batchOf(step(0, [A])));
+  const orphans = readdirSync(site.folder).filter((name) => name.startsWith('keys.db.journal.orphaned-'));
+  t.deepEqual(
+    orphans.map((name) => readFileSync(`${site.folder}/${name}`).equals(journal)),
+    [true],
+  );
+});
+
+test('S34: an online copy of the tables is an older store once it is detached from its journal', async (t) => {
+  const { site } = await withRecords(t);
+  const copy = sqliteSiteOf(t);
+  await site.sql(`VACUUM INTO '${copy.path}'`);
+  t.regex(String((await readOffline(copy)).damage), /journal, which holds the latest writes, is missing/);
+  // These are the statements in docs/reference/store-format.md.
+  for (const statement of ['DROP TABLE keyval_journal', 'UPDATE keyval_store SET format = 1'])
+    await copy.sql(statement);
+  t.deepEqual(await readOffline(copy), { rows: [A], damage: null });
+  await holds(t, await opened(t, copy), [A]);
 });

@@ -160,6 +160,27 @@ scenario(
   },
 );
 
+scenario('S16: a copy that has lost its journal confirms no other copy', { store: LOCAL_THROUGH }, async (t, c) => {
+  const [late, truncated] = c.backups;
+  await c.client.put('a', '1');
+  await c.stored();
+  const older = truncated.store.local.copyOf(0);
+  const mendLate = c.suffer('full', [late]);
+  await c.client.put('a', '2');
+  const mend = c.suffer('down', [c.primary]);
+  c.kill();
+  truncated.store.local.copies.set(0, { ...older, isTruncated: true });
+  truncated.store.local.wasHarmed = true;
+  mendLate();
+  c.boot();
+  t.regex(
+    String((await c.untilLogged('partitions are not loaded')).why),
+    /none of the members .* is available with its copy/,
+  );
+  mend();
+  t.is(await c.client.get('a'), '2');
+});
+
 scenario(
   'S17: locks are not loaded, wait for former holders, and get greater tokens',
   { stores: BEHIND },
