@@ -92,7 +92,7 @@ export function writeU32(target: Uint8Array, at: number, value: number): void {
 /** Writes an integer from 0 to 2⁴⁸ − 1 in big-endian order. */
 export function writeU48(target: Uint8Array, at: number, value: number): void {
   writeU16(target, at, Math.floor(value / TWO_TO_32));
-  writeU32(target, at + 2, value % TWO_TO_32);
+  writeU32(target, at + 2, value);
 }
 
 /** Returns true if the `length` bytes at `a[aStart]` equal those at `b[bStart]`. */
