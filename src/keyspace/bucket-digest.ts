@@ -9,7 +9,7 @@ import { hashBytes, readI32, writeU32 } from '../base/bytes.ts';
 import { absorb, finish } from '../base/mix.ts';
 import type { EntrySink } from './table-snapshot.ts';
 
-export const BUCKET_BYTES = 8;
+const BUCKET_BYTES = 8;
 const BUCKETS_MIN = 8;
 const BUCKETS_MAX = 65_536;
 /** A bucket gets between this many keys and twice as many, unless there are too many keys for that. */
@@ -19,7 +19,7 @@ const SEED_HIGH = 0x9e3779b9 | 0;
 const SEED_LOW = 0x243f6a88;
 
 /** Returns true if a digest may have this number of buckets. */
-export function isBucketCount(count: number): boolean {
+function isBucketCount(count: number): boolean {
   return Number.isInteger(count) && count >= BUCKETS_MIN && count <= BUCKETS_MAX && (count & (count - 1)) === 0;
 }
 

@@ -12,6 +12,7 @@ import type { NodeContext } from '../context.ts';
 import type { PartitionReplica } from '../partition/partition-replica.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
 import type { Partitions } from '../partition/partitions.ts';
+import type { BaseCopy } from '../snapshot/base-copy.ts';
 import { type CopyPreloader, isSameCopy } from './copy-preloader.ts';
 import { LoadClock } from './load-clock.ts';
 import type { LoadProgress } from './load-progress.ts';
@@ -33,6 +34,8 @@ interface ReadCopy {
   readonly mark: Watermark;
   /** The rescue file that was applied, or null. */
   readonly rescueFile: string | null;
+  /** The preloaded copy that was available for the load, or null. */
+  readonly base: BaseCopy | null;
 }
 
 interface Loaded {
@@ -178,9 +181,10 @@ export class CopyLoader {
     const kept = this.#partitions.keep(partition);
     const state = kept.newState();
     this.#loading.add(state);
+    const base = this.#preloader?.get(partition) ?? null;
     const { mark, rescueFile } = await this.#read(partition, source, state);
     this.#inMemory.add(partition);
-    const copy = mark && { partition, entry, source, kept, state, mark, rescueFile };
+    const copy = mark && { partition, entry, source, kept, state, mark, rescueFile, base };
     if (copy !== null && this.#isClockAccepted(copy)) return copy;
     this.#givenUp.set(partition, entry.epoch);
     return null;
@@ -192,7 +196,7 @@ export class CopyLoader {
   }
 
   #install(copy: ReadCopy): void {
-    const { partition, entry, source, kept, state, mark, rescueFile } = copy;
+    const { partition, entry, source, kept, state, mark, rescueFile, base } = copy;
     if (!this.#isWanted(partition, entry.epoch)) return;
     // Check again, because the wall clock or the `ttl-downtime` setting may have changed during the write.
     if (!this.#isClockAccepted(copy)) return void this.#givenUp.set(partition, entry.epoch);
@@ -202,6 +206,7 @@ export class CopyLoader {
     kept.replica.restart(LOADED, [{ epoch: entry.firstEpoch, start: 0 }], logMs, this.#context.touch());
     kept.switchTo(state, LOADED);
     this.#loading.delete(state);
+    if (base !== null && rescueFile === null) this.#preloader?.onServed(partition, base, LOADED);
     const downtimeMs = Math.max(0, logMs - Math.max(source.logMs, mark.logMs));
     this.#loaded.push({ source, mark, keys: state.keys.size, rescueFile, downtimeMs });
   }

@@ -4,10 +4,12 @@
  * that is damaged, does not fit or is not claimed in time is discarded.
  */
 import { compareRevisions } from '../../base/revision.ts';
+import { RECOVERY_VERSION } from '../../base/versions.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { memberOf } from '../../cluster/electorate.ts';
 import type { Watermark } from '../../durable/store-port.ts';
-import { bytesNeeded } from '../../keyspace/key-table.ts';
+import type { BucketDigest } from '../../keyspace/bucket-digest.ts';
+import { bytesNeeded, type KeyTable } from '../../keyspace/key-table.ts';
 import type { NodeContext } from '../context.ts';
 import { type BaseCopies, BaseCopy } from '../snapshot/base-copy.ts';
 import type { LoadProgress } from './load-progress.ts';
@@ -35,8 +37,12 @@ export class CopyPreloader implements BaseCopies {
   readonly #progress: LoadProgress;
   /** The partitions that have not been read completely yet, or null until the store has listed its copies. */
   #unread: Set<number> | null = null;
+  /** The partitions for which a primary is waiting. They are read first. */
+  readonly #awaited: Set<number> = new Set();
   #reading: BaseCopy | null = null;
   readonly #copies: Map<number, BaseCopy> = new Map();
+  /** The copies that loads have installed, with the log position at which their digests were still correct. */
+  readonly #served: Map<number, { readonly copy: BaseCopy; readonly position: number }> = new Map();
   /** When the store last returned rows. `#usedAtMs` is also updated when a copy is claimed. */
   #readAtMs: number | null = null;
   #usedAtMs = 0;
@@ -50,6 +56,7 @@ export class CopyPreloader implements BaseCopies {
   get bytes(): number {
     let bytes = this.#reading?.bytes ?? 0;
     for (const copy of this.#copies.values()) bytes += copy.bytes;
+    for (const { copy } of this.#served.values()) bytes += copy.digestBytes;
     return bytes;
   }
 
@@ -62,7 +69,9 @@ export class CopyPreloader implements BaseCopies {
     const { nowMs } = this.#context;
     this.#readAtMs ??= nowMs;
     const isWorking = this.#session.failure === null && nowMs - this.#readAtMs < STALLED_MS;
-    return isWorking && (this.#unread?.has(partition) ?? true);
+    if (!isWorking || this.#unread?.has(partition) === false) return false;
+    this.#awaited.add(partition);
+    return true;
   }
 
   get(partition: number): BaseCopy | null {
@@ -76,17 +85,33 @@ export class CopyPreloader implements BaseCopies {
     return copy;
   }
 
+  /** Retains the digest of a copy that a load has installed unchanged as the state at `position`. */
+  onServed(partition: number, copy: BaseCopy, position: number): void {
+    this.#served.set(partition, { copy, position });
+  }
+
+  digestOf(partition: number, keys: KeyTable): BucketDigest | null {
+    const served = this.#served.get(partition);
+    return served?.copy.keys === keys && keys.notes?.lastChange === served.position ? served.copy.digest : null;
+  }
+
   discard(partition: number): void {
     this.take(partition)?.keys.clear();
     if (this.#unread?.delete(partition)) this.onFinished(partition);
   }
 
   discardAll(): void {
+    this.#served.clear();
     for (const partition of [...this.#copies.keys(), ...this.unread]) this.discard(partition);
   }
 
   /** Returns a job that reads the next copy, or null if none is left. The session must know the stored copies. */
   nextJob(): (() => Promise<void>) | null {
+    for (const partition of this.#awaited) {
+      this.#awaited.delete(partition);
+      const job = this.jobFor(partition);
+      if (job !== null) return job;
+    }
     for (const partition of this.#listUnread()) {
       const job = this.jobFor(partition);
       if (job !== null) return job;
@@ -116,8 +141,9 @@ export class CopyPreloader implements BaseCopies {
     if (stopping || entry === undefined || clusterMap?.store?.kind !== 'local') return false;
     // Before the node has rejoined, the cluster map still lists its previous incarnation.
     const slot = memberOf(clusterMap, control.nodeId)?.slot ?? NO_MEMBER;
-    const mayHost = entry.primary === NO_MEMBER || entry.primary === slot || entry.target.includes(slot);
-    return mayHost && replicas[partition]?.replica.isEmpty !== false;
+    const mayLoad = entry.primary === NO_MEMBER || entry.primary === slot;
+    const mayBeBase = clusterMap.settings.clusterVersion >= RECOVERY_VERSION && entry.target.includes(slot);
+    return (mayLoad || mayBeBase) && replicas[partition]?.replica.isEmpty !== false;
   }
 
   async #read(partition: number, mark: Watermark): Promise<void> {
@@ -157,7 +183,7 @@ export class CopyPreloader implements BaseCopies {
   /** Discards the copies that are no longer needed, and all copies if the node needs their memory. */
   tick(): void {
     const { memory, nowMs } = this.#context;
-    if (this.#copies.size === 0) return;
+    if (this.#copies.size + this.#served.size === 0) return;
     if (nowMs - this.#usedAtMs > UNUSED_MS || memory.full) return this.discardAll();
     for (const partition of this.#copies.keys()) if (!this.#isWanted(partition)) this.discard(partition);
   }

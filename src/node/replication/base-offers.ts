@@ -75,7 +75,8 @@ export class BaseQuestions {
     const follower = partition?.primary.follower(peer.slot) ?? null;
     if (follower === null || partition?.epoch !== readU32(bytes, start + codec.SNAP_CONFIGURATION)) return null;
     const question = this.#questions.get(follower);
-    if (question === undefined) return null;
+    // Any other status means that the follower does not know this epoch yet. It is asked again later.
+    if (question === undefined || bytes[start + codec.SNAPPED_STATUS] !== codec.SnapStatus.more) return null;
     const digest = BucketDigest.decode(bytes.subarray(start + codec.SNAPPED_DIGEST, end));
     question.offer = digest && { keys: readU32(bytes, start + codec.SNAPPED_KEYS), digest };
     return [partition, follower];

@@ -66,6 +66,7 @@ export class CatchUp {
   sentBytes = 0;
   readonly #context: NodeContext;
   readonly #receiver: SnapshotReceiver;
+  readonly #bases: BaseCopies | null;
   readonly #questions: BaseQuestions;
   readonly #sending: Set<Transfer> = new Set();
   readonly #windows: WeakMap<Peer, SliceWindow> = new WeakMap();
@@ -77,6 +78,7 @@ export class CatchUp {
   constructor(context: NodeContext, replicator: Replicator, bases: BaseCopies | null) {
     this.#context = context;
     this.#receiver = new SnapshotReceiver(context, replicator, bases);
+    this.#bases = bases;
     this.#questions = new BaseQuestions(context);
   }
 
@@ -155,7 +157,8 @@ export class CatchUp {
       timeMs: partition.logTimeMs(),
       epochs: epochs.list.filter(({ start }) => start < kept.applied),
     };
-    const snapshot = new StateSnapshot(state, head, (bytes) => this.#context.memory.reserveForCopy(bytes), offer);
+    const base = offer && { ...offer, ownDigest: this.#bases?.digestOf(partition.id, state.keys) ?? null };
+    const snapshot = new StateSnapshot(state, head, (bytes) => this.#context.memory.reserveForCopy(bytes), base);
     this.#lastNumber = (this.#lastNumber % 0xffff_ffff) + 1;
     const transfer: Transfer = {
       number: this.#lastNumber,

@@ -21,6 +21,8 @@ const REPLACED_KEYS_MAX = 100_000;
 export interface BaseOffer {
   readonly keys: number;
   readonly digest: BucketDigest;
+  /** The digest of the primary's own keys, if it is already known. */
+  readonly ownDigest?: BucketDigest | null;
 }
 
 /** The keys that a differential snapshot must send. */
@@ -41,11 +43,14 @@ export class BaseComparison implements EntrySink {
   constructor(table: TableSnapshot, offer: BaseOffer) {
     this.table = table;
     this.#offer = offer;
-    this.#digest = new BucketDigest(offer.digest.buckets);
+    const known = offer.ownDigest?.buckets === offer.digest.buckets ? offer.ownDigest : null;
+    this.#digest = known ?? new BucketDigest(offer.digest.buckets);
+    if (known !== null) table.close();
   }
 
   /** Hashes the next keys. Returns true once all keys have been hashed. */
   step(): boolean {
+    if (this.#digest === this.#offer.ownDigest) return true;
     this.#bytesLeft = STEP_BYTES;
     return this.table.page(this) === SnapshotState.done;
   }

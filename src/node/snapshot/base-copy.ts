@@ -39,7 +39,11 @@ export class BaseCopy {
   }
 
   get bytes(): number {
-    return this.keys.bytes + (this.digest?.bytes ?? 0) + this.bucketBySlot.byteLength;
+    return this.keys.bytes + this.digestBytes;
+  }
+
+  get digestBytes(): number {
+    return (this.digest?.bytes ?? 0) + this.bucketBySlot.byteLength;
   }
 
   /** Adds a page of stored rows. */
@@ -55,15 +59,17 @@ export class BaseCopy {
   }
 }
 
-/** The base copies of a node, as the receiver of snapshots sees them. */
+/** The base copies of a node, as the sender and the receiver of snapshots see them. */
 export interface BaseCopies {
   /** Called when a partition's copy has been read, or will no longer be read. */
   onFinished: (partition: number) => void;
-  /** Returns true if the partition's copy is still to be read, and the store has been making progress. */
+  /** Returns true if the partition's copy is still to be read and the store works. It is then read soon. */
   isExpected(partition: number): boolean;
   get(partition: number): BaseCopy | null;
   /** Returns the partition's copy and passes its ownership to the caller. */
   take(partition: number): BaseCopy | null;
+  /** Returns the digest of a primary's `keys` if they are a base copy that has not changed since it was loaded. */
+  digestOf(partition: number, keys: KeyTable): BucketDigest | null;
   /** Frees the partition's copy, or cancels reading it. */
   discard(partition: number): void;
   discardAll(): void;

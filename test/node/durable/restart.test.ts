@@ -77,6 +77,24 @@ scenario(
   },
 );
 
+scenario(
+  'S36: a primary does not rely on the digest of its load after a change',
+  { store: LOCAL_BEHIND },
+  async (t, c) => {
+    await fill(c);
+    await c.killAndStart();
+    await c.stored();
+    const [seat] = c.backups;
+    await c.stop([seat]);
+    await c.client.put('k1', 'changed');
+    await c.sleep(1000);
+    const { compared } = await workOf(c, () => c.start([seat]));
+    t.is(compared, 0);
+    const valueLength = (seat.store.database.copyOf(0).rows.get('k1')?.bytes.length ?? 0) - 'k1'.length;
+    t.is(valueLength, 'changed'.length);
+  },
+);
+
 scenario('S36: a node that restarts alone gets only what it missed', { stores: LOCAL }, async (t, c) => {
   await fill(c);
   const [seat] = c.backups;

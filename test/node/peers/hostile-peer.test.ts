@@ -169,3 +169,13 @@ test('R21: slices that are no snapshot are given up, and nothing is installed', 
   t.is(links.planes.node(1).kept?.log.next, next);
   t.true(links.entry(WriteKind.put, links.put()));
 });
+
+test('S36: digests that were not requested or have an invalid length are ignored', (t) => {
+  const links = new Links().begin();
+  for (const partition of [PARTITION, 65_535]) {
+    const head = bytes(number(2, partition), number(4, links.epoch), number(4, 0), 0);
+    for (const length of [0, 3, 4, 4 + 63, 4 + 64])
+      t.true(links.send('bulk', 1, frame(op.SNPD, 0, head, new Uint8Array(length).fill(255))));
+  }
+  t.true(links.entry(WriteKind.put, links.put()));
+});
