@@ -95,7 +95,10 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     this.#requests = new RequestHandler(this);
     context.memory.remeasure = (): void => {
       const { uploadedBytes, exportBytes } = this.#requests;
-      for (const replica of context.replicas) replica?.log.releaseSpareBytes();
+      for (const replica of context.replicas) {
+        replica?.applyDeferred();
+        replica?.log.releaseSpareBytes();
+      }
       context.memory.measure(context.replicas, uploadedBytes + this.dataPlane.inFlightBytes, exportBytes);
     };
     const countRejected = (): number => this.requestStats.errors[codes.KV_OUT_OF_MEMORY.wire] as number;

@@ -43,6 +43,8 @@ export class ReplicationLog {
   #owners: (object | null)[] = new Array(ENTRIES_MIN).fill(null);
   #mask: number = ENTRIES_MIN - 1;
   #used = 0;
+  /** True if a large data buffer is to be released as soon as the log is empty. */
+  #isReleaseDue = false;
   #tail = 0; // The offset just after the last entry's bytes.
 
   /** The memory allocated for the log, in bytes. */
@@ -210,15 +212,17 @@ export class ReplicationLog {
       this.#owners[this.first & this.#mask] = null;
       this.#used -= this.length(this.first);
     }
-    if (this.data.length > BYTES_REUSED_MAX) this.releaseSpareBytes();
+    if (this.#isReleaseDue || this.data.length > BYTES_REUSED_MAX) this.releaseSpareBytes();
   }
 
   /**
-   * Releases a large data buffer if the log is empty. Call it periodically. Doing so whenever the log becomes empty would
-   * allocate a new buffer for every batch of a bulk write.
+   * Releases a large data buffer, either now or when the log is next empty. Call it periodically. Releasing it every
+   * time that the log becomes empty would allocate a new buffer for every batch of a bulk write.
    */
   releaseSpareBytes(): void {
-    if (this.first === this.next && this.data.length > BYTES_KEPT_MAX) this.data = new Uint8Array(BYTES_MIN);
+    const isLarge = this.data.length > BYTES_KEPT_MAX;
+    this.#isReleaseDue = isLarge && this.first !== this.next;
+    if (isLarge && !this.#isReleaseDue) this.data = new Uint8Array(BYTES_MIN);
   }
 
   /** Discards the entry at `position` and all later entries (R15). */

@@ -212,6 +212,10 @@ test('reuses the buffer of a batch until its spare bytes are released', (t) => {
   t.true(log.data === data);
   t.deepEqual(entryAt(log, 1).body, batch);
   log.dropBefore(2);
+  t.is(log.bytes, bytesAtFirst, 'the postponed release happens when the log is empty');
+  log.append(1, 3, 2, 6, batch, 0, batch.length);
+  log.dropBefore(3);
+  t.true(log.bytes > batch.length);
   log.releaseSpareBytes();
   t.is(log.bytes, bytesAtFirst);
 });

@@ -13,15 +13,25 @@ export function afterRead(run: () => void): void {
   else process.nextTick(run);
 }
 
-/** Passes a chunk from a socket to its handler, and then runs the callback that the handler scheduled, if any. */
+/**
+ * Passes a chunk from a socket to its handler, and then runs the callback that the handler scheduled, if any. If the
+ * handler throws, the callback is left to a tick, so that a process that exits on the error sends nothing more.
+ */
 export function deliverChunk(handler: ChannelHandler, chunk: Uint8Array): void {
   isReading = true;
   try {
     handler.received(chunk);
-  } finally {
-    const run = due;
-    isReading = false;
-    due = null;
-    run?.();
+  } catch (error) {
+    const run = finishRead();
+    if (run !== null) process.nextTick(run);
+    throw error;
   }
+  finishRead()?.();
+}
+
+function finishRead(): (() => void) | null {
+  const run = due;
+  isReading = false;
+  due = null;
+  return run;
 }

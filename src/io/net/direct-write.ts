@@ -26,14 +26,14 @@ export function descriptorOf(socket: Socket): number {
 }
 
 /**
- * Writes as much of `bytes` as the kernel accepts without blocking, and returns that number of bytes. A write error
- * destroys the socket. The socket's stream must be empty, or the bytes would overtake its data.
+ * Writes as much of `bytes` as the kernel accepts without blocking, and returns that number of bytes. Returns 0 on any
+ * error, which leaves it to the stream to retry or report it. The stream must be empty, or the bytes would overtake its
+ * data.
  */
-export function writeDirectly(socket: Socket, descriptor: number, bytes: Uint8Array): number {
+export function writeDirectly(descriptor: number, bytes: Uint8Array): number {
   try {
     return writeSync(descriptor, bytes, 0, bytes.length);
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== 'EAGAIN') socket.destroy(error as Error);
+  } catch {
     return 0;
   }
 }

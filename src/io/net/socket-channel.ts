@@ -117,7 +117,7 @@ export class SocketChannel implements Channel {
     if (bytes.length >= LARGE_WRITE_BYTES) this.#countBurst(bytes.length);
     // Node.js writes synchronously if it can, so `writableLength` excludes what the kernel accepted. With TLS, the
     // bytes are counted until the end of the event-loop turn.
-    if (this.#canWriteMore && !socket.destroyed) return true;
+    if (this.#canWriteMore) return true;
     this.#waiting = true;
     return false;
   }
@@ -127,8 +127,8 @@ export class SocketChannel implements Channel {
     const socket = this.#socket;
     const isDirect =
       this.#descriptor !== NO_DESCRIPTOR && socket.writableLength === 0 && bytes.length < LARGE_WRITE_BYTES;
-    const written = isDirect ? writeDirectly(socket, this.#descriptor, bytes) : 0;
-    if (written === bytes.length || socket.destroyed) return;
+    const written = isDirect ? writeDirectly(this.#descriptor, bytes) : 0;
+    if (written === bytes.length) return;
     socket.write(written === 0 ? bytes : bytes.subarray(written), this.onWritten);
   }
 

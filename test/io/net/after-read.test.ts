@@ -23,7 +23,7 @@ test('the first callback runs when the chunk has been handled, and any others in
   t.deepEqual(events, ['handled', 'first', 'second', 'nested', 'outside']);
 });
 
-test('the callback runs once even if the handler throws', (t) => {
+test('if the handler throws, the callback runs only after the error has been reported', async (t) => {
   let runs = 0;
   const failing = (): void => {
     afterRead(() => (runs += 1));
@@ -31,5 +31,7 @@ test('the callback runs once even if the handler throws', (t) => {
   };
   t.throws(() => deliver(failing), { message: 'handler failed' });
   deliver(() => undefined);
+  t.is(runs, 0);
+  await nextTurn();
   t.is(runs, 1);
 });
