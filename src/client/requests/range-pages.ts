@@ -45,6 +45,11 @@ export class RangePages<V> {
     this.#order = orderOf(span);
   }
 
+  /** True if `next` has returned the last entries of the range. */
+  get isDone(): boolean {
+    return this.#partitions > 0 && this.#sources.length === 0;
+  }
+
   /**
    * Returns the next entries, or none at the end of the range. `wanted` is the number of entries that the caller still
    * needs, which limits how many are requested.

@@ -1,8 +1,9 @@
 /**
- * Implements `scan` and `range`. Both read the nodes' ordered indexes (range-pages.ts). They differ only if a primary
- * is too old for that: `scan` then returns the remaining keys in no particular order, while `range` has to select each
- * batch of keys from a complete scan (unordered-scan.ts).
+ * Implements `scan` and `range`. Both read the nodes' ordered indexes (range-pages.ts). If a primary is too old for
+ * that, `scan` returns the remaining keys in no particular order, while `range` has to select each batch of keys from a
+ * complete scan (unordered-scan.ts).
  */
+import { keyAfter } from '../../base/byte-order.ts';
 import { bytes, flag, type Kinds, number, OptionTable } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { isCachedRead, ReadsFlag, ScanFlag } from '../../protocol/client-codec.ts';
@@ -99,6 +100,13 @@ async function* pagesOf<V>(
     try {
       pages ??= new RangePages(dispatcher.router, reader, unread);
       entries = await pages.next(wanted());
+      if (!mustBeOrdered && !pages.isDone && unread === span) {
+        // A scan of several pages ends at the current greatest key. Otherwise it would never end while a writer appends
+        // keys faster than the caller consumes them.
+        const [greatest] = await new RangePages(dispatcher.router, reader, { ...span, reverse: true }).next(1);
+        unread = { ...span, to: keyAfter((greatest ?? (entries.at(-1) as PageEntry<V>)).keyBytes) };
+        pages = null;
+      }
     } catch (error) {
       if ((error as KeyvalError).code !== 'KV_VERSION') throw error;
       if (!mustBeOrdered) {

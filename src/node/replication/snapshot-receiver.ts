@@ -159,7 +159,10 @@ export class SnapshotReceiver {
    */
   #hasRoom({ limitBytes }: Loading, bytes: number): boolean {
     let replacedBytes = 0;
-    for (const { backup } of this.#loading.values()) replacedBytes += backup.kept.state.bytes;
+    for (const { backup } of this.#loading.values()) {
+      // `admit` already leaves the ordered indexes out of the recovery limits.
+      replacedBytes += backup.kept.state.bytes - backup.kept.state.keys.orderBytes;
+    }
     return this.#context.memory.admit(bytes, limitBytes, replacedBytes);
   }
 

@@ -63,6 +63,16 @@ scenario('a range has the entries of a scan, including large values', PARTITIONS
   for await (const { value } of c.client.range({ values: false })) t.is(value, null);
 });
 
+scenario('a scan ends although greater keys are added as fast as it is read', PARTITIONS, async (t, c) => {
+  await fill(c.client);
+  const keys: string[] = [];
+  for await (const { key } of c.client.scan({ pageSize: 4 })) {
+    if (keys.push(key) > 2 * KEYS.length) break;
+    await c.client.put(`z${key}`, '');
+  }
+  t.deepEqual(keys.sort(), ['a', ...KEYS, 'z']);
+});
+
 scenario('an invalid range is rejected with an explanation', {}, async (t, c) => {
   const invalid: readonly (readonly [unknown, string, RegExp])[] = [
     [{ from: 'b', to: 'a' }, 'KV_USAGE', /from must not be greater than to/],
