@@ -30,9 +30,10 @@ export class TableKeyspace implements Keyspace {
     return this.#tables.reduce((sum, table) => sum + table.size, 0);
   }
 
-  /** Of the tables, beside the arena. */
+  /** The memory of the hash tables and the ordered indexes, in bytes. */
   get indexBytes(): number {
-    return this.#tables.reduce((sum, table) => sum + table.bytes, 0) - this.arena.usedBytes;
+    const entryBytes = this.arena.usedBytes - this.arena.orderBytes;
+    return this.#tables.reduce((sum, table) => sum + table.bytes, 0) - entryBytes;
   }
 
   bytes(length: number): Uint8Array {

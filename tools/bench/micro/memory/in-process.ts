@@ -50,7 +50,8 @@ export function inProcess(keyspace: Keyspace): Subject {
 
 function partsOf({ arena, indexBytes }: TableKeyspace, keys: number): TableParts {
   const data = keys * (KEY_BYTES + VALUE_BYTES);
-  return { data, blocks: arena.usedBytes - data, index: indexBytes, chunks: arena.reservedBytes - arena.usedBytes };
+  const blocks = arena.usedBytes - arena.orderBytes - data;
+  return { data, blocks, index: indexBytes, chunks: arena.reservedBytes - arena.usedBytes };
 }
 
 /** Numbers below `keys`, the same at every run. */
