@@ -59,6 +59,8 @@ await runTool(
     execFileSync(process.execPath, [join(root, 'tools', 'build.ts')], { stdio: ['ignore', 'ignore', 'inherit'] });
     const folder = mkdtempSync(join(parentFolder, 'keyval-store-bench-'));
     process.once('exit', () => rmSync(folder, { recursive: true, force: true, maxRetries: 5 }));
+    // The launchers of an installed package enable the compile cache too.
+    process.env.NODE_COMPILE_CACHE = join(folder, 'compile-cache');
     // Exiting runs the handlers that stop Redis and etcd and delete the files.
     for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1));
 

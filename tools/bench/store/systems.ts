@@ -114,7 +114,7 @@ export class KeyvalCluster implements AsyncDisposable {
   }
 
   #program(name: string): string {
-    return join(this.#options.checkout ?? root, 'src', 'cli', 'bin', `${name}.js`);
+    return join(this.#options.checkout ?? root, '.dist', 'cli', `${name}.js`);
   }
 }
 
