@@ -1,6 +1,6 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { DEFAULT_PORT, formatAddress, isLoopback, parseAddress } from '../../src/base/address.ts';
+import fc from '../helpers/fast-check.ts';
 
 const good: readonly [text: string, host: string, port: number][] = [
   ['127.0.0.1', '127.0.0.1', DEFAULT_PORT],

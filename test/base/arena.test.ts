@@ -1,7 +1,7 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { Arena, BLOCK_BYTES_MAX, blockBytes, CHUNK_BYTES } from '../../src/base/arena.ts';
 import { AssertionError } from '../../src/base/assert.ts';
+import fc from '../helpers/fast-check.ts';
 
 const BLOCKS_PER_CHUNK_MAX_CLASS = 8;
 

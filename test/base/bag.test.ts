@@ -1,7 +1,7 @@
 /** A bag is a set, as far as anybody can see. */
 import test from 'ava';
-import fc from 'fast-check';
 import { Bag, type BagItem } from '../../src/base/bag.ts';
+import fc from '../helpers/fast-check.ts';
 
 class Thing implements BagItem {
   readonly name: number;

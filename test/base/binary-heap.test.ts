@@ -1,7 +1,7 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { AssertionError } from '../../src/base/assert.ts';
 import { BinaryHeap } from '../../src/base/binary-heap.ts';
+import fc from '../helpers/fast-check.ts';
 
 type Pair = readonly [deadline: number, id: number];
 

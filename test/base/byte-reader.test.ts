@@ -1,7 +1,7 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { ByteReader } from '../../src/base/byte-reader.ts';
 import { ByteWriter } from '../../src/base/byte-writer.ts';
+import fc from '../helpers/fast-check.ts';
 
 const field = fc.oneof(
   fc.nat(255).map((value) => ['u8', value] as const),

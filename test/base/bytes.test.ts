@@ -1,5 +1,4 @@
 import test from 'ava';
-import fc from 'fast-check';
 import {
   bytesEqual,
   copyBytes,
@@ -13,6 +12,7 @@ import {
   writeU32,
   writeU48,
 } from '../../src/base/bytes.ts';
+import fc from '../helpers/fast-check.ts';
 
 const PADDING = 3;
 

@@ -1,7 +1,7 @@
 import { crc32 as zlibCrc32 } from 'node:zlib';
 import test from 'ava';
-import fc from 'fast-check';
 import { crc32 } from '../../src/base/crc32.ts';
+import fc from '../helpers/fast-check.ts';
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
 

@@ -1,7 +1,7 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { AssertionError } from '../../src/base/assert.ts';
 import { FixedQueue } from '../../src/base/fixed-queue.ts';
+import fc from '../helpers/fast-check.ts';
 
 test('first in, first out', (t) => {
   const queue = new FixedQueue<string>();

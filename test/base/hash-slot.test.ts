@@ -1,7 +1,7 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { AssertionError } from '../../src/base/assert.ts';
 import { crc16, hashSlot, isPartitionCount, partitionOfSlot, partitionShift, SLOTS } from '../../src/base/hash-slot.ts';
+import fc from '../helpers/fast-check.ts';
 
 const PARTITION_COUNTS = Array.from({ length: 15 }, (_, power) => 2 ** power);
 

@@ -1,8 +1,8 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { AssertionError } from '../../src/base/assert.ts';
 import { Backoff, nextDelayMs } from '../../src/base/jitter.ts';
 import { Prng } from '../../src/base/prng.ts';
+import fc from '../helpers/fast-check.ts';
 
 const lowest = (): number => 0;
 const highest = (): number => 1 - Number.EPSILON;

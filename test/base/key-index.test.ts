@@ -1,9 +1,9 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { Arena } from '../../src/base/arena.ts';
 import { AssertionError } from '../../src/base/assert.ts';
 import { indexBytesNeeded, KEY_BYTES_MAX, KeyIndex, payloadBytesMax } from '../../src/base/key-index.ts';
 import { keyedHash } from '../../src/base/keyed-hash.ts';
+import fc from '../helpers/fast-check.ts';
 
 function bytesOf(text: string): Uint8Array {
   return Uint8Array.from(Buffer.from(text, 'latin1'));

@@ -1,7 +1,7 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { AssertionError } from '../../src/base/assert.ts';
 import { naturalLog } from '../../src/base/natural-log.ts';
+import fc from '../helpers/fast-check.ts';
 
 /** Places in the last bit by which two numbers may differ. */
 const ULPS_MAX = 4;

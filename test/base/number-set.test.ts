@@ -1,6 +1,6 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { NumberSet } from '../../src/base/number-set.ts';
+import fc from '../helpers/fast-check.ts';
 
 test('holds what a Set would', (t) => {
   const step = fc.record({ number: fc.oneof(fc.nat(20), fc.nat(2000)), adds: fc.boolean() });

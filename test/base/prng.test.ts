@@ -1,7 +1,7 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { AssertionError } from '../../src/base/assert.ts';
 import { Prng } from '../../src/base/prng.ts';
+import fc from '../helpers/fast-check.ts';
 
 function draws(prng: Prng, count: number): number[] {
   return Array.from({ length: count }, () => prng.u32());

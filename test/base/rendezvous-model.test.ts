@@ -1,7 +1,7 @@
 /** What rendezvous hashing promises, for any nodes. */
 import test from 'ava';
-import fc from 'fast-check';
 import { Rendezvous } from '../../src/base/rendezvous.ts';
+import fc from '../helpers/fast-check.ts';
 
 const PARTITIONS = 64;
 

@@ -1,6 +1,6 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { isWeakSecret } from '../../src/base/weak-secret.ts';
+import fc from '../helpers/fast-check.ts';
 
 const isWeak = (text: string): boolean => isWeakSecret(new TextEncoder().encode(text));
 

@@ -1,7 +1,7 @@
 /** Base64 as Node.js writes it, and read strictly. */
 import test from 'ava';
-import fc from 'fast-check';
 import { base64Bytes, base64Length, readBase64, writeBase64 } from '../../src/bulk/base64.ts';
+import fc from '../helpers/fast-check.ts';
 
 function decode(text: string): Uint8Array | null {
   const source = Buffer.from(`..${text}..`, 'latin1');

@@ -1,9 +1,9 @@
 /** NDJSON to rows and back: any bytes, lines that are wrong, and lines as others write them. */
 import test from 'ava';
-import fc from 'fast-check';
 import { parseRows } from '../../src/bulk/ndjson-rows.ts';
 import { encodeRows } from '../../src/bulk/row-text.ts';
 import { RowReader, RowWriter } from '../../src/bulk/rows.ts';
+import fc from '../helpers/fast-check.ts';
 
 const utf8 = new TextEncoder();
 

@@ -1,8 +1,8 @@
 /** Packed rows: what is written is read, row by row. */
 import test from 'ava';
-import fc from 'fast-check';
 import { hashSlot } from '../../src/base/hash-slot.ts';
 import { ROW_HEAD_BYTES, RowReader, RowWriter, TTL_MS_LIMIT } from '../../src/bulk/rows.ts';
+import fc from '../helpers/fast-check.ts';
 
 interface Row {
   readonly key: Uint8Array;

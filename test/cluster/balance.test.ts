@@ -1,6 +1,6 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { balancePrimaries } from '../../src/cluster/balance.ts';
+import fc from '../helpers/fast-check.ts';
 
 function counts(primaries: readonly number[], members: number): number[] {
   return Array.from({ length: members }, (_, member) => primaries.filter((primary) => primary === member).length);

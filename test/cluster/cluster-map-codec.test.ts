@@ -1,9 +1,9 @@
 import test from 'ava';
-import fc from 'fast-check';
 import type { ClusterMap } from '../../src/cluster/cluster-map.ts';
 import { decodeCommand, decodeMap, encodeCommand, encodeMap } from '../../src/cluster/cluster-map-codec.ts';
 import type { Command } from '../../src/cluster/commands.ts';
 import { applyCommand } from '../../src/cluster/reducer.ts';
+import fc from '../helpers/fast-check.ts';
 import { after, down, join, mapOf, mapWith, NOW_MS, partitionOf, remove, restart } from './support/cluster-maps.ts';
 
 const utf8 = new TextEncoder();

@@ -1,5 +1,4 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { type ClusterMap, NO_MEMBER } from '../../src/cluster/cluster-map.ts';
 import { decodeCommand, encodeCommand } from '../../src/cluster/command-codec.ts';
 import { Commander, type Decision, type ObservedMember } from '../../src/cluster/commander.ts';
@@ -7,6 +6,7 @@ import type { Command } from '../../src/cluster/commands.ts';
 import type { OwnOptions } from '../../src/cluster/failure-detector.ts';
 import { applyCommand } from '../../src/cluster/reducer.ts';
 import { PROTOCOL_VERSION } from '../../src/protocol/limits.ts';
+import fc from '../helpers/fast-check.ts';
 import {
   after,
   down,

@@ -1,9 +1,9 @@
 import test from 'ava';
-import fc from 'fast-check';
 import type { ClusterMap } from '../../src/cluster/cluster-map.ts';
 import { copysetsOf } from '../../src/cluster/copysets.ts';
 import { placingOf } from '../../src/cluster/placing.ts';
 import { defaultPartitionCount } from '../../src/node/settings.ts';
+import fc from '../helpers/fast-check.ts';
 import { after, down, founderOf, join, mapOf, placed, remove, restart, retarget, up } from './support/cluster-maps.ts';
 
 /** Members 1 to `count`, placed as nobody has asked otherwise. */

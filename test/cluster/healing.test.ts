@@ -1,13 +1,13 @@
 /** What an absent member kept goes to others: when, at which rate, and never at the cost of a replica (H1 to H6). */
 
 import test from 'ava';
-import fc from 'fast-check';
 import { absenceOf } from '../../src/cluster/absence.ts';
 import type { ClusterMap } from '../../src/cluster/cluster-map.ts';
 import { electorateOf, isUpDataMember, learnersOf, memberIn } from '../../src/cluster/electorate.ts';
 import { Healing, REPLACE_AFTER_MS } from '../../src/cluster/healing.ts';
 import { applyCommand } from '../../src/cluster/reducer.ts';
 import { PROTOCOL_VERSION } from '../../src/protocol/limits.ts';
+import fc from '../helpers/fast-check.ts';
 import { after, down, founderOf, mapOf, NOW_MS, partitionOf, placed, retarget, up } from './support/cluster-maps.ts';
 
 const SECOND = 1_000;

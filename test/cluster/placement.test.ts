@@ -1,7 +1,7 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { AssertionError } from '../../src/base/assert.ts';
 import { type Placement, place } from '../../src/cluster/placement.ts';
+import fc from '../helpers/fast-check.ts';
 
 function membersOf(count: number, name = 'node'): string[] {
   return Array.from({ length: count }, (_, i) => `${name}-${i + 1}`);

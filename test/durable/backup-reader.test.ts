@@ -2,9 +2,9 @@
 import { readFileSync } from 'node:fs';
 import { crc32, gzipSync } from 'node:zlib';
 import test from 'ava';
-import fc from 'fast-check';
 import { KEY_BYTES_MAX, VALUE_BYTES_MAX } from '../../src/protocol/limits.ts';
 import { blocksOf, fileOf, partitionsIn, row, saved } from '../helpers/backups.ts';
+import fc from '../helpers/fast-check.ts';
 
 const golden = readFileSync(new URL('golden/format-1.kvb', import.meta.url));
 const inGolden = [saved(3, [row('seat', 'ada', 60_000), row(Uint8Array.of(0xff, 0), '')]), saved(0, [])];

@@ -1,7 +1,7 @@
 /** Multipart parsing, and forms that overwrite a key. */
 import test from 'ava';
-import fc from 'fast-check';
 import { parseForm } from '../../src/http/forms.ts';
+import fc from '../helpers/fast-check.ts';
 import { httpOf } from '../helpers/http.ts';
 import { readyNode } from '../helpers/node.ts';
 

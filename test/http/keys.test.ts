@@ -3,10 +3,10 @@
 import { randomBytes } from 'node:crypto';
 import { DatabaseSync } from 'node:sqlite';
 import test from 'ava';
-import fc from 'fast-check';
 import { FirstKeys } from '../../src/http/first-keys.ts';
 import { percentEncoded } from '../../src/http/parameters.ts';
 import { HALF_BYTES } from '../../src/io/store/journal-format.ts';
+import fc from '../helpers/fast-check.ts';
 import { description, httpOf, RawHttp, until } from '../helpers/http.ts';
 import { FileNode, readyNode, startedNode } from '../helpers/node.ts';
 import { folderFor } from '../helpers/notes.ts';

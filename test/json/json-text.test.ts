@@ -1,7 +1,7 @@
 /** JSON with places: the same documents as JSON.parse, and every mistake at its line and column. */
 import test from 'ava';
-import fc from 'fast-check';
 import { JsonDocument, JsonSyntaxError } from '../../src/json/json-text.ts';
+import fc from '../helpers/fast-check.ts';
 
 function mistake(text: string): string {
   try {

@@ -1,11 +1,11 @@
 /** Notes, and the batches that are made of them, against a map. */
 import test from 'ava';
-import fc from 'fast-check';
 import { Arena } from '../../src/base/arena.ts';
 import { RowReader } from '../../src/durable/stored-rows.ts';
 import { ChangeTracker } from '../../src/keyspace/change-tracker.ts';
 import { KeyTable } from '../../src/keyspace/key-table.ts';
 import { TableBatch } from '../../src/node/durable/table-batch.ts';
+import fc from '../helpers/fast-check.ts';
 
 type Change = { kind: 'put' | 'remove' | 'deadline'; key: number; bytes: number };
 

@@ -1,8 +1,8 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { Arena } from '../../src/base/arena.ts';
 import { contentDigest } from '../../src/keyspace/content-digest.ts';
 import { KeyTable } from '../../src/keyspace/key-table.ts';
+import fc from '../helpers/fast-check.ts';
 
 type Entry = [key: string, value: string, epoch: number, operation: number, deadlineMs: number];
 

@@ -1,6 +1,6 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { Expiration } from '../../src/keyspace/expiration.ts';
+import fc from '../helpers/fast-check.ts';
 
 const CAPACITY = 64;
 

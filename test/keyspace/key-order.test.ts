@@ -1,9 +1,9 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { Arena } from '../../src/base/arena.ts';
 import { KEY_BYTES_MAX, KeyIndex } from '../../src/base/key-index.ts';
 import { Prng } from '../../src/base/prng.ts';
 import { KeyOrder, ORDER_BYTES_PER_KEY_MAX } from '../../src/keyspace/key-order.ts';
+import fc from '../helpers/fast-check.ts';
 
 /** Counts how often the ordered index reads a key. */
 class CountingIndex extends KeyIndex {

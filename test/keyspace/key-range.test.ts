@@ -1,8 +1,8 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { Arena } from '../../src/base/arena.ts';
 import { KeyRange, RangeMerge } from '../../src/keyspace/key-range.ts';
 import { KeyTable } from '../../src/keyspace/key-table.ts';
+import fc from '../helpers/fast-check.ts';
 
 /** Latin-1 strings compare in byte order. The few letters make keys and bounds prefixes of each other. */
 const text = (minLength: number): fc.Arbitrary<string> =>

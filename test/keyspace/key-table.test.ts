@@ -1,8 +1,8 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { Arena } from '../../src/base/arena.ts';
 import { valueFitsBlock } from '../../src/keyspace/entry.ts';
 import { bytesNeeded, KeyTable } from '../../src/keyspace/key-table.ts';
+import fc from '../helpers/fast-check.ts';
 
 const KEY_BYTES_MAX = 65_535;
 

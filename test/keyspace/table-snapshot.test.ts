@@ -1,11 +1,11 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { Arena } from '../../src/base/arena.ts';
 import { contentDigest } from '../../src/keyspace/content-digest.ts';
 import { KeyRange } from '../../src/keyspace/key-range.ts';
 import { KeyTable } from '../../src/keyspace/key-table.ts';
 import { SlicedDigest } from '../../src/keyspace/sliced-digest.ts';
 import { type EntrySink, SnapshotState, TableSnapshot } from '../../src/keyspace/table-snapshot.ts';
+import fc from '../helpers/fast-check.ts';
 
 const anyRoom = (): boolean => true;
 

@@ -1,12 +1,12 @@
 /** L10: what is found is a deadlock, the youngest wait of each ends, and none is left; against the rule written down plainly. */
 import test from 'ava';
-import fc from 'fast-check';
 import { isCompatible, LockMode } from '../../src/base/lock-mode.ts';
 import { finish } from '../../src/base/steps.ts';
 import type { Deadlock } from '../../src/lock/deadlock.ts';
 import * as search from '../../src/lock/deadlock.ts';
 import type { ReportedGrant, ReportedLock, ReportedWait } from '../../src/lock/messages.ts';
 import { WaitForGraph } from '../../src/lock/wait-for-graph.ts';
+import fc from '../helpers/fast-check.ts';
 
 const { concurrentRead, concurrentWrite, exclusive, protectedRead } = LockMode;
 const AFTER_MS = 500;

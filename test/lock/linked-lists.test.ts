@@ -1,6 +1,6 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { LinkedLists } from '../../src/lock/linked-lists.ts';
+import fc from '../helpers/fast-check.ts';
 
 const NONE = -1;
 

@@ -1,8 +1,8 @@
 /** L1, L2, L5, L6, L7, L9, L13: the lock table does what plain arrays would, whatever is asked of it. */
 import assert from 'node:assert/strict';
 import test from 'ava';
-import fc from 'fast-check';
 import { LockMode } from '../../src/base/lock-mode.ts';
+import fc from '../helpers/fast-check.ts';
 import { CheckedLocks } from './support/checked-locks.ts';
 import type { Grant, ModelRequest } from './support/lock-model.ts';
 

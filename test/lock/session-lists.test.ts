@@ -1,7 +1,7 @@
 /** Requests of sessions, in order and by sequence; against plain arrays. */
 import test from 'ava';
-import fc from 'fast-check';
 import { INDEXED_MIN, SessionLists } from '../../src/lock/session-lists.ts';
+import fc from '../helpers/fast-check.ts';
 
 const NONE = -1;
 const MANY = 20_000;

@@ -1,5 +1,4 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { readI32, readU16, readU32 } from '../../src/base/bytes.ts';
 import { codes, type KeyvalError } from '../../src/errors.ts';
 import * as codec from '../../src/protocol/client-codec.ts';
@@ -8,6 +7,7 @@ import * as op from '../../src/protocol/opcode.ts';
 import * as bodies from '../helpers/bodies.ts';
 import { decodeOne } from '../helpers/decode.ts';
 import { encoded } from '../helpers/encode.ts';
+import fc from '../helpers/fast-check.ts';
 
 const u32 = fc.integer({ min: 0, max: 2 ** 32 - 1 });
 const anyKey = fc.uint8Array({ minLength: 1, maxLength: 300 });

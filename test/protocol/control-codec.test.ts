@@ -1,9 +1,9 @@
 /** Frames of the control plane: what is written is read, and nothing else is. */
 import test, { type ExecutionContext } from 'ava';
-import fc from 'fast-check';
 import { ByteWriter } from '../../src/base/byte-writer.ts';
 import { hexOf } from '../../src/base/bytes.ts';
 import * as codec from '../../src/protocol/control-codec.ts';
+import fc from '../helpers/fast-check.ts';
 
 const hex = fc.uint8Array({ minLength: 8, maxLength: 8 }).map((bytes) => hexOf(bytes));
 const u48 = fc.nat({ max: 2 ** 48 - 1 });

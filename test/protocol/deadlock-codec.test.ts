@@ -1,5 +1,4 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { codes, type DeadlockStep } from '../../src/errors.ts';
 import type { ReportedLock } from '../../src/lock/messages.ts';
 import { decodeReport, decodeVictim, encodeReport, encodeVictim } from '../../src/protocol/deadlock-codec.ts';
@@ -8,6 +7,7 @@ import { decodeFail } from '../../src/protocol/login.ts';
 import { DLKA, DLKV } from '../../src/protocol/opcode.ts';
 import { decodeOne } from '../helpers/decode.ts';
 import { encoded } from '../helpers/encode.ts';
+import fc from '../helpers/fast-check.ts';
 
 const session = '0123456789abcdef'.repeat(2);
 const locks: readonly ReportedLock[] = [

@@ -1,10 +1,10 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { DecodeStatus, FrameDecoder } from '../../src/protocol/frame-decoder.ts';
 import { FRAME_LENGTH_MAX, LOGIN_FRAME_LENGTH_MAX } from '../../src/protocol/limits.ts';
 import { BTCH } from '../../src/protocol/opcode.ts';
 import { frame } from '../helpers/bodies.ts';
 import { type DecodedFrame, decodeChunks } from '../helpers/decode.ts';
+import fc from '../helpers/fast-check.ts';
 
 const KIB = 1024;
 

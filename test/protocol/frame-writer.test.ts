@@ -1,10 +1,10 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { FrameWriter } from '../../src/protocol/frame-writer.ts';
 import { PING, PONG } from '../../src/protocol/opcode.ts';
 import { frame } from '../helpers/bodies.ts';
 import { decodeChunks } from '../helpers/decode.ts';
 import { FakeChannel } from '../helpers/fake-channel.ts';
+import fc from '../helpers/fast-check.ts';
 import { ManualTurn } from '../helpers/manual-turn.ts';
 
 /** Above this size a buffer is given back when it has been sent. */

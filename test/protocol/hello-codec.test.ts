@@ -1,9 +1,9 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { KeyvalError } from '../../src/errors.ts';
 import * as codec from '../../src/protocol/hello-codec.ts';
 import { hello, peerHello } from '../helpers/bodies.ts';
 import { encodedBody } from '../helpers/encode.ts';
+import fc from '../helpers/fast-check.ts';
 
 const u8 = fc.integer({ min: 0, max: 255 });
 const u16 = fc.integer({ min: 0, max: 65_535 });

@@ -1,8 +1,8 @@
 /** Datagrams by which nodes find each other. */
 import test from 'ava';
-import fc from 'fast-check';
 import { systemCrypto } from '../../src/io/process/random.ts';
 import { decodeDatagram, encodeDatagram, QUESTION_BYTES } from '../../src/protocol/multicast-codec.ts';
+import fc from '../helpers/fast-check.ts';
 
 const secret = new TextEncoder().encode('a secret of some length');
 const nonce = fc.uint8Array({ minLength: 16, maxLength: 16 });

@@ -1,10 +1,10 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { readU16, readU32, readU48 } from '../../src/base/bytes.ts';
 import * as codec from '../../src/protocol/peer-codec.ts';
 import { u8, u16, u32, u48 } from '../helpers/bodies.ts';
 import { decodeOne } from '../helpers/decode.ts';
 import { encoded } from '../helpers/encode.ts';
+import fc from '../helpers/fast-check.ts';
 
 const anyU16 = fc.integer({ min: 0, max: 65_535 });
 const anyU32 = fc.integer({ min: 0, max: 2 ** 32 - 1 });

@@ -1,10 +1,10 @@
 /** Raft on the wire: every message reads back, as these bytes, and nothing else is taken. */
 import { readFileSync, writeFileSync } from 'node:fs';
 import test from 'ava';
-import fc from 'fast-check';
 import { ByteWriter } from '../../src/base/byte-writer.ts';
 import { decodeRaftMessage, encodeRaftMessage, type RaftMessageType } from '../../src/protocol/raft-codec.ts';
 import type { Message } from '../../src/raft/messages.ts';
+import fc from '../helpers/fast-check.ts';
 
 const number = fc.nat(2 ** 48 - 1);
 const between = { from: number, to: number, term: number };

@@ -1,7 +1,7 @@
 /** The send mutex beside a queue of names: whoever comes first holds it first, and one at a time. */
 import test from 'ava';
-import fc from 'fast-check';
 import { SendMutex } from '../../src/protocol/send-mutex.ts';
+import fc from '../helpers/fast-check.ts';
 
 test('any order of asking and letting go', async (t) => {
   const steps = fc.array(fc.boolean(), { maxLength: 60 });

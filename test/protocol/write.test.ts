@@ -1,6 +1,5 @@
 /** The layout of a write: docs/reference/protocol.md has it, too. */
 import test from 'ava';
-import fc from 'fast-check';
 import { readU16, readU32, readU48 } from '../../src/base/bytes.ts';
 import { KEY_BYTES_MAX } from '../../src/protocol/limits.ts';
 import * as op from '../../src/protocol/opcode.ts';
@@ -9,6 +8,7 @@ import { fenceEpoch, fenceLength, fenceOperation, fenceTail, lockKeyEnd } from '
 import * as bodies from '../helpers/bodies.ts';
 import { decodeOne } from '../helpers/decode.ts';
 import { encoded } from '../helpers/encode.ts';
+import fc from '../helpers/fast-check.ts';
 
 type Head = Omit<write.Write, 'opcode' | 'messageId'> & { timeLeftMs: number; lowestUnanswered: number };
 

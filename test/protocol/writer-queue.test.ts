@@ -1,12 +1,12 @@
 import { setImmediate as turnOfLoop } from 'node:timers/promises';
 import test from 'ava';
-import fc from 'fast-check';
 import { FRAME_HEADER_BYTES } from '../../src/protocol/limits.ts';
 import { PING } from '../../src/protocol/opcode.ts';
 import { WriterQueue } from '../../src/protocol/writer-queue.ts';
 import { frame } from '../helpers/bodies.ts';
 import { type DecodedFrame, decodeChunks } from '../helpers/decode.ts';
 import { FakeChannel } from '../helpers/fake-channel.ts';
+import fc from '../helpers/fast-check.ts';
 import { ManualTurn } from '../helpers/manual-turn.ts';
 
 interface Bench {

@@ -1,5 +1,4 @@
 import test from 'ava';
-import fc from 'fast-check';
 import {
   applyChange,
   ConfigurationHistory,
@@ -8,6 +7,7 @@ import {
   MEMBERS_MAX,
 } from '../../src/raft/configuration.ts';
 import { type Entry, EntryKind } from '../../src/raft/messages.ts';
+import fc from '../helpers/fast-check.ts';
 import { entry } from './support/messages.ts';
 
 const ids = fc.array(fc.nat(2 ** 48 - 1), { maxLength: 10 });

@@ -1,6 +1,6 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { majorityOf, reachedByMajority, tally } from '../../src/raft/quorum.ts';
+import fc from '../helpers/fast-check.ts';
 
 test('majorities', (t) => {
   t.deepEqual([1, 2, 3, 4, 5, 6, 7].map(majorityOf), [1, 2, 2, 3, 3, 4, 4]);

@@ -1,6 +1,6 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { RaftLog, UNKNOWN_TERM } from '../../src/raft/raft-log.ts';
+import fc from '../helpers/fast-check.ts';
 import { entriesOf, entry } from './support/messages.ts';
 
 const start = { index: 0, term: 0 };

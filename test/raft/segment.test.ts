@@ -1,8 +1,8 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { noItems } from '../../src/raft/items.ts';
 import type { EntryKind } from '../../src/raft/messages.ts';
 import { decodeSegmentHeader, encodeRecord, encodeSegmentHeader, scanRecords } from '../../src/raft/segment.ts';
+import fc from '../helpers/fast-check.ts';
 import { entry } from './support/messages.ts';
 
 const number = fc.nat(2 ** 48 - 1);

@@ -1,8 +1,8 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { Arena } from '../../src/base/arena.ts';
 import { Attachments } from '../../src/replication/attachments.ts';
 import { RecordStatus } from '../../src/replication/outcomes.ts';
+import fc from '../helpers/fast-check.ts';
 
 const utf8 = new TextEncoder();
 

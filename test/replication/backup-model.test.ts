@@ -5,13 +5,13 @@
  */
 
 import test from 'ava';
-import fc from 'fast-check';
 import { WriteKind } from '../../src/protocol/operations.ts';
 import { AcceptStatus, Backup } from '../../src/replication/backup.ts';
 import type { Follower } from '../../src/replication/follower.ts';
 import { Primary } from '../../src/replication/primary.ts';
 import { Replica } from '../../src/replication/replica.ts';
 import type { ReplicationLog } from '../../src/replication/replication-log.ts';
+import fc from '../helpers/fast-check.ts';
 
 const EPOCH = 5;
 const BACKUPS = 2;

@@ -1,8 +1,8 @@
 /** Where epochs begin, against a plain list of the names of all entries. */
 import test from 'ava';
-import fc from 'fast-check';
 import { NO_REVISION, type Revision } from '../../src/base/revision.ts';
 import { EpochStarts } from '../../src/replication/epoch-starts.ts';
+import fc from '../helpers/fast-check.ts';
 
 /** The names of the entries of a log, in order; some from the beginning on may be forgotten. */
 class PlainList {

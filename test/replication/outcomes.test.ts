@@ -1,6 +1,6 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { isBeyondWindow, Outcomes, RECORDS_MAX, RecordStatus } from '../../src/replication/outcomes.ts';
+import fc from '../helpers/fast-check.ts';
 
 const { none, pending, applied, granted } = RecordStatus;
 

@@ -1,7 +1,7 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { writeU48 } from '../../src/base/bytes.ts';
 import { ENTRY_HEAD_BYTES, ReplicationLog } from '../../src/replication/replication-log.ts';
+import fc from '../helpers/fast-check.ts';
 
 interface Entry {
   readonly epoch: number;

@@ -1,6 +1,6 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { type LineChunk, lineChunks } from '../../../src/cli/bulk/line-chunks.ts';
+import fc from '../../helpers/fast-check.ts';
 
 async function* split(text: Buffer, cuts: readonly number[]): AsyncGenerator<Uint8Array> {
   let start = 0;

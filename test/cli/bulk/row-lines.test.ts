@@ -1,9 +1,9 @@
 /** Files of rows as people save them, however their bytes come. */
 import test from 'ava';
-import fc from 'fast-check';
 import { parseRows } from '../../../src/bulk/ndjson-rows.ts';
 import { RowReader } from '../../../src/bulk/rows.ts';
 import { RowLines } from '../../../src/cli/bulk/row-lines.ts';
+import fc from '../../helpers/fast-check.ts';
 
 type Pair = readonly [key: string, value: string];
 

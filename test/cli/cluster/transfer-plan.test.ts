@@ -1,8 +1,8 @@
 /** Which primaries go where, before anything is asked of a node. */
 import test from 'ava';
-import fc from 'fast-check';
 import { planTransfers } from '../../../src/cli/cluster/transfer-plan.ts';
 import type { MemberFacts, PartitionFacts } from '../../../src/protocol/cluster-facts.ts';
+import fc from '../../helpers/fast-check.ts';
 
 function member(address: string, primaries: number, health: MemberFacts['health'] = 'up'): MemberFacts {
   const rest = { slot: 0, zone: '', role: 'data', incarnation: '', isCommander: false, isVoter: true } as const;

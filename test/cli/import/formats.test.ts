@@ -1,6 +1,6 @@
 /** Every input format yields the right rows however the file was saved, or an error that names the line and the cause. */
 import test from 'ava';
-import fc from 'fast-check';
+import fc from '../../helpers/fast-check.ts';
 import { type ReadOptions, read, type StoredRow } from './support.ts';
 
 const base64 = (text: string): string => Buffer.from(text).toString('base64');

@@ -1,7 +1,7 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { Pending } from '../../../src/client/connection/pending.ts';
 import { Operation } from '../../../src/client/requests/operation.ts';
+import fc from '../../helpers/fast-check.ts';
 
 function newOperation(): Operation {
   const ignore = (): void => undefined;

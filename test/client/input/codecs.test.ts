@@ -1,6 +1,6 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { bufferCodec, type Codec, jsonCodec, stringCodec, TextReader } from '../../../src/client/input/codecs.ts';
+import fc from '../../helpers/fast-check.ts';
 import { refusal } from '../../helpers/refusal.ts';
 
 /** Encodes, puts the bytes in the middle of others, and decodes. */

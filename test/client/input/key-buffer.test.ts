@@ -1,8 +1,8 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { type Key, KeyBuffer } from '../../../src/client/input/key-buffer.ts';
 import type { KeyvalError } from '../../../src/errors.ts';
 import { KEY_BYTES_MAX } from '../../../src/protocol/limits.ts';
+import fc from '../../helpers/fast-check.ts';
 
 function bytesOf(key: Key): Buffer {
   const buffer = new KeyBuffer();

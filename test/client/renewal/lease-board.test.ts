@@ -1,6 +1,6 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { LeaseBoard } from '../../../src/client/renewal/lease-board.ts';
+import fc from '../../helpers/fast-check.ts';
 
 /** One board as two threads see it, whose clocks began at different moments. */
 function shared(partitions = 4): { main: LeaseBoard; thread: LeaseBoard } {

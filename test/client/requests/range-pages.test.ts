@@ -1,6 +1,5 @@
 /** Tests the client's merge of a range against the node's page encoder, without a network in between. */
 import test from 'ava';
-import fc from 'fast-check';
 import { Arena } from '../../../src/base/arena.ts';
 import { hashSlot, partitionOfSlot } from '../../../src/base/hash-slot.ts';
 import { Prng } from '../../../src/base/prng.ts';
@@ -16,6 +15,7 @@ import { writeRangePage } from '../../../src/node/partition/range-page.ts';
 import { checkRange, RANGE_PARTITION_COUNT } from '../../../src/protocol/range-codec.ts';
 import { decodeOne } from '../../helpers/decode.ts';
 import { encoded } from '../../helpers/encode.ts';
+import fc from '../../helpers/fast-check.ts';
 
 class Cluster {
   partitions: number;

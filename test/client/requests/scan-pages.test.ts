@@ -1,6 +1,5 @@
 /** A scan whose partition changes hands: over real tables, which have their keys in different slots. */
 import test from 'ava';
-import fc from 'fast-check';
 import { Arena } from '../../../src/base/arena.ts';
 import { readU16, readU32 } from '../../../src/base/bytes.ts';
 import { Prng } from '../../../src/base/prng.ts';
@@ -11,6 +10,7 @@ import { KeyTable } from '../../../src/keyspace/key-table.ts';
 import { writeScanPage } from '../../../src/node/partition/scan-page.ts';
 import * as codec from '../../../src/protocol/client-codec.ts';
 import * as bodies from '../../helpers/bodies.ts';
+import fc from '../../helpers/fast-check.ts';
 import { Caller } from '../../node/support/caller.ts';
 
 interface Entry {

@@ -1,7 +1,7 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { Prng } from '../../../src/base/prng.ts';
 import { SeenKeys } from '../../../src/client/requests/seen-keys.ts';
+import fc from '../../helpers/fast-check.ts';
 
 function keyOf(index: number): Uint8Array {
   return Uint8Array.from(Buffer.from(`key-${index}`));

@@ -1,6 +1,6 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { Attachment, NO_SEQUENCE, Session } from '../../../src/client/requests/session.ts';
+import fc from '../../helpers/fast-check.ts';
 
 /** Takes `count` sequences and says that all of them were answered. */
 function pass(attachment: Attachment, count: number): void {

@@ -1,8 +1,8 @@
 /** Values, listeners and loops, on one member. */
 import { type EventEmitter, once } from 'node:events';
 import test from 'ava';
-import fc from 'fast-check';
 import { decodeValue } from '../../../src/gossip/vine/values.ts';
+import fc from '../../helpers/fast-check.ts';
 import { idle, listening, settled } from './support/vines.ts';
 
 test('values come back as they went in, and as copies', async (t) => {

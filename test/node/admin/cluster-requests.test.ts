@@ -1,7 +1,6 @@
 /** What operators are told of the cluster map, and what they may ask of it. */
 
 import test from 'ava';
-import fc from 'fast-check';
 import { SETTINGS_VERSION } from '../../../src/base/versions.ts';
 import { type ClusterMap, NO_MEMBER } from '../../../src/cluster/cluster-map.ts';
 import { KeyvalError } from '../../../src/errors.ts';
@@ -21,6 +20,7 @@ import type {
 } from '../../../src/protocol/cluster-facts.ts';
 import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
 import { controlOf, mapOf, withMember, withPartition } from '../../helpers/cluster-maps.ts';
+import fc from '../../helpers/fast-check.ts';
 
 const addresses = ['10.0.0.1:6234', '10.0.0.2:6234', '10.0.0.3:6234'];
 const three = mapOf({ addresses });

@@ -1,6 +1,6 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { ClientCount } from '../../../src/node/connection/client-count.ts';
+import fc from '../../helpers/fast-check.ts';
 
 test('every two connections of one client count once, every one that names no client by itself', (t) => {
   const names = fc.constantFrom(null, 'a', 'b', 'c');

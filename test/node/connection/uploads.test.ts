@@ -1,9 +1,9 @@
 import test, { type ExecutionContext } from 'ava';
-import fc from 'fast-check';
 import type { KeyvalError } from '../../../src/errors.ts';
 import { Uploads } from '../../../src/node/connection/uploads.ts';
 import { VALUE_BYTES_MAX } from '../../../src/protocol/limits.ts';
 import { upload } from '../../helpers/bodies.ts';
+import fc from '../../helpers/fast-check.ts';
 
 function newUploads(limit = 4, reserve: (bytes: number) => boolean = () => true): Uploads {
   return new Uploads(limit, reserve);

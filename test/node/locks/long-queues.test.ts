@@ -1,11 +1,11 @@
 // L12: the work of a waiter or a listening holder does not grow with the length of the queue or the number of holders.
 import test from 'ava';
-import fc from 'fast-check';
 import { Arena } from '../../../src/base/arena.ts';
 import { LockMode } from '../../../src/base/lock-mode.ts';
 import { LockTable } from '../../../src/lock/lock-table.ts';
 import { Connection } from '../../../src/node/connection/connection.ts';
 import { LockNotices } from '../../../src/node/locks/lock-notices.ts';
+import fc from '../../helpers/fast-check.ts';
 
 const { concurrentRead, concurrentWrite, protectedRead, protectedWrite, exclusive } = LockMode;
 const KEY = Uint8Array.of(1);

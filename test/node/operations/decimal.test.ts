@@ -1,6 +1,6 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { DECIMAL_BYTES_MAX, isInt64, parseDecimal, writeDecimal } from '../../../src/node/operations/decimal.ts';
+import fc from '../../helpers/fast-check.ts';
 
 const MAX = 2n ** 63n - 1n;
 const MIN: bigint = -(2n ** 63n);

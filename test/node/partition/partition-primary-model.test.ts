@@ -1,6 +1,6 @@
 /** The keys of a partition against a map, whatever is asked of it and whenever its backup answers. */
 import test from 'ava';
-import fc from 'fast-check';
+import fc from '../../helpers/fast-check.ts';
 import { revisionText } from '../support/caller.ts';
 import { EPOCH, PartitionWorld } from '../support/partition.ts';
 import { TestSession } from '../support/session.ts';

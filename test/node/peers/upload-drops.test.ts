@@ -1,7 +1,7 @@
 import test from 'ava';
-import fc from 'fast-check';
 import type { Connection } from '../../../src/node/connection/connection.ts';
 import { ChunkDrops, EntryDrops } from '../../../src/node/peers/upload-drops.ts';
+import fc from '../../helpers/fast-check.ts';
 
 /** A link that carries frames in order, until it breaks with some still on their way. */
 class Link {

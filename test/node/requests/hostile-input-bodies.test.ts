@@ -1,8 +1,8 @@
 /** Bodies that do not have their layout: cut at every byte, too long, random, or frames with some bytes changed. */
 import test from 'ava';
-import fc from 'fast-check';
 import * as bodies from '../../helpers/bodies.ts';
 import { decodeChunks, decodeOne } from '../../helpers/decode.ts';
+import fc from '../../helpers/fast-check.ts';
 import { FIRST_EPOCH, type ScriptedConnection, ScriptedNode } from '../../helpers/scripted-node.ts';
 
 const PARTITIONS = 4;

@@ -1,6 +1,5 @@
 /** S36: a differential snapshot turns any base copy into the primary's keys, and reports exactly what it changed. */
 import test from 'ava';
-import fc from 'fast-check';
 import { Arena } from '../../../src/base/arena.ts';
 import type { Watermark } from '../../../src/durable/store-port.ts';
 import { RowWriter } from '../../../src/durable/stored-rows.ts';
@@ -12,6 +11,7 @@ import type { BaseOffer } from '../../../src/node/snapshot/base-comparison.ts';
 import { BaseCopy } from '../../../src/node/snapshot/base-copy.ts';
 import { StateLoader } from '../../../src/node/snapshot/state-loader.ts';
 import { StateSnapshot } from '../../../src/node/snapshot/state-snapshot.ts';
+import fc from '../../helpers/fast-check.ts';
 import { emptyState } from './support/history.ts';
 
 type Entry = readonly [value: string, operation: number, deadlineMs: number];

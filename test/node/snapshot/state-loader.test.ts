@@ -1,6 +1,5 @@
 /** R21: what is not the snapshot that was sent is found out, ends the loading, and leaves no memory behind. */
 import test, { type ExecutionContext } from 'ava';
-import fc from 'fast-check';
 import { Arena } from '../../../src/base/arena.ts';
 import { writeU32 } from '../../../src/base/bytes.ts';
 import { crc32 } from '../../../src/base/crc32.ts';
@@ -11,6 +10,7 @@ import { controlParts } from '../../../src/node/snapshot/control-parts.ts';
 import { RequestState } from '../../../src/node/snapshot/layout.ts';
 import { StateLoader } from '../../../src/node/snapshot/state-loader.ts';
 import { StateSnapshot } from '../../../src/node/snapshot/state-snapshot.ts';
+import fc from '../../helpers/fast-check.ts';
 import { emptyState, History, type Step } from './support/history.ts';
 import { wholeState } from './support/whole-state.ts';
 

@@ -1,10 +1,10 @@
 /** R21: a snapshot is the committed state at one revision, whatever is applied while it is given out. */
 import test from 'ava';
-import fc from 'fast-check';
 import { Arena } from '../../../src/base/arena.ts';
 import { controlParts } from '../../../src/node/snapshot/control-parts.ts';
 import { StateLoader } from '../../../src/node/snapshot/state-loader.ts';
 import { StateSnapshot } from '../../../src/node/snapshot/state-snapshot.ts';
+import fc from '../../helpers/fast-check.ts';
 import { type Entry, emptyState, History, Replica, type Step, step } from './support/history.ts';
 import { wholeState } from './support/whole-state.ts';
 

@@ -1,11 +1,11 @@
 /** The judge against a judge that tries everything, on histories small enough for that. */
 
 import test from 'ava';
-import fc from 'fast-check';
 import { readHistory } from '../../../src/testing/checkers/history/history-reader.ts';
 import { judgeHistory } from '../../../src/testing/checkers/index.ts';
 import { RegisterHistory } from '../../../src/testing/checkers/register/register-history.ts';
 import { searchOrder } from '../../../src/testing/checkers/register/search.ts';
+import fc from '../../helpers/fast-check.ts';
 import { isLinearizable } from './support/brute-force.ts';
 import { linesOf, type Written } from './support/lines.ts';
 import { tinyHistory, tinyMeta } from './support/tiny-history.ts';

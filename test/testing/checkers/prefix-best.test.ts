@@ -1,6 +1,6 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { order, PrefixBest } from '../../../src/testing/checkers/prefix-best.ts';
+import fc from '../../helpers/fast-check.ts';
 
 interface Item {
   readonly at: number;

@@ -1,11 +1,11 @@
 import test from 'ava';
-import fc from 'fast-check';
 import type { Channel, ChannelHandler } from '../../../src/base/ports.ts';
 import { MachineClock } from '../../../src/testing/world/sim-clock.ts';
 import type { LinkQuality } from '../../../src/testing/world/sim-link.ts';
 import { SimNetwork } from '../../../src/testing/world/sim-network.ts';
 import { SimProcess } from '../../../src/testing/world/sim-process.ts';
 import { World } from '../../../src/testing/world/world.ts';
+import fc from '../../helpers/fast-check.ts';
 
 const QUALITY: LinkQuality = { delayMs: 1, jitterMs: 1, bytesPerMs: 1000, tears: 0.2 };
 const ADDRESS = { host: 'b', port: 1 };

@@ -1,7 +1,7 @@
 /** Values that occur once, and how a history shows them. */
 import test from 'ava';
-import fc from 'fast-check';
 import { inHistory, UNIQUE_VALUE_BYTES, Values } from '../../../tools/loadgen/values.ts';
+import fc from '../../helpers/fast-check.ts';
 
 test('values have the size asked for, and none comes twice', (t) => {
   for (const bytes of [UNIQUE_VALUE_BYTES, 64, 1000]) {

@@ -1,8 +1,8 @@
 /** Zipf's law: how often each rank comes. */
 import test from 'ava';
-import fc from 'fast-check';
 import { Prng } from '../../../src/base/prng.ts';
 import { pickerOf } from '../../../tools/loadgen/zipf.ts';
+import fc from '../../helpers/fast-check.ts';
 
 const DRAWS = 100_000;
 /** Four standard deviations of a frequency are 0.0063 at most. */

@@ -1,6 +1,5 @@
 /** Replicas of the map without a network: the test decides which write reaches whom, and when hours pass. */
 import test from 'ava';
-import fc from 'fast-check';
 import { Prng } from '../../../../src/base/prng.ts';
 import { GossipContext } from '../../../../src/gossip/core/context.ts';
 import { ClusterTime } from '../../../../src/gossip/core/map/cluster-time.ts';
@@ -8,6 +7,7 @@ import { checkWrite, compareStamps, type Entry, newestOf, stampAbove } from '../
 import { GossipMap } from '../../../../src/gossip/core/map/gossip-map.ts';
 import { IDLE_WRITERS_MAX } from '../../../../src/gossip/core/map/version-vector.ts';
 import type { GossipPorts } from '../../../../src/gossip/core/ports.ts';
+import fc from '../../../helpers/fast-check.ts';
 
 const HOUR_MS = 3_600_000;
 const VALUE = Uint8Array.of(1);

@@ -1,6 +1,6 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { Link } from '../../../../src/gossip/core/wire/link.ts';
+import fc from '../../../helpers/fast-check.ts';
 
 test('V4: a counter is admitted once, and not when it lies 1,024 back', (t) => {
   const step = fc.oneof(fc.integer({ min: -3, max: 3 }), fc.constantFrom(-1024, -1023, 1023, 1024, 2 ** 40));

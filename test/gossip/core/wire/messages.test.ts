@@ -1,8 +1,8 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { STATES } from '../../../../src/gossip/core/members/member.ts';
 import { concatBytes, decode, encode, type Layout } from '../../../../src/gossip/core/wire/fields.ts';
 import * as wire from '../../../../src/gossip/core/wire/messages.ts';
+import fc from '../../../helpers/fast-check.ts';
 
 const RUNS = { seed: 20, numRuns: 200 };
 const plain = { noNullPrototype: true };

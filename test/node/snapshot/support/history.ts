@@ -1,6 +1,5 @@
 /** Random histories of a partition: entries as they stand in a log, and replicas that apply them. */
 
-import fc from 'fast-check';
 import { Arena } from '../../../../src/base/arena.ts';
 import { PartitionState } from '../../../../src/node/partition/partition-state.ts';
 import type { SnapshotHead } from '../../../../src/node/snapshot/state-snapshot.ts';
@@ -8,6 +7,7 @@ import { WriteKind } from '../../../../src/protocol/operations.ts';
 import { EntryKind } from '../../../../src/replication/entry-kind.ts';
 import { ReplicationLog } from '../../../../src/replication/replication-log.ts';
 import * as bodies from '../../../helpers/bodies.ts';
+import fc from '../../../helpers/fast-check.ts';
 
 export const PARTITION = 7;
 

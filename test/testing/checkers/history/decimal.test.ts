@@ -1,6 +1,6 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { compareDecimals, toDecimal } from '../../../../src/testing/checkers/history/decimal.ts';
+import fc from '../../../helpers/fast-check.ts';
 
 test('numbers and digit strings become the same digits', (t) => {
   t.is(toDecimal(0), '0');

@@ -1,9 +1,9 @@
 /** A lock service that is right is accepted, whatever its clients do; one that forgets a rule is not. */
 
 import test from 'ava';
-import fc from 'fast-check';
 import { KeyvalError } from '../../../../src/errors.ts';
 import { judgeHistory } from '../../../../src/testing/checkers/index.ts';
+import fc from '../../../helpers/fast-check.ts';
 import { generateLockHistory, type LockGeneratorOptions } from '../support/generated-locks.ts';
 import { linesOf } from '../support/lines.ts';
 

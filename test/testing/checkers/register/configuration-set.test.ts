@@ -1,6 +1,6 @@
 import test from 'ava';
-import fc from 'fast-check';
 import { ConfigurationSet } from '../../../../src/testing/checkers/register/configuration-set.ts';
+import fc from '../../../helpers/fast-check.ts';
 
 test('a configuration is new once; the order of its operations does not matter', (t) => {
   const seen = new ConfigurationSet();

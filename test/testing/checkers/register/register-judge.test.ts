@@ -1,8 +1,8 @@
 /** Registers that are right, of all sizes and with all mishaps, are accepted; a read that is wrong is not. */
 
 import test from 'ava';
-import fc from 'fast-check';
 import { judgeHistory } from '../../../../src/testing/checkers/index.ts';
+import fc from '../../../helpers/fast-check.ts';
 import { type GeneratorOptions, generateHistory } from '../support/generated-history.ts';
 import { linesOf, type Written } from '../support/lines.ts';
 

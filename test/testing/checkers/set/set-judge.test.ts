@@ -1,9 +1,9 @@
 /** The judge of sets against one that tries every order. */
 
 import test from 'ava';
-import fc from 'fast-check';
 import { readHistory } from '../../../../src/testing/checkers/history/history-reader.ts';
 import { judgeHistory, type Operation } from '../../../../src/testing/checkers/index.ts';
+import fc from '../../../helpers/fast-check.ts';
 import { linesOf, type Written } from '../support/lines.ts';
 
 const moment = fc.integer({ min: 0, max: 8 });

@@ -1,6 +1,6 @@
 /** Random histories of a few operations on one key, so dense that most of what can go wrong does. */
 
-import fc from 'fast-check';
+import fc from '../../../helpers/fast-check.ts';
 import type { Written } from './lines.ts';
 
 const time = fc.integer({ min: 0, max: 12 });
