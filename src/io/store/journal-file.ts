@@ -10,7 +10,7 @@ import { describeFileError } from '../fs/file-errors.ts';
 import { syncFolderOf } from '../fs/long-files.ts';
 import type { Database } from './database.ts';
 import { JournalChanges } from './journal-changes.ts';
-import { decodeRecords, type Generation, JOURNAL_BYTES } from './journal-format.ts';
+import { decodeRecords, encodeLabel, type Generation, hasLabel, RECORDS_BYTES } from './journal-format.ts';
 import type { SqliteFile } from './sqlite-file.ts';
 import { JOURNAL_FORMAT, markRow, STORE_FORMAT } from './tables.ts';
 
@@ -79,7 +79,7 @@ export class JournalFile {
     const file = contents ?? NO_BYTES;
     const changes = new JournalChanges(file, copies);
     if (merged === null) return changes;
-    let isIntact = file.length === JOURNAL_BYTES;
+    let isIntact = hasLabel(file, merged.id);
     let previousBytes: number | null = null;
     for (let next = 1; next <= count; next += 1) {
       const { records, hasGap } = decodeRecords(file, { id: merged.id, generation: merged.generation + next });
@@ -103,8 +103,8 @@ export class JournalFile {
   /** Creates a journal, and commits the open write transaction. There must be no journal yet. */
   async start(copies: readonly StoredCopy[]): Promise<StartedJournal> {
     const path = this.#file.journalPath;
-    await createFile(path);
     const id = randomInt(1, ID_MAX);
+    await createFile(path, id);
     await this.#database.query(`CREATE TABLE ${TABLE} (id integer NOT NULL, generation integer NOT NULL) STRICT`);
     await this.#database.query(`INSERT INTO ${TABLE} VALUES (?, 0)`, id);
     await this.#database.query('UPDATE keyval_store SET format = ?', JOURNAL_FORMAT);
@@ -137,7 +137,8 @@ export class JournalFile {
     await this.#commit(this.#decode(contents, copies, merged, 2));
     const path = this.#file.journalPath;
     // Records that these tables know nothing of may belong to a database that was moved away.
-    if (merged === null && contents?.some((byte) => byte !== 0)) renameSync(path, `${path}.orphaned-${Date.now()}`);
+    const hasRecords = contents?.subarray(0, RECORDS_BYTES).some((byte) => byte !== 0);
+    if (merged === null && hasRecords) renameSync(path, `${path}.orphaned-${Date.now()}`);
     else rmSync(path, { force: true });
   }
 
@@ -151,11 +152,12 @@ export class JournalFile {
 }
 
 /** Writes the file in full, so that appending a record later changes no metadata and needs no free space. */
-async function createFile(path: string): Promise<void> {
+async function createFile(path: string, id: number): Promise<void> {
   const descriptor = openSync(path, 'wx', 0o600);
   try {
     const zeros = new Uint8Array(FILL_BYTES);
-    for (let at = 0; at < JOURNAL_BYTES; at += FILL_BYTES) writeFileSync(descriptor, zeros);
+    for (let at = 0; at < RECORDS_BYTES; at += FILL_BYTES) writeFileSync(descriptor, zeros);
+    writeFileSync(descriptor, encodeLabel(id));
     fdatasyncSync(descriptor);
   } finally {
     closeSync(descriptor);

@@ -10,15 +10,20 @@
  * `length` is the size of the entire record, and the CRC covers everything after itself. `previous bytes` is the size
  * of all records of the previous generation. The rows are encoded as in stored-rows.ts. The journal ID is random, so
  * that neither another journal's records nor a client's value can pass for a record.
+ *
+ * The halves are followed by a label: a block that starts with the journal ID and is never rewritten. Without it, a
+ * zeroed file or the journal of another database would look like a journal with no records.
  */
 import { crc32 } from 'node:zlib';
 import { ByteReader } from '../../base/byte-reader.ts';
-import { readU32, writeU16, writeU32, writeU48 } from '../../base/bytes.ts';
+import { readU32, readU48, writeU16, writeU32, writeU48 } from '../../base/bytes.ts';
 import type { Revision } from '../../base/revision.ts';
 import type { BatchPart, Watermark } from '../../durable/store-port.ts';
 
 export const HALF_BYTES: number = 2 * 1024 * 1024;
-export const JOURNAL_BYTES: number = 2 * HALF_BYTES;
+/** The size of both halves, which is also the offset of the label. */
+export const RECORDS_BYTES: number = 2 * HALF_BYTES;
+const LABEL_BYTES = 4096;
 
 const TAG = 4;
 const LENGTH = 14;
@@ -43,6 +48,17 @@ export interface JournalRecord {
   readonly previousBytes: number;
   readonly parts: readonly JournalPart[];
   readonly rows: Uint8Array;
+}
+
+export function encodeLabel(id: number): Uint8Array {
+  const label = new Uint8Array(LABEL_BYTES);
+  writeU48(label, 0, id);
+  return label;
+}
+
+/** Returns true if `file` has the size of a journal and the label of the journal with this ID. */
+export function hasLabel(file: Uint8Array, id: number): boolean {
+  return file.length === RECORDS_BYTES + LABEL_BYTES && readU48(file, RECORDS_BYTES) === id;
 }
 
 export function offsetOf(generation: number): number {

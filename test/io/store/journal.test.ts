@@ -117,11 +117,14 @@ test('S1: a torn last record is ignored as a whole', async (t) => {
   }
 });
 
-test('S24: a journal that is missing, truncated or damaged before its last record makes the store damaged', async (t) => {
+test('S24: a journal that is missing, foreign, zeroed or damaged before its last record makes the store damaged', async (t) => {
   const { site } = await withRecords(t);
+  const other = await withRecords(t);
   const harms: ((image: SqliteSite) => void)[] = [
     ({ path }) => rmSync(`${path}.journal`),
     ({ path }) => writeFileSync(`${path}.journal`, ''),
+    ({ path }) => copyFileSync(`${other.site.path}.journal`, `${path}.journal`),
+    (image) => changeJournal(image, (bytes) => bytes.fill(0)),
     (image) => changeJournal(image, (bytes) => bytes.write('TWO', bytes.indexOf('btwo') + 1)),
   ];
   for (const harm of harms) {
@@ -139,13 +142,6 @@ test('S24: a journal that is missing, truncated or damaged before its last recor
     await store.write(journaled(step(0, [C])));
     await holds(t, store, [C]);
   }
-});
-
-test('S34: the journal of another database is ignored', async (t) => {
-  const [one, other] = [await withRecords(t), await withRecords(t)];
-  const image = crashImage(t, one.site);
-  copyFileSync(`${other.site.path}.journal`, `${image.path}.journal`);
-  t.deepEqual(await marksOf(await opened(t, image)), [1]);
 });
 
 test('S6: a part that starts from another watermark is not journaled', async (t) => {
