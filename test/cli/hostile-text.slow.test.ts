@@ -49,6 +49,8 @@ test.serial('every command escapes hostile text', async (t) => {
     ['digest', absent],
     ['locate', HOSTILE],
     ['scan'],
+    ['range'],
+    ['range', '--from', `z${HOSTILE}`, '--to', HOSTILE],
     ['import', file('.rows')],
     ['export', file('.ndjson')],
     ['export', file('.ndjson')],
