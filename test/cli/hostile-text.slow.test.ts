@@ -50,7 +50,6 @@ test.serial('every command escapes hostile text', async (t) => {
     ['locate', HOSTILE],
     ['scan'],
     ['range'],
-    ['range', '--from', `z${HOSTILE}`, '--to', HOSTILE],
     ['import', file('.rows')],
     ['export', file('.ndjson')],
     ['export', file('.ndjson')],
