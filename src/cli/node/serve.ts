@@ -11,7 +11,7 @@ import { PROCESS_BYTES_PER_LIMIT } from '../../node/memory-limits.ts';
 import { withProcessDefaults } from '../../server/node-options.ts';
 import type { Launcher } from './launcher.ts';
 import { StopRequest } from './stop-request.ts';
-import { tuneV8 } from './v8-flags.ts';
+import { tuneV8During } from './v8-flags.ts';
 
 /**
  * Runs a node until it is stopped or fails, and returns the exit code.
@@ -23,11 +23,9 @@ export async function serve(options: NodeOptions, launcher: Launcher): Promise<n
   launcher.onGone(() => stop.request('the launcher is gone'));
   const node = await startNode(withProcessDefaults(await withOwnPeer(options)));
   logStart(node, options);
+  tuneV8During(node.ready());
   void node.ready().then(
-    async () => {
-      tuneV8();
-      await announce(node, launcher);
-    },
+    () => announce(node, launcher),
     () => undefined, // `node.failed` reports the same error below.
   );
   const reason = await Promise.race([stop.requested, node.failed]);

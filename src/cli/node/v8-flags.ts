@@ -9,7 +9,8 @@
  * This V8 version rereads these flags whenever it uses them, so they are safe to change at run time. Other versions are
  * not tuned.
  */
-import { setFlagsFromString } from 'node:v8';
+import { getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { systemTimers } from '../../io/process/clock.ts';
 
 const AFFECTED_V8 = '13.6.';
 
@@ -26,12 +27,21 @@ const FLAGS: Readonly<Record<string, number>> = {
 };
 
 /**
+ * V8 also counts the growing key table against the old generation. While a node loads its keys, the heap may therefore
+ * grow further, which saves a full collection for about every 20 MiB of keys.
+ */
+const LOADING_FLAGS: Readonly<Record<string, number>> = { ...FLAGS, '--heap-growing-percent': 400 };
+/** A node that is not ready yet is loading keys if it has this much memory outside the JavaScript heap. */
+const LOADING_BYTES = 16 * 1024 * 1024;
+const LOADING_CHECK_MS = 50;
+
+/**
  * Returns the V8 flags to set for this V8 version. Flags that the user passed to Node.js (`execArgv`) are not
  * overridden.
  */
-export function v8Flags(v8Version: string, execArgv: readonly string[]): string[] {
+export function v8Flags(v8Version: string, execArgv: readonly string[], isLoading = false): string[] {
   if (!v8Version.startsWith(AFFECTED_V8)) return [];
-  return Object.entries(FLAGS)
+  return Object.entries(isLoading ? LOADING_FLAGS : FLAGS)
     .filter(([name]) => !execArgv.some((given) => given.replaceAll('_', '-').split('=')[0] === name))
     .map(([name, value]) => `${name}=${value}`);
 }
@@ -40,6 +50,20 @@ export function v8Flags(v8Version: string, execArgv: readonly string[]): string[
  * Applies the flags. Call it after all modules are loaded, because V8 rejects cached code that was
  * compiled with different flags.
  */
-export function tuneV8(): void {
-  for (const flag of v8Flags(process.versions.v8, process.execArgv)) setFlagsFromString(flag);
+export function tuneV8(isLoading = false): void {
+  for (const flag of v8Flags(process.versions.v8, process.execArgv, isLoading)) setFlagsFromString(flag);
+}
+
+/** Applies the flags when the node is ready, and the flags for loading as soon as it starts to load many keys. */
+export function tuneV8During(startUp: Promise<void>): void {
+  const check = (): void => {
+    if (getHeapStatistics().external_memory >= LOADING_BYTES) tuneV8(true);
+    else timer = systemTimers.after(LOADING_CHECK_MS, check);
+  };
+  let timer = systemTimers.after(LOADING_CHECK_MS, check);
+  const onEnd = (): void => {
+    timer.cancel();
+    tuneV8();
+  };
+  startUp.then(onEnd, onEnd);
 }

@@ -15,6 +15,24 @@ test('other versions of V8, and flags that Node.js was given, are left alone', (
 
 const whereSet = v8Flags(process.versions.v8, []).length > 0 ? test : test.skip;
 
+whereSet('the flags change when a node starts to load keys, and again when it is ready', (t) => {
+  // The version tag of cached code includes a hash of all flags.
+  const program = `
+    import { setTimeout } from 'node:timers/promises';
+    import { cachedDataVersionTag } from 'node:v8';
+    import { tuneV8During } from '${source}';
+    const tags = [cachedDataVersionTag()];
+    const ready = Promise.withResolvers();
+    tuneV8During(ready.promise);
+    globalThis.keys = new Uint8Array(32 * 2 ** 20);
+    for (let waits = 0; waits < 1000 && cachedDataVersionTag() === tags[0]; waits += 1) await setTimeout(10);
+    tags.push(cachedDataVersionTag());
+    ready.resolve();
+    await ready.promise;
+    console.log(new Set([...tags, cachedDataVersionTag()]).size);`;
+  t.is(spawnSync(process.execPath, ['--input-type=module', '--eval', program], { encoding: 'utf8' }).stdout, '3\n');
+});
+
 whereSet('V8 knows the flags, and with them scavenges free short-lived buffers', (t) => {
   const scavengesAfter = (setUp: string): number => {
     const program = `${setUp}; for (let i = 0; i < 512; i += 1) globalThis.last = new Uint8Array(2 ** 20);`;
