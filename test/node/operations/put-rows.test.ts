@@ -140,19 +140,17 @@ scenario('an import takes one log entry per batch', { store: LOCAL_BEHIND }, asy
 });
 
 test('a full node counts the memory of every row, and reports each line of an import with its key', async (t) => {
-  const maxMemoryBytes = 4 * 1024 * 1024;
-  const kv = await clientOf(t, { maxMemoryBytes });
-  for (let start = 0; start < 1_000_000; start += 1000) {
-    const text = Array.from({ length: 1000 }, (_, at) => `{"key":"k${start + at}","value":""}\n`).join('');
-    const { rows, failed, failures } = await kv.load(text);
-    if (failed === 0) continue;
-    t.is(rows + failed, 1000);
-    for (const { line, code, message } of failures) {
-      t.is(code, 'KV_OUT_OF_MEMORY');
-      t.true(message.endsWith(` (key 'k${start + line - 1}')`), message);
-      t.is(await kv.get(`k${start + line - 1}`), null);
-    }
-    return;
+  // The empty node has memory for the text of the chunk, but not for all its keys. With several chunks, the node could
+  // become full between two of them and reject the second as a whole.
+  const kv = await clientOf(t, { maxMemoryBytes: 2 * 1024 * 1024 });
+  const lines = 36_000;
+  const text = Array.from({ length: lines }, (_, at) => `{"key":"k${at}","value":""}\n`).join('');
+  const { rows, failed, failures } = await kv.load(text);
+  t.true(rows > 0 && failures.length > 0);
+  t.is(rows + failed, lines);
+  for (const { line, code, message } of failures) {
+    t.is(code, 'KV_OUT_OF_MEMORY');
+    t.true(message.endsWith(` (key 'k${line - 1}')`), message);
+    t.is(await kv.get(`k${line - 1}`), null);
   }
-  t.fail('the node never became full');
 });
