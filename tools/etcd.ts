@@ -5,7 +5,7 @@ import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Etcd3 } from 'etcd3';
-import { freePort } from './start/addresses.ts';
+import { reservePort } from './reserve-port.ts';
 
 const MEMBERS = 3;
 const START_TIMEOUT_MS = 60_000;
@@ -32,7 +32,7 @@ export class EtcdCluster implements AsyncDisposable {
   /** Resolves when the cluster has a leader. The members store their data in a new folder inside `parentFolder`. */
   static async start(parentFolder: string): Promise<EtcdCluster> {
     const members: Member[] = [];
-    const freeUrl = async (): Promise<string> => `http://127.0.0.1:${await freePort()}`;
+    const freeUrl = async (): Promise<string> => `http://127.0.0.1:${await reservePort()}`;
     for (let index = 0; index < MEMBERS; index++) {
       members.push({ name: `member-${index}`, clientUrl: await freeUrl(), peerUrl: await freeUrl() });
     }

@@ -5,12 +5,12 @@
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { chownSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import pg from 'pg';
 import { postgresProgram } from './postgres-program.ts';
+import { reservePort } from './reserve-port.ts';
 
 /** The server refuses to run as root; then it runs as nobody. */
 const account = process.getuid?.() === 0 ? { uid: 65534, gid: 65534 } : null;
@@ -33,7 +33,7 @@ export class PostgresServer implements AsyncDisposable {
 
   /** Makes one and starts it. `syncs`: whether commits wait for the disk, as in production. */
   static async create({ syncs = true }: { readonly syncs?: boolean } = {}): Promise<PostgresServer> {
-    const server = new PostgresServer(await freePort(), syncs);
+    const server = new PostgresServer(await reservePort(), syncs);
     process.on('exit', server.#atExit);
     try {
       await server.#initialize();
@@ -144,12 +144,4 @@ export async function queryPostgres(url: string, text: string): Promise<Record<s
   } finally {
     await client.end();
   }
-}
-
-async function freePort(): Promise<number> {
-  const server = createServer().listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  const { port } = server.address() as AddressInfo;
-  await once(server.close(), 'close');
-  return port;
 }

@@ -8,11 +8,9 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { freePort } from './start/addresses.ts';
+import { reservePort } from './reserve-port.ts';
 
 const HOST = '127.0.0.1';
-/** Another process may take a free port before the server listens on it. */
-const TRIES = 5;
 
 /** What is used here of a client of the package ioredis. */
 export interface Redis {
@@ -52,16 +50,14 @@ export class RedisServer implements AsyncDisposable {
    * @param args Additional options for `redis-server`.
    */
   static async start(args: readonly string[] = []): Promise<RedisServer> {
-    for (let tries = 1; ; tries += 1) {
-      const port = await freePort();
-      const all = ['--port', `${port}`, '--bind', HOST, '--save', '', '--appendonly', 'no', ...args];
-      const folder = mkdtempSync(join(tmpdir(), 'keyval-redis-'));
-      const server = spawn('redis-server', all, { cwd: folder, stdio: ['ignore', 'pipe', 'inherit'] });
-      const said = await untilReady(server);
-      if (said === null) return new RedisServer(server, port, folder);
-      rmSync(folder, { recursive: true });
-      if (tries === TRIES) throw new Error(`redis-server ended:\n${said}`);
-    }
+    const port = await reservePort();
+    const all = ['--port', `${port}`, '--bind', HOST, '--save', '', '--appendonly', 'no', ...args];
+    const folder = mkdtempSync(join(tmpdir(), 'keyval-redis-'));
+    const server = spawn('redis-server', all, { cwd: folder, stdio: ['ignore', 'pipe', 'inherit'] });
+    const said = await untilReady(server);
+    if (said === null) return new RedisServer(server, port, folder);
+    rmSync(folder, { recursive: true });
+    throw new Error(`redis-server exited:\n${said}`);
   }
 
   private constructor(server: ChildProcess, port: number, folder: string) {

@@ -71,10 +71,10 @@ test('a node that is told several wrong things names one, and how to see the oth
 test.serial('keyval --print-config needs no command', async (t) => {
   const file = configFile(t, { timeout: '3s', output: 'json' });
   const args = ['--print-config', '--config', file, '--cluster', 'blue'];
-  const { code, stdout, stderr } = await keyval(t, '127.0.0.1:26900', args);
+  const { code, stdout, stderr } = await keyval(t, '127.0.0.1:20440', args);
   t.deepEqual([code, stderr], [0, '']);
   t.deepEqual(JSON.parse(stdout), {
-    endpoints: ['127.0.0.1:26900'],
+    endpoints: ['127.0.0.1:20440'],
     cluster: 'blue',
     'secret-file': null,
     'direct-routing': null,

@@ -27,7 +27,7 @@ async function proxiedCluster(t: ExecutionContext, port: number, edits: NonNulla
 }
 
 needs('nginx')('a lock and its connections outlast an idle period longer than the timeout of the proxy', async (t) => {
-  const { rival, url, tls } = await proxiedCluster(t, 17_432, [['61m', `${PROXY_TIMEOUT_MS}ms`]]);
+  const { rival, url, tls } = await proxiedCluster(t, 20_432, [['61m', `${PROXY_TIMEOUT_MS}ms`]]);
   // With this lease the client sends no renewal during the test.
   await using kv = await connect(url, { tls, leaseMs: 60_000, renewal: 'main' });
   const lock = await kv.lock('job');
@@ -41,7 +41,7 @@ needs('nginx')('a lock and its connections outlast an idle period longer than th
 });
 
 needs('nginx')('a lock is kept across a reload that closes every connection', async (t) => {
-  const { nginx, rival, url, tls } = await proxiedCluster(t, 17_433, [SHUTDOWN_TIMEOUT]);
+  const { nginx, rival, url, tls } = await proxiedCluster(t, 20_433, [SHUTDOWN_TIMEOUT]);
   const leaseMs = 5000;
   await using kv = await connect(url, { tls, leaseMs });
   const lock = await kv.lock('job');
@@ -58,7 +58,7 @@ needs('nginx')('a lock is kept across a reload that closes every connection', as
 });
 
 needs('nginx')('the renewal thread reconnects after a reload while the main thread is blocked', async (t) => {
-  const { nginx, rival, url, tls } = await proxiedCluster(t, 17_434, [SHUTDOWN_TIMEOUT]);
+  const { nginx, rival, url, tls } = await proxiedCluster(t, 20_434, [SHUTDOWN_TIMEOUT]);
   const options = { tls, leaseMs: 5000, hangBudgetMs: 60_000 };
   const holder = new HolderProcess(t, { endpoints: [url], key: 'job', connect: options, blockMs: 12_000, waits: true });
   await holder.tells('blocking');
@@ -68,6 +68,6 @@ needs('nginx')('the renewal thread reconnects after a reload while the main thre
 });
 
 needs('nginx')('connect names the fix if the nodes do not know the host name of the proxy', async (t) => {
-  const { url, tls } = await proxiedCluster(t, 17_435, [['Host $host', 'Host kv.example']]);
+  const { url, tls } = await proxiedCluster(t, 20_435, [['Host $host', 'Host kv.example']]);
   await t.throwsAsync(connect(url, { tls }), { code: 'KV_FORBIDDEN', message: /kv\.example.*--http-hosts/ });
 });

@@ -16,7 +16,7 @@ test('WebSocket endpoints turn direct routing off, unless it is requested', (t) 
 });
 
 test('one WebSocket endpoint serves all partitions, large values and locks, also after another node stops', async (t) => {
-  const cluster = await LocalCluster.on(17_431, { partitions: 8 });
+  const cluster = await LocalCluster.on(20_431, { partitions: 8 });
   t.teardown(() => cluster.close());
   await using kv = await connect(`ws://${cluster.addresses[0]}/kv`, { codec: 'buffer', timeoutMs: 30_000 });
   const keys = Array.from({ length: 24 }, (_, index) => `key/${index}`);

@@ -3,10 +3,10 @@ import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { chmodSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
+import { reservePort } from '../../tools/reserve-port.ts';
 import { until } from './http.ts';
 
 export interface NginxOptions {
@@ -32,7 +32,7 @@ const TEMP_PATHS = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'];
 export async function startNginx(t: ExecutionContext, options: NginxOptions): Promise<Nginx> {
   const folder = mkdtempSync(join(tmpdir(), 'keyval-nginx-'));
   chmodSync(folder, 0o755);
-  const address = `127.0.0.1:${await freePort()}`;
+  const address = `127.0.0.1:${await reservePort()}`;
   const [file, log, pid] = [join(folder, 'nginx.conf'), join(folder, 'error.log'), join(folder, 'pid')];
   writeFileSync(file, configuration(folder, address, options));
   const child = spawn('nginx', ['-e', log, '-c', file, '-g', `daemon off; pid ${pid};`], {
@@ -68,12 +68,4 @@ function configuration(folder: string, address: string, { upstreams, tls, edits 
     text = edited;
   }
   return text;
-}
-
-async function freePort(): Promise<number> {
-  const server = createServer().listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  const { port } = server.address() as AddressInfo;
-  await once(server.close(), 'close');
-  return port;
 }

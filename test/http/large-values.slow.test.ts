@@ -5,11 +5,11 @@ import { get, type IncomingMessage } from 'node:http';
 import { buffer } from 'node:stream/consumers';
 import test from 'ava';
 import { startNode } from '../../src/index.ts';
-import { freePort } from '../../tools/start/addresses.ts';
+import { reservePort } from '../../tools/reserve-port.ts';
 import { type Answer, type Ask, httpOf, RawHttp, until } from '../helpers/http.ts';
 
 const VALUE = randomBytes(2 ** 24 + 1);
-const port = await freePort();
+const port = await reservePort();
 const peers = [`127.0.0.21:${port}`, `127.0.0.22:${port}`];
 const options = { peers, partitions: 1, replicas: 1, logLevel: 'silent', data: 'none', new: true } as const;
 const nodes = await Promise.all(peers.map((listen) => startNode({ ...options, listen })));

@@ -14,7 +14,7 @@ import { NodeTls } from '../../src/io/tls/node-tls.ts';
 import { checkNodeOptions } from '../../src/server/node-options.ts';
 import { Certificates } from '../../tools/certificates.ts';
 import { codeIn } from '../../tools/hostile/wire.ts';
-import { freePort } from '../../tools/start/addresses.ts';
+import { reservePort } from '../../tools/reserve-port.ts';
 import { needs } from '../helpers/needs.ts';
 import { readyNode } from '../helpers/node.ts';
 import { PASSWORD, rawUser, usersText } from '../helpers/users.ts';
@@ -27,7 +27,7 @@ test.after.always(() => certificates[Symbol.dispose]());
 
 async function pair(t: ExecutionContext, first: NodeOptions, second = first): Promise<[RunningNode, RunningNode]> {
   const one = await readyNode(t, first);
-  const port = await freePort();
+  const port = await reservePort();
   return [one, await readyNode(t, { ...second, listen: '127.0.0.1', port, join: [one.address], new: false })];
 }
 
@@ -69,7 +69,7 @@ needs('openssl').serial('a certificate need not name the IP address at which gos
   const [tlsKey, tlsCert] = [join(certificates.folder, 'named.key'), join(certificates.folder, 'named.pem')];
   const request = 'req -x509 -newkey ed25519 -nodes -subj /CN=node -addext subjectAltName=DNS:localhost';
   execFileSync('openssl', [...request.split(' '), '-keyout', tlsKey, '-out', tlsCert], { stdio: 'ignore' });
-  const named = { tlsKey, tlsCert, tlsCa: tlsCert, secret: 's', advertise: 'localhost', port: await freePort() };
+  const named = { tlsKey, tlsCert, tlsCa: tlsCert, secret: 's', advertise: 'localhost', port: await reservePort() };
   const [one, other] = await pair(t, named);
   one.vine.set('k', 1);
   t.is(await other.vine.on('data', 'k'), 1);
@@ -104,7 +104,7 @@ test.serial('where TLS is required, a connection without it does not reach gossi
 });
 
 test.serial('a node whose UDP port is taken gossips over TCP', async (t) => {
-  const port = await freePort();
+  const port = await reservePort();
   const squatter = createSocket('udp4').bind(port, '127.0.0.1');
   t.teardown(() => void squatter.close());
   await once(squatter, 'listening');

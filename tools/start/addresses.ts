@@ -3,7 +3,7 @@
  * as they would on separate machines. If the system has only 127.0.0.1 (macOS without aliases), the nodes use
  * consecutive ports instead.
  */
-import { type AddressInfo, createServer } from 'node:net';
+import { createServer } from 'node:net';
 
 export interface Address {
   readonly host: string;
@@ -36,15 +36,6 @@ export async function nextFreePort(nodes: number, port: number): Promise<number 
     if ((await planAddresses(nodes, next)).taken === null) return next;
   }
   return null;
-}
-
-/** A port that is free on 127.0.0.1. The system hands out none twice in a row. */
-export async function freePort(): Promise<number> {
-  const server = createServer();
-  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
-  const { port } = server.address() as AddressInfo;
-  await new Promise((resolve) => server.close(resolve));
-  return port;
 }
 
 export function format({ host, port }: Address): string {

@@ -1,12 +1,13 @@
 /** Free ports for tests that start nodes, and waiting until they are free again. */
 import { setTimeout as delay } from 'node:timers/promises';
-import { type Address, freePort, planAddresses, probe } from '../../../tools/start/addresses.ts';
+import { reservePort } from '../../../tools/reserve-port.ts';
+import { type Address, planAddresses, probe } from '../../../tools/start/addresses.ts';
 
 /** A port that is free on the loopback addresses of `nodes` nodes. */
 export async function freePortFor(nodes: number): Promise<number> {
   for (;;) {
-    const port = await freePort();
-    if (port + nodes <= 65_535 && (await planAddresses(nodes, port)).taken === null) return port;
+    const port = await reservePort();
+    if ((await planAddresses(nodes, port)).taken === null) return port;
   }
 }
 

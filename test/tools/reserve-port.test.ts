@@ -1,0 +1,19 @@
+import { execFile } from 'node:child_process';
+import { promisify } from 'node:util';
+import test from 'ava';
+import { reservePort } from '../../tools/reserve-port.ts';
+import { probe } from '../../tools/start/addresses.ts';
+
+const COUNT = 100;
+
+test('ports are free, below the ephemeral range, and distinct within and across processes', async (t) => {
+  const own = await Promise.all(Array.from({ length: COUNT }, reservePort));
+  const program = `
+    import { reservePort } from ${JSON.stringify(new URL('../../tools/reserve-port.ts', import.meta.url).href)};
+    console.log(JSON.stringify(await Promise.all(Array.from({ length: ${COUNT} }, reservePort))));`;
+  const { stdout } = await promisify(execFile)(process.execPath, ['--input-type=module', '--eval', program]);
+  const all: number[] = [...own, ...JSON.parse(stdout)];
+  t.is(new Set(all).size, 2 * COUNT);
+  t.true(all.every((port) => port < 32_768));
+  for (const port of own) t.is(await probe({ host: '127.0.0.1', port }), 'free');
+});
