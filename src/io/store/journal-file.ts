@@ -82,11 +82,11 @@ export class JournalFile {
     let isIntact = hasLabel(file, merged.id);
     let previousBytes: number | null = null;
     for (let next = 1; next <= count; next += 1) {
-      const { records, hasGap } = decodeRecords(file, { id: merged.id, generation: merged.generation + next });
+      const { records, isCorrupt } = decodeRecords(file, { id: merged.id, generation: merged.generation + next });
       for (const record of records) changes.add(record);
       // A generation starts only after the last record of the previous one has been synced.
       const followsAll = previousBytes === null || (records[0]?.previousBytes ?? previousBytes) === previousBytes;
-      isIntact &&= !hasGap && followsAll;
+      isIntact &&= !isCorrupt && followsAll;
       previousBytes = records.reduce((sum, { bytes }) => sum + bytes, 0);
     }
     if (isIntact || (this.#isReadOnly && this.#hasChanged(contents))) return changes;

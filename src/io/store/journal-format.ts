@@ -19,6 +19,7 @@ import { ByteReader } from '../../base/byte-reader.ts';
 import { readU32, readU48, writeU16, writeU32, writeU48 } from '../../base/bytes.ts';
 import type { Revision } from '../../base/revision.ts';
 import type { BatchPart, Watermark } from '../../durable/store-port.ts';
+import { ROW_HEAD_BYTES, RowReader } from '../../durable/stored-rows.ts';
 
 export const HALF_BYTES: number = 2 * 1024 * 1024;
 /** The size of both halves, which is also the offset of the label. */
@@ -112,9 +113,10 @@ function writeTag(target: Uint8Array, at: number, { id, generation }: Generation
 
 /**
  * Returns the records of one generation, up to the first that is missing or torn. Only one record is written at a time,
- * so a power failure can tear only the last. `hasGap` is true if an intact record follows, which proves corruption.
+ * so a power failure can tear only the last. `isCorrupt` is true if an intact record follows, or if a record has a
+ * valid checksum but is malformed.
  */
-export function decodeRecords(file: Buffer, generation: Generation): { records: JournalRecord[]; hasGap: boolean } {
+export function decodeRecords(file: Buffer, generation: Generation): { records: JournalRecord[]; isCorrupt: boolean } {
   const start = offsetOf(generation.generation);
   const half = file.subarray(start, start + HALF_BYTES);
   const tag = Buffer.alloc(LENGTH - TAG);
@@ -125,13 +127,14 @@ export function decodeRecords(file: Buffer, generation: Generation): { records: 
     const at = tagAt - TAG;
     const record = intactRecordAt(half, at);
     if (record !== null) {
-      if (at !== end) return { records, hasGap: true };
-      records.push(decodeRecord(record));
+      const decoded = at === end ? decodeRecord(record) : null;
+      if (decoded === null) return { records, isCorrupt: true };
+      records.push(decoded);
       end += record.length;
     }
     tagAt = half.indexOf(tag, tagAt + (record?.length ?? 1));
   }
-  return { records, hasGap: false };
+  return { records, isCorrupt: false };
 }
 
 function intactRecordAt(half: Buffer, at: number): Buffer | null {
@@ -141,8 +144,11 @@ function intactRecordAt(half: Buffer, at: number): Buffer | null {
   return crc32(half.subarray(at + TAG, at + length)) === readU32(half, at) ? half.subarray(at, at + length) : null;
 }
 
-function decodeRecord(record: Buffer): JournalRecord {
+/** Returns null if the record's parts or rows do not fit its length. */
+function decodeRecord(record: Buffer): JournalRecord | null {
+  if (record.length < HEADER_BYTES + 2) return null;
   const clusterEnd = HEADER_BYTES + 2 + record.readUInt16BE(HEADER_BYTES);
+  if (clusterEnd > record.length) return null;
   const cluster = record.toString('utf8', HEADER_BYTES + 2, clusterEnd);
   const fields = new ByteReader(record, clusterEnd);
   const parts: JournalPart[] = [];
@@ -163,5 +169,12 @@ function decodeRecord(record: Buffer): JournalRecord {
     });
   }
   const rows = record.subarray(record.length - fields.remaining);
+  if (fields.isTruncated || !hasCompleteRows(rows)) return null;
   return { bytes: record.length, previousBytes: readU32(record, PREVIOUS_BYTES), parts, rows };
+}
+
+function hasCompleteRows(rows: Uint8Array): boolean {
+  const row = new RowReader(rows);
+  while (row.end + ROW_HEAD_BYTES <= rows.length) row.next();
+  return row.end === rows.length;
 }

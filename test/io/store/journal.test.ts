@@ -1,4 +1,5 @@
 /** The journal of a SQLite store: what survives a crash, torn and damaged records, and the store's format (S34). */
+
 import fs, {
   constants,
   copyFileSync,
@@ -13,6 +14,7 @@ import fs, {
 } from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 import { setTimeout } from 'node:timers/promises';
+import { crc32 } from 'node:zlib';
 import test, { type ExecutionContext } from 'ava';
 import { Prng } from '../../../src/base/prng.ts';
 import type { Batch } from '../../../src/durable/store-port.ts';
@@ -63,6 +65,15 @@ async function withRecords(t: ExecutionContext): Promise<{ site: SqliteSite; sto
 async function readOffline({ url }: SqliteSite): ReturnType<typeof copyIn> {
   const reader = await openStoreReader(url);
   return copyIn(reader).finally(() => reader.close());
+}
+
+/** Makes the first record the only one, cuts it at `end` (counted from its end if negative) and repairs its checksum. */
+function cutRecord(journal: Buffer, end: number): void {
+  const half = journal.subarray(HALF_BYTES, 2 * HALF_BYTES);
+  const record = half.subarray(0, half.readUInt32BE(14)).subarray(0, end);
+  half.fill(0, record.length);
+  record.writeUInt32BE(record.length, 14);
+  record.writeUInt32BE(crc32(record.subarray(4)), 0);
 }
 
 function changeJournal({ path }: SqliteSite, change: (bytes: Buffer) => unknown): void {
@@ -126,6 +137,10 @@ test('S24: a journal that is missing, foreign, zeroed or damaged before its last
     ({ path }) => copyFileSync(`${other.site.path}.journal`, `${path}.journal`),
     (image) => changeJournal(image, (bytes) => bytes.fill(0)),
     (image) => changeJournal(image, (bytes) => bytes.write('TWO', bytes.indexOf('btwo') + 1)),
+    // A valid checksum on a record that ends after its header, within its cluster ID, its part or its row.
+    ...[22, 24, 60, -1].map(
+      (length) => (image: SqliteSite) => changeJournal(image, (bytes) => cutRecord(bytes, length)),
+    ),
   ];
   for (const harm of harms) {
     const image = crashImage(t, site);
