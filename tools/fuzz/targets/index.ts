@@ -2,6 +2,7 @@
  * Registers all fuzz targets by name. The protocol's golden test frames are the seed inputs of the targets that parse
  * frames.
  */
+
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -13,12 +14,14 @@ import { decoderTarget } from './decoder.ts';
 import { loginTarget } from './login.ts';
 import { peerTarget } from './peer.ts';
 import { requestsTarget } from './requests.ts';
+import { snapshotTarget } from './snapshot.ts';
+import { storeTarget } from './store.ts';
 import { textsTarget } from './texts.ts';
 
-const golden = fileURLToPath(new URL('../../../test/protocol/golden/v1/', import.meta.url));
+const golden = fileURLToPath(new URL('../../../test/protocol/golden/', import.meta.url));
 
 function goldenFrames(): Uint8Array[] {
-  return readdirSync(golden)
+  return readdirSync(golden, { recursive: true, encoding: 'utf8' })
     .filter((name) => name.endsWith('.hex'))
     .sort()
     .map((name) => new Uint8Array(Buffer.from(readFileSync(join(golden, name), 'latin1').replace(/\s/g, ''), 'hex')));
@@ -32,6 +35,8 @@ const makers: Readonly<Record<string, (seeds: readonly Uint8Array[]) => Target>>
   login: loginTarget,
   requests: requestsTarget,
   peer: peerTarget,
+  snapshot: snapshotTarget,
+  store: storeTarget,
   client: clientTarget,
 };
 

@@ -3,7 +3,10 @@
  * connection. The node must not throw or fail an assertion, and its replies must be well-formed. Both other members are
  * connected, and a client has writes in flight. A peer reconnects if its connection is closed.
  */
+import { BucketDigest } from '../../../src/keyspace/bucket-digest.ts';
+import { QUESTION } from '../../../src/node/replication/base-offers.ts';
 import * as op from '../../../src/protocol/opcode.ts';
+import { SnapStatus } from '../../../src/protocol/peer-codec.ts';
 import { attach, getk, write } from '../../../test/helpers/bodies.ts';
 import { mustHold, type Target } from '../target.ts';
 import type { RecordingChannel } from '../world/channel.ts';
@@ -110,6 +113,23 @@ class Cluster {
   }
 }
 
+/** Returns, for each link, packed watermarks (STOR), and the request for a base copy's digest with its reply (S36). */
+function storeSeeds(): Uint8Array[] {
+  const epoch = number(4, FIRST_EPOCH);
+  return LINKS.flatMap((_, link) =>
+    Array.from({ length: MEMBERS_PARTITIONS }, (_, id) => {
+      const partition = number(2, id);
+      const question = bytes(partition, epoch, number(4, QUESTION));
+      return bytes(
+        link,
+        frame(op.SNAP, 0, question),
+        frame(op.SNPD, 0, question, SnapStatus.more, number(4, 1), new BucketDigest(8).encode()),
+        frame(op.STOR, 0, 1, partition, epoch, number(6, 2), epoch, number(4, 2)),
+      );
+    }),
+  );
+}
+
 export function peerTarget(seeds: readonly Uint8Array[]): Target {
   let cluster: Cluster | null = null;
   let turns = 0;
@@ -128,7 +148,7 @@ export function peerTarget(seeds: readonly Uint8Array[]): Target {
     framesFrom: 1,
     inputBytesMax: 4096,
     inputsPerLife: LIFE,
-    seeds: seeds.map((seed) => bytes(0, seed)),
+    seeds: [...seeds.map((seed) => bytes(0, seed)), ...storeSeeds()],
     words: [
       INCARNATION,
       number(4, FIRST_EPOCH),

@@ -1,0 +1,114 @@
+/**
+ * Fuzzes both ends of a differential snapshot (S36). If the first byte of an input is even, the rest is the parts of a
+ * snapshot slice (SNAP). The target adds a valid checksum, which mutated frames of the `peer` target almost never have.
+ * Otherwise the rest is a follower's key count and digest (SNPD), from which a primary makes a snapshot.
+ */
+import { crc32 } from 'node:zlib';
+import { Arena } from '../../../src/base/arena.ts';
+import { readU32 } from '../../../src/base/bytes.ts';
+import type { Watermark } from '../../../src/durable/store-port.ts';
+import { RowWriter } from '../../../src/durable/stored-rows.ts';
+import { KeyvalError } from '../../../src/errors.ts';
+import { BucketDigest } from '../../../src/keyspace/bucket-digest.ts';
+import { contentDigest } from '../../../src/keyspace/content-digest.ts';
+import { PartitionState } from '../../../src/node/partition/partition-state.ts';
+import type { BaseOffer } from '../../../src/node/snapshot/base-comparison.ts';
+import { BaseCopy } from '../../../src/node/snapshot/base-copy.ts';
+import { SLICE_HEAD_BYTES } from '../../../src/node/snapshot/layout.ts';
+import { StateLoader } from '../../../src/node/snapshot/state-loader.ts';
+import { StateSnapshot } from '../../../src/node/snapshot/state-snapshot.ts';
+import { mustHold, type Target } from '../target.ts';
+import { bytes, number } from '../world/frames.ts';
+
+const HEAD = { partition: 0, epoch: 7, operation: 10, position: 10, timeMs: 1, epochs: [] };
+/** Compared with the follower's base copy, the primary has removed `b`, changed `c` and added `f`. */
+const BASE_KEYS = { a: 'same', b: 'removed', c: 'old', d: 'same', e: '' };
+const PRIMARY_KEYS = { a: 'same', c: 'new', d: 'same', e: '', f: 'added' };
+const KEY_COUNT_BYTES = 4;
+
+export function snapshotTarget(): Target {
+  let arena = new Arena({ low: 1, high: 2 });
+  const { keys, digest } = baseCopy(arena);
+  const offer = { keys: keys.size, digest: digest as BucketDigest };
+  const partsOf = (base: BaseOffer | null): Uint8Array =>
+    bytes(...slicesOf(primaryState(arena), base).map((slice) => slice.subarray(SLICE_HEAD_BYTES)));
+  return {
+    name: 'snapshot',
+    files: ['src/node/snapshot/', 'src/keyspace/bucket-digest.ts'],
+    framesFrom: null,
+    inputBytesMax: 1024,
+    inputsPerLife: 1000,
+    seeds: [
+      bytes(0, partsOf(offer)),
+      bytes(0, partsOf(null)),
+      bytes(1, number(4, offer.keys), offer.digest.encode()),
+      bytes(1, number(4, offer.keys), new BucketDigest(16).encode()),
+    ],
+    words: [],
+    reset: () => {
+      arena = new Arena({ low: 1, high: 2 });
+    },
+    run: (input) => void ((input[0] ?? 0) % 2 === 0 ? receiveParts : receiveOffer)(arena, input.slice(1)),
+  };
+}
+
+function receiveParts(arena: Arena, parts: Uint8Array): void {
+  const checked = bytes(number(4, 0), parts);
+  const state = load(arena, [bytes(number(4, crc32(checked)), checked)]);
+  state?.discard();
+}
+
+function receiveOffer(arena: Arena, body: Uint8Array): void {
+  const digest = BucketDigest.decode(body.subarray(KEY_COUNT_BYTES));
+  if (digest === null) return;
+  const primary = primaryState(arena);
+  const state = load(arena, slicesOf(primary, { keys: readU32(body, 0), digest }));
+  mustHold(
+    state === null || contentDigest(state.keys) === contentDigest(primary.keys),
+    "a follower either rejects a snapshot or ends up with the primary's keys",
+  );
+  state?.discard();
+  primary.discard();
+}
+
+/** Loads the slices on a follower that has a base copy. Returns null if the snapshot is rejected or incomplete. */
+function load(arena: Arena, slices: readonly Uint8Array[]): PartitionState | null {
+  const loader = new StateLoader(arena, emptyState, () => baseCopy(arena));
+  try {
+    for (const slice of slices) loader.take(slice);
+  } catch (error) {
+    if (!(error instanceof KeyvalError)) throw error;
+  }
+  if (loader.done) return loader.state();
+  loader.abandon();
+  return null;
+}
+
+function slicesOf(state: PartitionState, offer: BaseOffer | null): Uint8Array[] {
+  const snapshot = new StateSnapshot(state, HEAD, () => true, offer);
+  while (snapshot.isPreparing) snapshot.prepare();
+  const slices: Uint8Array[] = [];
+  for (let slice = snapshot.next(4096); slice !== null; slice = snapshot.next(4096)) slices.push(slice);
+  return slices;
+}
+
+function emptyState(arena: Arena): PartitionState {
+  return new PartitionState(arena, () => new Uint8Array(0));
+}
+
+function primaryState(arena: Arena): PartitionState {
+  const state = emptyState(arena);
+  for (const [key, value] of Object.entries(PRIMARY_KEYS))
+    state.keys.put(bytes(key), 0, key.length, bytes(value), 0, value.length, HEAD.epoch, 1, 0);
+  state.restoredAt(HEAD.epoch, HEAD.operation, HEAD.timeMs);
+  return state;
+}
+
+function baseCopy(arena: Arena): BaseCopy {
+  const rows = new RowWriter();
+  for (const [key, value] of Object.entries(BASE_KEYS))
+    rows.entry(bytes(key), 0, key.length, bytes(value), 0, value.length, HEAD.epoch, 1, 0);
+  const base = new BaseCopy(arena, { keys: Object.keys(BASE_KEYS).length } as Watermark, true);
+  base.add(rows.take());
+  return base;
+}
