@@ -2,7 +2,9 @@
  * Restores the rows of a backup with one request per row, for values that are too large for a batch and for batches
  * that the cluster rejects. It also finds the keys that exist with a different value, in order to name them (S26).
  */
+
 import { hash } from 'node:crypto';
+import { settleAll } from '../../base/settled.ts';
 import { WireRowReader } from '../../base/wire-rows.ts';
 import { KeyvalError } from '../../errors.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
@@ -71,11 +73,12 @@ export class RowRestorer {
       left.add({ key: row.key, value: row.value, ttlMs: row.ttlMs });
     const attempts = new Attempts(this.#options);
     await attempts.run('restoring keys', async ({ timeoutMs }) => {
-      const results = await Promise.allSettled(
-        [...left].map((row) => work(row, timeoutMs).then(() => left.delete(row))),
-      );
-      if (left.size < results.length) attempts.recordProgress();
-      for (const result of results) if (result.status === 'rejected') throw result.reason;
+      const pending = [...left].map((row) => work(row, timeoutMs).then(() => left.delete(row)));
+      try {
+        await settleAll(pending);
+      } finally {
+        if (left.size < pending.length) attempts.recordProgress();
+      }
     });
   }
 

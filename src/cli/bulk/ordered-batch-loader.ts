@@ -5,6 +5,7 @@
  * If the cluster rejects a batch, for example because it is older than version 5, `OrderedLoader` writes the chunk again
  * row by row.
  */
+import { settleAll } from '../../base/settled.ts';
 import { WireRowReader } from '../../base/wire-rows.ts';
 import { parseRows } from '../../bulk/ndjson-rows.ts';
 import { type RowBatch, RowBatcher } from '../../bulk/row-batches.ts';
@@ -45,9 +46,8 @@ export class OrderedBatchLoader {
     for (const row = new RowReader(rows); row.next(); ) batcher.add(row, row.slot, row.line);
     const attempts = new Attempts(this.#options);
     const queues = [...Map.groupBy(batcher.finish(), ({ partition }) => partition).values()];
-    const results = await Promise.allSettled(queues.map((batches) => this.#write(batches, attempts)));
-    for (const result of results) if (result.status === 'rejected') throw result.reason;
-    const isStored = results.every((result) => result.status === 'fulfilled' && result.value);
+    const results = await settleAll(queues.map((batches) => this.#write(batches, attempts)));
+    const isStored = results.every(Boolean);
     return isStored ? { rows: count, failures: errors } : this.#singles.load(chunk);
   }
 
