@@ -27,6 +27,9 @@ interface IntactCopy {
   readonly pages: readonly Uint8Array[];
 }
 
+const JOURNAL_ADVICE =
+  'put the journal of this database next to it; if the journal is lost, you can back up the older data without the latest writes by detaching the journal from a copy of the database, as described under "Journal" in docs/reference/store-format.md';
+
 /**
  * Writes a backup of the durable store. Returns true if it completed, or false if a signal interrupted it.
  * @throws KeyvalError KV_STORE if a partition is damaged or none is usable, or StoreError if the store cannot be read.
@@ -64,6 +67,9 @@ async function readCopy(store: ReadableStore, partition: number, job: StoreJob):
     });
   if (damage === null) return mark === null ? null : { partition, mark, pages };
   const text = `partition ${partition} of the store is damaged: ${damage}`;
+  // Skipping would not help, because all partitions share the journal.
+  if (store.copies.some(({ isTruncated }) => isTruncated))
+    throw new KeyvalError('KV_STORE', `${damage}; ${JOURNAL_ADVICE}`);
   if (!job.skipsDamaged) throw new KeyvalError('KV_STORE', `${text}; --skip-damaged backs up the other partitions`);
   job.note(`${text}; skipping it`);
   return null;

@@ -58,6 +58,17 @@ test('S26: a damaged or empty store gives no backup', async (t) => {
   await t.throwsAsync(backUp({ ...store, copies: [] }, true), { code: 'KV_STORE', message: /nothing to back up/ });
 });
 
+test('S34: a store without its journal fails with the procedure to follow, even with --skip-damaged', async (t) => {
+  const truncated: ReadableStore = {
+    ...store,
+    copies: store.copies.map((copy) => ({ ...copy, isTruncated: true })),
+    read: async () => ({ mark, damage: 'the journal is missing' }),
+  };
+  const message = /^the journal is missing; .*"Journal" in docs\/reference\/store-format\.md$/;
+  for (const skipsDamaged of [false, true])
+    await t.throwsAsync(backUp(truncated, skipsDamaged), { code: 'KV_STORE', message });
+});
+
 test('S26: sound copies are taken as of their marks, and what is missing is told', async (t) => {
   const notes: string[] = [];
   t.deepEqual(await backUp(store, true, notes), [saved(0, [row('a:lasting', 'v'), row('a:living', 'v', 500)])]);
