@@ -298,7 +298,7 @@ export const nodeOptionTable: readonly NodeOption[] = [
     kind: size(),
     defaultValue: null,
     defaultText: "half of the machine's or container's memory",
-    describe: 'memory limit for keys, values and their overhead, or 0 for no limit',
+    describe: 'memory limit for keys, values and their overhead, at least 16M, or 0 for no limit',
   },
   {
     name: 'max-connections',
