@@ -88,7 +88,9 @@ export class ExportRun {
         if (budget.isExhausted) throw error;
         if (!(await target.rollBack())) throw truncatedOutputError(partition, error);
         figures.rows = rowsBefore;
-        note(`partition ${partition}: ${error.code}: ${error.message}; exporting it again`);
+        // The node's message for a lost export tells the caller to start again, which this loop already does.
+        const reason = error.code === 'KV_NOT_FOUND' ? 'the node no longer has this export open' : error.message;
+        note(`retrying partition ${partition} from its start after ${error.code}: ${reason}`);
         await pause(budget.nextDelayMs(), interruption.signal);
       }
     }
