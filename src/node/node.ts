@@ -251,7 +251,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     context.touch();
     context.members.clusterMapChanged(clusterMap, this.#links);
     if (before === null) this.#requests.resize(clusterMap.partitions.length);
-    logMembers(context.log, clusterMap, before);
+    if (!context.control.isReplaying) logMembers(context.log, clusterMap, before);
     logLost(context.log, clusterMap, before);
     this.dataPlane.clusterMapChanged(clusterMap, before);
     this.gossip?.tick();

@@ -55,6 +55,10 @@ export class ClusterMember implements DriverHost {
   #leader: NodeId = NO_NODE;
   /** The last time at which this node acted as commander. Raft itself records only messages from other leaders. */
   #actedMs = Number.NEGATIVE_INFINITY;
+  /** The commit index in the state directory at startup. A previous process applied the entries up to it. */
+  readonly #storedCommit: number;
+  /** True if the latest change of the cluster map comes from an entry that was applied before this node restarted. */
+  isReplaying = false;
   clusterMap: ClusterMap | null = null;
 
   /** @throws KeyvalError KV_VERSION if the cluster map in the state directory was written by a newer version. */
@@ -62,6 +66,7 @@ export class ClusterMember implements DriverHost {
     const { ports, keeper, peers, self } = host;
     this.ports = ports;
     this.#host = host;
+    this.#storedCommit = opened.state.hardState.commit;
     const { data } = opened.state.snapshot;
     if (data.length > 0) this.clusterMap = decodeMap(data);
     if (data.length > 0 && this.clusterMap === null) throw newerVersionError('the cluster map');
@@ -317,6 +322,7 @@ export class ClusterMember implements DriverHost {
   }
 
   load({ data }: Snapshot): void {
+    this.isReplaying = false;
     const clusterMap = decodeMap(data);
     if (clusterMap === null) this.#host.failed(newerVersionError('the cluster map'));
     else this.#onMapChanged(clusterMap, this.clusterMap);
@@ -324,6 +330,7 @@ export class ClusterMember implements DriverHost {
 
   apply({ kind, data, index }: Entry): void {
     if (kind !== EntryKind.command) return;
+    this.isReplaying = index <= this.#storedCommit;
     const before = this.clusterMap;
     assert(before !== null, 'control: cannot apply a command without a cluster map');
     const command = decodeCommand(data);

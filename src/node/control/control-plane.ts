@@ -454,6 +454,11 @@ export class ControlPlane implements BootstrapHost {
     return this.#member?.hasJoined ?? false;
   }
 
+  /** True if the latest change of the cluster map comes from an entry that was applied before this node restarted. */
+  get isReplaying(): boolean {
+    return this.#member?.isReplaying ?? false;
+  }
+
   /** True if this node is the Raft leader and a majority of the voters has confirmed its leadership. */
   get isCommander(): boolean {
     return !this.#isStopped && (this.#member?.raft.mayAct ?? false);
