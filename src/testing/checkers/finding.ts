@@ -3,7 +3,7 @@
  * prove the violation, and an explanation.
  */
 
-import type { Operation } from './history/operation.ts';
+import { type Operation, spanOf } from './history/operation.ts';
 import type { Rule } from './rules.ts';
 
 export interface Finding {
@@ -43,18 +43,4 @@ export class Findings {
   get best(): Finding | null {
     return this.#best;
   }
-}
-
-/**
- * Returns the time from the first request to the last response, in nanoseconds. For an operation without a response,
- * its request time is used.
- */
-function spanOf(operations: readonly Operation[]): number {
-  let first = Number.POSITIVE_INFINITY;
-  let last = Number.NEGATIVE_INFINITY;
-  for (const { sentAt, answeredAt } of operations) {
-    first = Math.min(first, sentAt);
-    last = Math.max(last, answeredAt === Number.POSITIVE_INFINITY ? sentAt : answeredAt);
-  }
-  return last - first;
 }

@@ -2,7 +2,7 @@
 
 import type { History } from './history/history-reader.ts';
 import type { Operation, OperationKind } from './history/operation.ts';
-import { operationKinds } from './history/operation.ts';
+import { operationKinds, spanOf } from './history/operation.ts';
 
 export interface Counts {
   readonly calls: number;
@@ -44,7 +44,7 @@ export function summarize({ operations }: History): Summary {
     byKind: [...counts].filter(([, { calls }]) => calls > 0).map(([kind, count]) => ({ kind, ...count })),
     keys: keys.size,
     clients: clients.size,
-    durationNs: duration(operations),
+    durationNs: spanOf(operations),
     unknownShare: total.unknown / total.calls,
   };
 }
@@ -56,14 +56,4 @@ function noCounts(): Mutable {
 function add(counts: Mutable, { outcome }: Operation): void {
   counts.calls++;
   counts[outcome]++;
-}
-
-function duration(operations: readonly Operation[]): number {
-  let first = Number.POSITIVE_INFINITY;
-  let last = Number.NEGATIVE_INFINITY;
-  for (const { sentAt, answeredAt } of operations) {
-    first = Math.min(first, sentAt);
-    last = Math.max(last, answeredAt === Number.POSITIVE_INFINITY ? sentAt : answeredAt);
-  }
-  return last - first;
 }

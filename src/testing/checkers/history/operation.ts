@@ -129,3 +129,17 @@ export class Operation {
     return this.outcome === 'ok';
   }
 }
+
+/**
+ * Returns the time from the first request to the last response, in nanoseconds. For an operation without a response,
+ * its request time is used.
+ */
+export function spanOf(operations: readonly Operation[]): number {
+  let first = Number.POSITIVE_INFINITY;
+  let last = Number.NEGATIVE_INFINITY;
+  for (const { sentAt, answeredAt } of operations) {
+    first = Math.min(first, sentAt);
+    last = Math.max(last, answeredAt === Number.POSITIVE_INFINITY ? sentAt : answeredAt);
+  }
+  return last - first;
+}
