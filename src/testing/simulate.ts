@@ -172,6 +172,7 @@ export async function simulate(options: SimulateOptions): Promise<SimulationResu
     nodeError: (seat, event) => world.trace.line(seat.host, event),
   });
   const observer = new Observer(cluster, counters, () => undefined);
+  observer.watchSteps();
   const runner = new FaultRunner(cluster, counters, { clientCrashed: () => undefined, allKilled: () => undefined });
   const faults = faultsOf(options, settings, world);
   cluster.startAll();

@@ -49,3 +49,10 @@ test('a wrong size is told before anything runs', async (t) => {
   const run = (): Promise<void> => Promise.resolve();
   await t.throwsAsync(simulate({ seed: 1, nodes: 0, run }), { message: /nodes must be a positive integer, got 0/ });
 });
+
+test('the checks that follow each event run, and compare the states of the replicas', async (t) => {
+  const run = (cluster: SimulatedCluster): Promise<void> => cluster.sleep(3000);
+  const { breach, counters } = await simulate({ seed: 1, nodes: 3, replicas: 3, faults: [], run });
+  t.is(breach, null);
+  t.true(counters.toJSON().happened.digestsCompared > 0);
+});

@@ -315,11 +315,16 @@ export class Observer {
 
   // ---- periodic checks
 
-  /**
-   * Checks that the node's commit indexes have not decreased, and runs any periodic checks that are due. Called after
-   * each event of the node.
-   */
-  stepped(node: Node): void {
+  /** Enables the checks that run after each event of a node. */
+  watchSteps(): void {
+    this.#cluster.world.afterStep = (process): void => {
+      const seat = this.#cluster.seats.find((one) => one.process === process);
+      if (seat?.node) this.#onStep(seat.node);
+    };
+  }
+
+  /** Checks that the node's commit indexes have not decreased, and runs any periodic checks that are due. */
+  #onStep(node: Node): void {
     this.#clusterMap.stepped(node);
     this.deadlocks.stepped();
     this.#silence.stepped();

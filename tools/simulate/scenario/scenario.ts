@@ -194,10 +194,7 @@ class Scenario {
       clientCrashed: (index) => this.#load.replace(index),
       allKilled: () => this.#onAllDown(),
     });
-    this.#world.afterStep = (process): void => {
-      const seat = this.#cluster.seats.find((one) => one.process === process);
-      if (seat?.node) this.#observer.stepped(seat.node);
-    };
+    this.#observer.watchSteps();
   }
 
   #settings(nodes: number | undefined): ClusterSettings {
