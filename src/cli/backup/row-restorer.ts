@@ -4,11 +4,11 @@
  */
 
 import { hash } from 'node:crypto';
-import { settleAll } from '../../base/settled.ts';
 import { WireRowReader } from '../../base/wire-rows.ts';
 import { KeyvalError } from '../../errors.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { Attempts, type LoaderOptions } from '../bulk/attempts.ts';
+import { settleAll } from '../bulk/settled.ts';
 import type { BytesClient } from '../shared/connection.ts';
 import { quoted } from '../shared/key.ts';
 import { oneLine } from '../shared/output.ts';

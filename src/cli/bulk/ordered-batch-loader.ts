@@ -5,7 +5,7 @@
  * If the cluster rejects a batch, for example because it is older than version 5, `OrderedLoader` writes the chunk again
  * row by row.
  */
-import { settleAll } from '../../base/settled.ts';
+
 import { WireRowReader } from '../../base/wire-rows.ts';
 import { parseRows } from '../../bulk/ndjson-rows.ts';
 import { type RowBatch, RowBatcher } from '../../bulk/row-batches.ts';
@@ -17,6 +17,7 @@ import { BatchSender } from './batch-sender.ts';
 import type { ChunkOutcome } from './chunk-loader.ts';
 import type { LineChunk } from './line-chunks.ts';
 import { OrderedLoader } from './ordered-loader.ts';
+import { settleAll } from './settled.ts';
 
 const BATCH_ROWS_MAX = 256;
 

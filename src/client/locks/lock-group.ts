@@ -2,10 +2,8 @@
  * Acquires and holds several locks together (L11). Every client acquires them one by one in the same order, so two
  * programs that request the same locks cannot deadlock.
  */
-
 import { hashSlot } from '../../base/hash-slot.ts';
 import { flag, OptionTable } from '../../base/option-table.ts';
-import { settleAll } from '../../base/settled.ts';
 import { KeyvalError } from '../../errors.ts';
 import { defineInspect } from '../input/inspect.ts';
 import { type Key, KeyBuffer } from '../input/key-buffer.ts';
@@ -120,7 +118,8 @@ export class LockGroup<V = string> implements AsyncDisposable {
   async release(options: GroupReleaseOptions = {}): Promise<void> {
     validateOptions(releaseTable, options);
     const held = this.locks.filter((lock) => lock.held);
-    await settleAll(held.map((lock) => lock.release(options)));
+    const results = await Promise.allSettled(held.map((lock) => lock.release(options)));
+    for (const result of results) if (result.status === 'rejected') throw result.reason;
   }
 
   /** Releases the locks that are still held at the end of an `await using` block. */
