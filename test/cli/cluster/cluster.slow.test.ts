@@ -17,7 +17,7 @@ import type { ClusterSummary } from '../../../src/protocol/cluster-facts.ts';
 import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
 import { mapOf, withMember, withPartition } from '../../helpers/cluster-maps.ts';
 import { MapNode } from '../../helpers/map-node.ts';
-import { keyval } from '../../helpers/processes.ts';
+import { keyval, startKeyval } from '../../helpers/processes.ts';
 
 function hosts(port: number): [string, string, string] {
   return [`127.0.0.1:${port}`, `127.0.0.2:${port}`, `127.0.0.3:${port}`];
@@ -338,7 +338,7 @@ test('remove and replace: the cluster takes note, the command waits until the no
   const addresses = [1, 2, 3, 4].map((host) => `127.0.0.${host}:21951`);
   const [first = '', second = '', third = '', fourth = ''] = addresses;
   const node = await MapNode.on(t, first, mapOf({ addresses }));
-  const begun = await keyval(t, first, ['cluster', 'remove', second, '--timeout', '300ms']);
+  const begun = await keyval(t, first, ['cluster', 'remove', second, '--timeout', '3s']);
   t.is(begun.code, 5);
   t.regex(
     begun.stdout,
@@ -347,7 +347,7 @@ test('remove and replace: the cluster takes note, the command waits until the no
   t.is(node.clusterMap?.members[1]?.drainTo, NO_MEMBER);
   t.is((await keyval(t, first, ['cluster', 'remove', second, '--keep'])).stdout, `${second} stays in the cluster\n`);
   t.is(node.clusterMap?.members[1]?.drainTo, null);
-  await keyval(t, first, ['cluster', 'replace', third, fourth, '--timeout', '300ms']);
+  await keyval(t, first, ['cluster', 'replace', third, fourth, '--timeout', '3s']);
   t.is(node.clusterMap?.members[2]?.drainTo, 3);
   const unknown = await keyval(t, first, ['cluster', 'remove', '127.0.0.9:1']);
   t.is(unknown.code, 2);
@@ -368,8 +368,17 @@ test('a member can be named without the default port and in any letter case', as
   t.is(partitions.stdout, (await cluster('partitions', '--of', '127.77.0.3:6234')).stdout);
   const transfer = await cluster('transfer', '--all-from', '127.77.0.3', '--to', '127.77.0.3');
   t.regex(transfer.stderr, /--to is the same node as --all-from/);
-  const replace = await cluster('replace', '127.77.0.3', 'LocalHost:21958', '--timeout', '300ms');
-  t.regex(replace.stdout, /^127\.77\.0\.3:6234 is being removed/);
+  const replace = startKeyval(t, entry, [
+    'cluster',
+    'replace',
+    '127.77.0.3',
+    'LocalHost:21958',
+    '--direct-routing',
+    'off',
+  ]);
+  await replace.printed(/^127\.77\.0\.3:6234 is being removed/);
+  replace.child.kill('SIGKILL');
+  await replace.ended;
   t.is(node.clusterMap?.members[2]?.drainTo, 3);
   t.is((await cluster('remove', '127.77.0.3', '--keep')).stdout, '127.77.0.3:6234 stays in the cluster\n');
   t.is(node.clusterMap?.members[2]?.drainTo, null);

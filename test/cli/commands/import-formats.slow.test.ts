@@ -38,7 +38,10 @@ test.serial('a Consul export is decoded, and what was left out is reported', asy
   t.is(await storedAt('shop/pool'), '25');
 });
 
-test.serial('what scan and HTTP list is imported with its bytes and TTLs', async (t) => {
+// The test fetches an http: URL.
+const inPlainText = process.env.TEST_TRANSPORT === 'tls' ? test.serial.skip : test.serial;
+
+inPlainText('what scan and HTTP list is imported with its bytes and TTLs', async (t) => {
   const binaryKey = Buffer.from('own/\xff', 'latin1');
   await client.put(binaryKey, Buffer.of(0x80, 0), { ttlMs: 3_600_000 });
   await client.put('own/text', Buffer.from('MjU='));

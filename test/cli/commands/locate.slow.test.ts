@@ -70,7 +70,10 @@ test.serial('a restricted user can locate any key over TLS, but deleteMany delet
   t.is(await kv.get('own/a'), null);
 });
 
-test.serial('a caller that has not proven the secret does not learn the commander', async (t) => {
+// The raw client speaks only plain text.
+const inPlainText = process.env.TEST_TRANSPORT === 'tls' ? test.serial.skip : test.serial;
+
+inPlainText('a caller that has not proven the secret does not learn the commander', async (t) => {
   const { address } = await readyNode(t, { secret: SECRET });
   const raw = await RawClient.connect(address);
   t.teardown(() => raw.destroy());
