@@ -21,7 +21,6 @@ export const cores = ['keyspace', 'lock', 'replication', 'cluster', 'raft'] as c
 export const clientEdges: readonly string[] = [
   'io/net/tcp-transport.ts',
   'io/net/after-read.ts',
-  'io/net/direct-write.ts',
   'io/net/hang-ups.ts',
   'io/net/socket-channel.ts',
   'io/net/web-socket/channel.ts',

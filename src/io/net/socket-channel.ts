@@ -5,7 +5,6 @@
 import type { OnReadOpts, Socket } from 'node:net';
 import type { Channel, ChannelHandler } from '../../base/ports.ts';
 import { deliverChunk } from './after-read.ts';
-import { descriptorOf, NO_DESCRIPTOR, writeDirectly } from './direct-write.ts';
 import { paceHangUp, paceResets } from './hang-ups.ts';
 
 /** How long a connection is idle before the kernel sends TCP keep-alive probes. */
@@ -44,7 +43,6 @@ export class SocketChannel implements Channel {
   protected readonly onWritten: () => void = () => this.#afterWrite();
   protected failure: Error | null = null;
   #socket: Socket;
-  #descriptor: number = NO_DESCRIPTOR;
   #waiting = false;
   #burstBytes = 0;
   #isReleased = false;
@@ -83,7 +81,6 @@ export class SocketChannel implements Channel {
   }
 
   #listenTo(socket: Socket): void {
-    this.#descriptor = descriptorOf(socket);
     paceResets(socket);
     socket.on('end', () => {
       if (this.#owns(socket)) paceHangUp(() => this.#onPeerEnd(socket));
@@ -124,12 +121,7 @@ export class SocketChannel implements Channel {
 
   /** Writes `bytes` to the socket. An override must pass `onWritten` as the callback of its last write. */
   protected send(bytes: Uint8Array): void {
-    const socket = this.#socket;
-    const isDirect =
-      this.#descriptor !== NO_DESCRIPTOR && socket.writableLength === 0 && bytes.length < LARGE_WRITE_BYTES;
-    const written = isDirect ? writeDirectly(this.#descriptor, bytes) : 0;
-    if (written === bytes.length) return;
-    socket.write(written === 0 ? bytes : bytes.subarray(written), this.onWritten);
+    this.#socket.write(bytes, this.onWritten);
   }
 
   get #canWriteMore(): boolean {
