@@ -84,7 +84,8 @@ export type Code =
   | 'KV_DEADLOCK'
   | 'KV_STORE'
   | 'KV_FORBIDDEN'
-  | 'KV_TLS';
+  | 'KV_TLS'
+  | 'KV_CROSS_PARTITION';
 
 /** The properties and the description of every error code. */
 export const codes: Readonly<Record<Code, CodeInfo>> = {
@@ -245,6 +246,13 @@ export const codes: Readonly<Record<Code, CodeInfo>> = {
     error,
     'Only one side uses TLS, or a certificate was rejected; the message has the details.',
   ),
+  KV_CROSS_PARTITION: row(
+    38,
+    false,
+    'not-done',
+    usage,
+    'The keys of a transaction do not share a hash tag; give all of them the same {tag}.',
+  ),
 };
 
 const byWire: (Code | undefined)[] = [];
@@ -288,6 +296,8 @@ export interface KeyvalErrorOptions {
   readonly cause?: unknown;
   /** For KV_CONFLICT, the current revision of the key, or 0n if the key does not exist. */
   readonly revision?: bigint;
+  /** For a failed `atomic` call, the index of the operation that caused the error. */
+  readonly index?: number | undefined;
   /**
    * Overrides the code's default outcome. For example, a retried request has the outcome `unknown` if any attempt had.
    */
@@ -322,6 +332,8 @@ export class KeyvalError extends Error {
   readonly exitCode: number;
   /** For KV_CONFLICT, the current revision of the key, or 0n if the key does not exist. */
   readonly revision: bigint | undefined;
+  /** For a failed `atomic` call, the index of the operation that caused the error. */
+  declare readonly index?: number;
   /**
    * For KV_DEADLOCK, up to 16 lock waits of the cycle, starting with the wait that failed. Undefined if the deadlock
    * involves only one lock.
@@ -338,6 +350,7 @@ export class KeyvalError extends Error {
     this.exitCode = info.exitCode;
     this.revision = options.revision;
     this.cycle = options.cycle;
+    if (options.index !== undefined) this.index = options.index;
   }
 
   /**
@@ -349,8 +362,18 @@ export class KeyvalError extends Error {
    * ```
    */
   toJSON(): Record<string, unknown> {
-    const { name, code, message, outcome, retryable, exitCode, revision, cycle } = this;
+    const { name, code, message, outcome, retryable, exitCode, revision, cycle, index } = this;
     const text = revision === undefined ? undefined : `${revision}`;
-    return { name, code, message, outcome, retryable, exitCode, revision: text, cycle };
+    return {
+      name,
+      code,
+      message,
+      outcome,
+      retryable,
+      exitCode,
+      revision: text,
+      cycle,
+      ...(index !== undefined && { index }),
+    };
   }
 }

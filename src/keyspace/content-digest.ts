@@ -109,7 +109,7 @@ export function contentDigest(table: KeyTable): bigint {
       value + table.valueLength(slot),
       table.epoch(slot),
       table.operation(slot),
-      table.deadlineMs(slot),
+      table.lifetime(slot),
     );
     while (!sum.step());
   }

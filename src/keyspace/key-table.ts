@@ -49,9 +49,19 @@ const LARGE_VALUE_OVERHEAD_BYTES = 256;
 /** The worst-case memory for one deadline, when both the deadline array and the heap have just doubled in size. */
 const DEADLINE_BYTES_MAX = 2 * 8 + 2 * 12;
 
+/**
+ * The value that takes the place of a deadline for an ephemeral key (C19), in `put` and in the entries of a snapshot. No
+ * real deadline is this late.
+ */
+export const EPHEMERAL: number = Number.MAX_SAFE_INTEGER;
+const EPHEMERAL_SLOT_BYTES = 32;
+
 export class KeyTable {
   /** Records changed keys for the durable store. Null if the cluster has no durable store. */
   notes: ChangeTracker | null = null;
+  /** The number of ephemeral keys. */
+  ephemeralCount = 0;
+  readonly #ephemeralSlots: Set<number> = new Set();
   readonly #index: KeyIndex;
   readonly #order: KeyOrder;
   readonly #expiration: Expiration;
@@ -75,6 +85,11 @@ export class KeyTable {
     return this.#index.size;
   }
 
+  /** The number of keys that are not ephemeral. Only these are stored and exported (C21). */
+  get persistentSize(): number {
+    return this.#index.size - this.ephemeralCount;
+  }
+
   /** The number of allocated slots. Every slot number is less than this. */
   get capacity(): number {
     return this.#index.capacity;
@@ -85,7 +100,7 @@ export class KeyTable {
    * data retained by snapshots.
    */
   get bytes(): number {
-    const indexBytes = this.#index.bytes + this.#order.bytes;
+    const indexBytes = this.#index.bytes + this.#order.bytes + this.ephemeralCount * EPHEMERAL_SLOT_BYTES;
     return indexBytes + this.#largeBytes + this.#expiration.bytes + this.watchedBytes + (this.notes?.bytes ?? 0);
   }
 
@@ -131,7 +146,7 @@ export class KeyTable {
   /**
    * Sets a key of 1 to 65,535 bytes to a copy of `value[valueStart, valueEnd)`. The source value must not be stored in
    * this table's arena.
-   * @param deadlineMs The log time at which the key expires, or 0 for no expiry.
+   * @param deadlineMs The log time at which the key expires, 0 for no expiry, or `EPHEMERAL`.
    * @returns the key's slot, which is unchanged if the key already existed.
    */
   put(
@@ -192,6 +207,7 @@ export class KeyTable {
     if (this.#watchers !== null) this.#notifyWatchers(this.#watchers, slot);
     this.#dropLargeValue(slot);
     this.#expiration.set(slot, 0, this.#index.capacity);
+    if (this.ephemeralCount > 0) this.#setEphemeral(slot, false);
     this.notes?.removed(this.keyChunk(slot), this.keyOffset(slot), this.keyOffset(slot) + this.keyLength(slot));
     this.#order.remove(slot);
     this.#index.remove(slot);
@@ -203,6 +219,8 @@ export class KeyTable {
     this.#order.clear();
     this.#index.clear();
     this.#expiration.clear();
+    this.#ephemeralSlots.clear();
+    this.ephemeralCount = 0;
     this.#largeValues.clear();
     this.#largeBytes = 0;
   }
@@ -288,6 +306,15 @@ export class KeyTable {
     return this.#expiration.deadlineMs(slot);
   }
 
+  isEphemeral(slot: number): boolean {
+    return this.ephemeralCount > 0 && this.#ephemeralSlots.has(slot);
+  }
+
+  /** Returns `EPHEMERAL` for an ephemeral key, and the result of `deadlineMs` for any other. */
+  lifetime(slot: number): number {
+    return this.isEphemeral(slot) ? EPHEMERAL : this.deadlineMs(slot);
+  }
+
   /**
    * Returns the slot of the key that expired first, or -1 if no key has expired by `nowMs`. Does not remove the key.
    */
@@ -329,8 +356,16 @@ export class KeyTable {
 
   #writeMetadata(slot: number, epoch: number, operation: number, valueLength: number, deadlineMs: number): void {
     writeEntryHeader(this.#index.chunk(slot), this.#index.payloadOffset(slot), epoch, operation, valueLength);
-    this.#expiration.set(slot, deadlineMs, this.#index.capacity);
+    const isEphemeral = deadlineMs === EPHEMERAL;
+    if (isEphemeral || this.ephemeralCount > 0) this.#setEphemeral(slot, isEphemeral);
+    this.#expiration.set(slot, isEphemeral ? 0 : deadlineMs, this.#index.capacity);
     this.notes?.written(slot, this.#index.capacity);
+  }
+
+  #setEphemeral(slot: number, isEphemeral: boolean): void {
+    if (isEphemeral) this.#ephemeralSlots.add(slot);
+    else this.#ephemeralSlots.delete(slot);
+    this.ephemeralCount = this.#ephemeralSlots.size;
   }
 
   #isLarge(slot: number): boolean {

@@ -27,7 +27,7 @@ import type { ChangeWatcher, KeyTable } from './key-table.ts';
  * large value, which never changes.
  */
 export interface EntrySink {
-  /** Processes one entry. Returns false to end the current page. */
+  /** Processes one entry, whose `deadlineMs` is `EPHEMERAL` for an ephemeral key. Returns false to end the current page. */
   entry(
     key: Uint8Array,
     keyStart: number,
@@ -96,6 +96,7 @@ export class TableSnapshot implements ChangeWatcher {
   /** A bitmap of the slots that were copied because only their deadline changed. Allocated on first use. */
   #marks: Uint8Array = NO_MARKS;
   #bytes = 0;
+  #skipsEphemeral = false;
 
   /**
    * Takes a snapshot of the table at revision (epoch, operation). No existing entry may be newer than that revision,
@@ -120,6 +121,12 @@ export class TableSnapshot implements ChangeWatcher {
     this.#reserve = reserve;
     this.#slotsEnd = table.capacity;
     table.watch(this);
+  }
+
+  /** Makes the snapshot omit ephemeral keys (C21). Call it before the table changes. */
+  withoutEphemeral(): this {
+    this.#skipsEphemeral = true;
+    return this;
   }
 
   /** The memory used by copies of changed entries, in bytes. */
@@ -179,6 +186,7 @@ export class TableSnapshot implements ChangeWatcher {
 
   /** Returns true if the entry in an unvisited slot belongs to the snapshot and has not been copied yet. */
   #isPending(slot: number): boolean {
+    if (this.#skipsEphemeral && this.#table.isEphemeral(slot)) return false;
     const epoch = this.#table.epoch(slot);
     const isNewer = epoch === this.epoch ? this.#table.operation(slot) > this.operation : epoch > this.epoch;
     return !isNewer && ((this.#marks[slot >>> 3] ?? 0) & (1 << (slot & 7))) === 0;
@@ -251,7 +259,7 @@ export class TableSnapshot implements ChangeWatcher {
     const chunk = this.#reserveChunk(HEADER_BYTES + keyLength + (large === null ? valueLength : 0), large?.length ?? 0);
     if (chunk === null) return false;
     const { bytes, length: at } = chunk;
-    const deadlineMs = table.deadlineMs(slot);
+    const deadlineMs = table.lifetime(slot);
     writeU16(bytes, at, keyLength);
     writeU16(bytes, at + 2, large === null ? 0 : 1);
     writeU32(bytes, at + 4, valueLength);
@@ -330,7 +338,7 @@ export function emitSlot(table: KeyTable, slot: number, sink: EntrySink): boolea
     value + table.valueLength(slot),
     table.epoch(slot),
     table.operation(slot),
-    table.deadlineMs(slot),
+    table.lifetime(slot),
   );
 }
 

@@ -35,6 +35,8 @@ export class LockTable extends LockView {
   grantedCount = 0;
   readonly ended: number[] = [];
   endedCount = 0;
+  /** Called with a lock's slot just before an exclusive grant is released, downgraded or abandoned. */
+  onExclusiveEnd: (slot: number) => void = () => undefined;
 
   /** Frees the memory of the lock keys. The table must not be used afterwards. */
   discard(): void {
@@ -195,6 +197,7 @@ export class LockTable extends LockView {
   #changeMode(request: number, mode: number): void {
     const slot = this.requests.lock(request);
     const current = this.requests.mode(request);
+    if (current === LockMode.exclusive && mode !== current) this.onExclusiveEnd(slot);
     this.count(slot, current, -1);
     this.count(slot, mode, 1);
     this.requests.setMode(request, mode);
@@ -240,6 +243,7 @@ export class LockTable extends LockView {
   release(request: number, epoch: number, operation: number, nowMs: number): void {
     const { requests } = this;
     const slot = requests.lock(request);
+    if (requests.mode(request) === LockMode.exclusive) this.onExclusiveEnd(slot);
     if (this.conversions.pending(request) !== undefined) this.#endConversion(request);
     const attachment = requests.attachment(request);
     if (attachment !== NONE) this.held.remove(attachment, request);
@@ -259,6 +263,7 @@ export class LockTable extends LockView {
    * call `release` (L13).
    */
   abandon(request: number, untilMs: number): void {
+    if (this.requests.mode(request) === LockMode.exclusive) this.onExclusiveEnd(this.requests.lock(request));
     if (this.conversions.pending(request) !== undefined) this.#endConversion(request);
     this.held.remove(this.requests.attachment(request), request);
     this.conversions.forget(request);

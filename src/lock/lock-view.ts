@@ -267,6 +267,14 @@ export class LockView {
     return false;
   }
 
+  /** Returns true if a session holds the lock in `slot` in exclusive mode. */
+  isHeldExclusively(slot: number): boolean {
+    const request = this.writers.first(slot);
+    return (
+      request !== NONE && this.requests.mode(request) === LockMode.exclusive && !this.requests.isAbandoned(request)
+    );
+  }
+
   /** Returns a session's oldest granted request, or -1 if there is none. Use `heldAfter` to iterate over the rest. */
   firstHeld(attachment: number): number {
     return this.held.first(attachment);

@@ -22,6 +22,7 @@ import type { Peer } from './peers/peer.ts';
 import type { NodePorts } from './ports.ts';
 import { tableOf } from './requests/routing-table.ts';
 import type { NodeSettings } from './settings.ts';
+import { FeedBudget, feedBytesFor } from './watch/feed-budget.ts';
 
 /** If the periodic tick (every HEARTBEAT_MS) has not run for this long, the process is assumed to have been paused. */
 const PAUSE_THRESHOLD_MS = 1000;
@@ -46,6 +47,7 @@ export class NodeContext {
   readonly control: ControlPlane;
   readonly arena: Arena;
   readonly memory: NodeMemory;
+  readonly feedBudget: FeedBudget;
   readonly access: Access;
   readonly idle: IdleWatch = new IdleWatch(this);
 
@@ -90,6 +92,7 @@ export class NodeContext {
     this.control = control;
     this.arena = new Arena({ low: ports.random.u32(), high: ports.random.u32() });
     this.memory = new NodeMemory(this.arena, settings.memoryBytesMax);
+    this.feedBudget = new FeedBudget(feedBytesFor(settings.memoryBytesMax));
     this.access = new Access(settings.secret, ports, settings);
     const acceptedSecretLog = new AcceptedSecretLog(ports.log);
     this.access.onAcceptedSecret = (from, client): void => acceptedSecretLog.onLogin(from, client);

@@ -31,6 +31,7 @@ import { HandOvers } from './replication/hand-overs.ts';
 import { InSyncKeeper, type ReportUnreachable } from './replication/in-sync-keeper.ts';
 import { LargeWrites } from './replication/large-writes.ts';
 import { Replicator } from './replication/replicator.ts';
+import { Polls } from './watch/polls.ts';
 
 /**
  * How long a backup waits for its primary to respond before it announces its log position again. The primary ignores an
@@ -62,6 +63,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
   readonly staleReads: StaleReads;
   readonly popularKeys: PopularKeys;
   readonly parked: ParkedRequests;
+  readonly polls: Polls;
   /** Cleanup of expired state, notifications about lost locks, deadlock detection and lease bounds. */
   readonly clearance: Clearance;
   readonly losses: LockLosses;
@@ -93,6 +95,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.popularKeys = new PopularKeys(context, this.leasedAnswers);
     this.strictReads = new StrictReads(context, host.handleAgain);
     this.parked = new ParkedRequests(context, host.handleAgain);
+    this.polls = new Polls(context, this);
     this.clearance = new Clearance(context);
     this.losses = new LockLosses(context);
     this.deadlocks = new Deadlocks(context);
@@ -133,6 +136,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
   onEpochStarted(partition: PartitionPrimary): void {
     this.epochsBegun += 1;
     this.leaseBounds.onEpochStarted(partition);
+    this.polls.onEpochStarted(partition);
     this.#roles.began(partition.id);
   }
 
@@ -145,6 +149,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.leaseBounds.epochEnded(partition.id);
     this.largeWrites.epochEnded(partition);
     this.durability.epochEnded(partition.id);
+    this.polls.epochEnded(partition);
     const { id, epoch } = partition;
     const frames = this.#context.members.peerOf(this.#context.primaryOf(id))?.control?.frames;
     this.#roles.ended(id);
@@ -228,12 +233,12 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     for (const partition of this.#context.primaries) partition?.lease.void();
   }
 
-  /** The memory held by in-flight requests, uploads, snapshots, store batches and hot-key copies, in bytes. */
+  /** The memory held by in-flight requests, uploads, snapshots, store batches, hot-key copies and watches, in bytes. */
   get inFlightBytes(): number {
     let bytes = this.largeWrites.bytes + this.catchUp.bytes + this.parked.bytes + this.strictReads.bytes;
     for (const { uploads } of this.#context.peers) bytes += uploads.bytes;
     for (const replica of this.#context.replicas) bytes += replica?.namedBytes ?? 0;
-    return bytes + this.durability.bytes + this.popularKeys.bytes;
+    return bytes + this.durability.bytes + this.popularKeys.bytes + this.polls.bytes + this.#context.feedBudget.bytes;
   }
 
   // ---- time
@@ -244,6 +249,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.losses.endOfTurn();
     this.leaseBounds.endOfTurn();
     if (this.parked.size > 0) this.parked.retry();
+    this.polls.endOfTurn();
     this.strictReads.endOfTurn();
     if (this.handOvers.size > 0) this.handOvers.tick();
     this.replicator.endOfTurn();
@@ -269,6 +275,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     if (isMaintenanceDue) this.catchUp.tick();
     this.largeWrites.tick();
     this.strictReads.tick();
+    this.polls.tick();
     this.popularKeys.tick();
     this.deadlocks.tick();
     if (isMaintenanceDue) this.leaseBounds.tick();

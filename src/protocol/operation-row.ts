@@ -14,6 +14,8 @@ export type Permission =
   | 'write-if-storing'
   /** Requires `write` for at least one key. The request has no single key, so its handler checks the keys later. */
   | 'write-any-key'
+  /** Requires `read` for each key that a transaction checks or reads, and `write` for each key that it writes. */
+  | 'per-operation'
   /** Requires no permission, but the session id at `keyOffset` must belong to the connection. */
   | 'own-session'
   /** Requires `write` to set a gossiped key and `read` for any other gossip command that names a key. */

@@ -6,11 +6,13 @@
  * docs/design/adding-an-operation.md.
  */
 import { EXPIRE_VERSION, GOSSIP_VERSION, RECOVERY_VERSION } from '../base/versions.ts';
+import { FAILED_BYTES, FAILED_REASON } from './atomic-codec.ts';
 import * as codec from './client-codec.ts';
 import { EXPORT_PREFIX, EXPORTED_TEXT, HASH_KEY, HASHED_DIGEST } from './export-codec.ts';
 import { LOADED_FAILURES } from './load-codec.ts';
 import * as op from './opcode.ts';
 import type { OperationRow, OperationSpec } from './operation-row.ts';
+import { POLL_RANGE, POLLED_SECTIONS } from './poll-codec.ts';
 import { RANGE_PREFIX, RANGED_SKIPPED } from './range-codec.ts';
 import * as requestOpcodes from './request-opcodes.ts';
 import { VINE_KEY } from './vine-codec.ts';
@@ -28,6 +30,7 @@ export const WriteKind = {
   release: 9,
   timeToLive: 12,
   putRows: 13,
+  atomic: 14,
 } as const;
 
 export type RequestName = keyof typeof requestOpcodes;
@@ -82,6 +85,31 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
     keyOffset: WRITE_KEY, permission: 'write', minVersion: EXPIRE_VERSION, minVersionWithSpan: EXPIRE_VERSION,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'deadline', forwarding: 'write', resend: 'if-routed',
+  },
+  ATOM: {
+    feature: 'a transaction', entryKind: WriteKind.atomic, payload: Payload.operations, flags: fenced,
+    keyOffset: WRITE_KEY, permission: 'per-operation', minVersion: RECOVERY_VERSION, minVersionWithSpan: RECOVERY_VERSION,
+    reply: op.DONE, replyBytesMin: FAILED_BYTES, metric: 'write', mutates: true,
+    writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
+  },
+  MGET: {
+    feature: 'a transaction', entryKind: null, payload: null, flags: 0,
+    keyOffset: codec.READ_KEY, permission: 'per-operation', minVersion: RECOVERY_VERSION, minVersionWithSpan: RECOVERY_VERSION,
+    reply: op.MGOT, replyBytesMin: FAILED_REASON, metric: 'read', mutates: false,
+    writesKey: 'never', memory: 'none', forwarding: 'read', resend: 'if-routed',
+  },
+  POLL: {
+    feature: 'watch', entryKind: null, payload: null, flags: 0,
+    keyOffset: POLL_RANGE, permission: 'read', minVersion: RECOVERY_VERSION, minVersionWithSpan: RECOVERY_VERSION,
+    reply: op.PLLD, replyBytesMin: POLLED_SECTIONS, metric: 'other', mutates: false,
+    writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'always',
+  },
+  // UNPL refers only to a poll on the same connection.
+  UNPL: {
+    feature: 'closing a watch', entryKind: null, payload: null, flags: 0,
+    keyOffset: null, permission: 'none', minVersion: RECOVERY_VERSION, minVersionWithSpan: RECOVERY_VERSION,
+    reply: null, replyBytesMin: 0, metric: 'other', mutates: false,
+    writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
   },
   LCKK: {
     feature: 'lock', entryKind: WriteKind.acquire, payload: Payload.lock, flags: wantsValue | onlyAttempt,

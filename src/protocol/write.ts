@@ -1,6 +1,6 @@
 /**
- * Encodes and validates write requests. PUTK, PUTS, CASK, DELK, INCR, TTLK, LCKK, ULKK, CNCL and WANT share one layout,
- * so that routing, deduplication and replication can treat them alike:
+ * Encodes and validates write requests. PUTK, PUTS, CASK, DELK, INCR, TTLK, ATOM, LCKK, ULKK, CNCL and WANT share one
+ * layout, so that routing, deduplication and replication can treat them alike:
  *
  *   timeLeftMs u32
  *   attachment u64         the revision at which the session attached to the partition (R22)
@@ -13,7 +13,7 @@
  *                          and an LCKK that converts a lock)
  *   keyLength u16 | key
  *   payload                see `Payload`
- *   fence                  only with `fenced` (PUTK, CASK, DELK, INCR, TTLK)
+ *   fence                  only with `fenced` (PUTK, CASK, DELK, INCR, TTLK, ATOM)
  *   grant sequence u32     only with `namesGrant` (ULKK)
  *
  * Each u64 is an epoch u32 followed by an operation number u32. The log stores the request verbatim, except for
@@ -22,6 +22,7 @@
  */
 import { copyBytes, highU32, lowU32, readI32, readU16, readU32, writeU16, writeU32, writeU48 } from '../base/bytes.ts';
 import { LOCK_MODES, LockMode } from '../base/lock-mode.ts';
+import { areValidOperations } from './atomic-codec.ts';
 import type { FrameWriter } from './frame-writer.ts';
 import { isRowsPayload } from './put-rows-codec.ts';
 
@@ -131,6 +132,8 @@ export const Payload = {
   sequence: 5,
   /** A batch of rows, as described in put-rows-codec.ts (PUTS). */
   rows: 6,
+  /** The operations of a transaction, as described in atomic-codec.ts (ATOM). */
+  operations: 7,
 } as const;
 
 /** The fixed size of each kind of `Payload`, excluding any value. */
@@ -172,6 +175,7 @@ export function payloadExcess(payload: number, bytes: Uint8Array, start: number,
   if (keyEnd === start + WRITE_KEY || keyEnd > end || fence < 0) return -1;
   if (payload === Payload.lock) return isLockPayload(bytes, keyEnd, end, converts(bytes, start)) ? 0 : -1;
   if (payload === Payload.rows) return isRowsPayload(bytes, keyEnd, end) ? 0 : -1;
+  if (payload === Payload.operations) return areValidOperations(bytes, keyEnd, end - fence, false) ? 0 : -1;
   const needed = bytesNeeded(payload, bytes[start + WRITE_FLAGS] as number);
   return Math.max(-1, end - keyEnd - fence - needed);
 }
@@ -262,6 +266,11 @@ export function fenceTail(token: bigint, lockKeyLength: number): Uint8Array {
  * `flow` identifies the requesting task for deadlock detection: its number × 2, plus 1 if it holds another lock.
  */
 export const LOCK_MODE = 0;
+/**
+ * A bit in the mode byte of a new request. The lock may be granted while locks from before a restart or data loss could
+ * still be held, so it does not guarantee mutual exclusion (C22).
+ */
+export const LOCK_SKIPS_GRACE = 0x80;
 export const LOCK_FLOW = 1;
 export const LOCK_DELAY = 5;
 export const LOCK_LABEL = 9;
@@ -297,7 +306,12 @@ export function converts(bytes: Uint8Array, start: number): boolean {
 
 /** Returns the mode that a lock request asks for. A request without a payload asks for an exclusive lock. */
 export function requestedMode(bytes: Uint8Array, keyEnd: number, end: number): number {
-  return keyEnd === end ? LockMode.exclusive : (bytes[keyEnd + LOCK_MODE] as number);
+  return keyEnd === end ? LockMode.exclusive : (bytes[keyEnd + LOCK_MODE] as number) & ~LOCK_SKIPS_GRACE;
+}
+
+/** Returns whether a lock request has the flag `LOCK_SKIPS_GRACE`. */
+export function skipsGrace(bytes: Uint8Array, keyEnd: number, end: number): boolean {
+  return keyEnd < end && ((bytes[keyEnd + LOCK_MODE] as number) & LOCK_SKIPS_GRACE) !== 0;
 }
 
 /** Returns the lock-delay that a lock request specifies, in milliseconds, or 0 if it specifies none. */
@@ -309,6 +323,6 @@ export function requestedDelay(bytes: Uint8Array, start: number, keyEnd: number,
 function isLockPayload(bytes: Uint8Array, start: number, end: number, isConversion: boolean): boolean {
   const length = end - start;
   if (length === 0) return !isConversion;
-  if ((bytes[start + LOCK_MODE] as number) >= LOCK_MODES) return false;
+  if (requestedMode(bytes, start, end) >= LOCK_MODES || (isConversion && skipsGrace(bytes, start, end))) return false;
   return isConversion ? length === CONVERSION_BYTES : length >= LOCK_LABEL && length <= LOCK_LABEL + LABEL_BYTES_MAX;
 }

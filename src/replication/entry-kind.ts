@@ -17,4 +17,6 @@ export const EntryKind = {
   cancel: 10,
   /** Ends the lock-delay of a lost lock (L13): the token's epoch u32 and operation u32, keyLength u16, key. */
   endDelay: 11,
+  /** Registers or drops the feed of a watched key or prefix (C7). */
+  feed: 15,
 } as const;

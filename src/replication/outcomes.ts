@@ -29,6 +29,10 @@ export const RecordStatus = {
   fenced: 12,
   /** The lock request was rejected because waiting for it would deadlock (L10). */
   deadlock: 13,
+  /** The key is ephemeral, and the write was not fenced by its lock (C20). */
+  notHolder: 15,
+  /** The key is ephemeral, and its holder's write would have made it persistent or given it a TTL (C20). */
+  isEphemeral: 16,
 } as const;
 
 const ALL: ReadonlySet<number> = new Set(Object.values(RecordStatus));

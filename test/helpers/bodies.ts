@@ -237,3 +237,14 @@ export function upload(number: number, total: number, offset: number, bytes: Uin
 export function uploadReference(number: number, total: number): Buffer {
   return Buffer.concat([u32(number), u32(total)]);
 }
+
+export type OperationParts = readonly [kind: number, key: string | Uint8Array, argument?: Uint8Array];
+
+/** The payload of ATOM, and the end of MGET. */
+export function operationsPayload(operations: readonly OperationParts[]): Buffer {
+  const encoded = operations.flatMap(([kind, name, argument = Buffer.alloc(0)]) => {
+    const key = Buffer.from(name);
+    return [u8(kind), u16(key.length), u32(argument.length), key, argument];
+  });
+  return Buffer.concat([u16(operations.length), ...encoded]);
+}

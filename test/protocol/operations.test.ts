@@ -64,6 +64,26 @@ const WRITES: readonly Write[] = [
     version: 2,
     send: (kv) => kv.incr('k', 1, { ttlMs: 600_000 }),
   },
+  {
+    ...keyWrite,
+    opcode: 'ATOM',
+    parts: { payload: b.operationsPayload([[5, 'k', b.u48(0)]]) },
+    version: 5,
+    send: (kv) => kv.atomic([{ put: 'k', value: '2' }]),
+  },
+  {
+    ...increment,
+    opcode: 'ATOM',
+    variant: ' with a check',
+    parts: {
+      payload: b.operationsPayload([
+        [3, 'k'],
+        [7, 'k'],
+      ]),
+    },
+    version: 5,
+    send: (kv) => kv.atomic([{ check: 'k', exists: true }, { delete: 'k' }]),
+  },
   { ...lockOnly, opcode: 'LCKK', rights: ['lock'], send: (kv) => kv.lock('another') },
   { ...lockOnly, opcode: 'ULKK', rights: [], send: (_, lock) => lock.release({ confirm: true }) },
   {

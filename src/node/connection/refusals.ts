@@ -72,9 +72,27 @@ export function rejectIfUnsupported(
   start: number,
 ): boolean {
   const spanMatters = row.minVersionWithSpan > row.minVersion && readU48(bytes, start + WRITE_SPAN) > 0;
-  const version = spanMatters ? row.minVersionWithSpan : row.minVersion;
-  if (clusterMap === null || clusterMap.settings.clusterVersion >= version) return false;
-  const feature = spanMatters ? `${row.feature} with a time to live` : row.feature;
+  if (!spanMatters) return rejectIfOlder(clusterMap, to, messageId, row.feature, row.minVersion);
+  const { minVersionWithSpan: version } = row;
+  return (
+    !supports(clusterMap, version) &&
+    rejectIfOlder(clusterMap, to, messageId, `${row.feature} with a time to live`, version)
+  );
+}
+
+function supports(clusterMap: ClusterMap | null, version: number): boolean {
+  return clusterMap === null || clusterMap.settings.clusterVersion >= version;
+}
+
+/** Rejects a request and returns true if the cluster version is below the `version` that `feature` requires. */
+export function rejectIfOlder(
+  clusterMap: ClusterMap | null,
+  to: ReplyTarget,
+  messageId: number,
+  feature: string,
+  version: number,
+): boolean {
+  if (supports(clusterMap, version)) return false;
   const text = `${feature} requires cluster version ${version}; upgrade all nodes first (keyval cluster status lists their versions)`;
   replyFail(to, messageId, 'KV_VERSION', text);
   return true;

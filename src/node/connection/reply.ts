@@ -75,16 +75,18 @@ export function replyDone(to: ReplyTarget, messageId: number, outcome: number, e
   to.frames.end();
 }
 
-export function replySum(
+/** Writes a write reply (DONE) with eight bytes of payload, such as the sum of an increment. */
+export function replyDoneWith(
   to: ReplyTarget,
   messageId: number,
+  outcome: number,
   epoch: number,
   operation: number,
   high: number,
   low: number,
 ): void {
   if (to.closed) return;
-  codec.writeDone(to.frames, DONE, messageId, codec.DoneOutcome.applied, epoch, operation);
+  codec.writeDone(to.frames, DONE, messageId, outcome, epoch, operation);
   to.frames.u32(high);
   to.frames.u32(low);
   to.frames.end();

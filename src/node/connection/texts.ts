@@ -24,3 +24,8 @@ export function refusalText(code: Code): string {
 export function sessionsText(partition: number, sessions: number): string {
   return `partition ${partition} has ${sessions} sessions and cannot accept another one right now`;
 }
+
+export const NOT_HOLDER_TEXT =
+  'the key is ephemeral, so only the holder of its lock can change it; to remove it, break the lock';
+export const IS_EPHEMERAL_TEXT =
+  'the key is ephemeral and cannot become persistent or get a TTL; write it with ephemeral: true, or delete it first';

@@ -336,7 +336,7 @@ export class CopyWriter {
       position: kept.applied,
       logMs,
       unixMs,
-      keys: keys.size,
+      keys: keys.persistentSize,
       refused: refused.length,
     };
     const part: BatchPart = {

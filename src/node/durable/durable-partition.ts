@@ -10,15 +10,13 @@ import type { RejectedRow, Watermark } from '../../durable/store-port.ts';
 import { ChangeTracker } from '../../keyspace/change-tracker.ts';
 import { AGE_UNKNOWN } from '../../protocol/client-codec.ts';
 import { toDisplayText } from '../../protocol/deadlock-cycle.ts';
-import { WriteKind } from '../../protocol/operations.ts';
-import { keyEndOf, WRITE_KEY } from '../../protocol/write.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { PartitionReplica } from '../partition/partition-replica.ts';
 import type { StaleReads } from '../partition/stale-reads.ts';
 import { ChangeTimes } from './change-times.ts';
-import { HeldReplies, keyHashOf, READ, rowHashesOf } from './held-replies.ts';
+import { HeldReplies, keyHashOf, READ, writtenHashesOf } from './held-replies.ts';
 
 /**
  * The limit on the size of a partition's replies that wait for the store. Above it, further requests that would have to
@@ -203,10 +201,7 @@ export class DurablePartition {
    * stored. The request is `bytes[start, end)`, and `kind` is its `WriteKind`.
    */
   holdWrite(to: ReplyTarget, at: number, kind: number, bytes: Uint8Array, start: number, end: number): void {
-    const keyEnd = keyEndOf(bytes, start);
-    const keys =
-      kind === WriteKind.putRows ? rowHashesOf(bytes, keyEnd, end) : keyHashOf(bytes, start + WRITE_KEY, keyEnd);
-    this.held.hold(to, at, this.notes.lastChange, keys);
+    this.held.hold(to, at, this.notes.lastChange, writtenHashesOf(kind, bytes, start, end));
     if (!this.isUnsettled) this.settle(0);
   }
 }

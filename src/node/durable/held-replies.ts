@@ -8,9 +8,12 @@
  */
 import { copyBytes, hashBytes, readU32 } from '../../base/bytes.ts';
 import { FixedQueue } from '../../base/fixed-queue.ts';
+import { operationsIn } from '../../protocol/atomic-codec.ts';
 import { MovedFlag } from '../../protocol/client-codec.ts';
 import { FRAME_HEADER_BYTES } from '../../protocol/limits.ts';
+import { WriteKind } from '../../protocol/operations.ts';
 import { rowsIn } from '../../protocol/put-rows-codec.ts';
+import { keyEndOf, WRITE_KEY } from '../../protocol/write.ts';
 import { type ReplyTarget, replyFail, replyMoved } from '../connection/reply.ts';
 
 /** The value that is recorded instead of a key hash when a held reply belongs to a read. */
@@ -24,14 +27,17 @@ export function keyHashOf(key: Uint8Array, start: number, end: number): number {
   return hashBytes(key, start, end) >>> 2;
 }
 
-/** Returns the hashes of the keys in the PUTS payload `bytes[start, end)`. */
-export function rowHashesOf(bytes: Uint8Array, start: number, end: number): number[] {
+/** Returns the hashes of the keys that the request `bytes[start, end)`, of the given `WriteKind`, writes. */
+export function writtenHashesOf(kind: number, bytes: Uint8Array, start: number, end: number): KeyHashes {
+  const keyEnd = keyEndOf(bytes, start);
+  if (kind !== WriteKind.putRows && kind !== WriteKind.atomic) return keyHashOf(bytes, start + WRITE_KEY, keyEnd);
   const hashes: number[] = [];
-  for (const row = rowsIn(bytes, start, end); row.next(); ) hashes.push(keyHashOf(bytes, row.keyStart, row.keyEnd));
+  const row = kind === WriteKind.putRows ? rowsIn(bytes, keyEnd, end) : operationsIn(bytes, keyEnd, end);
+  while (row.next()) if (!('isWrite' in row) || row.isWrite) hashes.push(keyHashOf(bytes, row.keyStart, row.keyEnd));
   return hashes;
 }
 
-/** The hash of a write's key, the hashes of all keys of a batch of rows, or `READ`. */
+/** The hash of a write's key, the hashes of all keys of a batch of rows or a transaction, or `READ`. */
 type KeyHashes = number | readonly number[];
 
 /** Returns the reason why the database rejected one of the keys, or undefined if it rejected none. */

@@ -46,7 +46,7 @@ function preparePart(cluster: string, flush: FinalFlush, partition: DurableParti
   const lastChange = flush.lastWrite(partition);
   if (!primary?.primary.serving) applyTail(kept, lastChange);
   const { keys, appliedEpoch: epoch, appliedOperation: operation } = kept.state;
-  const mark = { cluster, epoch, operation, position: kept.applied, ...times, keys: keys.size, refused: 0 };
+  const mark = { cluster, epoch, operation, position: kept.applied, ...times, keys: keys.persistentSize, refused: 0 };
   const hasDifference = base > 0 && base >= notes.since && partition.refused.length === 0;
   return { partition: id, firstEpoch, since: hasDifference ? base : null, lastChange, mark };
 }

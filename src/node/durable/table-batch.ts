@@ -54,7 +54,7 @@ export class TableBatch implements Batch {
       if (this.#copyIfSmall(keys, removals, notes.copySlotsAfter(position, SMALL_SLOTS))) return;
     }
     const snapshot = new TableSnapshot(keys, to.epoch, to.operation, this.#reserve, notes?.slotsAfter(position));
-    this.#cursors.push({ partition, snapshot, removals, removalAt: 0 });
+    this.#cursors.push({ partition, snapshot: snapshot.withoutEphemeral(), removals, removalAt: 0 });
   }
 
   /** Adds a partition to the batch with the keys in `known` and the keys that changed after it (S36). */
@@ -64,7 +64,7 @@ export class TableBatch implements Batch {
     const removals = concatBytes(known.removals, notes.removalsAfter(known.position));
     const snapshot = new TableSnapshot(keys, part.to.epoch, part.to.operation, this.#reserve, slots);
     this.parts.push(part);
-    this.#cursors.push({ partition: part.partition, snapshot, removals, removalAt: 0 });
+    this.#cursors.push({ partition: part.partition, snapshot: snapshot.withoutEphemeral(), removals, removalAt: 0 });
   }
 
   /** Copies the removals and the first `count` of `SMALL_SLOTS` to the page. Returns false if they are too large. */
@@ -74,7 +74,7 @@ export class TableBatch implements Batch {
     let used = 0;
     for (let index = 0; index < count; index += 1) {
       const slot = SMALL_SLOTS[index] as number;
-      if (keys.next(slot, slot + 1) < 0) continue;
+      if (keys.next(slot, slot + 1) < 0 || keys.isEphemeral(slot)) continue;
       bytes += keys.keyLength(slot) + keys.valueLength(slot);
       SMALL_SLOTS[used++] = slot;
     }

@@ -15,6 +15,8 @@ import {
   LOCK_FLOW,
   LOCK_LABEL,
   LOCK_MODE,
+  requestedMode,
+  skipsGrace,
   WriteFlag,
 } from '../../protocol/write.ts';
 import type { Attachment } from '../../replication/attachment.ts';
@@ -33,6 +35,11 @@ interface Outcome {
 }
 
 export class LockEntries {
+  /**
+   * True if every lock request so far has skipped the grace period after a restart (C22). The partition's locks and
+   * losses are then no evidence that the period has ended.
+   */
+  hasOnlyEarlyLocks = false;
   readonly #locks: LockTable;
   readonly #entry: EntryView;
   readonly #outcome: Outcome;
@@ -49,6 +56,8 @@ export class LockEntries {
   acquire(attachment: number, sequence: number): void {
     if (this.#entry.namedOperation !== 0) return this.#convert(attachment, sequence);
     const { data, keyStart, keyEnd, epoch, operation, timeMs, span } = this.#entry;
+    if (!skipsGrace(data, keyEnd, this.#entry.end)) this.hasOnlyEarlyLocks = false;
+    else if (this.#locks.size === 0 && this.#outcome.losses.added === 0) this.hasOnlyEarlyLocks = true;
     const request = this.#request(attachment, sequence);
     const outcome = this.#locks.acquire(data, keyStart, keyEnd, request, epoch, operation, timeMs, span > 0);
     this.#setOutcome(outcome, request);
@@ -58,7 +67,7 @@ export class LockEntries {
     const { data, keyEnd, end } = this.#entry;
     const { requests } = this.#locks;
     if (keyEnd === end) return requests.take(attachment, sequence, LockMode.exclusive, 0);
-    const mode = data[keyEnd + LOCK_MODE] as number;
+    const mode = requestedMode(data, keyEnd, end);
     const request = requests.take(attachment, sequence, mode, readU32(data, keyEnd + LOCK_FLOW));
     requests.setDelay(request, readU32(data, keyEnd + LOCK_DELAY));
     if (end > keyEnd + LOCK_LABEL) requests.setLabel(request, utf8.decode(data.subarray(keyEnd + LOCK_LABEL, end)));

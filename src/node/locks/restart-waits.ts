@@ -90,5 +90,5 @@ export class RestartWaits {
  * completed the wait. A restarted partition has no locks and no recorded losses.
  */
 function hasGranted({ state }: PartitionPrimary): boolean {
-  return state.locks.size > 0 || state.losses.added > 0;
+  return (state.locks.size > 0 || state.losses.added > 0) && !state.lockEntries.hasOnlyEarlyLocks;
 }

@@ -8,6 +8,7 @@
  */
 import { WriteKind } from '../../protocol/operations.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
+import { applyAtomic } from './atomic.ts';
 import { applyIncrement } from './increment.ts';
 import { applyAcquire, applyRelease } from './lock.ts';
 import { applyPut } from './put.ts';
@@ -23,6 +24,7 @@ type Apply = (state: PartitionState, attachment: number, sequence: number) => vo
 const byName: Readonly<Record<keyof typeof WriteKind, Apply>> = {
   put: applyPut,
   putRows: applyPutRows,
+  atomic: applyAtomic,
   remove: applyRemove,
   increment: applyIncrement,
   acquire: applyAcquire,

@@ -8,6 +8,8 @@ export const KeyChange = {
   expired: 2,
   /** The key has a new TTL, or no longer has one. Its value and revision are unchanged. */
   ttl: 3,
+  /** The ephemeral key was removed because its lock is no longer held. */
+  released: 4,
 } as const;
 
 /**

@@ -6,8 +6,10 @@ import { readU16, readU48 } from '../../base/bytes.ts';
 import { bytesNeeded, type KeyTable } from '../../keyspace/key-table.ts';
 import type { LockTable } from '../../lock/lock-table.ts';
 import { LOCK_BYTES } from '../../lock/lock-view.ts';
+import { AtomicKind, operationsIn } from '../../protocol/atomic-codec.ts';
+import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
-import { writesKey } from '../../protocol/operations.ts';
+import { WriteKind, writesKey } from '../../protocol/operations.ts';
 import { rowsIn } from '../../protocol/put-rows-codec.ts';
 import { keyEndOf, Payload, TTL_UNCHANGED, WRITE_KEY, WRITE_KEY_LENGTH, WRITE_SPAN } from '../../protocol/write.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
@@ -19,8 +21,8 @@ export const PENDING_ENTRIES_MAX = 65_536;
  */
 export const PENDING_BYTES_MAX: number = 32 * 1024 * 1024;
 /**
- * The size of a partition's uncommitted entries above which a batch of rows is rejected with KV_OVERLOADED. A batch
- * takes more time to apply and adds more memory than other entries of its size, so its limit is lower.
+ * The size of a partition's uncommitted entries above which a batch of rows or a large transaction is rejected with
+ * KV_OVERLOADED. These take more time to apply and add more memory than other entries of their size.
  */
 export const PENDING_ROWS_BYTES_MAX: number = 1024 * 1024;
 /**
@@ -35,6 +37,12 @@ export const WAITS_MAX = 131_072;
 /** Returns whether a partition's replication backlog is too large to accept more writes. */
 export function isBackedUp(log: ReplicationLog, applied: number): boolean {
   return log.next - applied >= PENDING_ENTRIES_MAX || log.usedBytes > PENDING_BYTES_MAX;
+}
+
+/** Returns whether a write of many keys, whose request has `bytes`, must wait for the uncommitted entries. */
+export function exceedsBatchBacklog(kind: number, bytes: number, log: ReplicationLog, applied: number): boolean {
+  const isBatch = kind === WriteKind.putRows || (kind === WriteKind.atomic && bytes > INLINE_VALUE_BYTES_MAX);
+  return isBatch && log.bytesFrom(applied) > PENDING_ROWS_BYTES_MAX;
 }
 
 interface Appending {
@@ -74,6 +82,7 @@ export function bytesAddedBy(row: OperationRow, bytes: Uint8Array, start: number
   if (row.memory === 'lock') return LOCK_BYTES + end - start;
   if (row.memory !== 'key' || !writesKey(row, bytes, start)) return 0;
   if (row.payload === Payload.rows) return bytesOfRows(bytes, keyEndOf(bytes, start), end);
+  if (row.payload === Payload.operations) return bytesOfOperations(bytes, keyEndOf(bytes, start), end);
   return bytesNeeded(readU16(bytes, start + WRITE_KEY_LENGTH), end - start);
 }
 
@@ -81,6 +90,16 @@ function bytesOfRows(bytes: Uint8Array, start: number, end: number): number {
   let needed = 0;
   for (const row = rowsIn(bytes, start, end); row.next(); )
     needed += bytesNeeded(row.keyEnd - row.keyStart, row.valueEnd - row.keyEnd);
+  return needed;
+}
+
+function bytesOfOperations(bytes: Uint8Array, start: number, end: number): number {
+  let needed = 0;
+  for (const operation = operationsIn(bytes, start, end); operation.next(); ) {
+    const { kind, keyStart, keyEnd } = operation;
+    if (operation.isWrite && kind !== AtomicKind.remove)
+      needed += bytesNeeded(keyEnd - keyStart, operation.end - keyEnd);
+  }
   return needed;
 }
 

@@ -5,6 +5,7 @@
 
 import { readU16 } from '../../base/bytes.ts';
 import { ATTACH_NAME, ATTACH_NAME_LENGTH } from '../../protocol/client-codec.ts';
+import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
 import { operationOfEntry } from '../../protocol/operations.ts';
 import { hasFlag, payloadExcess, uploadIn, WriteFlag } from '../../protocol/write.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
@@ -31,6 +32,8 @@ export function isEntry(bytes: Uint8Array, start: number, end: number): boolean 
       return length > layout.EXPIRE_KEY && hasKey(readU16(bytes, body + layout.EXPIRE_KEY_LENGTH), length);
     case EntryKind.attach:
       return isAttach(bytes, start + layout.ENTRY_REQUEST, end);
+    case EntryKind.feed:
+      return isFeed(bytes, body, length - layout.FEED_RANGE);
     case EntryKind.cancel:
       return length === layout.CANCEL_BYTES || length >= layout.CANCEL_BY;
     default:
@@ -49,6 +52,11 @@ function isWrite(bytes: Uint8Array, start: number, end: number): boolean {
 
 function isAttach(bytes: Uint8Array, start: number, end: number): boolean {
   return end - start >= ATTACH_NAME && end - start >= ATTACH_NAME + (bytes[start + ATTACH_NAME_LENGTH] as number);
+}
+
+function isFeed(bytes: Uint8Array, body: number, rangeLength: number): boolean {
+  const isKnown = bytes[body] === layout.FeedAction.register || bytes[body] === layout.FeedAction.drop;
+  return isKnown && rangeLength >= (bytes[body + layout.FEED_IS_PREFIX] === 1 ? 0 : 1) && rangeLength <= KEY_BYTES_MAX;
 }
 
 function hasKey(keyLength: number, length: number): boolean {

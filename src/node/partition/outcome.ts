@@ -4,14 +4,23 @@
 
 import { DoneOutcome } from '../../protocol/client-codec.ts';
 import { WriteKind } from '../../protocol/operations.ts';
-import { type ReplyTarget, replyDone, replyFail, replyLocked, replyQueued, replySum } from '../connection/reply.ts';
+import {
+  type ReplyTarget,
+  replyDone,
+  replyDoneWith,
+  replyFail,
+  replyLocked,
+  replyQueued,
+} from '../connection/reply.ts';
 import {
   BUSY_TEXT,
   CONVERSION_DEADLOCK_TEXT,
   FENCED_TEXT,
   FORGOTTEN_TEXT,
+  IS_EPHEMERAL_TEXT,
   NO_SESSION_TEXT,
   NOT_HELD_TEXT,
+  NOT_HOLDER_TEXT,
   NOT_INTEGER_TEXT,
 } from '../connection/texts.ts';
 import { ApplyStatus } from './partition-state.ts';
@@ -28,12 +37,14 @@ export function replyOutcome(
 ): void {
   switch (status) {
     case ApplyStatus.applied:
-      if (kind === WriteKind.increment || kind === WriteKind.putRows)
-        return replySum(to, messageId, epoch, operation, payloadHigh, payloadLow);
+      if (kind === WriteKind.increment || kind === WriteKind.putRows || kind === WriteKind.atomic)
+        return replyDoneWith(to, messageId, DoneOutcome.applied, epoch, operation, payloadHigh, payloadLow);
       return replyDone(to, messageId, DoneOutcome.applied, epoch, operation);
     case ApplyStatus.attached:
       return replyDone(to, messageId, DoneOutcome.applied, epoch, operation);
     case ApplyStatus.refused:
+      if (kind === WriteKind.atomic)
+        return replyDoneWith(to, messageId, DoneOutcome.refused, epoch, operation, payloadHigh, payloadLow);
       return replyDone(to, messageId, DoneOutcome.refused, epoch, operation);
     case ApplyStatus.granted:
       return replyLocked(to, messageId, epoch, operation);
@@ -47,6 +58,10 @@ export function replyOutcome(
       return replyFail(to, messageId, 'KV_NOT_HELD', NOT_HELD_TEXT);
     case ApplyStatus.fenced:
       return replyFail(to, messageId, 'KV_FENCED', FENCED_TEXT);
+    case ApplyStatus.notHolder:
+      return replyFail(to, messageId, 'KV_FENCED', NOT_HOLDER_TEXT);
+    case ApplyStatus.isEphemeral:
+      return replyFail(to, messageId, 'KV_CONFLICT', IS_EPHEMERAL_TEXT);
     case ApplyStatus.notInteger:
       return replyFail(to, messageId, 'KV_NOT_INTEGER', NOT_INTEGER_TEXT);
     case ApplyStatus.forgotten:

@@ -9,6 +9,7 @@
 
 import { readI32 } from '../../base/bytes.ts';
 import type { Code } from '../../errors.ts';
+import { AtomicReader } from '../../protocol/atomic-codec.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { operationOfEntry, WriteKind, writesKey } from '../../protocol/operations.ts';
@@ -16,6 +17,7 @@ import { tooEarlyText } from '../../protocol/too-early.ts';
 import {
   converts,
   keyEndOf,
+  skipsGrace,
   WRITE_ATTACH_EPOCH,
   WRITE_KEY,
   WRITE_LOWEST_UNANSWERED,
@@ -36,7 +38,7 @@ import type { NodeContext } from '../context.ts';
 import type { DurablePartition } from '../durable/durable-partition.ts';
 import { fetchesAt } from '../locks/grant-replies.ts';
 import { PrimaryLocks } from '../locks/primary-locks.ts';
-import { addsDeadline, bytesAddedBy, hasTooManyWaits, isBackedUp, PENDING_ROWS_BYTES_MAX } from './admission.ts';
+import { addsDeadline, bytesAddedBy, exceedsBatchBacklog, hasTooManyWaits, isBackedUp } from './admission.ts';
 import { EpochLease } from './epoch-lease.ts';
 import { rejectWithoutEntry } from './fast-rejection.ts';
 import { KeyExpiry } from './key-expiry.ts';
@@ -57,6 +59,8 @@ export interface PrimaryEpoch {
   /** Overrides the maximum number of operations in an epoch, for tests. */
   readonly operationsMax?: number;
 }
+
+const namedKeys = new AtomicReader();
 
 export class PartitionPrimary {
   readonly id: number;
@@ -284,7 +288,7 @@ export class PartitionPrimary {
     const lowestUnanswered = readI32(bytes, start + WRITE_LOWEST_UNANSWERED);
     const refusal = this.#checkAdmission(kind, attachment, sequence, lowestUnanswered, bytes, start, end);
     if (refusal !== null) return reject(to, messageId, refusal, this.#refusalText(refusal));
-    this.#expireIfDue(bytes, start);
+    if (!this.#expireDueKeys(kind, bytes, start, end)) return this.refuseNow(to, messageId);
     if (kind === WriteKind.acquire) this.sessionEnds.onLockRequested(bytes, start);
     const isApplied = this.applied === this.log.next && this.#context.settings.reads === 'lease';
     if (isApplied && !gate?.isUnsettled && rejectWithoutEntry(this, kind, to, messageId, bytes, start, end))
@@ -322,13 +326,18 @@ export class PartitionPrimary {
   ): Code | null {
     if (isBeyondWindow(sequence, lowestUnanswered)) return 'KV_OVERLOADED';
     if (this.isBackedUp) return 'KV_OVERLOADED';
-    if (kind === WriteKind.putRows && this.log.bytesFrom(this.applied) > PENDING_ROWS_BYTES_MAX) return 'KV_OVERLOADED';
+    if (exceedsBatchBacklog(kind, end - start, this.log, this.applied)) return 'KV_OVERLOADED';
     if (!this.hasRoomForRecord(attachment, sequence, lowestUnanswered)) return 'KV_OUT_OF_MEMORY';
     // A conversion changes a lock that is already held.
     if (kind === WriteKind.acquire && converts(bytes, start)) return null;
-    if (kind === WriteKind.acquire && this.#context.nowMs < this.locksFromMs) return 'KV_NO_QUORUM';
+    if (kind === WriteKind.acquire && this.#mustWaitForGrace(bytes, start, end)) return 'KV_NO_QUORUM';
     if (kind === WriteKind.acquire && hasTooManyWaits(this.state.locks, attachment)) return 'KV_OVERLOADED';
     return this.#hasRoom(operationOfEntry(kind) as OperationRow, bytes, start, end) ? null : 'KV_OUT_OF_MEMORY';
+  }
+
+  /** Returns whether a lock request must wait because locks from before a restart may still be held (R9, C22). */
+  #mustWaitForGrace(bytes: Uint8Array, start: number, end: number): boolean {
+    return this.#context.nowMs < this.locksFromMs && !skipsGrace(bytes, keyEndOf(bytes, start), end);
   }
 
   /**
@@ -349,11 +358,23 @@ export class PartitionPrimary {
     return needed === 0 || this.#host.followers.hasRoom(needed, this) || this.#host.followers.hasRoomForSession(this);
   }
 
-  /** Appends the expiry of the request's key if its TTL has ended, so that the write is ordered after the expiry. */
-  #expireIfDue(bytes: Uint8Array, start: number): void {
+  /**
+   * Appends the expiry of each key of a write whose TTL has ended, so that the write is ordered after it. Returns false
+   * if that has used up the epoch's operation numbers.
+   */
+  #expireDueKeys(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
+    if (this.state.keys.earliestDeadlineMs() > this.logTimeMs()) return true;
+    const keyEnd = keyEndOf(bytes, start);
+    if (kind !== WriteKind.atomic) this.#expireIfDue(bytes, start + WRITE_KEY, keyEnd);
+    else
+      for (const named = namedKeys.reset(bytes, keyEnd, end); named.next(); )
+        this.#expireIfDue(bytes, named.keyStart, named.keyEnd);
+    return this.writable;
+  }
+
+  #expireIfDue(bytes: Uint8Array, keyStart: number, keyEnd: number): void {
     const { keys } = this.state;
-    if (keys.earliestDeadlineMs() > this.logTimeMs()) return;
-    const slot = keys.find(bytes, start + WRITE_KEY, keyEndOf(bytes, start));
+    const slot = keys.find(bytes, keyStart, keyEnd);
     if (slot < 0 || keys.deadlineMs(slot) === 0 || keys.deadlineMs(slot) > this.logTimeMs()) return;
     this.expire(slot);
   }

@@ -5,11 +5,13 @@
  */
 
 import { readU16 } from '../../base/bytes.ts';
+import { operationsIn } from '../../protocol/atomic-codec.ts';
 import * as codec from '../../protocol/client-codec.ts';
-import { RNGE } from '../../protocol/opcode.ts';
+import { GETK, MGET, RNGE } from '../../protocol/opcode.ts';
 import type { ReplyTarget } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
 import type { EpochLease } from './epoch-lease.ts';
+import { multiGetOperationsAt, replyMultiGet } from './multi-get.ts';
 import type { PartitionReplica } from './partition-replica.ts';
 import type { PartitionState } from './partition-state.ts';
 import { type PrimaryHost, Until } from './primary-host.ts';
@@ -43,7 +45,7 @@ export class PartitionReads {
   readonly #host: PrimaryHost;
   readonly #lease: EpochLease;
   /**
-   * Maps the body of each deferred scan to the log time at which the scan arrived. The scan waits only for the keys
+   * Maps the body of each deferred scan or multi-get to the log time at which it arrived. It waits only for the keys
    * that had expired by then. Otherwise it would never run in a partition where keys expire continuously.
    */
   readonly #arrivedAtMs: WeakMap<Uint8Array, number> = new WeakMap();
@@ -70,7 +72,7 @@ export class PartitionReads {
   ): boolean {
     if (!this.#partition.serving) return this.#partition.refuseNow(to, messageId);
     if (confirmed) return true;
-    const strict = this.#isStrict(bytes[start + codec.READ_FLAGS] as number);
+    const strict = this.isStrict(bytes[start + codec.READ_FLAGS] as number);
     if (!strict && this.#host.leasedAnswers.may(this.#lease, to)) return true;
     const body = this.#copy(bytes, start, end);
     if (strict) this.#host.strictReads.add(this.#partition.id, to, messageId, opcode, body);
@@ -78,7 +80,8 @@ export class PartitionReads {
     return false;
   }
 
-  #isStrict(flags: number): boolean {
+  /** Returns whether a read with these flags needs a round of confirmations instead of the lease. */
+  isStrict(flags: number): boolean {
     const asked = flags & codec.ReadsFlag.mask;
     const { reads } = this.#context.settings;
     return asked === codec.ReadsFlag.strict || (asked === codec.ReadsFlag.byNode && reads === 'strict');
@@ -148,8 +151,45 @@ export class PartitionReads {
    */
   canListNow(to: ReplyTarget, flags: number): boolean {
     const { serving, state, kept } = this.#partition;
-    if (!serving || this.#isStrict(flags) || kept.gate?.isUnsettled) return false;
+    if (!serving || this.isStrict(flags) || kept.gate?.isUnsettled) return false;
     return this.#host.leasedAnswers.may(this.#lease, to) && state.keys.dueSlot(this.#partition.logTimeMs()) < 0;
+  }
+
+  /** Serves a read of any kind, after the other replicas have just confirmed that this node is still the primary. */
+  serveConfirmed(to: ReplyTarget, messageId: number, opcode: number, body: Uint8Array): void {
+    if (opcode === GETK) this.get(to, messageId, body, 0, opcode, true);
+    else if (opcode === MGET) this.multiGet(to, messageId, body, 0, body.length, true);
+    else this.scan(to, messageId, body, 0, body.length, opcode, true);
+  }
+
+  /** Serves the reads and checks of a transaction (MGET) from one state (C3). */
+  multiGet(to: ReplyTarget, messageId: number, bytes: Uint8Array, start: number, end: number, confirmed = false): void {
+    if (!this.#mayServe(to, messageId, bytes, start, end, MGET, confirmed)) return;
+    const { state, kept } = this.#partition;
+    const arrivedAtMs = this.#arrivedAtMs.get(bytes) ?? this.#partition.logTimeMs();
+    let due = -1;
+    let isUnsettled = false;
+    if (state.keys.earliestDeadlineMs() <= arrivedAtMs || kept.gate?.isUnsettled) {
+      for (const named = operationsIn(bytes, multiGetOperationsAt(bytes, start), end); named.next(); ) {
+        const slot = state.keys.find(bytes, named.keyStart, named.keyEnd);
+        const deadlineMs = slot < 0 ? 0 : state.keys.deadlineMs(slot);
+        if (deadlineMs !== 0 && deadlineMs <= arrivedAtMs) due = slot;
+        isUnsettled ||= kept.gate?.isKeyUnsettled(slot, bytes, named.keyStart, named.keyEnd) === true;
+      }
+    }
+    if (due >= 0)
+      return this.#awaitExpiry(due, to, messageId, MGET, this.#copyArrivedAt(bytes, start, end, arrivedAtMs));
+    const gate = isUnsettled ? kept.gate : null;
+    if (gate?.rejectIfStalled(to, messageId)) return;
+    const at = to.frames.length;
+    replyMultiGet(to, messageId, state, bytes, start, end);
+    gate?.holdRead(to, at);
+  }
+
+  #copyArrivedAt(bytes: Uint8Array, start: number, end: number, arrivedAtMs: number): Uint8Array {
+    const body = bytes.slice(start, end);
+    this.#arrivedAtMs.set(body, arrivedAtMs);
+    return body;
   }
 
   /** Serves one page of a scan (SCAN), or of a range (RNGE) whose first partition is this one. */
@@ -167,11 +207,8 @@ export class PartitionReads {
     const nowMs = this.#partition.logTimeMs();
     const arrivedAtMs = this.#arrivedAtMs.get(bytes) ?? nowMs;
     const due = state.keys.dueSlot(arrivedAtMs);
-    if (due >= 0) {
-      const body = bytes.slice(bodyStart, bodyEnd);
-      this.#arrivedAtMs.set(body, arrivedAtMs);
-      return this.#awaitExpiry(due, to, messageId, opcode, body);
-    }
+    if (due >= 0)
+      return this.#awaitExpiry(due, to, messageId, opcode, this.#copyArrivedAt(bytes, bodyStart, bodyEnd, arrivedAtMs));
     const gate = this.#partition.kept.gate?.isUnsettled ? this.#partition.kept.gate : null;
     if (gate?.rejectIfStalled(to, messageId)) return;
     const at = to.frames.length;

@@ -1,5 +1,5 @@
 /**
- * The replicated state machine of one partition: its keys, locks and attached sessions. Only committed log entries
+ * The replicated state machine of one partition: its keys, locks, attached sessions and feeds. Only committed log entries
  * change it (R16). `apply` is deterministic, so replicas that have applied the same entries have the same state.
  *
  * Conditions such as compare-and-set and lock grants are evaluated when an entry is applied. The primary therefore
@@ -22,9 +22,12 @@ import * as layout from '../../replication/entry-layout.ts';
 import { isBeyondWindow, type Outcomes, RECORDS_MAX, RecordStatus } from '../../replication/outcomes.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
 import { LockEntries } from '../locks/lock-entries.ts';
+import { rejectIfEphemeral, removeEphemeral } from '../operations/ephemeral.ts';
 import { applyWrite } from '../operations/index.ts';
 import { KeyChange, KeyListeners } from '../operations/key-listeners.ts';
 import type { StoredDifference } from '../snapshot/base-copy.ts';
+import { FeedBudget } from '../watch/feed-budget.ts';
+import { FeedTable } from '../watch/feed-table.ts';
 import { EntryView } from './entry-view.ts';
 
 /**
@@ -51,6 +54,8 @@ export const ApplyStatus = {
    * original outcome is no longer recorded (R22).
    */
   forgotten: 14,
+  notHolder: 15,
+  isEphemeral: 16,
 } as const;
 
 const NONE = -1;
@@ -65,6 +70,9 @@ export class PartitionState {
   readonly entry: EntryView = new EntryView();
   readonly lockEntries: LockEntries;
   readonly keyListeners: KeyListeners = new KeyListeners();
+  readonly feeds: FeedTable;
+  /** The slot of the lock that fences the current entry, or -1 if the entry is not fenced. */
+  fenceLock: number = NONE;
   /** Set after a differential snapshot, until the local store has been brought up to date (S36). */
   storedDifference: StoredDifference | null = null;
 
@@ -88,12 +96,16 @@ export class PartitionState {
    * `takeUpload` returns an uploaded large value by number. The value always exists, because an entry that refers to it
    * is appended only after all replicas have received it.
    */
-  constructor(arena: Arena, takeUpload: (upload: number) => Uint8Array) {
+  constructor(arena: Arena, takeUpload: (upload: number) => Uint8Array, feedBudget: FeedBudget = new FeedBudget()) {
     this.keys = new KeyTable(arena);
     this.locks = new LockTable(arena);
     this.attachments = new Attachments(arena);
     this.#takeUpload = takeUpload;
     this.lockEntries = new LockEntries(this.locks, this.entry, this);
+    this.feeds = new FeedTable(arena, feedBudget, this);
+    this.locks.onExclusiveEnd = (slot): void => {
+      if (this.keys.ephemeralCount > 0) removeEphemeral(this, slot);
+    };
   }
 
   /** Replaces the empty key table of a state that is being restored with one that is already filled. */
@@ -106,13 +118,15 @@ export class PartitionState {
     this.keys.clear();
     this.locks.discard();
     this.attachments.discard();
+    this.feeds.discard();
   }
 
   /** The approximate memory usage of the partition's state. */
   get bytes(): number {
     const difference = this.storedDifference;
     const differenceBytes = difference === null ? 0 : difference.slots.byteLength + difference.removals.length;
-    return this.keys.bytes + this.locks.bytes + this.attachments.bytes + this.losses.bytes + differenceBytes;
+    const controlBytes = this.locks.bytes + this.attachments.bytes + this.losses.bytes + this.feeds.bytes;
+    return this.keys.bytes + controlBytes + differenceBytes;
   }
 
   /** Applies the log entry at `position`, and leaves its outcome in `status` and the related fields. */
@@ -159,6 +173,8 @@ export class PartitionState {
         return this.#cancel();
       case EntryKind.endDelay:
         return this.lockEntries.endDelay();
+      case EntryKind.feed:
+        return this.feeds.apply();
       case EntryKind.barrier:
         return;
       default:
@@ -180,11 +196,11 @@ export class PartitionState {
       return;
     }
     this.refuse(RecordStatus.refused, 0, 0);
-    if (this.#fenceHolds()) applyWrite(kind, this, attachment, sequence);
-    else {
+    if (!this.#fenceHolds()) {
       this.#dropUpload(kind);
       this.refuse(RecordStatus.fenced, 0, 0);
-    }
+    } else if (this.keys.ephemeralCount > 0 && rejectIfEphemeral(this, kind)) this.#dropUpload(kind);
+    else applyWrite(kind, this, attachment, sequence);
     const { lowestUnanswered } = this.entry;
     const { status, epoch, operation, payloadHigh, payloadLow } = this;
     attachments.outcomes.record(
@@ -257,11 +273,13 @@ export class PartitionState {
    */
   #fenceHolds(): boolean {
     const entry = this.entry;
+    this.fenceLock = NONE;
     if (!entry.hasFlag(WriteFlag.fenced)) return true;
     const { data, end, keyStart, keyEnd } = entry;
     entry.end = end - fenceLength(data, keyEnd, end);
     const isOwn = entry.end === lockKeyEnd(end);
     const slot = isOwn ? this.locks.find(data, keyStart, keyEnd) : this.locks.find(data, entry.end, lockKeyEnd(end));
+    this.fenceLock = slot;
     return slot >= 0 && this.locks.isHeldUnder(slot, fenceEpoch(data, end), fenceOperation(data, end));
   }
 

@@ -45,7 +45,8 @@ export class Partitions {
     this.#context = context;
     this.#replicator = replicator;
     this.#host = host;
-    this.makeState = (_, takeUpload): PartitionState => new PartitionState(context.arena, takeUpload);
+    this.makeState = (_, takeUpload): PartitionState =>
+      new PartitionState(context.arena, takeUpload, context.feedBudget);
     this.#previousLeases = new PreviousLeases(context);
     this.#restartWaits = new RestartWaits(context);
   }

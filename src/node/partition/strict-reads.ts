@@ -4,11 +4,12 @@
  * epoch. Each round has a new number.
  */
 
-import { CONF, GETK } from '../../protocol/opcode.ts';
+import { CONF } from '../../protocol/opcode.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
 import type { Peer } from '../peers/peer.ts';
 import { type HandleAgain, timeLeftOf, WAITING_BYTES, WAITING_BYTES_MAX } from './parked-requests.ts';
+import type { PartitionPrimary } from './partition-primary.ts';
 
 /** The maximum number of waiting strict reads. Further reads are rejected with KV_OVERLOADED. */
 const READS_MAX = 100_000;
@@ -25,6 +26,8 @@ interface Read {
 
 interface Round {
   readonly number: number;
+  /** The value of `started` after the round had started. Unlike `number`, it never wraps around. */
+  readonly ordinal: number;
   readonly epoch: number;
   readonly beganMs: number;
   /** The slots of the members that have not confirmed yet. */
@@ -35,6 +38,8 @@ interface Round {
 export class StrictReads {
   /** The total number of confirmation rounds completed. */
   rounds = 0;
+  /** The total number of confirmation rounds started. */
+  started = 0;
   /** The estimated memory used by the waiting reads. */
   bytes = 0;
   readonly #context: NodeContext;
@@ -42,7 +47,8 @@ export class StrictReads {
   /** For each partition, the reads that are waiting for a confirmation round to start. */
   readonly #queued: Map<number, Read[]> = new Map();
   readonly #rounds: Map<number, Round> = new Map();
-  #lastNumber = 0;
+  /** The ordinal of the last round that confirmed each primary. */
+  readonly #confirmed: WeakMap<PartitionPrimary, number> = new WeakMap();
   #size = 0;
 
   constructor(context: NodeContext, handleAgain: HandleAgain) {
@@ -62,6 +68,18 @@ export class StrictReads {
     this.#context.ports.turn.wake();
   }
 
+  /**
+   * Returns whether a round has confirmed the primary since the property `started` had the given value. If not, it
+   * requests such a round, and the caller must ask again once `rounds` has changed.
+   */
+  confirmedSince(primary: PartitionPrimary, started: number): boolean {
+    if (primary.lease.grantors.length === 0 || (this.#confirmed.get(primary) ?? 0) > started) return true;
+    const isRequested = (this.#rounds.get(primary.id)?.ordinal ?? 0) > started || this.#queued.has(primary.id);
+    if (!isRequested) this.#queued.set(primary.id, []);
+    this.#context.ports.turn.wake();
+    return false;
+  }
+
   /** Starts a confirmation round for each partition that has waiting reads and no round in progress. */
   endOfTurn(): void {
     if (this.#queued.size === 0) return;
@@ -73,10 +91,11 @@ export class StrictReads {
     this.#queued.delete(id);
     const partition = this.#context.primaries[id] ?? null;
     if (partition === null) return this.#redispatch(reads);
-    this.#lastNumber = (this.#lastNumber + 1) >>> 0;
+    this.started += 1;
+    const ordinal = this.started;
     const { epoch, lease } = partition;
     const missing = new Set(lease.grantors);
-    const round: Round = { number: this.#lastNumber, epoch, beganMs: this.#context.nowMs, missing, reads };
+    const round: Round = { number: ordinal >>> 0, ordinal, epoch, beganMs: this.#context.nowMs, missing, reads };
     this.#rounds.set(id, round);
     if (missing.size === 0) return this.#complete(id, round);
     for (const slot of missing) this.#requestConfirmation(slot, id, round);
@@ -104,13 +123,11 @@ export class StrictReads {
     const partition = this.#context.primaries[id] ?? null;
     if (partition === null || partition.epoch !== round.epoch) return this.#redispatch(round.reads);
     this.rounds += 1;
+    this.#confirmed.set(partition, round.ordinal);
     this.#untrack(round.reads);
-    for (const { to, messageId, opcode, body } of round.reads) {
-      if (to.closed) continue;
-      if (opcode === GETK) partition.reads.get(to, messageId, body, 0, opcode, true);
-      else partition.reads.scan(to, messageId, body, 0, body.length, opcode, true);
-    }
-    if (this.#queued.has(id)) this.#context.ports.turn.wake();
+    for (const { to, messageId, opcode, body } of round.reads)
+      if (!to.closed) partition.reads.serveConfirmed(to, messageId, opcode, body);
+    this.#context.ports.turn.wake();
   }
 
   /** Passes reads back to the request handler, because the epoch in which they arrived has ended on this node. */

@@ -8,23 +8,21 @@ import { hashSlot, partitionShift } from '../../base/hash-slot.ts';
 import { RECOVERY_VERSION } from '../../base/versions.ts';
 import { NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { codes, KeyvalError } from '../../errors.ts';
+import { areValidOperations } from '../../protocol/atomic-codec.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import { encodeTable } from '../../protocol/hello-codec.ts';
 import { leaseRejectionText } from '../../protocol/lease-limit.ts';
-import { INLINE_VALUE_BYTES_MAX, LEASE_MS_MAX, LEASE_MS_MIN } from '../../protocol/limits.ts';
+import { LEASE_MS_MAX, LEASE_MS_MIN } from '../../protocol/limits.ts';
 import * as op from '../../protocol/opcode.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { operationOf, WriteKind } from '../../protocol/operations.ts';
+import { isPoll } from '../../protocol/poll-codec.ts';
 import { checkRange } from '../../protocol/range-codec.ts';
 import {
   clearOnlyAttempt,
-  fenceLength,
   hasFlag,
-  hasValue,
   keyEndOf,
-  lockKeyEnd,
   Payload,
-  payloadExcess,
   uploadIn,
   WRITE_FLAGS,
   WRITE_KEY,
@@ -42,10 +40,8 @@ import {
   emptyKey,
   malformed,
   noPrimaryText,
-  REFUSED,
-  rejectIfDelayTooLong,
   rejectIfLate,
-  rejectIfUnsupported,
+  rejectIfOlder,
   unknownOpcode,
 } from '../connection/refusals.ts';
 import { type ReplyTarget, replyFail, replyMoved } from '../connection/reply.ts';
@@ -53,13 +49,16 @@ import { attachmentIn, rejectIfForeignAttachment } from '../connection/session-o
 import type { NodeContext } from '../context.ts';
 import type { DataPlane } from '../data-plane.ts';
 import type { RequestStats } from '../metrics/request-stats.ts';
+import { multiGetOperationsAt } from '../partition/multi-get.ts';
+import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import { Until } from '../partition/primary-host.ts';
 import { checkScan } from '../partition/scan-page.ts';
 import { echo, enterBatch } from './connection-requests.ts';
 import type { Forwarder } from './forwarder.ts';
 import { answerVine, type GossipHost } from './gossip-service.ts';
-import { rejectIfRowsElsewhere } from './row-routing.ts';
+import { rejectIfKeysElsewhere } from './row-routing.ts';
 import { keepAlive, leave, rejectIfSessionDenied } from './session-requests.ts';
+import { checkFencePartition, checkWrite } from './write-check.ts';
 
 export interface RequestHost extends ClusterHost, GossipHost {
   readonly context: NodeContext;
@@ -150,6 +149,12 @@ export class RequestHandler implements FrameHandler {
       case op.SCAN:
       case op.RNGE:
         return this.#scan(opcode, from, messageId, bytes, start, end);
+      case op.MGET:
+        return this.#multiGet(from, messageId, bytes, start, end);
+      case op.POLL:
+        return this.#poll(from, messageId, bytes, start, end);
+      case op.UNPL:
+        return this.#host.dataPlane.polls.cancel(from, messageId);
       case op.XPRT:
         return this.#wholePartitions.export(from, messageId, bytes, start, end);
       case op.HASH:
@@ -187,6 +192,10 @@ export class RequestHandler implements FrameHandler {
     return rejectIfLate(this.#context.stopping, from, messageId, bytes, start);
   }
 
+  #rejectIfOlder(from: ReplyTarget, messageId: number, feature: string): boolean {
+    return rejectIfOlder(this.#context.clusterMap, from, messageId, feature, RECOVERY_VERSION);
+  }
+
   #get(from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {
     if (end - start < codec.READ_KEY) return void malformed(from, messageId, 'GETK');
     const keyLength = readU16(bytes, start + codec.READ_KEY_LENGTH);
@@ -212,7 +221,7 @@ export class RequestHandler implements FrameHandler {
   /** Handles every request that has the common write layout. */
   #write(row: OperationRow, from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {
     const { opcode, entryKind } = row;
-    const keyEnd = this.#checkWrite(row, from, messageId, bytes, start, end);
+    const keyEnd = checkWrite(this.#context, row, from, messageId, bytes, start, end);
     if (end - start > WRITE_FLAGS && hasFlag(bytes, start, WriteFlag.uploaded))
       return this.#writeUploaded(entryKind as number, from, messageId, bytes, start, keyEnd, end);
     if (keyEnd < 0) return;
@@ -220,12 +229,12 @@ export class RequestHandler implements FrameHandler {
     const partition = this.#partitionOf(bytes, start + WRITE_KEY, keyEnd);
     if (
       hasFlag(bytes, start, WriteFlag.fenced) &&
-      !this.#checkFencePartition(partition, from, messageId, bytes, keyEnd, end)
+      !checkFencePartition(partition, this.#shift, from, messageId, bytes, keyEnd, end)
     )
       return;
     if (
-      row.payload === Payload.rows &&
-      rejectIfRowsElsewhere(from, messageId, partition, this.#shift, bytes, keyEnd, end)
+      (row.payload === Payload.rows || row.payload === Payload.operations) &&
+      rejectIfKeysElsewhere(from, messageId, row.payload, partition, this.#shift, bytes, keyEnd, end)
     )
       return;
     const primary = this.#context.primaries[partition] ?? null;
@@ -237,52 +246,6 @@ export class RequestHandler implements FrameHandler {
     else if (opcode === op.CNCL) primary.locks.cancel(from, messageId, bytes, start, end);
     else if (opcode === op.WANT) primary.locks.watch(from, messageId, bytes, start, end);
     else unknownOpcode(from, messageId, opcode);
-  }
-
-  /** Validates a write. Returns the offset at which its key ends, or -1 if the request was rejected. */
-  #checkWrite(
-    row: OperationRow,
-    from: Connection,
-    messageId: number,
-    bytes: Uint8Array,
-    start: number,
-    end: number,
-  ): number {
-    const payload = row.payload as number;
-    if (end - start < WRITE_KEY) return malformed(from, messageId, row.name);
-    const keyEnd = keyEndOf(bytes, start);
-    if (keyEnd === start + WRITE_KEY) return emptyKey(from, messageId);
-    const excess = payloadExcess(payload, bytes, start, end);
-    const isValue = hasValue(payload, bytes, start);
-    const isMalformed = excess < 0 || (excess > 0 && !isValue);
-    if (isMalformed || hasFlag(bytes, start, ~row.flags)) return malformed(from, messageId, row.name);
-    if (isValue && excess > INLINE_VALUE_BYTES_MAX) {
-      const text = `a value of ${excess} bytes exceeds the limit of ${INLINE_VALUE_BYTES_MAX} for one frame; upload it in chunks (STGE)`;
-      replyFail(from, messageId, 'KV_TOO_LARGE', text);
-      return REFUSED;
-    }
-    if (payload === Payload.lock && rejectIfDelayTooLong(from, messageId, bytes, start, keyEnd, end)) return REFUSED;
-    if (rejectIfUnsupported(this.#context.clusterMap, from, messageId, row, bytes, start)) return REFUSED;
-    return this.#rejectIfLate(from, messageId, bytes, start) ? REFUSED : keyEnd;
-  }
-
-  /**
-   * Checks that a fenced write's lock is in the same partition as its key, which replicas need in order to verify the
-   * fence (L9). Otherwise it replies with an error and returns false.
-   */
-  #checkFencePartition(
-    partition: number,
-    from: Connection,
-    messageId: number,
-    bytes: Uint8Array,
-    keyEnd: number,
-    end: number,
-  ): boolean {
-    const lockStart = end - fenceLength(bytes, keyEnd, end);
-    const lockEnd = lockKeyEnd(end);
-    if (lockStart === lockEnd || this.#partitionOf(bytes, lockStart, lockEnd) === partition) return true;
-    replyFail(from, messageId, 'KV_FENCE_PARTITION', codes.KV_FENCE_PARTITION.meaning);
-    return false;
   }
 
   /**
@@ -304,7 +267,7 @@ export class RequestHandler implements FrameHandler {
     const partition = this.#partitionOf(bytes, start + WRITE_KEY, keyEnd);
     if (
       hasFlag(bytes, start, WriteFlag.fenced) &&
-      !this.#checkFencePartition(partition, from, messageId, bytes, keyEnd, end)
+      !checkFencePartition(partition, this.#shift, from, messageId, bytes, keyEnd, end)
     )
       return;
     const primary = this.#context.primaries[partition] ?? null;
@@ -384,11 +347,49 @@ export class RequestHandler implements FrameHandler {
     const partition = (opcode === op.SCAN ? checkScan : checkRange)(bytes, start, end, this.#context.partitionCount);
     if (partition < 0) return void malformed(from, messageId, op.opcodeName(opcode));
     if (this.#rejectIfLate(from, messageId, bytes, start)) return;
+    const primary = this.#primaryForRead(partition, opcode, from, messageId, bytes, start, end);
+    primary?.reads.scan(from, messageId, bytes, start, end, opcode);
+  }
+
+  #multiGet(from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {
+    const keyStart = start + codec.READ_KEY;
+    const keyEnd = keyStart > end ? keyStart : multiGetOperationsAt(bytes, start);
+    if (keyEnd === keyStart || !areValidOperations(bytes, keyEnd, end, true))
+      return void malformed(from, messageId, 'MGET');
+    if (this.#rejectIfOlder(from, messageId, 'a transaction') || this.#rejectIfLate(from, messageId, bytes, start))
+      return;
+    const partition = this.#partitionOf(bytes, keyStart, keyEnd);
+    if (rejectIfKeysElsewhere(from, messageId, Payload.operations, partition, this.#shift, bytes, keyEnd, end)) return;
+    this.#primaryForRead(partition, op.MGET, from, messageId, bytes, start, end)?.reads.multiGet(
+      from,
+      messageId,
+      bytes,
+      start,
+      end,
+    );
+  }
+
+  #poll(from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {
+    if (!isPoll(bytes, start, end)) return void malformed(from, messageId, 'POLL');
+    if (this.#rejectIfOlder(from, messageId, 'watch') || this.#rejectIfLate(from, messageId, bytes, start)) return;
+    this.#host.dataPlane.polls.poll(from, messageId, bytes, start, end);
+  }
+
+  /** Returns the primary that serves a read, or null if the read was forwarded, redirected or deferred instead. */
+  #primaryForRead(
+    partition: number,
+    opcode: number,
+    from: Connection,
+    messageId: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+  ): PartitionPrimary | null {
     const primary = this.#context.primaries[partition] ?? null;
-    if (primary === null) return this.#forwardOrRedirect(partition, opcode, from, messageId, bytes, start, end);
-    if (!primary.serving && primary.starting)
-      return this.#parkUntilServing(partition, opcode, from, messageId, bytes, start, end);
-    primary.reads.scan(from, messageId, bytes, start, end, opcode);
+    if (primary === null) this.#forwardOrRedirect(partition, opcode, from, messageId, bytes, start, end);
+    else if (primary.serving || !primary.starting) return primary;
+    else this.#parkUntilServing(partition, opcode, from, messageId, bytes, start, end);
+    return null;
   }
 
   #status(from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {
@@ -464,6 +465,7 @@ export class RequestHandler implements FrameHandler {
     this.#uploads.closed(connection);
     this.#wholePartitions.closed(connection);
     this.#bulk.closed(connection);
+    this.#host.dataPlane.polls.closed(connection);
     this.#host.connections.clientClosed(connection);
   }
 }

@@ -4,14 +4,14 @@
  * that logged in with the cluster secret bypass this check.
  */
 
-import { hexOf } from '../../base/bytes.ts';
+import { hexOf, readU16 } from '../../base/bytes.ts';
+import { AtomicKind, operationsIn } from '../../protocol/atomic-codec.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import { OWNER_BYTES } from '../../protocol/hello-codec.ts';
 import * as op from '../../protocol/opcode.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { operationOf, writesKey } from '../../protocol/operations.ts';
 import { PutMode, rowsIn } from '../../protocol/put-rows-codec.ts';
-import { rangeFromAt } from '../../protocol/range-codec.ts';
 import { VINE_COMMAND, VineCommand, vineKeyEnd } from '../../protocol/vine-codec.ts';
 import {
   fenceLength,
@@ -68,10 +68,12 @@ export class UserGate implements FrameHandler {
       case 'lock':
       case 'write-if-storing':
         if (keyStart > bodyEnd) return rejectTruncated(from);
-        if (row.opcode === op.RNGE) return admitsRange(from, keyStart);
+        if (row.opcode === op.RNGE || row.opcode === op.POLL) return admitsRange(from, keyStart);
         // In the other requests without the write layout, the key or prefix is the rest of the body. The request
         // handler checks its length field.
         return row.payload === null ? admitsKey(from, row, keyStart, bodyEnd) : this.#admitsWrite(from, row, keyStart);
+      case 'per-operation':
+        return keyStart > bodyEnd ? rejectTruncated(from) : admitsOperations(from, row, keyStart);
       case 'write-any-key':
         return (from.user as User).mayAnywhere('write') || rejectReadOnlyUser(from);
       case 'own-session':
@@ -110,11 +112,27 @@ function admitsGossip(from: Connection, start: number): boolean {
   return end === start || requireRight(from, right, start, end);
 }
 
-/** Checks the permission for the prefix of a range. The bounds that follow it must not count as a part of it. */
+/** Checks the permission for the prefix of a range or poll. The fields that follow it must not count as a part of it. */
 function admitsRange(from: Connection, prefixStart: number): boolean {
-  const { buffer, bodyStart, bodyEnd } = from.decoder;
-  const prefixEnd = rangeFromAt(buffer, bodyStart);
+  const { buffer, bodyEnd } = from.decoder;
+  const prefixEnd = prefixStart + readU16(buffer, prefixStart - 2);
   return prefixEnd > bodyEnd ? rejectTruncated(from) : requireRight(from, 'read', prefixStart, prefixEnd);
+}
+
+/**
+ * Checks the permissions for every operation of a transaction (C6). An increment reveals the value, so it also requires
+ * `read`. The request handler rejects malformed operations.
+ */
+function admitsOperations(from: Connection, row: OperationRow, keyStart: number): boolean {
+  const { buffer, bodyEnd } = from.decoder;
+  const keyEnd = keyStart + readU16(buffer, keyStart - 2);
+  if (keyEnd > bodyEnd) return rejectTruncated(from);
+  for (const operation = operationsIn(buffer, keyEnd, bodyEnd); operation.next(); ) {
+    const { isWrite, kind, keyStart: start, keyEnd: end } = operation;
+    if (isWrite && !requireRight(from, 'write', start, end)) return false;
+    if ((!isWrite || kind === AtomicKind.increment) && !requireRight(from, 'read', start, end)) return false;
+  }
+  return row.payload === null || admitsFence(from, keyStart, keyEnd);
 }
 
 function admitsKey(from: Connection, row: OperationRow, start: number, end: number): boolean {

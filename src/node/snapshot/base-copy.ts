@@ -9,7 +9,7 @@ import type { Watermark } from '../../durable/store-port.ts';
 import { RowReader } from '../../durable/stored-rows.ts';
 import { BucketDigest, bucketCountFor, hasBucket } from '../../keyspace/bucket-digest.ts';
 import { ChangeTracker } from '../../keyspace/change-tracker.ts';
-import { KeyTable } from '../../keyspace/key-table.ts';
+import { EPHEMERAL, KeyTable } from '../../keyspace/key-table.ts';
 import { expect } from './malformed.ts';
 
 /** How the keys of a replica differ from a stored copy, in the form in which `ChangeTracker` reports changes. */
@@ -124,6 +124,8 @@ export class BasePatch {
     if (slot < 0) return true;
     expect(this.#isSent[slot] === 0, 'duplicate key');
     this.#isSent[slot] = 1;
+    // The store skips an ephemeral key, so it must be told to delete the row that the key replaces (C21).
+    if (deadlineMs === EPHEMERAL) keys.notes?.removed(key, keyStart, keyEnd);
     if (keys.epoch(slot) !== epoch || keys.operation(slot) !== operation || keys.deadlineMs(slot) !== deadlineMs)
       return true;
     const length = valueEnd - valueStart;

@@ -1,5 +1,5 @@
 /**
- * Encodes a partition's sessions and locks as parts of a snapshot (layout.ts). They are small compared with the keys,
+ * Encodes a partition's sessions, locks and feeds as parts of a snapshot (layout.ts). They are small compared with the keys,
  * so they are copied in one step when the snapshot is taken.
  */
 import { assert } from '../../base/assert.ts';
@@ -10,6 +10,7 @@ import type { Requests } from '../../lock/requests.ts';
 import type { Attachment } from '../../replication/attachment.ts';
 import { type Outcomes, RecordStatus } from '../../replication/outcomes.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
+import { writeFeeds } from './feed-parts.ts';
 import * as layout from './layout.ts';
 import { Part, RequestState } from './layout.ts';
 import { writeLosses } from './loss-parts.ts';
@@ -26,6 +27,8 @@ export function controlParts(state: PartitionState): Uint8Array {
   writeList(writer, Part.waits, waitsInOrder(state));
   writeList(writer, Part.freeRequests, state.locks.requests.freed);
   writeLosses(writer, state.losses);
+  if (state.lockEntries.hasOnlyEarlyLocks) beginPart(writer, Part.earlyLocks, 0);
+  writeFeeds(writer, state.feeds);
   return writer.finish();
 }
 

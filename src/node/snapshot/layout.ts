@@ -35,7 +35,10 @@
  *                      cause u8 | atMs u48 | key length u16 | token u32 u32 | mode u8 | flow u32 | sinceMs u48 |
  *                      delayMs u32 | has session u8 | session ID 16 bytes, if present | name text16 |
  *                      label text16 | by text16 | first bytes of the key
+ *     17 earlyLocks    Empty. Present if every lock request so far has skipped the grace period (C22).
+ *     18 feed          isPrefix u8 | revision of the latest change u32 u32 | key or prefix
  *      9 entry         key length u16 | value length u32 | epoch u32 | operation u32 | deadlineMs u64 | key | value
+ *                      The deadline of an ephemeral key is 2^53 − 1.
  *     10 more          Further bytes of the preceding entry's value, if it did not fit into one slice.
  *     11 end           The counts: sessions u32 | locks u32 | waits u32 | keys u32
  *
@@ -65,6 +68,8 @@ export const Part = {
   losses: 14,
   loss: 15,
   base: 16,
+  earlyLocks: 17,
+  feed: 18,
 } as const;
 
 export const RequestState = { granted: 0, waiting: 1, abandoned: 2 } as const;
@@ -78,6 +83,7 @@ export const SESSION_BYTES = 36;
 export const RECORD_BYTES = 19;
 export const REQUEST_BYTES = 42;
 export const CONVERSION_BYTES = 24;
+export const FEED_PART_BYTES = 9;
 export const ENTRY_BYTES = 22;
 export const END_BYTES = 16;
 

@@ -12,6 +12,7 @@ import { readU32 } from '../../base/bytes.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
 import { type BaseCopy, BasePatch } from './base-copy.ts';
 import { ControlLoader } from './control-loader.ts';
+import { restoreFeed } from './feed-parts.ts';
 import { KeyLoader } from './key-loader.ts';
 import * as layout from './layout.ts';
 import { Part } from './layout.ts';
@@ -31,8 +32,10 @@ const Section = {
   waits: 7,
   freeRequests: 8,
   losses: 9,
-  keys: 10,
-  end: 11,
+  earlyLocks: 10,
+  feeds: 11,
+  keys: 12,
+  end: 13,
 };
 
 const sectionOf: Readonly<Record<number, number>> = {
@@ -49,6 +52,8 @@ const sectionOf: Readonly<Record<number, number>> = {
   [Part.freeRequests]: Section.freeRequests,
   [Part.losses]: Section.losses,
   [Part.loss]: Section.losses,
+  [Part.earlyLocks]: Section.earlyLocks,
+  [Part.feed]: Section.feeds,
   [Part.entry]: Section.keys,
   [Part.more]: Section.keys,
   [Part.end]: Section.end,
@@ -177,6 +182,11 @@ export class StateLoader {
         return this.#losses.begin(bytes, start, end);
       case Part.loss:
         return this.#losses.loss(bytes, start, end);
+      case Part.earlyLocks:
+        (this.#state as PartitionState).lockEntries.hasOnlyEarlyLocks = true;
+        return;
+      case Part.feed:
+        return restoreFeed((this.#state as PartitionState).feeds, bytes, start, end);
       case Part.entry:
         return this.#keys.entry(bytes, start, end);
       case Part.more:

@@ -1,0 +1,77 @@
+/** Encodes the reply to MGET, which evaluates checks and reads keys at one instant (C3). */
+import { readU16 } from '../../base/bytes.ts';
+import type { KeyTable } from '../../keyspace/key-table.ts';
+import { ATOMIC_VALUE_BYTES_MAX, AtomicFailure, AtomicKind, AtomicReader } from '../../protocol/atomic-codec.ts';
+import { DoneOutcome, READ_KEY, READ_KEY_LENGTH } from '../../protocol/client-codec.ts';
+import { SCAN_PAGE_BYTES_MAX } from '../../protocol/limits.ts';
+import { MGOT } from '../../protocol/opcode.ts';
+import { type ReplyTarget, replyFail } from '../connection/reply.ts';
+import { keyText } from '../durable/durable-partition.ts';
+import { passesCheck } from '../operations/atomic.ts';
+import type { PartitionState } from './partition-state.ts';
+
+const cursor = new AtomicReader();
+
+/** Returns the offset of the operations in the MGET body at `bytes[start]`. */
+export function multiGetOperationsAt(bytes: Uint8Array, start: number): number {
+  return start + READ_KEY + readU16(bytes, start + READ_KEY_LENGTH);
+}
+
+/**
+ * Replies to the valid MGET request in `bytes[start, end)`. If the values exceed the size of a page, the reply has only
+ * the first ones, and the client requests the rest.
+ */
+export function replyMultiGet(
+  to: ReplyTarget,
+  messageId: number,
+  state: PartitionState,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): void {
+  if (to.closed) return;
+  const { keys } = state;
+  const { frames } = to;
+  const first = multiGetOperationsAt(bytes, start);
+  for (const operation = cursor.reset(bytes, first, end); operation.next(); ) {
+    if (operation.kind === AtomicKind.get) continue;
+    const slot = keys.find(bytes, operation.keyStart, operation.keyEnd);
+    if (!passesCheck(keys, operation, slot)) return replyFailedCheck(to, messageId, keys, slot, operation.index);
+  }
+  frames.begin(MGOT, messageId);
+  frames.u8(DoneOutcome.applied);
+  frames.u32(state.appliedEpoch);
+  frames.u32(state.appliedOperation);
+  for (const get = cursor.reset(bytes, first, end); frames.frameBytes < SCAN_PAGE_BYTES_MAX && get.next(); ) {
+    if (get.kind !== AtomicKind.get) continue;
+    const slot = keys.find(bytes, get.keyStart, get.keyEnd);
+    const length = slot < 0 ? 0 : keys.valueLength(slot);
+    if (length > ATOMIC_VALUE_BYTES_MAX) {
+      frames.abandon();
+      const key = keyText(bytes.subarray(get.keyStart, get.keyEnd));
+      const text = `the value of '${key}' has ${length} bytes, but a transaction reads at most ${ATOMIC_VALUE_BYTES_MAX}; read it with getEntry and check its revision`;
+      return replyFail(to, messageId, 'KV_TOO_LARGE', text);
+    }
+    writeRevision(to, keys, slot);
+    frames.u32(length);
+    frames.reserve(length);
+    if (length > 0) keys.copyValue(slot, frames.buffer, frames.length);
+    frames.length += length;
+  }
+  frames.end();
+}
+
+function replyFailedCheck(to: ReplyTarget, messageId: number, keys: KeyTable, slot: number, index: number): void {
+  const { frames } = to;
+  frames.begin(MGOT, messageId);
+  frames.u8(DoneOutcome.refused);
+  writeRevision(to, keys, slot);
+  frames.u32(AtomicFailure.check);
+  frames.u32(index);
+  frames.end();
+}
+
+function writeRevision({ frames }: ReplyTarget, keys: KeyTable, slot: number): void {
+  frames.u32(slot < 0 ? 0 : keys.epoch(slot));
+  frames.u32(slot < 0 ? 0 : keys.operation(slot));
+}

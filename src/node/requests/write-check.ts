@@ -1,0 +1,84 @@
+/** Validates the requests that have the common write layout, before they are routed to a partition. */
+
+import { hashSlot } from '../../base/hash-slot.ts';
+import { RECOVERY_VERSION } from '../../base/versions.ts';
+import { codes } from '../../errors.ts';
+import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
+import type { OperationRow } from '../../protocol/operation-row.ts';
+import {
+  fenceLength,
+  hasFlag,
+  hasValue,
+  keyEndOf,
+  lockKeyEnd,
+  Payload,
+  payloadExcess,
+  skipsGrace,
+  WRITE_KEY,
+} from '../../protocol/write.ts';
+import type { Connection } from '../connection/connection.ts';
+import {
+  emptyKey,
+  malformed,
+  REFUSED,
+  rejectIfDelayTooLong,
+  rejectIfLate,
+  rejectIfOlder,
+  rejectIfUnsupported,
+} from '../connection/refusals.ts';
+import { replyFail } from '../connection/reply.ts';
+import type { NodeContext } from '../context.ts';
+
+/** Validates a write. Returns the offset at which its key ends, or -1 if the request was rejected. */
+export function checkWrite(
+  context: Pick<NodeContext, 'clusterMap' | 'stopping'>,
+  row: OperationRow,
+  from: Connection,
+  messageId: number,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): number {
+  const payload = row.payload as number;
+  if (end - start < WRITE_KEY) return malformed(from, messageId, row.name);
+  const keyEnd = keyEndOf(bytes, start);
+  if (keyEnd === start + WRITE_KEY) return emptyKey(from, messageId);
+  const excess = payloadExcess(payload, bytes, start, end);
+  const isValue = hasValue(payload, bytes, start);
+  const isMalformed = excess < 0 || (excess > 0 && !isValue);
+  if (isMalformed || hasFlag(bytes, start, ~row.flags)) return malformed(from, messageId, row.name);
+  if (isValue && excess > INLINE_VALUE_BYTES_MAX) {
+    const text = `a value of ${excess} bytes exceeds the limit of ${INLINE_VALUE_BYTES_MAX} for one frame; upload it in chunks (STGE)`;
+    replyFail(from, messageId, 'KV_TOO_LARGE', text);
+    return REFUSED;
+  }
+  if (payload === Payload.lock && rejectIfDelayTooLong(from, messageId, bytes, start, keyEnd, end)) return REFUSED;
+  if (
+    payload === Payload.lock &&
+    skipsGrace(bytes, keyEnd, end) &&
+    rejectIfOlder(context.clusterMap, from, messageId, 'register', RECOVERY_VERSION)
+  )
+    return REFUSED;
+  if (rejectIfUnsupported(context.clusterMap, from, messageId, row, bytes, start)) return REFUSED;
+  return rejectIfLate(context.stopping, from, messageId, bytes, start) ? REFUSED : keyEnd;
+}
+
+/**
+ * Checks that a fenced write's lock is in the same partition as its key, which replicas need in order to verify the
+ * fence (L9). Otherwise it replies with an error and returns false.
+ */
+export function checkFencePartition(
+  partition: number,
+  shift: number,
+  from: Connection,
+  messageId: number,
+  bytes: Uint8Array,
+  keyEnd: number,
+  end: number,
+): boolean {
+  const lockStart = end - fenceLength(bytes, keyEnd, end);
+  const lockEnd = lockKeyEnd(end);
+  if (lockStart === lockEnd || hashSlot(bytes, lockStart, lockEnd) >>> shift === partition) return true;
+  replyFail(from, messageId, 'KV_FENCE_PARTITION', codes.KV_FENCE_PARTITION.meaning);
+  return false;
+}

@@ -1,0 +1,170 @@
+/**
+ * The feeds of one partition. Every replica registers them from log entries and fills them as it applies changes, so a
+ * failover loses no event (C7, C8). A table without feeds does not listen to changes, so it costs writes nothing.
+ */
+import type { Arena } from '../../base/arena.ts';
+import { copyBytes, writeU16, writeU32 } from '../../base/bytes.ts';
+import type { KeyTable } from '../../keyspace/key-table.ts';
+import * as codec from '../../protocol/poll-codec.ts';
+import { FEED_IS_PREFIX, FEED_RANGE, FeedAction } from '../../replication/entry-layout.ts';
+import { KeyChange, type KeyListener, type KeyListeners } from '../operations/key-listeners.ts';
+import type { EntryView } from '../partition/entry-view.ts';
+import { Feed } from './feed.ts';
+import type { FeedBudget } from './feed-budget.ts';
+import { isPrefixId, RangeMap } from './range-map.ts';
+
+/** The memory of a feed, apart from its range and its buffer. */
+export const FEED_BYTES = 160;
+
+const CAUSES: Readonly<Record<number, number>> = {
+  [KeyChange.written]: codec.EventCause.written,
+  [KeyChange.removed]: codec.EventCause.removed,
+  [KeyChange.expired]: codec.EventCause.expired,
+  [KeyChange.released]: codec.EventCause.released,
+};
+
+/** Receives the range `bytes[start, end)` of a feed, which is valid only during the call. */
+export type FeedListener = (isPrefix: boolean, bytes: Uint8Array, start: number, end: number) => void;
+
+interface FeedState {
+  readonly keys: KeyTable;
+  readonly entry: EntryView;
+  readonly keyListeners: KeyListeners;
+}
+
+export class FeedTable {
+  /** Called when a feed is registered, gets a new batch or is dropped. Only a primary sets it. */
+  listener: FeedListener | null = null;
+  /** The total length of the feeds' ranges. */
+  rangeBytes = 0;
+  /** The distinct lengths of the watched prefixes, in ascending order. */
+  prefixLengths: readonly number[] = [];
+  readonly #arena: Arena;
+  readonly #budget: FeedBudget;
+  readonly #state: FeedState;
+  readonly #onChange: KeyListener = (change, bytes, start, end) => this.#record(change, bytes, start, end);
+  /** Maps each prefix length to its number of feeds. */
+  readonly #prefixCounts: Map<number, number> = new Map();
+  #prefixFeeds = 0;
+  #feeds: RangeMap<Feed> | null = null;
+
+  constructor(arena: Arena, budget: FeedBudget, state: FeedState) {
+    this.#arena = arena;
+    this.#budget = budget;
+    this.#state = state;
+  }
+
+  get size(): number {
+    return this.#feeds?.size ?? 0;
+  }
+
+  /** The memory of the feeds without their buffers, which the budget counts. */
+  get bytes(): number {
+    return this.#feeds === null ? 0 : this.#feeds.bytes + this.#feeds.size * FEED_BYTES;
+  }
+
+  /** An exclusive upper limit for the IDs of the feeds. */
+  get capacity(): number {
+    return this.#feeds?.capacity ?? 0;
+  }
+
+  find(isPrefix: boolean, bytes: Uint8Array, start: number, end: number): Feed | null {
+    return this.#feeds?.get(isPrefix, bytes, start, end) ?? null;
+  }
+
+  at(id: number): Feed | null {
+    return this.#feeds?.at(id) ?? null;
+  }
+
+  /** Returns a view of the feed's key or prefix, which is valid until a feed is registered or dropped. */
+  rangeOf({ id }: Feed): Uint8Array {
+    return (this.#feeds as RangeMap<Feed>).rangeAt(id);
+  }
+
+  /** Applies the current entry, which registers or drops a feed. */
+  apply(): void {
+    const { data, body, end, epoch, operation } = this.#state.entry;
+    const isPrefix = data[body + FEED_IS_PREFIX] === 1;
+    const start = body + FEED_RANGE;
+    const feed = this.find(isPrefix, data, start, end);
+    if (data[body] === FeedAction.register) {
+      if (feed === null) this.add(isPrefix, data, start, end, epoch, operation);
+    } else if (feed !== null) this.#drop(feed, end - start);
+    this.listener?.(isPrefix, data, start, end);
+  }
+
+  /** Adds a feed that does not exist yet, with the given revision as its head and floor. */
+  add(isPrefix: boolean, bytes: Uint8Array, start: number, end: number, epoch: number, operation: number): void {
+    if (this.#feeds === null) {
+      this.#feeds = new RangeMap(this.#arena);
+      this.#state.keyListeners.add(this.#onChange);
+    }
+    this.#feeds.add(isPrefix, bytes, start, end, (id) => new Feed(id, epoch, operation));
+    this.#count(isPrefix, end - start, 1);
+  }
+
+  #drop(feed: Feed, length: number): void {
+    this.#freeBuffer(feed);
+    this.#feeds?.remove(feed.id);
+    this.#count(isPrefixId(feed.id), length, -1);
+    if (this.size === 0) this.discard();
+  }
+
+  /** Frees the memory of all feeds. */
+  discard(): void {
+    for (let id = 0; id < this.capacity; id += 1) this.#freeBuffer(this.at(id));
+    this.#feeds?.discard();
+    this.#feeds = null;
+    this.#state.keyListeners.remove(this.#onChange);
+  }
+
+  #freeBuffer(feed: Feed | null): void {
+    if (feed === null) return;
+    const { bytes } = feed;
+    feed.evictAll();
+    this.#budget.onResized(feed, bytes);
+  }
+
+  #count(isPrefix: boolean, length: number, change: number): void {
+    this.rangeBytes += change * length;
+    if (!isPrefix) return;
+    this.#prefixFeeds += change;
+    const counts = this.#prefixCounts;
+    const count = (counts.get(length) ?? 0) + change;
+    if (count === 0) counts.delete(length);
+    else counts.set(length, count);
+    if (counts.size !== this.prefixLengths.length) this.prefixLengths = [...counts.keys()].sort((a, b) => a - b);
+  }
+
+  /** Adds a change to every feed whose range contains the key. This takes one lookup per prefix length (C8). */
+  #record(change: number, key: Uint8Array, start: number, end: number): void {
+    if (change === KeyChange.ttl) return;
+    if (this.size > this.#prefixFeeds) this.#append(false, change, key, start, end, end);
+    const lengths = this.prefixLengths;
+    for (let index = 0; index < lengths.length && start + (lengths[index] as number) <= end; index += 1)
+      this.#append(true, change, key, start, start + (lengths[index] as number), end);
+  }
+
+  /** Appends the change of `key[start, end)` to the feed of the range `key[start, rangeEnd)`, if there is one. */
+  #append(isPrefix: boolean, change: number, key: Uint8Array, start: number, rangeEnd: number, end: number): void {
+    const feed = this.find(isPrefix, key, start, rangeEnd);
+    if (feed === null) return;
+    const { keys, entry } = this.#state;
+    const slot = change === KeyChange.written ? keys.find(key, start, end) : -1;
+    const valueLength = slot < 0 ? 0 : keys.valueLength(slot);
+    const valueBytes = codec.includedBytes(valueLength);
+    const eventBytes = codec.EVENT_KEY + end - start + valueBytes;
+    const { bytes: previousBytes } = feed;
+    const chunk = feed.append(entry.epoch, entry.operation, keys.notes?.lastChange ?? 0, eventBytes);
+    if (chunk !== null) {
+      const at = chunk.length - eventBytes;
+      chunk.bytes[at] = CAUSES[change] as number;
+      writeU16(chunk.bytes, at + codec.EVENT_KEY_LENGTH, end - start);
+      writeU32(chunk.bytes, at + codec.EVENT_VALUE_LENGTH, valueLength);
+      copyBytes(key, start, end, chunk.bytes, at + codec.EVENT_KEY);
+      if (valueBytes > 0) keys.copyValue(slot, chunk.bytes, chunk.length - valueBytes);
+    }
+    if (feed.bytes !== previousBytes) this.#budget.onResized(feed, previousBytes);
+    this.listener?.(isPrefix, key, start, rangeEnd);
+  }
+}

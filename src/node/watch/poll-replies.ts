@@ -1,0 +1,218 @@
+/**
+ * Decides whether a poll can be answered, and writes its reply (C9, C11, C13). The first pass finds the state of each
+ * partition, and the second writes a section for each partition that has something to report.
+ */
+import { readU16, readU32, writeU32 } from '../../base/bytes.ts';
+import type { FrameWriter } from '../../protocol/frame-writer.ts';
+import { PLLD } from '../../protocol/opcode.ts';
+import * as codec from '../../protocol/poll-codec.ts';
+import { POSITION_BYTES, PollFlag, PollStatus } from '../../protocol/poll-codec.ts';
+import type { Refusal } from '../connection/refusals.ts';
+import { replyFail } from '../connection/reply.ts';
+import type { NodeContext } from '../context.ts';
+import type { LeasedAnswers } from '../partition/leased-replies.ts';
+import type { PartitionPrimary } from '../partition/partition-primary.ts';
+import type { StrictReads } from '../partition/strict-reads.ts';
+import { type Feed, FeedReader, isLater } from './feed.ts';
+import { type FeedKeeper, secondsOf, type WatchedRange } from './feed-keeper.ts';
+import type { Poll } from './poll.ts';
+
+/** A reply gets no further batch once it has this size. */
+export const POLL_REPLY_BYTES: number = 256 * 1024;
+/** How long a poll waits for a partition to start, regain its lease or register a feed before it reports that. */
+const PATIENCE_MS = 1000;
+
+/** The states of a partition that are not a `PollStatus`. `PollStatus.ok` means that a batch is ready. */
+const State = {
+  /** The poll has received every batch. */
+  idle: 10,
+  /** The next batch is not in the durable store yet. */
+  unsettled: 11,
+  /** The partition cannot serve the poll yet. */
+  waiting: 12,
+} as const;
+
+export const PollResult = {
+  answered: 0,
+  /** Only a change to the range or the deadline can answer the poll. */
+  idle: 1,
+  /** The poll must be tried again when a partition or the connection has made progress. */
+  blocked: 2,
+} as const;
+
+export interface ReplyHost {
+  readonly leasedAnswers: Pick<LeasedAnswers, 'may'>;
+  readonly strictReads: Pick<StrictReads, 'confirmedSince'>;
+}
+
+/** Returns whether the primary can serve polls: it holds its lease, and its store is not stalled (C13). */
+export function isReadable(primary: PartitionPrimary, nowMs: number): boolean {
+  return primary.serving && primary.lease.untilAsOf(nowMs) > nowMs && (primary.kept.gate?.stall ?? null) === null;
+}
+
+export class PollReplies {
+  /** The number of batches that were sent, and of replies that told a watcher to list its keys again. */
+  batches = 0;
+  readonly resets: { lagged: number; dataLoss: number } = { lagged: 0, dataLoss: 0 };
+  readonly #context: NodeContext;
+  readonly #host: ReplyHost;
+  readonly #keepers: readonly (FeedKeeper | null)[];
+  readonly #reader: FeedReader = new FeedReader();
+  // The results of the first pass for each position of the current poll.
+  readonly #states: Uint8Array = new Uint8Array(codec.POLL_PARTITIONS_MAX);
+  readonly #feeds: (Feed | null)[] = new Array(codec.POLL_PARTITIONS_MAX).fill(null);
+  #range: WatchedRange | null = null;
+  #refusal: Refusal | null = null;
+  /** Replies start at different partitions, so that one with a large backlog cannot starve the others. */
+  #rotation = 0;
+  #clusterId = '';
+  #clusterHash = 0;
+
+  constructor(context: NodeContext, host: ReplyHost, keepers: readonly (FeedKeeper | null)[]) {
+    this.#context = context;
+    this.#host = host;
+    this.#keepers = keepers;
+  }
+
+  /** Answers the poll if it has something to report or its deadline has passed. Returns a `PollResult`. */
+  answer(poll: Poll): number {
+    const { nowMs } = this.#context;
+    const count = readU16(poll.body, codec.POLL_COUNT);
+    let hasNews = false;
+    let isWaiting = false;
+    let isUnsettled = false;
+    this.#range = null;
+    this.#refusal = null;
+    for (let index = 0; index < count && this.#refusal === null; index += 1) {
+      const state = this.#stateOf(poll, index);
+      this.#states[index] = state;
+      hasNews ||= state < State.idle;
+      isWaiting ||= state === State.waiting;
+      isUnsettled ||= state === State.unsettled;
+    }
+    if (this.#refusal !== null) return this.#refuse(poll, this.#refusal);
+    poll.waitingSinceMs = isWaiting ? Math.min(poll.waitingSinceMs, nowMs) : Number.POSITIVE_INFINITY;
+    const isLate = nowMs >= poll.untilMs || nowMs - poll.waitingSinceMs >= PATIENCE_MS;
+    const isReady = poll.has(PollFlag.confirm) ? !isWaiting : hasNews;
+    if (!isReady && !isLate) return isWaiting || isUnsettled ? PollResult.blocked : PollResult.idle;
+    this.#write(poll, count);
+    return PollResult.answered;
+  }
+
+  #refuse({ to, messageId }: Poll, [code, text]: Refusal): number {
+    replyFail(to, messageId, code, text);
+    return PollResult.answered;
+  }
+
+  get #cluster(): number {
+    const clusterId = this.#context.clusterMap?.settings.clusterId ?? '';
+    if (clusterId !== this.#clusterId) this.#clusterHash = codec.clusterHashOf(clusterId);
+    this.#clusterId = clusterId;
+    return this.#clusterHash;
+  }
+
+  #stateOf(poll: Poll, index: number): number {
+    const { body, positionsAt } = poll;
+    const { nowMs, elected } = this.#context;
+    const at = positionsAt + index * POSITION_BYTES;
+    const keeper = this.#keepers[readU16(body, at)] ?? null;
+    if (keeper === null) return elected.has(readU16(body, at)) ? State.waiting : PollStatus.moved;
+    const { primary } = keeper;
+    if (!isReadable(primary, nowMs) || !this.#isConfirmed(poll, primary)) return State.waiting;
+    const feed = primary.state.feeds.find(poll.has(PollFlag.prefix), body, codec.POLL_RANGE, positionsAt);
+    this.#feeds[index] = feed;
+    if (feed !== null) feed.usedAtSeconds = secondsOf(nowMs);
+    const epoch = readU32(body, at + 2);
+    if (epoch !== 0) return this.#stateAfter(poll, primary, feed, epoch, readU32(body, at + 6));
+    if (feed !== null) return State.idle;
+    this.#range ??= poll.describeRange();
+    this.#refusal = keeper.register(this.#range);
+    return State.waiting;
+  }
+
+  /** Returns false if the poll is a strict read for which the other replicas have not confirmed the primary yet. */
+  #isConfirmed(poll: Poll, primary: PartitionPrimary): boolean {
+    if (!poll.has(PollFlag.confirm) || !primary.reads.isStrict(poll.flags)) return true;
+    return this.#host.strictReads.confirmedSince(primary, poll.roundsBefore);
+  }
+
+  /** Returns the state of a partition for a watcher that has received everything up to a revision. */
+  #stateAfter(poll: Poll, primary: PartitionPrimary, feed: Feed | null, epoch: number, operation: number): number {
+    const firstEpoch = this.#context.clusterMap?.partitions[primary.id]?.firstEpoch ?? 0;
+    if (readU32(poll.body, codec.POLL_CLUSTER) !== this.#cluster || epoch < firstEpoch) return PollStatus.dataLoss;
+    // Only a confirmed primary can rule out that the watcher has the revision from a successor.
+    if (isLater(epoch, operation, primary.state.appliedEpoch, primary.state.appliedOperation))
+      return poll.has(PollFlag.confirm) ? PollStatus.dataLoss : PollStatus.unavailable;
+    if (feed === null || isLater(feed.floorEpoch, feed.floorOperation, epoch, operation)) return PollStatus.lagged;
+    if (!isLater(feed.headEpoch, feed.headOperation, epoch, operation)) return State.idle;
+    const settled = settledOf(primary);
+    if (settled === Number.POSITIVE_INFINITY) return PollStatus.ok;
+    return this.#reader.seek(feed, epoch, operation).position > settled ? State.unsettled : PollStatus.ok;
+  }
+
+  #write(poll: Poll, count: number): void {
+    const { frames } = poll.to;
+    const isLate = this.#context.nowMs - poll.waitingSinceMs >= PATIENCE_MS;
+    frames.begin(PLLD, poll.messageId);
+    frames.u32(this.#cluster);
+    this.#rotation = (this.#rotation + 1) % codec.POLL_PARTITIONS_MAX;
+    for (let step = 0; step < count; step += 1) {
+      const index = (this.#rotation + step) % count;
+      const state = this.#states[index] as number;
+      const isNews = state < State.idle || (state === State.waiting && isLate);
+      if (isNews || poll.has(PollFlag.confirm)) this.#writeSection(poll, index, state);
+    }
+    frames.end();
+  }
+
+  #writeSection(poll: Poll, index: number, state: number): void {
+    const { to, body } = poll;
+    const { frames } = to;
+    const at = poll.positionsAt + index * POSITION_BYTES;
+    const primary = this.#keepers[readU16(body, at)]?.primary ?? null;
+    const status = this.#statusOf(poll, primary, state);
+    const feed = status === PollStatus.ok ? (this.#feeds[index] as Feed) : null;
+    frames.u16(readU16(body, at));
+    frames.u8(status);
+    frames.u32(feed?.headEpoch ?? 0);
+    frames.u32(feed?.headOperation ?? 0);
+    frames.u32(0);
+    if (status === PollStatus.moved) to.turnedAway = true;
+    if (status === PollStatus.lagged) this.resets.lagged += 1;
+    if (status === PollStatus.dataLoss) this.resets.dataLoss += 1;
+    if (feed === null || state !== PollStatus.ok) return;
+    const batchesAt = frames.length;
+    const settled = settledOf(primary as PartitionPrimary);
+    const batch = this.#reader.seek(feed, readU32(body, at + 2), readU32(body, at + 6));
+    for (let hasBatch = true; hasBatch; hasBatch = batch.next()) {
+      if (frames.frameBytes >= POLL_REPLY_BYTES || batch.position > settled) break;
+      if (poll.has(PollFlag.values)) frames.bytes(batch.bytes, batch.start, batch.end);
+      else writeWithoutValues(frames, batch);
+      this.batches += 1;
+    }
+    writeU32(frames.buffer, batchesAt - 4, frames.length - batchesAt);
+  }
+
+  #statusOf({ to }: Poll, primary: PartitionPrimary | null, state: number): number {
+    if (state === PollStatus.moved) return state;
+    if (state === State.waiting || !this.#host.leasedAnswers.may((primary as PartitionPrimary).lease, to))
+      return PollStatus.unavailable;
+    return state < State.idle ? state : PollStatus.ok;
+  }
+}
+
+/** Returns the log position up to which batches may be delivered. In `through` mode, they must be in the store (S11). */
+function settledOf({ kept: { gate } }: PartitionPrimary): number {
+  return gate?.isUnsettled ? gate.settled : Number.POSITIVE_INFINITY;
+}
+
+function writeWithoutValues(frames: FrameWriter, { bytes, start, end }: FeedReader): void {
+  frames.bytes(bytes, start, start + codec.BATCH_EVENTS);
+  const eventsAt = frames.length;
+  for (let at = start + codec.BATCH_EVENTS; at < end; ) {
+    const keyEnd = at + codec.EVENT_KEY + readU16(bytes, at + codec.EVENT_KEY_LENGTH);
+    frames.bytes(bytes, at, keyEnd);
+    at = keyEnd + codec.includedBytes(readU32(bytes, at + codec.EVENT_VALUE_LENGTH));
+  }
+  writeU32(frames.buffer, eventsAt - 4, frames.length - eventsAt);
+}

@@ -1,0 +1,183 @@
+/**
+ * The operations of a transaction. ATOM commits them in one log entry (C1), and MGET reads keys at one instant (C3):
+ *
+ *   ATOM        the common write layout (write.ts), whose payload is `operations`
+ *   MGET        timeLeftMs u32 | flags u8 | keyLength u16 | key | operations
+ *   operations  count u16 | operation × count
+ *   operation   kind u8 | keyLength u16 | argumentLength u32 | key | argument
+ *
+ * The key in the header of either request only selects the partition. The replies are:
+ *
+ *   DONE   1 u8 | revision u64 | sum of the first increment i64
+ *   MGOT   1 u8 | applied revision u64 | (revision u64 | valueLength u32 | value) for one or more of the gets, in order
+ *   both   0 u8 | revision of the key u64 | `AtomicFailure` u32 | index of the operation u32
+ */
+import { bytesEqual, hashBytes, readU16, readU32, readU48 } from '../base/bytes.ts';
+import { INLINE_VALUE_BYTES_MAX } from './limits.ts';
+
+/** The kinds of operations, with the layout of their argument. */
+export const AtomicKind = {
+  /** revision u64, where 0 requires that the key does not exist */
+  checkRevision: 1,
+  /** value */
+  checkValue: 2,
+  /** empty */
+  checkExists: 3,
+  /** empty; only in MGET */
+  get: 4,
+  /** ttlMs u48 | value */
+  put: 5,
+  /** value */
+  putEphemeral: 6,
+  /** empty */
+  remove: 7,
+  /** ttlMs u48 | amount i64 | minimum i64 | maximum i64 */
+  increment: 8,
+} as const;
+
+/** The reasons why an operation prevents a transaction from committing. */
+export const AtomicFailure = {
+  check: 1,
+  notInteger: 2,
+  /** The sum of an increment is outside its minimum and maximum. */
+  outOfRange: 3,
+  /** The key is or would become ephemeral, and the fence is not the exclusive lock on that key (C19, C20). */
+  notHolder: 4,
+  /** The holder tried to make its ephemeral key persistent (C20). */
+  isEphemeral: 5,
+  /** An ephemeral put found a persistent key (C20). */
+  isPersistent: 6,
+} as const;
+
+/** The maximum number of checks and gets in one request, and also the maximum number of writes. */
+export const ATOMIC_OPERATIONS_MAX = 128;
+/** The maximum size of the encoded operations. */
+export const ATOMIC_BYTES_MAX: number = 1024 * 1024;
+export const ATOMIC_VALUE_BYTES_MAX: number = INLINE_VALUE_BYTES_MAX;
+
+export const ATOMIC_COUNT_BYTES = 2;
+export const OPERATION_HEAD_BYTES = 7;
+export const TTL_BYTES = 6;
+export const INCREMENT_AMOUNT = 6;
+export const INCREMENT_MIN = 14;
+export const INCREMENT_MAX = 22;
+export const INCREMENT_BYTES = 30;
+/** The offsets in a reply. A successful MGOT has its values at `FAILED_REASON`. */
+export const FAILED_REASON = 9;
+export const FAILED_INDEX = 13;
+export const FAILED_BYTES = 17;
+
+/** The exclusive upper limit for a TTL, so that the deadline fits 48 bits. */
+const TTL_MS_LIMIT = 2 ** 47 + 1;
+
+/** A cursor over encoded operations. It stops at the first operation that is truncated. */
+export class AtomicReader {
+  bytes: Uint8Array = new Uint8Array(0);
+  /** The position of the current operation in the list. */
+  index = -1;
+  kind = 0;
+  keyStart = 0;
+  /** The end of the key, which is also the start of the argument. */
+  keyEnd = 0;
+  /** The end of the argument. */
+  end = 0;
+  #count = 0;
+  #limit = 0;
+
+  reset(bytes: Uint8Array, start: number, limit: number): this {
+    this.bytes = bytes;
+    this.index = -1;
+    this.end = start + ATOMIC_COUNT_BYTES;
+    this.#count = this.end <= limit ? readU16(bytes, start) : 0;
+    this.#limit = limit;
+    return this;
+  }
+
+  /** Moves to the next operation. Returns false if there is none. */
+  next(): boolean {
+    const { bytes, end: at } = this;
+    if (this.index + 1 >= this.#count || at + OPERATION_HEAD_BYTES > this.#limit) return false;
+    const keyEnd = at + OPERATION_HEAD_BYTES + readU16(bytes, at + 1);
+    const end = keyEnd + readU32(bytes, at + 3);
+    if (end > this.#limit) return false;
+    this.index += 1;
+    this.kind = bytes[at] as number;
+    this.keyStart = at + OPERATION_HEAD_BYTES;
+    this.keyEnd = keyEnd;
+    this.end = end;
+    return true;
+  }
+
+  /** True if at least one operation was announced, all have been read, and no bytes remain. */
+  get isAtEnd(): boolean {
+    return this.index >= 0 && this.index + 1 === this.#count && this.end === this.#limit;
+  }
+
+  get isWrite(): boolean {
+    return this.kind > AtomicKind.get;
+  }
+}
+
+const reader = new AtomicReader();
+
+/**
+ * Returns a cursor over the operations that start at `bytes[start]` and end no later than `limit`. All callers share one
+ * cursor, so it is valid only until the next call.
+ */
+export function operationsIn(bytes: Uint8Array, start: number, limit: number): AtomicReader {
+  return reader.reset(bytes, start, limit);
+}
+
+/** The hash, start and length of each key that the request being validated writes. */
+const writtenKeys: Int32Array = new Int32Array(3 * ATOMIC_OPERATIONS_MAX);
+
+/** Returns whether `bytes[start, end)` are valid operations for ATOM or, with `isRead`, for MGET. */
+export function areValidOperations(bytes: Uint8Array, start: number, end: number, isRead: boolean): boolean {
+  if (end - start > ATOMIC_BYTES_MAX) return false;
+  const operation = operationsIn(bytes, start, end);
+  let writes = 0;
+  while (operation.next()) {
+    if (operation.keyStart === operation.keyEnd || !hasValidArgument(operation)) return false;
+    if (isRead ? operation.isWrite : operation.kind === AtomicKind.get) return false;
+    if (operation.isWrite && (writes === ATOMIC_OPERATIONS_MAX || !recordWrite(operation, writes++))) return false;
+    if (operation.index + 1 - writes > ATOMIC_OPERATIONS_MAX) return false;
+  }
+  return operation.isAtEnd;
+}
+
+function hasValidArgument({ bytes, kind, keyEnd, end }: AtomicReader): boolean {
+  const length = end - keyEnd;
+  switch (kind) {
+    case AtomicKind.checkRevision:
+      return length === 8;
+    case AtomicKind.checkExists:
+    case AtomicKind.get:
+    case AtomicKind.remove:
+      return length === 0;
+    case AtomicKind.checkValue:
+    case AtomicKind.putEphemeral:
+      return length <= ATOMIC_VALUE_BYTES_MAX;
+    case AtomicKind.put:
+      return (
+        length >= TTL_BYTES && length - TTL_BYTES <= ATOMIC_VALUE_BYTES_MAX && readU48(bytes, keyEnd) < TTL_MS_LIMIT
+      );
+    case AtomicKind.increment:
+      return length === INCREMENT_BYTES && readU48(bytes, keyEnd) < TTL_MS_LIMIT;
+    default:
+      return false;
+  }
+}
+
+/** Records the operation's key after the `count` earlier ones. Returns false if it is one of them (C1). */
+function recordWrite({ bytes, keyStart, keyEnd }: AtomicReader, count: number): boolean {
+  const hash = hashBytes(bytes, keyStart, keyEnd) | 0;
+  const length = keyEnd - keyStart;
+  for (let at = 0; at < 3 * count; at += 3) {
+    const mayBeEqual = writtenKeys[at] === hash && writtenKeys[at + 2] === length;
+    if (mayBeEqual && bytesEqual(bytes, keyStart, bytes, writtenKeys[at + 1] as number, length)) return false;
+  }
+  writtenKeys[3 * count] = hash;
+  writtenKeys[3 * count + 1] = keyStart;
+  writtenKeys[3 * count + 2] = length;
+  return true;
+}

@@ -1,0 +1,109 @@
+/**
+ * The bodies of POLL, which waits for changes to a key or prefix in several partitions of one node, and of its reply
+ * PLLD (C12):
+ *
+ *   POLL     waitMs u32 | flags u8 | cluster u32 | count u16 | rangeLength u16 | range | position × count
+ *   position partition u16 | revision u64
+ *   PLLD     cluster u32 | section …
+ *   section  partition u16 | status u8 | head revision u64 | length u32 | batch …
+ *   batch    revision u64 | length u32 | event …
+ *   event    cause u8 | keyLength u16 | valueLength u32 | key | value
+ *
+ * A position is the last revision that the client has received, or 0 to start watching. The head is the revision of the
+ * range's latest change. `cluster` is a hash of the cluster ID, or 0 if the client has no positions yet. UNPL, which
+ * has no body and no reply, cancels the poll with the same message id.
+ */
+import { hashBytes, readU16, readU32, writeU16, writeU32 } from '../base/bytes.ts';
+import { INLINE_VALUE_BYTES_MAX } from './limits.ts';
+
+export const POLL_FLAGS = 4;
+export const POLL_CLUSTER = 5;
+export const POLL_COUNT = 9;
+export const POLL_RANGE_LENGTH = 11;
+export const POLL_RANGE = 13;
+export const POSITION_BYTES = 10;
+/** Bits 4 and 5 select the read consistency, as in GETK. */
+export const PollFlag = {
+  values: 1,
+  /** The range is a prefix, not a single key. */
+  prefix: 2,
+  /** Requests a section for every partition, without waiting for a change. */
+  confirm: 4,
+} as const;
+const KNOWN_FLAGS = 0b11_0111;
+
+export const POLL_PARTITIONS_MAX = 256;
+export const POLL_WAIT_MS_MAX = 60_000;
+
+export const POLLED_SECTIONS = 4;
+export const SECTION_STATUS = 2;
+export const SECTION_HEAD = 3;
+export const SECTION_LENGTH = 11;
+export const SECTION_BATCHES = 15;
+export const BATCH_LENGTH = 8;
+export const BATCH_EVENTS = 12;
+export const EVENT_KEY_LENGTH = 1;
+export const EVENT_VALUE_LENGTH = 3;
+export const EVENT_KEY = 7;
+
+export const PollStatus = {
+  ok: 0,
+  /** The changes after the position are no longer buffered (C9). */
+  lagged: 1,
+  /** The position is not part of the partition's history (C11). */
+  dataLoss: 2,
+  /** The node is not the partition's primary. */
+  moved: 3,
+  /** The primary cannot serve reads at present (C13). */
+  unavailable: 4,
+} as const;
+
+export const EventCause = { written: 0, removed: 1, expired: 2, released: 3 } as const;
+
+/** Returns the number of value bytes that an event includes if the poll requested values. */
+export function includedBytes(valueLength: number): number {
+  return valueLength > INLINE_VALUE_BYTES_MAX ? 0 : valueLength;
+}
+
+export function clusterHashOf(clusterId: string): number {
+  const bytes = new TextEncoder().encode(clusterId);
+  return hashBytes(bytes, 0, bytes.length) >>> 0 || 1;
+}
+
+/** Returns the offset of the first position in the POLL body at `bytes[start]`. The range ends there. */
+export function positionsAt(bytes: Uint8Array, start: number): number {
+  return start + POLL_RANGE + readU16(bytes, start + POLL_RANGE_LENGTH);
+}
+
+/** Encodes a POLL body whose `count` positions the caller must fill in, in ascending order of partition. */
+export function encodePoll(
+  waitMs: number,
+  flags: number,
+  cluster: number,
+  range: Uint8Array,
+  count: number,
+): Uint8Array {
+  const body = new Uint8Array(POLL_RANGE + range.length + count * POSITION_BYTES);
+  writeU32(body, 0, waitMs);
+  body[POLL_FLAGS] = flags;
+  writeU32(body, POLL_CLUSTER, cluster);
+  writeU16(body, POLL_COUNT, count);
+  writeU16(body, POLL_RANGE_LENGTH, range.length);
+  body.set(range, POLL_RANGE);
+  return body;
+}
+
+/** Returns whether `bytes[start, end)` is a valid POLL body. */
+export function isPoll(bytes: Uint8Array, start: number, end: number): boolean {
+  if (end - start < POLL_RANGE) return false;
+  const flags = bytes[start + POLL_FLAGS] as number;
+  const count = readU16(bytes, start + POLL_COUNT);
+  const first = positionsAt(bytes, start);
+  if ((flags & ~KNOWN_FLAGS) !== 0 || ((flags & PollFlag.prefix) === 0 && first === start + POLL_RANGE)) return false;
+  if (count === 0 || count > POLL_PARTITIONS_MAX || first + count * POSITION_BYTES !== end) return false;
+  for (let at = first; at < end; at += POSITION_BYTES) {
+    if (at > first && readU16(bytes, at) <= readU16(bytes, at - POSITION_BYTES)) return false;
+    if ((flags & PollFlag.confirm) === 0 && readU32(bytes, at + 2) === 0) return false;
+  }
+  return true;
+}
