@@ -42,6 +42,7 @@ export type {
   DeleteOptions,
   ExpireOptions,
   IncrementOptions,
+  LockPutOptions,
   PutOptions,
   ReadOptions,
   RequestOptions,
@@ -53,9 +54,23 @@ export type { LockWanted } from './client/locks/held-lock.ts';
 export { Lock, type ReleaseOptions } from './client/locks/lock.ts';
 export { LockGroup } from './client/locks/lock-group.ts';
 export { LOCK_LOST_CHANNEL, type LockLoss, type LossCause } from './client/locks/lock-loss.ts';
+export { type RegisterOptions, Registration, type RegistrationEvents } from './client/locks/registration.ts';
 export type { BatchOperation, BatchResult } from './client/requests/batch.ts';
 export type { RangeOptions, ScanOptions } from './client/requests/scan.ts';
 export type { ScannedEntry } from './client/requests/scan-entries.ts';
+export type { AtomicOperation } from './client/transactions/operations.ts';
+export type { AtomicResult } from './client/transactions/run.ts';
+export { Transaction, type TransactionPutOptions } from './client/transactions/transaction.ts';
+export { Mirror, type MirrorEvents } from './client/watch/mirror.ts';
+export type {
+  EventCause,
+  MirrorOptions,
+  ResetReason,
+  WatchEvent,
+  WatchOptions,
+  WatchUpdate,
+} from './client/watch/updates.ts';
+export { Watch } from './client/watch/watch.ts';
 export { type Code, type CodeInfo, codes, type DeadlockStep, ExitCode, KeyvalError, type Outcome } from './errors.ts';
 export type { SharedVine } from './gossip/vine/shared-vine.ts';
 export type {

@@ -23,8 +23,9 @@ const KEYED_METHODS = [
   'lock',
   'tryLock',
   'withLock',
+  'register',
 ];
-const UNKEYED_METHODS = ['batch', 'load'];
+const UNKEYED_METHODS = ['batch', 'load', 'atomic', 'transaction'];
 
 export function publishCalls(client: object, cluster: string): void {
   if (!calls.hasSubscribers) return;

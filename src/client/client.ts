@@ -7,6 +7,7 @@ import { describeValue, type OptionTable } from '../base/option-table.ts';
 import { printable } from '../base/printable.ts';
 import { KeyvalError } from '../errors.ts';
 import type { SharedVine } from '../gossip/vine/shared-vine.ts';
+import { AtomicKind } from '../protocol/atomic-codec.ts';
 import { ClusterAdmin } from './admin/cluster-admin.ts';
 import {
   type ClusterStatus,
@@ -28,12 +29,13 @@ import type { ClientPorts, NodeLink } from './connection/node-link.ts';
 import { type StatusEvent, watchListeners } from './events.ts';
 import { type Codec, stringCodec } from './input/codecs.ts';
 import type { Fence } from './input/fence.ts';
-import type { Key } from './input/key-buffer.ts';
+import { type Key, keyTypeError } from './input/key-buffer.ts';
 import {
   type LockOptions,
   type LockSettings,
   lockSettings,
   lockTable,
+  missingBodyError,
   tryLockTable,
   withLockTable,
 } from './input/lock-options.ts';
@@ -41,22 +43,28 @@ import * as tables from './input/option-tables.ts';
 import { type ClientSettings, withLease } from './input/options.ts';
 import { type RequestOptions, validateOptions } from './input/request-options.ts';
 import { checkFenceLock, heldUnder } from './locks/fence-check.ts';
-import { type Flow, type FlowClaim, Flows } from './locks/flows.ts';
+import { type Flow, type FlowClaim, Flows, runOutsideFlow } from './locks/flows.ts';
 import type { HeldLock } from './locks/held-lock.ts';
 import { LeaseSessions } from './locks/lease-sessions.ts';
 import type { Lock } from './locks/lock.ts';
 import { type LockGroup, lockAll } from './locks/lock-group.ts';
 import { Locks } from './locks/locks.ts';
+import { type RegisterOptions, Registration, type RegistrationHost, registerTable } from './locks/registration.ts';
 import { KeepAlive } from './renewal/keep-alive.ts';
 import { Renewal } from './renewal/renewal.ts';
 import { listen, throwIfAborted } from './requests/aborts.ts';
 import type { Bounds } from './requests/body-request.ts';
 import { Dispatcher } from './requests/dispatcher.ts';
-import { KeyRequests } from './requests/key-requests.ts';
 import type { Operation } from './requests/operation.ts';
 import { listEntries, type RangeOptions, type ScanOptions, type ScanParts } from './requests/scan.ts';
 import type { ScannedEntry } from './requests/scan-entries.ts';
+import { valueStep } from './transactions/operations.ts';
+import { TransactionRequests } from './transactions/transaction-requests.ts';
 import { clientVine } from './vine/client-vine.ts';
+import { Mirror } from './watch/mirror.ts';
+import { WatchRoutes } from './watch/routes.ts';
+import type { MirrorOptions, WatchOptions } from './watch/updates.ts';
+import { mirrorTable, Watch } from './watch/watch.ts';
 
 /** How long `close` waits for the nodes to acknowledge the end of the session. */
 const CLOSE_TIMEOUT_MS = 1000;
@@ -76,7 +84,7 @@ const CLOSE_TIMEOUT_MS = 1000;
  * console.log(await kv.get('greeting'));
  * ```
  */
-export class Client<V = string> extends KeyRequests<V> implements AsyncDisposable {
+export class Client<V = string> extends TransactionRequests<V> implements AsyncDisposable {
   #defaultLockSettings: LockSettings;
   #settings: ClientSettings<V>;
   readonly #codec: Codec<V>;
@@ -98,6 +106,10 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
   /** Removes the process exit listener. Null until the first lock request installs that listener. */
   #removeExitListener: (() => void) | null = null;
   #vine: SharedVine<true> | null = null;
+  /** The routes of the client's watches. Null until the first watch is created. */
+  #watchRoutes: WatchRoutes | null = null;
+  /** The callbacks with which registrations stop when the client closes. */
+  readonly #closeListeners: Set<() => void> = new Set();
   #closing: Promise<void> | null = null;
 
   /** @internal Applications create clients with `connect`. */
@@ -107,7 +119,7 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
     flows: Flows = new Flows(ports.random),
     cache: CachedReads = new CachedReads(settings, ports),
   ) {
-    super(settings, ports.clock);
+    super(settings, ports);
     this.#settings = settings;
     this.#defaultLockSettings = lockSettings(NO_OPTIONS, settings);
     this.#codec = settings.codec;
@@ -127,6 +139,7 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
         primariesFound: (partitions) => {
           this.#keepAlive.renewSoon(partitions);
           this.#locks.onPrimariesFound(partitions);
+          this.#watchRoutes?.update();
         },
         lockWanted: (...wanted) => this.#locks.wanted(...wanted),
         lockBroken: (partition) => this.#locks.verifyLocks([partition]),
@@ -320,8 +333,80 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
     return { client: this, dispatcher: this.#dispatcher, codec: this.#codec, readFlags, deadlineOf };
   }
 
+  /**
+   * Watches a key or a prefix. The watch first yields a `reset`, the existing keys and `synced`, and then every change.
+   * It continues across failovers without a gap or a duplicate, or else yields another `reset`. Changes are in order
+   * within a partition, so give keys the same `{tag}` if their order matters.
+   * @throws KeyvalError KV_USAGE if an option or the cursor is invalid. {@link Watch} lists the errors of the iteration.
+   * @example
+   * ```ts
+   * for await (const update of kv.watch({ prefix: 'cfg/' })) {
+   *   if (update.type === 'reset') console.log('starting over');
+   *   if (update.type === 'changes') for (const { type, key, value } of update.events) console.log(type, key, value);
+   * }
+   * ```
+   */
+  watch(options: WatchOptions): Watch<V> {
+    this.#watchRoutes ??= new WatchRoutes(this.#dispatcher);
+    if (this.#closing !== null) this.#watchRoutes.close();
+    const { freshReadFlags: readFlags, timeoutMs } = this;
+    const parts = { dispatcher: this.#dispatcher, routes: this.#watchRoutes, codec: this.#codec, readFlags, timeoutMs };
+    return new Watch(parts, options);
+  }
+
+  /**
+   * Returns a read-only `Map` of the keys that start with `prefix`, once it has all of them. The map follows their
+   * changes until it is closed.
+   * @throws KeyvalError KV_FORBIDDEN if the user may not read the prefix; KV_NO_QUORUM if a partition is unavailable;
+   *   KV_OVERLOADED or KV_OUT_OF_MEMORY if a node cannot take another watch; KV_VERSION if the cluster has an old member.
+   * @example
+   * ```ts
+   * await using services = await kv.mirror('svc/api/');
+   * console.log([...services.values()]);
+   * ```
+   */
+  async mirror(prefix: Key, options: MirrorOptions = {}): Promise<Mirror<V>> {
+    validateOptions(mirrorTable, options);
+    if (typeof prefix !== 'string' && !(prefix instanceof Uint8Array))
+      throw new KeyvalError('KV_USAGE', `mirror requires a prefix as its first argument, got ${describeValue(prefix)}`);
+    const host = { timers: this.#ports.timers, timeoutMs: this.timeoutMs, warn: this.#warn.bind(this) };
+    return Mirror.open(this.watch({ ...options, prefix }), host);
+  }
+
+  /**
+   * Creates an ephemeral key, which disappears when this client closes, crashes or is cut off for a lease. If that
+   * happens while the client is running, it emits `lost`, writes the key again as soon as it can, and emits `restored`.
+   * The call waits while another client has registered or locked the key.
+   * @throws KeyvalError KV_CONFLICT if the key exists and is persistent; KV_LOCK_BUSY if `waitMs` elapses; KV_TOO_LARGE
+   *   if the value exceeds 64 KiB; KV_FORBIDDEN unless the user may both lock and write the key.
+   * @example
+   * ```ts
+   * await using me = await kv.register('svc/api/host-1', '10.0.0.7:8080');
+   * me.on('lost', (error) => console.error(error.message));
+   * ```
+   */
+  async register(key: Key, value: V, options: RegisterOptions = {}): Promise<Registration<V>> {
+    validateOptions(registerTable, options);
+    if (!isKey(key)) throw keyTypeError(key);
+    const host: RegistrationHost<V> = {
+      ports: this.#ports,
+      lock: (wanted) => {
+        const settings = { ...lockSettings(wanted, this.#settings), skipsGrace: true };
+        return runOutsideFlow(() => this.#takeWith(key, settings, null)) as Promise<Lock<V>>;
+      },
+      validate: (given) => void valueStep(AtomicKind.putEphemeral, key, given, undefined, this.#codec),
+      warn: (error) => this.#warn(error),
+      onClose: (listener) => {
+        if (this.#closing === null) this.#closeListeners.add(listener);
+        else listener();
+        return () => this.#closeListeners.delete(listener);
+      },
+    };
+    return Registration.open(host, key, value, options);
+  }
+
   /** The number of partitions in the cluster. */
-  get partitions(): number {
+  override get partitions(): number {
     return this.#dispatcher.router.partitions;
   }
 
@@ -449,6 +534,10 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
 
   #take(wanted: Key | readonly Key[], options: LockOptions, flow: Flow | null): Promise<Lock<V> | LockGroup<V>> {
     const settings = options === NO_OPTIONS ? this.#defaultLockSettings : lockSettings(options, this.#settings);
+    return this.#takeWith(wanted, settings, flow);
+  }
+
+  #takeWith(wanted: Key | readonly Key[], settings: LockSettings, flow: Flow | null): Promise<Lock<V> | LockGroup<V>> {
     const { leaseMs } = settings;
     if (leaseMs === this.#settings.leaseMs) return this.#acquire(wanted, settings, flow);
     return this.#sessions.use(leaseMs, (session) => session.#acquire(wanted, settings, flow));
@@ -704,6 +793,8 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
   }
 
   async #close(): Promise<void> {
+    for (const listener of this.#closeListeners) listener();
+    this.#watchRoutes?.close();
     this.#locks.endWaits();
     if (this.#vine !== null) await this.#vine.end();
     await this.#sessions.close();
@@ -726,17 +817,6 @@ export class Client<V = string> extends KeyRequests<V> implements AsyncDisposabl
 const NO_OPTIONS: LockOptions = {};
 
 type Body<L, T> = (lock: L) => Promise<T> | T;
-
-function missingBodyError(second: unknown, third: unknown): KeyvalError {
-  if (typeof second === 'function')
-    return new KeyvalError(
-      'KV_USAGE',
-      'withLock expects the options before the callback: withLock(key, options, callback)',
-    );
-  const given = third ?? (second instanceof Promise ? second : undefined);
-  const instead = given === undefined ? '' : `, got ${describeValue(given)}`;
-  return new KeyvalError('KV_USAGE', `withLock requires a function as its last argument${instead}`);
-}
 
 function isKey(wanted: Key | readonly Key[]): wanted is Key {
   return !Array.isArray(wanted);

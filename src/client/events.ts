@@ -25,6 +25,7 @@ export interface ClientEvents {
   status: [StatusEvent];
   /**
    * Emitted once if the worker thread that renews locks fails. The client then renews locks from the main thread only.
+   * Also emitted for the error of a mirror or registration that has no `error` listener.
    */
   warning: [KeyvalError];
 }

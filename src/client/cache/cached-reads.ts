@@ -9,10 +9,11 @@
  */
 import { readU16 } from '../../base/bytes.ts';
 import { absorbText, finish } from '../../base/mix.ts';
+import { operationsIn } from '../../protocol/atomic-codec.ts';
 import { CacheFlag, GOT_FLAGS, GotFlag } from '../../protocol/client-codec.ts';
 import { COPY_COUNT, COPY_MEMBERS, copyKeyStart, copyValueStart, isStampedBefore } from '../../protocol/copy-codec.ts';
 import type { Asked } from '../../protocol/lent-copy.ts';
-import { LOAD } from '../../protocol/opcode.ts';
+import { ATOM, LOAD } from '../../protocol/opcode.ts';
 import type { ClientPorts } from '../connection/node-link.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';
 import type { ClientSettings } from '../input/options.ts';
@@ -126,9 +127,15 @@ export class CachedReads {
     if (operation.row.mutates) this.#invalidate(operation, this.#written);
   }
 
-  #invalidate({ opcode, key }: Operation, written: Float64Array): void {
+  #invalidate({ opcode, key, payload }: Operation, written: Float64Array): void {
     if (opcode === LOAD) return this.clear();
     this.#writes += 1;
+    if (opcode !== ATOM || payload === null) return this.#invalidateKey(key, written);
+    for (const named = operationsIn(payload, 0, payload.length); named.next(); )
+      this.#invalidateKey(payload.subarray(named.keyStart, named.keyEnd), written);
+  }
+
+  #invalidateKey(key: Key, written: Float64Array): void {
     const name = cacheKeyOf(key);
     if (name === null) return;
     written[bucketOf(name)] = this.#writes;

@@ -25,6 +25,8 @@ export const Shape = {
   page: 20,
   /** The value's size, revision and TTL, for a read (GETK) that may omit the value with an `OmitFlag`. */
   outline: 21,
+  /** A copy of the body of a read or write reply (GOTK, DONE), which the caller decodes. */
+  body: 22,
 } as const;
 
 /** A key's value and metadata, as returned by `getEntry`. */
@@ -81,13 +83,14 @@ export function readGot<V>(
   frame: FrameDecoder,
   shape: number,
   decode: Codec<V>,
-): V | Entry<V> | PageAnswer | Content | null {
+): V | Entry<V> | PageAnswer | Content | Uint8Array | null {
   const { buffer, bodyStart, bodyEnd } = frame;
   if (shape === Shape.page) {
     const body = buffer.slice(bodyStart, bodyEnd);
     return { head: body, text: body.subarray(EXPORTED_TEXT) };
   }
   const flags = buffer[bodyStart] as number;
+  if (shape === Shape.body) return bodyOf(frame);
   if (shape === Shape.content) return contentIn(buffer, bodyStart, bodyEnd);
   if ((flags & codec.GotFlag.value) === 0) return null;
   const valueAt = (flags & codec.GotFlag.stale) === 0 ? codec.GOT_VALUE : codec.GOT_STALE_VALUE;
@@ -167,6 +170,8 @@ export function readDone(frame: FrameDecoder, shape: number): unknown {
         (BigInt(readI32(buffer, bodyStart + codec.DONE_PAYLOAD)) << 32n) |
         BigInt(readU32(buffer, bodyStart + codec.DONE_PAYLOAD + 4))
       );
+    case Shape.body:
+      return bodyOf(frame);
     case Shape.nothing:
       return undefined;
     default:

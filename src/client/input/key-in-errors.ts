@@ -16,8 +16,8 @@ const utf8 = new TextDecoder('utf-8', { fatal: true });
 export function withKeyInMessage(error: KeyvalError, key: Key): KeyvalError {
   const name = formatKey(key);
   if (name === '' || error.message.includes(name)) return error;
-  const { outcome, revision, cycle, cause } = error;
-  const shared = { outcome, cycle, cause };
+  const { outcome, revision, cycle, index, cause } = error;
+  const shared = { outcome, cycle, index, cause };
   return new KeyvalError(
     error.code,
     `${error.message} (key ${name})`,

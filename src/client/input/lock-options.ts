@@ -145,6 +145,8 @@ export interface LockSettings extends WaitSettings {
   readonly renew: boolean;
   readonly delayMs: number;
   readonly label: string;
+  /** True only for the lock of a registration, which does not wait for the grace period after a restart (C22). */
+  readonly skipsGrace: boolean;
 }
 
 interface Defaults {
@@ -181,6 +183,7 @@ export function lockSettings(options: LockOptions, defaults: Defaults): LockSett
     renew,
     delayMs,
     label,
+    skipsGrace: false,
   };
 }
 
@@ -195,4 +198,16 @@ export function validateLease(leaseMs: number): number {
     'KV_USAGE',
     `leaseMs must be an integer from ${LEASE_MS_MIN} to ${LEASE_MS_MAX}, got ${leaseMs}${limit}`,
   );
+}
+
+/** Creates the error for a `withLock` call whose last argument is not a function. */
+export function missingBodyError(second: unknown, third: unknown): KeyvalError {
+  if (typeof second === 'function')
+    return new KeyvalError(
+      'KV_USAGE',
+      'withLock expects the options before the callback: withLock(key, options, callback)',
+    );
+  const given = third ?? (second instanceof Promise ? second : undefined);
+  const instead = given === undefined ? '' : `, got ${describeValue(given)}`;
+  return new KeyvalError('KV_USAGE', `withLock requires a function as its last argument${instead}`);
 }

@@ -6,6 +6,7 @@ import {
   type DeleteOptions,
   type ExpireOptions,
   type IncrementOptions,
+  type LockPutOptions,
   type PutOptions,
   type ReadOptions,
   type RequestOptions,
@@ -52,5 +53,5 @@ export const connections: OptionTable<RequestOptions> = requestTable('connection
  * writes.
  */
 export const lockGet: OptionTable<ReadOptions> = new OptionTable('lock.get', readKinds);
-export const lockPut: OptionTable<Omit<PutOptions, 'fence'>> = new OptionTable('lock.put', storeKinds);
+export const lockPut: OptionTable<LockPutOptions> = new OptionTable('lock.put', { ...storeKinds, ephemeral: flag });
 export const lockRemove: OptionTable<Omit<DeleteOptions, 'fence'>> = new OptionTable('lock.delete', changeKinds);

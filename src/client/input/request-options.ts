@@ -69,6 +69,15 @@ export interface PutOptions extends WriteOptions {
   readonly ifAbsent?: boolean;
 }
 
+/** The options of `Lock.put`. */
+export interface LockPutOptions extends Omit<PutOptions, 'fence'> {
+  /**
+   * Whether the key is deleted as soon as the lock is no longer held in exclusive mode. An ephemeral key has no TTL and
+   * at most 64 KiB, only the holder can change it, and it is never stored or backed up. The default is false.
+   */
+  readonly ephemeral?: boolean;
+}
+
 /**
  * Validates an options object against the table of accepted options.
  * @throws KeyvalError KV_USAGE if an option is unknown or has the wrong type.

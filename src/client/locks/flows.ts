@@ -117,8 +117,8 @@ const bodies = new AsyncLocalStorage<Body>();
  * Runs an event callback outside of any flow. The event may come from a socket or timer that was created inside a
  * `withLock` body, and listeners must not inherit that body's locks.
  */
-export function runOutsideFlow(callback: () => void): void {
-  bodies.exit(callback);
+export function runOutsideFlow<T>(callback: () => T): T {
+  return bodies.exit(callback);
 }
 
 export class Flows {

@@ -1,7 +1,8 @@
 /**
- * Calls a lock's event listeners. If a listener throws, the error is rethrown asynchronously and the other listeners
- * still run.
+ * Calls the event listeners of locks, registrations and mirrors. If a listener throws, the error is rethrown
+ * asynchronously and the other listeners still run.
  */
+import type { EventEmitter } from 'node:events';
 import { KeyvalError } from '../../errors.ts';
 import { runOutsideFlow } from './flows.ts';
 
@@ -15,4 +16,11 @@ export function notifyAll<T>(listeners: Iterable<(event: T) => void>, event: T):
       });
     }
   }
+}
+
+/** Emits an event in the same way. Returns false if the event has no listeners. */
+export function emitSafely(emitter: Pick<EventEmitter, 'rawListeners'>, event: string, ...args: unknown[]): boolean {
+  const listeners = emitter.rawListeners(event).map((listener) => () => Reflect.apply(listener, emitter, args));
+  notifyAll(listeners, undefined);
+  return listeners.length > 0;
 }

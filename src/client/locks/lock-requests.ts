@@ -10,7 +10,14 @@ import { LockMode } from '../../base/lock-mode.ts';
 import { KeyvalError } from '../../errors.ts';
 import * as op from '../../protocol/opcode.ts';
 import { tooEarlyMs } from '../../protocol/too-early.ts';
-import { conversionPayload, lockPayload, WAIT_FOREVER, WantSpan, WriteFlag } from '../../protocol/write.ts';
+import {
+  conversionPayload,
+  LOCK_SKIPS_GRACE,
+  lockPayload,
+  WAIT_FOREVER,
+  WantSpan,
+  WriteFlag,
+} from '../../protocol/write.ts';
 import { type Grant, Shape } from '../connection/reply-decoders.ts';
 import type { Key } from '../input/key-buffer.ts';
 import type { LockSettings, WaitSettings } from '../input/lock-options.ts';
@@ -73,7 +80,8 @@ export class LockRequests {
 
   /** Requests a lock and resolves with its grant. `flow` is the requesting flow's `Flow.tag`, or 0 outside a flow. */
   acquire(key: Key, settings: LockSettings, flow: number): Promise<Granted> {
-    const { mode, delayMs, label } = settings;
+    const { delayMs, label } = settings;
+    const mode = settings.skipsGrace ? settings.mode | LOCK_SKIPS_GRACE : settings.mode;
     const isPlain = mode === LockMode.exclusive && flow === 0 && delayMs === 0 && label === '';
     const payload = isPlain ? null : lockPayload(mode, flow, delayMs, label);
     const nowMs = this.#nowMs;

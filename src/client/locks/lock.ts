@@ -2,7 +2,7 @@
  * The public `Lock` handle, which provides the fencing token, a signal that aborts on loss, and fenced access to the
  * lock's key.
  */
-import { mayWrite } from '../../base/lock-mode.ts';
+import { LockMode, mayWrite } from '../../base/lock-mode.ts';
 import { anything, describeValue, flag, number, OptionTable } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { Content } from '../connection/reply-decoders.ts';
@@ -16,7 +16,13 @@ import {
   modeName,
 } from '../input/lock-options.ts';
 import * as tables from '../input/option-tables.ts';
-import { type DeleteOptions, type PutOptions, type ReadOptions, validateOptions } from '../input/request-options.ts';
+import {
+  type DeleteOptions,
+  type LockPutOptions,
+  type PutOptions,
+  type ReadOptions,
+  validateOptions,
+} from '../input/request-options.ts';
 import type { HeldLock, LockWanted } from './held-lock.ts';
 import type { LockLoss } from './lock-loss.ts';
 
@@ -46,6 +52,7 @@ export interface LockHost<V> {
   watch(held: HeldLock): void;
   get(key: Key, options?: ReadOptions): Promise<V | null>;
   put(key: Key, value: V, options?: PutOptions): Promise<bigint>;
+  putEphemeral(key: Key, value: V, options: PutOptions): Promise<bigint>;
   delete(key: Key, options?: DeleteOptions): Promise<boolean>;
 }
 
@@ -244,20 +251,26 @@ export class Lock<V = string> implements AsyncDisposable {
 
   /**
    * Stores a value under the lock's key and returns the new revision. The write is fenced: it takes effect only while
-   * the lock is still held.
+   * the lock is still held. With `ephemeral: true`, the key is deleted when the lock is released, downgraded or lost.
    * @throws KeyvalError KV_LOCK_LOST or KV_NOT_HELD if the client already knows that the lock was lost or released;
-   *   KV_FENCED if the cluster finds that it is no longer held; KV_USAGE in a read-only mode; the errors of
-   *   `Client.put`.
+   *   KV_FENCED if the cluster finds that it is no longer held; KV_USAGE in a read-only mode; KV_CONFLICT if
+   *   the write would turn a persistent key into an ephemeral one or the reverse; the errors of `Client.put`.
    * @example
    * ```ts
    * await using lock = await kv.lock('job:1');
    * await lock.put('running', { ttlMs: 60_000 });
    * ```
    */
-  async put(value: V, options?: Omit<PutOptions, 'fence'>): Promise<bigint> {
+  async put(value: V, options?: LockPutOptions): Promise<bigint> {
     validateOptions(tables.lockPut, options);
     this.#assertWritable('put');
-    return this.#host.put(this.key, value, { ...options, fence: this });
+    const { ephemeral = false, ...rest } = options ?? {};
+    if (!ephemeral) return this.#host.put(this.key, value, { ...rest, fence: this });
+    if (this.#held.mode !== LockMode.exclusive) {
+      const text = `put: an ephemeral key requires an exclusive lock, but ${this.#held.name} is held in mode ${this.mode}; convert it first`;
+      throw new KeyvalError('KV_USAGE', text);
+    }
+    return this.#host.putEphemeral(this.key, value, { ...rest, fence: this });
   }
 
   /**

@@ -33,7 +33,7 @@ import { WantedLocks } from './wanted-locks.ts';
 const CLOSED_TEXT = 'the client was closed';
 
 /** The client's key-value operations that locks use to access their keys. */
-interface Keys<V> extends Pick<LockHost<V>, 'put' | 'delete'> {
+interface Keys<V> extends Pick<LockHost<V>, 'put' | 'putEphemeral' | 'delete'> {
   /** The default request timeout, in milliseconds. */
   readonly timeoutMs: number;
   /**
@@ -86,6 +86,10 @@ export class Locks<V> implements LockHost<V> {
 
   put(key: Key, value: V, options?: PutOptions): Promise<bigint> {
     return this.#keys.put(key, value, options);
+  }
+
+  putEphemeral(key: Key, value: V, options: PutOptions): Promise<bigint> {
+    return this.#keys.putEphemeral(key, value, options);
   }
 
   delete(key: Key, options?: DeleteOptions): Promise<boolean> {

@@ -184,6 +184,14 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
   }
 
   /**
+   * The protocol flags for reads that must not be stale or cached, whatever the client's default is.
+   * @internal
+   */
+  protected get freshReadFlags(): number {
+    return this.readFlags(this.#freshReadOptions);
+  }
+
+  /**
    * The default request timeout in milliseconds.
    * @internal
    */

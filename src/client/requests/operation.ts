@@ -6,12 +6,14 @@
  */
 
 import type { TimerHandle } from '../../base/ports.ts';
+import { RECOVERY_VERSION } from '../../base/versions.ts';
 import type { KeyvalError } from '../../errors.ts';
 import { isCachedRead, ReadsFlag } from '../../protocol/client-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
-import { GETK } from '../../protocol/opcode.ts';
+import { GETK, LCKK } from '../../protocol/opcode.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { operationOf } from '../../protocol/operations.ts';
+import { skipsGrace } from '../../protocol/write.ts';
 import type { CachedRead } from '../cache/cached-reads.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Outline } from '../connection/reply-decoders.ts';
@@ -152,6 +154,8 @@ export class Operation {
 
   /** The oldest protocol version of a node that understands this request. */
   get version(): number {
+    if (this.opcode === LCKK && this.payload !== null && skipsGrace(this.payload, 0, this.payload.length))
+      return RECOVERY_VERSION;
     return this.span > 0 ? this.row.minVersionWithSpan : this.row.minVersion;
   }
 

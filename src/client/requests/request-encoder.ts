@@ -36,6 +36,17 @@ export class RequestEncoder {
     codec.writeGet(frames, opcode, messageId, this.#timeLeft(operation), flags, bytes, length);
   }
 
+  multiGet(frames: FrameWriter, operation: Operation): void {
+    const payload = operation.payload as Uint8Array;
+    frames.begin(operation.opcode, operation.messageId);
+    frames.u32(this.#timeLeft(operation));
+    frames.u8(operation.flags);
+    frames.u16(this.key.length);
+    frames.bytes(this.key.bytes, 0, this.key.length);
+    frames.bytes(payload, 0, payload.length);
+    frames.end();
+  }
+
   write(frames: FrameWriter, operation: Operation, lowestUnanswered: number, payload: Uint8Array | null): void {
     const { bytes, length } = this.key;
     beginWrite(frames, operation, this.#timeLeft(operation), lowestUnanswered, bytes, length);

@@ -46,6 +46,8 @@ export class Retries {
     if (error.outcome === 'unknown') operation.unknown = true;
     // The code that acquires the lock retries it later.
     if (tooEarlyMs(error) !== null) return endings.reject(operation, error);
+    // A watch repeats its polls itself, because their partitions may have to be grouped differently.
+    if (operation.opcode === op.POLL) return endings.reject(operation, error);
     // The gossip client treats a timeout as the loss of its node, so report an overload instead of retrying until the
     // deadline.
     if (operation.opcode === op.VINE && error.code === 'KV_OVERLOADED') return endings.reject(operation, error);

@@ -125,6 +125,7 @@ export class Sender {
     if (link.version < operation.version) return this.#retries.failed(operation, tooOld(link));
     if (operation.body !== null) return this.#sendBody(operation, link);
     if (operation.opcode === op.GETK) return this.#sendGet(operation, link);
+    if (operation.opcode === op.MGET) return this.#sendMultiGet(operation, link);
     this.#sendWrite(operation, link);
   }
 
@@ -215,6 +216,11 @@ export class Sender {
     this.#encoder.get(link.frames, operation);
   }
 
+  #sendMultiGet(operation: Operation, link: NodeLink): void {
+    this.#recordAttempt(operation, link);
+    this.#encoder.multiGet(link.frames, operation);
+  }
+
   #sendBody(operation: Operation, link: NodeLink): void {
     this.#recordAttempt(operation, link);
     operation.sentAtMs = this.#encoder.nowMs;
@@ -243,7 +249,8 @@ export class Sender {
       operation.attachOperation = attachment.operation;
     }
     if (operation.source !== null) return this.#sendLarge(operation, link, operation.source);
-    if (payload !== null && payload.length > INLINE_VALUE_BYTES_MAX) return this.#sendLarge(operation, link, payload);
+    if (payload !== null && payload.length > INLINE_VALUE_BYTES_MAX && operation.opcode !== op.ATOM)
+      return this.#sendLarge(operation, link, payload);
     this.#writeFrame(operation, link, attachment.lowestUnanswered, payload);
   }
 

@@ -1,0 +1,229 @@
+/** Implements `register`, which holds a key's lock, writes an ephemeral value, and repeats both after a loss (C22). */
+import { EventEmitter } from 'node:events';
+import { nextDelayMs } from '../../base/jitter.ts';
+import { number, OptionTable } from '../../base/option-table.ts';
+import { KeyvalError } from '../../errors.ts';
+import type { ClientPorts } from '../connection/node-link.ts';
+import { defineInspect } from '../input/inspect.ts';
+import type { Key } from '../input/key-buffer.ts';
+import { formatKey } from '../input/key-in-errors.ts';
+import type { LockOptions } from '../input/lock-options.ts';
+import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
+import { Pauses } from '../requests/delays.ts';
+import { emitSafely } from './listeners.ts';
+import type { Lock } from './lock.ts';
+import type { LockLoss } from './lock-loss.ts';
+
+/** The options of `register`. They apply to the first registration; a lost one is restored without a time limit. */
+export interface RegisterOptions extends RequestOptions {
+  /**
+   * How long to wait while another client has registered or locked the key, in milliseconds; 0 tries only once. By
+   * default, the call waits until the key is free or `signal` aborts.
+   */
+  readonly waitMs?: number;
+  /** How long the key outlives a client that has crashed or is cut off. The default is the client's `leaseMs`. */
+  readonly leaseMs?: number;
+}
+
+/** The events of a {@link Registration}, with the arguments of their listeners. */
+export interface RegistrationEvents {
+  /** The key has been or is about to be deleted. The client is trying to restore it. */
+  lost: [error: KeyvalError];
+  /** The key exists again, with the latest value. */
+  restored: [];
+  /** An attempt to restore the key has failed, and will be repeated. Without a listener, the client emits `warning`. */
+  error: [error: KeyvalError];
+}
+
+export interface RegistrationHost<V> {
+  readonly ports: Pick<ClientPorts, 'timers' | 'random'>;
+  /** Acquires the key's lock outside any flow, and without waiting for the grace period after a restart. */
+  lock(options: LockOptions): Promise<Lock<V>>;
+  /** @throws KeyvalError if the value cannot be an ephemeral value. */
+  validate(value: V): void;
+  warn(error: KeyvalError): void;
+  /** Calls `listener` when the client starts to close, and returns a function that removes the listener. */
+  onClose(listener: () => void): () => void;
+}
+
+export const registerTable: OptionTable<RegisterOptions> = new OptionTable('register', {
+  ...requestKinds,
+  waitMs: number,
+  leaseMs: number,
+});
+const updateTable = new OptionTable<RequestOptions>('registration.update', requestKinds);
+const RETRY_MS = { base: 50, cap: 2000 } as const;
+
+/**
+ * An ephemeral key that the client keeps in place until the registration is closed. The key disappears if the client
+ * crashes or is cut off for a lease, and is written again when the client recovers.
+ *
+ * A registration does not guarantee mutual exclusion. Use a lock for that.
+ * @example
+ * ```ts
+ * await using me = await kv.register('svc/api/host-1', '10.0.0.7:8080');
+ * me.on('lost', (error) => console.error('not registered:', error.message));
+ * me.on('restored', () => console.log('registered again'));
+ * ```
+ */
+export class Registration<V = string> extends EventEmitter<RegistrationEvents> implements AsyncDisposable {
+  /** The key that is registered. */
+  readonly key: Key;
+  readonly #host: RegistrationHost<V>;
+  readonly #lockOptions: LockOptions;
+  readonly #closer: AbortController = new AbortController();
+  #value: V;
+  #lock: Lock<V> | null = null;
+  /** Settles when the last write has ended. Writes are sent one at a time, so the key ends up with the latest value. */
+  #writing: Promise<unknown> = Promise.resolve();
+  #restoring: Promise<void> | null = null;
+  #closing: Promise<void> | null = null;
+  #removeCloseListener: () => void = ignore;
+
+  /** @internal Resolves when the key exists. Applications call `Client.register`. */
+  static async open<V>(
+    host: RegistrationHost<V>,
+    key: Key,
+    value: V,
+    options: RegisterOptions,
+  ): Promise<Registration<V>> {
+    host.validate(value);
+    const registration = new Registration(host, key, value, options);
+    const lock = await registration.#acquire(options);
+    registration.#removeCloseListener = host.onClose(() => registration.#closer.abort());
+    registration.#adopt(lock);
+    return registration;
+  }
+
+  private constructor(host: RegistrationHost<V>, key: Key, value: V, { leaseMs }: RegisterOptions) {
+    super();
+    this.key = key;
+    this.#host = host;
+    this.#value = value;
+    this.#lockOptions = { fetch: false, label: 'register', ...(leaseMs !== undefined && { leaseMs }) };
+  }
+
+  /** True while the key exists as far as the client knows: it is neither lost nor closed. */
+  get registered(): boolean {
+    return this.#lock?.held ?? false;
+  }
+
+  /**
+   * Changes the value of the key. If the call fails after it has validated the value, the registration still uses the
+   * value when it restores the key.
+   * @throws KeyvalError KV_LOCK_LOST if the registration is lost at present; KV_CLOSED if it was closed; KV_TOO_LARGE if
+   *   the value exceeds 64 KiB; the errors of `Lock.put`.
+   * @example
+   * ```ts
+   * await using me = await kv.register('svc/api/host-1', 'starting');
+   * await me.update('ready');
+   * ```
+   */
+  async update(value: V, options?: RequestOptions): Promise<void> {
+    validateOptions(updateTable, options);
+    this.#host.validate(value);
+    if (this.#closer.signal.aborted)
+      throw new KeyvalError('KV_CLOSED', `the registration of ${formatKey(this.key)} was closed`);
+    this.#value = value;
+    if (this.#lock !== null) return this.#write(this.#lock, options);
+    const text = `the registration of ${formatKey(this.key)} is lost at present; it will be restored with the new value`;
+    throw new KeyvalError('KV_LOCK_LOST', text, { outcome: 'not-done' });
+  }
+
+  async #write(lock: Lock<V>, options: RequestOptions | undefined): Promise<void> {
+    const writing = this.#writing.then(() => lock.put(this.#value, { ...options, ephemeral: true }));
+    this.#writing = writing.catch(ignore);
+    await writing;
+  }
+
+  /** Acquires the lock and writes the latest value. */
+  async #acquire(options: RegisterOptions): Promise<Lock<V>> {
+    const { waitMs: _wait, leaseMs: _lease, ...request } = options;
+    const lock = await this.#host.lock({ ...options, ...this.#lockOptions });
+    try {
+      await this.#write(lock, request);
+      return lock;
+    } catch (error) {
+      await lock[Symbol.asyncDispose]();
+      throw error;
+    }
+  }
+
+  #adopt(lock: Lock<V>): void {
+    this.#lock = lock;
+    // The listener is deferred, because it is called immediately if the lock is already lost.
+    lock.on('lost', (loss) => this.#host.ports.timers.atTurnEnd(() => this.#onLost(lock, loss)));
+  }
+
+  #onLost(lock: Lock<V>, { error }: LockLoss): void {
+    if (this.#lock !== lock || this.#closer.signal.aborted) return;
+    this.#lock = null;
+    this.#restoring = this.#restore();
+    emitSafely(this, 'lost', error);
+  }
+
+  async #restore(): Promise<void> {
+    const { timers, random } = this.#host.ports;
+    const { signal } = this.#closer;
+    const pauses = new Pauses(timers);
+    let reported: string | null = null;
+    for (let delayMs = 0; !signal.aborted; ) {
+      delayMs = nextDelayMs(delayMs, RETRY_MS.base, RETRY_MS.cap, () => random.u32() / 2 ** 32);
+      await new Promise((resolve) => pauses.begin(delayMs, signal, resolve));
+      const error = await this.#tryRestore(signal).catch((cause: KeyvalError) => cause);
+      if (error === undefined || signal.aborted) return;
+      // Failures that an outage explains are covered by the `lost` event. Others are reported when they change.
+      const isOutage = (error.retryable && error.code !== 'KV_OUT_OF_MEMORY') || error.outcome === 'unknown';
+      if (isOutage || error.code === 'KV_FENCED' || error.code === reported) continue;
+      reported = error.code;
+      if (!emitSafely(this, 'error', error)) this.#host.warn(error);
+    }
+  }
+
+  async #tryRestore(signal: AbortSignal): Promise<void> {
+    let written = this.#value;
+    const lock = await this.#acquire({ signal });
+    try {
+      // `update` may have been called while the value was being written.
+      while (!Object.is(written, this.#value)) {
+        written = this.#value;
+        await this.#write(lock, { signal });
+      }
+    } catch (error) {
+      await lock[Symbol.asyncDispose]();
+      throw error;
+    }
+    this.#adopt(lock);
+    if (!signal.aborted) emitSafely(this, 'restored');
+  }
+
+  /**
+   * Deletes the key and stops restoring it. If the cluster cannot be reached, the call still resolves, and the key
+   * disappears as soon as the release arrives or the lease expires.
+   * @example
+   * ```ts
+   * const me = await kv.register('svc/api/host-1', '10.0.0.7:8080');
+   * await me.close();
+   * ```
+   */
+  close(): Promise<void> {
+    this.#closing ??= this.#close();
+    return this.#closing;
+  }
+
+  async #close(): Promise<void> {
+    this.#closer.abort();
+    this.#removeCloseListener();
+    await this.#restoring;
+    if (this.#lock?.held) await this.#lock.release({ confirm: true }).catch(ignore);
+  }
+
+  /** Closes the registration at the end of an `await using` block. See {@link Registration.close}. */
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+}
+
+defineInspect(Registration, ({ key, registered }) => ({ key, registered }));
+
+function ignore(): void {}

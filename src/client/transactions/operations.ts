@@ -1,0 +1,315 @@
+/** Validates and encodes the operations of a transaction, and explains why one of them failed. */
+import { readBigU64, readU32, writeU16, writeU32, writeU48 } from '../../base/bytes.ts';
+import { anything, bigint, describeValue, flag, number, OptionTable } from '../../base/option-table.ts';
+import { type Code, KeyvalError } from '../../errors.ts';
+import * as wire from '../../protocol/atomic-codec.ts';
+import { AtomicFailure, AtomicKind } from '../../protocol/atomic-codec.ts';
+import { DONE_EPOCH } from '../../protocol/client-codec.ts';
+import type { Codec } from '../input/codecs.ts';
+import { type Key, KeyBuffer } from '../input/key-buffer.ts';
+import { formatKey } from '../input/key-in-errors.ts';
+import { validateOptions } from '../input/request-options.ts';
+import { encodeTtl, encodeValue } from '../input/values.ts';
+
+/** Requires a state of the key `check`. It has exactly one of `revision`, `value` and `exists`. */
+interface Check<V> {
+  readonly check: Key;
+  /** The revision that the key must have, where 0n means that the key must not exist. */
+  readonly revision?: bigint;
+  /** The value that the key must have. Its encoded bytes are compared. */
+  readonly value?: V;
+  /** Whether the key must exist or must not exist. */
+  readonly exists?: boolean;
+}
+
+/** Reads the key `get` as it is before the transaction's writes. */
+interface Get {
+  readonly get: Key;
+}
+
+/** Sets the key `put` to `value`. */
+interface Put<V> {
+  readonly put: Key;
+  readonly value: V;
+  /** The key's time to live, in milliseconds. By default, the key does not expire. */
+  readonly ttlMs?: number;
+  /**
+   * Whether the key is deleted when its lock is released or lost. The transaction's `fence` must be the exclusive lock
+   * on this key. The default is false.
+   */
+  readonly ephemeral?: boolean;
+}
+
+/** Deletes the key `delete`, if it exists. */
+interface Delete {
+  readonly delete: Key;
+}
+
+/** Adds to the key `incr`, which holds a signed 64-bit integer as decimal text. A missing key counts as 0. */
+interface Increment {
+  readonly incr: Key;
+  /** The integer to add, which may be negative. The default is 1. */
+  readonly by?: bigint | number;
+  /** The transaction fails with KV_CONFLICT if the sum is less than this. */
+  readonly min?: bigint | number;
+  /** The transaction fails with KV_CONFLICT if the sum is greater than this. */
+  readonly max?: bigint | number;
+  /** The TTL in milliseconds if this operation creates the key. By default, the key does not expire. */
+  readonly ttlMs?: number;
+}
+
+/** One operation of an `atomic` call: a check, get, put, delete or incr. */
+export type AtomicOperation<V> = Check<V> | Get | Put<V> | Delete | Increment;
+
+/** An encoded operation. `key` has one Latin-1 character per byte, so it can also be the key of a `Map`. */
+export interface Step {
+  readonly kind: number;
+  readonly key: string;
+  readonly ttlMs: number;
+  /** The argument, without the TTL. */
+  readonly argument: Uint8Array;
+}
+
+const INT64_MAX: bigint = 2n ** 63n - 1n;
+const NO_BYTES: Uint8Array = new Uint8Array(0);
+const scratch = new KeyBuffer();
+const scratchView = Buffer.from(scratch.bytes.buffer);
+
+const tables = {
+  check: new OptionTable<Check<unknown>>('atomic, check', {
+    check: anything,
+    revision: bigint,
+    value: anything,
+    exists: flag,
+  }),
+  get: new OptionTable<Get>('atomic, get', { get: anything }),
+  put: new OptionTable<Put<unknown>>('atomic, put', { put: anything, value: anything, ttlMs: number, ephemeral: flag }),
+  delete: new OptionTable<Delete>('atomic, delete', { delete: anything }),
+  incr: new OptionTable<Increment>('atomic, incr', {
+    incr: anything,
+    by: anything,
+    min: anything,
+    max: anything,
+    ttlMs: number,
+  }),
+};
+
+/**
+ * Returns a key's bytes as a Latin-1 string.
+ * @throws KeyvalError KV_BAD_KEY or KV_USAGE if the key is invalid.
+ */
+export function stepKey(key: Key): string {
+  scratch.set(key);
+  return typeof key === 'string' && key.length === scratch.length
+    ? key
+    : scratchView.toString('latin1', 0, scratch.length);
+}
+
+export function keyBytesOf({ key }: Pick<Step, 'key'>): Uint8Array {
+  return Buffer.from(key, 'latin1');
+}
+
+export function nameOf(step: Pick<Step, 'key'>): string {
+  return formatKey(keyBytesOf(step));
+}
+
+export function isWrite({ kind }: Step): boolean {
+  return kind > AtomicKind.get;
+}
+
+/** Creates a get, a delete or a check that the key exists. */
+export function plainStep(kind: number, key: string): Step {
+  return { kind, key, ttlMs: 0, argument: NO_BYTES };
+}
+
+export function revisionCheck(key: string, revision: bigint): Step {
+  return { kind: AtomicKind.checkRevision, key, ttlMs: 0, argument: encodeIntegers(revision) };
+}
+
+/** @throws KeyvalError KV_TOO_LARGE if the value exceeds the limit for transactions, or KV_USAGE if it is invalid. */
+export function valueStep<V>(kind: number, key: Key, value: V, ttlMs: number | undefined, codec: Codec<V>): Step {
+  const step = { kind, key: stepKey(key), ttlMs: encodeTtl(ttlMs), argument: encodeValue(codec, value, key) };
+  if (step.argument.length <= wire.ATOMIC_VALUE_BYTES_MAX) return step;
+  const subject = kind === AtomicKind.putEphemeral ? 'an ephemeral value' : 'a value in a transaction';
+  const text = `the value of ${nameOf(step)} has ${step.argument.length} bytes; ${subject} may have at most ${wire.ATOMIC_VALUE_BYTES_MAX}`;
+  throw new KeyvalError('KV_TOO_LARGE', text);
+}
+
+/**
+ * Validates and encodes the operations of an `atomic` call.
+ * @throws KeyvalError KV_USAGE, KV_BAD_KEY or KV_TOO_LARGE, with the index of the operation if only one is at fault.
+ */
+export function stepsOf<V>(operations: readonly AtomicOperation<V>[], codec: Codec<V>): Step[] {
+  if (!Array.isArray(operations) || operations.length === 0) {
+    const given = Array.isArray(operations) ? 'an empty list' : describeValue(operations);
+    throw new KeyvalError('KV_USAGE', `atomic requires a list of at least one operation, got ${given}`);
+  }
+  if (operations.length > 2 * wire.ATOMIC_OPERATIONS_MAX) throw tooManyError(`${operations.length} operations`);
+  const written = new Set<string>();
+  const steps: Step[] = [];
+  try {
+    for (const operation of operations) {
+      const step = stepOf(operation, codec);
+      if (isWrite(step) && written.size === written.add(step.key).size)
+        throw new KeyvalError('KV_USAGE', `the key ${nameOf(step)} is written twice; combine the two operations`);
+      steps.push(step);
+    }
+  } catch (error) {
+    if (!(error instanceof KeyvalError)) throw error;
+    const index = steps.length;
+    throw new KeyvalError(error.code, `operation ${index}: ${error.message}`, { index, cause: error.cause });
+  }
+  return steps;
+}
+
+function stepOf<V>(operation: AtomicOperation<V>, codec: Codec<V>): Step {
+  if (typeof operation === 'object' && operation !== null) {
+    if ('check' in operation) return checkStep(operation, codec);
+    if ('put' in operation) return putStep(operation, codec);
+    if ('incr' in operation) return incrementStep(operation);
+    if ('get' in operation) {
+      validateOptions(tables.get, operation);
+      return plainStep(AtomicKind.get, stepKey(operation.get));
+    }
+    if ('delete' in operation) {
+      validateOptions(tables.delete, operation);
+      return plainStep(AtomicKind.remove, stepKey(operation.delete));
+    }
+  }
+  const text = `an operation must be an object with one of check, get, put, delete and incr, got ${describeValue(operation)}`;
+  throw new KeyvalError('KV_USAGE', text);
+}
+
+function checkStep<V>(operation: Check<V>, codec: Codec<V>): Step {
+  validateOptions(tables.check, operation);
+  const { check, revision, value, exists } = operation;
+  if ([revision, value, exists].filter((condition) => condition !== undefined).length !== 1)
+    throw new KeyvalError('KV_USAGE', 'a check requires exactly one of revision, value and exists');
+  if (value !== undefined) return valueStep(AtomicKind.checkValue, check, value, undefined, codec);
+  if (exists === true) return plainStep(AtomicKind.checkExists, stepKey(check));
+  if (revision !== undefined && BigInt.asUintN(64, revision) !== revision)
+    throw new KeyvalError('KV_USAGE', `revision must be an unsigned 64-bit bigint, got ${describeValue(revision)}`);
+  return revisionCheck(stepKey(check), revision ?? 0n);
+}
+
+function putStep<V>(operation: Put<V>, codec: Codec<V>): Step {
+  validateOptions(tables.put, operation);
+  const { put, value, ttlMs, ephemeral } = operation;
+  const step = valueStep(ephemeral ? AtomicKind.putEphemeral : AtomicKind.put, put, value, ttlMs, codec);
+  if (ephemeral && step.ttlMs !== 0)
+    throw new KeyvalError(
+      'KV_USAGE',
+      'an ephemeral key cannot have a TTL, because it lasts as long as its lock; omit ttlMs',
+    );
+  return step;
+}
+
+function incrementStep(operation: Increment): Step {
+  validateOptions(tables.incr, operation);
+  const { incr, by = 1n, min = -INT64_MAX - 1n, max = INT64_MAX, ttlMs } = operation;
+  const [amount, lowest, highest] = [integerOf('by', by), integerOf('min', min), integerOf('max', max)];
+  if (lowest > highest) throw new KeyvalError('KV_USAGE', `min must not be greater than max, got ${min} and ${max}`);
+  const argument = encodeIntegers(amount, lowest, highest);
+  return { kind: AtomicKind.increment, key: stepKey(incr), ttlMs: encodeTtl(ttlMs), argument };
+}
+
+function integerOf(name: string, given: bigint | number): bigint {
+  const isValid = typeof given === 'bigint' ? BigInt.asIntN(64, given) === given : Number.isSafeInteger(given);
+  if (isValid) return BigInt(given);
+  throw new KeyvalError('KV_USAGE', `${name} must be a signed 64-bit integer, got ${describeValue(given)}`);
+}
+
+function encodeIntegers(...integers: bigint[]): Uint8Array {
+  const bytes = Buffer.allocUnsafe(8 * integers.length);
+  for (const [index, integer] of integers.entries()) bytes.writeBigUInt64BE(BigInt.asUintN(64, integer), 8 * index);
+  return bytes;
+}
+
+function hasTtl({ kind }: Step): boolean {
+  return kind === AtomicKind.put || kind === AtomicKind.increment;
+}
+
+/**
+ * Encodes the payload of ATOM or MGET.
+ * @throws KeyvalError KV_TOO_LARGE if the steps exceed a limit of transactions.
+ */
+export function encodeSteps(steps: readonly Step[]): Uint8Array {
+  let length = wire.ATOMIC_COUNT_BYTES;
+  let writes = 0;
+  for (const step of steps) {
+    length += wire.OPERATION_HEAD_BYTES + step.key.length + (hasTtl(step) ? wire.TTL_BYTES : 0) + step.argument.length;
+    if (isWrite(step)) writes += 1;
+  }
+  if (writes > wire.ATOMIC_OPERATIONS_MAX) throw tooManyError(`${writes} writes`);
+  if (steps.length - writes > wire.ATOMIC_OPERATIONS_MAX)
+    throw tooManyError(`${steps.length - writes} reads and checks`);
+  if (length > wire.ATOMIC_BYTES_MAX) throw tooManyError(`${length} bytes`);
+  const bytes = Buffer.allocUnsafe(length);
+  writeU16(bytes, 0, steps.length);
+  let at = wire.ATOMIC_COUNT_BYTES;
+  for (const step of steps) {
+    const { kind, key, ttlMs, argument } = step;
+    const ttlBytes = hasTtl(step) ? wire.TTL_BYTES : 0;
+    bytes[at] = kind;
+    writeU16(bytes, at + 1, key.length);
+    writeU32(bytes, at + 3, ttlBytes + argument.length);
+    at += wire.OPERATION_HEAD_BYTES + bytes.write(key, at + wire.OPERATION_HEAD_BYTES, 'latin1');
+    if (ttlBytes > 0) writeU48(bytes, at, ttlMs);
+    bytes.set(argument, at + ttlBytes);
+    at += ttlBytes + argument.length;
+  }
+  return bytes;
+}
+
+export function tooManyError(given: string): KeyvalError {
+  const limits = `${wire.ATOMIC_OPERATIONS_MAX} reads and checks, ${wire.ATOMIC_OPERATIONS_MAX} writes and ${wire.ATOMIC_BYTES_MAX} bytes`;
+  return new KeyvalError('KV_TOO_LARGE', `the transaction has ${given}, but the limits are ${limits}; split it`);
+}
+
+/** Returns the position of the failed step in a reply (DONE or MGOT) that reports a failure. */
+export function failedIndex(reply: Uint8Array): number {
+  return reply.length < wire.FAILED_BYTES ? Number.POSITIVE_INFINITY : readU32(reply, wire.FAILED_INDEX);
+}
+
+/** Creates the error for a reply that reports the failure of `step`. `index` is its position in the caller's list. */
+export function failureError(reply: Uint8Array, step: Step | undefined, index: number | undefined): KeyvalError {
+  if (step === undefined) return new KeyvalError('KV_BAD_FRAME', 'malformed transaction reply: it names no operation');
+  const revision = readBigU64(reply, DONE_EPOCH);
+  const [code, why] = explain(readU32(reply, wire.FAILED_REASON), step, revision);
+  const text = `${index === undefined ? '' : `operation ${index}: `}the key ${nameOf(step)} ${why}; nothing was written`;
+  return new KeyvalError(code, text, code === 'KV_CONFLICT' ? { index, revision } : { index });
+}
+
+function explain(failure: number, { kind }: Step, revision: bigint): [Code, string] {
+  switch (failure) {
+    case AtomicFailure.notInteger:
+      return ['KV_NOT_INTEGER', 'does not hold a 64-bit decimal integer, or the sum would overflow'];
+    case AtomicFailure.outOfRange:
+      return ['KV_CONFLICT', 'would get a sum outside the range from min to max'];
+    case AtomicFailure.notHolder:
+      return ['KV_FENCED', 'is or would become ephemeral, so the fence must be the exclusive lock on that key'];
+    case AtomicFailure.isEphemeral:
+      return [
+        'KV_CONFLICT',
+        'is ephemeral and cannot become persistent; write it with ephemeral: true, or delete it first',
+      ];
+    case AtomicFailure.isPersistent:
+      return ['KV_CONFLICT', 'is persistent and cannot become ephemeral; delete it first'];
+    default:
+      if (revision === 0n) return ['KV_CONFLICT', 'failed its check because it does not exist'];
+      return [
+        'KV_CONFLICT',
+        `failed its check because it has ${kind === AtomicKind.checkValue ? 'another value' : `revision ${revision}`}`,
+      ];
+  }
+}
+
+/** Returns an error without its reference to an operation, for a caller that did not pass a list of operations. */
+export function withoutIndex(error: unknown): unknown {
+  if (!(error instanceof KeyvalError) || error.index === undefined) return error;
+  const { code, message, cause, revision } = error;
+  return new KeyvalError(code, message.replace(/^operation \d+: /, ''), {
+    cause,
+    ...(revision !== undefined && { revision }),
+  });
+}

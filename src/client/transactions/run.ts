@@ -1,0 +1,105 @@
+/** Runs `atomic` and `transaction`, and repeats them when a key that they have read changes (C4). */
+import { nextDelayMs } from '../../base/jitter.ts';
+import { describeValue } from '../../base/option-table.ts';
+import type { Clock, Random, Timers } from '../../base/ports.ts';
+import { KeyvalError } from '../../errors.ts';
+import { AtomicKind } from '../../protocol/atomic-codec.ts';
+import type { Codec } from '../input/codecs.ts';
+import { throwIfAborted } from '../requests/aborts.ts';
+import { Attempt, type TransactionLink } from './attempt.ts';
+import { type AtomicOperation, encodeSteps, isWrite, type Step, stepsOf } from './operations.ts';
+import { requireSharedTag } from './shared-tag.ts';
+import { decodeValue, Transaction } from './transaction.ts';
+
+const RETRY_MS = { base: 1, cap: 50 } as const;
+
+/** The result of an `atomic` call. */
+export interface AtomicResult<V> {
+  /** The new revision of every key that was written. Without writes, it is the revision of the state that was read. */
+  readonly revision: bigint;
+  /** The new value of the key of the first `incr`, or null if there is no `incr`. */
+  readonly sum: bigint | null;
+  /** The results of the `get` operations, in their order, with null for each key that does not exist. */
+  readonly values: (V | null)[];
+}
+
+export interface TransactionParts<V> extends TransactionLink {
+  readonly codec: Codec<V>;
+  readonly ports: { readonly clock: Clock; readonly timers: Timers; readonly random: Random };
+  readonly isFenced: boolean;
+  /** No further attempt starts after this monotonic time. */
+  readonly deadlineMs: number;
+  readonly signal: AbortSignal | undefined;
+}
+
+export async function runAtomic<V>(
+  parts: TransactionParts<V>,
+  operations: readonly AtomicOperation<V>[],
+): Promise<AtomicResult<V>> {
+  const all = stepsOf(operations, parts.codec);
+  const gets = all.filter(({ kind }) => kind === AtomicKind.get).map(({ key }) => key);
+  const indexes = [...all.keys()].filter((index) => all[index]?.kind !== AtomicKind.get);
+  const steps = indexes.map((index) => all[index] as Step);
+  const needsCommit = gets.length === 0 || parts.isFenced || steps.some(isWrite);
+  const hasSum = steps.some(({ kind }) => kind === AtomicKind.increment);
+  if (gets.length > 0) {
+    // These would otherwise fail only after the reads.
+    requireSharedTag(all, parts.partitions());
+    encodeSteps(all);
+  }
+  return repeat(parts, async (attempt) => {
+    if (gets.length > 0) await (needsCommit ? attempt.read(gets) : attempt.read(gets, steps, indexes));
+    const values = gets.map((key) => decodeValue(parts.codec, key, attempt.valueOf(key)));
+    if (!needsCommit) return { revision: attempt.revision, sum: null, values };
+    const { revision, sum } = await attempt.commit(steps, indexes);
+    return { revision, sum: hasSum ? sum : null, values };
+  });
+}
+
+export async function runTransaction<V, T>(
+  parts: TransactionParts<V>,
+  body: (tx: Transaction<V>) => Promise<T> | T,
+): Promise<T> {
+  if (typeof body !== 'function')
+    throw new KeyvalError(
+      'KV_USAGE',
+      `transaction requires a function as its first argument, got ${describeValue(body)}`,
+    );
+  return repeat(parts, async (attempt) => {
+    const tx = new Transaction(attempt, parts.codec);
+    let result: T;
+    let writes: Step[];
+    try {
+      result = await body(tx);
+    } finally {
+      writes = await tx.end();
+    }
+    // The callback may have caught the conflict.
+    if (attempt.conflict !== null) throw attempt.conflict;
+    if (writes.length > 0 || (parts.isFenced && attempt.hasRead)) await attempt.commit(writes, []);
+    return result;
+  });
+}
+
+/** Runs `run` with a new attempt until it ends without an outdated read. */
+async function repeat<T>(parts: TransactionParts<unknown>, run: (attempt: Attempt) => Promise<T>): Promise<T> {
+  const { clock, timers, random } = parts.ports;
+  let delayMs = 0;
+  for (let attempts = 1; ; attempts += 1) {
+    throwIfAborted(parts.signal);
+    const attempt = new Attempt(parts);
+    try {
+      return await run(attempt);
+    } catch (error) {
+      if (attempt.conflict === null) throw error;
+      delayMs = nextDelayMs(delayMs, RETRY_MS.base, RETRY_MS.cap, () => random.u32() / 2 ** 32);
+      if (clock.monotonicMs() + delayMs >= parts.deadlineMs) throw contentionError(attempt.conflict, attempts);
+    }
+    await new Promise<void>((resolve) => timers.after(delayMs, resolve));
+  }
+}
+
+function contentionError(cause: KeyvalError, attempts: number): KeyvalError {
+  const text = `other clients changed the transaction's keys during each of its ${attempts} attempts; raise timeoutMs, or hold a lock around it (last attempt: ${cause.message})`;
+  return new KeyvalError('KV_CONFLICT', text, { cause });
+}

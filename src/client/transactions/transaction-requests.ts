@@ -1,0 +1,114 @@
+/** The client methods that run transactions. `Client` inherits them. */
+import { anything, type Kinds, OptionTable } from '../../base/option-table.ts';
+import { ATOM } from '../../protocol/opcode.ts';
+import type { ClientPorts } from '../connection/node-link.ts';
+import { Shape } from '../connection/reply-decoders.ts';
+import type { Codec } from '../input/codecs.ts';
+import { applyFence } from '../input/fence.ts';
+import type { Key } from '../input/key-buffer.ts';
+import type { ClientSettings } from '../input/options.ts';
+import { type PutOptions, requestKinds, validateOptions, type WriteOptions } from '../input/request-options.ts';
+import { KeyRequests } from '../requests/key-requests.ts';
+import { Operation } from '../requests/operation.ts';
+import { type AtomicOperation, keyBytesOf, type Step, withoutIndex } from './operations.ts';
+import { type AtomicResult, runAtomic, runTransaction, type TransactionParts } from './run.ts';
+import type { Transaction } from './transaction.ts';
+
+const kinds: Kinds<WriteOptions> = { ...requestKinds, fence: anything };
+const atomicTable = new OptionTable<WriteOptions>('atomic', kinds);
+const transactionTable = new OptionTable<WriteOptions>('transaction', kinds);
+
+export abstract class TransactionRequests<V> extends KeyRequests<V> {
+  readonly #codec: Codec<V>;
+  readonly #ports: ClientPorts;
+
+  constructor(settings: ClientSettings<V>, ports: ClientPorts) {
+    super(settings, ports.clock);
+    this.#codec = settings.codec;
+    this.#ports = ports;
+  }
+
+  /** The number of partitions in the cluster. */
+  abstract get partitions(): number;
+
+  /**
+   * Evaluates up to 128 checks and gets, and applies up to 128 writes, all or none. All keys must share a `{tag}`.
+   * Checks and gets see the keys as they are before the writes, and each key may be written once.
+   * @throws KeyvalError KV_CONFLICT if a check fails or an `incr` leaves its range, with the operation's position in
+   *   `error.index`; KV_CROSS_PARTITION if the keys have different tags; KV_TOO_LARGE above 1 MiB or 64 KiB per value;
+   *   KV_FENCED, KV_NOT_INTEGER or KV_OUT_OF_MEMORY; KV_AMBIGUOUS if it is unknown whether all writes were applied or
+   *   none.
+   * @example
+   * ```ts
+   * const { revision, sum } = await kv.atomic([
+   *   { check: 'order/{7}/state', exists: false },
+   *   { put: 'order/{7}/state', value: 'paid' },
+   *   { incr: 'order/{7}/payments', max: 1 },
+   * ]);
+   * ```
+   */
+  async atomic(operations: readonly AtomicOperation<V>[], options?: WriteOptions): Promise<AtomicResult<V>> {
+    validateOptions(atomicTable, options);
+    return runAtomic(this.#parts(options), operations);
+  }
+
+  /**
+   * Runs `body` as a strictly serializable transaction over keys that share a `{tag}`, and returns its result.
+   *
+   * If another client changes a key that `body` has read, `body` is run again, so it must have no other side effects.
+   * `timeoutMs` limits each request, and also the time in which further runs may start. If `body` throws, nothing is
+   * written and the error is rethrown.
+   * @throws KeyvalError KV_CONFLICT if every run until the timeout met a change; otherwise the errors of `atomic`.
+   * @example
+   * ```ts
+   * await kv.transaction(async (tx) => {
+   *   const [from, to] = await tx.getMany(['{bank}/a', '{bank}/b']);
+   *   tx.put('{bank}/a', String(Number(from) - 10));
+   *   tx.put('{bank}/b', String(Number(to) + 10));
+   * });
+   * ```
+   */
+  async transaction<T>(body: (tx: Transaction<V>) => Promise<T> | T, options?: WriteOptions): Promise<T> {
+    validateOptions(transactionTable, options);
+    return runTransaction(this.#parts(options), body);
+  }
+
+  /** @internal Writes an ephemeral key for `Lock.put`. `options.fence` must be the key's lock. */
+  async putEphemeral(key: Key, value: V, options: PutOptions): Promise<bigint> {
+    const { ttlMs, ifAbsent, ifRevision, ...request } = options;
+    const operations: AtomicOperation<V>[] = [
+      { put: key, value, ephemeral: true, ...(ttlMs !== undefined && { ttlMs }) },
+    ];
+    if (ifAbsent) operations.push({ check: key, exists: false });
+    if (ifRevision !== undefined) operations.push({ check: key, revision: ifRevision });
+    try {
+      return (await runAtomic(this.#parts(request), operations)).revision;
+    } catch (error) {
+      throw withoutIndex(error);
+    }
+  }
+
+  #parts(options: WriteOptions | undefined): TransactionParts<V> {
+    return {
+      codec: this.#codec,
+      ports: this.#ports,
+      isFenced: options?.fence !== undefined,
+      deadlineMs: this.deadline(options),
+      signal: options?.signal,
+      partitions: () => this.partitions,
+      send: (opcode, first, payload) => this.#send(opcode, first, payload, options),
+    };
+  }
+
+  #send(opcode: number, first: Step, payload: Uint8Array, options: WriteOptions | undefined): Promise<Uint8Array> {
+    return new Promise<unknown>((resolve, reject) => {
+      // A key as text gives better error messages, and is the same as its bytes if it is ASCII.
+      const key = /^[ -~]*$/.test(first.key) ? first.key : keyBytesOf(first);
+      const operation = new Operation(opcode, key, payload, this.deadline(options), resolve, reject);
+      operation.shape = opcode === ATOM ? Shape.body : Shape.raw;
+      if (opcode === ATOM) applyFence(operation, options?.fence);
+      else operation.flags = this.freshReadFlags;
+      this.submit(operation, options?.signal);
+    }) as Promise<Uint8Array>;
+  }
+}

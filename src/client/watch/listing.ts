@@ -1,0 +1,122 @@
+/** Lists the existing keys of a watch after a reset, one page at a time (C14, C15). */
+import { readBigU64, readU32 } from '../../base/bytes.ts';
+import { GOT_EPOCH, GOT_VALUE, GotFlag, OmitFlag, ScanFlag } from '../../protocol/client-codec.ts';
+import { GETK } from '../../protocol/opcode.ts';
+import { Shape } from '../connection/reply-decoders.ts';
+import type { Codec } from '../input/codecs.ts';
+import { listen } from '../requests/aborts.ts';
+import { requestBody } from '../requests/body-request.ts';
+import { type KeySpan, spanAfter, spanOf } from '../requests/key-span.ts';
+import { Operation } from '../requests/operation.ts';
+import { RangePages } from '../requests/range-pages.ts';
+import { type PageEntry, type PageReader, readEntries } from '../requests/scan-entries.ts';
+import { withDecoded } from './events.ts';
+import type { PollerParts } from './poller.ts';
+import type { WatchEvent } from './updates.ts';
+
+const PAGE_SIZE = 1000;
+const utf8 = new TextDecoder('utf-8', { ignoreBOM: true });
+/** Values are decoded only once their key is known to belong to the listing. */
+const undecoded: Codec<Uint8Array> = {
+  encode: (bytes) => bytes,
+  decode: (bytes, start, end) => bytes.subarray(start, end),
+};
+
+export class Listing<V> {
+  isDone = false;
+  readonly #parts: PollerParts<V>;
+  readonly #timeoutMs: number;
+  readonly #aborter: AbortController = new AbortController();
+  #unread: KeySpan;
+  #pages: RangePages<Uint8Array> | null = null;
+
+  /** `timeoutMs` applies to each request. */
+  constructor(parts: PollerParts<V>, timeoutMs: number) {
+    this.#parts = parts;
+    this.#timeoutMs = timeoutMs;
+    this.#unread = spanOf({ prefix: parts.range.bytes }) as KeySpan;
+  }
+
+  /** Makes the requests in flight fail. */
+  abort(): void {
+    this.#aborter.abort();
+  }
+
+  /**
+   * Returns an event for each key of the next page. After an error, the next call repeats that page.
+   * @throws KeyvalError if a request fails.
+   */
+  async next(): Promise<WatchEvent<V>[]> {
+    const { range, dispatcher } = this.#parts;
+    if (!range.isPrefix) {
+      const event = await this.#get(range.bytes);
+      this.isDone = true;
+      return event === null ? [] : [event];
+    }
+    const pages = this.#pages ?? new RangePages(dispatcher.router, this.#reader(), this.#unread);
+    this.#pages = null;
+    const entries = await pages.next(PAGE_SIZE);
+    const events: WatchEvent<V>[] = [];
+    for (const entry of entries) {
+      // A page does not tell the size of a large value.
+      const event = entry.large
+        ? await this.#get(entry.keyBytes)
+        : this.#eventOf(entry, entry.value, entry.value?.length);
+      if (event !== null) events.push(event);
+    }
+    this.#pages = pages;
+    this.isDone = pages.isDone;
+    if (entries.length > 0) this.#unread = spanAfter(this.#unread, (entries.at(-1) as PageEntry<Uint8Array>).keyBytes);
+    return events;
+  }
+
+  get #deadlineMs(): number {
+    return this.#parts.dispatcher.ports.clock.monotonicMs() + this.#timeoutMs;
+  }
+
+  #reader(): PageReader<Uint8Array> {
+    const { dispatcher, codec, readFlags } = this.#parts;
+    const { signal } = this.#aborter;
+    return {
+      flags: readFlags | (codec === null ? 0 : ScanFlag.values),
+      pageSize: PAGE_SIZE,
+      request: (opcode, partition, body) =>
+        requestBody(dispatcher, { opcode, partition, body, signal, deadlineMs: this.#deadlineMs }),
+      decode: (body, start, count) => readEntries(body, start, count, undecoded, codec !== null),
+    };
+  }
+
+  /** Reads one key without fetching a large value. Returns null if the key does not exist. */
+  async #get(keyBytes: Uint8Array): Promise<WatchEvent<V> | null> {
+    const { dispatcher, codec, readFlags } = this.#parts;
+    const reply = await new Promise<Uint8Array>((resolve, reject) => {
+      const operation = new Operation(
+        GETK,
+        keyBytes,
+        null,
+        this.#deadlineMs,
+        resolve as (reply: unknown) => void,
+        reject,
+      );
+      operation.shape = Shape.body;
+      operation.flags = readFlags | (codec === null ? OmitFlag.any : OmitFlag.large);
+      if (listen(dispatcher, operation, this.#aborter.signal)) dispatcher.submit(operation);
+    });
+    const flags = reply[0] as number;
+    if ((flags & GotFlag.value) === 0) return null;
+    const entry = { key: utf8.decode(keyBytes), keyBytes: keyBytes.slice(), revision: readBigU64(reply, GOT_EPOCH) };
+    if ((flags & GotFlag.apart) !== 0) return this.#eventOf(entry, null, readU32(reply, GOT_VALUE));
+    return this.#eventOf(entry, reply.subarray(GOT_VALUE), reply.length - GOT_VALUE);
+  }
+
+  #eventOf(
+    { key, keyBytes, revision }: Pick<WatchEvent<V>, 'key' | 'keyBytes' | 'revision'>,
+    bytes: Uint8Array | null,
+    length: number | undefined,
+  ): WatchEvent<V> {
+    const { codec } = this.#parts;
+    const size = codec === null ? null : (length ?? null);
+    const event: WatchEvent<V> = { type: 'put', key, keyBytes, value: null, size, revision, cause: 'list' };
+    return codec === null || bytes === null ? event : withDecoded(event, codec, bytes, 0, bytes.length);
+  }
+}

@@ -1,0 +1,256 @@
+/** Implements `mirror`, a local copy of the keys with one prefix that a watch keeps up to date (C17). */
+import { isUtf8 } from 'node:buffer';
+import { EventEmitter } from 'node:events';
+import { OptionTable } from '../../base/option-table.ts';
+import type { Timers } from '../../base/ports.ts';
+import { KeyvalError } from '../../errors.ts';
+import { defineInspect } from '../input/inspect.ts';
+import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
+import { emitSafely } from '../locks/listeners.ts';
+import { throwIfAborted } from '../requests/aborts.ts';
+import { within } from '../requests/within.ts';
+import type { WatchEvent, WatchUpdate } from './updates.ts';
+import type { Watch } from './watch.ts';
+
+/** The events of a {@link Mirror}, with the arguments of their listeners. */
+export interface MirrorEvents<V> {
+  /** Keys have changed. The mirror already contains all of the changes. */
+  change: [events: readonly WatchEvent<V>[]];
+  /** The mirror may be outdated from now on. */
+  stale: [];
+  /** The mirror is live again after it was stale. */
+  synced: [];
+  /** The mirror has stopped permanently, for example with KV_FORBIDDEN. Without a listener, the client emits `warning`. */
+  error: [error: KeyvalError];
+}
+
+export interface MirrorHost {
+  readonly timers: Timers;
+  readonly timeoutMs: number;
+  warn(error: KeyvalError): void;
+}
+
+const syncTable = new OptionTable<RequestOptions>('mirror.sync', requestKinds);
+
+/**
+ * A read-only `Map` of the keys with one prefix, which follows their changes. It never shows a part of a transaction.
+ * While the cluster is unavailable, it keeps its last contents and `stale` is true.
+ *
+ * A value above 64 KiB appears as null. Reading a value that the codec cannot decode throws KV_USAGE.
+ * @example
+ * ```ts
+ * await using config = await kv.mirror('cfg/');
+ * config.on('change', (events) => console.log(events.map(({ key }) => key)));
+ * console.log(config.get('cfg/log-level') ?? 'info');
+ * ```
+ */
+export class Mirror<V = string>
+  extends EventEmitter<MirrorEvents<V>>
+  implements ReadonlyMap<string, V | null>, AsyncDisposable
+{
+  readonly #watch: Watch<V>;
+  readonly #host: MirrorHost;
+  #entries: Map<string, WatchEvent<V>> = new Map();
+  /** The keys that are being listed after a reset, or null if there is no reset. */
+  #listed: Map<string, WatchEvent<V>> | null = null;
+  #isStale = true;
+  #hasStarted = false;
+  /** Settles with the next `synced` update. */
+  #syncing: PromiseWithResolvers<void> | null = null;
+  /** The calls of `sync` that arrived while `#syncing` was pending, and need a round of their own. */
+  #waiting: PromiseWithResolvers<void> | null = null;
+  #error: KeyvalError | null = null;
+
+  /** @internal Resolves when the mirror has all keys. Applications call `Client.mirror`. */
+  static async open<V>(watch: Watch<V>, host: MirrorHost): Promise<Mirror<V>> {
+    const mirror = new Mirror(watch, host);
+    mirror.#syncing = Promise.withResolvers();
+    const { promise } = mirror.#syncing;
+    void mirror.#follow();
+    await promise;
+    return mirror;
+  }
+
+  private constructor(watch: Watch<V>, host: MirrorHost) {
+    super();
+    this.#watch = watch;
+    this.#host = host;
+  }
+
+  /** True while the mirror may be outdated: a partition is unavailable, the keys are being listed again, or it has stopped. */
+  get stale(): boolean {
+    return this.#isStale;
+  }
+
+  /** The number of keys. */
+  get size(): number {
+    return this.#entries.size;
+  }
+
+  /** Returns the value of a key, which includes the prefix, or undefined if the key does not exist. */
+  get(key: string): V | null | undefined {
+    return this.#entries.get(key)?.value;
+  }
+
+  /** Returns the event that set a key, which has its value, size and revision, or undefined if the key does not exist. */
+  getEntry(key: string): WatchEvent<V> | undefined {
+    return this.#entries.get(key);
+  }
+
+  /** Returns whether a key exists. */
+  has(key: string): boolean {
+    return this.#entries.has(key);
+  }
+
+  /** Iterates over the keys, in no particular order. */
+  keys(): MapIterator<string> {
+    return this.#entries.keys();
+  }
+
+  /** Iterates over the values. */
+  *values(): MapIterator<V | null> {
+    for (const { value } of this.#entries.values()) yield value;
+  }
+
+  /** Iterates over the keys and their values. */
+  *entries(): MapIterator<[string, V | null]> {
+    for (const [key, { value }] of this.#entries) yield [key, value];
+  }
+
+  /** Iterates over the keys and their values. */
+  [Symbol.iterator](): MapIterator<[string, V | null]> {
+    return this.entries();
+  }
+
+  /** Calls `callback` for each value and key. */
+  forEach(callback: (value: V | null, key: string, mirror: this) => void, thisArg?: unknown): void {
+    for (const [key, { value }] of this.#entries) callback.call(thisArg, value, key, this);
+  }
+
+  /**
+   * Resolves when the mirror contains every write that was acknowledged to any client before this call.
+   * @throws KeyvalError KV_DEADLINE if that takes longer than `timeoutMs`; KV_ABORTED; KV_CLOSED or the error with which
+   *   the mirror has stopped.
+   * @example
+   * ```ts
+   * await using config = await kv.mirror('cfg/');
+   * await kv.put('cfg/log-level', 'debug');
+   * await config.sync();
+   * console.log(config.get('cfg/log-level')); // debug
+   * ```
+   */
+  async sync(options?: RequestOptions): Promise<void> {
+    validateOptions(syncTable, options);
+    const { timeoutMs: ms = this.#host.timeoutMs, signal } = options ?? {};
+    if (!(ms > 0)) throw new KeyvalError('KV_USAGE', `timeoutMs must be greater than 0, got ${ms}`);
+    throwIfAborted(signal);
+    if (this.#error !== null) throw this.#error;
+    this.#waiting ??= Promise.withResolvers();
+    const { promise } = this.#waiting;
+    if (this.#syncing === null) this.#startSync();
+    const late = (): KeyvalError =>
+      new KeyvalError('KV_DEADLINE', `the mirror did not catch up within ${ms} ms; check 'keyval cluster status'`);
+    return within(promise, { timers: this.#host.timers, ms: Math.min(ms, 2 ** 31 - 1), late, signal });
+  }
+
+  #startSync(): void {
+    this.#syncing = this.#waiting;
+    this.#waiting = null;
+    if (this.#syncing !== null) this.#watch.resync();
+  }
+
+  /**
+   * Stops following the changes. The mirror keeps its contents and becomes stale.
+   * @example
+   * ```ts
+   * const config = await kv.mirror('cfg/');
+   * await config.close();
+   * ```
+   */
+  close(): Promise<void> {
+    this.#stop(new KeyvalError('KV_CLOSED', 'the mirror was closed'));
+    return this.#watch.close();
+  }
+
+  /** Closes the mirror at the end of an `await using` block. See {@link Mirror.close}. */
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  #stop(error: KeyvalError): void {
+    this.#error ??= error;
+    this.#isStale = true;
+    this.#syncing?.reject(error);
+    this.#waiting?.reject(error);
+  }
+
+  async #follow(): Promise<void> {
+    try {
+      for await (const update of this.#watch) if (this.#error === null) this.#apply(update);
+    } catch (cause) {
+      const error = cause as KeyvalError;
+      const isWanted = error.code === 'KV_CLOSED' || error.code === 'KV_ABORTED';
+      if (!isWanted) this.#setStale(true);
+      this.#stop(error);
+      if (this.#hasStarted && !isWanted && !emitSafely(this, 'error', error)) this.#host.warn(error);
+    }
+  }
+
+  #apply(update: WatchUpdate<V>): void {
+    if (update.type === 'changes') {
+      applyEvents(this.#listed ?? this.#entries, update.events);
+      if (this.#listed === null) emitSafely(this, 'change', update.events);
+    } else if (update.type === 'synced') this.#onSynced();
+    else {
+      if (update.type === 'reset') this.#listed = new Map();
+      this.#setStale(true);
+    }
+  }
+
+  #onSynced(): void {
+    const listed = this.#listed;
+    const events = listed !== null && this.#hasStarted ? differenceOf(this.#entries, listed) : [];
+    this.#entries = listed ?? this.#entries;
+    this.#listed = null;
+    this.#hasStarted = true;
+    // A call of `sync` may have come after the watch yielded this update.
+    if (this.#watch.isSynced) {
+      this.#syncing?.resolve();
+      this.#startSync();
+    }
+    this.#setStale(false, events);
+  }
+
+  /** Emits `events`, if there are any, and then the change of state. */
+  #setStale(isStale: boolean, events: readonly WatchEvent<V>[] = []): void {
+    const hasChanged = isStale !== this.#isStale;
+    this.#isStale = isStale;
+    if (events.length > 0) emitSafely(this, 'change', events);
+    if (hasChanged) emitSafely(this, isStale ? 'stale' : 'synced');
+  }
+}
+
+defineInspect(Mirror, ({ size, stale }) => ({ size, stale }));
+
+function applyEvents<V>(entries: Map<string, WatchEvent<V>>, events: readonly WatchEvent<V>[]): void {
+  for (const event of events) {
+    if (event.type === 'put') entries.set(mapKeyOf(event), event);
+    else entries.delete(mapKeyOf(event));
+  }
+}
+
+/** A key that is not valid UTF-8 gets a lone surrogate for each byte above 127, so that it collides with no other key. */
+function mapKeyOf({ key, keyBytes }: WatchEvent<unknown>): string {
+  if (!key.includes('\ufffd') || isUtf8(keyBytes)) return key;
+  return Array.from(keyBytes, (byte) => String.fromCharCode(byte < 0x80 ? byte : 0xdc00 + byte)).join('');
+}
+
+/** Returns the events that turn `before` into `after`. */
+function differenceOf<V>(before: Map<string, WatchEvent<V>>, after: Map<string, WatchEvent<V>>): WatchEvent<V>[] {
+  const events: WatchEvent<V>[] = [];
+  for (const [name, { key, keyBytes }] of before)
+    if (!after.has(name))
+      events.push({ type: 'delete', key, keyBytes, value: null, size: null, revision: 0n, cause: 'reset' });
+  for (const [name, event] of after) if (before.get(name)?.revision !== event.revision) events.push(event);
+  return events;
+}

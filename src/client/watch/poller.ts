@@ -1,0 +1,280 @@
+/**
+ * Polls the primaries for one watch, and tracks how far it has received each partition (C12). It sends a poll only when
+ * the previous reply from that node has been consumed, so a slow reader holds at most one reply per node.
+ *
+ * A partition is *confirmed* once a primary has reported its head, which is the revision of the range's latest change.
+ * The watch is up to date when it has received everything up to the heads of all partitions.
+ */
+import { copyBytes, readU16, readU32, writeU16 } from '../../base/bytes.ts';
+import { hashSlot, partitionOfSlot } from '../../base/hash-slot.ts';
+import { nextDelayMs } from '../../base/jitter.ts';
+import { KeyvalError } from '../../errors.ts';
+import { POLL, UNPL } from '../../protocol/opcode.ts';
+import * as wire from '../../protocol/poll-codec.ts';
+import { PollFlag, PollStatus } from '../../protocol/poll-codec.ts';
+import type { NodeLink } from '../connection/node-link.ts';
+import { Shape } from '../connection/reply-decoders.ts';
+import type { Codec } from '../input/codecs.ts';
+import type { Dispatcher } from '../requests/dispatcher.ts';
+import { partitionOfPrefix } from '../requests/key-span.ts';
+import { Operation } from '../requests/operation.ts';
+import { Cursor, type WatchRange } from './cursor.ts';
+import { malformedPoll, readBatch } from './events.ts';
+import type { Route, WatchRoutes } from './routes.ts';
+import type { ResetReason, WatchEvent } from './updates.ts';
+
+/** A poll waits a random time in this range, so that many watches do not all repeat their polls together. */
+const WAIT_MS = { least: 30_000, most: 55_000 } as const;
+const CONFIRM_WAIT_MS = 5000;
+/** The time for a reply to arrive after the node's wait has ended. */
+const REPLY_MS = 5000;
+const RETRY_MS = { base: 50, cap: 1000 } as const;
+const CANCELLED = new KeyvalError('KV_ABORTED', 'the poll was cancelled');
+
+export interface PollerParts<V> {
+  readonly dispatcher: Dispatcher;
+  readonly routes: WatchRoutes;
+  readonly range: WatchRange;
+  /** The codec for values, or null if the watch does not want them. */
+  readonly codec: Codec<V> | null;
+  /** The bits of `ReadsFlag`. */
+  readonly readFlags: number;
+}
+
+interface Poll {
+  readonly route: Route;
+  readonly operation: Operation;
+  readonly isConfirm: boolean;
+  /** The reply or error, or null while the poll is in flight. */
+  result: Uint8Array | KeyvalError | null;
+}
+
+export class Poller<V> {
+  readonly cursor: Cursor;
+  /** The number of partitions in the cluster when the poller was created. */
+  readonly partitions: number;
+  /** The reason why a partition was last found to be unavailable, or null if all have been confirmed since. */
+  trouble: KeyvalError | null = null;
+  /** The monotonic time since which `trouble` has been set. */
+  troubleSinceMs = 0;
+  /** True while the poller only registers its feeds and notes their heads as its positions (C14). */
+  isStarting: boolean;
+  readonly #parts: PollerParts<V>;
+  readonly #onResult: () => void;
+  /** The only partition that can hold the range, or -1 if the watch covers all partitions. */
+  readonly #only: number;
+  readonly #isConfirmed: Uint8Array;
+  /** The heads that the watch has yet to reach, or null if there are none. */
+  #heads: Uint8Array | null = null;
+  #polls: Poll[] = [];
+  #retryAtMs = 0;
+  #retryMs = 0;
+
+  /** The poller starts at the current state if `cursor` is null. `onResult` is called when a poll has ended. */
+  constructor(parts: PollerParts<V>, cursor: Cursor | null, onResult: () => void) {
+    const { isPrefix, bytes } = parts.range;
+    const { partitions } = parts.routes;
+    this.#parts = parts;
+    this.#onResult = onResult;
+    this.partitions = partitions;
+    this.#only = isPrefix
+      ? partitionOfPrefix(bytes, partitions)
+      : partitionOfSlot(hashSlot(bytes, 0, bytes.length), partitions);
+    this.#isConfirmed = new Uint8Array(this.#only < 0 ? partitions : 1);
+    this.cursor = cursor ?? Cursor.empty(parts.range, this.#isConfirmed.length);
+    this.isStarting = cursor === null;
+  }
+
+  /** False if the cursor or the poller was made for a cluster with another number of partitions. */
+  get fitsCluster(): boolean {
+    return this.cursor.count === this.#isConfirmed.length && this.partitions === this.#parts.routes.partitions;
+  }
+
+  /** Returns whether every partition is confirmed and has been received up to its head. */
+  checkUpToDate(): boolean {
+    const heads = this.#heads;
+    if (this.#isConfirmed.includes(0)) return false;
+    if (heads === null) return true;
+    for (let index = 0; index < this.cursor.count; index += 1)
+      if (this.cursor.isBefore(index, heads, 8 * index)) return false;
+    this.#heads = null;
+    return true;
+  }
+
+  /** Returns the revision up to which the partition of a key has been received. */
+  revisionFor(key: Uint8Array): bigint {
+    return this.cursor.revision(this.#indexOf(partitionOfSlot(hashSlot(key, 0, key.length), this.partitions)));
+  }
+
+  #indexOf(partition: number): number {
+    return this.#only < 0 ? partition : 0;
+  }
+
+  /** Discards the polls and confirmations, so that the watch is up to date only with all changes committed by now. */
+  confirmAgain(): void {
+    this.cancelAll();
+    this.#isConfirmed.fill(0);
+  }
+
+  cancelAll(): void {
+    for (const poll of this.#polls.splice(0)) this.#cancel(poll);
+  }
+
+  #cancel({ route, operation, result }: Poll): void {
+    if (result !== null) return;
+    const link = route.link as NodeLink;
+    if (link.up && link.pending.get(operation.messageId) === operation) {
+      link.frames.begin(UNPL, operation.messageId);
+      link.frames.end();
+    }
+    this.#parts.dispatcher.giveUp(operation, CANCELLED);
+  }
+
+  /** Ends the pause after a failed poll, because the partitions may have a new primary. */
+  retryNow(): void {
+    this.#retryAtMs = 0;
+  }
+
+  // ---- sending
+
+  /** Cancels the polls on outdated routes, and sends one on each route that has none. */
+  send(): void {
+    const routes = this.#parts.routes.of(this.#only);
+    const outdated = this.#polls.filter(({ route }) => !routes.includes(route));
+    if (outdated.length > 0) this.#polls = this.#polls.filter((poll) => !outdated.includes(poll));
+    for (const poll of outdated) this.#cancel(poll);
+    for (const route of routes) {
+      if (this.#polls.some((poll) => poll.route === route)) continue;
+      const isConfirm = route.partitions.some((partition) => this.#isConfirmed[this.#indexOf(partition)] === 0);
+      if (this.isStarting && !isConfirm) continue;
+      if (route.link === null) this.#onUnavailable(route.partitions, null);
+      else if (!isConfirm || this.#nowMs >= this.#retryAtMs) this.#poll(route, isConfirm);
+    }
+  }
+
+  get #nowMs(): number {
+    return this.#parts.dispatcher.ports.clock.monotonicMs();
+  }
+
+  #random(): number {
+    return this.#parts.dispatcher.ports.random.u32() / 2 ** 32;
+  }
+
+  #poll(route: Route, isConfirm: boolean): void {
+    const waitMs = isConfirm
+      ? CONFIRM_WAIT_MS
+      : WAIT_MS.least + Math.floor(this.#random() * (WAIT_MS.most - WAIT_MS.least));
+    const onEnd = (result: unknown): void => {
+      poll.result = result as Uint8Array | KeyvalError;
+      if (result !== CANCELLED) this.#onResult();
+    };
+    const operation = new Operation(POLL, '', null, this.#nowMs + waitMs + REPLY_MS, onEnd, onEnd);
+    operation.link = route.link;
+    operation.shape = Shape.raw;
+    operation.body = this.#encode(route.partitions, waitMs, isConfirm);
+    const poll: Poll = { route, operation, isConfirm, result: null };
+    this.#polls.push(poll);
+    this.#parts.dispatcher.submit(operation);
+  }
+
+  #encode(partitions: readonly number[], waitMs: number, isConfirm: boolean): Uint8Array {
+    const { range, codec, readFlags } = this.#parts;
+    const kind = (codec === null ? 0 : PollFlag.values) | (range.isPrefix ? PollFlag.prefix : 0);
+    const flags = readFlags | kind | (isConfirm ? PollFlag.confirm : 0);
+    const body = wire.encodePoll(waitMs, flags, this.cursor.cluster, range.bytes, partitions.length);
+    let at = wire.positionsAt(body, 0);
+    for (const partition of partitions) {
+      writeU16(body, at, partition);
+      if (!this.isStarting) this.cursor.copyRevision(this.#indexOf(partition), body, at + 2);
+      at += wire.POSITION_BYTES;
+    }
+    return body;
+  }
+
+  // ---- receiving
+
+  /**
+   * Consumes the result of one poll. Returns its events, the reason if the watch must reset, or null if no poll has
+   * ended.
+   * @throws KeyvalError if the watch cannot continue, for example with KV_FORBIDDEN.
+   */
+  receive(): WatchEvent<V>[] | ResetReason | null {
+    const index = this.#polls.findIndex(({ result }) => result !== null);
+    if (index < 0) return null;
+    const [poll] = this.#polls.splice(index, 1) as [Poll];
+    const { result, route } = poll;
+    if (!(result instanceof KeyvalError)) return this.#read(result as Uint8Array, poll);
+    if (!result.retryable) throw result;
+    this.#onUnavailable(route.partitions, result);
+    this.#pause();
+    return [];
+  }
+
+  #read(body: Uint8Array, { route, isConfirm }: Poll): WatchEvent<V>[] | ResetReason {
+    const events: WatchEvent<V>[] = [];
+    const unavailable: number[] = [];
+    for (let at = wire.POLLED_SECTIONS, end = at; at < body.length; at = end) {
+      end = at + wire.SECTION_BATCHES;
+      if (end <= body.length) end += readU32(body, at + wire.SECTION_LENGTH);
+      const partition = readU16(body, at);
+      const status = body[at + wire.SECTION_STATUS];
+      if (end > body.length || !route.partitions.includes(partition)) throw malformedPoll();
+      if (status === PollStatus.lagged) return 'lagged';
+      if (status === PollStatus.dataLoss || (status === PollStatus.ok && !this.#isOwnCluster(body))) return 'data-loss';
+      if (status === PollStatus.ok) this.#readSection(body, at, end, this.#indexOf(partition), isConfirm, events);
+      else unavailable.push(partition);
+    }
+    if (unavailable.length > 0) {
+      this.#onUnavailable(unavailable, null);
+      this.#pause();
+    } else if (isConfirm && !this.#isConfirmed.includes(0)) {
+      this.trouble = null;
+      this.#retryMs = 0;
+    }
+    return events;
+  }
+
+  #isOwnCluster(body: Uint8Array): boolean {
+    this.cursor.cluster ||= readU32(body, 0);
+    return this.cursor.cluster === readU32(body, 0);
+  }
+
+  #readSection(
+    body: Uint8Array,
+    at: number,
+    end: number,
+    index: number,
+    isConfirm: boolean,
+    events: WatchEvent<V>[],
+  ): void {
+    const head = at + wire.SECTION_HEAD;
+    if (this.isStarting) this.cursor.advance(index, body, head);
+    for (let batch = at + wire.SECTION_BATCHES, next = batch; batch < end; batch = next) {
+      next = readBatch(body, batch, end, this.#parts.codec, events);
+      this.cursor.advance(index, body, batch);
+    }
+    // A partition that was confirmed before keeps its head. Otherwise constant writes could postpone it forever.
+    if (!isConfirm || this.#isConfirmed[index] === 1) return;
+    this.#isConfirmed[index] = 1;
+    if (this.#heads === null && !this.cursor.isBefore(index, body, head)) return;
+    this.#heads ??= new Uint8Array(8 * this.cursor.count);
+    copyBytes(body, head, head + 8, this.#heads, 8 * index);
+  }
+
+  #onUnavailable(partitions: readonly number[], error: KeyvalError | null): void {
+    for (const partition of partitions) this.#isConfirmed[this.#indexOf(partition)] = 0;
+    if (this.trouble === null) this.troubleSinceMs = this.#nowMs;
+    this.trouble = error ?? UNAVAILABLE;
+  }
+
+  #pause(): void {
+    this.#retryMs = nextDelayMs(this.#retryMs, RETRY_MS.base, RETRY_MS.cap, () => this.#random());
+    this.#retryAtMs = this.#nowMs + this.#retryMs;
+  }
+}
+
+/** The reason for a partition without a usable primary. It is shared, because creating an error is expensive. */
+export const UNAVAILABLE: KeyvalError = new KeyvalError(
+  'KV_NO_QUORUM',
+  "a partition's primary is unreachable or cannot serve reads; check 'keyval cluster status'",
+);

@@ -1,0 +1,129 @@
+/**
+ * Groups partitions by their primary for all watches of a client, and tells the watches when a group changes or its
+ * node stops responding (C12, C13).
+ */
+import type { TimerHandle } from '../../base/ports.ts';
+import { KeyvalError } from '../../errors.ts';
+import { POLL_PARTITIONS_MAX } from '../../protocol/poll-codec.ts';
+import type { NodeLink } from '../connection/node-link.ts';
+import type { Dispatcher } from '../requests/dispatcher.ts';
+
+const CHECK_MS = 100;
+/** A node that has not replied to PINGs for this long counts as unavailable. */
+const SILENT_MS = 3000;
+
+/** The partitions that one poll covers. `link` is null if their primary is unknown, disconnected or silent. */
+export interface Route {
+  readonly link: NodeLink | null;
+  readonly partitions: readonly number[];
+}
+
+export interface RouteListener {
+  /** Called when the routes may have changed. */
+  onRoutesChanged(): void;
+  /** Called periodically while the listener is in `WatchRoutes.troubled`. */
+  onTick(): void;
+  /** Called when no watch can continue. */
+  fail(error: KeyvalError): void;
+}
+
+export class WatchRoutes {
+  /** The watches that are waiting for a partition to become available. */
+  readonly troubled: Set<RouteListener> = new Set();
+  readonly #dispatcher: Dispatcher;
+  readonly #listeners: Set<RouteListener> = new Set();
+  /** The usable link of each partition, from which the routes were computed. */
+  #links: readonly (NodeLink | null)[] = [];
+  #all: readonly Route[] = [];
+  readonly #single: Map<number, readonly Route[]> = new Map();
+  #timer: TimerHandle | null = null;
+  #closedError: KeyvalError | null = null;
+
+  constructor(dispatcher: Dispatcher) {
+    this.#dispatcher = dispatcher;
+  }
+
+  /** The number of partitions in the cluster, or 0 if it is not known yet. */
+  get partitions(): number {
+    return this.#links.length;
+  }
+
+  /** @throws KeyvalError KV_CLOSED if the client was closed. */
+  add(listener: RouteListener): void {
+    if (this.#closedError !== null) throw this.#closedError;
+    this.#listeners.add(listener);
+    if (this.#timer !== null) return;
+    this.#timer = this.#dispatcher.ports.timers.after(CHECK_MS, () => this.#tick());
+    this.update();
+  }
+
+  remove(listener: RouteListener): void {
+    this.#listeners.delete(listener);
+    this.troubled.delete(listener);
+    if (this.#listeners.size > 0) return;
+    this.#timer?.cancel();
+    this.#timer = null;
+  }
+
+  close(): void {
+    this.#closedError = new KeyvalError('KV_CLOSED', 'the client was closed');
+    for (const listener of this.#listeners) listener.fail(this.#closedError);
+  }
+
+  /** Returns the routes for one partition, or for all if that is -1. An unchanged route remains the same object. */
+  of(partition: number): readonly Route[] {
+    if (partition < 0) return this.#all;
+    const link = this.#links[partition] ?? null;
+    const known = this.#single.get(partition);
+    if (known?.[0]?.link === link) return known;
+    const routes = [{ link, partitions: [partition] }];
+    this.#single.set(partition, routes);
+    return routes;
+  }
+
+  /** Computes the routes again, and notifies the watches if they have changed. */
+  update(): void {
+    if (this.#listeners.size === 0) return;
+    const { router, ports } = this.#dispatcher;
+    const nowMs = ports.clock.monotonicMs();
+    const links = Array.from({ length: router.partitions }, (_, partition) => {
+      const link = router.linkOf(partition);
+      link?.open();
+      return link?.up && nowMs - link.lastReceivedAtMs < SILENT_MS ? link : null;
+    });
+    if (links.length === this.#links.length && links.every((link, partition) => link === this.#links[partition]))
+      return;
+    this.#links = links;
+    this.#all = groupByLink(links).map((route) => this.#all.find((known) => isSame(known, route)) ?? route);
+    for (const listener of this.#listeners) listener.onRoutesChanged();
+  }
+
+  #tick(): void {
+    const { links, ports } = this.#dispatcher;
+    this.#timer = ports.timers.after(CHECK_MS, () => this.#tick());
+    for (const link of links) link.watchSilence(ports.clock.monotonicMs());
+    this.update();
+    for (const listener of this.troubled) listener.onTick();
+    const rejected = links.find(({ lastError }) => lastError?.code === 'KV_UNAUTHORIZED')?.lastError;
+    if (rejected && !links.some(({ up }) => up)) for (const listener of this.#listeners) listener.fail(rejected);
+  }
+}
+
+function groupByLink(links: readonly (NodeLink | null)[]): Route[] {
+  const routes: Route[] = [];
+  const open = new Map<NodeLink | null, number[]>();
+  for (const [partition, link] of links.entries()) {
+    let partitions = open.get(link);
+    if (partitions === undefined || partitions.length === POLL_PARTITIONS_MAX) {
+      partitions = [];
+      open.set(link, partitions);
+      routes.push({ link, partitions });
+    }
+    partitions.push(partition);
+  }
+  return routes;
+}
+
+function isSame(one: Route, other: Route): boolean {
+  return one.link === other.link && one.partitions.join() === other.partitions.join();
+}

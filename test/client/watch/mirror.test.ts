@@ -1,0 +1,90 @@
+import { once } from 'node:events';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import test from 'ava';
+import { type Client, connect, startNode } from '../../../src/index.ts';
+import { reservePort } from '../../../tools/reserve-port.ts';
+import { FileNode, readyNode } from '../../helpers/node.ts';
+import { folderFor } from '../../helpers/notes.ts';
+import { PASSWORD, usersText } from '../../helpers/users.ts';
+import { lineOf } from './reader.ts';
+
+const file = new FileNode();
+let kv: Client;
+test.before(async () => {
+  kv = await file.client();
+});
+
+test.serial('a mirror is a read-only map that has every acknowledged write after sync', async (t) => {
+  await kv.put('map/a', '1');
+  await using mirror = await kv.mirror('map/');
+  t.deepEqual([[...mirror], mirror.size, mirror.stale], [[['map/a', '1']], 1, false]);
+  await Promise.all(
+    Array.from({ length: 50 }, async (_, index) => {
+      const revision = await kv.put(`map/${index}`, `${index}`);
+      await mirror.sync({ timeoutMs: 60_000 });
+      t.like(mirror.getEntry(`map/${index}`), { value: `${index}`, revision });
+    }),
+  );
+  await kv.delete('map/a');
+  await mirror.sync();
+  t.deepEqual([mirror.has('map/a'), mirror.get('map/a'), [...mirror.values()].length], [false, undefined, 50]);
+  await mirror.close();
+  t.true(mirror.stale);
+  await t.throwsAsync(mirror.sync(), { code: 'KV_CLOSED' });
+});
+
+test.serial('a change listener sees the whole transaction', async (t) => {
+  await using mirror = await kv.mirror('{pair}/');
+  const seen = new Set<boolean>();
+  mirror.on('change', () => seen.add(mirror.get('{pair}/a') === mirror.get('{pair}/b')));
+  await Promise.all(Array.from({ length: 200 }, () => kv.atomic([{ incr: '{pair}/a' }, { incr: '{pair}/b' }])));
+  await mirror.sync();
+  t.deepEqual([[...seen], mirror.get('{pair}/a')], [[true], '200']);
+});
+
+test.serial('keys that are not valid UTF-8 stay distinct', async (t) => {
+  const keys = [Buffer.from('bin/\xfe', 'latin1'), Buffer.from('bin/\xff', 'latin1'), 'bin/\ufffd'];
+  await using mirror = await kv.mirror('bin/');
+  for (const key of keys) await kv.put(key, '1');
+  await kv.delete(keys[0] as Buffer);
+  await mirror.sync();
+  t.deepEqual([...mirror.keys()].sort(), ['bin/\udcff', 'bin/\ufffd']);
+});
+
+test.serial('after data loss, a mirror serves its old contents as stale and then emits the difference', async (t) => {
+  const options = { port: await reservePort(), logLevel: 'silent', data: 'none', new: true } as const;
+  const first = await startNode(options);
+  await first.ready();
+  await using client = await connect(first.address, { timeoutMs: 60_000 });
+  await client.put('loss/a', '1');
+  await using mirror = await client.mirror('loss/');
+  const stale = once(mirror, 'stale');
+  await first.close();
+  await stale;
+  t.deepEqual([[...mirror], mirror.stale], [[['loss/a', '1']], true]);
+  await t.throwsAsync(mirror.sync({ timeoutMs: 50 }), { code: 'KV_DEADLINE' });
+  const changed = once(mirror, 'change');
+  await readyNode(t, options);
+  t.deepEqual((await changed)[0].map(lineOf), ['reset loss/a']);
+  t.deepEqual([mirror.size, mirror.stale], [0, false]);
+});
+
+test.serial('a watch needs the permission for its whole prefix, and ends when that is revoked', async (t) => {
+  const users = join(folderFor(t), 'users.json');
+  const grant = (...list: Parameters<typeof usersText>[0]) => writeFileSync(users, usersText(list), { mode: 0o600 });
+  grant({ name: 'anna', read: ['a/', 'b/'] }, { name: 'bob', read: ['a/'] });
+  const { address } = await readyNode(t, { secret: 's', users });
+  const login = { password: PASSWORD, connectTimeoutMs: 60_000, timeoutMs: 60_000 };
+  await using anna = await connect(address, { ...login, user: 'anna' });
+  await using bob = await connect(address, { ...login, user: 'bob' });
+  await t.throwsAsync(anna.mirror('a'), { code: 'KV_FORBIDDEN', message: /'read' for 'a'/ });
+  const [revoked, kept, removed] = await Promise.all([anna.mirror('a/'), anna.mirror('b/'), bob.mirror('a/')]);
+  const errors = [revoked, removed].map(
+    (mirror) => new Promise((resolve) => mirror.on('error', ({ code }) => resolve(code))),
+  );
+  grant({ name: 'anna', read: ['b/'] });
+  t.deepEqual(await Promise.all(errors), ['KV_FORBIDDEN', 'KV_UNAUTHORIZED']);
+  t.true(revoked.stale);
+  await t.notThrowsAsync(kept.sync());
+});
