@@ -106,7 +106,13 @@ export const codes: Readonly<Record<Code, CodeInfo>> = {
   ),
   KV_BAD_REQUEST: row(4, false, 'not-done', error, 'The request is malformed or exceeds a limit of the node.'),
   KV_BAD_KEY: row(5, false, 'not-done', usage, 'The key is invalid; a key must have 1 to 65,535 bytes.'),
-  KV_TOO_LARGE: row(6, false, 'not-done', usage, 'The value or request is too large; a value may have at most 64 MiB.'),
+  KV_TOO_LARGE: row(
+    6,
+    false,
+    'not-done',
+    usage,
+    'The value or request is too large; a value may have at most 64 MiB, or 64 KiB in a transaction or an ephemeral key.',
+  ),
   KV_VERSION: row(
     7,
     false,
@@ -167,7 +173,7 @@ export const codes: Readonly<Record<Code, CodeInfo>> = {
     false,
     'not-done',
     conflict,
-    'The key does not have the revision that the conditional write expected.',
+    "A condition failed: a revision, a check or a counter's range; or a write would turn an ephemeral key into a persistent one or the reverse.",
   ),
   KV_NOT_INTEGER: row(
     21,
@@ -209,7 +215,7 @@ export const codes: Readonly<Record<Code, CodeInfo>> = {
     false,
     'not-done',
     lock,
-    'The lock that guards the write is no longer held with that token, or is held in a read-only mode; nothing was written.',
+    "The write's fence is no longer held or is read-only, or the key is ephemeral and the fence is not its lock; nothing was written.",
   ),
   KV_FENCE_PARTITION: row(
     33,
