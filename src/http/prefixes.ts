@@ -2,6 +2,7 @@
 import { isUtf8 } from 'node:buffer';
 import type { KeySpan } from '../client/requests/key-span.ts';
 import { KeyvalError } from '../errors.ts';
+import { bytesField } from '../json/documents/bytes-field.ts';
 import { AGE_UNKNOWN, OmitFlag } from '../protocol/client-codec.ts';
 import { type Call, requirePermission, yieldTurn } from './call.ts';
 import { type Found, readOutline, readWithValue } from './entries.ts';
@@ -74,11 +75,16 @@ async function rowsOf(call: Call, keys: readonly Buffer[]): Promise<(object | nu
     for (const found of await Promise.all(next.map((one) => readUnlessLarge(call, one)))) {
       const key = keys[rows.length] as Buffer;
       if (!found?.value || found.size > VALUES_BYTES_MAX) {
-        rows.push(found && { ...field('key', key), bytes: found.size });
+        rows.push(found && { ...bytesField('key', key), bytes: found.size });
         continue;
       }
       const { value, revision, ttlMs } = found;
-      rows.push({ ...field('key', key), ...field('value', value), revision: `${revision}`, ttlMs: ttlMs ?? undefined });
+      rows.push({
+        ...bytesField('key', key),
+        ...bytesField('value', value),
+        revision: `${revision}`,
+        ttlMs: ttlMs ?? undefined,
+      });
       bytes += value.length;
       if (bytes >= VALUES_BYTES_MAX) return rows;
     }
@@ -94,15 +100,7 @@ async function readUnlessLarge(call: Call, key: Buffer): Promise<Found> {
 }
 
 function keyToJson(key: Buffer): string | object {
-  return isUtf8(key) ? key.toString() : field('key', key);
-}
-
-/**
- * Encodes bytes as a JSON field in the format of `keyval export`: text under `name` if they are valid UTF-8, otherwise
- * base64 under `name` with the suffix `64`.
- */
-export function field(name: string, bytes: Buffer): object {
-  return isUtf8(bytes) ? { [name]: bytes.toString() } : { [`${name}64`]: bytes.toString('base64') };
+  return isUtf8(key) ? key.toString() : bytesField('key', key);
 }
 
 export async function deletePrefix(call: Call): Promise<void> {

@@ -9,9 +9,10 @@ import { VALUE_BYTES_MAX } from '../gossip/core/limits.ts';
 import { checkedKey, isReserved } from '../gossip/vine/keys.ts';
 import type { Member } from '../gossip/vine/member/member-map.ts';
 import { joinValue, splitValue, type ValueType } from '../gossip/vine/values.ts';
+import { bytesField } from '../json/documents/bytes-field.ts';
 import { type Call, requirePermission, yieldTurn } from './call.ts';
 import { findPage, type KeySink, linkNextPage } from './paging.ts';
-import { field, VALUES_BYTES_MAX } from './prefixes.ts';
+import { VALUES_BYTES_MAX } from './prefixes.ts';
 import { notFound } from './reads.ts';
 import { answerBytes, answerJson, usage } from './responses.ts';
 import { bodyOf } from './writes.ts';
@@ -77,7 +78,7 @@ function rowsOf(member: Member, keys: readonly Buffer[]): (object | null)[] {
   for (const key of keys.map(String)) {
     const stored = member.get(key)?.value;
     const value = stored ? splitValue(stored) : null;
-    rows.push(value && { key, ...field('value', value.body), type: value.type });
+    rows.push(value && { key, ...bytesField('value', value.body), type: value.type });
     bytes += value?.body.length ?? 0;
     if (bytes >= VALUES_BYTES_MAX) break;
   }

@@ -26,6 +26,9 @@ export class JsonSyntaxError extends Error {
   }
 }
 
+/** Reports that a JSON text has more tokens than its reader accepts. */
+export class JsonSizeError extends Error {}
+
 export class JsonDocument {
   readonly value: unknown;
   readonly #text: string;
@@ -77,6 +80,24 @@ export function* readJson(text: string): Steps<unknown> {
   }
 }
 
+/**
+ * Parses a small document, and returns integers of up to 20 digits as bigints if a number would round them.
+ * @throws JsonSyntaxError as `readJson` does, or JsonSizeError if the text has more than `tokensMax` tokens.
+ */
+export function parseExactJson(text: string, tokensMax: number): unknown {
+  finish(walk(text, [], tokensMax));
+  try {
+    return JSON.parse(text, reviveInteger);
+  } catch {
+    throw firstSyntaxError(text);
+  }
+}
+
+function reviveInteger(_name: string, value: unknown, { source = '' }: { readonly source?: string } = {}): unknown {
+  const isRounded = typeof value === 'number' && !Number.isSafeInteger(value) && /^-?\d{1,20}$/.test(source);
+  return isRounded ? BigInt(source) : value;
+}
+
 /** Returns the position of the value at `path`, or of its nearest ancestor. It yields regularly while searching. */
 export function* locateInJson(text: string, path: JsonPath): Steps<TextPosition> {
   return positionAt(text, yield* walk(text, path));
@@ -86,16 +107,18 @@ export function* locateInJson(text: string, path: JsonPath): Steps<TextPosition>
  * Checks the nesting depth and the property names, and returns the offset of the value at `sought` or of its nearest
  * ancestor. It does not check the grammar.
  */
-function* walk(text: string, sought: JsonPath): Steps<number> {
+function* walk(text: string, sought: JsonPath, tokensMax: number = Number.POSITIVE_INFINITY): Steps<number> {
   const scanner = createScanner(text, true);
   const counter = new StepCounter();
   const path: (string | number)[] = [];
   /** The property names of each open object, and null for each open array. */
   const open: (Set<string> | null)[] = [];
   let found = 0;
+  let tokens = 0;
   let previous = { first: '', offset: 0, value: '' };
   for (scanner.scan(); scanner.getTokenOffset() < text.length; scanner.scan()) {
     if (counter.count()) yield;
+    if (++tokens > tokensMax) throw new JsonSizeError(`the document has more than ${tokensMax} tokens`);
     const offset = scanner.getTokenOffset();
     const first = text[offset] as string;
     const names = open.at(-1) ?? null;

@@ -64,6 +64,14 @@ export const layers: readonly Layer[] = [
     builtins: 'pure',
     packages: false,
   },
+  // The JSON forms of requests and results, which the HTTP API and the command line share.
+  {
+    files: 'json/documents/',
+    may: ['json/', 'base/', 'protocol/', 'errors.ts'],
+    mayTypes: ['client/'],
+    builtins: 'pure',
+    packages: false,
+  },
   { files: 'json/', may: ['json/', 'base/'], builtins: 'none', packages: true },
   { files: 'gossip/core/', may: ['gossip/core/', 'base/', 'errors.ts'], builtins: 'none', packages: false },
   { files: 'vine.ts', may: ['gossip/vine/', 'errors.ts'], builtins: 'none', packages: false },
@@ -181,6 +189,7 @@ export const layers: readonly Layer[] = [
     files: 'http/',
     may: [
       'http/',
+      'json/documents/',
       'node/',
       'client/',
       'base/',
