@@ -26,6 +26,7 @@ export function isEtcdInstalled(): boolean {
 export class EtcdCluster implements AsyncDisposable {
   /** A client that is connected to the leader, which saves etcd a forwarding step. */
   readonly client: Etcd3;
+  readonly leaderUrl: string;
   readonly #processes: readonly ChildProcess[];
   readonly #cleanUp: () => void;
 
@@ -45,14 +46,15 @@ export class EtcdCluster implements AsyncDisposable {
     };
     process.once('exit', cleanUp);
     const leader = await findLeader(members, processes);
-    if (leader !== null) return new EtcdCluster(new Etcd3({ hosts: leader.clientUrl }), processes, cleanUp);
+    if (leader !== null) return new EtcdCluster(leader.clientUrl, processes, cleanUp);
     const logs = members.map(({ name }) => readFileSync(join(folder, `${name}.log`), 'utf8').slice(-1000));
     cleanUp();
     throw new Error(`etcd did not elect a leader. The logs of its members end with:\n${logs.join('\n')}`);
   }
 
-  private constructor(client: Etcd3, processes: readonly ChildProcess[], cleanUp: () => void) {
-    this.client = client;
+  private constructor(leaderUrl: string, processes: readonly ChildProcess[], cleanUp: () => void) {
+    this.client = new Etcd3({ hosts: leaderUrl });
+    this.leaderUrl = leaderUrl;
     this.#processes = processes;
     this.#cleanUp = cleanUp;
   }

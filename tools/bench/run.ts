@@ -6,6 +6,10 @@ const SUITES: Readonly<Record<string, readonly [program: string, about: string]>
     './store/store-bench.ts',
     'listing, restart, durable writes and bulk transfers, compared with Redis and etcd',
   ],
+  coordination: [
+    './coordination/coordination-bench.ts',
+    'transactions and watches compared with etcd, and many watchers through a failover',
+  ],
   micro: ['./micro/micro.ts', 'the hot paths in isolation, and memory per key'],
   http: ['./http.ts', "requests over HTTP, compared with Node's bare server"],
   hot: ['./hot.ts', 'reads of one hot key, with and without copies'],

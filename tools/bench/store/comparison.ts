@@ -1,4 +1,5 @@
 /** The common parts of the store benchmark's groups: their settings, their results and the alternating rounds. */
+import { digits, spreadOf, spreadText, table } from '../../figures.ts';
 import type { DataSet } from './data-set.ts';
 
 export interface Settings {
@@ -19,6 +20,17 @@ export interface Comparison {
   readonly keyval: readonly number[];
   readonly reference: string;
   readonly referenceFigures: readonly number[];
+}
+
+/** Formats the medians of each comparison, and the median and range of its ratios. */
+export function comparisonTable(comparisons: readonly Comparison[]): string {
+  return table(['measure', 'keyval', 'compared with', 'its figure', 'ratio'], comparisons.map(rowOf));
+}
+
+function rowOf({ measure, keyval, reference, referenceFigures }: Comparison): string[] {
+  const ratios = keyval.map((figure, round) => figure / (referenceFigures[round] as number));
+  const median = (figures: readonly number[]): string => digits(spreadOf(figures).median);
+  return [measure, median(keyval), reference, median(referenceFigures), spreadText(spreadOf(ratios))];
 }
 
 /**

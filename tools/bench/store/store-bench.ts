@@ -2,21 +2,20 @@
  * `npm run bench -- store`: compares listings, restarts, durable writes, bulk transfers and idle CPU usage with Redis
  * and etcd. It starts all servers itself, and reports which measurements it skipped because a program is missing.
  */
-import { execFileSync } from 'node:child_process';
-import { existsSync, mkdtempSync, rmSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { isEtcdInstalled } from '../../etcd.ts';
-import { digits, machineFacts, machineText, spreadOf, spreadText, table } from '../../figures.ts';
+import { machineFacts, machineText } from '../../figures.ts';
 import { decimal, runTool, someOf, text, usage, whole } from '../../options.ts';
 import { isRedisInstalled } from '../../redis.ts';
-import { root } from '../../start/serving-cluster.ts';
-import type { Comparison, Settings } from './comparison.ts';
+import { type Comparison, comparisonTable, type Settings } from './comparison.ts';
 import { DataSet } from './data-set.ts';
 import { compareDurableWrites } from './durable-writes.ts';
 import { compareIdleCpu } from './idle.ts';
 import { comparePageCost, comparePrefixListing } from './listing.ts';
 import { compareRestart } from './restart.ts';
+import { prepareRun } from './systems.ts';
 import { compareBackupAndRestore, compareImport } from './transfers.ts';
 
 type Requirement = 'redis' | 'etcd' | 'checkout';
@@ -56,13 +55,7 @@ await runTool(
     if (against !== null && !existsSync(join(against, '.dist'))) {
       throw usage(`--against must be a checkout of keyval in which npm run build has run, got '${against}'`);
     }
-    execFileSync(process.execPath, [join(root, 'tools', 'build.ts')], { stdio: ['ignore', 'ignore', 'inherit'] });
-    const folder = mkdtempSync(join(parentFolder, 'keyval-store-bench-'));
-    process.once('exit', () => rmSync(folder, { recursive: true, force: true, maxRetries: 5 }));
-    // The launchers of an installed package enable the compile cache too.
-    process.env.NODE_COMPILE_CACHE = join(folder, 'compile-cache');
-    // Exiting runs the handlers that stop Redis and etcd and delete the files.
-    for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1));
+    const folder = prepareRun(parentFolder);
 
     const settings: Settings = {
       data: new DataSet(keys, folder),
@@ -73,7 +66,7 @@ await runTool(
       against: against === null ? null : resolve(against),
     };
     const machine = machineText(machineFacts());
-    const rows: string[][] = [];
+    const comparisons: Comparison[] = [];
     const skipped: string[] = [];
     for (const name of groups) {
       const group = GROUPS[name] as Group;
@@ -83,11 +76,10 @@ await runTool(
         continue;
       }
       process.stderr.write(`Measuring ${name} …\n`);
-      for (const comparison of await group.run(settings)) rows.push(rowOf(comparison));
+      comparisons.push(...(await group.run(settings)));
     }
-    const columns = ['measure', 'keyval', 'compared with', 'its figure', 'ratio'];
     const title = `${keys.toLocaleString('en')} keys. Medians of ${rounds} rounds; ratios are followed by their range.`;
-    process.stdout.write(`${machine}\n${title}\n\n${table(columns, rows)}\n\n${skipped.join('')}`);
+    process.stdout.write(`${machine}\n${title}\n\n${comparisonTable(comparisons)}\n\n${skipped.join('')}`);
     return 0;
   },
 );
@@ -97,10 +89,4 @@ function whyMissing(requirement: Requirement, { against }: Settings): string | n
   if (requirement === 'checkout') return against === null ? 'it needs another checkout (--against DIR)' : null;
   if (requirement === 'redis' ? isRedisInstalled() : isEtcdInstalled()) return null;
   return `${requirement} is not installed (apt-get install ${requirement}-server)`;
-}
-
-function rowOf({ measure, keyval, reference, referenceFigures }: Comparison): string[] {
-  const ratios = keyval.map((figure, round) => figure / (referenceFigures[round] as number));
-  const median = (figures: readonly number[]): string => digits(spreadOf(figures).median);
-  return [measure, median(keyval), reference, median(referenceFigures), spreadText(spreadOf(ratios))];
 }

@@ -1,5 +1,5 @@
 /** Starts and fills the systems that the store benchmark compares. keyval runs from its build, as it does for users. */
-import { execFile, spawn } from 'node:child_process';
+import { execFile, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { closeSync, mkdtempSync, openSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
@@ -10,12 +10,25 @@ import { usage } from '../../options.ts';
 import type { RedisServer } from '../../redis.ts';
 import { type Address, format, nextFreePort, planAddresses } from '../../start/addresses.ts';
 import { LocalCluster } from '../../start/local-cluster.ts';
+import type { NodeProcess } from '../../start/node-process.ts';
 import { root } from '../../start/serving-cluster.ts';
 import { untilIdle } from './cpu-time.ts';
 import { type DataSet, valueFor } from './data-set.ts';
 
 const STOP_GRACE_MS = 120_000;
 const REQUEST_TIMEOUT_MS = 300_000;
+
+/** Builds keyval, and returns a new folder inside `parentFolder` that is deleted when the process exits. */
+export function prepareRun(parentFolder: string): string {
+  execFileSync(process.execPath, [join(root, 'tools', 'build.ts')], { stdio: ['ignore', 'ignore', 'inherit'] });
+  const folder = mkdtempSync(join(parentFolder, 'keyval-bench-'));
+  process.once('exit', () => rmSync(folder, { recursive: true, force: true, maxRetries: 5 }));
+  // The launchers of an installed package enable the compile cache too.
+  process.env.NODE_COMPILE_CACHE = join(folder, 'compile-cache');
+  // Exiting runs the handlers that stop Redis and etcd and delete the files.
+  for (const signal of ['SIGINT', 'SIGTERM']) process.once(signal, () => process.exit(1));
+  return folder;
+}
 
 export interface KeyvalOptions {
   readonly nodes: number;
@@ -27,6 +40,8 @@ export interface KeyvalOptions {
   readonly port: number;
   /** A built checkout. The default is this one. */
   readonly checkout?: string;
+  /** Options for the nodes' Node.js. */
+  readonly execArgv?: readonly string[];
 }
 
 /** A keyval cluster that can be stopped and started again with the same files. */
@@ -53,17 +68,22 @@ export class KeyvalCluster implements AsyncDisposable {
     this.#folder = mkdtempSync(join(options.folder, 'keyval-'));
   }
 
+  get nodes(): readonly NodeProcess[] {
+    return this.#processes?.nodes ?? [];
+  }
+
   get pids(): number[] {
-    return (this.#processes?.nodes ?? []).map(({ pid }) => pid as number);
+    return this.nodes.map(({ pid }) => pid as number);
   }
 
   /** Starts the node processes, and resolves when all of them are ready. */
   async startNodes(): Promise<void> {
-    const { store } = this.#options;
+    const { store, execArgv = [] } = this.#options;
     const processes = new LocalCluster({
       entry: this.#program('keyval-node'),
       addresses: this.#addresses,
       logFolder: this.#folder,
+      execArgv,
       ...(store === 'none' ? {} : { dataFolder: this.#folder, args: ['--store-mode', store] }),
     });
     this.#processes = processes;

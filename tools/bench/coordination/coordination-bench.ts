@@ -1,0 +1,83 @@
+/**
+ * `npm run bench -- coordination`: compares transactions and watch latency with etcd, follows many watchers through a
+ * failover, and measures the start of a watch. It starts all servers itself, and reports if etcd is missing.
+ */
+import { existsSync, statfsSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { isEtcdInstalled } from '../../etcd.ts';
+import { machineFacts, machineText, spreadOf, spreadText, table } from '../../figures.ts';
+import { decimal, runTool, someOf, text, usage, whole } from '../../options.ts';
+import { comparisonTable } from '../store/comparison.ts';
+import { DataSet } from '../store/data-set.ts';
+import { prepareRun } from '../store/systems.ts';
+import { compareEventLatency } from './event-latency.ts';
+import { measureFailovers } from './failover.ts';
+import type { Row, Settings } from './settings.ts';
+import { compareTransactions } from './transactions.ts';
+import { compareWatchStart } from './watch-start.ts';
+
+const TMPFS_MAGIC = 0x01021994;
+
+interface Group {
+  readonly needsEtcd: boolean;
+  run(settings: Settings): Promise<Row[]>;
+}
+
+const GROUPS: Readonly<Record<string, Group>> = {
+  transactions: { needsEtcd: true, run: compareTransactions },
+  latency: { needsEtcd: true, run: compareEventLatency },
+  failover: { needsEtcd: false, run: measureFailovers },
+  start: { needsEtcd: false, run: compareWatchStart },
+};
+
+await runTool(
+  {
+    name: 'bench -- coordination',
+    about: 'Compares transactions and watches with etcd, and measures many watchers through a failover.',
+    options: {
+      groups: someOf('the measurements to run', Object.keys(GROUPS)),
+      rounds: whole('the number of rounds of each comparison', 5, 1, 50),
+      seconds: decimal('the duration of a round of repeated requests', 2, 600),
+      watchers: whole('failover: the number of watchers', 10_000, 1, 16_000),
+      failovers: whole('failover: the number of rounds, each with a new cluster', 3),
+      keys: whole('start: the number of keys, which is compared with a tenth of it', 1_000_000, 10_000, 10_000_000),
+      folder: text("where to create keyval's logs and the files to import", tmpdir()),
+      etcdFolder: text("where to create etcd's data; it should be on tmpfs", '/dev/shm'),
+      port: whole('the first port to try', 26_900, 1, 65_000),
+    },
+  },
+  async ({ groups, keys, seconds, folder: parentFolder, ...options }) => {
+    if (process.platform !== 'linux') throw usage('this benchmark reads CPU times from /proc, so it needs Linux');
+    for (const [name, path] of Object.entries({ folder: parentFolder, 'etcd-folder': options.etcdFolder })) {
+      if (!existsSync(path)) throw usage(`--${name} must be an existing directory, got '${path}'`);
+    }
+    const folder = prepareRun(parentFolder);
+    const settings: Settings = { ...options, data: new DataSet(keys, folder), folder, roundMs: seconds * 1000 };
+    const machine = machineText(machineFacts());
+    const rows: Row[] = [];
+    const notes = new Set<string>();
+    for (const name of groups) {
+      const { needsEtcd, run } = GROUPS[name] as Group;
+      if (needsEtcd && !isEtcdInstalled()) {
+        notes.add(`${name} was not measured: etcd is not installed (apt-get install etcd-server).`);
+        continue;
+      }
+      if (needsEtcd && statfsSync(options.etcdFolder).type !== TMPFS_MAGIC) {
+        notes.add(`etcd's data was not on tmpfs, so its figures include disk syncs; see --etcd-folder.`);
+      }
+      process.stderr.write(`Measuring ${name} …\n`);
+      rows.push(...(await run(settings)));
+    }
+    const measurements = rows
+      .filter((row) => 'figures' in row)
+      .map(({ measure, figures }) => [measure, spreadText(spreadOf(figures))]);
+    const sections = [
+      `${machine}\nMedians of ${options.rounds} rounds or ${options.failovers} failovers, with ranges in parentheses.`,
+      comparisonTable(rows.filter((row) => 'reference' in row)),
+      table(['measure', 'keyval'], measurements),
+      [...notes].join('\n'),
+    ];
+    process.stdout.write(`${sections.filter((section) => section !== '').join('\n\n')}\n`);
+    return 0;
+  },
+);

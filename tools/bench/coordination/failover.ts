@@ -1,0 +1,137 @@
+/**
+ * Follows many watchers of distinct untagged prefixes through a SIGKILL of the node that is the primary of the most
+ * partitions. The watchers run in a child process, so that they do not delay the requests that this process measures.
+ */
+import { setTimeout as delay } from 'node:timers/promises';
+import type { Client } from '../../../src/client.ts';
+import { Child } from '../../child.ts';
+import { quantile } from '../../figures.ts';
+import type { NodeProcess } from '../../start/node-process.ts';
+import { settlingArgs, type Usage } from '../micro/memory/gc-watch.ts';
+import { latencies, secondsFor } from '../store/comparison.ts';
+import { KeyvalCluster } from '../store/systems.ts';
+import type { Measurement, Settings } from './settings.ts';
+import type { Recovery, WatchersRequest } from './watchers.ts';
+
+const EVENTS_BEFORE_KILL = 4;
+const WRITE_LOOPS = 64;
+/** Enough keys to reach every partition. */
+const OTHER_KEYS = Array.from({ length: 2000 }, (_, index) => `other/${index}`);
+const OTHER_LOOPS = 4;
+/** A node measures its own memory only periodically. */
+const ACCOUNTING_MS = 1200;
+const AGENT = new URL('../../node-agent.ts', import.meta.url).href;
+
+/** The figures of one round, by their titles in the report. */
+type Figures = Record<string, number>;
+
+interface Memory {
+  readonly accounted: number;
+  readonly 'heap and buffers': number;
+  readonly resident: number;
+}
+
+export async function measureFailovers(settings: Settings): Promise<Measurement[]> {
+  const rounds: Figures[] = [];
+  while (rounds.length < settings.failovers) rounds.push(await measureFailover(settings));
+  return Object.keys(rounds[0] as Figures).map((measure) => ({
+    measure,
+    figures: rounds.map((figures) => figures[measure] as number),
+  }));
+}
+
+async function measureFailover({ folder, port, watchers: count, roundMs }: Settings): Promise<Figures> {
+  const execArgv = [...settlingArgs, '--import', AGENT];
+  await using cluster = await KeyvalCluster.start({ nodes: 3, store: 'none', folder, port, execArgv });
+  await using client = await cluster.connect();
+  await using child = new Child(new URL('watchers.ts', import.meta.url));
+  const ask = (request: WatchersRequest): Promise<Recovery> => child.ask(request);
+  const prefixes = Array.from({ length: count }, (_, index) => `service/${index}/`);
+  const writeEvents = (name: string): Promise<void> =>
+    putAll(
+      client,
+      prefixes.map((prefix) => prefix + name),
+    );
+  await putAll(client, OTHER_KEYS);
+  const nodes = await sortByPrimaries(client, cluster.nodes);
+
+  const before = await measureMemory(client, nodes);
+  const startSeconds = await secondsFor(() => ask({ type: 'start', endpoints: cluster.endpoints, prefixes }));
+  for (let event = 0; event < EVENTS_BEFORE_KILL; event++) await writeEvents(`${event}`);
+  await ask({ type: 'receive', count: EVENTS_BEFORE_KILL });
+  const after = await measureMemory(client, nodes);
+
+  const nowMs = (): number => Number(process.hrtime.bigint()) / 1e6;
+  const victim = nodes[0] as NodeProcess;
+  const killedMs = nowMs();
+  process.kill(victim.pid as number, 'SIGKILL');
+  await victim.ended;
+  await Promise.all(OTHER_KEYS.map((key) => client.get(key)));
+  const availableMs = nowMs();
+  await ask({ type: 'recover' });
+  const [gets, puts] = await measureOtherRequests(client, roundMs);
+  await writeEvents('after');
+  const { resynced, lastSyncedMs } = await ask({ type: 'receive', count: EVENTS_BEFORE_KILL + 1 });
+
+  const figures: Figures = {
+    [`start ${count.toLocaleString('en')} watchers: s`]: startSeconds,
+    'SIGKILL until all partitions serve gets: s': (availableMs - killedMs) / 1000,
+    // Watchers that resume quickly report nothing, but they cannot have been live before their partitions.
+    'SIGKILL until all watchers are live: s': (Math.max(lastSyncedMs, availableMs) - killedMs) / 1000,
+    'watchers that reported stale and then synced': resynced,
+    'other gets afterwards: p99, ms': quantile(gets, 0.99),
+    'other puts afterwards: p99, ms': quantile(puts, 0.99),
+  };
+  for (const kind of ['accounted', 'heap and buffers', 'resident'] as const) {
+    for (const [index, memory] of after.entries()) {
+      const node = index === 0 ? 'node 1 (most primaries)' : `node ${index + 1}`;
+      figures[`${kind} per watcher, ${node}: KiB`] = (memory[kind] - (before[index] as Memory)[kind]) / count / 1024;
+    }
+  }
+  return figures;
+}
+
+/** Writes each key with its own name as the value. */
+async function putAll(client: Client, keys: readonly string[]): Promise<void> {
+  const pending = keys.values();
+  const loop = async (): Promise<void> => {
+    for (const key of pending) await client.put(key, key);
+  };
+  await Promise.all(Array.from({ length: WRITE_LOOPS }, loop));
+}
+
+/** Returns the nodes, starting with the one that is the primary of the most partitions. */
+async function sortByPrimaries(client: Client, nodes: readonly NodeProcess[]): Promise<NodeProcess[]> {
+  const partitions = await client.admin().partitions();
+  const countOf = ({ address }: NodeProcess): number => partitions.filter(({ primary }) => primary === address).length;
+  return nodes.toSorted((one, other) => countOf(other) - countOf(one));
+}
+
+/** Returns the memory of each node in bytes, after a full garbage collection. */
+async function measureMemory(client: Client, nodes: readonly NodeProcess[]): Promise<Memory[]> {
+  const usages: Usage[] = [];
+  // Collecting on all nodes at the same time could stall a majority.
+  for (const node of nodes) usages.push(await node.ask<Usage>('memory'));
+  await delay(ACCOUNTING_MS);
+  const status = await client.status();
+  return nodes.map(({ address }, index) => {
+    const node = status.nodes.find(({ endpoint }) => endpoint === address);
+    if (node?.state !== 'up') throw new Error(`the node ${address} did not report its memory`);
+    const { heapBytes, arrayBufferBytes, residentBytes } = usages[index] as Usage;
+    return {
+      accounted: node.memory.usedBytes,
+      'heap and buffers': heapBytes + arrayBufferBytes,
+      resident: residentBytes,
+    };
+  });
+}
+
+/** Returns the latencies of concurrent gets and puts of keys that no watcher covers. */
+function measureOtherRequests(client: Client, durationMs: number): Promise<[gets: number[], puts: number[]]> {
+  let requests = 0;
+  const nextKey = (): string => OTHER_KEYS[requests++ % OTHER_KEYS.length] as string;
+  return Promise.all([
+    latencies(OTHER_LOOPS, durationMs, () => client.get(nextKey())),
+    latencies(OTHER_LOOPS, durationMs, () => client.put(nextKey(), 'value')),
+  ]);
+}

@@ -1,0 +1,120 @@
+/** Measures two-key transactions. Each loop increments its own pair of keys, so that there is no contention. */
+import type { Etcd3, IKeyValue } from 'etcd3';
+import type { Client } from '../../../src/client.ts';
+import { EtcdCluster } from '../../etcd.ts';
+import { alternateAfterWarmUp, type Comparison } from '../store/comparison.ts';
+import { untilIdle } from '../store/cpu-time.ts';
+import { KeyvalCluster } from '../store/systems.ts';
+import type { Settings } from './settings.ts';
+
+const LOOPS = 64;
+
+interface Pair {
+  readonly keys: readonly [string, string];
+  /** The number of transactions that have committed, which is also the value of both keys. */
+  count: number;
+}
+
+/** The methods that increment a pair throw if the transaction does not commit. */
+interface System {
+  get(key: string): Promise<string | null>;
+  put(key: string, value: string): Promise<unknown>;
+  /** Checks both values and writes both keys, in one round trip. */
+  checkAndWrite(pair: Pair): Promise<unknown>;
+  /** Reads both keys, and writes them if they have not changed, in two round trips. */
+  readModifyWrite(pair: Pair): Promise<unknown>;
+}
+
+export async function compareTransactions(settings: Settings): Promise<Comparison[]> {
+  const { folder, etcdFolder, port, rounds, roundMs } = settings;
+  await using etcd = await EtcdCluster.start(etcdFolder);
+  await using cluster = await KeyvalCluster.start({ nodes: 3, store: 'none', folder, port });
+  await using client = await cluster.connect();
+  const comparisons: Comparison[] = [];
+  const methods = [
+    ['checkAndWrite', 'check and write two keys'],
+    ['readModifyWrite', 'read, modify and write two keys'],
+  ] as const;
+  for (const [method, title] of methods) {
+    const rate = (system: System) => async (): Promise<number> => {
+      await untilIdle([...etcd.pids, ...cluster.pids]);
+      return await measureRate(system, system[method], roundMs);
+    };
+    const rates = await alternateAfterWarmUp(rounds, {
+      keyval: rate(keyvalSystem(client)),
+      etcd: rate(etcdSystem(etcd.client)),
+    });
+    const measure = `${title}, ${LOOPS} loops: per second`;
+    comparisons.push({ measure, keyval: rates.keyval, reference: 'etcd', referenceFigures: rates.etcd });
+  }
+  return comparisons;
+}
+
+/** Returns the transactions per second. Throws unless every key has been incremented once per transaction. */
+async function measureRate(system: System, increment: System['checkAndWrite'], durationMs: number): Promise<number> {
+  const pairs = Array.from({ length: LOOPS }, (_, loop): Pair => ({ keys: [`{${loop}}/a`, `{${loop}}/b`], count: 0 }));
+  await Promise.all(pairs.flatMap(({ keys }) => keys.map((key) => system.put(key, '0'))));
+  const startMs = performance.now();
+  const loop = async (pair: Pair): Promise<void> => {
+    do {
+      await increment(pair);
+      pair.count += 1;
+    } while (performance.now() - startMs < durationMs);
+  };
+  await Promise.all(pairs.map(loop));
+  const seconds = (performance.now() - startMs) / 1000;
+  for (const { keys, count } of pairs) {
+    const values = await Promise.all(keys.map(system.get));
+    if (values.some((value) => value !== `${count}`)) {
+      throw new Error(`the keys ${keys.join(' and ')} hold ${values.join(' and ')} after ${count} transactions`);
+    }
+  }
+  return pairs.reduce((sum, { count }) => sum + count, 0) / seconds;
+}
+
+function keyvalSystem(client: Client): System {
+  return {
+    get: (key) => client.get(key),
+    put: (key, value) => client.put(key, value),
+    checkAndWrite: ({ keys: [a, b], count }) =>
+      client.atomic([
+        { check: a, value: `${count}` },
+        { check: b, value: `${count}` },
+        { put: a, value: `${count + 1}` },
+        { put: b, value: `${count + 1}` },
+      ]),
+    readModifyWrite: ({ keys }) =>
+      client.transaction(async (tx) => {
+        const values = await tx.getMany(keys);
+        for (const [index, key] of keys.entries()) tx.put(key, `${Number(values[index]) + 1}`);
+      }),
+  };
+}
+
+function etcdSystem(client: Etcd3): System {
+  const expectSuccess = ({ succeeded }: { succeeded: boolean }): void => {
+    if (!succeeded) throw new Error('an etcd transaction failed its checks, although no other loop writes its keys');
+  };
+  return {
+    get: (key) => client.get(key).string(),
+    put: (key, value) => client.put(key).value(value).exec(),
+    checkAndWrite: async ({ keys: [a, b], count }) => {
+      const checks = client.if(a, 'Value', '==', `${count}`).and(b, 'Value', '==', `${count}`);
+      const next = `${count + 1}`;
+      expectSuccess(await checks.then(client.put(a).value(next), client.put(b).value(next)).commit());
+    },
+    // One request reads both keys, whereas the client's `stm` would send one for each.
+    readModifyWrite: async ({ keys }) => {
+      const reads = keys.map((key) => ({ request_range: { key: Buffer.from(key) } }));
+      const { responses } = await client.kv.txn({ success: reads });
+      const entries = responses.map(({ response_range }) => response_range.kvs[0] as IKeyValue);
+      const reply = await client.kv.txn({
+        compare: entries.map(({ key, mod_revision }) => ({ key, target: 'Mod', result: 'Equal', mod_revision })),
+        success: entries.map(({ key, value }) => ({
+          request_put: { key, value: Buffer.from(`${Number(value.toString()) + 1}`) },
+        })),
+      });
+      expectSuccess(reply);
+    },
+  };
+}
