@@ -248,3 +248,28 @@ export function operationsPayload(operations: readonly OperationParts[]): Buffer
   });
   return Buffer.concat([u16(operations.length), ...encoded]);
 }
+
+/** MGET. The first operation's key selects the partition. */
+export function multiGet(operations: readonly OperationParts[], flags = 0): Buffer {
+  const key = Buffer.from(operations[0]?.[1] ?? '');
+  return Buffer.concat([u32(PLENTY_MS), u8(flags), bytes16(key), operationsPayload(operations)]);
+}
+
+export interface PollParts {
+  readonly range: string | Uint8Array;
+  readonly positions: readonly (readonly [partition: number, revision: bigint])[];
+  /** By default, the range is a prefix and values are requested. */
+  readonly flags?: number;
+  readonly cluster?: number;
+  readonly waitMs?: number;
+}
+
+export function poll({ range: watched, positions, flags = 3, cluster = 0, waitMs = 60_000 }: PollParts): Buffer {
+  const head = [u32(waitMs), u8(flags), u32(cluster), u16(positions.length), bytes16(Buffer.from(watched))];
+  return Buffer.concat([...head, ...positions.flatMap(([partition, revision]) => [u16(partition), u64(revision)])]);
+}
+
+/** A POLL that starts to watch a prefix. */
+export function firstPoll(prefix: string | Uint8Array, partitions: readonly number[]): Buffer {
+  return poll({ range: prefix, flags: 7, positions: partitions.map((partition) => [partition, 0n]) });
+}

@@ -3,6 +3,7 @@
 import test from 'ava';
 import { codes } from '../../src/errors.ts';
 import { Part } from '../../src/node/snapshot/layout.ts';
+import * as atomic from '../../src/protocol/atomic-codec.ts';
 import * as client from '../../src/protocol/client-codec.ts';
 import * as exporting from '../../src/protocol/export-codec.ts';
 import * as limits from '../../src/protocol/limits.ts';
@@ -10,6 +11,7 @@ import * as loading from '../../src/protocol/load-codec.ts';
 import * as opcodes from '../../src/protocol/opcode.ts';
 import { WriteKind } from '../../src/protocol/operations.ts';
 import * as peer from '../../src/protocol/peer-codec.ts';
+import * as polling from '../../src/protocol/poll-codec.ts';
 import * as ranging from '../../src/protocol/range-codec.ts';
 import { VINE_KEY, VINE_KEY_LENGTH } from '../../src/protocol/vine-codec.ts';
 import {
@@ -100,7 +102,22 @@ for (const { heading, rows } of tables.filter((table) => table.columns[0] === 'o
 }
 
 /** Where the code reads a field that the document describes. */
-const places: readonly [heading: string, field: string, at: number][] = [
+const places: readonly [heading: string, field: string, at: number, table?: number][] = [
+  ['Operations', 'key', atomic.OPERATION_HEAD_BYTES],
+  ['ATOM', 'reason', atomic.FAILED_REASON],
+  ['ATOM', 'index', atomic.FAILED_INDEX],
+  ['MGET', 'key', client.READ_KEY],
+  ['MGOT', 'values', atomic.FAILED_REASON],
+  ['POLL', 'flags', polling.POLL_FLAGS],
+  ['POLL', 'cluster', polling.POLL_CLUSTER],
+  ['POLL', 'count', polling.POLL_COUNT],
+  ['POLL', 'range', polling.POLL_RANGE],
+  ['PLLD', 'sections', polling.POLLED_SECTIONS],
+  ['PLLD', 'head', polling.SECTION_HEAD, 1],
+  ['PLLD', 'batches', polling.SECTION_BATCHES, 1],
+  ['PLLD', 'events', polling.BATCH_EVENTS, 3],
+  ['PLLD', 'value length', polling.EVENT_VALUE_LENGTH, 4],
+  ['PLLD', 'key', polling.EVENT_KEY, 4],
   ['GETK', 'flags', client.READ_FLAGS],
   ['GETK', 'key', client.READ_KEY],
   ['Writes', 'attachment', WRITE_ATTACH_EPOCH],
@@ -195,9 +212,17 @@ const places: readonly [heading: string, field: string, at: number][] = [
   ['SNPD', 'status', peer.SNAPPED_STATUS],
 ];
 
+test('the documented operations, failure reasons and poll statuses have the numbers of the code', (t) => {
+  const numbers = (heading: string, table: number): number[] =>
+    tableUnder(heading, table).rows.map(([number = '']) => numberIn(number));
+  t.deepEqual(numbers('Operations', 1), Object.values(atomic.AtomicKind));
+  t.deepEqual(numbers('ATOM', 1), Object.values(atomic.AtomicFailure));
+  t.deepEqual(numbers('PLLD', 2), Object.values(polling.PollStatus));
+});
+
 test('the code reads the fields where the document has them', (t) => {
-  for (const [heading, field, at] of places) {
-    const row = tableUnder(heading).rows.find(([, name]) => name === field);
+  for (const [heading, field, at, table] of places) {
+    const row = tableUnder(heading, table).rows.find(([, name]) => name === field);
     t.is(row?.[0], String(at), `${heading} ${field}`);
   }
   const record = tableUnder('APND', 1).rows.map(([offset, field]) => [field, Number(offset)]);

@@ -28,6 +28,8 @@ test('the kinds of entries have their numbers for ever', (t) => {
       ['endDelay', 11],
       ['timeToLive', 12],
       ['putRows', 13],
+      ['atomic', 14],
+      ['feed', 15],
     ],
   );
 });

@@ -117,7 +117,7 @@ test('a lock and a group of locks refuse what they do not know, and are held as 
     [
       // @ts-expect-error the lock guards by itself
       () => lock.put('v', { fence: lock }),
-      "lock.put: unknown option 'fence'; valid options: timeoutMs, signal, ifRevision, ttlMs, ifAbsent",
+      "lock.put: unknown option 'fence'; valid options: timeoutMs, signal, ifRevision, ttlMs, ifAbsent, ephemeral",
     ],
     [() => one.delete({ ifRevison: 5n }), "lock.delete: unknown option 'ifRevison'; did you mean ifRevision?"],
     [() => one.on('lost'), 'listener must be a function, got undefined'],

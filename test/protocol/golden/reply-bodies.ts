@@ -1,7 +1,9 @@
 /** Bodies of the replies of nodes. */
+import { FAILED_REASON } from '../../../src/protocol/atomic-codec.ts';
 import * as codec from '../../../src/protocol/client-codec.ts';
 import * as exporting from '../../../src/protocol/export-codec.ts';
 import { DONE, FAIL } from '../../../src/protocol/opcode.ts';
+import * as polling from '../../../src/protocol/poll-codec.ts';
 import * as ranging from '../../../src/protocol/range-codec.ts';
 import { decodeOne } from '../../helpers/decode.ts';
 import { encoded } from '../../helpers/encode.ts';
@@ -48,6 +50,30 @@ export const done: BodyCodec = {
     put(writer, decodeOne(frame).body);
   },
 };
+
+export const multiGot: BodyCodec = ofLayout([
+  ['outcome', 'u8', codec.DONE_OUTCOME],
+  ['revision', 'u64', codec.DONE_EPOCH],
+  ['payload', 'rest', FAILED_REASON],
+]);
+
+const FIRST_BATCH = polling.POLLED_SECTIONS + polling.SECTION_BATCHES;
+const FIRST_EVENT = FIRST_BATCH + polling.BATCH_EVENTS;
+
+/** A PLLD whose first section has a batch. It names the fields up to the key of the first event. */
+export const polled: BodyCodec = ofLayout([
+  ['cluster', 'u32', 0],
+  ['partition', 'u16', polling.POLLED_SECTIONS],
+  ['status', 'u8', polling.POLLED_SECTIONS + polling.SECTION_STATUS],
+  ['head', 'u64', polling.POLLED_SECTIONS + polling.SECTION_HEAD],
+  ['sectionLength', 'u32', polling.POLLED_SECTIONS + polling.SECTION_LENGTH],
+  ['revision', 'u64', FIRST_BATCH],
+  ['batchLength', 'u32', FIRST_BATCH + polling.BATCH_LENGTH],
+  ['cause', 'u8', FIRST_EVENT],
+  ['keyLength', 'u16', FIRST_EVENT + polling.EVENT_KEY_LENGTH],
+  ['valueLength', 'u32', FIRST_EVENT + polling.EVENT_VALUE_LENGTH],
+  ['rest', 'rest', FIRST_EVENT + polling.EVENT_KEY],
+]);
 
 export const exported: BodyCodec = ofLayout([
   ['flags', 'u8', exporting.EXPORTED_FLAGS],

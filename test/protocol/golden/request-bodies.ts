@@ -5,6 +5,7 @@ import * as codec from '../../../src/protocol/client-codec.ts';
 import * as exporting from '../../../src/protocol/export-codec.ts';
 import type { FrameWriter } from '../../../src/protocol/frame-writer.ts';
 import { FRAME_HEADER_BYTES } from '../../../src/protocol/limits.ts';
+import * as polling from '../../../src/protocol/poll-codec.ts';
 import * as ranging from '../../../src/protocol/range-codec.ts';
 import {
   WRITE_ATTACH_EPOCH,
@@ -46,6 +47,22 @@ export const write: BodyCodec = ofLayout([
   ['revision', 'u64', WRITE_EPOCH],
   ['key', 'bytes16', WRITE_KEY_LENGTH],
   ['payload', 'rest'],
+]);
+
+export const multiGet: BodyCodec = ofLayout([
+  ['timeLeftMs', 'u32', 0],
+  ['flags', 'u8', codec.READ_FLAGS],
+  ['key', 'bytes16', codec.READ_KEY_LENGTH],
+  ['operations', 'rest'],
+]);
+
+export const poll: BodyCodec = ofLayout([
+  ['waitMs', 'u32', 0],
+  ['flags', 'u8', polling.POLL_FLAGS],
+  ['cluster', 'u32', polling.POLL_CLUSTER],
+  ['count', 'u16', polling.POLL_COUNT],
+  ['range', 'bytes16', polling.POLL_RANGE_LENGTH],
+  ['positions', 'rest'],
 ]);
 
 export const attach: BodyCodec = ofLayout([
