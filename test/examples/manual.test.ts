@@ -21,10 +21,10 @@ test('every lock example in the manual has one row in support/lock-examples.ts',
   t.is(examples.length, LOCK_EXAMPLES.length);
 });
 
-test('the only file in examples/ that takes a lock is the one that fenced-rows.test.ts covers', (t) => {
+test('the only files in examples/ that take a lock are those that have their own tests', (t) => {
   t.deepEqual(
     exampleFiles().filter((file) => TAKES_LOCK.test(readText(file))),
-    ['examples/fenced-rows.ts'],
+    ['examples/fenced-rows.ts', 'examples/service-discovery.ts'],
   );
 });
 

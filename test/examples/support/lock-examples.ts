@@ -97,6 +97,22 @@ export const LOCK_EXAMPLES: readonly LockExample[] = [
   },
   { page: 'docs/guide/locks.md', marker: "'orders'", locks: ['orders'], writes: 1, result: { orders: /^saved$/ } },
   { page: 'docs/guide/locks.md', marker: "'stuck'", locks: ['stuck'], writes: 0, result: {} },
+  {
+    page: 'docs/guide/ephemeral-keys.md',
+    marker: 'kv.register(',
+    locks: ['svc/api/host-1'],
+    writes: 2,
+    writeRequest: /ATOM/,
+    result: {},
+  },
+  {
+    page: 'docs/guide/ephemeral-keys.md',
+    marker: "'indexer'",
+    locks: ['indexer'],
+    writes: 1,
+    writeRequest: /ATOM/,
+    result: {},
+  },
   { page: 'docs/guide/migrating.md', marker: "'report'", locks: ['report'], writes: 1, result: { report: /^made/ } },
   { page: 'docs/guide/migrating.md', marker: "'scheduler'", locks: ['scheduler'], writes: 2, result: {} },
   {
@@ -113,7 +129,7 @@ export const LOCK_EXAMPLES: readonly LockExample[] = [
 ];
 
 /** Matches code that takes a keyval lock through the client, the command line or HTTP. */
-export const TAKES_LOCK: RegExp = /\.(?:lock|tryLock|withLock)\(|\bkeyval lock |\/lock\//;
+export const TAKES_LOCK: RegExp = /\.(?:lock|tryLock|withLock|register)\(|\bkeyval lock |\/lock\//;
 
 /** Returns every lock example of the manual. In a list of independent commands, each line is an example. */
 export function printedLockExamples(): PrintedExample[] {
