@@ -8,7 +8,7 @@ import type { PartitionState } from '../../node/partition/partition-state.ts';
  * in which the keys and locks are stored.
  */
 export function digestOf(state: PartitionState): number {
-  const held = keysDigest(state) + Math.imul(locksDigest(state), 3) + Math.imul(sessionsDigest(state), 7);
+  const held = keysDigest(state, true) + Math.imul(locksDigest(state), 3) + Math.imul(sessionsDigest(state), 7);
   return (held + Math.imul(lossesDigest(state), 11)) | 0;
 }
 
@@ -19,14 +19,16 @@ function lossesDigest({ losses }: PartitionState): number {
   return sum;
 }
 
-export function keysDigest({ keys }: PartitionState): number {
-  let sum = keys.size;
+/** Returns a hash of a replica's keys. By default it omits the ephemeral keys, as a store does (C21). */
+export function keysDigest({ keys }: PartitionState, withEphemeral = false): number {
+  let sum = 0;
   for (let slot = keys.next(0); slot >= 0; slot = keys.next(slot + 1)) {
+    if (!withEphemeral && keys.isEphemeral(slot)) continue;
     const bytes = new Uint8Array(keys.keyLength(slot) + keys.valueLength(slot));
     keys.copyKey(slot, bytes, 0);
     keys.copyValue(slot, bytes, keys.keyLength(slot));
     const words = [keys.keyLength(slot), keys.epoch(slot), keys.operation(slot), keys.deadlineMs(slot) % 2 ** 32];
-    sum = (sum + hashOf(bytes, words)) | 0;
+    sum = (sum + 1 + hashOf(bytes, words)) | 0;
   }
   return sum;
 }
