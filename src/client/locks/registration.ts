@@ -73,6 +73,8 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
   readonly #lockOptions: LockOptions;
   readonly #closer: AbortController = new AbortController();
   #value: V;
+  /** The value of the last write that was sent. */
+  #sent: V | undefined;
   #lock: Lock<V> | null = null;
   /** Settles when the last write has ended. Writes are sent one at a time, so the key ends up with the latest value. */
   #writing: Promise<unknown> = Promise.resolve();
@@ -131,7 +133,10 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
   }
 
   async #write(lock: Lock<V>, options: RequestOptions | undefined): Promise<void> {
-    const writing = this.#writing.then(() => lock.put(this.#value, { ...options, ephemeral: true }));
+    const writing = this.#writing.then(() => {
+      this.#sent = this.#value;
+      return lock.put(this.#value, { ...options, ephemeral: true });
+    });
     this.#writing = writing.catch(ignore);
     await writing;
   }
@@ -181,14 +186,10 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
   }
 
   async #tryRestore(signal: AbortSignal): Promise<void> {
-    let written = this.#value;
     const lock = await this.#acquire({ signal });
     try {
       // `update` may have been called while the value was being written.
-      while (!Object.is(written, this.#value)) {
-        written = this.#value;
-        await this.#write(lock, { signal });
-      }
+      while (!Object.is(this.#sent, this.#value)) await this.#write(lock, { signal });
     } catch (error) {
       await lock[Symbol.asyncDispose]();
       throw error;
