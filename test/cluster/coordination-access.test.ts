@@ -1,0 +1,89 @@
+/** Transactions, watches and ephemeral keys on a simulated cluster with an old member, and for a restricted user (C6). */
+import { RECOVERY_VERSION } from '../../src/base/versions.ts';
+import type { Client } from '../../src/client/client.ts';
+import { formatHash } from '../../src/node/access/hash-text.ts';
+import { hashPassword } from '../../src/protocol/password-proofs.ts';
+import { simCrypto } from '../../src/testing/world/sim-random.ts';
+import { handOver, nodeOf, Recorder, synced } from '../node/support/coordination.ts';
+import { type StoredCluster, scenario } from '../node/support/stored-cluster.ts';
+
+const CALLS: Readonly<Record<string, (client: Client) => Promise<unknown>>> = {
+  atomic: (client) => client.atomic([{ put: 'atomic', value: '1' }]),
+  'multi-get': (client) => client.atomic([{ get: 'atomic' }]),
+  transaction: (client) => client.transaction(async (tx) => tx.put('transaction', (await tx.get('absent')) ?? '1')),
+  watch: (client) => client.watch({ key: 'atomic' })[Symbol.asyncIterator]().next(),
+  mirror: (client) => client.mirror(''),
+  register: (client) => client.register('register', '1'),
+  'ephemeral put': (client) => client.withLock('put', (lock) => lock.put('1', { ephemeral: true })),
+};
+
+for (const role of ['the primary', 'a backup']) {
+  scenario(`each call fails with KV_VERSION until ${role} is upgraded`, { isUpgraded: true }, async (t, c) => {
+    const { client } = c.sim.addClient();
+    const [old] = c.backups;
+    const others = c.seats.filter((seat) => seat !== old);
+    await c.roll(null, others);
+    await handOver(c, role === 'the primary' ? old : (others[0] as typeof old));
+    await c.sleep(1000);
+    for (const [name, call] of Object.entries(CALLS)) await t.throwsAsync(call(client), { code: 'KV_VERSION' }, name);
+    t.is(c.primary === old, role === 'the primary');
+    t.deepEqual(await c.content(), {});
+    await c.roll(null, [old]);
+    await c.until(() => c.map.settings.clusterVersion >= RECOVERY_VERSION);
+    await c.sleep(1000);
+    for (const call of Object.values(CALLS)) await call(client);
+    t.deepEqual(await c.content(), { atomic: '1', transaction: '1', register: '1' });
+  });
+}
+
+const WITH_SECRET = { secret: Buffer.from('secret') };
+const FORBIDDEN = { code: 'KV_FORBIDDEN' };
+const passwordHash = formatHash(await hashPassword(simCrypto, 'password', Buffer.alloc(16, 1)));
+
+function grant(c: StoredCluster, read: string[]): void {
+  const users = [{ name: 'anna', passwordHash, read, write: ['own/', 'write/'], lock: ['own/', 'lock/'] }];
+  for (const seat of c.seats) nodeOf(seat).context.access.replace({ users });
+}
+
+function logIn(c: StoredCluster): Client {
+  grant(c, ['own/', 'read/']);
+  return c.sim.addClient({ user: 'anna', password: 'password' }).client;
+}
+
+scenario('C6: every operation of a transaction needs its own permission', WITH_SECRET, async (t, c) => {
+  const anna = logIn(c);
+  const allowed = { put: 'own/a', value: '1' };
+  for (const forbidden of [
+    { check: 'write/a', exists: false },
+    { get: 'write/a' },
+    { put: 'read/a', value: '1' },
+    { delete: 'read/a' },
+    { incr: 'read/a' },
+    { incr: 'write/a' },
+  ]) {
+    await t.throwsAsync(anna.atomic([allowed, forbidden]), FORBIDDEN, JSON.stringify(forbidden));
+    await t.throwsAsync(anna.atomic([forbidden, allowed]), FORBIDDEN, JSON.stringify(forbidden));
+  }
+  const { key, token } = await c.client.lock('read/lock');
+  await t.throwsAsync(anna.atomic([allowed], { fence: { key, token } }), FORBIDDEN);
+  await t.throwsAsync(anna.register('write/a', '1'), FORBIDDEN);
+  await t.throwsAsync(anna.register('lock/a', '1'), FORBIDDEN);
+  t.deepEqual(await c.content(), {});
+  t.not(await c.client.tryLock('lock/a'), null);
+
+  const fence = await anna.lock('lock/b');
+  await anna.atomic([{ check: 'read/a', exists: false }, { put: 'write/a', value: '1' }, { incr: 'own/a' }], { fence });
+  await anna.register('own/service', 'up');
+  t.deepEqual(await c.content(), { 'write/a': '1', 'own/a': '1', 'own/service': 'up' });
+});
+
+scenario('C13: a watch needs read on its whole prefix, for as long as it runs', WITH_SECRET, async (t, c) => {
+  const anna = logIn(c);
+  for (const range of [{ prefix: '' }, { prefix: 'own' }, { prefix: 'write/' }, { key: 'write/a' }])
+    t.deepEqual(await new Recorder(c, anna, range).through('synced'), ['error KV_FORBIDDEN']);
+  const [own, revoked] = [await synced(c, { prefix: 'own/' }, anna), await synced(c, { prefix: 'read/' }, anna)];
+  grant(c, ['own/']);
+  await c.client.atomic(['own/a', 'read/a'].map((put) => ({ put, value: '1' })));
+  t.deepEqual(await revoked.through('error KV_FORBIDDEN'), ['error KV_FORBIDDEN']);
+  t.deepEqual(await own.through('write own/a=1'), ['write own/a=1']);
+});

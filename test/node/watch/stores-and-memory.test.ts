@@ -1,0 +1,76 @@
+/** Watches on a simulated cluster with a failing store or without free memory (C13). */
+import { linesUntilSynced, slotOf, synced } from '../support/coordination.ts';
+import { BEHIND, scenario, THROUGH } from '../support/stored-cluster.ts';
+
+const prefix = 'app/';
+
+scenario(
+  'C13: a change that a crash takes before it is stored is never delivered',
+  { stores: THROUGH },
+  async (t, c) => {
+    const writer = c.sim.addClient();
+    await writer.client.put('app/a', 'stored');
+    const watch = await synced(c, { prefix });
+    const mend = c.suffer('down');
+    t.true(await c.waits(writer.client.put('app/b', 'lost')));
+    t.true(slotOf(c.primary, 'app/b') >= 0);
+    c.kill();
+    writer.process.crash(false);
+    mend();
+    await c.start();
+    t.deepEqual(await watch.through('synced'), ['stale', 'reset data-loss', 'list app/a=stored', 'synced']);
+  },
+);
+
+scenario('C13: a stalled store holds back changes, and makes the watch stale', { stores: THROUGH }, async (t, c) => {
+  const registration = await c.client.register('app/service', 'up');
+  const watch = await synced(c, { prefix });
+  const mend = c.suffer('stalled');
+  const writing = c.client.put('app/a', '1', { timeoutMs: 100_000 });
+  await c.until(() => slotOf(c.primary, 'app/a') >= 0);
+  const closing = registration.close();
+  t.deepEqual(await watch.through('stale'), ['stale']);
+  mend();
+  await Promise.all([writing, closing]);
+  const lines = await watch.through('synced', 'release app/service');
+  t.deepEqual(lines, ['write app/a=1', 'release app/service', 'synced']);
+});
+
+scenario('C13: in behind mode, a stalled store does not delay changes', { stores: BEHIND }, async (t, c) => {
+  const watch = await synced(c, { prefix });
+  c.suffer('stalled');
+  await c.client.put('app/a', '1');
+  t.deepEqual(await watch.through('write app/a=1'), ['write app/a=1']);
+  t.deepEqual(c.storedKeys(), []);
+});
+
+scenario(
+  'a full node rejects a watch of a new range, and serves the existing ones',
+  { memoryBytesMax: 2 ** 20 },
+  async (t, c) => {
+    const { client } = c;
+    await client.put('app/a', '1');
+    const registration = await client.register('app/service', 'up');
+    const watch = await synced(c, { prefix });
+    let keys = 0;
+    for (const bytes of [20_000, 1000, 10]) {
+      const fill = async (): Promise<never> => {
+        for (; ; keys += 1) await client.put(`filler/${keys}`, 'x'.repeat(bytes));
+      };
+      await t.throwsAsync(fill, { code: 'KV_OUT_OF_MEMORY' });
+    }
+    const fresh = { prefix: 'new/'.repeat(500), timeoutMs: 2000 };
+    t.deepEqual(await linesUntilSynced(c, fresh), ['error KV_OUT_OF_MEMORY']);
+    t.deepEqual(await linesUntilSynced(c, { prefix }), [
+      'reset start',
+      'list app/a=1',
+      'list app/service=up',
+      'synced',
+    ]);
+    await client.delete('app/a');
+    await registration.close();
+    t.deepEqual(await watch.through('release app/service'), ['delete app/a', 'release app/service']);
+    await client.atomic(Array.from({ length: 20 }, (_, index) => ({ delete: `filler/${index}` })));
+    t.deepEqual(await linesUntilSynced(c, fresh), ['reset start', 'synced']);
+  },
+);
