@@ -51,6 +51,11 @@ groups:
         for: 15m
         labels: { severity: warning }
         annotations: { summary: 'Locks keep expiring because their holders crash or hang. The node logs identify the holders.' }
+      - alert: KeyvalWatchesLag
+        expr: sum by (job) (increase(keyval_watch_resets_total{reason="lagged"}[10m])) > 0
+        for: 30m
+        labels: { severity: warning }
+        annotations: { summary: 'Watches keep falling behind and listing their keys again. Speed up their readers or watch narrower prefixes.' }
       - alert: KeyvalStoreLags
         expr: keyval_store_lag_seconds > 30 or keyval_store_failing == 1
         for: 1m

@@ -62,6 +62,17 @@ export interface NodeFacts {
   readonly keys: number;
   /** The number of keys in this node's memory, as a primary or as a backup. Nodes before protocol version 5 omit it. */
   readonly heldKeys?: number;
+  /** How many of `keys` are ephemeral. Nodes before protocol version 5 omit it. */
+  readonly ephemeralKeys?: number;
+  /** The node's load from watches. Nodes before protocol version 5 omit it. */
+  readonly watches?: {
+    /** The number of polls that are waiting for a change. A watch has at most one on each node. */
+    readonly polls: number;
+    /** The number of watched keys and prefixes, counted once for each partition of which this node is the primary. */
+    readonly feeds: number;
+    /** The memory that buffers recent changes, as a primary or as a backup, in bytes. */
+    readonly bufferBytes: number;
+  };
   /** The number of held locks in the partitions of which this node is the primary. */
   readonly locks: number;
   /** The number of queued lock requests in the partitions of which this node is the primary. */

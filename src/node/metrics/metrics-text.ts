@@ -28,6 +28,7 @@ export function metricsText(node: Node): string {
     writeProcessMetrics,
     writeRequestMetrics,
     writeKeyAndLockMetrics,
+    writeCoordinationMetrics,
     writeReplicationMetrics,
     writeClusterMetrics,
     writeStoreMetrics,
@@ -146,6 +147,41 @@ function writeKeyAndLockMetrics(out: Exposition, node: Node): void {
     'Deadlock searches that may have missed a deadlock.',
     deadlocks.gaps.total,
   );
+}
+
+function writeCoordinationMetrics(out: Exposition, node: Node): void {
+  const { transactions, feedBudget } = node.context;
+  const { size, replies } = node.dataPlane.polls;
+  out.counter('keyval_transactions_total', 'Transactions that this node applied as primary, by outcome.', [
+    'outcome',
+    { committed: transactions.committed, rejected: transactions.rejected },
+  ]);
+  out.gauge(
+    'keyval_ephemeral_keys',
+    'Ephemeral keys in the partitions for which this node is primary.',
+    sum(node, ({ state }) => state.keys.ephemeralCount),
+  );
+  out.gauge('keyval_watch_polls', 'Polls of watches that are waiting for a change on this node.', size);
+  out.gauge(
+    'keyval_watch_feeds',
+    'Watched keys and prefixes, counted once for each partition for which this node is primary.',
+    sum(node, ({ state }) => state.feeds.size),
+  );
+  out.gauge('keyval_watch_buffer_bytes', 'Memory that buffers recent changes for watches.', feedBudget.bytes);
+  out.gauge(
+    'keyval_watch_buffer_limit_bytes',
+    'The size at which the oldest buffered changes are evicted.',
+    feedBudget.bytesMax,
+  );
+  out.counter(
+    'keyval_watch_batches_total',
+    'Batches sent to watches. A batch holds the changes of one revision.',
+    replies.batches,
+  );
+  out.counter('keyval_watch_resets_total', 'Times that a partition told a watch to list its keys again, by reason.', [
+    'reason',
+    { lagged: replies.resets.lagged, 'data-loss': replies.resets.dataLoss },
+  ]);
 }
 
 function writeReplicationMetrics(out: Exposition, node: Node): void {

@@ -408,6 +408,7 @@ export class PartitionPrimary {
       state.apply(log, position);
       this.#reply(kind, position);
       if (kind === EntryKind.expireKey) this.#expiryApplied(position);
+      else if (kind === WriteKind.atomic) this.#context.transactions.record(state);
     }
   }
 

@@ -50,6 +50,34 @@ test('requests, errors, keys and locks are counted, in series that stay the same
   await next;
 });
 
+test('transactions, watches and ephemeral keys are counted', async (t) => {
+  const node = await readyNode(t);
+  await using kv = await connect(node.address, { timeoutMs: 60_000 });
+  await using watch = kv.watch({ prefix: '{p}' });
+  const updates = watch[Symbol.asyncIterator]();
+  while ((await updates.next()).value?.type !== 'synced');
+  await kv.register('service', 'up');
+  await t.throwsAsync(kv.atomic([{ check: '{p}a', exists: true }, { delete: '{p}a' }]), { code: 'KV_CONFLICT' });
+  await kv.atomic([{ incr: '{p}a' }, { incr: '{p}b' }]);
+  await updates.next();
+  const waiting = updates.next();
+  while ((await scrape(node)).series.keyval_watch_polls === 0) await setTimeout(10);
+  const { series } = await scrape(node);
+  t.like(series, {
+    'keyval_transactions_total{outcome="committed"}': 2,
+    'keyval_transactions_total{outcome="rejected"}': 1,
+    'keyval_watch_resets_total{reason="lagged"}': 0,
+    keyval_watch_batches_total: 1,
+    keyval_watch_feeds: 1,
+    keyval_ephemeral_keys: 1,
+  });
+  const bufferBytes = series.keyval_watch_buffer_bytes;
+  t.true(bufferBytes > 0);
+  t.like(node.status(), { keys: 3, ephemeralKeys: 1, watches: { polls: 1, feeds: 1, bufferBytes } });
+  await watch.close();
+  await waiting;
+});
+
 test('the expiry of the certificate is told', async (t) => {
   using certificates = new Certificates();
   const { series } = await scrape(await readyNode(t, { ...certificates.options, tls: 'allow' }));

@@ -1,0 +1,16 @@
+/** Counts the outcomes of the transactions that a node applies as a primary. */
+import { ApplyStatus, type PartitionState } from '../partition/partition-state.ts';
+
+export class TransactionStats {
+  committed = 0;
+  /** The transactions that wrote nothing because of a check, an increment, the fence or an ephemeral key. */
+  rejected = 0;
+
+  /** Counts the transaction that `state` has just applied. */
+  record({ status, epoch, operation, entry }: PartitionState): void {
+    if (status === ApplyStatus.refused || status === ApplyStatus.fenced) this.rejected += 1;
+    // The retry of a committed transaction has the revision of the original entry (R22).
+    else if (status === ApplyStatus.applied && epoch === entry.epoch && operation === entry.operation)
+      this.committed += 1;
+  }
+}
