@@ -99,7 +99,9 @@ export class RowRestorer {
       } catch (error) {
         // A full node rejects the write before it evaluates the condition, but a key that exists needs no memory.
         const isFull = error instanceof KeyvalError && error.code === 'KV_OUT_OF_MEMORY';
-        if (!isFull || comparesFirst) throw error;
+        // An ephemeral key also rejects the write first (C20), and is compared like any other existing key.
+        const isEphemeral = error instanceof KeyvalError && error.code === 'KV_FENCED';
+        if (!isEphemeral && (!isFull || comparesFirst)) throw error;
       }
     }
     if (remainingMs === null) this.counts.keptExpired += 1;

@@ -5,7 +5,13 @@ import type { PutCounts } from '../../protocol/put-rows-codec.ts';
 import type { BytesClient } from '../shared/connection.ts';
 
 /** The errors that reject a whole batch although some or all of its rows may be accepted one by one. */
-const BATCH_ERROR_CODES: readonly Code[] = ['KV_VERSION', 'KV_FORBIDDEN', 'KV_OUT_OF_MEMORY', 'KV_BAD_REQUEST'];
+const BATCH_ERROR_CODES: readonly Code[] = [
+  'KV_VERSION',
+  'KV_FORBIDDEN',
+  'KV_OUT_OF_MEMORY',
+  'KV_BAD_REQUEST',
+  'KV_FENCED',
+];
 
 export class BatchSender {
   /** False once the cluster has turned out to be older than version 5. */

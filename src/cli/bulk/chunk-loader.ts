@@ -111,8 +111,14 @@ export class ChunkLoader {
     const value = row.bytes.subarray(row.valueStart, row.valueEnd);
     const ttl = row.ttlMs === 0 ? {} : { ttlMs: row.ttlMs };
     const attempts = new Attempts(this.#options);
-    await attempts.run(`line ${firstLine}`, (options) => this.#client.put(key, value, { ...ttl, ...options }));
-    return { rows: 1, failures: [] };
+    try {
+      await attempts.run(`line ${firstLine}`, (options) => this.#client.put(key, value, { ...ttl, ...options }));
+      return { rows: 1, failures: [] };
+    } catch (error) {
+      // An ephemeral key rejects only its own line (C20).
+      if (!(error instanceof KeyvalError) || error.code !== 'KV_FENCED') throw error;
+      return { rows: 0, failures: [{ line: firstLine, code: error.code, message: error.message }] };
+    }
   }
 }
 

@@ -17,7 +17,7 @@ import type { LineChunk } from './line-chunks.ts';
 /** The maximum number of concurrent writes, which are all for different keys. */
 const ROWS_MAX = 128;
 /** The error codes that reject only the current line. Other permanent errors stop the import. */
-const LINE_ERROR_CODES: readonly Code[] = ['KV_BAD_KEY', 'KV_TOO_LARGE', 'KV_BAD_REQUEST', 'KV_USAGE'];
+const LINE_ERROR_CODES: readonly Code[] = ['KV_BAD_KEY', 'KV_TOO_LARGE', 'KV_BAD_REQUEST', 'KV_USAGE', 'KV_FENCED'];
 
 type PutClient = Pick<BytesClient, 'put'>;
 

@@ -224,21 +224,30 @@ export class BulkRequests {
   }
 
   #write(load: Load, batch: RowBatch, units: number, nowMs: number): void {
-    const { lines } = batch;
-    if (lines.length === 0) return;
+    if (batch.lines.length === 0) return;
     load.inFlight += 1;
     this.#inFlight += units;
+    void this.#writeRows(load, batch, nowMs).then(() => this.#onWriteDone(load, units, nowMs));
+  }
+
+  /**
+   * Writes a batch and records the outcome of each row. One ephemeral key rejects a whole batch (C20), so such a batch is
+   * halved until only the rows of ephemeral keys fail. The halves are written one at a time, to stay within the window.
+   */
+  async #writeRows(load: Load, batch: RowBatch, nowMs: number): Promise<void> {
     const writer = this.#opened as BulkWriter;
-    send(writer, batch, load.untilMs - nowMs).then(
-      () => {
-        load.written(lines.length);
-        this.#onWriteDone(load, units, nowMs);
-      },
-      (error: unknown) => {
-        failBatch(load, writer, batch, error);
-        this.#onWriteDone(load, units, nowMs);
-      },
-    );
+    try {
+      await send(writer, batch, load.untilMs - nowMs);
+      return load.written(batch.lines.length);
+    } catch (error) {
+      if (batch.lines.length === 1 || codeOf(error) !== 'KV_FENCED') return failBatch(load, writer, batch, error);
+    }
+    for (const half of halvesOf(batch)) {
+      const halfAtMs = this.#context.touch();
+      const end = this.#stopReason(load, halfAtMs);
+      if (end === null) await this.#writeRows(load, half, halfAtMs);
+      else for (const line of half.lines) load.fail(line, ...end);
+    }
   }
 
   #onWriteDone(load: Load, units: number, startedAtMs: number): void {
@@ -301,6 +310,17 @@ function withoutForbidden(load: Load, batch: RowBatch): RowBatch {
     } else load.fail(line, 'KV_FORBIDDEN', forbiddenText(user, 'write', row.key));
   }
   return { ...batch, rows: allowed.take(), lines };
+}
+
+function halvesOf(batch: RowBatch): RowBatch[] {
+  const { rows, lines } = batch;
+  const count = lines.length >>> 1;
+  const row = new WireRowReader(rows);
+  for (let left = count; left > 0; left -= 1) row.next();
+  return [
+    { ...batch, rows: rows.subarray(0, row.valueEnd), lines: lines.slice(0, count) },
+    { ...batch, rows: rows.subarray(row.valueEnd), lines: lines.slice(count) },
+  ];
 }
 
 /** Writes a batch. A single row is sent as a put, which has no size limit and works in every cluster version. */
