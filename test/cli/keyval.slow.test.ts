@@ -76,7 +76,7 @@ const names = commandNames.join(', ');
 const mistakes: readonly (readonly [readonly string[], string])[] = [
   [[], `missing command; expected one of ${names}; see keyval --help`],
   [['gut', 'k'], "unknown command 'gut'; did you mean get?"],
-  [['fetch', 'k'], `unknown command 'fetch'; expected one of ${names}`],
+  [['frobnicate', 'k'], `unknown command 'frobnicate'; expected one of ${names}`],
   [['set', 'k', 'v'], "unknown command 'set'; did you mean put?"],
   [['LS'], "unknown command 'LS'; did you mean scan --keys-only?"],
   [['help', 'rm'], "unknown command 'rm'; did you mean del?"],

@@ -1,4 +1,4 @@
-/** Reads the secret and configuration files that are named on the command line. */
+/** Reads the small files that are named on the command line, such as secrets and configuration files. */
 import { createReadStream } from 'node:fs';
 import { KeyvalError } from '../../errors.ts';
 import { describeFileError } from './file-errors.ts';
@@ -40,7 +40,7 @@ export async function readConfigText(path: string, what: string): Promise<string
 }
 
 /** Reads an entire file. Throws KV_USAGE if it is unreadable or larger than `bytesMax`. */
-async function readSmallFile(path: string, bytesMax: number, what: string): Promise<Uint8Array> {
+export async function readSmallFile(path: string, bytesMax: number, what: string): Promise<Uint8Array> {
   const chunks: Buffer[] = [];
   try {
     for await (const chunk of createReadStream(path, { end: bytesMax })) chunks.push(chunk as Buffer);

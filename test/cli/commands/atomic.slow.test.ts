@@ -1,0 +1,54 @@
+/** `keyval atomic`. */
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import test from 'ava';
+import { connect } from '../../../src/client/index.ts';
+import { readyNode } from '../../helpers/node.ts';
+import { folderFor } from '../../helpers/notes.ts';
+import { keyval } from '../../helpers/processes.ts';
+
+test.serial('operations come from a file, standard input or an option, and a conflict names its index', async (t) => {
+  const { address } = await readyNode(t);
+  await using kv = await connect(address, { timeoutMs: 60_000 });
+  const file = join(folderFor(t), 'order.json');
+  const text = '[\r\n{"incr":"{a}n","by":2},\r\n{"check":"{a}é","exists":false},{"put":"{a}é","value":"x\\ty"}]\r\n';
+  writeFileSync(file, text, 'utf16le');
+  const { stdout } = await keyval(t, address, ['atomic', file]);
+  const revision = `${(await kv.getEntry('{a}é'))?.revision}`;
+  t.is(stdout, `revision\t${revision}\nsum\t2\n`);
+
+  const conflict = await keyval(t, address, ['atomic', '--output', 'json'], { input: `\ufeff${text}` });
+  t.deepEqual([conflict.code, JSON.parse(conflict.stdout)], [4, { ok: false, index: 1, revision }]);
+  t.regex(conflict.stderr, /^keyval: KV_CONFLICT: operation 1: /);
+
+  const gets = ['atomic', '--operations', '[{"get":"{a}é"},{"get":"{a}?"},{"get":"{a}n"}]'];
+  t.regex((await keyval(t, address, gets)).stdout, /\nvalue\t\{a\}é\tx\\ty\nmissing\t\{a\}\?\nvalue\t\{a\}n\t2\n$/);
+  const json = await keyval(t, address, [...gets, '--output', 'ndjson']);
+  t.like(JSON.parse(json.stdout), { ok: true, sum: null, values: ['x\ty', null, '2'] });
+});
+
+test.serial('a fenced transaction commits only while the lock is held', async (t) => {
+  const { address } = await readyNode(t);
+  await using kv = await connect(address, { timeoutMs: 60_000, leaseMs: 60_000 });
+  const lock = await kv.lock('{a}');
+  const args = ['atomic', '--operations', '[{"incr":"{a}n"}]', '--fence', `${lock.token}`, '--lock-key', '{a}'];
+  t.is((await keyval(t, address, args)).code, 0);
+  await lock.release({ confirm: true });
+  t.is((await keyval(t, address, args)).code, 6);
+  t.is(await kv.get('{a}n'), '1');
+});
+
+test.serial('invalid input is rejected before a node is contacted', async (t) => {
+  const cases: [string[], string | Buffer, RegExp][] = [
+    [['-'], '[{"get":"a"},\n]', /line 2, column 1/],
+    [[], Buffer.from([0xff, 0xfe, 0x5b]), /neither UTF-8 nor UTF-16/],
+    [[join(folderFor(t), 'absent')], '', /absent does not exist/],
+    [['[{"get":"a"}]'], '', /pass JSON with --operations/],
+    [['--fence', '1'], '[{"get":"a"}]', /requires --lock-key/],
+  ];
+  for (const [args, input, message] of cases) {
+    const { code, stderr } = await keyval(t, '', ['atomic', ...args], { input });
+    t.is(code, 2);
+    t.regex(stderr, message);
+  }
+});
