@@ -276,6 +276,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.largeWrites.tick();
     this.strictReads.tick();
     this.polls.tick();
+    this.#context.feedBudget.ticks += 1;
     this.popularKeys.tick();
     this.deadlocks.tick();
     if (isMaintenanceDue) this.leaseBounds.tick();

@@ -73,8 +73,8 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
   readonly #lockOptions: LockOptions;
   readonly #closer: AbortController = new AbortController();
   #value: V;
-  /** The value of the last write that was sent. */
-  #sent: V | undefined;
+  /** True if `update` was called after the last write was sent. */
+  #hasUnsentValue = false;
   #lock: Lock<V> | null = null;
   /** Settles when the last write has ended. Writes are sent one at a time, so the key ends up with the latest value. */
   #writing: Promise<unknown> = Promise.resolve();
@@ -127,6 +127,7 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
     if (this.#closer.signal.aborted)
       throw new KeyvalError('KV_CLOSED', `the registration of ${formatKey(this.key)} was closed`);
     this.#value = value;
+    this.#hasUnsentValue = true;
     if (this.#lock !== null) return this.#write(this.#lock, options);
     const text = `the registration of ${formatKey(this.key)} is lost at present; it will be restored with the new value`;
     throw new KeyvalError('KV_LOCK_LOST', text, { outcome: 'not-done' });
@@ -134,7 +135,7 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
 
   async #write(lock: Lock<V>, options: RequestOptions | undefined): Promise<void> {
     const writing = this.#writing.then(() => {
-      this.#sent = this.#value;
+      this.#hasUnsentValue = false;
       return lock.put(this.#value, { ...options, ephemeral: true });
     });
     this.#writing = writing.catch(ignore);
@@ -189,7 +190,7 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
     const lock = await this.#acquire({ signal });
     try {
       // `update` may have been called while the value was being written.
-      while (!Object.is(this.#sent, this.#value)) await this.#write(lock, { signal });
+      while (this.#hasUnsentValue) await this.#write(lock, { signal });
     } catch (error) {
       await lock[Symbol.asyncDispose]();
       throw error;

@@ -264,7 +264,10 @@ export class Watch<V = string> implements AsyncIterable<WatchUpdate<V>>, AsyncDi
       const received = poller.receive();
       if (typeof received === 'string') return received;
       if (received !== null) {
+        const yieldedAtMs = this.#nowMs;
         if (received.length > 0) yield { type: 'changes', events: received, cursor: this.#cursor };
+        // No poll is sent while the reader is busy, so that time does not count towards the timeout of the start.
+        if (!this.#hasSynced) poller.troubleSinceMs += this.#nowMs - yieldedAtMs;
         continue;
       }
       poller.send();

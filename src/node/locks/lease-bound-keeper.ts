@@ -71,8 +71,8 @@ export class LeaseBoundKeeper {
   admitsLock(primary: PartitionPrimary, bytes: Uint8Array, start: number, end: number): boolean {
     const gate = this.#gates.get(primary.id) as LeaseGate;
     const attachment = attachmentIn(primary.state.attachments, bytes, start);
-    // These requests need no check: the primary rejects them anyway, or they convert a lock that the bound already
-    // covers.
+    // These requests need no check: the primary rejects them anyway, they convert a lock that the bound already
+    // covers, or they skip the wait after a restart and promise no mutual exclusion (C22).
     if (!primary.writable || !gate.isOpen || attachment < 0 || converts(bytes, start)) return true;
     const keyEnd = keyEndOf(bytes, start);
     const delayMs = keyEnd === end ? 0 : readU32(bytes, keyEnd + LOCK_DELAY);

@@ -4,7 +4,8 @@
  *
  * Two invariants hold. No held or queued lock request, whether applied or only appended, needs more than `#limitMs`.
  * And neither the bound in the cluster map nor any bound in a pending proposal is below `#limitMs`. The limit is
- * therefore lowered before a lower bound is proposed, and raised only after a higher bound is committed.
+ * therefore lowered before a lower bound is proposed, and raised only after a higher bound is committed. The
+ * lock of a registration that was requested before the gate opened is exempt (C22).
  */
 import type { LeaseBound } from '../../cluster/cluster-map.ts';
 import type { LeaseBoundChange } from '../../cluster/lease-bounds.ts';

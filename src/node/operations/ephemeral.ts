@@ -5,6 +5,7 @@ import { PutMode, rowsIn } from '../../protocol/put-rows-codec.ts';
 import { TTL_UNCHANGED } from '../../protocol/write.ts';
 import { RecordStatus } from '../../replication/outcomes.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
+import { rejectIfConflict } from './common.ts';
 import { KeyChange } from './key-listeners.ts';
 
 const lockKey: Uint8Array = new Uint8Array(KEY_BYTES_MAX);
@@ -31,8 +32,11 @@ export function removeEphemeral({ keys, locks, keyListeners }: PartitionState, l
  */
 export function rejectIfEphemeral(state: PartitionState, kind: number): boolean {
   const status = kind === WriteKind.putRows ? rejectionOfRows(state) : rejectionOfKey(state, kind);
-  if (status !== null) state.refuse(status, 0, 0);
-  return status !== null;
+  if (status === null) return false;
+  // A failed condition takes precedence, as it does when the primary rejects a write without a log entry.
+  const { data, keyStart, keyEnd } = state.entry;
+  if (!rejectIfConflict(state, state.keys.find(data, keyStart, keyEnd))) state.refuse(status, 0, 0);
+  return true;
 }
 
 function rejectionOfKey(state: PartitionState, kind: number): number | null {

@@ -158,6 +158,7 @@ export class FeedTable {
     const chunk = feed.append(entry.epoch, entry.operation, keys.notes?.lastChange ?? 0, eventBytes);
     if (chunk !== null) {
       const at = chunk.length - eventBytes;
+      chunk.writtenAt = this.#budget.ticks;
       chunk.bytes[at] = CAUSES[change] as number;
       writeU16(chunk.bytes, at + codec.EVENT_KEY_LENGTH, end - start);
       writeU32(chunk.bytes, at + codec.EVENT_VALUE_LENGTH, valueLength);

@@ -23,6 +23,8 @@ export interface Chunk {
   length: number;
   /** The offset of the chunk's last batch. */
   lastAt: number;
+  /** The budget's tick at which the chunk was last written. */
+  writtenAt: number;
 }
 
 export class Feed {
@@ -78,7 +80,12 @@ export class Feed {
   /** Adds a chunk with `needed` free bytes. An unfinished batch of `openBytes` moves to it, so that it stays contiguous. */
   #addChunk(openBytes: number, needed: number): Chunk {
     const usual = Math.min(CHUNK_BYTES_MAX, Math.max(CHUNK_BYTES_MIN, this.bytes));
-    const chunk = { bytes: new Uint8Array(Math.max(usual, 2 * openBytes + needed)), length: openBytes, lastAt: NONE };
+    const chunk = {
+      bytes: new Uint8Array(Math.max(usual, 2 * openBytes + needed)),
+      length: openBytes,
+      lastAt: NONE,
+      writtenAt: 0,
+    };
     const previous = this.chunks?.at(-1);
     if (previous !== undefined && openBytes > 0) {
       copyBytes(previous.bytes, previous.lastAt, previous.length, chunk.bytes, 0);

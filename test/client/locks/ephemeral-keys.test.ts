@@ -48,6 +48,9 @@ test.serial('only the holder can change an ephemeral key, and it stays ephemeral
     () => other.atomic([{ put: key, value: '2', ephemeral: true }], { fence: unrelated }),
   ])
     await t.throwsAsync(write, { code: 'KV_FENCED', message: /ephemeral/ });
+  // The fence keeps the primary from rejecting the write without a log entry.
+  for (const options of [{}, { fence: unrelated }])
+    t.deepEqual(await other.cas(key, 0n, '2', options), { ok: false, revision });
   const { failures } = await other.load(`{"key":"${key}","value":"2"}\n{"key":"{own}/row","value":"2"}\n`);
   t.true(failures.some(({ line }) => line === 1));
   for (const write of [

@@ -1,7 +1,7 @@
 import test from 'ava';
 import { readU32 } from '../../../src/base/bytes.ts';
 import { BATCH_BYTES_MAX, Feed, FeedReader } from '../../../src/node/watch/feed.ts';
-import { FeedBudget } from '../../../src/node/watch/feed-budget.ts';
+import { FeedBudget, RECENT_TICKS } from '../../../src/node/watch/feed-budget.ts';
 import fc from '../../helpers/fast-check.ts';
 
 const EPOCH = 0xf000_0000;
@@ -11,6 +11,7 @@ function append(budget: FeedBudget, feed: Feed, operation: number, size: number,
   const { bytes } = feed;
   const chunk = feed.append(EPOCH, operation, operation, size);
   chunk?.bytes.fill(fill, chunk.length - size, chunk.length);
+  if (chunk !== null) chunk.writtenAt = budget.ticks;
   if (feed.bytes !== bytes) budget.onResized(feed, bytes);
 }
 
@@ -66,6 +67,20 @@ test('the largest buffer is evicted first', (t) => {
   for (let operation = 3; operation < 5000; operation += 1) append(budget, busy, operation, 100, 0);
   t.is(quiet.floorOperation, 1);
   t.true(busy.floorOperation > 3000 && busy.floorOperation < 4000, `${busy.floorOperation}`);
+});
+
+test('a recent large batch displaces old batches of smaller buffers, until it is old itself', (t) => {
+  const budget = new FeedBudget(1_000_000);
+  const feeds = Array.from({ length: 1000 }, (_, id) => new Feed(id, EPOCH, 1));
+  for (const feed of feeds) append(budget, feed, 2, 1000, 0);
+  budget.ticks += RECENT_TICKS;
+  const large = feeds.at(-1) as Feed;
+  append(budget, large, 3, 20_000, 0);
+  t.is(batchesAfter(large, 2).length, 1);
+  t.true(budget.bytes <= 1_000_000);
+  budget.ticks += RECENT_TICKS;
+  append(budget, feeds[0] as Feed, 4, 5000, 0);
+  t.deepEqual([large.floorOperation, batchesAfter(feeds[0] as Feed, 2).length], [3, 1]);
 });
 
 test('an oversized batch is evicted as a whole, together with everything before it', (t) => {
