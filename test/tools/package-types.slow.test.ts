@@ -20,6 +20,12 @@ test('they name nothing internal, no rule of the design, and no module of Node.j
   t.deepEqual(text.match(/@internal|^ +protected .*|.*'node:.*|.*\bDispatcher\b.*|.*\b[RLHSPV]\d{1,2}\b.*/gm), null);
 });
 
+test('they name no iterator type that TypeScript 5.2 lacks', (t) => {
+  const types = files.filter((file) => file.startsWith('.dist/types/'));
+  const text = types.map((file) => readFileSync(join(root, file), 'utf8')).join('');
+  t.deepEqual(text.match(/\b(?:(?:Map|Set|Array|String)Iterator|(?:Async)?IteratorObject)</g), null);
+});
+
 const program = `
 import { Client, connect, KeyvalError, type Lock, startNode } from 'keyval';
 import { connect as lean } from 'keyval/client';
@@ -36,6 +42,25 @@ export async function gossip(): Promise<void> {
   vine.on('date', () => undefined);
   // @ts-expect-error: internal
   void vine.fail;
+}
+
+export async function coordination(client: Client<number>): Promise<void> {
+  const sum: bigint | null = (await client.atomic([{ check: 'a', exists: true }, { put: 'a', value: 1 }])).sum;
+  // @ts-expect-error: the values are numbers
+  await client.atomic([{ put: 'a', value: 'text' }]);
+  const read: number | null = await client.transaction((tx) => tx.get('a'));
+  for await (const update of client.watch({ prefix: 'a' })) {
+    if (update.type === 'changes') void update.events[0]?.value?.toFixed();
+    // @ts-expect-error: only a reset has a reason
+    void update.reason;
+  }
+  const mirror = await client.mirror('a');
+  const map: ReadonlyMap<string, number | null> = mirror.on('change', (events) => void events.length);
+  for (const [key, value] of mirror) void [key.length, value?.toFixed()];
+  // @ts-expect-error: a mirror is read-only
+  mirror.set('a', 1);
+  await (await client.register('a', 1)).on('lost', ({ code }) => void code).update(2);
+  void [sum, read, map];
 }
 
 export async function program(): Promise<void> {

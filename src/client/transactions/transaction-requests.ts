@@ -22,6 +22,7 @@ export abstract class TransactionRequests<V> extends KeyRequests<V> {
   readonly #codec: Codec<V>;
   readonly #ports: ClientPorts;
 
+  /** @internal */
   constructor(settings: ClientSettings<V>, ports: ClientPorts) {
     super(settings, ports.clock);
     this.#codec = settings.codec;

@@ -30,6 +30,9 @@ export interface MirrorHost {
   warn(error: KeyvalError): void;
 }
 
+/** The iterator type of a `Map`. Its name, `MapIterator`, does not exist before TypeScript 5.6. */
+type IteratorOfMap<T> = ReturnType<ReadonlyMap<unknown, T>['values']>;
+
 const syncTable = new OptionTable<RequestOptions>('mirror.sync', requestKinds);
 
 /**
@@ -103,22 +106,22 @@ export class Mirror<V = string>
   }
 
   /** Iterates over the keys, in no particular order. */
-  keys(): MapIterator<string> {
+  keys(): IteratorOfMap<string> {
     return this.#entries.keys();
   }
 
   /** Iterates over the values. */
-  *values(): MapIterator<V | null> {
+  *values(): IteratorOfMap<V | null> {
     for (const { value } of this.#entries.values()) yield value;
   }
 
   /** Iterates over the keys and their values. */
-  *entries(): MapIterator<[string, V | null]> {
+  *entries(): IteratorOfMap<[string, V | null]> {
     for (const [key, { value }] of this.#entries) yield [key, value];
   }
 
   /** Iterates over the keys and their values. */
-  [Symbol.iterator](): MapIterator<[string, V | null]> {
+  [Symbol.iterator](): IteratorOfMap<[string, V | null]> {
     return this.entries();
   }
 
