@@ -24,7 +24,7 @@ async function serve(kv: Client, name: string, signal: AbortSignal): Promise<voi
   try {
     const url = `http://${HOST}:${(server.address() as AddressInfo).port}/`;
     // The wait outlasts the lease of a crashed predecessor, but fails if a running instance has the same name.
-    const me = await kv.register(PREFIX + name, url, { leaseMs: 3000, waitMs: 8000, signal });
+    const me = await kv.register(PREFIX + name, url, { leaseMs: 5000, waitMs: 8000, signal });
     console.log(`registered ${url}`);
     me.on('lost', (error) => console.error(`not registered: ${error.message}`));
     me.on('restored', () => console.log('registered again'));
