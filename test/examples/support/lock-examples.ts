@@ -114,7 +114,14 @@ export const LOCK_EXAMPLES: readonly LockExample[] = [
     result: {},
   },
   { page: 'docs/guide/migrating.md', marker: "'report'", locks: ['report'], writes: 1, result: { report: /^made/ } },
-  { page: 'docs/guide/migrating.md', marker: "'scheduler'", locks: ['scheduler'], writes: 2, result: {} },
+  {
+    page: 'docs/guide/migrating.md',
+    marker: "'scheduler'",
+    locks: ['scheduler'],
+    writes: 1,
+    writeRequest: /ATOM/,
+    result: {},
+  },
   {
     page: 'docs/guide/recipes.md',
     marker: '0 3 * * *',
