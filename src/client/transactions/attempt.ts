@@ -93,6 +93,8 @@ export class Attempt {
     requireSharedTag(all, this.#link.partitions());
     const reply = await this.#link.send(opcode, all[0] as Step, encodeSteps(all));
     if (reply[DONE_OUTCOME] === DoneOutcome.applied) return reply;
+    if (reply[DONE_OUTCOME] !== DoneOutcome.refused)
+      throw new KeyvalError('KV_BAD_FRAME', `malformed transaction reply: unknown outcome ${reply[DONE_OUTCOME]}`);
     const failed = failedIndex(reply);
     const error = failureError(reply, all[failed], indexes[failed - reads]);
     if (failed < reads) this.conflict = error;

@@ -75,5 +75,5 @@ function dropOverwritten<V>(events: WatchEvent<V>[], first: number): void {
 }
 
 export function malformedPoll(): KeyvalError {
-  return new KeyvalError('KV_BAD_FRAME', 'malformed reply to a watch: it is truncated or names an unknown partition');
+  return new KeyvalError('KV_BAD_FRAME', 'malformed reply to a watch: it is truncated or does not match the request');
 }

@@ -213,17 +213,21 @@ export class Poller<V> {
   #read(body: Uint8Array, { route, isConfirm }: Poll): WatchEvent<V>[] | ResetReason {
     const events: WatchEvent<V>[] = [];
     const unavailable: number[] = [];
+    let sections = 0;
     for (let at = wire.POLLED_SECTIONS, end = at; at < body.length; at = end) {
       end = at + wire.SECTION_BATCHES;
       if (end <= body.length) end += readU32(body, at + wire.SECTION_LENGTH);
       const partition = readU16(body, at);
       const status = body[at + wire.SECTION_STATUS];
       if (end > body.length || !route.partitions.includes(partition)) throw malformedPoll();
+      sections += 1;
       if (status === PollStatus.lagged) return 'lagged';
       if (status === PollStatus.dataLoss || (status === PollStatus.ok && !this.#isOwnCluster(body))) return 'data-loss';
       if (status === PollStatus.ok) this.#readSection(body, at, end, this.#indexOf(partition), isConfirm, events);
       else unavailable.push(partition);
     }
+    // A watch would otherwise repeat its confirming poll forever, without a pause.
+    if (isConfirm && sections !== route.partitions.length) throw malformedPoll();
     if (unavailable.length > 0) {
       this.#onUnavailable(unavailable, null);
       this.#pause();
@@ -251,6 +255,7 @@ export class Poller<V> {
     if (this.isStarting) this.cursor.advance(index, body, head);
     for (let batch = at + wire.SECTION_BATCHES, next = batch; batch < end; batch = next) {
       next = readBatch(body, batch, end, this.#parts.codec, events);
+      if (!this.cursor.isBefore(index, body, batch)) throw malformedPoll();
       this.cursor.advance(index, body, batch);
     }
     // A partition that was confirmed before keeps its head. Otherwise constant writes could postpone it forever.

@@ -31,6 +31,8 @@ export interface KeeperHost {
   readonly followers: Pick<Followers, 'hasRoom'>;
   /** Returns whether a poll for the range is waiting on this node. */
   isPolled(isPrefix: boolean, range: Uint8Array): boolean;
+  /** Returns whether the node's limit for the memory of feeds allows another one, and counts it if so. */
+  admitFeed(rangeLength: number): boolean;
 }
 
 export class FeedKeeper {
@@ -55,6 +57,12 @@ export class FeedKeeper {
     this.#startedAtSeconds = secondsOf(primary.nowMs);
   }
 
+  /** The memory of the partition's feeds without their buffers, including those that are being registered. */
+  get bytes(): number {
+    const { size, rangeBytes } = this.primary.state.feeds;
+    return (size + this.#pending.size) * FEED_BYTES + rangeBytes + this.#pendingBytes;
+  }
+
   /**
    * Starts to register a feed that the partition does not have. Returns the reason if a limit prevents that. The caller
    * must try again until the feed exists.
@@ -67,8 +75,14 @@ export class FeedKeeper {
     // Pending registrations are counted twice while some of them are applied, so only an exact count is reported.
     if (limit !== null && this.#pending.size > 0) return null;
     if (limit !== null) return this.#crowded('KV_OVERLOADED', `${limit}; watch fewer ranges or a common prefix`);
-    if (!this.#host.followers.hasRoom(FEED_BYTES + 2 * range.bytes.length, primary))
-      return this.#crowded('KV_OUT_OF_MEMORY', 'has no memory for another watch; delete keys or raise --max-memory');
+    if (
+      !this.#host.followers.hasRoom(FEED_BYTES + 2 * range.bytes.length, primary) ||
+      !this.#host.admitFeed(range.bytes.length)
+    )
+      return this.#crowded(
+        'KV_OUT_OF_MEMORY',
+        'has no memory for another watch; close watches, delete keys or raise --max-memory',
+      );
     this.#pending.add(range.name);
     if (range.isPrefix) this.#pendingLengths.add(range.bytes.length);
     this.#pendingBytes += range.bytes.length;
@@ -96,8 +110,13 @@ export class FeedKeeper {
   }
 
   #crowded(code: Refusal[0], text: string): Refusal {
-    this.#crowdedSteps = this.primary.state.feeds.capacity;
+    this.sweepSooner();
     return [code, `partition ${this.primary.id} ${text}`];
+  }
+
+  /** Makes the next sweep over all feeds use the shorter idle time. */
+  sweepSooner(): void {
+    this.#crowdedSteps = this.primary.state.feeds.capacity;
   }
 
   /** Examines the next feeds, and drops those that are idle. Call it on every tick. */

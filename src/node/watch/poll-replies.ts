@@ -7,6 +7,7 @@ import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { PLLD } from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/poll-codec.ts';
 import { POSITION_BYTES, PollFlag, PollStatus } from '../../protocol/poll-codec.ts';
+import { TURN_UNITS, unitsOfBulk } from '../connection/fair-share.ts';
 import type { Refusal } from '../connection/refusals.ts';
 import { replyFail } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
@@ -21,6 +22,10 @@ import type { Poll } from './poll.ts';
 export const POLL_REPLY_BYTES: number = 256 * 1024;
 /** How long a poll waits for a partition to start, regain its lease or register a feed before it reports that. */
 const PATIENCE_MS = 1000;
+/** The work units for appending and replicating a feed's registration, apart from its range. */
+const REGISTRATION_UNITS = 3;
+/** 2^32 divided by the golden ratio. Every evenly spaced selection of its multiples is spread evenly over 32 bits. */
+const ROTATION_STEP = 0x9e37_79b9;
 
 /** The states of a partition that are not a `PollStatus`. `PollStatus.ok` means that a batch is ready. */
 const State = {
@@ -36,7 +41,7 @@ export const PollResult = {
   answered: 0,
   /** Only a change to the range or the deadline can answer the poll. */
   idle: 1,
-  /** The poll must be tried again when a partition or the connection has made progress. */
+  /** The poll must be tried again when a partition has made progress. */
   blocked: 2,
 } as const;
 
@@ -54,6 +59,8 @@ export class PollReplies {
   /** The number of batches that were sent, and of replies that told a watcher to list its keys again. */
   batches = 0;
   readonly resets: { lagged: number; dataLoss: number } = { lagged: 0, dataLoss: 0 };
+  /** The work units that the last call of `answer` spent on registering feeds. */
+  registrationUnits = 0;
   readonly #context: NodeContext;
   readonly #host: ReplyHost;
   readonly #keepers: readonly (FeedKeeper | null)[];
@@ -63,7 +70,6 @@ export class PollReplies {
   readonly #feeds: (Feed | null)[] = new Array(codec.POLL_PARTITIONS_MAX).fill(null);
   #range: WatchedRange | null = null;
   #refusal: Refusal | null = null;
-  /** Replies start at different partitions, so that one with a large backlog cannot starve the others. */
   #rotation = 0;
   #clusterId = '';
   #clusterHash = 0;
@@ -83,6 +89,7 @@ export class PollReplies {
     let isUnsettled = false;
     this.#range = null;
     this.#refusal = null;
+    this.registrationUnits = 0;
     for (let index = 0; index < count && this.#refusal === null; index += 1) {
       const state = this.#stateOf(poll, index);
       this.#states[index] = state;
@@ -125,7 +132,10 @@ export class PollReplies {
     const epoch = readU32(body, at + 2);
     if (epoch !== 0) return this.#stateAfter(poll, primary, feed, epoch, readU32(body, at + 6));
     if (feed !== null) return State.idle;
+    // A long range is registered in a few partitions at a time. Each applied registration wakes the poll again.
+    if (this.registrationUnits >= TURN_UNITS) return State.waiting;
     this.#range ??= poll.describeRange();
+    this.registrationUnits += REGISTRATION_UNITS + unitsOfBulk(this.#range.bytes.length);
     this.#refusal = keeper.register(this.#range);
     return State.waiting;
   }
@@ -155,14 +165,28 @@ export class PollReplies {
     const isLate = this.#context.nowMs - poll.waitingSinceMs >= PATIENCE_MS;
     frames.begin(PLLD, poll.messageId);
     frames.u32(this.#cluster);
-    this.#rotation = (this.#rotation + 1) % codec.POLL_PARTITIONS_MAX;
+    const first = this.#firstIndex(count);
     for (let step = 0; step < count; step += 1) {
-      const index = (this.#rotation + step) % count;
+      const index = (first + step) % count;
       const state = this.#states[index] as number;
       const isNews = state < State.idle || (state === State.waiting && isLate);
       if (isNews || poll.has(PollFlag.confirm)) this.#writeSection(poll, index, state);
     }
     frames.end();
+  }
+
+  /**
+   * Chooses the position at which a reply starts, from those that have a batch ready. Each is chosen equally often,
+   * however the polls of several watchers alternate, so that a partition with a large backlog cannot starve the others.
+   */
+  #firstIndex(count: number): number {
+    let ready = 0;
+    for (let index = 0; index < count; index += 1) if (this.#states[index] === PollStatus.ok) ready += 1;
+    this.#rotation = (this.#rotation + ROTATION_STEP) | 0;
+    let skipped = ((this.#rotation >>> 16) * ready) >>> 16;
+    for (let index = 0; index < count; index += 1)
+      if (this.#states[index] === PollStatus.ok && skipped-- === 0) return index;
+    return 0;
   }
 
   #writeSection(poll: Poll, index: number, state: number): void {

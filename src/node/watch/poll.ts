@@ -1,5 +1,6 @@
 /** One poll of a watcher: the changes to a key or prefix that it waits for in several partitions of this node (C12). */
 import { readU32 } from '../../base/bytes.ts';
+import { FixedQueue } from '../../base/fixed-queue.ts';
 import * as codec from '../../protocol/poll-codec.ts';
 import type { Connection } from '../connection/connection.ts';
 import type { WatchedRange } from './feed-keeper.ts';
@@ -11,12 +12,31 @@ const POLL_BYTES = 600;
 export interface PollGroup {
   /** The ID of the range in the map of groups. */
   readonly id: number;
-  readonly polls: Set<Poll>;
+  /** The number of polls. */
+  size: number;
+  /** The polls that the next change must queue. A change empties the set, so further changes cost nothing per poll. */
+  readonly listening: Set<Poll>;
   /** True if a feed of the range has changed and the polls have not been queued yet. */
   isChanged: boolean;
 }
 
+/** The polls of one connection. */
+export class Watcher {
+  readonly to: Connection;
+  /** The waiting polls by message ID. */
+  readonly polls: Map<number, Poll> = new Map();
+  /** The polls to try next. It can include polls that were cancelled after they were queued. */
+  readonly queue: FixedQueue<Poll> = new FixedQueue();
+  /** True while the node's `PollQueue` refers to this connection. */
+  isScheduled = false;
+
+  constructor(to: Connection) {
+    this.to = to;
+  }
+}
+
 export class Poll {
+  readonly watcher: Watcher;
   readonly to: Connection;
   readonly messageId: number;
   /** A copy of the request's body. */
@@ -30,8 +50,9 @@ export class Poll {
   isQueued = false;
   isDone = false;
 
-  constructor(to: Connection, messageId: number, body: Uint8Array, group: PollGroup, nowMs: number, rounds: number) {
-    this.to = to;
+  constructor(watcher: Watcher, messageId: number, body: Uint8Array, group: PollGroup, nowMs: number, rounds: number) {
+    this.watcher = watcher;
+    this.to = watcher.to;
     this.messageId = messageId;
     this.body = body;
     this.group = group;

@@ -4,7 +4,6 @@
  * number per turn, so that neither many watchers nor slow ones delay writers.
  */
 import { readU16 } from '../../base/bytes.ts';
-import { FixedQueue } from '../../base/fixed-queue.ts';
 import * as codec from '../../protocol/poll-codec.ts';
 import type { Connection } from '../connection/connection.ts';
 import { TURN_UNITS, unitsOf, unitsOfSlots } from '../connection/fair-share.ts';
@@ -13,8 +12,9 @@ import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { StrictReads } from '../partition/strict-reads.ts';
 import { FeedKeeper, type KeeperHost } from './feed-keeper.ts';
-import type { FeedListener } from './feed-table.ts';
-import { bytesOfPoll, Poll, type PollGroup } from './poll.ts';
+import { FEED_BYTES, type FeedListener } from './feed-table.ts';
+import { bytesOfPoll, Poll, type PollGroup, Watcher } from './poll.ts';
+import { PollQueue } from './poll-queue.ts';
 import { isReadable, PollReplies, PollResult, type ReplyHost } from './poll-replies.ts';
 import { RangeMap } from './range-map.ts';
 
@@ -22,6 +22,8 @@ export const POLLS_PER_CONNECTION_MAX = 16_384;
 export const POLLS_MAX = 500_000;
 /** The limit for the memory of waiting polls. With --max-memory, it is at most 1/16 of that. */
 const POLL_BYTES_MAX: number = 512 * 1024 * 1024;
+/** The share of --max-memory that the feeds of a node's primaries may use, so that readers cannot fill the node. */
+const FEED_MEMORY_SHARE = 1 / 4;
 /** The polls are told about a partition that has been unable to serve them for this long. */
 const UNREADABLE_MS = 500;
 const DEADLINE_CHECK_MS = 1000;
@@ -40,12 +42,15 @@ export class Polls implements KeeperHost {
   /** The keeper of each partition of which this node is the primary, by partition. */
   readonly #keepers: (FeedKeeper | null)[] = [];
   readonly #groups: RangeMap<PollGroup>;
-  readonly #byConnection: Map<Connection, Map<number, Poll>> = new Map();
+  readonly #byConnection: Map<Connection, Watcher> = new Map();
   readonly #changed: PollGroup[] = [];
-  readonly #queue: FixedQueue<Poll> = new FixedQueue();
+  readonly #queue: PollQueue = new PollQueue((poll) => this.#serve(poll));
   readonly #blocked: Set<Poll> = new Set();
   readonly #bytesMax: number;
   #bytes = 0;
+  /** The memory of the primaries' feeds at the last tick, plus that of the registrations since then. */
+  #feedBytes = 0;
+  #lacksFeedMemory = false;
   #wakesAll = false;
   /** A number that changes whenever a blocked poll may be able to continue. */
   #progress = 0;
@@ -71,8 +76,8 @@ export class Polls implements KeeperHost {
   /** Handles the valid POLL request in `bytes[start, end)`. */
   poll(from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {
     this.cancel(from, messageId);
-    const own = this.#byConnection.get(from) ?? new Map<number, Poll>();
-    if (own.size >= POLLS_PER_CONNECTION_MAX) {
+    const own = this.#byConnection.get(from) ?? new Watcher(from);
+    if (own.polls.size >= POLLS_PER_CONNECTION_MAX) {
       const text = `the connection already has ${POLLS_PER_CONNECTION_MAX} watches; spread them over several clients`;
       return replyFail(from, messageId, 'KV_OVERLOADED', text);
     }
@@ -82,15 +87,16 @@ export class Polls implements KeeperHost {
     }
     const body = bytes.slice(start, end);
     const poll = new Poll(
-      from,
+      own,
       messageId,
       body,
       this.#groupOf(body),
       this.#context.nowMs,
       this.#host.strictReads.started,
     );
-    this.#byConnection.set(from, own.set(messageId, poll));
-    poll.group.polls.add(poll);
+    this.#byConnection.set(from, own);
+    own.polls.set(messageId, poll);
+    poll.group.size += 1;
     this.size += 1;
     this.#bytes += bytesOfPoll(body.length);
     from.units += this.#try(poll);
@@ -98,17 +104,28 @@ export class Polls implements KeeperHost {
 
   /** Removes the poll that the connection sent with `messageId`, without a reply. */
   cancel(from: Connection, messageId: number): void {
-    const poll = this.#byConnection.get(from)?.get(messageId);
+    const poll = this.#byConnection.get(from)?.polls.get(messageId);
     if (poll !== undefined) this.#remove(poll);
   }
 
   closed(connection: Connection): void {
-    for (const poll of this.#byConnection.get(connection)?.values() ?? []) this.#remove(poll);
+    const watcher = this.#byConnection.get(connection);
+    if (watcher === undefined) return;
+    for (const poll of watcher.polls.values()) this.#remove(poll);
+    this.#queue.onClosed(watcher);
     this.#byConnection.delete(connection);
   }
 
   isPolled(isPrefix: boolean, range: Uint8Array): boolean {
     return this.#groups.get(isPrefix, range, 0, range.length) !== null;
+  }
+
+  admitFeed(rangeLength: number): boolean {
+    const bytes = this.#feedBytes + FEED_BYTES + rangeLength;
+    const isAdmitted = bytes <= this.#context.memory.limits.writes * FEED_MEMORY_SHARE;
+    if (isAdmitted) this.#feedBytes = bytes;
+    else this.#lacksFeedMemory = true;
+    return isAdmitted;
   }
 
   #groupOf(body: Uint8Array): PollGroup {
@@ -119,27 +136,36 @@ export class Polls implements KeeperHost {
   }
 
   #remove(poll: Poll): void {
-    const { group, to, messageId, body } = poll;
+    const { group, watcher, messageId, body } = poll;
     poll.isDone = true;
     this.#blocked.delete(poll);
-    this.#byConnection.get(to)?.delete(messageId);
-    group.polls.delete(poll);
-    if (group.polls.size === 0) this.#groups.remove(group.id);
+    watcher.polls.delete(messageId);
+    group.listening.delete(poll);
+    group.size -= 1;
+    if (group.size === 0) this.#groups.remove(group.id);
     this.size -= 1;
-    this.#bytes -= bytesOfPoll(body.length);
+    if (!poll.isQueued) this.#bytes -= bytesOfPoll(body.length);
+  }
+
+  /** Handles a poll that has left the queue. The memory of a cancelled poll counts until then. */
+  #serve(poll: Poll): number {
+    if (!poll.isDone) return this.#try(poll);
+    this.#bytes -= bytesOfPoll(poll.body.length);
+    return 1;
   }
 
   /** Answers a poll if possible, and returns the work units that the attempt took. */
   #try(poll: Poll): number {
     const { to, body } = poll;
     const { length } = to.frames;
-    const result = to.full ? PollResult.blocked : this.replies.answer(poll);
+    const result = this.replies.answer(poll);
     if (result === PollResult.answered) this.#remove(poll);
-    else if (result === PollResult.blocked) this.#blocked.add(poll);
+    else poll.group.listening.add(poll);
+    if (result === PollResult.blocked) this.#blocked.add(poll);
     else this.#blocked.delete(poll);
     // Each partition looks up the range.
     const lookups = readU16(body, codec.POLL_COUNT) * unitsOf(poll.positionsAt);
-    return unitsOf(to.frames.length - length) + unitsOfSlots(4 * lookups);
+    return unitsOf(to.frames.length - length) + unitsOfSlots(4 * lookups) + this.replies.registrationUnits;
   }
 
   // ---- events
@@ -164,31 +190,30 @@ export class Polls implements KeeperHost {
     this.#context.ports.turn.wake();
   };
 
-  #wake(poll: Poll): void {
-    if (poll.isQueued) return;
-    poll.isQueued = true;
-    this.#queue.push(poll);
+  /** Moves polls to the queue. Those that cannot be answered return to their sets when they have been tried. */
+  #wake(polls: Set<Poll>): void {
+    if (polls.size === 0) return;
+    for (const poll of polls) this.#queue.push(poll);
+    polls.clear();
   }
 
   #wakeDueBy(untilMs: number): void {
-    for (const polls of this.#byConnection.values())
-      for (const poll of polls.values()) if (poll.untilMs <= untilMs) this.#wake(poll);
+    for (const { polls } of this.#byConnection.values())
+      for (const poll of polls.values()) if (poll.untilMs <= untilMs) this.#queue.push(poll);
   }
 
   // ---- time
 
   /** Answers the polls for which something has changed. Call it before the turn's log entries are replicated. */
   endOfTurn(): void {
-    if (this.size === 0 && this.#changed.length + this.#queue.size === 0) return;
+    if (this.size === 0 && this.#changed.length === 0 && !this.#queue.hasWork) return;
     if (this.#wakesAll) this.#wakeDueBy(Number.POSITIVE_INFINITY);
     this.#wakesAll = false;
-    if (this.#blocked.size > 0 && this.#hasProgressed()) for (const poll of this.#blocked) this.#wake(poll);
+    if (this.#blocked.size > 0 && this.#hasProgressed()) this.#wake(this.#blocked);
     while (this.#spent < TURN_UNITS) {
       this.#wakeChanged();
-      const poll = this.#queue.shift();
-      if (poll === null) return;
-      poll.isQueued = false;
-      this.#spent += poll.isDone ? 1 : this.#try(poll);
+      if (!this.#queue.hasWork) return;
+      this.#spent += this.#queue.serveNext();
       if (this.#spent >= TURN_UNITS) this.#context.ports.timers.atTurnEnd(this.#resume);
     }
   }
@@ -202,7 +227,7 @@ export class Polls implements KeeperHost {
   #wakeChanged(): void {
     for (let group = this.#changed.pop(); group !== undefined; group = this.#changed.pop()) {
       group.isChanged = false;
-      for (const poll of group.polls) this.#wake(poll);
+      this.#wake(group.listening);
     }
   }
 
@@ -219,18 +244,22 @@ export class Polls implements KeeperHost {
 
   tick(): void {
     const { nowMs, stopping, ports } = this.#context;
+    this.#feedBytes = 0;
     for (const keeper of this.#keepers) {
       if (keeper === null) continue;
+      if (this.#lacksFeedMemory) keeper.sweepSooner();
+      this.#feedBytes += keeper.bytes;
       if (!stopping) keeper.sweep();
       if (this.size > 0) this.#checkReadable(keeper, nowMs);
     }
-    if (this.size === 0) return;
-    for (const poll of this.#blocked) if (!poll.to.full) this.#wake(poll);
+    this.#lacksFeedMemory = false;
+    this.#queue.resumeReaders();
+    this.#wake(this.#blocked);
     if (nowMs - this.#deadlinesCheckedMs >= DEADLINE_CHECK_MS) {
       this.#deadlinesCheckedMs = nowMs;
       this.#wakeDueBy(nowMs);
     }
-    if (this.#wakesAll || this.#queue.size > 0) ports.turn.wake();
+    if (this.#wakesAll || this.#queue.hasWork) ports.turn.wake();
   }
 
   /** Wakes the idle polls when a partition has been unreadable for a while, so that they can report it (C13). */
@@ -246,5 +275,5 @@ export class Polls implements KeeperHost {
 }
 
 function newGroup(id: number): PollGroup {
-  return { id, polls: new Set(), isChanged: false };
+  return { id, size: 0, listening: new Set(), isChanged: false };
 }

@@ -79,6 +79,20 @@ for (const member of [0, 1, 2]) {
     t.is((await get(plain, key)).body.readUInt8(0), 0);
   });
 
+  test(`without routing, a transaction and a multi-get of keys ${where} are answered`, async (t) => {
+    const key = keyAt(member, 'atomic');
+    const tagged = `{${key}}2`;
+    const argument = Buffer.concat([bodies.u48(0), Buffer.from('v')]);
+    const payload = bodies.operationsPayload([key, tagged].map((name) => [5, name, argument]));
+    const done = await write(session, 'ATOM', { key, payload });
+    t.deepEqual([done.opcode, done.body[0]], ['DONE', 1]);
+    const gets = bodies.multiGet([key, tagged].map((name) => [4, name]));
+    const got = await ask(() => plain.request('MGET', nextMessageId(), gets));
+    const entry = Buffer.concat([done.body.subarray(1, 9), bodies.u32(1), Buffer.from('v')]);
+    t.deepEqual([got.opcode, got.body.subarray(9)], ['MGOT', Buffer.concat([entry, entry])]);
+    t.is(codeIn(await ask(() => routing.request('MGET', nextMessageId(), gets))), member === 0 ? 'MGOT' : 'MOVD');
+  });
+
   test(`without routing, locks of a key ${where} are granted and waited for`, async (t) => {
     const key = keyAt(member, 'lock');
     const held = await write(session, 'LCKK', { key });

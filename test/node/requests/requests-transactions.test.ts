@@ -1,0 +1,154 @@
+/** Tests the validation and the replies of ATOM and MGET with raw frames. */
+import test from 'ava';
+import { contentDigest } from '../../../src/keyspace/content-digest.ts';
+import { areValidOperations, operationsIn } from '../../../src/protocol/atomic-codec.ts';
+import * as bodies from '../../helpers/bodies.ts';
+import { i64, type OperationParts, operationsPayload, u8, u32, u48, u64 } from '../../helpers/bodies.ts';
+import fc from '../../helpers/fast-check.ts';
+import { ScriptedNode } from '../../helpers/scripted-node.ts';
+import { keyIn, type Reply, ScriptedClient } from '../support/scripted-client.ts';
+
+const node = new ScriptedNode();
+const client = new ScriptedClient(node);
+
+const get = (key: string): OperationParts => [4, key];
+const absent = (key: string): OperationParts => [1, key, u64(0n)];
+const put = (key: string, value: string | Uint8Array = 'v'): OperationParts => [
+  5,
+  key,
+  Buffer.concat([u48(0), Buffer.from(value)]),
+];
+const increment = (key: string, by: bigint, max = 100n): OperationParts => [
+  8,
+  key,
+  Buffer.concat([u48(0), i64(by), i64(-100n), i64(max)]),
+];
+
+function atomic(operations: readonly OperationParts[], parts: Partial<bodies.WriteParts> = {}): Reply {
+  return client.write('ATOM', { key: '{k}', payload: operationsPayload(operations), ...parts });
+}
+
+function multiGet(operations: readonly OperationParts[]): Reply {
+  return client.request('MGET', bodies.multiGet(operations));
+}
+
+function several(count: number, make: (key: string) => OperationParts): OperationParts[] {
+  return Array.from({ length: count }, (_, index) => make(`{k}many${index}`));
+}
+
+function digests(): bigint[] {
+  return node.node.context.primaries.flatMap((primary) => (primary === null ? [] : contentDigest(primary.state.keys)));
+}
+
+const value = fc.uint8Array({ maxLength: 6 });
+const anyKey = fc.nat(5).map((number) => `{k}${number}`);
+const checks = fc.oneof(
+  anyKey.map(absent),
+  fc.tuple(fc.constant(2), anyKey, value),
+  fc.tuple(fc.constant(3), anyKey, fc.constant(new Uint8Array(0))),
+);
+const writes = fc.oneof(
+  fc.tuple(anyKey, value).map(([key, bytes]) => put(key, bytes)),
+  fc.tuple(fc.constant(6), anyKey, value),
+  anyKey.map((key): OperationParts => [7, key]),
+  anyKey.map((key) => increment(key, 1n)),
+);
+const transactions: fc.Arbitrary<OperationParts[]> = fc
+  .tuple(fc.array(checks, { maxLength: 2 }), fc.uniqueArray(writes, { minLength: 1, selector: ([, key]) => key }))
+  .map((lists) => lists.flat(1));
+
+test('valid operations are read as they were written, and no truncation or extension of them is valid', (t) => {
+  const property = fc.property(transactions, (operations) => {
+    const payload = operationsPayload(operations);
+    const padded = Buffer.concat([u8(9), payload, u8(0)]);
+    const read: OperationParts[] = [];
+    for (const one = operationsIn(padded, 1, payload.length + 1); one.next(); )
+      read.push([one.kind, padded.subarray(one.keyStart, one.keyEnd), padded.subarray(one.keyEnd, one.end)]);
+    t.deepEqual(operationsPayload(read), payload);
+    const validEnds = [...padded.keys(), padded.length].filter((end) => areValidOperations(padded, 1, end, false));
+    t.deepEqual(validEnds, [payload.length + 1]);
+  });
+  fc.assert(property);
+});
+
+test('a truncated or corrupted transaction changes nothing unless it commits', (t) => {
+  const kinds = new Set<string>();
+  const property = fc.property(transactions, fc.nat(), fc.integer({ min: 1, max: 255 }), (operations, where, mask) => {
+    const payload = operationsPayload(operations);
+    const at = where % payload.length;
+    const before = digests();
+    t.is(atomic([], { payload: payload.subarray(0, at) }).kind, 'KV_BAD_REQUEST');
+    payload.writeUInt8(payload.readUInt8(at) ^ mask, at);
+    const { kind, body } = atomic([], { payload });
+    kinds.add(kind);
+    if (kind !== 'DONE' || body[0] === 0) t.deepEqual(digests(), before);
+  });
+  fc.assert(property, { numRuns: 200 });
+  t.deepEqual([...kinds].sort(), ['DONE', 'KV_BAD_REQUEST', 'KV_CROSS_PARTITION']);
+});
+
+const malformed: Readonly<Record<string, readonly OperationParts[]>> = {
+  'no operations': [],
+  'a key that is written twice': [put('{k}x'), put('{k}y'), [7, '{k}x']],
+  '129 writes': several(129, put),
+  '129 checks': [...several(129, absent), put('{k}x')],
+  'a get': [put('{k}x'), get('{k}y')],
+  'an empty key': [put('{k}x'), put('')],
+  'an unknown operation': [put('{k}x'), [9, '{k}y']],
+  'a delete with an argument': [put('{k}x'), [7, '{k}y', u8(0)]],
+  'a value above 64 KiB': [put('{k}x', Buffer.alloc(65_537))],
+  'more than 1 MiB': several(16, (key) => put(key, Buffer.alloc(65_536))),
+  'a TTL above 2^47 ms': [[5, '{k}x', u48(2 ** 47 + 1)]],
+};
+
+for (const [what, operations] of Object.entries(malformed)) {
+  test(`a transaction with ${what} is rejected without effect`, (t) => {
+    const before = digests();
+    t.is(atomic(operations).kind, 'KV_BAD_REQUEST');
+    t.deepEqual(digests(), before);
+  });
+}
+
+test('a transaction accepts no flag except fenced', (t) => {
+  for (const flags of [1, 2, 8, 16, 32, 64, 128]) t.is(atomic([put('{k}x')], { flags }).kind, 'KV_BAD_REQUEST');
+});
+
+test('a key in another partition is rejected without effect', (t) => {
+  const [here, there] = [keyIn(0, 'cross'), keyIn(1, 'cross')];
+  const before = digests();
+  t.is(atomic([put(here), put(there)], { key: here }).kind, 'KV_CROSS_PARTITION');
+  t.is(atomic([put(here), absent(there)], { key: here }).kind, 'KV_CROSS_PARTITION');
+  t.is(atomic([put(there)], { key: here }).kind, 'KV_CROSS_PARTITION');
+  t.is(multiGet([get(here), get(there)]).kind, 'KV_CROSS_PARTITION');
+  t.deepEqual(digests(), before);
+});
+
+test('128 checks and 128 writes commit with one revision', (t) => {
+  const revision = atomic([...several(128, absent), ...several(128, put)]).body.subarray(1, 9);
+  const entry = Buffer.concat([revision, u32(1), Buffer.from('v')]);
+  t.deepEqual(multiGet(several(128, get)).body, Buffer.concat([u8(1), revision, ...Array(128).fill(entry)]));
+});
+
+test('replies contain the first sum, or the failed operation and its reason', (t) => {
+  const { body } = atomic([put('{k}text'), increment('{k}n', -7n), increment('{k}m', 1n)]);
+  t.deepEqual([body[0], body.readBigInt64BE(9)], [1, -7n]);
+  const failure = (reason: number): Buffer => Buffer.concat([u8(0), body.subarray(1, 9), u32(reason), u32(1)]);
+  t.deepEqual(atomic([put('{k}x'), absent('{k}n')]).body, failure(1));
+  t.deepEqual(atomic([put('{k}x'), increment('{k}text', 1n)]).body, failure(2));
+  t.deepEqual(atomic([put('{k}x'), increment('{k}m', 1n, 1n)]).body, failure(3));
+  t.deepEqual(atomic([put('{k}x'), [6, '{k}n']]).body, failure(4));
+  t.deepEqual(multiGet([get('{k}x'), absent('{k}n')]).body, failure(1));
+});
+
+test('a multi-get rejects writes, 129 gets and every truncation', (t) => {
+  const valid = bodies.multiGet([absent('{k}x'), get('{k}y')]);
+  for (const length of valid.keys()) t.is(client.request('MGET', valid.subarray(0, length)).kind, 'KV_BAD_REQUEST');
+  t.is(multiGet([put('{k}x')]).kind, 'KV_BAD_REQUEST');
+  t.is(multiGet(several(129, get)).kind, 'KV_BAD_REQUEST');
+});
+
+test('a multi-get returns only the values that fit a page', (t) => {
+  const own = new ScriptedClient(new ScriptedNode());
+  own.write('PUTK', { key: 'large', payload: Buffer.alloc(65_536) });
+  t.is(own.request('MGET', bodies.multiGet(Array(128).fill(get('large')))).body.length, 9 + 4 * (12 + 65_536));
+});

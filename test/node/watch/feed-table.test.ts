@@ -1,0 +1,111 @@
+/** Compares `RangeMap` and `FeedTable` with simple models. */
+import test from 'ava';
+import { Arena } from '../../../src/base/arena.ts';
+import { readU32 } from '../../../src/base/bytes.ts';
+import { type Feed, FeedReader } from '../../../src/node/watch/feed.ts';
+import { isPrefixId, RangeMap } from '../../../src/node/watch/range-map.ts';
+import { WriteKind } from '../../../src/protocol/operations.ts';
+import { EntryKind } from '../../../src/replication/entry-kind.ts';
+import * as bodies from '../../helpers/bodies.ts';
+import fc from '../../helpers/fast-check.ts';
+import { Replica } from '../snapshot/support/history.ts';
+
+const KEYS = ['a', 'ab', 'abc', 'b', '\u0000', 'a'.repeat(65_534), 'a'.repeat(65_535)];
+/** Every key as a single key and as a prefix, and the empty prefix. */
+const RANGES = [...KEYS.map((key) => [false, key] as const), ...['', ...KEYS].map((key) => [true, key] as const)].map(
+  ([isPrefix, text]) => ({ isPrefix, text, bytes: Buffer.from(text) }),
+);
+type Range = (typeof RANGES)[number];
+const anyRange = fc.nat(RANGES.length - 1).map((index) => RANGES[index] as Range);
+
+test('a range map finds each range under a stable ID, and frees all its memory', (t) => {
+  const property = fc.property(fc.array(anyRange, { maxLength: 40, size: 'max' }), (toggled) => {
+    const arena = new Arena();
+    const map = new RangeMap<number>(arena);
+    const model = new Map<Range, number>();
+    for (const range of toggled) {
+      const { isPrefix, bytes } = range;
+      const id = model.get(range);
+      if (id !== undefined) map.remove(id);
+      if (!model.delete(range)) model.set(range, map.add(isPrefix, bytes, 0, bytes.length, Number));
+    }
+    t.deepEqual([map.size, new Set(model.values()).size], [model.size, model.size]);
+    for (const range of RANGES)
+      t.is(map.get(range.isPrefix, range.bytes, 0, range.bytes.length), model.get(range) ?? null);
+    for (const [{ isPrefix, bytes }, id] of model)
+      t.true(id < map.capacity && isPrefixId(id) === isPrefix && bytes.equals(map.rangeAt(id)));
+    map.discard();
+    t.is(arena.usedBytes, 0);
+  });
+  fc.assert(property, { numRuns: 50 });
+});
+
+function batchesOf(feed: Feed): number[] {
+  if (feed.headOperation === feed.floorOperation) return [];
+  const reader = new FeedReader().seek(feed, feed.floorEpoch, feed.floorOperation);
+  const operations: number[] = [];
+  do operations.push(readU32(reader.bytes, reader.start + 4));
+  while (reader.next());
+  return operations;
+}
+
+/** A replica, and for each registered range the operations that its feed must hold. */
+class Subject {
+  readonly replica = new Replica();
+  readonly model = new Map<Range, number[]>();
+  readonly #existing = new Set<string>();
+  #operation = 0;
+
+  constructor() {
+    this.#apply(EntryKind.attach, bodies.attach({ partition: 0, session: Buffer.alloc(16, 160) }).subarray(4));
+  }
+
+  #apply(kind: number, body: Uint8Array): void {
+    this.#operation += 1;
+    this.replica.apply({ epoch: 1, operation: this.#operation, kind, timeMs: 1, body });
+  }
+
+  feed(range: Range, isAdded: boolean): void {
+    this.#apply(EntryKind.feed, Buffer.concat([Buffer.of(isAdded ? 1 : 2, range.isPrefix ? 1 : 0), range.bytes]));
+    if (isAdded) this.model.set(range, this.model.get(range) ?? []);
+    else this.model.delete(range);
+  }
+
+  write(key: string, isAdded: boolean): void {
+    const body = bodies.write({ attachment: (1n << 32n) + 1n, sequence: this.#operation, key });
+    this.#apply(isAdded ? WriteKind.put : WriteKind.remove, body.subarray(4));
+    if (isAdded) this.#existing.add(key);
+    else if (!this.#existing.delete(key)) return;
+    for (const [{ isPrefix, text }, operations] of this.model)
+      if (isPrefix ? key.startsWith(text) : key === text) operations.push(this.#operation);
+  }
+}
+
+test('each feed holds exactly the changes to its range since it was last registered', (t) => {
+  const step = fc.tuple(fc.oneof(anyRange, fc.constantFrom(...KEYS)), fc.constantFrom(true, true, false));
+  const property = fc.property(fc.array(step, { maxLength: 60, size: 'max' }), (steps) => {
+    const subject = new Subject();
+    for (const [target, isAdded] of steps) {
+      if (typeof target === 'string') subject.write(target, isAdded);
+      else subject.feed(target, isAdded);
+    }
+    const { feeds } = subject.replica.state;
+    for (const range of RANGES) {
+      const feed = feeds.find(range.isPrefix, range.bytes, 0, range.bytes.length);
+      t.deepEqual(feed && batchesOf(feed), subject.model.get(range) ?? null);
+    }
+    const ranges = [...subject.model.keys()];
+    const lengths = ranges.flatMap(({ isPrefix, text }) => (isPrefix ? text.length : []));
+    t.deepEqual(
+      feeds.prefixLengths,
+      [...new Set(lengths)].sort((one, other) => one - other),
+    );
+    t.is(
+      feeds.rangeBytes,
+      ranges.reduce((sum, { text }) => sum + text.length, 0),
+    );
+    for (const range of ranges) subject.feed(range, false);
+    t.deepEqual([feeds.size, feeds.bytes], [0, 0]);
+  });
+  fc.assert(property, { numRuns: 50 });
+});
