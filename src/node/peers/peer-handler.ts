@@ -66,6 +66,7 @@ export class PeerHandler implements FrameHandler {
       case op.LKDK:
       case op.WAIT:
       case op.SCND:
+      case op.MGOT:
       case op.MOVD:
       case op.FAIL:
         return this.#reply(peer, connection);
