@@ -3,7 +3,8 @@
  * recorded history.
  *
  * Suggested reading order: scene.ts, faults.ts, injector.ts, relay.ts, generation.ts, report.ts. For the lock scenario,
- * continue in locks/ with loop.ts, claim.ts, journal.ts, harms.ts and witness.ts.
+ * continue in locks/ with loop.ts, claim.ts, journal.ts, harms.ts and witness.ts. For the bank scenario, start
+ * with bank/audit.ts.
  *
  * Exit codes: 0 if all checks passed; 1 if a check failed or a cluster did not start; 2 for invalid options.
  */
@@ -16,6 +17,7 @@ import { BALANCER_VARIABLE } from './client.ts';
 import { BALANCER_HOST, hostsOf } from './hosts.ts';
 import { type ChaosOptions, chaosTool, type ScenarioName } from './options.ts';
 import type { Outcome } from './report.ts';
+import { runBank } from './scenarios/bank.ts';
 import { runFaults } from './scenarios/faults.ts';
 import { runLocks } from './scenarios/locks.ts';
 import { runPlannedStop } from './scenarios/planned-stop.ts';
@@ -24,6 +26,7 @@ import { runTotalLoss } from './scenarios/total-loss.ts';
 import type { Course } from './scene.ts';
 
 const scenarios: Readonly<Record<ScenarioName, (course: Course) => Promise<Outcome>>> = {
+  bank: runBank,
   faults: runFaults,
   locks: runLocks,
   'planned-stop': runPlannedStop,
@@ -52,9 +55,10 @@ async function passes(name: ScenarioName, options: ChaosOptions, stop: AbortSign
 
 function certificatesFor({ nodes, port, losses }: ChaosOptions): Certificates {
   const hosts = hostsOf(nodes, 0, port, 2 * losses);
-  return new Certificates(
-    [...hosts.nodes, ...hosts.spares].flatMap(({ host, address }) => [host, address.replace(/:\d+$/, '')]),
-  );
+  return new Certificates([
+    BALANCER_HOST,
+    ...[...hosts.nodes, ...hosts.spares].flatMap(({ host, address }) => [host, address.replace(/:\d+$/, '')]),
+  ]);
 }
 
 await runTool(chaosTool, async (options) => {

@@ -17,11 +17,14 @@ export const LEASE_MS = 10_000;
 /** The deadline of a request. */
 export const DEADLINE_MS = 5000;
 
+export type Login = { readonly secret: string } | { readonly user: string; readonly password: string };
+
 interface Choices {
   readonly leaseMs?: number;
   readonly timeoutMs?: number | undefined;
   /** Turns TLS on; default: as the nodes of the run have it. */
   readonly caFile?: string | undefined;
+  readonly login?: Login | undefined;
 }
 
 /** With `--balancer`, this variable holds the only address that clients dial. Threads and programs of the run inherit it. */
@@ -36,7 +39,7 @@ export async function connectFrom(
   host: string,
   endpoints: readonly string[],
   name: string,
-  { leaseMs = LEASE_MS, timeoutMs = DEADLINE_MS, caFile = process.env.KEYVAL_TLS_CA }: Choices = {},
+  { leaseMs = LEASE_MS, timeoutMs = DEADLINE_MS, caFile = process.env.KEYVAL_TLS_CA, login }: Choices = {},
 ): Promise<Client> {
   const renewal = 'main' as const; // the thread would call from another address, past the faults
   // The tool's own client observes the cluster, so it always connects directly.
@@ -49,6 +52,7 @@ export async function connectFrom(
     connectTimeoutMs: CONNECT_TIMEOUT_MS,
     name,
     renewal,
+    ...login,
   };
   const settings = clientSettings<string>(balancer ?? endpoints, options, name);
   const client = new Client<string>(settings, { ...systemPorts(), transport: tcpTransportOf(host) });

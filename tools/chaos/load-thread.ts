@@ -6,7 +6,7 @@ import { workerData } from 'node:worker_threads';
 import type { Client } from '../../src/index.ts';
 import { clockFrom } from '../loadgen/clock.ts';
 import { serve } from '../thread.ts';
-import { connectFrom } from './client.ts';
+import { connectFrom, type Login } from './client.ts';
 import { evenKeys } from './even-keys.ts';
 import { Generation } from './generation.ts';
 import { Sightings } from './sightings.ts';
@@ -35,6 +35,7 @@ export interface LoadTask {
   readonly timeoutMs?: number | undefined;
   /** The clients speak TLS, and trust this authority. */
   readonly caFile?: string | undefined;
+  readonly login?: Login | undefined;
 }
 
 /** What is left to judge of the load since it began. */

@@ -1,8 +1,9 @@
 /** Defines the command-line options of `npm run chaos`. */
-import { flag, seed, someOf, type Tool, text, whole } from '../options.ts';
+import { flag, oneOf, seed, someOf, type Tool, text, whole } from '../options.ts';
+import { STORE_KINDS, type StoreSetup } from '../upgrade/store-setups.ts';
 import type { FaultCounts } from './faults.ts';
 
-export const scenarioNames = ['faults', 'locks', 'planned-stop', 'stale-reads', 'total-loss'] as const;
+export const scenarioNames = ['bank', 'faults', 'locks', 'planned-stop', 'stale-reads', 'total-loss'] as const;
 export type ScenarioName = (typeof scenarioNames)[number];
 
 export interface ChaosOptions extends FaultCounts {
@@ -15,6 +16,9 @@ export interface ChaosOptions extends FaultCounts {
   readonly loops: number;
   readonly lockClients: number;
   readonly lockLoops: number;
+  readonly store: 'none' | StoreSetup['kind'];
+  readonly storeMode: StoreSetup['mode'];
+  readonly user: boolean;
   readonly seed: number;
   readonly port: number;
   /** Null: as long as nothing is wrong with them, histories are not kept. */
@@ -27,6 +31,7 @@ export interface ChaosOptions extends FaultCounts {
 const NOTES = `Nodes listen on 127.0.0.11 and up. Each is behind a TCP proxy (127.0.1.11 and up) that injects network faults.
 
 Scenarios:
+  bank           checks transactions, watches, mirrors, registrations and backups under faults
   faults         kills, pauses and partitions nodes under load, then checks the history
   locks          also kills, pauses (for up to ten leases) and disconnects lock holders
   planned-stop   sends SIGTERM to each node in turn; clients must see no errors
@@ -59,6 +64,9 @@ export const chaosTool: Tool<ChaosOptions> = {
     loops: whole('maximum number of operations in flight', 3000, 1, 20_000),
     lockClients: whole('locks scenario: number of processes that compete for locks', 6, 2, 40),
     lockLoops: whole('locks scenario: number of loops per process', 6, 1, 200),
+    store: oneOf('bank scenario: durable store of the nodes', ['none', ...STORE_KINDS], 'none'),
+    storeMode: oneOf('bank scenario: mode of the store', ['behind', 'through'], 'behind'),
+    user: flag('bank scenario: clients log in as a user who may access only the banks'),
     seed: seed('random seed that selects the faults and operations'),
     port: whole('port of the nodes and proxies, each of which has its own address', 27_360, 1024, 65_535),
     history: text('save the histories as FILE-1, FILE-2, … and FILE-locks, for `npm run judge`', null),

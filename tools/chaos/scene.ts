@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Client } from '../../src/index.ts';
 import { startThread, type Thread } from '../thread.ts';
-import { balancerOfRun, connectFrom } from './client.ts';
+import { balancerOfRun, connectFrom, type Login } from './client.ts';
 import { type Hosts, hostsOf } from './hosts.ts';
 import { Load } from './load.ts';
 import { ChaosNodes, type ChaosNodesOptions } from './nodes.ts';
@@ -55,6 +55,8 @@ export interface SceneOptions extends Pick<ChaosOptions, 'nodes' | 'port' | 'rat
   readonly entry?: string;
   readonly ownArgs?: ChaosNodesOptions['ownArgs'];
   readonly firstKey?: number;
+  /** The credentials of the control client and the workload, if the nodes require any. */
+  readonly login?: Login | undefined;
 }
 
 /** All of the scene ends with `play`, however that ends. */
@@ -94,7 +96,7 @@ export class Scene implements AsyncDisposable {
     const args = ['--partitions', `${PARTITIONS}`, '--log-level', 'info', ...nodeArgs];
     const place = { hosts: hosts.nodes, folder: join(folder, 'nodes'), args, ownArgs, isNew, entry };
     const nodes = started.use(await ChaosNodes.start(place));
-    const client = started.use(await connectFrom(hosts.tool, endpoints, 'chaos'));
+    const client = started.use(await connectFrom(hosts.tool, endpoints, 'chaos', { login: options.login }));
     const task = { ...options, endpoints, hosts: hosts.clients.slice(0, CLIENTS) };
     const load = started.use(await Load.start({ ...task, history: history ?? join(folder, 'history') }, PARTITIONS));
     const parts = { hosts, relays: relays.calls, nodes, client, load };

@@ -1,0 +1,123 @@
+/** The mirrors, watches and registrations that run alongside the transfers. */
+import { setTimeout as delay } from 'node:timers/promises';
+import { type Client, KeyvalError } from '../../../src/index.ts';
+import { type Audit, findDifference, type Keys, WatchAudit } from './audit.ts';
+import { BANKS, banksUnder, prefixOf, ROOT, tellerOf } from './keys.ts';
+
+/** Shorter than some faults, so that registrations get lost. */
+const REGISTRATION_LEASE_MS = 2000;
+const SETTLE_MS_MAX = 60_000;
+const SETTLE_CHECK_MS = 200;
+
+/** The state of a mirror or watch. */
+interface Copy {
+  readonly name: string;
+  readonly prefix: string;
+  readonly keys: Keys;
+  isStale(): boolean;
+}
+
+interface Teller {
+  readonly key: string;
+  readonly value: string;
+  isRegistered(): boolean;
+}
+
+/** Everything ends when its client is closed. */
+export class Observers {
+  readonly #audit: Audit;
+  readonly #copies: Copy[] = [];
+  readonly #tellers: Teller[] = [];
+
+  /** Starts a mirror and a watch for each bank and for the prefix of all banks, and a registration in each bank. */
+  static async start(clients: readonly Client[], audit: Audit): Promise<Observers> {
+    const observers = new Observers(audit);
+    const clientAt = (index: number): Client => clients[index % clients.length] as Client;
+    for (const [index, prefix] of [...BANKS.map(prefixOf), ROOT].entries()) {
+      await observers.#addMirror(clientAt(index), prefix);
+      await observers.#addWatch(clientAt(index + 1), prefix);
+    }
+    for (const bank of BANKS) await observers.#addTeller(clientAt(bank + 2), tellerOf(bank), `teller of bank ${bank}`);
+    return observers;
+  }
+
+  private constructor(audit: Audit) {
+    this.#audit = audit;
+  }
+
+  async #addMirror(client: Client, prefix: string): Promise<void> {
+    const audit = this.#audit;
+    const name = `the mirror of ${prefix}`;
+    const banks = banksUnder(prefix);
+    const mirror = await client.mirror(prefix);
+    mirror.on('change', (events) => {
+      for (const bank of banks) audit.checkTotal('totals in mirrors', name, bank, mirror);
+      // A mirror does not announce a reset, but only a reset produces these events.
+      if (events.some(({ cause }) => cause === 'list' || cause === 'reset')) audit.onReset(name, 'mirror listed again');
+    });
+    mirror.on('error', (error) => audit.fail(`${name} stopped: ${error.message}`));
+    this.#copies.push({ name, prefix, keys: mirror, isStale: () => mirror.stale });
+  }
+
+  /** Resolves when the watch is synced. */
+  #addWatch(client: Client, prefix: string): Promise<void> {
+    const name = `the watch of ${prefix}`;
+    const checker = new WatchAudit(this.#audit, name, prefix);
+    const { promise, resolve, reject } = Promise.withResolvers<void>();
+    let isStale = true;
+    const follow = async (): Promise<void> => {
+      for await (const update of client.watch({ prefix })) {
+        checker.onUpdate(update);
+        if (update.type !== 'changes') isStale = update.type !== 'synced';
+        if (!isStale) resolve();
+      }
+    };
+    follow().catch((error: KeyvalError) => {
+      if (error.code !== 'KV_CLOSED') this.#audit.fail(`${name} stopped: ${error.message}`);
+      reject(error);
+    });
+    this.#copies.push({ name, prefix, keys: checker.keys, isStale: () => isStale });
+    return promise;
+  }
+
+  async #addTeller(client: Client, key: string, value: string): Promise<void> {
+    const registration = await client.register(key, value, { leaseMs: REGISTRATION_LEASE_MS });
+    registration.on('lost', () => this.#audit.count('registrations lost'));
+    registration.on('restored', () => this.#audit.count('registrations restored'));
+    registration.on('error', (error) => this.#audit.fail(`${key} could not be restored: ${error.message}`));
+    this.#tellers.push({ key, value, isRegistered: () => registration.registered });
+  }
+
+  /**
+   * Checks that all mirrors and watches become equal to the cluster and that all registrations exist. Call it while no
+   * transfers run. Returns the cluster's keys.
+   * @throws KeyvalError if the keys cannot be read in time.
+   */
+  async checkConvergence(client: Client): Promise<Keys> {
+    for (const endMs = performance.now() + SETTLE_MS_MAX; ; await delay(SETTLE_CHECK_MS)) {
+      const isLate = performance.now() > endMs;
+      const actual = await readBanks(client).catch((error: unknown) => {
+        if (isLate || !(error instanceof KeyvalError)) throw error;
+        return null;
+      });
+      if (actual === null) continue;
+      const copies = this.#copies.map(({ name, prefix, keys, isStale }) => {
+        const problem = isStale() ? 'is still stale' : findDifference(prefix, keys, actual);
+        return problem && `${name} ${problem}`;
+      });
+      const tellers = this.#tellers.map(({ key, value, isRegistered }) =>
+        isRegistered() && actual.get(key) === value ? null : `the registration of ${key} was not restored`,
+      );
+      if (!isLate && [...copies, ...tellers].some((problem) => problem !== null)) continue;
+      for (const problem of copies) this.#audit.check('mirrors and watches converged', problem);
+      for (const problem of tellers) this.#audit.check('registrations present at the end', problem);
+      return actual;
+    }
+  }
+}
+
+async function readBanks(client: Client): Promise<Keys> {
+  const keys = new Map<string, string | null>();
+  for await (const { key, value } of client.range({ prefix: ROOT })) keys.set(key, value);
+  return keys;
+}
