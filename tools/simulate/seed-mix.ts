@@ -19,6 +19,9 @@ const COMBINED_DIGITS: readonly number[] = [1, 3, 6, 7];
 /** Longer runs are healed and judged in stages, which a combined run does not have. */
 const COMBINED_SECONDS_MAX = 600;
 
+/** By default every third seed has the coordination workload. Three is coprime to the periods of all kinds of runs. */
+const SEEDS_PER_COORDINATION = 3;
+
 const STORES = {
   'local-behind': { kind: 'local', mode: 'behind' },
   'local-through': { kind: 'local', mode: 'through' },
@@ -37,6 +40,7 @@ export interface Mix {
   readonly store: StoreName | 'some' | 'all' | 'none';
   /** `some`, `all`, `none`, or a comma-separated list of ingredients. */
   readonly combine: string;
+  readonly coordination: 'some' | 'all' | 'none';
   readonly routing: 'direct' | 'balancer';
 }
 
@@ -47,13 +51,27 @@ export const DEFAULT_MIX: Mix = {
   drill: 'some',
   store: 'some',
   combine: 'some',
+  coordination: 'some',
   routing: 'direct',
 };
 
 /** Returns the run that `seed` stands for. @throws KeyvalError KV_USAGE when the options contradict each other */
 export function runOptions(seed: number, mix: Mix): RunOptions {
-  if (mix.routing === 'direct') return directRun(seed, mix);
-  return { ...directRun(seed, { ...mix, drill: 'none' }), viaBalancer: true };
+  const run =
+    mix.routing === 'direct'
+      ? directRun(seed, mix)
+      : { ...directRun(seed, { ...mix, drill: 'none' }), viaBalancer: true };
+  return hasCoordination(seed, mix) ? { ...run, coordination: true } : run;
+}
+
+/** The workload's checks retain every committed state, so long runs do not have it by default. */
+function hasCoordination(seed: number, { coordination, drill, load, seconds }: Mix): boolean {
+  if (coordination === 'all' && drill === 'size')
+    throw usage(
+      '--coordination all cannot be used with --drill size, which measures idle nodes; leave one of them out',
+    );
+  if (coordination !== 'some') return coordination === 'all';
+  return seed % SEEDS_PER_COORDINATION === 0 && load === 'all' && drill !== 'size' && seconds <= COMBINED_SECONDS_MAX;
 }
 
 function directRun(seed: number, mix: Mix): RunOptions {

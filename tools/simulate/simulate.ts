@@ -50,6 +50,7 @@ async function campaign(options: Options): Promise<number> {
     drill === 'some' &&
     options.store === 'some' &&
     options.combine === 'some' &&
+    options.coordination !== 'none' &&
     seeds >= SEEDS_FOR_ALL;
   if (!isComplete || counters.missing.length === 0) return ExitCode.passed;
   process.stdout.write(`\nnever happened: ${counters.missing.join(', ')}\n`);
@@ -122,6 +123,11 @@ await runTool<Options>(
         `seeds that combine several recovery conditions: some (four in ten), all, none, or a list of ${ingredients.join(',')} for all seeds`,
         DEFAULT_MIX.combine,
       ),
+      coordination: oneOf(
+        'seeds that also use transactions, watches and ephemeral keys (some is every third seed)',
+        ['some', 'all', 'none'],
+        DEFAULT_MIX.coordination,
+      ),
       routing: oneOf(
         'whether clients connect to every node, or to one load balancer (which excludes drills)',
         ['direct', 'balancer'],
@@ -142,6 +148,7 @@ await runTool<Options>(
   --seeds 400 --load locks                       about a million grants
   --seeds 200 --store all                        stores of both kinds and modes fail, and all nodes are killed
   --seeds 50 --combine memory,stops              full clusters and orderly stops, alone and together
+  --seeds 100 --coordination all                 transactions, watches and ephemeral keys in every kind of run
   --seeds 1 --drill size --once                  a hundred members start, grow, lose some and heal
   --replay 17 --only 3,7                         seed 17 with two of its faults, with the full trace
 

@@ -1,6 +1,6 @@
 /**
  * Checks a partition's lock invariants after each log entry in a simulation: fencing tokens increase (L2), holders have
- * a session (L3), and concurrent holders have compatible modes (L7).
+ * a session (L3), concurrent holders have compatible modes (L7), and ephemeral keys have an exclusive holder (C19).
  */
 import { isCompatible } from '../../base/lock-mode.ts';
 import type { PartitionState } from '../../node/partition/partition-state.ts';
@@ -21,13 +21,16 @@ export class LockObserver {
     this.#fail = fail;
   }
 
-  check({ locks, attachments }: PartitionState, partition: number): void {
+  check({ keys, locks, attachments }: PartitionState, partition: number): void {
+    let unheld = keys.ephemeralCount;
     for (let slot = locks.next(0); slot >= 0; slot = locks.next(slot + 1)) {
       const bytes = new Uint8Array(locks.keyLength(slot));
       locks.copyKey(slot, bytes, 0);
       const key = NAME.decode(bytes);
       this.#checkTokens(locks, slot, key);
       this.#checkModes(locks, slot, key);
+      const keySlot = unheld > 0 && locks.isHeldExclusively(slot) ? keys.find(bytes, 0, bytes.length) : -1;
+      if (keySlot >= 0 && keys.isEphemeral(keySlot)) unheld -= 1;
       for (let held = locks.firstGranted(slot); held >= 0; held = locks.grantedAfter(held)) {
         const owner = locks.requests.attachment(held);
         if (!locks.requests.isAbandoned(held) && attachments.atSlot(owner) === null)
@@ -37,6 +40,7 @@ export class LockObserver {
           );
       }
     }
+    if (unheld > 0) this.#fail('C19', `partition ${partition}: ${unheld} ephemeral keys have no exclusive holder`);
   }
 
   /**

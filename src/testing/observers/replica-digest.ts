@@ -2,14 +2,27 @@
 import { pushAll } from '../../base/arrays.ts';
 import { absorb, finish } from '../../base/mix.ts';
 import type { PartitionState } from '../../node/partition/partition-state.ts';
+import { isPrefixId } from '../../node/watch/range-map.ts';
 
 /**
- * Returns a hash of a replica's keys, locks, records of lost locks, and sessions. The hash does not depend on the order
- * in which the keys and locks are stored.
+ * Returns a hash of a replica's keys, locks, records of lost locks, sessions and feeds. The hash does not depend on the
+ * order in which they are stored.
  */
 export function digestOf(state: PartitionState): number {
-  const held = keysDigest(state, true) + Math.imul(locksDigest(state), 3) + Math.imul(sessionsDigest(state), 7);
-  return (held + Math.imul(lossesDigest(state), 11)) | 0;
+  const held = keysDigest(state) + Math.imul(locksDigest(state), 3) + Math.imul(sessionsDigest(state), 7);
+  const ephemeral = state.keys.ephemeralCount === 0 ? 0 : selectedKeysDigest(state, true);
+  return (held + Math.imul(lossesDigest(state), 11) + Math.imul(ephemeral, 13) + Math.imul(feedsDigest(state), 17)) | 0;
+}
+
+/** Only the range and the head of a feed are replicated state (C10). */
+function feedsDigest({ feeds }: PartitionState): number {
+  let sum = feeds.size;
+  for (let id = 0; id < feeds.capacity; id += 1) {
+    const feed = feeds.at(id);
+    if (feed !== null)
+      sum = (sum + hashOf(feeds.rangeOf(feed), [Number(isPrefixId(id)), feed.headEpoch, feed.headOperation])) | 0;
+  }
+  return sum;
 }
 
 function lossesDigest({ losses }: PartitionState): number {
@@ -19,16 +32,20 @@ function lossesDigest({ losses }: PartitionState): number {
   return sum;
 }
 
-/** Returns a hash of a replica's keys. By default it omits the ephemeral keys, as a store does (C21). */
-export function keysDigest({ keys }: PartitionState, withEphemeral = false): number {
-  let sum = 0;
+/** Returns a hash of the persistent keys, which are the ones that a store must have (C21). */
+export function keysDigest(state: PartitionState): number {
+  return selectedKeysDigest(state, false);
+}
+
+function selectedKeysDigest({ keys }: PartitionState, isEphemeral: boolean): number {
+  let sum = isEphemeral ? keys.ephemeralCount : keys.persistentSize;
   for (let slot = keys.next(0); slot >= 0; slot = keys.next(slot + 1)) {
-    if (!withEphemeral && keys.isEphemeral(slot)) continue;
+    if (keys.isEphemeral(slot) !== isEphemeral) continue;
     const bytes = new Uint8Array(keys.keyLength(slot) + keys.valueLength(slot));
     keys.copyKey(slot, bytes, 0);
     keys.copyValue(slot, bytes, keys.keyLength(slot));
     const words = [keys.keyLength(slot), keys.epoch(slot), keys.operation(slot), keys.deadlineMs(slot) % 2 ** 32];
-    sum = (sum + 1 + hashOf(bytes, words)) | 0;
+    sum = (sum + hashOf(bytes, words)) | 0;
   }
   return sum;
 }

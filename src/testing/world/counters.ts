@@ -90,6 +90,21 @@ const happenings = {
   delayedWrites: 'writes delivered after their connection broke',
   rejectionsWatched: 'rejected requests watched for effects',
   expiredOverLoads: 'keys that had to be expired after a load',
+  transactions: 'transactions committed',
+  transactionConflicts: 'transactions rejected by a check or range',
+  transactionReruns: 'transaction callbacks run again',
+  bankCopiesChecked: 'stored copies checked for whole transactions',
+  watchEvents: 'watch events delivered',
+  watchStarts: 'watch resets: start',
+  laggedResets: 'watch resets: lagged',
+  dataLossResets: 'watch resets: data-loss',
+  staleWatches: 'watches reported as stale',
+  watchesResumed: 'watches resumed from a cursor',
+  failoversResumed: 'changes of primary that a watch followed',
+  mirrorSyncs: 'mirrors synced on request',
+  feedEvictions: 'entries that exceeded a feed budget',
+  feedsDropped: 'idle feeds dropped',
+  registrationsRestored: 'registrations restored',
 } as const;
 
 export type Happening = keyof typeof happenings;

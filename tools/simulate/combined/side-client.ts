@@ -1,9 +1,10 @@
 /**
- * A simulated client that generates background load in a combined run. It is never paused or killed, and its requests
- * are not recorded in the history.
+ * A simulated client that generates background load. No fault pauses or kills it, and its requests are not recorded in
+ * the history.
  */
 import type { Prng } from '../../../src/base/prng.ts';
 import type { Client } from '../../../src/client/client.ts';
+import type { ConnectOptions } from '../../../src/client/input/options.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import type { SimClient } from '../../../src/testing/cluster/sim-cluster.ts';
 import type { Workload } from '../scenario/workload.ts';
@@ -18,10 +19,10 @@ export class SideClient {
   /** By partition: a hash tag that belongs to it. */
   readonly #tags: string[] = [];
 
-  constructor(load: Workload) {
+  constructor(load: Workload, options: ConnectOptions<string> = {}) {
     const { cluster, names } = load;
     this.load = load;
-    this.#sim = cluster.addClient({ timeoutMs: TIMEOUT_MS, connectTimeoutMs: 2000 });
+    this.#sim = cluster.addClient({ timeoutMs: TIMEOUT_MS, connectTimeoutMs: 2000, ...options });
     this.client = this.#sim.client;
     this.random = cluster.world.random(`load of ${this.name}`);
     for (let at = 0; Object.keys(this.#tags).length < cluster.settings.partitions; at += 1)
@@ -35,6 +36,12 @@ export class SideClient {
   /** Returns a key in the current era of `partition`. `name` consists of word characters. */
   keyIn(partition: number, name: string): string {
     return `${this.load.names.of(this.#tags[partition % this.#tags.length] as string)}/${name}`;
+  }
+
+  /** Kills the client's process. If `silently` is true, the nodes see no connection close. */
+  crash(silently: boolean): void {
+    const { cluster } = this.load;
+    cluster.crashClient(cluster.clients.indexOf(this.#sim), silently);
   }
 
   sleep(ms: number): Promise<void> {

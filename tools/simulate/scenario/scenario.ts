@@ -44,6 +44,7 @@ import {
   type Ingredient,
 } from '../combined/ingredients.ts';
 import { type CombinedPlan, planCombined } from '../combined/plan.ts';
+import { CoordinationRun } from '../coordination/coordination-run.ts';
 import { StoreRun, withStore } from '../store/store-run.ts';
 import { DrillSteps } from './drill-steps.ts';
 import { DRILLS, type Drill, type DrillKind, drillSettings } from './drills.ts';
@@ -72,6 +73,8 @@ export interface RunOptions {
   readonly ingredients?: readonly Ingredient[];
   /** Clients dial only one round-robin load balancer, so that nodes relay their connections. Not with `drill`. */
   readonly viaBalancer?: boolean;
+  /** Further clients use transactions, watches and ephemeral keys (coordination/). Not with the drill `size`. */
+  readonly coordination?: boolean;
   /** Keep the whole trace. */
   readonly trace?: boolean;
 }
@@ -149,6 +152,7 @@ class Scenario {
   readonly #drill: Drill | null;
   readonly #store: StoreRun | null;
   readonly #ingredients: ReadonlySet<Ingredient> | null;
+  readonly #coordination: CoordinationRun | null;
   #combined: CombinedRun | null = null;
   #figures: readonly string[] = [];
 
@@ -177,6 +181,7 @@ class Scenario {
         this.#observer.started(seat, node);
         this.#store?.copies.started(seat, node);
         this.#combined?.started(node);
+        this.#coordination?.started(seat, node);
       },
       stopping: (node) => this.#store?.stops.stopping(node),
       stopped: (seat, node, isComplete) => this.#store?.stops.stopped(seat, node, isComplete),
@@ -190,6 +195,7 @@ class Scenario {
     this.#load = new Workload(this.#cluster, this.#loadSettings, this.#counters);
     this.#progress = new ProgressChecks(this.#load);
     this.#store = settings.store === undefined ? null : new StoreRun(this.#cluster, this.#counters, this.#load);
+    this.#coordination = options.coordination ? new CoordinationRun(this.#load) : null;
     this.#runner = new FaultRunner(this.#cluster, this.#counters, {
       clientCrashed: (index) => this.#load.replace(index),
       allKilled: () => this.#onAllDown(),
@@ -274,17 +280,20 @@ class Scenario {
     this.#cluster.startAll();
     this.#load.start();
     if (this.#ingredients !== null) this.#startCombined(this.#ingredients);
+    this.#coordination?.start();
     this.#runner.plan(this.faults);
     await (this.#drill === null ? this.#runFaults() : this.#runDrill(this.#drill));
     await this.#combined?.mustRecover(this.#store);
     await world.run(AFTER_MS);
     await this.#settle();
+    await this.#coordination?.finish();
     await this.#progress.mustTakeWrites();
     await world.run(1000);
     this.#observer.compareStates();
     this.#judge();
     await this.#mustKeepNothingUploaded();
     await this.#store?.mustStoreEverything();
+    await this.#coordination?.mustDropFeeds();
     return this.#result();
   }
 

@@ -1,0 +1,136 @@
+/**
+ * Adds transactions, watches, mirrors and ephemeral keys to a simulation run, on clients and keys of their own. After
+ * the faults, it checks that they all catch up and that the nodes free their memory.
+ */
+import type { Prng } from '../../../src/base/prng.ts';
+import { RECOVERY_VERSION } from '../../../src/base/versions.ts';
+import type { Node } from '../../../src/node/node.ts';
+import { IDLE_SECONDS } from '../../../src/node/watch/feed-keeper.ts';
+import { POLL_WAIT_MS_MAX } from '../../../src/protocol/poll-codec.ts';
+import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
+import { chance, pick } from '../../../src/testing/cluster/swarm.ts';
+import { newestMapOf } from '../../../src/testing/observers/newest-state.ts';
+import { SideClient } from '../combined/side-client.ts';
+import type { Workload } from '../scenario/workload.ts';
+import type { Actor } from './actor.ts';
+import { FeedObserver } from './feed-observer.ts';
+import { EPHEMERAL_KEYS, GROUPS, LEADER_KEY, PREFIX, SERVICE_KEYS } from './keys.ts';
+import { checkEphemeralKeys, startLeaders } from './leaders.ts';
+import { Ledger } from './ledger.ts';
+import { MirrorReader } from './mirror-reader.ts';
+import { Registrar } from './registrar.ts';
+import { StoredCopies } from './stored-copies.ts';
+import { TransactionModel } from './transaction-model.ts';
+import { type Range, Scope, WatchModel } from './watch-model.ts';
+import { Watcher } from './watcher.ts';
+import { Writer } from './writer.ts';
+
+/** Three watches and a mirror. */
+const WATCHES = 4;
+/** The limits for a node's feed buffers. Null is the default, which the workload never reaches. */
+const FEED_BYTES_MAX: readonly (number | null)[] = [null, null, null, 1500, 6000];
+/** The share of runs that wait for idle feeds to be dropped, which takes five simulated minutes. */
+const FEED_DROP_SHARE = 0.1;
+/** A stalled reader must wake up, and a crashed registrar's session must expire. */
+const CAUGHT_UP_MS = 60_000;
+/** Allows for the slowest clock. */
+const SLOW_CLOCK = 1.2;
+const CHECK_MS = 250;
+
+export class CoordinationRun {
+  readonly #load: Workload;
+  readonly #random: Prng;
+  readonly #ledger: Ledger;
+  readonly #feeds: FeedObserver;
+  readonly #copies: StoredCopies;
+  readonly #sides: SideClient[] = [];
+  #actors: readonly Actor[] = [];
+
+  /** Create it before the first node starts. */
+  constructor(load: Workload) {
+    const { cluster, counters, names } = load;
+    this.#load = load;
+    this.#random = cluster.world.random('coordination');
+    this.#ledger = new Ledger(names, cluster.settings.partitions);
+    this.#feeds = new FeedObserver(cluster, counters, this.#ledger, WATCHES, pick(this.#random, FEED_BYTES_MAX));
+    this.#copies = new StoredCopies(cluster, counters, this.#ledger);
+    checkEphemeralKeys(cluster.world, this.#ledger);
+  }
+
+  started(seat: Seat, node: Node): void {
+    this.#ledger.started(node);
+    this.#feeds.started(node);
+    this.#copies.started(seat);
+  }
+
+  /** The ordinary clients must exist already, because faults address them by their index. */
+  start(): void {
+    const [random, ledger] = [this.#random, this.#ledger];
+    const sides = [this.#newSide('lease'), this.#newSide('strict')];
+    const model = new TransactionModel(this.#load.cluster.world, ledger);
+    for (const side of sides) new Writer(side, ledger, model).start();
+    startLeaders(sides);
+    const { prefix, marker, expiring } = pick(random, GROUPS);
+    const ranges = [{ prefix: PREFIX }, { prefix }, { key: pick(random, [marker, expiring, LEADER_KEY]) }];
+    const mirrored = new Scope(ledger, { prefix: pick(random, [PREFIX, PREFIX, prefix]) }, true);
+    this.#actors = [
+      ...ranges.map((range, index) => this.#newWatcher(sides, range, random.fork(`watcher ${index}`))),
+      new MirrorReader(pick(random, sides), ledger, mirrored),
+      new Registrar(pick(random, SERVICE_KEYS), ledger, () => this.#newSide('lease')),
+    ];
+    for (const actor of this.#actors) void actor.run();
+  }
+
+  #newSide(reads: 'lease' | 'strict'): SideClient {
+    const side = new SideClient(this.#load, { reads, leaseMs: pick(this.#random, [1000, 3000, 10_000]) });
+    this.#sides.push(side);
+    return side;
+  }
+
+  #newWatcher(sides: readonly SideClient[], range: Range, random: Prng): Watcher {
+    const hasValues = chance(random, 0.7);
+    const model = new WatchModel(this.#load, this.#ledger, this.#feeds, new Scope(this.#ledger, range, hasValues));
+    return new Watcher(sides, model, hasValues, random);
+  }
+
+  /** Checks the end of the run. Call it when the faults have ended and the workload is idle. */
+  async finish(): Promise<void> {
+    const { cluster } = this.#load;
+    if ((newestMapOf(cluster)?.settings.clusterVersion ?? 0) >= RECOVERY_VERSION)
+      await this.#until('not caught up', CAUGHT_UP_MS, () => this.#lag);
+    for (const actor of this.#actors) void actor.close();
+    await this.#until('C19: ephemeral key remains', CAUGHT_UP_MS, () => this.#remainingKey);
+    // The polls of a broken connection remain until their deadline.
+    await this.#until('C12: poll memory', POLL_WAIT_MS_MAX * SLOW_CLOCK, () => this.#feeds.remainingPolls);
+    for (const side of this.#sides) side.crash(false);
+  }
+
+  /** In some runs, checks that the nodes drop all feeds once they are idle (C7). */
+  async mustDropFeeds(): Promise<void> {
+    if (chance(this.#random, FEED_DROP_SHARE))
+      await this.#until('C7: feed memory', IDLE_SECONDS.usual * 1000 * SLOW_CLOCK, () => this.#feeds.remainingFeeds);
+  }
+
+  get #lag(): string | null {
+    const mayBeFull = this.#load.cluster.settings.memoryBytesMax > 0;
+    const late = this.#actors.find(
+      ({ lag, error }) => lag !== null && !(mayBeFull && error?.code === 'KV_OUT_OF_MEMORY'),
+    );
+    return late === undefined ? null : `${late.lag} (last error: ${late.error?.message ?? 'none'})`;
+  }
+
+  get #remainingKey(): string | null {
+    const key = EPHEMERAL_KEYS.find((one) => this.#ledger.of(one).current.keys.has(one));
+    return key === undefined ? null : `'${key}' still exists`;
+  }
+
+  /** Runs until `problem` returns null, and fails the run if that takes longer than `withinMs`. */
+  async #until(rule: string, withinMs: number, problem: () => string | null): Promise<void> {
+    const { world } = this.#load.cluster;
+    const untilMs = world.nowMs + withinMs;
+    for (let text = problem(); text !== null && world.breach === null; text = problem()) {
+      if (world.nowMs > untilMs) world.fail(rule, `${withinMs} ms after the workload ended, ${text}`);
+      await world.run(CHECK_MS);
+    }
+  }
+}

@@ -1,0 +1,44 @@
+/** The fixed set of keys that the coordination workload uses. Their names stay the same after a data loss. */
+
+export const PREFIX = 'co/';
+
+/** The keys that share one hash tag. */
+export interface KeyGroup {
+  readonly prefix: string;
+  /** The bank's balances. A missing key counts as 0, so they add up to 0. */
+  readonly accounts: readonly string[];
+  readonly registers: readonly string[];
+  readonly counter: string;
+  /** Every transaction that writes also puts its ID here, which identifies the log entry that committed it. */
+  readonly marker: string;
+  /** Transactions read this key, while plain writes and expiry change it. */
+  readonly expiring: string;
+}
+
+export const GROUPS: readonly KeyGroup[] = ['a', 'b'].map((tag) => {
+  const prefix = `${PREFIX}{${tag}}/`;
+  return {
+    prefix,
+    accounts: [0, 1, 2].map((index) => `${prefix}account${index}`),
+    registers: [0, 1].map((index) => `${prefix}register${index}`),
+    counter: `${prefix}counter`,
+    marker: `${prefix}marker`,
+    expiring: `${prefix}expiring`,
+  };
+});
+
+export const UNTAGGED_KEYS: readonly string[] = [0, 1, 2, 3, 4, 5].map((index) => `${PREFIX}plain${index}`);
+export const SERVICE_KEYS: readonly string[] = [`${PREFIX}{a}/service`, `${PREFIX}service`];
+export const LEADER_KEY: string = `${PREFIX}{a}/leader`;
+export const EPHEMERAL_KEYS: readonly string[] = [...SERVICE_KEYS, LEADER_KEY];
+
+/** Returns the keys that only transactions write. */
+export function transactionalKeysOf({ accounts, registers, counter, marker }: KeyGroup): string[] {
+  return [...accounts, ...registers, counter, marker];
+}
+
+export const ALL_KEYS: readonly string[] = [
+  ...GROUPS.flatMap((group) => [...transactionalKeysOf(group), group.expiring]),
+  ...UNTAGGED_KEYS,
+  ...EPHEMERAL_KEYS,
+];

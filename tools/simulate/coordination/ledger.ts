@@ -1,0 +1,175 @@
+/**
+ * Records every committed state of the coordination workload's keys. It compares a partition's key table before and
+ * after each log entry, so it does not depend on the feeds or key listeners that the checks are testing.
+ */
+import type { Node } from '../../../src/node/node.ts';
+import type { PartitionState } from '../../../src/node/partition/partition-state.ts';
+import { EntryKind } from '../../../src/replication/entry-kind.ts';
+import type { KeyNames } from '../scenario/key-names.ts';
+import { ALL_KEYS } from './keys.ts';
+
+export interface Value {
+  readonly text: string;
+  readonly revision: bigint;
+  readonly isEphemeral: boolean;
+}
+
+export type Keys = ReadonlyMap<string, Value>;
+
+/** The state of a partition's keys from one revision on. */
+export interface Version {
+  readonly revision: bigint;
+  readonly keys: Keys;
+  /** The keys that differ from the previous version. It is empty for a restart. */
+  readonly changed: readonly string[];
+  /** True if the partition started empty or was loaded from a store, so this version does not follow from the last. */
+  readonly isRestart: boolean;
+  readonly isExpiry: boolean;
+}
+
+export interface LedgerListener {
+  /** Called for each new version. */
+  onVersion?(partition: number, version: Version, previous: Version): void;
+  /** Called when the first replica has applied an entry, after any `onVersion`. */
+  onEntry?(partition: number, state: PartitionState): void;
+}
+
+const decoder = new TextDecoder();
+const encoder = new TextEncoder();
+
+export class PartitionLedger {
+  readonly id: number;
+  readonly versions: Version[] = [{ revision: 0n, keys: new Map(), changed: [], isRestart: true, isExpiry: false }];
+  /** The revision of the last committed entry, which need not have changed a key. */
+  revision = 0n;
+  readonly #keys: readonly (readonly [string, Uint8Array])[];
+
+  constructor(id: number, keys: readonly string[]) {
+    this.id = id;
+    this.#keys = keys.map((key) => [key, encoder.encode(key)]);
+  }
+
+  /** The index of the current version. */
+  get index(): number {
+    return this.versions.length - 1;
+  }
+
+  get current(): Version {
+    return this.versions.at(-1) as Version;
+  }
+
+  /** Returns the index of the version that was current at `revision`. */
+  indexAt(revision: bigint): number {
+    return this.versions.findLastIndex((version) => version.revision <= revision);
+  }
+
+  /** Returns the index of the first version at or after `from` that satisfies `test`, or -1. */
+  find(from: number, test: (version: Version) => boolean): number {
+    for (let index = from; index < this.versions.length; index += 1)
+      if (test(this.versions[index] as Version)) return index;
+    return -1;
+  }
+
+  /** Returns the keys of `state`. The result is the current version's map if nothing has changed. */
+  read({ keys: table }: PartitionState, isRestart: boolean): Keys {
+    const known: Keys = isRestart ? new Map() : this.current.keys;
+    let keys: Map<string, Value> | null = null;
+    for (const [key, bytes] of this.#keys) {
+      const slot = table.find(bytes, 0, bytes.length);
+      const revision = slot < 0 ? undefined : revisionOf(table.epoch(slot), table.operation(slot));
+      if (revision === known.get(key)?.revision) continue;
+      keys ??= new Map(known);
+      if (revision === undefined) keys.delete(key);
+      else {
+        const start = table.valueOffset(slot);
+        const text = decoder.decode(table.valueChunk(slot).subarray(start, start + table.valueLength(slot)));
+        keys.set(key, { text, revision, isEphemeral: table.isEphemeral(slot) });
+      }
+    }
+    return keys ?? known;
+  }
+}
+
+export class Ledger {
+  readonly partitions: readonly PartitionLedger[];
+  readonly listeners: LedgerListener[] = [];
+  readonly #byKey: Map<string, PartitionLedger> = new Map();
+
+  constructor(names: KeyNames, partitions: number) {
+    this.partitions = Array.from({ length: partitions }, (_, id) => {
+      const keys = ALL_KEYS.filter((key) => names.partitionOf(key) === id);
+      const partition = new PartitionLedger(id, keys);
+      for (const key of keys) this.#byKey.set(key, partition);
+      return partition;
+    });
+  }
+
+  /** Returns the partition of one of `ALL_KEYS`. */
+  of(key: string): PartitionLedger {
+    return this.#byKey.get(key) as PartitionLedger;
+  }
+
+  /** Returns the index of each partition's current version. */
+  indexes(): number[] {
+    return this.partitions.map(({ index }) => index);
+  }
+
+  started({ dataPlane }: Node): void {
+    const make = dataPlane.partitions.makeState;
+    dataPlane.partitions.makeState = (id, takeUpload): PartitionState => {
+      const state = make(id, takeUpload);
+      const partition = this.partitions[id] as PartitionLedger;
+      const restoredAt = state.restoredAt.bind(state);
+      state.restoredAt = (epoch, operation, timeMs): void => {
+        restoredAt(epoch, operation, timeMs);
+        // Only a load from the store starts at the first operation of an epoch that no replica has applied (S17).
+        if (operation === 1 && appliedOf(state) > partition.revision) this.#record(partition, state, true, false);
+      };
+      const apply = state.apply.bind(state);
+      state.apply = (log, position): void => {
+        const before = appliedOf(state);
+        apply(log, position);
+        // A stopping node applies uncommitted entries to save them in its rescue file (S31).
+        if (dataPlane.durability.orderlyStop.isFinishing || appliedOf(state) <= partition.revision) return;
+        const isRestart = before === 0n || before !== partition.revision;
+        this.#record(partition, state, isRestart, log.kind(position) === EntryKind.expireKey);
+      };
+      return state;
+    };
+  }
+
+  #record(partition: PartitionLedger, state: PartitionState, isRestart: boolean, isExpiry: boolean): void {
+    const previous = partition.current;
+    const keys = partition.read(state, isRestart);
+    partition.revision = appliedOf(state);
+    if (keys !== previous.keys) {
+      const changed = isRestart ? [] : ALL_KEYS.filter((key) => keys.get(key) !== previous.keys.get(key));
+      const version = { revision: partition.revision, keys, changed, isRestart, isExpiry };
+      partition.versions.push(version);
+      for (const listener of this.listeners) listener.onVersion?.(partition.id, version, previous);
+    }
+    for (const listener of this.listeners) listener.onEntry?.(partition.id, state);
+  }
+}
+
+export function revisionOf(epoch: number, operation: number): bigint {
+  return (BigInt(epoch) << 32n) | BigInt(operation >>> 0);
+}
+
+function appliedOf({ appliedEpoch, appliedOperation }: PartitionState): bigint {
+  return revisionOf(appliedEpoch, appliedOperation);
+}
+
+export function formatRevision(revision: bigint): string {
+  return `${revision >> 32n}/${BigInt.asUintN(32, revision)}`;
+}
+
+/** Formats a value for a failure message. */
+export function formatValue(value: unknown): string {
+  return JSON.stringify(value, (_, part: unknown) => {
+    if (typeof part === 'bigint') return formatRevision(part);
+    if (part instanceof Uint8Array) return undefined;
+    if (part instanceof Map) return Object.fromEntries(part);
+    return typeof part === 'string' ? part.slice(0, 40) : part;
+  });
+}

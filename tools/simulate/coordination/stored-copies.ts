@@ -1,0 +1,71 @@
+/** Checks that stores hold only whole transactions and no ephemeral key, and that a load returns only those (C21). */
+import type { Seat, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
+import type { SimRow } from '../../../src/testing/store/sim-rows.ts';
+import type { Counters } from '../../../src/testing/world/counters.ts';
+import { EPHEMERAL_KEYS, GROUPS, type KeyGroup, PREFIX } from './keys.ts';
+import type { Ledger, Version } from './ledger.ts';
+
+const decoder = new TextDecoder();
+
+export class StoredCopies {
+  readonly #cluster: SimCluster;
+  readonly #counters: Counters;
+  readonly #ledger: Ledger;
+  /** The totals that each bank may have: 0, and any that resulted from a load with missing rows. */
+  readonly #totals: Map<KeyGroup, Set<number>> = new Map(GROUPS.map((group) => [group, new Set([0])]));
+
+  constructor(cluster: SimCluster, counters: Counters, ledger: Ledger) {
+    this.#cluster = cluster;
+    this.#counters = counters;
+    this.#ledger = ledger;
+    ledger.listeners.push({ onVersion: (partition, version) => this.#onVersion(partition, version) });
+  }
+
+  /** Adds the checks to those that `CopyWatch` has installed on the machine's store. */
+  started({ store, host }: Seat): void {
+    const { events } = store;
+    if (!events) return;
+    store.events = {
+      writing: (part) => {
+        const written = events.writing(part);
+        return (before, after) => {
+          written(before, after);
+          const rows = textsOf(after.rows.values());
+          this.#check(part.partition, `the copy that ${host} stored`, (key) => rows.get(key), false);
+          this.#counters.count('bankCopiesChecked');
+        };
+      },
+    };
+  }
+
+  #onVersion(partition: number, { isRestart, keys }: Version): void {
+    if (!isRestart) return;
+    const mayLackRows =
+      this.#counters.happened.copiesWithRefusals > 0 ||
+      this.#cluster.seats.some(({ store }) => store.database.wasHarmed);
+    this.#check(partition, 'the state after a restart', (key) => keys.get(key)?.text, mayLackRows);
+  }
+
+  #check(partition: number, what: string, read: (key: string) => string | undefined, mayLackRows: boolean): void {
+    const { world } = this.#cluster;
+    const ephemeral = EPHEMERAL_KEYS.find((key) => read(key) !== undefined);
+    if (ephemeral !== undefined) world.fail('C21: ephemeral key stored', `${what} contains '${ephemeral}'`);
+    for (const [group, totals] of this.#totals) {
+      if (this.#ledger.of(group.marker).id !== partition) continue;
+      const total = group.accounts.reduce((sum, key) => sum + Number(read(key) ?? 0), 0);
+      if (mayLackRows) totals.add(total);
+      if (!totals.has(total))
+        world.fail('C1: bank total', `the accounts ${group.prefix} add up to ${total} in ${what}`);
+    }
+  }
+}
+
+/** Returns the values of the workload's keys among `rows`. */
+function textsOf(rows: Iterable<SimRow>): Map<string, string> {
+  const texts = new Map<string, string>();
+  for (const { bytes, keyLength } of rows) {
+    if (bytes[0] !== PREFIX.charCodeAt(0)) continue;
+    texts.set(decoder.decode(bytes.subarray(0, keyLength)), decoder.decode(bytes.subarray(keyLength, keyLength + 32)));
+  }
+  return texts;
+}

@@ -1,0 +1,207 @@
+/**
+ * Checks the updates of one watch, and of the watches that resume from its cursors, against the ledger (C8 to C14).
+ * From `synced` to the next reset, the events must be exactly the committed changes of each partition.
+ */
+import { Cursor } from '../../../src/client/watch/cursor.ts';
+import type { ResetReason, WatchEvent, WatchUpdate } from '../../../src/client/watch/updates.ts';
+import { INLINE_VALUE_BYTES_MAX } from '../../../src/protocol/limits.ts';
+import type { Workload } from '../scenario/workload.ts';
+import type { FeedObserver } from './feed-observer.ts';
+import { ALL_KEYS } from './keys.ts';
+import { formatRevision, formatValue, type Ledger, type PartitionLedger, type Value, type Version } from './ledger.ts';
+
+export type Event = WatchEvent<string>;
+export type Range = { readonly key: string } | { readonly prefix: string };
+
+const RESET_COUNTERS = { start: 'watchStarts', lagged: 'laggedResets', 'data-loss': 'dataLossResets' } as const;
+
+/** The keys and partitions that a watch or mirror covers. */
+export class Scope {
+  readonly range: Range;
+  readonly keys: readonly string[];
+  readonly partitions: readonly PartitionLedger[];
+  readonly #ledger: Ledger;
+  readonly #hasValues: boolean;
+
+  constructor(ledger: Ledger, range: Range, hasValues: boolean) {
+    this.range = range;
+    this.#ledger = ledger;
+    this.#hasValues = hasValues;
+    this.keys = ALL_KEYS.filter((key) => ('key' in range ? key === range.key : key.startsWith(range.prefix)));
+    const isSpread = 'prefix' in range && !range.prefix.includes('}');
+    this.partitions = isSpread ? ledger.partitions : [ledger.of(this.keys[0] as string)];
+  }
+
+  get name(): string {
+    return 'key' in this.range ? this.range.key : this.range.prefix;
+  }
+
+  /** Returns whether `event` is the put of `value`, or whether both are missing. */
+  shows(event: Event | undefined, value: Value | undefined): boolean {
+    if (event === undefined || value === undefined) return event === value;
+    const size = this.#hasValues ? value.text.length : null;
+    const text = size === null || size > INLINE_VALUE_BYTES_MAX ? null : value.text;
+    return event.type === 'put' && event.revision === value.revision && event.size === size && event.value === text;
+  }
+
+  /** Returns whether `state` has exactly the keys of one partition's `version`. */
+  matches(state: ReadonlyMap<string, Event>, partition: PartitionLedger, { keys }: Version): boolean {
+    return this.keys.every((key) => this.#ledger.of(key) !== partition || this.shows(state.get(key), keys.get(key)));
+  }
+
+  changesOf({ changed }: Version): string[] {
+    return changed.filter((key) => this.keys.includes(key));
+  }
+}
+
+export function applyEvents(state: Map<string, Event>, events: readonly Event[]): void {
+  for (const event of events) {
+    if (event.type === 'put') state.set(event.key, event);
+    else state.delete(event.key);
+  }
+}
+
+export class WatchModel {
+  readonly scope: Scope;
+  /** The cursor of the last update. */
+  cursor: string | undefined;
+  readonly #load: Workload;
+  readonly #ledger: Ledger;
+  readonly #feeds: FeedObserver;
+  readonly #state: Map<string, Event> = new Map();
+  /** By partition: the last version that was delivered. Before `synced`, the earliest one that the listing may show. */
+  #positions: number[] = [];
+  /** By key: the revision of its last event since the reset. */
+  readonly #revisions: Map<string, bigint> = new Map();
+  #phase: 'new' | 'listing' | 'following' = 'new';
+  #isSynced = false;
+
+  constructor(load: Workload, ledger: Ledger, feeds: FeedObserver, scope: Scope) {
+    this.#load = load;
+    this.#ledger = ledger;
+    this.#feeds = feeds;
+    this.scope = scope;
+  }
+
+  /** Call it before each watch starts. The watch must resume after `cursor`. */
+  onOpen(): void {
+    this.#isSynced = false;
+    if (this.#phase === 'following') return this.#load.counters.count('watchesResumed');
+    this.#phase = 'new';
+    this.#positions = this.#ledger.indexes();
+  }
+
+  /** True if the watch is synced and has received every committed change. */
+  get isCurrent(): boolean {
+    return this.#isSynced && this.scope.partitions.every((partition) => this.#nextOf(partition) < 0);
+  }
+
+  onUpdate(update: WatchUpdate<string>): void {
+    this.cursor = update.cursor;
+    if (update.type !== 'changes') this.#isSynced = update.type === 'synced';
+    if (update.type === 'reset') this.#onReset(update.reason);
+    else if (update.type === 'stale') this.#load.counters.count('staleWatches');
+    else if (this.#phase === 'new') this.#fail('C14: no reset', `started with '${update.type}'`);
+    else if (update.type === 'changes') this.#onEvents(update.events);
+    else if (this.#phase === 'listing') this.#onListed(update.cursor);
+  }
+
+  #onReset(reason: ResetReason): void {
+    this.#load.counters.count(RESET_COUNTERS[reason]);
+    const hasCause =
+      reason === 'start' ? this.#phase === 'new' : this.scope.partitions.some((one) => this.#explains(one, reason));
+    if (!hasCause) this.#fail('C9: reset without a cause', `was reset with '${reason}' while ${this.#phase}`);
+    // The first reset is reported only after the heads have been noted.
+    if (reason !== 'start') this.#positions = this.#ledger.indexes();
+    this.#phase = 'listing';
+    this.#state.clear();
+    this.#revisions.clear();
+  }
+
+  /** Returns whether something has happened to the partition that justifies a reset. */
+  #explains(partition: PartitionLedger, reason: 'lagged' | 'data-loss'): boolean {
+    const { id, versions } = partition;
+    const position = this.#positions[id] as number;
+    if (reason === 'data-loss') return partition.find(position + 1, ({ isRestart }) => isRestart) >= 0;
+    if ((this.#feeds.droppedAt[id] as bigint) > (versions[position] as Version).revision) return true;
+    const missed = versions[partition.find(position + 1, (version) => this.scope.changesOf(version).length > 0)];
+    return missed !== undefined && missed.revision <= (this.#feeds.evictedUpTo[id] as bigint);
+  }
+
+  /** Checks that the state at the first `synced` is the committed state at the cursor, and not an outdated one. */
+  #onListed(text: string): void {
+    const { scope } = this;
+    const cursor = Cursor.parse(text, { isPrefix: 'prefix' in scope.range, bytes: Buffer.from(scope.name) });
+    this.#phase = 'following';
+    for (const [at, partition] of scope.partitions.entries()) {
+      const earliest = this.#positions[partition.id] as number;
+      const index = partition.indexAt(cursor.revision(at));
+      const version = partition.versions[index] as Version;
+      this.#positions[partition.id] = index;
+      const next = this.#nextOf(partition);
+      if (scope.matches(this.#state, partition, version) && (next < 0 || next > earliest)) continue;
+      const expected = `partition ${partition.id} had ${formatValue(version.keys)} at ${formatRevision(version.revision)}`;
+      this.#fail('C14: wrong listing', `was synced with ${formatValue(this.#state)}, but ${expected}`);
+    }
+  }
+
+  /** Returns the index of the next version that the watch must report by events or a reset, or -1. */
+  #nextOf(partition: PartitionLedger): number {
+    const from = (this.#positions[partition.id] as number) + 1;
+    return partition.find(from, (version) => version.isRestart || this.scope.changesOf(version).length > 0);
+  }
+
+  #onEvents(events: readonly Event[]): void {
+    this.#load.counters.count('watchEvents', events.length);
+    for (const event of events) {
+      const { key, revision } = event;
+      if (!this.scope.keys.includes(key) || revision <= (this.#revisions.get(key) ?? 0n))
+        return this.#fail('C14: unexpected event', `got ${formatValue(event)}, which is out of range or out of order`);
+      this.#revisions.set(key, revision);
+      this.#load.cluster.world.note(Number(BigInt.asIntN(32, revision)));
+      this.#checkSettled(event);
+    }
+    applyEvents(this.#state, events);
+    if (this.#phase !== 'following') return;
+    for (const partition of this.scope.partitions) {
+      const own = events.filter(({ key }) => this.#ledger.of(key) === partition);
+      while (own.length > 0) this.#takeBatch(partition, own);
+    }
+  }
+
+  /** In `through` mode, the store must have the event's revision (C13), unless the partition has restarted since. */
+  #checkSettled({ key, revision }: Event): void {
+    const partition = this.#ledger.of(key);
+    if (partition.find(partition.indexAt(revision) + 1, ({ isRestart }) => isRestart) < 0)
+      this.#load.recorder.onRevision?.(key, revision);
+  }
+
+  /** Removes the events of the partition's next version from the start of `events`, and checks them. */
+  #takeBatch(partition: PartitionLedger, events: Event[]): void {
+    const index = this.#nextOf(partition);
+    const version = partition.versions[index];
+    const keys = version === undefined ? [] : this.scope.changesOf(version);
+    const batch = events.splice(0, keys.length || events.length);
+    const previous = partition.versions[index - 1] as Version;
+    const isDelivered = (key: string): boolean =>
+      batch.some((event) => event.key === key && this.#isChange(event, version as Version, previous));
+    if (version === undefined || keys.length === 0 || !keys.every(isDelivered)) {
+      const text = `got ${formatValue(batch)}, but the next version of partition ${partition.id} is ${formatValue(version ?? null)}`;
+      return this.#fail('C8: wrong events', text);
+    }
+    const last = partition.versions[this.#positions[partition.id] as number] as Version;
+    if (version.revision >> 32n > last.revision >> 32n) this.#load.counters.count('failoversResumed');
+    this.#positions[partition.id] = index;
+  }
+
+  #isChange(event: Event, { keys, revision, isExpiry }: Version, previous: Version): boolean {
+    const value = keys.get(event.key);
+    if (value !== undefined) return event.cause === 'write' && this.scope.shows(event, value);
+    const removal = previous.keys.get(event.key)?.isEphemeral ? 'release' : 'delete';
+    return event.type === 'delete' && event.revision === revision && event.cause === (isExpiry ? 'expire' : removal);
+  }
+
+  #fail(rule: string, text: string): void {
+    this.#load.cluster.world.fail(rule, `the watch of '${this.scope.name}' ${text}`);
+  }
+}
