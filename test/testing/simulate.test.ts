@@ -56,3 +56,32 @@ test('the checks that follow each event run, and compare the states of the repli
   t.is(breach, null);
   t.true(counters.toJSON().happened.digestsCompared > 0);
 });
+
+test('own code can use transactions, watches, mirrors and registrations, with the same events for a seed', async (t) => {
+  const run = async (cluster: SimulatedCluster): Promise<void> => {
+    const kv = await cluster.client({ timeoutMs: 30_000 });
+    await using mirror = await kv.mirror('app/');
+    await using _service = await kv.register('app/service', 'up');
+    await kv.atomic([{ put: 'app/{bank}/a', value: '10' }]);
+    for (let step = 0; step < 5; step += 1) {
+      await kv.transaction(async (tx) => {
+        const [from, to] = await tx.getMany(['app/{bank}/a', 'app/{bank}/b']);
+        tx.put('app/{bank}/a', String(Number(from) - 1));
+        tx.put('app/{bank}/b', String(Number(to) + 1));
+      });
+      await cluster.sleep(500);
+    }
+    await mirror.sync();
+    t.deepEqual(Object.fromEntries(mirror), { 'app/service': 'up', 'app/{bank}/a': '5', 'app/{bank}/b': '5' });
+    for await (const update of kv.watch({ key: 'app/service' })) {
+      if (update.type !== 'changes') continue;
+      t.is(update.events[0]?.value, 'up');
+      break;
+    }
+  };
+  const options = { seed: 1, nodes: 3, seconds: 3, faults: ['reset'], run } as const;
+  const first = await simulate(options);
+  t.is(first.breach, null);
+  t.true(first.counters.faultCount > 0);
+  t.is((await simulate(options)).hash, first.hash);
+});

@@ -42,6 +42,15 @@ test('--combine selects ingredients, and rejects unknown ones and drills', (t) =
   t.throws(() => runOptions(1, { ...mix, drill: 'zones' }), { code: 'KV_USAGE', message: /--drill zones/ });
 });
 
+test('every kind of run has seeds with the coordination workload, and --coordination overrides the choice', (t) => {
+  const digits = SEEDS.filter((seed) => runOptions(seed, DEFAULT_MIX).coordination).map((seed) => seed % 10);
+  t.is(new Set(digits).size, 10);
+  t.true(SEEDS.every((seed) => runOptions(seed, { ...DEFAULT_MIX, coordination: 'all' }).coordination));
+  t.false(SEEDS.some((seed) => runOptions(seed, { ...DEFAULT_MIX, coordination: 'none' }).coordination));
+  t.is(runOptions(3, { ...DEFAULT_MIX, drill: 'size' }).coordination, undefined);
+  t.throws(() => runOptions(3, { ...DEFAULT_MIX, drill: 'size', coordination: 'all' }), { code: 'KV_USAGE' });
+});
+
 test('the replay command repeats the options that differ from the defaults', (t) => {
   t.is(replayCommand(7, DEFAULT_MIX), 'npm run simulate -- --replay 7');
   const command = replayCommand(7, { ...DEFAULT_MIX, nodes: 3, combine: 'idle' });

@@ -16,7 +16,12 @@ export interface HuntOptions {
 }
 
 /** Virtual seconds of a seed. */
-const USUAL_SECONDS: Readonly<Record<string, number>> = { simulate: 30, campaign: DEFAULT_MIX.seconds, raft: 20 };
+const USUAL_SECONDS: Readonly<Record<string, number>> = {
+  simulate: 30,
+  campaign: DEFAULT_MIX.seconds,
+  coordination: DEFAULT_MIX.seconds,
+  raft: 20,
+};
 /** Seeds that must pass before anything is broken; of the others only those that notice something are run again. */
 const SEEDS_FIRST = 5;
 

@@ -9,9 +9,9 @@
  *     + if (backup === 0 && held < commit) commit = held;
  *
  * The second line names what must detect the mutant: a test file, or a simulation and the maximum number of seeds. The
- * simulations are plain clusters (`simulate`), the default mix of `npm run simulate` (`campaign`) and the Raft core
- * alone (`raft`). The `-` lines must occur exactly once in the file, ignoring formatting, and the `+` lines replace
- * them. More changes may follow, each with its file name.
+ * simulations are plain clusters (`simulate`), the default mix of `npm run simulate` without (`campaign`) or with
+ * (`coordination`) transactions, watches and ephemeral keys, and the Raft core alone (`raft`). The `-` lines must occur
+ * exactly once in the file, ignoring formatting, and the `+` lines replace them. More changes may follow, each with its file name.
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -31,7 +31,7 @@ interface Edit {
 export interface Mutant {
   readonly rule: string;
   readonly breaks: string;
-  /** `simulate`, `campaign`, `raft`, or the path of a test file. */
+  /** `simulate`, `campaign`, `coordination`, `raft`, or the path of a test file. */
   readonly how: string;
   /** Must be noticed within so many seeds. */
   readonly seedsMax: number;
@@ -99,7 +99,8 @@ export function unfit(mutants: readonly Mutant[]): string[] {
     } catch (error) {
       return [(error as Error).message];
     }
-    const isThere = ['simulate', 'campaign', 'raft'].includes(mutant.how) || existsSync(join(ROOT, mutant.how));
+    const isThere =
+      ['simulate', 'campaign', 'coordination', 'raft'].includes(mutant.how) || existsSync(join(ROOT, mutant.how));
     return isThere ? [] : [`the mutant '${mutant.breaks}': there is no ${mutant.how}`];
   });
 }

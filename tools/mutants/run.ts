@@ -78,11 +78,14 @@ await runTool(
     notes: 'For example: npm run mutants -- --only R5',
     options: {
       only: text(
-        'run only the mutants that match this rule, part of a name, simulation (simulate, campaign, raft) or test path',
+        'run only the mutants that match this rule, part of a name, simulation (simulate, campaign, coordination, raft) or test path',
         null,
       ),
       seeds: whole('maximum number of seeds per mutant, overriding the limit in its patch', null),
-      seconds: decimal('simulated seconds per seed, instead of 30 (simulate), 60 (campaign) or 20 (raft)', null),
+      seconds: decimal(
+        'simulated seconds per seed, instead of 30 (simulate), 60 (campaign, coordination) or 20 (raft)',
+        null,
+      ),
       jobs: whole('number of mutants to test concurrently', 1),
       fit: flag('only check that the patches still apply to the source'),
     },

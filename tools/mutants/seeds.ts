@@ -1,22 +1,27 @@
 /**
- * `seeds.ts simulate|campaign|raft FIRST COUNT SECONDS`: runs simulation seeds until one fails. Mutation testing runs
- * this file inside the mutated copy of the source. It prints a JSON line before each seed and after a failure.
+ * `seeds.ts simulate|campaign|coordination|raft FIRST COUNT SECONDS`: runs simulation seeds until one fails. Mutation
+ * testing runs this file inside the mutated copy of the source. It prints a JSON line before each seed and after a
+ * failure.
  */
 import type { SeedEvent } from './attempt.ts';
 
 type Run = (seed: number, seconds: number) => Promise<string | null>;
+
+/** Returns the default mix of `npm run simulate`, with the coordination workload in all seeds or in none. */
+async function mixOf(coordination: 'all' | 'none'): Promise<Run> {
+  const { runScenario } = await import('../simulate/scenario/scenario.ts');
+  const { DEFAULT_MIX, runOptions } = await import('../simulate/seed-mix.ts');
+  return async (seed, seconds) =>
+    (await runScenario(runOptions(seed, { ...DEFAULT_MIX, seconds, coordination }))).breach?.rule ?? null;
+}
 
 const ways: Readonly<Record<string, () => Promise<Run>>> = {
   simulate: async () => {
     const { runScenario } = await import('../simulate/scenario/scenario.ts');
     return async (seed, seconds) => (await runScenario({ seed, seconds })).breach?.rule ?? null;
   },
-  campaign: async () => {
-    const { runScenario } = await import('../simulate/scenario/scenario.ts');
-    const { DEFAULT_MIX, runOptions } = await import('../simulate/seed-mix.ts');
-    return async (seed, seconds) =>
-      (await runScenario(runOptions(seed, { ...DEFAULT_MIX, seconds }))).breach?.rule ?? null;
-  },
+  campaign: () => mixOf('none'),
+  coordination: () => mixOf('all'),
   raft: async () => {
     const { runSeed } = await import('../../test/raft/support/world.ts');
     return async (seed, seconds) => {
