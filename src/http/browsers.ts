@@ -11,7 +11,8 @@ import type { HttpSettings } from './http-options.ts';
 /** Matches a Host header that is an IP address. Such hosts are always allowed, because DNS rebinding needs a name. */
 const IP_ADDRESS = /^(?:\d+\.\d+\.\d+\.\d+|\[[0-9a-f:.]+\])(?::\d+)?$/i;
 const EXPOSED = 'ETag, X-TTL, X-Age-Ms, X-Value-Type, Link, Location, Retry-After';
-const ALLOWED = 'Authorization, Content-Type, If-Match, If-None-Match, X-TTL, Fencing-Token, Fencing-Key, Lock-Session';
+const ALLOWED =
+  'Authorization, Content-Type, If-Match, If-None-Match, X-TTL, Fencing-Token, Fencing-Key, Lock-Session, Last-Event-ID';
 
 export class BrowserGuard {
   readonly #hosts: ReadonlySet<string | undefined>;

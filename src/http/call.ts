@@ -5,6 +5,7 @@ import type { HttpExchange } from '../io/http/http-exchange.ts';
 import { forbiddenText, type Right, type User } from '../node/access/user.ts';
 import type { Node } from '../node/node.ts';
 import type { Clients } from './clients.ts';
+import type { EventStreams } from './event-streams.ts';
 import type { HttpSettings } from './http-options.ts';
 import type { Parameters } from './parameters.ts';
 
@@ -16,6 +17,7 @@ export interface Call {
   readonly query: Parameters;
   readonly node: Node;
   readonly clients: Clients;
+  readonly streams: EventStreams;
   readonly settings: HttpSettings;
   /** This node's copy of the gossiped map, or null if gossip is disabled. */
   readonly gossipMap: MemberMap | null;

@@ -53,6 +53,7 @@ export class Clients {
   readonly #openClient: OpenClient;
   readonly #open: Set<Client<Buffer>> = new Set();
   #keys: Client<Buffer> | null = null;
+  #watches: Client<Buffer> | null = null;
   #locks: LockClient | null = null;
   #scans = 0;
   #streams = 0;
@@ -67,6 +68,12 @@ export class Clients {
   get keys(): Client<Buffer> {
     this.#keys ??= this.#createClient(null);
     return this.#keys;
+  }
+
+  /** The client for watches. It has its own connections, so that a burst of events does not delay other requests. */
+  get watches(): Client<Buffer> {
+    this.#watches ??= this.#createClient(null);
+    return this.#watches;
   }
 
   /**

@@ -10,17 +10,18 @@ import type { Node } from '../node/node.ts';
 import { answerPreflight, BrowserGuard } from './browsers.ts';
 import { requirePermission } from './call.ts';
 import { Clients, type OpenClient } from './clients.ts';
+import { EventStreams } from './event-streams.ts';
 import type { HttpSettings } from './http-options.ts';
 import { Logins } from './logins.ts';
 import { Parameters, percentDecoded } from './parameters.ts';
 import { answerProbe } from './probes.ts';
 import { hostOf, parseTarget, type RequestTarget } from './request-target.ts';
 import { answerError, statusOf, usage } from './responses.ts';
-import { type Methods, routeOf, routes } from './routes.ts';
+import { type Methods, routeOf, routes, variantOf } from './routes.ts';
 
 const NO_QUERY = new Parameters('', []);
 const PATHS_TEXT =
-  'unknown path; the valid paths are /kv/KEY, /kv/PREFIX/, /lock/KEY, /vine/KEY, /metrics, /openapi.json, /livez and /readyz';
+  'unknown path; the valid paths are /kv/KEY, /kv/PREFIX/, /atomic, /lock/KEY, /vine/KEY, /metrics, /openapi.json, /livez and /readyz';
 const HINTS: Readonly<Record<string, string>> = {
   '/kv': '; use GET /kv/ to list keys, or /kv?key=KEY for a single key',
   '/kv/': '; send a value to /kv/KEY, or a form to /kv',
@@ -32,6 +33,7 @@ export class Gateway {
   readonly #settings: HttpSettings;
   readonly #node: Node;
   readonly #clients: Clients;
+  readonly #streams: EventStreams;
   readonly #browsers: BrowserGuard;
   readonly #logins: Logins;
 
@@ -41,6 +43,7 @@ export class Gateway {
     this.#node = node;
     this.#settings = settings;
     this.#clients = new Clients(node.context, openClient);
+    this.#streams = new EventStreams(node.context.ports.timers);
     this.#browsers = new BrowserGuard(settings, node.context.settings.address);
     this.#logins = new Logins(node.context.access);
   }
@@ -81,7 +84,7 @@ export class Gateway {
     if (methods === undefined && routes.has(`${path}?key`))
       throw usage(`the key is missing; use ${path}/KEY or ${path}?key=KEY`);
     if (methods === undefined) throw new KeyvalError('KV_NOT_FOUND', PATHS_TEXT);
-    const route = methods[exchange.method === 'HEAD' ? 'GET' : exchange.method];
+    const route = variantOf(methods[exchange.method === 'HEAD' ? 'GET' : exchange.method], search);
     if (route === undefined) return rejectMethod(exchange, methods, path);
     const query = search === '' ? NO_QUERY : new Parameters(search, route.query ?? []);
     const key = selector === undefined ? percentDecoded(encoded) : (query.bytes(selector) as Buffer);
@@ -95,6 +98,7 @@ export class Gateway {
       query,
       node: this.#node,
       clients: this.#clients,
+      streams: this.#streams,
       settings: this.#settings,
       gossipMap: this.#gossipMap,
     });

@@ -1,14 +1,17 @@
 /** Generates the OpenAPI 3.1 document of the HTTP API from the route table. */
 import { codes } from '../errors.ts';
+import { ATOMIC_OPERATIONS_MAX } from '../protocol/atomic-codec.ts';
 import { DEFAULT_LIMIT, LIMIT_MAX } from './paging.ts';
 
 export interface Described {
   readonly summary: string;
   readonly query?: readonly string[];
   readonly headers?: readonly string[];
-  readonly body?: 'bytes' | 'form' | 'gossiped';
-  /** The response body for each status code: `bytes`, `gossiped`, `text`, `nothing`, or the name of a schema. */
+  readonly body?: 'bytes' | 'form' | 'gossiped' | 'Transaction';
+  /** The response body for each status code: `bytes`, `gossiped`, `events`, `text`, `nothing`, or the name of a schema. */
   readonly answers: Readonly<Record<number, string>>;
+  /** The route that replaces this one if the request has the parameter `watch`. */
+  readonly watch?: Described;
 }
 
 type Fields = Readonly<Record<string, { readonly schema: object; readonly description: string }>>;
@@ -18,6 +21,7 @@ const flag = { type: 'boolean' };
 const count = { type: 'integer', minimum: 0 };
 /** The schema of 64-bit integers, which are sent as decimal strings because JSON numbers would lose precision. */
 const digits = { type: 'string', pattern: '^[0-9]+$' };
+const signedDigits = { type: 'string', pattern: '^-?[0-9]+$' };
 const base64 = { type: 'string', contentEncoding: 'base64' };
 const valueType = { enum: ['string', 'json', 'bytes'] };
 
@@ -40,9 +44,23 @@ const parameters: Fields = {
   from: { schema: text, description: 'Lists only this key and greater ones.' },
   to: { schema: text, description: 'Lists only keys that are less than this key.' },
   reverse: { schema: flag, description: 'Lists the keys in descending order.' },
-  after: { schema: text, description: 'Lists only keys that follow this key in the order of the listing.' },
+  after: {
+    schema: text,
+    description:
+      'Lists only keys that follow this key in the order of the listing. With watch, the cursor to resume after.',
+  },
   afterHash: { schema: text, description: 'Identifies a long key that the Link header has shortened in after.' },
-  values: { schema: flag, description: 'Returns objects with keys and values instead of only the keys.' },
+  values: {
+    schema: flag,
+    description:
+      'Returns objects with keys and values instead of only the keys. A watch includes values unless this is false.',
+  },
+  watch: { schema: flag, description: 'Streams the current keys and then their changes as server-sent events.' },
+  ephemeral: {
+    schema: flag,
+    description: 'Deletes the key when its lock is released or lost. Requires Fencing-Token.',
+  },
+  'Last-Event-ID': { schema: text, description: 'The cursor after which a watch resumes. It overrides after.' },
   wait: {
     schema: text,
     description: 'How long to wait for the lock, in milliseconds or as a duration such as 30s; default 0, at most 1h.',
@@ -59,7 +77,8 @@ const parameters: Fields = {
   'Fencing-Token': { schema: digits, description: 'Performs the write only while the lock is held with this token.' },
   'Fencing-Key': {
     schema: text,
-    description: 'The key of the lock that Fencing-Token refers to, percent-encoded; default: the key being written.',
+    description:
+      'The key of the lock that Fencing-Token refers to, percent-encoded; default: the key being written. A transaction has no default.',
   },
 };
 
@@ -74,6 +93,7 @@ const headers: Fields = {
   Link: { schema: text, description: 'The URL of the next page, if there is one.' },
   Allow: { schema: text, description: 'With 405: the methods that the target supports.' },
   Location: { schema: text, description: 'The URL of the created key, unless it is longer than 8,000 characters.' },
+  'X-Accel-Buffering': { schema: { enum: ['no'] }, description: 'Stops nginx from buffering the events of a watch.' },
   'Retry-After': { schema: count, description: 'The number of seconds to wait before retrying.' },
 };
 
@@ -81,6 +101,7 @@ const headersOf: Readonly<Record<string, readonly string[]>> = {
   bytes: ['ETag', 'X-TTL', 'X-Age-Ms'],
   nothing: ['ETag', 'X-TTL', 'X-Age-Ms'],
   gossiped: ['X-Value-Type'],
+  events: ['X-Accel-Buffering'],
   Stored: ['ETag', 'Location'],
   Listing: ['Link', 'X-Age-Ms'],
   Error: ['ETag', 'X-Age-Ms', 'Retry-After', 'Allow'],
@@ -100,11 +121,57 @@ const row = object(
   },
 );
 
+const integer = { oneOf: [signedDigits, { type: 'integer' }] };
+const ttlMs = { type: 'number', exclusiveMinimum: 0 };
+const operations = {
+  type: 'array',
+  minItems: 1,
+  maxItems: 2 * ATOMIC_OPERATIONS_MAX,
+  items: { $ref: '#/components/schemas/Operation' },
+};
+
+/** The fields of each kind of operation besides its key, which is text under the kind's name or base64 under NAME64. */
+const operationFields = {
+  check: { revision: integer, value: text, value64: base64, exists: flag },
+  get: {},
+  put: { value: text, value64: base64, ttlMs, ephemeral: flag },
+  delete: {},
+  incr: { by: integer, min: integer, max: integer, ttlMs },
+};
+
+const change = object(
+  {
+    type: { enum: ['put', 'delete'] },
+    revision: digits,
+    cause: { enum: ['write', 'list', 'delete', 'expire', 'release'] },
+  },
+  { key: text, key64: base64, value: text, value64: base64, size: count },
+);
+
 const schemas = {
-  Error: object({ code: { enum: Object.keys(codes) }, message: text, outcome: { enum: ['not-done', 'unknown'] } }),
+  Error: object(
+    { code: { enum: Object.keys(codes) }, message: text, outcome: { enum: ['not-done', 'unknown'] } },
+    { index: count, revision: digits },
+  ),
+  Transaction: { oneOf: [operations, object({ operations })] },
+  Operation: {
+    oneOf: Object.entries(operationFields).flatMap(([kind, fields]) => [
+      object({ [kind]: text }, fields),
+      object({ [`${kind}64`]: base64 }, fields),
+    ]),
+  },
+  Committed: object({
+    revision: digits,
+    sum: { oneOf: [signedDigits, { type: 'null' }] },
+    values: { type: 'array', items: { oneOf: [text, { type: 'null' }, object({ value64: base64 })] } },
+  }),
+  WatchUpdate: object(
+    { type: { enum: ['reset', 'changes', 'synced', 'stale'] }, cursor: text },
+    { reason: { enum: ['start', 'lagged', 'data-loss'] }, events: { type: 'array', items: change } },
+  ),
   Stored: object({ revision: digits }),
   Accepted: object({ accepted: flag }),
-  Deleted: object({ deleted: count }),
+  Deleted: object({ deleted: count }, { ephemeral: count }),
   Listing: { type: 'array', items: { oneOf: [text, row] } },
   Lock: object({ token: digits, session: text, leaseMs: count }, { waitedMs: count }),
   Released: object({ released: flag }),
@@ -121,8 +188,8 @@ const statusDescriptions: Readonly<Record<string, string>> = {
   403: 'The user, host or origin is not allowed.',
   404: 'The key does not exist.',
   405: 'The method needs another parameter: key or prefix.',
-  409: 'The key exists, or the lock is busy or not held.',
-  412: 'A precondition failed, or the fencing token is no longer valid.',
+  409: 'The key exists or does not hold an integer, or the lock is busy or not held.',
+  412: 'A precondition or check failed, the fencing token is no longer valid, or the key is ephemeral.',
   413: 'The body is too large.',
   429: 'The node is overloaded. The request had no effect.',
   503: 'The service is currently unavailable. The request had no effect.',
@@ -166,7 +233,7 @@ function pathItemOf(path: string, entries: readonly Entry[]): object {
   );
   const errors = entries.length > 1 ? { ...COMMON_ERRORS, 405: 'Error' } : COMMON_ERRORS;
   const operations = [...Map.groupBy(all, ([method]) => method)].map(([method, found]) => {
-    const variants = found.map(([, route]) => route);
+    const variants = found.flatMap(([, route]) => (route.watch ? [route, route.watch] : [route]));
     return [method.toLowerCase(), operationOf(variants, errors, method !== 'HEAD')];
   });
   return { parameters: parametersIn('path', path.match(/(?<=\{)\w+/g) ?? []), ...Object.fromEntries(operations) };
@@ -212,6 +279,10 @@ function bodyContentOf(kind: string): object {
 function contentOf(kind: string): object {
   if (kind === 'bytes' || kind === 'gossiped') return { 'application/octet-stream': {} };
   if (kind === 'text') return { 'text/plain': {} };
+  if (kind === 'events') {
+    const description = 'Server-sent events whose data is a WatchUpdate, or an Error in a final event named error.';
+    return { 'text/event-stream': { schema: { ...text, description } } };
+  }
   if (kind !== 'form') return { 'application/json': { schema: { $ref: `#/components/schemas/${kind}` } } };
   const form = { schema: object({ key: text, value: text }) };
   return { 'application/x-www-form-urlencoded': form, 'multipart/form-data': form };

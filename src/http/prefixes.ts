@@ -114,27 +114,32 @@ export async function deletePrefix(call: Call): Promise<void> {
   const condition = CONDITIONS.find((name) => exchange.header(name) !== undefined);
   if (condition !== undefined)
     throw usage(`the ${condition} header applies to a single key, not a prefix; delete the keys one by one`);
-  const deleted = await clients.runScan(() => deleteAll(call));
-  if (isStrict && deleted === 0) notFound(call, 'no key has this prefix');
-  else answerJson(exchange, 200, { deleted });
+  const { deleted, ephemeral } = await clients.runScan(() => deleteAll(call));
+  if (isStrict && deleted === 0)
+    notFound(call, ephemeral === 0 ? 'no key has this prefix' : 'only ephemeral keys have this prefix');
+  else answerJson(exchange, 200, { deleted, ...(ephemeral > 0 && { ephemeral }) });
 }
 
 /**
- * Deletes all keys with the prefix and returns their number.
+ * Deletes all keys with the prefix and returns their number. It skips and counts ephemeral keys, which only the holder of
+ * their lock can delete (C20).
  * @throws KeyvalError KV_AMBIGUOUS if it fails after deleting some keys, because other error codes promise that nothing
  *   was changed (R24).
  */
-async function deleteAll(call: Call): Promise<number> {
+async function deleteAll(call: Call): Promise<{ deleted: number; ephemeral: number }> {
   let deleted = 0;
+  let ephemeral = 0;
   try {
     for await (const keys of batchesOf(call)) {
       requirePermission(call.caller, 'write', call.key);
       const results = await Promise.allSettled(keys.map((key) => call.clients.keys.delete(key)));
       deleted += results.filter((result) => result.status === 'fulfilled' && result.value).length;
-      const errors = results.flatMap((result) => (result.status === 'rejected' ? [result.reason as KeyvalError] : []));
+      const failed = results.flatMap((result) => (result.status === 'rejected' ? [result.reason as KeyvalError] : []));
+      const errors = failed.filter(({ code }) => code !== 'KV_FENCED');
+      ephemeral += failed.length - errors.length;
       if (errors.length > 0) throw errors.find(({ outcome }) => outcome === 'unknown') ?? errors[0];
     }
-    return deleted;
+    return { deleted, ephemeral };
   } catch (cause) {
     if (deleted === 0) throw cause;
     const text = `${deleted} keys were deleted, but others may remain; repeat the request: ${(cause as Error).message}`;

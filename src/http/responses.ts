@@ -7,11 +7,13 @@ const STATUSES: Partial<Record<Code, number>> = {
   KV_BAD_REQUEST: 400,
   KV_BAD_KEY: 400,
   KV_FENCE_PARTITION: 400,
+  KV_CROSS_PARTITION: 400,
   KV_UNAUTHORIZED: 401,
   KV_FORBIDDEN: 403,
   KV_NOT_FOUND: 404,
   KV_LOCK_BUSY: 409,
   KV_NOT_HELD: 409,
+  KV_NOT_INTEGER: 409,
   KV_CONFLICT: 412,
   KV_FENCED: 412,
   KV_TOO_LARGE: 413,
@@ -43,12 +45,17 @@ export function answerJson(exchange: HttpExchange, status: number, document: obj
 }
 
 export function answerError(exchange: HttpExchange, error: KeyvalError, status: number = statusOf(error)): void {
-  const { code, message, outcome, revision } = error;
+  const { revision } = error;
   const { answerHeaders } = exchange;
   if (status === 401) answerHeaders.push('WWW-Authenticate', 'Basic realm="keyval", charset="UTF-8"');
   if (status === 429 || status === 503) answerHeaders.push('Retry-After', '1');
   if (revision) answerHeaders.push('ETag', `"${revision}"`);
-  answerJson(exchange, status, { code, message, outcome });
+  answerJson(exchange, status, errorToJson(error));
+}
+
+/** Returns the body of an error. If an operation of a transaction failed, it has the index and the key's revision. */
+export function errorToJson({ code, message, outcome, index, revision }: KeyvalError): object {
+  return { code, message, outcome, ...(index !== undefined && { index, revision: revision?.toString() }) };
 }
 
 export function usage(message: string): KeyvalError {

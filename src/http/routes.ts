@@ -4,6 +4,7 @@
 
 import type { Right } from '../node/access/user.ts';
 import { metricsText } from '../node/metrics/metrics-text.ts';
+import { postAtomic } from './atomic.ts';
 import type { Call } from './call.ts';
 import { acquireLock, releaseLock, renewLock } from './locks.ts';
 import { type Described, openApi } from './openapi.ts';
@@ -11,11 +12,13 @@ import { deletePrefix, listPrefix } from './prefixes.ts';
 import { getKey } from './reads.ts';
 import { answerBytes, answerJson } from './responses.ts';
 import { deleteVineKey, getVineKey, listVine, putVineKey } from './vine.ts';
+import { watchKey, watchPrefix } from './watches.ts';
 import { deleteKey, postForm, postKey, putKey } from './writes.ts';
 
 export interface Route extends Described {
   /** The permission required for the request's key or prefix, or null if the gateway does not check one. */
   readonly right: Right | null;
+  readonly watch?: Route;
   serve(call: Call): Promise<void> | void;
 }
 
@@ -24,21 +27,31 @@ export type Methods = Readonly<Record<string, Route>>;
 
 const FENCE = ['Fencing-Token', 'Fencing-Key'] as const;
 const CONDITION = ['If-Match', 'If-None-Match'] as const;
+/** Matches a query string whose parameter `watch` is present and not false. */
+const WATCH = /(?:^|&)watch(?:=(?!(?:false|0)(?:&|$))|&|$)/;
+
+const watched = {
+  right: 'read',
+  query: ['watch', 'after', 'values'],
+  headers: ['Last-Event-ID'],
+  answers: { 200: 'events' },
+} as const;
 
 const key: Methods = {
   GET: {
     summary: 'Read a value',
     right: 'read',
     serve: getKey,
-    query: ['local'],
+    query: ['local', 'watch'],
     headers: CONDITION,
     answers: { 200: 'bytes', 304: 'nothing', 404: 'Error', 412: 'Error' },
+    watch: { ...watched, summary: 'With watch, stream the changes to a key', serve: watchKey },
   },
   PUT: {
     summary: 'Store a value',
     right: 'write',
     serve: putKey,
-    query: ['ttlMs'],
+    query: ['ttlMs', 'ephemeral'],
     headers: ['X-TTL', ...CONDITION, ...FENCE],
     body: 'bytes',
     answers: { 200: 'Stored', 412: 'Error', 413: 'Error' },
@@ -67,8 +80,9 @@ const prefix: Methods = {
     summary: 'List keys in byte order',
     right: 'read',
     serve: listPrefix,
-    query: ['from', 'to', 'reverse', 'limit', 'after', 'afterHash', 'values', 'local'],
+    query: ['from', 'to', 'reverse', 'limit', 'after', 'afterHash', 'values', 'local', 'watch'],
     answers: { 200: 'Listing' },
+    watch: { ...watched, summary: 'With watch, stream the changes to all keys with a prefix', serve: watchPrefix },
   },
   DELETE: {
     summary: 'Delete all keys with a prefix, not atomically',
@@ -141,14 +155,27 @@ const form: Methods = {
   },
 };
 
+const atomic: Methods = {
+  POST: {
+    summary: 'Check, read and write several keys atomically',
+    right: null,
+    serve: postAtomic,
+    headers: FENCE,
+    body: 'Transaction',
+    answers: { 200: 'Committed', 409: 'Error', 412: 'Error', 413: 'Error' },
+  },
+};
+
 /** The query parameter that names a key or a prefix in place of the path. Proxies do not rewrite the query. */
 export type Selector = 'key' | 'prefix';
 
 function selectedBy(selector: Selector, methods: Methods): Methods {
-  const entries = Object.entries(methods);
-  return Object.fromEntries(
-    entries.map(([name, route]) => [name, { ...route, query: [selector, ...(route.query ?? [])] }]),
-  );
+  const select = (route: Route): Route => ({
+    ...route,
+    query: [selector, ...(route.query ?? [])],
+    ...(route.watch && { watch: select(route.watch) }),
+  });
+  return Object.fromEntries(Object.entries(methods).map(([name, route]) => [name, select(route)]));
 }
 
 /** All routes, keyed by path. An entry such as `/kv?key` applies to requests that have that query parameter. */
@@ -160,6 +187,7 @@ export const routes: ReadonlyMap<string, Methods> = new Map(
     '/kv': form,
     '/kv?key': selectedBy('key', key),
     '/kv?prefix': selectedBy('prefix', prefix),
+    '/atomic': atomic,
     '/lock/{key}': lock,
     '/lock?key': selectedBy('key', lock),
     '/vine/{key}': vineKey,
@@ -189,6 +217,11 @@ export function routeOf(
   const selector = /(?:^|&)(key|prefix)(?:[=&]|$)/.exec(search)?.[1] as Selector | undefined;
   const selected = selector && routes.get(`${path}?${selector}`);
   return selected ? [selected, '', selector] : [routes.get(path), ''];
+}
+
+/** Returns the route's variant for watches if the query string requests it, and otherwise the route. */
+export function variantOf(route: Route | undefined, search: string): Route | undefined {
+  return route?.watch !== undefined && WATCH.test(search) ? route.watch : route;
 }
 
 function metrics({ exchange, node }: Call): void {

@@ -3,6 +3,7 @@ import { formatKey } from '../client/input/key-in-errors.ts';
 import type { DeleteOptions, SwapOptions, WriteOptions } from '../client/input/request-options.ts';
 import { putStreamed, type StreamedOptions } from '../client/requests/streamed-write.ts';
 import { KeyvalError } from '../errors.ts';
+import { ATOMIC_VALUE_BYTES_MAX } from '../protocol/atomic-codec.ts';
 import { VALUE_BYTES_MAX } from '../protocol/limits.ts';
 import { type Call, requirePermission } from './call.ts';
 import { BUFFERED_BYTES_MAX } from './clients.ts';
@@ -28,7 +29,22 @@ type Condition = bigint | '*' | null;
 
 export async function putKey(call: Call): Promise<void> {
   const options = { ...ttlOf(call), ...fenceOf(call, call.key) };
-  respondStored(call, 200, await putBody(call, conditionOf(call), options));
+  const put = call.query.flag('ephemeral') ? putEphemeral : putBody;
+  respondStored(call, 200, await put(call, conditionOf(call), options));
+}
+
+/** Stores the request body as a key that is deleted when its lock is released or lost (C19). */
+async function putEphemeral(call: Call, condition: Condition, options: SwapOptions): Promise<bigint> {
+  const { caller, key, clients } = call;
+  if (options.fence === undefined || !key.equals(options.fence.key as Buffer))
+    throw usage('an ephemeral key needs the lock on the same key; acquire it and send its token in Fencing-Token');
+  if (options.ttlMs !== undefined)
+    throw usage('an ephemeral key cannot have a TTL, because it lasts as long as its lock; omit X-TTL and ttlMs');
+  const value = await bodyOf(call, ATOMIC_VALUE_BYTES_MAX);
+  requirePermission(caller, 'write', key); // The permission may have been revoked while the body arrived.
+  return withCondition(condition, (precondition) =>
+    clients.keys.putEphemeral(key, value, { ...options, ...precondition }),
+  );
 }
 
 export function postKey(call: Call): Promise<void> {
@@ -153,9 +169,9 @@ function ttlOf({ exchange, query }: Call): SwapOptions {
 
 /**
  * Parses the Fencing-Token and Fencing-Key headers into write options. A fenced write requires the lock permission,
- * because its response reveals whether the lock is held.
+ * because its response reveals whether the lock is held. `key` is the default for Fencing-Key, or null if there is none.
  */
-function fenceOf({ exchange, caller }: Call, key: Buffer): WriteOptions {
+export function fenceOf({ exchange, caller }: Call, key: Buffer | null): WriteOptions {
   const text = exchange.header('fencing-token');
   const lock = exchange.header('fencing-key');
   if (text === undefined && lock === undefined) return {};
@@ -166,9 +182,10 @@ function fenceOf({ exchange, caller }: Call, key: Buffer): WriteOptions {
     throw usage(
       `Fencing-Token must be a positive 64-bit decimal integer, got ${text === '' ? 'an empty value' : formatKey(text)}`,
     );
-  const fence = { key: lock === undefined ? key : percentDecoded(lock), token };
-  requirePermission(caller, 'lock', fence.key);
-  return { fence };
+  const lockKey = lock === undefined ? key : percentDecoded(lock);
+  if (lockKey === null) throw usage("a fenced transaction requires the lock's key in Fencing-Key");
+  requirePermission(caller, 'lock', lockKey);
+  return { fence: { key: lockKey, token } };
 }
 
 function conditionOf({ exchange: { headers } }: Call): Condition {
@@ -197,7 +214,8 @@ async function writeIfExists<T>(write: (precondition: DeleteOptions) => Promise<
       return await write({ ifRevision });
     } catch (error) {
       const { code, revision } = error as KeyvalError;
-      if (code !== 'KV_CONFLICT' || !revision) throw error;
+      // A conflict at the expected revision has another cause: the key is persistent and cannot become ephemeral.
+      if (code !== 'KV_CONFLICT' || !revision || revision === ifRevision) throw error;
       ifRevision = revision;
     }
   }

@@ -23,7 +23,7 @@ export type Ask = (line: string, body?: string | Buffer, headers?: Record<string
 
 export const description: Json = JSON.parse(JSON.stringify(openApi(routes, '')));
 const GENERAL_HEADERS =
-  /^(content-|access-control-|cache-control|connection|date|server|x-content-type-options|www-authenticate)/;
+  /^(content-|access-control-|cache-control|connection|date|server|transfer-encoding|x-content-type-options|www-authenticate)/;
 
 export function httpOf(address: string, options: RequestOptions = {}): Ask {
   return async (line, body = '', sent = {}) => {
@@ -57,11 +57,12 @@ function mustBeDescribed(method: string, path: string, { status, headers, text, 
 }
 
 /** Stricter than JSON Schema: a member that is not described does not fit. */
-function fits(value: Json, schema: Json): boolean {
+export function fits(value: Json, schema: Json): boolean {
   if (schema === undefined) return false;
   if (schema.$ref) return fits(value, description.components.schemas[schema.$ref.split('/').at(-1)]);
   if (schema.oneOf) return schema.oneOf.filter((one: Json) => fits(value, one)).length === 1;
   if (schema.enum) return schema.enum.includes(value);
+  if (schema.type === 'null' || value === null) return schema.type === 'null' && value === null;
   if (schema.type === 'array') return Array.isArray(value) && value.every((item) => fits(item, schema.items));
   if (schema.type === 'integer') return Number.isInteger(value) && value >= schema.minimum;
   if (typeof value !== schema.type) return false;

@@ -49,7 +49,7 @@ needs('curl').serial(
     const { stdout } = await run('sh', ['-ec', `curl() { command curl -u "anna:$PASSWORD" "$@"; }\n${commands}`], {
       env,
     });
-    t.regex(stdout, /^{"revision".*\nhello\["app\/greeting"\]\n{"revision".*\n{"released":true}\n$/);
+    t.regex(stdout, /^{"revision".*\nhello\["app\/greeting"\]\n.*"sum":"1".*\n{"revision".*\n{"released":true}\n$/);
 
     const curl = async (...args: string[]) =>
       (await run('curl', [...args, `https://${address}/kv/app/job`], { env })).stdout;

@@ -55,6 +55,7 @@ export class HttpConnection {
   /** The parse error if the client has sent bytes that are not valid HTTP, otherwise null. */
   parseError: KeyvalError | null = null;
   #spentMs = 0;
+  #isAwaitingPart = false;
   #bytesRead = 0;
   #abortController: AbortController | null = null;
 
@@ -90,6 +91,7 @@ export class HttpConnection {
     if (this.phase === 'closing') return;
     this.phase = phase;
     this.#spentMs = 0;
+    this.#isAwaitingPart = false;
     if (phase === 'idle') this.#bytesRead = this.socket.bytesRead;
   }
 
@@ -99,7 +101,15 @@ export class HttpConnection {
     this.#spentMs = Math.max(-creditMsMax, this.#spentMs - bytes / BYTES_PER_MS);
   }
 
+  /** Suspends or resumes the response's timeout, which must not run while the node has nothing to send. */
+  setAwaitingPart(isAwaiting: boolean): void {
+    if (this.phase !== 'answer') return;
+    this.#isAwaitingPart = isAwaiting;
+    if (isAwaiting) this.#spentMs = Math.min(0, this.#spentMs);
+  }
+
   sweep(): void {
+    if (this.#isAwaitingPart) return;
     if (this.phase === 'idle' && this.socket.bytesRead > this.#bytesRead) this.enter('head');
     this.#spentMs += SWEEP_MS;
     if (this.#spentMs <= this.all.limits.phaseMs[this.phase]) return;
@@ -135,6 +145,8 @@ export class HttpConnections {
   /** The unauthenticated connections, oldest first. The set of authenticated connections below has the same order. */
   readonly #unauthenticated: Set<HttpConnection> = new Set();
   readonly #authenticated: Set<HttpConnection> = new Set();
+  /** The connections with an open-ended response. They do not count against `keptAliveMax`. */
+  readonly #openEnded: Set<HttpConnection> = new Set();
   #timer: NodeJS.Timeout | undefined;
 
   constructor(limits: HttpLimits) {
@@ -171,7 +183,7 @@ export class HttpConnections {
   admit(connection: HttpConnection): void {
     if (!this.#unauthenticated.has(connection)) return;
     const { size } = this.#authenticated;
-    if (size >= this.limits.keptAliveMax) connection.isLast = true;
+    if (size - this.#openEnded.size >= this.limits.keptAliveMax) connection.isLast = true;
     if (size >= this.limits.connectionsMax) {
       const idle = this.#oldestIdle();
       if (idle === null)
@@ -180,6 +192,12 @@ export class HttpConnections {
     }
     this.#unauthenticated.delete(connection);
     this.#authenticated.add(connection);
+  }
+
+  /** Marks an authenticated connection as used by one response until it closes. */
+  markOpenEnded(connection: HttpConnection): void {
+    connection.isLast = true;
+    if (this.#authenticated.has(connection)) this.#openEnded.add(connection);
   }
 
   #oldestIdle(): HttpConnection | null {
@@ -192,6 +210,7 @@ export class HttpConnections {
     this.#bySocket.delete(connection.socket);
     this.#unauthenticated.delete(connection);
     this.#authenticated.delete(connection);
+    this.#openEnded.delete(connection);
     if (this.#bySocket.size === 0) clearInterval(this.#timer);
   }
 

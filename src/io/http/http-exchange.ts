@@ -168,6 +168,35 @@ export class HttpExchange {
     }
   }
 
+  /** Starts a response of unknown length, after which the connection closes. `endOpenEnded` ends it. */
+  startOpenEnded(status: number): void {
+    this.connection.all.markOpenEnded(this.connection);
+    if (this.#writeHead(status, undefined)) this.connection.setAwaitingPart(true);
+  }
+
+  /**
+   * Sends a part of an open-ended response, and resolves to true once the socket has accepted it. Resolves to false if
+   * the connection has closed, or if `signal` was aborted with only some of the part sent.
+   */
+  async sendPart(part: Uint8Array, signal: AbortSignal): Promise<boolean> {
+    this.connection.setAwaitingPart(false);
+    try {
+      for (let at = 0; at < part.length; at += SMALL_BYTES) {
+        if (at > 0 && signal.aborted) return false;
+        await this.#write(part.subarray(at, at + SMALL_BYTES));
+      }
+    } catch {
+      return false;
+    }
+    this.connection.setAwaitingPart(true);
+    return true;
+  }
+
+  endOpenEnded(lastPart: string): void {
+    this.connection.setAwaitingPart(false);
+    if (!this.connection.isClosed) this.#response.end(lastPart);
+  }
+
   /** Writes the status line and the headers. Returns false if the client has disconnected. */
   #writeHead(status: number, length: number | undefined): boolean {
     const { connection, answerHeaders } = this;

@@ -1,0 +1,48 @@
+/** Handles `POST /atomic`, which runs the transaction in its JSON body. */
+import type { AtomicOperation } from '../client/transactions/operations.ts';
+import { KeyvalError } from '../errors.ts';
+import { ATOMIC_JSON_BYTES_MAX, atomicResultToJson, parseAtomicJson } from '../json/documents/atomic-json.ts';
+import { forbiddenText, type Right, type User } from '../node/access/user.ts';
+import { ATOMIC_OPERATIONS_MAX, ATOMIC_VALUE_BYTES_MAX } from '../protocol/atomic-codec.ts';
+import type { Call } from './call.ts';
+import { answerBytes, usage } from './responses.ts';
+import { bodyOf, fenceOf } from './writes.ts';
+
+/** The permissions of each kind of operation, as in node/requests/user-gate.ts (C6). */
+const RIGHTS: Readonly<Record<string, readonly Right[]>> = {
+  check: ['read'],
+  get: ['read'],
+  put: ['write'],
+  delete: ['write'],
+  incr: ['write', 'read'],
+};
+const SINGLE_KEY_HEADERS = ['if-match', 'if-none-match', 'x-ttl'];
+
+export async function postAtomic(call: Call): Promise<void> {
+  const { exchange, caller, clients } = call;
+  const header = SINGLE_KEY_HEADERS.find((name) => exchange.header(name) !== undefined);
+  if (header !== undefined)
+    throw usage(`the ${header} header applies to a single key; use check operations and ttlMs in the body`);
+  const body = await bodyOf(call, ATOMIC_JSON_BYTES_MAX);
+  const operations = parseAtomicJson(body) as AtomicOperation<Buffer>[];
+  // The client can check the hash tags only if it knows the number of partitions (C5).
+  await clients.awaitRouting(clients.keys);
+  requirePermissions(caller, operations);
+  const fence = fenceOf(call, null);
+  // Memory for the values is reserved now, because KV_OVERLOADED after the commit would claim that nothing was written.
+  const gets = Math.min(operations.filter((operation) => 'get' in operation).length, ATOMIC_OPERATIONS_MAX);
+  exchange.reserve(Math.max(body.length, gets * ATOMIC_VALUE_BYTES_MAX));
+  const result = atomicResultToJson(await clients.keys.atomic(operations, fence));
+  answerBytes(exchange, 200, 'application/json', Buffer.from(`${JSON.stringify(result)}\n`));
+}
+
+/** @throws KeyvalError KV_FORBIDDEN with the index of the first operation that the caller may not run. */
+function requirePermissions(caller: User, operations: readonly object[]): void {
+  for (const [index, operation] of operations.entries()) {
+    for (const [field, key] of Object.entries(operation)) {
+      const missing = RIGHTS[field]?.find((right) => !caller.may(right, key));
+      if (missing !== undefined)
+        throw new KeyvalError('KV_FORBIDDEN', `operation ${index}: ${forbiddenText(caller, missing, key)}`, { index });
+    }
+  }
+}

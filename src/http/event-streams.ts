@@ -1,0 +1,147 @@
+/**
+ * Supervises a node's streams of server-sent events (C18). It limits their number and the memory of those whose reader
+ * is slow, sends heartbeats, and ends a stream whose user has lost the permission.
+ */
+import type { TimerHandle, Timers } from '../base/ports.ts';
+import { onAbort } from '../client/requests/abort-listeners.ts';
+import { KeyvalError } from '../errors.ts';
+import type { HttpExchange } from '../io/http/http-exchange.ts';
+
+const STREAMS_MAX = 2048;
+/** The interval between checks. Times are counted in checks, so that a stall of the node is not blamed on readers. */
+const CHECK_MS = 250;
+const HEARTBEAT_MS = 15_000;
+/** A stream counts as blocked once it has been sending one event for this long. */
+const BLOCKED_MS = 1000;
+/** The memory that all blocked streams together may hold. */
+const BLOCKED_BYTES_MAX: number = 256 * 1024 * 1024;
+const HEARTBEAT: Buffer = Buffer.from(': heartbeat\n\n');
+
+export class EventStream {
+  hasStarted = false;
+  /** Throws KV_FORBIDDEN if the caller may no longer read the stream. */
+  readonly checkPermission: () => void;
+  /** The time for which the stream has been sending, or else the time since it last sent anything. */
+  elapsedMs = 0;
+  readonly #exchange: HttpExchange;
+  readonly #sourceBytes: number;
+  readonly #aborter: AbortController = new AbortController();
+  readonly #unlisten: () => void;
+  #unsentBytes = 0;
+  #sending: Promise<void> = Promise.resolve();
+
+  constructor(exchange: HttpExchange, checkPermission: () => void, sourceBytes: number) {
+    const { signal } = exchange.connection;
+    signal.throwIfAborted();
+    this.#exchange = exchange;
+    this.checkPermission = checkPermission;
+    this.#sourceBytes = sourceBytes;
+    this.#unlisten = onAbort(signal, () => this.#aborter.abort(signal.reason));
+  }
+
+  /** Aborted, with the error as its reason, when the caller disconnects or loses its permission, or the node stops. */
+  get signal(): AbortSignal {
+    return this.#aborter.signal;
+  }
+
+  /** An estimate of the memory that a blocked stream holds, including the update from which its event was encoded. */
+  get blockedBytes(): number {
+    return this.#unsentBytes > 0 && this.elapsedMs >= BLOCKED_MS ? this.#sourceBytes + 2 * this.#unsentBytes : 0;
+  }
+
+  start(): void {
+    this.hasStarted = true;
+    this.#exchange.startOpenEnded(200);
+  }
+
+  /** Resolves when the socket has accepted the event, or when the connection has closed, which aborts `signal`. */
+  send(event: Buffer): Promise<void> {
+    if (this.#unsentBytes === 0) this.elapsedMs = 0;
+    this.#unsentBytes += event.length;
+    // A heartbeat may still be in flight.
+    this.#sending = this.#sending.then(async () => {
+      if (!(await this.#exchange.sendPart(event, this.signal))) this.disconnect();
+      this.#unsentBytes -= event.length;
+      this.elapsedMs = 0;
+    });
+    return this.#sending;
+  }
+
+  end(finalEvent: string): void {
+    void this.#sending.then(() => this.#exchange.endOpenEnded(finalEvent));
+  }
+
+  /** Closes the connection without a final event. */
+  disconnect(): void {
+    this.#exchange.connection.socket.destroy();
+    this.#aborter.abort(new KeyvalError('KV_ABORTED', 'the connection was closed'));
+  }
+
+  onCheck(): void {
+    this.elapsedMs += CHECK_MS;
+    // The stream should have ended by now, but its reader does not accept the current event.
+    if (this.signal.aborted) return this.#unsentBytes > 0 ? this.disconnect() : undefined;
+    try {
+      this.checkPermission();
+    } catch (error) {
+      return this.#aborter.abort(error);
+    }
+    if (this.hasStarted && this.#unsentBytes === 0 && this.elapsedMs >= HEARTBEAT_MS) void this.send(HEARTBEAT);
+  }
+
+  onClosed(): void {
+    this.#unlisten();
+  }
+}
+
+export class EventStreams {
+  readonly #timers: Pick<Timers, 'after'>;
+  readonly #open: Set<EventStream> = new Set();
+  #timer: TimerHandle | null = null;
+
+  constructor(timers: Pick<Timers, 'after'>) {
+    this.#timers = timers;
+  }
+
+  /**
+   * Registers a stream, which the caller must pass to `close` when it ends. `sourceBytes` is the memory that the source
+   * of its events may hold while it is not read.
+   * @throws KeyvalError KV_OVERLOADED if the node has too many streams, or KV_STOPPING if the connection is closing.
+   */
+  open(exchange: HttpExchange, checkPermission: () => void, sourceBytes: number): EventStream {
+    // Half of the connections remain for other requests.
+    const limit = Math.min(STREAMS_MAX, Math.ceil(exchange.connection.all.limits.connectionsMax / 2));
+    if (this.#open.size >= limit)
+      throw new KeyvalError(
+        'KV_OVERLOADED',
+        `this node already serves ${limit} watches over HTTP; use another node, or watch a common prefix`,
+      );
+    const stream = new EventStream(exchange, checkPermission, sourceBytes);
+    this.#open.add(stream);
+    this.#timer ??= this.#timers.after(CHECK_MS, () => this.#check());
+    return stream;
+  }
+
+  close(stream: EventStream): void {
+    stream.onClosed();
+    this.#open.delete(stream);
+    if (this.#open.size > 0) return;
+    this.#timer?.cancel();
+    this.#timer = null;
+  }
+
+  #check(): void {
+    this.#timer = this.#timers.after(CHECK_MS, () => this.#check());
+    const blocked: EventStream[] = [];
+    for (const stream of this.#open) {
+      stream.onCheck();
+      if (stream.blockedBytes > 0) blocked.push(stream);
+    }
+    // The streams that have been blocked the longest are disconnected. Their readers can resume from their cursors.
+    let bytes = 0;
+    for (const stream of blocked.sort((one, other) => one.elapsedMs - other.elapsedMs)) {
+      if (bytes >= BLOCKED_BYTES_MAX) stream.disconnect();
+      else bytes += stream.blockedBytes;
+    }
+  }
+}

@@ -1,0 +1,80 @@
+/** Handles `GET /kv/KEY?watch` and `GET /kv/PREFIX/?watch`, which send a watch as server-sent events (C18). */
+import { Cursor, type WatchRange } from '../client/watch/cursor.ts';
+import type { WatchUpdate } from '../client/watch/updates.ts';
+import { KeyvalError } from '../errors.ts';
+import { watchUpdateToJson } from '../json/documents/watch-json.ts';
+import { POLL_REPLY_BYTES } from '../node/watch/poll-replies.ts';
+import { type Call, requirePermission } from './call.ts';
+import type { EventStream } from './event-streams.ts';
+import { errorToJson, setContentType, usage } from './responses.ts';
+
+/** A cursor for more partitions than this could exceed the header limit of a node or a proxy when it is sent back. */
+const CURSOR_PARTITIONS_MAX = 256;
+const CURSOR_LENGTH_MAX: number = Cursor.empty(
+  { isPrefix: true, bytes: new Uint8Array(0) },
+  CURSOR_PARTITIONS_MAX,
+).toString().length;
+/** How long an `EventSource` waits before it reconnects. */
+const RECONNECT_MS = 1000;
+
+export function watchKey(call: Call): Promise<void> {
+  return serveWatch(call, { isPrefix: false, bytes: call.key });
+}
+
+export function watchPrefix(call: Call): Promise<void> {
+  return serveWatch(call, { isPrefix: true, bytes: call.key });
+}
+
+async function serveWatch(call: Call, range: WatchRange): Promise<void> {
+  const { exchange, caller, key, query, node, streams } = call;
+  query.flag('watch'); // Rejects an invalid value.
+  // An unread body would prevent the node from noticing a disconnect.
+  await exchange.body(0).catch((error: KeyvalError) => {
+    throw error.code === 'KV_TOO_LARGE' ? usage('a watch request must not have a body') : error;
+  });
+  const nodes = range.isPrefix ? Math.max(1, node.context.table.members.filter((address) => address !== '').length) : 1;
+  const stream = streams.open(exchange, () => requirePermission(caller, 'read', key), nodes * POLL_REPLY_BYTES);
+  try {
+    await sendUpdates(call, range, stream);
+    stream.end('');
+  } catch (thrown) {
+    const error = stream.signal.aborted ? stream.signal.reason : thrown;
+    if (!stream.hasStarted) throw error;
+    if (error instanceof KeyvalError)
+      return stream.end(`event: error\ndata: ${JSON.stringify(errorToJson(error))}\n\n`);
+    exchange.connection.socket.destroy();
+    throw error;
+  } finally {
+    streams.close(stream);
+  }
+}
+
+/** Sends the watch's updates until it fails. The response starts with the first update, and ends there for HEAD. */
+async function sendUpdates(call: Call, range: WatchRange, stream: EventStream): Promise<void> {
+  const { exchange, key, query, clients } = call;
+  // An EventSource reconnects with its original URL, so the header is newer than the parameter.
+  const after = exchange.header('last-event-id') || query.text('after');
+  const watch = clients.watches.watch({
+    ...(range.isPrefix ? { prefix: key } : { key }),
+    ...(after && { after }),
+    values: query.text('values') === undefined || query.flag('values'),
+    signal: stream.signal,
+  });
+  for await (const update of watch) {
+    stream.checkPermission();
+    const isFirst = !stream.hasStarted;
+    if (isFirst) {
+      setContentType(exchange, 'text/event-stream');
+      exchange.answerHeaders.push('X-Accel-Buffering', 'no');
+      stream.start();
+    }
+    if (exchange.method === 'HEAD') return;
+    await stream.send(Buffer.from(`${isFirst ? `retry: ${RECONNECT_MS}\n` : ''}${eventOf(update, range)}`));
+  }
+}
+
+function eventOf(update: WatchUpdate<Uint8Array>, range: WatchRange): string {
+  // A cursor without revisions makes the next connection start with a reset.
+  const cursor = update.cursor.length > CURSOR_LENGTH_MAX ? Cursor.empty(range, 0).toString() : update.cursor;
+  return `event: ${update.type}\nid: ${cursor}\ndata: ${JSON.stringify(watchUpdateToJson({ ...update, cursor }))}\n\n`;
+}
