@@ -122,7 +122,7 @@ const row = object(
 );
 
 const integer = { oneOf: [signedDigits, { type: 'integer' }] };
-const ttlMs = { type: 'number', exclusiveMinimum: 0 };
+const ttlMs = { oneOf: [digits, { type: 'number', exclusiveMinimum: 0 }] };
 const operations = {
   type: 'array',
   minItems: 1,

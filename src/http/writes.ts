@@ -35,13 +35,13 @@ export async function putKey(call: Call): Promise<void> {
 
 /** Stores the request body as a key that is deleted when its lock is released or lost (C19). */
 async function putEphemeral(call: Call, condition: Condition, options: SwapOptions): Promise<bigint> {
-  const { caller, key, clients } = call;
+  const { key, clients } = call;
   if (options.fence === undefined || !key.equals(options.fence.key as Buffer))
     throw usage('an ephemeral key needs the lock on the same key; acquire it and send its token in Fencing-Token');
   if (options.ttlMs !== undefined)
     throw usage('an ephemeral key cannot have a TTL, because it lasts as long as its lock; omit X-TTL and ttlMs');
   const value = await bodyOf(call, ATOMIC_VALUE_BYTES_MAX);
-  requirePermission(caller, 'write', key); // The permission may have been revoked while the body arrived.
+  requirePermission(call.caller, 'write', key); // The permission may have been revoked while the body arrived.
   return withCondition(condition, (precondition) =>
     clients.keys.putEphemeral(key, value, { ...options, ...precondition }),
   );

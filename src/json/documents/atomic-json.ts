@@ -120,6 +120,7 @@ function fieldOf(name: string, value: unknown): unknown {
       if (typeof value === 'boolean') return value;
       throw usage(`${name} must be true or false, got ${describe(value)}`);
     case 'ttlMs':
+      if (typeof value === 'string' && /^[1-9]\d{0,14}$/.test(value)) return Number(value);
       if (typeof value === 'number' && value > 0 && Number.isFinite(value)) return value;
       throw usage(`ttlMs must be a positive number of milliseconds, got ${describe(value)}`);
     case 'revision':

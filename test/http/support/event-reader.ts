@@ -14,7 +14,11 @@ export class EventReader {
   readonly closed: Promise<void>;
   #rest = '';
 
-  static async open(t: ExecutionContext, url: string, options: RequestOptions & { ca?: Buffer } = {}) {
+  static async open(
+    t: ExecutionContext,
+    url: string,
+    options: RequestOptions & { ca?: Buffer } = {},
+  ): Promise<EventReader> {
     const request = (url.startsWith('https') ? getOverTls : get)(url, { agent: false, ...options });
     t.teardown(() => void request.destroy());
     const [response] = (await once(request, 'response')) as [IncomingMessage];

@@ -9,7 +9,7 @@ test('every kind of operation is parsed, and 64-bit integers stay exact', (t) =>
     {"check": "a", "revision": 18446744073709551615}, {"check": "a", "revision": "0"},
     {"check64": "/w==", "value64": "_-8"}, {"check": "a", "exists": false}, {"get": "é"},
     {"value": "", "put": "b", "ttlMs": 5}, {"put": "c", "value64": "YW\\nJj", "ephemeral": true}, {"delete": "d"},
-    {"incr": "e", "by": 9007199254740993, "min": "-9223372036854775808", "max": 1e3}
+    {"incr": "e", "by": 9007199254740993, "min": "-9223372036854775808", "max": 1e3, "ttlMs": "7"}
   ]}`;
   t.deepEqual(parseAtomicJson(text), [
     { check: bytes('a'), revision: 2n ** 64n - 1n },
@@ -20,7 +20,7 @@ test('every kind of operation is parsed, and 64-bit integers stay exact', (t) =>
     { put: bytes('b'), value: bytes(''), ttlMs: 5 },
     { put: bytes('c'), value: bytes('abc'), ephemeral: true },
     { delete: bytes('d') },
-    { incr: bytes('e'), by: 2n ** 53n + 1n, min: -(2n ** 63n), max: 1000n },
+    { incr: bytes('e'), by: 2n ** 53n + 1n, min: -(2n ** 63n), max: 1000n, ttlMs: 7 },
   ]);
 });
 
