@@ -1,6 +1,6 @@
 /**
  * Polls the primaries for one watch, and tracks how far it has received each partition (C12). It sends a poll only when
- * the previous reply from that node has been consumed, so a slow reader holds at most one reply per node.
+ * the previous reply for those partitions has been consumed, so a slow reader holds at most two replies per node.
  *
  * A partition is *confirmed* once a primary has reported its head, which is the revision of the range's latest change.
  * The watch is up to date when it has received everything up to the heads of all partitions.
@@ -43,6 +43,8 @@ export interface PollerParts<V> {
 
 interface Poll {
   readonly route: Route;
+  /** The partitions of the route that the poll covers. No partition is in two polls. */
+  readonly partitions: readonly number[];
   readonly operation: Operation;
   readonly isConfirm: boolean;
   /** The reply or error, or null while the poll is in flight. */
@@ -137,19 +139,39 @@ export class Poller<V> {
 
   // ---- sending
 
-  /** Cancels the polls on outdated routes, and sends one on each route that has none. */
+  /** Cancels the polls on outdated routes, and sends those that are missing. */
   send(): void {
     const routes = this.#parts.routes.of(this.#only);
     const outdated = this.#polls.filter(({ route }) => !routes.includes(route));
     if (outdated.length > 0) this.#polls = this.#polls.filter((poll) => !outdated.includes(poll));
     for (const poll of outdated) this.#cancel(poll);
-    for (const route of routes) {
-      if (this.#polls.some((poll) => poll.route === route)) continue;
-      const isConfirm = route.partitions.some((partition) => this.#isConfirmed[this.#indexOf(partition)] === 0);
-      if (this.isStarting && !isConfirm) continue;
-      if (route.link === null) this.#onUnavailable(route.partitions, null);
-      else if (!isConfirm || this.#nowMs >= this.#retryAtMs) this.#poll(route, isConfirm);
+    for (const route of routes) this.#sendOn(route);
+  }
+
+  /** Polls unconfirmed partitions separately, so that an unavailable one does not delay the changes of the others. */
+  #sendOn(route: Route): void {
+    const { partitions } = route;
+    const isConfirmed = (partition: number): boolean => this.#isConfirmed[this.#indexOf(partition)] === 1;
+    const confirmed = partitions.every(isConfirmed) ? partitions : partitions.filter(isConfirmed);
+    if (this.isStarting && confirmed === partitions) return;
+    if (route.link === null) return this.#onUnavailable(partitions, null);
+    if (confirmed !== partitions && this.#nowMs >= this.#retryAtMs && this.#pollOn(route, true) === undefined) {
+      const unconfirmed = partitions.filter((partition) => !isConfirmed(partition));
+      this.#poll(route, unconfirmed, true);
     }
+    if (this.isStarting || confirmed.length === 0) return;
+    const waiting = this.#pollOn(route, false);
+    if (waiting !== undefined) {
+      if (waiting.result !== null || waiting.partitions.length === confirmed.length) return;
+      // More partitions have been confirmed since that poll was sent, and one poll is cheaper than two.
+      this.#polls.splice(this.#polls.indexOf(waiting), 1);
+      this.#cancel(waiting);
+    }
+    this.#poll(route, confirmed, false);
+  }
+
+  #pollOn(route: Route, isConfirm: boolean): Poll | undefined {
+    return this.#polls.find((poll) => poll.route === route && poll.isConfirm === isConfirm);
   }
 
   get #nowMs(): number {
@@ -160,7 +182,7 @@ export class Poller<V> {
     return this.#parts.dispatcher.ports.random.u32() / 2 ** 32;
   }
 
-  #poll(route: Route, isConfirm: boolean): void {
+  #poll(route: Route, partitions: readonly number[], isConfirm: boolean): void {
     const waitMs = isConfirm
       ? CONFIRM_WAIT_MS
       : WAIT_MS.least + Math.floor(this.#random() * (WAIT_MS.most - WAIT_MS.least));
@@ -171,8 +193,8 @@ export class Poller<V> {
     const operation = new Operation(POLL, '', null, this.#nowMs + waitMs + REPLY_MS, onEnd, onEnd);
     operation.link = route.link;
     operation.shape = Shape.raw;
-    operation.body = this.#encode(route.partitions, waitMs, isConfirm);
-    const poll: Poll = { route, operation, isConfirm, result: null };
+    operation.body = this.#encode(partitions, waitMs, isConfirm);
+    const poll: Poll = { route, partitions, operation, isConfirm, result: null };
     this.#polls.push(poll);
     this.#parts.dispatcher.submit(operation);
   }
@@ -202,15 +224,15 @@ export class Poller<V> {
     const index = this.#polls.findIndex(({ result }) => result !== null);
     if (index < 0) return null;
     const [poll] = this.#polls.splice(index, 1) as [Poll];
-    const { result, route } = poll;
+    const { result, partitions } = poll;
     if (!(result instanceof KeyvalError)) return this.#read(result as Uint8Array, poll);
     if (!result.retryable) throw result;
-    this.#onUnavailable(route.partitions, result);
+    this.#onUnavailable(partitions, result);
     this.#pause();
     return [];
   }
 
-  #read(body: Uint8Array, { route, isConfirm }: Poll): WatchEvent<V>[] | ResetReason {
+  #read(body: Uint8Array, { partitions, isConfirm }: Poll): WatchEvent<V>[] | ResetReason {
     const events: WatchEvent<V>[] = [];
     const unavailable: number[] = [];
     let sections = 0;
@@ -219,7 +241,7 @@ export class Poller<V> {
       if (end <= body.length) end += readU32(body, at + wire.SECTION_LENGTH);
       const partition = readU16(body, at);
       const status = body[at + wire.SECTION_STATUS];
-      if (end > body.length || !route.partitions.includes(partition)) throw malformedPoll();
+      if (end > body.length || !partitions.includes(partition)) throw malformedPoll();
       sections += 1;
       if (status === PollStatus.lagged) return 'lagged';
       if (status === PollStatus.dataLoss || (status === PollStatus.ok && !this.#isOwnCluster(body))) return 'data-loss';
@@ -227,7 +249,7 @@ export class Poller<V> {
       else unavailable.push(partition);
     }
     // A watch would otherwise repeat its confirming poll forever, without a pause.
-    if (isConfirm && sections !== route.partitions.length) throw malformedPoll();
+    if (isConfirm && sections !== partitions.length) throw malformedPoll();
     if (unavailable.length > 0) {
       this.#onUnavailable(unavailable, null);
       this.#pause();

@@ -162,14 +162,14 @@ export class PollReplies {
 
   #write(poll: Poll, count: number): void {
     const { frames } = poll.to;
-    const isLate = this.#context.nowMs - poll.waitingSinceMs >= PATIENCE_MS;
     frames.begin(PLLD, poll.messageId);
     frames.u32(this.#cluster);
     const first = this.#firstIndex(count);
     for (let step = 0; step < count; step += 1) {
       const index = (first + step) % count;
       const state = this.#states[index] as number;
-      const isNews = state < State.idle || (state === State.waiting && isLate);
+      // The next poll would wait again for a partition that is not reported, so a busy partition could hide it forever.
+      const isNews = state < State.idle || state === State.waiting;
       if (isNews || poll.has(PollFlag.confirm)) this.#writeSection(poll, index, state);
     }
     frames.end();
