@@ -53,7 +53,9 @@ scenario(
     const registration = await client.register('app/service', 'up');
     const watch = await synced(c, { prefix });
     let keys = 0;
-    for (const bytes of [20_000, 1000, 10]) {
+    for (const bytes of [20_000, 1000, 1000, 10]) {
+      // Trimming the log frees memory.
+      await c.sleep(1000);
       const fill = async (): Promise<never> => {
         for (; ; keys += 1) await client.put(`filler/${keys}`, 'x'.repeat(bytes));
       };
