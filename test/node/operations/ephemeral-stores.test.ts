@@ -72,7 +72,7 @@ scenario('S32: a rescue file has whole transactions and no ephemeral keys', { st
   await client.put('replaced', 'stored');
   await c.stored();
   const mend = c.suffer('down');
-  await client.atomic([{ put: 'a', value: '1' }, { put: 'b', value: '1' }, { delete: 'replaced' }]);
+  await client.atomic([{ put: 'a', value: '1' }, { put: 'b', value: LARGE }, { delete: 'replaced' }]);
   await client.register('replaced', 'ephemeral');
   await client.register('added', 'ephemeral');
   await c.stop();
@@ -83,5 +83,5 @@ scenario('S32: a rescue file has whole transactions and no ephemeral keys', { st
   mend();
   await c.start();
   t.true(c.counters.happened.rescuesLoaded > 0);
-  t.deepEqual(await c.content(), { a: '1', b: '1' });
+  t.deepEqual(await c.content(), { a: '1', b: LARGE });
 });
