@@ -46,6 +46,24 @@ export async function conversation({ nodes, random }: AttackContext): Promise<Bu
         ]),
       }),
     ],
+    [
+      'ATOM',
+      write({
+        payload: bodies.operationsPayload([
+          [3, key],
+          [5, key, Buffer.alloc(10)],
+        ]),
+      }),
+    ],
+    [
+      'MGET',
+      bodies.multiGet([
+        [3, key],
+        [4, key],
+      ]),
+    ],
+    ['POLL', bodies.poll({ range: key, flags: 5, positions: [[partition, 0n]] })],
+    ['UNPL'],
     ['LCKK', write({ span: 1000 })],
     ['ULKK', write({ revision: 1n })],
     ['CNCL', write({ payload: bodies.u32(7) })],

@@ -10,14 +10,20 @@ import { isPrefixId } from '../watch/range-map.ts';
 import { FEED_PART_BYTES, Part } from './layout.ts';
 import { expect } from './malformed.ts';
 
+/** Writes the keys and then the prefixes. A restored table retains that order, although its feeds get other IDs. */
 export function writeFeeds(writer: ByteWriter, feeds: FeedTable): void {
+  writeFeedsOfKind(writer, feeds, false);
+  writeFeedsOfKind(writer, feeds, true);
+}
+
+function writeFeedsOfKind(writer: ByteWriter, feeds: FeedTable, isPrefix: boolean): void {
   for (let id = 0; id < feeds.capacity; id += 1) {
     const feed = feeds.at(id);
-    if (feed === null) continue;
+    if (feed === null || isPrefixId(id) !== isPrefix) continue;
     const range = feeds.rangeOf(feed);
     writer.u8(Part.feed);
     writer.u32(FEED_PART_BYTES + range.length);
-    writer.u8(isPrefixId(id) ? 1 : 0);
+    writer.u8(isPrefix ? 1 : 0);
     writer.u32(feed.headEpoch);
     writer.u32(feed.headOperation);
     writer.bytes(range);

@@ -88,3 +88,19 @@ test('L13: the end of a delay names its key', (t) => {
   t.false(isTaken(end(bodies.u16(4), Buffer.from('key'))), 'cut short');
   t.false(isTaken(end(bodies.u8(0))));
 });
+
+test('C7: a feed entry has a known action, and a range that is empty only if it is a prefix', (t) => {
+  const feed = (...body: number[]): boolean => isTaken(Buffer.from([EntryKind.feed, ...bodies.u48(1000), ...body]));
+  t.deepEqual([feed(1, 1), feed(2, 1, 97), feed(1, 0, 97)], [true, true, true]);
+  t.deepEqual([feed(), feed(1), feed(1, 0), feed(0, 1, 97), feed(3, 1, 97)], [false, false, false, false, false]);
+  t.false(feed(1, 1, ...Buffer.alloc(65_536)));
+});
+
+test('C1: a transaction entry has complete operations and no gets', (t) => {
+  const payload = bodies.operationsPayload([[7, 'key']]);
+  t.true(isTaken(entry(WriteKind.atomic, 0, payload)));
+  t.true(isTaken(entry(WriteKind.atomic, bodies.FENCED, Buffer.concat([payload, bodies.fence(9n)]))));
+  t.false(isTaken(entry(WriteKind.atomic, bodies.FENCED, payload)));
+  t.false(isTaken(entry(WriteKind.atomic, 0, payload.subarray(0, -1))));
+  t.false(isTaken(entry(WriteKind.atomic, 0, bodies.operationsPayload([[4, 'key']]))));
+});

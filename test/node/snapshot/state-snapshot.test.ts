@@ -58,9 +58,15 @@ interface Seen {
   formers: number;
   abandoned: number;
   labels: number;
+  feeds: number;
+  ephemeralKeys: number;
+  earlyLocks: number;
 }
 
-function look({ state: { locks } }: History, seen: Seen): void {
+function look({ state: { locks, keys, feeds, lockEntries } }: History, seen: Seen): void {
+  seen.feeds += feeds.size;
+  seen.ephemeralKeys += keys.ephemeralCount;
+  if (lockEntries.hasOnlyEarlyLocks) seen.earlyLocks += 1;
   seen.waiters += locks.waiting;
   seen.free += locks.requests.freed.length;
   seen.abandoned += locks.requests.abandonedCount;
@@ -85,6 +91,9 @@ test('R21: the state loaded is the state at the snapshot, and further entries do
     formers: 0,
     abandoned: 0,
     labels: 0,
+    feeds: 0,
+    ephemeralKeys: 0,
+    earlyLocks: 0,
   };
   fc.assert(
     fc.property(

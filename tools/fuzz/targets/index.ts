@@ -10,7 +10,9 @@ import type { Target } from '../target.ts';
 import { bulkTarget } from './bulk.ts';
 import { clientTarget } from './client.ts';
 import { codecsTarget } from './codecs.ts';
+import { coordinationTarget } from './coordination.ts';
 import { decoderTarget } from './decoder.ts';
+import { entriesTarget } from './entries.ts';
 import { loginTarget } from './login.ts';
 import { peerTarget } from './peer.ts';
 import { requestsTarget } from './requests.ts';
@@ -35,9 +37,11 @@ const makers: Readonly<Record<string, (seeds: readonly Uint8Array[]) => Target>>
   login: loginTarget,
   requests: requestsTarget,
   peer: peerTarget,
+  entries: entriesTarget,
   snapshot: snapshotTarget,
   store: storeTarget,
   client: clientTarget,
+  coordination: coordinationTarget,
 };
 
 export const targetNames: readonly string[] = Object.keys(makers);

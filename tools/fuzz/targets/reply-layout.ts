@@ -43,6 +43,14 @@ function checkReply({ opcode, body }: PlainFrame): void {
     case op.SCND:
       mustHold(body.length >= 18, 'SCND has its layout');
       return checkEntries(name, view, 18, view.getUint32(14));
+    case op.MGOT:
+      if (body[0] === 0) return mustHold(body.length === 17, 'a failed MGOT has its layout');
+      return mustHold(body[0] === 1 && isFilled(view, 9, body.length, 12), 'MGOT has its layout');
+    case op.PLLD:
+      return mustHold(
+        isFilled(view, 4, body.length, 15, (start, end) => isFilled(view, start, end, 12)),
+        'PLLD has its layout',
+      );
     case op.RNGD:
       mustHold(body.length >= 5 && (body[0] as number) <= Math.min(1, view.getUint16(1)), 'RNGD has its layout');
       return checkEntries(name, view, 5 + 2 * view.getUint16(3), view.getUint16(1));
@@ -75,4 +83,21 @@ function checkEntries(name: string, view: DataView, start: number, count: number
     at += 20 + view.getUint16(at) + (valueBytes === 0xffff_ffff ? 0 : valueBytes);
   }
   mustHold(at === view.byteLength, `${name}: the entries fill the body`);
+}
+
+/** Returns whether `[start, end)` consists of records whose header ends with the length (u32) of a valid content. */
+function isFilled(
+  view: DataView,
+  start: number,
+  end: number,
+  headerBytes: number,
+  isValid: (start: number, end: number) => boolean = () => true,
+): boolean {
+  let at = start;
+  while (at + headerBytes <= end) {
+    const content = at + headerBytes;
+    at = content + view.getUint32(content - 4);
+    if (at > end || !isValid(content, at)) return false;
+  }
+  return at === end;
 }

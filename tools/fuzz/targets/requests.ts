@@ -5,8 +5,20 @@
  */
 import { BATCH_FRAMES_MAX, CLIENT_FRAME_LENGTH_MAX } from '../../../src/protocol/limits.ts';
 import * as op from '../../../src/protocol/opcode.ts';
+import { clusterHashOf } from '../../../src/protocol/poll-codec.ts';
 import { PutMode } from '../../../src/protocol/put-rows-codec.ts';
-import { attach, hello, range, rowsPayload, write } from '../../../test/helpers/bodies.ts';
+import {
+  attach,
+  firstPoll,
+  hello,
+  keep,
+  operationsPayload,
+  poll,
+  range,
+  rowsPayload,
+  write,
+} from '../../../test/helpers/bodies.ts';
+import { partitionOf } from '../../../test/helpers/raw-session.ts';
 import { mustHold, type Target } from '../target.ts';
 import type { RecordingChannel } from '../world/channel.ts';
 import { bytes, frame, number, type PlainFrame, readStream } from '../world/frames.ts';
@@ -21,6 +33,8 @@ const LIFE = 40;
 export const HELO: Uint8Array = frame(op.HELO, 0, hello({ name: 'fuzz' }));
 /** The sessions that the committed inputs name. */
 export const SESSION: Uint8Array = new Uint8Array(16).fill(0xc0);
+/** A connection may write under the session only after it has named it. */
+const IDENTIFY: Uint8Array = frame(op.KEEP, 100, keep(SESSION, [0]));
 
 export function requestsTarget(seeds: readonly Uint8Array[]): Target {
   let node = new FuzzedNode();
@@ -39,7 +53,12 @@ export function requestsTarget(seeds: readonly Uint8Array[]): Target {
     framesFrom: 0,
     inputBytesMax: 4096,
     inputsPerLife: LIFE,
-    seeds: [...seeds, batchOfRows(), frame(op.RNGE, 1, range({ partitions: [0, 1], from: 'a', to: 'z' }))],
+    seeds: [
+      ...seeds,
+      batchOfRows(),
+      watchedTransaction(node),
+      frame(op.RNGE, 1, range({ partitions: [0, 1], from: 'a', to: 'z' })),
+    ],
     words: [
       number(4, FIRST_EPOCH),
       bytes(number(4, FIRST_EPOCH), number(4, 2)),
@@ -70,7 +89,25 @@ function batchOfRows(): Uint8Array {
     PutMode.ifAbsent,
   );
   const attachment = (BigInt(FIRST_EPOCH) << 32n) + 2n;
-  return frame(op.PUTS, 1, write({ attachment, sequence: 1, key: '{k}1', payload }));
+  return bytes(IDENTIFY, frame(op.PUTS, 1, write({ attachment, sequence: 1, key: '{k}1', payload })));
+}
+
+/** Returns requests that watch a prefix while a transaction writes to it under the session of `reset`. */
+function watchedTransaction({ node }: FuzzedNode): Uint8Array {
+  const key = '{k}e';
+  const partition = partitionOf(key, PARTITIONS);
+  const revision = (operation: number): bigint => (BigInt(FIRST_EPOCH) << 32n) + BigInt(operation);
+  const [attachment, registered] = [revision(2), revision(3)];
+  const cluster = clusterHashOf(node.context.clusterMap?.settings.clusterId ?? '');
+  const changes = poll({ range: '{k}', cluster, positions: [[partition, registered]] });
+  const payload = operationsPayload([[5, key, bytes(number(6, 50), 'value')]]);
+  return bytes(
+    IDENTIFY,
+    frame(op.POLL, 1, firstPoll('{k}', [partition])),
+    frame(op.ATOM, 3, write({ attachment, sequence: 1, key, payload })),
+    frame(op.POLL, 5, changes),
+    frame(op.UNPL, 6),
+  );
 }
 
 function login(node: FuzzedNode): RecordingChannel {
@@ -135,10 +172,12 @@ function expect(due: Map<number, Due>, { opcode, messageId, body }: PlainFrame):
   }
   switch (opcode >>> 0) {
     case op.DROP:
+    case op.UNPL:
       return;
     case op.STGE: // only the last piece is answered
       found.most += 1;
       return;
+    case op.POLL: // It may wait, be replaced or be cancelled.
     case op.HASH: // of a partition at an operation that is yet to come: when it has come
       found.most += 1;
       return;

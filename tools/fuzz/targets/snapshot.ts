@@ -11,6 +11,7 @@ import { RowWriter } from '../../../src/durable/stored-rows.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import { BucketDigest } from '../../../src/keyspace/bucket-digest.ts';
 import { contentDigest } from '../../../src/keyspace/content-digest.ts';
+import { EPHEMERAL } from '../../../src/keyspace/key-table.ts';
 import { PartitionState } from '../../../src/node/partition/partition-state.ts';
 import type { BaseOffer } from '../../../src/node/snapshot/base-comparison.ts';
 import { BaseCopy } from '../../../src/node/snapshot/base-copy.ts';
@@ -21,7 +22,7 @@ import { mustHold, type Target } from '../target.ts';
 import { bytes, number } from '../world/frames.ts';
 
 const HEAD = { partition: 0, epoch: 7, operation: 10, position: 10, timeMs: 1, epochs: [] };
-/** Compared with the follower's base copy, the primary has removed `b`, changed `c` and added `f`. */
+/** Compared with the follower's base copy, the primary has removed `b`, changed `c` and added `f` and the ephemeral `g`. */
 const BASE_KEYS = { a: 'same', b: 'removed', c: 'old', d: 'same', e: '' };
 const PRIMARY_KEYS = { a: 'same', c: 'new', d: 'same', e: '', f: 'added' };
 const KEY_COUNT_BYTES = 4;
@@ -100,6 +101,9 @@ function primaryState(arena: Arena): PartitionState {
   const state = emptyState(arena);
   for (const [key, value] of Object.entries(PRIMARY_KEYS))
     state.keys.put(bytes(key), 0, key.length, bytes(value), 0, value.length, HEAD.epoch, 1, 0);
+  state.keys.put(bytes('g'), 0, 1, bytes('up'), 0, 2, HEAD.epoch, 1, EPHEMERAL);
+  for (const isPrefix of [false, true]) state.feeds.add(isPrefix, bytes('a'), 0, 1, HEAD.epoch, 2);
+  state.lockEntries.hasOnlyEarlyLocks = true;
   state.restoredAt(HEAD.epoch, HEAD.operation, HEAD.timeMs);
   return state;
 }

@@ -1,14 +1,16 @@
 /**
- * Fuzzes the parsers for user input: addresses, endpoints, options and numbers. Each parser must either accept the text
- * or throw a KeyvalError.
+ * Fuzzes the parsers for user input: addresses, endpoints, options, numbers and watch cursors. Each parser must either
+ * accept the text or throw a KeyvalError.
  */
 import { DEFAULT_PORT, formatAddress, isLoopback, parseAddress } from '../../../src/base/address.ts';
 import { Values } from '../../../src/cli/shared/values.ts';
 import { parseEndpoints } from '../../../src/client/input/endpoints.ts';
+import { Cursor } from '../../../src/client/watch/cursor.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import { isInt64, parseDecimal, writeDecimal } from '../../../src/node/operations/decimal.ts';
 import { checkNodeOptions } from '../../../src/server/node-options.ts';
 import { mustHold, type Target } from '../target.ts';
+import { bytes } from '../world/frames.ts';
 
 const readers: readonly ((text: string, raw: Uint8Array) => void)[] = [
   address,
@@ -19,7 +21,10 @@ const readers: readonly ((text: string, raw: Uint8Array) => void)[] = [
   (text) => void new Values({ _: [], option: text }).integer('option'),
   members,
   decimal,
+  cursor,
 ];
+
+const WATCHED = { isPrefix: true, bytes: Uint8Array.of(1) };
 
 /** The first byte of an input says who reads it. */
 export function textsTarget(): Target {
@@ -29,13 +34,14 @@ export function textsTarget(): Target {
       'src/base/address.ts',
       'src/cli/shared/values.ts',
       'src/client/input/endpoints.ts',
+      'src/client/watch/cursor.ts',
       'src/server/node-options.ts',
       'src/node/operations/decimal.ts',
     ],
     framesFrom: null,
     inputBytesMax: 200,
     inputsPerLife: 1_000_000,
-    seeds: [],
+    seeds: [0, 4].map((count) => bytes(readers.indexOf(cursor), Cursor.empty(WATCHED, count).toString())),
     words: [
       '::',
       '[',
@@ -98,4 +104,9 @@ function decimal(_text: string, raw: Uint8Array): void {
   const out = new Uint8Array(32);
   const length = writeDecimal(out, value);
   mustHold(parseDecimal(out, 0, length) === value, 'a number that was written reads the same');
+}
+
+function cursor(text: string): void {
+  const written = Cursor.parse(text, WATCHED).toString();
+  mustHold(Buffer.from(written, 'base64url').equals(Buffer.from(text, 'base64url')), 'a cursor survives a round trip');
 }

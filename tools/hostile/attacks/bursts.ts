@@ -2,6 +2,7 @@
  * Attacks that send tens of thousands of requests in a single write on one connection, once per second. The node must
  * reply to every request.
  */
+import { ATOMIC_OPERATIONS_MAX, AtomicKind } from '../../../src/protocol/atomic-codec.ts';
 import type { RoutingTable } from '../../../src/protocol/hello-codec.ts';
 import { BATCH_FRAMES_MAX } from '../../../src/protocol/limits.ts';
 import * as bodies from '../../../test/helpers/bodies.ts';
@@ -116,8 +117,40 @@ function writes(
   return { areWrites: true, frames };
 }
 
+/** The largest transactions have nearly 1 MiB each, so a burst has fewer of them than of other requests. */
+const REQUESTS_PER_TRANSACTION = 1000;
+const TRANSACTION_VALUE_BYTES = 8000;
+
+/** Returns the maximum number of operations of one kind, for keys with the hash tag `tag`. */
+function operations(tag: string, kind: number, argument?: Uint8Array): bodies.OperationParts[] {
+  return Array.from({ length: ATOMIC_OPERATIONS_MAX }, (_, index) => [
+    kind,
+    `{${tag}}${index}`,
+    argument ?? Buffer.alloc(0),
+  ]);
+}
+
+/** Returns the body of a transaction with the most writes, whose keys expire after `ttlMs`. */
+async function largestTransaction(
+  { random }: AttackContext,
+  table: RoutingTable,
+  wire: Wire,
+  tag: string,
+  ttlMs: number,
+): Promise<(sequence: number) => Buffer> {
+  const attachment = await attachTo(wire, table, tag, newSession(random), LEASE_MS);
+  const puts = operations(
+    tag,
+    AtomicKind.put,
+    Buffer.concat([bodies.u48(ttlMs), Buffer.alloc(TRANSACTION_VALUE_BYTES)]),
+  );
+  const checks = operations(`${tag}} absent {`, AtomicKind.checkRevision, bodies.u64(0n));
+  const payload = bodies.operationsPayload([...checks, ...puts]);
+  return (sequence) => bodies.write({ attachment, sequence, key: tag, payload });
+}
+
 const NO_LOCK = ['KV_NO_SESSION', 'KV_LOCK_BUSY'];
-const nonsense = ['ZZZZ', 'GETK', 'PUTK', 'ATCH', 'SCAN', 'RNGE', 'KEEP', 'APND', 'GOTK'];
+const nonsense = ['ZZZZ', 'GETK', 'PUTK', 'ATCH', 'SCAN', 'RNGE', 'ATOM', 'MGET', 'POLL', 'KEEP', 'APND', 'GOTK'];
 
 const attacks: readonly Burst[] = [
   { name: 'burst-gets', does: 'gets', frames: async ({ requests }, table) => gets(table, requests) },
@@ -190,6 +223,29 @@ const attacks: readonly Burst[] = [
     does: 'lease renewals that each name all partitions, of a session that nobody knows',
     frames: async ({ requests, random }, table) =>
       same('KEEP', Math.ceil(requests / 10), bodies.keep(newSession(random), [...table.primaries.keys()])),
+  },
+  // These come last, because the values that they leave would fill every page of the scans and ranges above.
+  {
+    name: 'burst-transactions',
+    does: 'transactions with 128 checks, 128 writes and nearly 1 MiB',
+    refusals: ['KV_NO_SESSION'],
+    areWrites: true,
+    async frames(context, table, wire) {
+      const [tag] = keysOf(table, 1, 'transaction ') as [string];
+      const body = await largestTransaction(context, table, wire, tag, 5000);
+      return row('ATOM', Math.ceil(context.requests / REQUESTS_PER_TRANSACTION), (index) => body(index + 1));
+    },
+  },
+  {
+    name: 'burst-multi-gets',
+    does: 'multi-gets of 128 keys whose values fill the reply',
+    async frames(context, table, wire) {
+      const [tag] = keysOf(table, 1, 'multi-get ') as [string];
+      const body = await largestTransaction(context, table, wire, tag, context.seconds * 1000 + 5000);
+      const reply = await wire.request('ATOM', 1, body(1));
+      context.tally.expect(reply?.opcode === 'DONE' && reply.body[0] === 1, `ATOM received ${told(reply)}`);
+      return same('MGET', Math.ceil(context.requests / 100), bodies.multiGet(operations(tag, AtomicKind.get)));
+    },
   },
 ];
 

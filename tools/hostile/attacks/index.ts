@@ -10,6 +10,7 @@ import { impostors } from './impostors.ts';
 import { tamperedLinks } from './links.ts';
 import { neverRead } from './never-read.ts';
 import { users } from './users.ts';
+import { watchers } from './watchers.ts';
 
 /** What the others are to be compared with. */
 const calm: Attack = { name: 'calm', does: 'nothing', run: ({ seconds }) => pause(seconds * 1000) };
@@ -19,6 +20,7 @@ export const attacks: readonly Attack[] = [
   ...garbage,
   ...neverRead,
   ...bursts,
+  ...watchers,
   ...crowds,
   ...httpAttacks,
   ...gossipAttacks,

@@ -57,7 +57,7 @@ const guesses: Attack = {
 };
 
 /** Answered whatever their body is, or not at all. */
-const HARMLESS = ['PING', 'TABL', 'DROP', 'STGE', 'LOAD'];
+const HARMLESS = ['PING', 'TABL', 'DROP', 'UNPL', 'STGE', 'LOAD'];
 
 const trespass: Attack = {
   name: 'trespass',
@@ -70,7 +70,9 @@ const trespass: Attack = {
       bodies.getk(key),
       bodies.scan({ partition: 0, prefix: key }),
       bodies.range({ partitions: [0], prefix: key }),
-      bodies.write({ attachment: 1n, sequence: 1, key }),
+      bodies.write({ attachment: 1n, sequence: 1, key, payload: bodies.operationsPayload([[7, key]]) }),
+      bodies.multiGet([[4, key]]),
+      bodies.poll({ range: key, flags: 7, positions: [[0, 0n]], waitMs: bodies.PLENTY_MS }),
     ];
     const cuts = whole.flatMap((body) => Array.from(body, (_, at) => body.subarray(0, at + 1)));
     for (const opcode of Object.keys(opcodes).filter((name) => /^[A-Z]{4}$/.test(name) && !HARMLESS.includes(name))) {

@@ -61,11 +61,12 @@ export function emptyState(arena: Arena): PartitionState {
 const small = fc.nat(255);
 const weights = { attach: 3, detach: 1, put: 6, uploaded: 1, remove: 2, increment: 2, live: 2, expire: 1 };
 const lockWeights = { acquire: 12, convert: 8, release: 3, cancel: 4, endDelay: 1 };
+const watchWeights = { feed: 3, register: 4, ephemeral: 5 };
 
 /** One entry to be, given meaning by the state in which it is made. */
 export const step: fc.Arbitrary<Step> = fc.record({
   what: fc.oneof(
-    ...Object.entries({ ...weights, ...lockWeights }).map(([kind, weight]) => ({
+    ...Object.entries({ ...weights, ...lockWeights, ...watchWeights }).map(([kind, weight]) => ({
       arbitrary: fc.constant(kind),
       weight,
     })),
@@ -86,6 +87,8 @@ export interface Step {
 }
 
 const KEYS = ['a', 'b', 'c', 'd', 'e', 'n', 'long'.repeat(100), 'l'.repeat(20_000), '\u0000', 'é'];
+/** One of `KEYS`, so that ordinary writes meet it. */
+const EPHEMERAL_KEY = 'e';
 const SPANS = [0, 0, 0, 50, 2 ** 40];
 const UPLOADED_BYTES = [70_000, 33_000, 1, 200_000];
 const DELAYS = [0, 30, 5000, 5000];
@@ -161,6 +164,11 @@ export class History {
       }
       case 'expire':
         return this.#expire();
+      case 'feed': {
+        const [action, isPrefix] = [one.drawn % 4 === 0 ? 2 : 1, one.further & 1];
+        const range = Buffer.from(KEYS[one.key] as string).subarray(0, isPrefix === 1 ? one.further % 3 : undefined);
+        return { kind: EntryKind.feed, body: Buffer.concat([Buffer.of(action, isPrefix), range]) };
+      }
       case 'pend':
         this.#pend(one.session, attached);
         return null;
@@ -252,6 +260,12 @@ export class History {
         const payload = one.drawn % 5 === 0 ? Buffer.alloc(0) : this.#asked(one);
         return { kind: WriteKind.acquire, body: body({ key: lock, span: one.drawn % 3 === 0 ? 0 : 1000, payload }) };
       }
+      case 'register': {
+        const payload = bodies.lockOf(0x85, { delayMs: DELAYS[one.drawn % 4] as number });
+        return { kind: WriteKind.acquire, body: body({ key: EPHEMERAL_KEY, span: 1000, payload }) };
+      }
+      case 'ephemeral':
+        return { kind: WriteKind.atomic, body: body(this.#ephemeralPut(key, one)) };
       case 'convert': {
         const { token, sequence: granted } = this.#grantOf(lock, one);
         const payload = bodies.conversionOf(one.further % 6, granted);
@@ -272,6 +286,14 @@ export class History {
         return { kind: WriteKind.put, body: body({ ...condition, span, payload }) };
       }
     }
+  }
+
+  /** A transaction that writes the ephemeral key under its lock, if that is held, and sometimes checks another key. */
+  #ephemeralPut(checked: string, one: Step): Partial<bodies.WriteParts> {
+    const put: bodies.OperationParts = [6, EPHEMERAL_KEY, Buffer.of(one.drawn)];
+    const operations = bodies.operationsPayload(one.drawn % 4 === 0 ? [put, [3, checked]] : [put]);
+    const fence = bodies.fence(this.#grantOf(EPHEMERAL_KEY, one).token, EPHEMERAL_KEY);
+    return { flags: bodies.FENCED, payload: Buffer.concat([operations, fence]) };
   }
 
   #revisionOf(key: string): bigint {

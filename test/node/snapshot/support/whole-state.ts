@@ -1,16 +1,25 @@
 /** All of a state that a later entry may depend on, in a form that two states can be compared by. */
 import type { PartitionState } from '../../../../src/node/partition/partition-state.ts';
+import { isPrefixId } from '../../../../src/node/watch/range-map.ts';
 import { digestOf } from '../../../../src/testing/observers/replica-digest.ts';
 import { describeReplica } from '../../support/replica-content.ts';
 
 export function wholeState(state: PartitionState): unknown {
-  const { attachments, locks, keys } = state;
+  const { attachments, locks, keys, feeds } = state;
   const lastOutcome = [state.epoch, state.operation, state.payloadHigh, state.payloadLow];
   return {
     ...describeReplica(state),
     replicaDigest: digestOf(state),
     applied: [state.appliedEpoch, state.appliedOperation, state.appliedTimeMs],
     lastOutcome,
+    ephemeralCount: keys.ephemeralCount,
+    hasOnlyEarlyLocks: state.lockEntries.hasOnlyEarlyLocks,
+    feeds: Array.from({ length: feeds.capacity }, (_, id) => feeds.at(id))
+      .filter((feed) => feed !== null)
+      .map(
+        (feed) => `${isPrefixId(feed.id)} ${feed.headEpoch}.${feed.headOperation} ${Buffer.from(feeds.rangeOf(feed))}`,
+      )
+      .sort(),
     freeSlots: [...attachments.freeSlots],
     freeRequests: [...locks.requests.freed],
     waiting: locks.waiting,

@@ -1,0 +1,92 @@
+/**
+ * Fuzzes a replica with log entries. The body of each frame of an input is an entry's kind, followed by the entry's
+ * body. Applying an entry that `isEntry` accepts must not throw, and must not leave an ephemeral key without its
+ * exclusive lock (C19).
+ */
+import { Arena } from '../../../src/base/arena.ts';
+import { isEntry } from '../../../src/node/partition/entry-check.ts';
+import { PartitionState } from '../../../src/node/partition/partition-state.ts';
+import { FRAME_LENGTH_MAX } from '../../../src/protocol/limits.ts';
+import { APND } from '../../../src/protocol/opcode.ts';
+import { WriteKind } from '../../../src/protocol/operations.ts';
+import { EntryKind } from '../../../src/replication/entry-kind.ts';
+import { ReplicationLog } from '../../../src/replication/replication-log.ts';
+import * as bodies from '../../../test/helpers/bodies.ts';
+import { mustHold, type Target } from '../target.ts';
+import { bytes, frame, number, readStream } from '../world/frames.ts';
+import { SESSION } from './requests.ts';
+
+const EPOCH = 1;
+const TIME_MS = 1000;
+/** The revisions of the first and second entry of a seed. */
+const ATTACHMENT: bigint = (BigInt(EPOCH) << 32n) + 1n;
+const TOKEN: bigint = ATTACHMENT + 1n;
+
+export function entriesTarget(): Target {
+  let arena = new Arena({ low: 1, high: 2 });
+  return {
+    name: 'entries',
+    files: ['src/node/operations/', 'src/node/watch/', 'src/node/partition/', 'src/node/locks/', 'src/protocol/'],
+    framesFrom: 0,
+    inputBytesMax: 2048,
+    inputsPerLife: 1000,
+    seeds: seeds(),
+    words: [number(8, ATTACHMENT), number(8, TOKEN)],
+    reset: () => {
+      arena = new Arena({ low: 1, high: 2 });
+    },
+    run: (input) => void run(arena, input),
+  };
+}
+
+/** Returns logs that write an ephemeral key under a feed, and then end its lock in different ways. */
+function seeds(): Uint8Array[] {
+  const request = (kind: number, sequence: number, parts: Partial<bodies.WriteParts>): Uint8Array =>
+    frame(APND, 0, kind, bodies.write({ attachment: ATTACHMENT, key: 'e', sequence, ...parts }).subarray(4));
+  const operations = bodies.operationsPayload([
+    [1, 'e', number(8, 0)],
+    [6, 'e', bytes('up')],
+    [5, 'p', bytes(number(6, 50), 'v')],
+    [7, 'd'],
+    [8, 'n', bytes(number(6, 0), number(8, 1), number(8, -5), number(8, 5))],
+  ]);
+  const start = bytes(
+    frame(APND, 0, EntryKind.attach, bodies.attach({ partition: 0, session: SESSION }).subarray(4)),
+    request(WriteKind.acquire, 1, { payload: bodies.lockOf(0x85, { delayMs: 10 }) }),
+    frame(APND, 0, EntryKind.feed, 1, 1),
+    frame(APND, 0, EntryKind.feed, 1, 0, 'e'),
+    request(WriteKind.atomic, 2, { flags: bodies.FENCED, payload: bytes(operations, bodies.fence(TOKEN)) }),
+    request(WriteKind.put, 3, { payload: 'v' }),
+  );
+  return [
+    request(WriteKind.release, 4, { revision: TOKEN, flags: bodies.STORE, payload: 'v' }),
+    request(WriteKind.acquire, 4, { revision: TOKEN, payload: bodies.conversionOf(3, 0) }),
+    frame(APND, 0, EntryKind.cancel, number(8, ATTACHMENT), number(4, 1), 1),
+    frame(APND, 0, EntryKind.detach, number(8, ATTACHMENT), 1),
+  ].map((end) => bytes(start, end, frame(APND, 0, EntryKind.feed, 2, 1)));
+}
+
+function run(arena: Arena, input: Uint8Array): void {
+  const state = new PartitionState(arena, () => new Uint8Array(0));
+  const log = new ReplicationLog();
+  let operation = 0;
+  for (const { body } of readStream(input, FRAME_LENGTH_MAX).frames) {
+    const kind = body[0] ?? 0;
+    const entry = bytes(kind, number(6, TIME_MS), body.subarray(1));
+    // A backup does not append a record that only updates the commit point.
+    if (kind === EntryKind.commitOnly || !isEntry(entry, 0, entry.length)) continue;
+    operation += 1;
+    state.apply(log, log.append(EPOCH, operation, kind, TIME_MS, body, 1, body.length));
+    checkEphemeralKeys(state);
+  }
+  state.discard();
+}
+
+function checkEphemeralKeys({ keys, locks }: PartitionState): void {
+  for (let slot = keys.next(0); slot >= 0; slot = keys.next(slot + 1)) {
+    if (!keys.isEphemeral(slot)) continue;
+    const start = keys.keyOffset(slot);
+    const lock = locks.find(keys.keyChunk(slot), start, start + keys.keyLength(slot));
+    mustHold(lock >= 0 && locks.isHeldExclusively(lock), 'an ephemeral key has an exclusive lock');
+  }
+}

@@ -1,0 +1,125 @@
+/** Attacks with polls: watchers that never read, thousands on one range, very many ranges, and garbled requests. */
+import { connect } from '../../../src/index.ts';
+import { POLLS_PER_CONNECTION_MAX } from '../../../src/node/watch/polls.ts';
+import type { RoutingTable } from '../../../src/protocol/hello-codec.ts';
+import { POLLED_SECTIONS, PollStatus, SECTION_HEAD, SECTION_STATUS } from '../../../src/protocol/poll-codec.ts';
+import { firstPoll, frame, poll } from '../../../test/helpers/bodies.ts';
+import { partitionOfKey } from '../../chaos/watch.ts';
+import { type Attack, type AttackContext, patience, untilOver } from '../attack.ts';
+import { keysOf, partitionsOf } from '../place.ts';
+import { codeIn, told, Wire } from '../wire.ts';
+
+const CONNECTIONS = 8;
+const WRITES_PER_SECOND = 50;
+const LIMITS = ['KV_OVERLOADED', 'KV_OUT_OF_MEMORY'];
+const RANGES_MAX = 1000;
+/** The attacks on many ranges use only this many partitions, because their feeds outlast them by minutes. */
+const PARTITIONS = 4;
+const NOTHING = Buffer.alloc(0);
+
+/** Registers the feed of a key, and returns a poll for every later change. */
+async function pollFromNow(wire: Wire, table: RoutingTable, key: string): Promise<Buffer> {
+  const partition = partitionOfKey(key, table.partitions);
+  const untilMs = performance.now() + patience.hangMs;
+  for (;;) {
+    const reply = await wire.request('POLL', 1, poll({ range: key, flags: 4, positions: [[partition, 0n]] }));
+    if (reply?.opcode !== 'PLLD' || performance.now() > untilMs) throw new Error(`POLL received ${told(reply)}`);
+    if (reply.body[POLLED_SECTIONS + SECTION_STATUS] !== PollStatus.ok) continue;
+    const head = reply.body.readBigUInt64BE(POLLED_SECTIONS + SECTION_HEAD);
+    return poll({ range: key, flags: 1, cluster: reply.body.readUInt32BE(0), positions: [[partition, head]] });
+  }
+}
+
+/** Many polls wait for one key while it is written. A well-behaved watcher of the same key must receive every write. */
+function crowdAttack(name: string, does: string, valueBytes: number, reads: boolean): Attack {
+  const run = async ({ nodes, requests, seconds, tally }: AttackContext): Promise<void> => {
+    const [address = ''] = nodes;
+    const { wire: honest, welcome } = await Wire.login(address);
+    const [key] = keysOf(welcome.table, 1, `${name} `) as [string];
+    await using client = await connect(address, { timeoutMs: patience.hangMs });
+    const body = await pollFromNow(honest, welcome.table, key);
+    const count = Math.min(POLLS_PER_CONNECTION_MAX, Math.ceil(requests / CONNECTIONS));
+    const polls = Buffer.concat(Array.from({ length: count }, (_, index) => frame('POLL', index + 1, body)));
+    const wires: Wire[] = [];
+    for (let index = 0; index < CONNECTIONS; index += 1) {
+      const { wire } = await Wire.login(address, {}, reads ? {} : { readAheadBytes: 1 });
+      wires.push(wire);
+      wire.send(polls);
+      if ((await wire.request('PING', count + 1, NOTHING, patience.hangMs)) === null) tally.hung('polls are not read');
+      tally.attempts += count;
+      wire.onFrame = ({ messageId }): void => {
+        tally.answered += 1;
+        wire.send(frame('POLL', messageId, body));
+      };
+      if (!reads) wire.socket.pause();
+    }
+    await untilOver(seconds, { atATime: 1, perSecond: WRITES_PER_SECOND }, async () => {
+      const reply = honest.request('POLL', 2, await pollFromNow(honest, welcome.table, key), patience.hangMs);
+      await client.put(key, 'w'.repeat(valueBytes));
+      const length = (await reply)?.body.length ?? 0;
+      tally.expect(length > POLLED_SECTIONS + valueBytes, 'a well-behaved watcher did not receive a write');
+    });
+    for (const wire of [...wires, honest]) wire.reset();
+    await client.delete(key);
+  };
+  return { name, does: `${CONNECTIONS} connections with thousands of polls on one key, ${does}`, run };
+}
+
+const manyRanges: Attack = {
+  name: 'watch-ranges',
+  does: 'bursts of polls on distinct prefixes of 200 different lengths',
+  async run({ nodes, requests, seconds, tally }) {
+    const { wire, welcome } = await Wire.login(nodes[0] as string);
+    const partitions = partitionsOf(welcome.table).slice(0, PARTITIONS);
+    const count = Math.min(RANGES_MAX, requests);
+    wire.onFrame = (reply): void => {
+      tally[reply.opcode === 'FAIL' ? 'refused' : 'answered'] += 1;
+      tally.expect(['PLLD', ...LIMITS].includes(codeIn(reply)), `a poll received ${told(reply)}`);
+    };
+    await untilOver(seconds, { atATime: 1, perSecond: 20 }, async (burst) => {
+      const expected = wire.frames + count;
+      const prefixOf = (index: number): string => `range ${burst} ${index} `.padEnd(20 + (index % 200));
+      const polls = Array.from({ length: count }, (_, id) =>
+        frame('POLL', id + 1, firstPoll(prefixOf(id), partitions)),
+      );
+      tally.attempts += count;
+      wire.send(Buffer.concat(polls));
+      if (!(await wire.untilFrames(expected, patience.hangMs))) tally.hung('a burst of polls is not answered');
+    });
+    tally.expect(tally.refused > 0, 'no limit on feeds was enforced');
+    wire.destroy();
+  },
+};
+
+const garbled: Attack = {
+  name: 'watch-garbled',
+  does: 'polls with changed bytes and reused message IDs, and cancellations of arbitrary polls',
+  async run({ nodes, random, seconds, tally }) {
+    const { wire, welcome } = await Wire.login(nodes[0] as string);
+    const [key] = keysOf(welcome.table, 1, 'garbled ') as [string];
+    const valid = [await pollFromNow(wire, welcome.table, key), firstPoll(key, partitionsOf(welcome.table).slice(-2))];
+    await untilOver(seconds, { atATime: 1, perSecond: 50 }, async () => {
+      for (let id = 1; id <= 100; id += 1) {
+        const body = Buffer.from(valid[id % valid.length] as Buffer);
+        body[random.below(body.length)] = random.below(256);
+        const length = random.below(4) === 0 ? random.below(body.length) : body.length;
+        wire.send(frame(random.below(8) === 0 ? 'UNPL' : 'POLL', 1 + random.below(50), body.subarray(0, length)));
+        tally.attempts += 1;
+      }
+      if ((await wire.request('PING', 100, NOTHING, patience.hangMs)) === null) tally.hung('PING is not answered');
+    });
+    for (const [kind, count] of wire.kinds) {
+      if (kind === 'WLCM' || kind === 'PONG') continue;
+      tally[kind === 'PLLD' ? 'answered' : 'refused'] += count;
+      tally.expect(['PLLD', 'KV_BAD_REQUEST', 'KV_DEADLINE', ...LIMITS].includes(kind), `a poll received ${kind}`);
+    }
+    wire.destroy();
+  },
+};
+
+export const watchers: readonly Attack[] = [
+  crowdAttack('watch-never-read', 'which gets values of 64 KiB; nothing is read', 65_536, false),
+  crowdAttack('watch-crowd', 'repeated from the same old position after every reply', 100, true),
+  garbled,
+  manyRanges,
+];
