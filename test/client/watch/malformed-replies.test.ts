@@ -4,7 +4,7 @@ import type { KeyvalError } from '../../../src/errors.ts';
 import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
 import * as op from '../../../src/protocol/opcode.ts';
 import { bytes, number } from '../../../tools/fuzz/world/frames.ts';
-import { A, ATTACHMENT, ClientWorld } from '../support/world.ts';
+import { A, ATTACHMENT, ClientWorld, TIMEOUT_MS } from '../support/world.ts';
 
 const HEAD = ATTACHMENT + 5n;
 const CLUSTER = number(4, 77);
@@ -27,8 +27,9 @@ async function outcomeOf(
     await world.pass(0);
     await world.end(A).say(opcode, world.end(A).only().messageId, body);
   }
-  await world.pass(0);
-  await world.pass(0);
+  // The client closes the connection after some malformed replies, and the call then ends at its deadline.
+  for (let step = 0; step < 4 && outcome === 'pending'; step += 1) await world.pass(step < 2 ? 0 : TIMEOUT_MS);
+  await world.rest();
   return outcome;
 }
 
@@ -112,4 +113,17 @@ test('a commit reply with an unknown operation or outcome is rejected', async (t
   t.is(await outcome(failure(0, 0)), 'KV_CONFLICT');
   t.is(await outcome(failure(0, 2)), 'KV_BAD_FRAME');
   t.is(await outcome(failure(2, 0)), 'KV_BAD_FRAME');
+});
+
+test('a reply that is shorter than its fixed fields is rejected, and leaves the outcome of a commit unknown', async (t) => {
+  const read = outcomeOf((client) => client.atomic([{ get: 'k' }]), [[op.MGOT, bytes(1)]]);
+  const watch = outcomeOf((client) => client.mirror('k'), [[op.PLLD, bytes(1)]]);
+  const commit = outcomeOf(
+    (client) => client.atomic([{ put: 'k', value: 'v' }]),
+    [
+      [op.DONE, bytes(1, number(8, ATTACHMENT))],
+      [op.DONE, bytes(1, number(8, HEAD))],
+    ],
+  );
+  t.deepEqual(await Promise.all([read, watch, commit]), ['KV_BAD_FRAME', 'KV_BAD_FRAME', 'KV_AMBIGUOUS']);
 });
