@@ -98,7 +98,9 @@ export class CoordinationRun {
     const { cluster } = this.#load;
     if ((newestMapOf(cluster)?.settings.clusterVersion ?? 0) >= RECOVERY_VERSION)
       await this.#until('not caught up', CAUGHT_UP_MS, () => this.#lag);
-    for (const actor of this.#actors) void actor.close();
+    // Clients leave either by closing their watches and registrations, or by exiting.
+    if (chance(this.#random, 0.5)) for (const actor of this.#actors) void actor.close();
+    else for (const side of this.#sides) side.crash(false);
     await this.#until('C19: ephemeral key remains', CAUGHT_UP_MS, () => this.#remainingKey);
     // The polls of a broken connection remain until their deadline.
     await this.#until('C12: poll memory', POLL_WAIT_MS_MAX * SLOW_CLOCK, () => this.#feeds.remainingPolls);

@@ -33,7 +33,7 @@ export class Writer {
     });
   }
 
-  /** Moves money between two accounts. The reads are apart in time, so that other transfers come between them. */
+  /** Moves money between two accounts. The first run pauses after each read, so that other transfers come between. */
   async #transfer(group: KeyGroup): Promise<void> {
     const { client, random, load } = this.#side;
     const first = random.below(group.accounts.length);
@@ -47,10 +47,10 @@ export class Writer {
       runs.push(run);
       const writes = [{ put: group.marker, value: run.id }];
       for (const [index, key] of accounts.entries()) {
-        if (index > 0 && runs.length === 1) await this.#side.sleep(spread(random, 1, 400));
         const value = await tx.get(key);
         run.operations.push(value === null ? { check: key, exists: false } : { check: key, value });
         this.#model.onRead(run, null);
+        if (runs.length === 1) await this.#side.sleep(spread(random, 1, 400));
         writes.push({ put: key, value: String(Number(value) + (index === 0 ? -amount : amount)) });
       }
       for (const write of writes) {
