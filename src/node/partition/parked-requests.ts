@@ -5,6 +5,7 @@
  */
 
 import { readU32, writeU32 } from '../../base/bytes.ts';
+import { operationOf } from '../../protocol/operations.ts';
 import { toTimeLeft } from '../../protocol/time-left.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
@@ -38,10 +39,22 @@ const PARKED_MAX = 10_000;
 export const WAITING_BYTES_MAX: number = 32 * 1024 * 1024;
 /** The estimated memory overhead of a waiting request, in addition to its body. */
 export const WAITING_BYTES = 200;
+/** A deferred read is served only while its connection has at most this many unsent bytes. */
+export const DEFERRED_REPLY_BYTES_MAX: number = 16 * 1024 * 1024;
 
 /** Returns a request's timeout in milliseconds, which is the first field of its body. */
 export function timeLeftOf(body: Uint8Array): number {
   return readU32(body, 0);
+}
+
+/**
+ * Rejects a deferred read, and returns true, if its connection has too many unsent replies. Pausing a connection cannot
+ * hold back requests that were already accepted, and their replies can be much larger than they are.
+ */
+export function rejectIfCongested(to: ReplyTarget, messageId: number): boolean {
+  if (to.frames.queuedBytes <= DEFERRED_REPLY_BYTES_MAX) return false;
+  replyFail(to, messageId, 'KV_OVERLOADED', 'the connection has too many unsent replies; retry later');
+  return true;
 }
 
 export class ParkedRequests {
@@ -130,6 +143,7 @@ export class ParkedRequests {
    * because a link between nodes may be forwarding for another client by now.
    */
   #retryRequest({ to, owner, opcode, messageId, body, untilMs }: ParkedRequest, nowMs: number): void {
+    if (operationOf(opcode)?.mutates === false && rejectIfCongested(to, messageId)) return;
     writeU32(body, 0, toTimeLeft(untilMs - nowMs));
     const { owner: currentOwner } = to;
     to.owner = owner;

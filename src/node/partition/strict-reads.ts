@@ -8,7 +8,13 @@ import { CONF } from '../../protocol/opcode.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
 import type { Peer } from '../peers/peer.ts';
-import { type HandleAgain, timeLeftOf, WAITING_BYTES, WAITING_BYTES_MAX } from './parked-requests.ts';
+import {
+  type HandleAgain,
+  rejectIfCongested,
+  timeLeftOf,
+  WAITING_BYTES,
+  WAITING_BYTES_MAX,
+} from './parked-requests.ts';
 import type { PartitionPrimary } from './partition-primary.ts';
 
 /** The maximum number of waiting strict reads. Further reads are rejected with KV_OVERLOADED. */
@@ -126,7 +132,7 @@ export class StrictReads {
     this.#confirmed.set(partition, round.ordinal);
     this.#untrack(round.reads);
     for (const { to, messageId, opcode, body } of round.reads)
-      if (!to.closed) partition.reads.serveConfirmed(to, messageId, opcode, body);
+      if (!to.closed && !rejectIfCongested(to, messageId)) partition.reads.serveConfirmed(to, messageId, opcode, body);
     this.#context.ports.turn.wake();
   }
 

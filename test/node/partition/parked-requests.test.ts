@@ -2,7 +2,7 @@
 import test from 'ava';
 import { NO_OWNER } from '../../../src/node/connection/connection.ts';
 import type { NodeContext } from '../../../src/node/context.ts';
-import { ParkedRequests, timeLeftOf } from '../../../src/node/partition/parked-requests.ts';
+import { DEFERRED_REPLY_BYTES_MAX, ParkedRequests, timeLeftOf } from '../../../src/node/partition/parked-requests.ts';
 import { Until } from '../../../src/node/partition/primary-host.ts';
 import { LCKK, SCAN, ULKK } from '../../../src/protocol/opcode.ts';
 import { write } from '../../helpers/bodies.ts';
@@ -42,6 +42,19 @@ test('L6: what was handed on and set aside is done in the name of its own sender
   node.parked.retry();
   t.deepEqual(node.handled, ['1 of aa', '2 of bb', `3 of ${NO_OWNER}`]);
   t.is(link.owner, 'cc');
+});
+
+test('resumed reads stop filling a connection that has too many unsent replies, while writes continue', (t) => {
+  const context = contextOf({ primaries: [null] });
+  const caller = new Caller();
+  const served: number[] = [];
+  Object.defineProperty(caller.frames, 'queuedBytes', { get: () => served.length * DEFERRED_REPLY_BYTES_MAX });
+  const parked = new ParkedRequests(context, (_to, _opcode, messageId) => void served.push(messageId));
+  for (const [index, opcode] of [SCAN, SCAN, SCAN, ULKK].entries())
+    parked.park(0, Until.serving, caller, index + 1, opcode, Uint8Array.of(0, 0, 0xff, 0xff));
+  parked.retry();
+  t.deepEqual(served, [1, 2, 4]);
+  t.deepEqual(caller.read(), ['3 FAIL KV_OVERLOADED']);
 });
 
 test('a request without a deadline still has none when it is resumed in the same turn, at any clock reading', (t) => {

@@ -1,5 +1,6 @@
 /** R10 */
 import test from 'ava';
+import { DEFERRED_REPLY_BYTES_MAX } from '../../../src/node/partition/parked-requests.ts';
 import { StrictReads } from '../../../src/node/partition/strict-reads.ts';
 import { GETK, SCAN } from '../../../src/protocol/opcode.ts';
 import * as bodies from '../../helpers/bodies.ts';
@@ -49,6 +50,16 @@ test('R10: reads are answered when every other member of the electorate has conf
   subject.confirm(2, 1);
   t.deepEqual(subject.caller.read(), ['1 GOTK nothing', '2 SCND 7 at 9.1 done:']);
   t.is(subject.reads.rounds, 1);
+});
+
+test('a confirmed read is rejected if its connection has too many unsent replies', (t) => {
+  const subject = new Subject();
+  Object.defineProperty(subject.caller.frames, 'queuedBytes', { value: DEFERRED_REPLY_BYTES_MAX + 1 });
+  subject.scan();
+  subject.reads.endOfTurn();
+  subject.confirm(1, 1);
+  subject.confirm(2, 1);
+  t.deepEqual(subject.caller.read(), ['1 FAIL KV_OVERLOADED']);
 });
 
 test('R10: a read that comes later needs a later round, with a new number', (t) => {
