@@ -28,6 +28,7 @@ import { traceCalls } from './call-traces.ts';
 import type { ClientPorts, NodeLink } from './connection/node-link.ts';
 import { type StatusEvent, watchListeners } from './events.ts';
 import { type Codec, stringCodec } from './input/codecs.ts';
+import { rejectExtraArgument } from './input/extra-arguments.ts';
 import type { Fence } from './input/fence.ts';
 import { type Key, keyTypeError } from './input/key-buffer.ts';
 import {
@@ -110,6 +111,7 @@ export class Client<V = string> extends TransactionRequests<V> implements AsyncD
   #watchRoutes: WatchRoutes | null = null;
   /** The callbacks with which registrations stop when the client closes. */
   readonly #closeListeners: Set<() => void> = new Set();
+  readonly #registeredKeys: Set<string> = new Set();
   #closing: Promise<void> | null = null;
 
   /** @internal Applications create clients with `connect`. */
@@ -346,7 +348,9 @@ export class Client<V = string> extends TransactionRequests<V> implements AsyncD
    * }
    * ```
    */
-  watch(options: WatchOptions): Watch<V> {
+  watch(options: WatchOptions): Watch<V>;
+  watch(options: WatchOptions, extra?: unknown): Watch<V> {
+    rejectExtraArgument('watch(options)', extra, "write for await (const update of kv.watch({ prefix: 'cfg/' }))");
     this.#watchRoutes ??= new WatchRoutes(this.#dispatcher);
     if (this.#closing !== null) this.#watchRoutes.close();
     const { freshReadFlags: readFlags, timeoutMs } = this;
@@ -368,7 +372,7 @@ export class Client<V = string> extends TransactionRequests<V> implements AsyncD
   async mirror(prefix: Key, options: MirrorOptions = {}): Promise<Mirror<V>> {
     validateOptions(mirrorTable, options);
     if (typeof prefix !== 'string' && !(prefix instanceof Uint8Array))
-      throw new KeyvalError('KV_USAGE', `mirror requires a prefix as its first argument, got ${describeValue(prefix)}`);
+      throw new KeyvalError('KV_USAGE', `mirror requires a prefix, as in mirror('cfg/'), got ${describeValue(prefix)}`);
     const host = { timers: this.#ports.timers, timeoutMs: this.timeoutMs, warn: this.#warn.bind(this) };
     return Mirror.open(this.watch({ ...options, prefix }), host);
   }
@@ -378,7 +382,8 @@ export class Client<V = string> extends TransactionRequests<V> implements AsyncD
    * happens while the client is running, it emits `lost`, writes the key again as soon as it can, and emits `restored`.
    * The call waits while another client has registered or locked the key.
    * @throws KeyvalError KV_CONFLICT if the key exists and is persistent; KV_LOCK_BUSY if `waitMs` elapses; KV_TOO_LARGE
-   *   if the value exceeds 64 KiB; KV_FORBIDDEN unless the user may both lock and write the key.
+   *   if the value exceeds 64 KiB; KV_FORBIDDEN unless the user may both lock and write the key; KV_USAGE if this
+   *   client has already registered the key.
    * @example
    * ```ts
    * await using me = await kv.register('svc/api/host-1', '10.0.0.7:8080');
@@ -390,6 +395,7 @@ export class Client<V = string> extends TransactionRequests<V> implements AsyncD
     if (!isKey(key)) throw keyTypeError(key);
     const host: RegistrationHost<V> = {
       ports: this.#ports,
+      keys: this.#registeredKeys,
       lock: (wanted) => {
         const settings = { ...lockSettings(wanted, this.#settings), skipsGrace: true };
         return runOutsideFlow(() => this.#takeWith(key, settings, null)) as Promise<Lock<V>>;

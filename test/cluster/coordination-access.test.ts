@@ -66,6 +66,7 @@ scenario('C6: every operation of a transaction needs its own permission', WITH_S
   }
   const { key, token } = await c.client.lock('read/lock');
   await t.throwsAsync(anna.atomic([allowed], { fence: { key, token } }), FORBIDDEN);
+  await t.throwsAsync(anna.atomic([allowed, { delete: 'other/a' }]), { message: /'other\/a'; .* file$/ });
   await t.throwsAsync(anna.register('write/a', '1'), FORBIDDEN);
   await t.throwsAsync(anna.register('lock/a', '1'), FORBIDDEN);
   t.deepEqual(await c.content(), {});

@@ -39,7 +39,10 @@ test.serial('name and password come from the URL or the options, before the secr
   ] as const) {
     await using kv = await connect(url, options);
     await kv.put('a/1', 'x');
-    await t.throwsAsync(kv.put('b', 'x'), { code: 'KV_FORBIDDEN', message: /'anna' lacks the right 'write' for 'b'/ });
+    await t.throwsAsync(kv.put('b', 'x'), {
+      code: 'KV_FORBIDDEN',
+      message: /'anna' lacks the permission 'write' for 'b'/,
+    });
     await t.throwsAsync(kv.check()[Symbol.asyncIterator]().next(), { code: 'KV_FORBIDDEN' });
     await t.throwsAsync(kv.delete(['a/1'] as never), { code: 'KV_USAGE', message: /deleteMany/ });
     t.notRegex(inspect(kv, { depth: 9 }), /fish|password/);
@@ -88,7 +91,7 @@ test.serial('changes of the file reach open connections; a bad one leaves the fo
 
   await using root = await connect(address, { ...PATIENT, secret: 's' });
   const [busy, held] = [await root.lock('a/busy'), await kv.lock('a/held')];
-  const wait = t.throwsAsync(kv.lock('a/busy', { waitMs: 20_000 }), { message: /lacks the right 'lock'/ });
+  const wait = t.throwsAsync(kv.lock('a/busy', { waitMs: 20_000 }), { message: /lacks the permission 'lock'/ });
   await save(usersText([{ ...ANNA, lock: [] }]));
   await wait;
   await t.throwsAsync(kv.get('b'), { code: 'KV_FORBIDDEN' });

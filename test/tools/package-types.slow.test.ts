@@ -48,6 +48,14 @@ export async function coordination(client: Client<number>): Promise<void> {
   const sum: bigint | null = (await client.atomic([{ check: 'a', exists: true }, { put: 'a', value: 1 }])).sum;
   // @ts-expect-error: the values are numbers
   await client.atomic([{ put: 'a', value: 'text' }]);
+  // @ts-expect-error: a check needs a condition
+  await client.atomic([{ check: 'a' }]);
+  // @ts-expect-error: two operations in one
+  await client.atomic([{ put: 'a', value: 1, delete: 'b' }]);
+  // @ts-expect-error: a key or a prefix is required
+  client.watch({});
+  // @ts-expect-error: but not both
+  client.watch({ key: 'a', prefix: 'a' });
   const read: number | null = await client.transaction((tx) => tx.get('a'));
   for await (const update of client.watch({ prefix: 'a' })) {
     if (update.type === 'changes') void update.events[0]?.value?.toFixed();
@@ -57,6 +65,8 @@ export async function coordination(client: Client<number>): Promise<void> {
   const mirror = await client.mirror('a');
   const map: ReadonlyMap<string, number | null> = mirror.on('change', (events) => void events.length);
   for (const [key, value] of mirror) void [key.length, value?.toFixed()];
+  // @ts-expect-error: no such event
+  mirror.on('chnage', () => undefined);
   // @ts-expect-error: a mirror is read-only
   mirror.set('a', 1);
   await (await client.register('a', 1)).on('lost', ({ code }) => void code).update(2);

@@ -4,8 +4,9 @@ import { nextDelayMs } from '../../base/jitter.ts';
 import { number, OptionTable } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { ClientPorts } from '../connection/node-link.ts';
+import { rejectCloseOptions } from '../input/extra-arguments.ts';
 import { defineInspect } from '../input/inspect.ts';
-import type { Key } from '../input/key-buffer.ts';
+import { type Key, keyText } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import type { LockOptions } from '../input/lock-options.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
@@ -37,6 +38,8 @@ export interface RegistrationEvents {
 
 export interface RegistrationHost<V> {
   readonly ports: Pick<ClientPorts, 'timers' | 'random'>;
+  /** The `keyText` of each of the client's registrations that is open or being opened. */
+  readonly keys: Set<string>;
   /** Acquires the key's lock outside any flow, and without waiting for the grace period after a restart. */
   lock(options: LockOptions): Promise<Lock<V>>;
   /** @throws KeyvalError if the value cannot be an ephemeral value. */
@@ -72,8 +75,11 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
   readonly #host: RegistrationHost<V>;
   readonly #lockOptions: LockOptions;
   readonly #closer: AbortController = new AbortController();
+  /** The value with which the key is restored, and the number of the `update` call that it comes from. */
   #value: V;
-  /** True if `update` was called after the last write was sent. */
+  #valueNumber = 0;
+  #updates = 0;
+  /** True if the value has changed since the last write of a registration or restore was sent. */
   #hasUnsentValue = false;
   #lock: Lock<V> | null = null;
   /** Settles when the last write has ended. Writes are sent one at a time, so the key ends up with the latest value. */
@@ -91,7 +97,13 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
   ): Promise<Registration<V>> {
     host.validate(value);
     const registration = new Registration(host, key, value, options);
-    const lock = await registration.#acquire(options);
+    registration.#reserveKey();
+    const lock = await registration.#acquire(options).catch((error: KeyvalError) => {
+      registration.#closer.abort();
+      if (error.code !== 'KV_LOCK_BUSY') throw error;
+      const text = `${formatKey(key)} is registered or locked by another client; use another key, or raise waitMs`;
+      throw new KeyvalError('KV_LOCK_BUSY', text, { cause: error });
+    });
     registration.#removeCloseListener = host.onClose(() => registration.#closer.abort());
     registration.#adopt(lock);
     return registration;
@@ -105,14 +117,26 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
     this.#lockOptions = { fetch: false, label: 'register', ...(leaseMs !== undefined && { leaseMs }) };
   }
 
+  /** A second registration of the key would wait for the first one forever. */
+  #reserveKey(): void {
+    const { keys } = this.#host;
+    const name = keyText(this.key);
+    if (keys.has(name)) {
+      const text = `this client has already registered ${formatKey(this.key)}; call update() on that registration, or close it first`;
+      throw new KeyvalError('KV_USAGE', text);
+    }
+    keys.add(name);
+    this.#closer.signal.addEventListener('abort', () => keys.delete(name));
+  }
+
   /** True while the key exists as far as the client knows: it is neither lost nor closed. */
   get registered(): boolean {
     return this.#lock?.held ?? false;
   }
 
   /**
-   * Changes the value of the key. If the call fails after it has validated the value, the registration still uses the
-   * value when it restores the key.
+   * Changes the value of the key. If the call fails because the registration is lost (KV_LOCK_LOST or KV_FENCED), or
+   * with an unknown outcome, the new value is still used when the key is restored. After any other error it is not.
    * @throws KeyvalError KV_LOCK_LOST if the registration is lost at present; KV_CLOSED if it was closed; KV_TOO_LARGE if
    *   the value exceeds 64 KiB; the errors of `Lock.put`.
    * @example
@@ -126,18 +150,42 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
     this.#host.validate(value);
     if (this.#closer.signal.aborted)
       throw new KeyvalError('KV_CLOSED', `the registration of ${formatKey(this.key)} was closed`);
-    this.#value = value;
-    this.#hasUnsentValue = true;
-    if (this.#lock !== null) return this.#write(this.#lock, options);
+    const lock = this.#lock;
+    const number = ++this.#updates;
+    if (lock !== null) return this.#enqueue(() => this.#writeUpdate(lock, value, number, options));
+    this.#retain(value, number);
     const text = `the registration of ${formatKey(this.key)} is lost at present; it will be restored with the new value`;
     throw new KeyvalError('KV_LOCK_LOST', text, { outcome: 'not-done' });
   }
 
-  async #write(lock: Lock<V>, options: RequestOptions | undefined): Promise<void> {
-    const writing = this.#writing.then(() => {
+  async #writeUpdate(lock: Lock<V>, value: V, number: number, options: RequestOptions | undefined): Promise<void> {
+    try {
+      await lock.put(value, { ...options, ephemeral: true });
+      this.#retain(value, number);
+    } catch (error) {
+      const { code, outcome } = error as KeyvalError;
+      if (code === 'KV_LOCK_LOST' || code === 'KV_FENCED' || outcome === 'unknown') this.#retain(value, number);
+      throw error;
+    }
+  }
+
+  /** Makes `value` the one to restore, unless that of a later `update` has been retained already. */
+  #retain(value: V, number: number): void {
+    if (number < this.#valueNumber) return;
+    this.#value = value;
+    this.#valueNumber = number;
+    this.#hasUnsentValue = true;
+  }
+
+  #write(lock: Lock<V>, options: RequestOptions): Promise<void> {
+    return this.#enqueue(() => {
       this.#hasUnsentValue = false;
       return lock.put(this.#value, { ...options, ephemeral: true });
     });
+  }
+
+  async #enqueue(write: () => Promise<unknown>): Promise<void> {
+    const writing = this.#writing.then(write);
     this.#writing = writing.catch(ignore);
     await writing;
   }
@@ -208,7 +256,9 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
    * await me.close();
    * ```
    */
-  close(): Promise<void> {
+  close(): Promise<void>;
+  async close(extra?: unknown): Promise<void> {
+    rejectCloseOptions('registration.close()', extra);
     this.#closing ??= this.#close();
     return this.#closing;
   }

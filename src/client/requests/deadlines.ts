@@ -4,6 +4,7 @@
  */
 import type { Clock, TimerHandle, Timers } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
+import { CNCL, ULKK, WANT } from '../../protocol/opcode.ts';
 import type { LinkSet } from '../connection/link-set.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Router } from '../connection/router.ts';
@@ -36,6 +37,8 @@ export class Deadlines {
   readonly #onTimer: () => void;
   #timer: TimerHandle | null = null;
   #stopped = false;
+  /** False while the timer lets the process exit, because only overdue background requests remain. */
+  #keepsProcess = true;
   /** The total time for which the process had been paused as of the previous deadline check. */
   #pausedMs = 0;
 
@@ -69,6 +72,24 @@ export class Deadlines {
   /** Starts the periodic deadline check unless it is running. The check repeats as long as any request is active. */
   watch(): void {
     if (this.#timer === null && !this.#stopped) this.#timer = this.#parts.timers.after(SWEEP_MS, this.#onTimer);
+    if (!this.#keepsProcess) this.#keepProcess(true);
+  }
+
+  #keepProcess(keep: boolean): void {
+    this.#keepsProcess = keep;
+    this.#timer?.keepProcess?.(keep);
+  }
+
+  /**
+   * Releases, cancellations and queries of locks are retried without a deadline, because the session may outlive an
+   * outage. They keep the process alive for only one lease: once it exits, the session's expiry has the same effect.
+   */
+  #isOverdueBackground(operation: Operation, now: number): boolean {
+    const { opcode, deadlineMs } = operation;
+    if (deadlineMs !== Number.POSITIVE_INFINITY || (opcode !== ULKK && opcode !== CNCL && opcode !== WANT))
+      return false;
+    operation.keepsProcessUntilMs ??= now + this.#parts.session.leaseMs;
+    return now >= operation.keepsProcessUntilMs;
   }
 
   stop(): void {
@@ -101,7 +122,10 @@ export class Deadlines {
       }
     }
     this.#parts.swept();
-    if (endings.active > 0) this.watch();
+    if (endings.active === 0) return;
+    this.watch();
+    const overdue = waiting.all().filter((operation) => this.#isOverdueBackground(operation, now));
+    if (overdue.length === endings.active) this.#keepProcess(false);
   }
 
   #retryOnOtherReplica(link: NodeLink, operation: Operation): void {

@@ -120,6 +120,8 @@ export class Operation {
    * write has never waited.
    */
   heldAtConfirmation = -1;
+  /** For a lock's background request, the monotonic time at which it stops keeping the process alive, once it is set. */
+  keepsProcessUntilMs: number | null = null;
   attempts = 0;
   lastError: KeyvalError | null = null;
   /** The node that the request must be sent to, or null to route it to the partition's primary. */

@@ -68,6 +68,7 @@ export class Waiting {
       operation.retry = null;
       if (this.#idle.delete(operation)) this.#attempt(operation);
     });
+    operation.retry.keepProcess?.(false); // The timer of `Deadlines` decides whether a request keeps the process alive.
   }
 
   readonly #random = (): number => this.#ports.random.u32() / 2 ** 32;

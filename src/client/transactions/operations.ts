@@ -11,24 +11,48 @@ import { formatKey } from '../input/key-in-errors.ts';
 import { validateOptions } from '../input/request-options.ts';
 import { encodeTtl, encodeValue } from '../input/values.ts';
 
-/** Requires a state of the key `check`. It has exactly one of `revision`, `value` and `exists`. */
-interface Check<V> {
+/** Forbids the fields that name the other kinds of operation. */
+type Only<Kind> = { readonly [Other in Exclude<'check' | 'get' | 'put' | 'delete' | 'incr', Kind>]?: never };
+
+/** Requires a revision of the key `check`. */
+interface RevisionCheck extends Only<'check'> {
   readonly check: Key;
   /** The revision that the key must have, where 0n means that the key must not exist. */
-  readonly revision?: bigint;
-  /** The value that the key must have. Its encoded bytes are compared. */
-  readonly value?: V;
-  /** Whether the key must exist or must not exist. */
-  readonly exists?: boolean;
+  readonly revision: bigint;
+  readonly value?: never;
+  readonly exists?: never;
 }
 
+/** Requires a value of the key `check`. */
+interface ValueCheck<V> extends Only<'check'> {
+  readonly check: Key;
+  /** The value that the key must have. Its encoded bytes are compared. */
+  readonly value: V;
+  readonly revision?: never;
+  readonly exists?: never;
+}
+
+/** Requires that the key `check` exists, or that it does not. */
+interface ExistenceCheck extends Only<'check'> {
+  readonly check: Key;
+  /** Whether the key must exist or must not exist. */
+  readonly exists: boolean;
+  readonly revision?: never;
+  readonly value?: never;
+}
+
+type Check<V> = RevisionCheck | ValueCheck<V> | ExistenceCheck;
+
+/** The fields that an operation of type `T` may have at run time. */
+type Fields<T, Kind extends keyof T> = Omit<T, keyof Only<Kind>>;
+
 /** Reads the key `get` as it is before the transaction's writes. */
-interface Get {
+interface Get extends Only<'get'> {
   readonly get: Key;
 }
 
 /** Sets the key `put` to `value`. */
-interface Put<V> {
+interface Put<V> extends Only<'put'> {
   readonly put: Key;
   readonly value: V;
   /** The key's time to live, in milliseconds. By default, the key does not expire. */
@@ -41,12 +65,12 @@ interface Put<V> {
 }
 
 /** Deletes the key `delete`, if it exists. */
-interface Delete {
+interface Delete extends Only<'delete'> {
   readonly delete: Key;
 }
 
 /** Adds to the key `incr`, which holds a signed 64-bit integer as decimal text. A missing key counts as 0. */
-interface Increment {
+interface Increment extends Only<'incr'> {
   readonly incr: Key;
   /** The integer to add, which may be negative. The default is 1. */
   readonly by?: bigint | number;
@@ -59,7 +83,7 @@ interface Increment {
 }
 
 /** One operation of an `atomic` call: a check, get, put, delete or incr. */
-export type AtomicOperation<V> = Check<V> | Get | Put<V> | Delete | Increment;
+export type AtomicOperation<V> = RevisionCheck | ValueCheck<V> | ExistenceCheck | Get | Put<V> | Delete | Increment;
 
 /** An encoded operation. `key` has one Latin-1 character per byte, so it can also be the key of a `Map`. */
 export interface Step {
@@ -76,16 +100,21 @@ const scratch = new KeyBuffer();
 const scratchView = Buffer.from(scratch.bytes.buffer);
 
 const tables = {
-  check: new OptionTable<Check<unknown>>('atomic, check', {
+  check: new OptionTable<Fields<Check<unknown>, 'check'>>('atomic, check', {
     check: anything,
     revision: bigint,
     value: anything,
     exists: flag,
   }),
-  get: new OptionTable<Get>('atomic, get', { get: anything }),
-  put: new OptionTable<Put<unknown>>('atomic, put', { put: anything, value: anything, ttlMs: number, ephemeral: flag }),
-  delete: new OptionTable<Delete>('atomic, delete', { delete: anything }),
-  incr: new OptionTable<Increment>('atomic, incr', {
+  get: new OptionTable<Fields<Get, 'get'>>('atomic, get', { get: anything }),
+  put: new OptionTable<Fields<Put<unknown>, 'put'>>('atomic, put', {
+    put: anything,
+    value: anything,
+    ttlMs: number,
+    ephemeral: flag,
+  }),
+  delete: new OptionTable<Fields<Delete, 'delete'>>('atomic, delete', { delete: anything }),
+  incr: new OptionTable<Fields<Increment, 'incr'>>('atomic, incr', {
     incr: anything,
     by: anything,
     min: anything,
@@ -164,19 +193,21 @@ export function stepsOf<V>(operations: readonly AtomicOperation<V>[], codec: Cod
 
 function stepOf<V>(operation: AtomicOperation<V>, codec: Codec<V>): Step {
   if (typeof operation === 'object' && operation !== null) {
-    if ('check' in operation) return checkStep(operation, codec);
-    if ('put' in operation) return putStep(operation, codec);
-    if ('incr' in operation) return incrementStep(operation);
+    if ('check' in operation) return checkStep(operation as Check<V>, codec);
+    if ('put' in operation) return putStep(operation as Put<V>, codec);
+    if ('incr' in operation) return incrementStep(operation as Increment);
     if ('get' in operation) {
-      validateOptions(tables.get, operation);
-      return plainStep(AtomicKind.get, stepKey(operation.get));
+      validateOptions(tables.get, operation as Get);
+      return plainStep(AtomicKind.get, stepKey(operation.get as Key));
     }
     if ('delete' in operation) {
       validateOptions(tables.delete, operation);
       return plainStep(AtomicKind.remove, stepKey(operation.delete));
     }
   }
-  const text = `an operation must be an object with one of check, get, put, delete and incr, got ${describeValue(operation)}`;
+  const fields = describeValue(operation) === 'an object' ? Object.keys(operation).slice(0, 8).map(describeValue) : [];
+  const given = fields.length > 0 ? `the fields ${fields.join(', ')}` : describeValue(operation);
+  const text = `an operation must be an object with one of check, get, put, delete and incr, got ${given}`;
   throw new KeyvalError('KV_USAGE', text);
 }
 
@@ -280,18 +311,27 @@ export function failureError(reply: Uint8Array, step: Step | undefined, index: n
   return new KeyvalError(code, text, code === 'KV_CONFLICT' ? { index, revision } : { index });
 }
 
-function explain(failure: number, { kind }: Step, revision: bigint): [Code, string] {
+function describeRange(argument: Uint8Array): string {
+  const [amount, min, max] = [0, 8, 16].map((at) => BigInt.asIntN(64, readBigU64(argument, at)));
+  const limits = [...(min === -INT64_MAX - 1n ? [] : [`min ${min}`]), ...(max === INT64_MAX ? [] : [`max ${max}`])];
+  return `would be outside its range (${limits.join(', ')}) after adding ${amount}`;
+}
+
+function explain(failure: number, { kind, argument }: Step, revision: bigint): [Code, string] {
   switch (failure) {
     case AtomicFailure.notInteger:
       return ['KV_NOT_INTEGER', 'does not hold a 64-bit decimal integer, or the sum would overflow'];
     case AtomicFailure.outOfRange:
-      return ['KV_CONFLICT', 'would get a sum outside the range from min to max'];
+      return ['KV_CONFLICT', describeRange(argument)];
     case AtomicFailure.notHolder:
-      return ['KV_FENCED', 'is or would become ephemeral, so the fence must be the exclusive lock on that key'];
+      return [
+        'KV_FENCED',
+        'is or would become ephemeral, so the fence must be the exclusive lock on that key; its holder can use registration.update or lock.put',
+      ];
     case AtomicFailure.isEphemeral:
       return [
         'KV_CONFLICT',
-        'is ephemeral and cannot become persistent; write it with ephemeral: true, or delete it first',
+        'is ephemeral and cannot become persistent; pass ephemeral: true to lock.put or to a put in kv.atomic, or delete it first',
       ];
     case AtomicFailure.isPersistent:
       return ['KV_CONFLICT', 'is persistent and cannot become ephemeral; delete it first'];

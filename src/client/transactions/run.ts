@@ -5,6 +5,7 @@ import type { Clock, Random, Timers } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 import { AtomicKind } from '../../protocol/atomic-codec.ts';
 import type { Codec } from '../input/codecs.ts';
+import { onAbort } from '../requests/abort-listeners.ts';
 import { throwIfAborted } from '../requests/aborts.ts';
 import { Attempt, type TransactionLink } from './attempt.ts';
 import { type AtomicOperation, encodeSteps, isWrite, type Step, stepsOf } from './operations.ts';
@@ -12,6 +13,9 @@ import { requireSharedTag } from './shared-tag.ts';
 import { decodeValue, Transaction } from './transaction.ts';
 
 const RETRY_MS = { base: 1, cap: 50 } as const;
+const ATOMIC_ADVICE =
+  'a get makes atomic read first and retry if that key changes; remove the get (the result has the sum of an incr), or raise timeoutMs';
+const TRANSACTION_ADVICE = 'raise timeoutMs, or hold a lock around it';
 
 /** The result of an `atomic` call. */
 export interface AtomicResult<V> {
@@ -47,7 +51,7 @@ export async function runAtomic<V>(
     requireSharedTag(all, parts.partitions());
     encodeSteps(all);
   }
-  return repeat(parts, async (attempt) => {
+  return repeat(parts, ATOMIC_ADVICE, async (attempt) => {
     if (gets.length > 0) await (needsCommit ? attempt.read(gets) : attempt.read(gets, steps, indexes));
     const values = gets.map((key) => decodeValue(parts.codec, key, attempt.valueOf(key)));
     if (!needsCommit) return { revision: attempt.revision, sum: null, values };
@@ -65,15 +69,16 @@ export async function runTransaction<V, T>(
       'KV_USAGE',
       `transaction requires a function as its first argument, got ${describeValue(body)}`,
     );
-  return repeat(parts, async (attempt) => {
+  return repeat(parts, TRANSACTION_ADVICE, async (attempt) => {
     const tx = new Transaction(attempt, parts.codec);
     let result: T;
-    let writes: Step[];
     try {
-      result = await body(tx);
-    } finally {
-      writes = await tx.end();
+      result = await unlessAborted(() => body(tx), parts.signal);
+    } catch (error) {
+      tx.end();
+      throw error;
     }
+    const writes = tx.finish();
     // The callback may have caught the conflict.
     if (attempt.conflict !== null) throw attempt.conflict;
     if (writes.length > 0 || (parts.isFenced && attempt.hasRead)) await attempt.commit(writes, []);
@@ -81,8 +86,25 @@ export async function runTransaction<V, T>(
   });
 }
 
-/** Runs `run` with a new attempt until it ends without an outdated read. */
-async function repeat<T>(parts: TransactionParts<unknown>, run: (attempt: Attempt) => Promise<T>): Promise<T> {
+/** Returns the result of `body`, or rejects with KV_ABORTED as soon as `signal` aborts. */
+function unlessAborted<T>(body: () => Promise<T> | T, signal: AbortSignal | undefined): Promise<T> | T {
+  if (signal === undefined) return body();
+  return new Promise((resolve, reject) => {
+    const unlisten = onAbort(signal, () =>
+      reject(
+        new KeyvalError('KV_ABORTED', 'the transaction was aborted; nothing was written', { cause: signal.reason }),
+      ),
+    );
+    (async () => body())().then(resolve, reject).then(unlisten);
+  });
+}
+
+/** Runs `run` with a new attempt until it ends without an outdated read. `advice` is for the error at the deadline. */
+async function repeat<T>(
+  parts: TransactionParts<unknown>,
+  advice: string,
+  run: (attempt: Attempt) => Promise<T>,
+): Promise<T> {
   const { clock, timers, random } = parts.ports;
   let delayMs = 0;
   for (let attempts = 1; ; attempts += 1) {
@@ -92,14 +114,15 @@ async function repeat<T>(parts: TransactionParts<unknown>, run: (attempt: Attemp
       return await run(attempt);
     } catch (error) {
       if (attempt.conflict === null) throw error;
+      throwIfAborted(parts.signal);
       delayMs = nextDelayMs(delayMs, RETRY_MS.base, RETRY_MS.cap, () => random.u32() / 2 ** 32);
-      if (clock.monotonicMs() + delayMs >= parts.deadlineMs) throw contentionError(attempt.conflict, attempts);
+      if (clock.monotonicMs() + delayMs >= parts.deadlineMs) throw contentionError(attempt.conflict, attempts, advice);
     }
     await new Promise<void>((resolve) => timers.after(delayMs, resolve));
   }
 }
 
-function contentionError(cause: KeyvalError, attempts: number): KeyvalError {
-  const text = `other clients changed the transaction's keys during each of its ${attempts} attempts; raise timeoutMs, or hold a lock around it (last attempt: ${cause.message})`;
+function contentionError(cause: KeyvalError, attempts: number, advice: string): KeyvalError {
+  const text = `other clients changed the transaction's keys during each of its ${attempts} attempts; ${advice} (last attempt: ${cause.message})`;
   return new KeyvalError('KV_CONFLICT', text, { cause });
 }

@@ -23,12 +23,26 @@ export function requireSharedTag(steps: readonly Step[], partitions: number): vo
   const other = steps.find(({ key }) => tagOf(key) !== tag);
   if (other === undefined) return;
   const shared = [first, other].find(({ key }) => tagOf(key) !== key)?.key ?? '{app}';
-  const example = [first, other].map(({ key }) => nameOf({ key: withTag(key, tagOf(shared)) })).join(' and ');
+  let common = 0;
+  while (common < first.key.length && first.key[common] === other.key[common]) common += 1;
+  const example = [first, other].map(({ key }) => nameOf({ key: withTag(key, tagOf(shared), common) })).join(' and ');
   const text = `a transaction's keys must share a hash tag, but ${nameOf(first)} and ${nameOf(other)} do not; use keys such as ${example}`;
   throw new KeyvalError('KV_CROSS_PARTITION', text);
 }
 
-function withTag(key: string, tag: string): string {
-  if (tagOf(key) === tag && key !== tag) return key;
-  return `{${tag}}/${tagOf(key) === key ? key : key.replace(/\{([^}]*)\}/, '$1')}`;
+/**
+ * Returns a name for `key` that has the tag. It retains the key's prefix, on which permissions may depend: the segments
+ * within the first `common` characters, or else the first segment.
+ */
+function withTag(key: string, tag: string, common: number): string {
+  const own = tagOf(key);
+  if (own === tag && key !== tag) return key;
+  const separator = /[/:]/.exec(key)?.[0] ?? '/';
+  if (own !== key) {
+    const start = key.indexOf('{');
+    const rest = key.slice(start + own.length + 2);
+    return `${key.slice(0, start)}{${tag}}${separator}${own}${/^[^/:]/.test(rest) ? separator : ''}${rest}`;
+  }
+  const prefix = /^[^{]*[/:]/.exec(key.slice(0, common))?.[0] ?? /^[^{/:]*[/:]/.exec(key)?.[0] ?? '';
+  return `${prefix}{${tag}}${separator}${key.slice(prefix.length)}`;
 }

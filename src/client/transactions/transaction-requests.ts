@@ -38,7 +38,8 @@ export abstract class TransactionRequests<V> extends KeyRequests<V> {
    * @throws KeyvalError KV_CONFLICT if a check fails or an `incr` leaves its range, with the operation's position in
    *   `error.index`; KV_CROSS_PARTITION if the keys have different tags; KV_TOO_LARGE above 1 MiB or 64 KiB per value;
    *   KV_FENCED, KV_NOT_INTEGER or KV_OUT_OF_MEMORY; KV_AMBIGUOUS if it is unknown whether all writes were applied or
-   *   none.
+   *   none. A call with both gets and writes is retried while the keys that it gets change, and fails at the timeout
+   *   with a KV_CONFLICT that has no index.
    * @example
    * ```ts
    * const { revision, sum } = await kv.atomic([
@@ -57,8 +58,8 @@ export abstract class TransactionRequests<V> extends KeyRequests<V> {
    * Runs `body` as a strictly serializable transaction over keys that share a `{tag}`, and returns its result.
    *
    * If another client changes a key that `body` has read, `body` is run again, so it must have no other side effects.
-   * `timeoutMs` limits each request, and also the time in which further runs may start. If `body` throws, nothing is
-   * written and the error is rethrown.
+   * `timeoutMs` limits each request, and also the time in which further runs may start. It does not interrupt `body`,
+   * but `signal` does end the call while `body` runs. If `body` throws, nothing is written and the error is rethrown.
    * @throws KeyvalError KV_CONFLICT if every run until the timeout met a change; otherwise the errors of `atomic`.
    * @example
    * ```ts

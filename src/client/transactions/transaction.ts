@@ -3,6 +3,7 @@ import { describeValue, number, OptionTable } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { ATOMIC_OPERATIONS_MAX, AtomicKind } from '../../protocol/atomic-codec.ts';
 import { type Codec, decodeError } from '../input/codecs.ts';
+import { rejectExtraArgument } from '../input/extra-arguments.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { withKeyInMessage } from '../input/key-in-errors.ts';
 import { validateOptions } from '../input/request-options.ts';
@@ -16,6 +17,8 @@ export interface TransactionPutOptions {
 }
 
 const putTable = new OptionTable<TransactionPutOptions>('tx.put', { ttlMs: number });
+const READ_ADVICE = 'pass timeoutMs and signal to kv.transaction';
+const DELETE_ADVICE = 'for a conditional delete, read the key with tx.get first, or use a check in kv.atomic';
 
 /**
  * The reads and writes of one run of a transaction's callback. All reads come from one state of the keys. The writes
@@ -36,6 +39,7 @@ export class Transaction<V = string> {
   readonly #writes: Map<string, Step> = new Map();
   /** Resolves when all reads so far have ended. Reads are sent one at a time (C3). */
   #reading: Promise<unknown> | null = null;
+  #pendingReads = 0;
   #hasEnded = false;
 
   /** @internal Applications get a transaction from `Client.transaction`. */
@@ -54,8 +58,9 @@ export class Transaction<V = string> {
    * const name = await kv.transaction((tx) => tx.get('{user:1}/name'));
    * ```
    */
-  get(key: Key): Promise<V | null> {
-    return handled(this.#read([key]).then(([value]) => value as V | null));
+  get(key: Key): Promise<V | null>;
+  get(key: Key, extra?: unknown): Promise<V | null> {
+    return this.#track(this.#read([key], 'tx.get(key)', extra).then(([value]) => value as V | null));
   }
 
   /**
@@ -66,12 +71,27 @@ export class Transaction<V = string> {
    * const [a, b] = await kv.transaction((tx) => tx.getMany(['{bank}/a', '{bank}/b']));
    * ```
    */
-  getMany(keys: readonly Key[]): Promise<(V | null)[]> {
-    return handled(this.#read(keys));
+  getMany(keys: readonly Key[]): Promise<(V | null)[]>;
+  getMany(keys: readonly Key[], extra?: unknown): Promise<(V | null)[]> {
+    return this.#track(this.#read(keys, 'tx.getMany(keys)', extra));
   }
 
-  async #read(keys: readonly Key[]): Promise<(V | null)[]> {
+  /**
+   * Counts a read until it settles. This also handles its rejection: a conflict rejects all reads in flight, and those
+   * that the callback never awaits must not end the process.
+   */
+  #track<T>(read: Promise<T>): Promise<T> {
+    const onSettled = (): void => {
+      this.#pendingReads -= 1;
+    };
+    this.#pendingReads += 1;
+    read.then(onSettled, onSettled);
+    return read;
+  }
+
+  async #read(keys: readonly Key[], call: string, extra: unknown): Promise<(V | null)[]> {
     this.#assertOpen();
+    rejectExtraArgument(call, extra, READ_ADVICE);
     if (!Array.isArray(keys))
       throw new KeyvalError('KV_USAGE', `tx.getMany requires a list of keys, got ${describeValue(keys)}`);
     if (keys.length > ATOMIC_OPERATIONS_MAX) throw tooManyError(`${keys.length} reads`);
@@ -117,8 +137,10 @@ export class Transaction<V = string> {
    * });
    * ```
    */
-  delete(key: Key): void {
+  delete(key: Key): void;
+  delete(key: Key, extra?: unknown): void {
     this.#assertOpen();
+    rejectExtraArgument('tx.delete(key)', extra, DELETE_ADVICE);
     this.#write(plainStep(AtomicKind.remove, stepKey(key)));
   }
 
@@ -133,10 +155,23 @@ export class Transaction<V = string> {
       throw new KeyvalError('KV_USAGE', 'the transaction has ended; await every use of tx before its callback returns');
   }
 
-  /** @internal Rejects further calls, waits for the reads in flight, and returns the buffered writes. */
-  async end(): Promise<Step[]> {
+  /** @internal Rejects further calls. */
+  end(): void {
     this.#hasEnded = true;
-    await this.#reading;
+  }
+
+  /**
+   * @internal Ends the transaction after its callback has returned, and returns the buffered writes.
+   * @throws KeyvalError KV_USAGE if a read is pending. The transaction then stays open but never commits, because an
+   *   error in the code that waits for the read would be an unhandled rejection.
+   */
+  finish(): Step[] {
+    if (this.#pendingReads > 0) {
+      const text =
+        "the transaction's callback returned while a read was pending, so nothing was written; await every tx.get, and use for...of or Promise.all instead of forEach";
+      throw new KeyvalError('KV_USAGE', text);
+    }
+    this.end();
     return [...this.#writes.values()];
   }
 }
@@ -148,12 +183,6 @@ export function decodeValue<V>(codec: Codec<V>, key: string, bytes: Uint8Array |
   } catch (error) {
     throw withKeyInMessage(decodeError(error), keyBytesOf({ key }));
   }
-}
-
-/** A conflict rejects all reads in flight. Those that the callback never awaits must not end the process. */
-function handled<T>(promise: Promise<T>): Promise<T> {
-  promise.catch(ignore);
-  return promise;
 }
 
 function ignore(): void {}

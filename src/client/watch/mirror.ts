@@ -4,7 +4,9 @@ import { EventEmitter } from 'node:events';
 import { OptionTable } from '../../base/option-table.ts';
 import type { Timers } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
+import { rejectCloseOptions } from '../input/extra-arguments.ts';
 import { defineInspect } from '../input/inspect.ts';
+import type { Key } from '../input/key-buffer.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
 import { emitSafely } from '../locks/listeners.ts';
 import { throwIfAborted } from '../requests/aborts.ts';
@@ -91,21 +93,24 @@ export class Mirror<V = string>
   }
 
   /** Returns the value of a key, which includes the prefix, or undefined if the key does not exist. */
-  get(key: string): V | null | undefined {
-    return this.#entries.get(key)?.value;
+  get(key: Key): V | null | undefined {
+    return this.getEntry(key)?.value;
   }
 
   /** Returns the event that set a key, which has its value, size and revision, or undefined if the key does not exist. */
-  getEntry(key: string): WatchEvent<V> | undefined {
-    return this.#entries.get(key);
+  getEntry(key: Key): WatchEvent<V> | undefined {
+    return this.#entries.get(key instanceof Uint8Array ? spellingOf(key) : key);
   }
 
   /** Returns whether a key exists. */
-  has(key: string): boolean {
-    return this.#entries.has(key);
+  has(key: Key): boolean {
+    return this.getEntry(key) !== undefined;
   }
 
-  /** Iterates over the keys, in no particular order. */
+  /**
+   * Iterates over the keys, in no particular order. In a key that is not valid UTF-8, each byte above 127 appears as the
+   * character U+DC00 plus that byte.
+   */
   keys(): IteratorOfMap<string> {
     return this.#entries.keys();
   }
@@ -170,7 +175,9 @@ export class Mirror<V = string>
    * await config.close();
    * ```
    */
-  close(): Promise<void> {
+  close(): Promise<void>;
+  async close(extra?: unknown): Promise<void> {
+    rejectCloseOptions('mirror.close()', extra);
     this.#stop(new KeyvalError('KV_CLOSED', 'the mirror was closed'));
     return this.#watch.close();
   }
@@ -242,9 +249,13 @@ function applyEvents<V>(entries: Map<string, WatchEvent<V>>, events: readonly Wa
   }
 }
 
-/** A key that is not valid UTF-8 gets a lone surrogate for each byte above 127, so that it collides with no other key. */
 function mapKeyOf({ key, keyBytes }: WatchEvent<unknown>): string {
-  if (!key.includes('\ufffd') || isUtf8(keyBytes)) return key;
+  return key.includes('\ufffd') ? spellingOf(keyBytes) : key;
+}
+
+/** A key that is not valid UTF-8 gets a lone surrogate for each byte above 127, so that it collides with no other key. */
+function spellingOf(keyBytes: Uint8Array): string {
+  if (isUtf8(keyBytes)) return Buffer.from(keyBytes).toString();
   return Array.from(keyBytes, (byte) => String.fromCharCode(byte < 0x80 ? byte : 0xdc00 + byte)).join('');
 }
 

@@ -13,13 +13,20 @@ export interface MirrorOptions {
 }
 
 /** The options of `watch`. Exactly one of `key` and `prefix` is required. */
-export interface WatchOptions extends MirrorOptions {
+export type WatchOptions = WatchFields &
+  ({ readonly key: Key; readonly prefix?: never } | { readonly prefix: Key; readonly key?: never });
+
+/** The fields of {@link WatchOptions}. */
+interface WatchFields extends MirrorOptions {
   /** Watches this key. */
   readonly key?: Key;
   /** Watches all keys that start with this prefix. The empty prefix matches every key. */
   readonly prefix?: Key;
-  /** Resumes after the update with this cursor, which must come from a watch of the same key or prefix. */
-  readonly after?: string | undefined;
+  /**
+   * Resumes after the update with this cursor, which must come from a watch of the same key or prefix. Null and
+   * undefined mean that there is no cursor.
+   */
+  readonly after?: string | null | undefined;
   /** Whether events include values. The default is true. */
   readonly values?: boolean;
 }

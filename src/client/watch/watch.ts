@@ -3,8 +3,9 @@
  * that, and then replays the changes from those revisions (C14). A new watch starts in the same way.
  */
 import { nextDelayMs } from '../../base/jitter.ts';
-import { bytes, flag, type Kinds, number, OptionTable, signal, text } from '../../base/option-table.ts';
+import { bytes, describeValue, flag, type Kinds, number, OptionTable, signal, text } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
+import { rejectCloseOptions } from '../input/extra-arguments.ts';
 import { emptyKeyError } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { validateOptions } from '../input/request-options.ts';
@@ -27,7 +28,7 @@ const table = new OptionTable<WatchOptions>('watch', {
   ...mirrorKinds,
   key: bytes,
   prefix: bytes,
-  after: text,
+  after: { words: text.words, accepts: (value) => value === null || text.accepts(value) },
   values: flag,
 });
 
@@ -73,34 +74,57 @@ export class Watch<V = string> implements AsyncIterable<WatchUpdate<V>>, AsyncDi
   #error: KeyvalError | null = null;
   #resume: (() => void) | null = null;
   #isWoken = false;
+  #hasEnded = false;
+  /** The newest iterator, which is the only one that may read. */
+  #reader: object | null = null;
+  #pendingReads = 0;
   #unlisten: (() => void) | null = null;
 
   /** @internal Applications create watches with `Client.watch`. */
   constructor(parts: WatchParts<V>, options: WatchOptions) {
-    validateOptions(table, options ?? {});
-    const range = rangeOf(options ?? {});
-    const { after, values = true, timeoutMs = parts.timeoutMs, signal } = options;
+    if (typeof options !== 'object' || options === null || options instanceof Uint8Array) {
+      const text = `watch requires exactly one of key and prefix, as in watch({ prefix: 'cfg/' }) or watch({ key: 'cfg/a' }), got ${describeValue(options)}`;
+      throw new KeyvalError('KV_USAGE', text);
+    }
+    validateOptions(table, options);
+    const range = rangeOf(options);
+    const { after = null, values = true, timeoutMs = parts.timeoutMs, signal } = options;
     if (!(timeoutMs > 0)) throw new KeyvalError('KV_USAGE', `timeoutMs must be greater than 0, got ${timeoutMs}`);
     const { dispatcher, routes, readFlags } = parts;
     this.#parts = { dispatcher, routes, readFlags, range, codec: values ? parts.codec : null };
     this.#requestTimeoutMs = Math.min(timeoutMs, parts.timeoutMs);
     this.#startTimeoutMs = timeoutMs;
-    this.#updates = this.#run(after === undefined ? null : Cursor.parse(after, range), signal);
+    this.#updates = this.#run(after === null ? null : Cursor.parse(after, range), signal);
   }
 
   /**
-   * Returns the iterator of the updates. A watch has only one, so a second loop would share its updates.
+   * Returns an iterator that continues after the updates that have been read. Only one loop can read a watch at a time.
    * @throws KeyvalError KV_FORBIDDEN if the user may not read the key or prefix, also after the watch has started;
    *   KV_ABORTED or KV_CLOSED; KV_VERSION if the cluster has an old member. Before the first `synced`, also KV_NO_QUORUM,
-   *   KV_OVERLOADED or KV_OUT_OF_MEMORY.
+   *   KV_OVERLOADED or KV_OUT_OF_MEMORY. KV_USAGE if another loop is reading the watch, or if the watch has ended.
    */
   [Symbol.asyncIterator](): AsyncIterator<WatchUpdate<V>, void, undefined> & AsyncIterable<WatchUpdate<V>> {
+    if (this.#hasEnded)
+      throw new KeyvalError('KV_USAGE', 'the watch has ended; call kv.watch again, with the last cursor as after');
+    if (this.#pendingReads > 0) throw secondLoopError();
     const iterator = {
-      next: () => this.#updates.next(),
+      next: (): Promise<IteratorResult<WatchUpdate<V>, void>> => this.#next(iterator),
       return: () => this.close().then(() => ({ done: true as const, value: undefined })),
       [Symbol.asyncIterator]: () => iterator,
     };
+    this.#reader = iterator;
     return iterator;
+  }
+
+  /** A loop that was busy when a second one started cannot be told from an abandoned iterator, so it fails here. */
+  async #next(reader: object): Promise<IteratorResult<WatchUpdate<V>, void>> {
+    if (reader !== this.#reader) throw secondLoopError();
+    this.#pendingReads += 1;
+    try {
+      return await this.#updates.next();
+    } finally {
+      this.#pendingReads -= 1;
+    }
   }
 
   /**
@@ -112,7 +136,9 @@ export class Watch<V = string> implements AsyncIterable<WatchUpdate<V>>, AsyncDi
    * for await (const update of watch) console.log(update.type);
    * ```
    */
-  async close(): Promise<void> {
+  close(): Promise<void>;
+  async close(extra?: unknown): Promise<void> {
+    rejectCloseOptions('watch.close()', extra);
     this.#fail(CLOSED);
     await this.#updates.return();
   }
@@ -197,6 +223,7 @@ export class Watch<V = string> implements AsyncIterable<WatchUpdate<V>>, AsyncDi
     } catch (error) {
       if (this.#error !== CLOSED) throw this.#error ?? error;
     } finally {
+      this.#hasEnded = true;
       this.#fail(CLOSED);
     }
   }
@@ -300,6 +327,10 @@ export class Watch<V = string> implements AsyncIterable<WatchUpdate<V>>, AsyncDi
     const name = formatKey(this.#parts.range.bytes) || 'all keys';
     throw new KeyvalError(code, `the watch of ${name} could not start within ${this.#startTimeoutMs} ms: ${message}`);
   }
+}
+
+function secondLoopError(): KeyvalError {
+  return new KeyvalError('KV_USAGE', 'another loop is reading this watch; call kv.watch once for each loop');
 }
 
 function rangeOf({ key, prefix }: WatchOptions): WatchRange {

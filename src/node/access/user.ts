@@ -50,5 +50,5 @@ export class User {
 export function forbiddenText({ name }: User, right: Right, keyOrPrefix: Uint8Array): string {
   const what =
     keyOrPrefix.length === 0 ? 'all keys (the prefix "")' : `'${toDisplayText(decoder.decode(keyOrPrefix))}'`;
-  return `user '${name}' lacks the right '${right}' for ${what}; rights are granted in the nodes' --users file`;
+  return `user '${name}' lacks the permission '${right}' for ${what}; permissions are granted in the nodes' --users file`;
 }

@@ -16,7 +16,8 @@ export const NOT_INTEGER_TEXT = 'the stored value is not a 64-bit decimal intege
 
 /** Returns the error message for a write that was rejected with `code` before it was appended to the log. */
 export function refusalText(code: Code): string {
-  if (code === 'KV_OUT_OF_MEMORY') return 'a replica of the partition has reached --max-memory';
+  if (code === 'KV_OUT_OF_MEMORY')
+    return 'a replica of the partition has reached --max-memory; delete keys or raise the limit';
   return 'this session or partition has too many requests in flight; retry later';
 }
 
@@ -26,6 +27,6 @@ export function sessionsText(partition: number, sessions: number): string {
 }
 
 export const NOT_HOLDER_TEXT =
-  'the key is ephemeral, so only the holder of its lock can change it; to remove it, break the lock';
+  'the key is ephemeral, so only the holder of its lock can change it, with registration.update or lock.put; to remove it, break the lock';
 export const IS_EPHEMERAL_TEXT =
-  'the key is ephemeral and cannot become persistent or get a TTL; write it with ephemeral: true, or delete it first';
+  'the key is ephemeral and cannot become persistent or get a TTL; pass ephemeral: true to lock.put or to a put in kv.atomic, or delete it first';

@@ -201,7 +201,7 @@ function requireRight(from: Connection, right: Right, start: number, end: number
 }
 
 function rejectReadOnlyUser(from: Connection): false {
-  const text = `user '${from.user?.name}' does not have the right 'write' for any key; rights are granted in the nodes' --users file`;
+  const text = `user '${from.user?.name}' does not have the permission 'write' for any key; permissions are granted in the nodes' --users file`;
   replyFail(from, from.decoder.messageId, 'KV_FORBIDDEN', text);
   return false;
 }

@@ -139,3 +139,25 @@ test.serial('closing the client ends its registrations without a lost event', as
   await me.close();
   t.deepEqual([me.registered, await other.get('svc/e')], [false, null]);
 });
+
+test.serial('a client can have only one registration of a key', async (t) => {
+  const opening = kv.register('svc/f', '1');
+  const twice = { code: 'KV_USAGE', message: /call update\(\)/ };
+  await t.throwsAsync(kv.register(Buffer.from('svc/f'), '2'), twice);
+  const first = await opening;
+  await t.throwsAsync(kv.register('svc/f', '2', { leaseMs: 30_000 }), twice);
+  await t.throwsAsync(other.register('svc/f', '2', { waitMs: 0 }), { message: /registered or locked by another/ });
+  void first.close();
+  await using _ = await other.register('svc/f', '3');
+  t.is(await kv.get('svc/f'), '3');
+});
+
+test.serial('a rejected update is neither restored nor written by a concurrent update', async (t) => {
+  await using me = await kv.register('svc/g', 'old');
+  const rejected = (): Promise<unknown> =>
+    t.throwsAsync(me.update('rejected', { signal: AbortSignal.abort() }), { code: 'KV_ABORTED' });
+  await Promise.all([rejected(), me.update('accepted'), rejected()]);
+  t.is(await other.get('svc/g'), 'accepted');
+  await Promise.all([once(me, 'restored'), other.admin().breakLock('svc/g')]);
+  t.is(await other.get('svc/g'), 'accepted');
+});

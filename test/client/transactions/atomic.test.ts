@@ -74,7 +74,7 @@ test.serial('a key whose TTL has ended counts as missing', async (t) => {
 test.serial('keys with different tags are rejected with an example, even in the same partition', async (t) => {
   const message = /but 'a' and 'b' do not; use keys such as '\{app\}\/a' and '\{app\}\/b'$/;
   await t.throwsAsync(kv.atomic([{ delete: 'a' }, { delete: 'b' }]), { code: 'KV_CROSS_PARTITION', message });
-  await t.throwsAsync(kv.atomic([{ get: '{u}/a' }, { delete: 'x/{v}' }]), { message: /'\{u\}\/a' and '\{u\}\/x\/v'$/ });
+  await t.throwsAsync(kv.atomic([{ get: '{u}/a' }, { delete: 'x/{v}' }]), { message: /'\{u\}\/a' and 'x\/\{u\}\/v'$/ });
   const { partition } = await kv.locate('k0');
   let other = 1;
   while ((await kv.locate(`k${other}`)).partition !== partition) other += 1;
@@ -162,4 +162,37 @@ test.serial('a full node rejects a transaction with a put as a whole, and accept
   });
   t.is((await Array.fromAsync(full.scan({ values: false }))).length, 4 * count);
   await t.notThrowsAsync(full.atomic([{ check: 'k0', exists: true }, { delete: 'k0' }, { delete: 'k1' }]));
+});
+
+test.serial('the suggested keys retain their prefix', async (t) => {
+  for (const [first, second, hint] of [
+    ['shop/a', 'shop/b', "'shop/{app}/a' and 'shop/{app}/b'"],
+    ['shop:eu:a1', 'shop:eu:a2', "'shop:eu:{app}:a1' and 'shop:eu:{app}:a2'"],
+    ['shop/a', 'cart/b', "'shop/{app}/a' and 'cart/{app}/b'"],
+    ['shop/b', 'shop/{7}/a', "'shop/{7}/b' and 'shop/{7}/a'"],
+    ['{g}a', '{h}a', "'{g}a' and '{g}/h/a'"],
+  ] as const) {
+    const error = await t.throwsAsync(kv.atomic([{ delete: first }, { delete: second }]));
+    t.is(error.message.split('such as ')[1], hint);
+  }
+});
+
+test.serial('errors name the fields and limits of an operation', async (t) => {
+  await t.throwsAsync(kv.atomic([{ set: 'a', value: '1' } as never]), { message: /got the fields 'set', 'value'$/ });
+  await t.throwsAsync(kv.atomic([{ incr: 'range', by: -3, min: -2, max: 5 }]), {
+    message: /range \(min -2, max 5\) after adding -3/,
+  });
+});
+
+test.serial('a get that conflicts until the timeout is named as the cause', async (t) => {
+  await kv.put('contended', '0');
+  const decode = (): string => {
+    void client.incr('contended'); // This is sent between the read and the commit.
+    return '';
+  };
+  const codec = { encode: (text: string) => Buffer.from(text), decode };
+  await using client: Client = await connect((await file.node()).address, { codec });
+  const run = client.atomic([{ get: 'contended' }, { incr: 'contended' }], { timeoutMs: 1000 });
+  const error = await t.throwsAsync(run, { code: 'KV_CONFLICT', message: /remove the get/ });
+  t.false('index' in error);
 });

@@ -112,3 +112,42 @@ test.serial('too many writes or another tag fail the transaction as a whole', as
   await t.throwsAsync(twoTags, { code: 'KV_CROSS_PARTITION' });
   t.is(await kv.get('{many}/0'), null);
 });
+
+test.serial('options that tx does not have are rejected, so that no condition is lost', async (t) => {
+  await kv.put('{extra}', 'kept');
+  const calls = { delete: '{extra}', get: '{extra}', getMany: ['{extra}'] };
+  for (const [method, first] of Object.entries(calls)) {
+    const run = kv.transaction((tx) => Reflect.apply(tx[method as 'get'], tx, [first, { ifRevision: 1n }]));
+    await t.throwsAsync(run, { code: 'KV_USAGE', message: /takes no further argument/ });
+  }
+  t.is(await kv.get('{extra}'), 'kept');
+});
+
+test.serial('an abort ends a transaction whose callback hangs, and nothing commits later', async (t) => {
+  const aborter = new AbortController();
+  const gate = Promise.withResolvers<void>();
+  let handle!: Transaction;
+  const body = (tx: Transaction): Promise<void> => {
+    handle = tx;
+    tx.put('{hang}', '1');
+    return gate.promise;
+  };
+  const run = kv.transaction(body, { signal: aborter.signal });
+  aborter.abort();
+  await t.throwsAsync(run, { code: 'KV_ABORTED' });
+  t.throws(() => handle.put('{hang}', '2'), { code: 'KV_USAGE' });
+  gate.resolve();
+  await kv.put('{hang}/later', '');
+  t.is(await kv.get('{hang}'), null);
+});
+
+test.serial('a callback that returns while a read is pending commits nothing', async (t) => {
+  let late: Promise<void> | undefined;
+  const run = kv.transaction((tx) => {
+    tx.put('{early}/a', '1');
+    late = tx.get('{early}/b').then(() => tx.put('{early}/b', '1'));
+  });
+  await t.throwsAsync(run, { code: 'KV_USAGE', message: /while a read was pending/ });
+  await late;
+  t.deepEqual(await kv.getMany(['{early}/a', '{early}/b']), [null, null]);
+});

@@ -88,3 +88,17 @@ test.serial('a watch needs the permission for its whole prefix, and ends when th
   t.true(revoked.stale);
   await t.notThrowsAsync(kept.sync());
 });
+
+test.serial('a mirror finds a key by its bytes', async (t) => {
+  const binary = Buffer.from('bytes/\xff', 'latin1');
+  await Promise.all([kv.put(binary, 'binary'), kv.put('bytes/\ufffd', 'text')]);
+  await using mirror = await kv.mirror('bytes/');
+  const keys = [binary, 'bytes/\udcff', Buffer.from('bytes/\ufffd')];
+  t.deepEqual(
+    keys.map((key) => mirror.get(key)),
+    ['binary', 'binary', 'text'],
+  );
+  t.deepEqual([mirror.has(binary), mirror.has(Buffer.from('bytes/'))], [true, false]);
+  await t.throwsAsync(Reflect.apply(mirror.close, mirror, [{ timeoutMs: 1 }]), { code: 'KV_USAGE' });
+  await t.throwsAsync(kv.mirror({ prefix: 'a' } as never), { message: /as in mirror\('cfg\/'\)/ });
+});

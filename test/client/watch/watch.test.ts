@@ -157,3 +157,22 @@ test.serial('the 65th prefix length is rejected with a message that names the li
   await t.throwsAsync(own.mirror('p'.repeat(64), { timeoutMs: 200 }), { code: 'KV_OVERLOADED', message });
   await t.notThrowsAsync(own.mirror('q'.repeat(63)));
 });
+
+test.serial('a watch has one reader at a time, and cannot be iterated after its end', async (t) => {
+  const watch = kv.watch({ prefix: 'loops/', after: null });
+  const second = { code: 'KV_USAGE', message: /another loop/ };
+  const first = watch[Symbol.asyncIterator]();
+  const reading = first.next();
+  t.throws(() => watch[Symbol.asyncIterator](), second);
+  t.like((await reading).value, { type: 'reset' });
+  for await (const update of watch) {
+    t.is(update.type, 'synced');
+    await t.throwsAsync(first.next(), second);
+    break;
+  }
+  await t.throwsAsync(Array.fromAsync(watch), { code: 'KV_USAGE', message: /has ended/ });
+});
+
+test.serial('a callback is rejected with the correct call', (t) => {
+  t.throws(() => Reflect.apply(kv.watch, kv, [{ prefix: 'p/' }, () => undefined]), { message: /for await/ });
+});

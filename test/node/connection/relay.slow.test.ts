@@ -99,7 +99,7 @@ test.serial(
     for (const kv of [byPassword, byCertificate]) {
       await kv.withLock('a/job', (lock) => kv.put('a/job', 'done', { fence: lock }));
       t.is(relayTo(kv, primary), gateway);
-      await t.throwsAsync(kv.put('b', 'x'), { code: 'KV_FORBIDDEN', message: /'anna' lacks the right 'write'/ });
+      await t.throwsAsync(kv.put('b', 'x'), { code: 'KV_FORBIDDEN', message: /'anna' lacks the permission 'write'/ });
       await t.throwsAsync(kv.connections(), { code: 'KV_FORBIDDEN' });
     }
     writeFileSync(users, usersText([{ ...ANNA, name: 'ben' }]));

@@ -142,7 +142,7 @@ test.serial('loads are checked row by row, and a refused large value is forgotte
   await using guest = await connect(addresses, { ...options, user: 'guest' });
   await t.throwsAsync(guest.put('large', large), {
     code: 'KV_FORBIDDEN',
-    message: /does not have the right .write. for any key/,
+    message: /does not have the permission .write. for any key/,
   });
 });
 

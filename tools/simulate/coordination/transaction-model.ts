@@ -8,7 +8,9 @@ import { GROUPS, type KeyGroup, transactionalKeysOf } from './keys.ts';
 import { formatRevision, formatValue, type Keys, type Ledger, type Version } from './ledger.ts';
 
 export type Operation =
-  | { readonly check: string; readonly revision?: bigint; readonly value?: string; readonly exists?: boolean }
+  | { readonly check: string; readonly revision: bigint; readonly value?: never; readonly exists?: never }
+  | { readonly check: string; readonly value: string; readonly revision?: never; readonly exists?: never }
+  | { readonly check: string; readonly exists: boolean; readonly revision?: never; readonly value?: never }
   | { readonly get: string }
   | { readonly put: string; readonly value: string }
   | { readonly delete: string }
