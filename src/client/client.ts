@@ -30,7 +30,7 @@ import { type StatusEvent, watchListeners } from './events.ts';
 import { type Codec, stringCodec } from './input/codecs.ts';
 import { rejectExtraArgument } from './input/extra-arguments.ts';
 import type { Fence } from './input/fence.ts';
-import { type Key, keyTypeError } from './input/key-buffer.ts';
+import type { Key } from './input/key-buffer.ts';
 import {
   type LockOptions,
   type LockSettings,
@@ -50,7 +50,7 @@ import { LeaseSessions } from './locks/lease-sessions.ts';
 import type { Lock } from './locks/lock.ts';
 import { type LockGroup, lockAll } from './locks/lock-group.ts';
 import { Locks } from './locks/locks.ts';
-import { type RegisterOptions, Registration, type RegistrationHost, registerTable } from './locks/registration.ts';
+import { type RegisterOptions, Registration, type RegistrationHost } from './locks/registration.ts';
 import { KeepAlive } from './renewal/keep-alive.ts';
 import { Renewal } from './renewal/renewal.ts';
 import { listen, throwIfAborted } from './requests/aborts.ts';
@@ -65,7 +65,7 @@ import { clientVine } from './vine/client-vine.ts';
 import { Mirror } from './watch/mirror.ts';
 import { WatchRoutes } from './watch/routes.ts';
 import type { MirrorOptions, WatchOptions } from './watch/updates.ts';
-import { mirrorTable, Watch } from './watch/watch.ts';
+import { mirrorWatchOptions, Watch } from './watch/watch.ts';
 
 /** How long `close` waits for the nodes to acknowledge the end of the session. */
 const CLOSE_TIMEOUT_MS = 1000;
@@ -370,11 +370,8 @@ export class Client<V = string> extends TransactionRequests<V> implements AsyncD
    * ```
    */
   async mirror(prefix: Key, options: MirrorOptions = {}): Promise<Mirror<V>> {
-    validateOptions(mirrorTable, options);
-    if (typeof prefix !== 'string' && !(prefix instanceof Uint8Array))
-      throw new KeyvalError('KV_USAGE', `mirror requires a prefix, as in mirror('cfg/'), got ${describeValue(prefix)}`);
     const host = { timers: this.#ports.timers, timeoutMs: this.timeoutMs, warn: this.#warn.bind(this) };
-    return Mirror.open(this.watch({ ...options, prefix }), host);
+    return Mirror.open(this.watch(mirrorWatchOptions(prefix, options)), host);
   }
 
   /**
@@ -391,8 +388,6 @@ export class Client<V = string> extends TransactionRequests<V> implements AsyncD
    * ```
    */
   async register(key: Key, value: V, options: RegisterOptions = {}): Promise<Registration<V>> {
-    validateOptions(registerTable, options);
-    if (!isKey(key)) throw keyTypeError(key);
     const host: RegistrationHost<V> = {
       ports: this.#ports,
       keys: this.#registeredKeys,

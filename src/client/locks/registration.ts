@@ -49,7 +49,7 @@ export interface RegistrationHost<V> {
   onClose(listener: () => void): () => void;
 }
 
-export const registerTable: OptionTable<RegisterOptions> = new OptionTable('register', {
+const registerTable: OptionTable<RegisterOptions> = new OptionTable('register', {
   ...requestKinds,
   waitMs: number,
   leaseMs: number,
@@ -95,6 +95,7 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
     value: V,
     options: RegisterOptions,
   ): Promise<Registration<V>> {
+    validateOptions(registerTable, options);
     host.validate(value);
     const registration = new Registration(host, key, value, options);
     registration.#reserveKey();

@@ -6,7 +6,7 @@ import { nextDelayMs } from '../../base/jitter.ts';
 import { bytes, describeValue, flag, type Kinds, number, OptionTable, signal, text } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { rejectCloseOptions } from '../input/extra-arguments.ts';
-import { emptyKeyError } from '../input/key-buffer.ts';
+import { emptyKeyError, type Key } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { validateOptions } from '../input/request-options.ts';
 import { onAbort } from '../requests/abort-listeners.ts';
@@ -23,7 +23,7 @@ const RETRY_MS = { base: 100, cap: 2000 } as const;
 const CLOSED = new KeyvalError('KV_CLOSED', 'the watch was closed');
 
 const mirrorKinds: Kinds<MirrorOptions> = { signal, timeoutMs: number };
-export const mirrorTable: OptionTable<MirrorOptions> = new OptionTable('mirror', mirrorKinds);
+const mirrorTable: OptionTable<MirrorOptions> = new OptionTable('mirror', mirrorKinds);
 const table = new OptionTable<WatchOptions>('watch', {
   ...mirrorKinds,
   key: bytes,
@@ -327,6 +327,17 @@ export class Watch<V = string> implements AsyncIterable<WatchUpdate<V>>, AsyncDi
     const name = formatKey(this.#parts.range.bytes) || 'all keys';
     throw new KeyvalError(code, `the watch of ${name} could not start within ${this.#startTimeoutMs} ms: ${message}`);
   }
+}
+
+/**
+ * Returns the options of the watch behind a mirror.
+ * @throws KeyvalError KV_USAGE if the arguments of `mirror` are invalid.
+ */
+export function mirrorWatchOptions(prefix: Key, options: MirrorOptions): WatchOptions {
+  validateOptions(mirrorTable, options);
+  if (!bytes.accepts(prefix))
+    throw new KeyvalError('KV_USAGE', `mirror requires a prefix, as in mirror('cfg/'), got ${describeValue(prefix)}`);
+  return { ...options, prefix };
 }
 
 function secondLoopError(): KeyvalError {

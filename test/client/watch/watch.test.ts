@@ -78,7 +78,7 @@ test.serial('an invalid cursor is an error, and one that cannot be resumed cause
 test.serial('invalid options are rejected when the watch is created', (t) => {
   for (const options of [undefined, {}, { key: 'a', prefix: 'a' }])
     t.throws(() => kv.watch(options as never), { code: 'KV_USAGE', message: /exactly one of key and prefix/ });
-  t.throws(() => kv.watch('cfg/' as never), { code: 'KV_USAGE', message: /must be an object/ });
+  t.throws(() => kv.watch('cfg/' as never), { code: 'KV_USAGE', message: /as in watch\(\{ prefix/ });
   t.throws(() => kv.watch({ key: '' }), { code: 'KV_BAD_KEY' });
   t.throws(() => kv.watch({ key: 'a', timeoutMs: 0 }), { code: 'KV_USAGE' });
 });
