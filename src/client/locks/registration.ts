@@ -130,6 +130,12 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
     this.#closer.signal.addEventListener('abort', () => keys.delete(name));
   }
 
+  /** Adds a listener for one of the {@link RegistrationEvents}. */
+  override on<E extends keyof RegistrationEvents>(event: E, listener: (...args: RegistrationEvents[E]) => void): this;
+  override on(event: string, listener: (...args: never[]) => void): this {
+    return super.on(event as never, listener as never);
+  }
+
   /** True while the key exists as far as the client knows: it is neither lost nor closed. */
   get registered(): boolean {
     return this.#lock?.held ?? false;

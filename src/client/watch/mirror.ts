@@ -87,6 +87,12 @@ export class Mirror<V = string>
     return this.#isStale;
   }
 
+  /** Adds a listener for one of the {@link MirrorEvents}. */
+  override on<E extends keyof MirrorEvents<V>>(event: E, listener: (...args: MirrorEvents<V>[E]) => void): this;
+  override on(event: string, listener: (...args: never[]) => void): this {
+    return super.on(event as never, listener as never);
+  }
+
   /** The number of keys. */
   get size(): number {
     return this.#entries.size;
