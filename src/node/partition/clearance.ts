@@ -46,7 +46,7 @@ export class Clearance {
   #clear(): void {
     this.#scheduled = false;
     // A stopping node expires no keys, or its final flush to the durable store would never finish (S30). The expiry
-    // times are persisted with the keys.
+    // times are persisted with the keys. It accepts no lock requests, so it also leaves sessions to its successor.
     if (this.#context.stopping) return;
     this.#context.touch();
     let left = CLEARED_PER_TURN;

@@ -340,6 +340,11 @@ export class SimCluster {
     }
   }
 
+  /** Ends the simulated operator's random changes of settings and members. */
+  stopOperator(): void {
+    this.#operator?.stop();
+  }
+
   /** True if every node is serving and every partition has a primary. */
   get serving(): boolean {
     return this.seats.every(

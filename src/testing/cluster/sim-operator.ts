@@ -26,6 +26,7 @@ export class SimOperator {
   readonly #random: Prng;
   readonly #removals: SimRemovals;
   #pollsWithLoss = 0;
+  #isStopped = false;
 
   constructor(cluster: SimCluster) {
     this.#cluster = cluster;
@@ -35,9 +36,14 @@ export class SimOperator {
 
   start(): void {
     this.#cluster.world.schedule(null, POLL_INTERVAL_MS, () => {
+      if (this.#isStopped) return;
       this.#poll();
       this.start();
     });
+  }
+
+  stop(): void {
+    this.#isStopped = true;
   }
 
   #poll(): void {

@@ -143,6 +143,7 @@ function advanceServingStats(before: ServingStats, { seat, partition }: PrimaryE
   return { epoch, epochs: before.epochs + (isNew ? 1 : 0), servedMs, isOpen };
 }
 
-function isServed({ process }: Seat, { writable, lease }: PartitionPrimary): boolean {
+function isServed({ process, node }: Seat, { writable, lease }: PartitionPrimary): boolean {
+  if (node?.context.stopping) return false; // It accepts no lock requests and expires no sessions (S30).
   return process?.state === 'running' && writable && lease.untilMs > process.clock.monotonicMs();
 }

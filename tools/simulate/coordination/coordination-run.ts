@@ -31,6 +31,7 @@ const WATCHES = 4;
 const FEED_BYTES_MAX: readonly (number | null)[] = [null, null, null, 1500, 6000];
 /** The share of runs that wait for idle feeds to be dropped, which takes five simulated minutes. */
 const FEED_DROP_SHARE = 0.1;
+const PRIMARY_CHANGES_MAX = 100;
 /** A stalled reader must wake up, and a crashed registrar's session must expire. */
 const CAUGHT_UP_MS = 60_000;
 /** Allows for the slowest clock. */
@@ -109,8 +110,17 @@ export class CoordinationRun {
 
   /** In some runs, checks that the nodes drop all feeds once they are idle (C7). */
   async mustDropFeeds(): Promise<void> {
-    if (chance(this.#random, FEED_DROP_SHARE))
-      await this.#until('C7: feed memory', IDLE_SECONDS.usual * 1000 * SLOW_CLOCK, () => this.#feeds.remainingFeeds);
+    if (!chance(this.#random, FEED_DROP_SHARE)) return;
+    const { cluster } = this.#load;
+    const epochs = (): string => `${newestMapOf(cluster)?.partitions.map(({ epoch }) => epoch)}`;
+    // A new primary starts the idle time again, and a recovered node gets its partitions back minutes after a fault.
+    cluster.stopOperator();
+    for (let before = '', changes = 0; before !== epochs(); changes += 1) {
+      if (changes === PRIMARY_CHANGES_MAX) return cluster.world.fail('progress', 'the primaries keep changing');
+      before = epochs();
+      const remaining = (): string | null => (before === epochs() ? this.#feeds.remainingFeeds : null);
+      await this.#until('C7: feed memory', IDLE_SECONDS.usual * 1000 * SLOW_CLOCK, remaining);
+    }
   }
 
   get #lag(): string | null {

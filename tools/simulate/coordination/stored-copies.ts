@@ -30,7 +30,7 @@ export class StoredCopies {
         const written = events.writing(part);
         return (before, after) => {
           written(before, after);
-          const rows = textsOf(after.rows.values());
+          const rows = textsOf(after.rows);
           this.#check(part.partition, `the copy that ${host} stored`, (key) => rows.get(key), false);
           this.#counters.count('bankCopiesChecked');
         };
@@ -60,12 +60,10 @@ export class StoredCopies {
   }
 }
 
-/** Returns the values of the workload's keys among `rows`. */
-function textsOf(rows: Iterable<SimRow>): Map<string, string> {
+/** Returns the values of the workload's keys among `rows`. A fault may have damaged the key within a row. */
+function textsOf(rows: ReadonlyMap<string, SimRow>): Map<string, string> {
   const texts = new Map<string, string>();
-  for (const { bytes, keyLength } of rows) {
-    if (bytes[0] !== PREFIX.charCodeAt(0)) continue;
-    texts.set(decoder.decode(bytes.subarray(0, keyLength)), decoder.decode(bytes.subarray(keyLength, keyLength + 32)));
-  }
+  for (const [key, { bytes, keyLength }] of rows)
+    if (key.startsWith(PREFIX)) texts.set(key, decoder.decode(bytes.subarray(keyLength, keyLength + 32)));
   return texts;
 }
