@@ -50,16 +50,20 @@ export async function compareEventLatency(settings: Settings): Promise<Compariso
     await untilIdle([...etcd.pids, ...cluster.pids]);
     return await measureDelays(put, arrivals, roundMs);
   };
-  const delays = await alternateAfterWarmUp(rounds, {
+  const measurements = {
     keyval: round((key, value) => writer.put(key, value), keyvalArrivals),
     etcd: round((key, value) => etcd.client.put(key).value(value).exec(), etcdArrivals),
-  });
-  return [50, 99].map((percentile) => ({
-    measure: `put to event: p${percentile}, ms`,
+  };
+  // With one put in flight, V8 takes about 15,000 events to optimize the code, and its compiler threads delay some.
+  const first = await alternateAfterWarmUp(rounds, measurements);
+  const later = await alternateAfterWarmUp(rounds, measurements);
+  const compare = (delays: typeof first, percentile: number, when: string): Comparison => ({
+    measure: `put to event${when}: p${percentile}, ms`,
     keyval: delays.keyval.map((all) => quantile(all, percentile / 100)),
     reference: 'etcd',
     referenceFigures: delays.etcd.map((all) => quantile(all, percentile / 100)),
-  }));
+  });
+  return [compare(later, 50, ''), compare(later, 99, ''), compare(first, 99, ' in a new cluster')];
 }
 
 /** Returns the delay of each event in milliseconds. Throws if an event is missing or has the wrong value. */
