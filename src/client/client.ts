@@ -7,7 +7,6 @@ import { describeValue, type OptionTable } from '../base/option-table.ts';
 import { printable } from '../base/printable.ts';
 import { KeyvalError } from '../errors.ts';
 import type { SharedVine } from '../gossip/vine/shared-vine.ts';
-import { AtomicKind } from '../protocol/atomic-codec.ts';
 import { ClusterAdmin } from './admin/cluster-admin.ts';
 import {
   type ClusterStatus,
@@ -25,10 +24,10 @@ import { type ExportedPage, type ExportOptions, exportAll, exportPartition } fro
 import { CachedReads } from './cache/cached-reads.ts';
 import { publishCalls } from './call-channel.ts';
 import { traceCalls } from './call-traces.ts';
+import type { ClientCore } from './client-core.ts';
 import type { ClientPorts, NodeLink } from './connection/node-link.ts';
 import { type StatusEvent, watchListeners } from './events.ts';
 import { type Codec, stringCodec } from './input/codecs.ts';
-import { rejectExtraArgument } from './input/extra-arguments.ts';
 import type { Fence } from './input/fence.ts';
 import type { Key } from './input/key-buffer.ts';
 import {
@@ -50,22 +49,15 @@ import { LeaseSessions } from './locks/lease-sessions.ts';
 import type { Lock } from './locks/lock.ts';
 import { type LockGroup, lockAll } from './locks/lock-group.ts';
 import { Locks } from './locks/locks.ts';
-import { type RegisterOptions, Registration, type RegistrationHost } from './locks/registration.ts';
+import { RecipeRequests } from './recipes/recipe-requests.ts';
 import { KeepAlive } from './renewal/keep-alive.ts';
 import { Renewal } from './renewal/renewal.ts';
 import { listen, throwIfAborted } from './requests/aborts.ts';
 import type { Bounds } from './requests/body-request.ts';
 import { Dispatcher } from './requests/dispatcher.ts';
 import type { Operation } from './requests/operation.ts';
-import { listEntries, type RangeOptions, type ScanOptions, type ScanParts } from './requests/scan.ts';
-import type { ScannedEntry } from './requests/scan-entries.ts';
-import { valueStep } from './transactions/operations.ts';
-import { TransactionRequests } from './transactions/transaction-requests.ts';
 import { clientVine } from './vine/client-vine.ts';
-import { Mirror } from './watch/mirror.ts';
 import { WatchRoutes } from './watch/routes.ts';
-import type { MirrorOptions, WatchOptions } from './watch/updates.ts';
-import { mirrorWatchOptions, Watch } from './watch/watch.ts';
 
 /** How long `close` waits for the nodes to acknowledge the end of the session. */
 const CLOSE_TIMEOUT_MS = 1000;
@@ -85,10 +77,9 @@ const CLOSE_TIMEOUT_MS = 1000;
  * console.log(await kv.get('greeting'));
  * ```
  */
-export class Client<V = string> extends TransactionRequests<V> implements AsyncDisposable {
+export class Client<V = string> extends RecipeRequests<V> implements AsyncDisposable {
   #defaultLockSettings: LockSettings;
   #settings: ClientSettings<V>;
-  readonly #codec: Codec<V>;
   readonly #ports: ClientPorts;
   readonly #dispatcher: Dispatcher;
   /**
@@ -109,9 +100,9 @@ export class Client<V = string> extends TransactionRequests<V> implements AsyncD
   #vine: SharedVine<true> | null = null;
   /** The routes of the client's watches. Null until the first watch is created. */
   #watchRoutes: WatchRoutes | null = null;
-  /** The callbacks with which registrations stop when the client closes. */
+  /** The callbacks with which registrations and recipes stop when the client closes. */
   readonly #closeListeners: Set<() => void> = new Set();
-  readonly #registeredKeys: Set<string> = new Set();
+  #core: ClientCore<V> | null = null;
   #closing: Promise<void> | null = null;
 
   /** @internal Applications create clients with `connect`. */
@@ -124,7 +115,6 @@ export class Client<V = string> extends TransactionRequests<V> implements AsyncD
     super(settings, ports);
     this.#settings = settings;
     this.#defaultLockSettings = lockSettings(NO_OPTIONS, settings);
-    this.#codec = settings.codec;
     this.#ports = ports;
     this.#cache = cache;
     this.#dispatcher = new Dispatcher(
@@ -297,105 +287,25 @@ export class Client<V = string> extends TransactionRequests<V> implements AsyncD
     );
   }
 
-  /**
-   * Iterates over all keys, or those that start with `options.prefix`, in no particular order.
-   *
-   * Entries are fetched in pages, which contain only committed data. A key that exists during the entire scan is
-   * returned exactly once, even across a failover. Use `range` if the order matters.
-   * @throws KeyvalError KV_MOVED if the cluster has nodes older than protocol version 5 and a partition's primary
-   *   changes after about three million of its keys were read; restart the scan.
-   * @example
-   * ```ts
-   * for await (const { key, value } of kv.scan({ prefix: 'user:' })) console.log(key, value);
-   * ```
-   */
-  scan(options: ScanOptions = {}): AsyncIterable<ScannedEntry<V>> {
-    return listEntries('scan', this.#scanParts(options), options);
-  }
-
-  /**
-   * Iterates in byte order over the keys that start with `prefix` and are between `from` (inclusive) and `to`
-   * (exclusive). The cost is proportional to the number of keys returned.
-   *
-   * A range is not a snapshot. As with `scan`, a key that exists during the entire iteration is returned exactly once,
-   * even across a failover.
-   * @throws KeyvalError KV_USAGE if `from` is greater than `to`, or if `limit` is not a positive integer.
-   * @example
-   * ```ts
-   * for await (const { key } of kv.range({ prefix: 'event:', reverse: true, limit: 10 })) console.log(key);
-   * ```
-   */
-  range(options: RangeOptions = {}): AsyncIterable<ScannedEntry<V>> {
-    return listEntries('range', this.#scanParts(options), options);
-  }
-
-  #scanParts(options: ScanOptions): ScanParts<V> {
-    const deadlineOf = (request: RequestOptions): number => this.deadline(request);
-    const readFlags = this.readFlags(options);
-    return { client: this, dispatcher: this.#dispatcher, codec: this.#codec, readFlags, deadlineOf };
-  }
-
-  /**
-   * Watches a key or a prefix. The watch first yields a `reset`, the existing keys and `synced`, and then every change.
-   * It continues across failovers without a gap or a duplicate, or else yields another `reset`. Changes are in order
-   * within a partition, so give keys the same `{tag}` if their order matters.
-   * @throws KeyvalError KV_USAGE if an option or the cursor is invalid. {@link Watch} lists the errors of the iteration.
-   * @example
-   * ```ts
-   * for await (const update of kv.watch({ prefix: 'cfg/' })) {
-   *   if (update.type === 'reset') console.log('starting over');
-   *   if (update.type === 'changes') for (const { type, key, value } of update.events) console.log(type, key, value);
-   * }
-   * ```
-   */
-  watch(options: WatchOptions): Watch<V>;
-  watch(options: WatchOptions, extra?: unknown): Watch<V> {
-    rejectExtraArgument('watch(options)', extra, "write for await (const update of kv.watch({ prefix: 'cfg/' }))");
+  /** Returns the routes that all watches of the client share. */
+  #routesOfWatches(): WatchRoutes {
     this.#watchRoutes ??= new WatchRoutes(this.#dispatcher);
     if (this.#closing !== null) this.#watchRoutes.close();
-    const { freshReadFlags: readFlags, timeoutMs } = this;
-    const parts = { dispatcher: this.#dispatcher, routes: this.#watchRoutes, codec: this.#codec, readFlags, timeoutMs };
-    return new Watch(parts, options);
+    return this.#watchRoutes;
   }
 
-  /**
-   * Returns a read-only `Map` of the keys that start with `prefix`, once it has all of them. The map follows their
-   * changes until it is closed.
-   * @throws KeyvalError KV_FORBIDDEN if the user may not read the prefix; KV_NO_QUORUM if a partition is unavailable;
-   *   KV_OVERLOADED or KV_OUT_OF_MEMORY if a node cannot take another watch; KV_VERSION if the cluster has an old member.
-   * @example
-   * ```ts
-   * await using services = await kv.mirror('svc/api/');
-   * console.log([...services.values()]);
-   * ```
-   */
-  async mirror(prefix: Key, options: MirrorOptions = {}): Promise<Mirror<V>> {
-    const host = { timers: this.#ports.timers, timeoutMs: this.timeoutMs, warn: this.#warn.bind(this) };
-    return Mirror.open(this.watch(mirrorWatchOptions(prefix, options)), host);
-  }
-
-  /**
-   * Creates an ephemeral key, which disappears when this client closes, crashes or is cut off for a lease. If that
-   * happens while the client is running, it emits `lost`, writes the key again as soon as it can, and emits `restored`.
-   * The call waits while another client has registered or locked the key.
-   * @throws KeyvalError KV_CONFLICT if the key exists and is persistent; KV_LOCK_BUSY if `waitMs` elapses; KV_TOO_LARGE
-   *   if the value exceeds 64 KiB; KV_FORBIDDEN unless the user may both lock and write the key; KV_USAGE if this
-   *   client has already registered the key.
-   * @example
-   * ```ts
-   * await using me = await kv.register('svc/api/host-1', '10.0.0.7:8080');
-   * me.on('lost', (error) => console.error(error.message));
-   * ```
-   */
-  async register(key: Key, value: V, options: RegisterOptions = {}): Promise<Registration<V>> {
-    const host: RegistrationHost<V> = {
-      ports: this.#ports,
-      keys: this.#registeredKeys,
-      lock: (wanted) => {
-        const settings = { ...lockSettings(wanted, this.#settings), skipsGrace: true };
+  /** @internal */
+  protected override get core(): ClientCore<V> {
+    this.#core ??= {
+      dispatcher: this.#dispatcher,
+      settings: this.#settings,
+      watchRoutes: () => this.#routesOfWatches(),
+      submit: (operation, signal) => this.submit(operation, signal),
+      pausedMs: () => this.pausedMs(),
+      lock: (key, options, special) => {
+        const settings = { ...lockSettings(options, this.#settings), ...special };
         return runOutsideFlow(() => this.#takeWith(key, settings, null)) as Promise<Lock<V>>;
       },
-      validate: (given) => void valueStep(AtomicKind.putEphemeral, key, given, undefined, this.#codec),
       warn: (error) => this.#warn(error),
       onClose: (listener) => {
         if (this.#closing === null) this.#closeListeners.add(listener);
@@ -403,7 +313,7 @@ export class Client<V = string> extends TransactionRequests<V> implements AsyncD
         return () => this.#closeListeners.delete(listener);
       },
     };
-    return Registration.open(host, key, value, options);
+    return this.#core;
   }
 
   /** The number of partitions in the cluster. */

@@ -22,7 +22,7 @@ import type { LinkedLists } from './linked-lists.ts';
 import { LockView } from './lock-view.ts';
 import { anyConflicts } from './wanted-modes.ts';
 
-export const AcquireOutcome = { granted: 0, queued: 1, busy: 2, deadlock: 3 } as const;
+export const AcquireOutcome = { granted: 0, queued: 1, busy: 2, deadlock: 3, otherLimit: 4 } as const;
 
 const NONE = -1;
 
@@ -52,8 +52,8 @@ export class LockTable extends LockView {
 
   /**
    * Grants or queues a request for the lock on a key, and returns an `AcquireOutcome`. `request` must come from
-   * `Requests.take`. If the lock is granted, (epoch, operation) becomes its fencing token. If the outcome is `busy`,
-   * the request has been freed.
+   * `Requests.take`. If the lock is granted, (epoch, operation) becomes its fencing token. If the outcome is `busy`
+   * or `otherLimit`, the request has been freed.
    */
   acquire(
     key: Uint8Array,
@@ -71,14 +71,49 @@ export class LockTable extends LockView {
     if (slot < 0) {
       slot = this.index.insertHashed(key, start, end, hash, 0);
       this.ensureLockCapacity(slot);
-    } else if (!this.isFreeFor(slot, mode)) {
+    } else if (this.#hasOtherLimit(slot, request)) {
+      this.requests.free(request);
+      return AcquireOutcome.otherLimit;
+    } else if (!this.isFreeFor(slot, mode) || !this.hasPermitsFor(slot, request)) {
       if (mayWait) this.#enqueue(slot, request, nowMs);
       else this.requests.free(request);
       return mayWait ? AcquireOutcome.queued : AcquireOutcome.busy;
     }
-    this.requests.setLock(request, slot);
+    this.#assign(request, slot);
     this.#grant(request, epoch, operation, nowMs);
     return AcquireOutcome.granted;
+  }
+
+  #hasOtherLimit(slot: number, request: number): boolean {
+    const limit = this.requests.permitLimit(request);
+    return limit !== 0 && (this.permits.limitOf(slot) || limit) !== limit;
+  }
+
+  #assign(request: number, slot: number): void {
+    this.requests.setLock(request, slot);
+    if (this.requests.permits(request) > 0) this.permits.join(request);
+  }
+
+  /**
+   * Removes all holders of the lock in `slot`, and grants it to the exclusive `request` ahead of the queue (C30).
+   * `onRemove` is called before each holder is removed. Holders in the null mode block no request, so they remain.
+   */
+  steal(
+    slot: number,
+    request: number,
+    epoch: number,
+    operation: number,
+    nowMs: number,
+    onRemove: (held: number) => void,
+  ): void {
+    for (let held = this.firstGranted(slot), next = NONE; held !== NONE; held = next) {
+      next = this.grantedAfter(held);
+      if (this.requests.mode(held) === LockMode.null) continue;
+      onRemove(held);
+      this.#removeHolder(held);
+    }
+    this.#assign(request, slot);
+    this.#grant(request, epoch, operation, nowMs);
   }
 
   /**
@@ -98,10 +133,11 @@ export class LockTable extends LockView {
     this.count(slot, requests.mode(request), 1);
     this.holdersIn(requests.mode(request)).append(slot, request);
     this.held.append(requests.attachment(request), request);
+    if (requests.permits(request) > 0) this.permits.take(request);
   }
 
   #enqueue(slot: number, request: number, nowMs: number): void {
-    this.requests.setLock(request, slot);
+    this.#assign(request, slot);
     this.requests.wait(request, nowMs);
     this.queues.append(slot, request);
     this.#joinWaits(request);
@@ -241,6 +277,12 @@ export class LockTable extends LockView {
    * operation). The newly granted requests are added to `granted`.
    */
   release(request: number, epoch: number, operation: number, nowMs: number): void {
+    const slot = this.requests.lock(request);
+    this.#removeHolder(request);
+    this.#grantToWaiters(slot, epoch, operation, nowMs);
+  }
+
+  #removeHolder(request: number): void {
     const { requests } = this;
     const slot = requests.lock(request);
     if (requests.mode(request) === LockMode.exclusive) this.onExclusiveEnd(slot);
@@ -249,12 +291,12 @@ export class LockTable extends LockView {
     if (attachment !== NONE) this.held.remove(attachment, request);
     this.holdersIn(requests.mode(request)).remove(slot, request);
     this.count(slot, requests.mode(request), -1);
+    this.conversions.forget(request);
     this.#free(request);
-    this.#grantToWaiters(slot, epoch, operation, nowMs);
   }
 
   #free(request: number): void {
-    this.conversions.forget(request);
+    if (this.requests.permits(request) > 0) this.permits.leave(request);
     this.requests.free(request);
   }
 
@@ -286,7 +328,7 @@ export class LockTable extends LockView {
     assert(this.requests.isWaiting(request), 'cannot cancel a lock request that is not waiting');
     this.queues.remove(this.requests.lock(request), request);
     this.#removeWait(request);
-    this.requests.free(request);
+    this.#free(request);
   }
 
   #endConversion(request: number): void {
@@ -323,6 +365,7 @@ export class LockTable extends LockView {
     if (this.converting.first(slot) !== NONE) return;
     let request = this.queues.first(slot);
     while (request !== NONE && this.allows(slot, this.wantedMode(request), NONE)) {
+      if (this.requests.permits(request) > 0 && !this.#mayTakePermits(slot, request, epoch, operation)) break;
       this.queues.remove(slot, request);
       this.#leaveWaits(request);
       if (this.requests.isWaiting(request)) this.#grant(request, epoch, operation, nowMs);
@@ -331,6 +374,10 @@ export class LockTable extends LockView {
       request = this.queues.first(slot);
     }
     if (this.firstGranted(slot) === NONE) this.index.remove(slot);
+  }
+
+  #mayTakePermits(slot: number, request: number, epoch: number, operation: number): boolean {
+    return this.hasPermitsFor(slot, request) && !this.permits.wereGrantedBy(slot, epoch, operation);
   }
 
   #grantPendingConversions(slot: number, epoch: number, operation: number, nowMs: number): void {
@@ -368,6 +415,7 @@ export class LockTable extends LockView {
   restoreRequest(request: number): void {
     const { requests } = this;
     const slot = requests.lock(request);
+    if (requests.permits(request) > 0) this.permits.join(request);
     if (requests.isWaiting(request)) this.queues.append(slot, request);
     else {
       this.count(slot, requests.mode(request), 1);

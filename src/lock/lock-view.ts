@@ -10,6 +10,7 @@ import { KeyIndex } from '../base/key-index.ts';
 import { isCompatible, LOCK_MODES, LockMode, mayWrite } from '../base/lock-mode.ts';
 import { type Conversion, Conversions } from './conversions.ts';
 import { LinkedLists } from './linked-lists.ts';
+import { Permits } from './permits.ts';
 import { Requests } from './requests.ts';
 import { SessionLists } from './session-lists.ts';
 import { WantedModes } from './wanted-modes.ts';
@@ -21,6 +22,7 @@ export const LOCK_BYTES = 192;
 
 export class LockView {
   readonly requests: Requests = new Requests();
+  readonly permits: Permits = new Permits(this.requests);
   readonly wanted: WantedModes = new WantedModes(this);
   protected readonly index: KeyIndex;
   protected readonly conversions: Conversions = new Conversions();
@@ -50,7 +52,7 @@ export class LockView {
 
   get bytes(): number {
     const sessions = this.held.bytes + this.waits.bytes;
-    return this.index.bytes + this.#modeCounts.length * 4 + this.requests.bytes + sessions;
+    return this.index.bytes + this.#modeCounts.length * 4 + this.requests.bytes + this.permits.bytes + sessions;
   }
 
   /**
@@ -58,7 +60,7 @@ export class LockView {
    * released.
    */
   get liveBytes(): number {
-    return this.index.blockBytes + this.requests.size * LOCK_BYTES;
+    return this.index.blockBytes + this.requests.size * LOCK_BYTES + this.permits.bytes;
   }
 
   /** Returns the slot of the lock on a key, or -1 if the key is not locked. */
@@ -303,6 +305,19 @@ export class LockView {
       if (holders > 0 && !isCompatible(mode, held)) return false;
     }
     return true;
+  }
+
+  /** Returns true if the semaphore in `slot` has enough free permits for a request, or the request needs none. */
+  protected hasPermitsFor(slot: number, request: number): boolean {
+    const count = this.requests.permits(request);
+    return count === 0 || this.permits.areFree(slot, count);
+  }
+
+  /** Returns true if the first waiter for the lock in `slot` could be granted. Only a request for permits is left so. */
+  canGrantFirstWaiter(slot: number): boolean {
+    const request = this.queues.first(slot);
+    if (request === NONE || this.converting.first(slot) !== NONE) return false;
+    return this.allows(slot, this.wantedMode(request), NONE) && this.hasPermitsFor(slot, request);
   }
 
   protected count(slot: number, mode: number, by: number): void {

@@ -13,7 +13,7 @@ export const LossCause = {
   closed: 2,
   /** The client gave up the lock because its own lease timer expired before a renewal was acknowledged (L4). */
   givenBack: 3,
-  /** An operator forcibly released the lock. */
+  /** An operator forcibly released the lock, or another client stole it (C30). */
   broken: 4,
   /** An operator ended the lock-delay of a lost lock early (L13). */
   delayEnded: 5,
@@ -63,18 +63,23 @@ export class Losses {
   /** The log time since which the record of losses is complete, or 0 if no log entry has been applied yet. */
   sinceMs = 0;
 
+  /** Receives each new loss. One entry can cause more losses than the buffer retains. */
+  listener: ((loss: Loss) => void) | null = null;
+
   get bytes(): number {
     return this.#ring.length * LOSS_BYTES;
   }
 
   add(loss: Loss): void {
-    if (this.#ring.length < LOSSES_MAX) this.#ring.push(truncateLoss(loss));
+    const truncated = truncateLoss(loss);
+    if (this.#ring.length < LOSSES_MAX) this.#ring.push(truncated);
     else {
       const at = this.added % LOSSES_MAX;
       this.sinceMs = (this.#ring[at] as Loss).atMs;
-      this.#ring[at] = truncateLoss(loss);
+      this.#ring[at] = truncated;
     }
     this.added += 1;
+    this.listener?.(truncated);
   }
 
   /** Yields the retained losses, oldest first, skipping the first `count` losses ever recorded. */

@@ -7,7 +7,7 @@ import { assert } from '../base/assert.ts';
 
 const NONE = -1;
 const REQUESTS_MIN = 8;
-const FIELDS_BYTES = 76;
+const FIELDS_BYTES = 80;
 
 /** The columns of a request's row. One array for all of them costs fewer cache misses than one each. */
 const STATE_AND_MODE = 0;
@@ -17,7 +17,9 @@ const SEQUENCE = 3;
 const FLOW = 4;
 const EPOCH = 5;
 const OPERATION = 6;
-const COLUMNS = 7;
+/** For a request for permits, the semaphore's limit in the high half and the number of permits in the low half. */
+const PERMITS = 7;
+const COLUMNS = 8;
 /** The state is the low byte of its column, and the mode is the next byte. */
 const STATE_MASK = 0xff;
 const MODE_SHIFT = 8;
@@ -69,6 +71,7 @@ export class Requests {
     this.#rows[request * COLUMNS + FLOW] = flow;
     this.#rows[request * COLUMNS + EPOCH] = 0;
     this.#rows[request * COLUMNS + OPERATION] = 0;
+    this.#rows[request * COLUMNS + PERMITS] = 0;
   }
 
   #allocateNumber(): number {
@@ -133,6 +136,15 @@ export class Requests {
     return (this.#rows[request * COLUMNS + FLOW] as number) >>> 0;
   }
 
+  /** Returns the number of permits that the request is for, or 0 if it is an ordinary lock request (C24). */
+  permits(request: number): number {
+    return (this.#rows[request * COLUMNS + PERMITS] as number) & 0xffff;
+  }
+
+  permitLimit(request: number): number {
+    return (this.#rows[request * COLUMNS + PERMITS] as number) >>> 16;
+  }
+
   tokenEpoch(request: number): number {
     return (this.#rows[request * COLUMNS + EPOCH] as number) >>> 0;
   }
@@ -188,6 +200,10 @@ export class Requests {
 
   setLabel(request: number, label: string): void {
     if (label !== '') this.#labels.set(request, label);
+  }
+
+  setPermits(request: number, permits: number, limit: number): void {
+    this.#rows[request * COLUMNS + PERMITS] = (limit << 16) | permits;
   }
 
   setLock(request: number, slot: number): void {

@@ -123,7 +123,7 @@ export const GOT_VALUE = 15;
  * The flags of a GOTK reply. `apart` means that the key has a value which the client must fetch separately. It occurs
  * in a lock grant and in the reply to a read with an `OmitFlag`.
  */
-export const GotFlag = { value: 1, fragmented: 2, stale: 4, apart: 8 } as const;
+export const GotFlag = { value: 1, fragmented: 2, stale: 4, apart: 8, slots: 16 } as const;
 export const GOT_AGE: number = GOT_VALUE;
 export const GOT_STALE_VALUE = 19;
 /** The age reported for a stale read when the replica has no upper bound on its staleness. */

@@ -72,3 +72,6 @@ export const LOCK_DELAY_MS_MAX = 3_600_000;
  * outcomes for retries, and rejects a write whose sequence number is beyond the window.
  */
 export const UNANSWERED_WRITES_MAX = 4096;
+
+/** A key that ends with this text is never evicted. The recipes use it for their state. */
+export const KEEP_SUFFIX = '/.keep';

@@ -101,6 +101,8 @@ export interface OwnerFacts {
   readonly mode: number;
   /** The label that the client gave its lock request, or '' if it gave none. */
   readonly label: string;
+  /** The number of permits, if the request is for a semaphore. */
+  readonly permits?: number;
 }
 
 /** Describes a holder of a lock. */
@@ -133,6 +135,8 @@ export type LockFacts = KeyName & {
   readonly partition: number;
   /** The full length of the key. A listing truncates keys that are longer than `KEY_LISTED_BYTES_MAX`. */
   readonly keyBytes: number;
+  /** The number of permits that can be held at a time, if the lock is used as a semaphore. */
+  readonly limit?: number;
   /** The holders of the lock. The list may be truncated. */
   readonly holders: readonly HolderFacts[];
   /** The total number of holders, including any that `holders` omits. */
@@ -166,7 +170,7 @@ export interface LocksAnswer {
  *   expired       the session was not renewed within its lease
  *   closed        the session was closed while it held the lock
  *   given-back    the client found that its lease had expired, and released the lock
- *   broken        an operator forcibly released the lock
+ *   broken        an operator forcibly released the lock, or another client stole it
  *   delay-ended   an operator ended the lock-delay of a lock that was already lost
  */
 export type LossFactsCause = 'expired' | 'closed' | 'given-back' | 'broken' | 'delay-ended';

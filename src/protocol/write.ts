@@ -261,6 +261,7 @@ export function fenceTail(token: bigint, lockKeyLength: number): Uint8Array {
  * The payload of a lock request (LCKK). It is omitted for a plain exclusive lock.
  *
  *   new request   mode u8 | flow u32 | delayMs u32 | label …
+ *   for permits   mode u8 | flow u32 | delayMs u32 | limit u16 | permits u16 | label …
  *   conversion    mode u8 | sequence u32 (of the grant to convert)
  *
  * `flow` identifies the requesting task for deadlock detection: its number × 2, plus 1 if it holds another lock.
@@ -271,11 +272,21 @@ export const LOCK_MODE = 0;
  * still be held, so it does not guarantee mutual exclusion (C22).
  */
 export const LOCK_SKIPS_GRACE = 0x80;
+/** A bit in the mode byte of a new exclusive request. It breaks all holders and is granted ahead of the queue (C30). */
+export const LOCK_STEALS = 0x40;
+/** A bit in the mode byte of a new concurrent-write request, which then asks for permits of a semaphore (C24). */
+export const LOCK_TAKES_PERMITS = 0x20;
+const LOCK_FLAGS: number = LOCK_SKIPS_GRACE | LOCK_STEALS | LOCK_TAKES_PERMITS;
 export const LOCK_FLOW = 1;
 export const LOCK_DELAY = 5;
 export const LOCK_LABEL = 9;
+export const LOCK_LIMIT = 9;
+export const LOCK_PERMITS = 11;
+export const LOCK_PERMITS_LABEL = 13;
 const CONVERSION_BYTES = 5;
 export const LABEL_BYTES_MAX = 255;
+/** The highest limit of a semaphore. */
+export const PERMITS_MAX = 1024;
 
 const utf8 = new TextEncoder();
 const NO_LABEL: Uint8Array = new Uint8Array(0);
@@ -287,6 +298,17 @@ export function lockPayload(mode: number, flow: number, delayMs: number, label: 
   writeU32(payload, LOCK_FLOW, flow);
   writeU32(payload, LOCK_DELAY, delayMs);
   if (text.length > 0) payload.set(text, LOCK_LABEL);
+  return payload;
+}
+
+export function permitsPayload(permits: number, limit: number, delayMs: number, label: string): Uint8Array {
+  const text = label === '' ? NO_LABEL : utf8.encode(label);
+  const payload = new Uint8Array(LOCK_PERMITS_LABEL + text.length);
+  payload[LOCK_MODE] = LockMode.concurrentWrite | LOCK_TAKES_PERMITS;
+  writeU32(payload, LOCK_DELAY, delayMs);
+  writeU16(payload, LOCK_LIMIT, limit);
+  writeU16(payload, LOCK_PERMITS, permits);
+  payload.set(text, LOCK_PERMITS_LABEL);
   return payload;
 }
 
@@ -306,12 +328,17 @@ export function converts(bytes: Uint8Array, start: number): boolean {
 
 /** Returns the mode that a lock request asks for. A request without a payload asks for an exclusive lock. */
 export function requestedMode(bytes: Uint8Array, keyEnd: number, end: number): number {
-  return keyEnd === end ? LockMode.exclusive : (bytes[keyEnd + LOCK_MODE] as number) & ~LOCK_SKIPS_GRACE;
+  return keyEnd === end ? LockMode.exclusive : (bytes[keyEnd + LOCK_MODE] as number) & ~LOCK_FLAGS;
+}
+
+/** Returns the flags in the mode byte of a lock request. They all require cluster version 5. */
+export function lockFlagsOf(bytes: Uint8Array, keyEnd: number, end: number): number {
+  return keyEnd === end ? 0 : (bytes[keyEnd + LOCK_MODE] as number) & LOCK_FLAGS;
 }
 
 /** Returns whether a lock request has the flag `LOCK_SKIPS_GRACE`. */
 export function skipsGrace(bytes: Uint8Array, keyEnd: number, end: number): boolean {
-  return keyEnd < end && ((bytes[keyEnd + LOCK_MODE] as number) & LOCK_SKIPS_GRACE) !== 0;
+  return lockFlagsOf(bytes, keyEnd, end) === LOCK_SKIPS_GRACE;
 }
 
 /** Returns the lock-delay that a lock request specifies, in milliseconds, or 0 if it specifies none. */
@@ -323,6 +350,19 @@ export function requestedDelay(bytes: Uint8Array, start: number, keyEnd: number,
 function isLockPayload(bytes: Uint8Array, start: number, end: number, isConversion: boolean): boolean {
   const length = end - start;
   if (length === 0) return !isConversion;
-  if (requestedMode(bytes, start, end) >= LOCK_MODES || (isConversion && skipsGrace(bytes, start, end))) return false;
-  return isConversion ? length === CONVERSION_BYTES : length >= LOCK_LABEL && length <= LOCK_LABEL + LABEL_BYTES_MAX;
+  const mode = requestedMode(bytes, start, end);
+  const flags = lockFlagsOf(bytes, start, end);
+  if (mode >= LOCK_MODES) return false;
+  if (isConversion) return flags === 0 && length === CONVERSION_BYTES;
+  const labelBytes = length - (flags === LOCK_TAKES_PERMITS ? LOCK_PERMITS_LABEL : LOCK_LABEL);
+  if (labelBytes < 0 || labelBytes > LABEL_BYTES_MAX) return false;
+  if (flags === LOCK_TAKES_PERMITS) return mode === LockMode.concurrentWrite && areValidPermits(bytes, start);
+  return flags === 0 || flags === LOCK_SKIPS_GRACE || (flags === LOCK_STEALS && mode === LockMode.exclusive);
+}
+
+/** A request for permits has no flow, because it waits for any holder, and deadlock detection assumes all holders. */
+function areValidPermits(bytes: Uint8Array, start: number): boolean {
+  const permits = readU16(bytes, start + LOCK_PERMITS);
+  const limit = readU16(bytes, start + LOCK_LIMIT);
+  return permits >= 1 && permits <= limit && limit <= PERMITS_MAX && readU32(bytes, start + LOCK_FLOW) === 0;
 }

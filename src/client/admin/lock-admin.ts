@@ -55,6 +55,8 @@ export interface LockInfo {
   readonly partition: number;
   /** The full length of the key, in bytes. In a listing, `key` is truncated to the first 1024 bytes. */
   readonly keyBytes: number;
+  /** The number of permits that can be held at a time, if the lock is used as a semaphore. */
+  readonly limit?: number;
   /** The holders of the lock. The list may be shorter than `holderCount`. */
   readonly holders: readonly LockHolder[];
   /** The total number of holders. */

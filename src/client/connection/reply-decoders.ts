@@ -193,6 +193,8 @@ export interface Grant {
   readonly content: Content | null;
   /** True if the content was omitted because the key has a change that is not in the durable store yet (S11). */
   readonly awaitsStore: boolean;
+  /** The slots of a semaphore that were granted (C24). */
+  readonly slots?: readonly number[];
 }
 
 /** A key's undecoded value and revision. If the key does not exist, `bytes` is null and `revision` is 0n. */
@@ -204,6 +206,10 @@ export interface Content {
 export function readGrant({ buffer, bodyStart, bodyEnd }: FrameDecoder): Grant {
   const token = readBigU64(buffer, bodyStart + codec.LOCKED_EPOCH);
   const at = bodyStart + codec.LOCKED_GOT;
+  if (bodyEnd > at && buffer[at] === codec.GotFlag.slots) {
+    const slots = Array.from({ length: (bodyEnd - at - 1) >>> 1 }, (_, index) => readU16(buffer, at + 1 + 2 * index));
+    return { token, content: null, awaitsStore: false, slots };
+  }
   if (bodyEnd - at >= codec.GOT_VALUE) return { token, content: contentIn(buffer, at, bodyEnd), awaitsStore: false };
   return { token, content: null, awaitsStore: bodyEnd > at + 1 && buffer[at + 1] === 1 };
 }

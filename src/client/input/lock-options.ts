@@ -145,8 +145,10 @@ export interface LockSettings extends WaitSettings {
   readonly renew: boolean;
   readonly delayMs: number;
   readonly label: string;
-  /** True only for the lock of a registration, which does not wait for the grace period after a restart (C22). */
-  readonly skipsGrace: boolean;
+  /** `LOCK_SKIPS_GRACE` for a registration (C22), `LOCK_STEALS` for a stolen Web Lock (C30), and otherwise 0. */
+  readonly flags: number;
+  /** The number of permits and the limit if the request is for a semaphore (C24), and otherwise null. */
+  readonly permits: { readonly count: number; readonly limit: number } | null;
 }
 
 interface Defaults {
@@ -183,7 +185,8 @@ export function lockSettings(options: LockOptions, defaults: Defaults): LockSett
     renew,
     delayMs,
     label,
-    skipsGrace: false,
+    flags: 0,
+    permits: null,
   };
 }
 

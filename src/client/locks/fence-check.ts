@@ -6,16 +6,17 @@ import { KeyvalError } from '../../errors.ts';
 import type { Fence } from '../input/fence.ts';
 import type { HeldLock } from './held-lock.ts';
 import { Lock } from './lock.ts';
+import { Permit } from './permit.ts';
 
 /**
- * Returns the lock that a fence refers to: the grant of a `Lock` handle, or the lock with the fence's key and token in
+ * Returns the lock that a fence refers to: the grant of a `Lock` or `Permit`, or the lock with the fence's key and token in
  * one of `sessions`. Returns null if there is no match.
  */
 export function heldUnder(
   fence: Fence,
   sessions: Iterable<{ heldUnder(fence: Fence): HeldLock | null }>,
 ): HeldLock | null {
-  if (fence instanceof Lock) return fence.grant;
+  if (fence instanceof Lock || fence instanceof Permit) return fence.grant;
   for (const session of sessions) {
     const held = session.heldUnder(fence);
     if (held !== null) return held;

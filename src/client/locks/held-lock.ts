@@ -45,6 +45,8 @@ export class HeldLock<O extends LockOwner = LockOwner> {
   handles = 1;
   /** The lock-delay in milliseconds: how long the key stays locked after the lock is lost (L13). */
   delayMs = 0;
+  /** The slots that were granted, if the lock is used as a semaphore (C24). */
+  slots: readonly number[] | undefined = undefined;
   state: 'held' | 'storing' | 'released' | 'lost' = 'held';
   /** True if an operator may have broken the lock while a release that stores a value was in flight. */
   mayBeBroken = false;

@@ -12,8 +12,8 @@ import * as op from '../../protocol/opcode.ts';
 import { tooEarlyMs } from '../../protocol/too-early.ts';
 import {
   conversionPayload,
-  LOCK_SKIPS_GRACE,
   lockPayload,
+  permitsPayload,
   WAIT_FOREVER,
   WantSpan,
   WriteFlag,
@@ -80,10 +80,7 @@ export class LockRequests {
 
   /** Requests a lock and resolves with its grant. `flow` is the requesting flow's `Flow.tag`, or 0 outside a flow. */
   acquire(key: Key, settings: LockSettings, flow: number): Promise<Granted> {
-    const { delayMs, label } = settings;
-    const mode = settings.skipsGrace ? settings.mode | LOCK_SKIPS_GRACE : settings.mode;
-    const isPlain = mode === LockMode.exclusive && flow === 0 && delayMs === 0 && label === '';
-    const payload = isPlain ? null : lockPayload(mode, flow, delayMs, label);
+    const payload = payloadOf(settings, flow);
     const nowMs = this.#nowMs;
     const wanted = { key, settings, payload, untilMs: nowMs + settings.waitMs };
     return new Promise((resolve, reject) => this.#begin(wanted, nowMs, settings.waitMs, resolve, reject));
@@ -255,6 +252,12 @@ export class LockRequests {
     setToken(want, token);
     this.#dispatcher.submit(want);
   }
+}
+
+function payloadOf({ mode, flags, permits, delayMs, label }: LockSettings, flow: number): Uint8Array | null {
+  if (permits !== null) return permitsPayload(permits.count, permits.limit, delayMs, label);
+  const isPlain = mode === LockMode.exclusive && flags === 0 && flow === 0 && delayMs === 0 && label === '';
+  return isPlain ? null : lockPayload(mode | flags, flow, delayMs, label);
 }
 
 /**

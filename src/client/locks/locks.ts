@@ -115,6 +115,7 @@ export class Locks<V> implements LockHost<V> {
     this.#assertAttached(operation);
     const held = new HeldLock(this, operation, flow, grant.token, settings.mode);
     held.delayMs = settings.delayMs;
+    held.slots = grant.slots;
     held.leaseMs = Math.min(settings.leaseMs, this.#dispatcher.session.leaseMs);
     // The lock's lifetime starts at the grant, not when the request was queued.
     if (!settings.renew) held.untilMs = this.#nowMs + held.leaseMs;
@@ -374,7 +375,10 @@ export class Locks<V> implements LockHost<V> {
     this.#requests.isHeld(held).then((isHeld) => {
       if (!isHeld && held.state === 'storing') held.mayBeBroken = true;
       if (isHeld || held.state !== 'held' || held.token !== token || held.endConversion !== null) return;
-      held.lose('broken', 'an operator broke it; its node reports that it is no longer held with this token');
+      held.lose(
+        'broken',
+        'an operator broke it or another client stole it; its node reports that it is no longer held with this token',
+      );
       this.#drop(held);
       // The query may have come too early, so release the lock in case the node does hold it.
       void this.#releases.releaseSilently(held);

@@ -178,9 +178,7 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
   }
 
   get #freshReadOptions(): ReadOptions {
-    return this.#defaultReadFlags === ReadsFlag.stale || this.#defaultReadFlags === CACHED_READ
-      ? { reads: 'strict' }
-      : {};
+    return freshReadFlagsOf(this.#defaultReadFlags) === this.#defaultReadFlags ? {} : { reads: 'strict' };
   }
 
   /**
@@ -425,4 +423,9 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
     validateOptions(tables.batch, options);
     return runBatch(this, operations, options);
   }
+}
+
+/** @internal Returns the flags of a read that never returns a stale or cached value, given the client's default flags. */
+export function freshReadFlagsOf(flags: number): number {
+  return flags === ReadsFlag.stale || flags === CACHED_READ ? ReadsFlag.strict : flags;
 }

@@ -13,10 +13,11 @@ import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import { GETK, LCKK } from '../../protocol/opcode.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { operationOf } from '../../protocol/operations.ts';
-import { skipsGrace } from '../../protocol/write.ts';
+import { lockFlagsOf } from '../../protocol/write.ts';
 import type { CachedRead } from '../cache/cached-reads.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Outline } from '../connection/reply-decoders.ts';
+import type { Codec } from '../input/codecs.ts';
 import type { Fence } from '../input/fence.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { NO_SEQUENCE } from './session.ts';
@@ -141,6 +142,8 @@ export class Operation {
   /** The index of this request in the `Bag` of pending lock requests, or -1 if it is not in the bag. */
   place = -1;
   done = false;
+  /** The codec for the value that is read, or null for the client's codec. */
+  codec: Codec<unknown> | null = null;
   /** Removes the listener on the caller's AbortSignal. */
   unlisten: (() => void) | null = null;
 
@@ -156,7 +159,7 @@ export class Operation {
 
   /** The oldest protocol version of a node that understands this request. */
   get version(): number {
-    if (this.opcode === LCKK && this.payload !== null && skipsGrace(this.payload, 0, this.payload.length))
+    if (this.opcode === LCKK && this.payload !== null && lockFlagsOf(this.payload, 0, this.payload.length) > 0)
       return RECOVERY_VERSION;
     return this.span > 0 ? this.row.minVersionWithSpan : this.row.minVersion;
   }

@@ -78,7 +78,11 @@ export class Replies {
     try {
       if (operation.shape === answers.Shape.outline) return this.#onOutline(link, operation, frame);
       if (!answers.isFragmented(frame))
-        return this.#resolveRead(link, operation, answers.readGot(frame, operation.shape, this.#decode));
+        return this.#resolveRead(
+          link,
+          operation,
+          answers.readGot(frame, operation.shape, operation.codec ?? this.#decode),
+        );
       this.#fragments.begin(link, operation, answers.bodyOf(frame));
     } catch (error) {
       this.#reject(link, operation, decodeError(error));
@@ -120,7 +124,7 @@ export class Replies {
     const whole = this.#fragments.add(link, operation, frame);
     if (whole === null) return;
     try {
-      this.#resolveRead(link, operation, answers.readWhole(whole, operation.shape, this.#decode));
+      this.#resolveRead(link, operation, answers.readWhole(whole, operation.shape, operation.codec ?? this.#decode));
     } catch (error) {
       this.#reject(link, operation, decodeError(error));
     }

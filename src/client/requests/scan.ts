@@ -8,13 +8,13 @@ import { bytes, flag, type Kinds, number, OptionTable } from '../../base/option-
 import { KeyvalError } from '../../errors.ts';
 import { isCachedRead, ReadsFlag, ScanFlag } from '../../protocol/client-codec.ts';
 import { SCAN_PAGE_ENTRIES_MAX } from '../../protocol/limits.ts';
-import type { Client } from '../client.ts';
 import type { Entry } from '../connection/reply-decoders.ts';
 import type { Codec } from '../input/codecs.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { type ReadOptions, type RequestOptions, readKinds, validateOptions } from '../input/request-options.ts';
 import { requestBody } from './body-request.ts';
 import type { Dispatcher } from './dispatcher.ts';
+import type { KeyRequests } from './key-requests.ts';
 import { type KeySpan, spanAfter, spanOf } from './key-span.ts';
 import { RangePages } from './range-pages.ts';
 import { type PageEntry, type PageReader, readEntries, type ScannedEntry, withoutValue } from './scan-entries.ts';
@@ -52,7 +52,7 @@ const DEFAULT_PAGE_SIZE = 1000;
 
 /** The parts of a client that a scan uses. */
 export interface ScanParts<V> {
-  readonly client: Client<V>;
+  readonly client: KeyRequests<V>;
   readonly dispatcher: Dispatcher;
   readonly codec: Codec<V>;
   readonly readFlags: number;
@@ -141,7 +141,7 @@ function createReader<V>(parts: ScanParts<V>, options: ScanOptions): PageReader<
 
 /** Fetches a value that was too large for a page with a separate read. Returns null if the key has been deleted since. */
 async function fetchLarge<V>(
-  client: Client<V>,
+  client: KeyRequests<V>,
   entry: ScannedEntry<V>,
   options: ReadOptions,
 ): Promise<ScannedEntry<V> | null> {

@@ -26,6 +26,10 @@ export function sessionsText(partition: number, sessions: number): string {
   return `partition ${partition} has ${sessions} sessions and cannot accept another one right now`;
 }
 
+export function otherLimitText(limit: number): string {
+  return `the semaphore is in use with a limit of ${limit}; use the same limit everywhere, or change it while no client holds or awaits a permit`;
+}
+
 export const NOT_HOLDER_TEXT =
   'the key is ephemeral, so only the holder of its lock can change it, with registration.update or lock.put; to remove it, break the lock';
 export const IS_EPHEMERAL_TEXT =

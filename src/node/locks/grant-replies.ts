@@ -6,8 +6,10 @@
  * separately.
  */
 
+import { GotFlag } from '../../protocol/client-codec.ts';
 import { INLINE_VALUE_BYTES_MAX, KEY_BYTES_MAX } from '../../protocol/limits.ts';
-import { hasFlag, keyEndOf, WRITE_KEY, WriteFlag } from '../../protocol/write.ts';
+import { LKDK } from '../../protocol/opcode.ts';
+import { hasFlag, keyEndOf, LOCK_TAKES_PERMITS, lockFlagsOf, WRITE_KEY, WriteFlag } from '../../protocol/write.ts';
 import { requestStart } from '../../replication/entry-layout.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
 import { type ReplyTarget, replyLocked, replyLockedApart, replyLockedWith } from '../connection/reply.ts';
@@ -49,14 +51,40 @@ export class GrantReplies {
     const { log, state } = this.#partition;
     const request = requestStart(log, position);
     const keyEnd = keyEndOf(log.data, request);
+    if (lockFlagsOf(log.data, keyEnd, state.entry.end) === LOCK_TAKES_PERMITS) return this.#permitsAt(to, messageId);
+    if (!fetchesAt(log, position)) return replyLocked(to, messageId, state.epoch, state.operation);
     this.#granted(to, messageId, state.epoch, state.operation, log.data, request + WRITE_KEY, keyEnd);
   }
 
   /** Sends the grant reply for `request`, including the key's value if `fetches` is true. */
   answer(request: number, to: ReplyTarget, messageId: number, fetches: boolean): void {
-    if (fetches) return this.#withValue(request, to, messageId);
     const { requests } = this.#partition.state.locks;
+    if (requests.permits(request) > 0) return this.#withSlots(request, to, messageId);
+    if (fetches) return this.#withValue(request, to, messageId);
     replyLocked(to, messageId, requests.tokenEpoch(request), requests.tokenOperation(request));
+  }
+
+  /** Replies to the last applied entry, a request for permits. A duplicate's permits may have been released already. */
+  #permitsAt(to: ReplyTarget, messageId: number): void {
+    const { locks, attachments, entry, epoch, operation } = this.#partition.state;
+    const held = locks.heldFor(attachments.find(entry.attachEpoch, entry.attachOperation), entry.sequence);
+    if (held < 0) replyLocked(to, messageId, epoch, operation);
+    else this.answer(held, to, messageId, false);
+  }
+
+  #withSlots(request: number, to: ReplyTarget, messageId: number): void {
+    if (to.closed) return;
+    const { requests, permits } = this.#partition.state.locks;
+    const { frames } = to;
+    frames.begin(LKDK, messageId);
+    frames.u32(requests.tokenEpoch(request));
+    frames.u32(requests.tokenOperation(request));
+    frames.u8(GotFlag.slots);
+    for (let left = requests.permits(request), slot = -1; left > 0; left -= 1) {
+      slot = permits.nextSlot(request, slot + 1);
+      frames.u16(slot);
+    }
+    frames.end();
   }
 
   #withValue(request: number, to: ReplyTarget, messageId: number): void {

@@ -42,13 +42,12 @@ interface Pending {
 
 export class LockBreaks {
   readonly #partition: LockingPartition;
+  readonly #listener = (loss: Loss): void => this.#onLoss(loss);
   #pending: Pending[] = [];
-  /** The number of lock losses that have already been processed. */
-  #seen: number;
 
   constructor(partition: LockingPartition) {
     this.#partition = partition;
-    this.#seen = partition.state.losses.added;
+    partition.state.losses.listener = this.#listener;
   }
 
   /**
@@ -111,16 +110,12 @@ export class LockBreaks {
     return primary.append(kind, this.#partition.logTimeMs(), body, 0, body.length);
   }
 
-  /** Notifies the holders of locks that the last applied entry broke, and completes finished break requests. */
+  /** Completes the break requests whose entries have been applied. */
   onApplied(): void {
-    const { losses } = this.#partition.state;
-    if (this.#seen !== losses.added) {
-      for (const loss of losses.from(this.#seen)) this.#onLoss(loss);
-      this.#seen = losses.added;
-    }
     if (this.#pending.length > 0) this.#settle();
   }
 
+  /** Notifies the holder of a lock that the current entry breaks. */
   #onLoss(loss: Loss): void {
     if (loss.cause !== LossCause.broken && loss.cause !== LossCause.delayEnded) return;
     for (const pending of this.#pending) if (hasKey(pending.key, loss)) pending.losses.push(loss);
@@ -162,6 +157,8 @@ export class LockBreaks {
    * commit their entries (R16).
    */
   end(): void {
+    const { losses } = this.#partition.state;
+    if (losses.listener === this.#listener) losses.listener = null;
     const pending = this.#pending;
     this.#pending = [];
     for (const { done } of pending) done(null);

@@ -46,12 +46,18 @@ export class LockDelays {
   #append(request: number, nowMs: number): void {
     const { requests } = this.#locks;
     const slot = requests.lock(request);
-    const length = this.#locks.keyLength(slot);
-    const body = new Uint8Array(layout.EXPIRE_KEY + length);
-    writeU32(body, 0, requests.tokenEpoch(request));
-    writeU32(body, 4, requests.tokenOperation(request));
-    writeU16(body, layout.EXPIRE_KEY_LENGTH, length);
-    this.#locks.copyKey(slot, body, layout.EXPIRE_KEY);
+    const body = endDelayBody(this.#locks, slot, requests.tokenEpoch(request), requests.tokenOperation(request));
     this.#primary.append(EntryKind.endDelay, nowMs, body, 0, body.length);
   }
+}
+
+/** Returns the body of an `endDelay` entry for the lock in `slot` and the token (epoch, operation). */
+export function endDelayBody(locks: LockTable, slot: number, epoch: number, operation: number): Uint8Array {
+  const length = locks.keyLength(slot);
+  const body = new Uint8Array(layout.EXPIRE_KEY + length);
+  writeU32(body, 0, epoch);
+  writeU32(body, 4, operation);
+  writeU16(body, layout.EXPIRE_KEY_LENGTH, length);
+  locks.copyKey(slot, body, layout.EXPIRE_KEY);
+  return body;
 }

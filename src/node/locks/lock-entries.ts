@@ -14,12 +14,19 @@ import {
   LOCK_DELAY,
   LOCK_FLOW,
   LOCK_LABEL,
+  LOCK_LIMIT,
   LOCK_MODE,
+  LOCK_PERMITS,
+  LOCK_PERMITS_LABEL,
+  LOCK_SKIPS_GRACE,
+  LOCK_STEALS,
+  LOCK_TAKES_PERMITS,
+  lockFlagsOf,
   requestedMode,
-  skipsGrace,
   WriteFlag,
 } from '../../protocol/write.ts';
 import type { Attachment } from '../../replication/attachment.ts';
+import type { Attachments } from '../../replication/attachments.ts';
 import * as layout from '../../replication/entry-layout.ts';
 import { RecordStatus } from '../../replication/outcomes.ts';
 import type { EntryView } from '../partition/entry-view.ts';
@@ -30,6 +37,7 @@ const utf8 = new TextDecoder('utf-8', { ignoreBOM: true });
 /** Receives the result of applying a log entry. */
 interface Outcome {
   readonly losses: Losses;
+  readonly attachments: Pick<Attachments, 'atSlot'>;
   queuedRequest: number;
   refuse(status: number, epoch: number, operation: number): void;
 }
@@ -56,21 +64,40 @@ export class LockEntries {
   acquire(attachment: number, sequence: number): void {
     if (this.#entry.namedOperation !== 0) return this.#convert(attachment, sequence);
     const { data, keyStart, keyEnd, epoch, operation, timeMs, span } = this.#entry;
-    if (!skipsGrace(data, keyEnd, this.#entry.end)) this.hasOnlyEarlyLocks = false;
+    const flags = lockFlagsOf(data, keyEnd, this.#entry.end);
+    if (flags !== LOCK_SKIPS_GRACE) this.hasOnlyEarlyLocks = false;
     else if (this.#locks.size === 0 && this.#outcome.losses.added === 0) this.hasOnlyEarlyLocks = true;
-    const request = this.#request(attachment, sequence);
+    const request = this.#request(attachment, sequence, flags);
+    const stolen = flags === LOCK_STEALS ? this.#locks.find(data, keyStart, keyEnd) : NONE;
+    if (stolen >= 0) return this.#steal(stolen, request);
     const outcome = this.#locks.acquire(data, keyStart, keyEnd, request, epoch, operation, timeMs, span > 0);
     this.#setOutcome(outcome, request);
   }
 
-  #request(attachment: number, sequence: number): number {
+  #steal(slot: number, request: number): void {
+    const { epoch, operation, timeMs } = this.#entry;
+    const { requests } = this.#locks;
+    const { attachments } = this.#outcome;
+    const by = attachments.atSlot(requests.attachment(request))?.name ?? '';
+    this.#locks.steal(slot, request, epoch, operation, timeMs, (held) => {
+      const holder = attachments.atSlot(requests.attachment(held));
+      this.lost(held, holder, holder === null ? LossCause.delayEnded : LossCause.broken, by);
+    });
+    this.#granted(request);
+  }
+
+  #request(attachment: number, sequence: number, flags: number): number {
     const { data, keyEnd, end } = this.#entry;
     const { requests } = this.#locks;
     if (keyEnd === end) return requests.take(attachment, sequence, LockMode.exclusive, 0);
     const mode = requestedMode(data, keyEnd, end);
     const request = requests.take(attachment, sequence, mode, readU32(data, keyEnd + LOCK_FLOW));
     requests.setDelay(request, readU32(data, keyEnd + LOCK_DELAY));
-    if (end > keyEnd + LOCK_LABEL) requests.setLabel(request, utf8.decode(data.subarray(keyEnd + LOCK_LABEL, end)));
+    const takesPermits = flags === LOCK_TAKES_PERMITS;
+    if (takesPermits)
+      requests.setPermits(request, readU16(data, keyEnd + LOCK_PERMITS), readU16(data, keyEnd + LOCK_LIMIT));
+    const label = keyEnd + (takesPermits ? LOCK_PERMITS_LABEL : LOCK_LABEL);
+    if (end > label) requests.setLabel(request, utf8.decode(data.subarray(label, end)));
     return request;
   }
 
@@ -78,7 +105,8 @@ export class LockEntries {
     const { data, keyEnd, epoch, operation, timeMs, span } = this.#entry;
     const held = this.holding(attachment, readI32(data, keyEnd + LOCK_FLOW));
     if (held === NONE) return this.#outcome.refuse(RecordStatus.notHeld, 0, 0);
-    if (this.#locks.conversionOf(held) !== undefined) return this.#outcome.refuse(RecordStatus.busy, 0, 0);
+    const canConvert = this.#locks.conversionOf(held) === undefined && this.#locks.requests.permits(held) === 0;
+    if (!canConvert) return this.#outcome.refuse(RecordStatus.busy, 0, 0);
     const mode = data[keyEnd + LOCK_MODE] as number;
     const present = this.#locks.requests.mode(held);
     const isStep = isDownward(present, mode) || isDownward(mode, present);
@@ -91,8 +119,15 @@ export class LockEntries {
     if (outcome === AcquireOutcome.granted) return this.#granted(request);
     if (outcome === AcquireOutcome.busy) return this.#outcome.refuse(RecordStatus.busy, epoch, operation);
     if (outcome === AcquireOutcome.deadlock) return this.#outcome.refuse(RecordStatus.deadlock, 0, 0);
+    if (outcome === AcquireOutcome.otherLimit) return this.#outcome.refuse(RecordStatus.otherLimit, 0, this.#limit);
     this.#outcome.refuse(RecordStatus.queued, epoch, operation);
     this.#outcome.queuedRequest = request;
+  }
+
+  /** The limit of the semaphore on the current entry's key. */
+  get #limit(): number {
+    const { data, keyStart, keyEnd } = this.#entry;
+    return this.#locks.permits.limitOf(this.#locks.find(data, keyStart, keyEnd));
   }
 
   #granted(request: number): void {
@@ -273,7 +308,7 @@ export class LockEntries {
 
   /**
    * Applies the end of a lock-delay by releasing the lost grants that have the entry's fencing token (L13). Several
-   * grants can share one token.
+   * grants can share one token. An entry without a token only lets the next waiter take free permits (C24).
    */
   endDelay(): void {
     const { data, body, end, timeMs } = this.#entry;
@@ -283,6 +318,7 @@ export class LockEntries {
     if (slot < 0) return;
     const epoch = readU32(data, body);
     const operation = readI32(data, body + 4);
+    if (epoch === 0) return this.#settle(slot);
     // An entry that carries an operator's name ends the delay even if it has not expired.
     const untilMs = keyEnd < end ? Number.POSITIVE_INFINITY : timeMs;
     const by = utf8.decode(data.subarray(keyEnd, end));

@@ -94,6 +94,7 @@ export function lockFacts(partition: PartitionPrimary, slot: number, extent: Ext
     ...keyNameOf(shown),
     partition: partition.id,
     keyBytes: key.length,
+    ...(locks.permits.limitOf(slot) > 0 && { limit: locks.permits.limitOf(slot) }),
     holders,
     holderCount,
     waiters,
@@ -115,6 +116,7 @@ function ownerFacts(partition: PartitionPrimary, request: number, mode: number):
     flow: requests.flow(request) >>> 1,
     mode,
     label: requests.label(request),
+    ...(requests.permits(request) > 0 && { permits: requests.permits(request) }),
   };
 }
 

@@ -25,6 +25,7 @@ import { LockDelays } from './lock-delays.ts';
 import type { LockLosses } from './lock-losses.ts';
 import { LockNotices } from './lock-notices.ts';
 import { LockWaits } from './lock-waits.ts';
+import { PermitGrants } from './permit-grants.ts';
 
 const NONE = -1;
 
@@ -41,6 +42,8 @@ export interface LockingPartition {
   readonly lease: { readonly holds: boolean };
   logTimeMs(): number;
   changed(): void;
+  /** Schedules background work for the end of the event-loop turn, which includes `PermitGrants.appendDue`. */
+  clearSoon(): void;
   /** Whether too many entries are uncommitted to accept another one. */
   readonly isBackedUp: boolean;
   hasRoomForRecord(attachment: number, sequence: number, lowestUnanswered: number): boolean;
@@ -52,6 +55,7 @@ export class PrimaryLocks {
   readonly grants: GrantReplies;
   readonly waits: LockWaits;
   readonly breaks: LockBreaks;
+  readonly permits: PermitGrants;
   readonly #partition: LockingPartition;
   readonly #losses: Pick<LockLosses, 'add'>;
   readonly #delays: LockDelays;
@@ -64,6 +68,7 @@ export class PrimaryLocks {
     this.grants = new GrantReplies(partition);
     this.waits = new LockWaits(this.grants);
     this.breaks = new LockBreaks(partition);
+    this.permits = new PermitGrants(state.locks, primary);
     this.#delays = new LockDelays(state.locks, primary);
     this.#notices = new LockNotices(id, state.locks);
   }
@@ -84,7 +89,11 @@ export class PrimaryLocks {
    */
   onApplied(kind: number): void {
     const { locks } = this.#partition.state;
-    for (let index = 0; index < locks.grantedCount; index += 1) this.waits.granted(locks.granted[index] as number);
+    for (let index = 0; index < locks.grantedCount; index += 1) {
+      const request = locks.granted[index] as number;
+      this.waits.granted(request);
+      if (this.permits.onGranted(request)) this.#partition.clearSoon();
+    }
     for (let index = 0; index < locks.endedCount; index += 1)
       this.waits.ended(locks.ended[index] as number, kind === EntryKind.detach);
     this.breaks.onApplied();
@@ -167,7 +176,8 @@ export class PrimaryLocks {
     const now = partition.logTimeMs();
     const waitsEnd = this.#endWaits(now);
     const delaysEnd = this.#delays.endDue(now);
-    if (waitsEnd || delaysEnd) partition.changed();
+    const grantsPermits = this.permits.hasWork && this.permits.appendDue(now) > 0;
+    if (waitsEnd || delaysEnd || grantsPermits) partition.changed();
   }
 
   #endWaits(now: number): boolean {

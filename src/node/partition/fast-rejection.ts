@@ -12,7 +12,9 @@ import { WriteKind } from '../../protocol/operations.ts';
 import {
   converts,
   keyEndOf,
+  lockFlagsOf,
   requestedMode,
+  skipsGrace,
   WRITE_EPOCH,
   WRITE_FLAGS,
   WRITE_KEY,
@@ -51,6 +53,7 @@ export function rejectWithoutEntry(
   if ((flags & WriteFlag.onlyAttempt) === 0) return false;
   if (kind === WriteKind.acquire) {
     if (readU48(bytes, start + WRITE_SPAN) > 0 || converts(bytes, start)) return false;
+    if (lockFlagsOf(bytes, keyEnd, end) > 0 && !skipsGrace(bytes, keyEnd, end)) return false;
     const lock = state.locks.find(bytes, keyStart, keyEnd);
     if (lock < 0 || state.locks.isFreeFor(lock, requestedMode(bytes, keyEnd, end)) || !lease.holds) return false;
     replyFail(to, messageId, 'KV_LOCK_BUSY', BUSY_TEXT);

@@ -22,6 +22,7 @@ import {
   NOT_HELD_TEXT,
   NOT_HOLDER_TEXT,
   NOT_INTEGER_TEXT,
+  otherLimitText,
 } from '../connection/texts.ts';
 import { ApplyStatus } from './partition-state.ts';
 
@@ -54,6 +55,8 @@ export function replyOutcome(
       return replyFail(to, messageId, 'KV_LOCK_BUSY', BUSY_TEXT);
     case ApplyStatus.deadlock:
       return replyFail(to, messageId, 'KV_DEADLOCK', CONVERSION_DEADLOCK_TEXT);
+    case ApplyStatus.otherLimit:
+      return replyFail(to, messageId, 'KV_USAGE', otherLimitText(operation));
     case ApplyStatus.notHeld:
       return replyFail(to, messageId, 'KV_NOT_HELD', NOT_HELD_TEXT);
     case ApplyStatus.fenced:

@@ -36,7 +36,6 @@ import { attachmentIn, rejectIfForeignAttachment } from '../connection/session-o
 import { NO_COMMANDER_TEXT, NO_SESSION_TEXT, refusalText, sessionsText } from '../connection/texts.ts';
 import type { NodeContext } from '../context.ts';
 import type { DurablePartition } from '../durable/durable-partition.ts';
-import { fetchesAt } from '../locks/grant-replies.ts';
 import { PrimaryLocks } from '../locks/primary-locks.ts';
 import { addsDeadline, bytesAddedBy, exceedsBatchBacklog, hasTooManyWaits, isBackedUp } from './admission.ts';
 import { EpochLease } from './epoch-lease.ts';
@@ -431,6 +430,7 @@ export class PartitionPrimary {
     if (!this.writable) return 0;
     let cleared = this.sessionEnds.clear(most);
     if (cleared < most) cleared += this.#expiry.appendDue(this.#clearedUntilMs, this.logTimeMs(), most - cleared);
+    if (this.locks.permits.hasWork) cleared += this.locks.permits.appendDue(this.logTimeMs());
     if (cleared > 0) this.changed();
     return cleared;
   }
@@ -445,8 +445,7 @@ export class PartitionPrimary {
       log.setOwner(position, null, 0);
       const { status, epoch, operation, payloadHigh, payloadLow } = state;
       const at = to.frames.length;
-      if (status === ApplyStatus.granted && fetchesAt(log, position))
-        this.locks.grants.grantedAt(position, to, messageId);
+      if (status === ApplyStatus.granted) this.locks.grants.grantedAt(position, to, messageId);
       else replyOutcome(kind, status, to, messageId, epoch, operation, payloadHigh, payloadLow);
       const request = requestStart(log, position);
       this.#gateFor(kind, log.data, request)?.holdWrite(to, at, kind, log.data, request, state.entry.end);

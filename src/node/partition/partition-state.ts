@@ -56,6 +56,7 @@ export const ApplyStatus = {
   forgotten: 14,
   notHolder: 15,
   isEphemeral: 16,
+  otherLimit: 17,
 } as const;
 
 const NONE = -1;

@@ -17,6 +17,8 @@ import {
   fenceLength,
   hasFlag,
   keyEndOf,
+  LOCK_STEALS,
+  lockFlagsOf,
   lockKeyEnd,
   Payload,
   uploadIn,
@@ -91,6 +93,8 @@ export class UserGate implements FrameHandler {
     const { buffer, bodyStart, bodyEnd } = from.decoder;
     const keyEnd = keyEndOf(buffer, bodyStart);
     if (keyEnd > bodyEnd) return rejectTruncated(from);
+    const steals = row.payload === Payload.lock && (lockFlagsOf(buffer, keyEnd, bodyEnd) & LOCK_STEALS) !== 0;
+    if (steals && !requireRight(from, 'admin', keyStart, keyEnd)) return false;
     if (admitsKey(from, row, keyStart, keyEnd) && admitsFence(from, keyStart, keyEnd))
       return row.payload !== Payload.rows || admitsRows(from, keyEnd);
     // A write consumes its uploaded value even if it is rejected.

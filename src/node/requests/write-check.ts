@@ -10,10 +10,12 @@ import {
   hasFlag,
   hasValue,
   keyEndOf,
+  LOCK_STEALS,
+  LOCK_TAKES_PERMITS,
+  lockFlagsOf,
   lockKeyEnd,
   Payload,
   payloadExcess,
-  skipsGrace,
   WRITE_KEY,
 } from '../../protocol/write.ts';
 import type { Connection } from '../connection/connection.ts';
@@ -53,14 +55,16 @@ export function checkWrite(
     return REFUSED;
   }
   if (payload === Payload.lock && rejectIfDelayTooLong(from, messageId, bytes, start, keyEnd, end)) return REFUSED;
-  if (
-    payload === Payload.lock &&
-    skipsGrace(bytes, keyEnd, end) &&
-    rejectIfOlder(context.clusterMap, from, messageId, 'register', RECOVERY_VERSION)
-  )
+  const lockFlags = payload === Payload.lock ? lockFlagsOf(bytes, keyEnd, end) : 0;
+  if (lockFlags !== 0 && rejectIfOlder(context.clusterMap, from, messageId, featureOf(lockFlags), RECOVERY_VERSION))
     return REFUSED;
   if (rejectIfUnsupported(context.clusterMap, from, messageId, row, bytes, start)) return REFUSED;
   return rejectIfLate(context.stopping, from, messageId, bytes, start) ? REFUSED : keyEnd;
+}
+
+function featureOf(lockFlags: number): string {
+  if (lockFlags === LOCK_TAKES_PERMITS) return 'a semaphore';
+  return lockFlags === LOCK_STEALS ? 'stealing a lock' : 'register';
 }
 
 /**

@@ -5,10 +5,11 @@
  */
 import { ByteReader } from '../../base/byte-reader.ts';
 import { hexOf } from '../../base/bytes.ts';
-import { isCompatible, isDownward, LOCK_MODES } from '../../base/lock-mode.ts';
+import { isCompatible, isDownward, LOCK_MODES, LockMode } from '../../base/lock-mode.ts';
 import type { Conversion } from '../../lock/conversions.ts';
 import type { RequestInfo } from '../../lock/requests.ts';
 import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
+import { PERMITS_MAX } from '../../protocol/write.ts';
 import { NAME_BYTES_MAX, SLOTS_MAX } from '../../replication/attachments.ts';
 import { isStoredOutcome, RECORDS_MAX, RecordStatus } from '../../replication/outcomes.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
@@ -29,12 +30,19 @@ interface LoadedRequest {
   readonly label: string;
 }
 
+interface LoadedPermits {
+  readonly limit: number;
+  readonly count: number;
+  readonly slots: readonly number[];
+}
+
 interface LoadedConversion {
   readonly number: number;
   readonly conversion: Conversion;
 }
 
 const NONE = -1;
+const NO_PERMITS: LoadedPermits = { limit: 0, count: 0, slots: [] };
 const utf8 = new TextDecoder('utf-8', { ignoreBOM: true });
 
 export class ControlLoader {
@@ -47,6 +55,7 @@ export class ControlLoader {
   readonly #modes: number[] = [];
   /** The loaded lock requests by request number. They are buffered until all have arrived. */
   readonly #requests: Map<number, LoadedRequest> = new Map();
+  readonly #permits: Map<number, LoadedPermits> = new Map();
   readonly #conversions: Map<number, LoadedConversion> = new Map();
   readonly #previousModes: Map<number, LoadedConversion> = new Map();
   /** Lock requests and mode conversions in snapshot order, which is also their order in the lock queues. */
@@ -155,6 +164,19 @@ export class ControlLoader {
     this.#queueOrder.push(request);
   }
 
+  permits(bytes: Uint8Array, start: number, end: number): void {
+    const reader = new ByteReader(bytes, start, end);
+    const limit = reader.u16();
+    const count = reader.u16();
+    const slots = Array.from({ length: reader.remaining >>> 1 }, () => reader.u16());
+    const request = this.#queueOrder.at(-1);
+    const isOfRequest = request !== undefined && 'facts' in request && !this.#permits.has(request.number);
+    expect(isOfRequest && request.facts.mode === LockMode.concurrentWrite, 'permits do not follow their request');
+    expect(reader.isComplete && count >= 1 && count <= limit && limit <= PERMITS_MAX, 'invalid number of permits');
+    expect(slots.length === (request.state === RequestState.waiting ? 0 : count), 'wrong number of permit slots');
+    this.#permits.set(request.number, { limit, count, slots });
+  }
+
   conversion(bytes: Uint8Array, start: number, end: number): void {
     const reader = new ByteReader(bytes, start, end);
     const number = reader.u32();
@@ -168,6 +190,7 @@ export class ControlLoader {
     const request = this.#requests.get(number);
     const isOfLock = request?.state === RequestState.granted && request.lock === this.#lock;
     expect(isOfLock, 'a lock conversion refers to a request that does not hold the lock');
+    expect(!this.#permits.has(number), 'a lock conversion refers to a request for permits');
     const [weaker, stronger] = isFormer ? [mode, request.facts.mode] : [request.facts.mode, mode];
     expect(isDownward(stronger, weaker), 'a lock conversion does not lead to a stronger mode');
     const conversions = isFormer ? this.#previousModes : this.#conversions;
@@ -224,7 +247,11 @@ export class ControlLoader {
     if (state === RequestState.waiting) requests.wait(number, sinceMs);
     else requests.grant(number, epoch, operation, sinceMs);
     if (state === RequestState.abandoned) requests.abandon(number, untilMs);
+    const { limit, count, slots } = this.#permits.get(number) ?? NO_PERMITS;
+    expect(count === 0 || (locks.permits.limitOf(lock) || limit) === limit, 'a semaphore has several limits');
+    requests.setPermits(number, count, limit);
     locks.restoreRequest(number);
+    for (const slot of slots) expect(locks.permits.restore(number, slot), 'a permit slot is invalid or held twice');
   }
 }
 

@@ -98,7 +98,8 @@ function writeLocks(writer: ByteWriter, locks: LockTable): void {
   }
 }
 
-function writeRequest(writer: ByteWriter, { requests }: LockTable, request: number): void {
+function writeRequest(writer: ByteWriter, locks: LockTable, request: number): void {
+  const { requests } = locks;
   const label = utf8.encode(requests.label(request));
   const attachment = requests.attachment(request);
   beginPart(writer, Part.request, layout.REQUEST_BYTES + label.length);
@@ -114,6 +115,18 @@ function writeRequest(writer: ByteWriter, { requests }: LockTable, request: numb
   writer.u32(requests.delayMs(request));
   writer.u48(requests.untilMs(request));
   writer.bytes(label);
+  if (requests.permits(request) > 0) writePermits(writer, locks, request);
+}
+
+function writePermits(writer: ByteWriter, { requests, permits }: LockTable, request: number): void {
+  const slots = requests.isWaiting(request) ? 0 : requests.permits(request);
+  beginPart(writer, Part.permits, 4 + 2 * slots);
+  writer.u16(requests.permitLimit(request));
+  writer.u16(requests.permits(request));
+  for (let left = slots, slot = NONE; left > 0; left -= 1) {
+    slot = permits.nextSlot(request, slot + 1);
+    writer.u16(slot);
+  }
 }
 
 function stateOf(requests: Requests, request: number): number {

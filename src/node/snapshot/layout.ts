@@ -23,6 +23,7 @@
  *      6 request       A request for the preceding lock, in queue order with the holders first:
  *                      number u32 | state u8 (RequestState) | session slot u32 (2^32 − 1 if none) | sequence u32 |
  *                      token u32 u32 | sinceMs u48 | mode u8 | flow u32 | delayMs u32 | untilMs u48 | label
+ *     19 permits       Follows a request for permits: limit u16 | permits u16 | its slots, u16 each, unless it waits
  *     12 conversion    A mode conversion by a holder of the preceding lock, in queue order. Conversions from
  *                      the null mode appear among the waiting requests:
  *                      number u32 | former u8 (1 for the previous mode, 0 for the awaited mode) | mode u8 |
@@ -70,6 +71,7 @@ export const Part = {
   base: 16,
   earlyLocks: 17,
   feed: 18,
+  permits: 19,
 } as const;
 
 export const RequestState = { granted: 0, waiting: 1, abandoned: 2 } as const;

@@ -46,6 +46,7 @@ const sectionOf: Readonly<Record<number, number>> = {
   [Part.record]: Section.sessions,
   [Part.lock]: Section.locks,
   [Part.request]: Section.locks,
+  [Part.permits]: Section.locks,
   [Part.conversion]: Section.locks,
   [Part.held]: Section.held,
   [Part.waits]: Section.waits,
@@ -170,6 +171,8 @@ export class StateLoader {
         return this.#control.lock(bytes, start, end);
       case Part.request:
         return this.#control.request(bytes, start, end);
+      case Part.permits:
+        return this.#control.permits(bytes, start, end);
       case Part.conversion:
         return this.#control.conversion(bytes, start, end);
       case Part.held:

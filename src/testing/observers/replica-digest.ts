@@ -77,6 +77,8 @@ function wordsOf(requests: PartitionState['locks']['requests'], request: number)
     requests.tokenOperation(request),
     requests.mode(request),
     requests.flow(request),
+    requests.permits(request),
+    requests.permitLimit(request),
     requests.delayMs(request),
     requests.untilMs(request) % 2 ** 32,
     requests.label(request).length,

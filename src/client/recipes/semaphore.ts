@@ -1,0 +1,146 @@
+/** Implements `semaphore`. The lock table counts the permits, so they are queued, renewed and lost like locks (C24). */
+import { describeValue, type Kinds, number, OptionTable, text } from '../../base/option-table.ts';
+import { KeyvalError } from '../../errors.ts';
+import { PERMITS_MAX } from '../../protocol/write.ts';
+import type { ClientCore } from '../client-core.ts';
+import { defineInspect } from '../input/inspect.ts';
+import { type Key, keyTypeError } from '../input/key-buffer.ts';
+import { formatKey } from '../input/key-in-errors.ts';
+import type { LockOptions } from '../input/lock-options.ts';
+import { requestKinds, validateOptions } from '../input/request-options.ts';
+import { Permit } from '../locks/permit.ts';
+
+/** The options of `Semaphore.acquire`. Apart from `permits`, they have the same meaning as for a lock. */
+export interface AcquireOptions
+  extends Pick<LockOptions, 'waitMs' | 'signal' | 'timeoutMs' | 'leaseMs' | 'delayMs' | 'label'> {
+  /** The number of permits to acquire together, from 1 to the semaphore's limit. The default is 1. */
+  readonly permits?: number;
+}
+
+type Body<T> = (permit: Permit) => Promise<T> | T;
+
+const tryKinds: Kinds<Omit<AcquireOptions, 'waitMs'>> = {
+  ...requestKinds,
+  permits: number,
+  leaseMs: number,
+  delayMs: number,
+  label: text,
+};
+const acquireTable = new OptionTable<AcquireOptions>('acquire', { ...tryKinds, waitMs: number });
+const tryAcquireTable = new OptionTable<Omit<AcquireOptions, 'waitMs'>>('tryAcquire', tryKinds);
+
+/**
+ * Limits how many callers do something at a time, across all clients of the cluster. Requests are served in FIFO order,
+ * so a request for several permits is not overtaken by smaller ones. Permits are not reentrant.
+ * @example
+ * ```ts
+ * const gpus = kv.semaphore('gpu', 3);
+ * await gpus.withPermit(async ({ slots, signal }) => console.log(slots[0]?.index, signal.aborted));
+ * ```
+ */
+export class Semaphore {
+  /** The name of the semaphore, which is also the key of its lock. */
+  readonly name: Key;
+  /** The number of permits that can be held at a time. */
+  readonly limit: number;
+  readonly #core: Pick<ClientCore<unknown>, 'lock'>;
+
+  /** @internal Applications call `Client.semaphore`. */
+  constructor(core: Pick<ClientCore<unknown>, 'lock'>, name: Key, limit: number) {
+    if (typeof name !== 'string' && !(name instanceof Uint8Array)) throw keyTypeError(name);
+    if (!Number.isInteger(limit) || limit < 1 || limit > PERMITS_MAX) {
+      const problem = `must be an integer from 1 to ${PERMITS_MAX}, got ${describeValue(limit)}`;
+      throw new KeyvalError('KV_USAGE', `the limit of the semaphore ${formatKey(name)} ${problem}`);
+    }
+    this.#core = core;
+    this.name = name;
+    this.limit = limit;
+  }
+
+  /**
+   * Waits for free permits, by default without a time limit, and returns them. The client renews their lease until you
+   * release them.
+   * @throws KeyvalError KV_LOCK_BUSY if `waitMs` elapses; KV_ABORTED if the signal aborts; KV_USAGE if `permits` is out
+   *   of range or the semaphore is in use with another limit; KV_VERSION if the cluster has an old member.
+   * @example
+   * ```ts
+   * await using permit = await kv.semaphore('gpu', 3).acquire({ permits: 2, waitMs: 5000 });
+   * console.log(permit.slots.map(({ index }) => index));
+   * ```
+   */
+  async acquire(options: AcquireOptions = {}): Promise<Permit> {
+    validateOptions(acquireTable, options);
+    const { permits: count = 1, ...rest } = options;
+    const { name, limit } = this;
+    if (!Number.isInteger(count) || count < 1 || count > limit) {
+      const range = `from 1 to ${limit}, the limit of the semaphore ${formatKey(name)}`;
+      throw new KeyvalError('KV_USAGE', `permits must be an integer ${range}, got ${count}`);
+    }
+    const wanted = { ...rest, mode: 'concurrent-write', fetch: false } as const;
+    const lock = await this.#core.lock(name, wanted, { permits: { count, limit } }).catch((error: KeyvalError) => {
+      throw error.code === 'KV_LOCK_BUSY' ? this.#busyError(count, error) : error;
+    });
+    const { slots } = lock.grant;
+    if (slots?.length === count) return new Permit(lock, slots);
+    // A node has no slots to report for a retried request whose grant was broken in the meantime.
+    await lock[Symbol.asyncDispose]();
+    throw new KeyvalError('KV_LOCK_LOST', `the permit of ${formatKey(name)} was lost before its grant arrived`);
+  }
+
+  #busyError(count: number, cause: KeyvalError): KeyvalError {
+    const wanted = count === 1 ? 'no free permit' : `fewer than ${count} free permits`;
+    const advice = '`keyval locks show KEY` lists its holders and waiters';
+    const text = `the semaphore ${formatKey(this.name)} has ${wanted}, or earlier requests are waiting; ${advice}`;
+    return new KeyvalError('KV_LOCK_BUSY', text, { cause });
+  }
+
+  /**
+   * Acquires permits without waiting. Returns null if too few are free or another request is waiting.
+   * @throws KeyvalError the errors of {@link Semaphore.acquire}, except KV_LOCK_BUSY.
+   * @example
+   * ```ts
+   * await using permit = await kv.semaphore('gpu', 3).tryAcquire();
+   * if (permit === null) throw new Error('all GPUs are in use');
+   * ```
+   */
+  async tryAcquire(options: Omit<AcquireOptions, 'waitMs'> = {}): Promise<Permit | null> {
+    validateOptions(tryAcquireTable, options);
+    try {
+      return await this.acquire({ ...options, waitMs: 0 });
+    } catch (error) {
+      if (error instanceof KeyvalError && error.code === 'KV_LOCK_BUSY') return null;
+      throw error;
+    }
+  }
+
+  /**
+   * Acquires a permit, runs `body`, and releases the permit when `body` returns or throws. Returns the result of `body`.
+   * Losing the permit does not interrupt `body`, so fence its writes and pass on `permit.signal`.
+   * @throws KeyvalError KV_LOCK_LOST if the permit was lost before `body` finished; the errors of
+   *   {@link Semaphore.acquire}. An error thrown by `body` is rethrown.
+   * @example
+   * ```ts
+   * await kv.semaphore('{mail}', 5).withPermit((permit) => kv.incr('{mail}/sent', 1, { fence: permit }));
+   * ```
+   */
+  withPermit<T>(body: Body<T>): Promise<T>;
+  /**
+   * Runs `body` while holding permits that are acquired with the given options. Returns the result of `body`.
+   * @example
+   * ```ts
+   * await kv.semaphore('gpu', 3).withPermit({ permits: 2, waitMs: 5000 }, ({ slots }) => console.log(slots));
+   * ```
+   */
+  withPermit<T>(options: AcquireOptions, body: Body<T>): Promise<T>;
+  async withPermit<T>(first: AcquireOptions | Body<T>, second?: Body<T>): Promise<T> {
+    const [options, body] = typeof first === 'function' && second === undefined ? [{}, first] : [first, second];
+    if (typeof body !== 'function')
+      throw new KeyvalError('KV_USAGE', 'withPermit requires a function as its last argument, after any options');
+    await using permit = await this.acquire(options as AcquireOptions);
+    const result = await body(permit);
+    permit.throwIfLost();
+    return result;
+  }
+}
+
+defineInspect(Semaphore, ({ name, limit }) => ({ name, limit }));

@@ -1,0 +1,94 @@
+/** The methods of a client that list keys and follow their changes. */
+import type { ClientCore } from '../client-core.ts';
+import { rejectExtraArgument } from '../input/extra-arguments.ts';
+import type { Key } from '../input/key-buffer.ts';
+import type { RequestOptions } from '../input/request-options.ts';
+import { listEntries, type RangeOptions, type ScanOptions, type ScanParts } from '../requests/scan.ts';
+import type { ScannedEntry } from '../requests/scan-entries.ts';
+import { TransactionRequests } from '../transactions/transaction-requests.ts';
+import { Mirror } from './mirror.ts';
+import type { MirrorOptions, WatchOptions } from './updates.ts';
+import { mirrorWatchOptions, Watch } from './watch.ts';
+
+/** The scans, ranges and watches of a {@link Client}. */
+export abstract class ListingRequests<V> extends TransactionRequests<V> {
+  /** @internal */
+  protected abstract get core(): Pick<ClientCore<V>, 'dispatcher' | 'settings' | 'watchRoutes' | 'warn'>;
+
+  /**
+   * Iterates over all keys, or those that start with `options.prefix`, in no particular order.
+   *
+   * Entries are fetched in pages, which contain only committed data. A key that exists during the entire scan is
+   * returned exactly once, even across a failover. Use `range` if the order matters.
+   * @throws KeyvalError KV_MOVED if the cluster has nodes older than protocol version 5 and a partition's primary
+   *   changes after about three million of its keys were read; restart the scan.
+   * @example
+   * ```ts
+   * for await (const { key, value } of kv.scan({ prefix: 'user:' })) console.log(key, value);
+   * ```
+   */
+  scan(options: ScanOptions = {}): AsyncIterable<ScannedEntry<V>> {
+    return listEntries('scan', this.#scanParts(options), options);
+  }
+
+  /**
+   * Iterates in byte order over the keys that start with `prefix` and are between `from` (inclusive) and `to`
+   * (exclusive). The cost is proportional to the number of keys returned.
+   *
+   * A range is not a snapshot. As with `scan`, a key that exists during the entire iteration is returned exactly once,
+   * even across a failover.
+   * @throws KeyvalError KV_USAGE if `from` is greater than `to`, or if `limit` is not a positive integer.
+   * @example
+   * ```ts
+   * for await (const { key } of kv.range({ prefix: 'event:', reverse: true, limit: 10 })) console.log(key);
+   * ```
+   */
+  range(options: RangeOptions = {}): AsyncIterable<ScannedEntry<V>> {
+    return listEntries('range', this.#scanParts(options), options);
+  }
+
+  #scanParts(options: ScanOptions): ScanParts<V> {
+    const deadlineOf = (request: RequestOptions): number => this.deadline(request);
+    const readFlags = this.readFlags(options);
+    return { client: this, dispatcher: this.core.dispatcher, codec: this.core.settings.codec, readFlags, deadlineOf };
+  }
+
+  /**
+   * Watches a key or a prefix. The watch first yields a `reset`, the existing keys and `synced`, and then every change.
+   * It continues across failovers without a gap or a duplicate, or else yields another `reset`. Changes are in order
+   * within a partition, so give keys the same `{tag}` if their order matters.
+   * @throws KeyvalError KV_USAGE if an option or the cursor is invalid. {@link Watch} lists the errors of the iteration.
+   * @example
+   * ```ts
+   * for await (const update of kv.watch({ prefix: 'cfg/' })) {
+   *   if (update.type === 'reset') console.log('starting over');
+   *   if (update.type === 'changes') for (const { type, key, value } of update.events) console.log(type, key, value);
+   * }
+   * ```
+   */
+  watch(options: WatchOptions): Watch<V>;
+  watch(options: WatchOptions, extra?: unknown): Watch<V> {
+    rejectExtraArgument('watch(options)', extra, "write for await (const update of kv.watch({ prefix: 'cfg/' }))");
+    const { dispatcher, settings } = this.core;
+    const { freshReadFlags: readFlags, timeoutMs } = this;
+    const parts = { dispatcher, routes: this.core.watchRoutes(), codec: settings.codec, readFlags, timeoutMs };
+    return new Watch(parts, options);
+  }
+
+  /**
+   * Returns a read-only `Map` of the keys that start with `prefix`, once it has all of them. The map follows their
+   * changes until it is closed.
+   * @throws KeyvalError KV_FORBIDDEN if the user may not read the prefix; KV_NO_QUORUM if a partition is unavailable;
+   *   KV_OVERLOADED or KV_OUT_OF_MEMORY if a node cannot take another watch; KV_VERSION if the cluster has an old member.
+   * @example
+   * ```ts
+   * await using services = await kv.mirror('svc/api/');
+   * console.log([...services.values()]);
+   * ```
+   */
+  async mirror(prefix: Key, options: MirrorOptions = {}): Promise<Mirror<V>> {
+    const { dispatcher, warn } = this.core;
+    const host = { timers: dispatcher.ports.timers, timeoutMs: this.timeoutMs, warn };
+    return Mirror.open(this.watch(mirrorWatchOptions(prefix, options)), host);
+  }
+}
