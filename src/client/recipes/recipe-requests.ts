@@ -4,10 +4,10 @@ import { LOCK_SKIPS_GRACE } from '../../protocol/write.ts';
 import type { ClientCore } from '../client-core.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { type RegisterOptions, Registration, type RegistrationHost } from '../locks/registration.ts';
-import { TextView } from '../text-view.ts';
 import { valueStep } from '../transactions/operations.ts';
 import { ListingRequests } from '../watch/listing-requests.ts';
 import { Semaphore } from './semaphore.ts';
+import { TextView } from './text-view.ts';
 
 /** The registrations and recipes of a {@link Client}. */
 export abstract class RecipeRequests<V> extends ListingRequests<V> {

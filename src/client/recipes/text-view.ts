@@ -2,12 +2,12 @@
  * Gives recipes and adapters a client's keys with string values, whatever codec and read mode the application chose. It
  * uses the client's session and connections.
  */
-import { GETK } from '../protocol/opcode.ts';
-import type { ClientCore } from './client-core.ts';
-import { stringCodec } from './input/codecs.ts';
-import { freshReadFlagsOf } from './requests/key-requests.ts';
-import type { Operation } from './requests/operation.ts';
-import { ListingRequests } from './watch/listing-requests.ts';
+import { GETK } from '../../protocol/opcode.ts';
+import type { ClientCore } from '../client-core.ts';
+import { stringCodec } from '../input/codecs.ts';
+import { freshReadFlagsOf } from '../requests/key-requests.ts';
+import type { Operation } from '../requests/operation.ts';
+import { ListingRequests } from '../watch/listing-requests.ts';
 
 /** @internal */
 export class TextView extends ListingRequests<string> {
