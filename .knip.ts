@@ -27,5 +27,5 @@ export default {
   // Tests run optional system programs, and some constants deliberately have two names.
   exclude: ['binaries', 'duplicates'],
   // These are loaded through createRequire or a path in node_modules.
-  ignoreDependencies: ['@typescript/typescript6', 'ioredis', 'js-yaml', 'redlock', 'rollup-plugin-dts', 'typedoc-plugin-missing-exports'],
+  ignoreDependencies: ['@typescript/typescript6', 'js-yaml', 'redlock', 'rollup-plugin-dts', 'typedoc-plugin-missing-exports'],
 };

@@ -8,7 +8,7 @@ const SUITES: Readonly<Record<string, readonly [program: string, about: string]>
   ],
   coordination: [
     './coordination/coordination-bench.ts',
-    'transactions and watches compared with etcd, and many watchers through a failover',
+    'transactions and watches compared with etcd, semaphores with Redis, and watchers in a failover',
   ],
   micro: ['./micro/micro.ts', 'the hot paths in isolation, and memory per key'],
   http: ['./http.ts', "requests over HTTP, compared with Node's bare server"],

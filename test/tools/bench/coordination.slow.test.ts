@@ -5,20 +5,34 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import test from 'ava';
+import { runCallers } from '../../../tools/bench/coordination/semaphore.ts';
 import { reservePort } from '../../../tools/reserve-port.ts';
 import { needs } from '../../helpers/needs.ts';
 
 const program = fileURLToPath(new URL('../../../tools/bench/run.ts', import.meta.url));
-const SIZES = '--rounds 1 --seconds 0.05 --failovers 1 --watchers 20 --keys 10000';
+const SIZES = '--rounds 1 --seconds 0.05 --failovers 1 --watchers 20 --keys 10000 --warm-up-grants 64';
 
-needs('linux', 'etcd')('every measurement reports a figure', async (t) => {
-  t.timeout(600_000, 'the benchmark starts seven clusters');
+needs(
+  'linux',
+  'etcd',
+  'redis',
+)('every measurement reports a figure', async (t) => {
+  t.timeout(600_000, 'the benchmark starts eight clusters');
   const folder = mkdtempSync(join(tmpdir(), 'keyval-coordination-bench-test-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
   const args = [...SIZES.split(' '), '--folder', folder, '--etcd-folder', folder, '--port', `${await reservePort()}`];
   const { stdout } = await promisify(execFile)(process.execPath, [program, 'coordination', ...args]);
   const rows = stdout.split('\n').filter((line) => /^\| (?!measure|---)/.test(line));
-  t.is(rows.length, 6 + 15);
+  t.is(rows.length, 10 + 15);
   for (const row of rows) t.regex(row, /\| +-?[\d.,]+ \(-?[\d.,]+–-?[\d.,]+\) +\|$/);
   t.deepEqual(readdirSync(folder), [], 'the benchmark deletes its files');
+});
+
+test('a semaphore that admits too many callers fails the benchmark', async (t) => {
+  const admitAll = () => Promise.resolve({ release: () => Promise.resolve() });
+  await t.throwsAsync(
+    runCallers(admitAll, 1, (grants) => grants >= 100),
+    { message: '64 callers worked at a time, expected at most 8' },
+  );
 });

@@ -1,39 +1,47 @@
 /**
- * `npm run bench -- coordination`: compares transactions and watch latency with etcd, follows many watchers through a
- * failover, and measures the start of a watch. It starts all servers itself, and reports if etcd is missing.
+ * `npm run bench -- coordination`: compares transactions and watch latency with etcd and semaphores with
+ * redis-semaphore, follows many watchers through a failover, and measures the start of a watch. It starts all servers
+ * itself, and reports if etcd or Redis is missing.
  */
 import { existsSync, statfsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { isEtcdInstalled } from '../../etcd.ts';
 import { machineFacts, machineText, spreadOf, spreadText, table } from '../../figures.ts';
 import { decimal, runTool, someOf, text, usage, whole } from '../../options.ts';
+import { isRedisInstalled } from '../../redis.ts';
 import { comparisonTable } from '../store/comparison.ts';
 import { DataSet } from '../store/data-set.ts';
 import { prepareRun } from '../store/systems.ts';
 import { compareEventLatency } from './event-latency.ts';
 import { measureFailovers } from './failover.ts';
+import { compareSemaphores } from './semaphore.ts';
 import type { Row, Settings } from './settings.ts';
 import { compareTransactions } from './transactions.ts';
 import { compareWatchStart } from './watch-start.ts';
 
 const TMPFS_MAGIC = 0x01021994;
 
+/** The servers that keyval is compared with, by the name of their Debian package. */
+const IS_INSTALLED = { 'etcd-server': isEtcdInstalled, 'redis-server': isRedisInstalled };
+
 interface Group {
-  readonly needsEtcd: boolean;
+  readonly needs?: keyof typeof IS_INSTALLED;
   run(settings: Settings): Promise<Row[]>;
 }
 
 const GROUPS: Readonly<Record<string, Group>> = {
-  transactions: { needsEtcd: true, run: compareTransactions },
-  latency: { needsEtcd: true, run: compareEventLatency },
-  failover: { needsEtcd: false, run: measureFailovers },
-  start: { needsEtcd: false, run: compareWatchStart },
+  transactions: { needs: 'etcd-server', run: compareTransactions },
+  latency: { needs: 'etcd-server', run: compareEventLatency },
+  failover: { run: measureFailovers },
+  start: { run: compareWatchStart },
+  semaphore: { needs: 'redis-server', run: compareSemaphores },
 };
 
 await runTool(
   {
     name: 'bench -- coordination',
-    about: 'Compares transactions and watches with etcd, and measures many watchers through a failover.',
+    about:
+      'Compares transactions and watches with etcd and semaphores with Redis, and measures watchers in a failover.',
     options: {
       groups: someOf('the measurements to run', Object.keys(GROUPS)),
       rounds: whole('the number of rounds of each comparison', 5, 1, 50),
@@ -41,6 +49,7 @@ await runTool(
       watchers: whole('failover: the number of watchers', 10_000, 1, 16_000),
       failovers: whole('failover: the number of rounds, each with a new cluster', 3),
       keys: whole('start: the number of keys, which is compared with a tenth of it', 1_000_000, 10_000, 10_000_000),
+      warmUpGrants: whole('semaphore: the number of grants before the first round', 20_000, 1, 1_000_000),
       folder: text("where to create keyval's logs and the files to import", tmpdir()),
       etcdFolder: text("where to create etcd's data; it should be on tmpfs", '/dev/shm'),
       port: whole('the first port to try', 26_900, 1, 65_000),
@@ -57,12 +66,12 @@ await runTool(
     const rows: Row[] = [];
     const notes = new Set<string>();
     for (const name of groups) {
-      const { needsEtcd, run } = GROUPS[name] as Group;
-      if (needsEtcd && !isEtcdInstalled()) {
-        notes.add(`${name} was not measured: etcd is not installed (apt-get install etcd-server).`);
+      const { needs, run } = GROUPS[name] as Group;
+      if (needs !== undefined && !IS_INSTALLED[needs]()) {
+        notes.add(`${name} was not measured: ${needs} is not installed (apt-get install ${needs}).`);
         continue;
       }
-      if (needsEtcd && statfsSync(options.etcdFolder).type !== TMPFS_MAGIC) {
+      if (needs === 'etcd-server' && statfsSync(options.etcdFolder).type !== TMPFS_MAGIC) {
         notes.add(`etcd's data was not on tmpfs, so its figures include disk syncs; see --etcd-folder.`);
       }
       process.stderr.write(`Measuring ${name} …\n`);

@@ -6,6 +6,7 @@ export interface Settings extends Omit<StoreSettings, 'against'> {
   readonly etcdFolder: string;
   readonly watchers: number;
   readonly failovers: number;
+  readonly warmUpGrants: number;
 }
 
 /** A row of the report that is not compared with anything. It has one figure per round. */

@@ -1,0 +1,103 @@
+/**
+ * Compares `kv.semaphore` on three nodes with redis-semaphore on one Redis server. All callers run in this process and
+ * share one client per system, so the benchmark can count how many of them work at a time.
+ */
+import { setTimeout as delay } from 'node:timers/promises';
+import { Redis } from 'ioredis';
+import { Semaphore as RedisSemaphore } from 'redis-semaphore';
+import { quantile } from '../../figures.ts';
+import { RedisServer } from '../../redis.ts';
+import { alternate, type Comparison } from '../store/comparison.ts';
+import { untilIdle } from '../store/cpu-time.ts';
+import { KeyvalCluster } from '../store/systems.ts';
+import type { Settings } from './settings.ts';
+
+const NAME = 'workers';
+const CALLERS = 64;
+const PERMITS = 8;
+const WORK_MS = 5;
+const WARM_UP_WORK_MS = 1;
+/** Longer than any round, so that no caller of redis-semaphore gives up. */
+const ACQUIRE_TIMEOUT_MS = 3_600_000;
+
+type Acquire = () => Promise<{ release(): Promise<void> }>;
+
+interface Round {
+  readonly grantsPerSecond: number;
+  readonly waitsMs: readonly number[];
+  readonly grantsByCaller: readonly number[];
+}
+
+export async function compareSemaphores(settings: Settings): Promise<Comparison[]> {
+  const { folder, port, rounds, roundMs, warmUpGrants } = settings;
+  await using server = await RedisServer.start();
+  await using cluster = await KeyvalCluster.start({ nodes: 3, store: 'none', folder, port });
+  await using client = await cluster.connect();
+  using cleanUp = new DisposableStack();
+  const redis = cleanUp.adopt(new Redis(server.port, '127.0.0.1'), (created) => created.disconnect());
+
+  const semaphore = client.semaphore(NAME, PERMITS);
+  const acquireKeyval: Acquire = () => semaphore.acquire();
+  const acquireRedis: Acquire = async () => {
+    const permit = new RedisSemaphore(redis, NAME, PERMITS, { acquireTimeout: ACQUIRE_TIMEOUT_MS });
+    await permit.acquire();
+    return permit;
+  };
+  for (const acquire of [acquireKeyval, acquireRedis]) {
+    await runCallers(acquire, WARM_UP_WORK_MS, (grants) => grants >= warmUpGrants);
+  }
+  const round = (acquire: Acquire) => async (): Promise<Round> => {
+    await untilIdle([server.pid, ...cluster.pids]);
+    return await runCallers(acquire, WORK_MS, (_, elapsedMs) => elapsedMs >= roundMs);
+  };
+  const results = await alternate(rounds, { keyval: round(acquireKeyval), redis: round(acquireRedis) });
+  const compare = (measure: string, figureOf: (result: Round) => number): Comparison => ({
+    measure: `semaphore, ${CALLERS} callers, ${PERMITS} permits, ${WORK_MS} ms of work: ${measure}`,
+    keyval: results.keyval.map(figureOf),
+    reference: 'redis-semaphore',
+    referenceFigures: results.redis.map(figureOf),
+  });
+  return [
+    compare('grants per second', ({ grantsPerSecond }) => grantsPerSecond),
+    compare('p99 wait, ms', ({ waitsMs }) => quantile(waitsMs, 0.99)),
+    compare('longest wait, ms', ({ waitsMs }) => quantile(waitsMs, 1)),
+    compare('max/min share', ({ grantsByCaller }) => Math.max(...grantsByCaller) / Math.min(...grantsByCaller)),
+  ];
+}
+
+/**
+ * Runs the callers until `isOver` returns true. Requests that are pending at that time still complete. They count
+ * towards the waits and shares, so that a starved caller is visible, but not towards the rate.
+ * @throws Error if more callers work at a time than there are permits.
+ */
+export async function runCallers(
+  acquire: Acquire,
+  workMs: number,
+  isOver: (grants: number, elapsedMs: number) => boolean,
+): Promise<Round> {
+  const startMs = performance.now();
+  const waitsMs: number[] = [];
+  let grantsPerSecond: number | undefined;
+  let working = 0;
+  let mostWorking = 0;
+  const runCaller = async (): Promise<number> => {
+    let grants = 0;
+    while (grantsPerSecond === undefined) {
+      const requestedMs = performance.now();
+      const permit = await acquire();
+      const nowMs = performance.now();
+      waitsMs.push(nowMs - requestedMs);
+      grants += 1;
+      if (isOver(waitsMs.length, nowMs - startMs)) grantsPerSecond ??= (1000 * waitsMs.length) / (nowMs - startMs);
+      working += 1;
+      mostWorking = Math.max(mostWorking, working);
+      await delay(workMs);
+      working -= 1;
+      await permit.release();
+    }
+    return grants;
+  };
+  const grantsByCaller = await Promise.all(Array.from({ length: CALLERS }, runCaller));
+  if (mostWorking > PERMITS) throw new Error(`${mostWorking} callers worked at a time, expected at most ${PERMITS}`);
+  return { grantsPerSecond: grantsPerSecond as number, waitsMs, grantsByCaller };
+}
