@@ -16,6 +16,11 @@ export class LinkedLists {
     return 2 * list < this.#ends.length ? (this.#ends[2 * list] as number) : NONE;
   }
 
+  /** Returns the last item of `list`, or -1 if the list is empty. */
+  last(list: number): number {
+    return 2 * list < this.#ends.length ? (this.#ends[2 * list + 1] as number) : NONE;
+  }
+
   /** Returns the item that follows `item` in its list, or -1 if it is the last. */
   after(item: number): number {
     return this.#links[2 * item + 1] as number;

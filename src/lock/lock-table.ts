@@ -365,7 +365,7 @@ export class LockTable extends LockView {
     if (this.converting.first(slot) !== NONE) return;
     let request = this.queues.first(slot);
     while (request !== NONE && this.allows(slot, this.wantedMode(request), NONE)) {
-      if (this.requests.permits(request) > 0 && !this.#mayTakePermits(slot, request, epoch, operation)) break;
+      if (!this.hasPermitsFor(slot, request) || this.wouldSharePermitToken(slot, request, epoch, operation)) break;
       this.queues.remove(slot, request);
       this.#leaveWaits(request);
       if (this.requests.isWaiting(request)) this.#grant(request, epoch, operation, nowMs);
@@ -374,10 +374,6 @@ export class LockTable extends LockView {
       request = this.queues.first(slot);
     }
     if (this.firstGranted(slot) === NONE) this.index.remove(slot);
-  }
-
-  #mayTakePermits(slot: number, request: number, epoch: number, operation: number): boolean {
-    return this.hasPermitsFor(slot, request) && !this.permits.wereGrantedBy(slot, epoch, operation);
   }
 
   #grantPendingConversions(slot: number, epoch: number, operation: number, nowMs: number): void {

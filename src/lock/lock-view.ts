@@ -313,7 +313,18 @@ export class LockView {
     return count === 0 || this.permits.areFree(slot, count);
   }
 
-  /** Returns true if the first waiter for the lock in `slot` could be granted. Only a request for permits is left so. */
+  /**
+   * Returns true if granting a waiting request with the token (epoch, operation) would make a permit share its token with
+   * another writer. A fence with that token would then still be accepted after one of the two was lost (C24).
+   */
+  protected wouldSharePermitToken(slot: number, request: number, epoch: number, operation: number): boolean {
+    const { requests } = this;
+    const newest = this.writers.last(slot);
+    if (newest === NONE || !requests.hasToken(newest, epoch, operation)) return false;
+    return requests.permits(request) > 0 || (requests.permits(newest) > 0 && mayWrite(this.wantedMode(request)));
+  }
+
+  /** Returns true if the first waiter for the lock in `slot` waits only for a token of its own (C24). */
   canGrantFirstWaiter(slot: number): boolean {
     const request = this.queues.first(slot);
     if (request === NONE || this.converting.first(slot) !== NONE) return false;

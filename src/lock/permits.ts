@@ -16,9 +16,6 @@ interface Semaphore {
   free: number;
   /** The number of granted and waiting requests. */
   requests: number;
-  /** The token of the last grant. It matters only while that entry is being applied, so snapshots omit it. */
-  epoch: number;
-  operation: number;
 }
 
 export class Permits {
@@ -48,15 +45,6 @@ export class Permits {
     return (this.#semaphores.get(lock)?.free ?? count) >= count;
   }
 
-  /**
-   * Returns whether the entry (epoch, operation) has already granted permits of a lock. It must not grant more, because
-   * two holders would share a fencing token, and the token of one would still be accepted after its loss.
-   */
-  wereGrantedBy(lock: number, epoch: number, operation: number): boolean {
-    const semaphore = this.#semaphores.get(lock);
-    return semaphore?.operation === operation && semaphore.epoch === epoch;
-  }
-
   /** Counts a new request for permits, whose lock has been set. */
   join(request: number): void {
     const lock = this.#requests.lock(request);
@@ -70,9 +58,8 @@ export class Permits {
     const semaphore =
       this.#spare?.holders.length === limit
         ? this.#spare
-        : { holders: new Int32Array(limit).fill(NONE), free: limit, requests: 0, epoch: 0, operation: 0 };
+        : { holders: new Int32Array(limit).fill(NONE), free: limit, requests: 0 };
     this.#spare = null;
-    semaphore.operation = 0;
     this.#semaphores.set(lock, semaphore);
     this.bytes += SEMAPHORE_BYTES + 4 * limit;
     return semaphore;
@@ -89,8 +76,6 @@ export class Permits {
       holders[slot] = request;
     }
     semaphore.free -= count;
-    semaphore.epoch = this.#requests.tokenEpoch(request);
-    semaphore.operation = this.#requests.tokenOperation(request);
   }
 
   /** Assigns a slot from a snapshot to a request that has joined. Returns false if the slot is invalid or taken. */

@@ -26,9 +26,9 @@ export class PermitGrants {
 
   /** Notes that a waiting request was granted. Returns true if `appendDue` must be called. */
   onGranted(request: number): boolean {
-    const { requests } = this.#locks;
-    if (requests.permits(request) === 0 || !this.#locks.canGrantFirstWaiter(requests.lock(request))) return false;
-    this.#due.add(requests.lock(request));
+    const lock = this.#locks.requests.lock(request);
+    if (this.#locks.permits.limitOf(lock) === 0 || !this.#locks.canGrantFirstWaiter(lock)) return false;
+    this.#due.add(lock);
     return true;
   }
 
