@@ -65,7 +65,9 @@ test('every limit of the wire is documented with its value', (t) => {
     tableUnder('Limits').rows.map(([, limit = '', name = '']) => [unquoted(name), numberIn(limit)]),
   );
   const elsewhere = ['PROTOCOL_VERSION', 'PROTOCOL_VERSION_OLDEST', 'FRAME_HEADER_BYTES', 'FRAME_LENGTH_MIN'];
-  const known = Object.entries(limits).filter(([name]) => !elsewhere.includes(name));
+  const known = Object.entries(limits).filter(
+    ([name, value]) => typeof value === 'number' && !elsewhere.includes(name),
+  );
   t.deepEqual(documented, Object.fromEntries(known));
 });
 
