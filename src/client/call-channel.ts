@@ -26,21 +26,32 @@ const KEYED_METHODS = [
   'register',
 ];
 const UNKEYED_METHODS = ['batch', 'load', 'atomic', 'transaction'];
+const SEMAPHORE_METHODS = ['acquire', 'tryAcquire', 'withPermit'];
+
+type Method = (...args: unknown[]) => unknown;
 
 export function publishCalls(client: object, cluster: string): void {
   if (!calls.hasSubscribers) return;
-  for (const name of [...KEYED_METHODS, ...UNKEYED_METHODS]) {
-    const method = Reflect.get(client, name) as (...args: unknown[]) => Promise<unknown>;
-    // The attribute names follow the OpenTelemetry conventions for database clients. The key is published separately
-    // because it may be too sensitive to record in a trace.
-    const attributes = Object.freeze({
-      'db.system.name': 'keyval',
-      'db.namespace': cluster,
-      'db.operation.name': name,
-    });
-    const isKeyed = KEYED_METHODS.includes(name);
-    const value = (...args: unknown[]): unknown =>
-      calls.tracePromise(method, { name, attributes, key: isKeyed ? args[0] : null }, client, ...args);
-    Object.defineProperty(client, name, { value, configurable: true, writable: true });
-  }
+  for (const name of KEYED_METHODS) publishMethod(client, name, cluster, (args) => args[0]);
+  for (const name of UNKEYED_METHODS) publishMethod(client, name, cluster, () => null);
+  const create = Reflect.get(client, 'semaphore') as Method;
+  replaceMethod(client, 'semaphore', (...args) => {
+    const semaphore = create.apply(client, args) as object;
+    for (const name of SEMAPHORE_METHODS) publishMethod(semaphore, name, cluster, () => args[0]);
+    return semaphore;
+  });
+}
+
+function publishMethod(object: object, name: string, cluster: string, keyOf: (args: unknown[]) => unknown): void {
+  const method = Reflect.get(object, name) as (...args: unknown[]) => Promise<unknown>;
+  // The attribute names follow the OpenTelemetry conventions for database clients. The key is published separately
+  // because it may be too sensitive to record in a trace.
+  const attributes = Object.freeze({ 'db.system.name': 'keyval', 'db.namespace': cluster, 'db.operation.name': name });
+  replaceMethod(object, name, (...args) =>
+    calls.tracePromise(method, { name, attributes, key: keyOf(args) }, object, ...args),
+  );
+}
+
+function replaceMethod(object: object, name: string, value: Method): void {
+  Object.defineProperty(object, name, { value, configurable: true, writable: true });
 }

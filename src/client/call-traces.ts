@@ -8,6 +8,8 @@ import { KeyvalError } from '../errors.ts';
 import { ClusterAdmin } from './admin/cluster-admin.ts';
 import { Lock } from './locks/lock.ts';
 import { LockGroup } from './locks/lock-group.ts';
+import { Permit } from './locks/permit.ts';
+import { Semaphore } from './recipes/semaphore.ts';
 
 /** The stack trace that was captured when a call was made. */
 interface CallSite {
@@ -34,8 +36,8 @@ function captureCallSite(callee: Method): CallSite {
 }
 
 /**
- * Wraps the methods of `object` so that their errors include the call site. Locks, admin objects and async iterators
- * that these methods return are wrapped too.
+ * Wraps the methods of `object` so that their errors include the call site. Locks, semaphores, permits, admin objects
+ * and async iterators that these methods return are wrapped too.
  */
 export function traceCalls(object: object): void {
   if (tracedObjects.has(object)) return;
@@ -90,6 +92,7 @@ function traceResult(result: unknown, callSite: CallSite | null): unknown {
 
 function hasMethods(result: unknown): result is object {
   if (result instanceof Lock || result instanceof LockGroup || result instanceof ClusterAdmin) return true;
+  if (result instanceof Semaphore || result instanceof Permit) return true;
   return typeof result === 'object' && result !== null && Symbol.asyncIterator in result;
 }
 

@@ -371,11 +371,12 @@ function decodeKey(name: KeyName): Key {
 }
 
 function decodeLock(facts: LockFacts): LockInfo {
-  const { partition, keyBytes, holders, holderCount, waiters, waiterCount } = facts;
+  const { partition, keyBytes, limit, holders, holderCount, waiters, waiterCount } = facts;
   return {
     key: decodeKey(facts),
     partition,
     keyBytes,
+    ...(limit !== undefined && { limit }),
     holders: holders.map((one) => ({ ...one, mode: modeName(one.mode), token: BigInt(one.token) })),
     holderCount,
     waiters: waiters.map((one) => ({

@@ -3,6 +3,7 @@ import { describeValue, type Kinds, number, OptionTable, text } from '../../base
 import { KeyvalError } from '../../errors.ts';
 import { PERMITS_MAX } from '../../protocol/write.ts';
 import type { ClientCore } from '../client-core.ts';
+import { rejectExtraArgument } from '../input/extra-arguments.ts';
 import { defineInspect } from '../input/inspect.ts';
 import { type Key, keyTypeError } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
@@ -68,7 +69,13 @@ export class Semaphore {
    * console.log(permit.slots.map(({ index }) => index));
    * ```
    */
-  async acquire(options: AcquireOptions = {}): Promise<Permit> {
+  acquire(options?: AcquireOptions): Promise<Permit>;
+  async acquire(options: AcquireOptions = {}, extra?: unknown): Promise<Permit> {
+    rejectExtraArgument('acquire(options)', extra, 'use withPermit to run a function while holding a permit');
+    return this.#acquire(options);
+  }
+
+  async #acquire(options: AcquireOptions): Promise<Permit> {
     validateOptions(acquireTable, options);
     const { permits: count = 1, ...rest } = options;
     const { name, limit } = this;
@@ -103,10 +110,12 @@ export class Semaphore {
    * if (permit === null) throw new Error('all GPUs are in use');
    * ```
    */
-  async tryAcquire(options: Omit<AcquireOptions, 'waitMs'> = {}): Promise<Permit | null> {
+  tryAcquire(options?: Omit<AcquireOptions, 'waitMs'>): Promise<Permit | null>;
+  async tryAcquire(options: Omit<AcquireOptions, 'waitMs'> = {}, extra?: unknown): Promise<Permit | null> {
+    rejectExtraArgument('tryAcquire(options)', extra, 'use withPermit to run a function while holding a permit');
     validateOptions(tryAcquireTable, options);
     try {
-      return await this.acquire({ ...options, waitMs: 0 });
+      return await this.#acquire({ ...options, waitMs: 0 });
     } catch (error) {
       if (error instanceof KeyvalError && error.code === 'KV_LOCK_BUSY') return null;
       throw error;
@@ -136,7 +145,7 @@ export class Semaphore {
     const [options, body] = typeof first === 'function' && second === undefined ? [{}, first] : [first, second];
     if (typeof body !== 'function')
       throw new KeyvalError('KV_USAGE', 'withPermit requires a function as its last argument, after any options');
-    await using permit = await this.acquire(options as AcquireOptions);
+    await using permit = await this.#acquire(options as AcquireOptions);
     const result = await body(permit);
     permit.throwIfLost();
     return result;
