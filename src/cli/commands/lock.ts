@@ -5,10 +5,11 @@
 
 import { basename } from 'node:path';
 import { MODE_NAMES } from '../../client/input/lock-options.ts';
+import { Permit } from '../../client/locks/permit.ts';
 import { type Code, codes, ExitCode, KeyvalError } from '../../errors.ts';
 import { systemClock, systemTimers } from '../../io/process/clock.ts';
 import { LEASE_MS_MAX, LEASE_MS_MIN, LOCK_DELAY_MS_MAX } from '../../protocol/limits.ts';
-import { LABEL_BYTES_MAX } from '../../protocol/write.ts';
+import { LABEL_BYTES_MAX, PERMITS_MAX } from '../../protocol/write.ts';
 import { Job } from '../lock/job.ts';
 import { type Catcher, catchSignals, FORWARDED } from '../lock/signals.ts';
 import type { Command, Invocation } from '../shared/command.ts';
@@ -20,6 +21,8 @@ import { signalExitCode } from '../shared/signal-exit-code.ts';
 import { usage, type Values } from '../shared/values.ts';
 
 const EXIT_CODE_MAX = 255;
+/** The pairs of options that cannot be combined, each with the reason. */
+const CONFLICTS = [['limit', 'mode', 'the permits of a semaphore have no mode']] as const;
 
 export const lock: Command = {
   name: 'lock',
@@ -44,6 +47,9 @@ export const lock: Command = {
       '10s',
     ),
     mode: valueOption(`the lock mode: ${MODE_NAMES.join(', ')} (see docs/guide/locks.md)`, 'exclusive', MODE_NAMES),
+    limit: valueOption(
+      `let up to this many commands run at a time, from 1 to ${PERMITS_MAX}: KEY is a semaphore, and the command receives the number of its slot, counted from 0, in KEYVAL_SLOT`,
+    ),
     label: valueOption(
       `description of the lock that \`keyval locks\` shows, up to ${LABEL_BYTES_MAX} bytes`,
       'the name of the command',
@@ -66,6 +72,7 @@ export const lock: Command = {
     ['keyval lock nightly -- ./backup.sh', 'run only one backup at a time across all machines'],
     ['keyval lock nightly --wait 0 -- ./backup.sh', 'skip the backup if another one is running'],
     ['keyval lock nightly --wait 0 --at-least 30s -- ./report.sh', 'run a cron job on only one of several hosts'],
+    [`keyval lock gpu --limit 4 -- sh -c './train --gpu "$KEYVAL_SLOT"'`, 'run at most four jobs at a time'],
     ['keyval lock report --mode read -- ./report.sh', 'share the lock with other readers, but not with writers'],
     [
       `keyval lock job -- sh -c 'keyval put job done --fence "$KEYVAL_FENCE"'`,
@@ -97,28 +104,36 @@ async function holdAndRun(
   const leaseMs = values.durationMs('lease', LEASE_MS_MIN, LEASE_MS_MAX);
   const waitMs = values.durationMs('wait', 0);
   const mode = values.oneOf('mode', MODE_NAMES);
+  const limit = values.wholeNumber('limit', 1, PERMITS_MAX);
   const delayMs = values.durationMs('delay', 0, LOCK_DELAY_MS_MAX);
   const atLeastMs = values.durationMs('at-least', 0) ?? 0;
   const killAfterMs = values.durationMs('kill-after', 0);
   const label = parseLabel(values) ?? defaultLabel(command);
   const key = keyOf(operand, values);
+  rejectConflictingOptions(values);
   await using client = await openClient(values, {
     signal: signals.stopWaiting,
     ...(leaseMs === undefined ? {} : { leaseMs }),
     // If keyval crashes, the job is still running, so the lock must stay held until its lease expires.
     releaseOnExit: false,
   });
-  const held = await client.lock(key, {
-    fetch: false,
+  const options = {
     signal: signals.stopWaiting,
     label,
     ...(waitMs === undefined ? {} : { waitMs }),
-    ...(mode === undefined ? {} : { mode }),
     ...(delayMs === undefined ? {} : { delayMs }),
-  });
+  };
+  const held =
+    limit === undefined
+      ? await client.lock(key, { ...options, fetch: false, ...(mode === undefined ? {} : { mode }) })
+      : await client.semaphore(key, limit).acquire(options);
   const heldFromMs = systemClock.monotonicMs();
   if (signals.interruption !== null) return signalExitCode(signals.interruption);
-  const variables = { KEYVAL_FENCE: `${held.token}`, KEYVAL_LOCK_KEY: operand };
+  const variables = {
+    KEYVAL_FENCE: `${held.token}`,
+    KEYVAL_LOCK_KEY: operand,
+    ...(held instanceof Permit && { KEYVAL_SLOT: `${held.slots[0]?.index}` }),
+  };
   const job = await Job.start(command, { variables, killAfterMs });
   signals.forwardTo({
     forward: (signal) => job.forward(signal),
@@ -138,6 +153,12 @@ async function holdAndRun(
   // If the lock was lost after the command exited, there is nothing to release and the run still counts as successful.
   if (held.held) await held.release();
   return exitCode;
+}
+
+function rejectConflictingOptions(values: Values): void {
+  for (const [one, other, reason] of CONFLICTS)
+    if (values.isGiven(one) && values.isGiven(other))
+      throw usage(`--${one} cannot be combined with --${other}, because ${reason}`);
 }
 
 /**

@@ -47,6 +47,7 @@ export class ListedLock {
   readonly #key: string;
   readonly #blockers: Map<FullLockModeName, LockHolder[]> = new Map();
   #grants: Map<string, LockHolder> | null = null;
+  #permitBlockers: LockHolder[] | null = null;
 
   constructor(lock: LockInfo) {
     this.waiters = lock.waiters;
@@ -60,6 +61,16 @@ export class ListedLock {
       this.#blockers.get(mode) ?? this.#holders.filter((holder) => !isCompatible(modeOf(mode), modeOf(holder.mode)));
     this.#blockers.set(mode, blockers);
     return blockers;
+  }
+
+  /**
+   * Returns the holders that `waiter` waits for. For a semaphore they include the holders of its permits, which the search
+   * for cycles ignores because the waiter does not need all of them to release (C24).
+   */
+  awaitedBy({ mode, permits }: LockWaiter): readonly LockHolder[] {
+    if (permits === undefined) return this.blockersOf(mode);
+    this.#permitBlockers ??= [...this.blockersOf(mode), ...this.#holders.filter((one) => one.permits !== undefined)];
+    return this.#permitBlockers;
   }
 
   /**

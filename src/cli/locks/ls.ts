@@ -13,6 +13,7 @@ import {
   lockDocument,
   missingDocument,
   missingLines,
+  modeText,
   shownText,
   timeText,
 } from './text.ts';
@@ -64,7 +65,7 @@ function rowsOf(lock: LockInfo): string[][] {
   const key = shortened(keyText(lock));
   const rows = holders.map((holder) => [
     key,
-    holder.mode,
+    modeText(holder, lock),
     holderName(holder),
     `${holder.token}`,
     timeText(holder.heldMs),

@@ -17,6 +17,7 @@ import {
   lockDocument,
   lossDocument,
   lossText,
+  modeText,
   shownText,
   timeText,
 } from './text.ts';
@@ -92,19 +93,20 @@ const HOLDER_HEADINGS = [
   'LABEL',
 ];
 
-export function holdersText({ holders, holderCount }: LockInfo): string {
+export function holdersText(lock: LockInfo): string {
+  const { holders, holderCount } = lock;
   const more = holderCount - holders.length;
   return [
-    fittedTable([HOLDER_HEADINGS, ...holders.map(holderRow)], OPTIONAL_COLUMNS),
+    fittedTable([HOLDER_HEADINGS, ...holders.map((holder) => holderRow(holder, lock))], OPTIONAL_COLUMNS),
     ...(more > 0 ? [`and ${more} more`] : []),
   ].join('\n');
 }
 
-function holderRow(holder: LockHolder): string[] {
-  const { mode, token, heldMs, leaseMs, delayMs, flow, from, session, label } = holder;
+function holderRow(holder: LockHolder, lock: LockInfo): string[] {
+  const { token, heldMs, leaseMs, delayMs, flow, from, session, label } = holder;
   return [
     holderName(holder),
-    mode,
+    modeText(holder, lock),
     `${token}`,
     timeText(heldMs),
     leaseMs === null ? '-' : timeText(leaseMs),
@@ -119,20 +121,22 @@ function holderRow(holder: LockHolder): string[] {
 
 const WAITER_HEADINGS = ['', 'WAITS', 'MODE', 'FOR', 'HOLDS TOKEN', 'FLOW', 'FROM', 'SESSION', 'LABEL'];
 
-function waitersText({ waiters, waiterCount }: LockInfo): string {
+function waitersText(lock: LockInfo): string {
+  const { waiters, waiterCount } = lock;
   if (waiterCount === 0) return 'no waiters';
   const more = waiterCount - waiters.length;
   return [
-    fittedTable([WAITER_HEADINGS, ...waiters.map(waiterRow)], OPTIONAL_COLUMNS),
+    fittedTable([WAITER_HEADINGS, ...waiters.map((waiter, at) => waiterRow(waiter, at, lock))], OPTIONAL_COLUMNS),
     ...(more > 0 ? [`and ${more} more (${waiterCount} in total)`] : []),
   ].join('\n');
 }
 
-function waiterRow({ name, mode, waitedMs, holds, flow, from, session, label }: LockWaiter, at: number): string[] {
+function waiterRow(waiter: LockWaiter, at: number, lock: LockInfo): string[] {
+  const { name, waitedMs, holds, flow, from, session, label } = waiter;
   return [
     `${at + 1}.`,
     shownText(name),
-    mode,
+    modeText(waiter, lock),
     timeText(waitedMs),
     holds === null ? '-' : `${holds}`,
     flowText(flow),

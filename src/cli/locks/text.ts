@@ -32,6 +32,11 @@ export function shownText(text: string): string {
   return orDash(oneLine(encoder.encode(text)));
 }
 
+/** Formats the mode of a holder or waiter. For a semaphore, formats its permits and the limit instead. */
+export function modeText({ mode, permits }: LockHolder | LockWaiter, { limit }: Pick<LockInfo, 'limit'>): string {
+  return permits === undefined ? mode : `${permits} of ${counted(limit ?? permits, 'permit')}`;
+}
+
 export function flowText(flow: number): string {
   return flow === 0 ? '-' : `${flow}`;
 }

@@ -49,7 +49,7 @@ function addEdges(lock: ListedLock, waits: Wait[]): number {
   const listedModes: Set<string> = new Set();
   let repeated = 0;
   for (const [at, waiter] of lock.waiters.entries()) {
-    const blockers = lock.blockersOf(waiter.mode);
+    const blockers = lock.awaitedBy(waiter);
     if (blockers.length > HOLDERS_REPEATED_MAX && listedModes.has(waiter.mode)) repeated += blockers.length;
     else {
       const own = lock.grantOf(waiter);
