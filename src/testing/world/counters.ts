@@ -105,6 +105,20 @@ const happenings = {
   feedEvictions: 'entries that exceeded a feed budget',
   feedsDropped: 'idle feeds dropped',
   registrationsRestored: 'registrations restored',
+  permitsGranted: 'permits granted',
+  permitsLost: 'permits lost',
+  permitFollowUps: 'permits granted by a further entry',
+  permitRaces: 'requests for permits aborted at their grant',
+  permitWritesFenced: 'writes rejected for an outdated permit',
+  leadersElected: 'leaders elected',
+  leadersLost: 'leaderships lost',
+  leadersObserved: 'changes of leader observed',
+  barriersPassed: 'barriers passed',
+  latchesOpened: 'latches opened',
+  rateLimitsAllowed: 'calls allowed by a rate limiter',
+  rateLimitsDenied: 'calls denied by a rate limiter',
+  periodsRun: 'oncePer calls that ran',
+  periodsSkipped: 'oncePer calls that were skipped',
 } as const;
 
 export type Happening = keyof typeof happenings;

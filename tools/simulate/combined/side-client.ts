@@ -1,12 +1,13 @@
 /**
- * A simulated client that generates background load. No fault pauses or kills it, and its requests are not recorded in
- * the history.
+ * A simulated client that generates background load. No planned fault pauses or kills it, and its requests are not
+ * recorded in the history.
  */
 import type { Prng } from '../../../src/base/prng.ts';
 import type { Client } from '../../../src/client/client.ts';
 import type { ConnectOptions } from '../../../src/client/input/options.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import type { SimClient } from '../../../src/testing/cluster/sim-cluster.ts';
+import type { SimProcess } from '../../../src/testing/world/sim-process.ts';
 import type { Workload } from '../scenario/workload.ts';
 
 const TIMEOUT_MS = 5000;
@@ -27,6 +28,10 @@ export class SideClient {
     this.random = cluster.world.random(`load of ${this.name}`);
     for (let at = 0; Object.keys(this.#tags).length < cluster.settings.partitions; at += 1)
       this.#tags[names.partitionOf(`side${at}`)] ??= `side${at}`;
+  }
+
+  get process(): SimProcess {
+    return this.#sim.process;
   }
 
   get name(): string {

@@ -11,6 +11,7 @@ import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { chance, pick } from '../../../src/testing/cluster/swarm.ts';
 import { newestMapOf } from '../../../src/testing/observers/newest-state.ts';
 import { SideClient } from '../combined/side-client.ts';
+import { RecipesRun } from '../recipes/recipes-run.ts';
 import type { Workload } from '../scenario/workload.ts';
 import type { Actor } from './actor.ts';
 import { FeedObserver } from './feed-observer.ts';
@@ -44,6 +45,7 @@ export class CoordinationRun {
   readonly #ledger: Ledger;
   readonly #feeds: FeedObserver;
   readonly #copies: StoredCopies;
+  readonly #recipes: RecipesRun;
   readonly #sides: SideClient[] = [];
   #actors: readonly Actor[] = [];
 
@@ -55,6 +57,7 @@ export class CoordinationRun {
     this.#ledger = new Ledger(names, cluster.settings.partitions);
     this.#feeds = new FeedObserver(cluster, counters, this.#ledger, WATCHES, pick(this.#random, FEED_BYTES_MAX));
     this.#copies = new StoredCopies(cluster, counters, this.#ledger);
+    this.#recipes = new RecipesRun(load, this.#ledger);
     checkEphemeralKeys(cluster.world, this.#ledger);
   }
 
@@ -80,6 +83,7 @@ export class CoordinationRun {
       new Registrar(pick(random, SERVICE_KEYS), ledger, () => this.#newSide('lease')),
     ];
     for (const actor of this.#actors) void actor.run();
+    this.#recipes.start();
   }
 
   #newSide(reads: 'lease' | 'strict'): SideClient {
@@ -97,6 +101,7 @@ export class CoordinationRun {
   /** Checks the end of the run. Call it when the faults have ended and the workload is idle. */
   async finish(): Promise<void> {
     const { cluster } = this.#load;
+    await this.#recipes.finish();
     if ((newestMapOf(cluster)?.settings.clusterVersion ?? 0) >= RECOVERY_VERSION)
       await this.#until('not caught up', CAUGHT_UP_MS, () => this.#lag);
     // Clients leave either by closing their watches and registrations, or by exiting.

@@ -1,0 +1,167 @@
+/** Checks the replicated state of one semaphore after each log entry (C24). Each request must have a unique label. */
+import type { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';
+import type { PartitionState } from '../../../src/node/partition/partition-state.ts';
+import { formatRevision, formatValue, type Ledger, revisionOf } from '../coordination/ledger.ts';
+import type { Workload } from '../scenario/workload.ts';
+import { followPartition, writtenBy } from './entries.ts';
+
+interface Request {
+  /** A retry in a new session has the same label, so the ID includes the number of the request. */
+  readonly id: string;
+  readonly label: string;
+  readonly count: number;
+}
+
+export interface Holder extends Request {
+  readonly token: bigint;
+  readonly slots: readonly number[];
+  /** True if the permit is lost and waits for its lock-delay to end. */
+  readonly isAbandoned: boolean;
+}
+
+interface Requests {
+  readonly holders: readonly Holder[];
+  readonly waiters: readonly Request[];
+}
+
+const NO_REQUESTS: Requests = { holders: [], waiters: [] };
+const POLL_MS = 100;
+/** The number of polls at which an idle primary may be found with the same waiter that fits. */
+const IDLE_POLLS_MAX = 4;
+
+export class PermitModel {
+  readonly name: string;
+  readonly limit: number;
+  /** The key to which holders write their token, fenced by their permit. */
+  readonly fencedKey: string;
+  /** All committed grants by their token. */
+  readonly grants: Map<bigint, Holder> = new Map();
+  /** Called when a grant commits, which is before its client can know. */
+  onGrant: (holder: Holder) => void = () => undefined;
+  readonly #load: Workload;
+  readonly #partition: number;
+  readonly #nameBytes: Uint8Array;
+  readonly #fencedBytes: Uint8Array;
+  #requests: Requests = NO_REQUESTS;
+  #newestToken = 0n;
+
+  /** `name` must have a hash tag. */
+  constructor(load: Workload, ledger: Ledger, name: string, limit: number) {
+    this.name = name;
+    this.limit = limit;
+    this.fencedKey = `${name}/fenced`;
+    this.#load = load;
+    this.#partition = load.names.partitionOf(name);
+    this.#nameBytes = Buffer.from(name);
+    this.#fencedBytes = Buffer.from(this.fencedKey);
+    followPartition(ledger, this.#partition, (state, revision, isRestart) => {
+      if (isRestart) this.#requests = NO_REQUESTS;
+      this.#onEntry(state, revision);
+    });
+  }
+
+  /** Describes the requests that the semaphore still has, or is null if it has none. */
+  get remainder(): string | null {
+    return this.#requests === NO_REQUESTS ? null : `'${this.name}' still has ${formatValue(this.#requests)}`;
+  }
+
+  #onEntry(state: PartitionState, revision: bigint): void {
+    const [before, after] = [this.#requests, this.#read(state)];
+    this.#requests = after;
+    const fail = (rule: string, text: string): void => {
+      const change = `from ${formatValue(before)} to ${formatValue(after)}`;
+      const where = `at ${formatRevision(revision)}, '${this.name}' with ${this.limit} permits went ${change}`;
+      this.#load.cluster.world.fail(`C24: ${rule}`, `${text}: ${where}`);
+    };
+    const written = writtenBy(state, this.#fencedBytes);
+    if (written !== null && !before.holders.some(({ token, isAbandoned }) => `${token}` === written && !isAbandoned))
+      fail('fence accepted', `a write fenced by the token ${formatRevision(BigInt(written))} took effect`);
+    if (after === NO_REQUESTS) return;
+    const slots = after.holders.flatMap((holder) => holder.slots);
+    if (this.#freeIn(after) < 0 || slots.some((slot) => slot >= this.limit))
+      fail('too many permits', 'the holders exceed the limit');
+    if (new Set(slots).size < slots.length || after.holders.some((holder) => holder.slots.length !== holder.count))
+      fail('wrong slots', 'a permit has no slot of its own');
+    for (const holder of after.holders) {
+      const known = this.grants.get(holder.token);
+      if (known === undefined) this.#onGrant(holder, revision, fail);
+      else if (known.id !== holder.id) fail('shared token', `${known.label} and ${holder.label} have the same token`);
+      else if (`${known.slots}` !== `${holder.slots}`) fail('wrong slots', `the slots of ${holder.label} changed`);
+    }
+    if (!isInOrder(before, after)) fail('not FIFO', 'a request overtook an earlier one');
+    const first = this.#fittingWaiterIn(after);
+    if (first === null || first.id === this.#fittingWaiterIn(before)?.id) return;
+    this.#load.counters.count('permitFollowUps');
+    this.#mustBeGranted(first, null, 0);
+  }
+
+  #onGrant(holder: Holder, revision: bigint, fail: (rule: string, text: string) => void): void {
+    if (holder.token !== revision || holder.token <= this.#newestToken)
+      fail('wrong token', `the token of ${holder.label} is not the revision of its grant, or does not increase`);
+    this.#newestToken = holder.token;
+    this.grants.set(holder.token, holder);
+    this.onGrant(holder);
+  }
+
+  /**
+   * Polls until `waiter` is granted or gone. Faults can delay the entry that grants it for any time, so a poll counts
+   * only if it finds a running primary that can append and has no uncommitted entries.
+   */
+  #mustBeGranted(waiter: Request, idlePrimary: PartitionPrimary | null, idlePolls: number): void {
+    const { world, seats } = this.#load.cluster;
+    world.schedule(null, POLL_MS, () => {
+      if (this.#fittingWaiterIn(this.#requests)?.id !== waiter.id) return;
+      const primary = seats
+        .map(({ node, process }) => (process?.state === 'running' ? node?.context.primaries[this.#partition] : null))
+        .find((one) => one?.writable && one.applied === one.log.next && this.#hasWaiter(one.state, waiter));
+      if (!primary) return this.#mustBeGranted(waiter, idlePrimary, idlePolls);
+      const polls = primary === idlePrimary ? idlePolls + 1 : 1;
+      if (polls <= IDLE_POLLS_MAX) return this.#mustBeGranted(waiter, primary, polls);
+      world.fail('C24: waiter left waiting', `${waiter.label} fits, but ${this.remainder}`);
+    });
+  }
+
+  #hasWaiter(state: PartitionState, { id }: Request): boolean {
+    return this.#fittingWaiterIn(this.#read(state))?.id === id;
+  }
+
+  #freeIn({ holders }: Requests): number {
+    return holders.reduce((free, { count }) => free - count, this.limit);
+  }
+
+  #fittingWaiterIn(requests: Requests): Request | null {
+    const [first] = requests.waiters;
+    return first !== undefined && first.count <= this.#freeIn(requests) ? first : null;
+  }
+
+  #read({ locks }: PartitionState): Requests {
+    const lock = locks.find(this.#nameBytes, 0, this.#nameBytes.length);
+    if (lock < 0) return NO_REQUESTS;
+    const { requests, permits } = locks;
+    const describe = (request: number): Request => {
+      const label = requests.label(request);
+      return { id: `${label}#${request}`, label, count: requests.permits(request) };
+    };
+    const holders: Holder[] = [];
+    for (let held = locks.firstGranted(lock); held >= 0; held = locks.grantedAfter(held)) {
+      const slots: number[] = [];
+      for (let slot = permits.nextSlot(held, 0); slot >= 0; slot = permits.nextSlot(held, slot + 1)) slots.push(slot);
+      const token = revisionOf(requests.tokenEpoch(held), requests.tokenOperation(held));
+      holders.push({ ...describe(held), token, slots, isAbandoned: requests.isAbandoned(held) });
+    }
+    const waiters: Request[] = [];
+    for (let waiter = locks.firstWaiter(lock); waiter >= 0; waiter = locks.waiterAfter(waiter))
+      waiters.push(describe(waiter));
+    return { holders, waiters };
+  }
+}
+
+/** Returns true if the new holders, followed by the remaining waiters, are in the order in which they arrived. */
+function isInOrder(before: Requests, after: Requests): boolean {
+  const granted = after.holders.filter(({ id }) => !before.holders.some((holder) => holder.id === id));
+  const arrivals = [...granted, ...after.waiters].map(({ id }) => {
+    const index = before.waiters.findIndex((waiter) => waiter.id === id);
+    return index < 0 ? before.waiters.length : index;
+  });
+  return arrivals.every((arrival, index) => arrival >= (arrivals[index - 1] ?? 0));
+}

@@ -1,0 +1,131 @@
+/**
+ * Adds the recipes to a simulation run, on clients of their own that are paused and killed at random. After the faults,
+ * it checks that every wait ends, that nothing has leaked, and that each recipe works again.
+ */
+import type { Prng } from '../../../src/base/prng.ts';
+import { RECOVERY_VERSION } from '../../../src/base/versions.ts';
+import { KeyvalError } from '../../../src/errors.ts';
+import { chance, pick, spread } from '../../../src/testing/cluster/swarm.ts';
+import { newestMapOf } from '../../../src/testing/observers/newest-state.ts';
+import { SideClient } from '../combined/side-client.ts';
+import { RESTART_MS } from '../coordination/actor.ts';
+import type { Ledger } from '../coordination/ledger.ts';
+import type { Workload } from '../scenario/workload.ts';
+import type { Recipe } from './recipe.ts';
+import { Semaphores } from './semaphores.ts';
+
+const CLIENTS = 2;
+const LEASES_MS: readonly number[] = [1000, 3000, 3000, 10_000];
+const THINK_MS = { least: 200, most: 4000 } as const;
+const BETWEEN_FAULTS_MS = { least: 3000, most: 30_000 } as const;
+const PAUSE_MS = { least: 200, most: 8000 } as const;
+/** Allows for the wait after a data loss (R9), for the sessions of killed clients to expire, and for slow clocks. */
+const RECOVERY_MS = 120_000;
+const CHECK_MS = 250;
+
+export class RecipesRun {
+  readonly #load: Workload;
+  readonly #random: Prng;
+  readonly #recipes: readonly Recipe[];
+  readonly #sides: SideClient[] = [];
+  /** The steps that have started and not returned. */
+  readonly #steps: Set<{ readonly side: SideClient; readonly recipe: Recipe }> = new Set();
+
+  constructor(load: Workload, ledger: Ledger) {
+    this.#load = load;
+    this.#random = load.cluster.world.random('recipes');
+    this.#recipes = [new Semaphores(load, ledger)];
+  }
+
+  start(): void {
+    for (let index = 0; index < CLIENTS; index += 1) {
+      this.#startClient(index);
+      this.#scheduleFault(index);
+    }
+  }
+
+  #startClient(index: number): void {
+    const reads = pick(this.#random, ['lease', 'strict'] as const);
+    const side = new SideClient(this.#load, { reads, leaseMs: pick(this.#random, LEASES_MS) });
+    this.#sides[index] = side;
+    for (const recipe of this.#recipes)
+      for (let loop = 0; loop < recipe.loops; loop += 1) void this.#loop(side, recipe);
+  }
+
+  /** These loops are not part of the ordinary workload, whose requests must all end by their deadlines. */
+  async #loop(side: SideClient, recipe: Recipe): Promise<void> {
+    const step = { side, recipe };
+    for (;;) {
+      await side.sleep(spread(side.random, THINK_MS.least, THINK_MS.most));
+      await this.#load.resumed;
+      if (!this.#load.running) return;
+      this.#steps.add(step);
+      await recipe.step(side);
+      this.#steps.delete(step);
+    }
+  }
+
+  #scheduleFault(index: number): void {
+    const [random, load] = [this.#random, this.#load];
+    const { world } = load.cluster;
+    world.schedule(null, spread(random, BETWEEN_FAULTS_MS.least, BETWEEN_FAULTS_MS.most), () => {
+      if (!load.running) return;
+      const side = this.#sides[index] as SideClient;
+      if (load.resumed !== null) return this.#scheduleFault(index);
+      if (chance(random, 0.3)) {
+        side.crash(chance(random, 0.5));
+        this.#startClient(index);
+        return this.#scheduleFault(index);
+      }
+      world.trace.line(side.name, 'is paused');
+      side.process.pause();
+      world.schedule(null, spread(random, PAUSE_MS.least, PAUSE_MS.most), () => {
+        world.trace.line(side.name, 'is resumed');
+        side.process.resume(chance(random, 0.5));
+        this.#scheduleFault(index);
+      });
+    });
+  }
+
+  /** Checks the end of the run. Call it when the faults have ended and the workload has stopped. */
+  async finish(): Promise<void> {
+    await this.#until('recipe hangs', () => this.#pendingStep);
+    await this.#until('recipe leaks', () => this.#recipes.find(({ remainder }) => remainder)?.remainder ?? null);
+    if ((newestMapOf(this.#load.cluster)?.settings.clusterVersion ?? 0) >= RECOVERY_VERSION) {
+      const problems = new Map<Recipe, string>();
+      for (const recipe of this.#recipes) void this.#probe(recipe, problems);
+      await this.#until('recipe makes no progress', () => [...problems.values()].join('; ') || null);
+    }
+    for (const side of this.#sides) side.crash(false);
+  }
+
+  get #pendingStep(): string | null {
+    const step = [...this.#steps].find(({ side }) => side.process.state !== 'dead');
+    if (step === undefined) return null;
+    return `${step.side.name} still waits for the ${step.recipe.name} (${step.recipe.remainder ?? 'it is idle'})`;
+  }
+
+  /** Repeats the recipe's probe until it succeeds, because a change of settings or members can still make it fail. */
+  async #probe(recipe: Recipe, problems: Map<Recipe, string>): Promise<void> {
+    const mayBeFull = this.#load.cluster.settings.memoryBytesMax > 0;
+    problems.set(recipe, `the ${recipe.name} does not respond`);
+    for (;;) {
+      await (this.#sides[0] as SideClient).sleep(0);
+      const result = await recipe.probe(this.#sides);
+      if (!(result instanceof KeyvalError) || (mayBeFull && result.code === 'KV_OUT_OF_MEMORY')) break;
+      problems.set(recipe, `the ${recipe.name} fails with ${result.code}: ${result.message}`);
+      await (this.#sides[0] as SideClient).sleep(RESTART_MS);
+    }
+    problems.delete(recipe);
+  }
+
+  /** Runs until `problem` returns null, and fails the run if that takes too long. */
+  async #until(rule: string, problem: () => string | null): Promise<void> {
+    const { world } = this.#load.cluster;
+    const untilMs = world.nowMs + RECOVERY_MS;
+    for (let text = problem(); text !== null && world.breach === null; text = problem()) {
+      if (world.nowMs > untilMs) world.fail(rule, `${RECOVERY_MS} ms after the workload ended, ${text}`);
+      await world.run(CHECK_MS);
+    }
+  }
+}

@@ -1,0 +1,101 @@
+/** Clients compete for the permits of a semaphore, give up waiting, and write with valid and outdated fences (C24). */
+import type { Permit } from '../../../src/client/locks/permit.ts';
+import type { AcquireOptions } from '../../../src/client/recipes/semaphore.ts';
+import { KeyvalError } from '../../../src/errors.ts';
+import { chance, pick, spread } from '../../../src/testing/cluster/swarm.ts';
+import type { SideClient } from '../combined/side-client.ts';
+import { formatValue, type Ledger } from '../coordination/ledger.ts';
+import type { Workload } from '../scenario/workload.ts';
+import { Holders } from './holders.ts';
+import { PermitModel } from './permit-model.ts';
+import { limitedWait, PREFIX, type Recipe } from './recipe.ts';
+
+const LIMITS: readonly number[] = [1, 2, 3, 3, 4];
+
+export class Semaphores implements Recipe {
+  readonly name = 'semaphore';
+  readonly loops = 2;
+  readonly #model: PermitModel;
+  readonly #holders: Holders = new Holders('C24: two holders of a slot');
+  /** By label: functions that abort a request when its grant commits. */
+  readonly #races: Map<string, () => void> = new Map();
+  #requests = 0;
+
+  constructor(load: Workload, ledger: Ledger) {
+    const limit = pick(load.cluster.world.random('semaphore'), LIMITS);
+    this.#model = new PermitModel(load, ledger, `${PREFIX}{semaphore}`, limit);
+    this.#model.onGrant = ({ label }) => this.#races.get(label)?.();
+  }
+
+  get remainder(): string | null {
+    return this.#model.remainder;
+  }
+
+  async step(side: SideClient): Promise<void> {
+    const { random } = side;
+    const label = this.#nextLabel(side);
+    const permits = chance(random, 0.6) ? 1 : 1 + random.below(this.#model.limit);
+    const wait = pick<() => AcquireOptions>(random, [
+      () => ({}),
+      () => ({}),
+      () => ({ waitMs: 0 }),
+      () => limitedWait(side, 3000),
+      () => ({ signal: this.#abortOnGrant(side, label) }),
+    ])();
+    const permit = await this.#acquire(side, { ...wait, permits, label, delayMs: chance(random, 0.2) ? 1000 : 0 });
+    this.#races.delete(label);
+    if (permit instanceof KeyvalError) return;
+    await side.sleep(spread(random, 20, 1500));
+    if (chance(random, 0.3)) await this.#write(side, permit);
+    this.#checkSlots(side, permit);
+    await side.attempt('permit', permit.release({ confirm: chance(random, 0.3) }));
+    // Without its handle, the client cannot know that the permit is gone, so the node must reject the write.
+    if (chance(random, 0.2)) await this.#write(side, { key: permit.key, token: permit.token });
+  }
+
+  async probe(sides: readonly SideClient[]): Promise<unknown> {
+    const side = sides[0] as SideClient;
+    const permit = await this.#acquire(side, { permits: this.#model.limit, label: this.#nextLabel(side) });
+    return permit instanceof KeyvalError ? permit : side.attempt('permit', permit.release());
+  }
+
+  #nextLabel({ name }: SideClient): string {
+    this.#requests += 1;
+    return `${name}.${this.#requests}`;
+  }
+
+  #abortOnGrant({ load, process }: SideClient, label: string): AbortSignal {
+    const aborter = new AbortController();
+    this.#races.set(label, () => {
+      load.counters.count('permitRaces');
+      load.cluster.world.schedule(process, 0, () => aborter.abort());
+    });
+    return aborter.signal;
+  }
+
+  async #acquire(side: SideClient, options: AcquireOptions): Promise<Permit | KeyvalError> {
+    const { name, limit, grants } = this.#model;
+    const permit = await side.attempt('permit', side.client.semaphore(name, limit).acquire(options));
+    if (permit instanceof KeyvalError) return permit;
+    const { counters, cluster } = side.load;
+    counters.count('permitsGranted');
+    permit.on('lost', () => counters.count('permitsLost'));
+    const grant = grants.get(permit.token);
+    const slots = permit.slots.map(({ index }) => index);
+    if (grant?.label !== options.label || `${grant?.slots}` !== `${slots}` || slots.length !== options.permits) {
+      const received = `${options.label} requested ${options.permits} permits and received the slots ${slots}`;
+      cluster.world.fail('C24: wrong grant', `${received}, but its token belongs to ${formatValue(grant ?? null)}`);
+    }
+    this.#checkSlots(side, permit);
+    return permit;
+  }
+
+  #checkSlots(side: SideClient, permit: Permit): void {
+    for (const { index } of permit.slots) this.#holders.check(`slot ${index} of '${permit.key}'`, side, permit);
+  }
+
+  async #write(side: SideClient, fence: Pick<Permit, 'key' | 'token'>): Promise<void> {
+    const result = await side.attempt('fenced', side.client.put(this.#model.fencedKey, `${fence.token}`, { fence }));
+    if (result instanceof KeyvalError && result.code === 'KV_FENCED') side.load.counters.count('permitWritesFenced');
+  }
+}
