@@ -24,7 +24,7 @@ needs(
   const args = [...SIZES.split(' '), '--folder', folder, '--etcd-folder', folder, '--port', `${await reservePort()}`];
   const { stdout } = await promisify(execFile)(process.execPath, [program, 'coordination', ...args]);
   const rows = stdout.split('\n').filter((line) => /^\| (?!measure|---)/.test(line));
-  t.is(rows.length, 10 + 15);
+  t.is(rows.length, 11 + 15);
   for (const row of rows) t.regex(row, /\| +-?[\d.,]+ \(-?[\d.,]+–-?[\d.,]+\) +\|$/);
   t.deepEqual(readdirSync(folder), [], 'the benchmark deletes its files');
 });
