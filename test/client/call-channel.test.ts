@@ -4,7 +4,7 @@ import test from 'ava';
 import { connect } from '../../src/index.ts';
 import { readyNode } from '../helpers/node.ts';
 
-test('calls are published with their outcome, and those under a lock lie inside it', async (t) => {
+test.serial('calls are published with their outcome, and those under a lock lie inside it', async (t) => {
   const { address } = await readyNode(t);
   const calls = tracingChannel('keyval:call');
   const span = new AsyncLocalStorage<{ name?: string }>();
@@ -20,5 +20,21 @@ test('calls are published with their outcome, and those under a lock lie inside 
     { name: 'put', key: 'key', result: revision, parent: 'withLock', attributes },
     { name: 'withLock', key: 'lock', parent: undefined },
     { name: 'incr', error: { code: 'KV_NOT_INTEGER' } },
+  ]);
+});
+
+test.serial('the calls of a semaphore are published once each, with its name as the key', async (t) => {
+  const { address } = await readyNode(t);
+  const ended: unknown[] = [];
+  tracingChannel('keyval:call').asyncEnd.subscribe((call) => ended.push(call));
+  await using kv = await connect(address, { timeoutMs: 60_000 });
+  const gpus = kv.semaphore('gpu', 1);
+  await gpus.withPermit(() => gpus.tryAcquire());
+  await t.throwsAsync(gpus.acquire({ permits: 2 }));
+  t.is(ended.length, 3);
+  t.like(ended, [
+    { name: 'tryAcquire', key: 'gpu', result: null },
+    { name: 'withPermit', key: 'gpu' },
+    { name: 'acquire', key: 'gpu', error: { code: 'KV_USAGE' } },
   ]);
 });

@@ -37,6 +37,10 @@ const calls: Readonly<Record<string, (kv: Client) => Promise<unknown>>> = {
     const [result] = await kv.batch([{ incr: 'text' }]);
     if (result?.ok === false) throw result.error;
   },
+  async permit(kv) {
+    await using _held = await kv.semaphore('gpu', 1).acquire();
+    await kv.semaphore('gpu', 1).acquire({ waitMs: 0 });
+  },
   async busy(kv) {
     await kv.lock('taken', { waitMs: 0 });
   },

@@ -170,6 +170,11 @@ export function lockOf(mode: number, { flow = 0, delayMs = 0, label = '' }: Lock
   return Buffer.concat([u8(mode), u32(flow), u32(delayMs), Buffer.from(label)]);
 }
 
+/** The payload of an LCKK that requests permits of a semaphore. */
+export function permitsOf(permits: number, limit: number, { label = '', ...parts }: LockParts = {}): Buffer {
+  return Buffer.concat([lockOf(0x22, parts), u16(limit), u16(permits), Buffer.from(label)]);
+}
+
 /** LCKK with a token: the mode, and the sequence of the grant that is converted; 0: the exclusive one. */
 export function conversionOf(mode: number, sequence: number): Buffer {
   return Buffer.concat([u8(mode), u32(sequence >>> 0)]);

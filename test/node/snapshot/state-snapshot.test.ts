@@ -61,6 +61,7 @@ interface Seen {
   feeds: number;
   ephemeralKeys: number;
   earlyLocks: number;
+  permits: number;
 }
 
 function look({ state: { locks, keys, feeds, lockEntries } }: History, seen: Seen): void {
@@ -77,6 +78,7 @@ function look({ state: { locks, keys, feeds, lockEntries } }: History, seen: See
       if (locks.conversionOf(held) !== undefined && locks.requests.mode(held) === 0) seen.conversionsInLine += 1;
       if (locks.previousGrantOf(held) !== undefined) seen.formers += 1;
       if (locks.requests.label(held) !== '') seen.labels += 1;
+      seen.permits += locks.requests.permits(held);
     }
   }
 }
@@ -94,6 +96,7 @@ test('R21: the state loaded is the state at the snapshot, and further entries do
     feeds: 0,
     ephemeralKeys: 0,
     earlyLocks: 0,
+    permits: 0,
   };
   fc.assert(
     fc.property(

@@ -93,7 +93,13 @@ export const hashed: BodyCodec = ofLayout([
   ['digest', 'rest', exporting.HASHED_DIGEST],
 ]);
 
-export const locked: BodyCodec = ofLayout([['token', 'u64', codec.LOCKED_EPOCH]]);
+const lockedToken: Layout = [['token', 'u64', codec.LOCKED_EPOCH]];
+const lockedSlots: Layout = [...lockedToken, ['flags', 'u8', codec.LOCKED_GOT], ['slots', 'rest']];
+
+export const locked: BodyCodec = {
+  read: (body) => ofLayout(body[codec.LOCKED_GOT] === codec.GotFlag.slots ? lockedSlots : lockedToken).read(body),
+  write: (writer, fields) => ofLayout(fields.slots === undefined ? lockedToken : lockedSlots).write(writer, fields),
+};
 
 const wantedHead: Layout = [
   ['partition', 'u16', codec.WANTED_PARTITION],

@@ -30,7 +30,7 @@ export function entriesTarget(): Target {
     framesFrom: 0,
     inputBytesMax: 2048,
     inputsPerLife: 1000,
-    seeds: seeds(),
+    seeds: [...seeds(), ...semaphoreSeeds()],
     words: [number(8, ATTACHMENT), number(8, TOKEN)],
     reset: () => {
       arena = new Arena({ low: 1, high: 2 });
@@ -39,10 +39,28 @@ export function entriesTarget(): Target {
   };
 }
 
+function request(kind: number, sequence: number, parts: Partial<bodies.WriteParts>): Uint8Array {
+  return frame(APND, 0, kind, bodies.write({ attachment: ATTACHMENT, key: 'e', sequence, ...parts }).subarray(4));
+}
+
+/** Returns logs in which two requests wait for a semaphore whose permits are then released, stolen or lost. */
+function semaphoreSeeds(): Uint8Array[] {
+  const start = bytes(
+    frame(APND, 0, EntryKind.attach, bodies.attach({ partition: 0, session: SESSION }).subarray(4)),
+    ...[3, 1, 2].map((permits, index) =>
+      request(WriteKind.acquire, index + 1, { span: 1000, payload: bodies.permitsOf(permits, 3, { delayMs: 10 }) }),
+    ),
+  );
+  return [
+    request(WriteKind.release, 4, { revision: TOKEN, flags: bodies.NAMES_GRANT, payload: number(4, 1) }),
+    request(WriteKind.acquire, 4, { payload: bodies.lockOf(0x45) }),
+    request(WriteKind.acquire, 4, { revision: TOKEN, payload: bodies.conversionOf(5, 1) }),
+    frame(APND, 0, EntryKind.detach, number(8, ATTACHMENT), 1),
+  ].map((end) => bytes(start, end, frame(APND, 0, EntryKind.endDelay, number(8, 0), number(2, 1), 'e')));
+}
+
 /** Returns logs that write an ephemeral key under a feed, and then end its lock in different ways. */
 function seeds(): Uint8Array[] {
-  const request = (kind: number, sequence: number, parts: Partial<bodies.WriteParts>): Uint8Array =>
-    frame(APND, 0, kind, bodies.write({ attachment: ATTACHMENT, key: 'e', sequence, ...parts }).subarray(4));
   const operations = bodies.operationsPayload([
     [1, 'e', number(8, 0)],
     [6, 'e', bytes('up')],
@@ -78,8 +96,18 @@ function run(arena: Arena, input: Uint8Array): void {
     operation += 1;
     state.apply(log, log.append(EPOCH, operation, kind, TIME_MS, body, 1, body.length));
     checkEphemeralKeys(state);
+    checkPermits(state);
   }
   state.discard();
+}
+
+function checkPermits({ locks }: PartitionState): void {
+  for (const lock of locks.permits.locks) {
+    let held = 0;
+    for (let holder = locks.firstGranted(lock); holder >= 0; holder = locks.grantedAfter(holder))
+      held += locks.requests.permits(holder);
+    mustHold(held <= locks.permits.limitOf(lock), 'a semaphore grants no more permits than its limit');
+  }
 }
 
 function checkEphemeralKeys({ keys, locks }: PartitionState): void {

@@ -66,6 +66,7 @@ function isGot(body: Uint8Array): boolean {
 /** A token, alone, or with a content, or with a word that there is one. */
 function isLocked(body: Uint8Array): boolean {
   if (body.length === 8) return true;
+  if (body[8] === 16) return body.length >= 11 && body.length % 2 === 1;
   return body[8] === 8 ? body.length === 9 : body.length >= 23 && (body[8] as number) <= 1;
 }
 

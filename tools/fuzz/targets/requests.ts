@@ -12,7 +12,9 @@ import {
   firstPoll,
   hello,
   keep,
+  lockOf,
   operationsPayload,
+  permitsOf,
   poll,
   range,
   rowsPayload,
@@ -56,6 +58,7 @@ export function requestsTarget(seeds: readonly Uint8Array[]): Target {
     seeds: [
       ...seeds,
       batchOfRows(),
+      stolenSemaphore(),
       watchedTransaction(node),
       frame(op.RNGE, 1, range({ partitions: [0, 1], from: 'a', to: 'z' })),
     ],
@@ -90,6 +93,15 @@ function batchOfRows(): Uint8Array {
   );
   const attachment = (BigInt(FIRST_EPOCH) << 32n) + 2n;
   return bytes(IDENTIFY, frame(op.PUTS, 1, write({ attachment, sequence: 1, key: '{k}1', payload })));
+}
+
+/** Returns requests that take all permits of a semaphore, wait for two more, and then steal its lock. */
+function stolenSemaphore(): Uint8Array {
+  const attachment = (BigInt(FIRST_EPOCH) << 32n) + 2n;
+  const requests = [permitsOf(3, 3), permitsOf(2, 3, { label: 'job' }), lockOf(0x45)].map((payload, index) =>
+    frame(op.LCKK, index + 1, write({ attachment, sequence: index + 1, key: '{k}s', span: 100, payload })),
+  );
+  return bytes(IDENTIFY, ...requests);
 }
 
 /** Returns requests that watch a prefix while a transaction writes to it under the session of `reset`. */

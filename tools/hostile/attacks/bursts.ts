@@ -5,6 +5,7 @@
 import { ATOMIC_OPERATIONS_MAX, AtomicKind } from '../../../src/protocol/atomic-codec.ts';
 import type { RoutingTable } from '../../../src/protocol/hello-codec.ts';
 import { BATCH_FRAMES_MAX } from '../../../src/protocol/limits.ts';
+import { PERMITS_MAX } from '../../../src/protocol/write.ts';
 import * as bodies from '../../../test/helpers/bodies.ts';
 import { frame } from '../../../test/helpers/bodies.ts';
 import { partitionOfKey } from '../../chaos/watch.ts';
@@ -177,6 +178,12 @@ const attacks: readonly Burst[] = [
     does: 'endless waits for one lock, more than a session may have',
     refusals: NO_LOCK,
     ...writes('LCKK', { span: FOR_EVER }, 1),
+  },
+  {
+    name: 'burst-permits',
+    does: 'endless waits for the permits of one semaphore with the highest limit',
+    refusals: NO_LOCK,
+    ...writes('LCKK', { span: FOR_EVER, payload: bodies.permitsOf(1, PERMITS_MAX) }, 1),
   },
   {
     name: 'burst-batches',

@@ -60,7 +60,7 @@ export function emptyState(arena: Arena): PartitionState {
 
 const small = fc.nat(255);
 const weights = { attach: 3, detach: 1, put: 6, uploaded: 1, remove: 2, increment: 2, live: 2, expire: 1 };
-const lockWeights = { acquire: 12, convert: 8, release: 3, cancel: 4, endDelay: 1 };
+const lockWeights = { acquire: 12, permits: 6, convert: 8, release: 3, cancel: 4, endDelay: 1 };
 const watchWeights = { feed: 3, register: 4, ephemeral: 5 };
 
 /** One entry to be, given meaning by the state in which it is made. */
@@ -259,6 +259,13 @@ export class History {
       case 'acquire': {
         const payload = one.drawn % 5 === 0 ? Buffer.alloc(0) : this.#asked(one);
         return { kind: WriteKind.acquire, body: body({ key: lock, span: one.drawn % 3 === 0 ? 0 : 1000, payload }) };
+      }
+      case 'permits': {
+        const payload = bodies.permitsOf(1 + (one.further % 3), one.drawn % 16 === 0 ? 5 : 4, {
+          delayMs: DELAYS[one.drawn % 4] as number,
+        });
+        // Most semaphores have their own key, because exclusive locks would leave them few holders.
+        return { kind: WriteKind.acquire, body: body({ key: one.key < 7 ? 's' : lock, span: 1000, payload }) };
       }
       case 'register': {
         const payload = bodies.lockOf(0x85, { delayMs: DELAYS[one.drawn % 4] as number });

@@ -1,0 +1,120 @@
+/** `kv.semaphore` against a real node: its API, its listing and bad input. */
+import test from 'ava';
+import type { Client, Permit } from '../../../src/client.ts';
+import { connect } from '../../../src/index.ts';
+import { FileNode } from '../../helpers/node.ts';
+
+const server = new FileNode();
+const USAGE = { code: 'KV_USAGE' };
+
+async function open(): Promise<Client> {
+  return connect((await server.node()).address, { timeoutMs: 60_000 });
+}
+
+function indexesOf({ slots }: Permit): number[] {
+  return slots.map(({ index }) => index);
+}
+
+async function untilWaiting(kv: Client, name: string, count: number): Promise<void> {
+  while ((await kv.admin().lock(name)).lock?.waiterCount !== count) await kv.ping();
+}
+
+test('a large request is not overtaken, and each grant takes the lowest free slots', async (t) => {
+  await using kv = await open();
+  const semaphore = kv.semaphore('order', 3);
+  const first = await semaphore.acquire();
+  const second = await semaphore.acquire();
+  const large = semaphore.acquire({ permits: 2 });
+  await untilWaiting(kv, 'order', 1);
+  t.is(await semaphore.tryAcquire(), null);
+  await t.throwsAsync(semaphore.acquire({ waitMs: 1 }), { code: 'KV_LOCK_BUSY', message: /semaphore .*order/ });
+  await first.release();
+  t.deepEqual([first, second, await large].map(indexesOf), [[0], [1], [0, 2]]);
+  t.true((await large).slots.every(({ token }) => token > second.token));
+  await t.throwsAsync(first.release(), { code: 'KV_NOT_HELD' });
+});
+
+test('listings show the limit and the permits', async (t) => {
+  await using kv = await open();
+  await using _held = await kv.semaphore('listed', 3).acquire({ permits: 2, label: 'render' });
+  const expected = { limit: 3, holders: [{ permits: 2, label: 'render' }] };
+  t.like((await kv.admin().lock('listed')).lock, expected);
+  t.like((await kv.admin().locks({ prefix: 'listed' })).locks, [expected]);
+});
+
+test('another limit is rejected until the semaphore is idle', async (t) => {
+  await using kv = await open();
+  const held = await kv.semaphore('limits', 2).acquire();
+  const other = kv.semaphore('limits', 3);
+  await t.throwsAsync(other.acquire(), { ...USAGE, message: /in use with a limit of 2/ });
+  await t.throwsAsync(other.tryAcquire(), USAGE);
+  await held.release({ confirm: true });
+  t.deepEqual(await other.withPermit({ permits: 3 }, indexesOf), [0, 1, 2]);
+});
+
+test('invalid limits, permits, options and arguments are rejected', async (t) => {
+  await using kv = await open();
+  for (const limit of [0, -1, 1.5, 1025, Number.NaN, Number.POSITIVE_INFINITY, '2', undefined])
+    t.throws(() => kv.semaphore('bad', limit as number), USAGE, `${limit}`);
+  const semaphore = kv.semaphore('bad', 2);
+  for (const permits of [0, -1, 1.5, 3, 65_537, Number.NaN, '1', null])
+    await t.throwsAsync(semaphore.acquire({ permits: permits as number }), USAGE, `${permits}`);
+  const body = (): void => t.fail();
+  for (const [method, ...args] of [
+    ['acquire', { mode: 'shared' }],
+    ['acquire', { waitMs: -1 }],
+    ['acquire', 2],
+    ['acquire', {}, body],
+    ['tryAcquire', { waitMs: 5 }],
+    ['tryAcquire', {}, body],
+    ['withPermit', {}],
+    ['withPermit', body, {}],
+  ] as const)
+    await t.throwsAsync(Reflect.apply(semaphore[method], semaphore, args), USAGE, method);
+  t.is((await kv.admin().lock('bad')).lock, null);
+});
+
+test('all permits of the highest limit can be taken at once', async (t) => {
+  await using kv = await open();
+  const slots = await kv.semaphore('largest', 1024).withPermit({ permits: 1024, label: 'x'.repeat(255) }, indexesOf);
+  t.deepEqual(slots, [...Array(1024).keys()]);
+});
+
+test('any valid key is a name, and names never share permits', async (t) => {
+  await using kv = await open();
+  for (const name of ['{n}', '{n}/', '{n}/0', '{', '}{', '{}', '/', 'n/.keep', '\ufffd', Uint8Array.of(255)]) {
+    t.not(await kv.semaphore(name, 1).tryAcquire(), null, `${name}`);
+    t.is(await kv.semaphore(name, 1).tryAcquire(), null, `${name}`);
+  }
+  for (const name of ['', '\ud800', 'a\udc00'])
+    await t.throwsAsync(async () => kv.semaphore(name, 1).acquire(), { code: 'KV_BAD_KEY' });
+});
+
+test('withPermit releases the permit if the body throws, and reports a loss', async (t) => {
+  await using kv = await open();
+  const semaphore = kv.semaphore('body', 1);
+  const failure = new Error('the body failed');
+  await t.throwsAsync(
+    semaphore.withPermit(() => Promise.reject(failure)),
+    { is: failure },
+  );
+  const broken = semaphore.withPermit(async (permit) => {
+    const lost = new Promise((resolve) => permit.on('lost', resolve));
+    await kv.admin().breakLock('body');
+    await lost;
+  });
+  await t.throwsAsync(broken, { code: 'KV_LOCK_LOST' });
+  t.deepEqual(await semaphore.withPermit(indexesOf), [0]);
+});
+
+test('closing a client ends its waits and frees its permits', async (t) => {
+  await using kv = await open();
+  const closing = await open();
+  await closing.semaphore('closed', 2).acquire();
+  const waiting = t.throwsAsync(closing.semaphore('closed', 2).acquire({ permits: 2 }), { code: 'KV_CLOSED' });
+  await untilWaiting(kv, 'closed', 1);
+  await closing.close();
+  await waiting;
+  await t.throwsAsync(closing.semaphore('closed', 2).acquire(), { code: 'KV_CLOSED' });
+  t.deepEqual(await kv.semaphore('closed', 2).withPermit({ permits: 2 }, indexesOf), [0, 1]);
+});
