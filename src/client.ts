@@ -73,6 +73,15 @@ export type {
   WatchUpdate,
 } from './client/watch/updates.ts';
 export { Watch } from './client/watch/watch.ts';
+export type {
+  WebLock,
+  WebLockCallback,
+  WebLockInfo,
+  WebLockMode,
+  WebLockOptions,
+  WebLockSnapshot,
+} from './client/web-locks/types.ts';
+export { WebLockManager } from './client/web-locks/web-lock-manager.ts';
 export { type Code, type CodeInfo, codes, type DeadlockStep, ExitCode, KeyvalError, type Outcome } from './errors.ts';
 export type { SharedVine } from './gossip/vine/shared-vine.ts';
 export type {

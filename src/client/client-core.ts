@@ -20,7 +20,11 @@ export interface ClientCore<V> {
    * Acquires a lock outside any flow, so that it is neither reentrant nor part of a deadlock search. It throws
    * synchronously if an option is out of range. The caller must have checked the names and types of the options.
    */
-  lock(key: Key, options: LockOptions, special?: Partial<Pick<LockSettings, 'flags' | 'permits'>>): Promise<Lock<V>>;
+  lock(
+    key: Key,
+    options: LockOptions,
+    special?: Partial<Pick<LockSettings, 'flags' | 'permits' | 'progress'>>,
+  ): Promise<Lock<V>>;
   /** Emits the client's `warning` event. */
   warn(error: KeyvalError): void;
   /** Calls `listener` when the client starts to close, and returns a function that removes the listener. */

@@ -34,6 +34,11 @@ export type LockRequest =
        * holders and waiters.
        */
       readonly waited?: boolean;
+      /**
+       * Returns all selected locks in the form that `waited` uses, regardless of `limit`. Nodes older than protocol
+       * version 5 ignore this field.
+       */
+      readonly detailed?: boolean;
     }
   /** Inspects one lock. With `page`, the reply is `{ page }`. Nodes older than protocol version 5 ignore that field. */
   | { readonly command: 'lock'; readonly name: KeyName; readonly page?: LockPageRequest }

@@ -149,6 +149,16 @@ export interface LockSettings extends WaitSettings {
   readonly flags: number;
   /** The number of permits and the limit if the request is for a semaphore (C24), and otherwise null. */
   readonly permits: { readonly count: number; readonly limit: number } | null;
+  /** Observes a request whose successors must not overtake it (C29). It is null for other requests. */
+  readonly progress: LockProgress | null;
+}
+
+/** Receives the events of a lock request that its promise does not show. */
+export interface LockProgress {
+  /** Called when the request has joined the replicated queue, and again after each retry. */
+  onQueued(): void;
+  /** Called before a request fails that a node may have received. The promise resolves when it has been cancelled. */
+  onCancel(acknowledged: Promise<void>): void;
 }
 
 interface Defaults {
@@ -187,6 +197,7 @@ export function lockSettings(options: LockOptions, defaults: Defaults): LockSett
     label,
     flags: 0,
     permits: null,
+    progress: null,
   };
 }
 

@@ -90,7 +90,10 @@ export class LockRequests {
     const { key, settings, payload, untilMs } = wanted;
     const fail = (error: KeyvalError): void => {
       this.#waiting.delete(operation);
-      if (!isDefiniteRejection(error) || operation.unknown) void this.cancel(operation);
+      if (!isDefiniteRejection(error) || operation.unknown) {
+        const cancelled = this.cancel(operation);
+        settings.progress?.onCancel(cancelled);
+      }
       const ask = (leftMs: number): void => this.#begin(wanted, this.#nowMs, leftMs, resolve, reject);
       this.#retryLater(error, untilMs, settings.signal, ask, reject);
     };
@@ -100,6 +103,7 @@ export class LockRequests {
     };
     const operation = new Operation(op.LCKK, key, payload, nowMs + settings.timeoutMs, granted, fail);
     operation.minLeaseMs = settings.minLeaseMs;
+    operation.onQueued = settings.progress?.onQueued ?? null;
     this.#waiting.add(operation);
     this.#submit(operation, settings, waitMs, nowMs);
   }

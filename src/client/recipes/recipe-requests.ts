@@ -6,6 +6,7 @@ import type { Key } from '../input/key-buffer.ts';
 import { type RegisterOptions, Registration, type RegistrationHost } from '../locks/registration.ts';
 import { valueStep } from '../transactions/operations.ts';
 import { ListingRequests } from '../watch/listing-requests.ts';
+import { WebLockManager } from '../web-locks/web-lock-manager.ts';
 import { Semaphore } from './semaphore.ts';
 import { TextView } from './text-view.ts';
 
@@ -14,6 +15,7 @@ export abstract class RecipeRequests<V> extends ListingRequests<V> {
   /** The keys that this client has registered. */
   readonly #registeredKeys: Set<string> = new Set();
   #text: TextView | null = null;
+  #webLocks: WebLockManager | null = null;
 
   /** @internal */
   protected abstract override get core(): ClientCore<V>;
@@ -62,5 +64,24 @@ export abstract class RecipeRequests<V> extends ListingRequests<V> {
    */
   semaphore(name: Key, limit: number): Semaphore {
     return new Semaphore(this.core, name, limit);
+  }
+
+  /** The Web Locks API across all clients of the cluster, in the scope `web-locks`. It can replace `navigator.locks`. */
+  get locks(): WebLockManager {
+    this.#webLocks ??= this.lockManager('web-locks');
+    return this.#webLocks;
+  }
+
+  /**
+   * Returns the Web Locks API for a scope, which separates lock names as an origin does in a browser. All locks of a
+   * scope are in one partition. The call sends no request.
+   * @throws KeyvalError KV_USAGE if `scope` is not a string; KV_BAD_KEY if it is empty or has an empty hash tag.
+   * @example
+   * ```ts
+   * await kv.lockManager('shop/locks').request('cart-7', { mode: 'shared' }, (lock) => console.log(lock?.token));
+   * ```
+   */
+  lockManager(scope: string): WebLockManager {
+    return new WebLockManager(this.core, scope);
   }
 }

@@ -95,6 +95,8 @@ export class Operation {
   unknown = false;
   /** True if the node has added this lock request to the lock's wait queue. */
   queued = false;
+  /** Called each time a node reports that this lock request is in the wait queue. */
+  onQueued: (() => void) | null = null;
   /** If true, KV_NO_QUORUM fails the request instead of causing a retry. */
   once = false;
   /**

@@ -64,10 +64,17 @@ function parseLockQuery(name: KeyName, page: unknown): LockRequest | null {
   return typeof from === 'string' ? { command: 'lock', name, page: { list, from } } : null;
 }
 
-function parseLockListing({ from, limit, prefix, waited }: Readonly<Record<string, unknown>>): LockRequest | null {
+function parseLockListing({
+  from,
+  limit,
+  prefix,
+  waited,
+  detailed,
+}: Readonly<Record<string, unknown>>): LockRequest | null {
   const { partition, slot, epoch } = (from ?? {}) as Readonly<Record<string, unknown>>;
   if (!isIndex(partition) || !isIndex(slot) || !isIndex(limit) || limit > LOCKS_LISTED_MAX) return null;
   if (waited !== undefined && typeof waited !== 'boolean') return null;
+  if (detailed !== undefined && typeof detailed !== 'boolean') return null;
   const start = prefix === undefined ? NOTHING : keyBytesOf(prefix);
   if (start === null || start.length > KEY_BYTES_MAX) return null;
   return {
@@ -76,6 +83,7 @@ function parseLockListing({ from, limit, prefix, waited }: Readonly<Record<strin
     limit,
     ...(start.length === 0 ? {} : { prefix: keyNameOf(start) }),
     ...(waited === true ? { waited } : {}),
+    ...(detailed === true ? { detailed } : {}),
   };
 }
 
@@ -115,10 +123,10 @@ export class OperatorLockRequests {
   }
 
   #survey(request: Extract<LockRequest, { command: 'locks' }>, to: Asker, messageId: number): void {
-    const { from, limit, waited = false } = request;
+    const { from, limit, waited = false, detailed = false } = request;
     const prefix = request.prefix === undefined ? NOTHING : (keyBytesOf(request.prefix) as Uint8Array);
     to.units += SURVEY_UNITS;
-    replyDocument(to, messageId, surveyLocks(this.#context.primaries, { from, limit, prefix, waited }));
+    replyDocument(to, messageId, surveyLocks(this.#context.primaries, { from, limit, prefix, waited, detailed }));
   }
 
   #break(

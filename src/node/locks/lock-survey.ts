@@ -21,6 +21,8 @@ export interface Survey {
   readonly limit: number;
   readonly prefix: Uint8Array;
   readonly waited: boolean;
+  /** True to return every selected lock with its holders and waiters, instead of a summary of the busiest locks. */
+  readonly detailed?: boolean;
 }
 
 /**
@@ -116,7 +118,7 @@ class Walk {
   #take(partition: PartitionPrimary, slot: number): void {
     const { locks } = partition.state;
     this.#matching += 1;
-    if (this.#survey.waited) {
+    if (this.#survey.waited || this.#survey.detailed) {
       const facts = lockFacts(partition, slot, WHOLE);
       this.#whole.push(facts);
       this.#left -= facts.waiterCount;
@@ -131,11 +133,12 @@ class Walk {
   }
 
   answer(next: LocksCursor | null): LocksAnswer {
-    const { limit, waited } = this.#survey;
+    const { limit, waited, detailed } = this.#survey;
     const first = this.#seen
       .sort((one, other) => other.waiters - one.waiters || one.sinceMs - other.sinceMs)
       .slice(0, limit);
-    const locks = waited ? this.#whole : first.map(({ partition, slot }) => lockFacts(partition, slot, LISTED));
+    const locks =
+      waited || detailed ? this.#whole : first.map(({ partition, slot }) => lockFacts(partition, slot, LISTED));
     return { locks, matching: this.#matching, partitions: this.#partitions, walked: this.#walked, next };
   }
 }
