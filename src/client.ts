@@ -56,6 +56,16 @@ export { LockGroup } from './client/locks/lock-group.ts';
 export { LOCK_LOST_CHANNEL, type LockLoss, type LossCause } from './client/locks/lock-loss.ts';
 export { Permit, type PermitSlot } from './client/locks/permit.ts';
 export { type RegisterOptions, Registration, type RegistrationEvents } from './client/locks/registration.ts';
+export { Barrier, type BarrierWaitOptions } from './client/recipes/barrier.ts';
+export type { Leader, Leadership, LeadOptions } from './client/recipes/election.ts';
+export { Latch, type LatchOptions, type LatchWaitOptions } from './client/recipes/latch.ts';
+export type { OncePerOptions, PeriodRun } from './client/recipes/once-per.ts';
+export {
+  type ConsumeOptions,
+  RateLimiter,
+  type RateLimiterOptions,
+  type RateLimitResult,
+} from './client/recipes/rate-limiter.ts';
 export { type AcquireOptions, Semaphore } from './client/recipes/semaphore.ts';
 export type { BatchOperation, BatchResult } from './client/requests/batch.ts';
 export type { RangeOptions, ScanOptions } from './client/requests/scan.ts';

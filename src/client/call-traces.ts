@@ -9,6 +9,9 @@ import { ClusterAdmin } from './admin/cluster-admin.ts';
 import { Lock } from './locks/lock.ts';
 import { LockGroup } from './locks/lock-group.ts';
 import { Permit } from './locks/permit.ts';
+import { Barrier } from './recipes/barrier.ts';
+import { Latch } from './recipes/latch.ts';
+import { RateLimiter } from './recipes/rate-limiter.ts';
 import { Semaphore } from './recipes/semaphore.ts';
 
 /** The stack trace that was captured when a call was made. */
@@ -93,6 +96,7 @@ function traceResult(result: unknown, callSite: CallSite | null): unknown {
 function hasMethods(result: unknown): result is object {
   if (result instanceof Lock || result instanceof LockGroup || result instanceof ClusterAdmin) return true;
   if (result instanceof Semaphore || result instanceof Permit) return true;
+  if (result instanceof Barrier || result instanceof Latch || result instanceof RateLimiter) return true;
   return typeof result === 'object' && result !== null && Symbol.asyncIterator in result;
 }
 

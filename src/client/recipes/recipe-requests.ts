@@ -2,11 +2,18 @@
 import { AtomicKind } from '../../protocol/atomic-codec.ts';
 import { LOCK_SKIPS_GRACE } from '../../protocol/write.ts';
 import type { ClientCore } from '../client-core.ts';
+import { rejectExtraArgument } from '../input/extra-arguments.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { type RegisterOptions, Registration, type RegistrationHost } from '../locks/registration.ts';
 import { valueStep } from '../transactions/operations.ts';
 import { ListingRequests } from '../watch/listing-requests.ts';
+import type { MirrorOptions } from '../watch/updates.ts';
 import { WebLockManager } from '../web-locks/web-lock-manager.ts';
+import { Barrier } from './barrier.ts';
+import { type Leader, type Leadership, type LeadOptions, lead, leaders } from './election.ts';
+import { Latch, type LatchOptions } from './latch.ts';
+import { type OncePerOptions, oncePer, type PeriodRun } from './once-per.ts';
+import { RateLimiter, type RateLimiterOptions } from './rate-limiter.ts';
 import { Semaphore } from './semaphore.ts';
 import { TextView } from './text-view.ts';
 
@@ -83,5 +90,90 @@ export abstract class RecipeRequests<V> extends ListingRequests<V> {
    */
   lockManager(scope: string): WebLockManager {
     return new WebLockManager(this.core, scope);
+  }
+
+  /**
+   * Waits to become the only leader of `name`, runs `body`, and returns its result. If the leadership is lost, the call
+   * aborts the body's signal, waits for the body, discards its outcome and campaigns again. It continues across outages.
+   * @throws KeyvalError KV_ABORTED if the signal aborts; KV_LOCK_BUSY if `waitMs` elapses; KV_CONFLICT if `name` is a
+   *   persistent key; KV_FORBIDDEN, KV_OUT_OF_MEMORY or KV_CLOSED; KV_VERSION if the cluster has an old member. An error
+   *   that `body` throws while it is leading is rethrown.
+   * @example
+   * ```ts
+   * await kv.lead('{indexer}', { value: 'host-1' }, async (leadership) => {
+   *   while (!leadership.signal.aborted) await kv.put('{indexer}/index', await compute(), { fence: leadership });
+   * });
+   * ```
+   */
+  lead<T>(name: string, options: LeadOptions<V>, body: (leadership: Leadership<V>) => Promise<T> | T): Promise<T> {
+    return lead(this.core, this.text, name, options, body);
+  }
+
+  /**
+   * Yields the current leader of `name`, or null if there is none, and then every change.
+   * @throws KeyvalError the errors of a {@link Watch}.
+   * @example
+   * ```ts
+   * for await (const leader of kv.leaders('{indexer}')) console.log(leader?.value ?? 'no leader');
+   * ```
+   */
+  leaders(name: string, options?: MirrorOptions): AsyncIterable<Leader<V> | null>;
+  leaders(name: string, options: MirrorOptions = {}, extra?: unknown): AsyncIterable<Leader<V> | null> {
+    rejectExtraArgument('leaders(name, options)', extra, "write for await (const leader of kv.leaders('name'))");
+    return leaders(this, name, options);
+  }
+
+  /**
+   * Returns the barrier with this name, which lets callers pass in groups of `count`. The call sends no request.
+   * @throws KeyvalError KV_USAGE unless `count` is an integer from 1 to 1024; KV_BAD_KEY if the name is invalid.
+   * @example
+   * ```ts
+   * await kv.barrier('load-test/start', 5).wait({ waitMs: 60_000 });
+   * ```
+   */
+  barrier(name: string, count: number): Barrier;
+  barrier(name: string, count: number, extra?: unknown): Barrier {
+    rejectExtraArgument('barrier(name, count)', extra, 'pass options to wait()');
+    return new Barrier(this.core, this.text, name, count);
+  }
+
+  /**
+   * Returns the latch with this name, which opens once `count` participants have counted down. The call sends no request.
+   * @throws KeyvalError KV_USAGE unless `count` is a positive integer; KV_BAD_KEY if the name is invalid.
+   * @example
+   * ```ts
+   * await kv.latch('import-42/loaded', 3, { ttlMs: 86_400_000 }).countDown('shard-1');
+   * ```
+   */
+  latch(name: string, count: number, options: LatchOptions = {}): Latch {
+    return new Latch(this.core, this.text, name, count, options);
+  }
+
+  /**
+   * Returns the rate limiter with this name, which allows each ID `limit` calls per window. The call sends no request.
+   * @throws KeyvalError KV_USAGE unless `limit` and `windowMs` are positive integers; KV_BAD_KEY if the name is invalid.
+   * @example
+   * ```ts
+   * const { allowed } = await kv.rateLimiter('api', { limit: 100, windowMs: 1000 }).consume('10.0.0.7');
+   * ```
+   */
+  rateLimiter(name: string, options: RateLimiterOptions): RateLimiter {
+    return new RateLimiter(this.text, name, options);
+  }
+
+  /**
+   * Runs `body` under the lock `name`, unless it has already succeeded in the current period, and returns whether it
+   * ran. While another caller is running, the call waits, and takes over if that run fails.
+   * @throws KeyvalError KV_LOCK_BUSY if `waitMs` elapses; KV_LOCK_LOST or KV_ABORTED if the lock is lost or the signal
+   *   aborts before `body` has finished; the errors of `lock` and `put`. An error thrown by `body` is rethrown.
+   * @example
+   * ```ts
+   * const ran = await kv.oncePer('{report}', { periodMs: 86_400_000 }, async (run) => {
+   *   await kv.put(`{report}/${run.period}`, await compute(), { fence: run });
+   * });
+   * ```
+   */
+  oncePer(name: string, options: OncePerOptions, body: (run: PeriodRun) => unknown): Promise<boolean> {
+    return oncePer(this.core, this.text, name, options, body);
   }
 }

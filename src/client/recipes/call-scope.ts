@@ -1,0 +1,89 @@
+/** Ends a long-running recipe call when its signal aborts or its client closes, and retries its steps during outages. */
+import { nextDelayMs } from '../../base/jitter.ts';
+import { KeyvalError } from '../../errors.ts';
+import type { ClientCore } from '../client-core.ts';
+import { onAbort } from '../requests/abort-listeners.ts';
+import { Pauses } from '../requests/delays.ts';
+
+const RETRY_MS = { base: 50, cap: 2000 } as const;
+
+/** The part of a client that recipes with locks use. */
+export type RecipeCore<V> = Pick<ClientCore<V>, 'dispatcher' | 'lock' | 'onClose'>;
+
+/** Returns true if a failover, a network failure or the loss of a lock explains the error. */
+export function isOutage(error: unknown): boolean {
+  if (!(error instanceof KeyvalError) || error.code === 'KV_LOCK_BUSY' || error.code === 'KV_OUT_OF_MEMORY')
+    return false;
+  return error.retryable || error.outcome === 'unknown' || error.code === 'KV_FENCED';
+}
+
+export class CallScope implements Disposable {
+  readonly #ports: RecipeCore<unknown>['dispatcher']['ports'];
+  readonly #controller: AbortController = new AbortController();
+  readonly #cleanups: (() => void)[] = [];
+  #delayMs = 0;
+
+  /** @param subject Names the call in error messages, as in "the wait for the latch 'a'". */
+  constructor(core: Omit<RecipeCore<unknown>, 'lock'>, subject: string, signal: AbortSignal | undefined) {
+    this.#ports = core.dispatcher.ports;
+    const onClose = (): void => this.#end(new KeyvalError('KV_CLOSED', `the client was closed during ${subject}`));
+    this.#cleanups.push(core.onClose(onClose));
+    if (signal !== undefined)
+      this.endOn(signal, () => new KeyvalError('KV_ABORTED', `${subject} was aborted`, { cause: signal.reason }));
+  }
+
+  /** Aborts when the call must end. Its reason is the call's error. */
+  get signal(): AbortSignal {
+    return this.#controller.signal;
+  }
+
+  #end(error: unknown): void {
+    this.#controller.abort(error);
+  }
+
+  /** Ends the call when `signal` aborts, by default with that signal's reason. */
+  endOn(signal: AbortSignal, createError: () => unknown = () => signal.reason): void {
+    if (signal.aborted) this.#end(createError());
+    else this.#cleanups.push(onAbort(signal, () => this.#end(createError())));
+  }
+
+  /** Ends the call with KV_LOCK_BUSY after `waitMs`. */
+  endAfter(waitMs: number, message: string): void {
+    if (waitMs === Number.POSITIVE_INFINITY) return;
+    const timer = this.#ports.timers.after(waitMs, () => this.#end(new KeyvalError('KV_LOCK_BUSY', message)));
+    this.#cleanups.push(() => timer.cancel());
+  }
+
+  /** Waits for a growing random time, or until the call ends. */
+  async backOff(): Promise<void> {
+    if (this.signal.aborted) return;
+    const { timers, random } = this.#ports;
+    this.#delayMs = nextDelayMs(this.#delayMs, RETRY_MS.base, RETRY_MS.cap, () => random.u32() / 2 ** 32);
+    await new Promise((resolve) => new Pauses(timers).begin(this.#delayMs, this.signal, resolve));
+  }
+
+  /**
+   * Returns the result of `step`, which it repeats after each outage until the monotonic time `untilMs`.
+   * @throws the reason of {@link CallScope.signal} if the call has ended, or else the last error of `step`.
+   */
+  async retry<T>(step: () => Promise<T>, untilMs: number = Number.POSITIVE_INFINITY): Promise<T> {
+    for (this.#delayMs = 0; ; await this.backOff()) {
+      this.signal.throwIfAborted();
+      try {
+        return await step();
+      } catch (error) {
+        this.signal.throwIfAborted();
+        if (!isOutage(error) || this.#ports.clock.monotonicMs() >= untilMs) throw error;
+      }
+    }
+  }
+
+  [Symbol.dispose](): void {
+    for (const cleanup of this.#cleanups) cleanup();
+  }
+}
+
+/** Returns the reason of `signal` if `error` only reports that the signal has aborted, and otherwise `error`. */
+export function unwrapAbort(error: unknown, signal: AbortSignal): unknown {
+  return signal.aborted && (error as Error | null)?.cause === signal.reason ? signal.reason : error;
+}

@@ -1,0 +1,182 @@
+/** Implements `lead` and `leaders`. The leader holds an ordinary lock and writes its key as an ephemeral key (C23). */
+import { anything, number, OptionTable, signal, text } from '../../base/option-table.ts';
+import { KeyvalError } from '../../errors.ts';
+import { AtomicKind } from '../../protocol/atomic-codec.ts';
+import type { ClientCore } from '../client-core.ts';
+import { formatKey } from '../input/key-in-errors.ts';
+import type { LockOptions } from '../input/lock-options.ts';
+import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
+import type { Lock } from '../locks/lock.ts';
+import { valueStep } from '../transactions/operations.ts';
+import type { ListingRequests } from '../watch/listing-requests.ts';
+import type { MirrorOptions } from '../watch/updates.ts';
+import type { Watch } from '../watch/watch.ts';
+import { CallScope, isOutage, unwrapAbort } from './call-scope.ts';
+import { requireBody, requireName } from './names.ts';
+import { statesOf } from './states.ts';
+import type { TextView } from './text-view.ts';
+
+/** The options of `lead`. `leaseMs`, `delayMs` and `label` have the same meaning as for a lock. */
+export interface LeadOptions<V = string> extends Pick<LockOptions, 'leaseMs' | 'delayMs' | 'label'> {
+  /** The value that observers see while this caller leads, such as its address. It may have at most 64 KiB. */
+  readonly value: V;
+  /** Ends the campaign. If the caller is leading, it aborts the body's signal, and the call waits for the body. */
+  readonly signal?: AbortSignal;
+  /** How long each campaign may take, in milliseconds; 0 tries only once. By default, there is no limit. */
+  readonly waitMs?: number;
+}
+
+/** One term of a leader, as passed to the body of `lead`. Pass it as the `fence` of writes. */
+export interface Leadership<V = string> {
+  /** The name of the election, which is also the key of its lock. */
+  readonly key: string;
+  /** The fencing token. It is greater than that of every earlier term. */
+  readonly token: bigint;
+  /** Aborts when the leadership is lost, the caller's signal aborts or the client closes. */
+  readonly signal: AbortSignal;
+  /** True until the term ends. Reading this property checks the lease against the local clock. */
+  readonly held: boolean;
+  /**
+   * Changes the value that observers see for the rest of this term.
+   * @throws KeyvalError the errors of `Lock.put`.
+   * @example
+   * ```ts
+   * await kv.lead('indexer', { value: 'starting' }, (leadership) => leadership.update('ready'));
+   * ```
+   */
+  update(value: V, options?: RequestOptions): Promise<void>;
+}
+
+/** The current leader of an election, as `leaders` reports it. */
+export interface Leader<V = string> {
+  /** The value that the leader has published. */
+  readonly value: V;
+  /** The revision of that value. It grows with each new leader and each update. */
+  readonly revision: bigint;
+}
+
+const leadTable = new OptionTable<LeadOptions<unknown>>('lead', {
+  value: anything,
+  signal,
+  waitMs: number,
+  leaseMs: number,
+  delayMs: number,
+  label: text,
+});
+const leadersTable = new OptionTable<MirrorOptions>('leaders', requestKinds);
+const updateTable = new OptionTable<RequestOptions>('leadership.update', requestKinds);
+const LOST: unique symbol = Symbol('lost');
+
+/** @internal Campaigns and runs `body` until it returns or throws during a term. */
+export async function lead<V, T>(
+  core: ClientCore<V>,
+  view: TextView,
+  name: string,
+  options: LeadOptions<V>,
+  body: (leadership: Leadership<V>) => Promise<T> | T,
+): Promise<T> {
+  requireName('lead', name);
+  requireBody('lead(name, { value }, body)', body);
+  validateOptions(leadTable, options);
+  if (options?.value === undefined)
+    throw new KeyvalError('KV_USAGE', 'lead requires the option value, which identifies the leader to observers');
+  const { value, signal, waitMs = Number.POSITIVE_INFINITY, ...lockOptions } = options;
+  if (!(waitMs >= 0)) throw new KeyvalError('KV_USAGE', `waitMs must be 0 or more, got ${waitMs}`);
+  valueStep(AtomicKind.putEphemeral, name, value, undefined, core.settings.codec);
+  const { clock } = core.dispatcher.ports;
+  const subject = `the campaign for ${formatKey(name)}`;
+  using call = new CallScope(core, subject, signal);
+  for (;;) {
+    const untilMs = clock.monotonicMs() + waitMs;
+    await using lock = await call.retry(() => {
+      const leftMs = Math.max(0, Math.ceil(untilMs - clock.monotonicMs()));
+      return campaign(core, name, value, { ...lockOptions, waitMs: leftMs, signal: call.signal });
+    }, untilMs);
+    call.signal.throwIfAborted();
+    if (!lock.held) continue;
+    using term = new CallScope(core, subject, undefined);
+    term.endOn(call.signal);
+    term.endOn(lock.signal);
+    const result = await runTerm(view, lock, term.signal, body);
+    if (result !== LOST) return result;
+  }
+}
+
+/** Acquires the lock and publishes the value. */
+async function campaign<V>(
+  core: ClientCore<V>,
+  name: string,
+  value: V,
+  options: LockOptions & { readonly signal: AbortSignal },
+): Promise<Lock<V>> {
+  const lock = await core.lock(name, { ...options, fetch: false });
+  try {
+    await lock.put(value, { ephemeral: true, signal: options.signal });
+    return lock;
+  } catch (error) {
+    await lock[Symbol.asyncDispose]();
+    throw error;
+  }
+}
+
+/** Runs the body once. Returns LOST instead of its result or error if the leadership was lost in the meantime. */
+async function runTerm<V, T>(
+  view: TextView,
+  lock: Lock<V>,
+  signal: AbortSignal,
+  body: (leadership: Leadership<V>) => Promise<T> | T,
+): Promise<T | typeof LOST> {
+  try {
+    const result = await body({
+      key: lock.key as string,
+      token: lock.token,
+      signal,
+      get held() {
+        return lock.held;
+      },
+      update: async (value, options) => {
+        validateOptions(updateTable, options);
+        await lock.put(value, { ...options, ephemeral: true });
+      },
+    });
+    return lock.held ? result : LOST;
+  } catch (error) {
+    if (!lock.held || (await isFencedOut(view, lock, error)) || !lock.held) return LOST;
+    throw unwrapAbort(error, signal);
+  }
+}
+
+/** A fenced write can be rejected before the notice of the loss arrives, but the fence may also have been another lock. */
+async function isFencedOut(view: TextView, lock: Lock<unknown>, error: unknown): Promise<boolean> {
+  if (!(error instanceof KeyvalError) || error.code !== 'KV_FENCED') return false;
+  return view.touch(lock.key, { fence: lock }).then(() => false, isOutage);
+}
+
+/** @internal Returns the leaders of an election. Each loop over the result has its own watch. */
+export function leaders<V>(
+  client: Pick<ListingRequests<V>, 'watch'>,
+  name: string,
+  options: MirrorOptions,
+): AsyncIterable<Leader<V> | null> {
+  requireName('leaders', name);
+  validateOptions(leadersTable, options);
+  return { [Symbol.asyncIterator]: () => followLeaders(client.watch({ ...options, key: name })) };
+}
+
+function followLeaders<V>(watch: Watch<V>): AsyncIterator<Leader<V> | null, void, undefined> {
+  const states = statesOf(watch);
+  let reported: bigint | null = null;
+  return {
+    async next() {
+      for (let step = await states.next(); step.done !== true; step = await states.next()) {
+        const [event] = step.value.values();
+        if (reported === (event?.revision ?? 0n)) continue;
+        reported = event?.revision ?? 0n;
+        return { value: event === undefined ? null : { value: event.value as V, revision: event.revision } };
+      }
+      return { done: true, value: undefined };
+    },
+    // Unlike that of a generator, this `return` also ends a `next` that is waiting.
+    return: () => watch.close().then(() => ({ done: true, value: undefined })),
+  };
+}

@@ -1,0 +1,129 @@
+/** Implements `oncePer`: a lock, and one marker key per period (C28). */
+import { flag, number, OptionTable, text } from '../../base/option-table.ts';
+import { KeyvalError } from '../../errors.ts';
+import { KEEP_SUFFIX } from '../../protocol/limits.ts';
+import type { ClientCore } from '../client-core.ts';
+import type { Fence } from '../input/fence.ts';
+import { formatKey } from '../input/key-in-errors.ts';
+import { type LockOptions, lockSettings } from '../input/lock-options.ts';
+import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
+import { CallScope, unwrapAbort } from './call-scope.ts';
+import { DURATION_MS_MAX, requireBody, requireInteger, requireName, statePrefix } from './names.ts';
+import type { TextView } from './text-view.ts';
+
+/** The options of `oncePer`. Apart from `periodMs` and `atMostOnce`, they have the same meaning as for a lock. */
+export interface OncePerOptions
+  extends Pick<LockOptions, 'waitMs' | 'signal' | 'timeoutMs' | 'leaseMs' | 'delayMs' | 'label'> {
+  /** The length of a period in milliseconds. Periods are counted from the Unix epoch, so days start at midnight UTC. */
+  readonly periodMs: number;
+  /** Whether a run that fails or crashes also uses up its period. By default, another caller may then run again. */
+  readonly atMostOnce?: boolean;
+}
+
+/** One run of `oncePer`, as passed to its body. Pass it as the `fence` of writes. */
+export interface PeriodRun {
+  /** The name of the job, which is also the key of its lock. */
+  readonly key: string;
+  /** The fencing token. It is greater than that of every earlier run. */
+  readonly token: bigint;
+  /** Aborts when the lock is lost, the caller's signal aborts or the client closes. */
+  readonly signal: AbortSignal;
+  /** True until the lock is released or lost. Reading this property checks the lease against the local clock. */
+  readonly held: boolean;
+  /** The number of the period: the Unix time of the call in milliseconds, divided by `periodMs` and rounded down. */
+  readonly period: number;
+}
+
+const DAY_MS = 86_400_000;
+const table = new OptionTable<OncePerOptions>('oncePer', {
+  ...requestKinds,
+  periodMs: number,
+  atMostOnce: flag,
+  waitMs: number,
+  leaseMs: number,
+  delayMs: number,
+  label: text,
+});
+
+/** @internal The key that records whether a job has run in one period. The lock on the job's name guards it. */
+export class PeriodMarker {
+  readonly period: number;
+  readonly #view: TextView;
+  readonly #key: string;
+  readonly #ttlMs: number;
+  readonly #atMostOnce: boolean;
+
+  constructor(view: TextView, name: string, options: Pick<OncePerOptions, 'periodMs' | 'atMostOnce'>, unixMs: number) {
+    requireName('oncePer', name);
+    requireInteger('oncePer', 'periodMs', options?.periodMs, DURATION_MS_MAX);
+    const { periodMs, atMostOnce = false } = options;
+    this.period = Math.floor(unixMs / periodMs);
+    this.#view = view;
+    this.#key = `${statePrefix(name, 'once')}${periodMs}-${this.period}${KEEP_SUFFIX}`;
+    this.#ttlMs = 2 * periodMs + DAY_MS;
+    this.#atMostOnce = atMostOnce;
+  }
+
+  /** Returns true if the period is used up. A result of false is final only while the lock is held. */
+  async isDone(options: RequestOptions = {}): Promise<boolean> {
+    return (await this.#view.get(this.#key, options)) === 'done';
+  }
+
+  /** Writes the marker before the job runs, so that a caller that cannot write it does not run the job at all. */
+  async start(fence: Fence, options: RequestOptions = {}): Promise<void> {
+    await this.#view.put(this.#key, this.#atMostOnce ? 'done' : 'open', { ...options, fence, ttlMs: this.#ttlMs });
+  }
+
+  /** Records that the job has succeeded. */
+  async finish(fence: Fence, options: RequestOptions = {}): Promise<void> {
+    if (!this.#atMostOnce) await this.#view.put(this.#key, 'done', { ...options, fence, ttlMs: this.#ttlMs });
+  }
+}
+
+/** @internal Runs `body` unless the current period is used up, and returns whether it ran. */
+export async function oncePer(
+  core: ClientCore<unknown>,
+  view: TextView,
+  name: string,
+  options: OncePerOptions,
+  body: (run: PeriodRun) => unknown,
+): Promise<boolean> {
+  requireBody('oncePer(name, { periodMs }, body)', body);
+  validateOptions(table, options);
+  const marker = new PeriodMarker(view, name, options, core.dispatcher.ports.clock.unixMs());
+  const { periodMs: _period, atMostOnce: _once, ...lockOptions } = options;
+  // The options are checked here, because a period that is used up needs no lock.
+  const { timeoutMs } = lockSettings(lockOptions, core.settings);
+  using call = new CallScope(core, `the run of ${formatKey(name)}`, options.signal);
+  const { signal } = call;
+  try {
+    if (await marker.isDone({ timeoutMs, signal })) return false;
+    await using lock = await core.lock(name, { ...lockOptions, fetch: false, signal });
+    call.endOn(lock.signal);
+    if (await marker.isDone({ timeoutMs, signal })) return false;
+    await marker.start(lock, { timeoutMs }).catch(throwAsLoss);
+    lock.throwIfLost();
+    signal.throwIfAborted();
+    await body({
+      key: name,
+      token: lock.token,
+      signal,
+      period: marker.period,
+      get held() {
+        return lock.held;
+      },
+    });
+    // A body may return early when its signal aborts, so that run does not count as a success.
+    lock.throwIfLost();
+    signal.throwIfAborted();
+    await marker.finish(lock, { timeoutMs }).catch(throwAsLoss);
+    return true;
+  } catch (error) {
+    throw unwrapAbort(error, signal);
+  }
+}
+
+function throwAsLoss(error: KeyvalError): never {
+  if (error.code !== 'KV_FENCED') throw error;
+  throw new KeyvalError('KV_LOCK_LOST', `oncePer lost its lock: ${error.message}`, { cause: error });
+}
