@@ -15,6 +15,7 @@ const RIGHTS: Readonly<Record<string, readonly Right[]>> = {
   put: ['write'],
   delete: ['write'],
   incr: ['write', 'read'],
+  publish: ['write'],
 };
 const SINGLE_KEY_HEADERS = ['if-match', 'if-none-match', 'x-ttl'];
 

@@ -137,6 +137,7 @@ const operationFields = {
   put: { value: text, value64: base64, ttlMs, ephemeral: flag },
   delete: {},
   incr: { by: integer, min: integer, max: integer, ttlMs },
+  publish: { value: text, value64: base64 },
 };
 
 const change = object(

@@ -33,6 +33,8 @@ export const AtomicKind = {
   remove: 7,
   /** ttlMs u48 | amount i64 | minimum i64 | maximum i64 */
   increment: 8,
+  /** message; the key is the name of a channel (C31) */
+  publish: 9,
 } as const;
 
 /** The reasons why an operation prevents a transaction from committing. */
@@ -49,7 +51,7 @@ export const AtomicFailure = {
   isPersistent: 6,
 } as const;
 
-/** The maximum number of checks and gets in one request, and also the maximum number of writes. */
+/** The maximum number of checks and gets in one request, and also the maximum number of writes and messages. */
 export const ATOMIC_OPERATIONS_MAX = 128;
 /** The maximum size of the encoded operations. */
 export const ATOMIC_BYTES_MAX: number = 1024 * 1024;
@@ -113,8 +115,13 @@ export class AtomicReader {
     return this.index >= 0 && this.index + 1 === this.#count && this.end === this.#limit;
   }
 
+  /** True if the operation has an effect: it changes a key or publishes a message. */
   get isWrite(): boolean {
     return this.kind > AtomicKind.get;
+  }
+
+  get changesKey(): boolean {
+    return this.isWrite && this.kind !== AtomicKind.publish;
   }
 }
 
@@ -136,10 +143,12 @@ export function areValidOperations(bytes: Uint8Array, start: number, end: number
   if (end - start > ATOMIC_BYTES_MAX) return false;
   const operation = operationsIn(bytes, start, end);
   let writes = 0;
+  let changedKeys = 0;
   while (operation.next()) {
     if (operation.keyStart === operation.keyEnd || !hasValidArgument(operation)) return false;
     if (isRead ? operation.isWrite : operation.kind === AtomicKind.get) return false;
-    if (operation.isWrite && (writes === ATOMIC_OPERATIONS_MAX || !recordWrite(operation, writes++))) return false;
+    if (operation.isWrite && writes++ === ATOMIC_OPERATIONS_MAX) return false;
+    if (operation.changesKey && !recordWrite(operation, changedKeys++)) return false;
     if (operation.index + 1 - writes > ATOMIC_OPERATIONS_MAX) return false;
   }
   return operation.isAtEnd;
@@ -156,6 +165,7 @@ function hasValidArgument({ bytes, kind, keyEnd, end }: AtomicReader): boolean {
       return length === 0;
     case AtomicKind.checkValue:
     case AtomicKind.putEphemeral:
+    case AtomicKind.publish:
       return length <= ATOMIC_VALUE_BYTES_MAX;
     case AtomicKind.put:
       return (

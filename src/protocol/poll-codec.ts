@@ -1,6 +1,6 @@
 /**
- * The bodies of POLL, which waits for changes to a key or prefix in several partitions of one node, and of its reply
- * PLLD (C12):
+ * The bodies of POLL, which waits for changes to keys or for messages on channels in several partitions of one node, and
+ * of its reply PLLD (C12, C31):
  *
  *   POLL     waitMs u32 | flags u8 | cluster u32 | count u16 | rangeLength u16 | range | position × count
  *   position partition u16 | revision u64
@@ -14,7 +14,7 @@
  * has no body and no reply, cancels the poll with the same message id.
  */
 import { hashBytes, readU16, readU32, writeU16, writeU32 } from '../base/bytes.ts';
-import { INLINE_VALUE_BYTES_MAX } from './limits.ts';
+import { INLINE_VALUE_BYTES_MAX, KEY_BYTES_MAX } from './limits.ts';
 
 export const POLL_FLAGS = 4;
 export const POLL_CLUSTER = 5;
@@ -29,8 +29,28 @@ export const PollFlag = {
   prefix: 2,
   /** Requests a section for every partition, without waiting for a change. */
   confirm: 4,
+  /** The range names channels, not keys. Each event is then a message, with the channel as its key. */
+  channel: 8,
 } as const;
-const KNOWN_FLAGS = 0b11_0111;
+const KNOWN_FLAGS = 0b11_1111;
+
+/** The bits of a range's kind, as in log entries and snapshots. Kind 0 is a single key. */
+export const RangeKind = { key: 0, prefix: 1, channel: 2 } as const;
+export const RANGE_KINDS = 4;
+
+export function isPrefixKind(kind: number): boolean {
+  return (kind & RangeKind.prefix) !== 0;
+}
+
+/** Returns the kind of the range in a POLL request with these flags. */
+export function rangeKindOf(flags: number): number {
+  return (flags & PollFlag.prefix ? RangeKind.prefix : 0) | (flags & PollFlag.channel ? RangeKind.channel : 0);
+}
+
+/** Returns whether a kind is known and allows a range of this length. Only a prefix may be empty. */
+export function isValidRange(kind: number, length: number): boolean {
+  return kind < RANGE_KINDS && length >= (isPrefixKind(kind) ? 0 : 1) && length <= KEY_BYTES_MAX;
+}
 
 export const POLL_PARTITIONS_MAX = 256;
 export const POLL_WAIT_MS_MAX = 60_000;

@@ -42,7 +42,7 @@ export const CANCEL_BROKEN = 13;
 export const CANCEL_TOKEN = 14;
 export const CANCEL_BY = 22;
 
-/** The layout of a `feed` entry: action u8 | isPrefix u8 | key or prefix. */
+/** The layout of a `feed` entry: action u8 | `RangeKind` u8 | key, channel or prefix. */
 export const FeedAction = { register: 1, drop: 2 } as const;
-export const FEED_IS_PREFIX = 1;
+export const FEED_KIND = 1;
 export const FEED_RANGE = 2;

@@ -9,7 +9,7 @@
  */
 import { readU16 } from '../../base/bytes.ts';
 import { absorbText, finish } from '../../base/mix.ts';
-import { operationsIn } from '../../protocol/atomic-codec.ts';
+import { AtomicKind, operationsIn } from '../../protocol/atomic-codec.ts';
 import { CacheFlag, GOT_FLAGS, GotFlag } from '../../protocol/client-codec.ts';
 import { COPY_COUNT, COPY_MEMBERS, copyKeyStart, copyValueStart, isStampedBefore } from '../../protocol/copy-codec.ts';
 import type { Asked } from '../../protocol/lent-copy.ts';
@@ -132,7 +132,8 @@ export class CachedReads {
     this.#writes += 1;
     if (opcode !== ATOM || payload === null) return this.#invalidateKey(key, written);
     for (const named = operationsIn(payload, 0, payload.length); named.next(); )
-      this.#invalidateKey(payload.subarray(named.keyStart, named.keyEnd), written);
+      if (named.kind !== AtomicKind.publish)
+        this.#invalidateKey(payload.subarray(named.keyStart, named.keyEnd), written);
   }
 
   #invalidateKey(key: Key, written: Float64Array): void {

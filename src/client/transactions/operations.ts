@@ -12,7 +12,9 @@ import { validateOptions } from '../input/request-options.ts';
 import { encodeTtl, encodeValue } from '../input/values.ts';
 
 /** Forbids the fields that name the other kinds of operation. */
-type Only<Kind> = { readonly [Other in Exclude<'check' | 'get' | 'put' | 'delete' | 'incr', Kind>]?: never };
+type Only<Kind> = {
+  readonly [Other in Exclude<'check' | 'get' | 'put' | 'delete' | 'incr' | 'publish', Kind>]?: never;
+};
 
 /** Requires a revision of the key `check`. */
 interface RevisionCheck extends Only<'check'> {
@@ -82,8 +84,22 @@ interface Increment extends Only<'incr'> {
   readonly ttlMs?: number;
 }
 
-/** One operation of an `atomic` call: a check, get, put, delete or incr. */
-export type AtomicOperation<V> = RevisionCheck | ValueCheck<V> | ExistenceCheck | Get | Put<V> | Delete | Increment;
+/** Sends the message `value` to the subscribers of the channel `publish`, if the transaction commits. */
+interface Publish<V> extends Only<'publish'> {
+  readonly publish: Key;
+  readonly value: V;
+}
+
+/** One operation of an `atomic` call: a check, get, put, delete, incr or publish. */
+export type AtomicOperation<V> =
+  | RevisionCheck
+  | ValueCheck<V>
+  | ExistenceCheck
+  | Get
+  | Put<V>
+  | Delete
+  | Increment
+  | Publish<V>;
 
 /** An encoded operation. `key` has one Latin-1 character per byte, so it can also be the key of a `Map`. */
 export interface Step {
@@ -96,6 +112,10 @@ export interface Step {
 
 const INT64_MAX: bigint = 2n ** 63n - 1n;
 const NO_BYTES: Uint8Array = new Uint8Array(0);
+const LIMITED_VALUES: Readonly<Record<number, string>> = {
+  [AtomicKind.putEphemeral]: 'an ephemeral value',
+  [AtomicKind.publish]: 'a message',
+};
 const scratch = new KeyBuffer();
 const scratchView = Buffer.from(scratch.bytes.buffer);
 
@@ -120,6 +140,10 @@ const tables = {
     min: anything,
     max: anything,
     ttlMs: number,
+  }),
+  publish: new OptionTable<Fields<Publish<unknown>, 'publish'>>('atomic, publish', {
+    publish: anything,
+    value: anything,
   }),
 };
 
@@ -159,7 +183,7 @@ export function revisionCheck(key: string, revision: bigint): Step {
 export function valueStep<V>(kind: number, key: Key, value: V, ttlMs: number | undefined, codec: Codec<V>): Step {
   const step = { kind, key: stepKey(key), ttlMs: encodeTtl(ttlMs), argument: encodeValue(codec, value, key) };
   if (step.argument.length <= wire.ATOMIC_VALUE_BYTES_MAX) return step;
-  const subject = kind === AtomicKind.putEphemeral ? 'an ephemeral value' : 'a value in a transaction';
+  const subject = LIMITED_VALUES[kind] ?? 'a value in a transaction';
   const text = `the value of ${nameOf(step)} has ${step.argument.length} bytes; ${subject} may have at most ${wire.ATOMIC_VALUE_BYTES_MAX}`;
   throw new KeyvalError('KV_TOO_LARGE', text);
 }
@@ -179,7 +203,7 @@ export function stepsOf<V>(operations: readonly AtomicOperation<V>[], codec: Cod
   try {
     for (const operation of operations) {
       const step = stepOf(operation, codec);
-      if (isWrite(step) && written.size === written.add(step.key).size)
+      if (isWrite(step) && step.kind !== AtomicKind.publish && written.size === written.add(step.key).size)
         throw new KeyvalError('KV_USAGE', `the key ${nameOf(step)} is written twice; combine the two operations`);
       steps.push(step);
     }
@@ -196,6 +220,7 @@ function stepOf<V>(operation: AtomicOperation<V>, codec: Codec<V>): Step {
     if ('check' in operation) return checkStep(operation as Check<V>, codec);
     if ('put' in operation) return putStep(operation as Put<V>, codec);
     if ('incr' in operation) return incrementStep(operation as Increment);
+    if ('publish' in operation) return publishStep(operation as Publish<V>, codec);
     if ('get' in operation) {
       validateOptions(tables.get, operation as Get);
       return plainStep(AtomicKind.get, stepKey(operation.get as Key));
@@ -207,7 +232,7 @@ function stepOf<V>(operation: AtomicOperation<V>, codec: Codec<V>): Step {
   }
   const fields = describeValue(operation) === 'an object' ? Object.keys(operation).slice(0, 8).map(describeValue) : [];
   const given = fields.length > 0 ? `the fields ${fields.join(', ')}` : describeValue(operation);
-  const text = `an operation must be an object with one of check, get, put, delete and incr, got ${given}`;
+  const text = `an operation must be an object with one of check, get, put, delete, incr and publish, got ${given}`;
   throw new KeyvalError('KV_USAGE', text);
 }
 
@@ -233,6 +258,11 @@ function putStep<V>(operation: Put<V>, codec: Codec<V>): Step {
       'an ephemeral key cannot have a TTL, because it lasts as long as its lock; omit ttlMs',
     );
   return step;
+}
+
+function publishStep<V>(operation: Publish<V>, codec: Codec<V>): Step {
+  validateOptions(tables.publish, operation);
+  return valueStep(AtomicKind.publish, operation.publish, operation.value, undefined, codec);
 }
 
 function incrementStep(operation: Increment): Step {

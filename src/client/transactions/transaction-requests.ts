@@ -17,6 +17,7 @@ import type { Transaction } from './transaction.ts';
 const kinds: Kinds<WriteOptions> = { ...requestKinds, fence: anything };
 const atomicTable = new OptionTable<WriteOptions>('atomic', kinds);
 const transactionTable = new OptionTable<WriteOptions>('transaction', kinds);
+const publishTable = new OptionTable<WriteOptions>('publish', kinds);
 
 export abstract class TransactionRequests<V> extends KeyRequests<V> {
   readonly #codec: Codec<V>;
@@ -33,8 +34,8 @@ export abstract class TransactionRequests<V> extends KeyRequests<V> {
   abstract get partitions(): number;
 
   /**
-   * Evaluates up to 128 checks and gets, and applies up to 128 writes, all or none. All keys must share a `{tag}`.
-   * Checks and gets see the keys as they are before the writes, and each key may be written once.
+   * Evaluates up to 128 checks and gets, and applies up to 128 writes and messages, all or none. All keys and channels
+   * must share a `{tag}`. Checks and gets see the keys as they are before the writes, and each key may be written once.
    * @throws KeyvalError KV_CONFLICT if a check fails or an `incr` leaves its range, with the operation's position in
    *   `error.index`; KV_CROSS_PARTITION if the keys have different tags; KV_TOO_LARGE above 1 MiB or 64 KiB per value;
    *   KV_FENCED, KV_NOT_INTEGER or KV_OUT_OF_MEMORY; KV_AMBIGUOUS if it is unknown whether all writes were applied or
@@ -75,6 +76,21 @@ export abstract class TransactionRequests<V> extends KeyRequests<V> {
     return runTransaction(this.#parts(options), body);
   }
 
+  /**
+   * Sends a message to the current subscribers of a channel, and returns its revision. The message is replicated but
+   * not stored, and a retry after a failover never publishes it twice. Channels are separate from keys.
+   * @throws KeyvalError KV_TOO_LARGE if the message exceeds 64 KiB; KV_FORBIDDEN unless the user may write the channel's
+   *   name; KV_FENCED; KV_VERSION if the cluster has an old member; KV_AMBIGUOUS if it may have been published.
+   * @example
+   * ```ts
+   * await kv.publish('news', 'version 2 is out');
+   * ```
+   */
+  async publish(channel: Key, value: V, options?: WriteOptions): Promise<bigint> {
+    validateOptions(publishTable, options);
+    return this.#commit([{ publish: channel, value }], options);
+  }
+
   /** @internal Writes an ephemeral key for `Lock.put`. `options.fence` must be the key's lock. */
   async putEphemeral(key: Key, value: V, options: PutOptions): Promise<bigint> {
     const { ttlMs, ifAbsent, ifRevision, ...request } = options;
@@ -83,8 +99,13 @@ export abstract class TransactionRequests<V> extends KeyRequests<V> {
     ];
     if (ifAbsent) operations.push({ check: key, exists: false });
     if (ifRevision !== undefined) operations.push({ check: key, revision: ifRevision });
+    return this.#commit(operations, request);
+  }
+
+  /** Runs operations that the caller did not pass as a list, and returns the revision. */
+  async #commit(operations: readonly AtomicOperation<V>[], options: WriteOptions | undefined): Promise<bigint> {
     try {
-      return (await runAtomic(this.#parts(request), operations)).revision;
+      return (await runAtomic(this.#parts(options), operations)).revision;
     } catch (error) {
       throw withoutIndex(error);
     }

@@ -37,6 +37,7 @@ export class Transaction<V = string> {
   readonly #attempt: Attempt;
   readonly #codec: Codec<V>;
   readonly #writes: Map<string, Step> = new Map();
+  readonly #messages: Step[] = [];
   /** Resolves when all reads so far have ended. Reads are sent one at a time (C3). */
   #reading: Promise<unknown> | null = null;
   #pendingReads = 0;
@@ -144,10 +145,32 @@ export class Transaction<V = string> {
     this.#write(plainStep(AtomicKind.remove, stepKey(key)));
   }
 
+  /**
+   * Publishes a message when the transaction commits. The channel must have the same `{tag}` as the keys. Subscribers
+   * receive the messages in the order of these calls, and none from a run of the callback that did not commit.
+   * @throws KeyvalError KV_TOO_LARGE if the message exceeds 64 KiB or the transaction has more than 128 writes and
+   *   messages; KV_USAGE if the callback has already returned.
+   * @example
+   * ```ts
+   * await kv.transaction((tx) => {
+   *   tx.put('{order:7}/state', 'paid');
+   *   tx.publish('{order:7}/events', 'paid');
+   * });
+   * ```
+   */
+  publish(channel: Key, value: V): void;
+  publish(channel: Key, value: V, extra?: unknown): void {
+    this.#assertOpen();
+    rejectExtraArgument('tx.publish(channel, value)', extra, 'pass timeoutMs, signal and fence to kv.transaction');
+    this.#write(valueStep(AtomicKind.publish, channel, value, undefined, this.#codec));
+  }
+
   #write(step: Step): void {
     // The write is recorded first, so that the commit fails too if the callback catches the error.
-    this.#writes.set(step.key, step);
-    if (this.#writes.size > ATOMIC_OPERATIONS_MAX) throw tooManyError(`${this.#writes.size} writes`);
+    if (step.kind === AtomicKind.publish) this.#messages.push(step);
+    else this.#writes.set(step.key, step);
+    const count = this.#writes.size + this.#messages.length;
+    if (count > ATOMIC_OPERATIONS_MAX) throw tooManyError(`${count} writes`);
   }
 
   #assertOpen(): void {
@@ -161,7 +184,7 @@ export class Transaction<V = string> {
   }
 
   /**
-   * @internal Ends the transaction after its callback has returned, and returns the buffered writes.
+   * @internal Ends the transaction after its callback has returned, and returns the buffered writes and messages.
    * @throws KeyvalError KV_USAGE if a read is pending. The transaction then stays open but never commits, because an
    *   error in the code that waits for the read would be an unhandled rejection.
    */
@@ -172,7 +195,7 @@ export class Transaction<V = string> {
       throw new KeyvalError('KV_USAGE', text);
     }
     this.end();
-    return [...this.#writes.values()];
+    return [...this.#writes.values(), ...this.#messages];
   }
 }
 

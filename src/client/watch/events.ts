@@ -33,7 +33,6 @@ export function readBatch<V>(
   const end = start + wire.BATCH_EVENTS + readU32(body, start + wire.BATCH_LENGTH);
   if (end > limit) throw malformedPoll();
   const revision = readBigU64(body, start);
-  const first = events.length;
   for (let at = start + wire.BATCH_EVENTS; at < end; ) {
     const cause = CAUSES[body[at] as number];
     if (cause === undefined || at + wire.EVENT_KEY > end) throw malformedPoll();
@@ -47,7 +46,6 @@ export function readBatch<V>(
     const event = { type, key, keyBytes, value: null as V | null, size, revision, cause } satisfies WatchEvent<V>;
     events.push(codec !== null && size === at - keyEnd ? withDecoded(event, codec, body, keyEnd, at) : event);
   }
-  if (events.length - first > 1) dropOverwritten(events, first);
   return end;
 }
 
@@ -67,8 +65,11 @@ export function withDecoded<V>(
   }
 }
 
-/** An import can write a key twice in one log entry. No read can see the earlier value, so no watch does (R26). */
-function dropOverwritten<V>(events: WatchEvent<V>[], first: number): void {
+/**
+ * Retains only the last event per key in the batch that starts at `events[first]`. An import can write a key twice in
+ * one log entry. No read can see the earlier value, so no watch does (R26).
+ */
+export function dropOverwritten<V>(events: WatchEvent<V>[], first: number): void {
   const batch = events.splice(first);
   const latest = new Map(batch.map((event) => [keyText(event.keyBytes), event]));
   for (const event of latest.values()) events.push(event);

@@ -6,11 +6,13 @@ import type { RequestOptions } from '../input/request-options.ts';
 import { listEntries, type RangeOptions, type ScanOptions, type ScanParts } from '../requests/scan.ts';
 import type { ScannedEntry } from '../requests/scan-entries.ts';
 import { TransactionRequests } from '../transactions/transaction-requests.ts';
+import type { StreamParts } from './feed-stream.ts';
 import { Mirror } from './mirror.ts';
+import { type SubscribeOptions, Subscription } from './subscription.ts';
 import type { MirrorOptions, WatchOptions } from './updates.ts';
 import { mirrorWatchOptions, Watch } from './watch.ts';
 
-/** The scans, ranges and watches of a {@link Client}. */
+/** The scans, ranges, watches and subscriptions of a {@link Client}. */
 export abstract class ListingRequests<V> extends TransactionRequests<V> {
   /** @internal */
   protected abstract get core(): Pick<ClientCore<V>, 'dispatcher' | 'settings' | 'watchRoutes' | 'warn'>;
@@ -69,10 +71,36 @@ export abstract class ListingRequests<V> extends TransactionRequests<V> {
   watch(options: WatchOptions): Watch<V>;
   watch(options: WatchOptions, extra?: unknown): Watch<V> {
     rejectExtraArgument('watch(options)', extra, "write for await (const update of kv.watch({ prefix: 'cfg/' }))");
+    return new Watch(this.#streamParts(), options);
+  }
+
+  /**
+   * Subscribes to a channel, or to all channels with a prefix. Once the call has resolved, the subscription yields every
+   * message that is published, once and in order per channel, even across a failover, or else it yields a `gap`.
+   * @throws KeyvalError KV_USAGE if an option or the cursor is invalid; KV_FORBIDDEN if the user may not read the channel
+   *   or prefix; KV_NO_QUORUM if a partition is unavailable; KV_OVERLOADED or KV_OUT_OF_MEMORY if a node cannot take
+   *   another subscription; KV_VERSION if the cluster has an old member.
+   * @example
+   * ```ts
+   * await using chat = await kv.subscribe({ prefix: 'chat/' });
+   * await kv.publish('chat/lobby', 'hello');
+   * for await (const update of chat) {
+   *   if (update.type === 'message') console.log(update.channel, update.value);
+   *   break;
+   * }
+   * ```
+   */
+  subscribe(options: SubscribeOptions): Promise<Subscription<V>>;
+  async subscribe(options: SubscribeOptions, extra?: unknown): Promise<Subscription<V>> {
+    const advice = "write for await (const update of await kv.subscribe({ channel: 'news' }))";
+    rejectExtraArgument('subscribe(options)', extra, advice);
+    return Subscription.open(this.#streamParts(), options);
+  }
+
+  #streamParts(): StreamParts<V> {
     const { dispatcher, settings } = this.core;
     const { freshReadFlags: readFlags, timeoutMs } = this;
-    const parts = { dispatcher, routes: this.core.watchRoutes(), codec: settings.codec, readFlags, timeoutMs };
-    return new Watch(parts, options);
+    return { dispatcher, routes: this.core.watchRoutes(), codec: settings.codec, readFlags, timeoutMs };
   }
 
   /**

@@ -19,7 +19,7 @@ import type { Dispatcher } from '../requests/dispatcher.ts';
 import { partitionOfPrefix } from '../requests/key-span.ts';
 import { Operation } from '../requests/operation.ts';
 import { Cursor, type WatchRange } from './cursor.ts';
-import { malformedPoll, readBatch } from './events.ts';
+import { dropOverwritten, malformedPoll, readBatch } from './events.ts';
 import type { Route, WatchRoutes } from './routes.ts';
 import type { ResetReason, WatchEvent } from './updates.ts';
 
@@ -40,6 +40,9 @@ export interface PollerParts<V> {
   /** The bits of `ReadsFlag`. */
   readonly readFlags: number;
 }
+
+/** The reason why a poller cannot continue from its cursor. */
+export type Interruption = Exclude<ResetReason, 'start'>;
 
 interface Poll {
   readonly route: Route;
@@ -105,7 +108,12 @@ export class Poller<V> {
 
   /** Returns the revision up to which the partition of a key has been received. */
   revisionFor(key: Uint8Array): bigint {
-    return this.cursor.revision(this.#indexOf(partitionOfSlot(hashSlot(key, 0, key.length), this.partitions)));
+    return this.cursor.revision(this.indexFor(key));
+  }
+
+  /** Returns the position in the cursor of the partition of a key or channel. */
+  indexFor(key: Uint8Array): number {
+    return this.#only < 0 ? partitionOfSlot(hashSlot(key, 0, key.length), this.partitions) : 0;
   }
 
   #indexOf(partition: number): number {
@@ -202,7 +210,7 @@ export class Poller<V> {
   #encode(partitions: readonly number[], waitMs: number, isConfirm: boolean): Uint8Array {
     const { range, codec, readFlags } = this.#parts;
     const kind = (codec === null ? 0 : PollFlag.values) | (range.isPrefix ? PollFlag.prefix : 0);
-    const flags = readFlags | kind | (isConfirm ? PollFlag.confirm : 0);
+    const flags = readFlags | kind | (range.isChannel ? PollFlag.channel : 0) | (isConfirm ? PollFlag.confirm : 0);
     const body = wire.encodePoll(waitMs, flags, this.cursor.cluster, range.bytes, partitions.length);
     let at = wire.positionsAt(body, 0);
     for (const partition of partitions) {
@@ -220,7 +228,7 @@ export class Poller<V> {
    * ended.
    * @throws KeyvalError if the watch cannot continue, for example with KV_FORBIDDEN.
    */
-  receive(): WatchEvent<V>[] | ResetReason | null {
+  receive(): WatchEvent<V>[] | Interruption | null {
     const index = this.#polls.findIndex(({ result }) => result !== null);
     if (index < 0) return null;
     const [poll] = this.#polls.splice(index, 1) as [Poll];
@@ -232,7 +240,7 @@ export class Poller<V> {
     return [];
   }
 
-  #read(body: Uint8Array, { partitions, isConfirm }: Poll): WatchEvent<V>[] | ResetReason {
+  #read(body: Uint8Array, { partitions, isConfirm }: Poll): WatchEvent<V>[] | Interruption {
     const events: WatchEvent<V>[] = [];
     const unavailable: number[] = [];
     let sections = 0;
@@ -276,7 +284,9 @@ export class Poller<V> {
     const head = at + wire.SECTION_HEAD;
     if (this.isStarting) this.cursor.advance(index, body, head);
     for (let batch = at + wire.SECTION_BATCHES, next = batch; batch < end; batch = next) {
+      const first = events.length;
       next = readBatch(body, batch, end, this.#parts.codec, events);
+      if (events.length - first > 1 && !this.#parts.range.isChannel) dropOverwritten(events, first);
       if (!this.cursor.isBefore(index, body, batch)) throw malformedPoll();
       this.cursor.advance(index, body, batch);
     }

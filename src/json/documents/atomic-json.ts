@@ -23,6 +23,7 @@ const FIELDS: Readonly<Record<string, readonly string[]>> = {
   put: ['value', 'value64', 'ttlMs', 'ephemeral'],
   delete: [],
   incr: ['by', 'min', 'max', 'ttlMs'],
+  publish: ['value', 'value64'],
 };
 const KEY_FIELDS: readonly string[] = Object.keys(FIELDS).flatMap((kind) => [kind, `${kind}64`]);
 
@@ -98,7 +99,7 @@ function operationOf(given: unknown): AtomicOperation<Uint8Array> {
   const [keyField] = keyFields;
   if (keyField === undefined || keyFields.length > 1) {
     const found = keyFields.join(' and ') || 'none';
-    throw usage(`expected exactly one of the fields check, get, put, delete and incr, got ${found}`);
+    throw usage(`expected exactly one of the fields check, get, put, delete, incr and publish, got ${found}`);
   }
   const kind = withoutSuffix(keyField);
   const known = FIELDS[kind] as readonly string[];
@@ -109,7 +110,8 @@ function operationOf(given: unknown): AtomicOperation<Uint8Array> {
     if (withoutSuffix(name) in operation) throw usage('specify value or value64, not both');
     operation[withoutSuffix(name)] = fieldOf(name, value);
   }
-  if (kind === 'put' && operation.value === undefined) throw usage('put requires the field value or value64');
+  if ((kind === 'put' || kind === 'publish') && operation.value === undefined)
+    throw usage(`${kind} requires the field value or value64`);
   return operation as unknown as AtomicOperation<Uint8Array>;
 }
 

@@ -33,7 +33,8 @@ export function writtenHashesOf(kind: number, bytes: Uint8Array, start: number, 
   if (kind !== WriteKind.putRows && kind !== WriteKind.atomic) return keyHashOf(bytes, start + WRITE_KEY, keyEnd);
   const hashes: number[] = [];
   const row = kind === WriteKind.putRows ? rowsIn(bytes, keyEnd, end) : operationsIn(bytes, keyEnd, end);
-  while (row.next()) if (!('isWrite' in row) || row.isWrite) hashes.push(keyHashOf(bytes, row.keyStart, row.keyEnd));
+  while (row.next())
+    if (!('changesKey' in row) || row.changesKey) hashes.push(keyHashOf(bytes, row.keyStart, row.keyEnd));
   return hashes;
 }
 

@@ -19,6 +19,7 @@ export function applyAtomic(state: PartitionState): void {
   const { keys } = state;
   const { data, keyEnd: payload, end } = state.entry;
   for (const operation = cursor.reset(data, payload, end); operation.next(); ) {
+    if (operation.kind === AtomicKind.publish) continue;
     // Only an ephemeral key can prevent a plain put or a delete.
     const isPlain = operation.kind === AtomicKind.put || operation.kind === AtomicKind.remove;
     if (isPlain && keys.ephemeralCount === 0) continue;
@@ -32,11 +33,22 @@ export function applyAtomic(state: PartitionState): void {
   }
   let firstSum: bigint | null = null;
   for (const operation = cursor.reset(data, payload, end); operation.next(); ) {
-    const sum = operation.isWrite ? write(state, operation) : null;
+    const sum = operation.changesKey ? write(state, operation) : null;
     firstSum ??= sum;
   }
+  if (state.feeds.hasChannels) publishMessages(state);
   state.applied();
   if (firstSum !== null) setSum(state, firstSum);
+}
+
+/**
+ * Adds the entry's messages to the feeds of their channels. It must run after the writes, so that in `through` mode the
+ * messages wait until the store has those writes (C31).
+ */
+function publishMessages({ entry, feeds }: PartitionState): void {
+  for (const operation = cursor.reset(entry.data, entry.keyEnd, entry.end); operation.next(); )
+    if (operation.kind === AtomicKind.publish)
+      feeds.publish(entry.data, operation.keyStart, operation.keyEnd, operation.end);
 }
 
 /** Returns whether the key in `slot`, or a missing key if that is -1, passes a check. A get always passes. */

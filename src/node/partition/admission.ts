@@ -97,7 +97,7 @@ function bytesOfOperations(bytes: Uint8Array, start: number, end: number): numbe
   let needed = 0;
   for (const operation = operationsIn(bytes, start, end); operation.next(); ) {
     const { kind, keyStart, keyEnd } = operation;
-    if (operation.isWrite && kind !== AtomicKind.remove)
+    if (operation.changesKey && kind !== AtomicKind.remove)
       needed += bytesNeeded(keyEnd - keyStart, operation.end - keyEnd);
   }
   return needed;

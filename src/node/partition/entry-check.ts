@@ -5,8 +5,8 @@
 
 import { readU16 } from '../../base/bytes.ts';
 import { ATTACH_NAME, ATTACH_NAME_LENGTH } from '../../protocol/client-codec.ts';
-import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
 import { operationOfEntry } from '../../protocol/operations.ts';
+import { isValidRange } from '../../protocol/poll-codec.ts';
 import { hasFlag, payloadExcess, uploadIn, WriteFlag } from '../../protocol/write.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
 import * as layout from '../../replication/entry-layout.ts';
@@ -56,7 +56,7 @@ function isAttach(bytes: Uint8Array, start: number, end: number): boolean {
 
 function isFeed(bytes: Uint8Array, body: number, rangeLength: number): boolean {
   const isKnown = bytes[body] === layout.FeedAction.register || bytes[body] === layout.FeedAction.drop;
-  return isKnown && rangeLength >= (bytes[body + layout.FEED_IS_PREFIX] === 1 ? 0 : 1) && rangeLength <= KEY_BYTES_MAX;
+  return isKnown && isValidRange(bytes[body + layout.FEED_KIND] as number, rangeLength);
 }
 
 function hasKey(keyLength: number, length: number): boolean {

@@ -4,26 +4,25 @@
  */
 import type { ByteWriter } from '../../base/byte-writer.ts';
 import { readU32 } from '../../base/bytes.ts';
-import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
+import { isValidRange, RANGE_KINDS } from '../../protocol/poll-codec.ts';
 import type { FeedTable } from '../watch/feed-table.ts';
-import { isPrefixId } from '../watch/range-map.ts';
+import { kindOfId } from '../watch/range-map.ts';
 import { FEED_PART_BYTES, Part } from './layout.ts';
 import { expect } from './malformed.ts';
 
-/** Writes the keys and then the prefixes. A restored table retains that order, although its feeds get other IDs. */
+/** Writes the feeds in order of their kinds. A restored table retains that order, although its feeds get other IDs. */
 export function writeFeeds(writer: ByteWriter, feeds: FeedTable): void {
-  writeFeedsOfKind(writer, feeds, false);
-  writeFeedsOfKind(writer, feeds, true);
+  for (let kind = 0; kind < RANGE_KINDS; kind += 1) writeFeedsOfKind(writer, feeds, kind);
 }
 
-function writeFeedsOfKind(writer: ByteWriter, feeds: FeedTable, isPrefix: boolean): void {
+function writeFeedsOfKind(writer: ByteWriter, feeds: FeedTable, kind: number): void {
   for (let id = 0; id < feeds.capacity; id += 1) {
     const feed = feeds.at(id);
-    if (feed === null || isPrefixId(id) !== isPrefix) continue;
+    if (feed === null || kindOfId(id) !== kind) continue;
     const range = feeds.rangeOf(feed);
     writer.u8(Part.feed);
     writer.u32(FEED_PART_BYTES + range.length);
-    writer.u8(isPrefix ? 1 : 0);
+    writer.u8(kind);
     writer.u32(feed.headEpoch);
     writer.u32(feed.headOperation);
     writer.bytes(range);
@@ -33,8 +32,8 @@ function writeFeedsOfKind(writer: ByteWriter, feeds: FeedTable, isPrefix: boolea
 /** @throws KeyvalError KV_BAD_FRAME if the part `bytes[start, end)` is invalid. */
 export function restoreFeed(feeds: FeedTable, bytes: Uint8Array, start: number, end: number): void {
   const rangeStart = start + FEED_PART_BYTES;
-  const isPrefix = bytes[start] === 1;
-  expect(end - rangeStart >= (isPrefix ? 0 : 1) && end - rangeStart <= KEY_BYTES_MAX, 'a feed has an invalid range');
-  expect(feeds.find(isPrefix, bytes, rangeStart, end) === null, 'duplicate feed');
-  feeds.add(isPrefix, bytes, rangeStart, end, readU32(bytes, start + 1), readU32(bytes, start + 5));
+  const kind = bytes[start] as number;
+  expect(isValidRange(kind, end - rangeStart), 'a feed has an invalid range');
+  expect(feeds.find(kind, bytes, rangeStart, end) === null, 'duplicate feed');
+  feeds.add(kind, bytes, rangeStart, end, readU32(bytes, start + 1), readU32(bytes, start + 5));
 }

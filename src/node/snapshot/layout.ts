@@ -37,7 +37,7 @@
  *                      delayMs u32 | has session u8 | session ID 16 bytes, if present | name text16 |
  *                      label text16 | by text16 | first bytes of the key
  *     17 earlyLocks    Empty. Present if every lock request so far has skipped the grace period (C22).
- *     18 feed          isPrefix u8 | revision of the latest change u32 u32 | key or prefix
+ *     18 feed          `RangeKind` u8 | revision of the latest change u32 u32 | key, channel or prefix
  *      9 entry         key length u16 | value length u32 | epoch u32 | operation u32 | deadlineMs u64 | key | value
  *                      The deadline of an ephemeral key is 2^53 − 1.
  *     10 more          Further bytes of the preceding entry's value, if it did not fit into one slice.

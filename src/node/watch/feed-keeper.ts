@@ -2,13 +2,14 @@
  * Registers and drops the feeds of one partition, on its primary and for one epoch (C7). It also enforces the limits on
  * feeds, because replicas apply every committed registration.
  */
+import { isPrefixKind } from '../../protocol/poll-codec.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
-import { FEED_IS_PREFIX, FEED_RANGE, FeedAction } from '../../replication/entry-layout.ts';
+import { FEED_KIND, FEED_RANGE, FeedAction } from '../../replication/entry-layout.ts';
 import type { Refusal } from '../connection/refusals.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { Followers } from '../replication/followers.ts';
 import { FEED_BYTES } from './feed-table.ts';
-import { isPrefixId } from './range-map.ts';
+import { kindOfId } from './range-map.ts';
 
 export const FEEDS_MAX = 16_384;
 /** Each write looks up one prefix of its key for each distinct length. */
@@ -18,11 +19,11 @@ const RANGE_BYTES_MAX: number = 4 * 1024 * 1024;
 /** A feed is dropped when it has had no poll for this long, or for the shorter time after a limit was reached. */
 export const IDLE_SECONDS = { usual: 300, crowded: 10 } as const;
 /** The number of feed IDs that one tick examines. */
-const SWEEP_STEPS = { usual: 64, crowded: 2048 } as const;
+const SWEEP_STEPS = { usual: 128, crowded: 4096 } as const;
 
-/** A watched key or prefix. `name` identifies it in a `Map`. */
+/** A watched key, channel or prefix. `name` identifies it in a `Map`. */
 export interface WatchedRange {
-  readonly isPrefix: boolean;
+  readonly kind: number;
   readonly bytes: Uint8Array;
   readonly name: string;
 }
@@ -30,7 +31,7 @@ export interface WatchedRange {
 export interface KeeperHost {
   readonly followers: Pick<Followers, 'hasRoom'>;
   /** Returns whether a poll for the range is waiting on this node. */
-  isPolled(isPrefix: boolean, range: Uint8Array): boolean;
+  isPolled(kind: number, range: Uint8Array): boolean;
   /** Returns whether the node's limit for the memory of feeds allows another one, and counts it if so. */
   admitFeed(rangeLength: number): boolean;
 }
@@ -43,7 +44,8 @@ export class FeedKeeper {
   readonly #startedAtSeconds: number;
   /** The ranges whose registration has been appended and may not be applied yet. */
   readonly #pending: Set<string> = new Set();
-  readonly #pendingLengths: Set<number> = new Set();
+  /** The lengths of the pending prefixes, by kind. */
+  readonly #pendingLengths: Map<number, Set<number>> = new Map();
   #pendingBytes = 0;
   /** The log position after the last pending registration. */
   #pendingUntil = 0;
@@ -84,10 +86,14 @@ export class FeedKeeper {
         'has no memory for another watch; close watches, delete keys or raise --max-memory',
       );
     this.#pending.add(range.name);
-    if (range.isPrefix) this.#pendingLengths.add(range.bytes.length);
+    if (isPrefixKind(range.kind))
+      this.#pendingLengths.set(
+        range.kind,
+        (this.#pendingLengths.get(range.kind) ?? new Set<number>()).add(range.bytes.length),
+      );
     this.#pendingBytes += range.bytes.length;
     this.#pendingUntil = primary.log.next + 1;
-    this.#append(FeedAction.register, range.isPrefix, range.bytes);
+    this.#append(FeedAction.register, range.kind, range.bytes);
     return null;
   }
 
@@ -99,13 +105,15 @@ export class FeedKeeper {
   }
 
   /** Describes the limit that another feed would exceed, or returns null if there is none. */
-  #limitFor({ isPrefix, bytes: { length } }: WatchedRange): string | null {
-    const { size, rangeBytes, prefixLengths } = this.primary.state.feeds;
+  #limitFor({ kind, bytes: { length } }: WatchedRange): string | null {
+    const { feeds } = this.primary.state;
+    const { size, rangeBytes } = feeds;
     if (size + this.#pending.size >= FEEDS_MAX) return `already has ${FEEDS_MAX} watched keys and prefixes`;
     if (rangeBytes + this.#pendingBytes + length > RANGE_BYTES_MAX)
       return `already has ${RANGE_BYTES_MAX} bytes of watched keys and prefixes`;
-    if (!isPrefix || prefixLengths.includes(length) || this.#pendingLengths.has(length)) return null;
-    const hasRoom = prefixLengths.length + this.#pendingLengths.size < PREFIX_LENGTHS_MAX;
+    const [prefixLengths, pendingLengths] = [feeds.prefixLengthsOf(kind), this.#pendingLengths.get(kind)];
+    if (!isPrefixKind(kind) || prefixLengths.includes(length) || pendingLengths?.has(length)) return null;
+    const hasRoom = prefixLengths.length + (pendingLengths?.size ?? 0) < PREFIX_LENGTHS_MAX;
     return hasRoom ? null : `already has watched prefixes of ${PREFIX_LENGTHS_MAX} different lengths`;
   }
 
@@ -134,16 +142,16 @@ export class FeedKeeper {
       this.#sweepAt = this.#sweepAt + 1 < feeds.capacity ? this.#sweepAt + 1 : 0;
       const feed = feeds.at(this.#sweepAt);
       if (feed === null || feed.usedAtSeconds >= usedBefore) continue;
-      const [isPrefix, range] = [isPrefixId(feed.id), feeds.rangeOf(feed)];
-      if (!this.#host.isPolled(isPrefix, range)) this.#append(FeedAction.drop, isPrefix, range);
+      const [kind, range] = [kindOfId(feed.id), feeds.rangeOf(feed)];
+      if (!this.#host.isPolled(kind, range)) this.#append(FeedAction.drop, kind, range);
     }
   }
 
-  #append(action: number, isPrefix: boolean, range: Uint8Array): void {
+  #append(action: number, kind: number, range: Uint8Array): void {
     const { primary } = this;
     if (body.length < FEED_RANGE + range.length) body = new Uint8Array(FEED_RANGE + range.length);
     body[0] = action;
-    body[FEED_IS_PREFIX] = isPrefix ? 1 : 0;
+    body[FEED_KIND] = kind;
     body.set(range, FEED_RANGE);
     primary.primary.append(EntryKind.feed, primary.logTimeMs(), body, 0, FEED_RANGE + range.length);
     primary.changed();

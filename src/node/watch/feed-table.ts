@@ -1,17 +1,19 @@
 /**
  * The feeds of one partition. Every replica registers them from log entries and fills them as it applies changes, so a
- * failover loses no event (C7, C8). A table without feeds does not listen to changes, so it costs writes nothing.
+ * failover loses no event (C7, C8). Keys and channels have separate feeds (C31). A table without feeds of keys does
+ * not listen to changes, so it costs writes nothing.
  */
 import type { Arena } from '../../base/arena.ts';
 import { copyBytes, writeU16, writeU32 } from '../../base/bytes.ts';
 import type { KeyTable } from '../../keyspace/key-table.ts';
 import * as codec from '../../protocol/poll-codec.ts';
-import { FEED_IS_PREFIX, FEED_RANGE, FeedAction } from '../../replication/entry-layout.ts';
+import { RangeKind } from '../../protocol/poll-codec.ts';
+import { FEED_KIND, FEED_RANGE, FeedAction } from '../../replication/entry-layout.ts';
 import { KeyChange, type KeyListener, type KeyListeners } from '../operations/key-listeners.ts';
 import type { EntryView } from '../partition/entry-view.ts';
 import { Feed } from './feed.ts';
 import type { FeedBudget } from './feed-budget.ts';
-import { isPrefixId, RangeMap } from './range-map.ts';
+import { kindOfId, RangeMap } from './range-map.ts';
 
 /** The memory of a feed, apart from its range and its buffer. */
 export const FEED_BYTES = 160;
@@ -24,7 +26,7 @@ const CAUSES: Readonly<Record<number, number>> = {
 };
 
 /** Receives the range `bytes[start, end)` of a feed, which is valid only during the call. */
-export type FeedListener = (isPrefix: boolean, bytes: Uint8Array, start: number, end: number) => void;
+export type FeedListener = (kind: number, bytes: Uint8Array, start: number, end: number) => void;
 
 interface FeedState {
   readonly keys: KeyTable;
@@ -37,15 +39,12 @@ export class FeedTable {
   listener: FeedListener | null = null;
   /** The total length of the feeds' ranges. */
   rangeBytes = 0;
-  /** The distinct lengths of the watched prefixes, in ascending order. */
-  prefixLengths: readonly number[] = [];
   readonly #arena: Arena;
   readonly #budget: FeedBudget;
   readonly #state: FeedState;
   readonly #onChange: KeyListener = (change, bytes, start, end) => this.#record(change, bytes, start, end);
-  /** Maps each prefix length to its number of feeds. */
-  readonly #prefixCounts: Map<number, number> = new Map();
-  #prefixFeeds = 0;
+  readonly #keyRanges: RangeCounts = new RangeCounts();
+  readonly #channelRanges: RangeCounts = new RangeCounts();
   #feeds: RangeMap<Feed> | null = null;
 
   constructor(arena: Arena, budget: FeedBudget, state: FeedState) {
@@ -58,6 +57,16 @@ export class FeedTable {
     return this.#feeds?.size ?? 0;
   }
 
+  /** True if a message may have a subscriber. */
+  get hasChannels(): boolean {
+    return this.#channelRanges.size > 0;
+  }
+
+  /** Returns the distinct lengths of the prefixes of keys or of channels, depending on `kind`, in ascending order. */
+  prefixLengthsOf(kind: number): readonly number[] {
+    return this.#rangesOf(kind).prefixLengths;
+  }
+
   /** The memory of the feeds without their buffers, which the budget counts. */
   get bytes(): number {
     return this.#feeds === null ? 0 : this.#feeds.bytes + this.#feeds.size * FEED_BYTES;
@@ -68,15 +77,15 @@ export class FeedTable {
     return this.#feeds?.capacity ?? 0;
   }
 
-  find(isPrefix: boolean, bytes: Uint8Array, start: number, end: number): Feed | null {
-    return this.#feeds?.get(isPrefix, bytes, start, end) ?? null;
+  find(kind: number, bytes: Uint8Array, start: number, end: number): Feed | null {
+    return this.#feeds?.get(kind, bytes, start, end) ?? null;
   }
 
   at(id: number): Feed | null {
     return this.#feeds?.at(id) ?? null;
   }
 
-  /** Returns a view of the feed's key or prefix, which is valid until a feed is registered or dropped. */
+  /** Returns a view of the feed's range, which is valid until a feed is registered or dropped. */
   rangeOf({ id }: Feed): Uint8Array {
     return (this.#feeds as RangeMap<Feed>).rangeAt(id);
   }
@@ -84,29 +93,26 @@ export class FeedTable {
   /** Applies the current entry, which registers or drops a feed. */
   apply(): void {
     const { data, body, end, epoch, operation } = this.#state.entry;
-    const isPrefix = data[body + FEED_IS_PREFIX] === 1;
+    const kind = data[body + FEED_KIND] as number;
     const start = body + FEED_RANGE;
-    const feed = this.find(isPrefix, data, start, end);
+    const feed = this.find(kind, data, start, end);
     if (data[body] === FeedAction.register) {
-      if (feed === null) this.add(isPrefix, data, start, end, epoch, operation);
+      if (feed === null) this.add(kind, data, start, end, epoch, operation);
     } else if (feed !== null) this.#drop(feed, end - start);
-    this.listener?.(isPrefix, data, start, end);
+    this.listener?.(kind, data, start, end);
   }
 
   /** Adds a feed that does not exist yet, with the given revision as its head and floor. */
-  add(isPrefix: boolean, bytes: Uint8Array, start: number, end: number, epoch: number, operation: number): void {
-    if (this.#feeds === null) {
-      this.#feeds = new RangeMap(this.#arena);
-      this.#state.keyListeners.add(this.#onChange);
-    }
-    this.#feeds.add(isPrefix, bytes, start, end, (id) => new Feed(id, epoch, operation));
-    this.#count(isPrefix, end - start, 1);
+  add(kind: number, bytes: Uint8Array, start: number, end: number, epoch: number, operation: number): void {
+    this.#feeds ??= new RangeMap(this.#arena);
+    this.#feeds.add(kind, bytes, start, end, (id) => new Feed(id, epoch, operation));
+    this.#count(kind, end - start, 1);
   }
 
   #drop(feed: Feed, length: number): void {
     this.#freeBuffer(feed);
     this.#feeds?.remove(feed.id);
-    this.#count(isPrefixId(feed.id), length, -1);
+    this.#count(kindOfId(feed.id), length, -1);
     if (this.size === 0) this.discard();
   }
 
@@ -125,33 +131,55 @@ export class FeedTable {
     this.#budget.onResized(feed, bytes);
   }
 
-  #count(isPrefix: boolean, length: number, change: number): void {
+  #count(kind: number, length: number, change: number): void {
+    const hadKeys = this.#keyRanges.size > 0;
     this.rangeBytes += change * length;
-    if (!isPrefix) return;
-    this.#prefixFeeds += change;
-    const counts = this.#prefixCounts;
-    const count = (counts.get(length) ?? 0) + change;
-    if (count === 0) counts.delete(length);
-    else counts.set(length, count);
-    if (counts.size !== this.prefixLengths.length) this.prefixLengths = [...counts.keys()].sort((a, b) => a - b);
+    this.#rangesOf(kind).count(codec.isPrefixKind(kind), length, change);
+    if (hadKeys === this.#keyRanges.size > 0) return;
+    if (hadKeys) this.#state.keyListeners.remove(this.#onChange);
+    else this.#state.keyListeners.add(this.#onChange);
   }
 
-  /** Adds a change to every feed whose range contains the key. This takes one lookup per prefix length (C8). */
+  #rangesOf(kind: number): RangeCounts {
+    return (kind & RangeKind.channel) === 0 ? this.#keyRanges : this.#channelRanges;
+  }
+
   #record(change: number, key: Uint8Array, start: number, end: number): void {
     if (change === KeyChange.ttl) return;
-    if (this.size > this.#prefixFeeds) this.#append(false, change, key, start, end, end);
-    const lengths = this.prefixLengths;
-    for (let index = 0; index < lengths.length && start + (lengths[index] as number) <= end; index += 1)
-      this.#append(true, change, key, start, start + (lengths[index] as number), end);
+    this.#appendToAll(RangeKind.key, change, key, start, end, end);
   }
 
-  /** Appends the change of `key[start, end)` to the feed of the range `key[start, rangeEnd)`, if there is one. */
-  #append(isPrefix: boolean, change: number, key: Uint8Array, start: number, rangeEnd: number, end: number): void {
-    const feed = this.find(isPrefix, key, start, rangeEnd);
+  /** Adds the message `bytes[end, messageEnd)` to every feed whose range contains the channel `bytes[start, end)`. */
+  publish(bytes: Uint8Array, start: number, end: number, messageEnd: number): void {
+    this.#appendToAll(RangeKind.channel, KeyChange.written, bytes, start, end, messageEnd);
+  }
+
+  /** Adds an event to every feed whose range contains `name[start, end)`. This takes one lookup per prefix length (C8). */
+  #appendToAll(kind: number, change: number, name: Uint8Array, start: number, end: number, messageEnd: number): void {
+    const { singles, prefixLengths: lengths } = this.#rangesOf(kind);
+    if (singles > 0) this.#append(kind, change, name, start, end, end, messageEnd);
+    for (let index = 0; index < lengths.length && start + (lengths[index] as number) <= end; index += 1)
+      this.#append(kind | RangeKind.prefix, change, name, start, start + (lengths[index] as number), end, messageEnd);
+  }
+
+  /**
+   * Appends an event for `name[start, end)` to the feed of the range `name[start, rangeEnd)`, if there is one. The value
+   * of a message is `name[end, messageEnd)`, and that of a written key comes from the key table.
+   */
+  #append(
+    kind: number,
+    change: number,
+    name: Uint8Array,
+    start: number,
+    rangeEnd: number,
+    end: number,
+    messageEnd: number,
+  ): void {
+    const feed = this.find(kind, name, start, rangeEnd);
     if (feed === null) return;
     const { keys, entry } = this.#state;
-    const slot = change === KeyChange.written ? keys.find(key, start, end) : -1;
-    const valueLength = slot < 0 ? 0 : keys.valueLength(slot);
+    const slot = change === KeyChange.written && (kind & RangeKind.channel) === 0 ? keys.find(name, start, end) : -1;
+    const valueLength = slot < 0 ? messageEnd - end : keys.valueLength(slot);
     const valueBytes = codec.includedBytes(valueLength);
     const eventBytes = codec.EVENT_KEY + end - start + valueBytes;
     const { bytes: previousBytes } = feed;
@@ -162,10 +190,34 @@ export class FeedTable {
       chunk.bytes[at] = CAUSES[change] as number;
       writeU16(chunk.bytes, at + codec.EVENT_KEY_LENGTH, end - start);
       writeU32(chunk.bytes, at + codec.EVENT_VALUE_LENGTH, valueLength);
-      copyBytes(key, start, end, chunk.bytes, at + codec.EVENT_KEY);
-      if (valueBytes > 0) keys.copyValue(slot, chunk.bytes, chunk.length - valueBytes);
+      copyBytes(name, start, messageEnd, chunk.bytes, at + codec.EVENT_KEY);
+      if (slot >= 0 && valueBytes > 0) keys.copyValue(slot, chunk.bytes, chunk.length - valueBytes);
     }
     if (feed.bytes !== previousBytes) this.#budget.onResized(feed, previousBytes);
-    this.listener?.(isPrefix, key, start, rangeEnd);
+    this.listener?.(kind, name, start, rangeEnd);
+  }
+}
+
+/** Counts the ranges of keys, or those of channels, so that an event needs only the lookups that can match. */
+class RangeCounts {
+  size = 0;
+  /** The number of ranges that are not prefixes. */
+  singles = 0;
+  /** The distinct lengths of the prefixes, in ascending order. */
+  prefixLengths: readonly number[] = [];
+  /** Maps each prefix length to its number of ranges. */
+  readonly #prefixCounts: Map<number, number> = new Map();
+
+  count(isPrefix: boolean, length: number, change: number): void {
+    this.size += change;
+    if (!isPrefix) {
+      this.singles += change;
+      return;
+    }
+    const counts = this.#prefixCounts;
+    const count = (counts.get(length) ?? 0) + change;
+    if (count === 0) counts.delete(length);
+    else counts.set(length, count);
+    if (counts.size !== this.prefixLengths.length) this.prefixLengths = [...counts.keys()].sort((a, b) => a - b);
   }
 }

@@ -126,7 +126,7 @@ export class PollReplies {
     if (keeper === null) return elected.has(readU16(body, at)) ? State.waiting : PollStatus.moved;
     const { primary } = keeper;
     if (!isReadable(primary, nowMs) || !this.#isConfirmed(poll, primary)) return State.waiting;
-    const feed = primary.state.feeds.find(poll.has(PollFlag.prefix), body, codec.POLL_RANGE, positionsAt);
+    const feed = primary.state.feeds.find(poll.kind, body, codec.POLL_RANGE, positionsAt);
     this.#feeds[index] = feed;
     if (feed !== null) feed.usedAtSeconds = secondsOf(nowMs);
     const epoch = readU32(body, at + 2);

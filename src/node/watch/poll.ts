@@ -64,6 +64,11 @@ export class Poll {
     return this.body[codec.POLL_FLAGS] as number;
   }
 
+  /** The `RangeKind` of the range. */
+  get kind(): number {
+    return codec.rangeKindOf(this.flags);
+  }
+
   has(flag: number): boolean {
     return (this.flags & flag) !== 0;
   }
@@ -75,10 +80,10 @@ export class Poll {
 
   /** Creates a description of the range, for registering its feeds. */
   describeRange(): WatchedRange {
-    const isPrefix = this.has(codec.PollFlag.prefix);
+    const { kind } = this;
     const bytes = this.body.subarray(codec.POLL_RANGE, this.positionsAt);
     const text = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('latin1');
-    return { isPrefix, bytes, name: `${isPrefix ? 'prefix' : 'key'} ${text}` };
+    return { kind, bytes, name: `${kind} ${text}` };
   }
 }
 

@@ -116,8 +116,8 @@ export class Polls implements KeeperHost {
     this.#byConnection.delete(connection);
   }
 
-  isPolled(isPrefix: boolean, range: Uint8Array): boolean {
-    return this.#groups.get(isPrefix, range, 0, range.length) !== null;
+  isPolled(kind: number, range: Uint8Array): boolean {
+    return this.#groups.get(kind, range, 0, range.length) !== null;
   }
 
   admitFeed(rangeLength: number): boolean {
@@ -129,10 +129,10 @@ export class Polls implements KeeperHost {
   }
 
   #groupOf(body: Uint8Array): PollGroup {
-    const isPrefix = ((body[codec.POLL_FLAGS] as number) & codec.PollFlag.prefix) !== 0;
+    const kind = codec.rangeKindOf(body[codec.POLL_FLAGS] as number);
     const end = codec.positionsAt(body, 0);
-    const known = this.#groups.get(isPrefix, body, codec.POLL_RANGE, end);
-    return known ?? this.#groups.add(isPrefix, body, codec.POLL_RANGE, end, newGroup);
+    const known = this.#groups.get(kind, body, codec.POLL_RANGE, end);
+    return known ?? this.#groups.add(kind, body, codec.POLL_RANGE, end, newGroup);
   }
 
   #remove(poll: Poll): void {
@@ -182,8 +182,8 @@ export class Polls implements KeeperHost {
     this.#wakesAll = this.size > 0;
   }
 
-  readonly #onFeedChanged: FeedListener = (isPrefix, bytes, start, end) => {
-    const group = this.#groups.get(isPrefix, bytes, start, end);
+  readonly #onFeedChanged: FeedListener = (kind, bytes, start, end) => {
+    const group = this.#groups.get(kind, bytes, start, end);
     if (group === null || group.isChanged) return;
     group.isChanged = true;
     this.#changed.push(group);

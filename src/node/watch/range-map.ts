@@ -1,26 +1,29 @@
-/** A map whose keys are watched ranges, each of which is either one key or a prefix. */
+/** A map whose keys are watched ranges, each of which is one key, one channel, or a prefix of either. */
 import type { Arena } from '../../base/arena.ts';
 import { KeyIndex } from '../../base/key-index.ts';
+import { RANGE_KINDS } from '../../protocol/poll-codec.ts';
 
 const EMPTY: Uint8Array = new Uint8Array(0);
 
 /**
- * Each range has an ID, which is stable while the range is in the map. ID 0 is the empty prefix, odd IDs are single
- * keys, and the other even IDs are prefixes.
+ * Each range has an ID, which is stable while the range is in the map. An ID modulo `RANGE_KINDS` is the range's
+ * `RangeKind`, and the ID of an empty prefix is just its kind.
  */
 export class RangeMap<T> {
   size = 0;
-  readonly #keys: KeyIndex;
-  readonly #prefixes: KeyIndex;
-  readonly #values: (T | null)[] = [null];
+  readonly #arena: Arena;
+  /** The ranges of each kind, or null if the map has never had one. */
+  readonly #indexes: (KeyIndex | null)[] = new Array(RANGE_KINDS).fill(null);
+  readonly #values: (T | null)[] = [];
 
   constructor(arena: Arena) {
-    this.#keys = new KeyIndex(arena);
-    this.#prefixes = new KeyIndex(arena);
+    this.#arena = arena;
   }
 
   get bytes(): number {
-    return this.#keys.bytes + this.#prefixes.bytes + 8 * this.#values.length;
+    let bytes = 8 * this.#values.length;
+    for (let kind = 0; kind < RANGE_KINDS; kind += 1) bytes += this.#indexes[kind]?.bytes ?? 0;
+    return bytes;
   }
 
   /** An exclusive upper limit for the IDs in use. */
@@ -28,10 +31,10 @@ export class RangeMap<T> {
     return this.#values.length;
   }
 
-  get(isPrefix: boolean, bytes: Uint8Array, start: number, end: number): T | null {
-    if (start === end) return this.at(0);
-    const slot = (isPrefix ? this.#prefixes : this.#keys).find(bytes, start, end);
-    return slot < 0 ? null : this.at(idOf(isPrefix, slot));
+  get(kind: number, bytes: Uint8Array, start: number, end: number): T | null {
+    if (start === end) return this.at(kind);
+    const slot = this.#indexes[kind]?.find(bytes, start, end) ?? -1;
+    return slot < 0 ? null : this.at(idOf(kind, slot));
   }
 
   at(id: number): T | null {
@@ -39,9 +42,8 @@ export class RangeMap<T> {
   }
 
   /** Adds a range that is not in the map yet. Its value is the result of calling `create` with its ID. */
-  add(isPrefix: boolean, bytes: Uint8Array, start: number, end: number, create: (id: number) => T): T {
-    const index = isPrefix ? this.#prefixes : this.#keys;
-    const id = start === end ? 0 : idOf(isPrefix, index.insert(bytes, start, end, 0));
+  add(kind: number, bytes: Uint8Array, start: number, end: number, create: (id: number) => T): T {
+    const id = start === end ? kind : idOf(kind, this.#indexOf(kind).insert(bytes, start, end, 0));
     const value = create(id);
     while (this.#values.length <= id) this.#values.push(null);
     this.#values[id] = value;
@@ -50,15 +52,15 @@ export class RangeMap<T> {
   }
 
   remove(id: number): void {
-    if (id > 0) this.#indexOf(id).remove(slotOf(id));
+    if (id >= RANGE_KINDS) this.#indexOf(kindOfId(id)).remove(slotOf(id));
     this.#values[id] = null;
     this.size -= 1;
   }
 
   /** Returns a view of the range's bytes, which is valid until the map changes. */
   rangeAt(id: number): Uint8Array {
-    if (id === 0) return EMPTY;
-    const index = this.#indexOf(id);
+    if (id < RANGE_KINDS) return EMPTY;
+    const index = this.#indexOf(kindOfId(id));
     const slot = slotOf(id);
     const start = index.keyOffset(slot);
     return index.keyChunk(slot).subarray(start, start + index.keyLength(slot));
@@ -66,23 +68,23 @@ export class RangeMap<T> {
 
   /** Frees the memory of the ranges. The map must not be used afterwards. */
   discard(): void {
-    this.#keys.clear();
-    this.#prefixes.clear();
+    for (const index of this.#indexes) index?.clear();
   }
 
-  #indexOf(id: number): KeyIndex {
-    return isPrefixId(id) ? this.#prefixes : this.#keys;
+  #indexOf(kind: number): KeyIndex {
+    this.#indexes[kind] ??= new KeyIndex(this.#arena);
+    return this.#indexes[kind];
   }
 }
 
-export function isPrefixId(id: number): boolean {
-  return id % 2 === 0;
+export function kindOfId(id: number): number {
+  return id % RANGE_KINDS;
 }
 
-function idOf(isPrefix: boolean, slot: number): number {
-  return 2 * slot + (isPrefix ? 2 : 1);
+function idOf(kind: number, slot: number): number {
+  return RANGE_KINDS * (slot + 1) + kind;
 }
 
 function slotOf(id: number): number {
-  return (id - 1) >>> 1;
+  return Math.floor(id / RANGE_KINDS) - 1;
 }

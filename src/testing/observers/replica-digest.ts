@@ -2,7 +2,7 @@
 import { pushAll } from '../../base/arrays.ts';
 import { absorb, finish } from '../../base/mix.ts';
 import type { PartitionState } from '../../node/partition/partition-state.ts';
-import { isPrefixId } from '../../node/watch/range-map.ts';
+import { kindOfId } from '../../node/watch/range-map.ts';
 
 /**
  * Returns a hash of a replica's keys, locks, records of lost locks, sessions and feeds. The hash does not depend on the
@@ -20,7 +20,7 @@ function feedsDigest({ feeds }: PartitionState): number {
   for (let id = 0; id < feeds.capacity; id += 1) {
     const feed = feeds.at(id);
     if (feed !== null)
-      sum = (sum + hashOf(feeds.rangeOf(feed), [Number(isPrefixId(id)), feed.headEpoch, feed.headOperation])) | 0;
+      sum = (sum + hashOf(feeds.rangeOf(feed), [kindOfId(id), feed.headEpoch, feed.headOperation])) | 0;
   }
   return sum;
 }

@@ -4,6 +4,7 @@ import type { WatchOptions, WatchUpdate } from '../../../src/client/watch/update
 import type { Node } from '../../../src/node/node.ts';
 import type { PartitionState } from '../../../src/node/partition/partition-state.ts';
 import type { Feed } from '../../../src/node/watch/feed.ts';
+import { RangeKind } from '../../../src/protocol/poll-codec.ts';
 import type { Seat, SimClient } from '../../../src/testing/cluster/sim-cluster.ts';
 import { lineOf } from '../../client/watch/reader.ts';
 import type { StoredCluster } from './stored-cluster.ts';
@@ -77,7 +78,7 @@ export function stateOf(seat: Seat): PartitionState {
 }
 
 export function feedOf(seat: Seat, prefix: string): Feed | null {
-  return stateOf(seat).feeds.find(true, Buffer.from(prefix), 0, prefix.length);
+  return stateOf(seat).feeds.find(RangeKind.prefix, Buffer.from(prefix), 0, prefix.length);
 }
 
 /** Returns the slot of a key in a node's replica of the first partition, or -1 if the key does not exist. */

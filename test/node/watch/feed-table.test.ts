@@ -3,7 +3,7 @@ import test from 'ava';
 import { Arena } from '../../../src/base/arena.ts';
 import { readU32 } from '../../../src/base/bytes.ts';
 import { type Feed, FeedReader } from '../../../src/node/watch/feed.ts';
-import { isPrefixId, RangeMap } from '../../../src/node/watch/range-map.ts';
+import { kindOfId, RangeMap } from '../../../src/node/watch/range-map.ts';
 import { WriteKind } from '../../../src/protocol/operations.ts';
 import { EntryKind } from '../../../src/replication/entry-kind.ts';
 import * as bodies from '../../helpers/bodies.ts';
@@ -13,7 +13,7 @@ import { Replica } from '../snapshot/support/history.ts';
 const KEYS = ['a', 'ab', 'abc', 'b', '\u0000', 'a'.repeat(65_534), 'a'.repeat(65_535)];
 /** Every key as a single key and as a prefix, and the empty prefix. */
 const RANGES = [...KEYS.map((key) => [false, key] as const), ...['', ...KEYS].map((key) => [true, key] as const)].map(
-  ([isPrefix, text]) => ({ isPrefix, text, bytes: Buffer.from(text) }),
+  ([isPrefix, text]) => ({ isPrefix, kind: Number(isPrefix), text, bytes: Buffer.from(text) }),
 );
 type Range = (typeof RANGES)[number];
 const anyRange = fc.nat(RANGES.length - 1).map((index) => RANGES[index] as Range);
@@ -24,16 +24,15 @@ test('a range map finds each range under a stable ID, and frees all its memory',
     const map = new RangeMap<number>(arena);
     const model = new Map<Range, number>();
     for (const range of toggled) {
-      const { isPrefix, bytes } = range;
+      const { kind, bytes } = range;
       const id = model.get(range);
       if (id !== undefined) map.remove(id);
-      if (!model.delete(range)) model.set(range, map.add(isPrefix, bytes, 0, bytes.length, Number));
+      if (!model.delete(range)) model.set(range, map.add(kind, bytes, 0, bytes.length, Number));
     }
     t.deepEqual([map.size, new Set(model.values()).size], [model.size, model.size]);
-    for (const range of RANGES)
-      t.is(map.get(range.isPrefix, range.bytes, 0, range.bytes.length), model.get(range) ?? null);
-    for (const [{ isPrefix, bytes }, id] of model)
-      t.true(id < map.capacity && isPrefixId(id) === isPrefix && bytes.equals(map.rangeAt(id)));
+    for (const range of RANGES) t.is(map.get(range.kind, range.bytes, 0, range.bytes.length), model.get(range) ?? null);
+    for (const [{ kind, bytes }, id] of model)
+      t.true(id < map.capacity && kindOfId(id) === kind && bytes.equals(map.rangeAt(id)));
     map.discard();
     t.is(arena.usedBytes, 0);
   });
@@ -66,7 +65,7 @@ class Subject {
   }
 
   feed(range: Range, isAdded: boolean): void {
-    this.#apply(EntryKind.feed, Buffer.concat([Buffer.of(isAdded ? 1 : 2, range.isPrefix ? 1 : 0), range.bytes]));
+    this.#apply(EntryKind.feed, Buffer.concat([Buffer.of(isAdded ? 1 : 2, range.kind), range.bytes]));
     if (isAdded) this.model.set(range, this.model.get(range) ?? []);
     else this.model.delete(range);
   }
@@ -91,13 +90,13 @@ test('each feed holds exactly the changes to its range since it was last registe
     }
     const { feeds } = subject.replica.state;
     for (const range of RANGES) {
-      const feed = feeds.find(range.isPrefix, range.bytes, 0, range.bytes.length);
+      const feed = feeds.find(range.kind, range.bytes, 0, range.bytes.length);
       t.deepEqual(feed && batchesOf(feed), subject.model.get(range) ?? null);
     }
     const ranges = [...subject.model.keys()];
     const lengths = ranges.flatMap(({ isPrefix, text }) => (isPrefix ? text.length : []));
     t.deepEqual(
-      feeds.prefixLengths,
+      feeds.prefixLengthsOf(1),
       [...new Set(lengths)].sort((one, other) => one - other),
     );
     t.is(

@@ -74,8 +74,8 @@ test('a malformed poll is rejected and registers nothing', (t) => {
     ...Array.from(valid.keys(), (length) => valid.subarray(0, length)),
     Buffer.concat([valid, bodies.u8(0)]),
     ...[[], [1, 1], [1, 0], [...Array(257).keys()]].map((partitions) => bodies.firstPoll('p', partitions)),
-    ...[15, 71, 135].map((flags) => bodies.poll({ range: 'p', flags, positions: [[0, 0n]] })),
-    bodies.poll({ range: '', flags: 4, positions: [[0, 0n]] }),
+    ...[71, 135].map((flags) => bodies.poll({ range: 'p', flags, positions: [[0, 0n]] })),
+    ...[4, 12].map((flags) => bodies.poll({ range: '', flags, positions: [[0, 0n]] })),
     bodies.poll({ range: 'p', flags: 3, positions: [[0, 5n]] }),
   ];
   for (const body of malformed) t.is(writer.request('POLL', body).kind, 'KV_BAD_REQUEST', body.toString('hex'));

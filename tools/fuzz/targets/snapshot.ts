@@ -102,7 +102,7 @@ function primaryState(arena: Arena): PartitionState {
   for (const [key, value] of Object.entries(PRIMARY_KEYS))
     state.keys.put(bytes(key), 0, key.length, bytes(value), 0, value.length, HEAD.epoch, 1, 0);
   state.keys.put(bytes('g'), 0, 1, bytes('up'), 0, 2, HEAD.epoch, 1, EPHEMERAL);
-  for (const isPrefix of [false, true]) state.feeds.add(isPrefix, bytes('a'), 0, 1, HEAD.epoch, 2);
+  for (const kind of [0, 1, 2, 3]) state.feeds.add(kind, bytes('a'), 0, 1, HEAD.epoch, 2);
   state.lockEntries.hasOnlyEarlyLocks = true;
   state.restoredAt(HEAD.epoch, HEAD.operation, HEAD.timeMs);
   return state;

@@ -1,6 +1,6 @@
 /** All of a state that a later entry may depend on, in a form that two states can be compared by. */
 import type { PartitionState } from '../../../../src/node/partition/partition-state.ts';
-import { isPrefixId } from '../../../../src/node/watch/range-map.ts';
+import { kindOfId } from '../../../../src/node/watch/range-map.ts';
 import { digestOf } from '../../../../src/testing/observers/replica-digest.ts';
 import { describeReplica } from '../../support/replica-content.ts';
 
@@ -16,9 +16,7 @@ export function wholeState(state: PartitionState): unknown {
     hasOnlyEarlyLocks: state.lockEntries.hasOnlyEarlyLocks,
     feeds: Array.from({ length: feeds.capacity }, (_, id) => feeds.at(id))
       .filter((feed) => feed !== null)
-      .map(
-        (feed) => `${isPrefixId(feed.id)} ${feed.headEpoch}.${feed.headOperation} ${Buffer.from(feeds.rangeOf(feed))}`,
-      )
+      .map((feed) => `${kindOfId(feed.id)} ${feed.headEpoch}.${feed.headOperation} ${Buffer.from(feeds.rangeOf(feed))}`)
       .sort(),
     freeSlots: [...attachments.freeSlots],
     freeRequests: [...locks.requests.freed],

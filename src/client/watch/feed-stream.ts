@@ -1,0 +1,265 @@
+/** The parts that watches and subscriptions share: iteration, closing, polling and reporting an outage (C12, C13). */
+import { nextDelayMs } from '../../base/jitter.ts';
+import { type Kinds, number, signal, text } from '../../base/option-table.ts';
+import { KeyvalError } from '../../errors.ts';
+import { rejectCloseOptions } from '../input/extra-arguments.ts';
+import { formatKey } from '../input/key-in-errors.ts';
+import { onAbort } from '../requests/abort-listeners.ts';
+import type { Cursor } from './cursor.ts';
+import { type Interruption, Poller, type PollerParts, UNAVAILABLE } from './poller.ts';
+import type { RouteListener } from './routes.ts';
+import type { MirrorOptions, WatchEvent } from './updates.ts';
+
+/** A shorter interruption, such as a planned hand-over, is not reported as `stale`. */
+const STALE_MS = 500;
+const RETRY_MS = { base: 100, cap: 2000 } as const;
+const CLOSED = new KeyvalError('KV_CLOSED', 'the stream was closed');
+/** The words for error messages. */
+const WORDS = {
+  keys: { noun: 'watch', method: 'kv.watch', everything: 'all keys' },
+  channels: { noun: 'subscription', method: 'kv.subscribe', everything: 'all channels' },
+} as const;
+
+/** @internal */
+export const startKinds: Kinds<MirrorOptions> = { signal, timeoutMs: number };
+/** @internal */
+export const cursorKind: typeof text = { words: text.words, accepts: (value) => value === null || text.accepts(value) };
+
+/** @internal The parts of a client that its watches and subscriptions use. */
+export interface StreamParts<V> extends Omit<PollerParts<V>, 'range'> {
+  readonly timeoutMs: number;
+}
+
+/** A stream of updates from the cluster, which is either a `Watch` or a `Subscription`. */
+export abstract class FeedStream<V, Update> implements AsyncIterable<Update>, AsyncDisposable {
+  /** @internal */
+  protected readonly parts: PollerParts<V>;
+  /** @internal */
+  protected poller: Poller<V> | null = null;
+  /** @internal The last of `synced` and `stale` that was reported, or 'syncing' if a `synced` is due without a `stale`. */
+  protected status: 'syncing' | 'synced' | 'stale' = 'syncing';
+  /** @internal Once this is true, an unavailable partition causes `stale` instead of an error. */
+  protected hasStarted = false;
+  readonly #words: (typeof WORDS)[keyof typeof WORDS];
+  readonly #startTimeoutMs: number;
+  readonly #updates: AsyncGenerator<Update, void, undefined>;
+  readonly #listener: RouteListener = {
+    onRoutesChanged: () => {
+      this.poller?.retryNow();
+      this.wake();
+    },
+    onTick: () => this.wake(),
+    fail: (error) => this.fail(error),
+  };
+  #retryMs = 0;
+  #error: KeyvalError | null = null;
+  #resume: (() => void) | null = null;
+  #isWoken = false;
+  #hasEnded = false;
+  /** The newest iterator, which is the only one that may read. */
+  #reader: object | null = null;
+  #pendingReads = 0;
+  #unlisten: (() => void) | null = null;
+
+  /** @internal */
+  constructor(parts: PollerParts<V>, timeoutMs: number, signal: AbortSignal | undefined) {
+    if (!(timeoutMs > 0)) throw new KeyvalError('KV_USAGE', `timeoutMs must be greater than 0, got ${timeoutMs}`);
+    this.parts = parts;
+    this.#words = parts.range.isChannel ? WORDS.channels : WORDS.keys;
+    this.#startTimeoutMs = timeoutMs;
+    this.#updates = this.#run(signal);
+  }
+
+  /** @internal Yields the updates. It starts when the number of partitions is known, and ends only by throwing. */
+  protected abstract produce(): AsyncGenerator<Update, never, undefined>;
+
+  /** @internal Returns the updates for the events of one reply, of which there is at least one. */
+  protected abstract updatesFor(events: WatchEvent<V>[]): Iterable<Update>;
+
+  /** @internal Returns the update for a new status, or null if the reader need not know. */
+  protected abstract updateFor(status: 'synced' | 'stale'): Update | null;
+
+  /**
+   * Returns an iterator that continues after the updates that have been read. Only one loop can read at a time.
+   * @throws KeyvalError KV_FORBIDDEN if the user may not read the range, also after the start; KV_ABORTED or KV_CLOSED;
+   *   KV_VERSION if the cluster has an old member. Before a watch's first `synced`, also KV_NO_QUORUM, KV_OVERLOADED or
+   *   KV_OUT_OF_MEMORY. KV_USAGE if another loop is reading, or if the stream has ended.
+   */
+  [Symbol.asyncIterator](): AsyncIterator<Update, void, undefined> & AsyncIterable<Update> {
+    const { noun, method } = this.#words;
+    if (this.#hasEnded)
+      throw new KeyvalError('KV_USAGE', `the ${noun} has ended; call ${method} again, with the last cursor as after`);
+    if (this.#pendingReads > 0) throw this.#secondLoopError();
+    const iterator = {
+      next: (): Promise<IteratorResult<Update, void>> => this.#next(iterator),
+      return: () => this.close().then(() => ({ done: true as const, value: undefined })),
+      [Symbol.asyncIterator]: () => iterator,
+    };
+    this.#reader = iterator;
+    return iterator;
+  }
+
+  /** A loop that was busy when a second one started cannot be told from an abandoned iterator, so it fails here. */
+  async #next(reader: object): Promise<IteratorResult<Update, void>> {
+    if (reader !== this.#reader) throw this.#secondLoopError();
+    this.#pendingReads += 1;
+    try {
+      return await this.#updates.next();
+    } finally {
+      this.#pendingReads -= 1;
+    }
+  }
+
+  #secondLoopError(): KeyvalError {
+    const { noun, method } = this.#words;
+    return new KeyvalError('KV_USAGE', `another loop is reading this ${noun}; call ${method} once for each loop`);
+  }
+
+  /**
+   * Ends the watch or subscription. A loop that is waiting for an update ends without an error.
+   * @example
+   * ```ts
+   * const watch = kv.watch({ prefix: 'cfg/' });
+   * setTimeout(() => watch.close(), 1000);
+   * for await (const update of watch) console.log(update.type);
+   * ```
+   */
+  close(): Promise<void>;
+  async close(extra?: unknown): Promise<void> {
+    rejectCloseOptions(`${this.#words.noun}.close()`, extra);
+    this.fail(CLOSED);
+    await this.#updates.return();
+  }
+
+  /** Calls `close` at the end of an `await using` block. */
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  /** @internal Frees the stream's resources immediately, even if its reader never asks for the error. */
+  protected fail(error: KeyvalError): void {
+    this.#error ??= error;
+    this.#unlisten?.();
+    this.poller?.cancelAll();
+    this.parts.routes.remove(this.#listener);
+    this.wake();
+  }
+
+  /** @internal */
+  protected throwIfFailed(): void {
+    if (this.#error !== null) throw this.#error;
+  }
+
+  /** @internal */
+  protected wake(): void {
+    this.#isWoken = true;
+    this.#resume?.();
+    this.#resume = null;
+  }
+
+  /** Waits for a poll to end or a route to change. With `isTroubled`, it also returns at the next tick. */
+  #waitForNews(isTroubled: boolean): Promise<void> | undefined {
+    const { troubled } = this.parts.routes;
+    if (isTroubled) troubled.add(this.#listener);
+    else troubled.delete(this.#listener);
+    if (this.#isWoken) return undefined;
+    return new Promise((resolve) => {
+      this.#resume = resolve;
+    });
+  }
+
+  /** @internal */
+  protected get nowMs(): number {
+    return this.parts.dispatcher.ports.clock.monotonicMs();
+  }
+
+  async *#run(signal: AbortSignal | undefined): AsyncGenerator<Update, void, undefined> {
+    const { routes } = this.parts;
+    try {
+      const abort = (): void =>
+        this.fail(new KeyvalError('KV_ABORTED', `the ${this.#words.noun} was aborted`, { cause: signal?.reason }));
+      if (signal?.aborted) abort();
+      this.throwIfFailed();
+      routes.add(this.#listener);
+      this.#unlisten = signal === undefined ? null : onAbort(signal, abort);
+      for (const sinceMs = this.nowMs; routes.partitions === 0; await this.pause())
+        this.throwIfStartIsLate(UNAVAILABLE, sinceMs);
+      yield* this.produce();
+    } catch (error) {
+      if (this.#error !== CLOSED) throw this.#error ?? error;
+    } finally {
+      this.#hasEnded = true;
+      this.fail(CLOSED);
+    }
+  }
+
+  /** @internal Replaces the poller with one that starts at `cursor`, or at the current state if that is null. */
+  protected newPoller(cursor: Cursor | null): Poller<V> {
+    this.poller?.cancelAll();
+    this.poller = new Poller(this.parts, cursor, () => this.wake());
+    this.status = 'syncing';
+    return this.poller;
+  }
+
+  /** @internal Waits for a growing random time. */
+  protected async pause(): Promise<void> {
+    const { random } = this.parts.dispatcher.ports;
+    this.#retryMs = nextDelayMs(this.#retryMs, RETRY_MS.base, RETRY_MS.cap, () => random.u32() / 2 ** 32);
+    for (const untilMs = this.nowMs + this.#retryMs; this.nowMs < untilMs; await this.#waitForNews(true)) {
+      this.throwIfFailed();
+      this.#isWoken = false;
+    }
+  }
+
+  /**
+   * @internal Yields updates until the poller cannot continue, and returns the reason. A starting poller returns null
+   * once it has the revisions of all partitions.
+   */
+  protected async *poll(poller: Poller<V>): AsyncGenerator<Update, Interruption | null, undefined> {
+    for (;;) {
+      this.throwIfFailed();
+      this.#isWoken = false;
+      if (!poller.fitsCluster) return 'data-loss';
+      const received = poller.receive();
+      if (typeof received === 'string') return received;
+      if (received !== null) {
+        const yieldedAtMs = this.nowMs;
+        if (received.length > 0) for (const update of this.updatesFor(received)) yield update;
+        // No poll is sent while the reader is busy, so that time does not count towards the timeout of the start.
+        if (!this.hasStarted) poller.troubleSinceMs += this.nowMs - yieldedAtMs;
+        continue;
+      }
+      poller.send();
+      const status = this.#newStatus(poller);
+      if (status === 'synced' && poller.isStarting) return null;
+      if (status !== null) yield* this.report(status);
+      else await this.#waitForNews(poller.trouble !== null);
+    }
+  }
+
+  #newStatus(poller: Poller<V>): 'synced' | 'stale' | null {
+    const { trouble, troubleSinceMs } = poller;
+    if (trouble === null) return this.status !== 'synced' && poller.checkUpToDate() ? 'synced' : null;
+    this.throwIfStartIsLate(trouble, troubleSinceMs);
+    return this.hasStarted && this.status !== 'stale' && this.nowMs - troubleSinceMs >= STALE_MS ? 'stale' : null;
+  }
+
+  /** @internal Changes the status, and returns the updates that report it. */
+  protected report(status: 'synced' | 'stale'): Update[] {
+    this.status = status;
+    if (status === 'synced') {
+      this.hasStarted = true;
+      this.#retryMs = 0;
+    }
+    const update = this.updateFor(status);
+    return update === null ? [] : [update];
+  }
+
+  /** @internal */
+  protected throwIfStartIsLate({ code, message }: KeyvalError, sinceMs: number): void {
+    if (this.hasStarted || this.nowMs - sinceMs < this.#startTimeoutMs) return;
+    const { noun, everything } = this.#words;
+    const name = formatKey(this.parts.range.bytes) || everything;
+    throw new KeyvalError(code, `the ${noun} of ${name} could not start within ${this.#startTimeoutMs} ms: ${message}`);
+  }
+}
