@@ -45,6 +45,7 @@ test('requests that are none are refused, and nothing breaks', async (t) => {
     { command: 'locks', from, limit: 1e9 },
     { command: 'locks', from, limit: 1, waited: 'yes' },
     { command: 'locks', from, limit: 1, prefix: { key: 'a', key64: 'YQ==' } },
+    { command: 'locks', from, limit: 1, detailed: 'yes' },
     { command: 'locks', from, limit: 1, prefix: [] },
     { command: 'lock' },
     { command: 'lock', name: 'k' },

@@ -1,0 +1,69 @@
+/** C29: `query` with a scripted node that is old, changes its role or sends malformed replies. */
+import test from 'ava';
+import { LockMode } from '../../../src/base/lock-mode.ts';
+import { codes } from '../../../src/errors.ts';
+import type { WebLockSnapshot } from '../../../src/index.ts';
+import * as op from '../../../src/protocol/opcode.ts';
+import { A, ClientWorld } from '../support/world.ts';
+
+const OWNER = { session: 'ab', mode: LockMode.exclusive };
+const INFO = { name: 'a', mode: 'exclusive', clientId: 'ab' };
+const LOCK = { key: '{s}/a', keyBytes: 5, holders: [OWNER], holderCount: 1, waiters: [], waiterCount: 0 };
+const WAITED = { ...LOCK, waiterCount: 1 };
+const EXPIRED_CURSOR = Symbol('KV_NOT_FOUND');
+
+function page(locks: unknown[], more: object = {}): object {
+  return { locks, matching: locks.length, walked: [[0, locks.length]], next: null, ...more };
+}
+
+/** Runs a query whose requests receive `replies`, one each. */
+async function queryWith(...replies: unknown[]): Promise<WebLockSnapshot> {
+  const world = await ClientWorld.connected({ version: 1, primaries: [0] });
+  const result = world.client.lockManager('{s}').query();
+  result.catch(() => undefined);
+  for (const reply of replies) {
+    await world.rest();
+    const request = world.end(A).only();
+    if (reply === EXPIRED_CURSOR) await world.end(A).fail(request, codes.KV_NOT_FOUND.wire);
+    else await world.end(A).say(op.CLUD, request.messageId, JSON.stringify(reply));
+  }
+  return result;
+}
+
+test('the waiters that an old node omits from its listing are fetched separately', async (t) => {
+  t.deepEqual(await queryWith(page([WAITED]), { lock: { ...WAITED, waiters: [OWNER] } }), {
+    held: [INFO],
+    pending: [INFO],
+  });
+  t.deepEqual(await queryWith(page([WAITED]), { lock: null }), { held: [], pending: [] });
+});
+
+test('a result that an old node truncates is rejected', async (t) => {
+  for (const replies of [
+    [page([LOCK], { matching: 1001 })],
+    [page([{ ...LOCK, keyBytes: 2000 }])],
+    [page([LOCK], { walked: undefined })],
+    [page([WAITED]), { lock: WAITED }, { lock: WAITED }],
+  ])
+    await t.throwsAsync(queryWith(...replies), { code: 'KV_VERSION', message: /upgrade every node/ });
+});
+
+test('a queue whose pages keep restarting is rejected', async (t) => {
+  const restarts = Array(4).fill({ page: { entries: [OWNER], isFirst: true, next: '1' } });
+  await t.throwsAsync(queryWith(page([WAITED]), { lock: WAITED }, ...restarts), { code: 'KV_OVERLOADED' });
+});
+
+test('the listing starts again if the node was not the primary throughout', async (t) => {
+  const first = page([LOCK], { next: { partition: 0, slot: 1 } });
+  const skipped = [page([], { walked: [] }), { lock: null }];
+  t.deepEqual(await queryWith(...skipped, first, EXPIRED_CURSOR, { lock: null }, page([LOCK])), {
+    held: [INFO],
+    pending: [],
+  });
+  await t.throwsAsync(queryWith(...skipped, ...skipped, ...skipped, ...skipped), { code: 'KV_NO_QUORUM' });
+});
+
+test('a malformed reply fails with KV_BAD_FRAME', async (t) => {
+  for (const reply of [page([null]), page([], { walked: 1 }), page([], { next: { partition: 0, slot: 0 } })])
+    await t.throwsAsync(queryWith(reply), { code: 'KV_BAD_FRAME' });
+});
