@@ -25,7 +25,11 @@ export async function use(kv: Client, options: LockOptions, callback: LockGrante
 test('kv.locks is assignable to LockManager and accepts the DOM types', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'keyval-dom-types-'));
   t.teardown(() => rmSync(directory, { recursive: true }));
-  const compilerOptions = { lib: ['esnext', 'dom'], typeRoots: [join(root, 'node_modules/@types')] };
+  const compilerOptions = {
+    rewriteRelativeImportExtensions: false,
+    lib: ['esnext', 'dom'],
+    typeRoots: [join(root, 'node_modules/@types')],
+  };
   const config = { extends: join(root, 'tsconfig.json'), compilerOptions, include: ['program.mts'] };
   writeFileSync(join(directory, 'tsconfig.json'), JSON.stringify(config));
   writeFileSync(join(directory, 'program.mts'), PROGRAM);

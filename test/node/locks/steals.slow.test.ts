@@ -58,8 +58,9 @@ scenario('a pending conversion fails, and a holder in the null mode remains', {}
     await newClient(c).lock('k', { mode: 'null' }),
   ];
   const conversion = converter.convert('exclusive').catch(({ code }) => code);
-  const fromNull = placeholder.convert('read');
   t.true(await c.waits(conversion));
+  const fromNull = placeholder.convert('read');
+  t.true(await c.waits(fromNull));
   const thief = await steal(newClient(c));
   t.is(await conversion, 'KV_LOCK_BUSY'); // The node ends the wait as it does when an operator breaks the lock.
   t.true(await c.waits(fromNull));
