@@ -10,11 +10,13 @@ export default {
     ...programs.filter((path) => path !== 'tools/build.ts'),
     'src/{index,client,vine}.ts',
     'src/testing/index.ts',
+    'src/adapters/{express-rate-limit,express-session,keyv,unstorage}.ts',
     'src/cli/{keyval,keyval-node}.ts',
     'src/{entry,cli/bin}/*.js',
     'examples/**/*.{ts,js,mjs}',
     // Threads and child processes that are started by a computed path.
     'src/cli/lock/end-job.ts',
+    'test/adapters/support/{express-app,keyv-suite}.ts',
     'src/io/{store,threads}/worker.ts',
     'tools/bench/store/store-bench.ts',
     'tools/bench/coordination/{coordination-bench,watchers}.ts',

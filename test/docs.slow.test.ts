@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 import test from 'ava';
 import { codes, type RunningNode, startNode } from '../src/index.ts';
-import { commandEnvironment, install, publishedFiles, root } from './helpers/installed-package.ts';
+import { addAdapterLibraries, commandEnvironment, install, publishedFiles, root } from './helpers/installed-package.ts';
 import { brokenLinks } from './helpers/manual.ts';
 
 const PORT = 26_400;
@@ -51,6 +51,7 @@ function commandsIn(text: string): string[] {
 
 test.before('three nodes and the package', async () => {
   installation = install(await publishedFiles());
+  addAdapterLibraries(installation);
   nodes = await Promise.all(
     peers.map((listen) => startNode({ peers, listen, data: 'none', new: true, logLevel: 'silent' })),
   );

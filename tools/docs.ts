@@ -10,10 +10,13 @@ registerHooks({
 const { Application } = await import('typedoc');
 
 const inRoot = (path: string): string => fileURLToPath(new URL(`../${path}`, import.meta.url));
+const adapters = ['keyv', 'express-session', 'express-rate-limit', 'unstorage'].map((name) => `adapters/${name}.ts`);
 const output = process.argv[2] ?? inRoot('.docs');
 const application = await Application.bootstrapWithPlugins({
   name: 'keyval',
-  entryPoints: ['index.ts', 'client.ts', 'vine.ts', 'testing/index.ts'].map((path) => inRoot(`src/${path}`)),
+  entryPoints: ['index.ts', 'client.ts', 'vine.ts', 'testing/index.ts', ...adapters].map((path) =>
+    inRoot(`src/${path}`),
+  ),
   tsconfig: inRoot('tools/build/tsconfig.json'),
   readme: 'none',
   // Also documents the types that public signatures use but no entry point exports.

@@ -31,17 +31,27 @@ export function installed(t: ExecutionContext, files: readonly string[]): string
 export function install(files: readonly string[]): string {
   const app = mkdtempSync(join(tmpdir(), 'keyval-'));
   for (const file of files) cpSync(join(root, file), join(app, 'node_modules', 'keyval', file));
-  for (const name of [...Object.keys(dependencies), '@types/node']) {
-    const link = join(app, 'node_modules', name);
-    mkdirSync(dirname(link), { recursive: true });
-    symlinkSync(join(root, 'node_modules', name), link);
-  }
+  linkPackages(app, [...Object.keys(dependencies), '@types/node']);
   writeFileSync(join(app, 'package.json'), '{ "type": "module" }');
   mkdirSync(join(app, 'node_modules', '.bin'));
   for (const [name, file] of Object.entries<string>(bin)) {
     symlinkSync(join('..', 'keyval', file), join(app, 'node_modules', '.bin', name));
   }
   return app;
+}
+
+/** Adds the libraries of the adapters, and their types, to an installation. */
+export function addAdapterLibraries(app: string): void {
+  linkPackages(app, ['express', 'express-rate-limit', 'express-session', 'keyv', 'keyv6', 'unstorage']);
+  linkPackages(app, ['@types/express', '@types/express-session']);
+}
+
+function linkPackages(app: string, names: readonly string[]): void {
+  for (const name of names) {
+    const link = join(app, 'node_modules', name);
+    mkdirSync(dirname(link), { recursive: true });
+    symlinkSync(join(root, 'node_modules', name), link);
+  }
 }
 
 /** Returns an environment whose PATH has the commands installed in `app` and the Node.js of the tests. */

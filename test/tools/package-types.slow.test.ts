@@ -4,7 +4,7 @@ import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import test from 'ava';
-import { installed, publishedFiles, root } from '../helpers/installed-package.ts';
+import { addAdapterLibraries, installed, publishedFiles, root } from '../helpers/installed-package.ts';
 
 const run = promisify(execFile);
 let files: string[] = [];
@@ -15,7 +15,7 @@ test.before('build and list', async () => {
 
 test('they name nothing internal, no rule of the design, and no module of Node.js', (t) => {
   const types = files.filter((file) => file.startsWith('.dist/types/'));
-  t.is(types.filter((file) => !file.includes('/shared')).length, 8);
+  t.is(types.filter((file) => !file.includes('/shared')).length, 16);
   const text = types.map((file) => readFileSync(join(root, file), 'utf8')).join('');
   t.deepEqual(text.match(/@internal|^ +protected .*|.*'node:.*|.*\bDispatcher\b.*|.*\b[RLHSPV]\d{1,2}\b.*/gm), null);
 });
@@ -29,6 +29,8 @@ test('they name no iterator type that TypeScript 5.2 lacks', (t) => {
 const program = `
 import { Client, connect, KeyvalError, type Lock, startNode } from 'keyval';
 import { connect as lean } from 'keyval/client';
+import { KeyvalRateLimitStore } from 'keyval/express-rate-limit';
+import { KeyvalStore } from 'keyval/keyv';
 import { simulate } from 'keyval/testing';
 import Usual, { Vine } from 'keyval/vine';
 
@@ -89,6 +91,7 @@ export async function program(): Promise<void> {
   void lock.grant;
   // @ts-expect-error: connect makes clients
   void new Client();
+  void [new KeyvalStore(client), new KeyvalRateLimitStore(same)];
   void [value, wrong, same, KeyvalError, startNode, simulate];
 }
 `;
@@ -123,3 +126,44 @@ for (const [title, compiler, type, options] of [
     t.is(complaints, '');
   });
 }
+
+const adapterProgram = `
+import { rateLimit } from 'express-rate-limit';
+import session from 'express-session';
+import { Keyv } from 'keyv';
+import { Keyv as Keyv6 } from 'keyv6';
+import { KeyvalRateLimitStore } from 'keyval/express-rate-limit';
+import { KeyvalSessionStore } from 'keyval/express-session';
+import { KeyvalStore } from 'keyval/keyv';
+import driver from 'keyval/unstorage';
+import { createStorage } from 'unstorage';
+import { client } from './client.cjs';
+
+void [new Keyv(new KeyvalStore(client)), new Keyv6(new KeyvalStore(new URL('keyval://db1'), { prefix: 'a' }))];
+session({ secret: 's', store: new KeyvalSessionStore(client, { ttlMs: 1 }) });
+rateLimit({ store: new KeyvalRateLimitStore('keyval://db1') });
+createStorage({ driver: driver({ client, ttl: 1 }) });
+// @ts-expect-error: the client must be awaited
+new KeyvalStore(Promise.resolve(client));
+// @ts-expect-error: no such option
+driver({ client, base: 'a' });
+// @ts-expect-error: a session needs a cookie
+new KeyvalSessionStore(client).set('a', {});
+`;
+
+test('the adapters fit the types of their libraries, in ES modules and CommonJS', async (t) => {
+  const app = installed(t, files);
+  addAdapterLibraries(app);
+  const sources = {
+    'client.cts': `import type { Client } from 'keyval/client'; export declare const client: Client<number>;`,
+    'program.mts': adapterProgram,
+    'program.cts': adapterProgram,
+  };
+  for (const [name, text] of Object.entries(sources)) writeFileSync(join(app, name), text);
+  // The declarations of unstorage refer to the packages of all its drivers, so libraries cannot be checked.
+  const compilerOptions = { strict: true, noEmit: true, skipLibCheck: true, module: 'nodenext', types: ['node'] };
+  writeFileSync(join(app, 'tsconfig.json'), JSON.stringify({ compilerOptions, files: Object.keys(sources) }));
+  const compiler = join(root, 'node_modules', compilers.new);
+  const { stdout } = await run(process.execPath, [compiler, '-p', app]).catch((error) => error);
+  t.is(stdout, '');
+});

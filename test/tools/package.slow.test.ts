@@ -4,7 +4,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import test from 'ava';
-import { installed, publishedFiles, root } from '../helpers/installed-package.ts';
+import { addAdapterLibraries, installed, publishedFiles, root } from '../helpers/installed-package.ts';
 import { brokenLinks, exampleFiles, manualPages } from '../helpers/manual.ts';
 
 const { bin, version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
@@ -17,7 +17,7 @@ test.before('build and list', async () => {
 
 test('holds the build, the launchers and the papers, nothing else', (t) => {
   const allowed =
-    /^(?:\.dist\/.+\.js|\.dist\/types\/\w+\.d\.c?ts|src\/(?:cli\/bin|entry)\/[\w-]+\.js|(?:README|CHANGELOG|CONTRIBUTING|src\/ARCHITECTURE|docs\/.+)\.md|examples\/[\w.-]+|LICENSE|package\.json)$/;
+    /^(?:\.dist\/.+\.js|\.dist\/types\/[\w-]+\.d\.c?ts|src\/(?:cli\/bin|entry)\/[\w-]+\.js|(?:README|CHANGELOG|CONTRIBUTING|src\/ARCHITECTURE|docs\/.+)\.md|examples\/[\w.-]+|LICENSE|package\.json)$/;
   t.deepEqual(
     files.filter((file) => !allowed.test(file)),
     [],
@@ -78,6 +78,44 @@ test('keyval/vine gives one Vine, however it is loaded', async (t) => {
   });
   t.is(stdout, '1 1 v\n');
 });
+
+for (const [title, type, load, clientLoad] of [
+  ['import', 'module', 'await import', 'require'],
+  ['require()', 'commonjs', 'require', 'await import'],
+] as const) {
+  test(`the adapters work with ${title}, also with a client that was loaded in the other way`, async (t) => {
+    const program = `async function main() {
+      const require = process.getBuiltinModule('module').createRequire(process.cwd() + '/');
+      const node = await (${load}('keyval')).startNode({ port: 0, data: 'none', logLevel: 'silent' });
+      await node.ready();
+      const { KeyvalStore } = ${load}('keyval/keyv');
+      const { KeyvalSessionStore } = ${load}('keyval/express-session');
+      const { KeyvalRateLimitStore } = ${load}('keyval/express-rate-limit');
+      const { default: driver } = ${load}('keyval/unstorage');
+      for (const entry of ['keyval', 'keyval/client']) {
+        const client = await (${clientLoad}(entry)).connect(node.address, { codec: 'json' });
+        const keyv = new (${load}('keyv')).Keyv(new KeyvalStore(client));
+        await keyv.set('a', entry);
+        const sessions = new KeyvalSessionStore(client);
+        await new Promise((resolve) => sessions.set('a', { cookie: {}, entry }, resolve));
+        const session = await new Promise((resolve) => sessions.load('a', (_, loaded) => resolve(loaded)));
+        const store = new KeyvalRateLimitStore(client);
+        (${load}('express-rate-limit')).rateLimit({ store });
+        const storage = (${load}('unstorage')).createStorage({ driver: driver({ client }) });
+        await storage.setItem('a', entry);
+        console.log(await keyv.get('a'), session.entry, await storage.getItem('a'), (await store.increment('a')).totalHits);
+        await client.close();
+      }
+      console.log(require('keyval/unstorage') === driver);
+      await node.close();
+    }
+    main();`;
+    const cwd = installed(t, files);
+    addAdapterLibraries(cwd);
+    const { stdout } = await run(process.execPath, [`--input-type=${type}`, '-e', program], { cwd, timeout: 55_000 });
+    t.is(stdout, 'keyval keyval keyval 1\nkeyval/client keyval/client keyval/client 2\ntrue\n');
+  });
+}
 
 test('without a build, as from git without scripts, each says in a line what to do', async (t) => {
   const app = installed(

@@ -143,6 +143,12 @@ export const layers: readonly Layer[] = [
     packages: false,
   },
   {
+    files: 'adapters/',
+    may: ['adapters/', 'client/', 'base/', 'protocol/limits.ts', 'errors.ts'],
+    builtins: 'pure',
+    packages: true,
+  },
+  {
     files: 'client/index.ts',
     may: ['client/', 'base/', 'protocol/', 'errors.ts', ...clientEdges],
     builtins: 'pure',

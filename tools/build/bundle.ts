@@ -12,6 +12,7 @@ import { bindConstants } from './constants.ts';
 const ENTRIES: readonly string[] = [
   '{index,client,vine}.js',
   'testing/index.js',
+  'adapters/{express-rate-limit,express-session,keyv,unstorage}.js',
   'cli/{keyval,keyval-node}.js',
   'cli/lock/end-job.js',
   '**/*worker.js',

@@ -1,7 +1,7 @@
 /**
  * Bundles the published type declarations into one file per entry point, containing only the public API. The
- * declarations need neither `@types/node` nor the DOM types. Each file is written as `.d.ts` for ES modules and as
- * `.d.cts` for CommonJS.
+ * declarations need neither `@types/node` nor the DOM types, except through the library of an adapter. Each file is
+ * written as `.d.ts` for ES modules and as `.d.cts` for CommonJS.
  */
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -13,6 +13,10 @@ const entries: Readonly<Record<string, string>> = {
   client: 'client',
   testing: 'testing/index',
   vine: 'vine',
+  'express-rate-limit': 'adapters/express-rate-limit',
+  'express-session': 'adapters/express-session',
+  keyv: 'adapters/keyv',
+  unstorage: 'adapters/unstorage',
 };
 
 /**
@@ -63,11 +67,11 @@ export async function rollUpTypes(
   return exitCode;
 }
 
-/** Classes with private state: their constructors are keyval's own, and `new` is refused. */
-const MADE_BY_KEYVAL = /^(?=declare class .*\{\n {4}#private;)declare /gm;
+/** Classes with private state are declared abstract, because only keyval creates them. The adapters' stores are exempt. */
+const MADE_BY_KEYVAL = /^(?=declare class (?!Keyval\w*Store\b).*\{\n {4}#private;)declare /gm;
 
 function finish(file: string): void {
   const text = readFileSync(file, 'utf8').replaceAll(MADE_BY_KEYVAL, 'declare abstract ');
   writeFileSync(file, text);
-  writeFileSync(file.replace(/\.ts$/, '.cts'), text.replaceAll(/((?:from|import) '\.\/\w+)\.js'/g, "$1.cjs'"));
+  writeFileSync(file.replace(/\.ts$/, '.cts'), text.replaceAll(/((?:from|import) '\.\/[\w-]+)\.js'/g, "$1.cjs'"));
 }

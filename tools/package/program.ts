@@ -22,7 +22,6 @@ interface Manifest {
   readonly version: string;
   readonly dependencies?: Readonly<Record<string, string>>;
   readonly optionalDependencies?: Readonly<Record<string, string>>;
-  readonly peerDependencies?: Readonly<Record<string, string>>;
 }
 
 export function manifestOf(directory: string): Manifest {
@@ -48,10 +47,13 @@ export function addProgram(tree: Tree, root: string): void {
   }
 }
 
-/** The directories of keyval's dependencies, its peers (`pg`), its installed optional ones (`bufferutil`), and all that these need. */
+/**
+ * Returns the directories of keyval's dependencies, `pg`, its installed optional dependencies (`bufferutil`), and all that
+ * these need. The other peer dependencies belong to the adapters, which the commands do not load.
+ */
 function libraries(root: string): Set<string> {
-  const { dependencies, peerDependencies, optionalDependencies = {} } = manifestOf(root);
-  const found = new Set(Object.keys({ ...dependencies, ...peerDependencies }).map((name) => locate(name, root, root)));
+  const { dependencies = {}, optionalDependencies = {} } = manifestOf(root);
+  const found = new Set([...Object.keys(dependencies), 'pg'].map((name) => locate(name, root, root)));
   for (const name of Object.keys(optionalDependencies)) {
     const library = join(root, 'node_modules', name);
     if (existsSync(library)) found.add(library);

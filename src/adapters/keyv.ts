@@ -1,0 +1,128 @@
+/** The entry point `keyval/keyv`: a storage adapter for Keyv 5 and 6. */
+import { EventEmitter } from 'node:events';
+import { describeValue, OptionTable, text } from '../base/option-table.ts';
+import { validateOptions } from '../client/input/request-options.ts';
+import { awaitAllWrites } from '../client/requests/many-keys.ts';
+import { KeyvalError } from '../errors.ts';
+import { type AnyClient, type ClusterUrl, Connection } from './connection.ts';
+import { escapeName, KeySpace, normalizePrefix, putOrExpire } from './key-space.ts';
+
+/** The options of {@link KeyvalStore}. */
+export interface KeyvalStoreOptions {
+  /** The start of the store's keys. A slash is appended if it is missing. The default is `keyv/`. */
+  readonly prefix?: string;
+}
+
+// biome-ignore lint/suspicious/noExplicitAny: Keyv 5 and 6 declare incompatible types for the same methods
+type KeyvResult = any;
+
+const ADAPTER = 'KeyvalStore';
+const table = new OptionTable<KeyvalStoreOptions>(ADAPTER, { prefix: text });
+
+/**
+ * Stores the entries of one Keyv instance. Keyv 6 converts its expiry times to the TTLs that this class takes. It does so
+ * only for a store whose methods are `async` functions.
+ * @example
+ * ```ts
+ * const cache = new Keyv(new KeyvalStore(kv), { namespace: 'users' });
+ * await cache.set('ada', { admin: true }, 60_000);
+ * ```
+ */
+export class KeyvalStore extends EventEmitter<Record<never, never>> {
+  /** Keyv 5 offers `iterator()` only for the dialects on a fixed list, and uses the dialect for nothing else. */
+  readonly opts: Record<string, unknown> = { dialect: 'redis' };
+  /** The namespace of the entries, which Keyv sets. */
+  namespace: string | undefined = undefined;
+  readonly #connection: Connection;
+  readonly #prefix: string;
+  #isKeyv6 = false;
+
+  /**
+   * @param target A client, or the URL of a cluster to which the store connects on first use.
+   * @throws KeyvalError KV_USAGE if an argument is invalid.
+   */
+  constructor(target: AnyClient | ClusterUrl, options: KeyvalStoreOptions = {}) {
+    super();
+    validateOptions(table, options);
+    this.#connection = new Connection(ADAPTER, target);
+    this.#prefix = normalizePrefix(ADAPTER, options.prefix ?? 'keyv/');
+  }
+
+  /** @internal Only Keyv 6 reads this property when it adopts a store, which tells `deleteMany` what to return. */
+  get capabilities(): undefined {
+    this.#isKeyv6 = true;
+    return undefined;
+  }
+
+  /** The keys of the current namespace. Its colons are escaped, so that `a` does not include `a:b`. */
+  get #keys(): KeySpace {
+    return new KeySpace(`${this.#prefix}${escapeName(this.namespace ?? '').replaceAll(':', '%3A')}:`);
+  }
+
+  /** Returns the serialized entry, or undefined if there is none. */
+  async get(key: string): Promise<KeyvResult> {
+    const stored = this.#keys.keyOf(key);
+    return (await (await this.#connection.open()).get(stored)) ?? undefined;
+  }
+
+  /** Returns the result of `get` for each key. */
+  async getMany(keys: string[]): Promise<KeyvResult[]> {
+    return Promise.all(keys.map((key) => this.get(key)));
+  }
+
+  /** Returns true if the entry exists. */
+  async has(key: string): Promise<boolean> {
+    return (await this.get(key)) !== undefined;
+  }
+
+  /** Returns the result of `has` for each key. */
+  async hasMany(keys: string[]): Promise<boolean[]> {
+    return Promise.all(keys.map((key) => this.has(key)));
+  }
+
+  /**
+   * Stores a serialized entry for `ttl` milliseconds, or permanently if `ttl` is 0 or missing.
+   * @throws KeyvalError KV_USAGE if Keyv's serializer is disabled or does not return a string.
+   */
+  async set(key: string, value: unknown, ttl?: number): Promise<boolean> {
+    if (typeof value !== 'string') {
+      const text = `${ADAPTER} stores strings, got ${describeValue(value)}; use a Keyv serializer that returns a string`;
+      throw new KeyvalError('KV_USAGE', text);
+    }
+    const stored = this.#keys.keyOf(key);
+    await putOrExpire(await this.#connection.open(), stored, value, ttl || undefined);
+    return true;
+  }
+
+  /** Stores several entries, not atomically, and returns true for each. */
+  async setMany(entries: { key: string; value: unknown; ttl?: number }[]): Promise<KeyvResult> {
+    return awaitAllWrites(entries.map(({ key, value, ttl }) => this.set(key, value, ttl)));
+  }
+
+  /** Deletes an entry, and returns true if it existed. */
+  async delete(key: string): Promise<boolean> {
+    const stored = this.#keys.keyOf(key);
+    return (await this.#connection.open()).delete(stored);
+  }
+
+  /** Deletes several entries. Keyv 6 gets whether each of them existed, and Keyv 5 whether all of them did. */
+  async deleteMany(keys: string[]): Promise<KeyvResult> {
+    const existed = await awaitAllWrites(keys.map((key) => this.delete(key)));
+    return this.#isKeyv6 ? existed : existed.every(Boolean);
+  }
+
+  /** Deletes the entries of the current namespace. */
+  async clear(): Promise<void> {
+    await this.#keys.clear(await this.#connection.open());
+  }
+
+  /** Yields the keys and serialized entries of the current namespace. */
+  async *iterator(): AsyncGenerator<[string, string], void> {
+    yield* this.#keys.entries(await this.#connection.open());
+  }
+
+  /** Closes the client if the store opened it from a URL. */
+  async disconnect(): Promise<void> {
+    await this.#connection.close();
+  }
+}

@@ -1,0 +1,130 @@
+/** The entry point `keyval/unstorage`: a driver for unstorage. */
+import type { Driver, WatchCallback } from 'unstorage';
+import { anything, describeValue, OptionTable, text } from '../base/option-table.ts';
+import { validateOptions } from '../client/input/request-options.ts';
+import type { Watch } from '../client/watch/watch.ts';
+import { KeyvalError } from '../errors.ts';
+import { type AnyClient, type ClusterUrl, Connection } from './connection.ts';
+import { KeyChanges } from './key-changes.ts';
+import { KeySpace, normalizePrefix, putOrExpire } from './key-space.ts';
+
+/** The options of the driver. Exactly one of `client` and `url` is required. */
+export interface KeyvalDriverOptions {
+  /** A client from `connect`, which the driver never closes. */
+  readonly client?: AnyClient;
+  /** The URL of a cluster, to which the driver connects on first use. */
+  readonly url?: ClusterUrl;
+  /** The start of the driver's keys. A slash is appended if it is missing. The default is `unstorage/`. */
+  readonly prefix?: string;
+  /** The TTL of items that are set without one, in seconds as everywhere in unstorage. By default, there is none. */
+  readonly ttl?: number;
+  /** Receives an error that ends a running watch or that a watch callback throws. The default emits a process warning. */
+  readonly onError?: (error: Error) => void;
+}
+
+const ADAPTER = 'the unstorage driver';
+const table = new OptionTable<KeyvalDriverOptions>(ADAPTER, {
+  client: anything,
+  url: anything,
+  prefix: text,
+  ttl: { words: 'a number of seconds, at least 0', accepts: (value) => typeof value === 'number' && value >= 0 },
+  onError: { words: 'a function', accepts: (value) => typeof value === 'function' },
+});
+
+/**
+ * Creates an unstorage driver. Its `watch` reports the changes of all clients. Binary values are stored in unstorage's
+ * own Base64 format.
+ * @throws KeyvalError KV_USAGE if an option is invalid.
+ * @example
+ * ```ts
+ * const storage = createStorage({ driver: keyvalDriver({ client: kv }) });
+ * await storage.setItem('users:ada', { admin: true }, { ttl: 60 });
+ * ```
+ */
+export default function keyvalDriver(options: KeyvalDriverOptions): Driver {
+  validateOptions(table, options);
+  const target = options?.client ?? options?.url;
+  if (target === undefined || (options.client !== undefined && options.url !== undefined))
+    throw new KeyvalError('KV_USAGE', `${ADAPTER} requires exactly one of client and url, as in { client: kv }`);
+  const connection = new Connection(ADAPTER, target);
+  const keys = new KeySpace(normalizePrefix(ADAPTER, options.prefix ?? 'unstorage/'));
+  const onError = options.onError ?? ((error: Error): void => process.emitWarning(error));
+  const watches = new Set<Watch>();
+  let disposals = 0;
+  const getItem = async (key: string): Promise<string | null> => (await connection.open()).get(keys.keyOf(key));
+
+  return {
+    name: 'keyval',
+    flags: { ttl: true },
+    getItem,
+    hasItem: async (key) => (await getItem(key)) !== null,
+    async setItem(key, value, itemOptions) {
+      const ttlMs = ttlMsOf(itemOptions?.ttl ?? options.ttl);
+      await putOrExpire(await connection.open(), keys.keyOf(key), value, ttlMs);
+    },
+    async removeItem(key) {
+      await (await connection.open()).delete(keys.keyOf(key));
+    },
+    async getMeta(key) {
+      const entry = await (await connection.open()).getEntry(keys.keyOf(key));
+      return entry?.ttlMs ? { ttl: entry.ttlMs / 1000 } : null;
+    },
+    getKeys: async (base) => Array.fromAsync(keys.names(await connection.open(), base)),
+    clear: async (base) => keys.clear(await connection.open(), base),
+    async watch(callback) {
+      const disposalsAtStart = disposals;
+      const kv = await connection.open();
+      if (disposals !== disposalsAtStart) return () => undefined;
+      const watch = kv.watch({ prefix: keys.prefix, values: false });
+      watches.add(watch);
+      await followWatch(watch, keys, callback, onError, () => watches.delete(watch));
+      return () => watch.close();
+    },
+    async dispose() {
+      disposals += 1;
+      await Promise.all([...watches].map((watch) => watch.close()));
+      await connection.close();
+    },
+  };
+}
+
+/** Converts unstorage's `ttl`, where 0 means that the item does not expire. */
+function ttlMsOf(seconds: unknown): number | undefined {
+  if (seconds === undefined || seconds === 0) return undefined;
+  if (typeof seconds === 'number') return seconds * 1000;
+  throw new KeyvalError('KV_USAGE', `ttl must be a number of seconds, got ${describeValue(seconds)}`);
+}
+
+/**
+ * Reports the changes of a watch to `callback` until the watch ends. Resolves as soon as every later change will be
+ * reported, and rejects if the watch cannot start.
+ */
+function followWatch(
+  watch: Watch,
+  keys: KeySpace,
+  callback: WatchCallback,
+  onError: (error: Error) => void,
+  onEnd: () => void,
+): Promise<void> {
+  const { promise, resolve, reject } = Promise.withResolvers<void>();
+  const changes = new KeyChanges();
+  let hasStarted = false;
+  const report = async (event: 'update' | 'remove', name: string): Promise<void> => callback(event, name);
+  const follow = async (): Promise<void> => {
+    for await (const update of watch) {
+      for (const [event, key] of changes.apply(update)) {
+        const name = keys.nameOf(key);
+        if (name !== null) report(event, name).catch(onError);
+      }
+      if (update.type !== 'synced') continue;
+      hasStarted = true;
+      resolve();
+    }
+  };
+  const onFailure = (error: KeyvalError): void => {
+    if (!hasStarted) reject(error);
+    else if (error.code !== 'KV_CLOSED') onError(error);
+  };
+  void follow().then(resolve, onFailure).finally(onEnd);
+  return promise;
+}

@@ -1,0 +1,120 @@
+/** What all adapters have in common: clients and URLs, prefixes, unusual keys and permissions. */
+import { execFile } from 'node:child_process';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import test from 'ava';
+import { connect } from '../../src/index.ts';
+import { reservePort } from '../../tools/reserve-port.ts';
+import { FileNode, readyNode } from '../helpers/node.ts';
+import { secretFile } from '../helpers/secret-file.ts';
+import { PASSWORD, usersText } from '../helpers/users.ts';
+import { adapters, keysUnder } from './support/adapters.ts';
+
+const server = new FileNode();
+
+for (const [name, create] of Object.entries(adapters)) {
+  test(`${name}: works with any codec and read mode, and leaves the application's client open`, async (t) => {
+    for (const options of [{ codec: 'buffer' }, { codec: 'json', nearCache: true }, { reads: 'stale' }] as const) {
+      await using kv = await connect<unknown>((await server.node()).address, options);
+      const adapter = create(kv, { prefix: `codec/${name}` });
+      await adapter.write('a');
+      t.true(await adapter.has('a'));
+      await adapter.clear();
+      t.false(await adapter.has('a'));
+      await adapter.close();
+      t.is(await kv.get('missing'), null);
+    }
+  });
+
+  test(`${name}: clear spares similar and nested prefixes and ephemeral keys`, async (t) => {
+    const kv = await server.client();
+    const prefix = `clear/${name}/app`;
+    const own = create(kv, { prefix });
+    const others = ['2', ':', '/a', '/:'].map((end) => create(kv, { prefix: prefix + end }));
+    await own.write('ephemeral');
+    const [taken = ''] = await keysUnder(kv, prefix);
+    await kv.delete(taken);
+    await using _ = await kv.register(taken, 'of another client');
+    await Promise.all(others.map((other) => other.write('a')));
+    const spared = await keysUnder(kv, prefix);
+
+    const keys = ['a', 'a/a', '{tag}', '}{', '\ud800', '\ud801', '\ufffd', '%uD800', '.keep', '😀'];
+    for (const key of keys) {
+      t.false(await own.has(key), key.toWellFormed());
+      await own.write(key);
+      t.true(await own.has(key), key.toWellFormed());
+    }
+    await Promise.all(Array.from({ length: 1100 }, (_, index) => own.write(`many-${index}`)));
+    await own.clear();
+    t.deepEqual(await keysUnder(kv, prefix), spared);
+    t.is(spared.length, 5);
+  });
+
+  test(`${name}: rejects invalid arguments immediately`, async (t) => {
+    const kv = await server.client();
+    t.throws(() => create(kv, { prefix: '' }), { code: 'KV_USAGE', message: /prefix must not be empty/ });
+    t.throws(() => create(kv, { prefix: '\ud800' }), { code: 'KV_BAD_KEY' });
+    t.throws(() => create(kv, { prefx: 'a' } as never), { code: 'KV_USAGE', message: /did you mean prefix/ });
+    t.throws(() => create(Promise.resolve(kv) as never), { code: 'KV_USAGE', message: /got a Promise/ });
+    t.throws(() => create(undefined as never), { code: 'KV_USAGE' });
+    t.throws(() => create('redis://127.0.0.1'), { code: 'KV_USAGE' });
+  });
+
+  test(`${name}: closes the client that it opened from a URL`, async (t) => {
+    const adapter = create(`keyval://${(await server.node()).address}`, { prefix: `url/${name}` });
+    await Promise.all([adapter.write('a'), adapter.write('b')]);
+    t.true(await adapter.has('b'));
+    await adapter.close();
+    await t.throwsAsync(adapter.has('a'), { code: 'KV_CLOSED' });
+  });
+}
+
+test('a user with one prefix can use every adapter, and a rejected first login is retried', async (t) => {
+  const secret = 'the secret of this test, 32 bytes';
+  const app = { name: 'app', read: ['app/'], write: ['app/'] };
+  const port = await reservePort();
+  const first = await readyNode(t, { port, secret, users: secretFile(t, usersText([{ ...app, name: 'other' }])) });
+  const url = `keyval://app:${encodeURIComponent(PASSWORD)}@${first.address}`;
+  const permitted = Object.entries(adapters).map(([name, create]) => create(url, { prefix: `app/${name}` }));
+  await Promise.all(permitted.map((adapter) => t.throwsAsync(adapter.write('a'), { code: 'KV_UNAUTHORIZED' })));
+
+  await first.close();
+  await readyNode(t, { port, secret, users: secretFile(t, usersText([app])) });
+  for (const adapter of permitted) {
+    await adapter.write('a');
+    t.true(await adapter.has('a'));
+    await adapter.clear();
+    t.false(await adapter.has('a'));
+    await adapter.close();
+  }
+  await using kv = await connect(url);
+  for (const create of Object.values(adapters)) await t.throwsAsync(create(kv).write('a'), { code: 'KV_FORBIDDEN' });
+});
+
+test('the data of every adapter survives a restart from the durable store', async (t) => {
+  const folder = mkdtempSync(join(tmpdir(), 'keyval-adapters-'));
+  t.teardown(() => rmSync(folder, { recursive: true }));
+  const options = { port: await reservePort(), store: `sqlite:${join(folder, 'keys.db')}` };
+  const first = await readyNode(t, options);
+  await using kv = await connect(first.address, { timeoutMs: 30_000 });
+  const all = Object.values(adapters).map((create) => create(kv));
+  await Promise.all(all.map((adapter) => adapter.write('a')));
+  await first.close();
+  await readyNode(t, options);
+  t.deepEqual(await Promise.all(all.map((adapter) => adapter.has('a'))), [true, true, true, true]);
+});
+
+test('a program ends although its adapters are not closed', async (t) => {
+  const program = `import { adapters } from '${new URL('support/adapters.ts', import.meta.url)}';
+    for (const [name, create] of Object.entries(adapters)) {
+      const adapter = create('keyval://${(await server.node()).address}', { prefix: 'idle/' + name });
+      await adapter.write('a');
+      console.log(await adapter.has('a'));
+    }`;
+  const { stdout } = await promisify(execFile)(process.execPath, ['--input-type=module', '-e', program], {
+    timeout: 50_000,
+  });
+  t.is(stdout, 'true\n'.repeat(4));
+});

@@ -1,0 +1,50 @@
+/** The session store's expiry, touch and listings. */
+import test from 'ava';
+import { KeyvalSessionStore } from '../../src/adapters/express-session.ts';
+import { FileNode } from '../helpers/node.ts';
+import { promisified, sessionOf } from './support/adapters.ts';
+
+const HOUR = 3_600_000;
+const server = new FileNode();
+
+test('a session expires with its cookie, or else after ttlMs', async (t) => {
+  const kv = await server.client();
+  const store = promisified(new KeyvalSessionStore(kv, { prefix: 'ttl', ttlMs: 5 * HOUR }));
+  const hoursLeft = async (): Promise<number> => Math.round(((await kv.getEntry('ttl/a'))?.ttlMs ?? 0) / HOUR);
+  await store.set('a', sessionOf('ada', 2 * HOUR));
+  t.is(await hoursLeft(), 2);
+  await store.touch('a', sessionOf('ada', 3 * HOUR));
+  t.is(await hoursLeft(), 3);
+  await store.set('a', sessionOf('ada'));
+  t.is(await hoursLeft(), 5);
+  await store.set('a', sessionOf('ada', -1));
+  t.is(await store.get('a'), null);
+  t.throws(() => new KeyvalSessionStore(kv, { ttlMs: 0 }), { code: 'KV_USAGE' });
+});
+
+test('touch neither overwrites nor restores a session', async (t) => {
+  const store = promisified(new KeyvalSessionStore(await server.client(), { prefix: 'touch' }));
+  await store.set('a', sessionOf('new'));
+  await store.touch('a', sessionOf('old', HOUR));
+  t.is((await store.get('a'))?.user, 'new');
+  await store.destroy('a');
+  await store.touch('a', sessionOf('old', HOUR));
+  t.is(await store.get('a'), null);
+});
+
+test('all, length and get ignore values that are not sessions', async (t) => {
+  const kv = await server.client();
+  const store = promisified(new KeyvalSessionStore(kv, { prefix: 'all' }));
+  await store.set('a/b', sessionOf('ada'));
+  for (const [index, value] of ['{', 'null', '{"cookie":null}'].entries()) {
+    await kv.put(`all/${index}`, value);
+    t.is(await store.get(String(index)), null);
+  }
+  t.deepEqual(await store.all(), { 'a/b': sessionOf('ada') });
+  t.is(await store.length(), 1);
+});
+
+test('a session that JSON cannot represent is reported to the callback', async (t) => {
+  const store = promisified(new KeyvalSessionStore(await server.client()));
+  await t.throwsAsync(store.set('a', sessionOf(1n as never)), { code: 'KV_USAGE' });
+});
