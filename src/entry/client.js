@@ -7,12 +7,22 @@ mustBeBuilt();
 const require = createRequire(import.meta.url);
 
 export const {
+  Barrier,
   Client,
   codes,
   connect,
   ExitCode,
   KeyvalError,
-  LOCK_LOST_CHANNEL,
+  Latch,
   Lock,
+  LOCK_LOST_CHANNEL,
   LockGroup,
+  Mirror,
+  Permit,
+  RateLimiter,
+  Registration,
+  Semaphore,
+  Transaction,
+  Watch,
+  WebLockManager,
 } = require('../../.dist/client.js');

@@ -7,15 +7,25 @@ mustBeBuilt();
 const require = createRequire(import.meta.url);
 
 export const {
+  Barrier,
   Client,
   codes,
   connect,
   ExitCode,
   KeyvalError,
-  LOCK_LOST_CHANNEL,
+  Latch,
   Lock,
+  LOCK_LOST_CHANNEL,
   LockGroup,
+  Mirror,
+  Permit,
+  RateLimiter,
+  Registration,
   RunningNode,
+  Semaphore,
   startNode,
+  Transaction,
   version,
+  Watch,
+  WebLockManager,
 } = require('../../.dist/index.js');
