@@ -96,13 +96,17 @@ test('a user with one prefix can use every adapter, and a rejected first login i
 test('the data of every adapter survives a restart from the durable store', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'keyval-adapters-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
-  const options = { port: await reservePort(), store: `sqlite:${join(folder, 'keys.db')}` };
+  const options = {
+    port: await reservePort(),
+    data: join(folder, 'state'),
+    store: `sqlite:${join(folder, 'keys.db')}`,
+  };
   const first = await readyNode(t, options);
   await using kv = await connect(first.address, { timeoutMs: 30_000 });
   const all = Object.values(adapters).map((create) => create(kv));
   await Promise.all(all.map((adapter) => adapter.write('a')));
   await first.close();
-  await readyNode(t, options);
+  await readyNode(t, { ...options, new: false });
   t.deepEqual(await Promise.all(all.map((adapter) => adapter.has('a'))), [true, true, true, true]);
 });
 
