@@ -101,6 +101,8 @@ const happenings = {
   staleWatches: 'watches reported as stale',
   watchesResumed: 'watches resumed from a cursor',
   failoversResumed: 'changes of primary that a watch followed',
+  messagesDelivered: 'messages delivered to subscribers',
+  messageGaps: 'gaps reported to subscribers',
   mirrorSyncs: 'mirrors synced on request',
   feedEvictions: 'entries that exceeded a feed budget',
   feedsDropped: 'idle feeds dropped',

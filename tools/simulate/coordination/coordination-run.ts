@@ -18,16 +18,20 @@ import { FeedObserver } from './feed-observer.ts';
 import { EPHEMERAL_KEYS, GROUPS, LEADER_KEY, PREFIX, SERVICE_KEYS } from './keys.ts';
 import { checkEphemeralKeys, startLeaders } from './leaders.ts';
 import { Ledger } from './ledger.ts';
+import { MessageLog } from './message-log.ts';
 import { MirrorReader } from './mirror-reader.ts';
+import { startPublisher } from './publisher.ts';
 import { Registrar } from './registrar.ts';
 import { StoredCopies } from './stored-copies.ts';
+import { Subscriber } from './subscriber.ts';
+import { SubscriptionModel } from './subscription-model.ts';
 import { TransactionModel } from './transaction-model.ts';
 import { type Range, Scope, WatchModel } from './watch-model.ts';
 import { Watcher } from './watcher.ts';
 import { Writer } from './writer.ts';
 
-/** Three watches and a mirror. */
-const WATCHES = 4;
+/** Three watches, a mirror and two subscriptions. */
+const WATCHES = 6;
 /** The limits for a node's feed buffers. Null is the default, which the workload never reaches. */
 const FEED_BYTES_MAX: readonly (number | null)[] = [null, null, null, 1500, 6000];
 /** The share of runs that wait for idle feeds to be dropped, which takes five simulated minutes. */
@@ -45,6 +49,7 @@ export class CoordinationRun {
   readonly #ledger: Ledger;
   readonly #feeds: FeedObserver;
   readonly #copies: StoredCopies;
+  readonly #messages: MessageLog;
   readonly #recipes: RecipesRun;
   readonly #sides: SideClient[] = [];
   #actors: readonly Actor[] = [];
@@ -58,12 +63,14 @@ export class CoordinationRun {
     this.#feeds = new FeedObserver(cluster, counters, this.#ledger, WATCHES, pick(this.#random, FEED_BYTES_MAX));
     this.#copies = new StoredCopies(cluster, counters, this.#ledger);
     this.#recipes = new RecipesRun(load, this.#ledger);
+    this.#messages = new MessageLog(cluster.world, this.#ledger);
     checkEphemeralKeys(cluster.world, this.#ledger);
   }
 
   started(seat: Seat, node: Node): void {
     this.#ledger.started(node);
     this.#feeds.started(node);
+    this.#messages.started(node);
     this.#copies.started(seat);
   }
 
@@ -74,11 +81,14 @@ export class CoordinationRun {
     const model = new TransactionModel(this.#load.cluster.world, ledger);
     for (const side of sides) new Writer(side, ledger, model).start();
     startLeaders(sides);
+    for (const side of sides) startPublisher(side, this.#messages);
     const { prefix, marker, expiring } = pick(random, GROUPS);
     const ranges = [{ prefix: PREFIX }, { prefix }, { key: pick(random, [marker, expiring, LEADER_KEY]) }];
     const mirrored = new Scope(ledger, { prefix: pick(random, [PREFIX, PREFIX, prefix]) }, true);
     this.#actors = [
       ...ranges.map((range, index) => this.#newWatcher(sides, range, random.fork(`watcher ${index}`))),
+      this.#newSubscriber(sides, { prefix: pick(random, [PREFIX, prefix]) }, random.fork('subscriber 0')),
+      this.#newSubscriber(sides, { key: expiring }, random.fork('subscriber 1')),
       new MirrorReader(pick(random, sides), ledger, mirrored),
       new Registrar(pick(random, SERVICE_KEYS), ledger, () => this.#newSide('lease')),
     ];
@@ -96,6 +106,15 @@ export class CoordinationRun {
     const hasValues = chance(random, 0.7);
     const model = new WatchModel(this.#load, this.#ledger, this.#feeds, new Scope(this.#ledger, range, hasValues));
     return new Watcher(sides, model, hasValues, random);
+  }
+
+  #newSubscriber(sides: readonly SideClient[], range: Range, random: Prng): Subscriber {
+    const scope = new Scope(this.#ledger, range, true);
+    return new Subscriber(
+      sides,
+      new SubscriptionModel(this.#load, this.#ledger, this.#feeds, this.#messages, scope),
+      random,
+    );
   }
 
   /** Checks the end of the run. Call it when the faults have ended and the workload is idle. */

@@ -1,0 +1,85 @@
+/** Records the committed messages of each partition from the log entries, independently of the feeds (C31). */
+import type { Node } from '../../../src/node/node.ts';
+import { ApplyStatus, type PartitionState } from '../../../src/node/partition/partition-state.ts';
+import { AtomicKind, AtomicReader } from '../../../src/protocol/atomic-codec.ts';
+import { WriteKind } from '../../../src/protocol/operations.ts';
+import type { World } from '../../../src/testing/world/world.ts';
+import { formatRevision, type Ledger, type PartitionLedger, revisionOf } from './ledger.ts';
+
+/** A committed message, or a restart of the partition if `channel` is null. */
+export interface LoggedMessage {
+  readonly revision: bigint;
+  readonly channel: string | null;
+  readonly value: string;
+  /** True if the message's transaction also changed a key. */
+  readonly hasWrites: boolean;
+}
+
+const decoder = new TextDecoder();
+
+export class MessageLog {
+  /** By partition: the messages and restarts in the order of their revisions. */
+  readonly partitions: readonly LoggedMessage[][];
+  readonly #world: World;
+  readonly #ledger: Ledger;
+  /** By value, which is unique: the revision of the message, or null if its publisher was told that it failed. */
+  readonly #outcomes: Map<string, bigint | null> = new Map();
+
+  constructor(world: World, ledger: Ledger) {
+    this.#world = world;
+    this.#ledger = ledger;
+    this.partitions = ledger.partitions.map(() => []);
+    ledger.listeners.push({
+      onVersion: (id, { isRestart, revision }) => {
+        if (isRestart) this.partitions[id]?.push({ revision, channel: null, value: '', hasWrites: false });
+      },
+    });
+  }
+
+  /** Call it after `Ledger.started`. The ledger decides whether an entry is newly committed. */
+  started({ dataPlane: { partitions } }: Node): void {
+    const make = partitions.makeState;
+    partitions.makeState = (id, takeUpload): PartitionState => {
+      const state = make(id, takeUpload);
+      const partition = this.#ledger.partitions[id] as PartitionLedger;
+      const apply = state.apply.bind(state);
+      state.apply = (log, position): void => {
+        const before = partition.revision;
+        apply(log, position);
+        const { revision } = partition;
+        if (revision === before || log.kind(position) !== WriteKind.atomic) return;
+        // A duplicate of a transaction reports the revision of the original.
+        if (state.status === ApplyStatus.applied && revisionOf(state.epoch, state.operation) === revision)
+          this.#record(id, state, revision);
+      };
+      return state;
+    };
+  }
+
+  #record(id: number, { entry: { data, keyEnd, end } }: PartitionState, revision: bigint): void {
+    const messages: { channel: string; value: string }[] = [];
+    let hasWrites = false;
+    for (const operation = new AtomicReader().reset(data, keyEnd, end); operation.next(); ) {
+      hasWrites ||= operation.kind === AtomicKind.put;
+      if (operation.kind !== AtomicKind.publish) continue;
+      const channel = decoder.decode(data.subarray(operation.keyStart, operation.keyEnd));
+      messages.push({ channel, value: decoder.decode(data.subarray(operation.keyEnd, operation.end)) });
+    }
+    for (const { channel, value } of messages) {
+      if (this.#outcomes.has(value)) this.#fail(value, 'was committed twice, or after it was rejected');
+      this.#outcomes.set(value, revision);
+      this.partitions[id]?.push({ revision, channel, value, hasWrites });
+    }
+  }
+
+  /** Checks what a publisher was told: the revision of its message, or null if the message had no effect. */
+  onReported(value: string, revision: bigint | null): void {
+    if ((this.#outcomes.get(value) ?? null) !== revision)
+      this.#fail(value, revision === null ? 'was rejected but committed' : `is not at ${formatRevision(revision)}`);
+    this.#outcomes.set(value, revision);
+  }
+
+  #fail(value: string, text: string): void {
+    this.#world.fail('C31: wrong publish', `the message '${value.slice(0, 40)}' ${text}`);
+  }
+}

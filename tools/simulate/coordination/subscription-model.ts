@@ -1,0 +1,122 @@
+/**
+ * Checks the updates of one subscription, and of those that resume from its cursors (C31). From the start to the next
+ * gap, the messages must be exactly the committed ones of each partition, and every gap must have a cause.
+ */
+import { Cursor } from '../../../src/client/watch/cursor.ts';
+import type { ChannelMessage, SubscriptionUpdate } from '../../../src/client/watch/subscription.ts';
+import type { Workload } from '../scenario/workload.ts';
+import type { FeedObserver } from './feed-observer.ts';
+import { formatValue, type Ledger } from './ledger.ts';
+import type { LoggedMessage, MessageLog } from './message-log.ts';
+import type { Scope } from './watch-model.ts';
+
+export class SubscriptionModel {
+  /** The channels, which have the names of keys. */
+  readonly scope: Scope;
+  /** The cursor of the last update. */
+  cursor: string | undefined;
+  readonly #load: Workload;
+  readonly #ledger: Ledger;
+  readonly #feeds: FeedObserver;
+  readonly #log: MessageLog;
+  /** By partition: the index in the log of the first message that may still be delivered. */
+  #positions: number[] = [];
+  /** By partition: the revision up to which the subscription has received or skipped everything. */
+  readonly #revisions: bigint[] = [];
+  #isLive = false;
+
+  constructor(load: Workload, ledger: Ledger, feeds: FeedObserver, log: MessageLog, scope: Scope) {
+    this.#load = load;
+    this.#ledger = ledger;
+    this.#feeds = feeds;
+    this.#log = log;
+    this.scope = scope;
+  }
+
+  /** Call it before each `subscribe`, which must resume after `cursor`. */
+  onOpening(): void {
+    this.#isLive = false;
+    if (this.cursor === undefined) this.#positions = this.#log.partitions.map(({ length }) => length);
+  }
+
+  onOpened(cursor: string): void {
+    if (this.cursor === undefined) this.#skipTo(cursor);
+    else if (cursor !== this.cursor) this.#fail('wrong start', 'did not start at its cursor');
+    this.cursor = cursor;
+    this.#isLive = true;
+  }
+
+  /** True if the subscription is live and has received every committed message. */
+  get isCurrent(): boolean {
+    return this.#isLive && this.scope.partitions.every(({ id }) => this.#nextOf(id, this.#positions[id] ?? 0) < 0);
+  }
+
+  onUpdate(update: SubscriptionUpdate<string>): void {
+    this.cursor = update.cursor;
+    if (update.type === 'message') this.#onMessage(update);
+    else if (update.type === 'gap') this.#onGap(update.reason, update.cursor);
+    else if (this.#isLive === (update.type === 'live')) this.#fail('wrong status', `was '${update.type}' twice`);
+    else this.#isLive = update.type === 'live';
+  }
+
+  #messagesOf(id: number): readonly LoggedMessage[] {
+    return this.#log.partitions[id] as LoggedMessage[];
+  }
+
+  /** Returns the index of the first message or restart from `from` on that the subscription must report, or -1. */
+  #nextOf(id: number, from: number): number {
+    return this.#messagesOf(id).findIndex(
+      ({ channel }, index) => index >= from && (channel === null || this.scope.keys.includes(channel)),
+    );
+  }
+
+  #hasRestarted(id: number): boolean {
+    return this.#messagesOf(id).findLastIndex(({ channel }) => channel === null) >= (this.#positions[id] as number);
+  }
+
+  #onMessage(message: ChannelMessage<string>): void {
+    const { channel, value, revision } = message;
+    if (!this.scope.keys.includes(channel)) return this.#fail('wrong message', `got a message on '${channel}'`);
+    const { id } = this.#ledger.of(channel);
+    const index = this.#nextOf(id, this.#positions[id] as number);
+    const expected = this.#messagesOf(id)[index];
+    if (expected?.channel !== channel || expected.value !== value || expected.revision !== revision)
+      return this.#fail('wrong message', `got ${formatValue(message)} instead of ${formatValue(expected ?? null)}`);
+    this.#positions[id] = index + 1;
+    this.#revisions[id] = revision;
+    this.#load.counters.count('messagesDelivered');
+    this.#load.cluster.world.note(Number(BigInt.asIntN(32, revision)));
+    // In `through` mode, the store must have the writes of the message's transaction.
+    if (expected.hasWrites && !this.#hasRestarted(id)) this.#load.recorder.onRevision?.(channel, revision);
+  }
+
+  #onGap(reason: 'lagged' | 'data-loss', cursor: string): void {
+    this.#load.counters.count('messageGaps');
+    const explains = ({ id }: { id: number }): boolean => {
+      if (reason === 'data-loss') return this.#hasRestarted(id);
+      if ((this.#feeds.droppedAt[id] as bigint) > (this.#revisions[id] as bigint)) return true;
+      const missed = this.#messagesOf(id)[this.#nextOf(id, this.#positions[id] as number)];
+      return missed !== undefined && missed.revision <= (this.#feeds.evictedUpTo[id] as bigint);
+    };
+    if (!this.scope.partitions.some(explains)) this.#fail('gap without a cause', `reported '${reason}'`);
+    this.#skipTo(cursor);
+  }
+
+  /** Continues at a cursor, which must not lead back to a message that was delivered or preceded the subscription. */
+  #skipTo(text: string): void {
+    const { range, name, partitions } = this.scope;
+    const cursor = Cursor.parse(text, { isPrefix: 'prefix' in range, isChannel: true, bytes: Buffer.from(name) });
+    for (const [at, { id }] of partitions.entries()) {
+      const position = this.#messagesOf(id).findLastIndex(({ revision }) => revision <= cursor.revision(at)) + 1;
+      const next = this.#nextOf(id, position);
+      if (next >= 0 && next < (this.#positions[id] as number))
+        this.#fail('wrong start', `went back to ${formatValue(this.#messagesOf(id)[next])}`);
+      this.#positions[id] = position;
+      this.#revisions[id] = cursor.revision(at);
+    }
+  }
+
+  #fail(rule: string, text: string): void {
+    this.#load.cluster.world.fail(`C31: ${rule}`, `the subscription to '${this.scope.name}' ${text}`);
+  }
+}
