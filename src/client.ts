@@ -74,6 +74,12 @@ export type { AtomicOperation } from './client/transactions/operations.ts';
 export type { AtomicResult } from './client/transactions/run.ts';
 export { Transaction, type TransactionPutOptions } from './client/transactions/transaction.ts';
 export { Mirror, type MirrorEvents } from './client/watch/mirror.ts';
+export {
+  type ChannelMessage,
+  type SubscribeOptions,
+  Subscription,
+  type SubscriptionUpdate,
+} from './client/watch/subscription.ts';
 export type {
   EventCause,
   MirrorOptions,

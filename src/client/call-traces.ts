@@ -13,6 +13,7 @@ import { Barrier } from './recipes/barrier.ts';
 import { Latch } from './recipes/latch.ts';
 import { RateLimiter } from './recipes/rate-limiter.ts';
 import { Semaphore } from './recipes/semaphore.ts';
+import { FeedStream } from './watch/feed-stream.ts';
 
 /** The stack trace that was captured when a call was made. */
 interface CallSite {
@@ -97,6 +98,8 @@ function hasMethods(result: unknown): result is object {
   if (result instanceof Lock || result instanceof LockGroup || result instanceof ClusterAdmin) return true;
   if (result instanceof Semaphore || result instanceof Permit) return true;
   if (result instanceof Barrier || result instanceof Latch || result instanceof RateLimiter) return true;
+  // The methods of a watch or subscription are internal, so their call sites would not be the application's.
+  if (result instanceof FeedStream) return false;
   return typeof result === 'object' && result !== null && Symbol.asyncIterator in result;
 }
 
