@@ -3,7 +3,11 @@ import type { WebLock, WebLockManager, WebLockOptions } from '../../../src/index
 
 export type Manager = Pick<WebLockManager, 'request' | 'query'>;
 
-export const ABORT_ERROR = { name: 'AbortError', instanceOf: DOMException, any: true } as const;
+export const ABORT_ERROR: { name: string; instanceOf: typeof DOMException; any: true } = {
+  name: 'AbortError',
+  instanceOf: DOMException,
+  any: true,
+};
 
 export interface Holder {
   /** Resolves when the callback has been called. */

@@ -84,7 +84,7 @@ test('a stolen lock aborts its signal and no longer works as a fence', async (t)
   await t.throwsAsync(one.put('{web-locks}/data', 'late', { fence }), { code: 'KV_FENCED' });
   const error = await t.throwsAsync(holder.result, ABORT_ERROR);
   t.is(fence.signal.reason, error);
-  t.is((error.cause as KeyvalError).code, 'KV_LOCK_LOST');
+  t.is(((error as Error).cause as KeyvalError).code, 'KV_LOCK_LOST');
   const { token, signal } = await thief.granted;
   t.true(token > fence.token);
   await thief.release();
