@@ -22,6 +22,7 @@ export const {
   RateLimiter,
   Registration,
   Semaphore,
+  Subscription,
   Transaction,
   Watch,
   WebLockManager,

@@ -23,6 +23,7 @@ export const {
   Registration,
   RunningNode,
   Semaphore,
+  Subscription,
   startNode,
   Transaction,
   version,

@@ -64,6 +64,7 @@ function seeds(): Uint8Array[] {
   const operations = bodies.operationsPayload([
     [1, 'e', number(8, 0)],
     [6, 'e', bytes('up')],
+    [9, 'e', bytes('message')],
     [5, 'p', bytes(number(6, 50), 'v')],
     [7, 'd'],
     [8, 'n', bytes(number(6, 0), number(8, 1), number(8, -5), number(8, 5))],
@@ -73,6 +74,8 @@ function seeds(): Uint8Array[] {
     request(WriteKind.acquire, 1, { payload: bodies.lockOf(0x85, { delayMs: 10 }) }),
     frame(APND, 0, EntryKind.feed, 1, 1),
     frame(APND, 0, EntryKind.feed, 1, 0, 'e'),
+    frame(APND, 0, EntryKind.feed, 1, 2, 'e'),
+    frame(APND, 0, EntryKind.feed, 1, 3),
     request(WriteKind.atomic, 2, { flags: bodies.FENCED, payload: bytes(operations, bodies.fence(TOKEN)) }),
     request(WriteKind.put, 3, { payload: 'v' }),
   );

@@ -104,7 +104,7 @@ function stolenSemaphore(): Uint8Array {
   return bytes(IDENTIFY, ...requests);
 }
 
-/** Returns requests that watch a prefix while a transaction writes to it under the session of `reset`. */
+/** Returns requests that watch and subscribe to a prefix while a transaction uses it under the session of `reset`. */
 function watchedTransaction({ node }: FuzzedNode): Uint8Array {
   const key = '{k}e';
   const partition = partitionOf(key, PARTITIONS);
@@ -112,11 +112,16 @@ function watchedTransaction({ node }: FuzzedNode): Uint8Array {
   const [attachment, registered] = [revision(2), revision(3)];
   const cluster = clusterHashOf(node.context.clusterMap?.settings.clusterId ?? '');
   const changes = poll({ range: '{k}', cluster, positions: [[partition, registered]] });
-  const payload = operationsPayload([[5, key, bytes(number(6, 50), 'value')]]);
+  const payload = operationsPayload([
+    [5, key, bytes(number(6, 50), 'value')],
+    [9, key, bytes('message')],
+  ]);
   return bytes(
     IDENTIFY,
     frame(op.POLL, 1, firstPoll('{k}', [partition])),
+    frame(op.POLL, 2, poll({ range: '{k}', flags: 15, positions: [[partition, 0n]] })),
     frame(op.ATOM, 3, write({ attachment, sequence: 1, key, payload })),
+    frame(op.POLL, 4, poll({ range: '{k}', flags: 11, cluster, positions: [[partition, revision(4)]] })),
     frame(op.POLL, 5, changes),
     frame(op.UNPL, 6),
   );
