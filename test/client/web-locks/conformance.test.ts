@@ -6,7 +6,7 @@ import type { WebLockOptions } from '../../../src/index.ts';
 import { FileNode } from '../../helpers/node.ts';
 import { ABORT_ERROR, held, hold, isAvailable, type Manager, modesOf, numbers } from './support.ts';
 
-const node = new FileNode();
+const connecting = new FileNode().client();
 const builtIn = (globalThis as { navigator?: { locks?: unknown } }).navigator?.locks as Manager | undefined;
 const SHARED = { mode: 'shared' } as const;
 const STEAL = { steal: true } as const;
@@ -22,7 +22,7 @@ function both(title: string, body: (t: ExecutionContext, locks: Manager, name: s
   (builtIn === undefined ? test.serial.skip : test.serial)(`navigator.locks: ${title}`, (t) =>
     body(t, builtIn as Manager, title),
   );
-  test.serial(`kv.locks: ${title}`, async (t) => body(t, (await node.client()).locks, title));
+  test.serial(`kv.locks: ${title}`, async (t) => body(t, (await connecting).locks, title));
 }
 
 /** Calls `request` with arguments that its types do not allow. */
