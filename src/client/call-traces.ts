@@ -14,6 +14,7 @@ import { Latch } from './recipes/latch.ts';
 import { RateLimiter } from './recipes/rate-limiter.ts';
 import { Semaphore } from './recipes/semaphore.ts';
 import { FeedStream } from './watch/feed-stream.ts';
+import { WebLockManager } from './web-locks/web-lock-manager.ts';
 
 /** The stack trace that was captured when a call was made. */
 interface CallSite {
@@ -96,7 +97,7 @@ function traceResult(result: unknown, callSite: CallSite | null): unknown {
 
 function hasMethods(result: unknown): result is object {
   if (result instanceof Lock || result instanceof LockGroup || result instanceof ClusterAdmin) return true;
-  if (result instanceof Semaphore || result instanceof Permit) return true;
+  if (result instanceof Semaphore || result instanceof Permit || result instanceof WebLockManager) return true;
   if (result instanceof Barrier || result instanceof Latch || result instanceof RateLimiter) return true;
   // The methods of a watch or subscription are internal, so their call sites would not be the application's.
   if (result instanceof FeedStream) return false;
