@@ -99,7 +99,8 @@ async function assertCompletes(
 ): Promise<void> {
   if (example.keepsLock) await whileRunning(run, async () => Object.keys(await contents(rival)).length > 0);
   else t.is(await run.ended, 0, run.output);
-  const stored = await contents(rival);
+  const entries = Object.entries(await contents(rival));
+  const stored = Object.fromEntries(entries.map(([key, entry]) => [key.replace(/\d+(?=\/\.keep$)/, 'PERIOD'), entry]));
   t.deepEqual(Object.keys(stored).sort(), Object.keys(example.result).sort());
   for (const [key, pattern] of Object.entries(example.result)) t.regex(stored[key]?.value ?? '', pattern);
   // The wait is shorter than any example's lease, so the lock must have been released.
@@ -170,23 +171,23 @@ for (const signal of ['SIGTERM', 'SIGINT'] as const) {
     const { rival, start } = await setUp(t);
     const run = start(endlessLeader());
     await whileRunning(run, () => run.output.includes('round 4'));
-    const next = rival.lock('leader');
+    const next = rival.lock(LEADER.locks[0]);
     run.kill(signal);
     t.is(await run.ended, 0, run.output);
     await next;
-    t.deepEqual((await rival.admin().lock('leader')).losses, [], 'the lock was released and did not expire');
+    t.deepEqual((await rival.admin().lock(LEADER.locks[0])).losses, [], 'the lock was released and did not expire');
   });
 }
 
 test.serial('a candidate leaves the queue on SIGTERM', async (t) => {
   const { rival, start } = await setUp(t);
-  await rival.lock('leader');
+  await rival.lock(LEADER.locks[0]);
   const run = start(endlessLeader());
-  await untilQueued(run, rival, 'leader');
+  await untilQueued(run, rival, LEADER.locks[0]);
   run.kill('SIGTERM');
   t.is(await run.ended, 0);
   t.is(run.output, '');
-  t.is((await rival.admin().lock('leader')).lock?.waiterCount, 0);
+  t.is((await rival.admin().lock(LEADER.locks[0])).lock?.waiterCount, 0);
 });
 
 test.serial('the leader campaigns again when it loses the lock between two writes', async (t) => {
@@ -194,7 +195,7 @@ test.serial('the leader campaigns again when it loses the lock between two write
   const source = endlessLeader();
   const run = start({ ...source, code: source.code.replace('sleep(200, undefined', 'sleep(600_000, undefined') });
   await whileRunning(run, () => run.output.includes('round 0'));
-  await rival.admin().breakLock('leader');
+  await rival.admin().breakLock(LEADER.locks[0]);
   await whileRunning(run, () => run.output.split('round 0').length === 3);
-  t.is(run.output, 'leading, round 0\nnot leading (KV_LOCK_LOST), campaigning again\nleading, round 0\n');
+  t.is(run.output, 'leading, round 0\nleading, round 0\n');
 });

@@ -98,7 +98,8 @@ export async function lead<V, T>(
     term.endOn(call.signal);
     term.endOn(lock.signal);
     const result = await runTerm(view, lock, term.signal, body);
-    if (result !== LOST) return result;
+    // Closing the client ends the leadership, even if the body returns before the lock is marked as lost.
+    if (result !== LOST && call.signal.reason?.code !== 'KV_CLOSED') return result;
   }
 }
 

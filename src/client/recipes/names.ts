@@ -1,5 +1,5 @@
 /**
- * Validates the arguments that recipes share, and derives their keys (C32). A derived key has the form
+ * Validates the arguments that recipes share, and derives their keys. A derived key has the form
  * `NAME/KIND/PART/.keep`, where PART has no slash, so the key identifies the name and the part unambiguously.
  */
 import { describeValue } from '../../base/option-table.ts';

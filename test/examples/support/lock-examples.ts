@@ -15,7 +15,7 @@ export interface LockExample {
   readonly writes: number;
   /** Matches a write on the wire, if that is not one of the usual write opcodes. */
   readonly writeRequest?: RegExp;
-  /** All keys and values after a run with the lock free. */
+  /** All keys and values after a run with the lock free. PERIOD stands for the number of a `oncePer` period. */
   readonly result: Readonly<Record<string, RegExp>>;
   /** Its exit code if the lock is busy. By default it waits. */
   readonly busyExitCode?: number;
@@ -30,10 +30,11 @@ const LOCK_BUSY = 6;
 
 export const LEADER: LockExample = {
   page: 'docs/guide/recipes.md',
-  marker: "'leader'",
-  locks: ['leader'],
-  writes: 3,
-  result: { leader: /^\S+ \d+$/ },
+  marker: 'kv.lead(',
+  locks: ['{indexer}'],
+  writes: 4,
+  writeRequest: /ATOM|PUTK/,
+  result: { '{indexer}/round': /^2$/ },
   campaignsAgain: true,
 };
 
@@ -121,6 +122,7 @@ export const LOCK_EXAMPLES: readonly LockExample[] = [
     writes: 1,
     writeRequest: /ATOM/,
     result: {},
+    campaignsAgain: true,
   },
   {
     page: 'docs/guide/recipes.md',
@@ -132,11 +134,26 @@ export const LOCK_EXAMPLES: readonly LockExample[] = [
     keepsLock: true,
   },
   LEADER,
+  {
+    page: 'docs/guide/recipes.md',
+    marker: 'kv.semaphore(',
+    locks: ['{gpu}'],
+    writes: 1,
+    result: { '{gpu}/output/0': /^rendered$/ },
+  },
+  {
+    page: 'docs/guide/recipes.md',
+    marker: 'kv.oncePer(',
+    locks: ['{digest}'],
+    writes: 3,
+    result: { '{digest}/latest': /^news of day \d+$/, '{digest}/once/86400000-PERIOD/.keep': /^done$/ },
+  },
   { page: 'docs/guide/recipes.md', marker: 'cached(', locks: ['page'], writes: 1, result: { page: /^made at / } },
 ];
 
 /** Matches code that takes a keyval lock through the client, the command line or HTTP. */
-export const TAKES_LOCK: RegExp = /\.(?:lock|tryLock|withLock|register)\(|\bkeyval lock |\/lock\//;
+export const TAKES_LOCK: RegExp =
+  /\.(?:lock|tryLock|withLock|register|semaphore|lead|oncePer)\(|\bkeyval lock |\/lock\//;
 
 /** Returns every lock example of the manual. In a list of independent commands, each line is an example. */
 export function printedLockExamples(): PrintedExample[] {

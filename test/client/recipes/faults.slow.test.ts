@@ -1,0 +1,277 @@
+/** The recipes on a simulated cluster, with failing nodes and clients, a full node, a restricted user and an old member. */
+import { once } from 'node:events';
+import type { Client } from '../../../src/client/client.ts';
+import { counterKey } from '../../../src/client/recipes/names.ts';
+import { formatHash } from '../../../src/node/access/hash-text.ts';
+import { hashPassword } from '../../../src/protocol/password-proofs.ts';
+import type { SimClient } from '../../../src/testing/cluster/sim-cluster.ts';
+import { simCrypto } from '../../../src/testing/world/sim-random.ts';
+import { beforeSending, nodeOf } from '../../node/support/coordination.ts';
+import { LOCAL_THROUGH, type StoredCluster, scenario } from '../../node/support/stored-cluster.ts';
+
+const WINDOW = { limit: 2, windowMs: 600_000 };
+const YEAR = { periodMs: 365 * 86_400_000 };
+const LEASE_MS = 1000;
+/** Each fault is injected at these times after the start of a call, which cover all its round trips. */
+const STEPS_MS = Array.from({ length: 16 }, (_, step) => step * 0.4);
+
+/** Returns a client that has a session, so that its next call starts without connecting. */
+async function connected(c: StoredCluster, leaseMs: number = LEASE_MS): Promise<SimClient> {
+  const added = c.sim.addClient({ leaseMs });
+  await added.client.withLock('warm-up', (lock) => lock.put(''));
+  return added;
+}
+
+/** Kills the process, or pauses it for longer than its lease. */
+async function disturb(c: StoredCluster, { process }: SimClient, fault: string): Promise<void> {
+  if (fault === 'killed') return process.crash(true);
+  process.pause();
+  await c.sleep(3 * LEASE_MS);
+  process.resume();
+}
+
+function callsOf(client: Client, name: string, body: () => void): Record<string, () => Promise<unknown>> {
+  return {
+    lead: () => client.lead(name, { value: 'me' }, body),
+    leaders: async () => {
+      for await (const _ of client.leaders(name)) break;
+    },
+    barrier: () => client.barrier(name, 1).wait(),
+    countDown: () => client.latch(name, 1).countDown('a'),
+    wait: () => client.latch(name, 1).wait(),
+    reset: () => client.latch(name, 1).reset(),
+    consume: () => client.rateLimiter(name, WINDOW).consume('a'),
+    oncePer: () => client.oncePer(name, YEAR, body),
+  };
+}
+
+for (const fault of ['killed', 'paused']) {
+  scenario(`C23: a candidate that is ${fault} at any step never leads together with another`, {}, async (t, c) => {
+    const phases = new Set<boolean>();
+    for (const stepMs of STEPS_MS) {
+      const [name, victim] = [`lead-${stepMs}`, await connected(c)];
+      const terms: { readonly held: boolean }[] = [];
+      const first = victim.client.lead(name, { value: 'victim' }, async (leadership) => {
+        if (terms.push(leadership) === 1) await once(leadership.signal, 'abort');
+      });
+      await c.sleep(stepMs);
+      phases.add(terms.length > 0);
+      const disturbed = disturb(c, victim, fault);
+      await c.client.lead(name, { value: 'rival' }, async (leadership) => {
+        t.false(terms.some(({ held }) => held));
+        t.is(await c.client.get(name), 'rival');
+        terms.push(leadership);
+      });
+      await disturbed;
+      if (fault === 'paused') await first.then(() => victim.client.close());
+    }
+    t.is(phases.size, 2);
+  });
+
+  scenario(`C25: a participant that is ${fault} at any step neither opens nor blocks a barrier`, {}, async (t, c) => {
+    for (const stepMs of STEPS_MS) {
+      const [name, victim] = [`early-${stepMs}`, await connected(c)];
+      const first = victim.client.barrier(name, 2).wait();
+      await c.sleep(stepMs);
+      const disturbed = disturb(c, victim, fault);
+      await c.sleep(10);
+      const second = c.client.barrier(name, 2).wait();
+      await c.sleep(2 * LEASE_MS);
+      t.true(await c.waits(second));
+      await disturbed;
+      await Promise.all([second, fault === 'paused' ? first : c.client.barrier(name, 2).wait()]);
+      if (fault === 'paused') await victim.client.close();
+    }
+  });
+
+  scenario(`C28: a job whose runner is ${fault} at any step is completed once`, {}, async (t, c) => {
+    for (const stepMs of STEPS_MS) {
+      const [name, victim] = [`{once-${stepMs}}`, await connected(c)];
+      const run = (client: Client, atMostOnce: boolean, job: string): Promise<boolean> =>
+        client.oncePer(job, { ...YEAR, atMostOnce }, (fence) => client.incr(`${job}/runs`, 1, { fence }));
+      const first = run(victim.client, false, name).catch(() => false);
+      run(victim.client, true, `${name}/at-most`).catch(() => false);
+      await c.sleep(stepMs);
+      const disturbed = disturb(c, victim, fault);
+      const [ran] = await Promise.all([run(c.client, false, name), run(c.client, true, `${name}/at-most`), disturbed]);
+      if (fault === 'paused') t.false((await first) && ran);
+      t.not(await c.client.get(`${name}/runs`), null);
+      t.true(Number(await c.client.get(`${name}/at-most/runs`)) <= 1);
+      t.false(await run(c.client, false, name));
+      if (fault === 'paused') await victim.client.close();
+    }
+  });
+}
+
+scenario('C25: the last participant of a barrier passes with the others, wherever it pauses', {}, async (t, c) => {
+  const phases = new Set<boolean>();
+  for (const stepMs of STEPS_MS) {
+    const [name, victim] = [`last-${stepMs}`, await connected(c)];
+    const first = c.client.barrier(name, 2).wait();
+    await c.sleep(100);
+    const last = victim.client.barrier(name, 2).wait();
+    await c.sleep(stepMs);
+    const disturbed = disturb(c, victim, 'paused');
+    phases.add(await c.waits(first));
+    // A participant that was counted before its pause must not be counted again for the next group.
+    await c.sleep(LEASE_MS);
+    const next = c.client.barrier(name, 2).wait();
+    await Promise.all([first, disturbed]);
+    const waiting = await Promise.all([c.waits(last), c.waits(next)]);
+    t.is(waiting.filter(Boolean).length, 1);
+    await Promise.all([last, next, c.client.barrier(name, 2).wait()]);
+    await victim.client.close();
+  }
+  t.is(phases.size, 2);
+});
+
+scenario('an abort at any step leaves no lock and no arrival behind', {}, async (t, c) => {
+  const { client } = await connected(c, 10_000);
+  for (const stepMs of STEPS_MS) {
+    const holders = await c.client.lock(['lead', 'once']);
+    const stop = new AbortController();
+    const { signal } = stop;
+    const calls = [
+      client.lead('lead', { value: '', signal }, (term) => c.sleep(50).then(() => term.signal.throwIfAborted())),
+      client.oncePer('once', { ...YEAR, signal }, () => c.sleep(50)),
+      client.barrier('barrier', 2).wait({ signal }),
+      client.latch('latch', 1).wait({ signal }),
+    ].map((call) => t.throwsAsync(call, { code: 'KV_ABORTED' }));
+    await holders.release();
+    await c.sleep(stepMs);
+    stop.abort();
+    await Promise.all(calls);
+    await c.sleep(50);
+    t.deepEqual((await c.client.admin().locks()).locks, []);
+  }
+});
+
+scenario('waiters, leaders and counters survive a failover', {}, async (t, c) => {
+  const { client } = await connected(c, 10_000);
+  const seen: (string | undefined)[] = [];
+  const observing = (async () => {
+    for await (const leader of client.leaders('lead')) if (seen.push(leader?.value) === 3) break;
+  })();
+  const latch = client.latch('latch', 2);
+  await c.until(() => seen.length === 1);
+  const leading = client.lead('lead', { value: 'me' }, ({ token }) => latch.wait().then(() => token));
+  const arrived = client.barrier('barrier', 2).wait();
+  await latch.countDown('a');
+  await client.rateLimiter('rate', WINDOW).consume('a');
+  await c.sleep(100);
+  const victim = await connected(c, 10_000);
+  beforeSending(c, victim, 'ATOM', 1, () => c.sim.world.schedule(null, 0.5, () => c.kill([c.primary])));
+  t.like(await victim.client.rateLimiter('rate', WINDOW).consume('a'), { allowed: true, remaining: 0 });
+  t.is(await latch.countDown('a'), 1);
+  await Promise.all([leading, observing, arrived, latch.countDown('b'), victim.client.barrier('barrier', 2).wait()]);
+  t.deepEqual(seen, [undefined, 'me', undefined]);
+});
+
+scenario(
+  'recipes continue after a long outage and a restart from the store',
+  { store: LOCAL_THROUGH },
+  async (t, c) => {
+    const { client } = await connected(c);
+    const latch = client.latch('latch', 2);
+    const tokens: bigint[] = [];
+    const leading = client.lead('lead', { value: 'me' }, async ({ token, signal }) => {
+      if (tokens.push(token) === 1) await once(signal, 'abort');
+    });
+    await client.barrier('barrier', 1).wait();
+    await c.sleep(100);
+    const waiters = [leading, latch.wait(), client.barrier('barrier', 2).wait()];
+    await latch.countDown('a');
+    await client.rateLimiter('rate', WINDOW).consume('a', { cost: 2 });
+    t.true(await client.oncePer('once', YEAR, () => c.sleep(100)));
+    c.kill();
+    waiters.push(latch.wait());
+    await t.throwsAsync(client.lead('other', { value: '', waitMs: 0 }, () => t.fail()));
+    await c.sleep(20_000);
+    await c.start();
+    t.is(await latch.countDown('a'), 1);
+    t.false((await client.rateLimiter('rate', WINDOW).consume('a')).allowed);
+    t.false(await client.oncePer('once', YEAR, () => t.fail()));
+    await Promise.all([...waiters, latch.countDown('b'), c.client.barrier('barrier', 2).wait()]);
+    t.true(tokens.length === 2 && (tokens[1] as bigint) > (tokens[0] as bigint));
+  },
+);
+
+scenario('C23: a leader waits for old leases after a restart of all nodes', { store: LOCAL_THROUGH }, async (t, c) => {
+  const old = await connected(c, 10_000);
+  const term = await new Promise<{ readonly held: boolean }>((resolve) => {
+    void old.client.lead('lead', { value: 'old' }, (leadership) => new Promise(() => resolve(leadership)));
+  });
+  old.process.pause();
+  await c.killAndStart();
+  t.true(term.held);
+  t.false(await c.client.lead('lead', { value: 'new' }, () => term.held));
+});
+
+scenario('windows, periods and latches with a TTL start again', { partitions: 4 }, async (t, c) => {
+  const { client } = c;
+  const limiter = client.rateLimiter('rate', { limit: 1, windowMs: 5000 });
+  // The latch and the period are shorter than the window, because the machines' clocks run at different rates.
+  const latch = client.latch('latch', 3, { ttlMs: 4000 });
+  const periods: number[] = [];
+  for (let round = 0; round < 2; round += 1) {
+    t.deepEqual([await latch.countDown('a'), await latch.countDown('b')], [2, 1]);
+    t.true(await client.oncePer('once', { periodMs: 4000 }, ({ period }) => periods.push(period)));
+    t.true((await limiter.consume('a')).allowed);
+    await c.sleep((await limiter.consume('a')).retryAfterMs + 10);
+  }
+  t.is(new Set(periods).size, 2);
+  for await (const { key, ttlMs } of client.scan()) t.not(ttlMs, null, key);
+  const partitionsOf = async (name: string): Promise<number> => {
+    const located = await Promise.all([...'abcdefgh', '{x}'].map((id) => client.locate(counterKey(name, id))));
+    return new Set(located.map(({ partition }) => partition)).size;
+  };
+  t.true((await partitionsOf('rate')) > 1);
+  t.is(await partitionsOf('{rate}'), 1);
+});
+
+scenario('a full node rejects new state before any body runs', { memoryBytesMax: 2 ** 22 }, async (t, c) => {
+  const { client } = c;
+  const filled: string[] = [];
+  for (const size of [60_000, 2000, 50, 0]) {
+    const put = (key: string) =>
+      client.put(key, 'x'.repeat(size)).then(
+        () => filled.push(key),
+        () => 0,
+      );
+    while ((await put(`fill/${filled.length}`)) > 0);
+  }
+  const calls = callsOf(client, 'full', () => t.fail());
+  for (const name of ['lead', 'barrier', 'countDown', 'consume', 'oncePer'])
+    await t.throwsAsync(calls[name] as () => Promise<unknown>, { code: 'KV_OUT_OF_MEMORY' }, name);
+  await client.deleteMany(filled);
+  await c.sleep(5000);
+  for (const call of Object.values(callsOf(client, 'full', () => undefined))) await call();
+});
+
+const passwordHash = formatHash(await hashPassword(simCrypto, 'password', Buffer.alloc(16, 1)));
+
+scenario('permissions for one prefix suffice', { secret: Buffer.from('secret'), partitions: 4 }, async (t, c) => {
+  const users = [{ name: 'anna', passwordHash, read: ['own/', 'lock/'], write: ['own/'], lock: ['own/', 'lock/'] }];
+  for (const seat of c.seats) nodeOf(seat).context.access.replace({ users });
+  const { client } = c.sim.addClient({ user: 'anna', password: 'password' });
+  for (const name of ['own/a', 'own/{t}/a'])
+    for (const call of Object.values(callsOf(client, name, () => undefined))) await call();
+  for (const [name, call] of Object.entries(callsOf(client, 'other/a', () => t.fail())))
+    await t.throwsAsync(call, { code: 'KV_FORBIDDEN' }, name);
+  await t.throwsAsync(
+    client.oncePer('lock/a', YEAR, () => t.fail()),
+    { code: 'KV_FORBIDDEN' },
+  );
+});
+
+scenario('with an old member, every recipe but oncePer fails with KV_VERSION', { isUpgraded: true }, async (t, c) => {
+  const { client } = c.sim.addClient();
+  const [old] = c.backups;
+  await c.roll(
+    null,
+    c.seats.filter((seat) => seat !== old),
+  );
+  const { oncePer: _, ...calls } = callsOf(client, 'old', () => t.fail());
+  for (const [name, call] of Object.entries(calls)) await t.throwsAsync(call, { code: 'KV_VERSION' }, name);
+  t.true(await client.oncePer('old', YEAR, () => undefined));
+});
