@@ -210,14 +210,14 @@ scenario('C23: a leader waits for old leases after a restart of all nodes', { st
 scenario('windows, periods and latches with a TTL start again', { partitions: 4 }, async (t, c) => {
   const { client } = c;
   const limiter = client.rateLimiter('rate', { limit: 1, windowMs: 5000 });
-  // The latch and the period are shorter than the window, because the machines' clocks run at different rates.
-  const latch = client.latch('latch', 3, { ttlMs: 4000 });
+  const latch = client.latch('latch', 3, { ttlMs: 5000 });
   const periods: number[] = [];
   for (let round = 0; round < 2; round += 1) {
     t.deepEqual([await latch.countDown('a'), await latch.countDown('b')], [2, 1]);
-    t.true(await client.oncePer('once', { periodMs: 4000 }, ({ period }) => periods.push(period)));
+    t.true(await client.oncePer('once', { periodMs: 5000 }, ({ period }) => periods.push(period)));
     t.true((await limiter.consume('a')).allowed);
-    await c.sleep((await limiter.consume('a')).retryAfterMs + 10);
+    // A simulated machine's clock may run 1/12 too slowly.
+    await c.sleep((await limiter.consume('a')).retryAfterMs * 1.25);
   }
   t.is(new Set(periods).size, 2);
   for await (const { key, ttlMs } of client.scan()) t.not(ttlMs, null, key);
