@@ -1,4 +1,4 @@
-/** Transactions, watches and ephemeral keys on a simulated cluster with an old member, and for a restricted user (C6). */
+/** Transactions, watches, ephemeral keys and messages on a simulated cluster with an old member or a restricted user. */
 import { RECOVERY_VERSION } from '../../src/base/versions.ts';
 import type { Client } from '../../src/client/client.ts';
 import { formatHash } from '../../src/node/access/hash-text.ts';
@@ -12,6 +12,8 @@ const CALLS: Readonly<Record<string, (client: Client) => Promise<unknown>>> = {
   'multi-get': (client) => client.atomic([{ get: 'atomic' }]),
   transaction: (client) => client.transaction(async (tx) => tx.put('transaction', (await tx.get('absent')) ?? '1')),
   watch: (client) => client.watch({ key: 'atomic' })[Symbol.asyncIterator]().next(),
+  publish: (client) => client.publish('channel', '1'),
+  subscribe: (client) => client.subscribe({ channel: 'channel' }),
   mirror: (client) => client.mirror(''),
   register: (client) => client.register('register', '1'),
   'ephemeral put': (client) => client.withLock('put', (lock) => lock.put('1', { ephemeral: true })),
@@ -58,6 +60,7 @@ scenario('C6: every operation of a transaction needs its own permission', WITH_S
     { get: 'write/a' },
     { put: 'read/a', value: '1' },
     { delete: 'read/a' },
+    { publish: 'read/a', value: '1' },
     { incr: 'read/a' },
     { incr: 'write/a' },
   ]) {
@@ -87,4 +90,20 @@ scenario('C13: a watch needs read on its whole prefix, for as long as it runs', 
   await c.client.atomic(['own/a', 'read/a'].map((put) => ({ put, value: '1' })));
   t.deepEqual(await revoked.through('error KV_FORBIDDEN'), ['error KV_FORBIDDEN']);
   t.deepEqual(await own.through('write own/a=1'), ['write own/a=1']);
+});
+
+scenario('C31: publishing needs write, and subscribing needs read while it lasts', WITH_SECRET, async (t, c) => {
+  const anna = logIn(c);
+  for (const range of [{ prefix: '' }, { prefix: 'own' }, { channel: 'write/a' }])
+    await t.throwsAsync(anna.subscribe(range), FORBIDDEN);
+  await t.throwsAsync(anna.publish('read/a', '1'), FORBIDDEN);
+  await anna.publish('write/a', '1');
+  const updates = (await anna.subscribe({ prefix: 'read/' }))[Symbol.asyncIterator]();
+  await c.client.publish('read/a', 'allowed');
+  t.like((await updates.next()).value, { value: 'allowed' });
+  const revoked = t.throwsAsync(updates.next(), FORBIDDEN);
+  await c.sleep(100);
+  grant(c, ['own/']);
+  await c.client.publish('read/a', 'secret');
+  await revoked;
 });
