@@ -269,7 +269,8 @@ function ticks({ stdout }: Run): number {
 /** Resolves when the command is stopped. */
 async function untilStopped(job: Run): Promise<void> {
   const [, pid = ''] = await job.printed(/pid (\d+)\n/);
-  while (!(await execute('ps', ['-o', 'stat=', '-p', pid])).stdout.startsWith('T')) await delay(10);
+  for (const stopped of [pid, `${job.child.pid}`])
+    while (!(await execute('ps', ['-o', 'stat=', '-p', stopped])).stdout.startsWith('T')) await delay(10);
 }
 
 needs('ps').serial(
