@@ -63,8 +63,9 @@ scenario('a new primary grants the permits that its predecessor had freed but no
   const { primary, backups } = c;
   const grants = nodeOf(primary).context.primaries[0]?.locks.permits;
   Object.assign(grants as object, { appendDue: () => 0 });
-  await held.release();
-  await c.until(() => backups.every((seat) => stateOf(seat).locks.waiting === LIMIT - 1));
+  await held.release({ confirm: true });
+  await c.sleep(1000);
+  t.true(backups.every((seat) => stateOf(seat).locks.waiting === LIMIT - 1));
   c.kill([primary]);
   t.deepEqual((await Promise.all(waits)).map(indexesOf), [[0], [1], [2]]);
 });
