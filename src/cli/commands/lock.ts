@@ -6,23 +6,31 @@
 import { basename } from 'node:path';
 import { MODE_NAMES } from '../../client/input/lock-options.ts';
 import { Permit } from '../../client/locks/permit.ts';
+import { DURATION_MS_MAX, requireName } from '../../client/recipes/names.ts';
+import { PeriodMarker } from '../../client/recipes/once-per.ts';
 import { type Code, codes, ExitCode, KeyvalError } from '../../errors.ts';
 import { systemClock, systemTimers } from '../../io/process/clock.ts';
 import { LEASE_MS_MAX, LEASE_MS_MIN, LOCK_DELAY_MS_MAX } from '../../protocol/limits.ts';
 import { LABEL_BYTES_MAX, PERMITS_MAX } from '../../protocol/write.ts';
 import { Job } from '../lock/job.ts';
-import { type Catcher, catchSignals, FORWARDED } from '../lock/signals.ts';
+import { type Catcher, catchSignals, FORWARDED, TERMINATING } from '../lock/signals.ts';
 import type { Command, Invocation } from '../shared/command.ts';
 import { valueOption } from '../shared/command-line.ts';
 import { openClient } from '../shared/connection.ts';
 import { Failure } from '../shared/failure.ts';
-import { keyOf, keyOptions } from '../shared/key.ts';
+import { keyOf, keyOptions, quoted } from '../shared/key.ts';
 import { signalExitCode } from '../shared/signal-exit-code.ts';
+import { note } from '../shared/streams.ts';
 import { usage, type Values } from '../shared/values.ts';
 
 const EXIT_CODE_MAX = 255;
 /** The pairs of options that cannot be combined, each with the reason. */
-const CONFLICTS = [['limit', 'mode', 'the permits of a semaphore have no mode']] as const;
+const CONFLICTS = [
+  ['limit', 'mode', 'the permits of a semaphore have no mode'],
+  ['once-per', 'limit', 'only one command may run in a period'],
+  ['once-per', 'mode', 'it needs an exclusive lock'],
+  ['once-per', 'base64-key', 'the name of the job must be text'],
+] as const;
 
 export const lock: Command = {
   name: 'lock',
@@ -50,6 +58,9 @@ export const lock: Command = {
     limit: valueOption(
       `let up to this many commands run at a time, from 1 to ${PERMITS_MAX}: KEY is a semaphore, and the command receives the number of its slot, counted from 0, in KEYVAL_SLOT`,
     ),
+    'once-per': valueOption(
+      'skip the command and exit with 0 if it has already succeeded on any host in the current period, such as 10m or 24h. Periods are counted from midnight UTC of 1 January 1970, and the command receives the number of its period in KEYVAL_PERIOD',
+    ),
     label: valueOption(
       `description of the lock that \`keyval locks\` shows, up to ${LABEL_BYTES_MAX} bytes`,
       'the name of the command',
@@ -72,6 +83,7 @@ export const lock: Command = {
     ['keyval lock nightly -- ./backup.sh', 'run only one backup at a time across all machines'],
     ['keyval lock nightly --wait 0 -- ./backup.sh', 'skip the backup if another one is running'],
     ['keyval lock nightly --wait 0 --at-least 30s -- ./report.sh', 'run a cron job on only one of several hosts'],
+    ['keyval lock daily --once-per 24h -- ./report.sh', 'run the report unless it has succeeded today (UTC)'],
     [`keyval lock gpu --limit 4 -- sh -c './train --gpu "$KEYVAL_SLOT"'`, 'run at most four jobs at a time'],
     ['keyval lock report --mode read -- ./report.sh', 'share the lock with other readers, but not with writers'],
     [
@@ -105,12 +117,15 @@ async function holdAndRun(
   const waitMs = values.durationMs('wait', 0);
   const mode = values.oneOf('mode', MODE_NAMES);
   const limit = values.wholeNumber('limit', 1, PERMITS_MAX);
+  const periodMs = values.durationMs('once-per', 1, DURATION_MS_MAX);
   const delayMs = values.durationMs('delay', 0, LOCK_DELAY_MS_MAX);
   const atLeastMs = values.durationMs('at-least', 0) ?? 0;
   const killAfterMs = values.durationMs('kill-after', 0);
   const label = parseLabel(values) ?? defaultLabel(command);
   const key = keyOf(operand, values);
   rejectConflictingOptions(values);
+  if (periodMs !== undefined) requireName('--once-per', operand);
+  const startedUnixMs = systemClock.unixMs();
   await using client = await openClient(values, {
     signal: signals.stopWaiting,
     ...(leaseMs === undefined ? {} : { leaseMs }),
@@ -123,20 +138,55 @@ async function holdAndRun(
     ...(waitMs === undefined ? {} : { waitMs }),
     ...(delayMs === undefined ? {} : { delayMs }),
   };
+  const marker = periodMs === undefined ? null : new PeriodMarker(client.text, operand, { periodMs }, startedUnixMs);
+  const request = { signal: signals.stopWaiting };
+  if (await marker?.isDone(request)) return skip(operand);
   const held =
     limit === undefined
       ? await client.lock(key, { ...options, fetch: false, ...(mode === undefined ? {} : { mode }) })
       : await client.semaphore(key, limit).acquire(options);
   const heldFromMs = systemClock.monotonicMs();
+  if (await marker?.isDone(request)) {
+    await held.release();
+    return skip(operand);
+  }
+  await marker?.start(held, request);
   if (signals.interruption !== null) return signalExitCode(signals.interruption);
   const variables = {
     KEYVAL_FENCE: `${held.token}`,
     KEYVAL_LOCK_KEY: operand,
     ...(held instanceof Permit && { KEYVAL_SLOT: `${held.slots[0]?.index}` }),
+    ...(marker !== null && { KEYVAL_PERIOD: `${marker.period}` }),
   };
-  const job = await Job.start(command, { variables, killAfterMs });
+  const { exitCode, wasInterrupted } = await supervise(
+    await Job.start(command, { variables, killAfterMs }),
+    held,
+    signals,
+  );
+  // A job may exit early with 0 when it is asked to stop, so that run does not use up the period.
+  if (exitCode === 0 && !wasInterrupted) await marker?.finish(held).catch(throwUnrecorded);
+  await holdUntil(heldFromMs + atLeastMs, held.signal, signals);
+  // If the lock was lost after the command exited, there is nothing to release and the run still counts as successful.
+  if (held.held) await held.release();
+  return exitCode;
+}
+
+/**
+ * Forwards signals to the job, and ends it if the lock is lost. Returns its exit code, and whether a signal asked it to
+ * exit.
+ * @throws KeyvalError KV_LOCK_LOST if the lock was lost.
+ */
+async function supervise(
+  job: Job,
+  held: Pick<Permit, 'held' | 'signal' | 'assertHeld'>,
+  signals: Catcher,
+): Promise<{ exitCode: number; wasInterrupted: boolean }> {
+  let wasInterrupted = false;
   signals.forwardTo({
-    forward: (signal) => job.forward(signal),
+    forward: (signal) => {
+      wasInterrupted ||= TERMINATING.includes(signal);
+      job.forward(signal);
+    },
     suspend: () => job.suspend(),
     resume: () => {
       void held.held; // If the lease has expired meanwhile, this check ends the job before it continues.
@@ -149,10 +199,17 @@ async function holdAndRun(
   const exitCode = await job.ended;
   held.signal.removeEventListener('abort', lost);
   held.assertHeld();
-  await holdUntil(heldFromMs + atLeastMs, held.signal, signals);
-  // If the lock was lost after the command exited, there is nothing to release and the run still counts as successful.
-  if (held.held) await held.release();
-  return exitCode;
+  return { exitCode, wasInterrupted };
+}
+
+function skip(operand: string): number {
+  note(`the command was skipped, because ${quoted(operand)} has already run successfully in this period`);
+  return ExitCode.ok;
+}
+
+function throwUnrecorded(cause: KeyvalError): never {
+  const text = `the command succeeded, but this may not have been recorded, so it can run again in this period: ${cause.message}`;
+  throw new KeyvalError(cause.code, text, { cause });
 }
 
 function rejectConflictingOptions(values: Values): void {

@@ -180,3 +180,14 @@ test('a lock that was read only in part is reported in every form', (t) => {
   t.regex(dotText(waitGraph(locks), false), /label="This graph is incomplete"/);
   t.regex(graphText(waitGraph([]), false), /incomplete/);
 });
+
+test('a request for permits waits for the holders of permits, but forms no cycle with one of them', (t) => {
+  const mode = 'concurrent-write';
+  const holders = ['a', 'b'].map((name) => ({ ...holds({ name, mode }), permits: 1 }));
+  const locks = [
+    lock('gpu', holders, [{ ...waits({ name: 'c', mode }), permits: 1 }]),
+    lock('x', [holds({ name: 'c' })], [waits({ name: 'a' })]),
+  ];
+  t.deepEqual(edges(locks), [`c gpu a ${mode}`, `c gpu b ${mode}`, 'a x c exclusive']);
+  t.deepEqual(cycles(locks), []);
+});
