@@ -18,6 +18,10 @@ import { BaseCopy } from '../../../src/node/snapshot/base-copy.ts';
 import { SLICE_HEAD_BYTES } from '../../../src/node/snapshot/layout.ts';
 import { StateLoader } from '../../../src/node/snapshot/state-loader.ts';
 import { StateSnapshot } from '../../../src/node/snapshot/state-snapshot.ts';
+import { WriteKind } from '../../../src/protocol/operations.ts';
+import { EntryKind } from '../../../src/replication/entry-kind.ts';
+import { ReplicationLog } from '../../../src/replication/replication-log.ts';
+import { attach, permitsOf, write } from '../../../test/helpers/bodies.ts';
 import { mustHold, type Target } from '../target.ts';
 import { bytes, number } from '../world/frames.ts';
 
@@ -31,8 +35,8 @@ export function snapshotTarget(): Target {
   let arena = new Arena({ low: 1, high: 2 });
   const { keys, digest } = baseCopy(arena);
   const offer = { keys: keys.size, digest: digest as BucketDigest };
-  const partsOf = (base: BaseOffer | null): Uint8Array =>
-    bytes(...slicesOf(primaryState(arena), base).map((slice) => slice.subarray(SLICE_HEAD_BYTES)));
+  const partsOf = (base: BaseOffer | null, state = primaryState(arena)): Uint8Array =>
+    bytes(...slicesOf(state, base).map((slice) => slice.subarray(SLICE_HEAD_BYTES)));
   return {
     name: 'snapshot',
     files: ['src/node/snapshot/', 'src/keyspace/bucket-digest.ts'],
@@ -42,6 +46,7 @@ export function snapshotTarget(): Target {
     seeds: [
       bytes(0, partsOf(offer)),
       bytes(0, partsOf(null)),
+      bytes(0, partsOf(null, semaphoreState(arena))),
       bytes(1, number(4, offer.keys), offer.digest.encode()),
       bytes(1, number(4, offer.keys), new BucketDigest(16).encode()),
     ],
@@ -104,6 +109,22 @@ function primaryState(arena: Arena): PartitionState {
   state.keys.put(bytes('g'), 0, 1, bytes('up'), 0, 2, HEAD.epoch, 1, EPHEMERAL);
   for (const kind of [0, 1, 2, 3]) state.feeds.add(kind, bytes('a'), 0, 1, HEAD.epoch, 2);
   state.lockEntries.hasOnlyEarlyLocks = true;
+  state.restoredAt(HEAD.epoch, HEAD.operation, HEAD.timeMs);
+  return state;
+}
+
+/** Returns a state with a semaphore that has two holders and a waiter. */
+function semaphoreState(arena: Arena): PartitionState {
+  const state = emptyState(arena);
+  const log = new ReplicationLog();
+  const apply = (operation: number, kind: number, request: Uint8Array): void =>
+    state.apply(log, log.append(HEAD.epoch, operation, kind, HEAD.timeMs, request, 4, request.length));
+  apply(1, EntryKind.attach, attach({ partition: 0, session: new Uint8Array(16) }));
+  const attachment = (BigInt(HEAD.epoch) << 32n) + 1n;
+  for (const sequence of [1, 2, 3]) {
+    const request = write({ attachment, sequence, key: 's', span: 1000, payload: permitsOf(sequence, 4) });
+    apply(1 + sequence, WriteKind.acquire, request);
+  }
   state.restoredAt(HEAD.epoch, HEAD.operation, HEAD.timeMs);
   return state;
 }
