@@ -2,7 +2,7 @@
  * Catches the signals that `keyval lock` receives. While keyval waits for the lock, a signal ends the wait. Afterwards
  * it is forwarded to the job. Ctrl-Z stops the job before keyval, because a stopped keyval cannot renew the lock.
  */
-import { setImmediate } from 'node:timers/promises';
+import { systemTimers } from '../../io/process/clock.ts';
 import { hasControllingTerminal } from '../../io/process/terminal.ts';
 import { signalsToHandle } from '../shared/parent-process.ts';
 import { signalExitCode } from '../shared/signal-exit-code.ts';
@@ -60,9 +60,8 @@ export class Catcher {
     if (this.#isStopRequested) return;
     this.#isStopRequested = true;
     await this.#recipient?.suspend();
-    // SIGCONT may have arrived while the job was being stopped. Node.js delivers it between these two callbacks.
-    await setImmediate();
-    await setImmediate();
+    // SIGCONT may have arrived while the job was being stopped. Its handler runs in the next event-loop turn.
+    await new Promise<void>((resolve) => systemTimers.atTurnEnd(() => systemTimers.atTurnEnd(resolve)));
     if (this.#isStopRequested) process.kill(process.pid, 'SIGSTOP');
     else this.#recipient?.resume();
   }
