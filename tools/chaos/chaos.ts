@@ -4,7 +4,7 @@
  *
  * Suggested reading order: scene.ts, faults.ts, injector.ts, relay.ts, generation.ts, report.ts. For the lock scenario,
  * continue in locks/ with loop.ts, claim.ts, journal.ts, harms.ts and witness.ts. For the bank scenario, start
- * with bank/audit.ts.
+ * with bank/audit.ts, and for the recipes scenario with recipes/judge.ts.
  *
  * Exit codes: 0 if all checks passed; 1 if a check failed or a cluster did not start; 2 for invalid options.
  */
@@ -21,6 +21,7 @@ import { runBank } from './scenarios/bank.ts';
 import { runFaults } from './scenarios/faults.ts';
 import { runLocks } from './scenarios/locks.ts';
 import { runPlannedStop } from './scenarios/planned-stop.ts';
+import { runRecipes } from './scenarios/recipes.ts';
 import { runStaleReads } from './scenarios/stale-reads.ts';
 import { runTotalLoss } from './scenarios/total-loss.ts';
 import type { Course } from './scene.ts';
@@ -30,6 +31,7 @@ const scenarios: Readonly<Record<ScenarioName, (course: Course) => Promise<Outco
   faults: runFaults,
   locks: runLocks,
   'planned-stop': runPlannedStop,
+  recipes: runRecipes,
   'stale-reads': runStaleReads,
   'total-loss': runTotalLoss,
 };

@@ -3,7 +3,15 @@ import { flag, oneOf, seed, someOf, type Tool, text, whole } from '../options.ts
 import { STORE_KINDS, type StoreSetup } from '../upgrade/store-setups.ts';
 import type { FaultCounts } from './faults.ts';
 
-export const scenarioNames = ['bank', 'faults', 'locks', 'planned-stop', 'stale-reads', 'total-loss'] as const;
+export const scenarioNames = [
+  'bank',
+  'faults',
+  'locks',
+  'planned-stop',
+  'recipes',
+  'stale-reads',
+  'total-loss',
+] as const;
 export type ScenarioName = (typeof scenarioNames)[number];
 
 export interface ChaosOptions extends FaultCounts {
@@ -35,6 +43,7 @@ Scenarios:
   faults         kills, pauses and partitions nodes under load, then checks the history
   locks          also kills, pauses (for up to ten leases) and disconnects lock holders
   planned-stop   sends SIGTERM to each node in turn; clients must see no errors
+  recipes        checks semaphores, elections, barriers, latches and channels under the faults of locks
   stale-reads    resumes a paused primary after a failover; it must not serve stale data
   total-loss     kills all nodes at the same time and restarts them
 
@@ -62,11 +71,11 @@ export const chaosTool: Tool<ChaosOptions> = {
     nuisances: whole('number of each minor network fault: delay, bandwidth limit and connection reset', 5, 0, 10_000),
     keys: whole('number of keys in use at a time', 200, 1, 10_000),
     loops: whole('maximum number of operations in flight', 3000, 1, 20_000),
-    lockClients: whole('locks scenario: number of processes that compete for locks', 6, 2, 40),
-    lockLoops: whole('locks scenario: number of loops per process', 6, 1, 200),
-    store: oneOf('bank scenario: durable store of the nodes', ['none', ...STORE_KINDS], 'none'),
-    storeMode: oneOf('bank scenario: mode of the store', ['behind', 'through'], 'behind'),
-    user: flag('bank scenario: clients log in as a user who may access only the banks'),
+    lockClients: whole('locks and recipes: number of client processes', 6, 2, 40),
+    lockLoops: whole('locks and recipes: number of loops per process that compete for locks or permits', 6, 1, 200),
+    store: oneOf('bank and recipes: durable store of the nodes', ['none', ...STORE_KINDS], 'none'),
+    storeMode: oneOf('bank and recipes: mode of the store', ['behind', 'through'], 'behind'),
+    user: flag('bank and recipes: clients log in as a user who may access only the keys of the scenario'),
     seed: seed('random seed that selects the faults and operations'),
     port: whole('port of the nodes and proxies, each of which has its own address', 27_360, 1024, 65_535),
     history: text('save the histories as FILE-1, FILE-2, … and FILE-locks, for `npm run judge`', null),

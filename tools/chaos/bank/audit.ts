@@ -1,6 +1,6 @@
 /** The checks of the bank scenario. They do no I/O: the workload passes in what it has observed. */
 import type { WatchEvent, WatchUpdate } from '../../../src/client/watch/updates.ts';
-import { tableText, whole } from '../table.ts';
+import { Checklist } from '../checklist.ts';
 import { accountsOf, BANKS, banksUnder, isCounter, isEphemeral, TOTAL } from './keys.ts';
 
 /** A run fails unless each of these checks was made at least once. */
@@ -18,43 +18,14 @@ const CHECKS = [
 ] as const;
 type CheckName = (typeof CHECKS)[number];
 
-/** One bug can fail thousands of checks. */
-const FAILURES_MAX = 1000;
-
 export type Keys = ReadonlyMap<string, string | null>;
 
-export class Audit {
+export class Audit extends Checklist<CheckName> {
   /** The resets of watches and mirrors since their start. */
   readonly resets: string[] = [];
-  readonly #checked: Map<CheckName, number> = new Map();
-  readonly #counted: Map<string, number> = new Map();
-  readonly #failures: string[] = [];
 
-  /** The failed checks, and the checks that were never made. */
-  get failures(): string[] {
-    const missing = CHECKS.filter((name) => !this.#checked.has(name));
-    return [...this.#failures, ...missing.map((name) => `nothing was checked for '${name}'`)];
-  }
-
-  get text(): string {
-    const checks = CHECKS.map((name) => [name, whole(this.#checked.get(name) ?? 0)]);
-    const counts = [...this.#counted].map(([name, count]) => [name, whole(count)]).sort();
-    return `${tableText(['check', 'times'], checks)}\n\n${tableText(['observed', 'times'], counts)}`;
-  }
-
-  /** Records a check, which has passed if `problem` is null. */
-  check(name: CheckName, problem: string | null): void {
-    this.#checked.set(name, (this.#checked.get(name) ?? 0) + 1);
-    if (problem !== null) this.fail(problem);
-  }
-
-  fail(problem: string): void {
-    if (this.#failures.length < FAILURES_MAX) this.#failures.push(problem);
-  }
-
-  /** Counts something that the report shows but that is not a check. */
-  count(name: string): void {
-    this.#counted.set(name, (this.#counted.get(name) ?? 0) + 1);
+  constructor() {
+    super(CHECKS);
   }
 
   /** Checks that all accounts of a bank exist, that none is overdrawn, and that they add up to the opening total. */

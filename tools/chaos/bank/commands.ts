@@ -1,55 +1,12 @@
-/** Runs the `keyval` commands of the bank scenario, which create the users and take backups. */
-import { execFile } from 'node:child_process';
-import { randomBytes } from 'node:crypto';
+/** Takes the backups of the bank scenario with the `keyval` command. */
 import { createReadStream } from 'node:fs';
-import { writeFile } from 'node:fs/promises';
-import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
-import { promisify } from 'node:util';
 import { WireRowReader } from '../../../src/base/wire-rows.ts';
 import { readBackup } from '../../../src/durable/backup-reader.ts';
-import { balancerOfRun, type Login } from '../client.ts';
+import { balancerOfRun } from '../client.ts';
+import { type Access, keyval } from '../deployment.ts';
 import type { Keys } from './audit.ts';
-import { ROOT } from './keys.ts';
 
-const PROGRAM = fileURLToPath(new URL('../../../src/cli/keyval.ts', import.meta.url));
-const COMMAND_TIMEOUT_MS = 120_000;
 const BALANCER_ATTEMPTS = 10;
-
-/** The credentials of each participant. */
-export interface Access {
-  readonly nodeArgs: readonly string[];
-  readonly backupArgs: readonly string[];
-  readonly operator?: Login;
-  readonly customer?: Login;
-}
-
-export const OPEN_ACCESS: Access = { nodeArgs: [], backupArgs: [] };
-
-async function keyval(...args: string[]): Promise<void> {
-  await promisify(execFile)(process.execPath, [PROGRAM, ...args], { timeout: COMMAND_TIMEOUT_MS });
-}
-
-/** Creates a cluster secret, a user who may access only the banks, and a user who may only read. */
-export async function createUsers(folder: string): Promise<Access> {
-  const [secret, password] = [randomBytes(24).toString('hex'), randomBytes(24).toString('hex')];
-  const [secretFile, passwordFile, users] = [
-    join(folder, 'secret'),
-    join(folder, 'password'),
-    join(folder, 'users.json'),
-  ];
-  await writeFile(secretFile, secret, { mode: 0o600 });
-  await writeFile(passwordFile, password, { mode: 0o600 });
-  const files = ['--users', users, '--password-file', passwordFile];
-  await keyval('user', 'add', 'customer', ...files, '--read', ROOT, '--write', ROOT, '--lock', ROOT);
-  await keyval('user', 'add', 'backup', ...files, '--read', '*');
-  return {
-    nodeArgs: ['--secret-file', secretFile, '--users', users],
-    backupArgs: ['--user', 'backup', '--password-file', passwordFile],
-    operator: { secret },
-    customer: { user: 'customer', password },
-  };
-}
 
 /** Runs `keyval backup` and returns the keys in the file. Rejects if the command fails or the file is invalid. */
 export async function takeBackup(file: string, endpoints: readonly string[], { backupArgs }: Access): Promise<Keys> {

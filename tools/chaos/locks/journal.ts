@@ -49,24 +49,24 @@ export class Journal {
   call(p: string, f: string, k: string, a: Fields, ts: number = this.nowNs()): number {
     const id = this.#nextId;
     this.#nextId += 1;
-    this.#line({ t: 'call', id, p, ts, f, k, a });
+    this.append({ t: 'call', id, p, ts, f, k, a });
     return id;
   }
 
   answered(id: number, o: Fields, ts: number = this.nowNs()): void {
-    this.#line({ t: 'ret', id, ts, r: 'ok', o });
+    this.append({ t: 'ret', id, ts, r: 'ok', o });
   }
 
   /** Certainly without effect, or nobody knows. @throws what is no KeyvalError */
   failed(id: number, p: string, error: unknown): void {
     const { outcome } = this.noted(p, error);
-    this.#line({ t: 'ret', id, ts: this.nowNs(), r: outcome === 'not-done' ? 'fail' : 'unknown' });
+    this.append({ t: 'ret', id, ts: this.nowNs(), r: outcome === 'not-done' ? 'fail' : 'unknown' });
   }
 
   /** Nobody knows, whatever the error says: other requests hang on it. @throws what is no KeyvalError */
   doubtful(id: number, p: string, error: unknown): void {
     this.noted(p, error);
-    this.#line({ t: 'ret', id, ts: this.nowNs(), r: 'unknown' });
+    this.append({ t: 'ret', id, ts: this.nowNs(), r: 'unknown' });
   }
 
   /** @throws what is no KeyvalError */
@@ -86,10 +86,11 @@ export class Journal {
 
   #note(what: JournalNote['what'], p: string, code: string, message: string): void {
     const note: JournalNote = { t: 'note', what, p, ts: this.nowNs(), code, message };
-    this.#line(note);
+    this.append(note);
   }
 
-  #line(line: object): void {
+  /** Writes one line. The recipes scenario uses it for its own events. */
+  append(line: object): void {
     const bytes = Buffer.from(`${JSON.stringify(line)}\n`);
     let written = 0;
     while (written < bytes.length) written += writeSync(this.#file, bytes, written);

@@ -4,7 +4,7 @@
  */
 import { Prng } from '../../../src/base/prng.ts';
 import { clockFrom } from '../../loadgen/clock.ts';
-import { connectFrom } from '../client.ts';
+import { connectFrom, type Login } from '../client.ts';
 import { insist } from '../insist.ts';
 import { HeldClaims } from './held-claims.ts';
 import { Journal } from './journal.ts';
@@ -28,6 +28,7 @@ export interface ProgramTask {
   readonly journal: string;
   /** `process.hrtime` at the beginning of the run, in decimal digits. */
   readonly originNs: string;
+  readonly login?: Login | undefined;
 }
 
 /** `tell`: say so when a lock has been granted, and keep it for a moment. */
@@ -39,10 +40,10 @@ function say(answer: ProgramAnswer): void {
 }
 
 const task = JSON.parse(process.argv[2] as string) as ProgramTask;
-const { endpoints, host, name, life, leaseMs, loops, hotKeys, seed } = task;
+const { endpoints, host, name, life, leaseMs, loops, hotKeys, seed, login } = task;
 process.once('disconnect', () => process.exit());
 const journal = new Journal({ path: task.journal, life, nowNs: clockFrom(BigInt(task.originNs)) });
-const connect = (): ReturnType<typeof connectFrom> => connectFrom(host, endpoints, name, { leaseMs });
+const connect = (): ReturnType<typeof connectFrom> => connectFrom(host, endpoints, name, { leaseMs, login });
 const client = await insist(connect, performance.now() + CONNECT_MS_MAX, CONNECT_AGAIN_MS);
 if (client === null) throw new Error('no node lets it in');
 const held = new HeldClaims();

@@ -1,6 +1,6 @@
 /**
- * Manages the client processes of the chaos lock scenario: starts, kills and pauses them, and restarts them under a new
- * name.
+ * Manages the client processes of the lock and recipes scenarios: starts, kills and pauses them, and restarts them
+ * under a new name.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { on, once } from 'node:events';
@@ -18,7 +18,8 @@ const TAIL_LINES = 8;
 const LEASES_MS = [1000, 1500, 2000] as const;
 
 /** What all programs share. */
-export interface ProgramsOptions extends Pick<ProgramTask, 'endpoints' | 'loops' | 'hotKeys' | 'seed' | 'originNs'> {
+export interface ProgramsOptions
+  extends Pick<ProgramTask, 'endpoints' | 'loops' | 'hotKeys' | 'seed' | 'originNs' | 'login'> {
   /** Where they call from: a program each. */
   readonly hosts: readonly string[];
   /** By host: what its program runs, where that is not this version's `program.ts`. */

@@ -7,19 +7,19 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Prng } from '../../../src/base/prng.ts';
 import type { Client, KeyvalError } from '../../../src/index.ts';
-import { prepareStore } from '../../upgrade/store-setups.ts';
 import { Audit } from '../bank/audit.ts';
-import { type Access, createUsers, OPEN_ACCESS, takeBackup } from '../bank/commands.ts';
-import { BANKS, tellerOf } from '../bank/keys.ts';
+import { takeBackup } from '../bank/commands.ts';
+import { BANKS, ROOT, tellerOf } from '../bank/keys.ts';
 import { Observers } from '../bank/observers.ts';
 import { openBanks, TransferLoop } from '../bank/transfers.ts';
 import { connectFrom } from '../client.ts';
+import { type Access, withDeployment } from '../deployment.ts';
 import { planFaults } from '../faults.ts';
 import type { Incident } from '../injector.ts';
 import { incidentFailures, type Outcome } from '../report.ts';
-import { type Course, type Scene, withScene } from '../scene.ts';
+import type { Course, Scene } from '../scene.ts';
 import { whole } from '../table.ts';
-import { HEALING, injectAll } from './faults.ts';
+import { injectAll } from './faults.ts';
 
 const CLIENTS = 4;
 const LOOPS = 16;
@@ -28,13 +28,9 @@ const PROGRESS_MS = 10_000;
 const WHOLE_MS_MAX = 60_000;
 
 export async function runBank(course: Course): Promise<Outcome> {
-  const { options, folder } = course;
-  const access = options.user ? await createUsers(folder) : OPEN_ACCESS;
-  await using store =
-    options.store === 'none' ? null : await prepareStore({ kind: options.store, mode: options.storeMode });
-  const nodeArgs = [...access.nodeArgs, ...((options.losses > 0 && HEALING.nodeArgs) || [])];
-  const choices = { programs: CLIENTS, nodeArgs, ownArgs: store?.argsOf, login: access.operator };
-  return await withScene(course, (scene) => new BankRun(course, scene, access).play(), choices);
+  return await withDeployment(course, { root: ROOT, programs: CLIENTS }, (scene, access) =>
+    new BankRun(course, scene, access).play(),
+  );
 }
 
 class BankRun {

@@ -1,0 +1,45 @@
+/**
+ * The names that the recipes scenario uses, and the events that its client processes write to their journals. All times
+ * are nanoseconds on the machine's monotonic clock, which the processes share.
+ */
+import { readFileSync } from 'node:fs';
+import type { JournalNote } from '../locks/journal.ts';
+
+export const ROOT = 'recipes/';
+export const ELECTION: string = `${ROOT}{election}`;
+/** The limit of each semaphore. */
+export const SEMAPHORES: Readonly<Record<string, number>> = { [`${ROOT}{three}`]: 3, [`${ROOT}{five}`]: 5 };
+/** The judge treats the election as a semaphore with one slot. */
+export const LIMITS: Readonly<Record<string, number>> = { ...SEMAPHORES, [ELECTION]: 1 };
+export const BARRIER: string = `${ROOT}{barrier}`;
+export const BARRIER_COUNT = 3;
+export const LATCH_COUNT = 3;
+export const CHANNEL: string = `${ROOT}news`;
+
+/** Tokens and revisions are decimal strings. */
+export type Report =
+  /** The grant had arrived before `ns`, and its `held` was true after `ns`. */
+  | { t: 'held'; name: string; hold: number; token: string; slots: readonly number[]; ns: number }
+  /** A fenced increment of the slot's counter returned `count`. */
+  | { t: 'fenced'; name: string; slot: number; token: string; count: number }
+  /** After its last release, the process held all permits at once without having closed its client. */
+  | { t: 'drained'; name: string }
+  /** An observer saw the leader with this token. */
+  | { t: 'observed'; token: string }
+  | { t: 'arrived'; wait: number }
+  | { t: 'left'; wait: number; passed: boolean }
+  /** Written before the request is sent. */
+  | { t: 'counting'; latch: string; id: string }
+  | { t: 'opened'; latch: string; by: 'wait' | 'countDown' }
+  | { t: 'published' | 'received'; revision: string; value: string }
+  /** The subscription started or reported a gap, so messages before its next one may be missing. */
+  | { t: 'gap'; reason: string };
+
+/** `p` is the name of the process, which changes when it is restarted. */
+export type RecipeEvent = Report & { readonly p: string; readonly ns: number };
+export type Line = RecipeEvent | JournalNote;
+
+/** Reads journals in order. It skips an incomplete last line, which a kill or a concurrent write can leave. */
+export function readJournals(paths: readonly string[]): Line[] {
+  return paths.flatMap((path) => readFileSync(path, 'utf8').split('\n').slice(0, -1)).map((line) => JSON.parse(line));
+}

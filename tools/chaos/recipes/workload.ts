@@ -1,0 +1,212 @@
+/** The loops of one client process in the recipes scenario. They record what they observe, and judge.ts checks it. */
+import { setMaxListeners } from 'node:events';
+import { setTimeout as delay } from 'node:timers/promises';
+import { Prng } from '../../../src/base/prng.ts';
+import type { Client, Leadership, Permit } from '../../../src/index.ts';
+import { insist } from '../insist.ts';
+import type { Journal } from '../locks/journal.ts';
+import type { ProgramTask } from '../locks/program.ts';
+import { BARRIER, BARRIER_COUNT, CHANNEL, ELECTION, LATCH_COUNT, type Report, ROOT, SEMAPHORES } from './events.ts';
+
+const RETRY_MS = 100;
+const SAMPLE_MS = 15;
+const HOLD_MS_MAX = 80;
+/** This share of the holders keeps its grant for longer than a lease, so that it depends on renewals. */
+const LONG_HOLDS = 0.01;
+/** A holder that is about to be killed or paused keeps its grant this long. */
+const LINGER_MS = 400;
+const SHORT_WAIT_MS_MAX = 400;
+/** Participants pause long enough that a barrier often lacks just one of them. */
+const BARRIER_PAUSE_MS_MAX = 800;
+/** All processes use a new latch in each period of the shared clock. */
+const LATCH_PERIOD_MS = 1000;
+const LATCH_TTL_MS = 600_000;
+const PUBLISH_PAUSE_MS_MAX = 100;
+const DRAIN_MS_MAX = 12_000;
+/** The value of a leader until it has published its token. */
+const NO_TOKEN = 'elected';
+
+export class Workload {
+  readonly #client: Client;
+  readonly #journal: Journal;
+  readonly #task: ProgramTask;
+  readonly #random: Prng;
+  readonly #end: AbortController = new AbortController();
+  readonly #signal: AbortSignal = this.#end.signal;
+  #nextId = 0;
+  #onGrant: (() => void) | null = null;
+
+  constructor(client: Client, journal: Journal, task: ProgramTask) {
+    this.#client = client;
+    this.#journal = journal;
+    this.#task = task;
+    this.#random = new Prng(task.seed).fork(task.name);
+    setMaxListeners(0, this.#signal);
+  }
+
+  /** Runs all loops until `stop` is called, and then checks for leaked permits. */
+  async run(): Promise<void> {
+    const { loops, host } = this.#task;
+    await Promise.all([
+      ...Array.from({ length: loops }, () => this.#repeat('semaphore', () => this.#usePermits())),
+      this.#repeat('lead', () => this.#lead()),
+      this.#repeat('leaders', () => this.#observeLeaders()),
+      ...[1, 2].flatMap((loop) => [
+        this.#repeat('barrier', () => this.#passBarrier()),
+        this.#repeat('countDown', () => this.#countDown(`${host}/${loop}`)),
+      ]),
+      this.#repeat('latch', () => this.#awaitLatch()),
+      this.#repeat('publish', () => this.#publish()),
+      this.#repeat('subscribe', () => this.#subscribe()),
+    ]);
+    await this.#drain();
+  }
+
+  stop(): void {
+    this.#end.abort();
+  }
+
+  /** Calls `listener` at the next grant of a permit or the leadership, which is then held for a while. */
+  onNextGrant(listener: () => void): void {
+    this.#onGrant = listener;
+  }
+
+  #record(report: Report): void {
+    this.#journal.append({ p: this.#task.name, ns: this.#journal.nowNs(), ...report });
+  }
+
+  /** Returns a random integer from 1 to `max`. */
+  #upTo(max: number): number {
+    return 1 + Math.floor(this.#random.float() * max);
+  }
+
+  async #repeat(call: string, step: () => Promise<void>): Promise<void> {
+    while (!this.#signal.aborted) {
+      await step().catch((error) => {
+        this.#journal.noted(call, error);
+        return delay(RETRY_MS);
+      });
+    }
+  }
+
+  async #usePermits(): Promise<void> {
+    const semaphores = Object.entries(SEMAPHORES);
+    const [name, limit] = semaphores[this.#upTo(semaphores.length) - 1] as [string, number];
+    const semaphore = this.#client.semaphore(name, limit);
+    const permits = this.#random.float() < 0.75 ? 1 : this.#upTo(limit);
+    const shortMs = this.#upTo(SHORT_WAIT_MS_MAX);
+    const style = this.#upTo(8);
+    const signal = style === 1 ? AbortSignal.timeout(shortMs) : this.#signal;
+    await using permit = await (style === 2
+      ? semaphore.tryAcquire({ permits, signal })
+      : semaphore.acquire({ permits, signal, ...(style === 3 && { waitMs: shortMs }) }));
+    if (permit === null) return;
+    const slots = permit.slots.map(({ index }) => index);
+    if (slots.length !== permits) throw new Error(`${name} granted the slots ${slots} for ${permits} permits`);
+    await this.#hold(name, permit, slots);
+  }
+
+  async #lead(): Promise<void> {
+    await this.#client.lead(ELECTION, { value: NO_TOKEN, signal: this.#signal }, async (leadership) => {
+      const announced = leadership.update(`${leadership.token}`).catch((error) => this.#journal.noted('update', error));
+      await this.#hold(ELECTION, leadership, [0]).finally(() => announced);
+    });
+  }
+
+  /** Samples `held` for a random time. It then makes a fenced write even if the grant was lost, as a stale holder would. */
+  async #hold(name: string, grant: Permit | Leadership, slots: readonly number[]): Promise<void> {
+    const [hold, token] = [this.#nextId++, `${grant.token}`];
+    const usualMs = this.#random.float() < LONG_HOLDS ? 1.2 * this.#task.leaseMs : this.#upTo(HOLD_MS_MAX);
+    const endMs = performance.now() + (this.#onGrant === null ? usualMs : LINGER_MS);
+    this.#onGrant?.();
+    this.#onGrant = null;
+    for (;;) {
+      // The clock is read before `held`, so that a pause between the two cannot extend the recorded interval.
+      const ns = this.#journal.nowNs();
+      if (!grant.held) {
+        this.#journal.lost(name === ELECTION ? 'lead' : 'semaphore', 'a lost grant', `${name}, token ${token}`);
+        break;
+      }
+      this.#record({ t: 'held', name, hold, token, slots, ns });
+      if (performance.now() > endMs) break;
+      await delay(SAMPLE_MS);
+    }
+    const slot = slots[this.#upTo(slots.length) - 1] as number;
+    const count = await this.#client.incr(`${name}/writes/${slot}`, 1, { fence: grant });
+    this.#record({ t: 'fenced', name, slot, token, count: Number(count) });
+  }
+
+  async #observeLeaders(): Promise<void> {
+    for await (const leader of this.#client.leaders(ELECTION, { signal: this.#signal })) {
+      if (leader !== null && leader.value !== NO_TOKEN) this.#record({ t: 'observed', token: leader.value });
+    }
+  }
+
+  async #passBarrier(): Promise<void> {
+    await delay(this.#upTo(BARRIER_PAUSE_MS_MAX));
+    const wait = this.#nextId++;
+    const patience = this.#random.float() < 0.25 && { waitMs: this.#upTo(SHORT_WAIT_MS_MAX) };
+    let passed = false;
+    this.#record({ t: 'arrived', wait });
+    try {
+      await this.#client.barrier(BARRIER, BARRIER_COUNT).wait({ signal: this.#signal, ...patience });
+      passed = true;
+    } finally {
+      this.#record({ t: 'left', wait, passed });
+    }
+  }
+
+  /** Waits until `offsetMs` after the start of the next period, and returns the name of that period's latch. */
+  async #nextLatch(offsetMs: number): Promise<string> {
+    const nowMs = this.#journal.nowNs() / 1e6;
+    const period = Math.ceil(nowMs / LATCH_PERIOD_MS);
+    await delay(period * LATCH_PERIOD_MS + offsetMs - nowMs);
+    return `${ROOT}{latch-${period}}`;
+  }
+
+  /** Counts down twice with the same ID, which must count once. */
+  async #countDown(id: string): Promise<void> {
+    const name = await this.#nextLatch(this.#upTo(0.8 * LATCH_PERIOD_MS));
+    const latch = this.#client.latch(name, LATCH_COUNT, { ttlMs: LATCH_TTL_MS });
+    this.#record({ t: 'counting', latch: name, id });
+    const remaining = await Promise.all([latch.countDown(id), latch.countDown(id)]);
+    if (remaining.includes(0)) this.#record({ t: 'opened', latch: name, by: 'countDown' });
+  }
+
+  async #awaitLatch(): Promise<void> {
+    const name = await this.#nextLatch(0);
+    const latch = this.#client.latch(name, LATCH_COUNT, { ttlMs: LATCH_TTL_MS });
+    await latch.wait({ signal: this.#signal, waitMs: 2 * LATCH_PERIOD_MS });
+    this.#record({ t: 'opened', latch: name, by: 'wait' });
+  }
+
+  async #publish(): Promise<void> {
+    await delay(this.#upTo(PUBLISH_PAUSE_MS_MAX));
+    const value = `${this.#task.name}/${this.#nextId++}`;
+    this.#record({ t: 'published', value, revision: `${await this.#client.publish(CHANNEL, value)}` });
+  }
+
+  async #subscribe(): Promise<void> {
+    await using subscription = await this.#client.subscribe({ channel: CHANNEL, signal: this.#signal });
+    this.#record({ t: 'gap', reason: 'start' });
+    for await (const item of subscription) {
+      if (item.type === 'gap') this.#record({ t: 'gap', reason: item.reason });
+      if (item.type === 'message') this.#record({ t: 'received', value: item.value, revision: `${item.revision}` });
+    }
+  }
+
+  /** Acquires everything once more. This must precede `close`, which would free whatever this client has leaked. */
+  async #drain(): Promise<void> {
+    const drain = async (name: string, acquire: () => Promise<unknown>): Promise<void> => {
+      const result = await insist(acquire, performance.now() + DRAIN_MS_MAX, RETRY_MS);
+      if (result !== null) this.#record({ t: 'drained', name });
+    };
+    const waitMs = DRAIN_MS_MAX;
+    await Promise.all([
+      drain(ELECTION, () => this.#client.lead(ELECTION, { value: NO_TOKEN, waitMs }, () => true)),
+      ...Object.entries(SEMAPHORES).map(([name, permits]) =>
+        drain(name, () => this.#client.semaphore(name, permits).withPermit({ permits, waitMs }, () => true)),
+      ),
+    ]);
+  }
+}
