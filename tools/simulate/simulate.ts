@@ -124,7 +124,7 @@ await runTool<Options>(
         DEFAULT_MIX.combine,
       ),
       coordination: oneOf(
-        'seeds that also use transactions, watches and ephemeral keys (some is every third seed)',
+        'seeds that also use transactions, watches, ephemeral keys and recipes (some is every third seed)',
         ['some', 'all', 'none'],
         DEFAULT_MIX.coordination,
       ),

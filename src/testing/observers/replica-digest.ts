@@ -59,6 +59,7 @@ function locksDigest({ locks }: PartitionState): number {
     for (let held = locks.firstGranted(slot); held >= 0; held = locks.grantedAfter(held)) {
       const { mode = -1, sequence = -1 } = locks.conversionOf(held) ?? {};
       pushAll(words, [...wordsOf(locks.requests, held), mode, sequence, locks.previousGrantOf(held)?.operation ?? -1]);
+      if (locks.requests.permits(held) > 0) pushAll(words, slotsOf(locks, held));
     }
     for (let held = locks.firstConverting(slot); held >= 0; held = locks.convertingAfter(held))
       words.push(locks.requests.attachment(held), locks.requests.sequence(held));
@@ -67,6 +68,13 @@ function locksDigest({ locks }: PartitionState): number {
     sum = (sum + hashOf(bytes, words)) | 0;
   }
   return sum;
+}
+
+/** Returns the slots of a semaphore that a granted request for permits holds (C24). */
+export function slotsOf({ permits }: PartitionState['locks'], request: number): number[] {
+  const slots: number[] = [];
+  for (let slot = permits.nextSlot(request, 0); slot >= 0; slot = permits.nextSlot(request, slot + 1)) slots.push(slot);
+  return slots;
 }
 
 function wordsOf(requests: PartitionState['locks']['requests'], request: number): number[] {

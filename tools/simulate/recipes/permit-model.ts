@@ -1,6 +1,7 @@
 /** Checks the replicated state of one semaphore after each log entry (C24). Each request must have a unique label. */
 import type { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';
 import type { PartitionState } from '../../../src/node/partition/partition-state.ts';
+import { slotsOf } from '../../../src/testing/observers/replica-digest.ts';
 import { formatRevision, formatValue, type Ledger, revisionOf } from '../coordination/ledger.ts';
 import type { Workload } from '../scenario/workload.ts';
 import { followPartition, writtenBy } from './entries.ts';
@@ -137,17 +138,15 @@ export class PermitModel {
   #read({ locks }: PartitionState): Requests {
     const lock = locks.find(this.#nameBytes, 0, this.#nameBytes.length);
     if (lock < 0) return NO_REQUESTS;
-    const { requests, permits } = locks;
+    const { requests } = locks;
     const describe = (request: number): Request => {
       const label = requests.label(request);
       return { id: `${label}#${request}`, label, count: requests.permits(request) };
     };
     const holders: Holder[] = [];
     for (let held = locks.firstGranted(lock); held >= 0; held = locks.grantedAfter(held)) {
-      const slots: number[] = [];
-      for (let slot = permits.nextSlot(held, 0); slot >= 0; slot = permits.nextSlot(held, slot + 1)) slots.push(slot);
       const token = revisionOf(requests.tokenEpoch(held), requests.tokenOperation(held));
-      holders.push({ ...describe(held), token, slots, isAbandoned: requests.isAbandoned(held) });
+      holders.push({ ...describe(held), token, slots: slotsOf(locks, held), isAbandoned: requests.isAbandoned(held) });
     }
     const waiters: Request[] = [];
     for (let waiter = locks.firstWaiter(lock); waiter >= 0; waiter = locks.waiterAfter(waiter))

@@ -20,8 +20,11 @@ export interface Recipe {
 /** Returns options that end a wait after a random time of up to `mostMs`, either with `waitMs` or with a signal. */
 export function limitedWait(side: SideClient, mostMs: number): { waitMs: number } | { signal: AbortSignal } {
   const waitMs = Math.round(spread(side.random, 1, mostMs));
-  if (chance(side.random, 0.5)) return { waitMs };
+  return chance(side.random, 0.5) ? { waitMs } : { signal: abortAfter(side, waitMs) };
+}
+
+export function abortAfter(side: SideClient, ms: number): AbortSignal {
   const aborter = new AbortController();
-  void side.sleep(waitMs).then(() => aborter.abort());
-  return { signal: aborter.signal };
+  void side.sleep(ms).then(() => aborter.abort());
+  return aborter.signal;
 }

@@ -11,14 +11,22 @@ import { SideClient } from '../combined/side-client.ts';
 import { RESTART_MS } from '../coordination/actor.ts';
 import type { Ledger } from '../coordination/ledger.ts';
 import type { Workload } from '../scenario/workload.ts';
+import { Barriers } from './barriers.ts';
+import { Elections } from './elections.ts';
+import { Latches } from './latches.ts';
+import { Periods } from './periods.ts';
+import { RateLimits } from './rate-limits.ts';
 import type { Recipe } from './recipe.ts';
 import { Semaphores } from './semaphores.ts';
+import { WebLocks } from './web-locks.ts';
 
 const CLIENTS = 2;
+/** The share of runs that have each recipe apart from semaphores, which all have. This limits the cost of a run. */
+const RECIPE_SHARE = 0.4;
 const LEASES_MS: readonly number[] = [1000, 3000, 3000, 10_000];
 const THINK_MS = { least: 200, most: 4000 } as const;
 const BETWEEN_FAULTS_MS = { least: 3000, most: 30_000 } as const;
-const PAUSE_MS = { least: 200, most: 8000 } as const;
+const PAUSE_MS = { least: 1500, most: 8000 } as const;
 /** Allows for the wait after a data loss (R9), for the sessions of killed clients to expire, and for slow clocks. */
 const RECOVERY_MS = 120_000;
 const CHECK_MS = 250;
@@ -34,7 +42,15 @@ export class RecipesRun {
   constructor(load: Workload, ledger: Ledger) {
     this.#load = load;
     this.#random = load.cluster.world.random('recipes');
-    this.#recipes = [new Semaphores(load, ledger)];
+    const others = [
+      () => new Elections(load, ledger),
+      () => new Barriers(load, ledger),
+      () => new Latches(ledger),
+      () => new RateLimits(load, ledger),
+      () => new Periods(load, ledger),
+      () => new WebLocks(load, ledger),
+    ].filter(() => chance(this.#random, RECIPE_SHARE));
+    this.#recipes = [new Semaphores(load, ledger), ...others.map((create) => create())];
   }
 
   start(): void {
@@ -90,7 +106,7 @@ export class RecipesRun {
   /** Checks the end of the run. Call it when the faults have ended and the workload has stopped. */
   async finish(): Promise<void> {
     await this.#until('recipe hangs', () => this.#pendingStep);
-    await this.#until('recipe leaks', () => this.#recipes.find(({ remainder }) => remainder)?.remainder ?? null);
+    await this.#until('recipe unfinished', () => this.#recipes.find(({ remainder }) => remainder)?.remainder ?? null);
     if ((newestMapOf(this.#load.cluster)?.settings.clusterVersion ?? 0) >= RECOVERY_VERSION) {
       const problems = new Map<Recipe, string>();
       for (const recipe of this.#recipes) void this.#probe(recipe, problems);

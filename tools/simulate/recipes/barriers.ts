@@ -1,0 +1,118 @@
+/**
+ * Clients meet at barriers (C25). Each barrier has a team of exactly as many members as it needs, which passes it twice.
+ * The check therefore knows when it may open, and no later arrival can rescue a member that it has stranded.
+ */
+import { KeyvalError } from '../../../src/errors.ts';
+import { chance, pick, spread } from '../../../src/testing/cluster/swarm.ts';
+import type { SideClient } from '../combined/side-client.ts';
+import type { Ledger } from '../coordination/ledger.ts';
+import type { Workload } from '../scenario/workload.ts';
+import { restartsOf } from './entries.ts';
+import { PREFIX, type Recipe } from './recipe.ts';
+
+const NAME = `${PREFIX}{barrier}`;
+const ROUNDS = 2;
+/** The interval at which a waiting member checks whether its barrier can still open. */
+const PATIENCE_MS = 3000;
+
+interface Round {
+  /** The clients of the members whose `wait` has been called and has not failed. */
+  readonly waiting: SideClient[];
+  /** True if all members have been waiting at the same time. */
+  mayOpen: boolean;
+  hasOpened: boolean;
+}
+
+interface Team {
+  readonly name: string;
+  readonly size: number;
+  readonly restarts: number;
+  readonly members: SideClient[];
+  readonly rounds: readonly Round[];
+  /** True if a member has given up. */
+  isBroken: boolean;
+}
+
+export class Barriers implements Recipe {
+  readonly name = 'barrier';
+  readonly loops = 2;
+  readonly remainder = null;
+  readonly #load: Workload;
+  readonly #ledger: Ledger;
+  #team: Team | null = null;
+  #teams = 0;
+
+  constructor(load: Workload, ledger: Ledger) {
+    this.#load = load;
+    this.#ledger = ledger;
+  }
+
+  get #restarts(): number {
+    return restartsOf(this.#ledger, this.#load.names, NAME);
+  }
+
+  async step(side: SideClient): Promise<void> {
+    if (this.#team === null || this.#team.members.length === this.#team.size)
+      this.#team = this.#newTeam(pick(side.random, [2, 3]));
+    await this.#join(side, this.#team, chance(side.random, 0.15) ? Math.round(spread(side.random, 1, 2000)) : null);
+    await side.sleep(spread(side.random, 1000, 6000));
+  }
+
+  async probe(sides: readonly SideClient[]): Promise<unknown> {
+    const team = this.#newTeam(sides.length);
+    return (await Promise.all(sides.map((side) => this.#join(side, team, null)))).find((error) => error !== null);
+  }
+
+  #newTeam(size: number): Team {
+    this.#teams += 1;
+    const rounds = Array.from({ length: ROUNDS }, () => ({ waiting: [], mayOpen: false, hasOpened: false }));
+    return { name: `${NAME}/${this.#teams}`, size, restarts: this.#restarts, members: [], rounds, isBroken: false };
+  }
+
+  /** Passes the barrier in each round. Returns the error if the member gives up. */
+  async #join(side: SideClient, team: Team, waitMs: number | null): Promise<KeyvalError | null> {
+    team.members.push(side);
+    for (const round of team.rounds) {
+      const error = await this.#wait(side, team, round, waitMs);
+      if (error !== null) return error;
+      if (chance(side.random, 0.5)) await side.sleep(spread(side.random, 1, 1000));
+    }
+    return null;
+  }
+
+  async #wait(side: SideClient, team: Team, round: Round, waitMs: number | null): Promise<KeyvalError | null> {
+    round.waiting.push(side);
+    round.mayOpen ||= round.waiting.filter(({ process }) => process.state !== 'dead').length === team.size;
+    const aborter = new AbortController();
+    const options = { signal: aborter.signal, ...(waitMs === null ? {} : { waitMs }) };
+    void this.#abortIfHopeless(side, team, round, aborter);
+    const result = await side.attempt('barrier', side.client.barrier(team.name, team.size).wait(options));
+    aborter.abort();
+    if (result instanceof KeyvalError) {
+      team.isBroken = true;
+      round.waiting.splice(round.waiting.indexOf(side), 1);
+      return result;
+    }
+    round.hasOpened = true;
+    this.#load.counters.count('barriersPassed');
+    // After a data loss, members that repeat the first round can meet those that are in the second.
+    if (!round.mayOpen && this.#restarts === team.restarts) {
+      const text = `${side.name} passed '${team.name}', although its ${team.size} members never waited together`;
+      this.#load.cluster.world.fail('C25: barrier opened early', text);
+    }
+    return null;
+  }
+
+  async #abortIfHopeless(side: SideClient, team: Team, round: Round, aborter: AbortController): Promise<void> {
+    do await side.sleep(PATIENCE_MS);
+    while (!aborter.signal.aborted && this.#mustOpen(team, round));
+    aborter.abort();
+  }
+
+  /** Returns true if the members of a round must still pass. Once one has passed, the others must follow. */
+  #mustOpen({ restarts, members, size, isBroken }: Team, { hasOpened }: Round): boolean {
+    if (this.#restarts !== restarts) return false;
+    const isIntact = !isBroken && members.every(({ process }) => process.state !== 'dead');
+    return hasOpened || (isIntact && (members.length === size || this.#load.running));
+  }
+}

@@ -1,0 +1,108 @@
+/** Clients campaign in one election and observe its leader (C23). */
+import { KeyvalError } from '../../../src/errors.ts';
+import { chance, spread } from '../../../src/testing/cluster/swarm.ts';
+import type { SideClient } from '../combined/side-client.ts';
+import { formatValue, type Ledger } from '../coordination/ledger.ts';
+import type { Workload } from '../scenario/workload.ts';
+import { followPartition, valueIn, writtenBy } from './entries.ts';
+import { type Grant, Holders } from './holders.ts';
+import { limitedWait, PREFIX, type Recipe } from './recipe.ts';
+
+const NAME = `${PREFIX}{election}`;
+const NAME_BYTES = Buffer.from(NAME);
+const POLL_MS = 100;
+
+export class Elections implements Recipe {
+  readonly name = 'election';
+  readonly loops = 1;
+  readonly #holders: Holders = new Holders('C23: two leaders');
+  /** Every value that a leader has committed, by its revision. */
+  readonly #published: Map<bigint, string> = new Map();
+  /** The last value that each running observer has reported. It is undefined before the first report. */
+  readonly #observed: Map<SideClient, string | null | undefined> = new Map();
+  #current: string | null = null;
+  #values = 0;
+
+  constructor({ names }: Workload, ledger: Ledger) {
+    followPartition(ledger, names.partitionOf(NAME), (state, revision) => {
+      this.#current = valueIn(state, NAME_BYTES);
+      const written = writtenBy(state, NAME_BYTES);
+      if (written !== null) this.#published.set(revision, written);
+    });
+  }
+
+  get remainder(): string | null {
+    return this.#lag ?? (this.#current === null ? null : `${this.#current} is still the leader`);
+  }
+
+  get #lag(): string | null {
+    const late = [...this.#observed].find(
+      ([{ process }, value]) => process.state !== 'dead' && value !== this.#current,
+    );
+    return late === undefined ? null : `${late[0].name} observes the leader ${late[1]} instead of ${this.#current}`;
+  }
+
+  async step(side: SideClient): Promise<void> {
+    const { random, client, load } = side;
+    void this.#observe(side);
+    const wait = chance(random, 0.5) ? {} : limitedWait(side, 5000);
+    const options = { ...wait, value: this.#nextValue(side), delayMs: chance(random, 0.2) ? 1000 : 0 };
+    const campaign = client.lead(NAME, options, async (leadership) => {
+      this.#onElected(side, leadership);
+      await side.sleep(spread(random, 100, 4000));
+      if (chance(random, 0.3)) await side.attempt('campaign', leadership.update(this.#nextValue(side)));
+      this.#holders.check(`'${NAME}'`, side, leadership);
+      if (!leadership.held) load.counters.count('leadersLost');
+    });
+    await side.attempt('campaign', campaign);
+  }
+
+  /** Leads until all observers report it. Most of them have been running since before the faults. */
+  probe(sides: readonly SideClient[]): Promise<unknown> {
+    const side = sides[0] as SideClient;
+    const campaign = side.client.lead(NAME, { value: this.#nextValue(side) }, async (leadership) => {
+      this.#onElected(side, leadership);
+      for (const observer of sides) void this.#observe(observer);
+      while (leadership.held && this.#lag !== null) await side.sleep(POLL_MS);
+    });
+    return side.attempt('campaign', campaign);
+  }
+
+  #nextValue({ name }: SideClient): string {
+    this.#values += 1;
+    return `${name}.${this.#values}`;
+  }
+
+  #onElected(side: SideClient, leadership: Grant): void {
+    side.load.counters.count('leadersElected');
+    this.#holders.check(`'${NAME}'`, side, leadership);
+    const isOwn = ([revision, value]: [bigint, string]): boolean =>
+      revision > leadership.token && value.startsWith(`${side.name}.`);
+    if (![...this.#published].some(isOwn))
+      side.load.cluster.world.fail('C23: leader not published', `${side.name} leads before its value is committed`);
+  }
+
+  /** Starts an observer on `side`, unless it has one. */
+  async #observe(side: SideClient): Promise<void> {
+    if (this.#observed.has(side)) return;
+    this.#observed.set(side, undefined);
+    const result = await side.attempt('leaders', this.#follow(side));
+    this.#observed.delete(side);
+    if (!(result instanceof KeyvalError))
+      side.load.cluster.world.fail('C23: observer ended', `the observer of ${side.name} ended without an error`);
+  }
+
+  async #follow(side: SideClient): Promise<void> {
+    let newest = 0n;
+    for await (const leader of side.client.leaders(NAME)) {
+      side.load.counters.count('leadersObserved');
+      this.#observed.set(side, leader?.value ?? null);
+      if (leader === null) continue;
+      if (this.#published.get(leader.revision) !== leader.value || leader.revision < newest) {
+        const text = `${side.name} observes ${formatValue(leader)}, which was never committed or is out of order`;
+        side.load.cluster.world.fail('C23: wrong leader observed', text);
+      }
+      newest = leader.revision;
+    }
+  }
+}

@@ -1,0 +1,99 @@
+/** A client waits for a new latch while it counts the latch down, with repeated and concurrent IDs (C25). */
+import { KeyvalError } from '../../../src/errors.ts';
+import { chance, pick, spread } from '../../../src/testing/cluster/swarm.ts';
+import type { SideClient } from '../combined/side-client.ts';
+import { RESTART_MS } from '../coordination/actor.ts';
+import type { Ledger } from '../coordination/ledger.ts';
+import { restartsOf } from './entries.ts';
+import { PREFIX, type Recipe } from './recipe.ts';
+
+const NAME = `${PREFIX}{latch}`;
+
+interface Countdown {
+  readonly name: string;
+  readonly count: number;
+  /** The IDs for which `countDown` has been called. */
+  readonly called: Set<string>;
+  /** The IDs for which it has returned. */
+  readonly counted: Set<string>;
+  /** Returns true if the partition may have lost data since the latch was created. */
+  mayBeLost(): boolean;
+}
+
+export class Latches implements Recipe {
+  readonly name = 'latch';
+  readonly loops = 1;
+  readonly remainder = null;
+  readonly #ledger: Ledger;
+  #latches = 0;
+
+  constructor(ledger: Ledger) {
+    this.#ledger = ledger;
+  }
+
+  async step(side: SideClient): Promise<void> {
+    await this.#open(side);
+    await side.sleep(spread(side.random, 1000, 6000));
+  }
+
+  probe(sides: readonly SideClient[]): Promise<unknown> {
+    return this.#open(sides[0] as SideClient);
+  }
+
+  /** Counts a new latch down and waits for it. Returns the error if that fails. */
+  async #open(side: SideClient): Promise<unknown> {
+    const { random, load } = side;
+    this.#latches += 1;
+    const restarts = restartsOf(this.#ledger, load.names, NAME);
+    const latch: Countdown = {
+      name: `${NAME}/${this.#latches}`,
+      count: pick(random, [1, 2, 3]),
+      called: new Set(),
+      counted: new Set(),
+      mayBeLost: () => restartsOf(this.#ledger, load.names, NAME) !== restarts,
+    };
+    const aborter = new AbortController();
+    const opened = this.#wait(side, latch, aborter.signal);
+    let error: KeyvalError | undefined;
+    while (latch.counted.size < latch.count && (error === undefined || load.running)) {
+      await side.sleep(error === undefined ? spread(random, 1, 1500) : RESTART_MS);
+      await load.resumed;
+      const ids = Array.from({ length: chance(random, 0.3) ? 2 : 1 }, () => `worker${random.below(latch.count)}`);
+      error = (await Promise.all(ids.map((id) => this.#countDown(side, latch, id)))).find((one) => one !== undefined);
+    }
+    void this.#abortIfHopeless(side, latch, aborter);
+    const result = await opened;
+    aborter.abort();
+    return error ?? result;
+  }
+
+  async #abortIfHopeless(side: SideClient, latch: Countdown, aborter: AbortController): Promise<void> {
+    while (!aborter.signal.aborted && latch.counted.size === latch.count && !latch.mayBeLost())
+      await side.sleep(RESTART_MS);
+    aborter.abort();
+  }
+
+  async #wait(side: SideClient, { name, count, called }: Countdown, signal: AbortSignal): Promise<unknown> {
+    const result = await side.attempt('latch', side.client.latch(name, count).wait({ signal }));
+    if (result instanceof KeyvalError) return result;
+    side.load.counters.count('latchesOpened');
+    if (called.size < count)
+      side.load.cluster.world.fail('C25: latch opened early', `'${name}' opened after ${called.size} of ${count} IDs`);
+    return result;
+  }
+
+  async #countDown(side: SideClient, latch: Countdown, id: string): Promise<KeyvalError | undefined> {
+    const { name, count, called, counted } = latch;
+    called.add(id);
+    const most = count - new Set([...counted, id]).size;
+    const remaining = await side.attempt('latch', side.client.latch(name, count).countDown(id));
+    if (remaining instanceof KeyvalError) return remaining;
+    counted.add(id);
+    const least = count - called.size;
+    if (remaining < least || (remaining > most && !latch.mayBeLost())) {
+      const text = `'${name}' reports ${remaining} remaining IDs after ${id}, instead of ${least} to ${most}`;
+      side.load.cluster.world.fail('C25: wrong latch count', text);
+    }
+    return undefined;
+  }
+}

@@ -1,0 +1,72 @@
+/** Clients with differing wall clocks run a job with `oncePer`, and the job sometimes fails (C28). */
+import { KeyvalError } from '../../../src/errors.ts';
+import { chance, spread } from '../../../src/testing/cluster/swarm.ts';
+import type { SideClient } from '../combined/side-client.ts';
+import type { Ledger } from '../coordination/ledger.ts';
+import type { Workload } from '../scenario/workload.ts';
+import { restartsOf } from './entries.ts';
+import { limitedWait, PREFIX, type Recipe } from './recipe.ts';
+
+const NAME = `${PREFIX}{job}`;
+const PERIOD_MS = 5000;
+
+export class Periods implements Recipe {
+  readonly name = 'periodic job';
+  readonly loops = 1;
+  readonly remainder = null;
+  readonly #load: Workload;
+  readonly #ledger: Ledger;
+  readonly #atMostOnce: boolean;
+  /** The periods in which a job has returned without an error. */
+  readonly #succeeded: Set<number> = new Set();
+  /** The periods whose marker was written, with the number of restarts of the partition before that call. */
+  readonly #done: Map<number, number> = new Map();
+
+  constructor(load: Workload, ledger: Ledger) {
+    this.#load = load;
+    this.#ledger = ledger;
+    this.#atMostOnce = chance(load.cluster.world.random('periods'), 0.4);
+  }
+
+  get #restarts(): number {
+    return restartsOf(this.#ledger, this.#load.names, NAME);
+  }
+
+  async step(side: SideClient): Promise<void> {
+    await this.#run(side, chance(side.random, 0.5) ? {} : limitedWait(side, 3000), chance(side.random, 0.2));
+  }
+
+  probe(sides: readonly SideClient[]): Promise<unknown> {
+    return this.#run(sides[0] as SideClient, {}, false);
+  }
+
+  async #run(side: SideClient, wait: { waitMs?: number; signal?: AbortSignal }, fails: boolean): Promise<unknown> {
+    const [atMostOnce, restarts] = [this.#atMostOnce, this.#restarts];
+    const period = Math.floor(side.process.clock.unixMs() / PERIOD_MS);
+    const job = side.client.oncePer(NAME, { ...wait, periodMs: PERIOD_MS, atMostOnce }, async (run) => {
+      if (run.period !== period) this.#fail('wrong period', `${side.name} runs ${run.period} instead of ${period}`);
+      if (atMostOnce) this.#onDone(side, period, restarts);
+      await side.sleep(spread(side.random, 20, 2000));
+      if (fails) throw new KeyvalError('KV_ABORTED', 'the job failed');
+      this.#succeeded.add(period);
+    });
+    const ran = await side.attempt('oncePer', job);
+    if (ran instanceof KeyvalError) return ran;
+    this.#load.counters.count(ran ? 'periodsRun' : 'periodsSkipped');
+    if (ran && !atMostOnce) this.#onDone(side, period, restarts);
+    // With `atMostOnce`, a call can write the marker and then fail or be killed before its job starts.
+    if (!ran && !atMostOnce && !this.#succeeded.has(period))
+      this.#fail('period skipped', `${side.name} skipped the period ${period}, in which no job has succeeded`);
+    return ran;
+  }
+
+  #onDone({ name }: SideClient, period: number, restarts: number): void {
+    if (this.#done.get(period) === this.#restarts && restarts === this.#restarts)
+      this.#fail('period repeated', `${name} ran the period ${period} again`);
+    this.#done.set(period, restarts);
+  }
+
+  #fail(rule: string, text: string): void {
+    this.#load.cluster.world.fail(`C28: ${rule}`, `${text} (atMostOnce: ${this.#atMostOnce})`);
+  }
+}

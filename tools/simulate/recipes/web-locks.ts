@@ -1,0 +1,103 @@
+/** Clients request one Web Lock in both modes, abort their requests, and steal the lock (C29, C30). */
+import type { WebLock, WebLockOptions } from '../../../src/client/web-locks/types.ts';
+import { KeyvalError } from '../../../src/errors.ts';
+import { pick, spread } from '../../../src/testing/cluster/swarm.ts';
+import type { SideClient } from '../combined/side-client.ts';
+import type { Ledger } from '../coordination/ledger.ts';
+import type { Workload } from '../scenario/workload.ts';
+import { followPartition } from './entries.ts';
+import { abortAfter, PREFIX, type Recipe } from './recipe.ts';
+
+const SCOPE = `${PREFIX}{web}`;
+const NAME = 'lock';
+const KEY_BYTES = Buffer.from(`${SCOPE}/${NAME}`);
+const POLL_MS = 250;
+
+interface Request {
+  readonly side: SideClient;
+  /** The lock, while the callback runs. */
+  lock: WebLock | null;
+  /** True if a steal was in progress during this request, so it may have lost the lock without knowing it yet. */
+  mayBeStolen: boolean;
+  /** True once another request has received the lock with a newer token, in a conflicting mode. */
+  isReplaced: boolean;
+}
+
+export class WebLocks implements Recipe {
+  readonly name = 'Web Lock';
+  readonly loops = 2;
+  readonly #requests: Set<Request> = new Set();
+  /** The steals that have no grant. One that failed, or whose client was killed, can still take effect at any time. */
+  #openSteals = 0;
+  #isLocked = false;
+
+  constructor({ names }: Workload, ledger: Ledger) {
+    followPartition(ledger, names.partitionOf(SCOPE), ({ locks }) => {
+      this.#isLocked = locks.find(KEY_BYTES, 0, KEY_BYTES.length) >= 0;
+    });
+  }
+
+  get remainder(): string | null {
+    return this.#isLocked ? 'the Web Lock is still held' : null;
+  }
+
+  async step(side: SideClient): Promise<void> {
+    const mode = pick(side.random, ['shared', 'exclusive'] as const);
+    const options = pick<() => WebLockOptions>(side.random, [
+      () => ({ mode }),
+      () => ({ mode }),
+      () => ({ mode, ifAvailable: true }),
+      () => ({ mode, signal: abortAfter(side, spread(side.random, 1, 2000)) }),
+      () => ({ steal: true }),
+    ]);
+    await this.#request(side, options());
+  }
+
+  probe(sides: readonly SideClient[]): Promise<unknown> {
+    return this.#request(sides[0] as SideClient, {});
+  }
+
+  async #request(side: SideClient, options: WebLockOptions): Promise<unknown> {
+    const steals = Number(options.steal === true);
+    this.#openSteals += steals;
+    const request: Request = { side, lock: null, mayBeStolen: false, isReplaced: false };
+    this.#requests.add(request);
+    for (const other of this.#requests) other.mayBeStolen ||= this.#openSteals > (other === request ? steals : 0);
+    const done = side.client.lockManager(SCOPE).request(NAME, options, async (lock) => {
+      this.#openSteals -= steals;
+      if (lock !== null) await this.#hold(request, lock);
+    });
+    const result = await side.attempt('weblock', done.catch(throwAsKeyvalError));
+    this.#requests.delete(request);
+    return result;
+  }
+
+  async #hold(request: Request, lock: WebLock): Promise<void> {
+    const { side } = request;
+    request.lock = lock;
+    for (const other of this.#requests) {
+      if (other === request || other.lock === null || (lock.mode === 'shared' && other.lock.mode === 'shared'))
+        continue;
+      if (other.lock.token < lock.token) this.#onConflict(other, request);
+      else this.#onConflict(request, other);
+    }
+    await side.sleep(spread(side.random, 20, 1500));
+    // A replaced holder must learn of its loss without releasing the lock. Otherwise this step never returns.
+    while (request.isReplaced && !lock.signal.aborted) await side.sleep(POLL_MS);
+    request.lock = null;
+  }
+
+  #onConflict(older: Request, newer: Request): void {
+    const { load, name, process } = older.side;
+    older.isReplaced = true;
+    if (process.state !== 'running' || older.lock?.signal.aborted) return;
+    if (!older.mayBeStolen)
+      load.cluster.world.fail('C29: two holders', `${name} and ${newer.side.name} hold a Web Lock without a steal`);
+  }
+}
+
+/** Web Locks report an abort or a loss as a DOMException. */
+function throwAsKeyvalError(error: unknown): never {
+  const isAbort = error instanceof DOMException && error.name === 'AbortError';
+  throw isAbort ? new KeyvalError('KV_ABORTED', error.message) : error;
+}
