@@ -88,6 +88,21 @@ export class Arena {
     return this.#reservedBytes;
   }
 
+  /** The part of `reservedBytes` in empty chunks that are retained for reuse. */
+  get spareBytes(): number {
+    return this.#spareCount * CHUNK_BYTES;
+  }
+
+  /**
+   * Returns whether a block is in a chunk that is less than three quarters full, and a new block of its size would be
+   * allocated in another chunk. Moving all such blocks fills some of these chunks and empties the others.
+   */
+  isWorthMoving(ref: number): boolean {
+    const number = ref >>> UNIT_BITS;
+    const sizeClass = this.#sizeClass[number] as number;
+    return number !== this.#open[sizeClass] && 4 * (this.#liveBlocks[number] as number) < 3 * blocksOfChunk(sizeClass);
+  }
+
   /**
    * Allocates a block of at least `bytes` bytes (0 to BLOCK_BYTES_MAX) and returns its ref. The block is not zeroed.
    */

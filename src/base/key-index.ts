@@ -142,6 +142,28 @@ export class KeyIndex {
     this.#freeBlock(old);
   }
 
+  /** Returns the size of the key's block, plus that of the key if it is stored outside the arena. */
+  bytesOf(slot: number): number {
+    const length = this.keyLength(slot);
+    return this.#arena.capacity(this.#ref(slot)) + length - inlineKeyBytes(length);
+  }
+
+  /** Moves the block of `slot`, which may be free, out of a sparsely used chunk. Returns the number of bytes moved. */
+  compact(slot: number): number {
+    const arena = this.#arena;
+    const old = slot < this.#slotsTouched ? this.#ref(slot) : NONE;
+    if (old < 0 || !arena.isWorthMoving(old)) return 0;
+    const bucket = this.#bucketOf(slot);
+    const bytes = arena.capacity(old);
+    const ref = arena.allocate(bytes);
+    copyBytes(arena.chunk(old), arena.offset(old), arena.offset(old) + bytes, arena.chunk(ref), arena.offset(ref));
+    arena.free(old);
+    this.#refs[slot] = ref;
+    this.#buckets[BUCKET * bucket + 2] = ref;
+    this.#clearSlotCache();
+    return bytes;
+  }
+
   /** Removes the existing key in `slot`. The slot may later be reused for another key. */
   remove(slot: number): void {
     const ref = this.#ref(slot);

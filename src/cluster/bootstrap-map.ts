@@ -24,7 +24,7 @@ import { placeTargets } from './targets.ts';
 
 export type Founder = Pick<MapMember, 'id' | 'incarnation' | 'address' | 'zone' | 'role' | 'protocolVersion'>;
 
-export interface Bootstrap extends Omit<MapSettings, 'primaries' | 'replaceAfterMs' | 'countsDowntime'> {
+export interface Bootstrap extends Omit<MapSettings, 'primaries' | 'replaceAfterMs' | 'countsDowntime' | 'eviction'> {
   readonly primaries?: PrimaryChoice;
   /**
    * True if no earlier cluster existed, so no client can still hold one of its locks. Set by `--new`, or if all state

@@ -22,6 +22,7 @@ import {
   ADDRESS,
   CLUSTER_TEXT,
   EPOCH_MAX,
+  EVICTION_CHOICES,
   FORMER,
   HEALTHS,
   INCARNATION,
@@ -92,7 +93,8 @@ function itemsOfSettings(settings: MapSettings, format: number): readonly unknow
   if (format === 1) return items;
   if (format < HEALING_VERSION) return [...items, settings.clusterVersion];
   const withHealing = [...items, settings.clusterVersion, settings.primaries, settings.replaceAfterMs];
-  return format < RECOVERY_VERSION ? withHealing : [...withHealing, settings.countsDowntime ? 1 : 0];
+  if (format < RECOVERY_VERSION) return withHealing;
+  return [...withHealing, settings.countsDowntime ? 1 : 0, ...(settings.eviction ? [settings.eviction] : [])];
 }
 
 function readSettings(value: unknown, format: number): MapSettings | null {
@@ -110,6 +112,7 @@ function readSettings(value: unknown, format: number): MapSettings | null {
     primaries: format < HEALING_VERSION ? 'spread' : fields.choice(PRIMARY_CHOICES),
     replaceAfterMs: format < HEALING_VERSION ? 0 : fields.integer(WAIT_MS_MAX),
     ...(format >= RECOVERY_VERSION && fields.flag() ? { countsDowntime: true } : {}),
+    ...(format < RECOVERY_VERSION || fields.isAtEnd ? {} : { eviction: fields.choice(EVICTION_CHOICES) }),
   };
   return fields.isComplete ? settings : null;
 }

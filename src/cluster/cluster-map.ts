@@ -177,6 +177,8 @@ export interface MapSettings {
    * absent, they are paused, which is the initial setting of clusters that were bootstrapped before version 5.
    */
   readonly countsDowntime?: true;
+  /** Whether keys with a TTL are evicted near the memory limit (C33). Absent until it is set, which means `none`. */
+  readonly eviction?: 'none' | 'ttl';
 }
 
 /** The result of applying a command to the cluster map. */

@@ -16,6 +16,7 @@ import { isStoreCommand } from './map-store.ts';
 import {
   ADDRESS,
   EPOCH_MAX,
+  EVICTION_CHOICES,
   INCARNATION,
   LOSS_SETTINGS,
   NODE_ID_MAX,
@@ -94,7 +95,9 @@ function itemsOf(command: Command): readonly unknown[] {
       const fields = [command.kind, command.min ?? '', command.onLoss ?? ''];
       if (versionNeededBy(command) < HEALING_VERSION) return fields;
       const withHealing = [...fields, command.primaries ?? '', command.replaceAfterMs ?? '', command.replicas ?? ''];
-      return command.countsDowntime === undefined ? withHealing : [...withHealing, Number(command.countsDowntime)];
+      const downtime = command.countsDowntime === undefined ? '' : Number(command.countsDowntime);
+      if (command.eviction !== undefined) return [...withHealing, downtime, command.eviction];
+      return downtime === '' ? withHealing : [...withHealing, downtime];
     }
   }
 }
@@ -178,7 +181,10 @@ function readCommand(fields: JsonFields): Command | null {
       const replaceAfterMs = fields.optional(() => fields.integer(WAIT_MS_MAX));
       const replicas = fields.optional(() => fields.integer(SLOT_MAX, 1));
       const command = { kind, min, onLoss, primaries, replaceAfterMs, replicas };
-      return fields.isAtEnd ? command : { ...command, countsDowntime: fields.flag() };
+      if (fields.isAtEnd) return command;
+      const countsDowntime = fields.optional(() => fields.flag());
+      if (countsDowntime === null) return { ...command, eviction: fields.choice(EVICTION_CHOICES) };
+      return { ...command, countsDowntime, ...(fields.isAtEnd ? {} : { eviction: fields.choice(EVICTION_CHOICES) }) };
     }
     default:
       return readStoreCommand(kind, fields);

@@ -7,7 +7,7 @@
  * commands.
  */
 
-import { HEALING_VERSION, SETTINGS_VERSION } from '../base/versions.ts';
+import { HEALING_VERSION, RECOVERY_VERSION, SETTINGS_VERSION } from '../base/versions.ts';
 import { Absences } from './absence.ts';
 import { type ClusterMap, type LossPolicy, type MapMember, NO_MEMBER } from './cluster-map.ts';
 import type { Command } from './commands.ts';
@@ -126,11 +126,13 @@ export class Commander {
 }
 
 /**
- * Returns a command that makes the commander's own `--replace-after` option the cluster setting, if the cluster has
- * none yet.
+ * Returns a command that makes the commander's own `--eviction` or `--replace-after` option the cluster setting, if the
+ * cluster has none yet.
  */
 function ownSettings({ settings }: ClusterMap, { own }: Observation): Command[] {
-  const { replaceAfterMs = null } = own;
+  const { replaceAfterMs = null, eviction } = own;
+  if (eviction !== undefined && settings.eviction === undefined && settings.clusterVersion >= RECOVERY_VERSION)
+    return [{ kind: 'settings', min: null, onLoss: null, primaries: null, eviction }];
   if (replaceAfterMs === null || settings.replaceAfterMs !== 0 || settings.clusterVersion < HEALING_VERSION) return [];
   return [{ kind: 'settings', min: null, onLoss: null, primaries: null, replaceAfterMs }];
 }

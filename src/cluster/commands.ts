@@ -178,6 +178,7 @@ export interface SettingsCommand {
   readonly replicas?: number | null;
   /** Since version 5. If absent, the setting is unchanged. */
   readonly countsDowntime?: boolean;
+  readonly eviction?: 'none' | 'ttl';
 }
 
 /** Raises the epoch of every partition to at least `epoch`, without changing its primary (S26). */
@@ -221,7 +222,7 @@ export function versionNeededBy(command: Command): number {
     case 'drop':
       return HEALING_VERSION;
     case 'settings':
-      if (command.countsDowntime !== undefined) return RECOVERY_VERSION;
+      if (command.countsDowntime !== undefined || command.eviction !== undefined) return RECOVERY_VERSION;
       return (command.primaries ?? command.replaceAfterMs ?? command.replicas ?? null) === null
         ? SETTINGS_VERSION
         : HEALING_VERSION;

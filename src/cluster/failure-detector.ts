@@ -25,6 +25,7 @@ export interface OwnOptions {
   readonly min: number | null;
   readonly onLoss: LossPolicy | null;
   readonly replaceAfterMs?: number | null;
+  readonly eviction?: 'none' | 'ttl';
 }
 
 /** The inputs to the commander's decisions, other than the cluster map. */

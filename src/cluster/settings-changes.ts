@@ -48,13 +48,14 @@ export function upgrade(clusterMap: ClusterMap, command: UpgradeCommand): Applie
 
 export function changeSettings(
   clusterMap: ClusterMap,
-  { min, onLoss, primaries, replaceAfterMs = null, replicas = null, countsDowntime }: SettingsCommand,
+  { min, onLoss, primaries, replaceAfterMs = null, replicas = null, countsDowntime, eviction }: SettingsCommand,
 ): Applied {
   const { settings } = clusterMap;
   const { countsDowntime: countedDowntime, ...others } = settings;
   const next: MapSettings = {
     ...others,
     ...((countsDowntime ?? countedDowntime) ? { countsDowntime: true } : {}),
+    ...(eviction === undefined ? {} : { eviction }),
     replicas: replicas ?? settings.replicas,
     min: min ?? settings.min,
     onLoss: onLoss ?? settings.onLoss,
@@ -71,7 +72,8 @@ export function changeSettings(
     };
   }
   const isMoving = next.primaries !== settings.primaries || next.replicas !== settings.replicas;
-  const isSame = next.min === settings.min && next.onLoss === settings.onLoss && !isMoving;
+  const isSame =
+    next.min === settings.min && next.onLoss === settings.onLoss && next.eviction === settings.eviction && !isMoving;
   if (isSame && next.replaceAfterMs === settings.replaceAfterMs && next.countsDowntime === countedDowntime)
     return { clusterMap, refused: null };
   const draft = new MapDraft(clusterMap);

@@ -144,7 +144,7 @@ const change = object(
   {
     type: { enum: ['put', 'delete'] },
     revision: digits,
-    cause: { enum: ['write', 'list', 'delete', 'expire', 'release'] },
+    cause: { enum: ['write', 'list', 'delete', 'expire', 'evict', 'release'] },
   },
   { key: text, key64: base64, value: text, value64: base64, size: count },
 );

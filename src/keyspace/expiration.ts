@@ -3,6 +3,9 @@
  * of (deadline, slot) pairs finds the earliest. The heap uses lazy deletion: a pair that no longer matches the array is
  * discarded when it reaches the top. Every deadline has at least one pair in the heap, and may have duplicates.
  *
+ * The deadlines of keys that must not be evicted are in a second heap, so that finding a key to evict never visits them
+ * (C34). The array holds these deadlines as negative numbers.
+ *
  * This module does not remove keys. The primary queries the expired keys and appends an expiry entry to the partition's
  * log, and each replica removes the key when it applies that entry (R23).
  */
@@ -19,15 +22,31 @@ const STALE_PAIRS_MIN = 16;
 const SLOTS_PER_STALE_PAIR = 16;
 
 /** The maximum memory per heap pair: 12 bytes, plus up to 12 bytes of spare array capacity. */
-const HEAP_PAIR_BYTES_MAX = 24;
+export const HEAP_PAIR_BYTES_MAX = 24;
 
-export class Expiration {
+/**
+ * Iterates over the evictable keys, closest to expiry first. The caller must call `restore` before the table is used in
+ * any other way, except for reading keys.
+ */
+export interface Victims {
+  /** Returns the deadline of the key that `take` would return, or Infinity if there is none. */
+  nextDeadlineMs(): number;
+  /** Returns the slot of the next key, or -1 if there is none. */
+  take(): number;
+  /** Ends the iteration. */
+  restore(): void;
+}
+
+export class Expiration implements Victims {
   /**
    * Each slot's deadline in milliseconds of log time, or 0 if it has none. Allocated when the first deadline is set,
    * because most tables have none.
    */
   #deadlines: Float64Array<ArrayBuffer>;
   readonly #heap: BinaryHeap;
+  readonly #protectedHeap: BinaryHeap = new BinaryHeap();
+  /** The slots whose pairs were removed from the heaps for an iteration. */
+  readonly #taken: number[] = [];
   #size: number;
 
   constructor() {
@@ -43,11 +62,24 @@ export class Expiration {
 
   /** The approximate memory used by the deadline array and the heap, in bytes. */
   get bytes(): number {
-    return this.#deadlines.byteLength + this.#heap.size * HEAP_PAIR_BYTES_MAX;
+    return this.#deadlines.byteLength + this.#pairs * HEAP_PAIR_BYTES_MAX;
+  }
+
+  get #pairs(): number {
+    return this.#heap.size + this.#protectedHeap.size;
   }
 
   /** Returns the deadline of the key in `slot`, or 0 if it has none. */
   deadlineMs(slot: number): number {
+    return Math.abs(this.#signed(slot));
+  }
+
+  /** Returns whether the key in `slot` has a deadline and is not protected from eviction. */
+  isEvictable(slot: number): boolean {
+    return this.#signed(slot) > 0;
+  }
+
+  #signed(slot: number): number {
     return slot < this.#deadlines.length ? (this.#deadlines[slot] as number) : 0;
   }
 
@@ -55,71 +87,98 @@ export class Expiration {
    * Sets or clears the deadline of the key in `slot`.
    * @param deadlineMs The expiry time in log time, or 0 to clear the deadline.
    * @param capacity The key table's current number of slots, to which the deadline array grows if necessary.
+   * @param isProtected True if the key must not be evicted.
    */
-  set(slot: number, deadlineMs: number, capacity: number): void {
-    const before = this.deadlineMs(slot);
-    if (deadlineMs === before) return;
+  set(slot: number, deadlineMs: number, capacity: number, isProtected = false): void {
+    const before = this.#signed(slot);
+    const signed = isProtected ? 0 - deadlineMs : deadlineMs;
+    if (signed === before) return;
     if (slot >= this.#deadlines.length) this.#grow(capacity);
-    this.#deadlines[slot] = deadlineMs;
+    this.#deadlines[slot] = signed;
     if (before !== 0) this.#size--;
-    if (deadlineMs !== 0) this.#add(slot, deadlineMs);
+    if (deadlineMs !== 0) this.#size++;
+    this.#push(slot);
     if (this.#hasTooManyStalePairs()) this.#rebuild();
   }
 
   /** Returns the slot with the earliest deadline if that deadline is at or before `nowMs`, and -1 otherwise. */
   dueSlot(nowMs: number): number {
-    this.#dropStalePairs();
-    return this.#heap.peekDeadline() <= nowMs ? this.#heap.peekId() : NONE;
+    const heap = this.#earlierHeap();
+    return heap.peekDeadline() <= nowMs ? heap.peekId() : NONE;
   }
 
   /** Fills `slots` with up to `most` distinct slots whose deadline has passed, earliest first. Returns their number. */
   dueSlots(nowMs: number, slots: Int32Array, most: number = slots.length): number {
     const countMax = Math.min(most, slots.length);
     let count = 0;
-    for (let slot = this.dueSlot(nowMs); slot !== NONE && count < countMax; slot = this.dueSlot(nowMs)) {
-      this.#heap.pop();
-      // Duplicate pairs are adjacent, because the heap orders by deadline and then by slot.
-      if (count === 0 || slots[count - 1] !== slot) slots[count++] = slot;
+    while (count < countMax) {
+      const heap = this.#earlierHeap();
+      if (heap.size === 0 || heap.peekDeadline() > nowMs) break;
+      slots[count++] = popWithDuplicates(heap);
     }
-    for (let index = 0; index < count; index++) {
-      const slot = slots[index] as number;
-      this.#heap.push(this.deadlineMs(slot), slot);
-    }
+    for (let index = 0; index < count; index++) this.#push(slots[index] as number);
     return count;
+  }
+
+  nextDeadlineMs(): number {
+    this.#dropStalePairs(this.#heap, 1);
+    return this.#heap.peekDeadline();
+  }
+
+  take(): number {
+    if (this.nextDeadlineMs() === Number.POSITIVE_INFINITY) return NONE;
+    const slot = popWithDuplicates(this.#heap);
+    this.#taken.push(slot);
+    return slot;
+  }
+
+  restore(): void {
+    while (this.#taken.length > 0) this.#push(this.#taken.pop() as number);
   }
 
   /** Returns the earliest deadline, or Infinity if there is none. */
   earliestDeadlineMs(): number {
-    this.#dropStalePairs();
-    return this.#heap.peekDeadline();
+    return this.#earlierHeap().peekDeadline();
   }
 
   clear(): void {
     this.#deadlines = new Float64Array(0);
     this.#heap.clear();
+    this.#protectedHeap.clear();
     this.#size = 0;
   }
 
-  #add(slot: number, deadlineMs: number): void {
-    this.#size++;
-    this.#heap.push(deadlineMs, slot);
+  /** Adds a pair for the deadline of `slot`, if it has one. */
+  #push(slot: number): void {
+    const signed = this.#deadlines[slot] as number;
+    if (signed > 0) this.#heap.push(signed, slot);
+    else if (signed < 0) this.#protectedHeap.push(-signed, slot);
   }
 
-  #dropStalePairs(): void {
-    while (this.#heap.size > 0 && this.deadlineMs(this.#heap.peekId()) !== this.#heap.peekDeadline()) this.#heap.pop();
+  /** Returns the heap whose top is the earliest deadline, and the lowest slot among equal deadlines. */
+  #earlierHeap(): BinaryHeap {
+    const heap = this.#heap;
+    const other = this.#protectedHeap;
+    this.#dropStalePairs(heap, 1);
+    if (other.size === 0) return heap;
+    this.#dropStalePairs(other, -1);
+    if (other.peekDeadline() !== heap.peekDeadline()) return other.peekDeadline() < heap.peekDeadline() ? other : heap;
+    return other.peekId() < heap.peekId() ? other : heap;
+  }
+
+  #dropStalePairs(heap: BinaryHeap, sign: number): void {
+    while (heap.size > 0 && sign * this.#signed(heap.peekId()) !== heap.peekDeadline()) heap.pop();
   }
 
   #hasTooManyStalePairs(): boolean {
     const allowed = this.#size + STALE_PAIRS_MIN + this.#deadlines.length / SLOTS_PER_STALE_PAIR;
-    return this.#heap.size - this.#size > allowed;
+    return this.#pairs - this.#size > allowed;
   }
 
   #rebuild(): void {
     this.#heap.clear();
-    for (let slot = 0; slot < this.#deadlines.length; slot++) {
-      const deadlineMs = this.#deadlines[slot] as number;
-      if (deadlineMs !== 0) this.#heap.push(deadlineMs, slot);
-    }
+    this.#protectedHeap.clear();
+    for (let slot = 0; slot < this.#deadlines.length; slot++) this.#push(slot);
   }
 
   #grow(capacity: number): void {
@@ -127,4 +186,12 @@ export class Expiration {
     grown.set(this.#deadlines);
     this.#deadlines = grown;
   }
+}
+
+/** Removes the top pair and returns its slot. Duplicates are adjacent, because pairs are ordered by deadline and slot. */
+function popWithDuplicates(heap: BinaryHeap): number {
+  const deadlineMs = heap.peekDeadline();
+  const slot = heap.pop();
+  while (heap.peekId() === slot && heap.peekDeadline() === deadlineMs) heap.pop();
+  return slot;
 }

@@ -15,7 +15,8 @@
  */
 
 import type { Arena } from '../base/arena.ts';
-import { copyBytes } from '../base/bytes.ts';
+import { bytesEqual, copyBytes } from '../base/bytes.ts';
+import { KEEP_SUFFIX } from '../base/keep-suffix.ts';
 import { indexBytesNeeded, KeyIndex } from '../base/key-index.ts';
 import type { ChangeTracker } from './change-tracker.ts';
 import {
@@ -26,10 +27,11 @@ import {
   valueFitsBlock,
   writeEntryHeader,
 } from './entry.ts';
-import { Expiration } from './expiration.ts';
+import { Expiration, HEAP_PAIR_BYTES_MAX, type Victims } from './expiration.ts';
 import { type KeyCursor, KeyOrder, ORDER_BYTES_PER_KEY_MAX } from './key-order.ts';
 
 const NONE = -1;
+const KEEP_BYTES: Uint8Array = new TextEncoder().encode(KEEP_SUFFIX);
 
 /** An observer that the key table notifies before an entry changes. Snapshots use it for copy-on-write. */
 export interface ChangeWatcher {
@@ -61,6 +63,8 @@ export class KeyTable {
   notes: ChangeTracker | null = null;
   /** The number of ephemeral keys. */
   ephemeralCount = 0;
+  /** The memory that removing all evictable keys would free, at least. */
+  evictableBytes = 0;
   readonly #ephemeralSlots: Set<number> = new Set();
   readonly #index: KeyIndex;
   readonly #order: KeyOrder;
@@ -198,13 +202,15 @@ export class KeyTable {
   /** Sets the expiry deadline of the existing key in `slot`. A deadline of 0 removes the expiry. */
   setDeadline(slot: number, deadlineMs: number): void {
     if (this.#watchers !== null) for (const watcher of this.#watchers) watcher.beforeDeadline(slot);
-    this.#expiration.set(slot, deadlineMs, this.#index.capacity);
+    this.#uncount(slot);
+    this.#setDeadline(slot, deadlineMs);
     this.notes?.written(slot, this.#index.capacity);
   }
 
   /** Removes the existing key in `slot`. The slot may later be reused for another key. */
   remove(slot: number): void {
     if (this.#watchers !== null) this.#notifyWatchers(this.#watchers, slot);
+    this.#uncount(slot);
     this.#dropLargeValue(slot);
     this.#expiration.set(slot, 0, this.#index.capacity);
     if (this.ephemeralCount > 0) this.#setEphemeral(slot, false);
@@ -221,6 +227,7 @@ export class KeyTable {
     this.#expiration.clear();
     this.#ephemeralSlots.clear();
     this.ephemeralCount = 0;
+    this.evictableBytes = 0;
     this.#largeValues.clear();
     this.#largeBytes = 0;
   }
@@ -335,6 +342,27 @@ export class KeyTable {
     return this.#expiration.earliestDeadlineMs();
   }
 
+  /** Returns whether the key has a TTL and does not end with `KEEP_SUFFIX` (C33). An ephemeral key has no TTL. */
+  isEvictable(slot: number): boolean {
+    return this.#expiration.isEvictable(slot);
+  }
+
+  /** The table's only iterator over its evictable keys. */
+  get victims(): Victims {
+    return this.#expiration;
+  }
+
+  /** Returns the memory that removing the key in `slot`, which has a TTL, would free at least. */
+  bytesOf(slot: number): number {
+    const largeBytes = this.#isLarge(slot) ? largeValueBytes(this.valueLength(slot)) : 0;
+    return this.#index.bytesOf(slot) + largeBytes + HEAP_PAIR_BYTES_MAX;
+  }
+
+  /** Moves the key in `slot`, if there is one, out of a sparsely used arena chunk. Returns the bytes moved. */
+  compact(slot: number): number {
+    return this.#index.compact(slot);
+  }
+
   /**
    * Finds or inserts the key, sizes its block for `payloadBytes` and returns its slot. Frees any previous large value.
    */
@@ -343,6 +371,7 @@ export class KeyTable {
     const slot = this.#index.findHashed(key, start, end, hash);
     if (slot === NONE) return this.#insert(key, start, end, hash, payloadBytes);
     if (this.#watchers !== null) this.#notifyWatchers(this.#watchers, slot);
+    this.#uncount(slot);
     this.#dropLargeValue(slot);
     this.#index.resizePayload(slot, payloadBytes);
     return slot;
@@ -358,8 +387,24 @@ export class KeyTable {
     writeEntryHeader(this.#index.chunk(slot), this.#index.payloadOffset(slot), epoch, operation, valueLength);
     const isEphemeral = deadlineMs === EPHEMERAL;
     if (isEphemeral || this.ephemeralCount > 0) this.#setEphemeral(slot, isEphemeral);
-    this.#expiration.set(slot, isEphemeral ? 0 : deadlineMs, this.#index.capacity);
+    this.#setDeadline(slot, isEphemeral ? 0 : deadlineMs);
     this.notes?.written(slot, this.#index.capacity);
+  }
+
+  /** Sets the deadline of a key that is not counted in `evictableBytes`, and counts the key if it is evictable. */
+  #setDeadline(slot: number, deadlineMs: number): void {
+    const isProtected = deadlineMs !== 0 && this.#hasKeepSuffix(slot);
+    this.#expiration.set(slot, deadlineMs, this.#index.capacity, isProtected);
+    if (deadlineMs !== 0 && !isProtected) this.evictableBytes += this.bytesOf(slot);
+  }
+
+  #uncount(slot: number): void {
+    if (this.#expiration.isEvictable(slot)) this.evictableBytes -= this.bytesOf(slot);
+  }
+
+  #hasKeepSuffix(slot: number): boolean {
+    const at = this.keyLength(slot) - KEEP_BYTES.length;
+    return at >= 0 && bytesEqual(KEEP_BYTES, 0, this.keyChunk(slot), this.keyOffset(slot) + at, KEEP_BYTES.length);
   }
 
   #setEphemeral(slot: number, isEphemeral: boolean): void {

@@ -10,6 +10,7 @@ import type { Connection } from './connection/connection.ts';
 import type { Connections } from './connection/connections.ts';
 import type { NodeContext } from './context.ts';
 import { Durability, type Transfer } from './durable/durability.ts';
+import { Evictor } from './eviction/evictor.ts';
 import { Deadlocks } from './locks/deadlocks.ts';
 import { LeaseBoundKeeper } from './locks/lease-bound-keeper.ts';
 import { LockLosses } from './locks/lock-losses.ts';
@@ -66,6 +67,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
   readonly polls: Polls;
   /** Cleanup of expired state, notifications about lost locks, deadlock detection and lease bounds. */
   readonly clearance: Clearance;
+  readonly evictor: Evictor;
   readonly losses: LockLosses;
   readonly deadlocks: Deadlocks;
   readonly leaseBounds: LeaseBoundKeeper;
@@ -84,6 +86,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.leases = new Leases(context, () => this.#invalidateLeases());
     this.largeWrites = new LargeWrites(context);
     this.replicator = new Replicator(context, this.largeWrites);
+    this.evictor = new Evictor(context, this.replicator);
     this.followers = new Followers(context);
     this.partitions = new Partitions(context, this.replicator, this);
     this.#inSync = new InSyncKeeper(context, host.reportUnreachable);
@@ -109,6 +112,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.staleReads.mapChanging();
     this.partitions.clusterMapChanged(clusterMap, before);
     this.durability.clusterMapChanged(clusterMap, before);
+    this.evictor.onSettingsChanged();
     this.#context.ports.turn.wake();
   }
 
@@ -235,10 +239,16 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
 
   /** The memory held by in-flight requests, uploads, snapshots, store batches, hot-key copies and watches, in bytes. */
   get inFlightBytes(): number {
-    let bytes = this.largeWrites.bytes + this.catchUp.bytes + this.parked.bytes + this.strictReads.bytes;
+    const bytes = this.transferBytes + this.parked.bytes + this.strictReads.bytes;
+    return bytes + this.durability.bytes + this.popularKeys.bytes + this.polls.bytes + this.#context.feedBudget.bytes;
+  }
+
+  /** The part of `inFlightBytes` that large values and snapshots use on their way between nodes. */
+  get transferBytes(): number {
+    let bytes = this.largeWrites.bytes + this.catchUp.bytes;
     for (const { uploads } of this.#context.peers) bytes += uploads.bytes;
     for (const replica of this.#context.replicas) bytes += replica?.namedBytes ?? 0;
-    return bytes + this.durability.bytes + this.popularKeys.bytes + this.polls.bytes + this.#context.feedBudget.bytes;
+    return bytes;
   }
 
   // ---- time
@@ -252,6 +262,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.polls.endOfTurn();
     this.strictReads.endOfTurn();
     if (this.handOvers.size > 0) this.handOvers.tick();
+    this.evictor.endOfTurn();
     this.replicator.endOfTurn();
     this.durability.endOfTurn();
     this.leasedAnswers.endOfTurn();
@@ -281,7 +292,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.deadlocks.tick();
     if (isMaintenanceDue) this.leaseBounds.tick();
     this.durability.tick();
-    if (this.parked.size > 0 || this.replicator.pending) ports.turn.wake();
+    if (this.parked.size > 0 || this.replicator.pending || this.evictor.isOn) ports.turn.wake();
   }
 
   #announceAgain(): void {

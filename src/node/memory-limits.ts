@@ -11,6 +11,8 @@ export const PROCESS_BYTES_PER_LIMIT = 1.5;
 export interface MemoryLimits {
   /** Above this usage, the node's status and log show a warning. */
   readonly warning: number;
+  /** With `eviction=ttl`, keys are evicted above this usage. It is below `spare`, so that hot keys are still copied. */
+  readonly eviction: number;
   /** Copies of hot keys are created only below this usage, so that they never cause a write to be rejected. */
   readonly spare: number;
   /**
@@ -24,6 +26,8 @@ export interface MemoryLimits {
   readonly writes: number;
   /** A TTL can be set on an existing key up to this usage. */
   readonly deadlines: number;
+  /** With `eviction=ttl`, uploads of large values are accepted up to this usage while eviction catches up. */
+  readonly uploads: number;
   /** The node accepts snapshots for its normal share of the partitions up to this usage. */
   readonly recovery: number;
   /**
@@ -52,11 +56,13 @@ export function memoryLimitsOf(maxBytes: number): MemoryLimits {
   const copyReserve = Math.max(limit / 8, Math.min(32 * MIB, limit / 2));
   return {
     warning: limit * 0.85,
+    eviction: limit * 0.88,
     spare: limit * 0.9,
     takeover: limit * 0.95,
     full: limit * 0.99,
     writes: limit,
     deadlines: limit * 1.05,
+    uploads: limit * 1.2,
     recovery: limit * 1.25,
     emergency: limit + Math.max(limit / 4, Math.min(64 * MIB, limit * 4)),
     lockReserve: limit * 0.05,

@@ -30,6 +30,10 @@ interface Measured {
 export class NodeMemory {
   /** True if the node had reached its memory limit at the last measurement. */
   full = false;
+  /** The usage that eviction cannot free, or null if eviction is off or the node has no limit. */
+  pinnedBytes: number | null = null;
+  /** The part of the usage that large values and snapshots in transfer had at the last measurement. */
+  transferBytes = 0;
   readonly limits: MemoryLimits;
   /** Calls `measure` with the current state of the node. */
   remeasure: () => void = () => undefined;
@@ -66,6 +70,11 @@ export class NodeMemory {
    */
   get chargedBytes(): number {
     return this.usedBytes - Math.min(this.#copyBytes, this.limits.storeReserve);
+  }
+
+  /** The memory that would be free after evicting every evictable key. It is infinite if `pinnedBytes` is null. */
+  get capacityBytes(): number {
+    return this.pinnedBytes === null ? Number.POSITIVE_INFINITY : Math.max(0, this.limits.full - this.pinnedBytes);
   }
 
   /**

@@ -78,7 +78,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     const control = new ControlPlane(ports, ports.disk, identityOf(settings, incarnation, null), this);
     const context = new NodeContext(settings, ports, incarnation, control);
     this.context = context;
-    this.uploads = new ClientUploads(context);
+    this.uploads = new ClientUploads(context, () => this.dataPlane.evictor);
     this.connections = new Connections(
       context,
       this.uploads,
@@ -99,6 +99,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
         replica?.applyDeferred();
         replica?.log.releaseSpareBytes();
       }
+      context.memory.transferBytes = uploadedBytes - exportBytes + this.dataPlane.transferBytes;
       context.memory.measure(context.replicas, uploadedBytes + this.dataPlane.inFlightBytes, exportBytes);
     };
     const countRejected = (): number => this.requestStats.errors[codes.KV_OUT_OF_MEMORY.wire] as number;

@@ -80,6 +80,8 @@ export interface SettingsChange {
    * Whether TTLs keep running (`count`) or are paused while the cluster is down and its keys exist only in the store.
    */
   readonly ttlDowntime?: 'count' | 'pause';
+  /** With `ttl`, a node near its memory limit evicts the keys that are closest to expiry. The default is `none`. */
+  readonly eviction?: 'none' | 'ttl';
 }
 
 /** A request to remove a member from the cluster. The member's replicas are first moved to other members. */
@@ -187,6 +189,8 @@ export interface ClusterSummary {
     readonly replaceAfterMs?: number;
     /** `count` or `pause`. Nodes older than version 5 omit it, and pause TTLs. */
     readonly ttlDowntime?: string;
+    /** `none` or `ttl`. Nodes older than version 5 omit it, and never evict keys. */
+    readonly eviction?: string;
     /** The settings that an operator has set explicitly, out of `min`, `on-loss` and `replace-after`. */
     readonly asked?: readonly string[];
   };
@@ -314,6 +318,8 @@ export interface SettingsAnswer {
   readonly isDone: boolean;
   /** Repeats the `ttlDowntime` of the request. A node older than version 5 ignores that field and omits this one. */
   readonly ttlDowntime?: string;
+  /** Repeats the `eviction` of the request, for the same reason. */
+  readonly eviction?: string;
 }
 
 /** An alias of `RecoveryAnswer`, retained for compatibility. */

@@ -73,5 +73,4 @@ export const LOCK_DELAY_MS_MAX = 3_600_000;
  */
 export const UNANSWERED_WRITES_MAX = 4096;
 
-/** A key that ends with this text is never evicted. The recipes use it for their state. */
-export const KEEP_SUFFIX = '/.keep';
+export { KEEP_SUFFIX } from '../base/keep-suffix.ts';

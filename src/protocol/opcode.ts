@@ -69,6 +69,7 @@ export const SNAP = 0x534e4150;
 export const SNPD = 0x534e5044;
 export const REPT = 0x52455054;
 export const WISH = 0x57495348;
+export const EVCT = 0x45564354;
 export const LRLS = 0x4c524c53;
 
 // Request forwarding

@@ -22,7 +22,10 @@
  * counted from that time (R12). An `echo` of 0 grants nothing. `version` is the version of the cluster map that the
  * sender has applied.
  *
- *   BEAT   incarnation 8 bytes | flags u8 | version u32 | sent u48 | echo u48
+ *   BEAT   incarnation 8 bytes | flags u8 | version u32 | sent u48 | echo u48 | capacity u48
+ *
+ * `capacity` is present only with `eviction=ttl` and a memory limit. It is the memory that the sender would have free
+ * after evicting every evictable key (C35).
  *
  * The remaining frames are:
  *
@@ -38,6 +41,8 @@
  *          Reports the members that a primary cannot reach (R18).
  *   WISH   partition u16 | epoch u32 | slot u16
  *          The commander's request that a primary hand the partition over to that member.
+ *   EVCT   partition u16 | epoch u32 | operation u32 | bytes u32
+ *          A backup that has applied the log up to that operation requests the eviction of keys of that size (C34).
  *   SNAP   partition u16 | configuration u32 | number u32 | slice …
  *          One chunk of a snapshot, sent on the bulk link (R21). From cluster version 5 on, a frame with number 0
  *          and no slice asks for the digest of the receiver's base copy (S36).
@@ -79,6 +84,7 @@ export const BEAT_VERSION: number = INCARNATION_BYTES + 1;
 export const BEAT_SENT: number = INCARNATION_BYTES + 5;
 export const BEAT_ECHO: number = INCARNATION_BYTES + 11;
 export const BEAT_BYTES: number = INCARNATION_BYTES + 17;
+export const BEAT_CAPACITY_BYTES = 6;
 export const BeatFlag = {
   /**
    * The sender has reached its memory limit, so the primaries that replicate to it must reject writes that need memory.
@@ -91,7 +97,7 @@ export const BeatFlag = {
   vouches: 2,
 } as const;
 
-/** The offsets of the partition and epoch fields with which the CONF, CNFD, LRLS, REPT and WISH frames start. */
+/** The offsets of the partition and epoch fields with which the CONF, CNFD, LRLS, REPT, WISH and EVCT frames start. */
 export const NAMED_PARTITION = 0;
 export const NAMED_EPOCH = 2;
 export const NAMED_REST = 6;

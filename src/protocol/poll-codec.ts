@@ -78,7 +78,7 @@ export const PollStatus = {
   unavailable: 4,
 } as const;
 
-export const EventCause = { written: 0, removed: 1, expired: 2, released: 3 } as const;
+export const EventCause = { written: 0, removed: 1, expired: 2, released: 3, evicted: 4 } as const;
 
 /** Returns the number of value bytes that an event includes if the poll requested values. */
 export function includedBytes(valueLength: number): number {

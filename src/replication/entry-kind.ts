@@ -19,4 +19,6 @@ export const EntryKind = {
   endDelay: 11,
   /** Registers or drops the feed of a watched key or prefix (C7). */
   feed: 15,
+  /** Evicts a key to free memory (C33): the fields of `expireKey`, then the key's deadline u64. */
+  evictKey: 16,
 } as const;

@@ -52,6 +52,11 @@ export class ReplicationLog {
     return this.data.length + (this.#mask + 1) * 32;
   }
 
+  /** The part of `bytes` that is released once the log is empty. */
+  get temporaryBytes(): number {
+    return this.data.length > BYTES_KEPT_MAX ? this.data.length - BYTES_MIN : 0;
+  }
+
   /** The total size of the retained entries. */
   get usedBytes(): number {
     return this.#used;

@@ -12,6 +12,7 @@ import { anything, bytes, flag, OptionTable, text, texts } from '../base/option-
 import type { Address, LogLevel } from '../base/ports.ts';
 import { REPLICAS_MAX } from '../base/replicas.ts';
 import { normalizeSecret, redactCredentials } from '../base/secret.ts';
+import { EVICTION_CHOICES } from '../cluster/record-fields.ts';
 import { INVALID_STORE_URL_TEXT, parseStoreUrl, type StoreLocation } from '../durable/store-url.ts';
 import { KeyvalError } from '../errors.ts';
 import { type HttpOptions, type HttpSettings, httpKinds, httpSettingsOf } from '../http/http-options.ts';
@@ -156,6 +157,11 @@ export interface NodeOptions extends RotationOptions, NodeTlsOptions, HttpOption
    */
   readonly replaceAfterMs?: number;
   /**
+   * What a node does near its memory limit. With `ttl`, it evicts the keys that are closest to expiry. This is a
+   * cluster-wide setting, and the option applies only if the cluster has no explicit value yet. Default: `none`.
+   */
+  readonly eviction?: 'none' | 'ttl';
+  /**
    * The consistency mode for reads that do not specify one. With `strict`, the primary confirms with the other replicas
    * that it is still the primary. With `lease`, it relies on its lease and saves that round trip. Default: `lease`.
    */
@@ -228,6 +234,7 @@ const startNodeTable: OptionTable<NodeOptions> = new OptionTable('startNode', {
   new: flag,
   onLoss: text,
   replaceAfterMs: anything,
+  eviction: text,
   reads: text,
   zone: text,
   witness: flag,
@@ -401,6 +408,9 @@ export function checkNodeOptions(options: NodeOptions, version: string): Checked
       min: options.min ?? null,
       onLoss,
       replaceAfterMs: replaceAfterOf(options.replaceAfterMs),
+      ...(options.eviction === undefined
+        ? {}
+        : { eviction: checkChoice('eviction', options.eviction, EVICTION_CHOICES) }),
     },
     version,
   };

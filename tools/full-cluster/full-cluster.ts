@@ -1,10 +1,11 @@
 /**
  * `npm run full-cluster`: checks that a cluster at its memory limit recovers from restarts and lost nodes without
- * operator intervention.
+ * operator intervention. With `--eviction`, it checks that a cache accepts ten times its memory limit.
  */
 import { machineFacts, machineText } from '../figures.ts';
-import { bytes, runTool, someOf, text, whole } from '../options.ts';
+import { bytes, flag, runTool, someOf, text, whole } from '../options.ts';
 import { present, released } from '../upgrade/versions.ts';
+import { overfillCache, type Round } from './eviction.ts';
 import { recoverFullCluster, type Step } from './recovery.ts';
 
 const MIB = 1024 * 1024;
@@ -18,12 +19,19 @@ await runTool(
       stores: someOf('stores to test', ['sqlite', 'postgres'] as const),
       maxMemory: bytes('memory limit of each node', 256 * MIB, 16 * 1024 * MIB),
       filledBy: text('fill the cluster with the release at this commit, then upgrade it by a full restart', null),
+      eviction: flag('instead, write ten times the limit in keys with a TTL to nodes with --eviction ttl and no store'),
       port: whole('the first port to try', 25_300, 1, 65_000),
     },
   },
-  async ({ stores, maxMemory, filledBy, port }) => {
+  async ({ stores, maxMemory, filledBy, eviction, port }) => {
     await using release = filledBy === null ? null : await released(filledBy);
     console.log(machineText(machineFacts()));
+    if (eviction) {
+      console.log(`\n--eviction ttl, --max-memory ${maxMemory / MIB} MiB`);
+      await overfillCache({ maxMemory, rounds: 10, port, onRound: printRound });
+      console.log('No write was rejected, and no lock or key without a TTL was lost.');
+      return 0;
+    }
     for (const store of stores) {
       console.log(`\n${store}, --max-memory ${maxMemory / MIB} MiB`);
       await recoverFullCluster({ store, maxMemory, port, filledBy: release ?? present, onStep: printStep });
@@ -31,6 +39,15 @@ await runTool(
     return 0;
   },
 );
+
+function printRound({ valueBytes, writes, seconds, fullest, peak, residentBytes, evictedKeys }: Round): void {
+  const rate = `${Math.round(writes / seconds)}`.padStart(7);
+  const used = `${(100 * fullest).toFixed(1)} % of the limit (peak ${(100 * peak).toFixed(1)} %)`;
+  const resident = `${Math.round(residentBytes / MIB)} MiB resident`;
+  console.log(
+    `  ${`${valueBytes}`.padStart(8)} B values ${rate} writes/s; ${used}, ${resident}; ${evictedKeys} evicted`,
+  );
+}
 
 function printStep({ name, seconds, keys, fullest, residentBytes }: Step): void {
   const memory = `${(100 * fullest).toFixed(1)} % of the limit, ${Math.round(residentBytes / MIB)} MiB resident`;

@@ -96,6 +96,14 @@ export const clusterSettings: readonly ClusterSetting[] = [
     shown: ({ ttlDowntime = 'pause' }) => ttlDowntime,
     origin: () => '',
   },
+  {
+    name: 'eviction',
+    rule: 'none or ttl',
+    summary: 'whether the keys closest to expiry are evicted when a node is near its memory limit',
+    change: oneOf(['none', 'ttl'], (eviction) => ({ eviction })),
+    shown: ({ eviction = 'none' }) => eviction,
+    origin: () => '',
+  },
 ];
 
 /**

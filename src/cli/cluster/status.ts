@@ -122,6 +122,7 @@ function headline(best: StatusAnswer | null, serving: number | null): string {
   ];
   if (partitions.copying) lines.push(`${counted(partitions.copying, 'copy', 'copies')} in progress`);
   if (settings.ttlDowntime === 'pause') lines.push('TTLs are paused while the cluster is down (ttl-downtime=pause)');
+  if (settings.eviction === 'ttl') lines.push('Keys with a TTL are evicted near the memory limit (eviction=ttl)');
   if (node.commander !== '') lines.push(canLoseText(cluster));
   for (const zone of cluster.criticalZones ?? [])
     lines.push(

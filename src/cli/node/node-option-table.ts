@@ -223,6 +223,15 @@ export const nodeOptionTable: readonly NodeOption[] = [
     describe: 'how long a node may be down before its replicas are rebuilt on other nodes, at least 1s',
   },
   {
+    name: 'eviction',
+    field: 'eviction',
+    environment: 'KEYVAL_EVICTION',
+    kind: choice(['none', 'ttl']),
+    defaultValue: null,
+    defaultText: 'none',
+    describe: 'what to do near --max-memory (reject writes at the limit, or evict the keys closest to expiry)',
+  },
+  {
     name: 'reads',
     field: 'reads',
     environment: 'KEYVAL_READS',

@@ -59,6 +59,7 @@ const settingsTable: OptionTable<SettingsChange> = new OptionTable('changeSettin
   replaceAfterMs: anything,
   replicas: anything,
   ttlDowntime: text,
+  eviction: text,
 });
 
 /** The options of {@link ClusterAdmin.removeMember}. */
@@ -231,9 +232,15 @@ export class ClusterAdmin {
    */
   async changeSettings(change: SettingsChange): Promise<void> {
     validateOptions(settingsTable, change);
-    const { ttlDowntime } = await this.#proposeAndWait({ command: 'settings', ...change }, 'the settings were');
+    const { ttlDowntime, eviction } = await this.#proposeAndWait(
+      { command: 'settings', ...change },
+      'the settings were',
+    );
     if (ttlDowntime !== change.ttlDowntime) {
       throw new KeyvalError('KV_VERSION', 'ttl-downtime requires cluster version 5; upgrade all nodes first');
+    }
+    if (eviction !== change.eviction) {
+      throw new KeyvalError('KV_VERSION', 'eviction requires cluster version 5; upgrade all nodes first');
     }
   }
 

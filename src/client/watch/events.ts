@@ -12,6 +12,7 @@ const CAUSES: Readonly<Record<number, EventCause>> = {
   [wire.EventCause.written]: 'write',
   [wire.EventCause.removed]: 'delete',
   [wire.EventCause.expired]: 'expire',
+  [wire.EventCause.evicted]: 'evict',
   [wire.EventCause.released]: 'release',
 };
 

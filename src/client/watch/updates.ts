@@ -38,10 +38,11 @@ interface WatchFields extends MirrorOptions {
  * - `list`: the key already existed when the keys were listed after a reset.
  * - `delete`: a client deleted the key.
  * - `expire`: the key's TTL ended.
+ * - `evict`: the key was evicted before its TTL ended, because a node was near its memory limit.
  * - `release`: the key was ephemeral, and its lock was released or lost.
  * - `reset`: only in a mirror: the key no longer existed when the keys were listed after a reset.
  */
-export type EventCause = 'write' | 'list' | 'delete' | 'expire' | 'release' | 'reset';
+export type EventCause = 'write' | 'list' | 'delete' | 'expire' | 'evict' | 'release' | 'reset';
 
 /** A change to one key. */
 export interface WatchEvent<V> {

@@ -84,6 +84,7 @@ export function clusterSummary(clusterMap: ClusterMap, { voters }: ControlStatus
       primaries: settings.primaries,
       replaceAfterMs: replaceAfterOf(clusterMap),
       ttlDowntime: settings.countsDowntime ? 'count' : 'pause',
+      eviction: settings.eviction ?? 'none',
       asked: [
         ...(settings.min === 0 ? [] : ['min']),
         ...(settings.onLoss === 'auto' ? [] : ['on-loss']),

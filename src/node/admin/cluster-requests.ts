@@ -129,12 +129,13 @@ export function requestOf(body: Uint8Array): ClusterRequest {
       return { command: 'transfer', partition, ...(to === undefined ? {} : { to }) };
     }
     case 'settings': {
-      const { min, onLoss, primaries, replaceAfterMs, replicas, ttlDowntime } = request;
+      const { min, onLoss, primaries, replaceAfterMs, replicas, ttlDowntime, eviction } = request;
       const isMin = min === undefined || min === 'auto' || (isIndex(min) && min > 0);
       const isTime = replaceAfterMs === undefined || replaceAfterMs === 'auto' || isIndex(replaceAfterMs);
       if (!isMin || !isLossSetting(onLoss) || !isPrimaryChoice(primaries) || !isTime) throw malformed();
       if (replicas !== undefined && !isIndex(replicas)) throw malformed();
       if (ttlDowntime !== undefined && ttlDowntime !== 'count' && ttlDowntime !== 'pause') throw malformed();
+      if (eviction !== undefined && eviction !== 'none' && eviction !== 'ttl') throw malformed();
       return {
         command: 'settings',
         ...(min === undefined ? {} : { min }),
@@ -143,6 +144,7 @@ export function requestOf(body: Uint8Array): ClusterRequest {
         ...(replaceAfterMs === undefined ? {} : { replaceAfterMs }),
         ...(replicas === undefined ? {} : { replicas }),
         ...(ttlDowntime === undefined ? {} : { ttlDowntime }),
+        ...(eviction === undefined ? {} : { eviction }),
       };
     }
     case 'remove': {
@@ -301,7 +303,7 @@ function successorOf(clusterMap: ClusterMap, { primary, isr, target }: MapPartit
 
 function settings(
   host: ClusterHost,
-  { min, onLoss, primaries, replaceAfterMs, replicas, ttlDowntime }: SettingsChange,
+  { min, onLoss, primaries, replaceAfterMs, replicas, ttlDowntime, eviction }: SettingsChange,
 ): SettingsAnswer {
   if (replicas !== undefined && (replicas < 1 || replicas > REPLICAS_MAX)) {
     throw new KeyvalError('KV_USAGE', `replicas must be from 1 to ${REPLICAS_MAX}, got ${replicas}`);
@@ -323,8 +325,9 @@ function settings(
     primaries: primaries ?? null,
     replaceAfterMs: replaceAfterMs === 'auto' ? 0 : (replaceAfterMs ?? null),
     ...(ttlDowntime === undefined ? {} : { countsDowntime: ttlDowntime === 'count' }),
+    ...(eviction && { eviction }),
   });
-  return ttlDowntime === undefined ? answer : { ...answer, ttlDowntime };
+  return { ...answer, ...(ttlDowntime && { ttlDowntime }), ...(eviction && { eviction }) };
 }
 
 /**

@@ -43,9 +43,15 @@ export class MemoryReport {
   }
 
   get state(): MemoryState {
-    const { full, chargedBytes, limits } = this.#context.memory;
-    if (full) return 'full';
-    return chargedBytes >= limits.warning ? 'high' : 'ok';
+    const { chargedBytes, pinnedBytes, limits } = this.#context.memory;
+    if (this.#isFull) return 'full';
+    return (pinnedBytes ?? chargedBytes) >= limits.warning ? 'high' : 'ok';
+  }
+
+  /** True if the node has reached its limit, and eviction is off or cannot free enough memory for a write. */
+  get #isFull(): boolean {
+    const { full, pinnedBytes, capacityBytes } = this.#context.memory;
+    return full && (pinnedBytes === null || capacityBytes < INLINE_VALUE_BYTES_MAX);
   }
 
   get rejectedRequests(): number {
@@ -55,9 +61,10 @@ export class MemoryReport {
   /** Returns why a partition rejects writes for lack of memory, or null if it accepts them. */
   writeObstacle(partition: PartitionPrimary): string | null {
     const { memory, members } = this.#context;
-    const isFull = memory.full && memory.chargedBytes + INLINE_VALUE_BYTES_MAX > memory.limits.writes;
+    const isFull = this.#isFull && memory.chargedBytes + INLINE_VALUE_BYTES_MAX > memory.limits.writes;
     const follower = fullFollowerOf(partition, members);
-    if (!isFull && follower === null) return null;
+    const isEvicting = follower !== null && Number.isFinite(follower.capacityBytes) && follower.capacityBytes > 0;
+    if (!isFull && (follower === null || isEvicting)) return null;
     const who = isFull ? 'this node' : `replica ${follower?.name}`;
     return `partition ${partition.id}: ${who} has reached --max-memory; delete keys or raise the limit`;
   }
@@ -87,8 +94,8 @@ export class MemoryReport {
 
   #logLevel(): void {
     const { memory, log, settings } = this.#context;
-    const { chargedBytes: usedBytes, limits } = memory;
-    const isHigh = usedBytes >= limits.warning * (this.#hasWarned ? CLEARED_SHARE : 1);
+    const { chargedBytes: usedBytes, pinnedBytes, limits } = memory;
+    const isHigh = (pinnedBytes ?? usedBytes) >= limits.warning * (this.#hasWarned ? CLEARED_SHARE : 1);
     if (isHigh === this.#hasWarned) return;
     this.#hasWarned = isHigh;
     const fields = { usedBytes, maxBytes: settings.memoryBytesMax };

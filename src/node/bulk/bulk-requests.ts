@@ -22,6 +22,7 @@ import type { Connection } from '../connection/connection.ts';
 import { lateness, malformedText, type Refusal, STOPPING } from '../connection/refusals.ts';
 import { replyFail } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
+import type { Evictor } from '../eviction/evictor.ts';
 import type { BulkWriter } from '../ports.ts';
 import { Load } from './load.ts';
 import { RowWindow } from './row-window.ts';
@@ -60,6 +61,7 @@ const REPLY_MARGIN_MS_MAX = 500;
 
 export class BulkRequests {
   readonly #context: NodeContext;
+  readonly #evictor: Evictor | null;
   readonly #loads: Set<Load> = new Set();
   /** The round-robin queue of LOAD requests that have rows left to start. Each request appears at most once. */
   readonly #ready: FixedQueue<Load> = new FixedQueue();
@@ -72,7 +74,8 @@ export class BulkRequests {
   #whenIdle: (() => void) | null = null;
   readonly #turn: () => void;
 
-  constructor(context: NodeContext) {
+  constructor(context: NodeContext, evictor: Evictor | null = null) {
+    this.#evictor = evictor;
     this.#context = context;
     this.#turn = (): void => this.#endOfTurn();
   }
@@ -118,7 +121,10 @@ export class BulkRequests {
       return ['KV_OVERLOADED', `this connection already has ${own} loads in progress; wait for one to finish`];
     // The chunk needs memory first as text and then as parsed rows, which are never larger than the text.
     if (!this.#context.memory.admit(length))
-      return ['KV_OUT_OF_MEMORY', 'this node does not have enough free memory for the chunk'];
+      return [
+        this.#evictor?.onRejected(length) ?? 'KV_OUT_OF_MEMORY',
+        'this node does not have enough free memory for the chunk',
+      ];
     return null;
   }
 

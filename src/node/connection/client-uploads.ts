@@ -2,8 +2,11 @@
  * Tracks the large values that clients are uploading in chunks, per connection. The total announced size is capped so
  * that clients cannot exhaust the node's memory by announcing values, and stalled uploads are discarded.
  */
+import { KeyvalError } from '../../errors.ts';
 import type { NodeContext } from '../context.ts';
+import type { Evictor } from '../eviction/evictor.ts';
 import type { Connection } from './connection.ts';
+import { evictionText } from './texts.ts';
 import { Uploads } from './uploads.ts';
 
 /** The maximum number of concurrent uploads per connection. */
@@ -20,10 +23,12 @@ const SWEEP_MS = 1000;
 
 export class ClientUploads {
   readonly #context: NodeContext;
+  readonly #evictor: () => Evictor;
   readonly #uploads: Map<number, Uploads> = new Map();
   #lastSweepMs = 0;
 
-  constructor(context: NodeContext) {
+  constructor(context: NodeContext, evictor: () => Evictor) {
+    this.#evictor = evictor;
     this.#context = context;
   }
 
@@ -48,8 +53,12 @@ export class ClientUploads {
     return uploads;
   }
 
+  /** @throws KeyvalError KV_OVERLOADED or KV_OUT_OF_MEMORY if eviction is on and the value does not fit now. */
   #reserve(bytes: number): boolean {
-    return this.bytes + bytes <= UPLOADED_BYTES_MAX && this.#context.memory.admit(bytes);
+    if (this.bytes + bytes > UPLOADED_BYTES_MAX) return false;
+    const code = this.#evictor().admitUpload(bytes);
+    if (code !== null && this.#evictor().isOn) throw new KeyvalError(code, evictionText(code));
+    return code === null;
   }
 
   drop(connection: Connection, upload: number): void {

@@ -21,6 +21,12 @@ export function refusalText(code: Code): string {
   return 'this session or partition has too many requests in flight; retry later';
 }
 
+/** Returns the error message for a write that was rejected with `code` for lack of memory while eviction is on. */
+export function evictionText(code: Code): string {
+  if (code === 'KV_OVERLOADED') return 'a replica is evicting keys to free memory for the write; retry later';
+  return 'the write does not fit into the --max-memory of a replica, and not enough evictable keys are left to make room; only keys with a TTL are evicted, so delete other keys or raise the limit';
+}
+
 /** Returns the error message for a partition that cannot accept another session. */
 export function sessionsText(partition: number, sessions: number): string {
   return `partition ${partition} has ${sessions} sessions and cannot accept another one right now`;

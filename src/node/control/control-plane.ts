@@ -403,6 +403,7 @@ export class ControlPlane implements BootstrapHost {
       ['--min', own.min, settings.min === 0 ? 'auto' : settings.min],
       ['--on-loss', settings.clusterVersion < SETTINGS_VERSION ? null : own.onLoss, settings.onLoss],
       ['--replace-after', settings.replaceAfterMs === 0 ? null : (own.replaceAfterMs ?? null), settings.replaceAfterMs],
+      ['--eviction', settings.eviction === undefined ? null : (own.eviction ?? null), settings.eviction],
     ] as const;
     for (const [option, ifPresent, kept] of options) {
       const isIgnored = ifPresent !== null && ifPresent !== kept;

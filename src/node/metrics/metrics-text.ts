@@ -57,6 +57,11 @@ function writeProcessMetrics(out: Exposition, node: Node): void {
   out.gauge('process_resident_memory_bytes', 'Resident set size of the process.', residentBytes);
   out.gauge('keyval_memory_used_bytes', 'Memory that counts against --max-memory.', memory.usedBytes);
   out.gauge(
+    'keyval_memory_unevictable_bytes',
+    'The used memory that eviction cannot free, which is all of it while eviction is off.',
+    memory.pinnedBytes ?? memory.usedBytes,
+  );
+  out.gauge(
     'keyval_memory_limit_bytes',
     'The value of --max-memory, or 0 if there is no limit.',
     settings.memoryBytesMax,
@@ -124,6 +129,11 @@ function writeKeyAndLockMetrics(out: Exposition, node: Node): void {
     'keyval_keys',
     'Keys in the partitions for which this node is primary.',
     sum(node, ({ state }) => state.keys.size),
+  );
+  out.counter(
+    'keyval_evicted_keys_total',
+    'Keys that this node has evicted as a primary to free memory.',
+    node.dataPlane.evictor.evictedKeys,
   );
   out.gauge(
     'keyval_locks_held',

@@ -10,6 +10,8 @@ export const KeyChange = {
   ttl: 3,
   /** The ephemeral key was removed because its lock is no longer held. */
   released: 4,
+  /** The key was removed before its TTL ended, to free memory. */
+  evicted: 5,
 } as const;
 
 /**

@@ -11,6 +11,7 @@ import { hasFlag, payloadExcess, uploadIn, WriteFlag } from '../../protocol/writ
 import { EntryKind } from '../../replication/entry-kind.ts';
 import * as layout from '../../replication/entry-layout.ts';
 import { ENTRY_HEAD_BYTES } from '../../replication/replication-log.ts';
+import { EVICT_DEADLINE_BYTES } from '../operations/evict.ts';
 
 const REVISION_BYTES = 8;
 
@@ -30,6 +31,11 @@ export function isEntry(bytes: Uint8Array, start: number, end: number): boolean 
     case EntryKind.expireKey:
     case EntryKind.endDelay:
       return length > layout.EXPIRE_KEY && hasKey(readU16(bytes, body + layout.EXPIRE_KEY_LENGTH), length);
+    case EntryKind.evictKey:
+      return (
+        length > layout.EXPIRE_KEY &&
+        hasKey(readU16(bytes, body + layout.EXPIRE_KEY_LENGTH), length - EVICT_DEADLINE_BYTES)
+      );
     case EntryKind.attach:
       return isAttach(bytes, start + layout.ENTRY_REQUEST, end);
     case EntryKind.feed:

@@ -1,7 +1,7 @@
 /**
  * Expires keys on a partition's primary (R23). Each expiry is appended to the log like a write, and the key is removed
  * only when that entry commits. Many expiries can be in flight at once, so their throughput does not depend on
- * replication latency.
+ * replication latency. Evictions are appended and tracked in the same way (C33).
  */
 import { writeU16, writeU32 } from '../../base/bytes.ts';
 import { FixedQueue } from '../../base/fixed-queue.ts';
@@ -9,6 +9,8 @@ import type { KeyTable } from '../../keyspace/key-table.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
 import { EXPIRE_KEY, EXPIRE_KEY_LENGTH } from '../../replication/entry-layout.ts';
 import type { Primary } from '../../replication/primary.ts';
+import type { ReplicationLog } from '../../replication/replication-log.ts';
+import { EVICT_DEADLINE_BYTES, writeEvictDeadline } from '../operations/evict.ts';
 
 /**
  * The maximum number of uncommitted background expiries per partition. Expiries that a request triggers may exceed it.
@@ -23,13 +25,17 @@ const due: Int32Array = new Int32Array(EXPIRIES_IN_FLIGHT_MAX);
 export class KeyExpiry {
   readonly #keys: KeyTable;
   readonly #primary: Primary;
+  readonly #log: ReplicationLog;
   /** Maps the slot of each key whose expiry is in flight to the log position of that expiry. */
   readonly #pending: Map<number, number> = new Map();
   /** The slots of the keys whose expiry is in flight, in log order. */
   readonly #slots: FixedQueue<number> = new FixedQueue();
   #body: Uint8Array = new Uint8Array(EXPIRE_KEY);
+  /** The operation number of the last eviction entry of this epoch, or 0. */
+  #lastEviction = 0;
 
-  constructor(keys: KeyTable, primary: Primary) {
+  constructor(keys: KeyTable, primary: Primary, log: ReplicationLog) {
+    this.#log = log;
     this.#keys = keys;
     this.#primary = primary;
   }
@@ -70,20 +76,44 @@ export class KeyExpiry {
   }
 
   /**
-   * Appends an expiry entry for the key in `slot` and returns its log position. The key's TTL must have ended, and no
-   * expiry for it may be in flight.
+   * Appends eviction entries for the keys closest to expiry that use about `bytes`, and returns their number.
+   * `seenOperation` is the last operation that the requesting replica has applied. If it precedes an eviction, the
+   * request is ignored, because that eviction may already free the memory (C34).
    */
-  append(slot: number, nowMs: number): number {
+  appendEvictions(bytes: number, seenOperation: number, nowMs: number): number {
+    if (seenOperation < this.#lastEviction) return 0;
+    const keys = this.#keys;
+    let appended = 0;
+    let keyBytes = 0;
+    for (let left = bytes; left > 0 && appended < EXPIRIES_IN_FLIGHT_MAX && keyBytes < BATCH_BYTES_MAX; ) {
+      const slot = this.#primary.exhausted ? -1 : keys.victims.take();
+      if (slot < 0) break;
+      left -= keys.bytesOf(slot);
+      if (this.#pending.has(slot)) continue;
+      this.#lastEviction = this.#log.operation(this.append(slot, nowMs, EntryKind.evictKey)) >>> 0;
+      appended += 1;
+      keyBytes += keys.keyLength(slot);
+    }
+    keys.victims.restore();
+    return appended;
+  }
+
+  /**
+   * Appends an expiry or eviction entry for the key in `slot` and returns its log position. No such entry for it may be
+   * in flight. For an expiry, the key's TTL must have ended.
+   */
+  append(slot: number, nowMs: number, kind: number = EntryKind.expireKey): number {
     const keys = this.#keys;
     const keyLength = keys.keyLength(slot);
-    const length = EXPIRE_KEY + keyLength;
+    const length = EXPIRE_KEY + keyLength + (kind === EntryKind.evictKey ? EVICT_DEADLINE_BYTES : 0);
     if (length > this.#body.length) this.#body = new Uint8Array(length);
     const body = this.#body;
     writeU32(body, 0, keys.epoch(slot));
     writeU32(body, 4, keys.operation(slot));
     writeU16(body, EXPIRE_KEY_LENGTH, keyLength);
     keys.copyKey(slot, body, EXPIRE_KEY);
-    const position = this.#primary.append(EntryKind.expireKey, nowMs, body, 0, length);
+    if (kind === EntryKind.evictKey) writeEvictDeadline(body, EXPIRE_KEY + keyLength, keys.deadlineMs(slot));
+    const position = this.#primary.append(kind, nowMs, body, 0, length);
     this.#pending.set(slot, position);
     this.#slots.push(slot);
     return position;

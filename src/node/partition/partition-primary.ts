@@ -16,12 +16,14 @@ import { operationOfEntry, WriteKind, writesKey } from '../../protocol/operation
 import { tooEarlyText } from '../../protocol/too-early.ts';
 import {
   converts,
+  hasFlag,
   keyEndOf,
   skipsGrace,
   WRITE_ATTACH_EPOCH,
   WRITE_KEY,
   WRITE_LOWEST_UNANSWERED,
   WRITE_SEQUENCE,
+  WriteFlag,
 } from '../../protocol/write.ts';
 import type { Attachment } from '../../replication/attachment.ts';
 import { ATTACHMENTS_MAX } from '../../replication/attachments.ts';
@@ -33,7 +35,7 @@ import { Primary } from '../../replication/primary.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
 import { type ReplyTarget, replyFail, replyMoved } from '../connection/reply.ts';
 import { attachmentIn, rejectIfForeignAttachment } from '../connection/session-ownership.ts';
-import { NO_COMMANDER_TEXT, NO_SESSION_TEXT, refusalText, sessionsText } from '../connection/texts.ts';
+import { evictionText, NO_COMMANDER_TEXT, NO_SESSION_TEXT, refusalText, sessionsText } from '../connection/texts.ts';
 import type { NodeContext } from '../context.ts';
 import type { DurablePartition } from '../durable/durable-partition.ts';
 import { PrimaryLocks } from '../locks/primary-locks.ts';
@@ -69,6 +71,7 @@ export class PartitionPrimary {
   readonly reads: PartitionReads;
   readonly locks: PrimaryLocks;
   readonly sessionEnds: SessionEnds;
+  readonly expiry: KeyExpiry;
   /** True if the partition is scheduled for replication at the end of this event-loop turn. */
   dirty = false;
   /** The commit point that was last sent to the followers. */
@@ -99,7 +102,6 @@ export class PartitionPrimary {
   /** The log time up to which expired keys are being removed. Each tick advances it. */
   #clearedUntilMs = 0;
   readonly #retries: Retries;
-  readonly #expiry: KeyExpiry;
   readonly #sessions: PartitionSessions;
 
   /** Starts a new epoch as primary. The caller then adds the followers. */
@@ -121,7 +123,7 @@ export class PartitionPrimary {
     this.reads = new PartitionReads(this, context, host, this.lease);
     this.sessionEnds = new SessionEnds(state.attachments, state.locks, this.primary, this);
     this.#sessions = new PartitionSessions(state.attachments, this.primary, this);
-    this.#expiry = new KeyExpiry(state.keys, this.primary);
+    this.expiry = new KeyExpiry(state.keys, this.primary, kept.log);
     this.locks = new PrimaryLocks(this, host.losses);
     this.#retries = new Retries(this, this.locks.waits, this.locks.grants);
     state.attachments.forgetEpoch();
@@ -250,7 +252,7 @@ export class PartitionPrimary {
 
   /** The number of unapplied log entries that expire keys. */
   get expiring(): number {
-    return this.#expiry.inFlight;
+    return this.expiry.inFlight;
   }
 
   /**
@@ -259,8 +261,8 @@ export class PartitionPrimary {
    */
   expire(slot: number): number {
     if (!this.writable) return -1;
-    const pending = this.#expiry.pending(slot);
-    return pending < 0 ? this.#expiry.append(slot, this.logTimeMs()) : pending;
+    const pending = this.expiry.pending(slot);
+    return pending < 0 ? this.expiry.append(slot, this.logTimeMs()) : pending;
   }
 
   // ---- writes
@@ -286,6 +288,12 @@ export class PartitionPrimary {
     if (gate?.rejectIfStalled(to, messageId)) return false;
     const lowestUnanswered = readI32(bytes, start + WRITE_LOWEST_UNANSWERED);
     const refusal = this.#checkAdmission(kind, attachment, sequence, lowestUnanswered, bytes, start, end);
+    if (refusal === 'KV_OUT_OF_MEMORY')
+      return this.rejectForMemory(
+        to,
+        messageId,
+        bytesAddedBy(operationOfEntry(kind) as OperationRow, bytes, start, end),
+      );
     if (refusal !== null) return reject(to, messageId, refusal, this.#refusalText(refusal));
     if (!this.#expireDueKeys(kind, bytes, start, end)) return this.refuseNow(to, messageId);
     if (kind === WriteKind.acquire) this.sessionEnds.onLockRequested(bytes, start);
@@ -308,6 +316,13 @@ export class PartitionPrimary {
   #gateFor(kind: number, bytes: Uint8Array, start: number): DurablePartition | null {
     const { gate } = this.kept;
     return gate !== null && writesKey(operationOfEntry(kind), bytes, start) ? gate : null;
+  }
+
+  /** Rejects a write that needs `bytes` of memory, with an error that clients retry if eviction can free them (C35). */
+  rejectForMemory(to: ReplyTarget, messageId: number, bytes: number): false {
+    const { evictor } = this.#host;
+    const code = evictor.onRejected(bytes, this);
+    return reject(to, messageId, code, evictor.isOn ? evictionText(code) : refusalText(code));
   }
 
   #refusalText(code: Code): string {
@@ -344,6 +359,8 @@ export class PartitionPrimary {
    */
   #hasRoom(row: OperationRow, bytes: Uint8Array, start: number, end: number): boolean {
     const { followers } = this.#host;
+    // An uploaded value was admitted before it was sent to the backups, and is already in their memory.
+    if (this.#host.evictor.isOn && hasFlag(bytes, start, WriteFlag.uploaded)) return true;
     const needed = bytesAddedBy(row, bytes, start, end);
     if (row.memory === 'lock') return followers.hasRoomForLock(needed, this);
     if (row.memory !== 'deadline') return needed === 0 || followers.hasRoom(needed, this);
@@ -406,19 +423,20 @@ export class PartitionPrimary {
       const kind = log.kind(position);
       state.apply(log, position);
       this.#reply(kind, position);
-      if (kind === EntryKind.expireKey) this.#expiryApplied(position);
+      if (kind === EntryKind.evictKey) this.#host.evictor.onApplied(state.status === ApplyStatus.evicted);
+      if (kind === EntryKind.expireKey || kind === EntryKind.evictKey) this.#expiryApplied(position);
       else if (kind === WriteKind.atomic) this.#context.transactions.record(state);
     }
   }
 
   #expiryApplied(position: number): void {
-    this.#expiry.applied(position);
+    this.expiry.applied(position);
     this.#expiriesApplied = true;
     this.#context.ports.turn.wake();
   }
 
   #clearMore(): void {
-    if (this.sessionEnds.isReady || this.#expiry.hasMore(this.#clearedUntilMs)) this.clearSoon();
+    if (this.sessionEnds.isReady || this.expiry.hasMore(this.#clearedUntilMs)) this.clearSoon();
   }
 
   clearSoon(): void {
@@ -429,7 +447,7 @@ export class PartitionPrimary {
   clearDue(most: number): number {
     if (!this.writable) return 0;
     let cleared = this.sessionEnds.clear(most);
-    if (cleared < most) cleared += this.#expiry.appendDue(this.#clearedUntilMs, this.logTimeMs(), most - cleared);
+    if (cleared < most) cleared += this.expiry.appendDue(this.#clearedUntilMs, this.logTimeMs(), most - cleared);
     if (this.locks.permits.hasWork) cleared += this.locks.permits.appendDue(this.logTimeMs());
     if (cleared > 0) this.changed();
     return cleared;
@@ -463,7 +481,7 @@ export class PartitionPrimary {
       return replyFail(to, messageId, 'KV_OVERLOADED', sessionsText(this.id, size));
     }
     if (!this.#host.followers.hasRoomForSession(this)) {
-      return replyFail(to, messageId, 'KV_OUT_OF_MEMORY', sessionsText(this.id, size));
+      return replyFail(to, messageId, this.#host.evictor.onRejected(0, this), sessionsText(this.id, size));
     }
     // An already attached client counts its lease from when it sent this request, so the session must not expire before
     // the entry is applied (L3).

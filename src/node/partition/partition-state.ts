@@ -23,6 +23,7 @@ import { isBeyondWindow, type Outcomes, RECORDS_MAX, RecordStatus } from '../../
 import type { ReplicationLog } from '../../replication/replication-log.ts';
 import { LockEntries } from '../locks/lock-entries.ts';
 import { rejectIfEphemeral, removeEphemeral } from '../operations/ephemeral.ts';
+import { applyEviction } from '../operations/evict.ts';
 import { applyWrite } from '../operations/index.ts';
 import { KeyChange, KeyListeners } from '../operations/key-listeners.ts';
 import type { StoredDifference } from '../snapshot/base-copy.ts';
@@ -57,6 +58,8 @@ export const ApplyStatus = {
   notHolder: 15,
   isEphemeral: 16,
   otherLimit: 17,
+  /** The internal entry has evicted its key. */
+  evicted: 18,
 } as const;
 
 const NONE = -1;
@@ -170,6 +173,9 @@ export class PartitionState {
         return this.#detach();
       case EntryKind.expireKey:
         return this.#expireKey();
+      case EntryKind.evictKey:
+        if (applyEviction(this)) this.status = ApplyStatus.evicted;
+        return;
       case EntryKind.cancel:
         return this.#cancel();
       case EntryKind.endDelay:

@@ -1,5 +1,6 @@
 /** The interface between a partition's primary and the node that hosts it. */
 import type { ReplyTarget } from '../connection/reply.ts';
+import type { Evictor } from '../eviction/evictor.ts';
 import type { LockLosses } from '../locks/lock-losses.ts';
 import type { Followers } from '../replication/followers.ts';
 import type { LargeWrites } from '../replication/large-writes.ts';
@@ -29,6 +30,7 @@ export interface PrimaryHost {
     Followers,
     'hasRoom' | 'hasRoomForLock' | 'hasRoomForSession' | 'obstacle' | 'shouldRetainLogFor'
   >;
+  readonly evictor: Pick<Evictor, 'isOn' | 'onRejected' | 'onApplied'>;
   readonly largeWrites: Pick<LargeWrites, 'discardUpload'>;
   readonly clearance: Pick<Clearance, 'wait'>;
   readonly leasedAnswers: Pick<LeasedAnswers, 'may' | 'mayNow'>;

@@ -47,6 +47,7 @@ export class Leases {
     frames.u32(clusterMap?.version ?? 0);
     frames.u48(Math.max(1, Math.floor(nowMs * 1000)));
     frames.u48(grants ? peer.lease.heardSent : 0);
+    if (memory.pinnedBytes !== null) frames.u48(Math.min(Math.floor(memory.capacityBytes), 2 ** 48 - 1));
     frames.end();
     if (!grants) return;
     peer.lease.heardSent = 0;

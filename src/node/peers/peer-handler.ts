@@ -100,6 +100,7 @@ export class PeerHandler implements FrameHandler {
       case op.LRLS:
       case op.REPT:
       case op.WISH:
+      case op.EVCT:
         return this.#onPartitionFrame(peer, connection);
       case op.RBEA:
         this.#check(this.#context.control.frame(peer.name, opcode, buffer, bodyStart, bodyEnd), connection);
@@ -135,6 +136,10 @@ export class PeerHandler implements FrameHandler {
     const rest = bodyStart + codec.NAMED_REST;
     if (opcode === op.CNFD) return dataPlane.strictReads.confirmed(peer, partition, epoch, messageId);
     if (opcode === op.LRLS) return dataPlane.partitions.released(partition, epoch);
+    if (opcode === op.EVCT) {
+      if (bodyEnd - rest < 8) return this.#check(false, connection);
+      return dataPlane.evictor.onRequest(peer, partition, epoch, buffer, rest);
+    }
     if (opcode === op.WISH) {
       if (bodyEnd - rest < 2) return this.#check(false, connection);
       return void dataPlane.handOvers.begin(partition, readU16(buffer, rest));
@@ -229,6 +234,8 @@ export class PeerHandler implements FrameHandler {
     if (bodyEnd - bodyStart < codec.BEAT_BYTES) return this.#malformed(connection, 'BEAT');
     const flags = buffer[bodyStart + codec.BEAT_FLAGS] as number;
     peer.memoryFull = (flags & codec.BeatFlag.memoryFull) !== 0;
+    const hasCapacity = bodyEnd - bodyStart >= codec.BEAT_BYTES + codec.BEAT_CAPACITY_BYTES;
+    peer.capacityBytes = hasCapacity ? readU48(buffer, bodyStart + codec.BEAT_BYTES) : Number.POSITIVE_INFINITY;
     const version = readU32(buffer, bodyStart + codec.BEAT_VERSION);
     const sent = readU48(buffer, bodyStart + codec.BEAT_SENT);
     const echo = readU48(buffer, bodyStart + codec.BEAT_ECHO);

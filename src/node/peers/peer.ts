@@ -54,6 +54,8 @@ export class Peer {
   reason = 'not connected yet';
   /** True if the peer has reached its memory limit. */
   memoryFull = false;
+  /** The memory that the peer would have free after evicting every evictable key, if it has reported that. */
+  capacityBytes: number = Number.POSITIVE_INFINITY;
   /**
    * The uploaded large values that the peer should discard: values of failed writes (`pieceDrops`) and of log entries
    * that it will not receive (`entryDrops`).

@@ -85,6 +85,9 @@ export class Followers {
     if (peer.control !== null && peer.state !== 'silent') {
       return logBytes <= PENDING_BYTES_MAX || this.#holdsWritesFor(follower);
     }
+    // With eviction, writers wait for memory, so a log that no follower is reading must not occupy it (C35).
+    const { pinnedBytes, chargedBytes, limits } = this.#context.memory;
+    if (pinnedBytes !== null && chargedBytes > limits.spare) return false;
     if (peer.control !== null) return logBytes <= RETAINED_FOR_ABSENT_BYTES;
     return logBytes <= RETAINED_FOR_ABSENT_BYTES && this.#context.nowMs - peer.lostAtMs < EXPECTED_BACK_MS;
   }

@@ -94,7 +94,7 @@ export class RequestHandler implements FrameHandler {
     this.#shift = partitionShift(context.partitionCount);
     this.#uploads = host.uploads;
     this.#wholePartitions = new WholePartitionRequests(context, poolWork(context.ports.workers, context.ports.timers));
-    this.#bulk = new BulkRequests(context);
+    this.#bulk = new BulkRequests(context, host.dataPlane.evictor);
     this.#operatorLocks = new OperatorLockRequests(context);
   }
 
@@ -282,6 +282,7 @@ export class RequestHandler implements FrameHandler {
         'the uploaded value is missing or incomplete; upload it again (STGE)',
       );
     }
+    if (this.#host.dataPlane.evictor.rejectIfBackupFull(primary, from, messageId, value.length)) return;
     this.#host.dataPlane.largeWrites.begin(primary, kind, from, messageId, bytes.slice(start, end), value);
   }
 

@@ -22,6 +22,7 @@ const CAUSES: Readonly<Record<number, number>> = {
   [KeyChange.written]: codec.EventCause.written,
   [KeyChange.removed]: codec.EventCause.removed,
   [KeyChange.expired]: codec.EventCause.expired,
+  [KeyChange.evicted]: codec.EventCause.evicted,
   [KeyChange.released]: codec.EventCause.released,
 };
 

@@ -55,6 +55,8 @@ export class Seat {
   readonly disk: SimDisk;
   readonly store: MachineStore;
   isWitness = false;
+  /** Replaces the cluster's memory limit for this machine. */
+  memoryBytesMax: number | null = null;
   incarnation: NodeIncarnation | null = null;
   incarnations = 0;
   /** True if the machine is permanently out of service, so its node is never started again. */
@@ -260,7 +262,7 @@ export class SimCluster {
       partitions,
       replicas,
       secret,
-      memoryBytesMax,
+      memoryBytesMax: seat.memoryBytesMax ?? memoryBytesMax,
       connectionsMax,
       version: 'simulated',
     };

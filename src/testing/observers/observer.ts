@@ -5,6 +5,7 @@
  *   - After a replica applies an entry: all in-sync replicas have the entry (R5), all replicas apply the same
  *     sequence (R6), the primary applied it first, and the lock invariants hold.
  *   - On each append: the in-sync set is large enough (R7), and the epoch's first entry is committed (R11).
+ *   - For each eviction: the setting is on when it is appended, and it removes no protected key (C33).
  *   - When a node becomes primary: no other node is primary in the same epoch (R1).
  *   - After each event of a node: no commit index has decreased.
  *   - Once per virtual second: queues and logs are within their limits, and replicas at the same revision
@@ -27,6 +28,7 @@ import type { Seat, SimCluster } from '../cluster/sim-cluster.ts';
 import type { Counters } from '../world/counters.ts';
 import { MapWatch } from './cluster-map-watch.ts';
 import { DeadlockWatch } from './deadlock-watch.ts';
+import { protectedKeyOf } from './eviction-check.ts';
 import { LockObserver } from './lock-observer.ts';
 import { digestOf } from './replica-digest.ts';
 import { SilenceWatch } from './silence-watch.ts';
@@ -148,7 +150,13 @@ export class Observer {
     const append = partition.primary.append.bind(partition.primary);
     partition.primary.append = (kind, timeMs, source, start, end): number => {
       this.#checkAppend(seat, node, partition, kind);
-      return append(kind, timeMs, source, start, end);
+      const position = append(kind, timeMs, source, start, end);
+      if (kind === EntryKind.evictKey && node.clusterMap?.settings.eviction !== 'ttl')
+        this.#fail('C33', `partition ${id}: ${seat.host} appended an eviction while eviction was off`);
+      const key = kind === EntryKind.evictKey ? protectedKeyOf(partition.state.keys, partition.log, position) : null;
+      if (key !== null)
+        this.#fail('C33', `partition ${id}: ${seat.host} selected the protected key ${key} for eviction`);
+      return position;
     };
     const write = partition.write.bind(partition);
     partition.write = (kind, to, messageId, bytes, start, end): boolean => {
@@ -222,7 +230,11 @@ export class Observer {
       const entry = entryHash(log, position);
       const name = `${log.epoch(position)}/${log.operation(position)}`;
       const before = watched.chain;
+      const protectedKey = protectedKeyOf(state.keys, log, position);
+      const { size } = state.keys;
       apply(log, position);
+      if (protectedKey !== null && state.keys.size < size)
+        this.#fail('C33', `partition ${partition}: entry ${name} evicted the protected key ${protectedKey}`);
       watched.chain = outcomeHash(absorb(before, entry), state);
       this.#compare(watched, before, name, log, position);
     };

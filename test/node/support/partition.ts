@@ -281,6 +281,7 @@ export class PartitionWorld {
         obstacle: (follower) => this.#obstacle(follower),
         shouldRetainLogFor: ({ member }) => !this.given.has(member),
       },
+      evictor: { isOn: false, onRejected: () => 'KV_OUT_OF_MEMORY', onApplied: () => undefined },
       largeWrites: { discardUpload: () => undefined },
       clearance: {
         wait: () => {

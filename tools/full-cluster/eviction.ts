@@ -1,0 +1,100 @@
+/**
+ * Writes a multiple of the memory limit to three real nodes with `--eviction ttl`, while a client holds locks. Each
+ * round writes the limit once, with another value size.
+ */
+import { setTimeout } from 'node:timers/promises';
+import { type Client, connect } from '../../src/index.ts';
+import type { MemoryFacts } from '../../src/protocol/node-facts.ts';
+import { ServingCluster } from '../start/serving-cluster.ts';
+
+const VALUE_BYTES = [1000, 300, 4000, 20_000, 1_500_000] as const;
+const LOCKS = 100;
+const HOUR_MS = 3_600_000;
+/** One write in this many has no TTL, so that surviving keys are scattered over the arena. */
+const PERMANENT_EVERY = 200;
+const SAMPLE_MS = 100;
+
+export interface EvictionOptions {
+  readonly maxMemory: number;
+  readonly rounds: number;
+  readonly port: number;
+  readonly onRound?: (round: Round) => void;
+}
+
+export interface Round {
+  readonly valueBytes: number;
+  readonly writes: number;
+  readonly seconds: number;
+  /** The usage of the fullest node as a fraction of the limit: after the round, and the highest sample during it. */
+  readonly fullest: number;
+  readonly peak: number;
+  /** The largest resident set of any node after the round. */
+  readonly residentBytes: number;
+  /** The number of keys that were evicted since the start. */
+  readonly evictedKeys: number;
+}
+
+/** Returns the rounds. @throws Error if a write is rejected, or a lock or a key without a TTL is lost */
+export async function overfillCache({ maxMemory, rounds, port, onRound }: EvictionOptions): Promise<Round[]> {
+  const args = ['--max-memory', `${maxMemory}`, '--eviction', 'ttl'];
+  await using cluster = await ServingCluster.start({ port, args });
+  await using kv = await connect([...cluster.endpoints]);
+  await using holder = await connect([...cluster.endpoints]);
+  while (!(await memoriesOf(holder)).every(({ eviction }) => eviction === 'ttl')) await setTimeout(SAMPLE_MS);
+  const locks = await Promise.all(Array.from({ length: LOCKS }, (_, index) => holder.lock(`lock/${index}`)));
+  const permanent: string[] = [];
+  const results: Round[] = [];
+  for (let round = 0; round < rounds; round += 1) {
+    const valueBytes = VALUE_BYTES[round % VALUE_BYTES.length] as number;
+    const writes = Math.ceil(maxMemory / valueBytes);
+    const startMs = performance.now();
+    const written = writeRound(kv, `${round}/`, writes, valueBytes, permanent).then(() => performance.now());
+    let peak = 0;
+    while ((await Promise.race([written, setTimeout(SAMPLE_MS, null)])) === null)
+      peak = Math.max(peak, ...(await memoriesOf(holder)).map(({ usedBytes }) => usedBytes / maxMemory));
+    await setTimeout(SAMPLE_MS);
+    const memories = await memoriesOf(holder);
+    const fullest = Math.max(...memories.map(({ usedBytes }) => usedBytes)) / maxMemory;
+    const result = {
+      valueBytes,
+      writes,
+      seconds: ((await written) - startMs) / 1000,
+      fullest,
+      peak: Math.max(peak, fullest),
+      residentBytes: Math.max(...memories.map(({ residentBytes }) => residentBytes)),
+      evictedKeys: memories.reduce((sum, { evictedKeys = 0 }) => sum + evictedKeys, 0),
+    };
+    results.push(result);
+    onRound?.(result);
+  }
+  for (const lock of locks) {
+    lock.signal.throwIfAborted();
+    await lock.release();
+  }
+  for (const key of permanent) if ((await kv.get(key)) == null) throw new Error(`${key} has no TTL, but is missing`);
+  return results;
+}
+
+async function writeRound(
+  kv: Client,
+  prefix: string,
+  writes: number,
+  bytes: number,
+  permanent: string[],
+): Promise<void> {
+  const value = 'v'.repeat(bytes);
+  let next = 0;
+  const loop = async (): Promise<void> => {
+    while (next < writes) {
+      const key = `${prefix}${next++}`;
+      const isPermanent = next % PERMANENT_EVERY === 0;
+      if (isPermanent) permanent.push(key);
+      await kv.put(key, value, isPermanent ? {} : { ttlMs: HOUR_MS });
+    }
+  };
+  await Promise.all(Array.from({ length: bytes > 100_000 ? 4 : 128 }, loop));
+}
+
+async function memoriesOf(kv: Client): Promise<MemoryFacts[]> {
+  return (await kv.status()).nodes.flatMap((node) => (node.state === 'up' ? node.memory : []));
+}
