@@ -23,7 +23,7 @@ groups:
         labels: { severity: warning }
         annotations: { summary: 'Some partitions have too few replicas and are not recovering. Add a node or memory.' }
       - alert: KeyvalMemoryNearlyFull
-        expr: keyval_memory_used_bytes / (keyval_memory_limit_bytes > 0) > 0.85
+        expr: (keyval_memory_unevictable_bytes or keyval_memory_used_bytes) / (keyval_memory_limit_bytes > 0) > 0.85
         for: 5m
         labels: { severity: warning }
         annotations: { summary: '{{ $labels.instance }} uses more than 85 % of --max-memory. Writes are rejected at the limit.' }

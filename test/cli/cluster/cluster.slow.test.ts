@@ -243,13 +243,18 @@ test('settings: shown, changed in whatever case they are typed, and what a lower
   await admin.changeSettings(parseSettingChange('MIN = 1'));
   const after = await summary();
   t.like(after.settings, { min: 1, asked: ['min', 'on-loss'] });
-  t.regex(settingsText(after), /\nprimaries +together *\nreplicas +3 .*\nttl-downtime +count *\npartitions +4 /);
+  t.regex(
+    settingsText(after),
+    /\nprimaries +together *\nreplicas +3 .*\nttl-downtime +count *\neviction +none *\npartitions +4 /,
+  );
   await admin.changeSettings(parseSettingChange('Primaries=SPREAD'));
   t.is((await summary()).settings.primaries, 'spread');
   t.notRegex(statusText(await admin.views()), /ttl-downtime/);
   await admin.changeSettings(parseSettingChange('ttl-downtime=pause'));
   t.is((await summary()).settings.ttlDowntime, 'pause');
   t.regex(statusText(await admin.views()), /TTLs are paused while the cluster is down/);
+  await admin.changeSettings(parseSettingChange('eviction=ttl'));
+  t.regex(statusText(await admin.views()), /evicted near the memory limit \(eviction=ttl\)/);
   t.regex(
     warningText(before, after),
     /^min is lower than before \(2\): an acknowledged write .* lost if one node fails\.$/,
@@ -290,7 +295,7 @@ const mistakes: readonly (readonly [readonly string[], string])[] = [
   ],
   [
     ['settings', 'max=2'],
-    "invalid setting 'max=2'; expected NAME=VALUE with one of these names: min (a positive integer or auto), on-loss (stop, empty, load or auto), replace-after (a duration of at least 1s, or auto), primaries (together or spread), replicas (a positive integer), ttl-downtime (count or pause)",
+    "invalid setting 'max=2'; expected NAME=VALUE with one of these names: min (a positive integer or auto), on-loss (stop, empty, load or auto), replace-after (a duration of at least 1s, or auto), primaries (together or spread), replicas (a positive integer), ttl-downtime (count or pause), eviction (none or ttl)",
   ],
   [['settings', 'primaries=alone'], "primaries must be together or spread, got 'alone'"],
   [['remove'], 'missing ADDRESS; usage: keyval cluster remove ADDRESS'],

@@ -79,6 +79,7 @@ export const bodyCodecs: Readonly<Record<string, BodyCodec>> = {
   LRLS: peer.named,
   REPT: peer.report,
   WISH: peer.requestTransfer,
+  EVCT: peer.requestEviction,
   OWNR: anything,
   STLL: peer.stall,
   LEND: anything,

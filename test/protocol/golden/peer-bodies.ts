@@ -82,6 +82,12 @@ export const named: BodyCodec = ofLayout(namedLayout);
 
 export const requestTransfer: BodyCodec = ofLayout([...namedLayout, ['slot', 'u16', codec.NAMED_REST]]);
 
+export const requestEviction: BodyCodec = ofLayout([
+  ...namedLayout,
+  ['operation', 'u32', codec.NAMED_REST],
+  ['bytes', 'u32', codec.NAMED_REST + 4],
+]);
+
 export const report: BodyCodec = {
   read: (body) => {
     const { fields } = readFields(namedLayout, body);
