@@ -56,6 +56,7 @@ function semaphoreSeeds(): Uint8Array[] {
     request(WriteKind.acquire, 4, { payload: bodies.lockOf(0x45) }),
     request(WriteKind.acquire, 4, { revision: TOKEN, payload: bodies.conversionOf(5, 1) }),
     frame(APND, 0, EntryKind.detach, number(8, ATTACHMENT), 1),
+    frame(APND, 0, EntryKind.evictKey, number(8, 0), number(2, 1), 'e', number(8, 50)),
   ].map((end) => bytes(start, end, frame(APND, 0, EntryKind.endDelay, number(8, 0), number(2, 1), 'e')));
 }
 
