@@ -12,7 +12,6 @@ import { anything, bytes, flag, OptionTable, text, texts } from '../base/option-
 import type { Address, LogLevel } from '../base/ports.ts';
 import { REPLICAS_MAX } from '../base/replicas.ts';
 import { normalizeSecret, redactCredentials } from '../base/secret.ts';
-import { EVICTION_CHOICES } from '../cluster/record-fields.ts';
 import { INVALID_STORE_URL_TEXT, parseStoreUrl, type StoreLocation } from '../durable/store-url.ts';
 import { KeyvalError } from '../errors.ts';
 import { type HttpOptions, type HttpSettings, httpKinds, httpSettingsOf } from '../http/http-options.ts';
@@ -410,7 +409,7 @@ export function checkNodeOptions(options: NodeOptions, version: string): Checked
       replaceAfterMs: replaceAfterOf(options.replaceAfterMs),
       ...(options.eviction === undefined
         ? {}
-        : { eviction: checkChoice('eviction', options.eviction, EVICTION_CHOICES) }),
+        : { eviction: checkChoice('eviction', options.eviction, ['none', 'ttl'] as const) }),
     },
     version,
   };

@@ -1,6 +1,6 @@
 /** Checks that an eviction entry removes only a key that may be evicted (C33). */
 import { readU16 } from '../../base/bytes.ts';
-import type { KeyTable } from '../../keyspace/key-table.ts';
+import type { PartitionState } from '../../node/partition/partition-state.ts';
 import { KEEP_SUFFIX } from '../../protocol/limits.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
 import { EXPIRE_KEY, EXPIRE_KEY_LENGTH } from '../../replication/entry-layout.ts';
@@ -12,7 +12,7 @@ const decoder = new TextDecoder();
  * Returns the key that the unapplied entry at `position` names, if the entry is an eviction and the key exists and must
  * survive it. Returns null otherwise.
  */
-export function protectedKeyOf(keys: KeyTable, log: ReplicationLog, position: number): string | null {
+export function protectedKeyOf(keys: PartitionState['keys'], log: ReplicationLog, position: number): string | null {
   if (log.kind(position) !== EntryKind.evictKey) return null;
   const body = log.offset(position) + ENTRY_HEAD_BYTES;
   const bytes = log.data.subarray(body + EXPIRE_KEY, body + EXPIRE_KEY + readU16(log.data, body + EXPIRE_KEY_LENGTH));
