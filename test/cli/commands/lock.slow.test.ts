@@ -276,7 +276,7 @@ async function untilStopped(job: Run): Promise<void> {
 needs('ps').serial(
   'Ctrl-Z stops the command as well: it does not go on without the lock, which passes on meanwhile',
   async (t) => {
-    const job = start(t, ['suspended', '--lease', '300'], ticking);
+    const job = start(t, ['suspended', '--lease', '2s'], ticking);
     await job.printed(/tick/);
     job.child.kill('SIGTSTP');
     await untilStopped(job);
