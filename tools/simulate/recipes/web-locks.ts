@@ -63,11 +63,14 @@ export class WebLocks implements Recipe {
     const request: Request = { side, lock: null, mayBeStolen: false, isReplaced: false };
     this.#requests.add(request);
     for (const other of this.#requests) other.mayBeStolen ||= this.#openSteals > (other === request ? steals : 0);
+    let holding: Promise<void> | undefined;
     const done = side.client.lockManager(SCOPE).request(NAME, options, async (lock) => {
       this.#openSteals -= steals;
-      if (lock !== null) await this.#hold(request, lock);
+      if (lock !== null) holding = this.#hold(request, lock);
+      await holding;
     });
     const result = await side.attempt('weblock', done.catch(throwAsKeyvalError));
+    await holding; // A loss rejects the request while its callback is still running.
     this.#requests.delete(request);
     return result;
   }
