@@ -8,7 +8,9 @@ import { compareRevisions, NO_REVISION, type Revision, revisionText } from '../.
 import type { Watermark } from '../../../src/durable/store-port.ts';
 import type { Node } from '../../../src/node/node.ts';
 import type { PartitionState } from '../../../src/node/partition/partition-state.ts';
+import { operationOfEntry, writesKey } from '../../../src/protocol/operations.ts';
 import { EntryKind } from '../../../src/replication/entry-kind.ts';
+import { requestStart } from '../../../src/replication/entry-layout.ts';
 import type { Seat, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 import { keysDigest } from '../../../src/testing/observers/replica-digest.ts';
 import { rowsDigest } from '../../../src/testing/store/sim-rows.ts';
@@ -22,7 +24,7 @@ const CHANGES_KEPT = 20_000;
 /** A key has changed; `unixMs`: by the wall clock that is furthest ahead. */
 interface Change extends Revision {
   readonly unixMs: number;
-  /** False for an expiry. No client was promised it, and the key expires again after a load. */
+  /** False for an expiry and for the end of an ephemeral key's lock. Neither key exists after a load. */
   readonly isWrite: boolean;
 }
 
@@ -98,11 +100,16 @@ export class LoadWatch {
     };
     const apply = state.apply.bind(state);
     state.apply = (log, position): void => {
+      const { ephemeralCount } = state.keys;
       apply(log, position);
       if (!node.context.primaries[partition] || node.dataPlane.durability.orderlyStop.isFinishing) return;
       if (position === 0) this.loaded(node, partition, null, node.dataPlane.partitions.entry(partition).firstEpoch);
-      if (state.keys.notes?.lastChange === position + 1)
-        this.#changed(partition, state, log.kind(position) !== EntryKind.expireKey);
+      if (state.keys.notes?.lastChange !== position + 1) return;
+      const kind = log.kind(position);
+      const endsEphemeralKey =
+        state.keys.ephemeralCount < ephemeralCount &&
+        !writesKey(operationOfEntry(kind), log.data, requestStart(log, position));
+      this.#changed(partition, state, kind !== EntryKind.expireKey && !endsEphemeralKey);
     };
   }
 
