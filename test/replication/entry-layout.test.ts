@@ -30,6 +30,7 @@ test('the kinds of entries have their numbers for ever', (t) => {
       ['putRows', 13],
       ['atomic', 14],
       ['feed', 15],
+      ['evictKey', 16],
     ],
   );
 });

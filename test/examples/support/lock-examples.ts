@@ -50,6 +50,14 @@ export const LOCK_EXAMPLES: readonly LockExample[] = [
     result: { nightly: /^done$/ },
     busyExitCode: LOCK_BUSY,
   },
+  { page: 'docs/reference/cli.md', marker: '--limit 4', locks: ['gpu'], writes: 0, result: {} },
+  {
+    page: 'docs/reference/cli.md',
+    marker: '--once-per 24h',
+    locks: ['daily-report'],
+    writes: 2,
+    result: { 'daily-report/once{daily-report}/86400000-PERIOD/.keep': /^done$/ },
+  },
   {
     page: 'docs/guide/fencing.md',
     marker: '{orders}',

@@ -6,8 +6,8 @@ import { Follower } from '../../../src/replication/follower.ts';
 
 const MIB = 1024 * 1024;
 
-function isKept(logMib: number, peer: object | null): boolean {
-  const context = { nowMs: 60_000, members: { peerOf: () => peer } };
+function isKept(logMib: number, peer: object | null, memory: object = { pinnedBytes: null }): boolean {
+  const context = { nowMs: 60_000, memory, members: { peerOf: () => peer } };
   const partition = { log: { usedBytes: logMib * MIB } };
   return new Followers(context as unknown as NodeContext).shouldRetainLogFor(
     new Follower(1),
@@ -25,4 +25,10 @@ test('little is kept for a member that is silent, and nothing for one that is no
   t.true(isKept(0.2, { control: null, state: 'connecting', lostAtMs: 40_000 }));
   t.false(isKept(0.2, { control: null, state: 'connecting', lostAtMs: 20_000 }));
   t.false(isKept(0, null));
+});
+
+test('C35: with eviction, a nearly full node retains no log for a disconnected follower', (t) => {
+  const peer = { control: null, state: 'connecting', lostAtMs: 40_000 };
+  t.true(isKept(0.2, peer, { pinnedBytes: 0, chargedBytes: 90, limits: { spare: 90 } }));
+  t.false(isKept(0.2, peer, { pinnedBytes: 0, chargedBytes: 91, limits: { spare: 90 } }));
 });
