@@ -1,11 +1,11 @@
 /** Parses durations and sizes with unit suffixes, as used in command-line options. */
 
-const UNIT_MS: Readonly<Record<string, number>> = { '': 1, ms: 1, s: 1000, m: 60_000, h: 3_600_000 };
+const UNIT_MS: Readonly<Record<string, number>> = { '': 1, ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 const UNIT_BYTES: Readonly<Record<string, number>> = { '': 1, K: 2 ** 10, M: 2 ** 20, G: 2 ** 30 };
 
-/** Parses a duration such as `250`, `250ms`, `1.5s`, `10m` or `1h` into milliseconds. Returns null if it is invalid. */
+/** Parses a duration such as `250`, `250ms`, `1.5s`, `1h` or `7d` into milliseconds. Returns null if it is invalid. */
 export function parseDurationMs(text: string): number | null {
-  return parseQuantity(text, /^(\d+(?:\.\d+)?)(|ms|s|m|h)$/, UNIT_MS);
+  return parseQuantity(text, /^(\d+(?:\.\d+)?)(|ms|s|m|h|d)$/, UNIT_MS);
 }
 
 /** Parses a size such as `1048576`, `1024K`, `1M` or `1.5G` into bytes. Returns null if it is invalid. */

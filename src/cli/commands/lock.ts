@@ -59,7 +59,7 @@ export const lock: Command = {
       `let up to this many commands run at a time, from 1 to ${PERMITS_MAX}: KEY is a semaphore, and the command receives the number of its slot, counted from 0, in KEYVAL_SLOT`,
     ),
     'once-per': valueOption(
-      'skip the command and exit with 0 if it has already succeeded on any host in the current period, such as 10m or 24h. Periods are counted from midnight UTC of 1 January 1970, and the command receives the number of its period in KEYVAL_PERIOD',
+      'skip the command and exit with 0 if it has already succeeded on any host in the current period, such as 10m, 12h or 1d (the unit is required). Periods are counted from midnight UTC of 1 January 1970, and the command receives the number of its period in KEYVAL_PERIOD',
     ),
     label: valueOption(
       `description of the lock that \`keyval locks\` shows, up to ${LABEL_BYTES_MAX} bytes`,
@@ -117,7 +117,7 @@ async function holdAndRun(
   const waitMs = values.durationMs('wait', 0);
   const mode = values.oneOf('mode', MODE_NAMES);
   const limit = values.wholeNumber('limit', 1, PERMITS_MAX);
-  const periodMs = values.durationMs('once-per', 1, DURATION_MS_MAX);
+  const periodMs = parsePeriodMs(values);
   const delayMs = values.durationMs('delay', 0, LOCK_DELAY_MS_MAX);
   const atLeastMs = values.durationMs('at-least', 0) ?? 0;
   const killAfterMs = values.durationMs('kill-after', 0);
@@ -273,4 +273,12 @@ function isConflict(error: unknown): error is KeyvalError {
 /** Joins words as in "a, b and c". */
 function joinWithAnd(words: readonly string[]): string {
   return `${words.slice(0, -1).join(', ')} and ${words.at(-1)}`;
+}
+
+/** Parses `--once-per`. It requires a unit, because a period of 60 ms instead of 60 s would silently skip nothing. */
+function parsePeriodMs(values: Values): number | undefined {
+  const periodMs = values.durationMs('once-per', 1, DURATION_MS_MAX);
+  const text = values.text('once-per') ?? '';
+  if (/\d$/.test(text)) throw usage(`--once-per requires a unit (such as 60s, 10m, 12h or 1d), got '${text}'`);
+  return periodMs;
 }

@@ -217,7 +217,7 @@ export function time(min: number): Kind {
     rule: 'milliseconds, or 1.5s, 10m, 1h',
     read: parseDurationMs,
     min,
-    units: '(|ms|s|m|h)',
+    units: '(|ms|s|m|h|d)',
   });
 }
 

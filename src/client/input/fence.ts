@@ -59,8 +59,15 @@ export function fencePartitionError(key: Key, fence: Fence): KeyvalError {
   return new KeyvalError('KV_FENCE_PARTITION', text);
 }
 
-/** Returns `key` prefixed with the lock's hash tag, which places the key in the lock's partition. */
+/**
+ * Returns `key` with the lock's hash tag, which places the key in the lock's partition. If both are in one directory,
+ * the tag goes last, because the user's permissions may cover only that prefix.
+ */
 function withLockTag(key: string, lock: string): string {
   const tag = /\{([^}]+)\}/.exec(lock)?.[1] ?? lock;
-  return `{${tag}}${key.replace(/\{[^}]*\}/, '')}`;
+  const untagged = key.replace(/\{[^}]*\}/, '');
+  const directory = /^[^/{]*\//.exec(lock)?.[0];
+  // Only the first opening brace of a key can start its tag.
+  const keepsPrefix = directory !== undefined && key.startsWith(directory) && !untagged.includes('{');
+  return keepsPrefix ? `${untagged}{${tag}}` : `{${tag}}${untagged}`;
 }

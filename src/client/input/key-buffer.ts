@@ -66,6 +66,20 @@ export function requireWellFormed(key: string): void {
     throw new KeyvalError('KV_BAD_KEY', 'the key contains a lone surrogate, which UTF-8 cannot encode');
 }
 
+/**
+ * Validates the name of a channel, which follows the rules for keys.
+ * @throws KeyvalError KV_BAD_KEY if it is empty, too long or not valid Unicode; KV_USAGE if it has the wrong type.
+ */
+export function requireChannel(channel: Key): void {
+  if (typeof channel !== 'string' && !(channel instanceof Uint8Array))
+    throw new KeyvalError('KV_USAGE', `channel must be a string or a Uint8Array, got ${describeValue(channel)}`);
+  if (typeof channel === 'string' && !channel.isWellFormed())
+    throw new KeyvalError('KV_BAD_KEY', 'the channel contains a lone surrogate, which UTF-8 cannot encode');
+  const length = Buffer.byteLength(channel);
+  if (length === 0 || length > KEY_BYTES_MAX)
+    throw new KeyvalError('KV_BAD_KEY', `the name of a channel must have 1 to 65,535 bytes, got ${length}`);
+}
+
 export function emptyKeyError(): KeyvalError {
   return new KeyvalError('KV_BAD_KEY', 'the key is empty; a key must have 1 to 65,535 bytes');
 }

@@ -12,7 +12,7 @@ import { formatKey } from '../input/key-in-errors.ts';
 import { validateOptions } from '../input/request-options.ts';
 import type { Lock } from '../locks/lock.ts';
 import type { WatchEvent } from '../watch/updates.ts';
-import { CallScope, type RecipeCore, unwrapAbort } from './call-scope.ts';
+import { CallScope, type RecipeCore, unavailableError, unwrapAbort } from './call-scope.ts';
 import { countMismatchError, requireInteger, requireName, statePrefix } from './names.ts';
 import { type State, statesOf } from './states.ts';
 import type { TextView } from './text-view.ts';
@@ -82,10 +82,19 @@ export class Barrier {
     if (!(waitMs > 0)) throw new KeyvalError('KV_USAGE', `barrier.wait: waitMs must be above 0, got ${waitMs}`);
     const subject = `the barrier ${formatKey(this.name)}`;
     using call = new CallScope(this.#core, `the wait at ${subject}`, signal);
-    call.endAfter(waitMs, `${subject} did not open within ${waitMs} ms; it needs ${this.count} live participants`);
     const id = Buffer.alloc(16);
     this.#core.dispatcher.ports.random.fill(id);
     const participant = new Participant(this.#view, this, id.toString('hex'));
+    call.endAfter(waitMs, () => {
+      const failure = `${subject} did not open within ${waitMs} ms`;
+      const { arrived } = participant;
+      if (arrived === null) return unavailableError(failure, call.lastOutage);
+      const advice = arrived < this.count ? '' : ', but not all have confirmed that they are alive';
+      return new KeyvalError(
+        'KV_LOCK_BUSY',
+        `${failure}; participants that have arrived: ${arrived} of ${this.count}${advice}`,
+      );
+    });
     const wanted = { ...lockOptions, fetch: false, label: 'barrier', signal: call.signal };
     await call.retry(async () => {
       // No other client locks this key, so there is no earlier holder to wait for after a restart.
@@ -115,6 +124,8 @@ class Participant {
   #written = 0n;
   /** The revision of the gate that this participant has last tried to replace. */
   #replacedGate: bigint | null = null;
+  #arrived = 1;
+  #isSynced = false;
 
   constructor(view: TextView, barrier: Barrier, id: string) {
     this.#view = view;
@@ -124,11 +135,27 @@ class Participant {
     this.key = `${this.#prefix}${id}${KEEP_SUFFIX}`;
   }
 
+  /** The number of participants in the next group, or null if the watch is not up to date. */
+  get arrived(): number | null {
+    return this.#isSynced ? this.#arrived : null;
+  }
+
   /** Writes the arrival under `lock`, and resolves when the gate has passed its ticket. */
   async pass(lock: Lock<unknown>, signal: AbortSignal): Promise<void> {
     this.#replacedGate = null;
     await this.#writeArrival(lock, signal);
-    for await (const state of statesOf(this.#view.watch({ prefix: this.#prefix, signal }))) {
+    try {
+      await this.#followGate(lock, signal);
+    } finally {
+      this.#isSynced = false;
+    }
+  }
+
+  async #followGate(lock: Lock<unknown>, signal: AbortSignal): Promise<void> {
+    const onSyncChange = (isSynced: boolean): void => {
+      this.#isSynced = isSynced;
+    };
+    for await (const state of statesOf(this.#view.watch({ prefix: this.#prefix, signal }), onSyncChange)) {
       const gate = state.get(this.#gateKey);
       const passed = passedTicket(gate);
       if (this.#ticket <= passed && this.#confirmed > 0n) return;
@@ -163,6 +190,7 @@ class Participant {
 
   /** Confirms a complete group that includes this participant, or advances the gate once all its members have. */
   async #advance(group: Arrival[], gateRevision: bigint, lock: Lock<unknown>, signal: AbortSignal): Promise<void> {
+    this.#arrived = group.length;
     const last = group[this.#barrier.count - 1]?.ticket;
     if (last === undefined || last < this.#ticket) return;
     if (this.#confirmed < last) {

@@ -22,6 +22,7 @@ export class CallScope implements Disposable {
   readonly #controller: AbortController = new AbortController();
   readonly #cleanups: (() => void)[] = [];
   #delayMs = 0;
+  #lastOutage: unknown;
 
   /** @param subject Names the call in error messages, as in "the wait for the latch 'a'". */
   constructor(core: Omit<RecipeCore<unknown>, 'lock'>, subject: string, signal: AbortSignal | undefined) {
@@ -47,10 +48,15 @@ export class CallScope implements Disposable {
     else this.#cleanups.push(onAbort(signal, () => this.#end(createError())));
   }
 
-  /** Ends the call with KV_LOCK_BUSY after `waitMs`. */
-  endAfter(waitMs: number, message: string): void {
+  /** The error of the last step that `retry` repeated, or undefined if there was none. */
+  get lastOutage(): unknown {
+    return this.#lastOutage;
+  }
+
+  /** Ends the call after `waitMs`, with the error that `createError` returns at that time. */
+  endAfter(waitMs: number, createError: () => KeyvalError): void {
     if (waitMs === Number.POSITIVE_INFINITY) return;
-    const timer = this.#ports.timers.after(waitMs, () => this.#end(new KeyvalError('KV_LOCK_BUSY', message)));
+    const timer = this.#ports.timers.after(waitMs, () => this.#end(createError()));
     this.#cleanups.push(() => timer.cancel());
   }
 
@@ -74,6 +80,7 @@ export class CallScope implements Disposable {
       } catch (error) {
         this.signal.throwIfAborted();
         if (!isOutage(error) || this.#ports.clock.monotonicMs() >= untilMs) throw error;
+        this.#lastOutage = error;
       }
     }
   }
@@ -81,6 +88,18 @@ export class CallScope implements Disposable {
   [Symbol.dispose](): void {
     for (const cleanup of this.#cleanups) cleanup();
   }
+}
+
+/**
+ * Creates the error for a wait whose `waitMs` elapsed while the cluster was unavailable.
+ * @param failure What did not happen, as in "the latch 'a' did not open within 50 ms".
+ * @param cause The error that reported the outage, or undefined if no request has failed yet.
+ */
+export function unavailableError(failure: string, cause: unknown): KeyvalError {
+  const text = `${failure}; the cluster was unavailable or did not reply in time; check 'keyval cluster status'`;
+  return new KeyvalError('KV_LOCK_BUSY', text, {
+    cause: cause ?? new KeyvalError('KV_DEADLINE', 'the cluster did not reply before waitMs elapsed'),
+  });
 }
 
 /** Returns the reason of `signal` if `error` only reports that the signal has aborted, and otherwise `error`. */

@@ -11,7 +11,7 @@ import { valueStep } from '../transactions/operations.ts';
 import type { ListingRequests } from '../watch/listing-requests.ts';
 import type { MirrorOptions } from '../watch/updates.ts';
 import type { Watch } from '../watch/watch.ts';
-import { CallScope, isOutage, unwrapAbort } from './call-scope.ts';
+import { CallScope, isOutage, unavailableError, unwrapAbort } from './call-scope.ts';
 import { requireBody, requireName } from './names.ts';
 import { statesOf } from './states.ts';
 import type { TextView } from './text-view.ts';
@@ -66,6 +66,8 @@ const leadTable = new OptionTable<LeadOptions<unknown>>('lead', {
 const leadersTable = new OptionTable<MirrorOptions>('leaders', requestKinds);
 const updateTable = new OptionTable<RequestOptions>('leadership.update', requestKinds);
 const LOST: unique symbol = Symbol('lost');
+/** How long a campaign may exceed `waitMs`, so that the node's reply or the error of an outage can still arrive. */
+const GRACE_MS = 400;
 
 /** @internal Campaigns and runs `body` until it returns or throws during a term. */
 export async function lead<V, T>(
@@ -76,6 +78,11 @@ export async function lead<V, T>(
   body: (leadership: Leadership<V>) => Promise<T> | T,
 ): Promise<T> {
   requireName('lead', name);
+  if (typeof options === 'function')
+    throw new KeyvalError(
+      'KV_USAGE',
+      "lead requires options before its function, as in lead(name, { value: 'host-1' }, body)",
+    );
   requireBody('lead(name, { value }, body)', body);
   validateOptions(leadTable, options);
   if (options?.value === undefined)
@@ -83,15 +90,10 @@ export async function lead<V, T>(
   const { value, signal, waitMs = Number.POSITIVE_INFINITY, ...lockOptions } = options;
   if (!(waitMs >= 0)) throw new KeyvalError('KV_USAGE', `waitMs must be 0 or more, got ${waitMs}`);
   valueStep(AtomicKind.putEphemeral, name, value, undefined, core.settings.codec);
-  const { clock } = core.dispatcher.ports;
   const subject = `the campaign for ${formatKey(name)}`;
   using call = new CallScope(core, subject, signal);
   for (;;) {
-    const untilMs = clock.monotonicMs() + waitMs;
-    await using lock = await call.retry(() => {
-      const leftMs = Math.max(0, Math.ceil(untilMs - clock.monotonicMs()));
-      return campaign(core, name, value, { ...lockOptions, waitMs: leftMs, signal: call.signal });
-    }, untilMs);
+    await using lock = await campaignWithin(core, name, value, { ...lockOptions, waitMs, signal: call.signal });
     call.signal.throwIfAborted();
     if (!lock.held) continue;
     using term = new CallScope(core, subject, undefined);
@@ -100,6 +102,33 @@ export async function lead<V, T>(
     const result = await runTerm(view, lock, term.signal, body);
     // Closing the client ends the leadership, even if the body returns before the lock is marked as lost.
     if (result !== LOST && call.signal.reason?.code !== 'KV_CLOSED') return result;
+  }
+}
+
+/** Campaigns across outages until `waitMs` has elapsed. If that is 0, it tries once, within the client's timeout. */
+async function campaignWithin<V>(
+  core: ClientCore<V>,
+  name: string,
+  value: V,
+  options: LockOptions & { readonly waitMs: number; readonly signal: AbortSignal },
+): Promise<Lock<V>> {
+  const { waitMs } = options;
+  const { clock } = core.dispatcher.ports;
+  const untilMs = clock.monotonicMs() + waitMs;
+  const subject = `the campaign for ${formatKey(name)}`;
+  const failure = `${subject} did not succeed within ${waitMs} ms`;
+  using scope = new CallScope(core, subject, undefined);
+  scope.endOn(options.signal);
+  if (waitMs === 0) return await scope.retry(() => campaign(core, name, value, options), untilMs);
+  scope.endAfter(waitMs + GRACE_MS, () => unavailableError(failure, scope.lastOutage));
+  try {
+    return await scope.retry(() => {
+      const leftMs = Math.max(0, Math.ceil(untilMs - clock.monotonicMs()));
+      const timeoutMs = Math.min(core.settings.timeoutMs, leftMs + GRACE_MS / 2);
+      return campaign(core, name, value, { ...options, waitMs: leftMs, timeoutMs, signal: scope.signal });
+    }, untilMs);
+  } catch (error) {
+    throw isOutage(error) ? unavailableError(failure, error) : error;
   }
 }
 

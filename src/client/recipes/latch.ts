@@ -10,7 +10,7 @@ import { defineInspect } from '../input/inspect.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
 import { withoutIndex } from '../transactions/operations.ts';
-import { CallScope, type RecipeCore } from './call-scope.ts';
+import { CallScope, type RecipeCore, unavailableError } from './call-scope.ts';
 import { countMismatchError, DURATION_MS_MAX, escapeId, requireInteger, requireName, statePrefix } from './names.ts';
 import { statesOf } from './states.ts';
 import type { TextView } from './text-view.ts';
@@ -156,19 +156,31 @@ export class Latch {
     const { waitMs = Number.POSITIVE_INFINITY } = options;
     if (!(waitMs >= 0)) throw new KeyvalError('KV_USAGE', `waitMs must be 0 or more, got ${waitMs}`);
     const subject = `the latch ${formatKey(this.name)}`;
-    const busy = `${subject} did not open within ${waitMs} ms; it needs ${this.count} participants with different IDs`;
+    const failure = `${subject} did not open within ${waitMs} ms`;
+    let missing = this.count;
+    const busyError = (): KeyvalError => {
+      const progress = `different IDs that have counted down: ${this.count - missing} of ${this.count}`;
+      return new KeyvalError('KV_LOCK_BUSY', `${failure}; ${progress}`);
+    };
     using call = new CallScope(this.#core, `the wait for ${subject}`, options.signal);
     const { signal } = call;
     if (waitMs === 0) {
       const read = () => this.#view.atomic([{ get: this.#roundKey }, { get: this.#countedKey }], { signal });
       const [round, counted] = (await call.retry(read, Number.NEGATIVE_INFINITY)).values;
-      if (this.#missing(round, counted) === 0) return;
-      throw new KeyvalError('KV_LOCK_BUSY', busy);
+      missing = this.#missing(round, counted);
+      if (missing === 0) return;
+      throw busyError();
     }
-    call.endAfter(waitMs, busy);
+    let isSynced = false;
+    const onSyncChange = (value: boolean): void => {
+      isSynced = value;
+    };
+    call.endAfter(waitMs, () => (isSynced ? busyError() : unavailableError(failure, call.lastOutage)));
     await call.retry(async () => {
-      for await (const state of statesOf(this.#view.watch({ prefix: `${this.#prefix}state.`, signal })))
-        if (this.#missing(state.get(this.#roundKey)?.value, state.get(this.#countedKey)?.value) === 0) return;
+      for await (const state of statesOf(this.#view.watch({ prefix: `${this.#prefix}state.`, signal }), onSyncChange)) {
+        missing = this.#missing(state.get(this.#roundKey)?.value, state.get(this.#countedKey)?.value);
+        if (missing === 0) return;
+      }
     });
   }
 

@@ -69,7 +69,9 @@ export abstract class RecipeRequests<V> extends ListingRequests<V> {
    * console.log('using GPU', permit.slots[0]?.index);
    * ```
    */
-  semaphore(name: Key, limit: number): Semaphore {
+  semaphore(name: Key, limit: number): Semaphore;
+  semaphore(name: Key, limit: number, extra?: unknown): Semaphore {
+    rejectExtraArgument('semaphore(name, limit)', extra, 'pass options to acquire() or withPermit()');
     return new Semaphore(this.core, name, limit);
   }
 

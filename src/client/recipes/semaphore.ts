@@ -96,7 +96,7 @@ export class Semaphore {
 
   #busyError(count: number, cause: KeyvalError): KeyvalError {
     const wanted = count === 1 ? 'no free permit' : `fewer than ${count} free permits`;
-    const advice = '`keyval locks show KEY` lists its holders and waiters';
+    const advice = `\`keyval locks show ${formatKey(this.name)}\` lists its holders and waiters`;
     const text = `the semaphore ${formatKey(this.name)} has ${wanted}, or earlier requests are waiting; ${advice}`;
     return new KeyvalError('KV_LOCK_BUSY', text, { cause });
   }

@@ -8,11 +8,16 @@ export type State<V> = ReadonlyMap<string, WatchEvent<V>>;
 /**
  * Yields the state when the watch has synced, and after each later revision. The watch must cover one partition, so
  * that every state has existed. The same map is yielded each time.
+ * @param onSyncChange Receives true when the watch has synced, and false when it is stale or starts again.
  */
-export async function* statesOf<V>(watch: Watch<V>): AsyncGenerator<State<V>, void, undefined> {
+export async function* statesOf<V>(
+  watch: Watch<V>,
+  onSyncChange?: (isSynced: boolean) => void,
+): AsyncGenerator<State<V>, void, undefined> {
   const state = new Map<string, WatchEvent<V>>();
   let isComplete = false;
   for await (const update of watch) {
+    if (update.type !== 'changes') onSyncChange?.(update.type === 'synced');
     if (update.type === 'reset') {
       state.clear();
       isComplete = false;

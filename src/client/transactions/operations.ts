@@ -6,7 +6,7 @@ import * as wire from '../../protocol/atomic-codec.ts';
 import { AtomicFailure, AtomicKind } from '../../protocol/atomic-codec.ts';
 import { DONE_EPOCH } from '../../protocol/client-codec.ts';
 import type { Codec } from '../input/codecs.ts';
-import { type Key, KeyBuffer } from '../input/key-buffer.ts';
+import { type Key, KeyBuffer, requireChannel } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { validateOptions } from '../input/request-options.ts';
 import { encodeTtl, encodeValue } from '../input/values.ts';
@@ -181,6 +181,7 @@ export function revisionCheck(key: string, revision: bigint): Step {
 
 /** @throws KeyvalError KV_TOO_LARGE if the value exceeds the limit for transactions, or KV_USAGE if it is invalid. */
 export function valueStep<V>(kind: number, key: Key, value: V, ttlMs: number | undefined, codec: Codec<V>): Step {
+  if (kind === AtomicKind.publish) requireChannel(key);
   const step = { kind, key: stepKey(key), ttlMs: encodeTtl(ttlMs), argument: encodeValue(codec, value, key) };
   if (step.argument.length <= wire.ATOMIC_VALUE_BYTES_MAX) return step;
   const subject = LIMITED_VALUES[kind] ?? 'a value in a transaction';

@@ -16,8 +16,8 @@ const RETRY_MS = { base: 100, cap: 2000 } as const;
 const CLOSED = new KeyvalError('KV_CLOSED', 'the stream was closed');
 /** The words for error messages. */
 const WORDS = {
-  keys: { noun: 'watch', method: 'kv.watch', everything: 'all keys' },
-  channels: { noun: 'subscription', method: 'kv.subscribe', everything: 'all channels' },
+  keys: { noun: 'watch', preposition: 'of', method: 'kv.watch', everything: 'all keys' },
+  channels: { noun: 'subscription', preposition: 'to', method: 'kv.subscribe', everything: 'all channels' },
 } as const;
 
 /** @internal */
@@ -258,8 +258,11 @@ export abstract class FeedStream<V, Update> implements AsyncIterable<Update>, As
   /** @internal */
   protected throwIfStartIsLate({ code, message }: KeyvalError, sinceMs: number): void {
     if (this.hasStarted || this.nowMs - sinceMs < this.#startTimeoutMs) return;
-    const { noun, everything } = this.#words;
+    const { noun, preposition, everything } = this.#words;
     const name = formatKey(this.parts.range.bytes) || everything;
-    throw new KeyvalError(code, `the ${noun} of ${name} could not start within ${this.#startTimeoutMs} ms: ${message}`);
+    throw new KeyvalError(
+      code,
+      `the ${noun} ${preposition} ${name} could not start within ${this.#startTimeoutMs} ms: ${message}`,
+    );
   }
 }

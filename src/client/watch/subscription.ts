@@ -1,7 +1,7 @@
 /** Implements `subscribe`. It polls the feeds of channels as a watch polls those of keys, and lists nothing (C31). */
 import { bytes, describeValue, OptionTable } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
-import { emptyKeyError, type Key } from '../input/key-buffer.ts';
+import { type Key, requireChannel } from '../input/key-buffer.ts';
 import { validateOptions } from '../input/request-options.ts';
 import { bytesOfPrefix } from '../requests/key-span.ts';
 import { withoutValue } from '../requests/scan-entries.ts';
@@ -197,6 +197,6 @@ function rangeOf(options: SubscribeOptions): WatchRange {
   const { channel, prefix } = options;
   const given = channel ?? prefix;
   if (given === undefined || (channel !== undefined && prefix !== undefined)) throw new KeyvalError('KV_USAGE', usage);
-  if (channel?.length === 0) throw emptyKeyError();
+  if (channel !== undefined) requireChannel(channel);
   return { isPrefix: channel === undefined, isChannel: true, bytes: bytesOfPrefix(given) };
 }

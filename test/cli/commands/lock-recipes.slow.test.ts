@@ -7,7 +7,7 @@ import { keyval, type Run, startKeyval } from '../../helpers/processes.ts';
 const server = new FileNode();
 /** About ten years, so that no test crosses the end of a period. */
 const PERIOD_MS = 3650 * 86_400_000;
-const ONCE = ['--once-per', `${PERIOD_MS}`];
+const ONCE = ['--once-per', '3650d'];
 const SKIPPED = /skipped, because .* has already run successfully in this period/;
 const FOREVER = 'sleep 60 & wait';
 
@@ -73,6 +73,7 @@ test.serial('invalid values and combinations are rejected', async (t) => {
     [['a', '--limit', '0'], /--limit must be an integer from 1 to 1024/],
     [['a', '--limit', '2', '--mode', 'read'], /--limit cannot be combined with --mode/],
     [['a', '--once-per', '0'], /--once-per must be a duration/],
+    [['a', '--once-per', '60'], /--once-per requires a unit/],
     [['a', ...ONCE, '--limit', '2'], /--once-per cannot be combined with --limit/],
     [['a', ...ONCE, '--mode', 'read'], /--once-per cannot be combined with --mode/],
     [['a{', ...ONCE], /braces but no hash tag/],

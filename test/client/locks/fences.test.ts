@@ -86,6 +86,20 @@ test('a lock in another partition cannot guard: the error says under which name 
   await t.throwsAsync(kv.put(Buffer.from('bytes'), '1', { fence: lock }), { code: 'KV_FENCE_PARTITION' });
 });
 
+test('the suggested key stays in the directory that it shares with the lock', async (t) => {
+  for (const [name, key, suggested] of [
+    ['shop/l', 'shop/l/x', 'shop/l/x{shop/l}'],
+    ['shop/{gpu}', 'shop/{a}x', 'shop/x{gpu}'],
+    ['shop/l', 'shop/{a}{b}', '{shop/l}shop/{b}'],
+    ['shop/l', 'other/x', '{shop/l}other/x'],
+  ] as const) {
+    await using lock = await kv.lock(name);
+    const error = await t.throwsAsync(kv.put(key, '1', { fence: lock }), { code: 'KV_FENCE_PARTITION' });
+    t.is(/such as '(.*)'$/.exec(error.message)?.[1], suggested);
+    await kv.put(suggested, '1', { fence: lock });
+  }
+});
+
 test('a fence that cannot be', async (t) => {
   for (const token of [0n, -1n, 2n ** 64n, 7 as unknown as bigint, undefined as unknown as bigint])
     await t.throwsAsync(kv.put('k', 'v', { fence: { key: 'k', token } }), { code: 'KV_USAGE' }, String(token));

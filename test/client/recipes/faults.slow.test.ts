@@ -2,6 +2,7 @@
 import { once } from 'node:events';
 import type { Client } from '../../../src/client/client.ts';
 import { counterKey } from '../../../src/client/recipes/names.ts';
+import type { KeyvalError } from '../../../src/errors.ts';
 import { formatHash } from '../../../src/node/access/hash-text.ts';
 import { hashPassword } from '../../../src/protocol/password-proofs.ts';
 import type { SimClient } from '../../../src/testing/cluster/sim-cluster.ts';
@@ -195,6 +196,47 @@ scenario(
     t.true(tokens.length === 2 && (tokens[1] as bigint) > (tokens[0] as bigint));
   },
 );
+
+scenario('a wait that times out reports what it was waiting for', {}, async (t, c) => {
+  const { client } = c;
+  const busy = (call: Promise<unknown>, message: RegExp) => t.throwsAsync(call, { code: 'KV_LOCK_BUSY', message });
+  await client.latch('latch', 3).countDown('a');
+  for (const waitMs of [0, 500]) await busy(client.latch('latch', 3).wait({ waitMs }), /counted down: 1 of 3$/);
+  await Promise.all(
+    [500, 5000].map((waitMs, at) =>
+      busy(client.barrier('barrier', 3).wait({ waitMs }), at === 0 ? /arrived: 2 of 3$/ : /arrived: 1 of 3$/),
+    ),
+  );
+  await using _permit = await client.semaphore('gpu', 1).acquire();
+  await busy(client.semaphore('gpu', 1).acquire({ waitMs: 0 }), /keyval locks show 'gpu'/);
+  await using _leader = await client.lock('lead');
+  await busy(
+    client.lead('lead', { value: '', waitMs: 500 }, () => t.fail()),
+    /^(?!.*unavailable)/,
+  );
+});
+
+for (const isDownFirst of [true, false]) {
+  scenario(`waitMs limits a wait that starts ${isDownFirst ? 'during' : 'before'} an outage`, {}, async (t, c) => {
+    const { client } = await connected(c, 10_000);
+    await c.client.lock('lead');
+    if (isDownFirst) c.kill();
+    await c.sleep(100);
+    const waitMs = 2000;
+    const expected = { code: 'KV_LOCK_BUSY', message: /the cluster was unavailable/ };
+    const ended = [
+      client.lead('lead', { value: '', waitMs }, () => t.fail()),
+      client.latch('latch', 1).wait({ waitMs }),
+      client.barrier('barrier', 2).wait({ waitMs }),
+    ].map((call) => t.throwsAsync<new () => KeyvalError>(call, expected));
+    await c.sleep(100);
+    if (!isDownFirst) c.kill();
+    await c.sleep(waitMs + 300);
+    t.deepEqual(await Promise.all(ended.map((call) => c.waits(call))), [false, false, false]);
+    // A lock request that was in flight when the nodes crashed has an unknown outcome.
+    t.like((await ended[0])?.cause, { code: isDownFirst ? 'KV_UNREACHABLE' : 'KV_AMBIGUOUS' });
+  });
+}
 
 scenario('C23: a leader waits for old leases after a restart of all nodes', { store: LOCAL_THROUGH }, async (t, c) => {
   const old = await connected(c, 10_000);

@@ -112,6 +112,7 @@ test('invalid arguments fail with KV_USAGE', async (t) => {
     () => kv.oncePer('bad', DECADE, undefined as never),
   ];
   for (const call of calls) await t.throwsAsync(async () => call(), USAGE, String(call));
+  await t.throwsAsync(kv.lead('bad', body as never, undefined as never), { message: /requires options before/ });
   await t.throwsAsync(kv.lead('bad', { value: 'x'.repeat(70_000) }, body), { code: 'KV_TOO_LARGE' });
   await t.throwsAsync(kv.rateLimiter('bad', HOUR).consume('x'.repeat(70_000)), { code: 'KV_BAD_KEY' });
   t.deepEqual(await keysUnder('bad'), []);

@@ -56,6 +56,7 @@ test('invalid limits, permits, options and arguments are rejected', async (t) =>
   await using kv = await open();
   for (const limit of [0, -1, 1.5, 1025, Number.NaN, Number.POSITIVE_INFINITY, '2', undefined])
     t.throws(() => kv.semaphore('bad', limit as number), USAGE, `${limit}`);
+  t.throws(() => Reflect.apply(kv.semaphore, kv, ['bad', 2, { waitMs: 5 }]), USAGE);
   const semaphore = kv.semaphore('bad', 2);
   for (const permits of [0, -1, 1.5, 3, 65_537, Number.NaN, '1', null])
     await t.throwsAsync(semaphore.acquire({ permits: permits as number }), USAGE, `${permits}`);

@@ -113,8 +113,11 @@ test.serial('a garbled cursor, or that of a watch or another range, is rejected'
 test.serial('invalid arguments are rejected, and a message may have 64 KiB', async (t) => {
   const invalid = [undefined, 'news', {}, { channel: 'a', prefix: 'a' }, { key: 'a' }, { channel: 'a', timeoutMs: 0 }];
   for (const options of invalid) await t.throwsAsync(kv.subscribe(options as never), USAGE);
-  await t.throwsAsync(kv.subscribe({ channel: '' }), { code: 'KV_BAD_KEY' });
-  await t.throwsAsync(kv.publish('', 'x'), { code: 'KV_BAD_KEY' });
+  for (const channel of ['', '\ud800', 'x'.repeat(65_536)]) {
+    await t.throwsAsync(kv.subscribe({ channel }), { code: 'KV_BAD_KEY', message: /channel/ });
+    await t.throwsAsync(kv.publish(channel, 'x'), { code: 'KV_BAD_KEY', message: /channel/ });
+  }
+  await t.throwsAsync(kv.publish(7 as never, 'x'), { ...USAGE, message: /^channel must be/ });
   await t.throwsAsync(kv.publish('a', undefined as never), USAGE);
   await t.throwsAsync(kv.publish('a', 'x', { ttlMs: 1 } as never), USAGE);
   await t.throwsAsync(kv.publish('a', 'x'.repeat(65_537)), { code: 'KV_TOO_LARGE', message: /a message may have/ });
