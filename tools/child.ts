@@ -29,6 +29,7 @@ export class Child implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     const { exitCode, signalCode, connected } = this.#process;
     if (exitCode !== null || signalCode !== null) return;
+    // Node.js does not emit 'close' after the parent has disconnected.
     const ended = once(this.#process, 'exit');
     if (connected) this.#process.disconnect();
     await ended;
@@ -45,11 +46,13 @@ export function askProcess<T>(child: ChildProcess, question: unknown): Promise<T
       if ('failure' in message) end(() => reject(new Error(message.failure as string)));
     };
     const end = (settle: () => void): void => {
-      child.off('exit', gone).off('message', heard);
+      child.off('disconnect', gone).off('message', heard);
       settle();
     };
-    child.on('exit', gone).on('message', heard);
-    if (child.connected) child.send({ question });
+    // 'exit' can precede the last IPC message, whereas 'disconnect' follows it.
+    child.on('disconnect', gone).on('message', heard);
+    // Sending fails if the child has just exited. 'disconnect' then reports that.
+    if (child.connected) child.send({ question }, () => undefined);
     else gone();
   });
 }

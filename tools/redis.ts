@@ -96,6 +96,6 @@ async function untilReady(server: ChildProcess): Promise<string | null> {
       if (said.includes('eady to accept connections')) resolve();
     });
   });
-  const ended = once(server, 'exit').then(() => said);
+  const ended = once(server, 'close').then(() => said);
   return await Promise.race([ready.then(() => null), ended]);
 }

@@ -63,7 +63,10 @@ async function startScript(
   for (const stream of [shell.stdout, shell.stderr]) stream.on('data', (chunk) => (output += chunk));
   shell.stdin.on('error', () => undefined).end(input);
   while (!output.includes('"msg":"serving"')) {
-    if (!isRunning()) throw new Error(`the script ended before the node was serving:\n${output}`);
+    if (!isRunning()) {
+      await closed;
+      throw new Error(`the script ended before the node was serving:\n${output}`);
+    }
     await sleep(50);
   }
 }

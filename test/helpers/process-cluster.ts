@@ -23,6 +23,8 @@ export class ProcessCluster {
   readonly #directories: string | null;
   readonly #args: readonly string[];
   readonly #nodes: ChildProcess[] = [];
+  /** Resolves when the node at an index has exited and all its output has been read. */
+  readonly #closed: Promise<unknown>[] = [];
   /** What the node at an index has printed in its present incarnation. */
   readonly #printed: string[] = [];
   readonly #news: EventEmitter = new EventEmitter();
@@ -54,6 +56,7 @@ export class ProcessCluster {
       env: { ...process.env, KEYVAL_EXIT_WITH_PARENT: '1' },
     });
     this.#nodes[index] = child;
+    this.#closed[index] = once(child, 'close');
     this.#printed[index] = '';
     child.stdout?.on('data', (chunk: Buffer) => {
       if (this.#nodes[index] !== child) return; // the last words of a former incarnation
@@ -90,10 +93,8 @@ export class ProcessCluster {
   /** Resolves with the exit code when it is gone; null when the signal ended it. */
   async end(index: number, signal: NodeJS.Signals): Promise<number | null> {
     const child = this.#nodes[index] as ChildProcess;
-    if (child.exitCode !== null || child.signalCode !== null) return child.exitCode;
-    const ended = once(child, 'exit');
     child.kill(signal);
-    await ended;
+    await this.#closed[index];
     return child.exitCode;
   }
 

@@ -41,6 +41,7 @@ export class Run {
   readonly #stdout: Buffer[] = [];
   readonly #stderr: Buffer[] = [];
   readonly #news: EventEmitter = new EventEmitter();
+  #hasEnded = false;
 
   constructor(program: Program, args: readonly string[], options: RunOptions) {
     const { env = {}, input, ipc = false, nodeArgs = [] } = options;
@@ -58,12 +59,17 @@ export class Run {
     this.ended = this.#untilEnded();
   }
 
-  /** Its own `close` event does not come after a `disconnect`: the exit and the end of both streams are the same. */
+  /**
+   * Waits for the exit, the end of both streams and the end of the IPC channel. The child's 'close' event means the same,
+   * but Node.js does not emit it after the parent has called `disconnect()`.
+   */
   async #untilEnded(): Promise<Ended> {
     const streams = [this.child.stdout, this.child.stderr].map((stream) =>
       once(stream as NodeJS.ReadableStream, 'close'),
     );
-    const [[code, signal]] = await Promise.all([once(this.child, 'exit'), ...streams]);
+    const channel = this.child.connected ? once(this.child, 'disconnect') : null;
+    const [[code, signal]] = await Promise.all([once(this.child, 'exit'), channel, ...streams]);
+    this.#hasEnded = true;
     this.#news.emit('news');
     return { code, signal, stdout: this.stdout, stderr: this.stderr };
   }
@@ -98,8 +104,7 @@ export class Run {
     for (;;) {
       const found = seen();
       if (found !== undefined) return found;
-      if (this.child.exitCode !== null || this.child.signalCode !== null)
-        throw new Error(`ended:\n${this.stdout}${this.stderr}`);
+      if (this.#hasEnded) throw new Error(`ended:\n${this.stdout}${this.stderr}`);
       await once(this.#news, 'news');
     }
   }

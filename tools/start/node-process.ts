@@ -45,7 +45,7 @@ export class NodeProcess {
   readonly logFile: string;
   /** Resolves when the node serves; stays pending when it ends before that. */
   readonly ready: Promise<void>;
-  /** Resolves when the process has ended. */
+  /** Resolves when the process has ended and all its messages have been received. */
   readonly ended: Promise<NodeEnd>;
   readonly #options: NodeProcessOptions;
   readonly #child: ChildProcess;
@@ -95,7 +95,8 @@ export class NodeProcess {
   #untilEnded(): Promise<NodeEnd> {
     return new Promise((resolve, reject) => {
       this.#child.once('error', reject);
-      this.#child.once('exit', (code, signal) => resolve({ code, signal, failure: this.#failure }));
+      // 'exit' can precede the last IPC message, whereas 'close' follows it.
+      this.#child.once('close', (code, signal) => resolve({ code, signal, failure: this.#failure }));
     });
   }
 

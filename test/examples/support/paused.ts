@@ -70,7 +70,7 @@ export class PausedHolder {
 }
 
 async function endOf(child: ChildProcess): Promise<never> {
-  const [code, signal] = await once(child, 'exit');
+  const [code, signal] = await once(child, 'close');
   throw new Error(`the holder has ended without a word (${signal ?? code})`);
 }
 

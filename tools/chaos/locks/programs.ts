@@ -88,7 +88,7 @@ export class Program {
 
   /** Resolves when it has said so, has ended, or after `waitMs`; gives whether it has said so. */
   async heard(answer: ProgramAnswer, waitMs: number): Promise<boolean> {
-    const options = { close: ['exit'], signal: AbortSignal.timeout(waitMs) };
+    const options = { close: ['close'], signal: AbortSignal.timeout(waitMs) };
     try {
       for await (const [message] of on(this.#child as ChildProcess, 'message', options)) {
         if (message === answer) return true;
