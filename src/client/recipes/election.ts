@@ -142,6 +142,7 @@ async function campaign<V>(
   const lock = await core.lock(name, { ...options, fetch: false });
   try {
     await lock.put(value, { ephemeral: true, signal: options.signal });
+    lock.assertHeld(); // A loss before the term starts belongs to this campaign, and must not restart its `waitMs`.
     return lock;
   } catch (error) {
     await lock[Symbol.asyncDispose]();

@@ -238,6 +238,39 @@ for (const isDownFirst of [true, false]) {
   });
 }
 
+for (const leaseMs of [LEASE_MS, 10_000]) {
+  scenario(
+    `waitMs limits a campaign whose nodes fail after the grant, with a lease of ${leaseMs} ms`,
+    {},
+    async (t, c) => {
+      const candidate = await connected(c, leaseMs);
+      beforeSending(c, candidate, 'ATOM', 1, () => c.kill());
+      const ended = t.throwsAsync(
+        candidate.client.lead('lead', { value: '', waitMs: 2000 }, () => t.fail()),
+        { code: 'KV_LOCK_BUSY', message: /the cluster was unavailable/ },
+      );
+      await c.sleep(2500);
+      t.false(await c.waits(ended));
+    },
+  );
+}
+
+scenario('waitMs does not start again if the lease expires before the term starts', {}, async (t, c) => {
+  const candidate = await connected(c);
+  beforeSending(c, candidate, 'ATOM', 1, () => c.sim.world.schedule(null, 0, () => candidate.process.pause()));
+  const ended = t.throwsAsync(
+    candidate.client.lead('lead', { value: 'me', waitMs: 4000 }, () => t.fail()),
+    { code: 'KV_LOCK_BUSY', message: /the cluster was unavailable/ },
+  );
+  await c.sleep(100);
+  t.is(await c.client.get('lead'), 'me');
+  await c.sleep(2900);
+  c.kill();
+  candidate.process.resume();
+  await c.sleep(1500);
+  t.false(await c.waits(ended));
+});
+
 scenario('C23: a leader waits for old leases after a restart of all nodes', { store: LOCAL_THROUGH }, async (t, c) => {
   const old = await connected(c, 10_000);
   const term = await new Promise<{ readonly held: boolean }>((resolve) => {
