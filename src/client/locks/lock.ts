@@ -306,6 +306,9 @@ export class Lock<V = string> implements AsyncDisposable {
    * A downgrade takes effect immediately. Even if the call fails with KV_AMBIGUOUS or KV_ABORTED after the request was
    * made, the client uses the weaker mode and retries until the node replies. The next conversion waits up to
    * `timeoutMs` for any such outstanding reply.
+   *
+   * If the lock is broken or stolen while an upgrade waits, the upgrade fails with KV_LOCK_BUSY, and the lock reports
+   * its loss shortly afterwards.
    * @throws KeyvalError KV_LOCK_BUSY if `waitMs` elapses; KV_DEADLOCK if two holders upgrade and block each other;
    *   KV_DEADLINE if the previous conversion is still unacknowledged; KV_ABORTED if the signal aborts; KV_LOCK_LOST or
    *   KV_NOT_HELD if the lock is no longer held; KV_USAGE if another conversion is in progress, or if a re-entered lock

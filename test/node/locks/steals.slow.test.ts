@@ -70,6 +70,20 @@ scenario('a pending conversion fails, and a holder in the null mode remains', {}
   t.deepEqual(await holderTokens(c), [placeholder.token]);
 });
 
+for (const how of ['broken', 'stolen']) {
+  scenario(`a lock that is ${how} during a conversion ends the wait and reports its loss`, {}, async (t, c) => {
+    await c.client.lock('k', { mode: 'read' });
+    const lock = await newClient(c).lock('k', { mode: 'read' });
+    const lost = new Promise((resolve) => lock.on('lost', resolve));
+    const conversion = t.throwsAsync(lock.convert('exclusive'), { code: 'KV_LOCK_BUSY' });
+    t.true(await c.waits(conversion));
+    await (how === 'stolen' ? steal(newClient(c)) : c.client.admin().breakLock('k', { token: lock.token }));
+    await conversion;
+    t.like(await lost, { cause: 'broken' });
+    await t.throwsAsync(lock.convert('exclusive'), { code: 'KV_LOCK_LOST' });
+  });
+}
+
 scenario('a steal ends a lock-delay, whose expiry then does not affect the thief', {}, async (t, c) => {
   await newClient(c).lock('k', { delayMs: 3000, renew: false, leaseMs: 200 });
   await c.sleep(500);
