@@ -1,6 +1,5 @@
 /** Implements `register`, which holds a key's lock, writes an ephemeral value, and repeats both after a loss (C22). */
 import { EventEmitter } from 'node:events';
-import { nextDelayMs } from '../../base/jitter.ts';
 import { number, OptionTable } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { ClientPorts } from '../connection/node-link.ts';
@@ -10,7 +9,7 @@ import { type Key, keyText } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import type { LockOptions } from '../input/lock-options.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
-import { Pauses } from '../requests/delays.ts';
+import { Backoff, isOutage } from '../requests/outages.ts';
 import { emitSafely } from './listeners.ts';
 import type { Lock } from './lock.ts';
 import type { LockLoss } from './lock-loss.ts';
@@ -55,7 +54,6 @@ const registerTable: OptionTable<RegisterOptions> = new OptionTable('register', 
   leaseMs: number,
 });
 const updateTable = new OptionTable<RequestOptions>('registration.update', requestKinds);
-const RETRY_MS = { base: 50, cap: 2000 } as const;
 
 /**
  * An ephemeral key that the client keeps in place until the registration is closed. The key disappears if the client
@@ -224,18 +222,15 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
   }
 
   async #restore(): Promise<void> {
-    const { timers, random } = this.#host.ports;
     const { signal } = this.#closer;
-    const pauses = new Pauses(timers);
+    const backoff = new Backoff(this.#host.ports, signal);
     let reported: string | null = null;
-    for (let delayMs = 0; !signal.aborted; ) {
-      delayMs = nextDelayMs(delayMs, RETRY_MS.base, RETRY_MS.cap, () => random.u32() / 2 ** 32);
-      await new Promise((resolve) => pauses.begin(delayMs, signal, resolve));
+    while (!signal.aborted) {
+      await backoff.wait();
       const error = await this.#tryRestore(signal).catch((cause: KeyvalError) => cause);
       if (error === undefined || signal.aborted) return;
-      // Failures that an outage explains are covered by the `lost` event. Others are reported when they change.
-      const isOutage = (error.retryable && error.code !== 'KV_OUT_OF_MEMORY') || error.outcome === 'unknown';
-      if (isOutage || error.code === 'KV_FENCED' || error.code === reported) continue;
+      // The `lost` event covers an outage or a busy lock. Other failures are reported when they change.
+      if (isOutage(error) || error.code === 'KV_LOCK_BUSY' || error.code === reported) continue;
       reported = error.code;
       if (!emitSafely(this, 'error', error)) this.#host.warn(error);
     }

@@ -1,32 +1,23 @@
 /** Ends a long-running recipe call when its signal aborts or its client closes, and retries its steps during outages. */
-import { nextDelayMs } from '../../base/jitter.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { ClientCore } from '../client-core.ts';
 import { onAbort } from '../requests/abort-listeners.ts';
-import { Pauses } from '../requests/delays.ts';
-
-const RETRY_MS = { base: 50, cap: 2000 } as const;
+import { Backoff, isOutage } from '../requests/outages.ts';
 
 /** The part of a client that recipes with locks use. */
 export type RecipeCore<V> = Pick<ClientCore<V>, 'dispatcher' | 'lock' | 'onClose'>;
-
-/** Returns true if a failover, a network failure or the loss of a lock explains the error. */
-export function isOutage(error: unknown): boolean {
-  if (!(error instanceof KeyvalError) || error.code === 'KV_LOCK_BUSY' || error.code === 'KV_OUT_OF_MEMORY')
-    return false;
-  return error.retryable || error.outcome === 'unknown' || error.code === 'KV_FENCED';
-}
 
 export class CallScope implements Disposable {
   readonly #ports: RecipeCore<unknown>['dispatcher']['ports'];
   readonly #controller: AbortController = new AbortController();
   readonly #cleanups: (() => void)[] = [];
-  #delayMs = 0;
+  readonly #backoff: Backoff;
   #lastOutage: unknown;
 
   /** @param subject Names the call in error messages, as in "the wait for the latch 'a'". */
   constructor(core: Omit<RecipeCore<unknown>, 'lock'>, subject: string, signal: AbortSignal | undefined) {
     this.#ports = core.dispatcher.ports;
+    this.#backoff = new Backoff(this.#ports, this.signal);
     const onClose = (): void => this.#end(new KeyvalError('KV_CLOSED', `the client was closed during ${subject}`));
     this.#cleanups.push(core.onClose(onClose));
     if (signal !== undefined)
@@ -61,11 +52,8 @@ export class CallScope implements Disposable {
   }
 
   /** Waits for a growing random time, or until the call ends. */
-  async backOff(): Promise<void> {
-    if (this.signal.aborted) return;
-    const { timers, random } = this.#ports;
-    this.#delayMs = nextDelayMs(this.#delayMs, RETRY_MS.base, RETRY_MS.cap, () => random.u32() / 2 ** 32);
-    await new Promise((resolve) => new Pauses(timers).begin(this.#delayMs, this.signal, resolve));
+  backOff(): Promise<void> {
+    return this.#backoff.wait();
   }
 
   /**
@@ -73,7 +61,7 @@ export class CallScope implements Disposable {
    * @throws the reason of {@link CallScope.signal} if the call has ended, or else the last error of `step`.
    */
   async retry<T>(step: () => Promise<T>, untilMs: number = Number.POSITIVE_INFINITY): Promise<T> {
-    for (this.#delayMs = 0; ; await this.backOff()) {
+    for (this.#backoff.reset(); ; await this.backOff()) {
       this.signal.throwIfAborted();
       try {
         return await step();
