@@ -29,6 +29,7 @@ export async function conversation({ nodes, random }: AttackContext): Promise<Bu
     return bodies.write({ attachment, sequence, lowestUnanswered: 1, key, ...parts });
   };
   const piece = Buffer.alloc(LARGE_BYTES / 2, 0x5a);
+  const lockQuery = { command: 'locks', from: { partition, slot: 0 }, limit: 1000, prefix: { key }, detailed: true };
   const requests: [opcode: string, body?: Uint8Array][] = [
     ['ATCH', bodies.attach({ partition, session, leaseMs: LEASE_MS })],
     ['PUTK', write({ payload: 'value' })],
@@ -65,6 +66,7 @@ export async function conversation({ nodes, random }: AttackContext): Promise<Bu
     ['POLL', bodies.poll({ range: key, flags: 5, positions: [[partition, 0n]] })],
     ['UNPL'],
     ['LCKK', write({ span: 1000 })],
+    ['CLUS', Buffer.from(JSON.stringify(lockQuery))],
     ['ULKK', write({ revision: 1n })],
     ['CNCL', write({ payload: bodies.u32(7) })],
     ['KEEP', bodies.keep(session, [partition])],

@@ -10,7 +10,7 @@ import { SnapStatus } from '../../../src/protocol/peer-codec.ts';
 import { attach, getk, write } from '../../../test/helpers/bodies.ts';
 import { mustHold, type Target } from '../target.ts';
 import type { RecordingChannel } from '../world/channel.ts';
-import { bootstrap, INCARNATION } from '../world/founded-cluster.ts';
+import { bootstrap, enableEviction, INCARNATION } from '../world/founded-cluster.ts';
 import { bytes, frame, number } from '../world/frames.ts';
 import { FuzzedNode, MEMBERS, MEMBERS_PARTITIONS } from '../world/fuzzed-node.ts';
 import { FIRST_EPOCH } from '../world/manual-time.ts';
@@ -86,13 +86,21 @@ class Cluster {
     this.node.endTurn();
   }
 
-  /** Some of these keys belong to this node, the others are forwarded. */
+  /** Some of these keys belong to this node, the others are forwarded. Every second key has a TTL. */
   #write(): void {
     for (const [index, key] of ['a', 'b', 'c', 'd', 'e', 'f', 'g', 'h'].entries()) {
-      const body = write({ attachment: ATTACHMENT, key, sequence: 1 + index, lowestUnanswered: 1, payload: 'v' });
+      const span = index % 2 === 0 ? 0 : 600_000;
+      const body = write({ attachment: ATTACHMENT, key, sequence: 1 + index, lowestUnanswered: 1, span, payload: 'v' });
       this.#client.receive(bytes(frame(op.PUTK, 10 + index, body), frame(op.GETK, 30 + index, getk(key))));
     }
     this.node.endTurn();
+  }
+
+  /** Raft applies the setting in a later event, so the constructor cannot do this. */
+  async enableEviction(): Promise<void> {
+    await this.send(0, enableEviction(this.node));
+    this.node.advance(0);
+    mustHold(this.node.node.dataPlane.evictor.isOn, 'eviction is on');
   }
 
   async send(link: number, input: Uint8Array): Promise<void> {
@@ -130,6 +138,17 @@ function storeSeeds(): Uint8Array[] {
   );
 }
 
+/** Returns, for each partition, a backup's acknowledgement of a write, followed by its requests to evict keys (C34). */
+function evictionSeeds(): Uint8Array[] {
+  const epoch = number(4, FIRST_EPOCH);
+  return Array.from({ length: MEMBERS_PARTITIONS }, (_, id) => {
+    const partition = number(2, id);
+    const evict = (size: number): Uint8Array => frame(op.EVCT, 0, partition, epoch, number(4, 3), number(4, size));
+    const acknowledgement = frame(op.ACKN, 0, INCARNATION, partition, 0, epoch, epoch, number(4, 3));
+    return [bytes(2, acknowledgement), bytes(0, acknowledgement, evict(1), evict(2 ** 32 - 1))];
+  }).flat();
+}
+
 export function peerTarget(seeds: readonly Uint8Array[]): Target {
   let cluster: Cluster | null = null;
   let turns = 0;
@@ -148,7 +167,7 @@ export function peerTarget(seeds: readonly Uint8Array[]): Target {
     framesFrom: 1,
     inputBytesMax: 4096,
     inputsPerLife: LIFE,
-    seeds: [...seeds.map((seed) => bytes(0, seed)), ...storeSeeds()],
+    seeds: [...evictionSeeds(), ...seeds.map((seed) => bytes(0, seed)), ...storeSeeds()],
     words: [
       INCARNATION,
       number(4, FIRST_EPOCH),
@@ -159,7 +178,8 @@ export function peerTarget(seeds: readonly Uint8Array[]): Target {
       turns = 0;
       cluster = new Cluster();
     },
-    run: (input) => {
+    run: async (input) => {
+      if (turns === 0) await (cluster as Cluster).enableEviction();
       turns += 1;
       if (turns % 16 === 0) (cluster as Cluster).node.advance(turns % 64 === 0 ? 1000 : 100);
       return (cluster as Cluster).send((input[0] ?? 0) % LINKS.length, input.subarray(1));

@@ -3,7 +3,10 @@
  * the connection or send exactly one well-formed reply per request; a queued lock request also gets a notification that
  * it is waiting. The node is reused for several clients, and its clock advances.
  */
+
+import { LockMode } from '../../../src/base/lock-mode.ts';
 import { BATCH_FRAMES_MAX, CLIENT_FRAME_LENGTH_MAX } from '../../../src/protocol/limits.ts';
+import { LOCKS_LISTED_MAX, type LockRequest } from '../../../src/protocol/lock-facts.ts';
 import * as op from '../../../src/protocol/opcode.ts';
 import { clusterHashOf } from '../../../src/protocol/poll-codec.ts';
 import { PutMode } from '../../../src/protocol/put-rows-codec.ts';
@@ -59,6 +62,7 @@ export function requestsTarget(seeds: readonly Uint8Array[]): Target {
       ...seeds,
       batchOfRows(),
       stolenSemaphore(),
+      ...queriedLocks(),
       watchedTransaction(node),
       frame(op.RNGE, 1, range({ partitions: [0, 1], from: 'a', to: 'z' })),
     ],
@@ -69,6 +73,7 @@ export function requestsTarget(seeds: readonly Uint8Array[]): Target {
       number(4, 0xffff_ffff),
       SESSION,
       bytes(number(2, 3), 'key'),
+      ...['"detailed":true,', '"waited":true,', '"epoch":1,', 'false'].map((text) => bytes(text)),
     ],
     reset,
     run: (input) => {
@@ -102,6 +107,27 @@ function stolenSemaphore(): Uint8Array {
     frame(op.LCKK, index + 1, write({ attachment, sequence: index + 1, key: '{k}s', span: 100, payload })),
   );
   return bytes(IDENTIFY, ...requests);
+}
+
+/**
+ * Returns an input that holds and waits for a Web Lock, and one with the queries of `kv.locks.query()` (C29). They are
+ * separate because a query does not see the lock requests of its own turn.
+ */
+function queriedLocks(): Uint8Array[] {
+  const attachment = (BigInt(FIRST_EPOCH) << 32n) + 2n;
+  const key = '{k}/w';
+  const requests = [LockMode.protectedRead, LockMode.protectedRead, LockMode.exclusive].map((mode, index) =>
+    frame(op.LCKK, index + 1, write({ attachment, sequence: index + 11, key, span: 100, payload: lockOf(mode) })),
+  );
+  const from = { partition: partitionOf(key, PARTITIONS), slot: 0 };
+  const queries: LockRequest[] = [
+    { command: 'locks', from, limit: LOCKS_LISTED_MAX, prefix: { key: '{k}/' }, detailed: true },
+    { command: 'lock', name: { key }, page: { list: 'waiters' } },
+  ];
+  return [
+    bytes(IDENTIFY, ...requests),
+    bytes(...queries.map((query, index) => frame(op.CLUS, index + 1, JSON.stringify(query)))),
+  ];
 }
 
 /** Returns requests that watch and subscribe to a prefix while a transaction uses it under the session of `reset`. */

@@ -6,8 +6,8 @@ import { ByteWriter } from '../../../src/base/byte-writer.ts';
 import { hexOf } from '../../../src/base/bytes.ts';
 import { encodeBootstrapSet, type Founder } from '../../../src/protocol/control-codec.ts';
 import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
-import { FNDC, FNDQ } from '../../../src/protocol/opcode.ts';
-import { bytes, frame } from './frames.ts';
+import { FNDC, FNDQ, RAPP } from '../../../src/protocol/opcode.ts';
+import { bytes, frame, number } from './frames.ts';
 import { CLUSTER, type FuzzedNode, MEMBERS, MEMBERS_PARTITIONS } from './fuzzed-node.ts';
 import { FIRST_EPOCH } from './manual-time.ts';
 
@@ -42,4 +42,13 @@ export function bootstrap({ node }: FuzzedNode): Uint8Array {
   const set = new ByteWriter();
   encodeBootstrapSet(set, { clusterId: CLUSTER_ID, attempt: 1, foundedAtSeconds: FIRST_EPOCH, settings, founders });
   return bytes(frame(FNDQ, 0, set.finish()), frame(FNDC, 0, Buffer.from(CLUSTER_ID, 'hex')));
+}
+
+/** Returns the Raft frame with which the first member, as the commander, commits the setting `eviction=ttl`. */
+export function enableEviction({ node }: FuzzedNode): Uint8Array {
+  const command = bytes(JSON.stringify(['settings', '', '', '', '', '', '', 'ttl']));
+  const [term, previousIndex, previousTerm] = [2, 1, 1];
+  const header = [nodeIdOf(0), node.context.control.nodeId, term, previousIndex, previousTerm, previousIndex + 1];
+  const entry = bytes(number(6, term), 1, number(4, command.length), command);
+  return frame(RAPP, 0, ...header.map((field) => number(6, field)), number(4, 1), entry);
 }
