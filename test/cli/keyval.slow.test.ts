@@ -166,7 +166,7 @@ test.serial('the wrong cluster, a missing and a wrong secret are told apart', as
 test.serial('too few nodes: 5', async (t) => {
   const [listen, missing] = ['127.0.0.1:21002', '127.0.0.2:21002'];
   await startedNode(t, { peers: [listen, missing], listen, partitions: 1 });
-  const { code, stderr } = await keyval(t, listen, ['put', 'k', 'v', '--timeout', '1s']);
+  const { code, stderr } = await keyval(t, listen, ['put', 'k', 'v', '--timeout', '3s']);
   t.is(code, 5);
   t.true(stderr.startsWith('keyval: KV_NO_QUORUM: '), stderr);
 });

@@ -85,7 +85,8 @@ test('increments that run at once all count', async (t) => {
   t.is(await kv.get('most'), '9223372036854775807');
 });
 
-test('R23: a key lives as long as it was told to, and an increment keeps its time', async (t) => {
+// Serial, because the large requests of the other tests could delay the first three calls beyond the TTL.
+test.serial('R23: a key lives as long as it was told to, and an increment keeps its time', async (t) => {
   await kv.put('short', '1', { ttlMs: 1500 });
   t.is(await kv.incr('short'), 2n);
   const { ttlMs } = (await kv.getEntry('short')) as { ttlMs: number | null };

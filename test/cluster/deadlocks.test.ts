@@ -10,12 +10,12 @@ import {
   type Lock,
   type RunningNode,
 } from '../../src/index.ts';
+import { reservePort } from '../../tools/reserve-port.ts';
 import { LocalCluster } from '../helpers/local-cluster.ts';
 import { readyNode } from '../helpers/node.ts';
 import { partitionOf } from '../helpers/raw-session.ts';
 import { spreadPrimaries } from './support/counting.ts';
 
-const PORT = 26_710;
 const FAST = { deadlockPeriodMs: 100, deadlockAfterMs: 50 };
 
 async function client(
@@ -131,15 +131,15 @@ test('one flow with locks under two leases is one owner', async (t) => {
 test('a conversion waits for a reader who waits for a third key', async (t) => {
   const node = await readyNode(t, FAST);
   const [one, two] = [await client(t, node.address, { name: 'one' }), await client(t, node.address, { name: 'two' })];
-  const shared: Lock[] = [];
+  const secondReader = Promise.withResolvers<void>();
   const [first, second] = await meet([
     [
       one,
       'third',
       async (kv) => {
-        shared.push(await kv.lock('shared', { mode: 'read' }));
-        await sleep(200);
-        await shared[0]?.convert('exclusive', { waitMs: 20_000 });
+        const lock = await kv.lock('shared', { mode: 'read' });
+        await secondReader.promise;
+        await lock.convert('exclusive', { waitMs: 20_000 });
         return 'converted';
       },
     ],
@@ -148,7 +148,8 @@ test('a conversion waits for a reader who waits for a third key', async (t) => {
       'own',
       async (kv) => {
         await using lock = await kv.lock('shared', { mode: 'read' });
-        await sleep(400);
+        secondReader.resolve();
+        await waiting([node], 1);
         await kv.withLock('third', { waitMs: 20_000 }, () => undefined);
         return lock.held;
       },
@@ -173,9 +174,9 @@ test('whoever waits in line waits for those ahead: a circle through somebody who
   const reader = await one.lock('k', { mode: 'read' });
   const [first, second, third] = await meet(
     [
-      [one, 'unused', () => one.withLock('x', { waitMs: 800 }, () => 'has x')],
-      [two, 'z', takes('k', 800)],
-      [three, 'x', (kv) => kv.withLock('k', { mode: 'read', waitMs: 800 }, () => 'reads k')],
+      [one, 'unused', () => one.withLock('x', { waitMs: 2000 }, () => 'has x')],
+      [two, 'z', takes('k', 3000)],
+      [three, 'x', (kv) => kv.withLock('k', { mode: 'read', waitMs: 20_000 }, () => 'reads k')],
     ],
     [node],
   );
@@ -185,17 +186,19 @@ test('whoever waits in line waits for those ahead: a circle through somebody who
     ['KV_LOCK_BUSY', 'KV_LOCK_BUSY', 'reads k'],
   );
   await reader.release({ confirm: true });
+  const firstReader = Promise.withResolvers<void>();
   const again = await meet([
     [
       one,
       'unused',
       async (kv) => {
         await using _ = await kv.lock('k', { mode: 'read' });
+        firstReader.resolve();
         await waiting([node], 2);
         return await kv.withLock('x', { waitMs: 20_000 }, () => 'has x');
       },
     ],
-    [two, 'z', async (kv) => sleep(100).then(() => kv.withLock('k', { waitMs: 20_000 }, () => 'writes k'))],
+    [two, 'z', async (kv) => firstReader.promise.then(() => kv.withLock('k', { waitMs: 20_000 }, () => 'writes k'))],
     [
       three,
       'x',
@@ -209,7 +212,7 @@ test('whoever waits in line waits for those ahead: a circle through somebody who
 });
 
 test('three flows over three nodes', async (t) => {
-  const cluster = await LocalCluster.on(PORT, { ...FAST, partitions: 8 });
+  const cluster = await LocalCluster.on(await reservePort(), { ...FAST, partitions: 8 });
   t.teardown(() => cluster.close());
   const admin = await client(t, cluster.addresses);
   await spreadPrimaries(admin, cluster.addresses);

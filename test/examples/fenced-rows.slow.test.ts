@@ -12,7 +12,8 @@ import {
 import { type Client, type RunningNode, startNode } from '../../src/index.ts';
 import { PausedHolder } from './support/paused.ts';
 
-const LEASE_MS = 600;
+/** Long enough for a holder that has just started on a busy machine to report its token. */
+const LEASE_MS = 2000;
 const LARGEST_TOKEN = 2n ** 64n - 1n;
 const late = { instanceOf: LateWriteError };
 

@@ -10,7 +10,8 @@ import { asHolder, LateRequestError, reportService } from '../../examples/fenced
 import { type Client, type RunningNode, startNode } from '../../src/index.ts';
 import { type HolderTask, PausedHolder } from './support/paused.ts';
 
-const LEASE_MS = 600;
+/** Long enough for a holder that has just started on a busy machine to report its token. */
+const LEASE_MS = 2000;
 const late = { instanceOf: LateRequestError };
 
 let node: RunningNode;

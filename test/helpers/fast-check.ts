@@ -4,9 +4,8 @@
  */
 // biome-ignore lint/style/noRestrictedImports: This module configures fast-check for all other tests.
 import fc from 'fast-check';
+import { SEED } from './seed.ts';
 
-const seed = process.env.TEST_SEED ?? '1';
-if (!/^(?:-?\d+|random)$/.test(seed)) throw new Error(`TEST_SEED must be an integer or 'random', got '${seed}'`);
-if (seed !== 'random') fc.configureGlobal({ seed: Number(seed) });
+fc.configureGlobal({ seed: SEED });
 
 export default fc;

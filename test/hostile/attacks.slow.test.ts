@@ -12,8 +12,8 @@ import { loadFailures } from '../../tools/chaos/report.ts';
 import { patience, Tally } from '../../tools/hostile/attack.ts';
 import { attacks } from '../../tools/hostile/attacks/index.ts';
 import { startTargets } from '../../tools/hostile/targets.ts';
+import { SEED } from '../helpers/seed.ts';
 
-const SEED = Math.floor(Math.random() * 2 ** 32);
 /** These take their time, or are tried by other tests. */
 const long =
   'calm http-slow gossip-connections lengths cut-silence strangers byte-a-second stuck-peers never-read-large never-read-scans read-byte-a-second many-strangers endless-bodies tampered-links tls-hellos tls-refused';

@@ -3,8 +3,7 @@ import test from 'ava';
 import { Prng } from '../../src/base/prng.ts';
 import { Tally } from '../../tools/hostile/attack.ts';
 import { tamperWith } from '../../tools/hostile/attacks/links.ts';
-
-const SEED = Math.floor(Math.random() * 2 ** 32);
+import { SEED } from '../helpers/seed.ts';
 
 test('links that are tampered with', async (t) => {
   t.timeout(120_000);

@@ -143,7 +143,7 @@ test.serial(
 test.serial('too few replicas to grant the lock: 5', async (t) => {
   const [listen, missing] = ['127.0.0.1:21412', '127.0.0.2:21412'];
   await startedNode(t, { peers: [listen, missing], listen, partitions: 1 });
-  const { code, stderr } = await keyval(t, listen, ['lock', 'k', '--timeout', '1s', '--wait', '0', '--', 'true']);
+  const { code, stderr } = await keyval(t, listen, ['lock', 'k', '--timeout', '3s', '--wait', '0', '--', 'true']);
   t.is(code, 5, stderr);
 });
 

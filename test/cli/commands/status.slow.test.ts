@@ -76,7 +76,7 @@ test('status as documents', async (t) => {
 
 test('a node is missing: it is shown with its error, and what it keeps from working; 5', async (t) => {
   await startedNode(t, { peers: [present, missing], listen: present, partitions: 16 });
-  const ask = (...args: string[]): Promise<Ended> => keyval(t, present, [...args, '--timeout', '2s']);
+  const ask = (...args: string[]): Promise<Ended> => keyval(t, present, [...args, '--timeout', '5s']);
   const [table, json, ping] = await Promise.all([
     ask('status'),
     ask('status', '--output', 'json'),

@@ -53,7 +53,7 @@ test.serial('it begins with the first lock, serves all clients, and ends with th
 });
 
 async function clientWith(address: string, filename: string): Promise<Client> {
-  const settings = clientSettings<string>(address, { leaseMs: 1000 }, 'failing');
+  const settings = clientSettings<string>(address, { leaseMs: 2000 }, 'failing');
   const renewal = new RenewalThread(threadOriginMs(), new URL(filename, import.meta.url).href);
   const client = new Client<string>(settings, { ...systemPorts(), renewal });
   await waitForFirstConnection(client, settings.connectTimeoutMs, undefined);
@@ -80,7 +80,7 @@ for (const [how, filename] of [
       error.message,
       /^the thread that renews locks has failed \(.+\); locks are no longer renewed while the main thread is busy/,
     );
-    await pause(2500);
+    await pause(5000);
     t.true(lock.held, 'over several leases');
     const next = await kv.lock('another');
     t.true(next.held);

@@ -107,6 +107,7 @@ test('H16: garbage is ignored, strangers get no answer, and everybody together t
   t.is(answers.length, 0);
   const sinceMs = Date.now();
   for (let sent = 0; sent < 200; sent += 1) send(good);
+  await until('it answers again', () => answers.length > 0);
   await pause();
   const secondsBegun = Math.ceil((Date.now() - sinceMs) / 1000) + 1;
   t.true(answers.length >= 1 && answers.length <= 10 * secondsBegun, `${answers.length} answers`);

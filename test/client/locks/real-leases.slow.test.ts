@@ -1,0 +1,42 @@
+/** Leases in real time, against real nodes (L3, L4). */
+import { once } from 'node:events';
+import { setTimeout as sleep } from 'node:timers/promises';
+import test from 'ava';
+import { connect } from '../../../src/index.ts';
+import { reservePort } from '../../../tools/reserve-port.ts';
+import { readyNode } from '../../helpers/node.ts';
+import { ProcessCluster } from '../../helpers/process-cluster.ts';
+
+/** Long enough that a busy machine does not miss a renewal. */
+const LEASE_MS = 3000;
+
+test('L3: a lock outlives several leases while its client renews it', async (t) => {
+  const { address } = await readyNode(t);
+  await using holder = await connect(address, { leaseMs: LEASE_MS });
+  await using other = await connect(address);
+  const lock = await holder.lock('renewed');
+  await sleep(3.5 * LEASE_MS);
+  t.true(lock.held);
+  lock.assertHeld();
+  t.is(await other.tryLock('renewed'), null);
+  await lock.release();
+});
+
+test('L4: the holder gives up its lock when the node is frozen, and the key does not stay locked', async (t) => {
+  const cluster = new ProcessCluster([`127.0.0.1:${await reservePort()}`]);
+  t.teardown(() => cluster.stop());
+  await cluster.start(0);
+  const holder = await cluster.client({ leaseMs: LEASE_MS });
+  t.teardown(() => holder.close());
+  const lock = await holder.lock('frozen');
+  lock.assertHeld();
+  cluster.signal(0, 'SIGSTOP');
+  await once(lock.signal, 'abort');
+  t.false(lock.held);
+  t.is(lock.signal.reason.code, 'KV_LOCK_LOST');
+  cluster.signal(0, 'SIGCONT');
+  await using other = await cluster.client();
+  const next = await other.lock('frozen', { waitMs: 20_000 });
+  t.true(next.token > lock.token);
+  await next.release();
+});
