@@ -28,7 +28,7 @@ export interface Round {
   /** The usage of the fullest node as a fraction of the limit: after the round, and the highest sample during it. */
   readonly fullest: number;
   readonly peak: number;
-  /** The largest resident set of any node after the round. */
+  /** The largest resident set of any node, during or after the round. */
   readonly residentBytes: number;
   /** The number of keys that were evicted since the start. */
   readonly evictedKeys: number;
@@ -49,19 +49,19 @@ export async function overfillCache({ maxMemory, rounds, port, onRound }: Evicti
     const writes = Math.ceil(maxMemory / valueBytes);
     const startMs = performance.now();
     const written = writeRound(kv, `${round}/`, writes, valueBytes, permanent).then(() => performance.now());
-    let peak = 0;
+    const samples: MemoryFacts[] = [];
     while ((await Promise.race([written, setTimeout(SAMPLE_MS, null)])) === null)
-      peak = Math.max(peak, ...(await memoriesOf(holder)).map(({ usedBytes }) => usedBytes / maxMemory));
+      samples.push(...(await memoriesOf(holder)));
     await setTimeout(SAMPLE_MS);
     const memories = await memoriesOf(holder);
-    const fullest = Math.max(...memories.map(({ usedBytes }) => usedBytes)) / maxMemory;
+    samples.push(...memories);
     const result = {
       valueBytes,
       writes,
       seconds: ((await written) - startMs) / 1000,
-      fullest,
-      peak: Math.max(peak, fullest),
-      residentBytes: Math.max(...memories.map(({ residentBytes }) => residentBytes)),
+      fullest: Math.max(...memories.map(({ usedBytes }) => usedBytes)) / maxMemory,
+      peak: Math.max(...samples.map(({ usedBytes }) => usedBytes)) / maxMemory,
+      residentBytes: Math.max(...samples.map(({ residentBytes }) => residentBytes)),
       evictedKeys: memories.reduce((sum, { evictedKeys = 0 }) => sum + evictedKeys, 0),
     };
     results.push(result);

@@ -1,12 +1,14 @@
 /**
  * `npm run full-cluster`: checks that a cluster at its memory limit recovers from restarts and lost nodes without
- * operator intervention. With `--eviction`, it checks that a cache accepts ten times its memory limit.
+ * operator intervention. With `--eviction`, it checks that a cache accepts many times its memory limit, and that its
+ * resident memory reaches a plateau.
  */
 import { machineFacts, machineText } from '../figures.ts';
 import { bytes, flag, runTool, someOf, text, whole } from '../options.ts';
 import { present, released } from '../upgrade/versions.ts';
 import { overfillCache, type Round } from './eviction.ts';
 import { recoverFullCluster, type Step } from './recovery.ts';
+import { checkResidentMemory, mibText, ROUNDS_MIN } from './resident-memory.ts';
 
 const MIB = 1024 * 1024;
 
@@ -19,17 +21,25 @@ await runTool(
       stores: someOf('stores to test', ['sqlite', 'postgres'] as const),
       maxMemory: bytes('memory limit of each node', 256 * MIB, 16 * 1024 * MIB),
       filledBy: text('fill the cluster with the release at this commit, then upgrade it by a full restart', null),
-      eviction: flag('instead, write ten times the limit in keys with a TTL to nodes with --eviction ttl and no store'),
+      eviction: flag(
+        'instead, write keys with a TTL to nodes with --eviction ttl and no store, and check their memory',
+      ),
+      rounds: whole('with --eviction, how many times to write the limit', 30, ROUNDS_MIN, 100),
       port: whole('the first port to try', 25_300, 1, 65_000),
     },
   },
-  async ({ stores, maxMemory, filledBy, eviction, port }) => {
+  async ({ stores, maxMemory, filledBy, eviction, rounds, port }) => {
     await using release = filledBy === null ? null : await released(filledBy);
     console.log(machineText(machineFacts()));
     if (eviction) {
       console.log(`\n--eviction ttl, --max-memory ${maxMemory / MIB} MiB`);
-      await overfillCache({ maxMemory, rounds: 10, port, onRound: printRound });
+      const results = await overfillCache({ maxMemory, rounds, port, onRound: printRound });
       console.log('No write was rejected, and no lock or key without a TTL was lost.');
+      const resident = results.map(({ residentBytes }) => residentBytes);
+      const { earlierBytes, lastBytes } = checkResidentMemory(resident, maxMemory);
+      console.log(
+        `Resident memory is flat: at most ${mibText(lastBytes)} in the last third, and ${mibText(earlierBytes)} before.`,
+      );
       return 0;
     }
     for (const store of stores) {
@@ -43,13 +53,13 @@ await runTool(
 function printRound({ valueBytes, writes, seconds, fullest, peak, residentBytes, evictedKeys }: Round): void {
   const rate = `${Math.round(writes / seconds)}`.padStart(7);
   const used = `${(100 * fullest).toFixed(1)} % of the limit (peak ${(100 * peak).toFixed(1)} %)`;
-  const resident = `${Math.round(residentBytes / MIB)} MiB resident`;
+  const resident = `${mibText(residentBytes)} resident`;
   console.log(
     `  ${`${valueBytes}`.padStart(8)} B values ${rate} writes/s; ${used}, ${resident}; ${evictedKeys} evicted`,
   );
 }
 
 function printStep({ name, seconds, keys, fullest, residentBytes }: Step): void {
-  const memory = `${(100 * fullest).toFixed(1)} % of the limit, ${Math.round(residentBytes / MIB)} MiB resident`;
+  const memory = `${(100 * fullest).toFixed(1)} % of the limit, ${mibText(residentBytes)} resident`;
   console.log(`  ${name.padEnd(20)}${seconds.toFixed(1).padStart(6)} s; ${keys} keys read; fullest node ${memory}`);
 }

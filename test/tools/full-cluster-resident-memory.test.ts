@@ -1,0 +1,29 @@
+import test from 'ava';
+import { checkResidentMemory } from '../../tools/full-cluster/resident-memory.ts';
+
+const MIB = 1024 * 1024;
+const LIMIT = 48 * MIB;
+
+/** The largest resident memory of three nodes with that limit after each of 30 rounds. */
+const MEASURED = [
+  191, 208, 231, 245, 273, 277, 259, 260, 260, 288, 282, 283, 285, 285, 294, 284, 285, 284, 284, 298, 287, 283, 284,
+  284, 296, 283, 283, 283, 283, 296,
+].map((mib) => mib * MIB);
+
+test('a warm-up that ends in a plateau passes', (t) => {
+  t.deepEqual(checkResidentMemory(MEASURED, LIMIT), { earlierBytes: 298 * MIB, lastBytes: 296 * MIB });
+});
+
+test('a leak of a tenth of the written bytes fails', (t) => {
+  const leaking = MEASURED.map((bytes, round) => bytes + ((round + 1) * LIMIT) / 10);
+  t.throws(() => checkResidentMemory(leaking, LIMIT), { message: /grew from 394 MiB to 440 MiB .* at most 431 MiB/ });
+});
+
+test('a plateau above the advised size fails', (t) => {
+  const high = MEASURED.map((bytes) => bytes + 60 * MIB);
+  t.throws(() => checkResidentMemory(high, LIMIT), { message: /reached 358 MiB, .* advises 352 MiB/ });
+});
+
+test('a run that is too short to show a plateau fails', (t) => {
+  t.throws(() => checkResidentMemory(MEASURED.slice(0, 14), LIMIT), { message: /at least 15 rounds, got 14/ });
+});

@@ -1,0 +1,46 @@
+/** Checks that the resident memory of a cache reaches a plateau, and stays within the size that the manual advises. */
+
+const MIB = 1024 * 1024;
+
+/** With fewer rounds, the last third of a run would not include every value size. */
+export const ROUNDS_MIN = 15;
+/** The plateau varies with the size of V8's young generation and with the free memory that malloc retains. */
+const VARIATION_BYTES = 32 * MIB;
+const VARIATION_SHARE = 0.1;
+
+export interface Plateau {
+  /** The highest resident memory in the first two thirds of the rounds, and in the last third. */
+  readonly earlierBytes: number;
+  readonly lastBytes: number;
+}
+
+/**
+ * Returns the plateau of a run. `residentBytes` has the highest resident memory of each round.
+ *
+ * @throws Error if there are too few rounds, or if the memory was still growing or exceeded the advised size
+ */
+export function checkResidentMemory(residentBytes: readonly number[], maxMemory: number): Plateau {
+  const rounds = residentBytes.length;
+  if (rounds < ROUNDS_MIN) throw new Error(`finding a plateau takes at least ${ROUNDS_MIN} rounds, got ${rounds}`);
+  const lastThird = rounds - Math.floor(rounds / 3);
+  const earlierBytes = Math.max(...residentBytes.slice(0, lastThird));
+  const lastBytes = Math.max(...residentBytes.slice(lastThird));
+  const allowedBytes = earlierBytes + VARIATION_BYTES + VARIATION_SHARE * maxMemory;
+  if (lastBytes > allowedBytes) {
+    throw new Error(
+      `resident memory grew from ${mibText(earlierBytes)} to ${mibText(lastBytes)} in the last third of the run, expected at most ${mibText(allowedBytes)}; repeat with more --rounds to tell a leak from a slow warm-up`,
+    );
+  }
+  const highestBytes = Math.max(earlierBytes, lastBytes);
+  const advisedBytes = 2 * maxMemory + 256 * MIB;
+  if (highestBytes > advisedBytes) {
+    throw new Error(
+      `resident memory reached ${mibText(highestBytes)}, but "Choosing the limit" in docs/operations/cluster.md advises ${mibText(advisedBytes)} for values of changing sizes`,
+    );
+  }
+  return { earlierBytes, lastBytes };
+}
+
+export function mibText(bytes: number): string {
+  return `${Math.round(bytes / MIB)} MiB`;
+}
