@@ -18,13 +18,13 @@ needs(
   'etcd',
   'redis',
 )('every measurement reports a figure', async (t) => {
-  t.timeout(600_000, 'the benchmark starts eight clusters');
+  t.timeout(600_000, 'the benchmark starts nine clusters');
   const folder = mkdtempSync(join(tmpdir(), 'keyval-coordination-bench-test-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
   const args = [...SIZES.split(' '), '--folder', folder, '--etcd-folder', folder, '--port', `${await reservePort()}`];
   const { stdout } = await promisify(execFile)(process.execPath, [program, 'coordination', ...args]);
   const rows = stdout.split('\n').filter((line) => /^\| (?!measure|---)/.test(line));
-  t.is(rows.length, 11 + 15);
+  t.is(rows.length, 15 + 15);
   for (const row of rows) t.regex(row, /\| +-?[\d.,]+ \(-?[\d.,]+–-?[\d.,]+\) +\|$/);
   t.deepEqual(readdirSync(folder), [], 'the benchmark deletes its files');
 });

@@ -1,6 +1,7 @@
 /**
- * Compares `kv.semaphore` on three nodes with redis-semaphore on one Redis server. All callers run in this process and
- * share one client per system, so the benchmark can count how many of them work at a time.
+ * Compares `kv.semaphore` with redis-semaphore on one Redis server: first on one node, which like Redis replicates
+ * nothing, and then on three. All callers run in this process and share one client per system, so the benchmark can
+ * count how many of them work at a time.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { Redis } from 'ioredis';
@@ -29,9 +30,13 @@ interface Round {
 }
 
 export async function compareSemaphores(settings: Settings): Promise<Comparison[]> {
+  return [...(await compareOnNodes(1, settings)), ...(await compareOnNodes(3, settings))];
+}
+
+async function compareOnNodes(nodes: number, settings: Settings): Promise<Comparison[]> {
   const { folder, port, rounds, roundMs, warmUpGrants } = settings;
   await using server = await RedisServer.start();
-  await using cluster = await KeyvalCluster.start({ nodes: 3, store: 'none', folder, port });
+  await using cluster = await KeyvalCluster.start({ nodes, store: 'none', folder, port });
   await using client = await cluster.connect();
   using cleanUp = new DisposableStack();
   const redis = cleanUp.adopt(new Redis(server.port, '127.0.0.1'), (created) => created.disconnect());
@@ -52,7 +57,7 @@ export async function compareSemaphores(settings: Settings): Promise<Comparison[
   };
   const results = await alternate(rounds, { keyval: round(acquireKeyval), redis: round(acquireRedis) });
   const compare = (measure: string, figureOf: (result: Round) => number): Comparison => ({
-    measure: `semaphore, ${CALLERS} callers, ${PERMITS} permits, ${WORK_MS} ms of work: ${measure}`,
+    measure: `semaphore, ${nodes === 1 ? '1 node' : `${nodes} nodes`}, ${CALLERS} callers, ${PERMITS} permits, ${WORK_MS} ms of work: ${measure}`,
     keyval: results.keyval.map(figureOf),
     reference: 'redis-semaphore',
     referenceFigures: results.redis.map(figureOf),
