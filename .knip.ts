@@ -12,6 +12,7 @@ export default {
     'src/testing/index.ts',
     'src/adapters/{express-rate-limit,express-session,keyv,unstorage}.ts',
     'src/cli/{keyval,keyval-node}.ts',
+    'src/ui/app.{tsx,css}',
     'src/{entry,cli/bin}/*.js',
     'examples/**/*.{ts,js,mjs}',
     // Threads and child processes that are started by a computed path.
@@ -24,7 +25,7 @@ export default {
     'tools/{ci,smoke,ci/missing-packages,mutants/seeds,package/wait-ready,upgrade/program}.ts',
     'tools/transports/*.ts',
   ],
-  project: ['{src,test,tools,examples,native-free-bench}/**/*.{ts,js,mjs}'],
+  project: ['{src,test,tools,examples,native-free-bench}/**/*.{ts,tsx,js,mjs}'],
   ignoreExportsUsedInFile: true,
   // Tests run optional system programs, and some constants deliberately have two names.
   exclude: ['binaries', 'duplicates'],

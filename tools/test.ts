@@ -24,6 +24,7 @@ const FAST_STAGES: readonly Stage[] = [
   ['Format and lint (biome)', 'node_modules/@biomejs/biome/bin/biome', 'check', '--error-on-warnings'],
   ['Unused code (knip)', 'node_modules/knip/bin/knip.js', '--config', '.knip.ts', '--no-progress'],
   ['Types (tsc)', 'node_modules/typescript/bin/tsc', '-p', 'tsconfig.json'],
+  ['Types of the dashboard (tsc)', 'node_modules/typescript/bin/tsc', '-p', 'src/ui'],
   BUILD,
   ['Tests (ava)', ...AVA, 'test/**/*.test.ts', `!${SLOW_FILES}`],
 ];

@@ -17,8 +17,10 @@ const ALLOWED =
 export class BrowserGuard {
   readonly #hosts: ReadonlySet<string | undefined>;
   readonly #origins: readonly string[];
+  readonly #servesDashboard: boolean;
 
-  constructor({ hosts, origins }: HttpSettings, ownAddress: string) {
+  constructor({ hosts, origins, ui }: HttpSettings, ownAddress: string) {
+    this.#servesDashboard = ui;
     this.#hosts = new Set(['localhost', parseAddress(ownAddress)?.host.toLowerCase(), ...hosts]);
     this.#origins = origins;
   }
@@ -27,11 +29,10 @@ export class BrowserGuard {
    * Validates the request's host and origin, and adds the CORS response headers for an allowed origin.
    * @throws KeyvalError KV_FORBIDDEN if the host or the origin is not allowed.
    */
-  check({ headers, connection, answerHeaders }: Pick<HttpExchange, 'headers' | 'connection' | 'answerHeaders'>): void {
-    const { host, origin } = headers;
-    // TLS connections need no host check, because the browser has verified the name against the node's certificate.
-    if (host !== undefined && !connection.facts.isTls && !this.#isAllowedHost(host))
-      throw forbidden(`the host ${formatKey(host)} is not allowed on this node; add the name to --http-hosts`);
+  check(exchange: Pick<HttpExchange, 'headers' | 'connection' | 'answerHeaders'>): void {
+    this.checkHost(exchange);
+    const { headers, answerHeaders } = exchange;
+    const { origin } = headers;
     if (origin === undefined) {
       const site = headers['sec-fetch-site'];
       if (site !== 'cross-site' && site !== 'same-site') return;
@@ -39,6 +40,7 @@ export class BrowserGuard {
         'cross-site requests without an Origin header, such as links and embedded content, are not allowed',
       );
     }
+    if (this.#servesDashboard && isFromDashboard(headers)) return;
     if (!this.#origins.includes(origin))
       throw forbidden(
         `requests from the origin ${formatKey(origin)} are not allowed; add the origin to --http-origins`,
@@ -46,9 +48,25 @@ export class BrowserGuard {
     answerHeaders.push('Access-Control-Allow-Origin', origin, 'Access-Control-Expose-Headers', EXPOSED);
   }
 
+  /** @throws KeyvalError KV_FORBIDDEN if the host is not allowed. */
+  checkHost({ headers: { host }, connection }: Pick<HttpExchange, 'headers' | 'connection'>): void {
+    // TLS connections need no host check, because the browser has verified the name against the node's certificate.
+    if (host !== undefined && !connection.facts.isTls && !this.#isAllowedHost(host))
+      throw forbidden(`the host ${formatKey(host)} is not allowed on this node; add the name to --http-hosts`);
+  }
+
   #isAllowedHost(host: string): boolean {
     return IP_ADDRESS.test(host) || this.#hosts.has(host.replace(/\.?(?::\d+)?$/, '').toLowerCase());
   }
+}
+
+/**
+ * Returns true if a script of the node's own origin sent the request. A page of another origin cannot set
+ * X-Requested-With, because the response to its preflight request does not allow that header. This also holds behind a
+ * proxy that changes the scheme or port, where Origin cannot be compared with Host.
+ */
+function isFromDashboard(headers: HttpExchange['headers']): boolean {
+  return headers['x-requested-with'] === 'keyval' && (headers['sec-fetch-site'] ?? 'same-origin') === 'same-origin';
 }
 
 /** Responds to a CORS preflight request. Browsers send these without credentials, so no login is required. */

@@ -1,6 +1,7 @@
 /**
  * The entry point for all HTTP requests. Health probes are served first. Every other request passes the TLS check, the
- * host and origin checks, authentication, routing and the permission check, in that order.
+ * host and origin checks, authentication, routing and the permission check, in that order. The dashboard's files are
+ * served after the host check.
  */
 import { KeyvalError } from '../errors.ts';
 import type { MemberMap } from '../gossip/vine/member/member-map.ts';
@@ -10,6 +11,7 @@ import type { Node } from '../node/node.ts';
 import { answerPreflight, BrowserGuard } from './browsers.ts';
 import { requirePermission } from './call.ts';
 import { Clients, type OpenClient } from './clients.ts';
+import { isForDashboard, type LoadUiFiles, serveDashboard } from './dashboard.ts';
 import { EventStreams } from './event-streams.ts';
 import type { HttpSettings } from './http-options.ts';
 import { Logins } from './logins.ts';
@@ -18,6 +20,7 @@ import { answerProbe } from './probes.ts';
 import { hostOf, parseTarget, type RequestTarget } from './request-target.ts';
 import { answerError, statusOf, usage } from './responses.ts';
 import { type Methods, routeOf, routes, variantOf } from './routes.ts';
+import { answerAnonymous } from './whoami.ts';
 
 const NO_QUERY = new Parameters('', []);
 const PATHS_TEXT =
@@ -36,9 +39,17 @@ export class Gateway {
   readonly #streams: EventStreams;
   readonly #browsers: BrowserGuard;
   readonly #logins: Logins;
+  readonly #loadUiFiles: LoadUiFiles;
 
   /** `gossipMap` is null if the node runs with gossip off. */
-  constructor(node: Node, settings: HttpSettings, openClient: OpenClient, gossipMap: MemberMap | null) {
+  constructor(
+    node: Node,
+    settings: HttpSettings,
+    openClient: OpenClient,
+    gossipMap: MemberMap | null,
+    loadUiFiles: LoadUiFiles,
+  ) {
+    this.#loadUiFiles = loadUiFiles;
     this.#gossipMap = gossipMap;
     this.#node = node;
     this.#settings = settings;
@@ -59,6 +70,10 @@ export class Gateway {
       if (connection.facts.isPlainRefused)
         throw new KeyvalError('KV_FORBIDDEN', 'this node accepts only TLS connections (--tls require); use https://');
       headers.host = hostOf(exchange, target);
+      if (this.#settings.ui && isForDashboard(exchange, path)) {
+        this.#browsers.checkHost(exchange);
+        return await serveDashboard(exchange, path, this.#loadUiFiles);
+      }
       this.#browsers.check(exchange);
       if (method === 'OPTIONS' && headers.origin !== undefined) return answerPreflight(exchange);
       caller = this.#logins.known(exchange) ?? (await this.#logins.logIn(exchange));
@@ -66,6 +81,8 @@ export class Gateway {
       const working = this.#route(exchange, caller, target);
       if (working !== undefined) await working;
     } catch (error) {
+      if (path === '/whoami' && method === 'GET' && isMissingLogin(exchange, error))
+        return answerAnonymous(exchange, this.#node, error);
       this.#fail(exchange, error instanceof KeyvalError ? error : this.#toInternalError(error), caller !== null);
     }
   }
@@ -122,9 +139,16 @@ export class Gateway {
  * Returns true if a rejected login should be logged. A request without credentials is not logged, because browsers and
  * wget always try that first. An invalid certificate was already logged when the connection was accepted.
  */
-function isWorthLogging({ headers, connection: { facts } }: HttpExchange, { code }: KeyvalError): boolean {
-  const hasCredentials = headers.authorization !== undefined || facts.certificateName !== null;
-  return !facts.tlsFault && (hasCredentials || code !== 'KV_UNAUTHORIZED');
+function isWorthLogging(exchange: HttpExchange, { code }: KeyvalError): boolean {
+  return !exchange.connection.facts.tlsFault && (hasCredentials(exchange) || code !== 'KV_UNAUTHORIZED');
+}
+
+function isMissingLogin(exchange: HttpExchange, error: unknown): error is KeyvalError {
+  return error instanceof KeyvalError && error.code === 'KV_UNAUTHORIZED' && !hasCredentials(exchange);
+}
+
+function hasCredentials({ headers, connection: { facts } }: HttpExchange): boolean {
+  return headers.authorization !== undefined || facts.certificateName !== null;
 }
 
 function rejectMethod(exchange: HttpExchange, methods: Methods, path: string): void {

@@ -5,6 +5,7 @@ import { KeyvalError } from '../errors.ts';
 
 export const prefixDeleteModes = ['path', 'explicit'] as const;
 export type PrefixDeleteMode = (typeof prefixDeleteModes)[number];
+export const uiModes = ['on', 'off'] as const;
 
 export interface HttpOptions {
   /** Host names accepted in plain HTTP requests, in addition to IP addresses, `localhost` and the node's own name. */
@@ -17,28 +18,32 @@ export interface HttpOptions {
    * prefix.
    */
   readonly httpPrefixDelete?: PrefixDeleteMode;
+  /** Whether the node serves the dashboard at `/ui/`. Default: `on`. */
+  readonly ui?: (typeof uiModes)[number];
 }
 
 export interface HttpSettings {
   readonly hosts: readonly string[];
   readonly origins: readonly string[];
   readonly prefixDelete: PrefixDeleteMode;
+  readonly ui: boolean;
 }
 
-export const httpKinds: Kinds<HttpOptions> = { httpHosts: texts, httpOrigins: texts, httpPrefixDelete: text };
+export const httpKinds: Kinds<HttpOptions> = { httpHosts: texts, httpOrigins: texts, httpPrefixDelete: text, ui: text };
 
 /**
  * Validates the HTTP options and applies their defaults.
  * @throws KeyvalError KV_USAGE if an option is invalid.
  */
 export function httpSettingsOf(options: HttpOptions): HttpSettings {
-  const { httpHosts = [], httpOrigins = [], httpPrefixDelete: prefixDelete = 'path' } = options;
+  const { httpHosts = [], httpOrigins = [], httpPrefixDelete: prefixDelete = 'path', ui = 'on' } = options;
   if (!prefixDeleteModes.includes(prefixDelete))
     throw new KeyvalError(
       'KV_USAGE',
       `--http-prefix-delete must be path or explicit, got ${describeValue(prefixDelete)}`,
     );
-  return { hosts: httpHosts.map(hostOf), origins: httpOrigins.map(originOf), prefixDelete };
+  if (!uiModes.includes(ui)) throw new KeyvalError('KV_USAGE', `--ui must be on or off, got ${describeValue(ui)}`);
+  return { hosts: httpHosts.map(hostOf), origins: httpOrigins.map(originOf), prefixDelete, ui: ui === 'on' };
 }
 
 function hostOf(text: string): string {

@@ -47,10 +47,15 @@ export function answerJson(exchange: HttpExchange, status: number, document: obj
 export function answerError(exchange: HttpExchange, error: KeyvalError, status: number = statusOf(error)): void {
   const { revision } = error;
   const { answerHeaders } = exchange;
-  if (status === 401) answerHeaders.push('WWW-Authenticate', 'Basic realm="keyval", charset="UTF-8"');
+  if (status === 401) answerHeaders.push('WWW-Authenticate', challengeFor(exchange));
   if (status === 429 || status === 503) answerHeaders.push('Retry-After', '1');
   if (revision) answerHeaders.push('ETag', `"${revision}"`);
   answerJson(exchange, status, errorToJson(error));
+}
+
+/** A page with its own login form sends X-Requested-With, because a Basic challenge opens the browser's dialog. */
+function challengeFor({ headers }: HttpExchange): string {
+  return headers['x-requested-with'] === undefined ? 'Basic realm="keyval", charset="UTF-8"' : 'Bearer realm="keyval"';
 }
 
 /** Returns the body of an error. If an operation of a transaction failed, it has the index and the key's revision. */

@@ -7,12 +7,13 @@ import { metricsText } from '../node/metrics/metrics-text.ts';
 import { postAtomic } from './atomic.ts';
 import type { Call } from './call.ts';
 import { acquireLock, releaseLock, renewLock } from './locks.ts';
-import { type Described, openApi } from './openapi.ts';
+import { type Described, openApi } from './openapi/document.ts';
 import { deletePrefix, listPrefix } from './prefixes.ts';
 import { getKey } from './reads.ts';
 import { answerBytes, answerJson } from './responses.ts';
 import { deleteVineKey, getVineKey, listVine, putVineKey } from './vine.ts';
 import { watchKey, watchPrefix } from './watches.ts';
+import { whoami } from './whoami.ts';
 import { deleteKey, postForm, postKey, putKey } from './writes.ts';
 
 export interface Route extends Described {
@@ -195,6 +196,9 @@ export const routes: ReadonlyMap<string, Methods> = new Map(
     '/vine/': vinePrefix,
     '/vine?key': selectedBy('key', vineKey),
     '/vine?prefix': selectedBy('prefix', vinePrefix),
+    '/whoami': {
+      GET: { summary: "The caller's name and permissions", right: null, serve: whoami, answers: { 200: 'Whoami' } },
+    },
     '/metrics': { GET: { summary: 'Metrics for Prometheus', right: null, serve: metrics, answers: { 200: 'text' } } },
     '/openapi.json': {
       GET: { summary: 'This OpenAPI document', right: null, serve: describe, answers: { 200: 'Description' } },

@@ -2,6 +2,7 @@
 
 import type { MemberMap } from '../gossip/vine/member/member-map.ts';
 import type { OpenClient } from '../http/clients.ts';
+import type { LoadUiFiles } from '../http/dashboard.ts';
 import { Gateway } from '../http/gateway.ts';
 import type { HttpSettings } from '../http/http-options.ts';
 import { WebSocketGate } from '../http/web-socket-gate.ts';
@@ -18,6 +19,8 @@ export interface NodeHttp {
   close(): Promise<void>;
 }
 
+const loadUiFiles: LoadUiFiles = async () => (await import('../io/http/ui-files.ts')).uiFiles;
+
 export function startHttp(
   node: Node,
   settings: HttpSettings,
@@ -28,7 +31,7 @@ export function startHttp(
   const files = node.context.settings.connectionsFit ?? Number.POSITIVE_INFINITY;
   const connectionsMax = Math.min(defaultHttpLimits.connectionsMax, Math.ceil(files / 4));
   const strangersMax = Math.min(defaultHttpLimits.strangersMax, Math.ceil(files / 8));
-  const gateway = new Gateway(node, settings, openClient, gossipMap);
+  const gateway = new Gateway(node, settings, openClient, gossipMap, loadUiFiles);
   const server = new HttpServer(
     { ...defaultHttpLimits, connectionsMax, strangersMax },
     gateway.serve.bind(gateway),

@@ -21,7 +21,7 @@ export function layerRule(tree: SourceTree): Violation[] {
 
 function judgeRelative(tree: SourceTree, layer: Layer, { target, isTypeOnly }: Import): string | null {
   if (layer.may.some((entry) => covers(entry, target))) {
-    return tree.has(target) ? null : `names ${target}, which does not exist`;
+    return tree.has(target) || target.startsWith('../') ? null : `names ${target}, which does not exist`;
   }
   const mayTypes = layer.mayTypes?.some((entry) => covers(entry, target)) ?? false;
   if (mayTypes) return isTypeOnly ? null : `may import ${target} with \`import type\` only`;
@@ -39,6 +39,9 @@ function judgeModule(layer: Layer, { target, isTypeOnly }: Import): string | nul
   return `${layer.files} may not import ${target}`;
 }
 
+/** The build bundles these development packages into the dashboard. */
+const bundledInUi = ['preact', 'uplot'];
+
 /** Packages are those of `dependencies`: what is installed for development is missing where keyval is installed. */
 export function packageRule(dependencies: readonly string[]): (tree: SourceTree) => Violation[] {
   return (tree) =>
@@ -46,6 +49,7 @@ export function packageRule(dependencies: readonly string[]): (tree: SourceTree)
       file.imports
         .filter(({ target, isRelative }) => !isRelative && !isBuiltin(target))
         .filter(({ target, isTypeOnly }) => !isTypeOnly && !dependencies.includes(packageName(target)))
+        .filter(({ target }) => !(file.path.startsWith('ui/') && bundledInUi.includes(packageName(target))))
         .map(({ target, position }) => at(file, position, `${target} is not in the dependencies of package.json`)),
     );
 }

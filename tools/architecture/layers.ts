@@ -117,6 +117,8 @@ export const layers: readonly Layer[] = [
       packages: false,
     }),
   ),
+  // The build replaces this module, so only a node that runs from the sources loads the bundler.
+  { files: 'io/http/ui-files.ts', may: ['../tools/build/ui.ts'], builtins: 'none', packages: false },
   { files: 'io/store/', may: ['io/', 'base/', 'durable/', 'protocol/', 'errors.ts'], builtins: 'all', packages: true },
   {
     files: 'io/',
@@ -205,8 +207,21 @@ export const layers: readonly Layer[] = [
       'gossip/vine/keys.ts',
       'gossip/vine/values.ts',
     ],
-    mayTypes: ['gossip/vine/member/member-map.ts', 'io/http/http-connections.ts', 'io/http/http-exchange.ts'],
+    mayTypes: [
+      'gossip/vine/member/member-map.ts',
+      'io/http/http-connections.ts',
+      'io/http/http-exchange.ts',
+      'io/http/ui-files.ts',
+    ],
     builtins: 'pure',
+    packages: true,
+  },
+  // The dashboard runs in the browser, and reaches the node only through the HTTP API.
+  {
+    files: 'ui/',
+    may: ['ui/', 'base/printable.ts', 'base/arrays.ts'],
+    mayTypes: ['json/documents/', 'protocol/'],
+    builtins: 'none',
     packages: true,
   },
   {

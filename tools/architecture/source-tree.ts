@@ -38,7 +38,7 @@ export function treeOf(files: Readonly<Record<string, string>>): SourceTree {
 /** Reads src/ of the checkout `root`; folders that do not exist yet are no error. */
 export function readTree(root: string): SourceTree {
   const src = join(root, 'src');
-  const paths = globSync('**/*.ts', { cwd: src }).sort();
+  const paths = globSync('**/*.{ts,tsx}', { cwd: src }).sort();
   return treeOf(Object.fromEntries(paths.map((path) => [path, readFileSync(join(src, path), 'utf8')])));
 }
 

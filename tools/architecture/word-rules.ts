@@ -56,6 +56,7 @@ export function simulatedWordRule(tree: SourceTree): Violation[] {
 export function timerRule(tree: SourceTree): Violation[] {
   const folders = new Set([...tree.keys()].map(folderOf));
   folders.delete('io');
+  folders.delete('ui'); // The dashboard runs in the browser, never in the simulator.
   return banned(tree, [...folders], timers);
 }
 

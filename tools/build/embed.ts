@@ -18,6 +18,9 @@ export function embedFiles(root: string, dist: string): void {
   rewrite(dist, 'version', () => ({ version }));
   embedWs(join(dist, 'io/net/web-socket/embedded-ws.js'));
   embedJsonc(join(dist, 'json/jsonc.js'));
+  rewrite(dist, 'io/http/ui-files', () => ({
+    uiFiles: (require('./ui.ts') as typeof import('./ui.ts')).bundleUi(root),
+  }));
   rewrite(dist, 'client/renewal/program', () => ({ program: programOf(join(dist, 'client/renewal/worker.js')) }));
 }
 

@@ -23,6 +23,7 @@ export const PATH_WITH_SBIN: string = [process.env.PATH, '/usr/sbin', '/sbin'].j
 
 export type RequirementName =
   | 'bash'
+  | 'chromium'
   | 'curl'
   | 'dpkg'
   | 'etcd'
@@ -48,6 +49,7 @@ export type RequirementName =
 
 export const REQUIREMENTS: Readonly<Record<RequirementName, Requirement>> = {
   bash: program('bash', 'bash'),
+  chromium: { isMet: () => chromiumProgram() !== undefined, debianPackage: 'chromium' },
   curl: program('curl', 'curl'),
   dpkg: {
     isMet: () => existsSync('/etc/debian_version') && isOnPath('dpkg-deb'),
@@ -95,15 +97,27 @@ function program(name: string, debianPackage: string): Requirement {
   return { isMet: () => isOnPath(name), debianPackage };
 }
 
-function isOnPath(name: string, path: string = process.env.PATH ?? ''): boolean {
-  return path.split(delimiter).some((directory) => {
-    try {
-      accessSync(join(directory, name), constants.X_OK);
-      return true;
-    } catch {
-      return false;
-    }
-  });
+/** Returns the path of the browser for the dashboard's tests, or undefined if none is installed. */
+export function chromiumProgram(): string | undefined {
+  return findOnPath('chromium') ?? findOnPath('google-chrome');
+}
+
+function isOnPath(name: string, path?: string): boolean {
+  return findOnPath(name, path) !== undefined;
+}
+
+function findOnPath(name: string, path: string = process.env.PATH ?? ''): string | undefined {
+  return path
+    .split(delimiter)
+    .map((directory) => join(directory, name))
+    .find((file) => {
+      try {
+        accessSync(file, constants.X_OK);
+        return true;
+      } catch {
+        return false;
+      }
+    });
 }
 
 function succeeds(command: string, ...args: string[]): boolean {

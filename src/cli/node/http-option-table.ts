@@ -1,5 +1,5 @@
 /** The options of `keyval-node` that concern HTTP. */
-import { prefixDeleteModes } from '../../http/http-options.ts';
+import { prefixDeleteModes, uiModes } from '../../http/http-options.ts';
 import { choice, list } from '../config/kinds.ts';
 import type { NodeOption } from './node-option-table.ts';
 
@@ -28,5 +28,13 @@ export const httpOptionTable: readonly NodeOption[] = [
     defaultValue: 'path',
     describe:
       'whether an HTTP DELETE with a trailing slash deletes a prefix (path) or also needs ?all or ?prefix= (explicit)',
+  },
+  {
+    name: 'ui',
+    field: 'ui',
+    environment: 'KEYVAL_UI',
+    kind: choice(uiModes),
+    defaultValue: 'on',
+    describe: 'whether to serve the dashboard at /ui/',
   },
 ];

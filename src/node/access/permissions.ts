@@ -76,6 +76,19 @@ export class Permissions {
     return true;
   }
 
+  /** Returns up to `limit` of the prefixes for which `right` is granted, in sorted order. */
+  prefixes(right: Right, limit: number): string[] {
+    const found: string[] = [];
+    if (!this.allowsAnywhere(right)) return found;
+    for (const first of this.#entries.values()) {
+      for (let entry: Entry | undefined = first; entry !== undefined; entry = entry.next) {
+        if ((entry.rights & RIGHT_BITS[right]) !== 0) found.push(Buffer.from(entry.bytes, 'latin1').toString());
+        if (found.length === limit) return found.sort();
+      }
+    }
+    return found.sort();
+  }
+
   #grant(bit: number, bytes: string): void {
     let hash = HASH_START;
     for (let at = 0; at < bytes.length; at += 1) hash = nextHash(hash, bytes.charCodeAt(at));

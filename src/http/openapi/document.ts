@@ -1,7 +1,8 @@
 /** Generates the OpenAPI 3.1 document of the HTTP API from the route table. */
-import { codes } from '../errors.ts';
-import { ATOMIC_OPERATIONS_MAX } from '../protocol/atomic-codec.ts';
-import { DEFAULT_LIMIT, LIMIT_MAX } from './paging.ts';
+import { codes } from '../../errors.ts';
+import { ATOMIC_OPERATIONS_MAX } from '../../protocol/atomic-codec.ts';
+import { DEFAULT_LIMIT, LIMIT_MAX } from '../paging.ts';
+import { array, base64, count, digits, flag, nullable, object, text } from './schema.ts';
 
 export interface Described {
   readonly summary: string;
@@ -16,13 +17,7 @@ export interface Described {
 
 type Fields = Readonly<Record<string, { readonly schema: object; readonly description: string }>>;
 
-const text = { type: 'string' };
-const flag = { type: 'boolean' };
-const count = { type: 'integer', minimum: 0 };
-/** The schema of 64-bit integers, which are sent as decimal strings because JSON numbers would lose precision. */
-const digits = { type: 'string', pattern: '^[0-9]+$' };
 const signedDigits = { type: 'string', pattern: '^-?[0-9]+$' };
-const base64 = { type: 'string', contentEncoding: 'base64' };
 const valueType = { enum: ['string', 'json', 'bytes'] };
 
 const parameters: Fields = {
@@ -149,6 +144,12 @@ const change = object(
   { key: text, key64: base64, value: text, value64: base64, size: count },
 );
 
+const user = object({
+  name: nullable(text),
+  permissions: object({ read: array(text), write: array(text), lock: array(text), admin: array(text) }),
+  truncated: flag,
+});
+
 const schemas = {
   Error: object(
     { code: { enum: Object.keys(codes) }, message: text, outcome: { enum: ['not-done', 'unknown'] } },
@@ -177,6 +178,7 @@ const schemas = {
   Lock: object({ token: digits, session: text, leaseMs: count }, { waitedMs: count }),
   Released: object({ released: flag }),
   Health: object({ status: { enum: ['ok', 'no'] } }, { reasons: { type: 'array', items: text } }),
+  Whoami: object({ user: nullable(user), acceptsLogins: flag }, { reason: text }),
   Description: { type: 'object' },
 };
 
@@ -287,8 +289,4 @@ function contentOf(kind: string): object {
   if (kind !== 'form') return { 'application/json': { schema: { $ref: `#/components/schemas/${kind}` } } };
   const form = { schema: object({ key: text, value: text }) };
   return { 'application/x-www-form-urlencoded': form, 'multipart/form-data': form };
-}
-
-function object(required: object, optional: object = {}): object {
-  return { type: 'object', required: Object.keys(required), properties: { ...required, ...optional } };
 }

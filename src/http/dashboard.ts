@@ -1,0 +1,64 @@
+/**
+ * Serves the dashboard's files under `/ui/`. They are the same for everyone and contain no data, so they need no login.
+ * Redirects are relative, so that they also work under the sub-path of a proxy.
+ */
+import { gunzipSync } from 'node:zlib';
+import { KeyvalError } from '../errors.ts';
+import type { HttpExchange } from '../io/http/http-exchange.ts';
+import type { UiFiles } from '../io/http/ui-files.ts';
+import { answerError, usage } from './responses.ts';
+
+export type LoadUiFiles = () => Promise<UiFiles>;
+
+const POLICY = [
+  "default-src 'none'",
+  "script-src 'self'",
+  "style-src 'self'",
+  "img-src 'self'",
+  "connect-src 'self'",
+  "base-uri 'none'",
+  "form-action 'none'",
+  "frame-ancestors 'none'",
+  "require-trusted-types-for 'script'",
+].join('; ');
+
+const HEADERS: Readonly<Record<string, string>> = {
+  'Content-Security-Policy': POLICY,
+  'X-Frame-Options': 'DENY',
+  'X-Content-Type-Options': 'nosniff',
+  'Cross-Origin-Opener-Policy': 'same-origin',
+  'Cross-Origin-Resource-Policy': 'same-origin',
+  'Referrer-Policy': 'same-origin',
+  'Cache-Control': 'no-cache',
+  Vary: 'Accept-Encoding',
+};
+
+/** Returns true if the request is for a file of the dashboard, or comes from a browser that opens `/`. */
+export function isForDashboard({ method, headers }: HttpExchange, path: string): boolean {
+  if (path === '/') return (method === 'GET' || method === 'HEAD') && /\btext\/html\b/i.test(headers.accept ?? '');
+  return path === '/ui' || path.startsWith('/ui/');
+}
+
+/** @throws KeyvalError KV_NOT_FOUND if the dashboard has no such file. */
+export async function serveDashboard(exchange: HttpExchange, path: string, loadFiles: LoadUiFiles): Promise<void> {
+  const { method, headers, answerHeaders } = exchange;
+  exchange.connection.isLast = true; // Only connections that have logged in are kept alive.
+  if (method !== 'GET' && method !== 'HEAD') {
+    answerHeaders.push('Allow', 'GET, HEAD');
+    return answerError(exchange, usage(`this path supports GET, HEAD, not ${method}`), 405);
+  }
+  if (!path.startsWith('/ui/')) {
+    answerHeaders.push('Location', 'ui/', 'Cache-Control', 'no-store');
+    return exchange.answer(302, Buffer.alloc(0));
+  }
+  const file = (await loadFiles()).find(({ name }) => name === (path.slice('/ui/'.length) || 'index.html'));
+  if (file === undefined) throw new KeyvalError('KV_NOT_FOUND', 'the dashboard has no such file; open /ui/');
+  for (const [name, value] of Object.entries(HEADERS)) answerHeaders.push(name, value);
+  answerHeaders.push('Content-Type', file.type, 'ETag', `W/"${file.hash}"`);
+  if (headers['if-none-match']?.includes(`"${file.hash}"`)) return exchange.answer(304, null);
+  const compressed = Buffer.from(file.gzip64, 'base64');
+  if (!/\bgzip\b(?!\s*;\s*q=0(?:\.0*)?\s*(?:,|$))/i.test(exchange.header('accept-encoding') ?? ''))
+    return exchange.answer(200, gunzipSync(compressed));
+  answerHeaders.push('Content-Encoding', 'gzip');
+  exchange.answer(200, compressed);
+}

@@ -1,0 +1,88 @@
+/** Sends requests to the HTTP API of the node that served the page. The credentials exist only in this object. */
+
+const TIMEOUT_MS = 15_000;
+
+/** A failed request. `status` is 0 if no response arrived. */
+export class ApiError extends Error {
+  readonly status: number;
+  /** A keyval error code. It is KV_UNREACHABLE if neither the node nor a proxy has sent one. */
+  readonly code: string;
+
+  constructor(status: number, code: string, message: string) {
+    super(message);
+    this.status = status;
+    this.code = code;
+  }
+}
+
+export interface RequestOptions {
+  readonly method?: 'GET' | 'HEAD' | 'PUT' | 'POST' | 'DELETE';
+  readonly headers?: Readonly<Record<string, string>>;
+  readonly body?: Uint8Array<ArrayBuffer>;
+  readonly signal?: AbortSignal;
+  /** The time limit for the request, including its response body. */
+  readonly timeoutMs?: number;
+}
+
+export interface Credentials {
+  /** The user's name, or an empty string if `password` is the cluster's secret. */
+  readonly name: string;
+  readonly password: string;
+}
+
+export class Api {
+  readonly #headers: Readonly<Record<string, string>>;
+  readonly #onUnauthorized: (error: ApiError) => void;
+
+  /** `onUnauthorized` is called whenever the node rejects the credentials. */
+  constructor(credentials: Credentials | null, onUnauthorized: (error: ApiError) => void) {
+    // With X-Requested-With, a 401 has no Basic challenge, which would open the browser's own login dialog.
+    this.#headers = { 'X-Requested-With': 'keyval', ...(credentials && { Authorization: basic(credentials) }) };
+    this.#onUnauthorized = onUnauthorized;
+  }
+
+  /**
+   * Sends a request. `path` is relative to the API's root, as in `kv?key=a`. Returns the response if its status is below
+   * 400.
+   * @throws ApiError for any other status, and if the node cannot be reached.
+   */
+  async request(path: string, options: RequestOptions = {}): Promise<Response> {
+    const { method = 'GET', headers, body = null, signal, timeoutMs = TIMEOUT_MS } = options;
+    const response = await fetch(`../${path}`, {
+      method,
+      body,
+      headers: { ...headers, ...this.#headers },
+      cache: 'no-store',
+      redirect: 'error',
+      signal: AbortSignal.any([AbortSignal.timeout(timeoutMs), ...(signal ? [signal] : [])]),
+    }).catch(() => Promise.reject(noReply(0, method)));
+    if (response.status < 400) return response;
+    const failure: { code?: string; message?: string } | null = await response.json().catch(() => null);
+    const error =
+      typeof failure?.code === 'string'
+        ? new ApiError(response.status, failure.code, `${failure.message}`)
+        : noReply(response.status, method);
+    if (response.status === 401) this.#onUnauthorized(error);
+    throw error;
+  }
+
+  /**
+   * Sends a request and returns its parsed JSON response.
+   * @throws ApiError as `request` does, and if the response is incomplete or not JSON.
+   */
+  async json<T>(path: string, options: RequestOptions = {}): Promise<T> {
+    const response = await this.request(path, options);
+    return response.json().catch(() => Promise.reject(noReply(0, options.method ?? 'GET')));
+  }
+}
+
+function basic({ name, password }: Credentials): string {
+  const bytes = new TextEncoder().encode(`${name}:${password}`);
+  return `Basic ${btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(''))}`;
+}
+
+function noReply(status: number, method: string): ApiError {
+  const problem = status === 0 ? 'the node does not reply' : `the request failed with HTTP status ${status}`;
+  const outcome = method === 'GET' || method === 'HEAD' ? '' : '; the change may or may not have taken effect';
+  return new ApiError(status, 'KV_UNREACHABLE', problem + outcome);
+}

@@ -1,0 +1,66 @@
+/**
+ * Converts between bytes and the strings in which the dashboard holds keys. A byte that is not part of valid UTF-8
+ * becomes a lone surrogate, as on the command line, so every key has exactly one string and `printable` can show it.
+ */
+import { RAW_BYTE_BASE } from '../../base/printable.ts';
+
+const strict = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
+const encoder = new TextEncoder();
+const RAW_BYTE = /([\udc80-\udcff])/u;
+const UNRESERVED = /[\w./:~-]/;
+
+/** Returns the text that `bytes` encode, or null if they are not valid UTF-8. */
+export function decodeUtf8(bytes: Uint8Array): string | null {
+  try {
+    return strict.decode(bytes);
+  } catch {
+    return null;
+  }
+}
+
+/** Decodes any bytes without loss. `textToBytes` is the inverse. */
+export function bytesToText(bytes: Uint8Array): string {
+  const valid = decodeUtf8(bytes);
+  if (valid !== null) return valid;
+  let text = '';
+  for (let at = 0; at < bytes.length; ) {
+    const first = bytes[at] as number;
+    const length = first < 0x80 ? 1 : first < 0xe0 ? 2 : first < 0xf0 ? 3 : 4;
+    const character = decodeUtf8(bytes.subarray(at, at + length));
+    text += character ?? String.fromCharCode(RAW_BYTE_BASE + first);
+    at += character === null ? 1 : length;
+  }
+  return text;
+}
+
+export function textToBytes(text: string): Uint8Array<ArrayBuffer> {
+  const parts = text.split(RAW_BYTE);
+  if (parts.length === 1) return encoder.encode(text);
+  return Uint8Array.from(
+    parts.flatMap((part, index) => (index % 2 === 0 ? [...encoder.encode(part)] : part.charCodeAt(0) - RAW_BYTE_BASE)),
+  );
+}
+
+/** Returns the key of a JSON document, which has either `key` or, if the key is not valid UTF-8, `key64`. */
+export function keyOf({ key, key64 = '' }: { readonly key?: string; readonly key64?: string }): string {
+  return key ?? bytesToText(latin1ToBytes(atob(key64)));
+}
+
+/** Encodes the value of a query parameter. Unlike `encodeURIComponent`, it accepts bytes that are not valid UTF-8. */
+export function percentEncode(text: string): string {
+  return Array.from(textToBytes(text), (byte) => {
+    const character = String.fromCharCode(byte);
+    return UNRESERVED.test(character) ? character : `%${byte.toString(16).toUpperCase().padStart(2, '0')}`;
+  }).join('');
+}
+
+/** Decodes the value of a query parameter. A percent sign that starts no escape sequence is kept. */
+export function percentDecode(encoded: string): string {
+  const latin1 = Array.from(encoder.encode(encoded), (byte) => String.fromCharCode(byte)).join('');
+  const decoded = latin1.replace(/%([0-9a-f]{2})/gi, (_, hex: string) => String.fromCharCode(Number.parseInt(hex, 16)));
+  return bytesToText(latin1ToBytes(decoded));
+}
+
+function latin1ToBytes(latin1: string): Uint8Array {
+  return Uint8Array.from(latin1, (character) => character.charCodeAt(0));
+}

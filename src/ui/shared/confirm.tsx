@@ -1,0 +1,49 @@
+/** A modal dialog that asks before a destructive action, runs it, and shows its error. */
+import type { ComponentChildren, VNode } from 'preact';
+import { useId, useLayoutEffect, useRef, useState } from 'preact/hooks';
+import type { ApiError } from './api.ts';
+import { ErrorNotice } from './page.tsx';
+import { toApiError } from './poll.ts';
+
+interface ConfirmProps {
+  readonly title: string;
+  /** The label of the button that confirms. */
+  readonly action: string;
+  readonly children: ComponentChildren;
+  /** Performs the action. The dialog closes if it resolves, and stays open with the error if it rejects. */
+  onConfirm(): Promise<unknown>;
+  onClose(): void;
+}
+
+/** The dialog is open while it is rendered. Cancel has the initial focus, and Escape closes the dialog. */
+export function Confirm({ title, action, children, onConfirm, onClose }: ConfirmProps): VNode {
+  const dialog = useRef<HTMLDialogElement>(null);
+  const titleId = useId();
+  const [isRunning, setRunning] = useState(false);
+  const [error, setError] = useState<ApiError | null>(null);
+  useLayoutEffect(() => dialog.current?.showModal(), []);
+
+  const close = (): void => dialog.current?.close();
+  const confirm = (): void => {
+    if (isRunning) return;
+    setRunning(true);
+    onConfirm()
+      .then(close, (failure) => setError(toApiError(failure)))
+      .finally(() => setRunning(false));
+  };
+  return (
+    <dialog ref={dialog} aria-labelledby={titleId} onClose={onClose}>
+      <h2 id={titleId}>{title}</h2>
+      {children}
+      <ErrorNotice error={error} />
+      <div class="actions">
+        <button type="button" onClick={close}>
+          Cancel
+        </button>
+        <button type="button" class="danger" aria-disabled={isRunning} onClick={confirm}>
+          {action}
+        </button>
+      </div>
+    </dialog>
+  );
+}

@@ -1,0 +1,47 @@
+/** Finds out whether the node requires a login, logs in and out, and keeps the user's permissions up to date. */
+import { useMemo, useState } from 'preact/hooks';
+import type { WhoamiDocument } from '../../json/documents/user-json.ts';
+import { Api, type ApiError, type Credentials } from '../shared/api.ts';
+import { type Polled, toApiError, usePoll } from '../shared/poll.ts';
+import type { Session } from '../shared/session.ts';
+
+const RELOAD_MS = 5000;
+
+export interface LoginState {
+  readonly whoami: Polled<WhoamiDocument>;
+  readonly session: Session | null;
+  /** Why the last login failed or ended. */
+  readonly error: ApiError | null;
+  logIn(credentials: Credentials): Promise<void>;
+  /** Null if the user has entered no credentials, as with a client certificate or a node without logins. */
+  readonly logOut: (() => void) | null;
+}
+
+export function useLogin(): LoginState {
+  const [credentials, setCredentials] = useState<Credentials | null>(null);
+  const [error, setError] = useState<ApiError | null>(null);
+  const api = useMemo(
+    () =>
+      new Api(credentials, (rejection) => {
+        setCredentials((current) => (current === credentials ? null : current));
+        setError(rejection);
+      }),
+    [credentials],
+  );
+  const whoami = usePoll(credentials === null ? 'anonymous' : `user ${credentials.name}`, RELOAD_MS, (signal) =>
+    api.json<WhoamiDocument>('whoami', { signal }),
+  );
+  const user = whoami.data?.user ?? null;
+  const session = useMemo(() => user && { api, user }, [api, user]);
+
+  const logIn = async (given: Credentials): Promise<void> => {
+    try {
+      await new Api(given, setError).json('whoami');
+      setError(null);
+      setCredentials(given);
+    } catch (failure) {
+      setError(toApiError(failure));
+    }
+  };
+  return { whoami, session, error, logIn, logOut: credentials && (() => setCredentials(null)) };
+}

@@ -1,0 +1,42 @@
+/** Bundles the dashboard (src/ui/) for the browser, together with the licences of the libraries that it contains. */
+import { createHash } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { basename, extname, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { gzipSync } from 'node:zlib';
+import { buildSync } from 'esbuild';
+import type { UiFiles } from '../../src/io/http/ui-files.ts';
+
+const ROOT = fileURLToPath(new URL('../..', import.meta.url));
+const LIBRARIES = ['preact', 'uplot'];
+const TYPES: Readonly<Record<string, string>> = {
+  '.html': 'text/html; charset=utf-8',
+  '.js': 'text/javascript; charset=utf-8',
+  '.css': 'text/css; charset=utf-8',
+  '.svg': 'image/svg+xml',
+};
+
+export function bundleUi(root: string = ROOT): UiFiles {
+  const licences = LIBRARIES.map(
+    (name) => `/*! ${name}\n${readFileSync(join(root, 'node_modules', name, 'LICENSE'), 'utf8')}*/`,
+  );
+  const { outputFiles } = buildSync({
+    absWorkingDir: join(root, 'src/ui'),
+    entryPoints: ['index.html', 'icon.svg', 'app.tsx', 'app.css'],
+    loader: { '.html': 'copy', '.svg': 'copy' },
+    outdir: 'bundle',
+    write: false,
+    bundle: true,
+    minify: true,
+    format: 'esm',
+    target: 'es2024',
+    footer: { js: licences.join('\n') },
+    logLevel: 'silent',
+  });
+  return outputFiles.map(({ path, contents }) => ({
+    name: basename(path),
+    type: TYPES[extname(path)] as string,
+    hash: createHash('sha256').update(contents).digest('base64url').slice(0, 22),
+    gzip64: gzipSync(contents, { level: 9 }).toString('base64'),
+  }));
+}
