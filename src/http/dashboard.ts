@@ -26,23 +26,31 @@ const HEADERS: Readonly<Record<string, string>> = {
   'Content-Security-Policy': POLICY,
   'X-Frame-Options': 'DENY',
   'X-Content-Type-Options': 'nosniff',
-  'Cross-Origin-Opener-Policy': 'same-origin',
   'Cross-Origin-Resource-Policy': 'same-origin',
   'Referrer-Policy': 'same-origin',
   'Cache-Control': 'no-cache',
   Vary: 'Accept-Encoding',
 };
 
-/** Returns true if the request is for a file of the dashboard, or comes from a browser that opens `/`. */
-export function isForDashboard({ method, headers }: HttpExchange, path: string): boolean {
-  if (path === '/') return (method === 'GET' || method === 'HEAD') && /\btext\/html\b/i.test(headers.accept ?? '');
+export function isDashboardPath(path: string): boolean {
   return path === '/ui' || path.startsWith('/ui/');
 }
 
-/** @throws KeyvalError KV_NOT_FOUND if the dashboard has no such file. */
-export async function serveDashboard(exchange: HttpExchange, path: string, loadFiles: LoadUiFiles): Promise<void> {
+/** Returns true if a browser opens `/`. */
+export function isBrowserAtRoot({ method, headers }: HttpExchange, path: string): boolean {
+  return path === '/' && (method === 'GET' || method === 'HEAD') && /\btext\/html\b/i.test(headers.accept ?? '');
+}
+
+/** Responds with a file, a redirect or an error. `loadFiles` is null if the node runs with `--ui off`. */
+export async function serveDashboard(
+  exchange: HttpExchange,
+  path: string,
+  loadFiles: LoadUiFiles | null,
+): Promise<void> {
   const { method, headers, answerHeaders } = exchange;
   exchange.connection.isLast = true; // Only connections that have logged in are kept alive.
+  if (loadFiles === null)
+    return answerNotFound(exchange, 'the dashboard is disabled on this node (--ui off); restart it with --ui on');
   if (method !== 'GET' && method !== 'HEAD') {
     answerHeaders.push('Allow', 'GET, HEAD');
     return answerError(exchange, usage(`this path supports GET, HEAD, not ${method}`), 405);
@@ -52,8 +60,10 @@ export async function serveDashboard(exchange: HttpExchange, path: string, loadF
     return exchange.answer(302, Buffer.alloc(0));
   }
   const file = (await loadFiles()).find(({ name }) => name === (path.slice('/ui/'.length) || 'index.html'));
-  if (file === undefined) throw new KeyvalError('KV_NOT_FOUND', 'the dashboard has no such file; open /ui/');
+  if (file === undefined) return answerNotFound(exchange, 'the dashboard has no such file; open /ui/');
   for (const [name, value] of Object.entries(HEADERS)) answerHeaders.push(name, value);
+  // Browsers send Sec-Fetch-Site only to secure origins. On any other origin, they log an error for this policy.
+  if (headers['sec-fetch-site'] !== undefined) answerHeaders.push('Cross-Origin-Opener-Policy', 'same-origin');
   answerHeaders.push('Content-Type', file.type, 'ETag', `W/"${file.hash}"`);
   if (headers['if-none-match']?.includes(`"${file.hash}"`)) return exchange.answer(304, null);
   const compressed = Buffer.from(file.gzip64, 'base64');
@@ -61,4 +71,8 @@ export async function serveDashboard(exchange: HttpExchange, path: string, loadF
     return exchange.answer(200, gunzipSync(compressed));
   answerHeaders.push('Content-Encoding', 'gzip');
   exchange.answer(200, compressed);
+}
+
+function answerNotFound(exchange: HttpExchange, message: string): void {
+  answerError(exchange, new KeyvalError('KV_NOT_FOUND', message));
 }

@@ -11,7 +11,7 @@ import type { Node } from '../node/node.ts';
 import { answerPreflight, BrowserGuard } from './browsers.ts';
 import { requirePermission } from './call.ts';
 import { Clients, type OpenClient } from './clients.ts';
-import { isForDashboard, type LoadUiFiles, serveDashboard } from './dashboard.ts';
+import { isBrowserAtRoot, isDashboardPath, type LoadUiFiles, serveDashboard } from './dashboard.ts';
 import { EventStreams } from './event-streams.ts';
 import type { HttpSettings } from './http-options.ts';
 import { Logins } from './logins.ts';
@@ -23,8 +23,10 @@ import { type Methods, routeOf, routes, variantOf } from './routes.ts';
 import { answerAnonymous } from './whoami.ts';
 
 const NO_QUERY = new Parameters('', []);
-const PATHS_TEXT =
-  'unknown path; the valid paths are /kv/KEY, /kv/PREFIX/, /atomic, /lock/KEY, /vine/KEY, /metrics, /openapi.json, /livez and /readyz';
+const PATHS = [...routes.keys()]
+  .filter((path) => !path.includes('?'))
+  .map((path) => path.replace(/\{(\w+)\}/, (_, name: string) => name.toUpperCase()));
+const PATHS_TEXT = `unknown path; the valid paths are ${PATHS.join(', ')}, /livez and /readyz`;
 const HINTS: Readonly<Record<string, string>> = {
   '/kv': '; use GET /kv/ to list keys, or /kv?key=KEY for a single key',
   '/kv/': '; send a value to /kv/KEY, or a form to /kv',
@@ -70,9 +72,9 @@ export class Gateway {
       if (connection.facts.isPlainRefused)
         throw new KeyvalError('KV_FORBIDDEN', 'this node accepts only TLS connections (--tls require); use https://');
       headers.host = hostOf(exchange, target);
-      if (this.#settings.ui && isForDashboard(exchange, path)) {
+      if (isDashboardPath(path) || (this.#settings.ui && isBrowserAtRoot(exchange, path))) {
         this.#browsers.checkHost(exchange);
-        return await serveDashboard(exchange, path, this.#loadUiFiles);
+        return await serveDashboard(exchange, path, this.#settings.ui ? this.#loadUiFiles : null);
       }
       this.#browsers.check(exchange);
       if (method === 'OPTIONS' && headers.origin !== undefined) return answerPreflight(exchange);
@@ -81,7 +83,7 @@ export class Gateway {
       const working = this.#route(exchange, caller, target);
       if (working !== undefined) await working;
     } catch (error) {
-      if (path === '/whoami' && method === 'GET' && isMissingLogin(exchange, error))
+      if (path === '/whoami' && (method === 'GET' || method === 'HEAD') && isMissingLogin(exchange, error))
         return answerAnonymous(exchange, this.#node, error);
       this.#fail(exchange, error instanceof KeyvalError ? error : this.#toInternalError(error), caller !== null);
     }

@@ -53,9 +53,9 @@ export function answerError(exchange: HttpExchange, error: KeyvalError, status: 
   answerJson(exchange, status, errorToJson(error));
 }
 
-/** A page with its own login form sends X-Requested-With, because a Basic challenge opens the browser's dialog. */
+/** The dashboard has its own login form, so it gets no Basic challenge, which would open the browser's dialog. */
 function challengeFor({ headers }: HttpExchange): string {
-  return headers['x-requested-with'] === undefined ? 'Basic realm="keyval", charset="UTF-8"' : 'Bearer realm="keyval"';
+  return headers['x-requested-with'] === 'keyval' ? 'Bearer realm="keyval"' : 'Basic realm="keyval", charset="UTF-8"';
 }
 
 /** Returns the body of an error. If an operation of a transaction failed, it has the index and the key's revision. */

@@ -18,7 +18,8 @@ export class WebSocketGate {
 
   constructor(node: Node, settings: HttpSettings) {
     this.#node = node;
-    this.#browsers = new BrowserGuard(settings, node.context.settings.address);
+    // The dashboard opens no WebSocket, so the exception for its requests does not apply.
+    this.#browsers = new BrowserGuard({ ...settings, ui: false }, node.context.settings.address);
   }
 
   /** Logs and returns the reason to reject the upgrade, or returns null to allow it. */

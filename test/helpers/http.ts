@@ -22,6 +22,8 @@ export interface Answer {
 export type Ask = (line: string, body?: string | Buffer, headers?: Record<string, string>) => Promise<Answer>;
 
 export const description: Json = JSON.parse(JSON.stringify(openApi(routes, '')));
+/** The dashboard's files and the redirect to them are not part of the API. */
+const DASHBOARD_PATH = /^\/(?:ui(?:\/.*)?)?$/;
 const GENERAL_HEADERS =
   /^(content-|access-control-|cache-control|connection|date|server|transfer-encoding|x-content-type-options|www-authenticate)/;
 
@@ -36,7 +38,7 @@ export function httpOf(address: string, options: RequestOptions = {}): Ask {
     const text = bytes.toString();
     const json = headers['content-type'] === 'application/json' && text !== '' ? JSON.parse(text) : undefined;
     const answer = { status, headers, bytes, text, json };
-    mustBeDescribed(method, path.replace(/\?.*/, ''), answer);
+    if (!DASHBOARD_PATH.test(path)) mustBeDescribed(method, path.replace(/\?.*/, ''), answer);
     return answer;
   };
 }

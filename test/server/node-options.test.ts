@@ -59,7 +59,7 @@ test('alone, with nothing said: a cluster of one on this machine', (t) => {
     gossip: 'on',
     listen: { host: '127.0.0.1', port: 6234 },
     data: null,
-    http: { hosts: [], origins: [], prefixDelete: 'path' },
+    http: { hosts: [], origins: [], prefixDelete: 'path', ui: true },
     tls: null,
     users: undefined,
     workerThreads: defaultWorkerThreads(),

@@ -25,6 +25,8 @@ ${nodes.length === 1 ? 'The node is ready:' : `${nodes.length} nodes are ready:`
 
 ${lines.join('\n')}
 
+Dashboard: http://${nodes[0]?.address}/ui/
+
 Try these commands in another terminal, in this directory:
 
   export KEYVAL_ENDPOINTS=${endpoints}

@@ -29,7 +29,7 @@ export function formatBytes(bytes: number): string {
 /** Formats a duration with at most two units, such as `0.25 ms`, `4.2 s` or `3 min 4 s`. */
 export function formatDuration(ms: number): string {
   if (ms < 999.5) return `${threeDigits.format(ms)} ms`;
-  if (ms < 10_000) return `${threeDigits.format(Math.floor(ms / 100) / 10)} s`;
+  if (ms < 10_000) return `${threeDigits.format(Math.floor(Math.round(ms) / 100) / 10)} s`;
   const seconds = Math.floor(ms / 1000);
   const index = TIME_UNITS.findIndex(([, size]) => seconds >= size);
   const [unit, size] = TIME_UNITS[index] as (typeof TIME_UNITS)[number];

@@ -107,6 +107,7 @@ const samples: Readonly<Record<string, readonly (readonly [unknown, Setting])[]>
   'http-hosts': [['a,b', ['a', 'b']], ['c', ['c']], same(['d'])],
   'http-origins': [['http://a,http://b', ['http://a', 'http://b']], ['http://c', ['http://c']], same(['http://d'])],
   'http-prefix-delete': [same('explicit'), same('path'), same('explicit')],
+  ui: [same('off'), same('on'), same('off')],
   gossip: [same('off'), same('on'), same('tcp')],
   cluster: [same('a'), same('b'), same('c')],
   'tls-cert': [['a.pem', resolve('a.pem')], same('/b.pem'), same('/c.pem')],
