@@ -29,6 +29,8 @@ export type LockRequest =
       readonly limit: number;
       /** Selects only the locks whose key starts with this prefix. */
       readonly prefix?: KeyName;
+      /** Selects only the locks that this `LockSearch` finds. Nodes older than protocol version 5 ignore this field. */
+      readonly search?: string;
       /**
        * Selects only the locks that have waiters. They are returned unsorted, each with up to NAMED_PER_LOCK_MAX
        * holders and waiters.
@@ -142,6 +144,10 @@ export type LockFacts = KeyName & {
   readonly keyBytes: number;
   /** The number of permits that can be held at a time, if the lock is used as a semaphore. */
   readonly limit?: number;
+  /** The number of permits that all holders have together, if the lock is used as a semaphore. */
+  readonly permitsHeld?: number;
+  /** Present if the holder has stored an ephemeral key under the lock's key, as a leader or a registration does. */
+  readonly hasEphemeralKey?: true;
   /** The holders of the lock. The list may be truncated. */
   readonly holders: readonly HolderFacts[];
   /** The total number of holders, including any that `holders` omits. */
@@ -165,6 +171,8 @@ export interface LocksAnswer {
    * field.
    */
   readonly walked?: readonly (readonly [partition: number, matching: number])[];
+  /** Present if the node has applied the request's `search`. */
+  readonly searched?: true;
   /** The cursor for the next page, or null on the last page. */
   readonly next: LocksCursor | null;
 }

@@ -21,6 +21,7 @@ const names: readonly string[] = actions.map(({ name }) => name);
 const options: OptionTable = {
   ...keyOptions,
   prefix: valueOption('(ls) list only keys that start with this prefix'),
+  search: valueOption('(ls) list only locks with this text in the key, a label or a client name, ignoring case'),
   limit: valueOption('(ls) maximum number of locks to list: 1 to 1000', '100'),
   token: valueOption('(break) release only the grant with this fencing token'),
   yes: flag('(break) confirm the operation'),

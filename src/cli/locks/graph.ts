@@ -2,6 +2,14 @@
 
 import type { LockList } from '../../client/admin/lock-admin.ts';
 import { isTruncated } from '../../client/admin/lock-pages.ts';
+import type { Owner, Wait } from '../../client/admin/waits/listed-lock.ts';
+import {
+  cycleOf,
+  HOLDERS_REPEATED_MAX,
+  uncertaintyOf,
+  type WaitGraph,
+  waitGraph,
+} from '../../client/admin/waits/wait-graph.ts';
 import { ExitCode } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
 import type { Action } from '../cluster/action.ts';
@@ -10,9 +18,7 @@ import { type Document, type Format, formatOf, printResults } from '../shared/ou
 import { note, print } from '../shared/streams.ts';
 import { fittedTable, shortened } from '../shared/table.ts';
 import { usage } from '../shared/values.ts';
-import type { Owner, Wait } from './listed-lock.ts';
-import { errorLines, missingDocument, missingLines, shownText, timeText } from './text.ts';
-import { edgeId, HOLDERS_REPEATED_MAX, uncertaintyOf, type WaitGraph, waitGraph } from './wait-graph.ts';
+import { errorLines, keyText, missingDocument, missingLines, shownText, timeText } from './text.ts';
 
 export const graphAction: Action = {
   name: 'graph',
@@ -28,7 +34,7 @@ export const graphAction: Action = {
   async run({ client, values, format }) {
     const startMs = systemClock.monotonicMs();
     const found = await client.admin().waitedLocks();
-    const graph = waitGraph(found.locks, systemClock.monotonicMs() - startMs);
+    const graph = waitGraph(found.locks, keyText, systemClock.monotonicMs() - startMs);
     if (values.flag('dot')) await print(dotText(graph, !found.truncated));
     else await printGraph(format, graph, found);
     if (graph.repeatedEdges > 0)
@@ -75,11 +81,6 @@ function waitDocument(edge: Wait, graph: WaitGraph): Document {
 
 function ownerDocument({ id, name, flow }: Owner): Document {
   return { id, name, flow };
-}
-
-/** Returns the 1-based number of the cycle that contains the edge `wait`, or 0 if the edge is not in a cycle. */
-function cycleOf({ cycleNumbers }: WaitGraph, wait: Wait): number {
-  return cycleNumbers.size === 0 ? 0 : (cycleNumbers.get(edgeId(wait)) ?? 0);
 }
 
 const HEADINGS = ['WHO', 'WAITS FOR', 'LOCK', 'WANTED', 'HELD', 'SINCE', 'CYCLE'];

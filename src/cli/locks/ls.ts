@@ -3,6 +3,7 @@ import type { LockInfo, LockList } from '../../client/admin/lock-admin.ts';
 import { ExitCode } from '../../errors.ts';
 import { LOCKS_LISTED_MAX } from '../../protocol/lock-facts.ts';
 import type { Action } from '../cluster/action.ts';
+import { counted } from '../cluster/text.ts';
 import { printResults } from '../shared/output.ts';
 import { note } from '../shared/streams.ts';
 import { fittedTable, shortened } from '../shared/table.ts';
@@ -20,28 +21,30 @@ import {
 
 export const lsAction: Action = {
   name: 'ls',
-  synopsis: 'ls [--prefix P] [--limit N]',
+  synopsis: 'ls [--prefix P] [--search TEXT] [--limit N]',
   summary:
-    'list the held locks, sorted by number of waiters and then by time held. The exit code is 1 if some nodes or partitions do not reply',
-  options: ['prefix', 'limit'],
+    'list the held locks, sorted by number of waiters and then by time held. The exit code is 1 if some nodes or partitions do not reply, or if the search is incomplete',
+  options: ['prefix', 'search', 'limit'],
   takesOperand: false,
   check(values) {
     values.wholeNumber('limit', 1, LOCKS_LISTED_MAX);
   },
   async run({ client, values, format }) {
     const prefix = values.text('prefix');
+    const search = values.text('search');
     const limit = values.wholeNumber('limit', 1, LOCKS_LISTED_MAX);
     const found = await client.admin().locks({
       ...(prefix === undefined ? {} : { prefix }),
+      ...(search === undefined ? {} : { search }),
       ...(limit === undefined ? {} : { limit }),
     });
     const lines = found.locks.map(lockDocument);
     await printResults(format, {
       document: { locks: lines, ...missingDocument(found) },
       lines,
-      text: lsText(found.locks),
+      text: search && lines.length === 0 ? 'no lock matches the search' : lsText(found.locks),
     });
-    const missing = missingLines(found);
+    const missing = [...missingLines(found), ...unsearchedNotes(found)];
     for (const line of [...truncationNotes(found), ...missing]) note(line);
     return missing.length === 0 ? ExitCode.ok : ExitCode.error;
   },
@@ -58,6 +61,13 @@ export function lsText(locks: readonly LockInfo[]): string {
 
 export function truncationNotes({ locks, matching }: LockList): string[] {
   return matching > locks.length ? [`${locks.length} of ${matching} locks; --limit shows more`] : [];
+}
+
+function unsearchedNotes({ unsearched = 0 }: LockList): string[] {
+  if (unsearched === 0) return [];
+  return [
+    `the search is incomplete: nodes of an older release did not list all details of ${counted(unsearched, 'lock')}; upgrade them or use --prefix`,
+  ];
 }
 
 function rowsOf(lock: LockInfo): string[][] {

@@ -2,6 +2,12 @@
 
 import type { LockHolder, LockInfo, LockList, LockWaiter, PastLoss } from '../../client/admin/lock-admin.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
+import {
+  holderDocument,
+  missingNodes,
+  lossDocument as plainLossDocument,
+  waiterDocument,
+} from '../../json/documents/lock-json.ts';
 import { counted, orDash } from '../cluster/text.ts';
 import { keyField } from '../shared/key.ts';
 import { type Document, oneLine } from '../shared/output.ts';
@@ -51,15 +57,14 @@ export function holderName({ name, abandonedForMs }: Pick<LockHolder, 'name' | '
   return abandonedForMs === null ? shownText(name) : '(nobody)';
 }
 
-export function holderDocument({ token, ...holder }: LockHolder): Document {
-  return { ...holder, token: `${token}` };
-}
-
-export function waiterDocument({ holds, ...waiter }: LockWaiter): Document {
-  return { ...waiter, holds: holds === null ? null : `${holds}` };
-}
-
-export function lockDocument({ key, holders, waiters, ...lock }: LockInfo): Document {
+export function lockDocument({
+  key,
+  holders,
+  waiters,
+  permitsHeld: _,
+  hasEphemeralKey: __,
+  ...lock
+}: LockInfo): Document {
   return {
     ...reusableKeyField(key),
     ...lock,
@@ -78,8 +83,8 @@ function reusableKeyField(key: Key): Document {
 }
 
 /** Converts the record of a lost lock to JSON. The `lostAt` timestamp is computed from the local time `nowMs`. */
-export function lossDocument({ token, ...loss }: PastLoss, nowMs: number): Document {
-  return { ...loss, token: `${token}`, lostAt: lostAtText(loss, nowMs) };
+export function lossDocument(loss: PastLoss, nowMs: number): Document {
+  return { ...plainLossDocument(loss), lostAt: lostAtText(loss, nowMs) };
 }
 
 function lostAtText({ lostMs }: Pick<PastLoss, 'lostMs'>, nowMs: number): string {
@@ -130,11 +135,7 @@ export function errorLines({ errors }: Pick<LockList, 'errors'>): string[] {
   return errors.map(({ endpoint, error }) => `${endpoint} does not reply: ${error.code}: ${error.message}`);
 }
 
-export function missingDocument({ silentPartitions, truncated, matching, errors }: LockList): Document {
-  return {
-    matching,
-    truncated,
-    silentPartitions,
-    errors: errors.map(({ endpoint, error: { code, message } }) => ({ endpoint, code, message })),
-  };
+export function missingDocument(list: LockList): Document {
+  const { matching, truncated, unsearched } = list;
+  return { matching, truncated, ...missingNodes(list), ...(unsearched !== undefined && { unsearched }) };
 }

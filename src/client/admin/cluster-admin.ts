@@ -391,6 +391,11 @@ export class ClusterAdmin {
     return this.#lockAdmin.waited();
   }
 
+  /** @internal Works like `waitedLocks` for one prefix, but stops after about `ownersMax` holders and waiters. */
+  someWaitedLocks(prefix: Key, ownersMax: number): Promise<LockList> {
+    return this.#lockAdmin.waited(prefix, ownersMax);
+  }
+
   /**
    * Returns the first 100 holders and waiters of the lock on a key, and its recent losses. It does not acquire the
    * lock.

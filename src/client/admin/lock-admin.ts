@@ -3,7 +3,7 @@
  * lock (L14).
  */
 import { hashSlot, partitionShift } from '../../base/hash-slot.ts';
-import { bigint, bytes, number, OptionTable } from '../../base/option-table.ts';
+import { bigint, bytes, number, OptionTable, text } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import {
   BROKEN_TOKENS_MAX,
@@ -22,6 +22,7 @@ import {
   type OwnerFacts,
   type WaiterFacts,
 } from '../../protocol/lock-facts.ts';
+import { SEARCH_LENGTH_MAX } from '../../protocol/lock-search.ts';
 import { CLUS } from '../../protocol/opcode.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import { type Key, keyTypeError, requireWellFormed } from '../input/key-buffer.ts';
@@ -31,6 +32,7 @@ import { type Bounds, NO_PARTITION, requestBody } from '../requests/body-request
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import { mergeListings } from './lock-lists.ts';
 import { fetchFullLists, isTruncated } from './lock-pages.ts';
+import { type SearchedPage, searchPage } from './search-fallback.ts';
 
 /** A lock record from a node's reply, with the numeric lock mode replaced by its name and the token fields removed. */
 type Named<T extends OwnerFacts | LossFacts> = Omit<T, 'mode' | 'token' | 'holds'> & {
@@ -57,6 +59,10 @@ export interface LockInfo {
   readonly keyBytes: number;
   /** The number of permits that can be held at a time, if the lock is used as a semaphore. */
   readonly limit?: number;
+  /** The number of permits that all holders have together, if the lock is used as a semaphore. */
+  readonly permitsHeld?: number;
+  /** Present if the holder has stored an ephemeral key under the lock's key, as a leader or a registration does. */
+  readonly hasEphemeralKey?: true;
   /** The holders of the lock. The list may be shorter than `holderCount`. */
   readonly holders: readonly LockHolder[];
   /** The total number of holders. */
@@ -72,6 +78,11 @@ export interface LocksOptions {
   /** Lists only the locks whose key starts with this prefix. By default, all locks match. */
   readonly prefix?: Key;
   /**
+   * Lists only the locks that have this text in their key, or in the name or label of a holder or waiter. The search
+   * ignores case and covers all locks, regardless of `limit`. The text may have 256 characters.
+   */
+  readonly search?: string;
+  /**
    * The maximum number of locks to return, from 1 to 1000. The default is 100. Locks with the most waiters come first,
    * then those held longest.
    */
@@ -84,7 +95,7 @@ export interface BreakOptions {
   readonly token?: bigint;
 }
 
-const locksTable: OptionTable<LocksOptions> = new OptionTable('locks', { prefix: bytes, limit: number });
+const locksTable: OptionTable<LocksOptions> = new OptionTable('locks', { prefix: bytes, search: text, limit: number });
 const breakTable: OptionTable<BreakOptions> = new OptionTable('breakLock', { token: bigint });
 
 /** The result of `ClusterAdmin.locks` and `ClusterAdmin.waitedLocks`. */
@@ -94,12 +105,17 @@ export interface LockList {
   /** The number of locks that match the query. It exceeds `locks.length` if `limit` truncated the list. */
   readonly matching: number;
   /**
-   * True if the list is incomplete: `limit` truncated it, a partition has no primary that replies, or `waitedLocks`
-   * could not read all holders and waiters of a lock.
+   * True if the list is incomplete: `limit` truncated it, a partition has no primary that replies, `unsearched` is
+   * not 0, or `waitedLocks` could not read all holders and waiters of a lock.
    */
   readonly truncated: boolean;
   /** The number of partitions whose locks are missing from the list because no node reported them. */
   readonly silentPartitions: number;
+  /**
+   * With `search`, the number of locks that may match but could not be searched completely. Nodes older than protocol
+   * version 5 cannot search, and list only some of their locks and holders and no waiters.
+   */
+  readonly unsearched?: number;
   /** The nodes that did not reply, each with its error. */
   readonly errors: readonly { readonly endpoint: string; readonly error: KeyvalError }[];
 }
@@ -138,6 +154,15 @@ export interface LockAdminHost {
   bounds(): Bounds;
 }
 
+/** The fields of a `locks` request that select locks. */
+type Selection = Pick<Extract<LockRequest, { command: 'locks' }>, 'prefix' | 'search' | 'waited'>;
+
+/** The number of holders and waiters that a listing may still read. `isExceeded` is set if it had to leave some out. */
+interface Budget {
+  owners: number;
+  isExceeded: boolean;
+}
+
 const DEFAULT_LIMIT = 100;
 const START: LocksCursor = { partition: 0, slot: 0 };
 const encoder = new TextEncoder();
@@ -163,17 +188,25 @@ export class LockAdmin {
    */
   async list(options: LocksOptions): Promise<LockList> {
     validateOptions(locksTable, options);
-    const { prefix, limit = DEFAULT_LIMIT } = options;
+    const { prefix, search, limit = DEFAULT_LIMIT } = options;
     if (!Number.isInteger(limit) || limit < 1 || limit > LOCKS_LISTED_MAX)
       throw new KeyvalError('KV_USAGE', `limit must be an integer from 1 to ${LOCKS_LISTED_MAX}, got ${limit}`);
-    const all = await this.#listAll(limit, prefix === undefined ? {} : { prefix: nameOf(prefix) });
+    if (search !== undefined && search.length > SEARCH_LENGTH_MAX)
+      throw new KeyvalError(
+        'KV_USAGE',
+        `search must have at most ${SEARCH_LENGTH_MAX} characters, got ${search.length}`,
+      );
+    const all = await this.#listAll(limit, { ...prefixField(prefix), ...(search ? { search } : {}) });
     const locks = [...all.locks].sort(compareLocks).slice(0, limit);
     return { ...all, locks, truncated: all.truncated || all.matching > locks.length };
   }
 
-  /** Returns the locks that have waiters, each with all its holders and waiters. */
-  async waited(): Promise<LockList> {
-    const all = await this.#listAll(LOCKS_LISTED_MAX, { waited: true });
+  /**
+   * Returns the locks that have waiters, each with all its holders and waiters. After about `ownersMax` holders and
+   * waiters, it stops and marks the result as truncated.
+   */
+  async waited(prefix?: Key, ownersMax?: number): Promise<LockList> {
+    const all = await this.#listAll(LOCKS_LISTED_MAX, { ...prefixField(prefix), waited: true }, ownersMax);
     return { ...all, truncated: all.truncated || all.locks.some(isTruncated) };
   }
 
@@ -181,13 +214,15 @@ export class LockAdmin {
    * Fetches the holders and waiters that a lock listing has omitted. After a failure, the partition's remaining locks
    * stay truncated.
    */
-  async #complete(listed: readonly LockFacts[]): Promise<LockFacts[]> {
+  async #complete(listed: readonly LockFacts[], budget: Budget): Promise<LockFacts[]> {
     const failed: Set<number> = new Set();
     const locks: LockFacts[] = [];
     for (const lock of listed) {
       const { partition } = lock;
       try {
-        const isWanted = parseReply(() => isTruncated(lock)) && !failed.has(partition);
+        const unread = parseReply(() => lock.holderCount + lock.waiterCount - ownersIn(lock));
+        const isWanted = unread > 0 && unread <= budget.owners && !failed.has(partition);
+        if (isWanted) budget.owners -= unread;
         locks.push(isWanted ? await fetchFullLists(lock, (page) => this.#page(lock, page)) : lock);
       } catch (error) {
         if (!isNodeError(error)) throw error;
@@ -203,13 +238,14 @@ export class LockAdmin {
     return (await this.#request<{ page?: LockPage } | null>({ command: 'lock', name, page }, lock.partition))?.page;
   }
 
-  async #listAll(limit: number, what: { prefix?: KeyName; waited?: boolean }): Promise<LockList> {
+  async #listAll(limit: number, what: Selection, ownersMax = Number.POSITIVE_INFINITY): Promise<LockList> {
+    const budget: Budget = { owners: ownersMax, isExceeded: false };
     const errors: { endpoint: string; error: KeyvalError }[] = [];
     const answers = await Promise.all(
       this.#host.links.map(async (link) => {
         try {
           if (!link.up && link.lastError !== null) throw link.lastError;
-          return await this.#listNode(link, limit, what);
+          return await this.#listNode(link, limit, what, budget);
         } catch (error) {
           if (!isNodeError(error)) throw error;
           errors.push({ endpoint: link.endpoint, error });
@@ -218,26 +254,39 @@ export class LockAdmin {
       }),
     );
     const { locks: listed, matching, partitions } = parseReply(() => mergeListings(answers));
-    const locks = what.waited ? await this.#complete(listed) : listed;
-    const silentPartitions = Math.max(0, this.#host.dispatcher.router.partitions - partitions);
+    const locks = what.waited ? await this.#complete(listed, budget) : listed;
+    const unlisted = Math.max(0, this.#host.dispatcher.router.partitions - partitions);
+    // Partitions that were skipped to stay within the budget are not silent.
+    const silentPartitions = budget.isExceeded && errors.length === 0 ? 0 : unlisted;
+    const unsearched = answers.flat().reduce((sum, page) => sum + (page.unsearched ?? 0), 0);
     return {
       locks: parseReply(() => locks.map(decodeLock)),
       matching,
-      truncated: silentPartitions > 0,
+      truncated: silentPartitions > 0 || unsearched > 0 || budget.isExceeded,
       silentPartitions,
+      ...(what.search !== undefined && { unsearched }),
       errors,
     };
   }
 
-  async #listNode(link: NodeLink, limit: number, what: { prefix?: KeyName; waited?: boolean }): Promise<LocksAnswer[]> {
-    const pages: LocksAnswer[] = [];
+  async #listNode(link: NodeLink, limit: number, what: Selection, budget: Budget): Promise<SearchedPage[]> {
+    const { search } = what;
+    const pages: SearchedPage[] = [];
     let attempts = 1;
     for (let from: LocksCursor | null = START; from !== null; ) {
       try {
         const answer: LocksAnswer = await this.#request({ command: 'locks', from, limit, ...what }, NO_PARTITION, link);
         if (answer.next !== null && !isAfter(answer.next, from)) throw protocolError();
-        pages.push(answer);
+        // An older node ignores the search, so fetch as many of its locks as possible and search them here.
+        if (search !== undefined && answer.searched !== true && limit < LOCKS_LISTED_MAX)
+          return this.#listNode(link, LOCKS_LISTED_MAX, what, budget);
+        pages.push(search === undefined ? answer : parseReply(() => searchPage(answer, search)));
         from = answer.next;
+        budget.owners -= parseReply(() => answer.locks.reduce((sum, lock) => sum + ownersIn(lock), 0));
+        if (from !== null && budget.owners <= 0) {
+          budget.isExceeded = true;
+          break;
+        }
       } catch (error) {
         if (!(error instanceof KeyvalError) || error.code !== 'KV_NOT_FOUND' || attempts === LISTING_ATTEMPTS_MAX)
           throw error;
@@ -337,6 +386,14 @@ function isAfter(next: LocksCursor, from: LocksCursor): boolean {
   return next.partition > from.partition || (next.partition === from.partition && next.slot > from.slot);
 }
 
+function prefixField(prefix: Key | undefined): Selection {
+  return prefix === undefined ? {} : { prefix: nameOf(prefix) };
+}
+
+function ownersIn({ holders, waiters }: LockFacts): number {
+  return holders.length + waiters.length;
+}
+
 function compareLocks(one: LockInfo, other: LockInfo): number {
   return other.waiterCount - one.waiterCount || heldMs(other) - heldMs(one);
 }
@@ -371,12 +428,15 @@ function decodeKey(name: KeyName): Key {
 }
 
 function decodeLock(facts: LockFacts): LockInfo {
-  const { partition, keyBytes, limit, holders, holderCount, waiters, waiterCount } = facts;
+  const { partition, keyBytes, limit, permitsHeld, hasEphemeralKey, holders, holderCount, waiters, waiterCount } =
+    facts;
   return {
     key: decodeKey(facts),
     partition,
     keyBytes,
     ...(limit !== undefined && { limit }),
+    ...(permitsHeld !== undefined && { permitsHeld }),
+    ...(hasEphemeralKey && { hasEphemeralKey }),
     holders: holders.map((one) => ({ ...one, mode: modeName(one.mode), token: BigInt(one.token) })),
     holderCount,
     waiters: waiters.map((one) => ({

@@ -15,6 +15,7 @@ import {
   type LockFacts,
   type LockRequest,
 } from '../../protocol/lock-facts.ts';
+import { LockSearch, SEARCH_LENGTH_MAX } from '../../protocol/lock-search.ts';
 import { type ReplyTarget, replyFail, replyMoved } from '../connection/reply.ts';
 import { replyDocument } from '../connection/reply-document.ts';
 import { refusalText } from '../connection/texts.ts';
@@ -68,6 +69,7 @@ function parseLockListing({
   from,
   limit,
   prefix,
+  search,
   waited,
   detailed,
 }: Readonly<Record<string, unknown>>): LockRequest | null {
@@ -75,6 +77,7 @@ function parseLockListing({
   if (!isIndex(partition) || !isIndex(slot) || !isIndex(limit) || limit > LOCKS_LISTED_MAX) return null;
   if (waited !== undefined && typeof waited !== 'boolean') return null;
   if (detailed !== undefined && typeof detailed !== 'boolean') return null;
+  if (search !== undefined && (typeof search !== 'string' || search.length > SEARCH_LENGTH_MAX)) return null;
   const start = prefix === undefined ? NOTHING : keyBytesOf(prefix);
   if (start === null || start.length > KEY_BYTES_MAX) return null;
   return {
@@ -82,6 +85,7 @@ function parseLockListing({
     from: typeof epoch === 'number' ? { partition, slot, epoch } : { partition, slot },
     limit,
     ...(start.length === 0 ? {} : { prefix: keyNameOf(start) }),
+    ...(search ? { search } : {}),
     ...(waited === true ? { waited } : {}),
     ...(detailed === true ? { detailed } : {}),
   };
@@ -125,8 +129,10 @@ export class OperatorLockRequests {
   #survey(request: Extract<LockRequest, { command: 'locks' }>, to: Asker, messageId: number): void {
     const { from, limit, waited = false, detailed = false } = request;
     const prefix = request.prefix === undefined ? NOTHING : (keyBytesOf(request.prefix) as Uint8Array);
+    const search = request.search === undefined ? undefined : new LockSearch(request.search);
+    const survey = { from, limit, prefix, search, waited, detailed };
     to.units += SURVEY_UNITS;
-    replyDocument(to, messageId, surveyLocks(this.#context.primaries, { from, limit, prefix, waited, detailed }));
+    replyDocument(to, messageId, surveyLocks(this.#context.primaries, survey));
   }
 
   #break(

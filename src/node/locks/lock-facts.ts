@@ -70,14 +70,16 @@ export const WHOLE: Extent = {
 };
 
 export function lockFacts(partition: PartitionPrimary, slot: number, extent: Extent): LockFacts {
-  const { locks } = partition.state;
+  const { locks, keys } = partition.state;
   const key = new Uint8Array(locks.keyLength(slot));
   locks.copyKey(slot, key, 0);
   const holders: HolderFacts[] = [];
   let holderCount = 0;
+  let permitsHeld = 0;
   for (let held = locks.firstGranted(slot); held !== NONE; held = locks.grantedAfter(held)) {
     if (holderCount < extent.holders) holders.push(holderFacts(partition, held));
     holderCount += 1;
+    permitsHeld += locks.requests.permits(held);
   }
   const waiters: WaiterFacts[] = [];
   let waiterCount = 0;
@@ -89,12 +91,14 @@ export function lockFacts(partition: PartitionPrimary, slot: number, extent: Ext
     if (waiterCount < extent.waiters) waiters.push(waiterFacts(partition, waiter));
     waiterCount += 1;
   }
+  const keySlot = keys.ephemeralCount > 0 ? keys.find(key, 0, key.length) : NONE;
   const shown = key.length > extent.keyBytes ? key.subarray(0, extent.keyBytes) : key;
   return {
     ...keyNameOf(shown),
     partition: partition.id,
     keyBytes: key.length,
-    ...(locks.permits.limitOf(slot) > 0 && { limit: locks.permits.limitOf(slot) }),
+    ...(locks.permits.limitOf(slot) > 0 && { limit: locks.permits.limitOf(slot), permitsHeld }),
+    ...(keySlot >= 0 && keys.isEphemeral(keySlot) && { hasEphemeralKey: true }),
     holders,
     holderCount,
     waiters,

@@ -4,6 +4,7 @@
  */
 import { KeyvalError } from '../../errors.ts';
 import type { LockFacts, LocksAnswer, LocksCursor } from '../../protocol/lock-facts.ts';
+import type { LockSearch } from '../../protocol/lock-search.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import { LISTED, lockFacts, WHOLE } from './lock-facts.ts';
 
@@ -13,6 +14,8 @@ export const PAGE_VISITS_MAX = 10_000;
 const PARTITION_COST = 1;
 /** The approximate size limit of a page that lists locks with all their waiters. */
 const BYTES_MAX: number = 512 * 1024;
+/** Searching this many bytes of text counts as one visit. */
+const SEARCHED_BYTES_PER_VISIT = 64;
 const OWNER_BYTES = 300;
 const NONE = -1;
 
@@ -20,6 +23,7 @@ export interface Survey {
   readonly from: LocksCursor;
   readonly limit: number;
   readonly prefix: Uint8Array;
+  readonly search?: LockSearch | undefined;
   readonly waited: boolean;
   /** True to return every selected lock with its holders and waiters, instead of a summary of the busiest locks. */
   readonly detailed?: boolean;
@@ -104,15 +108,34 @@ class Walk {
     return NONE;
   }
 
-  #isWanted({ state: { locks } }: PartitionPrimary, slot: number): boolean {
-    const { prefix, waited } = this.#survey;
+  #isWanted(partition: PartitionPrimary, slot: number): boolean {
+    const { locks } = partition.state;
+    const { prefix, search, waited } = this.#survey;
     if (waited && locks.firstWaiter(slot) === NONE && locks.firstConverting(slot) === NONE) return false;
-    if (prefix.length === 0) return true;
+    if (prefix.length === 0 && search === undefined) return true;
     const length = locks.keyLength(slot);
     if (length < prefix.length) return false;
     if (length > this.#key.length) this.#key = new Uint8Array(length * 2);
     locks.copyKey(slot, this.#key, 0);
-    return prefix.every((byte, at) => byte === this.#key[at]);
+    if (!prefix.every((byte, at) => byte === this.#key[at])) return false;
+    if (search === undefined) return true;
+    this.#left -= length / SEARCHED_BYTES_PER_VISIT;
+    return search.isInKey(this.#key.subarray(0, length)) || this.#isInOwners(search, partition, slot);
+  }
+
+  /** Searches the names and labels of the holders, which include those that are converting, and of the waiters. */
+  #isInOwners(search: LockSearch, { state: { locks, attachments } }: PartitionPrimary, slot: number): boolean {
+    const isInRequest = (request: number): boolean => {
+      const name = attachments.atSlot(locks.requests.attachment(request))?.name ?? '';
+      const label = locks.requests.label(request);
+      this.#left -= 1 + (name.length + label.length) / SEARCHED_BYTES_PER_VISIT;
+      return search.isInText(name) || search.isInText(label);
+    };
+    for (let one = locks.firstGranted(slot); one !== NONE; one = locks.grantedAfter(one))
+      if (isInRequest(one)) return true;
+    for (let one = locks.firstWaiter(slot); one !== NONE; one = locks.waiterAfter(one))
+      if (isInRequest(one)) return true;
+    return false;
   }
 
   #take(partition: PartitionPrimary, slot: number): void {
@@ -133,12 +156,13 @@ class Walk {
   }
 
   answer(next: LocksCursor | null): LocksAnswer {
-    const { limit, waited, detailed } = this.#survey;
+    const { limit, search, waited, detailed } = this.#survey;
     const first = this.#seen
       .sort((one, other) => other.waiters - one.waiters || one.sinceMs - other.sinceMs)
       .slice(0, limit);
     const locks =
       waited || detailed ? this.#whole : first.map(({ partition, slot }) => lockFacts(partition, slot, LISTED));
-    return { locks, matching: this.#matching, partitions: this.#partitions, walked: this.#walked, next };
+    const page = { locks, matching: this.#matching, partitions: this.#partitions, walked: this.#walked, next };
+    return search === undefined ? page : { ...page, searched: true };
   }
 }

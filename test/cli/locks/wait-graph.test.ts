@@ -1,8 +1,9 @@
 /** The wait-for graph: who stands in whose way, and circles. */
 import test from 'ava';
 import { dotText, graphText, incompleteLines } from '../../../src/cli/locks/graph.ts';
-import { uncertaintyOf, waitGraph } from '../../../src/cli/locks/wait-graph.ts';
+import { keyText } from '../../../src/cli/locks/text.ts';
 import type { LockHolder, LockInfo, LockWaiter } from '../../../src/client/admin/lock-admin.ts';
+import { waitGraph as buildGraph, uncertaintyOf, type WaitGraph } from '../../../src/client/admin/waits/wait-graph.ts';
 import type { FullLockModeName } from '../../../src/index.ts';
 
 interface Who {
@@ -35,6 +36,10 @@ function waits({ name, flow = 1, mode = 'exclusive' }: Who, converts: bigint | n
 function lock(key: string, holders: readonly LockHolder[], waiters: readonly LockWaiter[]): LockInfo {
   const counts = { holderCount: holders.length, waiterCount: waiters.length };
   return { key, partition: 0, keyBytes: key.length, holders, waiters, ...counts };
+}
+
+function waitGraph(locks: readonly LockInfo[], readMs = 0): WaitGraph {
+  return buildGraph(locks, keyText, readMs);
 }
 
 function edges(locks: readonly LockInfo[]): string[] {

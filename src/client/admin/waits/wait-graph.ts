@@ -1,8 +1,5 @@
-/**
- * The wait-for graph that `keyval locks graph` prints: an edge leads from a waiter to a holder or waiter that blocks
- * it.
- */
-import type { LockInfo } from '../../client/admin/lock-admin.ts';
+/** Builds the wait-for graph, in which an edge leads from a waiter to a holder or waiter that blocks it. */
+import type { LockInfo } from '../lock-admin.ts';
 import { ListedLock, type Wait } from './listed-lock.ts';
 import { cyclesIn } from './wait-cycles.ts';
 
@@ -24,8 +21,13 @@ export interface WaitGraph {
   readonly readMs: number;
 }
 
-export function waitGraph(listed: readonly LockInfo[], readMs = 0): WaitGraph {
-  const locks = listed.map((lock) => new ListedLock(lock));
+/** Returns the graph of `listed`. `nameOf` returns the text that identifies a lock in the edges. */
+export function waitGraph(
+  listed: readonly LockInfo[],
+  nameOf: (lock: LockInfo, index: number) => string,
+  readMs = 0,
+): WaitGraph {
+  const locks = listed.map((lock, index) => new ListedLock(lock, nameOf(lock, index)));
   const cycles = cyclesIn(locks);
   const cycleNumbers = new Map(cycles.flatMap((cycle, at) => cycle.map((wait) => [edgeId(wait), at + 1] as const)));
   const waits: Wait[] = [];
@@ -40,7 +42,12 @@ export function waitGraph(listed: readonly LockInfo[], readMs = 0): WaitGraph {
   return { waits, repeatedEdges, cycles, cycleNumbers, readMs };
 }
 
-export function edgeId({ from, to, key, held }: Wait): string {
+/** Returns the 1-based number of the cycle that contains the edge `wait`, or 0 if the edge is not in a cycle. */
+export function cycleOf({ cycleNumbers }: WaitGraph, wait: Wait): number {
+  return cycleNumbers.size === 0 ? 0 : (cycleNumbers.get(edgeId(wait)) ?? 0);
+}
+
+function edgeId({ from, to, key, held }: Wait): string {
   return `${from.id}\n${to.id}\n${held}\n${key}`;
 }
 

@@ -1,8 +1,7 @@
 /** Derives the edges of the wait-for graph from one lock: which holders and earlier waiters block each waiter. */
-import { isCompatible } from '../../base/lock-mode.ts';
-import type { LockHolder, LockInfo, LockWaiter } from '../../client/admin/lock-admin.ts';
-import { type FullLockModeName, modeOf } from '../../client/input/lock-options.ts';
-import { keyText } from './text.ts';
+import { isCompatible } from '../../../base/lock-mode.ts';
+import { type FullLockModeName, modeOf } from '../../input/lock-options.ts';
+import type { LockHolder, LockInfo, LockWaiter } from '../lock-admin.ts';
 
 /**
  * A lock owner in the wait-for graph: one flow (an independent task within a client session). Locks that a session
@@ -19,7 +18,7 @@ export interface Owner {
 export interface Wait {
   readonly from: Owner;
   readonly to: Owner;
-  /** The key of the lock, escaped to fit on one line. */
+  /** The text that the caller of `waitGraph` has chosen for the lock's key. */
   readonly key: string;
   readonly wanted: FullLockModeName;
   /** The mode in which `to` holds the lock, and for how long. Both are null if `to` is ahead in the queue. */
@@ -49,10 +48,10 @@ export class ListedLock {
   #grants: Map<string, LockHolder> | null = null;
   #permitBlockers: LockHolder[] | null = null;
 
-  constructor(lock: LockInfo) {
+  constructor(lock: LockInfo, key: string) {
     this.waiters = lock.waiters;
     this.#holders = lock.holders;
-    this.#key = keyText(lock);
+    this.#key = key;
   }
 
   /** Returns the holders whose mode is incompatible with `mode`. */

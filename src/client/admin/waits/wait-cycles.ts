@@ -4,9 +4,9 @@
  *
  *     owner ─► each of its waits ─► the wait ahead of it, and the holders that block its mode ─► their owners
  */
-import { Digraph } from '../../base/digraph.ts';
-import { finish } from '../../base/steps.ts';
-import type { LockHolder, LockWaiter } from '../../client/admin/lock-admin.ts';
+import { Digraph } from '../../../base/digraph.ts';
+import { finish } from '../../../base/steps.ts';
+import type { LockHolder, LockWaiter } from '../lock-admin.ts';
 import { grantId, type ListedLock, ownerId, type Wait } from './listed-lock.ts';
 
 type Vertex =
