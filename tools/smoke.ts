@@ -28,6 +28,7 @@ const loadgen = join(root, 'tools', 'loadgen', 'loadgen.ts');
 
 const steps: readonly (readonly [title: string, step: () => Promise<unknown>, wanted?: RegExp])[] = [
   ['npm start serves', () => start.served()],
+  ['the dashboard is served', async () => (await fetch(`http://127.0.0.1:${port}/ui/`)).text(), /<title>keyval/],
   ['npx keyval put', () => run('npx', 'keyval', 'put', 'greeting', 'hello', ...endpoints)],
   ['npx keyval get', () => run('npx', 'keyval', 'get', 'greeting', ...endpoints), /^hello$/],
   [

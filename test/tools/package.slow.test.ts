@@ -165,6 +165,20 @@ for (const [command, file] of Object.entries<string>(bin)) {
   });
 }
 
+test('an embedded node serves the dashboard without a bundler, and loads its files only on request', async (t) => {
+  const program = `const loaded = [];
+    process.getBuiltinModule('module').registerHooks({ load: (url, context, next) => (loaded.push(url), next(url, context)) });
+    const hasFiles = () => loaded.some((url) => url.includes('ui-files'));
+    const node = await (await import('keyval')).startNode({ port: 0, data: 'none', logLevel: 'silent' });
+    await node.ready();
+    const before = hasFiles();
+    const script = await (await fetch('http://' + node.address + '/ui/app.js')).text();
+    console.log(before, hasFiles(), script.includes('/*! preact'));
+    await node.close();`;
+  const { stdout } = await run(process.execPath, ['--input-type=module', '-e', program], { cwd: installed(t, files) });
+  t.is(stdout, 'false true true\n');
+});
+
 test('a store runs from the build, and PostgreSQL says which package it lacks', async (t) => {
   const program = `import { startNode } from 'keyval';
     const options = { port: 0, data: 'none', logLevel: 'silent', storeMode: 'through' };

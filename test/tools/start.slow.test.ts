@@ -50,6 +50,7 @@ for (const signal of ['SIGINT', 'SIGTERM'] as const) {
     t.false(await areFree(addresses, 0), 'the nodes listen');
     for (const address of addresses) t.true(run.output.includes(`  ${format(address)}   process `));
     t.true(run.output.includes(`export KEYVAL_ENDPOINTS=${addresses.map(format).join(',')}\n`));
+    t.true(run.output.includes(`Dashboard: http://${addresses.map(format)[0]}/ui/\n`));
 
     run.kill(signal);
     t.is(await run.exit, 0);

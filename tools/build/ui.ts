@@ -16,10 +16,13 @@ const TYPES: Readonly<Record<string, string>> = {
   '.svg': 'image/svg+xml',
 };
 
+/** Returns the name and the licence text of each library in the dashboard. */
+export function uiLicences(root: string): string[] {
+  return LIBRARIES.map((name) => `${name}\n${readFileSync(join(root, 'node_modules', name, 'LICENSE'), 'utf8')}`);
+}
+
 export function bundleUi(root: string = ROOT): UiFiles {
-  const licences = LIBRARIES.map(
-    (name) => `/*! ${name}\n${readFileSync(join(root, 'node_modules', name, 'LICENSE'), 'utf8')}*/`,
-  );
+  const licences = uiLicences(root).map((licence) => `/*! ${licence}*/`);
   const { outputFiles } = buildSync({
     absWorkingDir: join(root, 'src/ui'),
     entryPoints: ['index.html', 'icon.svg', 'app.tsx', 'app.css'],

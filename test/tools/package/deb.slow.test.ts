@@ -65,7 +65,7 @@ needs('dpkg').serial('every relative link in the packaged manual resolves', asyn
   for (const page of manualPages()) t.deepEqual(brokenLinks(join(unpacked, 'usr/share/doc/keyval'), page), [], page);
 });
 
-needs('dpkg').serial('the packaged program connects over WebSocket and loads bufferutil', async (t) => {
+needs('dpkg').serial('the packaged program serves WebSocket and the dashboard, and loads bufferutil', async (t) => {
   const cwd = join(packages, 'unpacked/usr/lib/keyval');
   const program = `
     import { connect, startNode } from './.dist/index.js';
@@ -73,10 +73,13 @@ needs('dpkg').serial('the packaged program connects over WebSocket and loads buf
     const kv = await connect('ws://' + node.address);
     await kv.put('greeting', 'hello');
     console.log(await kv.get('greeting'), process.report.getReport().sharedObjects.some((path) => /bufferutil/.test(path)));
+    console.log((await fetch('http://' + node.address + '/ui/app.js')).status);
     await kv.close();
     await node.close();`;
   const { stdout } = await run(join(cwd, 'node'), ['--input-type=module', '--eval', program], { cwd });
-  t.is(stdout, 'hello true\n');
+  t.is(stdout, 'hello true\n200\n');
+  const { stdout: copyright } = await run('cat', [join(packages, 'unpacked/usr/share/doc/keyval/copyright')]);
+  t.regex(copyright, /^preact\n.*Copyright.*^uplot\n.*Copyright/ms);
 });
 
 needs('dpkg', 'lintian').serial('lintian finds no error and no warning', async (t) => {
