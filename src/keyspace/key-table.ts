@@ -16,8 +16,8 @@
 
 import type { Arena } from '../base/arena.ts';
 import { bytesEqual, copyBytes } from '../base/bytes.ts';
-import { KEEP_SUFFIX } from '../base/keep-suffix.ts';
 import { indexBytesNeeded, KeyIndex } from '../base/key-index.ts';
+import { ELECTION_PREFIX, KEEP_SUFFIX } from '../base/protected-keys.ts';
 import type { ChangeTracker } from './change-tracker.ts';
 import {
   ENTRY_HEADER_BYTES,
@@ -32,6 +32,7 @@ import { type KeyCursor, KeyOrder, ORDER_BYTES_PER_KEY_MAX } from './key-order.t
 
 const NONE = -1;
 const KEEP_BYTES: Uint8Array = new TextEncoder().encode(KEEP_SUFFIX);
+const ELECTION_BYTES: Uint8Array = new TextEncoder().encode(ELECTION_PREFIX);
 
 /** An observer that the key table notifies before an entry changes. Snapshots use it for copy-on-write. */
 export interface ChangeWatcher {
@@ -342,7 +343,7 @@ export class KeyTable {
     return this.#expiration.earliestDeadlineMs();
   }
 
-  /** Returns whether the key has a TTL and does not end with `KEEP_SUFFIX` (C33). An ephemeral key has no TTL. */
+  /** Returns whether the key has a TTL and its name does not protect it (C33). An ephemeral key has no TTL. */
   isEvictable(slot: number): boolean {
     return this.#expiration.isEvictable(slot);
   }
@@ -393,7 +394,7 @@ export class KeyTable {
 
   /** Sets the deadline of a key that is not counted in `evictableBytes`, and counts the key if it is evictable. */
   #setDeadline(slot: number, deadlineMs: number): void {
-    const isProtected = deadlineMs !== 0 && this.#hasKeepSuffix(slot);
+    const isProtected = deadlineMs !== 0 && this.#isProtected(slot);
     this.#expiration.set(slot, deadlineMs, this.#index.capacity, isProtected);
     if (deadlineMs !== 0 && !isProtected) this.evictableBytes += this.bytesOf(slot);
   }
@@ -402,9 +403,14 @@ export class KeyTable {
     if (this.#expiration.isEvictable(slot)) this.evictableBytes -= this.bytesOf(slot);
   }
 
-  #hasKeepSuffix(slot: number): boolean {
-    const at = this.keyLength(slot) - KEEP_BYTES.length;
-    return at >= 0 && bytesEqual(KEEP_BYTES, 0, this.keyChunk(slot), this.keyOffset(slot) + at, KEEP_BYTES.length);
+  #isProtected(slot: number): boolean {
+    const length = this.keyLength(slot);
+    const chunk = this.keyChunk(slot);
+    const start = this.keyOffset(slot);
+    if (length >= ELECTION_BYTES.length && bytesEqual(ELECTION_BYTES, 0, chunk, start, ELECTION_BYTES.length))
+      return true;
+    const at = length - KEEP_BYTES.length;
+    return at >= 0 && bytesEqual(KEEP_BYTES, 0, chunk, start + at, KEEP_BYTES.length);
   }
 
   #setEphemeral(slot: number, isEphemeral: boolean): void {

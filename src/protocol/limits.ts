@@ -73,4 +73,4 @@ export const LOCK_DELAY_MS_MAX = 3_600_000;
  */
 export const UNANSWERED_WRITES_MAX = 4096;
 
-export { KEEP_SUFFIX } from '../base/keep-suffix.ts';
+export { KEEP_SUFFIX } from '../base/protected-keys.ts';

@@ -4,8 +4,6 @@
 import { KeyvalError } from '../../errors.ts';
 import type { ElectionRules } from '../../gossip/vine/backend.ts';
 
-export const ELECTION_PREFIX = 'vine/elections/';
-
 const STATES = ['open', 'decided', 'done', 'expired'] as const;
 
 export interface Choice {

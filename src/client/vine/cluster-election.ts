@@ -11,12 +11,13 @@
  */
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { Clock, Timers } from '../../base/ports.ts';
+import { ELECTION_PREFIX } from '../../base/protected-keys.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { ElectionListener, ElectionRules, OpenElection } from '../../gossip/vine/backend.ts';
 import { fromBase64, toBase64 } from '../../protocol/vine-codec.ts';
 import type { Client } from '../client.ts';
 import type { Lock } from '../locks/lock.ts';
-import { type BallotBox, type Choice, ELECTION_PREFIX, nextBox, parseBox, withVote } from './ballot-box.ts';
+import { type BallotBox, type Choice, nextBox, parseBox, withVote } from './ballot-box.ts';
 import { pause } from './pause.ts';
 
 /** How long the election's key is retained after the deadline, for voters that arrive late or need to take over. */

@@ -1,7 +1,7 @@
 /** Checks that an eviction entry removes only a key that may be evicted (C33). */
 import { readU16 } from '../../base/bytes.ts';
+import { ELECTION_PREFIX, KEEP_SUFFIX } from '../../base/protected-keys.ts';
 import type { PartitionState } from '../../node/partition/partition-state.ts';
-import { KEEP_SUFFIX } from '../../protocol/limits.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
 import { EXPIRE_KEY, EXPIRE_KEY_LENGTH } from '../../replication/entry-layout.ts';
 import { ENTRY_HEAD_BYTES, type ReplicationLog } from '../../replication/replication-log.ts';
@@ -19,5 +19,6 @@ export function protectedKeyOf(keys: PartitionState['keys'], log: ReplicationLog
   const slot = keys.find(bytes, 0, bytes.length);
   if (slot < 0) return null;
   const key = decoder.decode(bytes);
-  return keys.deadlineMs(slot) === 0 || keys.isEphemeral(slot) || key.endsWith(KEEP_SUFFIX) ? key : null;
+  const hasProtectedName = key.endsWith(KEEP_SUFFIX) || key.startsWith(ELECTION_PREFIX);
+  return keys.deadlineMs(slot) === 0 || keys.isEphemeral(slot) || hasProtectedName ? key : null;
 }

@@ -32,7 +32,17 @@ test('the search compares remaining TTLs across partitions, and skips protected 
 
 test('after any changes, the victims are the evictable keys in order, and expiry still sees every deadline', (t) => {
   const change = fc.record({
-    name: fc.constantFrom('a', 'b', 'c', '.keep', '/.keep', 'a/.keep', 'a/.keep/b'),
+    name: fc.constantFrom(
+      'a',
+      'b',
+      'c',
+      '.keep',
+      '/.keep',
+      'a/.keep',
+      'a/.keep/b',
+      'vine/elections/a',
+      'vine/elections',
+    ),
     action: fc.constantFrom('put', 'put', 'ephemeral', 'deadline', 'remove'),
     deadlineMs: fc.nat(3),
     valueBytes: fc.constantFrom(0, 500, 40_000),
@@ -50,7 +60,7 @@ test('after any changes, the victims are the evictable keys in order, and expiry
     const expiring = [...slots]
       .filter(([, slot]) => keys.deadlineMs(slot) > 0)
       .sort(([, one], [, other]) => keys.deadlineMs(one) - keys.deadlineMs(other) || one - other);
-    const evictable = expiring.filter(([name]) => !name.endsWith('/.keep')).map(([, slot]) => slot);
+    const evictable = expiring.filter(([name]) => !/\/\.keep$|^vine\/elections\//.test(name)).map(([, slot]) => slot);
     t.deepEqual(
       Array.from({ length: evictable.length + 1 }, () => keys.victims.take()),
       [...evictable, -1],

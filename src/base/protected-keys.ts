@@ -1,0 +1,7 @@
+/** The names of the keys that are never evicted, although they have a TTL (C33). */
+
+/** A key that ends with this text is never evicted. The recipes use it for their state. */
+export const KEEP_SUFFIX = '/.keep';
+
+/** The prefix of the keys that hold the votes of elections. Released clients write them without `KEEP_SUFFIX`. */
+export const ELECTION_PREFIX = 'vine/elections/';
