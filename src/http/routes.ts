@@ -11,6 +11,7 @@ import { type Described, openApi } from './openapi/document.ts';
 import { deletePrefix, listPrefix } from './prefixes.ts';
 import { getKey } from './reads.ts';
 import { answerBytes, answerJson } from './responses.ts';
+import { getPartitions, getStatus } from './status/routes.ts';
 import { deleteVineKey, getVineKey, listVine, putVineKey } from './vine.ts';
 import { watchKey, watchPrefix } from './watches.ts';
 import { whoami } from './whoami.ts';
@@ -196,6 +197,23 @@ export const routes: ReadonlyMap<string, Methods> = new Map(
     '/vine/': vinePrefix,
     '/vine?key': selectedBy('key', vineKey),
     '/vine?prefix': selectedBy('prefix', vinePrefix),
+    '/status': {
+      GET: {
+        summary: 'The health of the cluster, its nodes and warnings',
+        right: null,
+        serve: getStatus,
+        answers: { 200: 'Status' },
+      },
+    },
+    '/partitions': {
+      GET: {
+        summary: 'The primary and replicas of each partition',
+        right: null,
+        serve: getPartitions,
+        query: ['offset', 'limit', 'unhealthy'],
+        answers: { 200: 'Partitions' },
+      },
+    },
     '/whoami': {
       GET: { summary: "The caller's name and permissions", right: null, serve: whoami, answers: { 200: 'Whoami' } },
     },

@@ -13,6 +13,7 @@ import type { PeerIdentity } from './connection/peer-hello.ts';
 import type { ControlPlane } from './control/control-plane.ts';
 import { identityOf } from './identity.ts';
 import { IdleWatch } from './idle-watch.ts';
+import { LockWaitStats } from './metrics/lock-wait-stats.ts';
 import { TransactionStats } from './metrics/transaction-stats.ts';
 import { NodeMemory } from './node-memory.ts';
 import type { PartitionBackup } from './partition/partition-backup.ts';
@@ -50,6 +51,7 @@ export class NodeContext {
   readonly memory: NodeMemory;
   readonly feedBudget: FeedBudget;
   readonly transactions: TransactionStats = new TransactionStats();
+  readonly lockWaits: LockWaitStats = new LockWaitStats();
   readonly access: Access;
   readonly idle: IdleWatch = new IdleWatch(this);
 

@@ -11,6 +11,7 @@ import { codes, type KeyvalError } from '../errors.ts';
 import type { FrameWriter } from '../protocol/frame-writer.ts';
 import { INCARNATION_BYTES } from '../protocol/hello-codec.ts';
 import { LOGIN_TIMEOUT_MS } from '../protocol/limits.ts';
+import type { CounterFacts } from '../protocol/node-facts.ts';
 import type { User } from './access/user.ts';
 import { MemoryReport } from './admin/memory-report.ts';
 import { readiness } from './admin/readiness.ts';
@@ -26,6 +27,7 @@ import { Departure } from './control/graceful-leave.ts';
 import type { ControlHost, ControlStatus } from './control/host.ts';
 import { DataPlane } from './data-plane.ts';
 import { identityOf } from './identity.ts';
+import { counterFacts } from './metrics/counter-facts.ts';
 import { RequestStats } from './metrics/request-stats.ts';
 import { isCongested } from './partition/admission.ts';
 import { Links } from './peers/links.ts';
@@ -303,6 +305,10 @@ export class Node implements ControlHost, PeerHost, RequestHost {
 
   status(user: User | null = null): string {
     return JSON.stringify(nodeStatus(this, user));
+  }
+
+  counters(): CounterFacts {
+    return counterFacts(this.requestStats, this.context.lockWaits);
   }
 
   get address(): string {

@@ -38,7 +38,7 @@ export interface NodePorts {
   /** The folder in which a stopping node saves writes that did not reach the durable store. */
   readonly rescueFolder?: RescueFolder;
   /** The current TLS certificate. `expiresAtMs` is a Unix time in milliseconds. */
-  readonly certificate?: { readonly expiresAtMs: number };
+  readonly certificate?: { readonly expiresAtMs: number; readonly expiresSoon: boolean };
   /** Opens a writer that routes each key to its primary, as a client does. It is called on the first bulk import. */
   openBulkWriter(): Promise<BulkWriter>;
   /** Returns the process ID, CPU time and resident memory for the node's status. */

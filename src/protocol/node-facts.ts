@@ -163,3 +163,35 @@ export interface HotKeyFacts {
   /** The number of clients whose near caches hold a copy of the key from this node. */
   readonly clients: number;
 }
+
+/** A histogram of durations. */
+export interface HistogramFacts {
+  /** The inclusive upper bound of each bucket, in milliseconds. */
+  readonly boundsMs: readonly number[];
+  /** The number of durations in each bucket, followed by the number above the last bound. */
+  readonly counts: readonly number[];
+}
+
+/** What a node has counted since it started. Status queries, scans and lease renewals do not count as requests. */
+export interface CounterFacts {
+  /** The number of read requests that clients sent to the node. */
+  readonly reads: number;
+  /** The number of write requests that clients sent to the node. */
+  readonly writes: number;
+  /** The number of requests to acquire a lock that clients sent to the node. */
+  readonly lockRequests: number;
+  /** The number of error replies to requests of any kind. */
+  readonly errors: number;
+  /** The time from reading a request to sending its reply. A lock request is timed until it is granted or queued. */
+  readonly latency: HistogramFacts;
+  /** How long lock requests were queued at this primary until they were granted, timed out or were cancelled. */
+  readonly lockWaits: HistogramFacts;
+}
+
+/** The expiry of a node's TLS certificate. */
+export interface CertificateFacts {
+  /** The Unix time in milliseconds at which the certificate expires. */
+  readonly expiresAtMs: number;
+  /** True if less than 5 % of the certificate's lifetime remains, or if it has expired. */
+  readonly expiresSoon: boolean;
+}

@@ -2,15 +2,23 @@
  * `keyval cluster status` shows the commander (Raft leader), the health of members and partitions, and how many node
  * failures the cluster tolerates.
  */
-import { largestOf } from '../../base/arrays.ts';
 import type { ClusterView } from '../../client/admin/cluster-admin.ts';
 import type { ClusterStatus } from '../../client/admin/cluster-status.ts';
+import {
+  acceptsWrites,
+  canLoseText,
+  countPartitions,
+  criticalZoneText,
+  NO_COMMANDER,
+  obstacleText,
+  upgradeLines,
+  upNodes,
+} from '../../client/admin/health.ts';
 import { ExitCode } from '../../errors.ts';
-import type { ClusterSummary, StatusAnswer } from '../../protocol/cluster-facts.ts';
+import type { StatusAnswer } from '../../protocol/cluster-facts.ts';
 import { printResults } from '../shared/output.ts';
 import { fittedTable } from '../shared/table.ts';
 import type { Action } from './action.ts';
-import { countPartitions, obstacleText, upNodes } from './serving.ts';
 import { counted, nonZero, orDash, timestampText } from './text.ts';
 
 export const statusAction: Action = {
@@ -54,17 +62,6 @@ export function bestView(views: readonly ClusterView[]): StatusAnswer | null {
     (best, one) => (best === null || rank(one) > rank(best) ? one : best),
     null,
   );
-}
-
-function acceptsWrites({ partitions }: ClusterSummary): boolean {
-  return partitions.belowMin + partitions.withoutPrimary + partitions.lost === 0;
-}
-
-export const NO_COMMANDER = 'no commander: a majority of the voters is unreachable';
-
-/** Describes how many node failures the cluster tolerates while staying available, and how many without losing data. */
-export function canLoseText({ canLose, goesOnWithout }: Pick<ClusterSummary, 'canLose' | 'goesOnWithout'>): string {
-  return `can lose ${counted(goesOnWithout, 'node')} and stay available, ${canLose} without losing a key`;
 }
 
 /**
@@ -125,37 +122,13 @@ function headline(best: StatusAnswer | null, serving: number | null): string {
   if (settings.eviction === 'ttl') lines.push('Keys with a TTL are evicted near the memory limit (eviction=ttl)');
   if (node.commander !== '') lines.push(canLoseText(cluster));
   for (const zone of cluster.criticalZones ?? [])
-    lines.push(
-      `zone ${zone} is a single point of failure: the voters outside it are not a majority; add a witness in a third zone`,
-    );
+    lines.push(`${criticalZoneText(zone)}; add a witness in a third zone`);
   return lines.join('\n');
 }
 
-/**
- * Describes a rolling upgrade in progress and lists the nodes that still run the older version. Returns an empty string
- * if there is no upgrade.
- */
 function upgradeText(views: readonly ClusterView[]): string {
-  const cluster = bestView(views)?.cluster;
-  const clusterVersion = cluster?.clusterVersion ?? 1;
   const nodes = views.flatMap((view) => ('answer' in view ? [view.answer.node] : []));
-  const newest = largestOf(
-    nodes.map(({ protocolVersion = 1 }) => protocolVersion),
-    1,
-  );
-  if (newest <= clusterVersion) return '';
-  const older = nodes.filter(({ protocolVersion = 1 }) => protocolVersion < newest).map(({ address }) => address);
-  const condition =
-    older.length === 0
-      ? 'every member has reported its version'
-      : `${older.join(', ')} ${older.length === 1 ? 'is' : 'are'} upgraded`;
-  const text = `an upgrade is in progress: the cluster uses protocol version ${clusterVersion} until ${condition}, then ${newest}`;
-  if (!cluster?.members.down) return text;
-  const end =
-    cluster.partitions.withoutPrimary > 0
-      ? 'as long as it holds the last copy of a partition'
-      : 'until replace-after has passed';
-  return `${text}\nthe upgrade waits for a member that is down ${end}`;
+  return upgradeLines(bestView(views)?.cluster ?? null, nodes).join('\n');
 }
 
 /**

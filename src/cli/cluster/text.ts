@@ -1,9 +1,6 @@
 /** Text formatting helpers that the `keyval cluster` actions share. */
 
-/** Formats a count with the singular or plural noun, such as `1 node` or `3 nodes`. */
-export function counted(count: number, noun: string, plural = `${noun}s`): string {
-  return `${count} ${count === 1 ? noun : plural}`;
-}
+export { counted } from '../../base/counted.ts';
 
 /** Returns `text`, or `-` if it is empty, so that no table cell is blank. */
 export function orDash(text: string): string {

@@ -1,24 +1,25 @@
 /** `keyval status` shows the state and statistics that each node reports about itself. */
-import { RECOVERY_VERSION } from '../../base/versions.ts';
 import type { ClusterStatus, NodeFacts, NodeStatus } from '../../client/admin/cluster-status.ts';
+import {
+  canLoseText,
+  countPartitions,
+  memoryProblems,
+  NO_COMMANDER,
+  NO_STORE_WARNING,
+  obstacleText,
+  type UpNode,
+  upNodes,
+} from '../../client/admin/health.ts';
 import { ExitCode } from '../../errors.ts';
 import type { StatusAnswer } from '../../protocol/cluster-facts.ts';
 import type { ReadProgress, SpreadMs } from '../../protocol/node-facts.ts';
 import { hotRows, hotText } from '../cluster/hot-keys.ts';
-import { countPartitions, obstacleText, type UpNode, upNodes } from '../cluster/serving.ts';
-import { bestView, canLoseText, NO_COMMANDER } from '../cluster/status.ts';
+import { bestView } from '../cluster/status.ts';
 import type { Command } from '../shared/command.ts';
 import { flag } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { type Document, formatOf, printResults } from '../shared/output.ts';
 import { bytesText, durationText, fittedTable } from '../shared/table.ts';
-
-const NO_STORE_WARNING = 'No durable store is configured (--store), so stopping all nodes loses the keys.';
-/**
- * Nodes with a protocol version below RECOVERY_VERSION do not send snapshots while their memory use is above this
- * fraction of `--max-memory`.
- */
-const LEGACY_SNAPSHOT_MEMORY_FRACTION = 0.9;
 
 export const status: Command = {
   name: 'status',
@@ -84,7 +85,10 @@ export function statusText(found: ClusterStatus, best: StatusAnswer | null = nul
     workers.join('\n'),
     upNodes(found).flatMap(gossipOf).join('\n'),
     problems.join('\n'),
-    upNodes(found).flatMap(memoryWarningsOf).join('\n'),
+    upNodes(found)
+      .flatMap(memoryProblems)
+      .map(({ text }) => text)
+      .join('\n'),
     upNodes(found).flatMap(storeOf).join('\n') || NO_STORE_WARNING,
   ];
   return paragraphs.filter((paragraph) => paragraph !== '').join('\n\n');
@@ -139,25 +143,6 @@ function rowOf(node: NodeStatus): string[] {
 function memoryText({ memory }: NodeFacts): string {
   const used = bytesText(memory.usedBytes);
   return memory.maxBytes === 0 ? used : `${used} of ${bytesText(memory.maxBytes)}`;
-}
-
-/** Returns warnings about the memory of a node. */
-function memoryWarningsOf({ endpoint, memory, protocol }: UpNode): string[] {
-  const { usedBytes, maxBytes, state, rejectedRequests = 0, partitionsWithoutMemory = 0 } = memory;
-  const share = maxBytes === 0 ? 0 : usedBytes / maxBytes;
-  const uses = `${endpoint} uses ${Math.floor(100 * share)} % of --max-memory`;
-  const lines: string[] = [];
-  if (state === 'high') lines.push(`${uses}; writes are rejected at the limit`);
-  if (state === 'full') lines.push(`${uses} and is full; delete keys or raise the limit`);
-  if (protocol < RECOVERY_VERSION && share > LEGACY_SNAPSHOT_MEMORY_FRACTION)
-    lines.push(
-      `${uses}; above 90 % its version cannot copy data to a restarted node, so delete keys before a rolling upgrade`,
-    );
-  if (partitionsWithoutMemory > 0)
-    lines.push(`${endpoint} has no memory for ${partitionsWithoutMemory} of its partitions`);
-  if (rejectedRequests > 0)
-    lines.push(`${endpoint}: requests rejected for lack of memory since its start: ${rejectedRequests}`);
-  return lines;
 }
 
 /**

@@ -2,7 +2,9 @@
 import { KeyvalError } from '../../errors.ts';
 import { StatusOf } from '../../protocol/client-codec.ts';
 import type {
+  CertificateFacts,
   ConnectionFacts,
+  CounterFacts,
   GossipFacts,
   HotKeyFacts,
   MemoryFacts,
@@ -56,6 +58,10 @@ export interface NodeFacts {
   readonly hot?: readonly HotKeyFacts[];
   /** The status of the gossip protocol. Absent if gossip is off or the node has not joined a cluster yet. */
   readonly gossip?: GossipFacts;
+  /** Counters of requests and lock waits since the node started. Nodes before protocol version 5 omit them. */
+  readonly counters?: CounterFacts;
+  /** The expiry of the node's TLS certificate. Absent without TLS, and on nodes before protocol version 5. */
+  readonly certificate?: CertificateFacts;
   /** The status of the node's worker threads. */
   readonly workers: WorkerFacts;
   /** The number of keys in the partitions of which this node is the primary. */
@@ -175,7 +181,8 @@ export async function clusterStatus(dispatcher: Dispatcher, cluster: string, bou
   return { cluster, nodes };
 }
 
-async function nodeStatus(dispatcher: Dispatcher, link: NodeLink, bounds: Bounds): Promise<NodeStatus> {
+/** Queries one node. A node that does not reply within `bounds` is returned as `down`. */
+export async function nodeStatus(dispatcher: Dispatcher, link: NodeLink, bounds: Bounds): Promise<NodeStatus> {
   const { endpoint } = link;
   try {
     if (!link.up && link.lastError !== null) throw link.lastError;

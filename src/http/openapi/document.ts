@@ -3,6 +3,7 @@ import { codes } from '../../errors.ts';
 import { ATOMIC_OPERATIONS_MAX } from '../../protocol/atomic-codec.ts';
 import { DEFAULT_LIMIT, LIMIT_MAX } from '../paging.ts';
 import { array, base64, count, digits, flag, nullable, object, text } from './schema.ts';
+import { statusParameters, statusSchemas } from './status.ts';
 
 export interface Described {
   readonly summary: string;
@@ -21,6 +22,7 @@ const signedDigits = { type: 'string', pattern: '^-?[0-9]+$' };
 const valueType = { enum: ['string', 'json', 'bytes'] };
 
 const parameters: Fields = {
+  ...statusParameters,
   key: { schema: text, description: 'The key: any bytes, percent-encoded.' },
   prefix: { schema: text, description: 'The key prefix. In a path, it includes the trailing slash.' },
   local: { schema: flag, description: "Reads only from this node's replicas, which may be stale." },
@@ -34,7 +36,7 @@ const parameters: Fields = {
   overwrite: { schema: flag, description: 'Replaces the value if the key exists.' },
   limit: {
     schema: { ...count, minimum: 1, maximum: LIMIT_MAX, default: DEFAULT_LIMIT },
-    description: 'The maximum number of keys to return.',
+    description: 'The maximum number of entries to return.',
   },
   from: { schema: text, description: 'Lists only this key and greater ones.' },
   to: { schema: text, description: 'Lists only keys that are less than this key.' },
@@ -179,6 +181,7 @@ const schemas = {
   Released: object({ released: flag }),
   Health: object({ status: { enum: ['ok', 'no'] } }, { reasons: { type: 'array', items: text } }),
   Whoami: object({ user: nullable(user), acceptsLogins: flag }, { reason: text }),
+  ...statusSchemas,
   Description: { type: 'object' },
 };
 

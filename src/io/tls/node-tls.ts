@@ -72,6 +72,12 @@ export class NodeTls {
     this.#timer = setInterval(() => this.#logExpiry(), EXPIRY_CHECK_MS).unref();
   }
 
+  /** True if the current certificate is near the end of its lifetime, or has expired. */
+  get expiresSoon(): boolean {
+    const lifetimeMs = this.expiresAtMs - this.#watched.current.certificate.validFromDate.getTime();
+    return this.expiresAtMs - Date.now() < EXPIRY_WARNING_FRACTION * lifetimeMs;
+  }
+
   /** The expiry of the current certificate, as Unix time in milliseconds. */
   get expiresAtMs(): number {
     return this.#watched.current.certificate.validToDate.getTime();
@@ -122,12 +128,11 @@ export class NodeTls {
   }
 
   #logExpiry(): void {
-    const { validFromDate, validToDate: expires } = this.#watched.current.certificate;
+    const { validToDate: expires } = this.#watched.current.certificate;
     const leftMs = this.expiresAtMs - Date.now();
     const fields = { file: this.#files.cert, expires };
     if (leftMs <= 0) this.#log.write('error', 'TLS certificate has expired: new connections fail', fields);
-    else if (leftMs < EXPIRY_WARNING_FRACTION * (this.expiresAtMs - validFromDate.getTime()))
-      this.#log.write('warn', 'TLS certificate expires soon', fields);
+    else if (this.expiresSoon) this.#log.write('warn', 'TLS certificate expires soon', fields);
   }
 
   close(): void {

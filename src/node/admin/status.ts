@@ -11,6 +11,7 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
   const { settings, ports, control, memory } = context;
   const primaries = context.primaries.filter((partition) => partition !== null);
   const backups = context.backups.filter((partition) => partition !== null);
+  const { certificate } = ports;
   const facts = ports.processFacts();
   const { durability } = node.dataPlane;
   const store = durability.status();
@@ -45,6 +46,8 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
       : { store: user === null || user.may('read', ALL_KEYS) ? store : { ...store, refusedKeys: [] } }),
     ...(hot.length === 0 ? {} : { hot }),
     ...(gossip && { gossip }),
+    ...(certificate && { certificate: { expiresAtMs: certificate.expiresAtMs, expiresSoon: certificate.expiresSoon } }),
+    counters: node.counters(),
     workers: ports.workers.stats,
     keys: sum(primaries, (partition) => partition.state.keys.size),
     heldKeys: sum(context.replicas, (replica) => replica?.state.keys.size ?? 0),

@@ -8,6 +8,7 @@ import { MovedFlag } from '../../protocol/client-codec.ts';
 import { WAIT_FOREVER } from '../../protocol/write.ts';
 import { type ReplyTarget, replyFail, replyMoved } from '../connection/reply.ts';
 import { BUSY_TEXT, NO_SESSION_TEXT } from '../connection/texts.ts';
+import type { LockWaitStats } from '../metrics/lock-wait-stats.ts';
 import type { GrantReplies } from './grant-replies.ts';
 
 /** The number of stale timeout entries that are tolerated before the heap is rebuilt. */
@@ -20,6 +21,8 @@ export class LockWaits {
   /** True if the grant reply should include the key's value. */
   readonly #fetches: boolean[] = [];
   readonly #deadlines: number[] = [];
+  /** The log time at which the request was queued, or −1 once the duration of its wait has been recorded. */
+  readonly #queuedAtMs: number[] = [];
   /**
    * The timeouts, as (deadline, waiter) pairs. A pair is stale if its deadline differs from the waiter's current
    * deadline.
@@ -29,8 +32,10 @@ export class LockWaits {
   /** The waiters that were chosen as deadlock victims, with the error message that each will receive (L10). */
   readonly #victims: Map<number, string> = new Map();
   readonly #grants: GrantReplies;
+  readonly #stats: LockWaitStats;
 
-  constructor(grants: GrantReplies) {
+  constructor(grants: GrantReplies, stats: LockWaitStats) {
+    this.#stats = stats;
     this.#grants = grants;
   }
 
@@ -47,6 +52,7 @@ export class LockWaits {
     spanMs: number,
   ): void {
     this.answerTo(waiter, to, messageId, fetches);
+    this.#queuedAtMs[waiter] = nowMs;
     const deadline = spanMs >= WAIT_FOREVER ? Number.POSITIVE_INFINITY : nowMs + spanMs;
     this.#deadlines[waiter] = deadline;
     if (deadline !== Number.POSITIVE_INFINITY) this.#heap.push(deadline, waiter);
@@ -90,6 +96,14 @@ export class LockWaits {
     if (!this.isConnected(waiter)) return false;
     this.#victims.set(waiter, text);
     return true;
+  }
+
+  /** Records the duration of a wait that the log entry `endedBy` has ended, if this primary has registered the waiter. */
+  recordDuration(waiter: number, endedBy: { readonly timeMs: number }): void {
+    const queuedAtMs = this.#queuedAtMs[waiter] ?? -1;
+    if (queuedAtMs < 0) return;
+    this.#queuedAtMs[waiter] = -1;
+    this.#stats.record(endedBy.timeMs - queuedAtMs);
   }
 
   /** Sends the grant reply to a waiter that has received the lock. */

@@ -17,6 +17,7 @@ import { unitsOfRequests } from '../connection/fair-share.ts';
 import { type ReplyTarget, replyDone, replyFail } from '../connection/reply.ts';
 import { attachmentIn, rejectIfForeignAttachment } from '../connection/session-ownership.ts';
 import { NO_SESSION_TEXT, NOT_HELD_TEXT, refusalText } from '../connection/texts.ts';
+import type { LockWaitStats } from '../metrics/lock-wait-stats.ts';
 import type { PartitionReplica } from '../partition/partition-replica.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
 import { fetchesAt, GrantReplies } from './grant-replies.ts';
@@ -61,12 +62,12 @@ export class PrimaryLocks {
   readonly #delays: LockDelays;
   readonly #notices: LockNotices;
 
-  constructor(partition: LockingPartition, losses: Pick<LockLosses, 'add'>) {
+  constructor(partition: LockingPartition, losses: Pick<LockLosses, 'add'>, waitStats: LockWaitStats) {
     const { id, state, primary } = partition;
     this.#partition = partition;
     this.#losses = losses;
     this.grants = new GrantReplies(partition);
-    this.waits = new LockWaits(this.grants);
+    this.waits = new LockWaits(this.grants, waitStats);
     this.breaks = new LockBreaks(partition);
     this.permits = new PermitGrants(state.locks, primary);
     this.#delays = new LockDelays(state.locks, primary);
@@ -88,14 +89,18 @@ export class PrimaryLocks {
    * is the kind of that entry.
    */
   onApplied(kind: number): void {
-    const { locks } = this.#partition.state;
+    const { locks, entry } = this.#partition.state;
     for (let index = 0; index < locks.grantedCount; index += 1) {
       const request = locks.granted[index] as number;
+      this.waits.recordDuration(request, entry);
       this.waits.granted(request);
       if (this.permits.onGranted(request)) this.#partition.clearSoon();
     }
-    for (let index = 0; index < locks.endedCount; index += 1)
-      this.waits.ended(locks.ended[index] as number, kind === EntryKind.detach);
+    for (let index = 0; index < locks.endedCount; index += 1) {
+      const request = locks.ended[index] as number;
+      this.waits.recordDuration(request, entry);
+      this.waits.ended(request, kind === EntryKind.detach);
+    }
     this.breaks.onApplied();
   }
 

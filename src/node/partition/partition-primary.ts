@@ -124,7 +124,7 @@ export class PartitionPrimary {
     this.sessionEnds = new SessionEnds(state.attachments, state.locks, this.primary, this);
     this.#sessions = new PartitionSessions(state.attachments, this.primary, this);
     this.expiry = new KeyExpiry(state.keys, this.primary, kept.log);
-    this.locks = new PrimaryLocks(this, host.losses);
+    this.locks = new PrimaryLocks(this, host.losses, this.#context.lockWaits);
     this.#retries = new Retries(this, this.locks.waits, this.locks.grants);
     state.attachments.forgetEpoch();
   }

@@ -1,8 +1,95 @@
-/** The Cluster view. */
+/** The Cluster view: the health, the warnings, the nodes, the partition map and the charts. */
 import type { VNode } from 'preact';
-import { Page } from '../shared/page.tsx';
+import { printable } from '../../base/printable.ts';
+import type { NodeReport, Severity, WarningDocument } from '../../json/documents/status-json.ts';
+import { formatCount } from '../shared/format.ts';
+import { Badge, Card, Empty, ErrorNotice, Page, type Tone } from '../shared/page.tsx';
 import type { Route } from '../shared/route.ts';
+import { HealthBadge } from './badges.tsx';
+import { Charts } from './charts.tsx';
+import { type ClusterState, useClusterStatus } from './cluster-status.tsx';
+import { NodeTable } from './node-table.tsx';
+import { PartitionMap } from './partition-map.tsx';
+
+const SEVERITIES: Readonly<Record<Severity, readonly [Tone, string]>> = {
+  critical: ['danger', 'Critical'],
+  warning: ['warning', 'Warning'],
+  info: ['info', 'Note'],
+};
 
 export function ClusterView({ route }: { readonly route: Route }): VNode {
-  return <Page title="Cluster">{route.path}</Page>;
+  const { data, error, isStale } = useClusterStatus();
+  if (data === undefined)
+    return <Page title="Cluster">{error === null ? <Empty>Loading…</Empty> : <ErrorNotice error={error} />}</Page>;
+  const { status, samples } = data;
+  return (
+    <Page title="Cluster">
+      <section class="card" aria-label="Health">
+        <p class="health-summary" aria-live="polite">
+          <HealthBadge health={status.health} isStale={isStale} /> {status.health.summary}
+        </p>
+        <Figures {...data} />
+      </section>
+      {status.warnings.length > 0 && <Warnings warnings={status.warnings} />}
+      {status.partitions !== null && (
+        <>
+          <NodeTable status={status} />
+          <PartitionMap status={status} route={route} />
+          <Charts samples={samples} nodes={status.nodes} />
+        </>
+      )}
+    </Page>
+  );
+}
+
+function Figures({ status: { nodes, partitions, isMapOutdated }, samples }: ClusterState): VNode | null {
+  if (partitions === null) return null;
+  // Only primaries count keys and locks, so a total is incomplete while one of them does not report.
+  const reported = nodes.reduce(
+    (sum, node) => sum + (node.report && node.state !== 'joining' ? node.partitions.primary : 0),
+    0,
+  );
+  const atLeast = reported < partitions.total || isMapOutdated ? '≥ ' : '';
+  const total = (of: (report: NodeReport) => number): string =>
+    atLeast + formatCount(nodes.reduce((sum, { report }) => sum + (report === null ? 0 : of(report)), 0));
+  const { reads, writes = 0, lockRequests = 0 } = samples.at(-1) ?? {};
+  const figures = {
+    'Nodes up': `${nodes.filter(({ state }) => state === 'up').length} of ${nodes.length}`,
+    Keys: total(({ keys }) => keys),
+    'Locks held': total(({ locks }) => locks),
+    'Waiting for a lock': total(({ waiters }) => waiters),
+    'Requests per second': reads === undefined ? '–' : formatCount(reads + writes + lockRequests),
+  };
+  return (
+    <dl class="facts figures">
+      {Object.entries(figures).map(([name, value]) => (
+        <div key={name}>
+          <dt>{name}</dt>
+          <dd>{value}</dd>
+        </div>
+      ))}
+    </dl>
+  );
+}
+
+function Warnings({ warnings }: { readonly warnings: readonly WarningDocument[] }): VNode {
+  return (
+    <Card title="Warnings">
+      <ul class="warnings">
+        {warnings.map(({ severity, message, action }) => (
+          <li key={message}>
+            <Badge tone={SEVERITIES[severity][0]}>{SEVERITIES[severity][1]}</Badge>
+            <div>
+              <p>{printable(message)}</p>
+              <p class="hint">
+                {printable(action)
+                  .split('`')
+                  .map((part, index) => (index % 2 === 0 ? part : <code key={part}>{part}</code>))}
+              </p>
+            </div>
+          </li>
+        ))}
+      </ul>
+    </Card>
+  );
 }

@@ -2,12 +2,14 @@
 import type { ComponentChildren, VNode } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
 import { printable } from '../../base/printable.ts';
+import { StatusProvider } from '../cluster/cluster-status.tsx';
 import { ClusterView } from '../cluster/cluster-view.tsx';
 import { KeysView } from '../keys/keys-view.tsx';
 import { LocksView } from '../locks/locks-view.tsx';
 import { Empty, Live, Notice, Page, UserText } from '../shared/page.tsx';
 import { linkTo, type Route, useRoute } from '../shared/route.ts';
 import { SessionContext } from '../shared/session.ts';
+import { HeaderHealth, StaleGuard } from './health.tsx';
 import { Login } from './login.tsx';
 import { type LoginState, useLogin } from './use-login.ts';
 
@@ -26,24 +28,29 @@ export function Shell(): VNode {
   const { name } = login.session.user;
   return (
     <SessionContext.Provider value={login.session}>
-      <Header>
-        <nav aria-label="Views">
-          {VIEWS.map((view) => (
-            <a key={view.path} href={linkTo(view.path)} aria-current={view === current ? 'page' : undefined}>
-              {view.label}
-            </a>
-          ))}
-        </nav>
-        <div class="account">
-          {name !== null && <UserText text={name} />}
-          {login.logOut && (
-            <button type="button" onClick={login.logOut}>
-              Log out
-            </button>
-          )}
-        </div>
-      </Header>
-      <Main route={route}>{current ? <current.View route={route} /> : <NotFound />}</Main>
+      <StatusProvider>
+        <Header>
+          <nav aria-label="Views">
+            {VIEWS.map((view) => (
+              <a key={view.path} href={linkTo(view.path)} aria-current={view === current ? 'page' : undefined}>
+                {view.label}
+              </a>
+            ))}
+          </nav>
+          <div class="account">
+            <HeaderHealth />
+            {name !== null && <UserText text={name} />}
+            {login.logOut && (
+              <button type="button" onClick={login.logOut}>
+                Log out
+              </button>
+            )}
+          </div>
+        </Header>
+        <Main route={route}>
+          <StaleGuard>{current ? <current.View route={route} /> : <NotFound />}</StaleGuard>
+        </Main>
+      </StatusProvider>
     </SessionContext.Provider>
   );
 }

@@ -1,0 +1,105 @@
+/**
+ * Judges the health of a cluster from its cluster map and from what its nodes report. `keyval status`, `keyval cluster`
+ * and `GET /status` share these rules.
+ */
+import { largestOf } from '../../base/arrays.ts';
+import { counted } from '../../base/counted.ts';
+import { RECOVERY_VERSION } from '../../base/versions.ts';
+import type { ClusterSummary, NodeInCluster } from '../../protocol/cluster-facts.ts';
+import type { ClusterStatus, NodeStatus } from './cluster-status.ts';
+
+export const NO_COMMANDER = 'no commander: a majority of the voters is unreachable';
+export const NO_STORE_WARNING = 'No durable store is configured (--store), so stopping all nodes loses the keys.';
+/**
+ * Nodes with a protocol version below RECOVERY_VERSION do not send snapshots while their memory use is above this
+ * fraction of `--max-memory`.
+ */
+const LEGACY_SNAPSHOT_MEMORY_FRACTION = 0.9;
+
+export interface MemoryProblem {
+  readonly code: 'memory-high' | 'memory-full' | 'memory-blocks-upgrade' | 'memory-lacking' | 'memory-rejections';
+  readonly text: string;
+}
+
+export type UpNode = Extract<NodeStatus, { state: 'up' }>;
+
+export function upNodes({ nodes }: ClusterStatus): UpNode[] {
+  return nodes.filter((node) => node.state === 'up');
+}
+
+/** Counts all partitions, and those whose primary replies and accepts writes. If no node replies, none is serving. */
+export function countPartitions(found: ClusterStatus): { total: number; serving: number } {
+  const up = upNodes(found);
+  const total = largestOf(
+    up.map(({ partitions }) => partitions.total),
+    1,
+  );
+  return { total, serving: up.reduce((sum, { partitions }) => sum + partitions.serving, 0) };
+}
+
+/** Returns why a node rejects some writes, or null if it accepts all. */
+export function obstacleText({ endpoint, obstacle }: UpNode): string | null {
+  return obstacle === null ? null : `${endpoint} rejects some writes: ${obstacle}`;
+}
+
+/** Returns true if, according to the cluster map, every partition has a primary and enough replicas for writes. */
+export function acceptsWrites({ partitions }: ClusterSummary): boolean {
+  return partitions.belowMin + partitions.withoutPrimary + partitions.lost === 0;
+}
+
+/** Describes how many node failures the cluster tolerates while staying available, and how many without losing data. */
+export function canLoseText({ canLose, goesOnWithout }: Pick<ClusterSummary, 'canLose' | 'goesOnWithout'>): string {
+  return `can lose ${counted(goesOnWithout, 'node')} and stay available, ${canLose} without losing a key`;
+}
+
+export function criticalZoneText(zone: string): string {
+  return `zone ${zone} is a single point of failure: the voters outside it are not a majority`;
+}
+
+export function memoryProblems({ endpoint, memory, protocol }: UpNode): MemoryProblem[] {
+  const { usedBytes, maxBytes, state, rejectedRequests = 0, partitionsWithoutMemory = 0 } = memory;
+  const share = maxBytes === 0 ? 0 : usedBytes / maxBytes;
+  const uses = `${endpoint} uses ${Math.floor(100 * share)} % of --max-memory`;
+  const problems: MemoryProblem[] = [];
+  const add = (code: MemoryProblem['code'], text: string): void => void problems.push({ code, text });
+  if (state === 'high') add('memory-high', `${uses}; writes are rejected at the limit`);
+  if (state === 'full') add('memory-full', `${uses} and is full; delete keys or raise the limit`);
+  if (protocol < RECOVERY_VERSION && share > LEGACY_SNAPSHOT_MEMORY_FRACTION)
+    add(
+      'memory-blocks-upgrade',
+      `${uses}; above 90 % its version cannot copy data to a restarted node, so delete keys before a rolling upgrade`,
+    );
+  if (partitionsWithoutMemory > 0)
+    add('memory-lacking', `${endpoint} has no memory for ${partitionsWithoutMemory} of its partitions`);
+  if (rejectedRequests > 0)
+    add('memory-rejections', `${endpoint}: requests rejected for lack of memory since its start: ${rejectedRequests}`);
+  return problems;
+}
+
+/**
+ * Describes a rolling upgrade in progress and lists the nodes that still run the older version. Returns no lines if
+ * there is no upgrade.
+ */
+export function upgradeLines(
+  cluster: ClusterSummary | null,
+  nodes: readonly Pick<NodeInCluster, 'address' | 'protocolVersion'>[],
+): string[] {
+  const clusterVersion = cluster?.clusterVersion ?? 1;
+  const newest = largestOf(
+    nodes.map(({ protocolVersion = 1 }) => protocolVersion),
+    1,
+  );
+  if (newest <= clusterVersion) return [];
+  const older = nodes.filter(({ protocolVersion = 1 }) => protocolVersion < newest).map(({ address }) => address);
+  const condition =
+    older.length === 0
+      ? 'every member has reported its version'
+      : `${older.join(', ')} ${older.length === 1 ? 'is' : 'are'} upgraded`;
+  const text = `an upgrade is in progress: the cluster uses protocol version ${clusterVersion} until ${condition}, then ${newest}`;
+  if (!cluster?.members.down) return [text];
+  const end =
+    cluster.partitions.withoutPrimary > 0
+      ? 'as long as it holds the last copy of a partition'
+      : 'until replace-after has passed';
+  return [text, `the upgrade waits for a member that is down ${end}`];
+}

@@ -1,0 +1,47 @@
+/** Serves `GET /status` and `GET /partitions`. Like the commands that show the same data, they need only a login. */
+import { KeyvalError } from '../../errors.ts';
+import type { StatusDocument } from '../../json/documents/status-json.ts';
+import { partitionsDocument } from '../../node/admin/partitions-document.ts';
+import type { Node } from '../../node/node.ts';
+import type { Call } from '../call.ts';
+import { DEFAULT_LIMIT, LIMIT_MAX } from '../paging.ts';
+import { answerJson } from '../responses.ts';
+import { statusDocument } from './status-document.ts';
+import { surveyCluster } from './survey.ts';
+
+/** How long callers share one status document after it was built. */
+const SHARED_MS = 500;
+
+interface SharedStatus {
+  readonly document: Promise<StatusDocument>;
+  expiresAtMs: number;
+}
+
+const sharedStatus: WeakMap<Node, SharedStatus> = new WeakMap();
+
+export async function getStatus({ exchange, node, clients }: Call): Promise<void> {
+  const { clock } = node.context.ports;
+  let shared = sharedStatus.get(node);
+  if (shared === undefined || clock.monotonicMs() >= shared.expiresAtMs) {
+    const started: SharedStatus = {
+      expiresAtMs: Number.POSITIVE_INFINITY,
+      document: surveyCluster(node, clients)
+        .then(statusDocument)
+        .finally(() => {
+          started.expiresAtMs = clock.monotonicMs() + SHARED_MS;
+        }),
+    };
+    sharedStatus.set(node, started);
+    shared = started;
+  }
+  answerJson(exchange, 200, await shared.document);
+}
+
+export function getPartitions({ exchange, node, query }: Call): void {
+  const offset = query.text('offset') === '0' ? 0 : (query.integer('offset', Number.MAX_SAFE_INTEGER) ?? 0);
+  const limit = query.integer('limit', LIMIT_MAX) ?? DEFAULT_LIMIT;
+  const selection = { offset, limit, isUnhealthyOnly: query.flag('unhealthy') };
+  if (node.clusterMap === null)
+    throw new KeyvalError('KV_NO_QUORUM', 'this node has not joined a cluster yet; GET /status shows why');
+  answerJson(exchange, 200, partitionsDocument(node.clusterMap, node.controlStatus(), selection));
+}

@@ -1,0 +1,116 @@
+/**
+ * Collects what `GET /status` reports: this node's cluster map, and the status of every member. It needs no majority,
+ * does not query members whose heartbeats have stopped, and waits only briefly for the others.
+ */
+import { type NodeFacts, nodeStatus as queryStatus } from '../../client/admin/cluster-status.ts';
+import type { UpNode } from '../../client/admin/health.ts';
+import { KeyvalError } from '../../errors.ts';
+import type { NodeDocument } from '../../json/documents/status-json.ts';
+import { clusterSummary, memberFacts } from '../../node/admin/cluster-facts.ts';
+import { nodeStatus } from '../../node/admin/status.ts';
+import type { ControlStatus } from '../../node/control/host.ts';
+import type { Node } from '../../node/node.ts';
+import type { ClusterSummary, MemberFacts } from '../../protocol/cluster-facts.ts';
+import type { Clients } from '../clients.ts';
+
+/** How long a member may take to report its status. */
+const REPLY_MS = 800;
+/** The interval for checking whether a new internal client has learned the members' addresses. */
+const ROUTING_CHECK_MS = 10;
+
+export interface SurveyedMember extends MemberFacts {
+  readonly state: NodeDocument['state'];
+  /** True for this node, and for a member from which it receives heartbeats. */
+  readonly isReachable: boolean;
+  /** Null if the member did not reply in time. */
+  readonly facts: UpNode | null;
+}
+
+export interface Survey {
+  readonly clusterName: string;
+  readonly address: string;
+  readonly unixMs: number;
+  readonly control: Pick<ControlStatus, 'state' | 'waitsFor' | 'leader'>;
+  /** Null if this node has no cluster map yet. */
+  readonly summary: ClusterSummary | null;
+  readonly members: readonly SurveyedMember[];
+}
+
+type ClusterMap = NonNullable<Node['clusterMap']>;
+
+interface MapFacts {
+  /** The Raft state from which the facts were derived, besides the map. */
+  readonly raft: string;
+  readonly summary: ClusterSummary;
+  readonly members: readonly MemberFacts[];
+}
+
+/** Summarizing a map takes time in proportion to partitions times members, so it is done once for each map. */
+const factsOfMaps: WeakMap<ClusterMap, MapFacts> = new WeakMap();
+
+export async function surveyCluster(node: Node, clients: Clients): Promise<Survey> {
+  const { settings, ports, peers } = node.context;
+  const reachable = (): string[] => peers.filter((peer) => peer.healthy && !peer.forgotten).map(({ name }) => name);
+  const others = node.clusterMap?.members.flatMap((member) => member?.address ?? []) ?? [];
+  const queried = new Set(reachable());
+  const replies = await queryMembers(
+    node,
+    clients,
+    others.filter((address) => queried.has(address)),
+  );
+  const own = { endpoint: node.address, state: 'up', ...(nodeStatus(node) as unknown as NodeFacts) } as const;
+  const facts = new Map([...replies, own].map((reply) => [reply.endpoint, reply]));
+
+  const control = node.controlStatus();
+  const known = node.clusterMap && factsOfMap(node.clusterMap, control);
+  const alive = new Set([node.address, ...reachable()]);
+  const members = (known?.members ?? []).map((member): SurveyedMember => {
+    const isReachable = alive.has(member.address);
+    const reply = facts.get(member.address) ?? null;
+    return { ...member, state: stateOf(member, isReachable, reply), isReachable, facts: reply };
+  });
+  return {
+    clusterName: settings.cluster,
+    address: node.address,
+    unixMs: ports.clock.unixMs(),
+    control,
+    summary: known?.summary ?? null,
+    members,
+  };
+}
+
+function stateOf(
+  { health, incarnation }: MemberFacts,
+  isReachable: boolean,
+  facts: UpNode | null,
+): NodeDocument['state'] {
+  if (facts !== null && facts.incarnation !== incarnation) return 'joining';
+  return health === 'up' && !isReachable ? 'unreachable' : health;
+}
+
+function factsOfMap(clusterMap: ClusterMap, control: ControlStatus): MapFacts {
+  const raft = [control.leader, ...control.voters].join(' ');
+  const cached = factsOfMaps.get(clusterMap);
+  if (cached?.raft === raft) return cached;
+  const facts = { raft, summary: clusterSummary(clusterMap, control), members: memberFacts(clusterMap, control) };
+  factsOfMaps.set(clusterMap, facts);
+  return facts;
+}
+
+/** Returns the status of those nodes at `addresses` that reply in time. */
+async function queryMembers({ context }: Node, clients: Clients, addresses: readonly string[]): Promise<UpNode[]> {
+  if (addresses.length === 0) return [];
+  const { clock } = context.ports;
+  const deadlineMs = clock.monotonicMs() + REPLY_MS;
+  try {
+    const { dispatcher } = clients.keys;
+    while (dispatcher.router.links.length === 0 && clock.monotonicMs() < deadlineMs)
+      await context.pause(ROUTING_CHECK_MS);
+    const links = dispatcher.router.links.filter(({ endpoint }) => addresses.includes(endpoint));
+    const replies = await Promise.all(links.map((link) => queryStatus(dispatcher, link, { deadlineMs })));
+    return replies.filter((reply) => reply.state === 'up');
+  } catch (error) {
+    if (error instanceof KeyvalError) return [];
+    throw error;
+  }
+}

@@ -1,0 +1,42 @@
+/** Builds the response to `GET /partitions` from a cluster map. */
+import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
+import { learnersOf } from '../../cluster/electorate.ts';
+import type { PartitionDocument, PartitionsDocument } from '../../json/documents/status-json.ts';
+import type { ControlStatus } from '../control/host.ts';
+import { addressOf, partitionFacts, stateOf } from './cluster-facts.ts';
+
+export interface PartitionSelection {
+  readonly offset: number;
+  readonly limit: number;
+  /** If true, selects only the partitions that lack a primary or a replica. */
+  readonly isUnhealthyOnly: boolean;
+}
+
+export function partitionsDocument(
+  clusterMap: ClusterMap,
+  { leader }: ControlStatus,
+  { offset, limit, isUnhealthyOnly }: PartitionSelection,
+): PartitionsDocument {
+  const matching = [...clusterMap.partitions.keys()].filter(
+    (index) => !isUnhealthyOnly || isUnhealthy(clusterMap, clusterMap.partitions[index] as MapPartition),
+  );
+  return {
+    mapVersion: clusterMap.version,
+    isMapOutdated: leader === '',
+    total: matching.length,
+    partitions: matching.slice(offset, offset + limit).map((index) => partitionDocument(clusterMap, index)),
+  };
+}
+
+function isUnhealthy(clusterMap: ClusterMap, partition: MapPartition): boolean {
+  return partition.target.some((slot) => !partition.isr.includes(slot)) || stateOf(clusterMap, partition) !== 'ok';
+}
+
+function partitionDocument(clusterMap: ClusterMap, index: number): PartitionDocument {
+  const entry = clusterMap.partitions[index] as MapPartition;
+  const facts = partitionFacts(clusterMap, index);
+  const learners = entry.primary === NO_MEMBER ? [] : learnersOf(clusterMap, entry);
+  const catchingUp = learners.map((slot) => addressOf(clusterMap, slot));
+  const missing = facts.target.filter((address) => !facts.inSync.includes(address) && !catchingUp.includes(address));
+  return { ...facts, catchingUp, missing };
+}

@@ -1,0 +1,33 @@
+/** Polls `GET /status` once for the header and all views, and retains the charts' history while views change. */
+import { type ComponentChildren, type Context, createContext, type VNode } from 'preact';
+import { useContext, useRef } from 'preact/hooks';
+import type { StatusDocument } from '../../json/documents/status-json.ts';
+import { type Polled, usePoll } from '../shared/poll.ts';
+import { useSession } from '../shared/session.ts';
+import { extendHistory, NO_HISTORY, type Sample } from './history.ts';
+
+const RELOAD_MS = 1000;
+/** A node that is frozen or cut off never replies, so the request is repeated after this time. */
+const TIMEOUT_MS = 5000;
+
+export interface ClusterState {
+  readonly status: StatusDocument;
+  readonly samples: readonly Sample[];
+}
+
+const StatusContext: Context<Polled<ClusterState> | null> = createContext<Polled<ClusterState> | null>(null);
+
+export function StatusProvider({ children }: { readonly children: ComponentChildren }): VNode {
+  const { api } = useSession();
+  const history = useRef(NO_HISTORY);
+  const polled = usePoll('status', RELOAD_MS, async (signal) => {
+    const status = await api.json<StatusDocument>('status', { signal, timeoutMs: TIMEOUT_MS });
+    history.current = extendHistory(history.current, status.nodes, Date.now());
+    return { status, samples: history.current.samples };
+  });
+  return <StatusContext.Provider value={polled}>{children}</StatusContext.Provider>;
+}
+
+export function useClusterStatus(): Polled<ClusterState> {
+  return useContext(StatusContext) as Polled<ClusterState>;
+}

@@ -1,0 +1,75 @@
+/** The table of the cluster's members. */
+import type { VNode } from 'preact';
+import { printable } from '../../base/printable.ts';
+import type { NodeDocument, NodeReport, StatusDocument } from '../../json/documents/status-json.ts';
+import { formatBytes, formatCount, formatDuration } from '../shared/format.ts';
+import { Badge, Card, Table, UserText } from '../shared/page.tsx';
+import { StateBadge } from './badges.tsx';
+
+const NONE = '–';
+const TEXT_COLUMNS = ['Node', 'State', 'Role', 'Zone', 'Version', 'Memory'];
+const NUMBER_COLUMNS = ['Store lag', 'Primaries', 'Keys', 'Locks', 'Uptime'];
+
+export function NodeTable({ status }: { readonly status: StatusDocument }): VNode {
+  return (
+    <Card title="Nodes" actions={<span class="hint">Keys and locks are counted at their primary.</span>}>
+      <Table label="Nodes">
+        <thead>
+          <tr>
+            {[...TEXT_COLUMNS, ...NUMBER_COLUMNS].map((name) => (
+              <th key={name} scope="col" class={NUMBER_COLUMNS.includes(name) ? 'number' : undefined}>
+                {name}
+              </th>
+            ))}
+          </tr>
+        </thead>
+        <tbody>
+          {status.nodes.map((node) => (
+            <NodeRow key={node.address} node={node} isServing={node.address === status.servedBy} />
+          ))}
+        </tbody>
+      </Table>
+    </Card>
+  );
+}
+
+function NodeRow({ node, isServing }: { readonly node: NodeDocument; readonly isServing: boolean }): VNode {
+  const { address, state, role, isCommander, isVoter, zone, partitions, report } = node;
+  return (
+    <tr>
+      <th scope="row">
+        <UserText text={address} /> {isServing && <span class="hint">this node</span>}
+      </th>
+      <td>
+        <StateBadge state={state} />
+      </td>
+      <td>{isCommander ? `${role}, commander` : isVoter ? `${role}, voter` : role}</td>
+      <td>{zone === '' ? NONE : <UserText text={zone} />}</td>
+      <td>{report ? printable(report.version) : NONE}</td>
+      <td>{report ? <Memory {...report.memory} /> : NONE}</td>
+      <td class="number">{report?.store ? <StoreLag {...report.store} /> : NONE}</td>
+      <td class="number">{formatCount(partitions.primary)}</td>
+      <td class="number">{report ? formatCount(report.keys) : NONE}</td>
+      <td class="number">{report ? formatCount(report.locks) : NONE}</td>
+      <td class="number">{report ? formatDuration(report.uptimeMs - (report.uptimeMs % 1000)) : NONE}</td>
+    </tr>
+  );
+}
+
+function Memory({ usedBytes, maxBytes, state }: NodeReport['memory']): VNode {
+  if (maxBytes === 0) return <>{formatBytes(usedBytes)}</>;
+  const tone = state === 'full' ? 'danger' : state === 'high' ? 'warning' : 'info';
+  return (
+    <>
+      <svg class={`memory-bar ${tone}`} viewBox="0 0 48 6" aria-hidden="true">
+        <rect width={48 * Math.min(1, usedBytes / maxBytes)} height="6" />
+      </svg>
+      {formatBytes(usedBytes)} <span class="hint">of {formatBytes(maxBytes)}</span>
+    </>
+  );
+}
+
+function StoreLag({ mode, lagMs, failure }: NonNullable<NodeReport['store']>): VNode {
+  if (failure !== null) return <Badge tone="danger">failing</Badge>;
+  return <>{mode === 'off' ? 'not in use' : formatDuration(lagMs)}</>;
+}
