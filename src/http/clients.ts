@@ -12,6 +12,7 @@ import type { NodeContext } from '../node/context.ts';
 import { SESSIONS_PER_CONNECTION_MAX } from '../node/requests/session-requests.ts';
 import { OWNER_BYTES } from '../protocol/hello-codec.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../protocol/limits.ts';
+import { SharedReads } from './shared-reads.ts';
 
 /** Creates an internal client. `owner` is the prefix of the client's session IDs; pass null for a random prefix. */
 export type OpenClient = (options: ConnectOptions<Buffer>, owner: Uint8Array | null) => Client<Buffer>;
@@ -49,6 +50,8 @@ interface LockClient {
 }
 
 export class Clients {
+  /** The recent results of lock listings. */
+  readonly lockReads: SharedReads;
   readonly #context: NodeContext;
   readonly #openClient: OpenClient;
   readonly #open: Set<Client<Buffer>> = new Set();
@@ -63,6 +66,7 @@ export class Clients {
   constructor(context: NodeContext, openClient: OpenClient) {
     this.#context = context;
     this.#openClient = openClient;
+    this.lockReads = new SharedReads(context.ports.timers);
   }
 
   get keys(): Client<Buffer> {
@@ -125,6 +129,23 @@ export class Clients {
   }
 
   /**
+   * Runs `work` with a dedicated client whose name starts with `user`, so that the nodes record who sent a request. It
+   * counts as a scan, which bounds the number of these clients.
+   * @throws KeyvalError KV_OVERLOADED if too many scans are running.
+   */
+  withUserClient<T>(user: string | null, work: (client: Client<Buffer>) => Promise<T>): Promise<T> {
+    return this.runLocalScan(async () => {
+      const client = this.#createClient(null, user);
+      try {
+        await this.awaitRouting(client);
+        return await work(client);
+      } finally {
+        void client.close().then(() => this.#open.delete(client));
+      }
+    });
+  }
+
+  /**
    * Runs `work` with the shared client for lock requests. `newSessions` is the number of sessions that `work` opens.
    *
    * A connection may open only a limited number of sessions, and sessions that expire or are released through another
@@ -160,12 +181,12 @@ export class Clients {
     return dispatcher;
   }
 
-  #createClient(owner: Uint8Array | null): Client<Buffer> {
+  #createClient(owner: Uint8Array | null, user: string | null = null): Client<Buffer> {
     const { settings, clusterMap } = this.#context;
     if (this.#isClosed) throw new KeyvalError('KV_STOPPING', 'the node is stopping; send the request to another node');
     if (clusterMap === null)
       throw new KeyvalError('KV_NO_QUORUM', 'this node has not joined a cluster yet; `keyval status` shows why');
-    const name = `${settings.address} (HTTP)`;
+    const name = `${user === null ? '' : `${user}@`}${settings.address} (HTTP)`;
     const client = this.#openClient({ codec, name, renewal: 'main' }, owner);
     this.#open.add(client);
     return client;

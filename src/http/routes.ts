@@ -6,6 +6,7 @@ import type { Right } from '../node/access/user.ts';
 import { metricsText } from '../node/metrics/metrics-text.ts';
 import { postAtomic } from './atomic.ts';
 import type { Call } from './call.ts';
+import { lockAdminRoutes } from './lock-admin/routes.ts';
 import { acquireLock, releaseLock, renewLock } from './locks.ts';
 import { type Described, openApi } from './openapi/document.ts';
 import { deletePrefix, listPrefix } from './prefixes.ts';
@@ -192,6 +193,7 @@ export const routes: ReadonlyMap<string, Methods> = new Map(
     '/atomic': atomic,
     '/lock/{key}': lock,
     '/lock?key': selectedBy('key', lock),
+    ...lockAdminRoutes,
     '/vine/{key}': vineKey,
     '/vine/{prefix}/': vinePrefix,
     '/vine/': vinePrefix,

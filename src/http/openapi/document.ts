@@ -2,12 +2,15 @@
 import { codes } from '../../errors.ts';
 import { ATOMIC_OPERATIONS_MAX } from '../../protocol/atomic-codec.ts';
 import { DEFAULT_LIMIT, LIMIT_MAX } from '../paging.ts';
+import { lockSchemas } from './locks.ts';
 import { array, base64, count, digits, flag, nullable, object, text } from './schema.ts';
 import { statusParameters, statusSchemas } from './status.ts';
 
 export interface Described {
   readonly summary: string;
   readonly query?: readonly string[];
+  /** Describes the query parameters that are specific to this route or have a different meaning in it. */
+  readonly parameters?: Fields;
   readonly headers?: readonly string[];
   readonly body?: 'bytes' | 'form' | 'gossiped' | 'Transaction';
   /** The response body for each status code: `bytes`, `gossiped`, `events`, `text`, `nothing`, or the name of a schema. */
@@ -178,6 +181,7 @@ const schemas = {
   Deleted: object({ deleted: count }, { ephemeral: count }),
   Listing: { type: 'array', items: { oneOf: [text, row] } },
   Lock: object({ token: digits, session: text, leaseMs: count }, { waitedMs: count }),
+  ...lockSchemas,
   Released: object({ released: flag }),
   Health: object({ status: { enum: ['ok', 'no'] } }, { reasons: { type: 'array', items: text } }),
   Whoami: object({ user: nullable(user), acceptsLogins: flag }, { reason: text }),
@@ -248,22 +252,28 @@ function pathItemOf(path: string, entries: readonly Entry[]): object {
 function operationOf(variants: readonly Described[], errors: Described['answers'], hasContent: boolean): object {
   const query = variants.flatMap((route) => route.query ?? []);
   const headers = variants.flatMap((route) => route.headers ?? []);
+  const own: Fields = Object.assign({}, ...variants.map((route) => route.parameters));
   const bodies = variants.flatMap((route) => route.body ?? []);
   return {
     summary: variants.map(summaryOf).join('. '),
-    parameters: [...parametersIn('query', query), ...parametersIn('header', headers)],
+    parameters: [...parametersIn('query', query, own), ...parametersIn('header', headers)],
     requestBody: bodies.length > 0 ? { content: Object.assign({}, ...bodies.map(bodyContentOf)) } : undefined,
     responses: responsesOf([errors, ...variants.map(({ answers }) => answers)], hasContent),
   };
 }
 
-function summaryOf({ summary, query = [] }: Described): string {
-  const selector = query.find((name) => name === 'key' || name === 'prefix');
+function summaryOf({ summary, query = [], parameters: own = {} }: Described): string {
+  const selector = query.find((name) => (name === 'key' || name === 'prefix') && !(name in own));
   return selector === undefined ? summary : `${summary} (with the parameter ${selector})`;
 }
 
-function parametersIn(place: string, names: readonly string[]): object[] {
-  return [...new Set(names)].map((name) => ({ name, in: place, required: place === 'path', ...parameters[name] }));
+function parametersIn(place: string, names: readonly string[], own: Fields = {}): object[] {
+  return [...new Set(names)].map((name) => ({
+    name,
+    in: place,
+    required: place === 'path',
+    ...(own[name] ?? parameters[name]),
+  }));
 }
 
 function responsesOf(variants: readonly Described['answers'][], hasContent: boolean): object {

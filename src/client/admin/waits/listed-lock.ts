@@ -36,6 +36,15 @@ export function grantId(party: LockWaiter | LockHolder, token: bigint | null): s
   return `${ownerId(party)} ${token}`;
 }
 
+function delayId(key: string): string {
+  return `delay of ${key}`;
+}
+
+/** Returns true if the edge leads to the lock-delay of a lost lock instead of to a client. */
+export function isBlockedByDelay({ to, key }: Wait): boolean {
+  return to.id === delayId(key);
+}
+
 function ownerOf(party: LockWaiter | LockHolder): Owner {
   return { id: ownerId(party), name: party.name, flow: party.flow };
 }
@@ -91,7 +100,7 @@ export class ListedLock {
   }
 
   waitForHolder(waiter: LockWaiter, holder: LockHolder): Wait {
-    const to = holder.abandonedForMs === null ? ownerOf(holder) : { id: `delay of ${this.#key}`, name: '', flow: 0 };
+    const to = holder.abandonedForMs === null ? ownerOf(holder) : { id: delayId(this.#key), name: '', flow: 0 };
     return this.#wait(waiter, to, holder.mode, holder.heldMs);
   }
 

@@ -1,0 +1,112 @@
+/** Serves the routes under `/locks`, which list, inspect and break locks as `keyval locks` does (L14). */
+import type { ClusterAdmin } from '../../client/admin/cluster-admin.ts';
+import { formatKey } from '../../client/input/key-in-errors.ts';
+import { type BrokenLockDocument, type LockStateDocument, lossDocument } from '../../json/documents/lock-json.ts';
+import { SUPERUSER } from '../../node/access/access.ts';
+import { keyNameOf } from '../../node/locks/lock-facts.ts';
+import { LOCKS_LISTED_MAX } from '../../protocol/lock-facts.ts';
+import { type Call, requirePermission } from '../call.ts';
+import { parseRevision } from '../parameters.ts';
+import { answerJson, usage } from '../responses.ts';
+import { graphDocument, listDocument, lockDocument } from './documents.ts';
+
+export const LOCKS_DEFAULT_LIMIT = 100;
+/** A node that takes longer to reply to one page of a listing is reported as missing. */
+const PAGE_TIMEOUT_MS = 1500;
+/** The query for one lock waits long enough for a failover. */
+const LOCK_TIMEOUT_MS = 3000;
+/** The graph is built on the node's main thread, so the number of its holders and waiters must be bounded. */
+const GRAPH_OWNERS_MAX = 20_000;
+/** Identical listings share one result for this long. */
+const REUSE_MS = 500;
+/** A large graph is reused for longer, which bounds the share of the CPU time that polling it takes. */
+const REUSE_MS_PER_EDGE = 1;
+const REUSE_MS_MAX = 10_000;
+const NO_PREFIX: Buffer = Buffer.alloc(0);
+
+export async function listLocks(call: Call): Promise<void> {
+  const { query, exchange, clients } = call;
+  const prefix = visiblePrefix(call);
+  const search = query.text('search') ?? '';
+  const limit = query.integer('limit', LOCKS_LISTED_MAX) ?? LOCKS_DEFAULT_LIMIT;
+  const read = async () => listDocument(await listingAdmin(call).locks({ prefix, search, limit }));
+  const id = `list ${limit} ${prefix.toString('base64')} ${search}`;
+  answerJson(
+    exchange,
+    200,
+    await clients.lockReads.share(
+      id,
+      () => clients.runScan(read),
+      () => REUSE_MS,
+    ),
+  );
+}
+
+export async function getWaitGraph(call: Call): Promise<void> {
+  const { query, exchange, clients, node } = call;
+  const { clock } = node.context.ports;
+  const prefix = visiblePrefix(call);
+  const limit = query.integer('limit', LOCKS_LISTED_MAX) ?? LOCKS_DEFAULT_LIMIT;
+  const read = async () => {
+    const startMs = clock.monotonicMs();
+    const list = await listingAdmin(call).someWaitedLocks(prefix, GRAPH_OWNERS_MAX);
+    return graphDocument(list, clock.monotonicMs() - startMs, limit);
+  };
+  const document = await clients.lockReads.share(
+    `graph ${limit} ${prefix.toString('base64')}`,
+    () => clients.runScan(read),
+    ({ waitCount }) => Math.min(REUSE_MS + waitCount * REUSE_MS_PER_EDGE, REUSE_MS_MAX),
+  );
+  answerJson(exchange, 200, document);
+}
+
+export async function showLock(call: Call): Promise<void> {
+  const { key, exchange, clients } = call;
+  requireView(call, key);
+  const { partition, lock, losses, lossesKnownMs } = await clients.keys.admin({ timeoutMs: LOCK_TIMEOUT_MS }).lock(key);
+  const document: LockStateDocument = {
+    ...keyNameOf(key),
+    partition,
+    lock: lock && lockDocument(lock),
+    losses: losses.map(lossDocument),
+    lossesKnownMs,
+  };
+  answerJson(exchange, 200, document);
+}
+
+/** The token is required, so that a late or repeated request cannot break the lock of the next holder. */
+export async function breakLock({ key, query, caller, exchange, clients }: Call): Promise<void> {
+  const text = query.text('token') ?? '';
+  const token = parseRevision(text);
+  if (token === null)
+    throw usage(
+      `token must be a holder's fencing token from GET /locks?key=KEY, got ${text ? formatKey(text) : 'none'}`,
+    );
+  const user = caller === SUPERUSER ? null : caller.name;
+  const { broken, lock } = await clients.withUserClient(user, (client) => client.admin().breakLock(key, { token }));
+  clients.lockReads.clear();
+  const document: BrokenLockDocument = {
+    ...keyNameOf(key),
+    broken: broken.map(lossDocument),
+    lock: lock && lockDocument(lock),
+  };
+  answerJson(exchange, 200, document);
+}
+
+function listingAdmin({ clients }: Call): ClusterAdmin {
+  return clients.keys.admin({ timeoutMs: PAGE_TIMEOUT_MS });
+}
+
+/**
+ * Returns the requested prefix. A wider prefix than the caller may see is rejected instead of filtered, so that no count
+ * or limit reveals other locks.
+ */
+function visiblePrefix(call: Call): Buffer {
+  const prefix = call.query.bytes('prefix') ?? NO_PREFIX;
+  requireView(call, prefix);
+  return prefix;
+}
+
+function requireView({ caller }: Call, keyOrPrefix: Uint8Array): void {
+  if (!caller.maySeeLocks(keyOrPrefix)) requirePermission(caller, 'lock', keyOrPrefix);
+}

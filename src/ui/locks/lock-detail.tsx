@@ -1,0 +1,227 @@
+/** The details of one lock: its holders, its queue and its recent losses. An administrator can break it here. */
+import type { VNode } from 'preact';
+import { useState } from 'preact/hooks';
+import type {
+  HolderDocument,
+  LockDocument,
+  LockStateDocument,
+  LossDocument,
+  WaiterDocument,
+} from '../../json/documents/lock-json.ts';
+import { counted, formatCount, formatDuration } from '../shared/format.ts';
+import { Badge, Card, Live, Notice, Page, Table, UserText } from '../shared/page.tsx';
+import { usePoll } from '../shared/poll.ts';
+import { withQuery } from '../shared/query.ts';
+import { linkTo } from '../shared/route.ts';
+import { may, useSession } from '../shared/session.ts';
+import { BreakDialog, type BreakTarget, breakTarget } from './break-dialog.tsx';
+import { Clipped, HolderName, Kind, Lease } from './parts.tsx';
+
+const POLL_MS = 1000;
+
+export function LockDetail({ lockKey }: { readonly lockKey: string }): VNode {
+  const { api, user } = useSession();
+  const path = withQuery('locks', { key: lockKey });
+  const polled = usePoll(path, POLL_MS, (signal) => api.json<LockStateDocument>(path, { signal }));
+  // The dialog has its own copy of the holder, so that an update neither closes it nor changes what it breaks.
+  const [target, setTarget] = useState<BreakTarget | null>(null);
+  const [outcome, setOutcome] = useState<string | null>(null);
+  const onDone = (text: string): void => {
+    setOutcome(text);
+    polled.refresh();
+  };
+  return (
+    <Page title="Lock details" actions={<a href={linkTo('locks')}>All locks</a>}>
+      <p class="lock-key">
+        <UserText text={lockKey} />
+      </p>
+      {outcome !== null && <Notice tone="ok">{outcome}</Notice>}
+      <Live polled={polled}>
+        {(state) => (
+          <>
+            <Summary state={state} />
+            {state.lock && <Holders lock={state.lock} onBreak={may(user, 'admin', lockKey) ? setTarget : null} />}
+            {state.lock && <Queue lock={state.lock} />}
+            <Losses state={state} />
+          </>
+        )}
+      </Live>
+      {target && <BreakDialog lockKey={lockKey} target={target} onDone={onDone} onClose={() => setTarget(null)} />}
+    </Page>
+  );
+}
+
+function Summary({ state: { lock, partition } }: { readonly state: LockStateDocument }): VNode {
+  const facts = {
+    [lock ? 'Kind' : 'State']: lock ? <Kind lock={lock} /> : <Badge>Not held</Badge>,
+    Holders: formatCount(lock?.holderCount ?? 0),
+    Waiters: formatCount(lock?.waiterCount ?? 0),
+    Partition: partition,
+  };
+  return (
+    <dl class="card facts lock-facts">
+      {Object.entries(facts).map(([term, value]) => (
+        <div key={term}>
+          <dt>{term}</dt>
+          <dd>{value}</dd>
+        </div>
+      ))}
+    </dl>
+  );
+}
+
+function Holders({ lock, onBreak }: { lock: LockDocument; onBreak: ((target: BreakTarget) => void) | null }): VNode {
+  return (
+    <Card title="Holders">
+      <Table label="Holders">
+        <Headings
+          names={['Client', 'Mode', 'Held for', 'Lease left', 'Token', 'Label', ...(onBreak ? ['Action'] : [])]}
+        />
+        <tbody>
+          {lock.holders.map((holder) => (
+            <tr key={`${holder.session} ${holder.flow} ${holder.token}`}>
+              <th scope="row">
+                <HolderName holder={holder} />
+                <Origin request={holder} />
+              </th>
+              <td>{modeText(holder)}</td>
+              <td>{formatDuration(holder.heldMs)}</td>
+              <td>
+                <Lease holder={holder} />
+              </td>
+              <td>
+                <code>{holder.token}</code>
+              </td>
+              <td>
+                <Clipped text={holder.label} />
+              </td>
+              {onBreak && (
+                <td>
+                  <button type="button" class="danger" onClick={() => onBreak(breakTarget(lock, holder))}>
+                    Break…
+                  </button>
+                </td>
+              )}
+            </tr>
+          ))}
+        </tbody>
+      </Table>
+      <More shown={lock.holders.length} total={lock.holderCount} noun="holder" />
+    </Card>
+  );
+}
+
+function Queue({ lock: { waiters, waiterCount } }: { readonly lock: LockDocument }): VNode {
+  return (
+    <Card title="Queue">
+      {waiterCount === 0 ? (
+        <p class="hint">No client is waiting for this lock.</p>
+      ) : (
+        <Table label="Queue">
+          <Headings names={['Position', 'Client', 'Wants', 'Waiting for', 'Label']} />
+          <tbody>
+            {waiters.map((waiter, index) => (
+              <tr key={index}>
+                <td>{index + 1}</td>
+                <th scope="row">
+                  <Clipped text={waiter.name} />
+                  <Origin request={waiter} />
+                </th>
+                <td>
+                  {modeText(waiter)} {waiter.holds !== null && <Badge>Conversion</Badge>}
+                </td>
+                <td>{formatDuration(waiter.waitedMs)}</td>
+                <td>
+                  <Clipped text={waiter.label} />
+                </td>
+              </tr>
+            ))}
+          </tbody>
+        </Table>
+      )}
+      <More shown={waiters.length} total={waiterCount} noun="waiter" />
+    </Card>
+  );
+}
+
+function Losses({ state: { losses, lossesKnownMs } }: { readonly state: LockStateDocument }): VNode {
+  const period = formatDuration(lossesKnownMs);
+  return (
+    <Card title="Recent losses">
+      {losses.length > 0 && (
+        <Table label="Recent losses">
+          <Headings names={['When', 'Client', 'Cause', 'Held for', 'Token', 'Label']} />
+          <tbody>
+            {losses.map((loss, index) => (
+              <tr key={index}>
+                <td>{formatDuration(loss.lostMs)} ago</td>
+                <th scope="row">
+                  <Clipped text={loss.name} />
+                </th>
+                <td>
+                  <Cause loss={loss} />
+                </td>
+                <td>{formatDuration(loss.heldMs)}</td>
+                <td>
+                  <code>{loss.token}</code>
+                </td>
+                <td>
+                  <Clipped text={loss.label} />
+                </td>
+              </tr>
+            ))}
+          </tbody>
+        </Table>
+      )}
+      <p class="hint">
+        {losses.length === 0
+          ? `No holder has lost this lock in the last ${period}.`
+          : `The history covers the last ${period}.`}{' '}
+        A normal release is not a loss.
+      </p>
+    </Card>
+  );
+}
+
+function Cause({ loss: { cause, by, delayMs } }: { readonly loss: LossDocument }): VNode {
+  const actor = by === '' ? 'an operator' : <Clipped text={by} />;
+  switch (cause) {
+    case 'expired':
+      return <>The lease expired{delayMs > 0 && `, followed by a lock-delay of ${formatDuration(delayMs)}`}</>;
+    case 'closed':
+      return <>The session was closed</>;
+    case 'given-back':
+      return <>The client could not renew its lease in time</>;
+    case 'broken':
+      return <>Broken by {actor}</>;
+    case 'delay-ended':
+      return <>Lock-delay ended by {actor}</>;
+  }
+}
+
+function Headings({ names }: { readonly names: readonly string[] }): VNode {
+  return (
+    <thead>
+      <tr>
+        {names.map((name) => (
+          <th key={name}>{name}</th>
+        ))}
+      </tr>
+    </thead>
+  );
+}
+
+/** Shows where a request comes from, which distinguishes clients that have the same name. */
+function Origin({ request: { from, session, flow } }: { readonly request: HolderDocument | WaiterDocument }): VNode {
+  const parts = [from, session && `session ${session}`, flow > 0 && `flow ${flow}`];
+  return <div class="hint">{parts.filter(Boolean).join(' · ')}</div>;
+}
+
+function More({ shown, total, noun }: { shown: number; total: number; noun: string }): VNode | null {
+  if (shown >= total) return null;
+  return <p class="hint">{`Showing the first ${formatCount(shown)} of ${counted(total, noun)}.`}</p>;
+}
+
+function modeText({ mode, permits }: HolderDocument | WaiterDocument): string {
+  return permits === undefined ? mode : counted(permits, 'permit');
+}

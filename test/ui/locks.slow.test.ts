@@ -1,0 +1,93 @@
+/** The Locks views in a real browser, against three real nodes. */
+import { needs } from '../helpers/needs.ts';
+import { PASSWORD } from '../helpers/users.ts';
+import { accessibilityProblems, logIn, openPage, scrollsSideways } from './support/browser.ts';
+import { dashboardCluster } from './support/cluster.ts';
+import { queueFor } from './support/locks.ts';
+
+const PORT = 24_670;
+const HOSTILE = '<img src=x onerror=alert(1)>\u202e';
+const HOSTILE_SHOWN = '<img src=x onerror=alert(1)>\\u202e';
+
+needs('chromium')(
+  'an operator finds, inspects and breaks a lock, and a restricted user sees only its own',
+  async (t) => {
+    const { url, connect } = await dashboardCluster(t, PORT, '--partitions', '8');
+    const named = (name: string) => connect({ name, leaseMs: 60_000, timeoutMs: 30_000 });
+    const [alice, bob, hostile] = await Promise.all([named('alice'), named('bob'), named(HOSTILE)]);
+    // A late confirmation gets 409. On a busy machine, the query for one lock can get 503, and the page repeats it.
+    const page = await openPage(t, `${url}#/locks`, { failedRequests: /409|503/ });
+    const table = (name: string) => page.getByRole('region', { name, exact: true });
+    const link = (name: string) => page.getByRole('link', { name, exact: true });
+    const checkPage = async (): Promise<void> => {
+      t.deepEqual(await accessibilityProblems(page), []);
+      t.false(await scrollsSideways(page));
+    };
+    await page.setViewportSize({ width: 375, height: 800 });
+    await logIn(page, 'ops', PASSWORD);
+    await page.getByText('No lock is held').waitFor();
+
+    const order = await alice.lock('shop/order', { label: 'checkout' });
+    const lost = new Promise((resolve) => order.on('lost', resolve));
+    const { granted } = await queueFor(bob, 'shop/order');
+    await hostile.lock(Uint8Array.of(0x6b, 0xff));
+    await Promise.all([alice.lock('left'), hostile.lock('right')]);
+    await Promise.all([queueFor(alice, 'right'), queueFor(hostile, 'left')]);
+    await page.getByText('4 locks.').waitFor();
+    await table('Held locks').getByText(HOSTILE_SHOWN).first().waitFor();
+    await checkPage();
+
+    // This lock would now move to the top of the table, but its link keeps the focus.
+    await link('k\\xff').focus();
+    for (const client of [alice, bob])
+      client.lock(Uint8Array.of(0x6b, 0xff), { waitMs: 600_000 }).catch(() => undefined);
+    await page.getByText('2 waiting').waitFor();
+    await page.keyboard.press('Enter');
+    await table('Holders').getByText(HOSTILE_SHOWN).waitFor();
+    t.is(page.url(), `${url}#/locks/show?key=k%FF`);
+
+    await page.goto(`${url}#/locks/graph`);
+    await page.getByText('Possible deadlock').waitFor();
+    await table('Waits').getByText('Cycle 1').first().waitFor();
+    t.true((await page.locator('svg .box.cycle .name').allTextContents()).includes('<img src=x…(1)>\\u202e'));
+    await checkPage();
+    await link('Lock shop/order').click();
+    await table('Queue').getByText('bob').waitFor();
+
+    await link('All locks').click();
+    await page.getByRole('searchbox').fill('CHECKOUT');
+    await page.getByText('1 lock.').waitFor();
+    t.is(page.url(), `${url}#/locks?search=CHECKOUT`);
+    await link('shop/order').click();
+    await page.getByRole('button', { name: 'Break…' }).click();
+    const dialog = page.getByRole('dialog');
+    t.regex(await dialog.innerText(), /alice will lose shop\/order.*may keep working/s);
+    await queueFor(hostile, 'shop/order');
+    await page.locator('[aria-label=Queue]').getByText(HOSTILE_SHOWN).waitFor();
+    await checkPage();
+    await dialog.getByRole('button', { name: 'Break lock' }).click();
+    t.like(await lost, { cause: 'broken' });
+    const next = await granted;
+    await table('Recent losses').getByText('Broken by ops@').waitFor();
+
+    // A confirmation that arrives after the holder has changed does not break the new holder's lock.
+    await table('Holders').getByRole('row', { name: /bob/ }).getByRole('button').click();
+    await next.release();
+    await page.locator('[aria-label=Holders]').getByText(HOSTILE_SHOWN).waitFor();
+    await dialog.getByRole('button', { name: 'Break lock' }).click();
+    await dialog.getByText('KV_NOT_HELD').waitFor();
+    await page.keyboard.press('Escape');
+    t.is((await alice.admin().lock('shop/order')).lock?.holders[0]?.name, HOSTILE);
+
+    await queueFor(bob, 'shop/order');
+    await page.getByRole('button', { name: 'Log out' }).click();
+    await logIn(page, 'shop', PASSWORD);
+    await table('Holders').waitFor();
+    t.is(await page.getByRole('button', { name: 'Break…' }).count(), 0);
+    await link('All locks').click();
+    await page.getByText('1 lock.').waitFor();
+    await link('Wait-for graph').click();
+    await link('Lock shop/order').waitFor();
+    t.is(await page.locator('svg .box.lock').count(), 1);
+  },
+);
