@@ -2,6 +2,7 @@
  * Lays out a directed graph on a grid, from left to right. Each connected component gets its own rows. Edges run only
  * through the gaps between columns and rows, so they never cross a box.
  */
+import { largestOf, smallestOf } from '../../base/arrays.ts';
 
 export const BOX_WIDTH = 184;
 export const BOX_HEIGHT = 46;
@@ -50,7 +51,7 @@ export function layOut(links: readonly Link[]): Layout {
       boxes.set(id, { x, y: top + row * (BOX_HEIGHT + ROW_GAP) });
       width = Math.max(width, x + BOX_WIDTH + MARGIN);
     }
-    top += ([...rows.values()].reduce((last, row) => Math.max(last, row)) + 1) * (BOX_HEIGHT + ROW_GAP) + ROW_GAP;
+    top += (largestOf(rows.values()) + 1) * (BOX_HEIGHT + ROW_GAP) + ROW_GAP;
   }
   return { boxes, width, height: top - ROW_GAP };
 }
@@ -112,9 +113,7 @@ function assignColumns(component: readonly Vertex[]): void {
   for (const { forward, column } of [...finished].reverse())
     for (const next of forward) next.column = Math.max(next.column, column + 1);
   for (const vertex of finished)
-    if (vertex.forward.length > 0)
-      vertex.column =
-        vertex.forward.reduce((first, { column }) => Math.min(first, column), Number.POSITIVE_INFINITY) - 1;
+    if (vertex.forward.length > 0) vertex.column = smallestOf(vertex.forward.map(({ column }) => column)) - 1;
 }
 
 /** Gives each vertex the first free row of its column that is not above its first placed neighbour. */

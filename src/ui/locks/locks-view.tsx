@@ -26,7 +26,7 @@ export function LocksView({ route: { path, query } }: { readonly route: Route })
   const isGraph = path === 'locks/graph';
   const kept = { prefix: query.get('prefix') };
   const tabs = (
-    <nav class="tabs" aria-label="Lock views">
+    <nav class="tabs" aria-label="Table or graph">
       <a href={linkTo('locks', kept)} aria-current={isGraph ? undefined : 'page'}>
         Held locks
       </a>
