@@ -54,40 +54,45 @@ export class PageBuilder implements Page {
 }
 
 /** Returns a page with up to `limit` of the first keys of a span. */
-type ReadPage = (span: KeySpan, limit: number) => Promise<Page>;
+export type ReadPage = (span: KeySpan, limit: number) => Promise<Page>;
+
+/** Returns the part of a span that follows a row of a listing, or null if that part is empty. */
+type SpanAfterRow = (span: KeySpan, row: Buffer) => KeySpan | null;
+
+const spanAfterKey: SpanAfterRow = (span, key) => intersect(span, spanAfter(span, key));
 
 /**
  * Returns the page that the request's parameters select from an ordered source.
  * @throws KeyvalError KV_USAGE if `from` is greater than `to`.
  */
-export async function readPage(call: Call, read: ReadPage): Promise<Page> {
+export async function readPage(call: Call, read: ReadPage, after: SpanAfterRow = spanAfterKey): Promise<Page> {
   const { query, key: prefix } = call;
   const limit = limitOf(call);
   const all = spanOf({ prefix, from: query.bytes('from'), to: query.bytes('to'), reverse: query.flag('reverse') });
-  const span = all && (await resume(call, all, read));
+  const span = all && (await resume(call, all, read, after));
   return span === null ? { keys: [], hasMore: false } : read(span, limit);
 }
 
 /** Returns the part of a span that follows the previous page, or null if that part is empty. */
-async function resume(call: Call, span: KeySpan, read: ReadPage): Promise<KeySpan | null> {
+async function resume(call: Call, span: KeySpan, read: ReadPage, after: SpanAfterRow): Promise<KeySpan | null> {
   const start = call.query.bytes('after');
   const hash = call.query.text('afterHash');
   if (start === undefined || start.length === 0) return span;
   if (start.length > KEY_BYTES_MAX) throw usage(`after must have at most ${KEY_BYTES_MAX} bytes, got ${start.length}`);
-  if (hash === undefined) return intersect(span, spanAfter(span, start));
+  if (hash === undefined) return after(span, start);
   const end = new Uint8Array(start.length);
   const sameStart = { ...span, from: start, to: end.subarray(0, writePrefixEnd(start, 0, start.length, end)) };
   for (let unread = intersect(span, sameStart); unread !== null; ) {
     const { keys, hasMore } = await read(unread, DEFAULT_LIMIT);
     const found = keys.find((key) => hashOf(call, key) === hash);
-    if (found !== undefined) return intersect(span, spanAfter(span, found));
-    unread = hasMore ? spanAfter(unread, keys.at(-1) as Buffer) : null;
+    if (found !== undefined) return after(span, found);
+    unread = hasMore ? after(unread, keys.at(-1) as Buffer) : null;
   }
   return intersect(span, span.reverse ? { ...span, to: sameStart.to } : spanAfter(span, start));
 }
 
 /** Returns `span` restricted to the bounds of `other`, or null if no key is within both. */
-function intersect(span: KeySpan, other: KeySpan): KeySpan | null {
+export function intersect(span: KeySpan, other: KeySpan): KeySpan | null {
   const from = compareKeys(other.from, span.from) > 0 ? other.from : span.from;
   const to = other.to.length > 0 && (span.to.length === 0 || compareKeys(other.to, span.to) < 0) ? other.to : span.to;
   return to.length > 0 && compareKeys(from, to) >= 0 ? null : { ...span, from, to };
@@ -104,14 +109,14 @@ export async function findPage(call: Call, walk: (sink: KeySink) => Promise<void
 export function linkNextPage(call: Call, lastKey: Buffer): void {
   const { query, exchange } = call;
   const parameters = [
-    ...['prefix', 'from', 'to'].flatMap((name) => {
+    ...['prefix', 'from', 'to', 'delimiter'].flatMap((name) => {
       const bytes = query.bytes(name);
       return bytes === undefined ? [] : [`${name}=${percentEncoded(bytes)}`];
     }),
     `after=${percentEncoded(lastKey.subarray(0, AFTER_BYTES_MAX))}`,
     ...(lastKey.length > AFTER_BYTES_MAX ? [`afterHash=${hashOf(call, lastKey)}`] : []),
     `limit=${limitOf(call)}`,
-    ...['reverse', 'values', 'local'].filter((name) => query.flag(name)),
+    ...['reverse', 'values', 'details', 'local'].filter((name) => query.flag(name)),
   ];
   exchange.answerHeaders.push('Link', `<?${parameters.join('&')}>; rel="next"`);
 }

@@ -6,8 +6,10 @@ import { bytesField } from '../json/documents/bytes-field.ts';
 import { AGE_UNKNOWN, OmitFlag } from '../protocol/client-codec.ts';
 import { type Call, requirePermission, yieldTurn } from './call.ts';
 import { type Found, readOutline, readWithValue } from './entries.ts';
+import { Folders } from './folders.ts';
+import { readAll, readDetails } from './key-details.ts';
 import { readLocalPage } from './local-keys.ts';
-import { linkNextPage, PageBuilder, readPage } from './paging.ts';
+import { linkNextPage, PageBuilder, type ReadPage, readPage } from './paging.ts';
 import { notFound, setAgeHeader } from './reads.ts';
 import { answerJson, usage } from './responses.ts';
 
@@ -25,17 +27,30 @@ const CONDITIONS = ['if-match', 'if-none-match', 'fencing-token', 'fencing-key']
 
 export function listPrefix(call: Call): Promise<void> {
   const { exchange, query, clients } = call;
-  const [isLocal, withValues] = [query.flag('local'), query.flag('values')];
+  const [isLocal, withValues, withDetails] = [query.flag('local'), query.flag('values'), query.flag('details')];
+  const delimiter = query.bytes('delimiter');
+  if (withValues && (withDetails || delimiter !== undefined))
+    throw usage('a listing with values supports neither details nor delimiter; omit values');
+  const folders = delimiter && new Folders(call, delimiter);
+  const toRow = (key: Buffer): Promise<object | null> | object | string => {
+    if (folders?.folderOf(key)) return bytesField('prefix', key);
+    return withDetails ? readDetails(call, key) : keyToJson(key);
+  };
   return clients.runScan(async () => {
     let ageMs = AGE_UNKNOWN;
-    const { keys, hasMore } = await readPage(call, async (span, limit) => {
+    const readKeys: ReadPage = async (span, limit) => {
       const page = new PageBuilder(limit);
       if (isLocal) ageMs = await readLocalPage(call, span, page);
       else await readClusterPage(call, span, limit, page);
       return page;
-    });
+    };
+    const { keys, hasMore } = await (folders
+      ? readPage(call, (span, limit) => folders.read(span, limit, readKeys), folders.spanAfter.bind(folders))
+      : readPage(call, readKeys));
     if (isLocal) setAgeHeader(call, ageMs);
-    const rows = withValues ? await rowsOf(call, keys) : keys.map(keyToJson);
+    let rows: (object | string | null)[];
+    if (withValues) rows = await rowsOf(call, keys);
+    else rows = withDetails ? await readAll(call, keys, toRow) : keys.map(toRow);
     requirePermission(call.caller, 'read', call.key); // The permission may have been revoked during the scan.
     if (hasMore || rows.length < keys.length) linkNextPage(call, keys[rows.length - 1] as Buffer);
     const present = rows.filter((row) => row !== null);

@@ -11,12 +11,15 @@ import { AGE_UNKNOWN, OmitFlag } from '../protocol/client-codec.ts';
 import type { Call } from './call.ts';
 import { BUFFERED_BYTES_MAX } from './clients.ts';
 import { type Found, partitionOf, readOutline, readWithValue, storedValue, tryReadSync } from './entries.ts';
-import { answerJson, setContentType } from './responses.ts';
+import { detailsToJson } from './key-details.ts';
+import { answerJson, setContentType, usage } from './responses.ts';
 
 /** Sends the response for a large value that was omitted from the initial lookup. */
 type SendLarge = (call: Call, outline: Outline<Buffer>) => Promise<void>;
 
 export function getKey(call: Call): Promise<void> | void {
+  if (call.query.flag('values') && !call.query.flag('details'))
+    throw usage('for a single key, values requires details or watch; omit it to read the value');
   if (call.query.flag('local')) return getLocal(call);
   const found = tryReadSync(call.node, call.key);
   return found === undefined ? readAndRespond(call) : answer(call, found);
@@ -37,7 +40,9 @@ async function getLocal(call: Call): Promise<void> {
 }
 
 async function readAndRespond(call: Call): Promise<void> {
-  const omit = call.exchange.method === 'HEAD' ? OmitFlag.any : OmitFlag.large;
+  const { exchange, query } = call;
+  const needsValue = query.flag('details') ? query.flag('values') : exchange.method !== 'HEAD';
+  const omit = needsValue ? OmitFlag.large : OmitFlag.any;
   return answer(call, await readOutline(call, call.key, omit));
 }
 
@@ -52,6 +57,10 @@ function answer(call: Call, found: Found, sendLarge: SendLarge = sendStored): Pr
     setRevisionHeaders(call, found);
     exchange.answerHeaders.push('Cache-Control', 'no-store');
     return exchange.answer(304, null);
+  }
+  if (call.query.flag('details')) {
+    setRevisionHeaders(call, found);
+    return answerJson(exchange, 200, detailsToJson(key, found, call.query.flag('values')));
   }
   if (value === null && exchange.method !== 'HEAD') return sendLarge(call, found);
   setValueHeaders(call, found);

@@ -6,6 +6,7 @@ import type { Right } from '../node/access/user.ts';
 import { metricsText } from '../node/metrics/metrics-text.ts';
 import { postAtomic } from './atomic.ts';
 import type { Call } from './call.ts';
+import { getHotKeys } from './hot-keys.ts';
 import { lockAdminRoutes } from './lock-admin/routes.ts';
 import { acquireLock, releaseLock, renewLock } from './locks.ts';
 import { type Described, openApi } from './openapi/document.ts';
@@ -45,9 +46,9 @@ const key: Methods = {
     summary: 'Read a value',
     right: 'read',
     serve: getKey,
-    query: ['local', 'watch'],
+    query: ['local', 'details', 'values', 'watch'],
     headers: CONDITION,
-    answers: { 200: 'bytes', 304: 'nothing', 404: 'Error', 412: 'Error' },
+    answers: { 200: 'value', 304: 'nothing', 404: 'Error', 412: 'Error' },
     watch: { ...watched, summary: 'With watch, stream the changes to a key', serve: watchKey },
   },
   PUT: {
@@ -83,7 +84,7 @@ const prefix: Methods = {
     summary: 'List keys in byte order',
     right: 'read',
     serve: listPrefix,
-    query: ['from', 'to', 'reverse', 'limit', 'after', 'afterHash', 'values', 'local', 'watch'],
+    query: ['from', 'to', 'reverse', 'limit', 'after', 'afterHash', 'delimiter', 'details', 'values', 'local', 'watch'],
     answers: { 200: 'Listing' },
     watch: { ...watched, summary: 'With watch, stream the changes to all keys with a prefix', serve: watchPrefix },
   },
@@ -215,6 +216,9 @@ export const routes: ReadonlyMap<string, Methods> = new Map(
         query: ['offset', 'limit', 'unhealthy'],
         answers: { 200: 'Partitions' },
       },
+    },
+    '/hot-keys': {
+      GET: { summary: 'The most frequently read keys', right: null, serve: getHotKeys, answers: { 200: 'HotKeys' } },
     },
     '/whoami': {
       GET: { summary: "The caller's name and permissions", right: null, serve: whoami, answers: { 200: 'Whoami' } },

@@ -22,6 +22,11 @@ export function toDisplayText(text: string): string {
   return plain.length <= SHOWN_MAX ? plain : `${plain.slice(0, SHOWN_MAX - 1).replace(/[\ud800-\udbff]$/, '')}…`;
 }
 
+/** Returns true if a result of `toDisplayText` is certainly the original text, with nothing replaced or cut off. */
+export function isCompleteDisplayText(shown: string): boolean {
+  return !shown.includes('\ufffd') && !shown.endsWith('…');
+}
+
 /** Returns the error message for a deadlock cycle, starting with the client that receives the error. */
 export function describeCycle(cycle: readonly DeadlockStep[]): string {
   const waits = cycle.map(({ name, flow, key, mode, waitsMs, isBehind }, index) => {

@@ -151,6 +151,11 @@ export interface StoreFacts {
 export interface HotKeyFacts {
   /** The key, formatted for display: truncated if it is long, and without control characters. */
   readonly key: string;
+  /**
+   * The exact key in base64, if `key` may differ from it. It is absent for a key above 1,024 bytes, and nodes before
+   * protocol version 5 omit it.
+   */
+  readonly key64?: string;
   /** Whether this node is the key's primary or holds a cached copy. */
   readonly role: 'primary' | 'copy';
   /**

@@ -10,10 +10,11 @@ import {
   type UpNode,
   upNodes,
 } from '../../client/admin/health.ts';
+import { hotGroups } from '../../client/admin/hot-keys.ts';
 import { ExitCode } from '../../errors.ts';
 import type { StatusAnswer } from '../../protocol/cluster-facts.ts';
 import type { ReadProgress, SpreadMs } from '../../protocol/node-facts.ts';
-import { hotRows, hotText } from '../cluster/hot-keys.ts';
+import { hotText } from '../cluster/hot-keys.ts';
 import { bestView } from '../cluster/status.ts';
 import type { Command } from '../shared/command.ts';
 import { flag } from '../shared/command-line.ts';
@@ -41,7 +42,9 @@ export const status: Command = {
     const keptIn = upNodes(found).some(({ store }) => (store?.mode ?? 'off') !== 'off') ? 'store' : 'memory';
     const document = { cluster: found.cluster, ...faultToleranceFields(best), nodes: found.nodes, partitions, keptIn };
     if (values.flag('hot')) {
-      const hot = hotRows(found).map((row) => ({ ...row }));
+      const hot = hotGroups(found)
+        .flat()
+        .map((row) => ({ ...row }));
       const text = [hotText(hot), ...found.nodes.flatMap((node) => problemOf(node) ?? [])].join('\n');
       await printResults(format, { document: { cluster: found.cluster, hot }, lines: hot, text });
     } else {

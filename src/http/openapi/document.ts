@@ -2,6 +2,7 @@
 import { codes } from '../../errors.ts';
 import { ATOMIC_OPERATIONS_MAX } from '../../protocol/atomic-codec.ts';
 import { DEFAULT_LIMIT, LIMIT_MAX } from '../paging.ts';
+import { keySchemas } from './keys.ts';
 import { lockSchemas } from './locks.ts';
 import { array, base64, count, digits, flag, nullable, object, text } from './schema.ts';
 import { statusParameters, statusSchemas } from './status.ts';
@@ -13,7 +14,7 @@ export interface Described {
   readonly parameters?: Fields;
   readonly headers?: readonly string[];
   readonly body?: 'bytes' | 'form' | 'gossiped' | 'Transaction';
-  /** The response body for each status code: `bytes`, `gossiped`, `events`, `text`, `nothing`, or the name of a schema. */
+  /** The response body for each status code: `value`, `gossiped`, `events`, `text`, `nothing`, or the name of a schema. */
   readonly answers: Readonly<Record<number, string>>;
   /** The route that replaces this one if the request has the parameter `watch`. */
   readonly watch?: Described;
@@ -50,10 +51,12 @@ const parameters: Fields = {
       'Lists only keys that follow this key in the order of the listing. With watch, the cursor to resume after.',
   },
   afterHash: { schema: text, description: 'Identifies a long key that the Link header has shortened in after.' },
+  delimiter: { schema: text, description: 'Groups keys that have these bytes after the prefix into folders.' },
+  details: { schema: flag, description: 'Returns the size, revision and TTL of each key as JSON.' },
   values: {
     schema: flag,
     description:
-      'Returns objects with keys and values instead of only the keys. A watch includes values unless this is false.',
+      'Returns objects with keys and values instead of only the keys. With details of one key, adds a value of up to 64 KiB. A watch includes values unless this is false.',
   },
   watch: { schema: flag, description: 'Streams the current keys and then their changes as server-sent events.' },
   ephemeral: {
@@ -98,7 +101,7 @@ const headers: Fields = {
 };
 
 const headersOf: Readonly<Record<string, readonly string[]>> = {
-  bytes: ['ETag', 'X-TTL', 'X-Age-Ms'],
+  value: ['ETag', 'X-TTL', 'X-Age-Ms'],
   nothing: ['ETag', 'X-TTL', 'X-Age-Ms'],
   gossiped: ['X-Value-Type'],
   events: ['X-Accel-Buffering'],
@@ -118,6 +121,8 @@ const row = object(
     ttlMs: count,
     bytes: count,
     type: valueType,
+    prefix: text,
+    prefix64: base64,
   },
 );
 
@@ -186,6 +191,7 @@ const schemas = {
   Health: object({ status: { enum: ['ok', 'no'] } }, { reasons: { type: 'array', items: text } }),
   Whoami: object({ user: nullable(user), acceptsLogins: flag }, { reason: text }),
   ...statusSchemas,
+  ...keySchemas,
   Description: { type: 'object' },
 };
 
@@ -282,10 +288,19 @@ function responsesOf(variants: readonly Described['answers'][], hasContent: bool
     const kinds = found.map(([, kind]) => kind);
     const names = kinds.flatMap((kind) => headersOf[kind] ?? []);
     const named = names.map((name) => [name, { $ref: `#/components/headers/${name}` }]);
-    const content = hasContent && !kinds.includes('nothing') ? Object.assign({}, ...kinds.map(contentOf)) : undefined;
+    const content = hasContent && !kinds.includes('nothing') ? mergedContentOf(kinds) : undefined;
     return [status, { description: statusDescriptions[status], headers: Object.fromEntries(named), content }];
   });
   return Object.fromEntries(responses);
+}
+
+/** Returns the content of a response that has one of several kinds. Kinds with the same media type become a `oneOf`. */
+function mergedContentOf(kinds: readonly string[]): object {
+  const all = [...new Set(kinds)].flatMap((kind) => Object.entries<{ schema?: object }>({ ...contentOf(kind) }));
+  const merged = [...Map.groupBy(all, ([type]) => type)].map(([type, found]) =>
+    found.length === 1 ? found[0] : [type, { schema: { oneOf: found.map(([, { schema }]) => schema) } }],
+  );
+  return Object.fromEntries(merged as [string, object][]);
 }
 
 function bodyContentOf(kind: string): object {
@@ -294,6 +309,7 @@ function bodyContentOf(kind: string): object {
 
 function contentOf(kind: string): object {
   if (kind === 'bytes' || kind === 'gossiped') return { 'application/octet-stream': {} };
+  if (kind === 'value') return { ...contentOf('bytes'), ...contentOf('KeyDetails') };
   if (kind === 'text') return { 'text/plain': {} };
   if (kind === 'events') {
     const description = 'Server-sent events whose data is a WatchUpdate, or an Error in a final event named error.';

@@ -2,7 +2,7 @@
  * Lists a node's hot keys for its status, most frequently read first. The list covers the keys of which the node is
  * primary and those of which it holds a copy.
  */
-import { toDisplayText } from '../../protocol/deadlock-cycle.ts';
+import { isCompleteDisplayText, toDisplayText } from '../../protocol/deadlock-cycle.ts';
 import type { HotKeyFacts } from '../../protocol/node-facts.ts';
 import type { User } from '../access/user.ts';
 import type { Loan } from './loan.ts';
@@ -31,7 +31,13 @@ export function hotFacts({ popular, lender, borrower }: PopularKeys, user: User 
     .filter(({ key }) => user === null || user.may('read', key))
     .sort((one, other) => other.readsPerSecond - one.readsPerSecond)
     .slice(0, KEYS_MAX)
-    .map((row) => ({ ...row, key: toDisplayText(utf8.decode(row.key.subarray(0, SHOWN_BYTES_MAX))) }));
+    .map((row) => ({ ...row, ...keyFields(row.key) }));
+}
+
+function keyFields(bytes: Uint8Array): Pick<HotKeyFacts, 'key' | 'key64'> {
+  const key = toDisplayText(utf8.decode(bytes.subarray(0, SHOWN_BYTES_MAX)));
+  if (isCompleteDisplayText(key) || bytes.length > SHOWN_BYTES_MAX) return { key };
+  return { key, key64: Buffer.from(bytes).toString('base64') };
 }
 
 function ofPrimary(key: Uint8Array, readsPerSecond: number, loan: Loan | null): Row {

@@ -7,6 +7,8 @@ import { ApiError } from './api.ts';
 
 /** Data counts as stale if a reload has been in flight for this long. */
 const OVERDUE_MS = 2000;
+/** The interval until the first result, if the interval depends on the result. */
+const RETRY_MS = 2000;
 
 export interface Polled<T> {
   /** The last result, which is kept when a later load fails. It is undefined until the first load has succeeded. */
@@ -27,9 +29,14 @@ const NOTHING: State<never> = { id: null, data: undefined, loadedAtMs: 0, error:
 
 /**
  * Calls `load` now, and again `intervalMs` after each call has settled. Polling pauses while the page is hidden. `id`
- * identifies what is loaded: when it changes, the previous data is dropped.
+ * identifies what is loaded: when it changes, the previous data is dropped. The interval may be a function of the last
+ * result, which must be the same function in every render.
  */
-export function usePoll<T>(id: string, intervalMs: number, load: (signal: AbortSignal) => Promise<T>): Polled<T> {
+export function usePoll<T>(
+  id: string,
+  intervalMs: number | ((data: T) => number),
+  load: (signal: AbortSignal) => Promise<T>,
+): Polled<T> {
   const [state, setState] = useState<State<T>>(NOTHING);
   const [refreshes, setRefreshes] = useState(0);
   const latestLoad = useRef(load);
@@ -41,17 +48,20 @@ export function usePoll<T>(id: string, intervalMs: number, load: (signal: AbortS
     const update = (change: Partial<State<T>>): void => {
       if (!signal.aborted) setState((old) => ({ ...(old.id === id ? old : NOTHING), ...change, id }));
     };
+    let waitMs = typeof intervalMs === 'number' ? intervalMs : RETRY_MS;
     const run = async (): Promise<void> => {
       if (signal.aborted) return;
       if (document.hidden) return document.addEventListener('visibilitychange', run, { once: true, signal });
       const overdue = setTimeout(() => update({ isStale: true }), OVERDUE_MS);
       try {
-        update({ data: await latestLoad.current(signal), loadedAtMs: Date.now(), error: null, isStale: false });
+        const data = await latestLoad.current(signal);
+        if (typeof intervalMs !== 'number') waitMs = intervalMs(data);
+        update({ data, loadedAtMs: Date.now(), error: null, isStale: false });
       } catch (error) {
         update({ error: toApiError(error), isStale: true });
       }
       clearTimeout(overdue);
-      setTimeout(run, intervalMs);
+      setTimeout(run, waitMs);
     };
     void run();
     return () => stop.abort();

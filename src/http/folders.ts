@@ -1,0 +1,70 @@
+/**
+ * Groups the keys of a listing into folders, for `?delimiter`. After the first key of a folder, the listing seeks to the
+ * folder's end in the ordered index, so the cost of a page depends on its rows and not on the keys inside its folders.
+ *
+ * A folder is represented by its prefix, which ends with the delimiter. No listed key can look the same, because a key
+ * with a delimiter after the listing's prefix belongs to a folder.
+ */
+import { writePrefixEnd } from '../base/byte-order.ts';
+import { type KeySpan, spanAfter } from '../client/requests/key-span.ts';
+import { type Call, yieldTurn } from './call.ts';
+import { intersect, type Page, PageBuilder, type ReadPage } from './paging.ts';
+import { usage } from './responses.ts';
+
+const DELIMITER_BYTES_MAX = 16;
+/** The number of keys in the first read. Later reads adapt to the number of rows that the previous one produced. */
+const FIRST_READ_KEYS = 16;
+/** A page ends early after this long. Nodes before protocol version 5 cannot seek, and scan all keys for each read. */
+const PAGE_MS_MAX = 3000;
+
+export class Folders {
+  readonly #call: Call;
+  readonly #delimiter: Buffer;
+
+  /** @throws KeyvalError KV_USAGE if the delimiter is empty or too long. */
+  constructor(call: Call, delimiter: Buffer) {
+    if (delimiter.length === 0 || delimiter.length > DELIMITER_BYTES_MAX)
+      throw usage(`delimiter must have 1 to ${DELIMITER_BYTES_MAX} bytes, got ${delimiter.length}`);
+    this.#call = call;
+    this.#delimiter = delimiter;
+  }
+
+  /** Returns the prefix of the folder that contains `key`, or null if the key is listed itself. */
+  folderOf(key: Buffer): Buffer | null {
+    const prefix = this.#call.key;
+    const at = key.indexOf(this.#delimiter, prefix.length);
+    return at >= 0 && prefix.equals(key.subarray(0, prefix.length))
+      ? key.subarray(0, at + this.#delimiter.length)
+      : null;
+  }
+
+  /** Returns the part of a span that follows a key and its entire folder, or null if that part is empty. */
+  spanAfter(span: KeySpan, key: Buffer): KeySpan | null {
+    const folder = this.folderOf(key);
+    if (folder === null || span.reverse) return intersect(span, spanAfter(span, folder ?? key));
+    const end = new Uint8Array(folder.length);
+    const length = writePrefixEnd(folder, 0, folder.length, end);
+    return length === 0 ? null : intersect(span, { ...span, from: end.subarray(0, length) });
+  }
+
+  /** Returns a page with the first keys and folders of a span. `readKeys` reads the keys without grouping them. */
+  async read(span: KeySpan, limit: number, readKeys: ReadPage): Promise<Page> {
+    const { clock } = this.#call.node.context.ports;
+    const deadlineMs = clock.monotonicMs() + PAGE_MS_MAX;
+    const page = new PageBuilder(limit);
+    let wanted = FIRST_READ_KEYS;
+    for (let unread: KeySpan | null = span; unread !== null; ) {
+      const rowsBefore = page.keys.length;
+      if (rowsBefore > 0 && clock.monotonicMs() > deadlineMs) return { keys: page.keys, hasMore: true };
+      const { keys, hasMore } = await readKeys(unread, Math.min(wanted, limit + 1 - rowsBefore));
+      for (const key of keys) {
+        const row = this.folderOf(key) ?? key;
+        if (!page.keys.at(-1)?.equals(row) && !page.add(row)) return page;
+      }
+      unread = hasMore ? this.spanAfter(unread, keys.at(-1) as Buffer) : null;
+      wanted = 4 * (page.keys.length - rowsBefore);
+      await yieldTurn(this.#call);
+    }
+    return page;
+  }
+}

@@ -1,0 +1,190 @@
+/** The key browser: one live page of the folders and keys with a prefix. */
+import type { VNode } from 'preact';
+import { useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { formatBytes } from '../shared/format.ts';
+import { Empty, Live, Notice, Page, Table, UserText } from '../shared/page.tsx';
+import { usePoll } from '../shared/poll.ts';
+import { linkTo, navigate, type Route } from '../shared/route.ts';
+import { may, useSession } from '../shared/session.ts';
+import { type Cursor, cursorOf, type KeyPage, type Listing, loadPage, type Row } from './key-pages.ts';
+import { escapeKey, fitsInUrl, folderOf, parseKey, shortenKey } from './key-text.ts';
+import { Breadcrumbs, formatTtl, KeysTabs, linkToKey, linkToPrefix, TooLong } from './parts.tsx';
+
+const RELOAD_MS = 2000;
+/** Each folder costs a request to every primary, so a page is reloaded this much later for each of its folders. */
+const RELOAD_MS_PER_FOLDER = 200;
+
+export function Browse({ route: { query } }: { readonly route: Route }): VNode {
+  const { user } = useSession();
+  const listing = { prefix: query.get('prefix') ?? '', flat: query.has('flat') };
+  const { prefix, flat } = listing;
+  const cursor = cursorOf(query);
+  const newKey = may(user, 'write', prefix) ? prefix : user.permissions.write.find((own) => own.startsWith(prefix));
+
+  // Opening a folder removes the focused link, so the focus moves to the new rows.
+  const results = useRef<HTMLDivElement>(null);
+  const href = linkTo('keys', { ...listing, ...cursor });
+  const shownHref = useRef(href);
+  useLayoutEffect(() => {
+    if (shownHref.current !== href && document.activeElement === document.body) {
+      results.current?.focus({ preventScroll: true });
+      scrollTo(0, 0);
+    }
+    shownHref.current = href;
+  }, [href]);
+
+  const actions = (
+    <>
+      <KeysTabs current="browse" />
+      {newKey !== undefined && (
+        <a class="button primary" href={linkTo('keys/new', { prefix: newKey || undefined })}>
+          New key
+        </a>
+      )}
+    </>
+  );
+  return (
+    <Page title="Keys" actions={actions}>
+      <section class="card">
+        <div class="key-toolbar">
+          <PrefixField {...listing} />
+          <nav class="tabs" aria-label="Layout">
+            <a href={linkToPrefix(prefix)} aria-current={flat ? undefined : 'true'}>
+              Folders
+            </a>
+            <a href={linkToPrefix(prefix, true)} aria-current={flat ? 'true' : undefined}>
+              Flat list
+            </a>
+          </nav>
+        </div>
+        <Breadcrumbs path={prefix} flat={flat} />
+        <div ref={results} class="stack key-results" tabIndex={-1}>
+          <Results key={href} listing={listing} cursor={cursor} />
+        </div>
+      </section>
+    </Page>
+  );
+}
+
+function PrefixField({ prefix, flat }: Listing): VNode {
+  const [typed, setTyped] = useState('');
+  useLayoutEffect(() => setTyped(escapeKey(prefix)), [prefix]);
+  const onSubmit = (event: SubmitEvent): void => {
+    event.preventDefault();
+    navigate(linkToPrefix(parseKey(typed), flat));
+  };
+  return (
+    <form onSubmit={onSubmit}>
+      <input
+        aria-label="Prefix"
+        placeholder="Prefix, such as app/config/"
+        autocomplete="off"
+        autocapitalize="none"
+        spellcheck={false}
+        value={typed}
+        onInput={(event) => setTyped(event.currentTarget.value)}
+      />
+      <button type="submit">Show</button>
+    </form>
+  );
+}
+
+interface ResultsProps {
+  readonly listing: Listing;
+  readonly cursor: Cursor;
+}
+
+/** The node rejects a listing that is wider than the user's permissions, so the permitted prefixes are shown instead. */
+function Results({ listing, cursor }: ResultsProps): VNode {
+  const { user } = useSession();
+  const { prefix, flat } = listing;
+  if (!fitsInUrl(prefix)) return <TooLong what="prefix" />;
+  const { read } = user.permissions;
+  const narrower = read.some((own) => prefix.startsWith(own)) ? [] : read.filter((own) => own.startsWith(prefix));
+  if (narrower.length > 0)
+    return (
+      <>
+        <p class="hint">You may read the keys with these prefixes{user.truncated && ', and with others'}.</p>
+        <Rows rows={narrower.toSorted().map((name) => ({ name, details: null }))} prefix="" flat={flat} />
+      </>
+    );
+  if (!may(user, 'read', prefix))
+    return <Notice tone="info">You do not have the permission to read {prefix === '' ? 'any' : 'these'} keys.</Notice>;
+  return <LivePage listing={listing} cursor={cursor} />;
+}
+
+function reloadMsOf({ rows }: KeyPage): number {
+  return RELOAD_MS + RELOAD_MS_PER_FOLDER * rows.filter(({ details }) => details === null).length;
+}
+
+function LivePage({ listing, cursor }: ResultsProps): VNode {
+  const { api } = useSession();
+  const { prefix, flat } = listing;
+  const polled = usePoll('page', reloadMsOf, (signal) => loadPage(api, listing, cursor, signal));
+  const pageLink = (label: string, target: Cursor | null): VNode =>
+    target === null ? (
+      <button type="button" disabled>
+        {label}
+      </button>
+    ) : (
+      <a class="button" href={linkTo('keys', { prefix: prefix || undefined, flat, ...target })}>
+        {label}
+      </a>
+    );
+  const nothing = prefix === '' ? 'The cluster has no keys.' : 'No key has this prefix.';
+  return (
+    <Live polled={polled}>
+      {({ rows, previous, next }) => (
+        <>
+          {rows.length > 0 ? (
+            <Rows rows={rows} {...listing} />
+          ) : (
+            <Empty>{previous || next ? 'The keys of this page have been deleted.' : nothing}</Empty>
+          )}
+          {(previous || next) && (
+            <nav class="actions key-paging" aria-label="Pages">
+              {pageLink('Previous', previous)}
+              {pageLink('Next', next)}
+            </nav>
+          )}
+        </>
+      )}
+    </Live>
+  );
+}
+
+function Rows({ rows, prefix, flat }: Listing & { readonly rows: readonly Row[] }): VNode {
+  const start = flat ? 0 : folderOf(prefix).length;
+  return (
+    <Table label="Keys">
+      <thead>
+        <tr>
+          <th scope="col">Name</th>
+          <th scope="col" class="number">
+            Size
+          </th>
+          <th scope="col" class="number">
+            TTL
+          </th>
+          <th scope="col" class="number key-revision">
+            Revision
+          </th>
+        </tr>
+      </thead>
+      <tbody>
+        {rows.map(({ name, details }) => (
+          <tr key={name}>
+            <th scope="row" class="key-name">
+              <a class={details ? 'key' : 'folder'} href={details ? linkToKey(name) : linkToPrefix(name, flat)}>
+                <UserText text={shortenKey(name.slice(start) || name)} />
+              </a>
+            </th>
+            <td class="number">{details ? formatBytes(details.bytes) : <span class="hint">Folder</span>}</td>
+            <td class={details?.ttlMs ? 'number' : 'number hint'}>{details && formatTtl(details.ttlMs)}</td>
+            <td class="number key-revision hint">{details?.revision}</td>
+          </tr>
+        ))}
+      </tbody>
+    </Table>
+  );
+}

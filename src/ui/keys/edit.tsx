@@ -1,0 +1,151 @@
+/** The form that edits a key. It saves only over the revision that the user has seen, and never drops a draft itself. */
+import type { VNode } from 'preact';
+import { useRef, useState } from 'preact/hooks';
+import { formatBytes } from '../shared/format.ts';
+import { Card, Empty, Live, Notice, Page } from '../shared/page.tsx';
+import { useSession } from '../shared/session.ts';
+import { enteredTtlMs, NO_TTL, type TtlChoice, TtlField, ValueField } from './fields.tsx';
+import { isConflict, PREVIEW_BYTES_MAX, readDetails, readKey, type StoredKey, writeKey } from './key-requests.ts';
+import { Breadcrumbs, formatTtl, linkToKey, WriteError } from './parts.tsx';
+import { useSave } from './use-save.ts';
+import { defaultFormat, KeyFacts, useStoredKey, Value } from './value.tsx';
+import { hexDraft, textDraft } from './value-text.ts';
+
+type Editable = StoredKey & { readonly value: Uint8Array };
+
+function isEditable(stored: StoredKey | null | undefined): stored is Editable {
+  return Boolean(stored?.value);
+}
+
+export function EditKey({ name }: { readonly name: string }): VNode {
+  const polled = useStoredKey(name);
+  const first = useRef<Editable | null>(null);
+  const [restarted, setRestarted] = useState<Editable | null>(null);
+  if (first.current === null && isEditable(polled.data)) first.current = polled.data;
+  const base = restarted ?? first.current;
+  const onRestart = (stored: Editable): void => {
+    setRestarted(stored);
+    document.querySelector('main')?.focus();
+  };
+  return (
+    <Page title="Edit key">
+      <Breadcrumbs path={name} />
+      {base === null ? (
+        <Live polled={polled}>
+          {(stored) => (
+            <Empty>
+              {stored === null
+                ? 'This key does not exist.'
+                : `A value above ${formatBytes(PREVIEW_BYTES_MAX)} cannot be edited here.`}
+            </Empty>
+          )}
+        </Live>
+      ) : (
+        <>
+          <Editor key={base.revision} name={name} base={base} live={polled.data ?? null} onRestart={onRestart} />
+          <Live polled={polled}>{() => null}</Live>
+        </>
+      )}
+    </Page>
+  );
+}
+
+interface EditorProps {
+  readonly name: string;
+  /** The revision from which the draft started. */
+  readonly base: Editable;
+  /** The latest state of the key. */
+  readonly live: StoredKey | null;
+  onRestart(stored: Editable): void;
+}
+
+function Editor({ name, base, live, onRestart }: EditorProps): VNode {
+  const { api } = useSession();
+  const [draft, setDraft] = useState(() => textDraft(base.value) ?? hexDraft(base.value));
+  const [ttl, setTtl] = useState<TtlChoice>({ ...NO_TTL, mode: 'keep' });
+  /** The key as it was after the last rejected write. It is not live, so the user overwrites only what is shown. */
+  const [conflict, setConflict] = useState<{ readonly current: StoredKey | null } | null>(null);
+  const { isRunning, error, save } = useSave();
+
+  /** A write replaces the TTL, so keeping it means reading what remains of it just before the write. */
+  const ttlMsOver = async (expected: StoredKey | null): Promise<number | undefined> => {
+    if (ttl.mode !== 'keep') return enteredTtlMs(ttl);
+    return expected === null ? base.ttlMs : (await readDetails(api, name, false))?.ttlMs;
+  };
+  const saveOver = (expected: StoredKey | null): void =>
+    void save(name, draft, async (value) => {
+      try {
+        await writeKey(api, name, value, expected?.revision ?? null, await ttlMsOver(expected));
+      } catch (failure) {
+        if (isConflict(failure)) setConflict({ current: await readKey(api, name, null) });
+        throw failure;
+      }
+    });
+  const onSubmit = (event: SubmitEvent): void => {
+    event.preventDefault();
+    saveOver(base);
+  };
+  const form = useRef<HTMLFormElement>(null);
+  const current = conflict?.current ?? null;
+  const onOverwrite = (): void => {
+    if (form.current?.reportValidity()) saveOver(current);
+  };
+  return (
+    <>
+      <form ref={form} class="card key-form" onSubmit={onSubmit}>
+        <ValueField draft={draft} onChange={setDraft} />
+        <TtlField
+          ttl={ttl}
+          keepLabel={(live ?? base).ttlMs ? 'Keep the remaining TTL' : 'Keep (no TTL)'}
+          onChange={setTtl}
+        />
+        {!isConflict(error) && <WriteError name={name} error={error} />}
+        <div class="actions">
+          <button type="submit" class="primary" aria-disabled={isRunning}>
+            Save
+          </button>
+          <a class="button" href={linkToKey(name)}>
+            Cancel
+          </a>
+          <span class="hint" role="status">
+            {conflict === null && live?.revision !== base.revision && 'The key has changed since you started editing.'}
+          </span>
+        </div>
+        {conflict !== null && (
+          <Notice tone="danger">
+            <strong>Your draft was not saved,</strong> because the key has{' '}
+            {current === null ? 'expired or been deleted' : `changed to revision ${current.revision}`}. Choose below how
+            to continue.
+          </Notice>
+        )}
+      </form>
+      {conflict !== null && (
+        <Card title="Current value">
+          {current === null ? (
+            <p>
+              The key does not exist.
+              {ttl.mode === 'keep' &&
+                base.ttlMs &&
+                ` If you create it again, it expires after ${formatTtl(base.ttlMs)}.`}
+            </p>
+          ) : (
+            <>
+              <KeyFacts stored={current} />
+              <Value value={current.value} format={defaultFormat(current.value)} />
+            </>
+          )}
+          <div class="actions">
+            <button type="button" class="danger" aria-disabled={isRunning} onClick={onOverwrite}>
+              {current === null ? 'Create it again with my draft' : 'Overwrite it with my draft'}
+            </button>
+            {isEditable(current) && (
+              <button type="button" onClick={() => onRestart(current)}>
+                Discard my draft and edit this value
+              </button>
+            )}
+          </div>
+        </Card>
+      )}
+    </>
+  );
+}

@@ -1,0 +1,131 @@
+/** The live view of one key, from which it can be downloaded, edited and deleted. */
+import type { VNode } from 'preact';
+import { useMemo, useState } from 'preact/hooks';
+import type { ApiError } from '../shared/api.ts';
+import { Confirm } from '../shared/confirm.tsx';
+import { Card, Empty, Live, Notice, Page, UserText } from '../shared/page.tsx';
+import { toApiError } from '../shared/poll.ts';
+import { linkTo, navigate } from '../shared/route.ts';
+import { may, useSession } from '../shared/session.ts';
+import { deleteKey, downloadKey, isConflict, type StoredKey } from './key-requests.ts';
+import { folderOf, shortenKey } from './key-text.ts';
+import { Breadcrumbs, linkToPrefix, WriteError } from './parts.tsx';
+import { defaultFormat, FORMATS, type Format, KeyFacts, useStoredKey, Value } from './value.tsx';
+
+interface KeyPageProps {
+  readonly name: string;
+  /** The format in the URL, if any. */
+  readonly format: string | undefined;
+}
+
+export function KeyPage({ name, format }: KeyPageProps): VNode {
+  const { api, user } = useSession();
+  const polled = useStoredKey(name);
+  /** The revision that the open confirmation is about. Live updates do not change it. */
+  const [deleting, setDeleting] = useState<string | null>(null);
+  const [isDownloading, setDownloading] = useState(false);
+  const [error, setError] = useState<ApiError | null>(null);
+  const { data } = polled;
+  const mayWrite = may(user, 'write', name);
+
+  const onDownload = (): void => {
+    if (isDownloading) return;
+    setError(null);
+    setDownloading(true);
+    downloadKey(api, name)
+      .catch((failure) => setError(toApiError(failure)))
+      .finally(() => setDownloading(false));
+  };
+  const onDelete = async (revision: string): Promise<void> => {
+    setError(null);
+    try {
+      await deleteKey(api, name, revision);
+      navigate(linkToPrefix(folderOf(name)), { replace: true });
+    } catch (failure) {
+      setError(toApiError(failure));
+      polled.refresh();
+    }
+  };
+  const actions = data && (
+    <>
+      <button type="button" aria-disabled={isDownloading} onClick={onDownload}>
+        {isDownloading ? 'Downloading…' : 'Download'}
+      </button>
+      {mayWrite && data.value !== null && (
+        <a class="button" href={linkTo('keys/edit', { key: name })}>
+          Edit
+        </a>
+      )}
+      {mayWrite && (
+        <button type="button" class="danger" onClick={() => setDeleting(data.revision)}>
+          Delete
+        </button>
+      )}
+    </>
+  );
+  return (
+    <Page title="Key" actions={actions}>
+      <Breadcrumbs path={name} />
+      {isConflict(error) ? (
+        data && (
+          <Notice tone="danger">
+            <strong>The key was not deleted, because it has changed.</strong> Check its current value below, and delete
+            it again if you still want to.
+          </Notice>
+        )
+      ) : (
+        <WriteError name={name} error={error} />
+      )}
+      <Live polled={polled}>
+        {(stored) =>
+          stored === null ? (
+            <section class="card">
+              <Empty>
+                This key does not exist. It may have expired or been deleted.{' '}
+                {mayWrite && <a href={linkTo('keys/new', { prefix: name })}>Create it</a>}
+              </Empty>
+            </section>
+          ) : (
+            <ValueCard name={name} format={format} stored={stored} />
+          )
+        }
+      </Live>
+      {deleting !== null && (
+        <Confirm
+          title="Delete this key?"
+          action="Delete key"
+          onConfirm={() => onDelete(deleting)}
+          onClose={() => setDeleting(null)}
+        >
+          <p>
+            <UserText text={shortenKey(name)} /> will be deleted if it still has revision {deleting}. This cannot be
+            undone.
+          </p>
+        </Confirm>
+      )}
+    </Page>
+  );
+}
+
+function ValueCard({ name, format, stored }: KeyPageProps & { readonly stored: StoredKey }): VNode {
+  const { value } = stored;
+  const shown = useMemo(
+    () => (Object.hasOwn(FORMATS, format ?? '') ? (format as Format) : defaultFormat(value)),
+    [format, value],
+  );
+  const tabs = value && (
+    <nav class="tabs" aria-label="Format">
+      {Object.entries(FORMATS).map(([id, label]) => (
+        <a key={id} href={linkTo('keys/key', { key: name, as: id })} aria-current={id === shown ? 'true' : undefined}>
+          {label}
+        </a>
+      ))}
+    </nav>
+  );
+  return (
+    <Card title="Value" actions={tabs}>
+      <KeyFacts stored={stored} />
+      <Value value={value} format={shown} />
+    </Card>
+  );
+}

@@ -1,0 +1,66 @@
+/** Loads one page of the key browser, and the cursors of the pages before and after it. */
+import type { FolderRow, KeyDetails } from '../../json/documents/key-json.ts';
+import type { Api } from '../shared/api.ts';
+import { bytesToText, keyOf, textToBytes } from '../shared/bytes.ts';
+import { parseQuery, withQuery } from '../shared/query.ts';
+import { DELIMITER } from './key-text.ts';
+
+const PAGE_ROWS = 50;
+/** The node shortens the keys in its cursors to the same length. */
+const CURSOR_BYTES_MAX = 1024;
+
+/** A position in a listing, in the parameters of the HTTP API. With `reverse`, the page ends before `after`. */
+export type Cursor = {
+  readonly after?: string | undefined;
+  readonly afterHash?: string | undefined;
+  readonly reverse?: boolean;
+};
+
+export interface Listing {
+  readonly prefix: string;
+  /** True to list all keys with the prefix instead of grouping them into folders. */
+  readonly flat: boolean;
+}
+
+export interface Row {
+  /** The key, or the prefix of a folder. */
+  readonly name: string;
+  /** Null for a folder. */
+  readonly details: KeyDetails | null;
+}
+
+export interface KeyPage {
+  readonly rows: readonly Row[];
+  readonly previous: Cursor | null;
+  readonly next: Cursor | null;
+}
+
+export function cursorOf(query: ReadonlyMap<string, string>): Cursor {
+  return { after: query.get('after'), afterHash: query.get('afterHash'), reverse: query.has('reverse') };
+}
+
+export async function loadPage(api: Api, listing: Listing, cursor: Cursor, signal: AbortSignal): Promise<KeyPage> {
+  const { prefix, flat } = listing;
+  const query = { prefix, delimiter: !flat && DELIMITER, details: true, limit: PAGE_ROWS, ...cursor };
+  const response = await api.request(withQuery('kv', query), { signal });
+  const rows = ((await response.json()) as (KeyDetails | FolderRow)[]).map(toRow);
+  const link = /^<(.*)>/.exec(response.headers.get('Link') ?? '')?.[1];
+  const onward = link === undefined ? null : cursorOf(parseQuery(link).query);
+  const back = rows[0] === undefined ? {} : { ...cursorAt(rows[0].name), reverse: !cursor.reverse };
+  if (!cursor.reverse) return { rows, previous: cursor.after === undefined ? null : back, next: onward };
+  // Paging backwards has reached the start, where this page may be incomplete.
+  if (onward === null) return loadPage(api, listing, {}, signal);
+  return { rows: rows.reverse(), previous: onward, next: back };
+}
+
+function toRow(row: KeyDetails | FolderRow): Row {
+  if ('revision' in row) return { name: keyOf(row), details: row };
+  return { name: row.prefix ?? keyOf({ key64: row.prefix64 ?? '' }), details: null };
+}
+
+/** For a shortened key whose hash matches no key, the node may repeat keys with the same start, but skips none. */
+function cursorAt(name: string): Cursor {
+  const bytes = textToBytes(name);
+  if (bytes.length <= CURSOR_BYTES_MAX) return { after: name };
+  return { after: bytesToText(bytes.subarray(0, CURSOR_BYTES_MAX)), afterHash: 'unknown' };
+}

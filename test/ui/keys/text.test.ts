@@ -1,0 +1,47 @@
+/** The dashboard's conversions of keys and values to text must not alter a byte. */
+import test from 'ava';
+import { escapeKey, parseKey } from '../../../src/ui/keys/key-text.ts';
+import { draftToBytes, formatJson, hexDraft, hexDump, textDraft } from '../../../src/ui/keys/value-text.ts';
+import { bytesToText } from '../../../src/ui/shared/bytes.ts';
+import fc from '../../helpers/fast-check.ts';
+
+const chunk = fc.constantFrom('\r', '\n', '\r\n', '\\', 'n', 'x41', '\0', '\x85', '\xc2\x85', '\xef\xbb\xbf', '\xff');
+const bytes = fc.array(chunk, { maxLength: 6 }).map((chunks) => new Uint8Array(Buffer.from(chunks.join(''), 'latin1')));
+
+test('any key survives an input field', (t) => {
+  fc.assert(
+    fc.property(bytes.map(bytesToText), (key) => {
+      t.notRegex(escapeKey(key), /[\p{Cc}\p{Cs}]/u);
+      t.is(parseKey(escapeKey(key)), key);
+    }),
+  );
+  t.is(parseKey(String.raw`C:\dir\xc3\xa9`), String.raw`C:\diré`);
+});
+
+test('any value survives a textarea, which holds no carriage returns', (t) => {
+  fc.assert(
+    fc.property(bytes, (value) => {
+      const draft = textDraft(value) ?? hexDraft(value);
+      t.false(draft.text.includes('\r'));
+      t.deepEqual(draftToBytes(draft), value);
+    }),
+  );
+  t.deepEqual(textDraft(Buffer.from('a\r\nb')), { format: 'crlf', text: 'a\nb' });
+  for (const text of ['a', 'a b', 'abc', '0x', 'a 00 b']) t.is(draftToBytes({ format: 'hex', text }), null, text);
+});
+
+test('JSON is indented with its numbers, escapes and repeated names unchanged', (t) => {
+  fc.assert(
+    fc.property(fc.jsonValue(), (value) => t.is(formatJson(JSON.stringify(value)), JSON.stringify(value, null, 2))),
+  );
+  t.is(
+    formatJson('{"a":12345678901234567890, "a":1.0E+2,"\\u0041":[]}'),
+    '{\n  "a": 12345678901234567890,\n  "a": 1.0E+2,\n  "\\u0041": []\n}',
+  );
+  t.is(formatJson('{"a":'), null);
+  t.is(formatJson('['.repeat(3000) + ']'.repeat(3000)), null);
+});
+
+test('a hex dump has offsets, bytes and ASCII characters', (t) => {
+  t.regex(hexDump(Buffer.from(`${'a'.repeat(16)}\0b`)), /^00000000 {2}(61 ){16} a{16}\n00000010 {2}00 62 +\.b$/);
+});
