@@ -14,6 +14,7 @@ import fc from '../helpers/fast-check.ts';
 import { type Ask, httpOf, until } from '../helpers/http.ts';
 import { readyNode } from '../helpers/node.ts';
 import { folderFor } from '../helpers/notes.ts';
+import { servingCluster } from '../helpers/process-cluster.ts';
 import { PASSWORD, usersText } from '../helpers/users.ts';
 
 type Row = string | Readonly<Record<string, string>>;
@@ -171,4 +172,26 @@ test('hot keys are summed over the nodes, and one that an older node reports ine
     ],
     unreachable: ['c:1'],
   });
+});
+
+test('folders and details are complete after a failover, and hot keys name the lost node', async (t) => {
+  t.timeout(120_000);
+  const nodes = await servingCluster(t, 24_710);
+  await using client = await nodes.client({ timeoutMs: 30_000 });
+  const names = Array.from({ length: 20 }, (_, index) => `${10 + index}`);
+  await Promise.all(names.flatMap((name) => [name, `${name}/a`, `${name}/b`]).map((key) => client.put(key, 'v')));
+  const ask = httpOf(nodes.addresses[0] as string);
+  const query = 'prefix=&delimiter=/&details&limit=7';
+  await nodes.kill(2);
+  t.true((await ask('GET /hot-keys')).json.unreachable.includes(nodes.addresses[2]));
+  let rows: string[] = [];
+  // A page may fail with 503 while the partitions fail over, but a listing that succeeds must be complete.
+  await until(async () => {
+    rows = await listAll(ask, query).catch(() => []);
+    return rows.length > 0;
+  });
+  t.deepEqual(
+    rows,
+    names.flatMap((name) => [`key ${name}`, `prefix ${name}/`]),
+  );
 });
