@@ -12,6 +12,7 @@ const SUITES: Readonly<Record<string, readonly [program: string, about: string]>
   ],
   micro: ['./micro/micro.ts', 'the hot paths in isolation, and memory per key'],
   http: ['./http.ts', "requests over HTTP, compared with Node's bare server"],
+  dashboard: ['./dashboard.ts', "the dashboard's load times and its CPU cost, with many keys and locks"],
   hot: ['./hot.ts', 'reads of one hot key, with and without copies'],
   size: ['./size.ts', 'idle cost and recovery in clusters of several sizes'],
   bulk: ['./bulk-bench/bulk-bench.ts', 'small requests during an import'],
