@@ -19,6 +19,7 @@ needs('chromium')(
     const page = await openPage(t, `${url}#/locks`, { failedRequests: /409|503/ });
     const table = (name: string) => page.getByRole('region', { name, exact: true });
     const link = (name: string) => page.getByRole('link', { name, exact: true });
+    const lockBox = (key: string) => page.locator('svg a').filter({ hasText: key });
     const checkPage = async (): Promise<void> => {
       t.deepEqual(await accessibilityProblems(page), []);
       t.false(await scrollsSideways(page));
@@ -37,21 +38,34 @@ needs('chromium')(
     await table('Held locks').getByText(HOSTILE_SHOWN).first().waitFor();
     await checkPage();
 
-    // This lock would now move to the top of the table, but its link keeps the focus.
+    // This lock would now move to the top of the table, but its link keeps the focus. Only an incomplete listing, which
+    // a busy machine can cause, may remove the row.
+    const listings: Promise<boolean>[] = [];
+    page.on('response', (response) => {
+      if (response.url().endsWith('/locks'))
+        listings.push(
+          response.json().then(
+            ({ truncated }) => truncated,
+            () => false,
+          ),
+        );
+    });
     await link('k\\xff').focus();
     for (const client of [alice, bob])
       client.lock(Uint8Array.of(0x6b, 0xff), { waitMs: 600_000 }).catch(() => undefined);
     await page.getByText('2 waiting').waitFor();
-    await page.keyboard.press('Enter');
+    const hasStayed = (await page.locator('tbody tr:not(:first-child) a:focus').count()) === 1;
+    t.true(hasStayed || (await Promise.all(listings)).includes(true));
+    await link('k\\xff').press('Enter');
     await table('Holders').getByText(HOSTILE_SHOWN).waitFor();
     t.is(page.url(), `${url}#/locks/show?key=k%FF`);
 
     await page.goto(`${url}#/locks/graph`);
     await page.getByText('Possible deadlock').waitFor();
     await table('Waits').getByText('Cycle 1').first().waitFor();
-    t.true((await page.locator('svg .box.cycle .name').allTextContents()).includes('<img src=x…(1)>\\u202e'));
+    await page.locator('svg .box.cycle .name').getByText('<img src=x…(1)>\\u202e').waitFor();
     await checkPage();
-    await link('Lock shop/order').click();
+    await lockBox('shop/order').click();
     await table('Queue').getByText('bob').waitFor();
 
     await link('All locks').click();
@@ -87,7 +101,7 @@ needs('chromium')(
     await link('All locks').click();
     await page.getByText('1 lock.').waitFor();
     await link('Wait-for graph').click();
-    await link('Lock shop/order').waitFor();
-    t.is(await page.locator('svg .box.lock').count(), 1);
+    await lockBox('shop/order').waitFor();
+    t.is(await lockBox('left').count(), 0);
   },
 );

@@ -92,10 +92,11 @@ function selectWaits(graph: WaitGraph, limit: number): Wait[] {
   return [...graph.cycles, ...rounds].flat().slice(0, limit);
 }
 
-function waitDocument(wait: Wait, { key, keyBytes }: LockInfo, graph: WaitGraph): WaitDocument {
+function waitDocument(wait: Wait, lock: LockInfo, graph: WaitGraph): WaitDocument {
   const { from, to, wanted, held, heldMs, waitedMs } = wait;
   return {
-    ...listedKey(key, keyBytes, KEY_LISTED_BYTES_MAX),
+    ...listedKey(lock.key, lock.keyBytes, KEY_LISTED_BYTES_MAX),
+    kind: kindOf(lock),
     from,
     to: isBlockedByDelay(wait) ? null : to,
     wanted,

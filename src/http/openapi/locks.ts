@@ -5,6 +5,7 @@ const ms = { type: 'number', minimum: 0 };
 const mode = {
   enum: ['null', 'concurrent-read', 'concurrent-write', 'protected-read', 'protected-write', 'exclusive'],
 };
+const kind = { enum: ['lock', 'semaphore', 'leader', 'registration', 'barrier'] };
 const keyName = { key: text, key64: base64 };
 const keyLength = { keyBytes: count, isKeyTruncated: flag };
 const client = { session: text, name: text, flow: count, mode, label: text };
@@ -39,7 +40,7 @@ const loss = object({
 const heldLock = object(
   {
     ...keyLength,
-    kind: { enum: ['lock', 'semaphore', 'leader', 'registration', 'barrier'] },
+    kind,
     partition: count,
     holders: array(holder),
     holderCount: count,
@@ -54,6 +55,7 @@ const owner = object({ id: text, name: text, flow: count });
 const wait = object(
   {
     ...keyLength,
+    kind,
     from: owner,
     to: nullable(owner),
     wanted: mode,

@@ -55,6 +55,7 @@ export interface OwnerDocument {
 
 /** An edge of the wait-for graph. */
 export type WaitDocument = ListedKey & {
+  readonly kind: LockKind;
   readonly from: OwnerDocument;
   /** The holder or the request ahead in the queue, or null if a lock-delay blocks the lock. */
   readonly to: OwnerDocument | null;

@@ -80,7 +80,7 @@ function BoxShape({ box, corner, isInCycle }: { box: Box; corner: Point; isInCyc
   const title = printable(box.title, 'exact');
   const shape = (
     <g class={`box ${kind} ${isInCycle ? 'cycle' : ''}`} transform={`translate(${corner.x} ${corner.y})`}>
-      <title>{title}</title>
+      {href === undefined && <title>{title}</title>}
       <rect width={BOX_WIDTH} height={BOX_HEIGHT} rx={kind === 'lock' ? 4 : BOX_HEIGHT / 2} />
       <svg x="6" width={BOX_WIDTH - 12} height={BOX_HEIGHT} role="presentation">
         <text class="name" x="50%" y="20">
@@ -94,7 +94,8 @@ function BoxShape({ box, corner, isInCycle }: { box: Box; corner: Point; isInCyc
   );
   if (href === undefined) return shape;
   return (
-    <a href={href} aria-label={`Lock ${title}`}>
+    <a href={href}>
+      <title>{title}</title>
       {shape}
     </a>
   );
@@ -127,7 +128,7 @@ function shapesOf(waits: readonly WaitDocument[]): { boxes: Map<string, Box>; ar
   };
   const addWait = (wait: WaitDocument, isInCycle: boolean): void => {
     const title = keyOf(wait);
-    const subtitle = wait.heldMs === null ? 'lock' : `lock · held ${formatDuration(wait.heldMs)}`;
+    const subtitle = wait.heldMs === null ? wait.kind : `${wait.kind} · held ${formatDuration(wait.heldMs)}`;
     const lock = addBox(`lock ${title}`, { kind: 'lock', title, subtitle, href: lockHref(wait) });
     const delay = { kind: 'client', title: 'lock-delay', subtitle: 'the holder was lost' } as const;
     addArrow(addClient(wait.from), lock, 'waits', isInCycle);

@@ -90,7 +90,7 @@ function WaitTable({ waits }: { readonly waits: readonly WaitDocument[] }): VNod
             <th>Client</th>
             <th>Lock</th>
             <th>Wants</th>
-            <th class="number">Waiting for</th>
+            <th class="number">Waited</th>
             <th>Blocked by</th>
             <th>Reason</th>
             <th>Cycle</th>
@@ -105,10 +105,10 @@ function WaitTable({ waits }: { readonly waits: readonly WaitDocument[] }): VNod
               <td>
                 <LockLink lock={wait} />
               </td>
-              <td>{wait.wanted}</td>
+              <td>{modeText(wait, wait.wanted)}</td>
               <td class="number">{formatDuration(wait.waitedMs)}</td>
               <td>{wait.to ? <Owner owner={wait.to} /> : <Badge tone="warning">Lock-delay</Badge>}</td>
-              <td>{wait.held === null ? 'ahead in the queue' : `holds it (${wait.held})`}</td>
+              <td>{wait.held === null ? 'ahead in the queue' : `holds it (${modeText(wait, wait.held)})`}</td>
               <td>
                 {wait.cycle === null ? <span class="hint">–</span> : <Badge tone="danger">Cycle {wait.cycle}</Badge>}
               </td>
@@ -118,6 +118,11 @@ function WaitTable({ waits }: { readonly waits: readonly WaitDocument[] }): VNod
       </Table>
     </Card>
   );
+}
+
+/** A semaphore's permits use the mode concurrent-write, which would mean nothing to its user. */
+function modeText({ kind }: WaitDocument, mode: WaitDocument['wanted']): string {
+  return kind === 'semaphore' && mode === 'concurrent-write' ? 'permits' : mode;
 }
 
 function Owner({ owner: { name, flow } }: { readonly owner: OwnerDocument }): VNode {

@@ -80,7 +80,7 @@ function Holders({ lock, onBreak }: { lock: LockDocument; onBreak: ((target: Bre
         <tbody>
           {lock.holders.map((holder) => (
             <tr key={`${holder.session} ${holder.flow} ${holder.token}`}>
-              <th scope="row">
+              <th scope="row" class="lock-client">
                 <HolderName holder={holder} />
                 <Origin request={holder} />
               </th>
@@ -118,12 +118,12 @@ function Queue({ lock: { waiters, waiterCount } }: { readonly lock: LockDocument
         <p class="hint">No client is waiting for this lock.</p>
       ) : (
         <Table label="Queue">
-          <Headings names={['Position', 'Client', 'Wants', 'Waiting for', 'Label']} />
+          <Headings names={['Position', 'Client', 'Wants', 'Waited', 'Label']} />
           <tbody>
             {waiters.map((waiter, index) => (
               <tr key={index}>
                 <td>{index + 1}</td>
-                <th scope="row">
+                <th scope="row" class="lock-client">
                   <Clipped text={waiter.name} />
                   <Origin request={waiter} />
                 </th>
@@ -155,7 +155,7 @@ function Losses({ state: { losses, lossesKnownMs } }: { readonly state: LockStat
             {losses.map((loss, index) => (
               <tr key={index}>
                 <td>{formatDuration(loss.lostMs)} ago</td>
-                <th scope="row">
+                <th scope="row" class="lock-client">
                   <Clipped text={loss.name} />
                 </th>
                 <td>

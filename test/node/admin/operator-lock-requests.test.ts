@@ -47,6 +47,8 @@ test('requests that are none are refused, and nothing breaks', async (t) => {
     { command: 'locks', from, limit: 1, prefix: { key: 'a', key64: 'YQ==' } },
     { command: 'locks', from, limit: 1, detailed: 'yes' },
     { command: 'locks', from, limit: 1, prefix: [] },
+    { command: 'locks', from, limit: 1, search: 7 },
+    { command: 'locks', from, limit: 1, search: 'x'.repeat(257) },
     { command: 'lock' },
     { command: 'lock', name: 'k' },
     { command: 'lock', name: { key: '' } },
