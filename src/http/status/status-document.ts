@@ -6,6 +6,7 @@ import type {
   NodeDocument,
   NodeReport,
   PartitionCounts,
+  Severity,
   StatusDocument,
   WarningDocument,
 } from '../../json/documents/status-json.ts';
@@ -41,9 +42,10 @@ function healthOf({ control, summary, members }: Survey, warnings: readonly Warn
     return { level: 'starting', summary: 'This node is joining the cluster.', ...unknown };
 
   const { total, writable } = partitionCounts(summary, members);
-  const has = (severity: string): boolean => warnings.some((one) => one.severity === severity);
-  const level = writable < total || has('critical') ? 'critical' : has('warning') ? 'degraded' : 'healthy';
+  const has = (severity: Severity): boolean => warnings.some((one) => one.severity === severity);
   const up = members.filter(({ state }) => state === 'up').length;
+  const level =
+    writable < total || has('critical') ? 'critical' : up < members.length || has('warning') ? 'degraded' : 'healthy';
   const facts = `${shareText(up, members.length, 'node')} ${members.length === 1 || up === 1 ? 'is' : 'are'} up and ${shareText(writable, total, 'partition')} ${writable === 1 ? 'accepts' : 'accept'} writes`;
   if (control.leader === '') return { level, summary: `${facts}; a commander is being elected.`, ...unknown };
 

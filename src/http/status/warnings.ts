@@ -37,8 +37,8 @@ export function warningsOf(survey: Survey): WarningDocument[] {
   const { summary, members } = survey;
   const found = [
     ...membershipWarnings(survey),
-    ...(summary === null ? [] : partitionWarnings(summary)),
     ...members.flatMap((member) => nodeWarnings(member, survey)),
+    ...(summary === null ? [] : partitionWarnings(summary)),
     ...(summary === null ? [] : setupWarnings(summary, members)),
   ];
   return SEVERITY_ORDER.flatMap((severity) => found.filter((one) => one.severity === severity));
@@ -113,7 +113,11 @@ function partitionWarnings(summary: ClusterSummary): WarningDocument[] {
 function nodeWarnings({ address, state, facts }: SurveyedMember, survey: Survey): WarningDocument[] {
   if (state === 'down' || state === 'unreachable') {
     const message = state === 'down' ? `${address} is down.` : `${address} is unreachable from ${survey.address}.`;
-    const action = `Check its process and network, and restart it. If it is permanently lost, run \`keyval cluster remove ${address} --lost\`.`;
+    const restart = 'Check its process and network, and restart it.';
+    const canRemove = state === 'down' && survey.control.leader !== '';
+    const action = canRemove
+      ? `${restart} If it is permanently lost, run \`keyval cluster remove ${address} --lost\`.`
+      : restart;
     return [warning('node-down', address, message, action)];
   }
   if (facts === null) {

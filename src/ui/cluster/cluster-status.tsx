@@ -22,7 +22,7 @@ export function StatusProvider({ children }: { readonly children: ComponentChild
   const history = useRef(NO_HISTORY);
   const polled = usePoll('status', RELOAD_MS, async (signal) => {
     const status = await api.json<StatusDocument>('status', { signal, timeoutMs: TIMEOUT_MS });
-    history.current = extendHistory(history.current, status.nodes, Date.now());
+    history.current = extendHistory(history.current, status, Date.now());
     return { status, samples: history.current.samples };
   });
   return <StatusContext.Provider value={polled}>{children}</StatusContext.Provider>;

@@ -8,6 +8,7 @@ import type { Route } from '../shared/route.ts';
 import { HealthBadge } from './badges.tsx';
 import { Charts } from './charts.tsx';
 import { type ClusterState, useClusterStatus } from './cluster-status.tsx';
+import { hasAllPrimaries } from './history.ts';
 import { NodeTable } from './node-table.tsx';
 import { PartitionMap } from './partition-map.tsx';
 
@@ -42,14 +43,9 @@ export function ClusterView({ route }: { readonly route: Route }): VNode {
   );
 }
 
-function Figures({ status: { nodes, partitions, isMapOutdated }, samples }: ClusterState): VNode | null {
+function Figures({ status: { nodes, partitions }, samples }: ClusterState): VNode | null {
   if (partitions === null) return null;
-  // Only primaries count keys and locks, so a total is incomplete while one of them does not report.
-  const reported = nodes.reduce(
-    (sum, node) => sum + (node.report && node.state !== 'joining' ? node.partitions.primary : 0),
-    0,
-  );
-  const atLeast = reported < partitions.total || isMapOutdated ? '≥ ' : '';
+  const atLeast = hasAllPrimaries({ nodes, partitions }) ? '' : '≥ ';
   const total = (of: (report: NodeReport) => number): string =>
     atLeast + formatCount(nodes.reduce((sum, { report }) => sum + (report === null ? 0 : of(report)), 0));
   const { reads, writes = 0, lockRequests = 0 } = samples.at(-1) ?? {};
@@ -74,7 +70,7 @@ function Figures({ status: { nodes, partitions, isMapOutdated }, samples }: Clus
 
 function Warnings({ warnings }: { readonly warnings: readonly WarningDocument[] }): VNode {
   return (
-    <Card title="Warnings">
+    <Card title={warnings.every(({ severity }) => severity === 'info') ? 'Notes' : 'Warnings'}>
       <ul class="warnings">
         {warnings.map(({ severity, message, action }) => (
           <li key={message}>

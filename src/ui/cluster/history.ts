@@ -1,5 +1,5 @@
 /** Turns the nodes' cumulative counters into the rates and percentiles that the charts show. */
-import type { NodeDocument, NodeReport } from '../../json/documents/status-json.ts';
+import type { NodeReport, StatusDocument } from '../../json/documents/status-json.ts';
 import type { CounterFacts, HistogramFacts } from '../../protocol/node-facts.ts';
 
 export const HISTORY_MS: number = 5 * 60_000;
@@ -27,6 +27,8 @@ export interface History {
   readonly reports: ReadonlyMap<string, NodeReport>;
 }
 
+type Status = Pick<StatusDocument, 'nodes' | 'partitions'>;
+
 interface Interval {
   readonly seconds: number;
   readonly before: CounterFacts;
@@ -39,9 +41,9 @@ export const NO_HISTORY: History = { samples: [], reports: new Map() };
  * Returns `history` with a sample for the reports that arrived at `atMs`. Each node is compared with its own previous
  * report on its own clock, so a node that restarts, disappears or returns causes no spike.
  */
-export function extendHistory(history: History, nodes: readonly NodeDocument[], atMs: number): History {
+export function extendHistory(history: History, status: Status, atMs: number): History {
   const reports = new Map(
-    nodes.flatMap(({ address, report }) => (report === null ? [] : [[address, report] as const])),
+    status.nodes.flatMap(({ address, report }) => (report === null ? [] : [[address, report] as const])),
   );
   const isRepeated = [...reports].some(([address, { incarnation, uptimeMs }]) => {
     const previous = history.reports.get(address);
@@ -54,6 +56,7 @@ export function extendHistory(history: History, nodes: readonly NodeDocument[], 
     sumOf(intervals, ({ before, after, seconds }) => (after[name] - before[name]) / seconds);
   const latency = mergeDifferences(intervals, 'latency');
   const waits = mergeDifferences(intervals, 'lockWaits');
+  const counted = hasAllPrimaries(status) ? [...reports.values()] : [];
   const sample: Sample = {
     atMs,
     reads: rate('reads'),
@@ -64,14 +67,20 @@ export function extendHistory(history: History, nodes: readonly NodeDocument[], 
     latencyP99: percentile(latency, 0.99),
     waitP50: percentile(waits, 0.5),
     waitP99: percentile(waits, 0.99),
-    locks: sumOf([...reports.values()], ({ locks }) => locks),
-    waiters: sumOf([...reports.values()], ({ waiters }) => waiters),
+    locks: sumOf(counted, ({ locks }) => locks),
+    waiters: sumOf(counted, ({ waiters }) => waiters),
   };
   // The second condition keeps the samples in order if the browser's clock is set back.
   const retained = history.samples.filter((old) => old.atMs >= atMs - HISTORY_MS && old.atMs < atMs);
   const lastMs = retained.at(-1)?.atMs ?? atMs;
   const gap = atMs - lastMs > GAP_MS ? [{ atMs: lastMs + 1 }] : [];
   return { samples: [...retained, ...gap, sample], reports };
+}
+
+/** Returns true if every partition's primary has reported. Otherwise the totals of keys and locks are incomplete. */
+export function hasAllPrimaries({ nodes, partitions }: Status): boolean {
+  const reporting = nodes.filter(({ report, state }) => report !== null && state !== 'joining');
+  return sumOf(reporting, (node) => node.partitions.primary) === partitions?.total;
 }
 
 function intervalOf(previous: NodeReport | undefined, current: NodeReport): Interval | null {

@@ -115,7 +115,7 @@ function Grid({ page, status }: { readonly page: MapPage; readonly status: Statu
   const nodes = status.nodes.filter(({ address, role }) => hosts.has(address) || (showsAll && role === 'data'));
   const labelStep = partitions.length > 32 || (partitions.at(-1)?.partition ?? 0) > 99 ? 4 : 1;
   return (
-    <div class={status.isMapOutdated ? 'partition-map stale' : 'partition-map'}>
+    <div class={`partition-map ${labelStep === 1 ? 'few' : ''} ${status.isMapOutdated ? 'stale' : ''}`}>
       <Table label="Partition map">
         <thead>
           <tr>

@@ -53,7 +53,8 @@ export function createPlot(spec: ChartSpec, parent: HTMLElement, onPoint: (index
     axes: [
       {
         ...axis,
-        size: 24,
+        size: 28,
+        gap: 10,
         space: 90,
         grid: { show: false },
         values: (_, times) => times.map((ms) => clock.format(ms)),
@@ -64,7 +65,8 @@ export function createPlot(spec: ChartSpec, parent: HTMLElement, onPoint: (index
         values: (_, values) => values.map((value) => (isDuration ? spec.format(value) : compact.format(value))),
       },
     ],
-    series: [{}, ...lines],
+    // The first series is drawn last, so that it covers the others where they coincide.
+    series: [{}, ...lines.toReversed()],
     hooks: { setCursor: [({ cursor }) => onPoint(cursor.idx ?? null)] },
   };
   return new uPlot(options, plotData(spec, []), parent);
@@ -78,6 +80,6 @@ function timeRange(times: ArrayLike<number>): [number, number] {
 export function plotData({ series }: ChartSpec, samples: readonly Sample[]): uPlot.AlignedData {
   return [
     samples.map(({ atMs }) => atMs),
-    ...series.map(({ metric }) => samples.map((sample) => sample[metric] ?? null)),
+    ...series.toReversed().map(({ metric }) => samples.map((sample) => sample[metric] ?? null)),
   ];
 }

@@ -22,7 +22,7 @@ export function HeaderHealth(): VNode | null {
   );
 }
 
-/** Shows a banner above a view, and greys the view out, while the serving node is unreachable or has no majority. */
+/** Shows a banner above a view while the serving node has no majority or is unreachable, which also greys the view out. */
 export function StaleGuard({ children }: { readonly children: ComponentChildren }): VNode {
   const { data, error, isStale, loadedAtMs } = useClusterStatus();
   const status = data?.status;

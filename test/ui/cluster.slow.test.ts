@@ -1,0 +1,74 @@
+/** The Cluster view and the stale banner in a real browser, while nodes die and return. */
+import type { Locator } from 'playwright-core';
+import { needs } from '../helpers/needs.ts';
+import { keepingCluster } from '../helpers/process-cluster.ts';
+import { secretFile } from '../helpers/secret-file.ts';
+import { accessibilityProblems, logIn, openPage, scrollsSideways } from './support/browser.ts';
+import { SECRET } from './support/cluster.ts';
+
+const PORT = 24_630;
+
+needs('chromium')('the page shows a failover, a lost majority, and the death and return of its own node', async (t) => {
+  t.timeout(180_000);
+  const nodes = await keepingCluster(t, PORT, '--secret-file', secretFile(t, SECRET), '--partitions', '128');
+  const client = await nodes.client({ secret: SECRET });
+  t.teardown(() => client.close());
+  await client.put('key', 'value');
+  const [partition] = await client.admin().partitions();
+  const victim = nodes.addresses.indexOf(partition?.target[0] as string);
+  const [serving, other] = [(victim + 1) % 3, (victim + 2) % 3];
+  const page = await openPage(t, `http://${nodes.addresses[serving]}/ui/`, { failedRequests: /net::ERR_|503/ });
+  await logIn(page, '', SECRET);
+
+  const region = (name: string): Locator => page.getByRole('region', { name, exact: true });
+  const row = (name: string, index: number): Locator =>
+    region(name)
+      .getByRole('row')
+      .filter({ hasText: nodes.addresses[index] as string });
+  const badge = (text: string): Locator => page.getByRole('banner').getByText(text, { exact: true });
+  const banner = (text: string): Locator => page.getByRole('alert').filter({ hasText: text });
+  await region('Health').getByText('can lose 1 node and stay available').waitFor();
+  await row('Partition map', victim)
+    .getByRole('img', { name: /^primary/ })
+    .first()
+    .waitFor();
+  await page.getByRole('img', { name: /^Chart of requests per second\. Highest values: Reads/ }).waitFor();
+
+  await nodes.kill(victim);
+  await row('Partition map', victim).getByRole('img', { name: 'missing, changed recently' }).first().waitFor();
+  await row('Nodes', victim).getByText('down', { exact: true }).waitFor();
+  await region('Partition map')
+    .getByRole('img', { name: /^primary/ })
+    .nth(63)
+    .waitFor();
+  t.is(
+    await row('Partition map', victim)
+      .getByRole('img', { name: /^missing/ })
+      .count(),
+    64,
+  );
+  await page.getByText(`${nodes.addresses[victim]} is down.`).waitFor();
+  await badge('Degraded').waitFor();
+  await page.getByRole('button', { name: 'Next' }).press('Enter');
+  await page.getByText('65–128 of 128').waitFor();
+  t.deepEqual(await accessibilityProblems(page), []);
+
+  await nodes.kill(other);
+  await banner('has lost its majority').waitFor();
+  await page.getByText('Outdated', { exact: true }).waitFor();
+
+  await nodes.kill(serving);
+  await banner('The data below is stale').waitFor();
+  await badge('Unknown').waitFor();
+  await page.emulateMedia({ colorScheme: 'dark' });
+  await page.setViewportSize({ width: 375, height: 700 });
+  t.deepEqual(await accessibilityProblems(page), []);
+  t.false(await scrollsSideways(page));
+  await page.getByRole('link', { name: 'Locks', exact: true }).click();
+  await banner('The data below is stale').locator(`a[href="http://${nodes.addresses[other]}/ui/#/locks"]`).waitFor();
+  await page.getByRole('link', { name: 'Cluster', exact: true }).click();
+
+  for (const index of [victim, serving, other]) nodes.launch(index);
+  await page.getByText('3 of 3', { exact: true }).waitFor();
+  await banner('The data below').waitFor({ state: 'detached' });
+});
