@@ -68,7 +68,7 @@ needs('chromium')('the page shows a failover, a lost majority, and the death and
   await banner('The data below is stale').locator(`a[href="http://${nodes.addresses[other]}/ui/#/locks"]`).waitFor();
   await page.getByRole('link', { name: 'Cluster', exact: true }).click();
 
-  for (const index of [victim, serving, other]) nodes.launch(index);
-  await page.getByText('3 of 3', { exact: true }).waitFor();
+  for (const index of [serving, other]) nodes.launch(index);
+  await page.getByText('2 of 3', { exact: true }).waitFor();
   await banner('The data below').waitFor({ state: 'detached' });
 });

@@ -2,7 +2,6 @@
 import { KeyvalError } from '../../errors.ts';
 import type { StatusDocument } from '../../json/documents/status-json.ts';
 import { partitionsDocument } from '../../node/admin/partitions-document.ts';
-import type { Node } from '../../node/node.ts';
 import type { Call } from '../call.ts';
 import { DEFAULT_LIMIT, LIMIT_MAX } from '../paging.ts';
 import { answerJson } from '../responses.ts';
@@ -12,29 +11,9 @@ import { surveyCluster } from './survey.ts';
 /** How long callers share one status document after it was built. */
 const SHARED_MS = 500;
 
-interface SharedStatus {
-  readonly document: Promise<StatusDocument>;
-  expiresAtMs: number;
-}
-
-const sharedStatus: WeakMap<Node, SharedStatus> = new WeakMap();
-
 export async function getStatus({ exchange, node, clients }: Call): Promise<void> {
-  const { clock } = node.context.ports;
-  let shared = sharedStatus.get(node);
-  if (shared === undefined || clock.monotonicMs() >= shared.expiresAtMs) {
-    const started: SharedStatus = {
-      expiresAtMs: Number.POSITIVE_INFINITY,
-      document: surveyCluster(node, clients)
-        .then(statusDocument)
-        .finally(() => {
-          started.expiresAtMs = clock.monotonicMs() + SHARED_MS;
-        }),
-    };
-    sharedStatus.set(node, started);
-    shared = started;
-  }
-  answerJson(exchange, 200, await shared.document);
+  const read = (): Promise<StatusDocument> => surveyCluster(node, clients).then(statusDocument);
+  answerJson(exchange, 200, await clients.statusReads.share('status', read, () => SHARED_MS));
 }
 
 export function getPartitions({ exchange, node, query }: Call): void {
