@@ -90,6 +90,7 @@ test.serial('a restricted user follows a cluster from healthy to a frozen member
       partitions?.underReplicated === 32 &&
       !isMapOutdated,
   );
+  t.regex(frozen.health.summary, /cannot lose another node and stay available/);
   t.is(frozen.health.canLoseAndStayAvailable, 0);
   t.is(frozen.nodes.find(({ address }) => address === third)?.report, null);
   t.true(frozen.warnings.some(({ code, node }) => code === 'node-down' && node === third));

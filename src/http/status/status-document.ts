@@ -55,10 +55,16 @@ function healthOf({ control, summary, members }: Survey, warnings: readonly Warn
   const canLose = Math.max(0, summary.canLose - unrecorded);
   return {
     level,
-    summary: `${facts}; the cluster ${canLoseText({ canLose, goesOnWithout })}.`,
+    summary: `${facts}; the cluster ${toleranceText(goesOnWithout, canLose, up < members.length)}.`,
     canLoseAndStayAvailable: goesOnWithout,
     canLoseWithoutDataLoss: canLose,
   };
+}
+
+function toleranceText(goesOnWithout: number, canLose: number, hasLostNodes: boolean): string {
+  if (goesOnWithout > 0) return canLoseText({ canLose, goesOnWithout });
+  const text = `cannot lose ${hasLostNodes ? 'another' : 'a'} node and stay available`;
+  return canLose === 0 ? text : `${text}, but can lose ${canLose} without losing a key`;
 }
 
 function shareText(count: number, total: number, noun: string): string {
