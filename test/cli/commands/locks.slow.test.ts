@@ -42,6 +42,7 @@ test.serial('ls and show: who holds, in which mode, with what label, who waits',
   const run = await holding(t, 'seen', '--mode', 'read', '--label', 'the report', '--delay', '2s');
   const waiting = client.lock('seen', { label: 'impatient' });
   await untilWaiting('seen');
+  t.regex((await locks(t, 'ls', '--search', 'IMPATIENT')).stdout, /^KEY .*\nseen .*\n$/);
   const { code, stdout } = await locks(t, 'ls', '--prefix', 'se');
   t.is(code, 0);
   t.regex(

@@ -122,6 +122,7 @@ function queriedLocks(): Uint8Array[] {
   const from = { partition: partitionOf(key, PARTITIONS), slot: 0 };
   const queries: LockRequest[] = [
     { command: 'locks', from, limit: LOCKS_LISTED_MAX, prefix: { key: '{k}/' }, detailed: true },
+    { command: 'locks', from, limit: LOCKS_LISTED_MAX, search: 'K' },
     { command: 'lock', name: { key }, page: { list: 'waiters' } },
   ];
   return [
