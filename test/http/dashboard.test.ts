@@ -22,9 +22,6 @@ const OTHER = 'https://other.example';
 const SECRET = 'swordfish';
 const shared = new FileNode();
 
-// The first request bundles the dashboard, which blocks the thread in which the nodes of the other tests run.
-test.before(() => import('../../src/io/http/ui-files.ts'));
-
 test('only a browser is redirected from /, and the redirects are relative', async (t) => {
   const ask = httpOf((await startedNode(t, { secret: SECRET })).address);
   t.like(await ask('GET /', '', BROWSER), { status: 302, headers: { location: 'ui/', 'cache-control': 'no-store' } });

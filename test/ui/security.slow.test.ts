@@ -13,9 +13,6 @@ import { logIn, openPage, WAIT_MS } from './support/browser.ts';
 
 const test = needs('chromium').serial;
 
-// Bundling the dashboard blocks this thread, so it is done before a node runs in it.
-await import('../../src/io/http/ui-files.ts');
-
 test('a page of another origin can link to the dashboard, but neither frame it nor write', async (t) => {
   // This node needs no login, so only the origin check protects it.
   const node = await readyNode(t);

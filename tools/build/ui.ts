@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { basename, extname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { gzipSync } from 'node:zlib';
-import { buildSync } from 'esbuild';
+import { type BuildOptions, build, buildSync, type OutputFile } from 'esbuild';
 import type { UiFiles } from '../../src/io/http/ui-files.ts';
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
@@ -21,9 +21,18 @@ export function uiLicences(root: string): string[] {
   return LIBRARIES.map((name) => `${name}\n${readFileSync(join(root, 'node_modules', name, 'LICENSE'), 'utf8')}`);
 }
 
-export function bundleUi(root: string = ROOT): UiFiles {
+export function bundleUi(root: string): UiFiles {
+  return toUiFiles(buildSync(optionsOf(root)).outputFiles);
+}
+
+/** Bundles without blocking the thread, so that a running node keeps sending heartbeats and is not failed over. */
+export async function bundleUiAsync(): Promise<UiFiles> {
+  return toUiFiles((await build(optionsOf(ROOT))).outputFiles);
+}
+
+function optionsOf(root: string): BuildOptions & { write: false } {
   const licences = uiLicences(root).map((licence) => `/*! ${licence}*/`);
-  const { outputFiles } = buildSync({
+  return {
     absWorkingDir: join(root, 'src/ui'),
     entryPoints: ['index.html', 'icon.svg', 'app.tsx', 'app.css'],
     loader: { '.html': 'copy', '.svg': 'copy' },
@@ -35,7 +44,10 @@ export function bundleUi(root: string = ROOT): UiFiles {
     target: 'es2024',
     footer: { js: licences.join('\n') },
     logLevel: 'silent',
-  });
+  };
+}
+
+function toUiFiles(outputFiles: readonly OutputFile[]): UiFiles {
   return outputFiles.map(({ path, contents }) => ({
     name: basename(path),
     type: TYPES[extname(path)] as string,

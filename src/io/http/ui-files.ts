@@ -13,6 +13,6 @@ export type UiFiles = readonly {
   readonly gzip64: string;
 }[];
 
-const { bundleUi } = await import(new URL('../../../tools/build/ui.ts', import.meta.url).href);
+const { bundleUiAsync } = await import(new URL('../../../tools/build/ui.ts', import.meta.url).href);
 
-export const uiFiles: UiFiles = bundleUi();
+export const uiFiles: UiFiles = await bundleUiAsync();
