@@ -95,3 +95,23 @@ export async function until(holds: () => boolean | Promise<boolean>): Promise<vo
   for (const endMs = performance.now() + 30_000; !(await holds()); await delay(10))
     assert(performance.now() < endMs, `never came true: ${holds}`);
 }
+
+/**
+ * Repeats `GET path` until `holds` accepts the JSON response, and returns it. On a busy machine a node can time out, so
+ * a 503 and a lock listing with silent partitions are repeated too. Any other error fails the test.
+ */
+export async function jsonWhen<T = Json>(
+  ask: Ask,
+  path: string,
+  holds: (json: T) => boolean | Promise<boolean> = () => true,
+): Promise<T> {
+  let json: Json;
+  await until(async () => {
+    const answer = await ask(`GET ${path}`);
+    if (answer.status === 503) return false;
+    assert.equal(answer.status, 200, `GET ${path}: ${answer.text}`);
+    json = answer.json;
+    return !json.silentPartitions && holds(json);
+  });
+  return json;
+}

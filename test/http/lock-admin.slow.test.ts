@@ -2,7 +2,7 @@
 import test, { type ExecutionContext } from 'ava';
 import type { Client } from '../../src/index.ts';
 import type { LockDocument, LockListDocument, WaitGraphDocument } from '../../src/json/documents/lock-json.ts';
-import { type Answer, type Ask, httpOf, until } from '../helpers/http.ts';
+import { type Ask, httpOf, jsonWhen, until } from '../helpers/http.ts';
 import { PASSWORD } from '../helpers/users.ts';
 import { dashboardCluster } from '../ui/support/cluster.ts';
 import { queueFor } from '../ui/support/locks.ts';
@@ -14,19 +14,11 @@ const FORBIDDEN = { status: 403, json: { code: 'KV_FORBIDDEN' } };
 async function start(t: ExecutionContext, port: number) {
   const { nodes, connect } = await dashboardCluster(t, port, '--partitions', '8');
   const as = (user: string): Ask => httpOf(nodes.addresses[0] as string, { auth: `${user}:${PASSWORD}` });
-  const named = (name: string): Promise<Client> => connect({ name, leaseMs: 60_000, timeoutMs: 30_000 });
+  const named = (name: string): Promise<Client> => connect({ name });
   return { nodes, named, ops: as('ops'), shop: as('shop') };
 }
 
-/** Repeats a read until no node has timed out, which can happen on a busy machine, and `holds` accepts the result. */
-async function read<T = LockListDocument>(ask: Ask, path: string, holds = (_: T): boolean => true): Promise<T> {
-  let answer: Answer | undefined;
-  await until(async () => {
-    answer = await ask(`GET ${path}`);
-    return answer.status === 200 && !answer.json.silentPartitions && holds(answer.json);
-  });
-  return answer?.json;
-}
+const read = jsonWhen<LockListDocument>;
 
 function keysOf({ locks }: LockListDocument): string[] {
   return locks.map((lock) => ('key' in lock ? lock.key : lock.key64)).sort();
@@ -105,7 +97,7 @@ test.serial('the graph lists cycles first, and listings survive a frozen and a d
   await queueFor(alice, 'bulk/0');
   await Promise.all([alice.lock('a'), bob.lock('b')]);
   await Promise.all([queueFor(alice, 'b'), queueFor(bob, 'a')]);
-  const graph = await read<WaitGraphDocument>(ops, '/locks/graph?limit=2');
+  const graph = await jsonWhen<WaitGraphDocument>(ops, '/locks/graph?limit=2');
   t.like(graph, { waitCount: 3, cycleCount: 1, cycles: [{ length: 2, isCertain: false }], isComplete: true });
   t.deepEqual(graph.waits.map(({ from, to, cycle }) => `${from.name} ${to?.name} ${cycle}`).sort(), [
     'Alice Bob 1',

@@ -4,14 +4,14 @@ import { needs } from '../helpers/needs.ts';
 import { keepingCluster } from '../helpers/process-cluster.ts';
 import { secretFile } from '../helpers/secret-file.ts';
 import { accessibilityProblems, logIn, openPage, scrollsSideways } from './support/browser.ts';
-import { SECRET } from './support/cluster.ts';
+import { PATIENT, SECRET } from './support/cluster.ts';
 
 const PORT = 24_630;
 
 needs('chromium')('the page shows a failover, a lost majority, and the death and return of its own node', async (t) => {
   t.timeout(180_000);
   const nodes = await keepingCluster(t, PORT, '--secret-file', secretFile(t, SECRET), '--partitions', '128');
-  const client = await nodes.client({ secret: SECRET });
+  const client = await nodes.client({ ...PATIENT, secret: SECRET });
   t.teardown(() => client.close());
   await client.put('key', 'value');
   const [partition] = await client.admin().partitions();
@@ -37,16 +37,14 @@ needs('chromium')('the page shows a failover, a lost majority, and the death and
   await nodes.kill(victim);
   await row('Partition map', victim).getByRole('img', { name: 'missing, changed recently' }).first().waitFor();
   await row('Nodes', victim).getByText('down', { exact: true }).waitFor();
+  // The map is loaded separately from the node table, and can show a failover that is only partly done.
+  const missing = row('Partition map', victim).getByRole('img', { name: /^missing/ });
+  await missing.nth(63).waitFor();
   await region('Partition map')
     .getByRole('img', { name: /^primary/ })
     .nth(63)
     .waitFor();
-  t.is(
-    await row('Partition map', victim)
-      .getByRole('img', { name: /^missing/ })
-      .count(),
-    64,
-  );
+  t.is(await missing.count(), 64);
   await page.getByText(`${nodes.addresses[victim]} is down.`).waitFor();
   await badge('Degraded').waitFor();
   await page.getByRole('button', { name: 'Next' }).press('Enter');

@@ -45,7 +45,7 @@ async function checkLayout({ t, page }: Scene): Promise<void> {
 
 needs('chromium')('users browse, create, edit and delete keys', async (t) => {
   const { url, nodes, connect } = await dashboardCluster(t, PORT, '--hot-copy', '5s');
-  const client = await connect({ timeoutMs: 30_000 });
+  const client = await connect();
   const ask = httpOf(nodes.addresses[0] as string, { auth: `:${SECRET}` });
   const page = await openPage(t, `${url}#/keys`, { failedRequests: /404|412/, viewport: { width: 375, height: 800 } });
   const scene = { t, page, client, ask };
@@ -55,7 +55,7 @@ needs('chromium')('users browse, create, edit and delete keys', async (t) => {
   await deleteKeys(scene);
   await openUnusualKeys(scene);
   await openLargeValue(scene);
-  await actAsShop(scene, await connect({ nearCache: true, timeoutMs: 30_000 }));
+  await actAsShop(scene, await connect({ nearCache: true }));
 });
 
 async function browse(scene: Scene): Promise<void> {

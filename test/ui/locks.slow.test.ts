@@ -13,7 +13,7 @@ needs('chromium')(
   'an operator finds, inspects and breaks a lock, and a restricted user sees only its own',
   async (t) => {
     const { url, connect } = await dashboardCluster(t, PORT, '--partitions', '8');
-    const named = (name: string) => connect({ name, leaseMs: 60_000, timeoutMs: 30_000 });
+    const named = (name: string) => connect({ name });
     const [alice, bob, hostile] = await Promise.all([named('alice'), named('bob'), named(HOSTILE)]);
     // A late confirmation gets 409. On a busy machine, the query for one lock can get 503, and the page repeats it.
     const page = await openPage(t, `${url}#/locks`, { failedRequests: /409|503/ });
@@ -70,8 +70,8 @@ needs('chromium')(
 
     await link('All locks').click();
     await page.getByRole('searchbox').fill('CHECKOUT');
+    await page.waitForURL(`${url}#/locks?search=CHECKOUT`);
     await page.getByText('1 lock.').waitFor();
-    t.is(page.url(), `${url}#/locks?search=CHECKOUT`);
     await link('shop/order').click();
     await page.getByRole('button', { name: 'Break…' }).click();
     const dialog = page.getByRole('dialog');

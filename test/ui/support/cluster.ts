@@ -9,6 +9,9 @@ import { usersText } from '../../helpers/users.ts';
 
 export const SECRET = 'the secret of the dashboard tests';
 
+/** Client options with which no request times out and no lease expires on a busy machine. */
+export const PATIENT = { timeoutMs: 30_000, connectTimeoutMs: 30_000, leaseMs: 60_000 } as const;
+
 /** All users have the password `PASSWORD` of helpers/users.ts. */
 const USERS = [
   { name: 'ops', read: [''], write: [''], lock: [''], admin: [''] },
@@ -35,7 +38,7 @@ export async function dashboardCluster(
   writeFileSync(users, usersText(USERS));
   const nodes = await servingCluster(t, port, { args: ['--secret-file', secret, '--users', users, ...args] });
   const connect = async (options: ConnectOptions = {}): Promise<Client> => {
-    const client = await nodes.client({ secret: SECRET, ...options });
+    const client = await nodes.client({ ...PATIENT, secret: SECRET, ...options });
     t.teardown(() => client.close());
     return client;
   };
