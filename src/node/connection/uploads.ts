@@ -78,7 +78,10 @@ export class Uploads {
       );
     }
     if (!this.#reserve(total))
-      throw new KeyvalError('KV_OUT_OF_MEMORY', `not enough memory for a value of ${total} bytes`);
+      throw new KeyvalError(
+        'KV_OUT_OF_MEMORY',
+        `not enough memory for a value of ${total} bytes; delete keys or raise --max-memory`,
+      );
     const upload = { value: new Uint8Array(total), received: 0, receivedBefore: -1, idleSinceMs: 0 };
     this.#uploads.set(number, upload);
     this.#bytes += total;
