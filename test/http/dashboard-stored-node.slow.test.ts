@@ -29,7 +29,8 @@ test('the routes work over TLS after a restart from the store, and while the nod
   const node = await readyNode(t, options);
   await using holder = await node.client(PATIENT);
   await using waiter = await node.client(PATIENT);
-  const agent = new Agent({ ca: readFileSync(certificates.options.tlsCa) });
+  const agent = new Agent({ ca: readFileSync(certificates.options.tlsCa), keepAlive: true });
+  t.teardown(() => agent.destroy());
   const ask = httpOf(node.address, { auth: `:${SECRET}`, protocol: 'https:', agent });
   const statusWhen = (holds: (status: StatusDocument) => boolean) => jsonWhen(ask, '/status', holds);
   const listing = '/kv?prefix=app/&delimiter=/&details';
