@@ -1,25 +1,44 @@
 /** Defines which locks a search finds (L14). Primaries apply it, and clients apply it to the replies of older nodes. */
+import { printable } from '../base/printable.ts';
+import { bytesToText } from '../base/raw-text.ts';
 
 /** The maximum length of a search text, in UTF-16 code units. */
 export const SEARCH_LENGTH_MAX = 256;
 
+/** Escaping calls a function for every unsafe character, so it is much slower than a plain comparison. */
+const ESCAPING_COST = 16;
+
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true });
 
-/** A case-insensitive search for a substring of a lock's key, or of the name or label of a holder or waiter. */
+/**
+ * A case-insensitive search for a substring of a lock's key, or of the name or label of a holder or waiter. A search text
+ * with a backslash also matches the escaped form in which these are displayed.
+ */
 export class LockSearch {
   readonly #wanted: string;
+  readonly #hasBackslash: boolean;
 
   constructor(text: string) {
     this.#wanted = foldCase(text);
+    this.#hasBackslash = text.includes('\\');
+  }
+
+  /** The work per searched byte, relative to a search without a backslash. */
+  get costPerByte(): number {
+    return this.#hasBackslash ? ESCAPING_COST : 1;
   }
 
   isInText(text: string): boolean {
-    return foldCase(text).includes(this.#wanted);
+    return this.#matches(text) || (this.#hasBackslash && this.#matches(printable(text, 'exact')));
   }
 
-  /** Searches the parts of a key that are valid UTF-8. */
+  /** Bytes that are not valid UTF-8 can be found by their escapes. */
   isInKey(key: Uint8Array): boolean {
-    return this.isInText(decoder.decode(key));
+    return this.isInText(this.#hasBackslash ? bytesToText(key) : decoder.decode(key));
+  }
+
+  #matches(text: string): boolean {
+    return foldCase(text).includes(this.#wanted);
   }
 }
 

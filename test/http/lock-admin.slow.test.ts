@@ -47,6 +47,7 @@ test.serial('locks are listed, searched, shown and broken within the permissions
   for (const search of ['P/ORD', 'checkOUT', 'bob'])
     t.deepEqual(keysOf(await read(ops, `/locks?search=${search}`)), ['shop/order']);
   t.deepEqual(keysOf(await read(ops, '/locks?search=bulk/1099&limit=1')), ['bulk/1099']);
+  t.deepEqual(keysOf(await read(ops, '/locks?search=%5Cxffk')), ['/2s=']);
   const found = await read(ops, '/locks?search=%3Cimg');
   t.deepEqual(keysOf(found), ['/2s=', HTML, 'x'.repeat(1024)]);
   t.deepEqual(

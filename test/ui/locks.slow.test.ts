@@ -1,4 +1,5 @@
 /** The Locks views in a real browser, against three real nodes. */
+import type { Locator } from 'playwright-core';
 import { needs } from '../helpers/needs.ts';
 import { PASSWORD } from '../helpers/users.ts';
 import { accessibilityProblems, logIn, openPage, scrollsSideways } from './support/browser.ts';
@@ -8,6 +9,11 @@ import { queueFor } from './support/locks.ts';
 const PORT = 24_670;
 const HOSTILE = '<img src=x onerror=alert(1)>\u202e';
 const HOSTILE_SHOWN = '<img src=x onerror=alert(1)>\\u202e';
+
+/** Returns whether an element is visible at a width of 375 px without scrolling sideways. */
+function fitsScreen(element: Locator): Promise<boolean> {
+  return element.evaluate((node) => node.getBoundingClientRect().right <= 375);
+}
 
 needs('chromium')(
   'an operator finds, inspects and breaks a lock, and a restricted user sees only its own',
@@ -69,10 +75,17 @@ needs('chromium')(
     await table('Queue').getByText('bob').waitFor();
 
     await link('All locks').click();
+    await alice.lock('long'.repeat(300));
+    await table('Held locks').getByText('too long to open here (1,200 bytes). Use keyval locks show KEY').waitFor();
+    t.true(await fitsScreen(page.getByText('2 waiting')));
+    await page.getByRole('searchbox').fill('k\\xff');
+    await page.getByText('1 lock.').waitFor();
+    await link('k\\xff').waitFor();
     await page.getByRole('searchbox').fill('CHECKOUT');
     await page.waitForURL(`${url}#/locks?search=CHECKOUT`);
     await page.getByText('1 lock.').waitFor();
     await link('shop/order').click();
+    t.true(await fitsScreen(page.getByRole('button', { name: 'Break…' })));
     await page.getByRole('button', { name: 'Break…' }).click();
     const dialog = page.getByRole('dialog');
     t.regex(await dialog.innerText(), /alice will lose shop\/order.*may keep working/s);
@@ -83,6 +96,7 @@ needs('chromium')(
     t.like(await lost, { cause: 'broken' });
     const next = await granted;
     await table('Recent losses').getByText('Broken by ops@').waitFor();
+    await page.locator('main:focus').waitFor();
 
     // A confirmation that arrives after the holder has changed does not break the new holder's lock.
     await table('Holders').getByRole('row', { name: /bob/ }).getByRole('button').click();
@@ -91,6 +105,7 @@ needs('chromium')(
     await dialog.getByRole('button', { name: 'Break lock' }).click();
     await dialog.getByText('KV_NOT_HELD').waitFor();
     await page.keyboard.press('Escape');
+    await page.locator('main:focus').waitFor();
     t.is((await alice.admin().lock('shop/order')).lock?.holders[0]?.name, HOSTILE);
 
     await queueFor(bob, 'shop/order');

@@ -119,7 +119,7 @@ class Walk {
     locks.copyKey(slot, this.#key, 0);
     if (!prefix.every((byte, at) => byte === this.#key[at])) return false;
     if (search === undefined) return true;
-    this.#left -= length / SEARCHED_BYTES_PER_VISIT;
+    this.#left -= (length * search.costPerByte) / SEARCHED_BYTES_PER_VISIT;
     return search.isInKey(this.#key.subarray(0, length)) || this.#isInOwners(search, partition, slot);
   }
 
@@ -128,7 +128,7 @@ class Walk {
     const isInRequest = (request: number): boolean => {
       const name = attachments.atSlot(locks.requests.attachment(request))?.name ?? '';
       const label = locks.requests.label(request);
-      this.#left -= 1 + (name.length + label.length) / SEARCHED_BYTES_PER_VISIT;
+      this.#left -= 1 + ((name.length + label.length) * search.costPerByte) / SEARCHED_BYTES_PER_VISIT;
       return search.isInText(name) || search.isInText(label);
     };
     for (let one = locks.firstGranted(slot); one !== NONE; one = locks.grantedAfter(one))

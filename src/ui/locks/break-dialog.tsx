@@ -62,8 +62,8 @@ export function BreakDialog({ lockKey, target, onDone, onClose }: BreakDialogPro
       )}
       {mayHaveMore && <p>Holders that are not listed lose the lock too if they have the same token.</p>}
       <Notice tone="warning">
-        The holder may keep working until it is notified, while the next waiter already has the lock. Only its fenced
-        writes are rejected immediately.
+        The holder may keep working until it is notified, even if another client has acquired the lock by then. Only its
+        fenced writes are rejected immediately.
       </Notice>
     </Confirm>
   );

@@ -74,7 +74,13 @@ function CycleNotice({ graph: { cycles, cycleCount } }: { readonly graph: WaitGr
       <strong>
         {isCertain ? 'Deadlock' : 'Possible deadlock'}: clients wait for each other in {counted(cycleCount, 'cycle')}.
       </strong>{' '}
-      {!isCertain && 'The waits are very recent or were made outside a flow, so the clients may not be blocked. '}
+      {!isCertain && (
+        <>
+          The clients may not be blocked. Either the waits are very recent, or the locks were requested outside a flow
+          (a callback of <code>withLock</code> or <code>client.flow</code>), where keyval cannot tell whether the task
+          that holds one lock is the task that waits for the next.{' '}
+        </>
+      )}
       If a cycle persists, open one of its locks and break it.
     </Notice>
   );

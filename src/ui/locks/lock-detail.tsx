@@ -18,6 +18,8 @@ import { BreakDialog, type BreakTarget, breakTarget } from './break-dialog.tsx';
 import { Clipped, HolderName, Kind, Lease } from './parts.tsx';
 
 const POLL_MS = 1000;
+/** A node records an HTTP request as `USER@NODE (HTTP)`, and omits the user for the superuser. */
+const SUPERUSER_OVER_HTTP = /^[^@\s]+ \(HTTP\)$/;
 
 export function LockDetail({ lockKey }: { readonly lockKey: string }): VNode {
   const { api, user } = useSession();
@@ -96,7 +98,7 @@ function Holders({ lock, onBreak }: { lock: LockDocument; onBreak: ((target: Bre
                 <Clipped text={holder.label} />
               </td>
               {onBreak && (
-                <td>
+                <td class="lock-action">
                   <button type="button" class="danger" onClick={() => onBreak(breakTarget(lock, holder))}>
                     Break…
                   </button>
@@ -184,7 +186,15 @@ function Losses({ state: { losses, lossesKnownMs } }: { readonly state: LockStat
 }
 
 function Cause({ loss: { cause, by, delayMs } }: { readonly loss: LossDocument }): VNode {
-  const actor = by === '' ? 'an operator' : <Clipped text={by} />;
+  const actor =
+    by === '' ? (
+      'an operator'
+    ) : (
+      <>
+        {SUPERUSER_OVER_HTTP.test(by) && 'the superuser via '}
+        <Clipped text={by} />
+      </>
+    );
   switch (cause) {
     case 'expired':
       return <>The lease expired{delayMs > 0 && `, followed by a lock-delay of ${formatDuration(delayMs)}`}</>;
@@ -204,7 +214,9 @@ function Headings({ names }: { readonly names: readonly string[] }): VNode {
     <thead>
       <tr>
         {names.map((name) => (
-          <th key={name}>{name}</th>
+          <th key={name} class={name === 'Action' ? 'lock-action' : undefined}>
+            {name}
+          </th>
         ))}
       </tr>
     </thead>

@@ -121,8 +121,8 @@ function Rows({ locks }: { readonly locks: readonly LockDocument[] }): VNode {
       <thead>
         <tr>
           <th>Key</th>
-          <th>Holders</th>
           <th class="number">Waiters</th>
+          <th>Holders</th>
           <th class="number">Held for</th>
           <th>Kind</th>
           <th>Lease left</th>
@@ -146,16 +146,16 @@ function Row({ lock }: { readonly lock: LockDocument }): VNode {
       <th scope="row">
         <LockLink lock={lock} />
       </th>
-      <td>
-        {first && <HolderName holder={first} />}
-        {holderCount > 1 && <span class="hint"> and {formatCount(holderCount - 1)} more</span>}
-      </td>
       <td class="number">
         {waiterCount > 0 ? (
           <Badge tone="warning">{formatCount(waiterCount)} waiting</Badge>
         ) : (
           <span class="hint">0</span>
         )}
+      </td>
+      <td>
+        {first && <HolderName holder={first} />}
+        {holderCount > 1 && <span class="hint"> and {formatCount(holderCount - 1)} more</span>}
       </td>
       <td class="number">{first && formatDuration(first.heldMs)}</td>
       <td>

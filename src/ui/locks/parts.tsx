@@ -28,8 +28,21 @@ export function lockHref(lock: ListedKey): string | undefined {
 
 export function LockLink({ lock }: { readonly lock: ListedKey }): VNode {
   const href = lockHref(lock);
-  const text = <Clipped text={href === undefined ? `${keyOf(lock)}…` : keyOf(lock)} />;
-  return href === undefined ? text : <a href={href}>{text}</a>;
+  if (href !== undefined)
+    return (
+      <a href={href}>
+        <Clipped text={keyOf(lock)} />
+      </a>
+    );
+  return (
+    <>
+      <Clipped text={`${keyOf(lock)}…`} />
+      <div class="hint lock-too-long">
+        This key is too long to open here ({formatCount(lock.keyBytes)} bytes). Use <code>keyval locks show KEY</code>{' '}
+        or <code>keyval locks break KEY</code>.
+      </div>
+    </>
+  );
 }
 
 /** Shows a user's text on one line of a table cell. The tooltip has the complete text. */

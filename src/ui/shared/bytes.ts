@@ -3,6 +3,9 @@
  * becomes a lone surrogate, as on the command line, so every key has exactly one string and `printable` can show it.
  */
 import { RAW_BYTE_BASE } from '../../base/printable.ts';
+import { bytesToText } from '../../base/raw-text.ts';
+
+export { bytesToText };
 
 const strict = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 const encoder = new TextEncoder();
@@ -18,21 +21,7 @@ export function decodeUtf8(bytes: Uint8Array): string | null {
   }
 }
 
-/** Decodes any bytes without loss. `textToBytes` is the inverse. */
-export function bytesToText(bytes: Uint8Array): string {
-  const valid = decodeUtf8(bytes);
-  if (valid !== null) return valid;
-  let text = '';
-  for (let at = 0; at < bytes.length; ) {
-    const first = bytes[at] as number;
-    const length = first < 0x80 ? 1 : first < 0xe0 ? 2 : first < 0xf0 ? 3 : 4;
-    const character = decodeUtf8(bytes.subarray(at, at + length));
-    text += character ?? String.fromCharCode(RAW_BYTE_BASE + first);
-    at += character === null ? 1 : length;
-  }
-  return text;
-}
-
+/** The inverse of `bytesToText`. */
 export function textToBytes(text: string): Uint8Array<ArrayBuffer> {
   const parts = text.split(RAW_BYTE);
   if (parts.length === 1) return encoder.encode(text);

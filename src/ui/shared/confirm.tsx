@@ -21,7 +21,11 @@ export function Confirm({ title, action, children, onConfirm, onClose }: Confirm
   const titleId = useId();
   const [isRunning, setRunning] = useState(false);
   const [error, setError] = useState<ApiError | null>(null);
-  useLayoutEffect(() => dialog.current?.showModal(), []);
+  useLayoutEffect(() => {
+    const opener = document.activeElement;
+    dialog.current?.showModal();
+    return () => focusMainWhenRemoved(opener);
+  }, []);
 
   const close = (): void => dialog.current?.close();
   const confirm = (): void => {
@@ -46,4 +50,20 @@ export function Confirm({ title, action, children, onConfirm, onClose }: Confirm
       </div>
     </dialog>
   );
+}
+
+/**
+ * Moves the focus to `main` if the element that opened a dialog no longer exists. The action often removes that element
+ * only with the next update of the view, so it is observed for as long as it has the focus.
+ */
+function focusMainWhenRemoved(opener: Element | null): void {
+  if (opener === null || opener === document.body) return;
+  // The removal of the dialog causes the first call.
+  const observer = new MutationObserver(() => {
+    if (document.activeElement === opener) return;
+    observer.disconnect();
+    if (!opener.isConnected && document.activeElement === document.body)
+      document.querySelector('main')?.focus({ preventScroll: true });
+  });
+  observer.observe(document.body, { childList: true, subtree: true });
 }
