@@ -38,6 +38,11 @@ async function save(page: Page, label = 'Save'): Promise<void> {
   await link(page, 'Edit').waitFor();
 }
 
+/** A synthetic event shows whether the page would warn, without opening the browser's dialog. */
+function warnsOnUnload(page: Page): Promise<boolean> {
+  return page.evaluate<boolean>('!dispatchEvent(new Event("beforeunload", { cancelable: true }))');
+}
+
 async function checkLayout({ t, page }: Scene): Promise<void> {
   t.deepEqual(await accessibilityProblems(page), []);
   t.false(await scrollsSideways(page));
@@ -47,15 +52,20 @@ needs('chromium')('users browse, create, edit and delete keys', async (t) => {
   const { url, nodes, connect } = await dashboardCluster(t, PORT, '--hot-copy', '5s');
   const client = await connect();
   const ask = httpOf(nodes.addresses[0] as string, { auth: `:${SECRET}` });
-  const page = await openPage(t, `${url}#/keys`, { failedRequests: /404|412/, viewport: { width: 375, height: 800 } });
+  const page = await openPage(t, `${url}#/keys`, {
+    failedRequests: /401|404|412/,
+    viewport: { width: 375, height: 800 },
+  });
   const scene = { t, page, client, ask };
   await logIn(page, 'ops', PASSWORD);
   await browse(scene);
   await createAndEdit(scene);
   await deleteKeys(scene);
+  await keepDrafts(scene);
   await openUnusualKeys(scene);
   await openLargeValue(scene);
   await actAsShop(scene, await connect({ nearCache: true }));
+  await createWithoutReading(scene);
 });
 
 async function browse(scene: Scene): Promise<void> {
@@ -137,9 +147,65 @@ async function deleteKeys({ t, page, client }: Scene): Promise<void> {
   t.is(await client.get('app/config'), null);
 
   await using _registration = await client.register('app/worker', 'alive');
-  await open(page, 'keys/edit?key=app/worker');
+  await open(page, 'keys/key?key=app/worker');
+  await page.getByRole('status').filter({ hasText: 'This key is ephemeral' }).waitFor();
+  await link(page, 'Edit').click();
   await button(page, 'Save').click();
   await alerted(page, 'This key is ephemeral');
+}
+
+async function keepDrafts({ t, page, client }: Scene): Promise<void> {
+  await client.put('draft', 'old', { ttlMs: HOUR_MS });
+  await open(page, 'keys/key?key=draft');
+  await shown(page, 'old');
+  await link(page, 'Edit').click();
+  await valueField(page).fill('mine');
+  await link(page, 'Locks').click();
+  await valueField(page).waitFor({ state: 'detached' });
+  t.true(await warnsOnUnload(page));
+  await client.put('draft', 'theirs');
+  await page.goBack();
+  t.is(await valueField(page).inputValue(), 'mine');
+
+  const rejection = { status: 401, json: { code: 'KV_UNAUTHORIZED', message: 'wrong password' } };
+  await page.route(/\/kv\?key=draft/, (route) => route.fulfill(rejection));
+  await page.getByLabel('User name').waitFor();
+  await page.unroute(/\/kv\?key=draft/);
+  await logIn(page, 'ops', PASSWORD);
+  t.is(await valueField(page).inputValue(), 'mine');
+  await button(page, 'Save').click();
+  await shown(page, 'theirs');
+
+  await client.delete('draft');
+  await button(page, 'Overwrite it with my draft').click();
+  await button(page, 'Create it again with my draft').click();
+  await page.locator('select:invalid:focus').waitFor();
+  t.is(await client.get('draft'), null);
+  await page.getByLabel('Time to live').selectOption('none');
+  await save(page, 'Create it again with my draft');
+  t.like(await client.getEntry('draft'), { value: 'mine', ttlMs: null });
+  t.false(await warnsOnUnload(page));
+
+  await link(page, 'Edit').click();
+  await valueField(page).fill('cancelled');
+  await link(page, 'Cancel').click();
+  await shown(page, 'mine');
+  t.false(await warnsOnUnload(page));
+}
+
+async function createWithoutReading({ t, page, client }: Scene): Promise<void> {
+  const keyField = page.getByRole('textbox', { name: 'Key' });
+  await open(page, 'keys/new');
+  await button(page, 'Log out').click();
+  await logIn(page, 'inbox', PASSWORD);
+  await keyField.fill(String.raw`inbox/C:\new`);
+  await page.getByText(String.raw`\n stands for a line feed`).waitFor();
+  await keyField.fill(String.raw`inbox/C:\\new`);
+  await valueField(page).fill('sent');
+  await button(page, 'Create').click();
+  await page.getByText('was created').waitFor();
+  t.is(await client.get(String.raw`inbox/C:\new`), 'sent');
+  t.false(await warnsOnUnload(page));
 }
 
 async function openUnusualKeys(scene: Scene): Promise<void> {
@@ -176,12 +242,13 @@ async function openUnusualKeys(scene: Scene): Promise<void> {
 async function openLargeValue({ t, page, client }: Scene): Promise<void> {
   const large = 'x'.repeat(2 * 1024 * 1024);
   await client.put('blob', 'x'.repeat(100_000));
-  const isValueRequest = (url: URL): boolean => url.search === '?key=blob';
+  const isValueRequest = (url: URL): boolean => url.pathname + url.search === '/kv?key=blob';
   const statuses: number[] = [];
   page.on('response', (response) => isValueRequest(new URL(response.url())) && statuses.push(response.status()));
   await page.route(isValueRequest, (route) => client.put('blob', large).then(() => route.continue()));
   await open(page, 'keys/key?key=blob');
   await page.getByText('so it has no preview').waitFor();
+  await page.getByText('2,097,152 bytes').waitFor();
   await page.unroute(isValueRequest);
   const [download] = await Promise.all([page.waitForEvent('download'), button(page, 'Download').click()]);
   t.is(statSync(await download.path()).size, large.length);

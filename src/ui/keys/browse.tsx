@@ -8,7 +8,7 @@ import { linkTo, navigate, type Route } from '../shared/route.ts';
 import { may, useSession } from '../shared/session.ts';
 import { type Cursor, cursorOf, type KeyPage, type Listing, loadPage, type Row } from './key-pages.ts';
 import { escapeKey, fitsInUrl, folderOf, parseKey, shortenKey } from './key-text.ts';
-import { Breadcrumbs, formatTtl, KeysTabs, linkToKey, linkToPrefix, TooLong } from './parts.tsx';
+import { Breadcrumbs, EscapeNote, formatTtl, KeysTabs, linkToKey, linkToPrefix, TooLong } from './parts.tsx';
 
 const RELOAD_MS = 2000;
 /** Each folder costs a request to every primary, so a page is reloaded this much later for each of its folders. */
@@ -85,6 +85,7 @@ function PrefixField({ prefix, flat }: Listing): VNode {
         onInput={(event) => setTyped(event.currentTarget.value)}
       />
       <button type="submit">Show</button>
+      <EscapeNote typed={typed} />
     </form>
   );
 }

@@ -1,30 +1,51 @@
 /** The form that creates a key. It never overwrites an existing one. */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
+import { useDraftSlot } from '../shared/drafts.ts';
 import { Notice, Page, UserText } from '../shared/page.tsx';
-import { useSession } from '../shared/session.ts';
-import { enteredTtlMs, NO_TTL, TtlField, ValueField } from './fields.tsx';
+import { may, useSession } from '../shared/session.ts';
+import { enteredTtlMs, NO_TTL, type TtlChoice, TtlField, ValueField } from './fields.tsx';
 import { isConflict, writeKey } from './key-requests.ts';
 import { escapeKey, fitsInUrl, folderOf, parseKey, shortenKey } from './key-text.ts';
-import { Breadcrumbs, linkToKey, linkToPrefix, TooLong, WriteError } from './parts.tsx';
+import { Breadcrumbs, EscapeNote, linkToKey, linkToPrefix, TooLong, WriteError } from './parts.tsx';
 import { useSave } from './use-save.ts';
 import type { Draft } from './value-text.ts';
 
+interface NewKey {
+  readonly typed: string;
+  readonly draft: Draft;
+  readonly ttl: TtlChoice;
+}
+
 export function CreateKey({ prefix }: { readonly prefix: string }): VNode {
-  const { api } = useSession();
-  const [typed, setTyped] = useState(escapeKey(prefix));
+  const { api, user } = useSession();
+  const slot = useDraftSlot<NewKey>(`new ${prefix}`);
+  const blank: NewKey = { typed: escapeKey(prefix), draft: { format: 'text', text: '' }, ttl: NO_TTL };
+  const [fields, setFields] = useState(slot.get() ?? blank);
   const [submitted, setSubmitted] = useState('');
-  const [draft, setDraft] = useState<Draft>({ format: 'text', text: '' });
-  const [ttl, setTtl] = useState(NO_TTL);
+  const [isCreated, setCreated] = useState(false);
   const { isRunning, error, save } = useSave();
+  const { typed, draft, ttl } = fields;
   const key = parseKey(typed);
 
+  const change = (changed: Partial<NewKey>): void => {
+    const next = { ...fields, ...changed };
+    slot.set(next);
+    setFields(next);
+  };
   const onSubmit = (event: SubmitEvent): void => {
     event.preventDefault();
     if (!fitsInUrl(key)) return;
-    void save(key, draft, (value) => {
+    // A user who may be unable to open the key gets a confirmation on this form instead.
+    const mayRead = may({ ...user, truncated: false }, 'read', key);
+    void save(mayRead ? key : null, draft, async (value) => {
       setSubmitted(key);
-      return writeKey(api, key, value, null, enteredTtlMs(ttl));
+      setCreated(false);
+      await writeKey(api, key, value, null, enteredTtlMs(ttl));
+      slot.drop();
+      if (mayRead) return;
+      setFields(blank);
+      setCreated(true);
     });
   };
   return (
@@ -41,16 +62,22 @@ export function CreateKey({ prefix }: { readonly prefix: string }): VNode {
               autocapitalize="none"
               spellcheck={false}
               value={typed}
-              onInput={(event) => setTyped(event.currentTarget.value)}
+              onInput={(event) => change({ typed: event.currentTarget.value })}
             />
           </label>
           <p id="key-hint" class="hint">
             Write any byte as <code>\xNN</code>, a line feed as <code>\n</code> and a backslash as <code>\\</code>.
           </p>
+          <EscapeNote typed={typed} />
           {!fitsInUrl(key) && <TooLong what="key" />}
         </div>
-        <ValueField draft={draft} onChange={setDraft} />
-        <TtlField ttl={ttl} onChange={setTtl} />
+        <ValueField draft={draft} onChange={(next) => change({ draft: next })} />
+        <TtlField ttl={ttl} onChange={(next) => change({ ttl: next })} />
+        {isCreated && (
+          <Notice tone="ok">
+            The key <UserText text={shortenKey(submitted)} /> was created.
+          </Notice>
+        )}
         {isConflict(error) ? (
           <Notice tone="danger">
             The key{' '}
@@ -66,7 +93,7 @@ export function CreateKey({ prefix }: { readonly prefix: string }): VNode {
           <button type="submit" class="primary" aria-disabled={isRunning}>
             Create
           </button>
-          <a class="button" href={linkToPrefix(folderOf(prefix))}>
+          <a class="button" href={linkToPrefix(folderOf(prefix))} onClick={slot.drop}>
             Cancel
           </a>
         </div>

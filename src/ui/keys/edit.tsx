@@ -1,17 +1,30 @@
 /** The form that edits a key. It saves only over the revision that the user has seen, and never drops a draft itself. */
 import type { VNode } from 'preact';
 import { useRef, useState } from 'preact/hooks';
+import { type DraftSlot, useDraftSlot } from '../shared/drafts.ts';
 import { formatBytes } from '../shared/format.ts';
 import { Card, Empty, Live, Notice, Page } from '../shared/page.tsx';
 import { useSession } from '../shared/session.ts';
 import { enteredTtlMs, NO_TTL, type TtlChoice, TtlField, ValueField } from './fields.tsx';
 import { isConflict, PREVIEW_BYTES_MAX, readDetails, readKey, type StoredKey, writeKey } from './key-requests.ts';
-import { Breadcrumbs, formatTtl, linkToKey, WriteError } from './parts.tsx';
+import { Breadcrumbs, linkToKey, WriteError } from './parts.tsx';
 import { useSave } from './use-save.ts';
 import { defaultFormat, KeyFacts, useStoredKey, Value } from './value.tsx';
-import { hexDraft, textDraft } from './value-text.ts';
+import { type Draft, hexDraft, textDraft } from './value-text.ts';
 
 type Editable = StoredKey & { readonly value: Uint8Array };
+
+interface Edit {
+  /** The revision from which the draft started. */
+  readonly base: Editable;
+  readonly draft: Draft;
+  readonly ttl: TtlChoice;
+}
+
+/** Returns the slot for the user's unsaved changes to a key. */
+export function useEditSlot(name: string): DraftSlot<Edit> {
+  return useDraftSlot<Edit>(`edit ${name}`);
+}
 
 function isEditable(stored: StoredKey | null | undefined): stored is Editable {
   return Boolean(stored?.value);
@@ -19,11 +32,13 @@ function isEditable(stored: StoredKey | null | undefined): stored is Editable {
 
 export function EditKey({ name }: { readonly name: string }): VNode {
   const polled = useStoredKey(name);
-  const first = useRef<Editable | null>(null);
+  const slot = useEditSlot(name);
+  const first = useRef(slot.get()?.base ?? null);
   const [restarted, setRestarted] = useState<Editable | null>(null);
   if (first.current === null && isEditable(polled.data)) first.current = polled.data;
   const base = restarted ?? first.current;
   const onRestart = (stored: Editable): void => {
+    slot.drop();
     setRestarted(stored);
     document.querySelector('main')?.focus();
   };
@@ -42,7 +57,7 @@ export function EditKey({ name }: { readonly name: string }): VNode {
         </Live>
       ) : (
         <>
-          <Editor key={base.revision} name={name} base={base} live={polled.data ?? null} onRestart={onRestart} />
+          <Editor key={base.revision} name={name} base={base} live={polled.data} onRestart={onRestart} />
           <Live polled={polled}>{() => null}</Live>
         </>
       )}
@@ -54,15 +69,24 @@ interface EditorProps {
   readonly name: string;
   /** The revision from which the draft started. */
   readonly base: Editable;
-  /** The latest state of the key. */
-  readonly live: StoredKey | null;
+  /** The latest state of the key, or undefined until it has been loaded. */
+  readonly live: StoredKey | null | undefined;
   onRestart(stored: Editable): void;
 }
 
 function Editor({ name, base, live, onRestart }: EditorProps): VNode {
   const { api } = useSession();
-  const [draft, setDraft] = useState(() => textDraft(base.value) ?? hexDraft(base.value));
-  const [ttl, setTtl] = useState<TtlChoice>({ ...NO_TTL, mode: 'keep' });
+  const slot = useEditSlot(name);
+  const [edit, setEdit] = useState<Edit>(
+    () =>
+      slot.get() ?? { base, draft: textDraft(base.value) ?? hexDraft(base.value), ttl: { ...NO_TTL, mode: 'keep' } },
+  );
+  const { draft, ttl } = edit;
+  const change = (changed: Partial<Edit>): void => {
+    const next = { ...edit, ...changed };
+    slot.set(next);
+    setEdit(next);
+  };
   /** The key as it was after the last rejected write. It is not live, so the user overwrites only what is shown. */
   const [conflict, setConflict] = useState<{ readonly current: StoredKey | null } | null>(null);
   const { isRunning, error, save } = useSave();
@@ -70,12 +94,13 @@ function Editor({ name, base, live, onRestart }: EditorProps): VNode {
   /** A write replaces the TTL, so keeping it means reading what remains of it just before the write. */
   const ttlMsOver = async (expected: StoredKey | null): Promise<number | undefined> => {
     if (ttl.mode !== 'keep') return enteredTtlMs(ttl);
-    return expected === null ? base.ttlMs : (await readDetails(api, name, false))?.ttlMs;
+    return expected === null ? undefined : (await readDetails(api, name, false))?.ttlMs;
   };
   const saveOver = (expected: StoredKey | null): void =>
     void save(name, draft, async (value) => {
       try {
         await writeKey(api, name, value, expected?.revision ?? null, await ttlMsOver(expected));
+        slot.drop();
       } catch (failure) {
         if (isConflict(failure)) setConflict({ current: await readKey(api, name, null) });
         throw failure;
@@ -87,28 +112,28 @@ function Editor({ name, base, live, onRestart }: EditorProps): VNode {
   };
   const form = useRef<HTMLFormElement>(null);
   const current = conflict?.current ?? null;
+  /** The TTL that remained when editing started may be only milliseconds, so a key that is gone has none to keep. */
+  const hasLostTtl = conflict !== null && current === null && base.ttlMs !== undefined;
+  const keepLabel = (live ?? base).ttlMs ? 'Keep the remaining TTL' : 'Keep (no TTL)';
+  const hasChanged = live !== undefined && live?.revision !== base.revision;
   const onOverwrite = (): void => {
     if (form.current?.reportValidity()) saveOver(current);
   };
   return (
     <>
       <form ref={form} class="card key-form" onSubmit={onSubmit}>
-        <ValueField draft={draft} onChange={setDraft} />
-        <TtlField
-          ttl={ttl}
-          keepLabel={(live ?? base).ttlMs ? 'Keep the remaining TTL' : 'Keep (no TTL)'}
-          onChange={setTtl}
-        />
+        <ValueField draft={draft} onChange={(next) => change({ draft: next })} />
+        <TtlField ttl={ttl} keepLabel={hasLostTtl ? undefined : keepLabel} onChange={(next) => change({ ttl: next })} />
         {!isConflict(error) && <WriteError name={name} error={error} />}
         <div class="actions">
           <button type="submit" class="primary" aria-disabled={isRunning}>
             Save
           </button>
-          <a class="button" href={linkToKey(name)}>
+          <a class="button" href={linkToKey(name)} onClick={slot.drop}>
             Cancel
           </a>
           <span class="hint" role="status">
-            {conflict === null && live?.revision !== base.revision && 'The key has changed since you started editing.'}
+            {conflict === null && hasChanged && 'The key has changed since you started editing.'}
           </span>
         </div>
         {conflict !== null && (
@@ -124,9 +149,7 @@ function Editor({ name, base, live, onRestart }: EditorProps): VNode {
           {current === null ? (
             <p>
               The key does not exist.
-              {ttl.mode === 'keep' &&
-                base.ttlMs &&
-                ` If you create it again, it expires after ${formatTtl(base.ttlMs)}.`}
+              {hasLostTtl && ttl.mode === 'keep' && ' To create it again, first choose its time to live above.'}
             </p>
           ) : (
             <>

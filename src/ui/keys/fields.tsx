@@ -71,22 +71,25 @@ export function ValueField({ draft, onChange }: { readonly draft: Draft; onChang
 
 interface TtlFieldProps {
   readonly ttl: TtlChoice;
-  /** The label of the choice that keeps the key's TTL. A new key has no such choice. */
-  readonly keepLabel?: string;
+  /** The label of the choice that keeps the key's TTL. Without it, the mode `keep` requires another choice. */
+  readonly keepLabel?: string | undefined;
   onChange(ttl: TtlChoice): void;
 }
 
 export function TtlField({ ttl, keepLabel, onChange }: TtlFieldProps): VNode {
   const id = useId();
+  const mustChoose = ttl.mode === 'keep' && keepLabel === undefined;
   return (
     <div class="key-field">
       <label for={id}>Time to live</label>
       <div class="actions">
         <select
           id={id}
-          value={ttl.mode}
+          required
+          value={mustChoose ? '' : ttl.mode}
           onChange={(event) => onChange({ ...ttl, mode: event.currentTarget.value as TtlChoice['mode'] })}
         >
+          {mustChoose && <option value="">Choose…</option>}
           {keepLabel !== undefined && <option value="keep">{keepLabel}</option>}
           <option value="none">Never expire</option>
           <option value="set">Expire after…</option>

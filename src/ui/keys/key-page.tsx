@@ -1,16 +1,23 @@
 /** The live view of one key, from which it can be downloaded, edited and deleted. */
 import type { VNode } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
+import type { LockStateDocument } from '../../json/documents/lock-json.ts';
 import type { ApiError } from '../shared/api.ts';
 import { Confirm } from '../shared/confirm.tsx';
 import { Card, Empty, Live, Notice, Page, UserText } from '../shared/page.tsx';
-import { toApiError } from '../shared/poll.ts';
+import { toApiError, usePoll } from '../shared/poll.ts';
+import { withQuery } from '../shared/query.ts';
 import { linkTo, navigate } from '../shared/route.ts';
 import { may, useSession } from '../shared/session.ts';
+import { useEditSlot } from './edit.tsx';
 import { deleteKey, downloadKey, isConflict, type StoredKey } from './key-requests.ts';
 import { folderOf, shortenKey } from './key-text.ts';
-import { Breadcrumbs, linkToPrefix, WriteError } from './parts.tsx';
+import { Breadcrumbs, Ephemeral, linkToPrefix, WriteError } from './parts.tsx';
 import { defaultFormat, FORMATS, type Format, KeyFacts, useStoredKey, Value } from './value.tsx';
+
+const LOCK_RELOAD_MS = 2000;
+/** The kinds of lock whose holder has an ephemeral key. */
+const EPHEMERAL_KINDS: readonly string[] = ['registration', 'barrier', 'leader'];
 
 interface KeyPageProps {
   readonly name: string;
@@ -27,6 +34,9 @@ export function KeyPage({ name, format }: KeyPageProps): VNode {
   const [error, setError] = useState<ApiError | null>(null);
   const { data } = polled;
   const mayWrite = may(user, 'write', name);
+  const listedRights = { ...user, truncated: false };
+  const maySeeLock = may(listedRights, 'lock', name) || may(listedRights, 'admin', name);
+  const hasDraft = useEditSlot(name).get() !== undefined;
 
   const onDownload = (): void => {
     if (isDownloading) return;
@@ -76,6 +86,12 @@ export function KeyPage({ name, format }: KeyPageProps): VNode {
       ) : (
         <WriteError name={name} error={error} />
       )}
+      {hasDraft && mayWrite && (
+        <Notice tone="info">
+          You have an unsaved draft of this key. <a href={linkTo('keys/edit', { key: name })}>Continue editing</a>
+        </Notice>
+      )}
+      {data && maySeeLock && error?.code !== 'KV_FENCED' && <EphemeralCheck name={name} />}
       <Live polled={polled}>
         {(stored) =>
           stored === null ? (
@@ -105,6 +121,14 @@ export function KeyPage({ name, format }: KeyPageProps): VNode {
       )}
     </Page>
   );
+}
+
+/** Shows a notice if the key is ephemeral, which only the lock on the same key reveals. */
+function EphemeralCheck({ name }: { readonly name: string }): VNode | null {
+  const { api } = useSession();
+  const path = withQuery('locks', { key: name });
+  const { data } = usePoll(path, LOCK_RELOAD_MS, (signal) => api.json<LockStateDocument>(path, { signal }));
+  return data?.lock && EPHEMERAL_KINDS.includes(data.lock.kind) ? <Ephemeral name={name} tone="info" /> : null;
 }
 
 function ValueCard({ name, format, stored }: KeyPageProps & { readonly stored: StoredKey }): VNode {

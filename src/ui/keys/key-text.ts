@@ -1,29 +1,46 @@
 /** Converts keys to and from the text of an input field, and splits them for display. */
-import { printable, RAW_BYTE_BASE } from '../../base/printable.ts';
+import { RAW_BYTE_BASE } from '../../base/printable.ts';
 import { bytesToText, percentEncode, textToBytes } from '../shared/bytes.ts';
+import { escapeText } from '../shared/escape.ts';
 
 export const DELIMITER = '/';
 /** A node accepts 16 KiB of request line and headers. This leaves space for a cursor and the browser's headers. */
 const ENCODED_LENGTH_MAX = 11_000;
 const SHOWN_LENGTH_MAX = 200;
-const NAMED: Readonly<Record<string, string>> = { '\\': '\\', n: '\n', r: '\r', t: '\t' };
+const NAMED: Readonly<Record<string, { readonly text: string; readonly meaning: string }>> = {
+  '\\\\': { text: '\\', meaning: 'one backslash' },
+  '\\n': { text: '\n', meaning: 'a line feed' },
+  '\\r': { text: '\r', meaning: 'a carriage return' },
+  '\\t': { text: '\t', meaning: 'a tab' },
+};
+const ESCAPE = /\\(?:[\\nrt]|x[\da-fA-F]{2}|u[\da-fA-F]{4}|u\{(?:10|[\da-fA-F])?[\da-fA-F]{1,4}\})/g;
 
 /** Writes a key with escape sequences, so that an input field can hold any bytes. `parseKey` is the inverse. */
 export function escapeKey(key: string): string {
-  // `printable` writes the character U+0085 and the invalid byte 0x85 alike.
-  return key
-    .split(/([\u0080-\u009f])/)
-    .map((part, index) => (index % 2 === 0 ? printable(part, 'exact') : `\\u00${part.charCodeAt(0).toString(16)}`))
-    .join('');
+  return escapeText(key);
 }
 
-/** Resolves the escape sequences `\\`, `\n`, `\r`, `\t`, `\xNN` and `\uNNNN`. Any other backslash is literal. */
+/** Resolves the escape sequences `\\`, `\n`, `\r`, `\t`, `\xNN`, `\uNNNN` and `\u{NNNNN}`. Any other backslash is literal. */
 export function parseKey(typed: string): string {
-  const text = typed.replace(/\\([\\nrt]|x[\da-fA-F]{2}|u[\da-fA-F]{4})/g, (_, sequence: string) => {
-    const code = Number.parseInt(sequence.slice(1), 16);
-    return NAMED[sequence] ?? String.fromCharCode(sequence[0] === 'x' && code >= 0x80 ? RAW_BYTE_BASE + code : code);
+  const text = typed.replace(ESCAPE, (sequence) => {
+    const code = Number.parseInt(digitsOf(sequence), 16);
+    const isRawByte = sequence[1] === 'x' && code >= 0x80;
+    return NAMED[sequence]?.text ?? String.fromCodePoint(isRawByte ? RAW_BYTE_BASE + code : code);
   });
   return bytesToText(textToBytes(text));
+}
+
+/** Explains each distinct escape sequence that `parseKey` resolves in `typed`. */
+export function describeEscapes(typed: string): string[] {
+  return [...new Set(typed.match(ESCAPE))].map((sequence) => {
+    const digits = digitsOf(sequence).toUpperCase();
+    const numbered = sequence[1] === 'x' ? `the byte 0x${digits}` : `the character U+${digits.padStart(4, '0')}`;
+    return `${sequence} stands for ${NAMED[sequence]?.meaning ?? numbered}`;
+  });
+}
+
+function digitsOf(sequence: string): string {
+  return sequence.slice(2).replace(/[{}]/g, '');
 }
 
 export function fitsInUrl(key: string): boolean {

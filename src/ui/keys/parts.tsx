@@ -2,12 +2,13 @@
 import type { VNode } from 'preact';
 import type { ApiError } from '../shared/api.ts';
 import { formatDuration } from '../shared/format.ts';
-import { ErrorNotice, Notice, UserText } from '../shared/page.tsx';
+import { ErrorNotice, Notice, type Tone, UserText } from '../shared/page.tsx';
 import { linkTo } from '../shared/route.ts';
-import { DELIMITER, shortenKey } from './key-text.ts';
+import { DELIMITER, describeEscapes, shortenKey } from './key-text.ts';
 
 /** A deeper path shows only its last folders. */
 const CRUMBS_MAX = 12;
+const EXPLAINED_ESCAPES_MAX = 6;
 
 export function linkToKey(key: string): string {
   return linkTo('keys/key', { key });
@@ -71,11 +72,27 @@ export function TooLong({ what }: { readonly what: 'key' | 'prefix' }): VNode {
   );
 }
 
+/** Explains the escape sequences in a field, because a user who types `C:\new` does not expect a line feed. */
+export function EscapeNote({ typed }: { readonly typed: string }): VNode | null {
+  const escapes = describeEscapes(typed);
+  if (escapes.length === 0) return null;
+  return (
+    <Notice tone="warning">
+      {escapes.slice(0, EXPLAINED_ESCAPES_MAX).join(', ')}
+      {escapes.length > EXPLAINED_ESCAPES_MAX && ', and so on'}. Write <code>\\</code> for each literal backslash.
+    </Notice>
+  );
+}
+
 /** Shows why a change failed. The dashboard sends no fencing tokens, so KV_FENCED means that the key is ephemeral. */
 export function WriteError({ name, error }: { readonly name: string; readonly error: ApiError | null }): VNode {
   if (error?.code !== 'KV_FENCED') return <ErrorNotice error={error} />;
+  return <Ephemeral name={name} tone="danger" />;
+}
+
+export function Ephemeral({ name, tone }: { readonly name: string; readonly tone: Tone }): VNode {
   return (
-    <Notice tone="danger">
+    <Notice tone={tone}>
       <strong>This key is ephemeral.</strong> It belongs to the client that holds the lock on the same key, and only
       that client can change it. It is deleted when the lock is released or expires. To remove it now,{' '}
       <a href={linkTo('locks/show', { key: name })}>open the lock</a> and break it.

@@ -10,8 +10,11 @@ import { type Draft, draftToBytes } from './value-text.ts';
 export interface Saving {
   readonly isRunning: boolean;
   readonly error: ApiError | null;
-  /** Passes the draft's bytes to `write`, unless the draft is invalid or a write is in flight. */
-  save(key: string, draft: Draft, write: (value: Uint8Array<ArrayBuffer>) => Promise<void>): Promise<void>;
+  /**
+   * Passes the draft's bytes to `write`, unless the draft is invalid or a write is in flight. Then opens `key`, or stays on
+   * the form if it is null.
+   */
+  save(key: string | null, draft: Draft, write: (value: Uint8Array<ArrayBuffer>) => Promise<void>): Promise<void>;
 }
 
 export function useSave(): Saving {
@@ -32,7 +35,8 @@ export function useSave(): Saving {
     setRunning(true);
     try {
       await write(value);
-      if (isShown.current) navigate(linkToKey(key), { replace: true });
+      if (key === null) setRunning(false);
+      else if (isShown.current) navigate(linkToKey(key), { replace: true });
     } catch (failure) {
       setError(toApiError(failure));
       setRunning(false);

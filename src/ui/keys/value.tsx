@@ -3,7 +3,7 @@ import type { VNode } from 'preact';
 import { useMemo, useRef } from 'preact/hooks';
 import { printable } from '../../base/printable.ts';
 import { bytesToText, decodeUtf8 } from '../shared/bytes.ts';
-import { formatBytes } from '../shared/format.ts';
+import { counted, formatBytes } from '../shared/format.ts';
 import { Empty } from '../shared/page.tsx';
 import { type Polled, usePoll } from '../shared/poll.ts';
 import { useSession } from '../shared/session.ts';
@@ -36,7 +36,9 @@ export function defaultFormat(value: Uint8Array | null): Format {
 }
 
 export function KeyFacts({ stored }: { readonly stored: StoredKey }): VNode {
-  const facts = { Size: formatBytes(stored.bytes), TTL: formatTtl(stored.ttlMs), Revision: stored.revision };
+  const exact = counted(stored.bytes, 'byte');
+  const size = stored.bytes < 1024 ? exact : `${exact} (${formatBytes(stored.bytes)})`;
+  const facts = { Size: size, TTL: formatTtl(stored.ttlMs), Revision: stored.revision };
   return (
     <dl class="facts">
       {Object.entries(facts).map(([name, value]) => (

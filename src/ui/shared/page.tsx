@@ -3,6 +3,7 @@ import type { ComponentChildren, VNode } from 'preact';
 import { useEffect } from 'preact/hooks';
 import { printable } from '../../base/printable.ts';
 import type { ApiError } from './api.ts';
+import { escapeText } from './escape.ts';
 import { formatTime } from './format.ts';
 import type { Polled } from './poll.ts';
 
@@ -43,9 +44,9 @@ export function Card({ title, actions, children }: Titled): VNode {
   );
 }
 
-/** Shows a key, a label or a client's name. Control characters, direction marks and invalid bytes appear as escapes. */
+/** Shows a key, a label or a client's name. Control characters, invisible characters and invalid bytes appear as escapes. */
 export function UserText({ text }: { readonly text: string }): VNode {
-  return <bdi class="user-text">{printable(text, 'exact')}</bdi>;
+  return <bdi class="user-text">{escapeText(text)}</bdi>;
 }
 
 export function Badge({ tone = 'neutral', children }: { readonly tone?: Tone; children: ComponentChildren }): VNode {

@@ -1,6 +1,6 @@
 /** The dashboard's conversions of keys and values to text must not alter a byte. */
 import test from 'ava';
-import { escapeKey, parseKey } from '../../../src/ui/keys/key-text.ts';
+import { describeEscapes, escapeKey, parseKey } from '../../../src/ui/keys/key-text.ts';
 import { draftToBytes, formatJson, hexDraft, hexDump, textDraft } from '../../../src/ui/keys/value-text.ts';
 import { bytesToText } from '../../../src/ui/shared/bytes.ts';
 import fc from '../../helpers/fast-check.ts';
@@ -16,6 +16,30 @@ test('any key survives an input field', (t) => {
     }),
   );
   t.is(parseKey(String.raw`C:\dir\xc3\xa9`), String.raw`C:\diré`);
+});
+
+test('invisible characters are escaped unless they are part of an emoji', (t) => {
+  for (const [key, escaped] of [
+    ['a\u200b\ufeff\u00ad\u3164\ufe0f', String.raw`a\u200b\ufeff\u00ad\u3164\ufe0f`],
+    ['\u{e0041}\\\n', String.raw`\u{e0041}\\\n`],
+    ['\u0085\udc85', String.raw`\u0085\x85`],
+    ['👩\u200d💻❤\ufe0f', '👩\u200d💻❤\ufe0f'],
+    ['👩\u200da', String.raw`👩\u200da`],
+  ] as const) {
+    t.is(escapeKey(key), escaped);
+    t.is(parseKey(escaped), key);
+  }
+  t.is(parseKey(String.raw`\u{110000}`), String.raw`\u{110000}`);
+});
+
+test('each escape sequence in a field is explained once', (t) => {
+  t.deepEqual(describeEscapes(String.raw`C:\dir`), []);
+  t.deepEqual(describeEscapes(String.raw`\new\new\\t\xff\u{e0041}`), [
+    String.raw`\n stands for a line feed`,
+    String.raw`\\ stands for one backslash`,
+    String.raw`\xff stands for the byte 0xFF`,
+    String.raw`\u{e0041} stands for the character U+E0041`,
+  ]);
 });
 
 test('any value survives a textarea, which holds no carriage returns', (t) => {

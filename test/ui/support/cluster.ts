@@ -16,6 +16,7 @@ export const PATIENT = { timeoutMs: 30_000, connectTimeoutMs: 30_000, leaseMs: 6
 const USERS = [
   { name: 'ops', read: [''], write: [''], lock: [''], admin: [''] },
   { name: 'shop', read: ['prices/', 'shop/'], write: ['shop/'], lock: ['shop/'] },
+  { name: 'inbox', write: ['inbox/'] },
 ];
 
 export interface DashboardCluster {
