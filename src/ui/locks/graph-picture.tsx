@@ -1,8 +1,8 @@
 /** Draws the wait-for graph as SVG. Arrows lead from a client to the lock that it waits for, and on to the holders. */
 import type { VNode } from 'preact';
-import { printable } from '../../base/printable.ts';
 import type { OwnerDocument, WaitDocument } from '../../json/documents/lock-json.ts';
 import { keyOf } from '../shared/bytes.ts';
+import { escapeText } from '../shared/escape.ts';
 import { formatDuration } from '../shared/format.ts';
 import { BOX_HEIGHT, BOX_WIDTH, type Link, layOut, type Point, pathBetween } from './graph-layout.ts';
 import { lockHref } from './parts.tsx';
@@ -77,7 +77,7 @@ export function GraphPicture({ waits }: { readonly waits: readonly WaitDocument[
 
 function BoxShape({ box, corner, isInCycle }: { box: Box; corner: Point; isInCycle: boolean }): VNode {
   const { kind, subtitle, href } = box;
-  const title = printable(box.title, 'exact');
+  const title = escapeText(box.title);
   const shape = (
     <g class={`box ${kind} ${isInCycle ? 'cycle' : ''}`} transform={`translate(${corner.x} ${corner.y})`}>
       {href === undefined && <title>{title}</title>}

@@ -9,6 +9,7 @@ import type {
   MissingDocument,
 } from '../../json/documents/lock-json.ts';
 import { keyOf } from '../shared/bytes.ts';
+import { escapeText } from '../shared/escape.ts';
 import { counted, formatCount, formatDuration } from '../shared/format.ts';
 import { Badge, Notice, UserText } from '../shared/page.tsx';
 import { linkTo } from '../shared/route.ts';
@@ -49,7 +50,7 @@ export function LockLink({ lock }: { readonly lock: ListedKey }): VNode {
 export function Clipped({ text }: { readonly text: string }): VNode {
   if (text === '') return <span class="hint">–</span>;
   return (
-    <span class="lock-clipped" title={printable(text, 'exact')}>
+    <span class="lock-clipped" title={escapeText(text)}>
       <UserText text={text} />
     </span>
   );

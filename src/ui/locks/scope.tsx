@@ -1,7 +1,7 @@
 /** Limits the Locks views to one key prefix, because a restricted user may list only the prefixes that it has. */
 import type { VNode } from 'preact';
-import { printable } from '../../base/printable.ts';
 import type { UserDocument } from '../../json/documents/user-json.ts';
+import { escapeText } from '../shared/escape.ts';
 
 export interface Scope {
   readonly prefix: string;
@@ -29,7 +29,7 @@ export function PrefixSelect({ scope, onSelect }: { scope: Scope; onSelect(prefi
       <select onChange={({ currentTarget }) => onSelect(choices[currentTarget.selectedIndex] as string)}>
         {choices.map((prefix) => (
           <option key={prefix} selected={prefix === scope.prefix}>
-            {prefix === '' ? 'All keys' : printable(prefix, 'exact')}
+            {prefix === '' ? 'All keys' : escapeText(prefix)}
           </option>
         ))}
       </select>
