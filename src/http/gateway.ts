@@ -26,7 +26,6 @@ const NO_QUERY = new Parameters('', []);
 const PATHS = [...routes.keys()]
   .filter((path) => !path.includes('?'))
   .map((path) => path.replace(/\{(\w+)\}/, (_, name: string) => name.toUpperCase()));
-const PATHS_TEXT = `unknown path; the valid paths are ${PATHS.join(', ')}, /livez and /readyz`;
 const HINTS: Readonly<Record<string, string>> = {
   '/kv': '; use GET /kv/ to list keys, or /kv?key=KEY for a single key',
   '/kv/': '; send a value to /kv/KEY, or a form to /kv',
@@ -102,7 +101,7 @@ export class Gateway {
     const [methods, encoded, selector] = routeOf(path, search);
     if (methods === undefined && routes.has(`${path}?key`))
       throw usage(`the key is missing; use ${path}/KEY or ${path}?key=KEY`);
-    if (methods === undefined) throw new KeyvalError('KV_NOT_FOUND', PATHS_TEXT);
+    if (methods === undefined) throw unknownPath(this.#settings.ui);
     const route = variantOf(methods[exchange.method === 'HEAD' ? 'GET' : exchange.method], search);
     if (route === undefined) return rejectMethod(exchange, methods, path);
     const query = search === '' ? NO_QUERY : new Parameters(search, route.query ?? []);
@@ -151,6 +150,11 @@ function isMissingLogin(exchange: HttpExchange, error: unknown): error is Keyval
 
 function hasCredentials({ headers, connection: { facts } }: HttpExchange): boolean {
   return headers.authorization !== undefined || facts.certificateName !== null;
+}
+
+function unknownPath(hasDashboard: boolean): KeyvalError {
+  const paths = hasDashboard ? [...PATHS, '/ui/'] : PATHS;
+  return new KeyvalError('KV_NOT_FOUND', `unknown path; the valid paths are ${paths.join(', ')}, /livez and /readyz`);
 }
 
 function rejectMethod(exchange: HttpExchange, methods: Methods, path: string): void {

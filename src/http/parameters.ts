@@ -66,11 +66,11 @@ export class Parameters {
     throw usage(`${name} must be true, false or have no value, got ${formatKey(text)}`);
   }
 
-  integer(name: string, max: number): number | undefined {
+  integer(name: string, max: number, min: 0 | 1 = 1): number | undefined {
     const text = this.text(name);
     if (text === undefined) return undefined;
-    if (/^[1-9]\d*$/.test(text) && Number(text) <= max) return Number(text);
-    throw usage(`${name} must be an integer from 1 to ${max}, got ${formatKey(text) || 'an empty value'}`);
+    if (/^(0|[1-9]\d*)$/.test(text) && Number(text) >= min && Number(text) <= max) return Number(text);
+    throw usage(`${name} must be an integer from ${min} to ${max}, got ${formatKey(text) || 'an empty value'}`);
   }
 
   durationMs(name: string, min: number, max: number): number | undefined {

@@ -56,6 +56,7 @@ test('the routes work over TLS after a restart from the store, and while the nod
     return false;
   });
   t.not(full.health.level, 'healthy');
+  t.false(full.warnings.some(({ code, message }) => code === 'writes-rejected' && message.includes('--max-memory')));
   t.regex(`${full.warnings.find(({ code }) => code === 'memory-full')?.action}`, /^Delete keys/);
   const rejected = await ask('PUT /kv/large', Buffer.alloc(2 * MIB));
   t.like(rejected, { status: 503, json: { code: 'KV_OUT_OF_MEMORY', outcome: 'not-done' } });

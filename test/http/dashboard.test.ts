@@ -33,7 +33,7 @@ test('only a browser is redirected from /, and the redirects are relative', asyn
 
 test('the error for an unknown path lists every route', async (t) => {
   const { message } = (await httpOf((await shared.node()).address)('GET /nothing')).json;
-  t.regex(message, /are \/kv\/KEY, \/kv\/PREFIX\/, .*\/livez and \/readyz$/);
+  t.regex(message, /are \/kv\/KEY, \/kv\/PREFIX\/, .*\/ui\/, \/livez and \/readyz$/);
   for (const path of routes.keys()) if (!/[?{]/.test(path)) t.true(message.includes(` ${path},`), path);
 });
 

@@ -28,6 +28,8 @@ interface Changes {
   readonly facts?: Partial<UpNode>;
   readonly summary?: Partial<ClusterSummary>;
   readonly leader?: string;
+  /** If true, `c` serves the request and has not rejoined the cluster after a restart. The others are unreachable. */
+  readonly isRestartedAlone?: boolean;
 }
 
 function memberOf(address: string, changes: Changes = {}): SurveyedMember {
@@ -62,9 +64,15 @@ function statusOf(changes: Changes): StatusDocument {
     settings: { replicas: 3, min: 2, maxLeaseMs: 1, onLoss: 'stop' },
     ...changes.summary,
   };
+  const base = { clusterName: 'test', unixMs: 0, summary };
+  if (changes.isRestartedAlone) {
+    const gone = { member: { state: 'unreachable', isReachable: false, facts: null } } as const;
+    const members = [memberOf('a', gone), memberOf('b', gone), memberOf('c', { member: { state: 'joining' } })];
+    return statusDocument({ ...base, address: 'c', control: { state: 'joining', waitsFor: '', leader: '' }, members });
+  }
   const members = [memberOf('a'), memberOf('b'), memberOf('c', changes)];
   const control = { state: 'member', waitsFor: '', leader: changes.leader ?? 'a' } as const;
-  return statusDocument({ clusterName: 'test', address: 'a', unixMs: 0, control, summary, members });
+  return statusDocument({ ...base, address: 'a', control, members });
 }
 
 const CASES: readonly (readonly [level: string, codes: string, Changes])[] = [
@@ -105,6 +113,51 @@ for (const [level, codes, changes] of CASES)
 test('a failure that the cluster map does not show yet already lowers the fault tolerance', (t) => {
   const status = statusOf({ member: { state: 'unreachable', isReachable: false, facts: null } });
   t.like(status, { health: { canLoseAndStayAvailable: 0, canLoseWithoutDataLoss: 1 }, partitions: { writable: 2 } });
+});
+
+test('a primary that rejects writes for lack of memory is reported once, as full', (t) => {
+  const obstacle = 'partition 0: this node has reached --max-memory; delete keys or raise the limit';
+  const partitions = { total: 3, primary: 1, backup: 2, serving: 0 };
+  const { health, warnings } = statusOf({ facts: { obstacle, partitions, memory: { ...MEMORY, state: 'full' } } });
+  t.is(
+    health.summary,
+    '3 of 3 nodes are up and 2 of 3 partitions accept writes: 1 node has reached --max-memory. The cluster can lose 2 nodes without losing a key.',
+  );
+  t.deepEqual(
+    warnings.map(({ code, message }) => [code, message]),
+    [['memory-full', 'c uses 95 % of --max-memory and is full.']],
+  );
+  const unreported = statusOf({ facts: { obstacle, partitions } });
+  t.deepEqual(
+    unreported.warnings.map(({ code }) => code),
+    ['memory-full'],
+  );
+});
+
+test('the summary says why the cluster tolerates no failure', (t) => {
+  const reasonOf = ({ summary, member = {} }: Changes): string | undefined =>
+    statusOf({ member, summary: { goesOnWithout: 0, canLose: 1, ...summary } }).health.summary.split('. ')[1];
+  const effect = 'so a node failure could stop writes but would lose no keys.';
+  const summary = { partitions: { ...PARTITIONS, ok: 1, incomplete: 2 } };
+  t.is(reasonOf({ summary, member: { learning: 2 } }), `Replicas are still catching up, ${effect}`);
+  t.is(reasonOf({ summary }), `2 partitions lack a replica, ${effect}`);
+  t.is(reasonOf({ summary: { voters: ['a'] } }), `The cluster has only 1 voter, ${effect}`);
+  t.is(reasonOf({ member: { state: 'joining', health: 'down' } }), `1 node is still joining, ${effect}`);
+  t.is(
+    reasonOf({ summary: { canLose: 0 }, member: { state: 'down', health: 'down' } }),
+    'Another failure could stop writes and lose keys.',
+  );
+});
+
+test('a node that restarts alone counts as up, and waits for a majority to rejoin', (t) => {
+  const { health, warnings, nodes } = statusOf({ isRestartedAlone: true });
+  t.is(nodes[2]?.state, 'joining');
+  t.regex(statusOf({ member: { state: 'joining' } }).health.summary, /^3 of 3 nodes are up/);
+  t.regex(health.summary, /^This node cannot reach a majority/);
+  t.like(warnings, [
+    { code: 'not-joined', message: 'c has restarted and has not rejoined its cluster yet.' },
+    { code: 'no-majority' },
+  ]);
 });
 
 test('hot keys and the keys that the store rejects are not revealed', (t) => {

@@ -48,7 +48,7 @@ test.serial('a restricted user follows a cluster from healthy to a frozen member
   const healthy = await when(isHealthy);
   t.regex(
     healthy.health.summary,
-    /^3 of 3 nodes are up and 32 of 32 partitions accept writes; the cluster can lose 1 node /,
+    /^3 of 3 nodes are up and 32 of 32 partitions accept writes\. The cluster can lose 1 node /,
   );
   t.deepEqual(codesOf(healthy), ['no-store']);
   const later = await when(
@@ -79,6 +79,7 @@ test.serial('a restricted user follows a cluster from healthy to a frozen member
   t.deepEqual([page.total, page.partitions.map(({ partition }) => partition)], [32, [30, 31]]);
   t.is((await partitions('?offset=0')).partitions.length, 32);
   t.deepEqual((await partitions('?offset=99')).partitions, []);
+  t.regex((await http('GET /partitions?offset=-1', '', SHOP)).json.message, /^offset must be an integer from 0 to/);
   for (const query of ['offset=-1', 'limit=0', 'unhealthy=maybe', 'of=x'])
     t.is((await http(`GET /partitions?${query}`, '', SHOP)).status, 400, query);
 
@@ -90,7 +91,7 @@ test.serial('a restricted user follows a cluster from healthy to a frozen member
       partitions?.underReplicated === 32 &&
       !isMapOutdated,
   );
-  t.regex(frozen.health.summary, /cannot lose another node and stay available/);
+  t.regex(frozen.health.summary, /Another failure could stop writes but would lose no keys/);
   t.is(frozen.health.canLoseAndStayAvailable, 0);
   t.is(frozen.nodes.find(({ address }) => address === third)?.report, null);
   t.true(frozen.warnings.some(({ code, node }) => code === 'node-down' && node === third));

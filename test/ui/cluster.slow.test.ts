@@ -34,6 +34,8 @@ needs('chromium')('the page shows a failover, a lost majority, and the death and
     .waitFor();
   await page.getByRole('img', { name: /^Chart of requests per second\. Highest values: Reads/ }).waitFor();
 
+  await page.getByText('A node without primaries shows 0 keys').waitFor();
+
   await nodes.kill(victim);
   await row('Partition map', victim).getByRole('img', { name: 'missing, changed recently' }).first().waitFor();
   await row('Nodes', victim).getByText('down', { exact: true }).waitFor();
@@ -52,7 +54,7 @@ needs('chromium')('the page shows a failover, a lost majority, and the death and
   t.deepEqual(await accessibilityProblems(page), []);
 
   await nodes.kill(other);
-  await banner('has lost its majority').waitFor();
+  await banner('cannot reach a majority').getByText('unreachable only from this node').waitFor();
   await page.getByText('Outdated', { exact: true }).waitFor();
 
   await nodes.kill(serving);

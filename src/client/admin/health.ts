@@ -37,6 +37,11 @@ export function countPartitions(found: ClusterStatus): { total: number; serving:
   return { total, serving: up.reduce((sum, { partitions }) => sum + partitions.serving, 0) };
 }
 
+/** Removes the advice that ends the description of a full node, for callers that show their own. */
+export function withoutMemoryAdvice(text: string): string {
+  return text.replace('; delete keys or raise the limit', '');
+}
+
 /** Returns why a node rejects some writes, or null if it accepts all. */
 export function obstacleText({ endpoint, obstacle }: UpNode): string | null {
   return obstacle === null ? null : `${endpoint} rejects some writes: ${obstacle}`;

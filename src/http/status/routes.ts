@@ -17,7 +17,7 @@ export async function getStatus({ exchange, node, clients }: Call): Promise<void
 }
 
 export function getPartitions({ exchange, node, query }: Call): void {
-  const offset = query.text('offset') === '0' ? 0 : (query.integer('offset', Number.MAX_SAFE_INTEGER) ?? 0);
+  const offset = query.integer('offset', Number.MAX_SAFE_INTEGER, 0) ?? 0;
   const limit = query.integer('limit', LIMIT_MAX) ?? DEFAULT_LIMIT;
   const selection = { offset, limit, isUnhealthyOnly: query.flag('unhealthy') };
   if (node.clusterMap === null)

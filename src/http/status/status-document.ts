@@ -12,7 +12,7 @@ import type {
 } from '../../json/documents/status-json.ts';
 import type { ClusterSummary } from '../../protocol/cluster-facts.ts';
 import type { Survey, SurveyedMember } from './survey.ts';
-import { warningsOf } from './warnings.ts';
+import { toSentence, warningsOf } from './warnings.ts';
 
 export function statusDocument(survey: Survey): StatusDocument {
   const { clusterName, address, control, summary, members } = survey;
@@ -35,7 +35,7 @@ function healthOf({ control, summary, members }: Survey, warnings: readonly Warn
     return { level: 'critical', summary: 'This node has failed and must be restarted.', ...unknown };
   if (summary === null) return { level: 'starting', summary: 'This node has not joined a cluster yet.', ...unknown };
   if (warnings.some(({ code }) => code === 'no-majority')) {
-    const text = 'This node has lost its majority, so its cluster map is outdated and requests may fail.';
+    const text = 'This node cannot reach a majority, so its cluster map is outdated and requests may fail.';
     return { level: 'critical', summary: text, ...unknown };
   }
   if (control.state !== 'member')
@@ -43,28 +43,68 @@ function healthOf({ control, summary, members }: Survey, warnings: readonly Warn
 
   const { total, writable } = partitionCounts(summary, members);
   const has = (severity: Severity): boolean => warnings.some((one) => one.severity === severity);
-  const up = members.filter(({ state }) => state === 'up').length;
+  const isComplete = members.every(({ state }) => state === 'up');
   const level =
-    writable < total || has('critical') ? 'critical' : up < members.length || has('warning') ? 'degraded' : 'healthy';
-  const facts = `${shareText(up, members.length, 'node')} ${members.length === 1 || up === 1 ? 'is' : 'are'} up and ${shareText(writable, total, 'partition')} ${writable === 1 ? 'accepts' : 'accept'} writes`;
-  if (control.leader === '') return { level, summary: `${facts}; a commander is being elected.`, ...unknown };
+    writable < total || has('critical') ? 'critical' : !isComplete || has('warning') ? 'degraded' : 'healthy';
+  const up = countNodesUp(members);
+  const full = warnings.filter(({ code }) => code === 'memory-full').length;
+  const nodesText = `${shareText(up, members.length, 'node')} ${members.length === 1 || up === 1 ? 'is' : 'are'} up`;
+  const writesText = `${shareText(writable, total, 'partition')} ${writable === 1 ? 'accepts' : 'accept'} writes`;
+  const memoryText = full === 0 ? '' : `: ${counted(full, 'node has', 'nodes have')} reached --max-memory`;
+  const facts = `${nodesText} and ${writesText}${memoryText}.`;
+  if (control.leader === '') return { level, summary: `${facts} A commander is being elected.`, ...unknown };
 
   // The cluster map does not include the failures that only this node has noticed so far.
   const unrecorded = members.filter(({ health, state }) => health === 'up' && state !== 'up').length;
   const goesOnWithout = Math.max(0, summary.goesOnWithout - unrecorded);
   const canLose = Math.max(0, summary.canLose - unrecorded);
+  const tolerance = writable < total ? dataLossText(canLose) : toleranceText(goesOnWithout, canLose, summary, members);
   return {
     level,
-    summary: `${facts}; the cluster ${toleranceText(goesOnWithout, canLose, up < members.length)}.`,
+    summary: `${facts} ${toSentence(tolerance)}`,
     canLoseAndStayAvailable: goesOnWithout,
     canLoseWithoutDataLoss: canLose,
   };
 }
 
-function toleranceText(goesOnWithout: number, canLose: number, hasLostNodes: boolean): string {
-  if (goesOnWithout > 0) return canLoseText({ canLose, goesOnWithout });
-  const text = `cannot lose ${hasLostNodes ? 'another' : 'a'} node and stay available`;
-  return canLose === 0 ? text : `${text}, but can lose ${canLose} without losing a key`;
+/** Describes the fault tolerance of a cluster that already rejects writes, and so cannot be said to stay available. */
+function dataLossText(canLose: number): string {
+  if (canLose === 0) return 'a node failure could lose keys';
+  return `the cluster can lose ${counted(canLose, 'node')} without losing a key`;
+}
+
+function toleranceText(
+  goesOnWithout: number,
+  canLose: number,
+  summary: ClusterSummary,
+  members: readonly SurveyedMember[],
+): string {
+  if (goesOnWithout > 0) return `the cluster ${canLoseText({ canLose, goesOnWithout })}`;
+  const failure = countNodesUp(members) < members.length ? 'another failure' : 'a node failure';
+  const effect = `${failure} could stop writes ${canLose === 0 ? 'and lose keys' : 'but would lose no keys'}`;
+  const reason = noToleranceReason(summary, members);
+  return reason === null ? effect : `${reason}, so ${effect}`;
+}
+
+/** Returns why the cluster tolerates no failure, or null if the number of nodes that are up already explains it. */
+function noToleranceReason(
+  { partitions, voters, settings }: ClusterSummary,
+  members: readonly SurveyedMember[],
+): string | null {
+  if (countNodesUp(members) < members.length || members.length === 1) return null;
+  const joining = members.filter(({ state }) => state === 'joining').length;
+  if (joining > 0) return `${counted(joining, 'node is', 'nodes are')} still joining`;
+  if (partitions.incomplete > 0)
+    return members.some(({ learning }) => learning > 0)
+      ? 'replicas are still catching up'
+      : `${counted(partitions.incomplete, 'partition lacks', 'partitions lack')} a replica`;
+  if (voters.length < 3) return `the cluster has only ${counted(voters.length, 'voter')}`;
+  return `writes need ${counted(settings.min, 'in-sync replica')}`;
+}
+
+/** Counts the nodes that are up, including those that are running but have not rejoined the cluster yet. */
+function countNodesUp(members: readonly SurveyedMember[]): number {
+  return members.filter(({ state }) => state === 'up' || state === 'joining').length;
 }
 
 function shareText(count: number, total: number, noun: string): string {

@@ -9,6 +9,7 @@ import {
   obstacleText,
   type UpNode,
   upgradeLines,
+  withoutMemoryAdvice,
 } from '../../client/admin/health.ts';
 import {
   type Severity,
@@ -48,7 +49,7 @@ function warning(code: WarningCode, node: string | null, message: string, action
   return { code, severity: WARNING_SEVERITIES[code], node, message, action };
 }
 
-function toSentence(text: string): string {
+export function toSentence(text: string): string {
   return `${text.charAt(0).toUpperCase()}${text.slice(1)}.`;
 }
 
@@ -56,9 +57,13 @@ function membershipWarnings({ address, control, summary, members }: Survey): War
   const found: WarningDocument[] = [];
   if (summary === null || control.state !== 'member') {
     const reason = control.waitsFor === '' ? '' : `: it waits for ${control.waitsFor}`;
-    const problem = control.state === 'failed' ? 'has failed' : `has not joined a cluster yet${reason}`;
+    const isReturning = members.some((member) => member.address === address);
+    const pending = isReturning ? 'has restarted and has not rejoined its cluster yet' : 'has not joined a cluster yet';
+    const problem = control.state === 'failed' ? 'has failed' : `${pending}${reason}`;
     const action =
-      "Read the node's log. Check that the other nodes are running and that `--peers` or `--join` names them.";
+      isReturning && control.state !== 'failed'
+        ? "It rejoins automatically when it reaches a majority of the voters. If it does not, read the node's log."
+        : "Read the node's log. Check that the other nodes are running and that `--peers` or `--join` names them.";
     found.push(warning('not-joined', address, `${address} ${problem}.`, action));
   }
   if (summary === null || control.leader !== '') return found;
@@ -128,18 +133,25 @@ function nodeWarnings({ address, state, facts }: SurveyedMember, survey: Survey)
   }
   return [
     ...writeWarnings(facts, survey),
-    ...memoryProblems(facts).map(({ code, text }) => warning(code, address, `${text}.`, MEMORY_ACTIONS[code])),
+    ...memoryProblems(facts).map(({ code, text }) =>
+      warning(code, address, `${withoutMemoryAdvice(text)}.`, MEMORY_ACTIONS[code]),
+    ),
     ...storeWarnings(facts),
     ...certificateWarnings(facts, survey.unixMs),
   ];
 }
 
-/** Reports a primary that rejects writes, unless the cluster map or the missing commander already explains that. */
-function writeWarnings(facts: UpNode, { summary, control }: Survey): WarningDocument[] {
-  const { endpoint, partitions } = facts;
+/** Reports a primary that rejects writes, unless the cluster map, the missing commander or a full node explains that. */
+function writeWarnings(facts: UpNode, { summary, control, members }: Survey): WarningDocument[] {
+  const { endpoint, partitions, obstacle } = facts;
   if (partitions.serving >= partitions.primary || control.leader === '' || !(summary && acceptsWrites(summary)))
     return [];
-  const message = `${obstacleText(facts) ?? `${endpoint} rejects some writes`}.`;
+  const message = `${withoutMemoryAdvice(obstacleText(facts) ?? `${endpoint} rejects some writes`)}.`;
+  // A node names memory only if it has no other reason. The full replica normally has its own warning.
+  if (obstacle?.includes('has reached --max-memory')) {
+    const isReported = members.some((member) => member.facts?.memory.state === 'full');
+    return isReported ? [] : [warning('memory-full', endpoint, message, FREE_MEMORY)];
+  }
   const action =
     "This is normal for a moment during a failover. If it persists, resolve the other warnings and read the node's log.";
   return [warning('writes-rejected', endpoint, message, action)];

@@ -71,7 +71,7 @@ export interface NodeDocument extends Pick<MemberFacts, 'address' | 'zone' | 'ro
 
 export interface HealthDocument {
   readonly level: 'healthy' | 'degraded' | 'critical' | 'starting';
-  /** One sentence for operators. */
+  /** A short explanation for operators. */
   readonly summary: string;
   /** How many more nodes can fail while the cluster stays available. Null if the cluster map may be outdated. */
   readonly canLoseAndStayAvailable: number | null;

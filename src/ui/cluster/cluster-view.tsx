@@ -50,7 +50,7 @@ function Figures({ status: { nodes, partitions }, samples }: ClusterState): VNod
     atLeast + formatCount(nodes.reduce((sum, { report }) => sum + (report === null ? 0 : of(report)), 0));
   const { reads, writes = 0, lockRequests = 0 } = samples.at(-1) ?? {};
   const figures = {
-    'Nodes up': `${nodes.filter(({ state }) => state === 'up').length} of ${nodes.length}`,
+    'Nodes up': `${nodes.filter(({ state }) => state === 'up' || state === 'joining').length} of ${nodes.length}`,
     Keys: total(({ keys }) => keys),
     'Locks held': total(({ locks }) => locks),
     'Waiting for a lock': total(({ waiters }) => waiters),

@@ -11,6 +11,7 @@ const TEXT_COLUMNS = ['Node', 'State', 'Role', 'Zone', 'Version', 'Memory'];
 const NUMBER_COLUMNS = ['Store lag', 'Primaries', 'Keys', 'Locks', 'Uptime'];
 
 export function NodeTable({ status }: { readonly status: StatusDocument }): VNode {
+  const hasBackupOnlyNode = status.nodes.some(({ partitions }) => partitions.primary === 0 && partitions.inSync > 0);
   return (
     <Card title="Nodes" actions={<span class="hint">Keys and locks are counted at their primary.</span>}>
       <Table label="Nodes">
@@ -29,6 +30,13 @@ export function NodeTable({ status }: { readonly status: StatusDocument }): VNod
           ))}
         </tbody>
       </Table>
+      {hasBackupOnlyNode && (
+        <p class="hint">
+          A node without primaries shows 0 keys although it stores replicas. This is normal: by default, one node is the
+          primary for all partitions of its group. To distribute them, run{' '}
+          <code>keyval cluster settings primaries=spread</code>.
+        </p>
+      )}
     </Card>
   );
 }

@@ -1,5 +1,6 @@
 /** Configures uPlot for the dashboard's charts. The colours are read from the theme whenever a chart is drawn. */
 import uPlot from 'uplot';
+import { formatTime } from '../shared/format.ts';
 import { HISTORY_MS, type Metric, type Sample } from './history.ts';
 
 export const HEIGHT = 160;
@@ -14,7 +15,6 @@ const LINES = [
   ['--danger', []],
 ] as const;
 const compact = new Intl.NumberFormat('en-US', { notation: 'compact', maximumSignificantDigits: 3 });
-const clock = new Intl.DateTimeFormat(undefined, { timeStyle: 'medium', hourCycle: 'h23' });
 
 export interface ChartSpec {
   readonly title: string;
@@ -57,7 +57,7 @@ export function createPlot(spec: ChartSpec, parent: HTMLElement, onPoint: (index
         gap: 10,
         space: 90,
         grid: { show: false },
-        values: (_, times) => times.map((ms) => clock.format(ms)),
+        values: (_, times) => times.map(formatTime),
       },
       {
         ...axis,

@@ -9,6 +9,7 @@ const TIME_UNITS = [
 ] as const;
 const integer = new Intl.NumberFormat('en-US', { maximumFractionDigits: 0 });
 const threeDigits = new Intl.NumberFormat('en-US', { maximumSignificantDigits: 3 });
+const clock = new Intl.DateTimeFormat(undefined, { timeStyle: 'medium', hourCycle: 'h23' });
 
 export function formatCount(count: number): string {
   return integer.format(count);
@@ -38,7 +39,7 @@ export function formatDuration(ms: number): string {
   return `${Math.floor(seconds / size)} ${unit}${rest === 0 ? '' : ` ${rest} ${nextUnit}`}`;
 }
 
-/** Formats a Unix time in milliseconds as the local time of day. */
+/** Formats a Unix time in milliseconds as the local time of day, on a 24-hour clock. */
 export function formatTime(unixMs: number): string {
-  return new Date(unixMs).toLocaleTimeString();
+  return clock.format(unixMs);
 }

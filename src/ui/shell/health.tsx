@@ -1,7 +1,7 @@
 /** What every view shows of the cluster's health: a badge in the header, and a banner if the data is stale. */
 import type { ComponentChildren, VNode } from 'preact';
 import { printable } from '../../base/printable.ts';
-import type { StatusDocument } from '../../json/documents/status-json.ts';
+import type { NodeDocument, StatusDocument } from '../../json/documents/status-json.ts';
 import { HealthBadge } from '../cluster/badges.tsx';
 import { useClusterStatus } from '../cluster/cluster-status.tsx';
 import { formatTime } from '../shared/format.ts';
@@ -16,7 +16,9 @@ export function HeaderHealth(): VNode | null {
   const { cluster, health } = data.status;
   return (
     <a class="header-health" href={linkTo('cluster')} title={isStale ? undefined : health.summary}>
-      <bdi>{printable(cluster)}</bdi>
+      <span class="cluster-name">
+        Cluster: <bdi>{printable(cluster)}</bdi>
+      </span>
       <HealthBadge health={health} isStale={isStale} />
     </a>
   );
@@ -35,7 +37,7 @@ export function StaleGuard({ children }: { readonly children: ComponentChildren 
         <div class="banner">
           <Notice tone="danger">
             <strong>
-              Node {printable(status.servedBy)} {isStale ? failure : 'has lost its majority'}.
+              Node {printable(status.servedBy)} {isStale ? failure : 'cannot reach a majority'}.
             </strong>{' '}
             {isStale
               ? `The data below is stale: it is from ${formatTime(loadedAtMs)}. Reconnecting…`
@@ -52,12 +54,31 @@ export function StaleGuard({ children }: { readonly children: ComponentChildren 
 /** Links to the same view on other nodes. Behind a proxy or a port mapping their addresses are useless, so it is empty. */
 function OtherNodes({ status: { servedBy, nodes } }: { readonly status: StatusDocument }): VNode | null {
   const isDirect = location.pathname === '/ui/' && servedBy.endsWith(`:${location.port}`);
-  const others = nodes.filter(({ address, state }) => address !== servedBy && state !== 'down').slice(0, LINKS_MAX);
-  if (!isDirect || others.length === 0) return null;
+  if (!isDirect) return null;
+  const others = nodes.filter(({ address, state }) => address !== servedBy && state !== 'down');
+  return (
+    <>
+      <NodeLinks label="Try another node:" nodes={others.filter(({ state }) => state !== 'unreachable')} />
+      <NodeLinks
+        label="These nodes may be down, or unreachable only from this node:"
+        nodes={others.filter(({ state }) => state === 'unreachable')}
+      />
+    </>
+  );
+}
+
+function NodeLinks({
+  label,
+  nodes,
+}: {
+  readonly label: string;
+  readonly nodes: readonly NodeDocument[];
+}): VNode | null {
+  if (nodes.length === 0) return null;
   return (
     <p class="actions">
-      Try another node:
-      {others.map(({ address }) => (
+      {label}
+      {nodes.slice(0, LINKS_MAX).map(({ address }) => (
         <a key={address} href={`${location.protocol}//${address}/ui/${location.hash}`}>
           {printable(address)}
         </a>

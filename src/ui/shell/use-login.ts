@@ -1,11 +1,12 @@
 /** Finds out whether the node requires a login, logs in and out, and keeps the user's permissions up to date. */
 import { useMemo, useState } from 'preact/hooks';
 import type { WhoamiDocument } from '../../json/documents/user-json.ts';
-import { Api, type ApiError, type Credentials } from '../shared/api.ts';
+import { Api, ApiError, type Credentials } from '../shared/api.ts';
 import { type Polled, toApiError, usePoll } from '../shared/poll.ts';
 import type { Session } from '../shared/session.ts';
 
 const RELOAD_MS = 5000;
+const LOGIN_ENDED = 'your login has ended because the password has changed or the user was removed; log in again';
 
 export interface LoginState {
   readonly whoami: Polled<WhoamiDocument>;
@@ -24,7 +25,9 @@ export function useLogin(): LoginState {
     () =>
       new Api(credentials, (rejection) => {
         setCredentials((current) => (current === credentials ? null : current));
-        setError(rejection);
+        // The node accepted these credentials earlier, so its message about a wrong password would be misleading.
+        if (credentials !== null) setError(new ApiError(rejection.status, rejection.code, LOGIN_ENDED));
+        else setError((current) => current ?? rejection);
       }),
     [credentials],
   );
