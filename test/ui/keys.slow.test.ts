@@ -196,8 +196,11 @@ async function keepDrafts({ t, page, client }: Scene): Promise<void> {
 async function createWithoutReading({ t, page, client }: Scene): Promise<void> {
   const keyField = page.getByRole('textbox', { name: 'Key' });
   await open(page, 'keys/new');
+  await keyField.fill('shop/unsaved');
+  t.true(await warnsOnUnload(page));
   await button(page, 'Log out').click();
   await logIn(page, 'inbox', PASSWORD);
+  t.false(await warnsOnUnload(page));
   await keyField.fill(String.raw`inbox/C:\new`);
   await page.getByText(String.raw`\n stands for a line feed`).waitFor();
   await keyField.fill(String.raw`inbox/C:\\new`);

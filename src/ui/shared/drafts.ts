@@ -28,6 +28,12 @@ export function useDraftSlot<T>(form: string): DraftSlot<T> {
   };
 }
 
+/** Drops the drafts of all users. */
+export function dropDrafts(): void {
+  drafts.clear();
+  removeEventListener('beforeunload', onBeforeUnload);
+}
+
 function onBeforeUnload(event: BeforeUnloadEvent): void {
   event.preventDefault();
 }

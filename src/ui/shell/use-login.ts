@@ -2,6 +2,7 @@
 import { useMemo, useState } from 'preact/hooks';
 import type { WhoamiDocument } from '../../json/documents/user-json.ts';
 import { Api, ApiError, type Credentials } from '../shared/api.ts';
+import { dropDrafts } from '../shared/drafts.ts';
 import { type Polled, toApiError, usePoll } from '../shared/poll.ts';
 import type { Session } from '../shared/session.ts';
 
@@ -46,5 +47,9 @@ export function useLogin(): LoginState {
       setError(toApiError(failure));
     }
   };
-  return { whoami, session, error, logIn, logOut: credentials && (() => setCredentials(null)) };
+  const logOut = (): void => {
+    dropDrafts();
+    setCredentials(null);
+  };
+  return { whoami, session, error, logIn, logOut: credentials && logOut };
 }
