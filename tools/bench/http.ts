@@ -10,18 +10,27 @@ import { decimal, runTool, whole, wholes } from '../options.ts';
 import { ServingCluster } from '../start/serving-cluster.ts';
 
 const VALUE = 'v'.repeat(100);
+const DATE = '\r\nDate: ';
 const REQUEST = 'GET /kv/bench HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n';
 
-/** One request after the other. Answers are compared, not parsed, so that the server is what is measured. */
+/**
+ * Sends one request after the other, and returns their number. Responses are compared instead of parsed, so that the
+ * server is what is measured. The value of the Date header, which has a fixed length, is not compared.
+ */
 function count(address: string, answer: Buffer, untilMs: number): Promise<number> {
   const { hostname: host, port } = new URL(`http://${address}`);
   const buffer = Buffer.alloc(answer.length);
+  const dateStart = answer.indexOf(DATE) + DATE.length;
+  const dateEnd = answer.indexOf('\r\n', dateStart);
   let received = 0;
   return new Promise((resolve, reject) => {
     const callback = (length: number): boolean => {
       const at = received % answer.length;
       received += length;
-      if (buffer.compare(answer, at, Math.min(answer.length, at + length), 0, length) !== 0)
+      const end = Math.min(answer.length, at + length);
+      if (at < dateEnd && end > dateStart)
+        buffer.copy(answer, Math.max(at, dateStart), Math.max(0, dateStart - at), Math.min(end, dateEnd) - at);
+      if (buffer.compare(answer, at, end, 0, length) !== 0)
         socket.destroy(new Error(`${address} answered ${buffer.subarray(0, length)}`));
       else if (at + length < answer.length) return true;
       else if (performance.now() < untilMs) socket.write(REQUEST);
