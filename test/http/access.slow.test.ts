@@ -49,7 +49,17 @@ needs('curl').serial(
     const { stdout } = await run('sh', ['-ec', `curl() { command curl -u "anna:$PASSWORD" "$@"; }\n${commands}`], {
       env,
     });
-    t.regex(stdout, /^{"revision".*\nhello\["app\/greeting"\]\n.*"sum":"1".*\n{"revision".*\n{"released":true}\n$/);
+    t.deepEqual(stdout.replace(/(?<="revision":")\d+/g, 'R').split('\n'), [
+      '{"revision":"R"}',
+      'hello["app/greeting"]',
+      '{"revision":"R"}',
+      '[{"prefix":"app/flags/"},"app/greeting"]',
+      '[{"key":"app/flags/beta","bytes":2,"revision":"R"}]',
+      '{"revision":"R","sum":"1","values":[]}',
+      '{"revision":"R"}',
+      '{"released":true}',
+      '',
+    ]);
 
     const curl = async (...args: string[]) =>
       (await run('curl', [...args, `https://${address}/kv/app/job`], { env })).stdout;

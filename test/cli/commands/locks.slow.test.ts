@@ -93,7 +93,7 @@ test.serial('mistyped: 2', async (t) => {
     [['break', '', '--yes'], /KV_BAD_KEY: the key is empty; a key must have 1 to 65,535 bytes/],
     [['ls', '--json'], /unknown option --json; did you mean --output json\?/],
     [['graph', '--dot', '--output', 'json'], /KV_USAGE: --dot cannot be combined with --output/],
-    [['ls', 'k'], /unexpected argument 'k'; usage: keyval locks ls \[--prefix P\] \[--limit N\]/],
+    [['ls', 'k'], /unexpected argument 'k'; usage: keyval locks ls \[--prefix P\] \[--search TEXT\] \[--limit N\]/],
     [['ls', '--yes'], /--yes applies to locks break, not to locks ls/],
     [['ls', '--limit', '0'], /--limit must be an integer from 1 to 1000, got '0'/],
     [['break', 'k', '--token', 'x'], /--token must be a fencing token/],
