@@ -1,7 +1,13 @@
-/** Decodes bytes that may not be valid UTF-8 into a string that `printable` can show exactly. */
+/** Converts between bytes that may not be valid UTF-8, strings that `printable` can show exactly, and typed escapes. */
 import { RAW_BYTE_BASE } from './printable.ts';
 
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true });
+const encoder = new TextEncoder();
+const RAW_BYTE = /([\udc80-\udcff])/u;
+const NAMED: Readonly<Record<string, string>> = { '\\\\': '\\', '\\n': '\n', '\\r': '\r', '\\t': '\t' };
+
+/** Matches the escape sequences `\\`, `\n`, `\r`, `\t`, `\xNN`, `\uNNNN` and `\u{NNNNN}`. */
+export const ESCAPE: RegExp = /\\(?:[\\nrt]|x[\da-fA-F]{2}|u[\da-fA-F]{4}|u\{(?:10|[\da-fA-F])?[\da-fA-F]{1,4}\})/g;
 
 /** Decodes any bytes without loss. A byte that is not part of valid UTF-8 becomes a lone surrogate. */
 export function bytesToText(bytes: Uint8Array): string {
@@ -19,6 +25,33 @@ export function bytesToText(bytes: Uint8Array): string {
     start = at;
   }
   return text + decoder.decode(bytes.subarray(start));
+}
+
+/** The inverse of `bytesToText`. */
+export function textToBytes(text: string): Uint8Array<ArrayBuffer> {
+  const parts = text.split(RAW_BYTE);
+  if (parts.length === 1) return encoder.encode(text);
+  return Uint8Array.from(
+    parts.flatMap((part, index) => (index % 2 === 0 ? [...encoder.encode(part)] : part.charCodeAt(0) - RAW_BYTE_BASE)),
+  );
+}
+
+/**
+ * Resolves the escape sequences in text that a user has typed, where `\xNN` is one byte. Any other backslash is literal.
+ * @example resolveEscapes(String.raw`\xc3\xa9\n`) === 'é\n'
+ */
+export function resolveEscapes(typed: string): string {
+  const text = typed.replace(ESCAPE, (sequence) => {
+    const code = Number.parseInt(escapeDigits(sequence), 16);
+    const isRawByte = sequence[1] === 'x' && code >= 0x80;
+    return NAMED[sequence] ?? String.fromCodePoint(isRawByte ? RAW_BYTE_BASE + code : code);
+  });
+  return bytesToText(textToBytes(text));
+}
+
+/** Returns the hex digits of an escape sequence, or an empty string if it has none. */
+export function escapeDigits(sequence: string): string {
+  return sequence.slice(2).replace(/[{}]/g, '');
 }
 
 /**

@@ -1,5 +1,9 @@
 import test from 'ava';
+import { bytesToText } from '../../src/base/raw-text.ts';
+import { oneLine } from '../../src/cli/shared/output.ts';
 import { LockSearch } from '../../src/protocol/lock-search.ts';
+import { escapeText } from '../../src/ui/shared/escape.ts';
+import fc from '../helpers/fast-check.ts';
 
 const finds = (text: string, key: string | Uint8Array): boolean => new LockSearch(text).isInKey(Buffer.from(key));
 
@@ -10,6 +14,20 @@ test('a search finds keys and names in the escaped form in which they are displa
   t.true(finds('a\\\\b', 'a\\b'));
   t.true(new LockSearch('b\\u202e').isInText('Bob\u202e'));
   t.false(finds('\\xfe', Uint8Array.of(0xff, 1)));
+});
+
+test('a search finds a key by the text that the CLI or the dashboard shows for it', (t) => {
+  const texts = ['a', 'n', 'é', '\\', '\n', '\u0085', '\u200b', '\u{e0041}', '👩\u200d💻'].map((text) =>
+    Buffer.from(text),
+  );
+  const chunk = fc.constantFrom(...texts, Buffer.of(0xff), Buffer.of(0x85));
+  const keys = fc.array(chunk, { maxLength: 6 }).map((chunks) => Buffer.concat(chunks));
+  fc.assert(
+    fc.property(keys, (key) => finds(oneLine(key), key) && finds(escapeText(bytesToText(key)), key)),
+    { numRuns: 500 },
+  );
+  t.false(finds('\\u200b', 'a\u200c'));
+  t.false(finds('\\xff', '\u{1f4ff}'));
 });
 
 test('a search finds the literal text, and ignores escapes unless it contains a backslash', (t) => {

@@ -1,13 +1,15 @@
 /** The key browser: one live page of the folders and keys with a prefix. */
 import type { VNode } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { resolveEscapes } from '../../base/raw-text.ts';
+import { escapeText } from '../shared/escape.ts';
 import { formatBytes } from '../shared/format.ts';
 import { Empty, Live, Notice, Page, Table, UserText } from '../shared/page.tsx';
 import { usePoll } from '../shared/poll.ts';
 import { linkTo, navigate, type Route } from '../shared/route.ts';
 import { may, useSession } from '../shared/session.ts';
 import { type Cursor, cursorOf, type KeyPage, type Listing, loadPage, type Row } from './key-pages.ts';
-import { escapeKey, fitsInUrl, folderOf, parseKey, shortenKey } from './key-text.ts';
+import { fitsInUrl, folderOf, shortenKey } from './key-text.ts';
 import { Breadcrumbs, EscapeNote, formatTtl, KeysTabs, linkToKey, linkToPrefix, TooLong } from './parts.tsx';
 
 const RELOAD_MS = 2000;
@@ -68,10 +70,10 @@ export function Browse({ route: { query } }: { readonly route: Route }): VNode {
 
 function PrefixField({ prefix, flat }: Listing): VNode {
   const [typed, setTyped] = useState('');
-  useLayoutEffect(() => setTyped(escapeKey(prefix)), [prefix]);
+  useLayoutEffect(() => setTyped(escapeText(prefix)), [prefix]);
   const onSubmit = (event: SubmitEvent): void => {
     event.preventDefault();
-    navigate(linkToPrefix(parseKey(typed), flat));
+    navigate(linkToPrefix(resolveEscapes(typed), flat));
   };
   return (
     <form onSubmit={onSubmit}>

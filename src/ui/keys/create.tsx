@@ -1,12 +1,14 @@
 /** The form that creates a key. It never overwrites an existing one. */
 import type { VNode } from 'preact';
 import { useState } from 'preact/hooks';
+import { resolveEscapes } from '../../base/raw-text.ts';
 import { useDraftSlot } from '../shared/drafts.ts';
+import { escapeText } from '../shared/escape.ts';
 import { Notice, Page, UserText } from '../shared/page.tsx';
 import { may, useSession } from '../shared/session.ts';
 import { enteredTtlMs, NO_TTL, type TtlChoice, TtlField, ValueField } from './fields.tsx';
 import { isConflict, writeKey } from './key-requests.ts';
-import { escapeKey, fitsInUrl, folderOf, parseKey, shortenKey } from './key-text.ts';
+import { fitsInUrl, folderOf, shortenKey } from './key-text.ts';
 import { Breadcrumbs, EscapeNote, linkToKey, linkToPrefix, TooLong, WriteError } from './parts.tsx';
 import { useSave } from './use-save.ts';
 import type { Draft } from './value-text.ts';
@@ -20,13 +22,13 @@ interface NewKey {
 export function CreateKey({ prefix }: { readonly prefix: string }): VNode {
   const { api, user } = useSession();
   const slot = useDraftSlot<NewKey>(`new ${prefix}`);
-  const blank: NewKey = { typed: escapeKey(prefix), draft: { format: 'text', text: '' }, ttl: NO_TTL };
+  const blank: NewKey = { typed: escapeText(prefix), draft: { format: 'text', text: '' }, ttl: NO_TTL };
   const [fields, setFields] = useState(slot.get() ?? blank);
   const [submitted, setSubmitted] = useState('');
   const [isCreated, setCreated] = useState(false);
   const { isRunning, error, save } = useSave();
   const { typed, draft, ttl } = fields;
-  const key = parseKey(typed);
+  const key = resolveEscapes(typed);
 
   const change = (changed: Partial<NewKey>): void => {
     const next = { ...fields, ...changed };

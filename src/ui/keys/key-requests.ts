@@ -1,7 +1,7 @@
 /** Reads, writes and deletes single keys. Every change is conditional on the revision that the user has seen. */
 import type { KeyDetails } from '../../json/documents/key-json.ts';
 import { type Api, ApiError } from '../shared/api.ts';
-import { textToBytes } from '../shared/bytes.ts';
+import { decodeBase64, textToBytes } from '../shared/bytes.ts';
 import { withQuery } from '../shared/query.ts';
 
 /** A larger value is only fetched for a download. */
@@ -52,7 +52,7 @@ export function readDetails(api: Api, key: string, values: boolean, signal?: Abo
 async function readValue(api: Api, key: string, details: KeyDetails, signal?: AbortSignal): Promise<Uint8Array | null> {
   const { value, value64, bytes, revision } = details;
   if (value !== undefined) return textToBytes(value);
-  if (value64 !== undefined) return Uint8Array.from(atob(value64), (character) => character.charCodeAt(0));
+  if (value64 !== undefined) return decodeBase64(value64);
   if (bytes > PREVIEW_BYTES_MAX) return null;
   const options = { headers: conditionOn(revision), ...(signal && { signal }) };
   return new Uint8Array(await (await api.request(withQuery('kv', { key }), options)).arrayBuffer());

@@ -2,14 +2,12 @@
  * Converts between bytes and the strings in which the dashboard holds keys. A byte that is not part of valid UTF-8
  * becomes a lone surrogate, as on the command line, so every key has exactly one string and `printable` can show it.
  */
-import { RAW_BYTE_BASE } from '../../base/printable.ts';
-import { bytesToText } from '../../base/raw-text.ts';
+import { bytesToText, textToBytes } from '../../base/raw-text.ts';
 
-export { bytesToText };
+export { bytesToText, textToBytes };
 
 const strict = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 const encoder = new TextEncoder();
-const RAW_BYTE = /([\udc80-\udcff])/u;
 const UNRESERVED = /[\w./:~-]/;
 
 /** Returns the text that `bytes` encode, or null if they are not valid UTF-8. */
@@ -21,18 +19,13 @@ export function decodeUtf8(bytes: Uint8Array): string | null {
   }
 }
 
-/** The inverse of `bytesToText`. */
-export function textToBytes(text: string): Uint8Array<ArrayBuffer> {
-  const parts = text.split(RAW_BYTE);
-  if (parts.length === 1) return encoder.encode(text);
-  return Uint8Array.from(
-    parts.flatMap((part, index) => (index % 2 === 0 ? [...encoder.encode(part)] : part.charCodeAt(0) - RAW_BYTE_BASE)),
-  );
-}
-
 /** Returns the key of a JSON document, which has either `key` or, if the key is not valid UTF-8, `key64`. */
 export function keyOf({ key, key64 = '' }: { readonly key?: string; readonly key64?: string }): string {
-  return key ?? bytesToText(latin1ToBytes(atob(key64)));
+  return key ?? bytesToText(decodeBase64(key64));
+}
+
+export function decodeBase64(base64: string): Uint8Array {
+  return latin1ToBytes(atob(base64));
 }
 
 /** Encodes the value of a query parameter. Unlike `encodeURIComponent`, it accepts bytes that are not valid UTF-8. */

@@ -9,7 +9,7 @@ const EMOJI_OR_HIDDEN = new RegExp(String.raw`(\p{RGI_Emoji})|${HIDDEN}`, 'gv');
 
 /**
  * Doubles backslashes, and escapes control characters, invalid bytes, and invisible characters that are not part of an
- * emoji. `\xNN` is always one byte, and `\uNNNN` or `\u{NNNNN}` is one character.
+ * emoji. `\xNN` is always one byte, and `\uNNNN` or `\u{NNNNN}` is one character. `resolveEscapes` is the inverse.
  * @example escapeText('a\u200b\n') === 'a\\u200b\\n'
  */
 export function escapeText(text: string): string {

@@ -1,8 +1,10 @@
 /** The dashboard's conversions of keys and values to text must not alter a byte. */
 import test from 'ava';
-import { describeEscapes, escapeKey, parseKey } from '../../../src/ui/keys/key-text.ts';
+import { resolveEscapes } from '../../../src/base/raw-text.ts';
+import { describeEscapes } from '../../../src/ui/keys/key-text.ts';
 import { draftToBytes, formatJson, hexDraft, hexDump, textDraft } from '../../../src/ui/keys/value-text.ts';
 import { bytesToText } from '../../../src/ui/shared/bytes.ts';
+import { escapeText } from '../../../src/ui/shared/escape.ts';
 import fc from '../../helpers/fast-check.ts';
 
 const chunk = fc.constantFrom('\r', '\n', '\r\n', '\\', 'n', 'x41', '\0', '\x85', '\xc2\x85', '\xef\xbb\xbf', '\xff');
@@ -11,11 +13,11 @@ const bytes = fc.array(chunk, { maxLength: 6 }).map((chunks) => new Uint8Array(B
 test('any key survives an input field', (t) => {
   fc.assert(
     fc.property(bytes.map(bytesToText), (key) => {
-      t.notRegex(escapeKey(key), /[\p{Cc}\p{Cs}]/u);
-      t.is(parseKey(escapeKey(key)), key);
+      t.notRegex(escapeText(key), /[\p{Cc}\p{Cs}]/u);
+      t.is(resolveEscapes(escapeText(key)), key);
     }),
   );
-  t.is(parseKey(String.raw`C:\dir\xc3\xa9`), String.raw`C:\diré`);
+  t.is(resolveEscapes(String.raw`C:\dir\xc3\xa9`), String.raw`C:\diré`);
 });
 
 test('invisible characters are escaped unless they are part of an emoji', (t) => {
@@ -26,10 +28,10 @@ test('invisible characters are escaped unless they are part of an emoji', (t) =>
     ['👩\u200d💻❤\ufe0f', '👩\u200d💻❤\ufe0f'],
     ['👩\u200da', String.raw`👩\u200da`],
   ] as const) {
-    t.is(escapeKey(key), escaped);
-    t.is(parseKey(escaped), key);
+    t.is(escapeText(key), escaped);
+    t.is(resolveEscapes(escaped), key);
   }
-  t.is(parseKey(String.raw`\u{110000}`), String.raw`\u{110000}`);
+  t.is(resolveEscapes(String.raw`\u{110000}`), String.raw`\u{110000}`);
 });
 
 test('each escape sequence in a field is explained once', (t) => {
