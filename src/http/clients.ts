@@ -52,8 +52,8 @@ interface LockClient {
 export class Clients {
   /** The recent results of lock listings. */
   readonly lockReads: SharedReads;
-  /** The recent result of `GET /status`. */
-  readonly statusReads: SharedReads;
+  /** The recent survey of the cluster's members. */
+  readonly surveys: SharedReads;
   readonly #context: NodeContext;
   readonly #openClient: OpenClient;
   readonly #open: Set<Client<Buffer>> = new Set();
@@ -68,7 +68,7 @@ export class Clients {
   constructor(context: NodeContext, openClient: OpenClient) {
     this.#context = context;
     this.#openClient = openClient;
-    this.statusReads = new SharedReads(context.ports.timers);
+    this.surveys = new SharedReads(context.ports.timers);
     this.lockReads = new SharedReads(context.ports.timers);
   }
 

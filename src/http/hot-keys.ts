@@ -5,12 +5,12 @@ import type { HotKey, HotKeysDocument } from '../json/documents/key-json.ts';
 import type { User } from '../node/access/user.ts';
 import type { Call } from './call.ts';
 import { answerJson } from './responses.ts';
-import { type SurveyedMember, surveyCluster } from './status/survey.ts';
+import { recentSurvey, type SurveyedMember } from './status/survey.ts';
 
 const KEYS_MAX = 100;
 
 export async function getHotKeys({ exchange, caller, node, clients }: Call): Promise<void> {
-  const { members } = await surveyCluster(node, clients);
+  const { members } = await recentSurvey(node, clients);
   answerJson(exchange, 200, hotKeysDocument(members, caller));
 }
 

@@ -152,6 +152,8 @@ test('the summary says why the cluster tolerates no failure', (t) => {
 test('a node that restarts alone counts as up, and waits for a majority to rejoin', (t) => {
   const { health, warnings, nodes } = statusOf({ isRestartedAlone: true });
   t.is(nodes[2]?.state, 'joining');
+  t.is(statusOf({ member: { state: 'joining' } }).nodesUp, 3);
+  t.is(statusOf({ member: { state: 'down', health: 'down' } }).nodesUp, 2);
   t.regex(statusOf({ member: { state: 'joining' } }).health.summary, /^3 of 3 nodes are up/);
   t.regex(health.summary, /^This node cannot reach a majority/);
   t.like(warnings, [

@@ -76,6 +76,7 @@ export const statusSchemas: Readonly<Record<string, object>> = {
     partitions: nullable(
       object({ total: count, writable: count, underReplicated: count, unavailable: count, lost: count }),
     ),
+    nodesUp: count,
     nodes: array(node),
     warnings: array(warning),
   }),

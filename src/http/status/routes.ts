@@ -1,19 +1,14 @@
 /** Serves `GET /status` and `GET /partitions`. Like the commands that show the same data, they need only a login. */
 import { KeyvalError } from '../../errors.ts';
-import type { StatusDocument } from '../../json/documents/status-json.ts';
 import { partitionsDocument } from '../../node/admin/partitions-document.ts';
 import type { Call } from '../call.ts';
 import { DEFAULT_LIMIT, LIMIT_MAX } from '../paging.ts';
 import { answerJson } from '../responses.ts';
 import { statusDocument } from './status-document.ts';
-import { surveyCluster } from './survey.ts';
-
-/** How long callers share one status document after it was built. */
-const SHARED_MS = 500;
+import { recentSurvey } from './survey.ts';
 
 export async function getStatus({ exchange, node, clients }: Call): Promise<void> {
-  const read = (): Promise<StatusDocument> => surveyCluster(node, clients).then(statusDocument);
-  answerJson(exchange, 200, await clients.statusReads.share('status', read, () => SHARED_MS));
+  answerJson(exchange, 200, statusDocument(await recentSurvey(node, clients)));
 }
 
 export function getPartitions({ exchange, node, query }: Call): void {

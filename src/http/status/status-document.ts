@@ -24,6 +24,7 @@ export function statusDocument(survey: Survey): StatusDocument {
     isMapOutdated: control.leader === '',
     health: healthOf(survey, warnings),
     partitions: summary && partitionCounts(summary, members),
+    nodesUp: countNodesUp(members),
     nodes: members.map(nodeDocument),
     warnings,
   };

@@ -1,5 +1,5 @@
 /**
- * Collects what `GET /status` reports: this node's cluster map, and the status of every member. It needs no majority,
+ * Collects what `GET /status` and `GET /hot-keys` report: this node's cluster map, and the status of every member. It needs no majority,
  * does not query members whose heartbeats have stopped, and waits only briefly for the others.
  */
 import { type NodeFacts, nodeStatus as queryStatus } from '../../client/admin/cluster-status.ts';
@@ -15,6 +15,8 @@ import type { Clients } from '../clients.ts';
 
 /** How long a member may take to report its status. */
 const REPLY_MS = 800;
+/** How long callers share one survey after it has finished. */
+const SHARED_MS = 500;
 /** The interval for checking whether a new internal client has learned the members' addresses. */
 const ROUTING_CHECK_MS = 10;
 
@@ -48,7 +50,16 @@ interface MapFacts {
 /** Summarizing a map takes time in proportion to partitions times members, so it is done once for each map. */
 const factsOfMaps: WeakMap<ClusterMap, MapFacts> = new WeakMap();
 
-export async function surveyCluster(node: Node, clients: Clients): Promise<Survey> {
+/** Returns a survey that is in flight or has just finished, and otherwise starts one. */
+export function recentSurvey(node: Node, clients: Clients): Promise<Survey> {
+  return clients.surveys.share(
+    'survey',
+    () => surveyCluster(node, clients),
+    () => SHARED_MS,
+  );
+}
+
+async function surveyCluster(node: Node, clients: Clients): Promise<Survey> {
   const { settings, ports, peers } = node.context;
   const reachable = (): string[] => peers.filter((peer) => peer.healthy && !peer.forgotten).map(({ name }) => name);
   const others = node.clusterMap?.members.flatMap((member) => member?.address ?? []) ?? [];

@@ -18,6 +18,7 @@ import {
   type WarningDocument,
 } from '../../json/documents/status-json.ts';
 import type { ClusterSummary } from '../../protocol/cluster-facts.ts';
+import { FULL_REPLICA_OBSTACLE } from '../../protocol/node-facts.ts';
 import type { Survey, SurveyedMember } from './survey.ts';
 
 /** A store whose oldest unwritten change is older than this is reported as lagging. */
@@ -148,7 +149,7 @@ function writeWarnings(facts: UpNode, { summary, control, members }: Survey): Wa
     return [];
   const message = `${withoutMemoryAdvice(obstacleText(facts) ?? `${endpoint} rejects some writes`)}.`;
   // A node names memory only if it has no other reason. The full replica normally has its own warning.
-  if (obstacle?.includes('has reached --max-memory')) {
+  if (obstacle?.endsWith(FULL_REPLICA_OBSTACLE)) {
     const isReported = members.some((member) => member.facts?.memory.state === 'full');
     return isReported ? [] : [warning('memory-full', endpoint, message, FREE_MEMORY)];
   }

@@ -98,6 +98,8 @@ export interface StatusDocument {
   readonly health: HealthDocument;
   /** Null until the serving node has joined a cluster. */
   readonly partitions: PartitionCounts | null;
+  /** The number of nodes whose state is `up` or `joining`. */
+  readonly nodesUp: number;
   readonly nodes: readonly NodeDocument[];
   /** The most severe warnings come first. */
   readonly warnings: readonly WarningDocument[];

@@ -43,14 +43,14 @@ export function ClusterView({ route }: { readonly route: Route }): VNode {
   );
 }
 
-function Figures({ status: { nodes, partitions }, samples }: ClusterState): VNode | null {
+function Figures({ status: { nodesUp, nodes, partitions }, samples }: ClusterState): VNode | null {
   if (partitions === null) return null;
   const atLeast = hasAllPrimaries({ nodes, partitions }) ? '' : '≥ ';
   const total = (of: (report: NodeReport) => number): string =>
     atLeast + formatCount(nodes.reduce((sum, { report }) => sum + (report === null ? 0 : of(report)), 0));
   const { reads, writes = 0, lockRequests = 0 } = samples.at(-1) ?? {};
   const figures = {
-    'Nodes up': `${nodes.filter(({ state }) => state === 'up' || state === 'joining').length} of ${nodes.length}`,
+    'Nodes up': `${nodesUp} of ${nodes.length}`,
     Keys: total(({ keys }) => keys),
     'Locks held': total(({ locks }) => locks),
     'Waiting for a lock': total(({ waiters }) => waiters),
