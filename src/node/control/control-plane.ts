@@ -465,6 +465,11 @@ export class ControlPlane implements BootstrapHost {
     return !this.#isStopped && (this.#member?.raft.mayAct ?? false);
   }
 
+  /** Like `isCommander`, but also true while the leader waits for a majority to confirm it after a process pause. */
+  get isLeader(): boolean {
+    return !this.#isStopped && this.#member?.raft.role === 'leader';
+  }
+
   get commanderAddress(): string | null {
     const address = this.#member?.leaderAddress ?? '';
     return address === '' ? null : address;

@@ -10,6 +10,9 @@
  * Reports arrive page by page and the analysis runs in slices, so a search does not delay heartbeats. No state
  * survives a search, so a new commander simply starts its own. A deposed commander does no harm, because the deadlocks
  * that it found are real.
+ *
+ * After a process pause, the analysis is suspended until a majority has confirmed the commander again. It must not be
+ * abandoned, because a large search causes such pauses itself through garbage collection and would never finish.
  */
 
 import type { OwnerFilter } from '../../base/owner-filter.ts';
@@ -60,6 +63,8 @@ interface Search {
   collecting: { readonly round: ReportRound; readonly analyse: (round: ReportRound) => Steps<void> } | null;
   /** The number of the confirmation round while the commander is choosing deadlock victims, otherwise null. */
   judging: number | null;
+  /** The analysis that continues when a majority has confirmed this commander again. */
+  suspended: Steps<void> | null;
 }
 
 export class DeadlockRounds {
@@ -86,7 +91,7 @@ export class DeadlockRounds {
   }
 
   tick(): void {
-    const { nowMs, settings } = this.#context;
+    const { nowMs, settings, control } = this.#context;
     if (!this.#isSearcher) {
       this.#search = null;
       return;
@@ -94,12 +99,19 @@ export class DeadlockRounds {
     if (this.#search !== null) {
       this.#search.collecting?.round.dropSilent(nowMs);
       this.#keepVerdictsValid(this.#search);
-      this.#endRoundIfOver(this.#search);
+      if (this.#search.suspended === null) this.#endRoundIfOver(this.#search);
+      else this.#runSlice(this.#search, this.#search.suspended);
     }
-    if (this.#search !== null || nowMs < this.#nextAtMs) return;
+    if (this.#search !== null || nowMs < this.#nextAtMs || !control.isCommander) return;
     this.#nextAtMs = nowMs + settings.deadlockPeriodMs;
     this.searches += 1;
-    const search: Search = { gaps: new Set(), members: this.#inquiry.reachable(), collecting: null, judging: null };
+    const search: Search = {
+      gaps: new Set(),
+      members: this.#inquiry.reachable(),
+      collecting: null,
+      judging: null,
+      suspended: null,
+    };
     this.#search = search;
     this.#startRound(search, null, (round) => this.#afterHolders(search, round));
   }
@@ -121,7 +133,7 @@ export class DeadlockRounds {
 
   get #isSearcher(): boolean {
     const { control, settings, stopping } = this.#context;
-    return control.isCommander && settings.deadlockPeriodMs > 0 && !stopping;
+    return control.isLeader && settings.deadlockPeriodMs > 0 && !stopping;
   }
 
   #isCurrent(search: Search): boolean {
@@ -169,6 +181,8 @@ export class DeadlockRounds {
   // ---- analysing
 
   #runSlice(search: Search, steps: Steps<void>): void {
+    search.suspended = this.#context.control.isCommander ? null : steps;
+    if (search.suspended !== null) return;
     for (let step = 0; step < SLICE_STEPS; step += 1) if (steps.next().done) return;
     this.#later(search, () => this.#runSlice(search, steps));
   }

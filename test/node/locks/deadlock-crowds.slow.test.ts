@@ -9,6 +9,8 @@ import { type Crowd, type CrowdShape, crowdKey, deadlockPair, formCrowd } from '
 import { type Setup, type StoredCluster, scenario } from '../support/stored-cluster.ts';
 
 const PERIOD_MS = defaultSettings.deadlockPeriodMs;
+/** Long enough for the commander to need a majority's confirmation again, but too short for an election. */
+const SHORT_PAUSE_MS = 350;
 /** The simulator's own deadlock check takes quadratic time, so these tests check the victims themselves. */
 const SETUP: Setup = { partitions: 8, isObserved: false };
 
@@ -174,6 +176,22 @@ scenario('a verdict counts although the analysis took several periods', SETUP, a
   await cluster.sleep(100);
   t.is(deadlocksOf(primary).ended, 1);
   t.is((await ended)?.code, 'KV_DEADLOCK');
+});
+
+scenario('a deadlock ends although the commander pauses briefly during every search', SETUP, async (t, cluster) => {
+  const crowd = await crowdIn(cluster, 'chain', 5000);
+  const commander = commanderOf(cluster);
+  let pauses = 0;
+  // A long search causes such pauses itself, because it makes the commander collect garbage.
+  deadlocksOf(commander).rounds.onConfirming = (): void => {
+    pauses += 1;
+    commander.process?.pause();
+    void cluster.sleep(SHORT_PAUSE_MS).then(() => commander.process?.resume());
+  };
+  const error = await Promise.race([crowd.blocker.waitFor(crowd.lastKey), cluster.sleep(10 * PERIOD_MS)]);
+  t.like(error, { code: 'KV_DEADLOCK' });
+  t.deepEqual([pauses, crowd.errors], [1, []]);
+  t.is(commanderOf(cluster), commander);
 });
 
 /** Returns two keys whose primary is `seat`. */

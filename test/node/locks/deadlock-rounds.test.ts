@@ -32,7 +32,8 @@ function pageOf(locks: readonly ReportedLock[], isLast = true): ReportPage {
 }
 
 class Scene implements Inquiry {
-  isCommander = true;
+  isLeader = true;
+  isConfirmed = true;
   readonly context: NodeContext;
   own: ReportedLock[] = [];
   members: number[] = [1];
@@ -49,7 +50,10 @@ class Scene implements Inquiry {
     const scene = this;
     const control = {
       get isCommander() {
-        return scene.isCommander;
+        return scene.isLeader && scene.isConfirmed;
+      },
+      get isLeader() {
+        return scene.isLeader;
       },
     };
     this.context = contextOf({
@@ -188,16 +192,32 @@ test('a cluster of one finds its own in one tick', (t) => {
   t.is(scene.condemned.length, 1);
 });
 
-test('whoever is no commander, or is told not to, asks nobody, and forgets what it asked', (t) => {
+test('after a pause, the commander continues its search only when a majority has confirmed it again', (t) => {
+  for (const remainsLeader of [true, false]) {
+    const scene = new Scene();
+    scene.own = [mine];
+    scene.start(theirs).answer(theirs);
+    scene.isConfirmed = false;
+    scene.after(300).answer(theirs);
+    t.deepEqual(scene.after(100).condemned, []);
+    scene.isLeader = remainsLeader;
+    scene.after(100);
+    scene.isLeader = true;
+    scene.isConfirmed = true;
+    t.is(scene.after(100).condemned.length, remainsLeader ? 1 : 0);
+  }
+});
+
+test('a node that is not the commander, or has detection turned off, starts no search and drops its current one', (t) => {
   const scene = new Scene();
   scene.own = [mine];
   scene.after(100);
-  scene.isCommander = false;
+  scene.isLeader = false;
   scene.after(100).answer(theirs);
   t.deepEqual(scene.asked, [1]);
-  scene.isCommander = true;
+  scene.isLeader = true;
   scene.start(theirs).answer(theirs);
-  scene.isCommander = false;
+  scene.isLeader = false;
   scene.answer(theirs);
   t.deepEqual([scene.asked, scene.condemned], [[1, 2, 3, 4], []]);
   const off = new Scene();
