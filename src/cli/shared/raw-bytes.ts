@@ -4,8 +4,8 @@ import { RAW_BYTE_BASE } from '../../base/printable.ts';
 
 /**
  * Decodes UTF-8. If `bytes` is not valid UTF-8, each byte above 0x7f becomes a lone surrogate, which valid text never
- * contains. Unlike `bytesToText`, it does not decode the valid parts of such input, because scripts rely on `keyval scan`
- * printing binary data as pure ASCII.
+ * contains. Unlike `bytesToText`, it does not decode the valid parts of such input, because the released output format
+ * of `keyval scan` shows binary data as pure ASCII.
  */
 export function decodeLosslessly(bytes: Uint8Array): string {
   const view = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);

@@ -1,6 +1,6 @@
 /**
- * Collects what `GET /status` and `GET /hot-keys` report: this node's cluster map, and the status of every member. It needs no majority,
- * does not query members whose heartbeats have stopped, and waits only briefly for the others.
+ * Collects what `GET /status` and `GET /hot-keys` report: this node's cluster map, and the status of every member. It
+ * needs no majority, does not query members whose heartbeats have stopped, and waits only briefly for the others.
  */
 import { type NodeFacts, nodeStatus as queryStatus } from '../../client/admin/cluster-status.ts';
 import type { UpNode } from '../../client/admin/health.ts';

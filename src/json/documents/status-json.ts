@@ -37,9 +37,9 @@ export interface WarningDocument {
   readonly severity: Severity;
   /** The address of the node that the warning is about, or null if it is about the cluster. */
   readonly node: string | null;
-  /** What is wrong. */
+  /** Describes the problem. */
   readonly message: string;
-  /** What to do about it. Commands and options appear in backticks. */
+  /** Tells the operator how to fix the problem. Commands and options appear in backticks. */
   readonly action: string;
 }
 

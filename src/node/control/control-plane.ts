@@ -184,8 +184,8 @@ export class ControlPlane implements BootstrapHost {
     this.#introducedMs = nowMs;
     for (const { address, clusterId, protocolVersion } of peers.all) {
       if (clusterId !== this.#joiningClusterId) continue;
-      // An older node that bootstraps the cluster proposes again without end if a member reports a version above that
-      // of its link.
+      // While an older node bootstraps the cluster, it repeats its proposal forever if a member reports a higher
+      // protocol version than their connection uses. This node therefore reports at most that version.
       const founder =
         clusterId === '' ? { ...self, protocolVersion: Math.min(self.protocolVersion, protocolVersion) } : self;
       this.send(address, op.JOIN, (frames) => codec.encodeFounder(frames, founder));
@@ -213,7 +213,7 @@ export class ControlPlane implements BootstrapHost {
           this.#onClusterAnnounced(address, clusterId),
         );
       case op.FNDV:
-        return ifPresent(decodeVoteMessage(bytes, start, end), (told) => this.#bootstrap.onVote(address, told));
+        return ifPresent(decodeVoteMessage(bytes, start, end), (vote) => this.#bootstrap.onVote(address, vote));
       case op.JOIN:
         return ifPresent(codec.decodeFounder(bytes, start, end), (founder) => this.#onJoinRequest(address, founder));
       case op.GONE:

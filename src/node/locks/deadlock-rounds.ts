@@ -12,7 +12,7 @@
  * that it found are real.
  *
  * After a process pause, the analysis is suspended until a majority has confirmed the commander again. It must not be
- * abandoned, because a large search causes such pauses itself through garbage collection and would never finish.
+ * abandoned, because a large search causes such pauses itself through garbage collection and might never finish.
  */
 
 import type { OwnerFilter } from '../../base/owner-filter.ts';
