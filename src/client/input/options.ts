@@ -158,6 +158,8 @@ export interface ClientSettings<V> {
   readonly isLeaseFlexible: boolean;
   readonly renewal: RenewalMode;
   readonly hangBudgetMs: number;
+  /** True if `hangBudgetMs` was not specified, so that it follows the lease. */
+  readonly isHangBudgetDefault: boolean;
   readonly releaseOnExit: boolean | 'exit';
   /** The `ReadsFlag` for reads that do not specify a consistency level. */
   readonly readFlags: number;
@@ -199,6 +201,7 @@ export function clientSettings<V>(
     isLeaseFlexible: options.leaseMs === undefined,
     renewal: renewalOf(options.renewal ?? 'thread'),
     hangBudgetMs: hangBudgetOf(options.hangBudgetMs ?? defaultHangBudget(leaseMs)),
+    isHangBudgetDefault: options.hangBudgetMs === undefined,
     releaseOnExit: options.releaseOnExit ?? 'exit',
     readFlags: readFlagsOf(options.reads, nearCache === null ? ReadsFlag.byNode : CACHED_READ),
     nearCache,
@@ -250,13 +253,10 @@ function defaultHangBudget(leaseMs: number): number {
   return Math.max(leaseMs / 2, HANG_BUDGET_MS_MIN);
 }
 
-/**
- * Returns a copy of the settings with another lease. A `hangBudgetMs` that has its default value is recomputed for that
- * lease.
- */
+/** Returns a copy of the settings with another lease. The default `hangBudgetMs` is recomputed for that lease. */
 export function withLease<V>(settings: ClientSettings<V>, leaseMs: number): ClientSettings<V> {
-  const isDefault = settings.hangBudgetMs === defaultHangBudget(settings.leaseMs);
-  return { ...settings, leaseMs, hangBudgetMs: isDefault ? defaultHangBudget(leaseMs) : settings.hangBudgetMs };
+  const hangBudgetMs = settings.isHangBudgetDefault ? defaultHangBudget(leaseMs) : settings.hangBudgetMs;
+  return { ...settings, leaseMs, hangBudgetMs };
 }
 
 function hangBudgetOf(budgetMs: number): number {

@@ -11,9 +11,10 @@ import { LeaseBoard } from './lease-board.ts';
 import { Pulse } from './pulse.ts';
 import type { RenewalEnd, RenewalHost } from './work.ts';
 
-const TICKS_PER_BUDGET = 10;
+/** A hang is detected at most one interval between heartbeats after it has exceeded the budget. */
+const TICKS_PER_BUDGET = 20;
 const TICK_MS_MIN = 20;
-const TICK_MS_MAX = 500;
+const TICK_MS_MAX = 250;
 
 export interface RenewalParts {
   readonly host: RenewalHost;
@@ -31,13 +32,14 @@ export interface RenewalParts {
 
 export class Renewal {
   #parts: RenewalParts;
-  readonly #pulse: Pulse = new Pulse();
+  readonly #pulse: Pulse;
   #timer: TimerHandle | null = null;
   #end: RenewalEnd | null = null;
   #isOver = false;
 
   constructor(parts: RenewalParts) {
     this.#parts = parts;
+    this.#pulse = Pulse.create(parts.host.originMs);
   }
 
   get hangBudgetMs(): number {
@@ -52,7 +54,7 @@ export class Renewal {
 
   /** Handles a lock grant: records a main-thread heartbeat, and starts background renewal if it is not running yet. */
   hold(): void {
-    this.#pulse.tick();
+    this.#tick();
     if (this.#end === null && !this.#isOver) this.#begin();
   }
 
@@ -108,14 +110,21 @@ export class Renewal {
 
   #tickLater(): void {
     if (this.#isOver) return;
-    const { dispatcher, hangBudgetMs, onHang } = this.#parts;
-    const everyMs = Math.min(TICK_MS_MAX, Math.max(TICK_MS_MIN, hangBudgetMs / TICKS_PER_BUDGET));
-    this.#timer = dispatcher.ports.timers.after(everyMs, () => {
+    const { dispatcher, onHang } = this.#parts;
+    this.#timer = dispatcher.ports.timers.after(this.#tickMs, () => {
       this.#tickLater();
       if (this.hungMs > 0) onHang();
-      this.#pulse.tick();
+      this.#tick();
     });
     this.#timer.keepProcess?.(false);
+  }
+
+  get #tickMs(): number {
+    return Math.min(TICK_MS_MAX, Math.max(TICK_MS_MIN, this.#parts.hangBudgetMs / TICKS_PER_BUDGET));
+  }
+
+  #tick(): void {
+    this.#pulse.tick(this.#parts.dispatcher.ports.clock.monotonicMs() + this.#tickMs);
   }
 
   #stop(): void {

@@ -56,18 +56,22 @@ export class Renewer {
 
   #scheduleCheck(): void {
     if (this.#isClosed) return;
-    this.#parts.dispatcher.ports.timers.after(this.#checkMs, () => {
+    const { dispatcher, pulse, hangBudgetMs } = this.#parts;
+    const { clock, timers } = dispatcher.ports;
+    // During a stall, one check falls on the moment at which the stall exceeds the budget.
+    const leftMs = hangBudgetMs - pulse.stalledMs;
+    timers.after(leftMs < 0 ? this.#checkMs : Math.min(this.#checkMs, leftMs + 1), () => {
+      const nowMs = clock.monotonicMs();
+      pulse.ran(Math.min(nowMs - this.#checkedAtMs, GAP_CHECKS_MAX * this.#checkMs), nowMs);
+      this.#checkedAtMs = nowMs;
       this.#scheduleCheck();
-      this.#checkLeases();
+      this.#checkLeases(nowMs);
     });
   }
 
-  #checkLeases(): void {
+  #checkLeases(nowMs: number): void {
     const { dispatcher, board, pulse, hangBudgetMs } = this.#parts;
-    const { ports, router, session } = dispatcher;
-    const nowMs = ports.clock.monotonicMs();
-    pulse.ran(Math.min(nowMs - this.#checkedAtMs, GAP_CHECKS_MAX * this.#checkMs));
-    this.#checkedAtMs = nowMs;
+    const { router, session } = dispatcher;
     if (pulse.stalledMs > hangBudgetMs) return;
     const late = board.endingBefore(nowMs + session.leaseMs * (1 - LATE_FRACTION));
     if (late.length === 0) return;

@@ -41,7 +41,8 @@ function createRenewer(
   };
   const dispatcher = new Dispatcher(endpoints, ports, login, leaseMs, bufferCodec, events);
   dispatcher.session.id.set(session);
-  return new Renewer({ dispatcher, board: new LeaseBoard(leases, originMs), pulse: new Pulse(pulse), hangBudgetMs });
+  const board = new LeaseBoard(leases, originMs);
+  return new Renewer({ dispatcher, board, pulse: new Pulse(pulse, originMs), hangBudgetMs });
 }
 
 function onCommand({ client, work }: RenewalCommand): void {

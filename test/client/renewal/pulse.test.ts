@@ -1,26 +1,33 @@
 import test from 'ava';
 import { Pulse } from '../../../src/client/renewal/pulse.ts';
 
-test('time passes for as long as the renewal thread runs', (t) => {
-  const main = new Pulse();
-  const thread = new Pulse(main.cells);
+test('a stall counts from the time at which the next heartbeat was due, on either clock', (t) => {
+  const main = Pulse.create(1000);
+  const thread = new Pulse(main.cells, 1100);
+  main.tick(350);
+  thread.ran(200, 200);
   t.is(main.stalledMs, 0);
-  thread.ran(400);
-  thread.ran(99.7);
-  t.is(main.stalledMs, 500);
-  t.is(thread.stalledMs, 500);
-  main.tick();
+  thread.ran(200, 400);
+  t.is(main.stalledMs, 150);
+  thread.ran(99.7, 500);
+  t.is(main.stalledMs, 250);
+  t.is(thread.stalledMs, 250);
+  main.tick(850);
   t.is(thread.stalledMs, 0);
-  thread.ran(20);
-  t.is(main.stalledMs, 20);
 });
 
-test('it goes round the 32-bit integers', (t) => {
-  const main = new Pulse();
-  main.ran(2 ** 31 - 100);
-  main.tick();
-  main.ran(250);
-  t.is(main.stalledMs, 250);
-  main.tick();
-  t.is(main.stalledMs, 0);
+test('time during which the renewal thread did not run is not counted', (t) => {
+  const pulse = Pulse.create(0);
+  pulse.tick(100);
+  pulse.ran(50, 60_000);
+  t.is(pulse.stalledMs, 50);
+});
+
+test('a stall is measured correctly while the 32-bit clock wraps around', (t) => {
+  for (const originMs of [2 ** 31, 2 ** 32, 2 ** 40]) {
+    const pulse = Pulse.create(originMs - 100);
+    pulse.tick(50);
+    pulse.ran(300, 300);
+    t.is(pulse.stalledMs, 250);
+  }
 });

@@ -14,6 +14,8 @@ import { A, ATTACHMENT, B, C, ClientWorld, NOTHING_THERE, type NodeEnd } from '.
 
 const LEASE_MS = 3000;
 const BUDGET_MS = 1000;
+/** A time long after every heartbeat of these tests. */
+const LATER_MS = 1_000_000;
 /** The wire code of KV_BAD_REQUEST. */
 const BAD_REQUEST = 4;
 
@@ -42,7 +44,12 @@ class ScriptedThread implements RenewalHost {
   }
 
   get pulse(): Pulse {
-    return new Pulse(this.work.pulse);
+    return new Pulse(this.work.pulse, this.originMs);
+  }
+
+  /** Reports that the main thread's heartbeat is overdue by another `ms`. */
+  stall(ms: number): void {
+    this.pulse.ran(ms, LATER_MS);
   }
 }
 
@@ -134,9 +141,9 @@ test('session: the thread has heard that its node does not know it any more', as
 
 test('hang: who asks is told at once, and the lock is given back ahead of whatever is written under it', async (t) => {
   const { world, thread, lock, losses } = await holder();
-  thread.pulse.ran(BUDGET_MS);
+  thread.stall(BUDGET_MS);
   t.true(lock.held, 'it may stand still for as long as that');
-  thread.pulse.ran(1);
+  thread.stall(1);
   const write = world.client.put('key', 'late', { fence: { key: 'key', token: lock.token } });
   t.deepEqual(
     losses.map(({ cause }) => cause),
@@ -160,7 +167,8 @@ test('hang: whatever comes round first finds it; a lock that is granted then is 
   const taking = world.client.lock('other');
   await world.rest();
   const asked = world.end(A).only();
-  thread.pulse.ran(BUDGET_MS + 1);
+  await world.pass(1);
+  thread.stall(BUDGET_MS + 1);
   await world.end(A).say(op.LKDK, asked.messageId, number(8, ATTACHMENT + 9n), NOTHING_THERE);
   const other = await taking;
   t.is(losses[0]?.cause, 'hang');
@@ -172,7 +180,7 @@ test('hang: whatever comes round first finds it; a lock that is granted then is 
 
 test('hang: the timer finds it, and from then on the main thread runs', async (t) => {
   const { world, thread, losses } = await holder();
-  thread.pulse.ran(BUDGET_MS + 1);
+  thread.stall(BUDGET_MS + 1);
   await world.pass(BUDGET_MS / 10);
   t.is(losses[0]?.cause, 'hang');
   t.is(thread.pulse.stalledMs, 0);
@@ -181,7 +189,7 @@ test('hang: the timer finds it, and from then on the main thread runs', async (t
 test('a main thread that ticks is not hung, however long it runs', async (t) => {
   const { world, thread, lock } = await holder();
   for (let passed = 0; passed < 20 * BUDGET_MS; passed += 100) {
-    thread.pulse.ran(100);
+    thread.stall(100);
     thread.board.renew(0, thread.board.stamp(0), passed + LEASE_MS);
     await world.pass(100);
   }
@@ -276,7 +284,7 @@ async function apart(): Promise<{ world: ClientWorld; thread: ScriptedThread; lo
 }
 
 const overrun: Readonly<Record<string, [run: (thread: ScriptedThread, world: ClientWorld) => void, text: RegExp]>> = {
-  hang: [(thread) => thread.pulse.ran(BUDGET_MS + 1), /the main thread was blocked for 1001 ms/],
+  hang: [(thread) => thread.stall(BUDGET_MS + 1), /the main thread was blocked for 1001 ms/],
   lease: [
     (_, { time }) => {
       const nowMs = time.monotonicMs() + LEASE_MS;
@@ -316,4 +324,31 @@ test('L9: a fence that another session has let go of', async (t) => {
   const late = world.client.put('key', 'late', { fence: lock });
   await t.throwsAsync(late, { code: 'KV_FENCED', message: /was already released/ });
   t.deepEqual(main.asked(), []);
+});
+
+test('a lock with its own lease keeps an explicit hangBudgetMs that equals the default', async (t) => {
+  const thread = new ScriptedThread();
+  const table = { version: 1, primaries: [0] };
+  const world = await ClientWorld.connected(table, { hangBudgetMs: 5000 }, thread);
+  const taking = world.client.lock('key', { leaseMs: 1000 });
+  await world.rest();
+  const node = world.end(A);
+  await node.welcome(table);
+  await node.done(node.only(), ATTACHMENT);
+  await node.say(op.LKDK, node.only().messageId, number(8, ATTACHMENT + 5n), NOTHING_THERE);
+  await taking;
+  t.like(thread.work, { leaseMs: 1000, hangBudgetMs: 5000 });
+});
+
+test('a stall is measured to within one heartbeat and never overstated, for any budget and phase', async (t) => {
+  for (const hangBudgetMs of [100, 730, 5000, 20_000])
+    for (const phaseMs of [0, 7, 19, 130, 249, 499]) {
+      const { world, thread } = await holder({ leaseMs: 60_000, hangBudgetMs });
+      await world.pass(phaseMs);
+      const startMs = world.time.monotonicMs();
+      // The renewal thread's previous check preceded the stall by 500 ms.
+      thread.pulse.ran(500 + hangBudgetMs, startMs + hangBudgetMs);
+      t.true(thread.pulse.stalledMs <= hangBudgetMs);
+      t.true(thread.pulse.stalledMs >= hangBudgetMs - Math.max(20, hangBudgetMs / 20) - 1);
+    }
 });

@@ -16,12 +16,13 @@ const primaryB = { version: 2, primaries: [1, 1] };
 class Thread {
   readonly world: ClientWorld;
   readonly board: LeaseBoard = LeaseBoard.of(2, 1_000_000);
-  readonly pulse: Pulse = new Pulse();
+  readonly pulse: Pulse = Pulse.create(1_000_000);
   readonly renewer: Renewer;
 
   constructor(world: ClientWorld, hangBudgetMs: number) {
     this.world = world;
     const { dispatcher } = world.client;
+    this.pulse.tick(this.nowMs);
     this.renewer = new Renewer({ dispatcher, board: this.board, pulse: this.pulse, hangBudgetMs });
   }
 
@@ -42,7 +43,7 @@ class Thread {
   /** Look by look, while the main thread ticks, or not. */
   async pass(ms: number, ticks = true): Promise<void> {
     for (let passed = 0; passed < ms; passed += LOOK_MS) {
-      if (ticks) this.pulse.tick();
+      if (ticks) this.pulse.tick(this.nowMs);
       await this.world.pass(LOOK_MS);
     }
   }
@@ -168,4 +169,14 @@ test('a process that was stopped has not hung', async (t) => {
   time.monotonicMs = (): number => monotonicMs() + 60_000; // and no timer has fired meanwhile
   await thread.world.pass(LOOK_MS);
   t.true(thread.pulse.stalledMs <= BUDGET_MS / 2);
+});
+
+test('a hang is reported as soon as it exceeds the budget, also between two regular checks', async (t) => {
+  const thread = await Thread.on(t);
+  await thread.world.pass(LOOK_MS / 4);
+  thread.pulse.tick(thread.nowMs);
+  await thread.world.pass(BUDGET_MS);
+  t.true(thread.pulse.stalledMs <= BUDGET_MS);
+  await thread.world.pass(2);
+  t.true(thread.pulse.stalledMs > BUDGET_MS);
 });
