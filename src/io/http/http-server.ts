@@ -14,12 +14,19 @@ import { HttpExchange } from './http-exchange.ts';
 const HEAD_BYTES_MAX: number = 16 * 1024;
 const PIPELINED_MAX = 64;
 const CLOSE_POLL_MS = 5;
+/**
+ * How long a closing server still serves one more request on each idle connection. A request that crosses the close of
+ * its connection gets no response, so its sender cannot know whether it took effect. In this time, a busy proxy uses
+ * up its pooled connections, each of which ends with `Connection: close`.
+ */
+const DRAIN_MS = 250;
 
 export class HttpServer {
   readonly #connections: HttpConnections;
   readonly #serve: (exchange: HttpExchange) => void;
   readonly #upgrades: WebSocketUpgrades;
   #server: Server | null = null;
+  #isClosed = false;
 
   constructor(limits: HttpLimits, serve: (exchange: HttpExchange) => void, webSockets: WebSocketOwner) {
     this.#upgrades = new WebSocketUpgrades(webSockets);
@@ -28,8 +35,9 @@ export class HttpServer {
   }
 
   accept(socket: Socket, facts: HttpConnectionInfo): void {
-    if (this.#connections.isClosing || socket.destroyed) return void socket.destroy();
+    if (this.#isClosed || socket.destroyed) return void socket.destroy();
     const connection = this.#connections.add(socket, facts);
+    connection.isLast = this.#connections.isClosing;
     // Node.js calls `destroySoon` after the last response. Replace it with a graceful close.
     socket.destroySoon = (): void => connection.end();
     this.#server ??= this.#create();
@@ -112,8 +120,10 @@ export class HttpServer {
       connection.isLast = true;
       connection.abort();
     }
-    const isBusy = (): boolean => [...connections].some(({ requests, isClosed }) => requests > 0 && !isClosed);
-    for (let ms = 0; ms < graceMs && isBusy(); ms += CLOSE_POLL_MS) await delay(CLOSE_POLL_MS);
+    const mustWait = (ms: number): boolean =>
+      [...connections].some(({ requests, isClosed }) => !isClosed && (requests > 0 || ms < DRAIN_MS));
+    for (let ms = 0; ms < graceMs && mustWait(ms); ms += CLOSE_POLL_MS) await delay(CLOSE_POLL_MS);
+    this.#isClosed = true;
     for (const { socket } of connections) socket.destroy();
   }
 }

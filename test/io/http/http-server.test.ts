@@ -34,7 +34,7 @@ async function echo(t: ExecutionContext, limits: Partial<HttpLimits>) {
   await once(server, 'listening');
   t.teardown(() => http.close(0).then(() => void server.close()));
   const send = (bytes: string): RawHttp => new RawHttp(`127.0.0.1:${(server.address() as AddressInfo).port}`, bytes);
-  return { send, seen, reserved: () => seen[0]?.connection.all.bodyBytes ?? 0 };
+  return { http, send, seen, reserved: () => seen[0]?.connection.all.bodyBytes ?? 0 };
 }
 
 test('slow heads, also of a later request, and slow bodies are refused by name', async (t) => {
@@ -52,6 +52,18 @@ test('a connection that is idle, or does not read, is closed', async (t) => {
   t.regex(await send(GET).closed, / 200 /);
   await until(() => seen.length === 2 && seen.every(({ connection }) => connection.isClosed) && reserved() === 0);
   deaf.destroy();
+});
+
+test('a closing server serves one more request on an idle connection and on a new one', async (t) => {
+  const { http, send } = await echo(t, {});
+  const [idle, unused] = [send(GET), send(GET)];
+  await until(() => idle.heard !== '' && unused.heard !== '');
+  const closing = http.close(30_000);
+  idle.heard = '';
+  idle.socket.write(GET);
+  for (const { closed } of [idle, send(GET)]) t.regex(await closed, / 200 .*Connection: close/s);
+  await Promise.all([closing, unused.closed]);
+  t.is(await send(GET).closed, '');
 });
 
 test('large bodies share a budget, which a broken one gives back; small ones need none', async (t) => {
