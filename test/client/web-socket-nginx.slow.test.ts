@@ -27,7 +27,7 @@ async function proxiedCluster(t: ExecutionContext, port: number, edits: NonNulla
 }
 
 needs('nginx')('a lock and its connections outlast an idle period longer than the timeout of the proxy', async (t) => {
-  const { rival, url, tls } = await proxiedCluster(t, 20_432, [['61m', `${PROXY_TIMEOUT_MS}ms`]]);
+  const { rival, url, tls } = await proxiedCluster(t, 20_432, [['timeout 30s', `timeout ${PROXY_TIMEOUT_MS}ms`]]);
   // With this lease the client sends no renewal during the test.
   await using kv = await connect(url, { tls, leaseMs: 60_000, renewal: 'main' });
   const lock = await kv.lock('job');

@@ -55,7 +55,8 @@ function configuration(folder: string, address: string, { upstreams, tls, edits 
   const tempPaths = TEMP_PATHS.map((name) => `${name}_temp_path ${join(folder, name)};`).join(' ');
   const all: Edit[] = [
     [/^http \{/m, `http { access_log off; ${tempPaths}`],
-    [/(?:\s+server 10\.\S+;)+/, upstreams.map((upstream) => `\nserver ${upstream};`).join('')],
+    // Each list of the three example addresses is replaced, and keeps its parameters.
+    [/server 10\.0\.0\.1:6234(.*);\n.*\n.*/g, upstreams.map((upstream) => `server ${upstream}$1;`).join('\n')],
     ['listen 443 ssl;', `listen ${address}${tls ? ' ssl' : ''};`],
     [/ssl_certificate .*/, tls ? `ssl_certificate ${tls.cert};` : ''],
     [/ssl_certificate_key .*/, tls ? `ssl_certificate_key ${tls.key};` : ''],

@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { createServer as createHttpServer } from 'node:http';
 import { type AddressInfo, connect, createServer, type Server } from 'node:net';
 import type { ExecutionContext } from 'ava';
+import { reservePort } from '../../tools/reserve-port.ts';
 import { httpOf, RawHttp, until } from '../helpers/http.ts';
 import { needs } from '../helpers/needs.ts';
 import { startNginx } from '../helpers/nginx.ts';
@@ -46,6 +47,61 @@ test('a deletion whose reply is lost is not repeated', async (t) => {
   await httpOf(address)('PUT /kv/page.html', '1');
   const proxy = await startNginx(t, { upstreams: [await replyDropper(t, address), address] });
   t.like(await httpOf(proxy.address)('DELETE /kv/page.html?strict'), { status: 504, json: { outcome: 'unknown' } });
+});
+
+test('a write whose reply is lost on a reused connection is not repeated', async (t) => {
+  let writes = 0;
+  const upstream = createHttpServer(({ method, socket }, response) => {
+    if (method === 'GET') return void response.end();
+    writes += 1;
+    socket.destroy();
+  });
+  const proxy = await startNginx(t, { upstreams: [await listening(t, upstream)] });
+  await (await fetch(`http://${proxy.address}/kv/a`)).text();
+  t.like(await httpOf(proxy.address)('PUT /kv/a', '1'), { status: 504, json: { outcome: 'unknown' } });
+  t.is(writes, 1);
+});
+
+test('a write that no node has received is sent to the next node, with its path and body', async (t) => {
+  const { address } = await readyNode(t);
+  const upstreams = [`127.0.0.1:${await reservePort()}`, `127.0.0.1:${await reservePort()}`, address];
+  for (const value of [Buffer.from('small'), randomBytes(3 * 1024 * 1024)]) {
+    const proxy = await startNginx(t, { upstreams });
+    t.is((await httpOf(proxy.address)('PUT /kv/a//b%2F', value)).status, 200);
+    t.true((await httpOf(address)('GET /kv/a//b%2F')).bytes.equals(value));
+  }
+});
+
+test('a request that one node rejects with 503 is sent to the next node', async (t) => {
+  const { address } = await readyNode(t);
+  const stopping = createHttpServer((_, response) => response.writeHead(503).end());
+  const upstreams = [await listening(t, stopping), address];
+  for (const line of ['PUT /kv/a', 'GET /kv/a', 'POST /lock/a'])
+    t.is((await httpOf((await startNginx(t, { upstreams })).address)(line)).status, 200, line);
+});
+
+test('requests get 503 while all nodes are down, and succeed as soon as a node is back', async (t) => {
+  const ports = [await reservePort(), await reservePort(), await reservePort()];
+  const ask = httpOf((await startNginx(t, { upstreams: ports.map((port) => `127.0.0.1:${port}`) })).address);
+  const lines = ['PUT /kv/a', 'GET /kv/a', 'DELETE /kv/a'];
+  const unavailable = { status: 503, headers: { 'retry-after': '1' }, json: { outcome: 'not-done' } };
+  for (const line of lines) t.like(await ask(line), unavailable, line);
+  await readyNode(t, { port: ports[2] as number });
+  for (const line of lines) t.is((await ask(line)).status, 200, line);
+});
+
+test('only a watch of an EventSource gets an error event instead of 503 while all nodes are down', async (t) => {
+  const ask = httpOf((await startNginx(t, { upstreams: [`127.0.0.1:${await reservePort()}`] })).address);
+  const accept = { accept: 'text/event-stream' };
+  for (const path of ['/kv/a.html?watch', '/kv?prefix=a&watch=true&values=0']) {
+    const { status, headers, text } = await ask(`GET ${path}`, '', accept);
+    t.like({ status, ...headers }, { status: 200, 'content-type': 'text/event-stream' });
+    t.is(headers['access-control-allow-origin'], '*');
+    t.regex(text, /^retry: 1000\nevent: error\ndata: \{"code":"KV_UNREACHABLE".*\}\n\n$/);
+    t.is((await ask(`GET ${path}`)).status, 503);
+  }
+  for (const path of ['/kv/a', '/kv/a?watch=false', '/kv?key=watch'])
+    t.is((await ask(`GET ${path}`, '', accept)).status, 503, path);
 });
 
 test('a read whose reply is lost is repeated at the next node, with the same path', async (t) => {
