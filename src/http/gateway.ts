@@ -19,7 +19,8 @@ import { Parameters, percentDecoded } from './parameters.ts';
 import { answerProbe } from './probes.ts';
 import { hostOf, parseTarget, type RequestTarget } from './request-target.ts';
 import { answerError, statusOf, usage } from './responses.ts';
-import { type Methods, routeOf, routes, variantOf } from './routes.ts';
+import { isWatchQuery, type Methods, routeOf, routes, variantOf } from './routes.ts';
+import { answerReconnect, shouldReconnect } from './watches.ts';
 import { answerAnonymous } from './whoami.ts';
 
 const NO_QUERY = new Parameters('', []);
@@ -84,17 +85,23 @@ export class Gateway {
     } catch (error) {
       if (path === '/whoami' && (method === 'GET' || method === 'HEAD') && isMissingLogin(exchange, error))
         return answerAnonymous(exchange, this.#node, error);
-      this.#fail(exchange, error instanceof KeyvalError ? error : this.#toInternalError(error), caller !== null);
+      this.#fail(
+        exchange,
+        target,
+        error instanceof KeyvalError ? error : this.#toInternalError(error),
+        caller !== null,
+      );
     }
   }
 
-  #fail(exchange: HttpExchange, error: KeyvalError, isLoggedIn: boolean): void {
+  #fail(exchange: HttpExchange, { search }: RequestTarget, error: KeyvalError, isLoggedIn: boolean): void {
     const { connection } = exchange;
     // Do not count the error in the metrics if the caller has disconnected, because no status is sent.
     if (!connection.isClosed) this.#node.requestStats.httpFailed(statusOf(error));
     if (!isLoggedIn) connection.isLast = true;
     if (!isLoggedIn && isWorthLogging(exchange, error)) this.#node.refusedOverHttp(connection.remoteAddress, error);
-    answerError(exchange, error);
+    if (isWatchQuery(search) && shouldReconnect(exchange, error)) answerReconnect(exchange, error);
+    else answerError(exchange, error);
   }
 
   #route(exchange: HttpExchange, caller: User, { path, search }: RequestTarget): Promise<void> | void {

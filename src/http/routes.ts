@@ -249,7 +249,11 @@ export function routeOf(
 
 /** Returns the route's variant for watches if the query string requests it, and otherwise the route. */
 export function variantOf(route: Route | undefined, search: string): Route | undefined {
-  return route?.watch !== undefined && WATCH.test(search) ? route.watch : route;
+  return route?.watch !== undefined && isWatchQuery(search) ? route.watch : route;
+}
+
+export function isWatchQuery(search: string): boolean {
+  return WATCH.test(search);
 }
 
 function metrics({ exchange, node }: Call): void {

@@ -2,11 +2,12 @@
 import { Cursor, type WatchRange } from '../client/watch/cursor.ts';
 import type { WatchUpdate } from '../client/watch/updates.ts';
 import { KeyvalError } from '../errors.ts';
+import type { HttpExchange } from '../io/http/http-exchange.ts';
 import { watchUpdateToJson } from '../json/documents/watch-json.ts';
 import { POLL_REPLY_BYTES } from '../node/watch/poll-replies.ts';
 import { type Call, requirePermission } from './call.ts';
 import type { EventStream } from './event-streams.ts';
-import { errorToJson, setContentType, usage } from './responses.ts';
+import { answerBytes, errorToJson, setContentType, statusOf, usage } from './responses.ts';
 
 /** A cursor for more partitions than this could exceed the header limit of a node or a proxy when it is sent back. */
 const CURSOR_PARTITIONS_MAX = 256;
@@ -14,8 +15,9 @@ const CURSOR_LENGTH_MAX: number = Cursor.empty(
   { isPrefix: true, bytes: new Uint8Array(0) },
   CURSOR_PARTITIONS_MAX,
 ).toString().length;
-/** How long an `EventSource` waits before it reconnects. */
-const RECONNECT_MS = 1000;
+const EVENT_STREAM = 'text/event-stream';
+/** Sets how many milliseconds an `EventSource` waits before it reconnects. */
+const RETRY_FIELD = 'retry: 1000\n';
 
 export function watchKey(call: Call): Promise<void> {
   return serveWatch(call, { isPrefix: false, bytes: call.key });
@@ -23,6 +25,21 @@ export function watchKey(call: Call): Promise<void> {
 
 export function watchPrefix(call: Call): Promise<void> {
   return serveWatch(call, { isPrefix: true, bytes: call.key });
+}
+
+/** Returns true if a watch request comes from an `EventSource` and has failed for a reason that can pass. */
+export function shouldReconnect({ method, headers }: HttpExchange, error: KeyvalError): boolean {
+  const status = statusOf(error);
+  return method === 'GET' && headers.accept === EVENT_STREAM && (status === 429 || status >= 500);
+}
+
+/**
+ * Responds with a stream that has only an error event. An `EventSource` reconnects when a stream ends, but never after
+ * an error status.
+ */
+export function answerReconnect(exchange: HttpExchange, error: KeyvalError): void {
+  exchange.connection.isLast = true;
+  answerBytes(exchange, 200, EVENT_STREAM, Buffer.from(RETRY_FIELD + errorEventOf(error)));
 }
 
 async function serveWatch(call: Call, range: WatchRange): Promise<void> {
@@ -40,8 +57,7 @@ async function serveWatch(call: Call, range: WatchRange): Promise<void> {
   } catch (thrown) {
     const error = stream.signal.aborted ? stream.signal.reason : thrown;
     if (!stream.hasStarted) throw error;
-    if (error instanceof KeyvalError)
-      return stream.end(`event: error\ndata: ${JSON.stringify(errorToJson(error))}\n\n`);
+    if (error instanceof KeyvalError) return stream.end(errorEventOf(error));
     exchange.connection.socket.destroy();
     throw error;
   } finally {
@@ -64,13 +80,17 @@ async function sendUpdates(call: Call, range: WatchRange, stream: EventStream): 
     stream.checkPermission();
     const isFirst = !stream.hasStarted;
     if (isFirst) {
-      setContentType(exchange, 'text/event-stream');
+      setContentType(exchange, EVENT_STREAM);
       exchange.answerHeaders.push('X-Accel-Buffering', 'no');
       stream.start();
     }
     if (exchange.method === 'HEAD') return;
-    await stream.send(Buffer.from(`${isFirst ? `retry: ${RECONNECT_MS}\n` : ''}${eventOf(update, range)}`));
+    await stream.send(Buffer.from(`${isFirst ? RETRY_FIELD : ''}${eventOf(update, range)}`));
   }
+}
+
+function errorEventOf(error: KeyvalError): string {
+  return `event: error\ndata: ${JSON.stringify(errorToJson(error))}\n\n`;
 }
 
 function eventOf(update: WatchUpdate<Uint8Array>, range: WatchRange): string {

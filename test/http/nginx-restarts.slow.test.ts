@@ -8,6 +8,7 @@ import { startNginx } from '../helpers/nginx.ts';
 import { keepingCluster } from '../helpers/process-cluster.ts';
 
 needs('nginx')('a rolling restart and a crash lose no lock, fail no read and repeat no write', async (t) => {
+  t.timeout(180_000);
   const cluster = await keepingCluster(t, await reservePort(), '--partitions', '8');
   const proxy = await startNginx(t, { upstreams: cluster.addresses });
   await using kv = await connect(`ws://${proxy.address}/`, { renewal: 'main' });
