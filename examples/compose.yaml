@@ -15,6 +15,8 @@ x-node: &node
     KEYVAL_PEERS: keyval-1,keyval-2,keyval-3
     KEYVAL_LISTEN: 0.0.0.0
     KEYVAL_SECRET_FILE: /secrets/secret
+    # The store lets the cluster resume by itself after a restart of all containers.
+    KEYVAL_STORE: sqlite:/data/keys.sqlite
   healthcheck:
     # The image has no curl.
     test: [CMD, node, -e, "fetch('http://127.0.0.1:6234/readyz').then((reply) => process.exit(reply.ok ? 0 : 1))"]

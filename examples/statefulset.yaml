@@ -9,7 +9,8 @@ kind: Service
 metadata: { name: keyval }
 spec:
   clusterIP: None
-  # Nodes become ready only after they have found each other, so DNS must also list pods that are not ready.
+  # Nodes become ready only after they have found each other, so DNS must also list pods that are not ready. This
+  # also lets clients and `keyval status` learn the reason if no pod is ready.
   publishNotReadyAddresses: true
   selector: { app: keyval }
   ports: [{ name: keyval, port: 6234 }, { name: gossip, port: 6234, protocol: UDP }]
@@ -27,7 +28,7 @@ metadata: { name: keyval }
 spec:
   serviceName: keyval
   replicas: 3
-  # Start all pods together, because the first pod cannot become ready without the others.
+  # Start all pods together, because no pod can become ready alone, at the first start or after a restart of all pods.
   podManagementPolicy: Parallel
   selector: { matchLabels: { app: keyval } }
   template:
@@ -37,6 +38,8 @@ spec:
       # time lets it save any unflushed writes to a local rescue file.
       terminationGracePeriodSeconds: 120
       automountServiceAccountToken: false
+      # Otherwise a Service with a name such as keyval-http adds variables that start with KEYVAL_ to the container.
+      enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
         fsGroup: 1000
@@ -46,6 +49,8 @@ spec:
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: DoNotSchedule
+          # Do not count machines that cannot run a pod, such as the control plane. They would block a fourth pod.
+          nodeTaintsPolicy: Honor
           labelSelector: { matchLabels: { app: keyval } }
       containers:
         - name: keyval
@@ -58,12 +63,17 @@ spec:
             # A name without the namespace would not resolve for clients in other namespaces.
             - --advertise=$(POD_NAME).keyval.$(POD_NAMESPACE).svc
             - --listen=0.0.0.0
+            # Nodes reject plain HTTP and WebSocket for host names that they do not know. Add the name of any Ingress.
+            - --http-hosts=keyval,keyval.$(POD_NAMESPACE),keyval.$(POD_NAMESPACE).svc,keyval.$(POD_NAMESPACE).svc.cluster.local
           env:
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }
             # This is an environment variable rather than a flag so that `kubectl exec keyval-0 -- keyval status` uses it too.
             - { name: KEYVAL_SECRET_FILE, value: /secret/secret }
+            # The store lets the cluster resume by itself after a restart of all pods.
+            - { name: KEYVAL_STORE, value: 'sqlite:/data/keys.sqlite' }
           ports: [{ name: keyval, containerPort: 6234 }, { name: gossip, containerPort: 6234, protocol: UDP }]
+          # /livez does not depend on the other pods or on the store, so an outage never makes Kubernetes restart a pod.
           livenessProbe: { httpGet: { path: /livez, port: keyval }, timeoutSeconds: 5 }
           readinessProbe: { httpGet: { path: /readyz, port: keyval }, periodSeconds: 2 }
           resources: { requests: { cpu: 1 }, limits: { memory: 4Gi } }

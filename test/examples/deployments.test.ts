@@ -1,0 +1,23 @@
+/** Checks settings of the deployment examples whose absence shows only in production. */
+import test from 'ava';
+import { codeBlocks, readText } from '../helpers/manual.ts';
+import { composeServices, imageEnvironment, podSettings, statefulSet } from './support/container-files.ts';
+
+test('every example of a deployment has a store', (t) => {
+  const commands = ['README.md', 'docs/operations/deployment.md', 'docs/operations/tls.md']
+    .flatMap((page) => codeBlocks(page))
+    .filter(({ code }) => /^keyval-node --peers|"peers":/m.test(code));
+  t.is(commands.length, 3);
+  for (const { code } of commands) t.regex(code, /--store |"store":/);
+  t.regex(JSON.parse(readText('tools/package/debian/node.json')).store, /^sqlite:\/var\/lib\/keyval\//);
+  const containers = composeServices().map(([, { environment }]) => environment);
+  for (const variables of [imageEnvironment(), podSettings('keyval-0', 'default').env, ...containers])
+    t.regex(`${variables.KEYVAL_STORE}`, /^sqlite:\/data\//);
+});
+
+test('the StatefulSet starts all pods together, and spreads them only over machines that can run them', (t) => {
+  t.like(statefulSet().spec, {
+    podManagementPolicy: 'Parallel',
+    template: { spec: { topologySpreadConstraints: [{ nodeTaintsPolicy: 'Honor' }] } },
+  });
+});
