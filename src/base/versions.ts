@@ -26,5 +26,5 @@ export const GOSSIP_VERSION = 4;
  * cluster's guarantees hold across restarts.
  */
 export const RECOVERY_VERSION = 5;
-/** Adds the comparison of the options that must agree on all members. */
+/** Adds the comparison of the options that must agree on all nodes (OPTS). */
 export const VERSION_6 = 6;

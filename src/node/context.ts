@@ -20,6 +20,7 @@ import type { PartitionBackup } from './partition/partition-backup.ts';
 import type { PartitionPrimary } from './partition/partition-primary.ts';
 import type { PartitionReplica } from './partition/partition-replica.ts';
 import { KnownMembers } from './peers/known-members.ts';
+import { OptionAgreement } from './peers/option-agreement.ts';
 import type { Peer } from './peers/peer.ts';
 import type { NodePorts } from './ports.ts';
 import { tableOf } from './requests/routing-table.ts';
@@ -59,6 +60,8 @@ export class NodeContext {
   readonly peers: Peer[] = [];
   /** Maps the member slots of the cluster map to peers, and holds this node's own slot. */
   readonly members: KnownMembers;
+  /** The options that the other nodes have announced, and how they differ from this node's. */
+  readonly agreement: OptionAgreement = new OptionAgreement(this);
 
   /**
    * The cluster map that the local partitions currently follow, or null before the first map arrives. `Partitions`
@@ -98,7 +101,7 @@ export class NodeContext {
     this.memory = new NodeMemory(this.arena, settings.memoryBytesMax);
     this.feedBudget = new FeedBudget(feedBytesFor(settings.memoryBytesMax));
     this.access = new Access(settings.secret, ports, settings);
-    const acceptedSecretLog = new AcceptedSecretLog(ports.log);
+    const acceptedSecretLog = new AcceptedSecretLog(ports.log, () => this.table.members);
     this.access.onAcceptedSecret = (from, client): void => acceptedSecretLog.onLogin(from, client);
     this.startedAtMs = ports.clock.monotonicMs();
     this.nowMs = this.startedAtMs;

@@ -5,6 +5,7 @@
  */
 
 import type { Channel, ChannelHandler } from '../base/ports.ts';
+import { FIRST_VERSION } from '../cluster/bootstrap-map.ts';
 import type { ClusterMap } from '../cluster/cluster-map.ts';
 import type { Command } from '../cluster/commands.ts';
 import { codes, type KeyvalError } from '../errors.ts';
@@ -31,7 +32,7 @@ import { counterFacts } from './metrics/counter-facts.ts';
 import { RequestStats } from './metrics/request-stats.ts';
 import { isCongested } from './partition/admission.ts';
 import { Links } from './peers/links.ts';
-import { logLost, logMembers } from './peers/member-log.ts';
+import { hasGainedSecondMember, logFullRestart, logLost, logMembers } from './peers/member-log.ts';
 import type { Peer } from './peers/peer.ts';
 import { PeerHandler, type PeerHost } from './peers/peer-handler.ts';
 import type { NodePorts } from './ports.ts';
@@ -149,8 +150,13 @@ export class Node implements ControlHost, PeerHost, RequestHost {
 
   /** Returns human-readable reasons why the node is not ready, or an empty array if it is ready. */
   obstacles(): string[] {
-    const loading = this.dataPlane.durability.notReadyReason();
-    return [...(loading === null ? [] : [loading]), ...this.memoryReport.copyObstacles(), ...readiness(this.context)];
+    const { durability } = this.dataPlane;
+    const loading = durability.notReadyReason();
+    return [
+      ...(loading === null ? [] : [loading]),
+      ...this.memoryReport.copyObstacles(),
+      ...readiness(this.context, durability),
+    ];
   }
 
   #checkServing(): void {
@@ -254,6 +260,9 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     context.touch();
     context.members.clusterMapChanged(clusterMap, this.#links);
     if (before === null) this.#requests.resize(clusterMap.partitions.length);
+    const isBootstrapped = before === null && clusterMap.members[context.members.self]?.joinedAt === FIRST_VERSION;
+    if (isBootstrapped) context.agreement.onBootstrapped();
+    if (isBootstrapped || hasGainedSecondMember(context, clusterMap, before)) logFullRestart(context, clusterMap);
     if (!context.control.isReplaying) logMembers(context.log, clusterMap, before);
     logLost(context.log, clusterMap, before);
     this.dataPlane.clusterMapChanged(clusterMap, before);
@@ -288,6 +297,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     control.tick(isMaintenanceDue);
     if (isMaintenanceDue && memory.isDue()) memory.remeasure();
     if (isMaintenanceDue) this.memoryReport.tick();
+    if (isMaintenanceDue) context.agreement.tick();
     dataPlane.staleReads.vouch();
     this.#links.tick();
     dataPlane.tick();

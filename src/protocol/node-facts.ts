@@ -150,6 +150,22 @@ export interface StoreFacts {
   readonly failure: string | null;
 }
 
+/** An option that must agree on all nodes, but differs between the reporting node and another one. */
+export interface OptionMismatch {
+  /** The name of the option, such as `--store-mode`. */
+  readonly option: string;
+  /** The address of the other node. */
+  readonly peer: string;
+  /** The value on the reporting node. Absent for an option that names a secret, the users or a database. */
+  readonly ours?: string;
+  /** The value on the other node. Absent whenever `ours` is. */
+  readonly theirs?: string;
+  /** What can happen while the nodes differ. */
+  readonly effect: string;
+  /** What the operator should do. */
+  readonly fix: string;
+}
+
 /** The status of one hot key on one node. */
 export interface HotKeyFacts {
   /** The key, formatted for display: truncated if it is long, and without control characters. */

@@ -41,6 +41,9 @@ export const APND = 0x41504e44;
 export const ACKN = 0x41434b4e;
 export const BEAT = 0x42454154;
 
+// The options that nodes must agree on
+export const OPTS = 0x4f505453;
+
 // The control plane: Raft, bootstrap, joining, proposals
 export const RPVQ = 0x52505651;
 export const RPVD = 0x52505644;

@@ -93,6 +93,7 @@ const CASES: readonly (readonly [level: string, codes: string, Changes])[] = [
   ['critical', 'store-failing', { facts: { store: { ...STORE, failure: 'the disk is full' } } }],
   ['degraded', 'store-lag', { facts: { store: { ...STORE, lagMs: 60_000 } } }],
   ['degraded', 'store-unused', { facts: { store: { ...STORE, mode: 'off' } } }],
+  ['degraded', 'option-mismatch', { facts: { mismatches: [{ option: '--users', peer: 'a', effect: 'e', fix: 'f' }] } }],
   ['degraded', 'certificate-expiring', { facts: { certificate: { expiresAtMs: 1, expiresSoon: true } } }],
   ['healthy', 'critical-zone', { summary: { criticalZones: ['east'] } }],
   ['critical', 'writes-rejected', { facts: { partitions: { total: 3, primary: 1, backup: 2, serving: 0 } } }],

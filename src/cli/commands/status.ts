@@ -7,6 +7,7 @@ import {
   NO_COMMANDER,
   NO_STORE_WARNING,
   obstacleText,
+  optionProblems,
   type UpNode,
   upNodes,
 } from '../../client/admin/health.ts';
@@ -88,6 +89,9 @@ export function statusText(found: ClusterStatus, best: StatusAnswer | null = nul
     workers.join('\n'),
     upNodes(found).flatMap(gossipOf).join('\n'),
     problems.join('\n'),
+    optionProblems(upNodes(found))
+      .map(({ text, fix }) => `${text}; ${fix}`)
+      .join('\n'),
     upNodes(found)
       .flatMap(memoryProblems)
       .map(({ text }) => text)

@@ -8,6 +8,7 @@ import type {
   GossipFacts,
   HotKeyFacts,
   MemoryFacts,
+  OptionMismatch,
   StoreFacts,
   WorkerFacts,
 } from '../../protocol/node-facts.ts';
@@ -56,6 +57,8 @@ export interface NodeFacts {
   readonly store?: StoreFacts;
   /** Up to 100 of the node's hot (frequently read) keys. Absent if there are none. */
   readonly hot?: readonly HotKeyFacts[];
+  /** The options in which this node differs from other nodes, although they must agree. Absent if there are none. */
+  readonly mismatches?: readonly OptionMismatch[];
   /** The status of the gossip protocol. Absent if gossip is off or the node has not joined a cluster yet. */
   readonly gossip?: GossipFacts;
   /** Counters of requests and lock waits since the node started. Nodes before protocol version 5 omit them. */

@@ -6,6 +6,7 @@ import { largestOf } from '../../base/arrays.ts';
 import { counted } from '../../base/counted.ts';
 import { RECOVERY_VERSION } from '../../base/versions.ts';
 import type { ClusterSummary, NodeInCluster } from '../../protocol/cluster-facts.ts';
+import type { OptionMismatch } from '../../protocol/node-facts.ts';
 import type { ClusterStatus, NodeStatus } from './cluster-status.ts';
 
 export const NO_COMMANDER = 'no commander: a majority of the voters is unreachable';
@@ -45,6 +46,32 @@ export function withoutMemoryAdvice(text: string): string {
 /** Returns why a node rejects some writes, or null if it accepts all. */
 export function obstacleText({ endpoint, obstacle }: UpNode): string | null {
   return obstacle === null ? null : `${endpoint} rejects some writes: ${obstacle}`;
+}
+
+export interface OptionProblem {
+  /** The node that differs from the most other nodes. */
+  readonly node: string;
+  readonly text: string;
+  readonly fix: string;
+}
+
+/**
+ * Describes each option that differs between nodes. Both sides report a difference, so it is described once, from the
+ * node that differs from the most others.
+ */
+export function optionProblems(nodes: readonly UpNode[]): OptionProblem[] {
+  const widest = new Map<string, { readonly node: string; readonly reports: readonly OptionMismatch[] }>();
+  for (const { endpoint: node, mismatches = [] } of nodes) {
+    for (const [key, reports] of Map.groupBy(mismatches, ({ option, effect }) => `${option} ${effect}`))
+      if (reports.length > (widest.get(key)?.reports.length ?? 0)) widest.set(key, { node, reports });
+  }
+  const withValue = (address: string, value?: string): string =>
+    value === undefined ? address : `${address} (${value})`;
+  return [...widest.values()].map(({ node, reports }) => {
+    const { option, ours, effect, fix } = reports[0] as OptionMismatch;
+    const others = reports.map(({ peer, theirs }) => withValue(peer, theirs)).join(', ');
+    return { node, text: `${option} of ${withValue(node, ours)} differs from that of ${others}: ${effect}`, fix };
+  });
 }
 
 /** Returns true if, according to the cluster map, every partition has a primary and enough replicas for writes. */

@@ -7,6 +7,7 @@ import {
   memoryProblems,
   NO_STORE_WARNING,
   obstacleText,
+  optionProblems,
   type UpNode,
   upgradeLines,
   withoutMemoryAdvice,
@@ -40,6 +41,9 @@ export function warningsOf(survey: Survey): WarningDocument[] {
   const found = [
     ...membershipWarnings(survey),
     ...members.flatMap((member) => nodeWarnings(member, survey)),
+    ...optionProblems(members.flatMap(({ facts }) => facts ?? [])).map(({ node, text, fix }) =>
+      warning('option-mismatch', node, `The option ${text}.`, toSentence(fix)),
+    ),
     ...(summary === null ? [] : partitionWarnings(summary)),
     ...(summary === null ? [] : setupWarnings(summary, members)),
   ];

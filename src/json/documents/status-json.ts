@@ -23,6 +23,7 @@ export const WARNING_SEVERITIES = {
   'store-lag': 'warning',
   'store-rejects-rows': 'warning',
   'store-unused': 'warning',
+  'option-mismatch': 'warning',
   'certificate-expiring': 'warning',
   'critical-zone': 'info',
   'memory-rejections': 'info',

@@ -8,6 +8,7 @@ import { normalizeSecret } from '../../base/secret.ts';
 import { finish, StepCounter, type Steps } from '../../base/steps.ts';
 import { KeyvalError } from '../../errors.ts';
 import { NO_PROOF, OWNER_BYTES } from '../../protocol/hello-codec.ts';
+import type { AnnouncedOptions } from '../../protocol/options-codec.ts';
 import {
   hashPassword,
   isClientProof,
@@ -21,7 +22,7 @@ import type { RotationSettings } from '../settings.ts';
 import { Guesses, sourceOf } from './guesses.ts';
 import { HashQueue } from './hash-queue.ts';
 import { parseHash } from './hash-text.ts';
-import { Permissions } from './permissions.ts';
+import { Permissions, RIGHTS } from './permissions.ts';
 import { User } from './user.ts';
 import type { UserEntry, UsersDocument } from './users-document.ts';
 
@@ -45,6 +46,10 @@ interface Account {
  */
 export const SUPERUSER: User = new User('(secret)', { read: [''], write: [''], lock: [''], admin: [''] });
 
+const FINGERPRINT_BYTES = 16;
+/** The number of a user's prefixes that are hashed in one step. */
+const PREFIXES_PER_STEP = 1000;
+
 const utf8 = new TextEncoder();
 
 export class Access {
@@ -52,6 +57,8 @@ export class Access {
   readonly isOpen: boolean;
   /** Whether the node was given a users file. */
   hasUsers = false;
+  /** A digest of the current users that does not depend on their order, or null without a users file. */
+  usersDigest: Uint8Array | null = null;
   /** Called after a reload with the users that lost a permission or whose login was revoked. */
   onCurtailed: ((users: ReadonlySet<User>) => void) | null = null;
   /**
@@ -99,6 +106,7 @@ export class Access {
     const updates: { user: User; permissions: Permissions }[] = [];
     const curtailed = new Set<User>();
     const counter = new StepCounter();
+    const usersDigest = new Uint8Array(NO_PROOF.length);
     for (const entry of users) {
       const previous = before.get(entry.name);
       const account = previous?.login === loginOf(entry) ? previous : accountOf(entry);
@@ -107,6 +115,9 @@ export class Access {
       if (!(yield* permissions.includes(user.permissions, counter))) curtailed.add(user);
       updates.push({ user, permissions });
       accounts.set(entry.name, account);
+      const digest = yield* digestOfUser(this.#crypto, entry);
+      for (let at = 0; at < digest.length; at += 1)
+        usersDigest[at] = (usersDigest[at] as number) ^ (digest[at] as number);
       if (entry.certificate !== undefined) byCertificate.set(entry.certificate, user);
       if (counter.count()) yield;
     }
@@ -126,6 +137,7 @@ export class Access {
     this.#byCertificate = byCertificate;
     this.#seed = utf8.encode(seed);
     this.hasUsers = true;
+    this.usersDigest = usersDigest;
     if (curtailed.size > 0) this.onCurtailed?.(curtailed);
   }
 
@@ -194,6 +206,40 @@ export class Access {
     return this.#crypto.hmac(this.#sessionKey, [utf8.encode(`owner ${name} `), claimed]).slice(0, OWNER_BYTES);
   }
 
+  /**
+   * Returns the fingerprints of the secret, the users and the session key with which other nodes compare theirs (H25).
+   * They are keyed with the secret and salted with this node's incarnation. Like a recorded login, they let an
+   * eavesdropper test guesses of the secret, but reveal nothing else to anyone who does not know it.
+   */
+  fingerprints(incarnation: Uint8Array): AnnouncedOptions {
+    return this.#fingerprints(this.#secret, incarnation);
+  }
+
+  /**
+   * Returns the fingerprints that the node with this incarnation sends if it agrees with this node. During a rotation
+   * it may use either secret, which `ofSecret` identifies. If it uses neither, only the secret can be compared.
+   */
+  expectedFingerprints(incarnation: Uint8Array, ofSecret: string | undefined): AnnouncedOptions {
+    const secrets = this.#acceptSecret === null ? [this.#secret] : [this.#secret, this.#acceptSecret];
+    const candidates = secrets.map((secret) => this.#fingerprints(secret, incarnation));
+    return candidates.find((one) => one['secret-file'] === ofSecret) ?? { 'secret-file': 'unknown' };
+  }
+
+  #fingerprints(secret: Uint8Array, incarnation: Uint8Array): AnnouncedOptions {
+    if (this.isOpen) return {};
+    const fingerprint = (option: string, value: Uint8Array): string =>
+      hexOf(
+        this.#crypto.hmac(secret, [utf8.encode(`fingerprint ${option} `), incarnation, value]),
+        0,
+        FINGERPRINT_BYTES,
+      );
+    const ofSecret = { 'secret-file': fingerprint('secret-file', new Uint8Array(0)) };
+    // Only users' sessions depend on the session key. Without users, it changes with the secret during a rotation.
+    if (this.usersDigest === null) return { ...ofSecret, users: 'none' };
+    const ofSessionKey = fingerprint('session-key-file', this.#sessionKey);
+    return { ...ofSecret, users: fingerprint('users', this.usersDigest), 'session-key-file': ofSessionKey };
+  }
+
   #bySecret(secret: string, from: string): User {
     const refund = this.#guesses.charge(sourceOf(from), SUPERUSER.name);
     const given = this.#digest('secret', normalizeSecret(utf8.encode(secret)));
@@ -250,6 +296,23 @@ export class Access {
 
 function loginOf({ passwordHash = '', certificate = '' }: UserEntry): string {
   return `${passwordHash} ${certificate}`;
+}
+
+/** Hashes a user's name, credentials and permissions. */
+function* digestOfUser(crypto: Crypto, entry: UserEntry): Steps<Uint8Array> {
+  let digest = NO_PROOF;
+  let text = JSON.stringify([entry.name, loginOf(entry)]);
+  for (const right of RIGHTS) {
+    const prefixes = entry[right] ?? [];
+    for (let at = 0; at < prefixes.length; at += PREFIXES_PER_STEP) {
+      text += right + JSON.stringify(prefixes.slice(at, at + PREFIXES_PER_STEP));
+      if (prefixes.length < at + PREFIXES_PER_STEP) break;
+      digest = crypto.hmac(digest, [utf8.encode(text)]);
+      text = '';
+      yield;
+    }
+  }
+  return crypto.hmac(digest, [utf8.encode(text)]);
 }
 
 function accountOf(entry: UserEntry): Account {

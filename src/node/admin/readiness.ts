@@ -1,10 +1,12 @@
 /**
  * Determines whether a node is ready (`/readyz`): it has joined the cluster, all replicas assigned to it are in sync,
- * and all partitions that it leads accept writes. A partition without any primary does not make the node unready,
- * because this node cannot fix that.
+ * and all partitions that it leads accept writes. A partition without a primary does not make the node unready,
+ * because the node still serves the others. If no partition has a primary, no node is ready.
  */
 
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
+import { lossPolicyOf } from '../../cluster/electorate.ts';
+import { noPrimaryText, RESTART_LOST_COMMAND } from '../connection/refusals.ts';
 import type { NodeContext } from '../context.ts';
 import type { ControlStatus } from '../control/host.ts';
 import type { Durability } from '../durable/durability.ts';
@@ -31,7 +33,7 @@ export function waitsForLostBackup(context: NodeContext, partition: number): boo
 }
 
 /** Returns the reasons why the node is not ready, or an empty array if it is ready. */
-export function readiness(context: NodeContext): string[] {
+export function readiness(context: NodeContext, durability?: Durability): string[] {
   const { clusterMap, members, primaries, control, nowMs } = context;
   if (clusterMap === null || members.self === NO_MEMBER) return [waiting(control.status)];
   const { self } = members;
@@ -42,6 +44,8 @@ export function readiness(context: NodeContext): string[] {
   const silentMs = Math.round(nowMs - control.commanderHeardMs);
   if (isWithoutCommander(context))
     reasons.push(`no contact with a commander for ${silentMs} ms; check that a majority of the voters is running`);
+  if (clusterMap.partitions.every(({ primary }) => primary === NO_MEMBER))
+    reasons.push(noPartitionServed(clusterMap, durability));
   if (behind > 0) reasons.push(`${behind} partitions assigned to this node are not in sync yet`);
   const own = clusterMap.partitions.flatMap(({ primary }, partition) => (primary === self ? [partition] : []));
   const stuck = own.find((partition) => primaries[partition]?.writable !== true);
@@ -51,12 +55,19 @@ export function readiness(context: NodeContext): string[] {
   return reasons;
 }
 
+/** Explains why no partition has a primary, and what the operator can do. */
+function noPartitionServed(clusterMap: ClusterMap, durability?: Durability): string {
+  const { partitions, store } = clusterMap;
+  if (store !== undefined || partitions.some(({ lost }) => lost === null))
+    return `no partition is served; ${partitionWithoutPrimary(clusterMap, durability)}`;
+  if (lossPolicyOf(clusterMap) === 'empty') return 'every partition is lost, and is about to restart without its keys';
+  return `every partition is lost, and the cluster has no store; to restart them without their keys, run: ${RESTART_LOST_COMMAND}`;
+}
+
 /** Returns a message about the first partition that has no primary, or null if all partitions have one. */
 export function partitionWithoutPrimary(clusterMap: ClusterMap | null, durability?: Durability): string | null {
   const partition = clusterMap?.partitions.findIndex(({ primary }) => primary === NO_MEMBER) ?? -1;
-  if (partition < 0) return null;
-  const why = durability?.loadBlockerOf(partition)?.why;
-  return `partition ${partition} has no primary${why === undefined ? '' : `: ${why}`}`;
+  return partition < 0 ? null : noPrimaryText(clusterMap, partition, durability?.loadBlockerOf(partition)?.why);
 }
 
 function waiting({ waitsFor }: ControlStatus): string {

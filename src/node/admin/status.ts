@@ -20,6 +20,7 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
   const stuck = primaries.find((partition) => !partition.writable);
   const withoutMemory = primaries.flatMap((partition) => memoryReport.writeObstacle(partition) ?? []);
   const hot = hotFacts(node.dataPlane.popularKeys, user);
+  const mismatches = context.agreement.mismatches();
   return {
     cluster: settings.cluster,
     address: settings.address,
@@ -45,6 +46,7 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
       ? {}
       : { store: user === null || user.may('read', ALL_KEYS) ? store : { ...store, refusedKeys: [] } }),
     ...(hot.length === 0 ? {} : { hot }),
+    ...(mismatches.length === 0 ? {} : { mismatches }),
     ...(gossip && { gossip }),
     ...(certificate && { certificate: { expiresAtMs: certificate.expiresAtMs, expiresSoon: certificate.expiresSoon } }),
     counters: node.counters(),

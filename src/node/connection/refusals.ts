@@ -120,6 +120,9 @@ export function rejectIfLate(
   return refusal !== null;
 }
 
+/** The command that restarts the lost partitions of a cluster without a store (R9). */
+export const RESTART_LOST_COMMAND = 'keyval cluster settings on-loss=empty';
+
 /**
  * Returns an error message that explains why a partition has no primary and what to do about it (R9). `whyNotLoaded` is
  * the reason why the partition has not been loaded from the durable store, if the cluster has one.
@@ -131,8 +134,5 @@ export function noPrimaryText(clusterMap: ClusterMap | null, partition: number, 
   if (lost === null)
     return `partition ${partition} has no primary because the nodes that hold its replicas are unavailable`;
   const keepers = lost.keepers.length === 0 ? '' : ` (${lost.keepers.join(', ')})`;
-  return (
-    `partition ${partition} is lost because all of its replicas are gone${keepers}; ` +
-    'to restart it without its keys, run: keyval cluster settings on-loss=empty'
-  );
+  return `partition ${partition} is lost because all of its replicas are gone${keepers}; to restart it without its keys, run: ${RESTART_LOST_COMMAND}`;
 }

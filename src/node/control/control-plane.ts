@@ -396,10 +396,11 @@ export class ControlPlane implements BootstrapHost {
 
   /** Logs a warning for each command-line option that is ignored because it differs from the cluster's setting. */
   #compareOptions({ settings }: ClusterMap): void {
-    const { partitions, replicas, own } = this.identity;
+    const { partitions, replicas, maxLeaseMs, own } = this.identity;
     const options = [
       ['--partitions', partitions, settings.partitions],
       ['--replicas', replicas, settings.replicas],
+      ['--max-lease', maxLeaseMs, settings.maxLeaseMs],
       ['--min', own.min, settings.min === 0 ? 'auto' : settings.min],
       ['--on-loss', settings.clusterVersion < SETTINGS_VERSION ? null : own.onLoss, settings.onLoss],
       ['--replace-after', settings.replaceAfterMs === 0 ? null : (own.replaceAfterMs ?? null), settings.replaceAfterMs],

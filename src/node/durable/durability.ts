@@ -202,12 +202,14 @@ export class Durability implements OwnStoreHost {
 
   /**
    * Returns true if the local replica is empty only because the partition has not been loaded yet, or because the
-   * cluster has not agreed on a store yet. Its keys may then still exist in the store.
+   * cluster has not agreed on a store yet. Its keys may then still exist in the store. A node without a store waits
+   * too if another member has one, because it would otherwise acknowledge writes that no node stores (S25).
    */
   awaitsStore(id: number): boolean {
-    const { clusterMap, replicas } = this.#context;
+    const { clusterMap, replicas, agreement } = this.#context;
     if (replicas[id]?.replica.isEmpty === false) return false;
-    return clusterMap?.store === undefined ? this.#own !== null : awaitedSource(this.#context, id) !== null;
+    if (clusterMap?.store !== undefined) return awaitedSource(this.#context, id) !== null;
+    return this.#own !== null || agreement.awaitsInitialMembers || agreement.memberWithStore() !== null;
   }
 
   /**
@@ -461,7 +463,7 @@ export class Durability implements OwnStoreHost {
     if (clusterMap === null || members.self === NO_MEMBER) return null;
     if (this.#isStandby && canStore(clusterMap, this.#configuredStore))
       return 'this node is waiting for the commander to admit it as a data member';
-    if (this.#own === null) return null;
+    if (this.#own === null) return this.#missingStoreReason();
     if (this.#awaitsFirstStore) return `the cluster's store is not active yet: ${this.#failure}`;
     if (this.#awaitsStoreChange) return `the cluster is about to switch to ${choiceText(this.#configuredStore)}`;
     const own = [...elected].find((id) => this.awaitsStore(id));
@@ -473,6 +475,18 @@ export class Durability implements OwnStoreHost {
     const next = clusterMap.partitions.findIndex(({ primary }, id) => !isServed(id, primary));
     this.#hasLoadedAll = next < 0;
     return next < 0 ? this.#catchUpReason() : `partition ${next}: ${this.#failure ?? this.loadBlockerOf(next)?.why}`;
+  }
+
+  /** Returns a reason for not being ready if this node holds partitions back because it lacks another member's store. */
+  #missingStoreReason(): string | null {
+    const { clusterMap, agreement, elected, members, replicas, settings } = this.#context;
+    if (clusterMap === null || clusterMap.store !== undefined || settings.isWitness) return null;
+    const isInitial = clusterMap.members[members.self]?.joinedAt === FIRST_VERSION;
+    const isUnserved = isInitial && replicas.some((kept) => kept?.replica.isEmpty === true);
+    const isWaiting = isUnserved || [...elected].some((id) => this.awaitsStore(id));
+    const other = isWaiting ? agreement.memberWithStore() : null;
+    if (other === null) return null;
+    return `${other} was started with --store and this node without; restart the nodes with the same --store and --store-mode`;
   }
 
   /**

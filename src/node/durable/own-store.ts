@@ -94,6 +94,7 @@ export class OwnStore {
     this.progress = new Progress(context.ports.progressFile);
     this.rosters = store.kind === 'local' ? new Rosters(store) : null;
     this.#watch = store.kind === 'shared' ? new SharedWatch(context, store, this.session) : null;
+    context.agreement.heartbeats = this.#watch;
   }
 
   /** True if the cluster is configured with the same kind of store (local or shared) as this node. */

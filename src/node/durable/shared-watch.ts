@@ -46,6 +46,16 @@ export class SharedWatch {
     return !wasReadOnly || (this.isAlone && this.#polledAtMs - writableSinceMs >= QUIET_MS);
   }
 
+  /** True if this node has recently written its heartbeat. */
+  get isBeating(): boolean {
+    return this.#context.nowMs - this.wroteAtMs < 2 * QUIET_MS;
+  }
+
+  /** Returns true if the last poll started after `sinceMs`, and found no heartbeat of this incarnation (H25). */
+  lacks(incarnation: string, sinceMs: number): boolean {
+    return this.#polledAtMs > sinceMs && this.#beats?.has(incarnation) === false;
+  }
+
   /** How long the current heartbeat has been in flight, or 0 if none is. */
   get unansweredMs(): number {
     return this.#isInFlight ? this.#context.nowMs - this.#sentAtMs : 0;

@@ -281,6 +281,7 @@ export class Links {
     this.#setState(peer, 'up', '');
     const { nodeId, protocolVersion } = peer;
     const incarnation = peer.incarnation as Uint8Array;
+    this.#context.agreement.announceTo(peer);
     this.#context.control.linked(peer.name, { nodeId, clusterId, incarnation, protocolVersion });
     this.#dataPlane.onControlLinked(peer);
   }

@@ -4,6 +4,9 @@
  */
 import type { Log } from '../../base/ports.ts';
 import type { ClusterMap, MapMember } from '../../cluster/cluster-map.ts';
+import { lossPolicyOf } from '../../cluster/electorate.ts';
+import { RESTART_LOST_COMMAND } from '../connection/refusals.ts';
+import type { NodeContext } from '../context.ts';
 
 export function logMembers(log: Log, clusterMap: ClusterMap, before: ClusterMap | null): void {
   if (before === null || clusterMap.members === before.members) return;
@@ -36,13 +39,13 @@ const SHOWN_MAX = 16;
 
 /** Logs the partitions that were lost or restarted empty since `before`. Data loss must never be silent (R9). */
 export function logLost(log: Log, clusterMap: ClusterMap, before: ClusterMap | null): void {
-  if (before === null || clusterMap.partitions === before.partitions) return;
+  if (clusterMap.partitions === before?.partitions) return;
   const lost: number[] = [];
   const begun: number[] = [];
   clusterMap.partitions.forEach((entry, partition) => {
-    const then = before.partitions[partition];
+    const then = before?.partitions[partition];
+    if (entry.lost !== null && (then?.lost ?? null) === null) lost.push(partition);
     if (entry === then || then === undefined) return;
-    if (entry.lost !== null && then.lost === null) lost.push(partition);
     const isLoaded = (clusterMap.store?.partitions[partition]?.source ?? null) !== null;
     if (entry.firstEpoch !== then.firstEpoch && !isLoaded) begun.push(partition);
   });
@@ -54,12 +57,44 @@ export function logLost(log: Log, clusterMap: ClusterMap, before: ClusterMap | n
       partitions: shown(lost),
       keepers,
       book: clusterMap.version,
+      ...(!isStored &&
+        lossPolicyOf(clusterMap) === 'stop' && {
+          fix: `to restart them without their keys, run: ${RESTART_LOST_COMMAND}`,
+        }),
     });
   }
   if (begun.length > 0) {
     const fields = { count: begun.length, partitions: shown(begun), book: clusterMap.version };
     log.write('warn', 'lost partitions begin anew, empty', fields);
   }
+}
+
+/** Returns true if a single-node cluster has just gained its second member, which changes the default of `on-loss`. */
+export function hasGainedSecondMember(
+  { control }: NodeContext,
+  clusterMap: ClusterMap,
+  before: ClusterMap | null,
+): boolean {
+  if (before === null || control.isReplaying || clusterMap.members === before.members) return false;
+  return memberCount(before) === 1 && memberCount(clusterMap) > 1;
+}
+
+function memberCount({ members }: ClusterMap): number {
+  return members.filter((member) => member !== null).length;
+}
+
+/** Logs what a restart of all nodes will do, if the cluster has several members and no store. */
+export function logFullRestart({ log, ports, settings, agreement }: NodeContext, clusterMap: ClusterMap): void {
+  const hasStore = clusterMap.store !== undefined || ports.store !== undefined || agreement.memberWithStore() !== null;
+  if (hasStore || settings.isWitness || memberCount(clusterMap) < 2) return;
+  // Nodes without state directories bootstrap a new cluster instead of resuming this one.
+  const waitsForOperator = ports.disk !== null && lossPolicyOf(clusterMap) === 'stop';
+  log.write(waitsForOperator ? 'warn' : 'info', 'cluster has no store', {
+    effect: waitsForOperator
+      ? `a restart of all nodes loses the keys, and the cluster then serves nothing until you run: ${RESTART_LOST_COMMAND}`
+      : 'a restart of all nodes loses the keys, and the cluster then starts empty',
+    fix: 'to retain the keys, start every node with --store',
+  });
 }
 
 function shown(partitions: readonly number[]): string {

@@ -85,6 +85,9 @@ export class PeerHandler implements FrameHandler {
         return this.#check(dataPlane.catchUp.received(peer, buffer, bodyStart, bodyEnd), connection);
       case op.STOR:
         return this.#check(dataPlane.durability.frame(peer, buffer.subarray(bodyStart, bodyEnd)), connection);
+      case op.OPTS:
+        this.#check(this.#context.agreement.frame(peer, buffer.subarray(bodyStart, bodyEnd)), connection);
+        return dataPlane.partitions.beginEpochs();
       case op.DLKQ:
       case op.DLKA:
       case op.DLKV:

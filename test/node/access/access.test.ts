@@ -119,3 +119,17 @@ test('a source is a host, or a /64', (t) => {
   const sources = ['10.0.0.1:5', '[::ffff:10.0.0.1]:6', '[2001:db8::1]:5', '2001:db8::7:8:9:a:5'].map(sourceOf);
   t.deepEqual(sources, ['10.0.0.1', '10.0.0.1', '2001:db8:0:0', '2001:db8:0:0']);
 });
+
+test('fingerprints depend on the secret and the incarnation, and a node with another secret compares only that', (t) => {
+  const accessWith = (secret: string): Access => {
+    const clock = { monotonicMs: () => 0, unixMs: () => 0 };
+    const access = new Access(Buffer.from(secret), { crypto: simCrypto, clock }, { sessionKey: Buffer.from('key') });
+    access.replace({ users: [{ name: 'anna', passwordHash }] });
+    return access;
+  };
+  const [one, other] = [accessWith('one'), accessWith('other')];
+  const [first, second] = [new Uint8Array(8), new Uint8Array(8).fill(1)];
+  const all = [one.fingerprints(first), one.fingerprints(second), other.fingerprints(first)];
+  t.is(new Set(all.flatMap((fingerprints) => Object.values(fingerprints))).size, 9);
+  t.deepEqual(other.expectedFingerprints(first, all[0]?.['secret-file']), { 'secret-file': 'unknown' });
+});

@@ -34,7 +34,7 @@ test('a lost partition makes no node unready: it waits for an operator', (t) => 
   const lost = { sinceMs: 1, keepers: ['10.0.0.1:1'], waitMs: 0 };
   const clusterMap = withPartition(founded, 2, { primary: NO_MEMBER, isr: [], eligible: [], lost });
   t.deepEqual(readiness(memberOf(clusterMap)), []);
-  t.is(partitionWithoutPrimary(clusterMap), 'partition 2 has no primary', 'status tells it all the same');
+  t.regex(String(partitionWithoutPrimary(clusterMap)), /^partition 2 is lost .* on-loss=empty$/);
 });
 
 test('nor does one whose copies are away', (t) => {

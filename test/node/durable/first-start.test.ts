@@ -49,3 +49,40 @@ scenario('S25: initial members report that another one lacks the store', { store
   t.regex(String((await fresh.untilLogged('store is not in use')).why), /the cluster has no --store/);
   t.regex(String(second.node?.obstacles()[0]), /store is not active yet/);
 });
+
+for (const index of [0, 1, 2]) {
+  scenario(
+    `S25: a new cluster acknowledges no write until initial member ${index} has the store too`,
+    { stores: THROUGH },
+    async (t, c) => {
+      const fresh = unstarted(c);
+      const odd = fresh.seats[index] as Seat;
+      const { choice } = odd.store;
+      odd.store.choice = null;
+      fresh.boot();
+      await fresh.sleep(8000);
+      const put = fresh.client.put('a', '1');
+      t.true(await fresh.waits(put));
+      t.is(readyNodes(fresh), 0);
+      t.regex(String(odd.node?.obstacles()[0]), /was started with --store and this node without/);
+      await fresh.roll(choice, [odd]);
+      await put;
+      t.deepEqual(fresh.storedKeys(), ['a']);
+    },
+  );
+}
+
+scenario(
+  'S25: a new cluster serves once its only member with a store drops it',
+  { store: LOCAL_THROUGH },
+  async (t, c) => {
+    const fresh = unstarted(c);
+    const [odd, ...others] = fresh.seats as [Seat, Seat, Seat];
+    for (const { store } of others) store.choice = null;
+    fresh.boot();
+    await fresh.sleep(8000);
+    t.is(readyNodes(fresh), 0);
+    await fresh.roll(null, [odd]);
+    await t.notThrowsAsync(fresh.client.put('a', '1'));
+  },
+);

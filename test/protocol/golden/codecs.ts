@@ -103,6 +103,7 @@ export const bodyCodecs: Readonly<Record<string, BodyCodec>> = {
   JOIN: control.joinAsked,
   GONE: anything,
   STOR: anything,
+  OPTS: anything,
   PROP: anything,
   RPVQ: control.raft('pre-vote'),
   RPVD: control.raft('pre-vote-reply'),

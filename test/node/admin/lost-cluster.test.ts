@@ -1,0 +1,40 @@
+/** A cluster without a store loses every partition when all its nodes restart (R9). */
+import { nodeStatus } from '../../../src/node/admin/status.ts';
+import { LOCAL_BEHIND, scenario } from '../support/stored-cluster.ts';
+
+const CURE = /run: keyval cluster settings on-loss=empty$/;
+const NOTICE = 'cluster has no store';
+
+scenario(
+  'no node of a lost cluster is ready, and the command that they name restarts it',
+  { partitions: 4 },
+  async (t, c) => {
+    t.is(c.logged(NOTICE).length, 3);
+    t.regex(String(c.logged(NOTICE)[0]?.effect), CURE);
+    for (let restarts = 0; restarts < 2; restarts += 1) {
+      await c.stop();
+      c.boot();
+      await c.sleep(15_000);
+      for (const { node } of c.seats) {
+        t.false(node?.isServing);
+        t.regex(String(node && nodeStatus(node).obstacle), CURE);
+      }
+    }
+    t.regex(String(c.logged('partitions lost').at(-1)?.fix), CURE);
+    await c.client.admin().changeSettings({ onLoss: 'empty' });
+    await c.served();
+    await t.notThrowsAsync(c.client.put('key', 'value'));
+    t.is(c.logged(NOTICE).length, 3, 'a restart does not repeat the notice');
+  },
+);
+
+scenario('a cluster with a store does not warn about a full restart', { store: LOCAL_BEHIND }, async (t, c) => {
+  await c.killAndStart();
+  t.deepEqual(c.logged(NOTICE), []);
+});
+
+scenario('a single node warns about a full restart once a second node joins it', { nodes: 1 }, async (t, c) => {
+  t.deepEqual(c.logged(NOTICE), []);
+  await c.start([c.sim.addSeat('')]);
+  t.regex(String(c.logged(NOTICE)[0]?.effect), CURE);
+});
