@@ -14,7 +14,7 @@ import { runPrograms } from './programs.ts';
 import { rollingUpgrade } from './rolling.ts';
 import { STORE_KINDS, type StoreSetup } from './store-setups.ts';
 import { openStores } from './stores.ts';
-import { RELEASED, RELEASED_VERSION_4, type ReleasedVersion, released } from './versions.ts';
+import { RELEASED, RELEASED_VERSION_4, RELEASED_VERSION_5, type ReleasedVersion, released } from './versions.ts';
 
 /** Two nodes go back while a released one is left, one of them twice. */
 const ORDER: readonly number[] = [0, 0, 0, 1, 1, 1, 0, 0, 2];
@@ -68,7 +68,10 @@ await runTool(
     about: 'Checks that nodes, data and programs of a released version keep working with the current version.',
     options: {
       only: someOf('parts to run', parts),
-      from: text(`the released commit: ${RELEASED_VERSION_4} or ${RELEASED}`, RELEASED_VERSION_4),
+      from: text(
+        `the released commit: ${RELEASED_VERSION_5}, ${RELEASED_VERSION_4} or ${RELEASED}`,
+        RELEASED_VERSION_5,
+      ),
       seconds: decimal('rolling upgrade: time between two node restarts', 5),
       rate: whole('rolling upgrade: operations per second for the clients of each version', 1000),
       port: whole('the first of the ports to use', 28_960, 1, 65_500),

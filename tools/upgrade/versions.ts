@@ -15,6 +15,8 @@ export const RELEASED = '204fead';
 export const RELEASED_VERSION_2 = '519c54e';
 /** The second release, which speaks protocol version 4 and has stores and backups. */
 export const RELEASED_VERSION_4 = '7b741ec';
+/** The third release, which speaks protocol version 5. */
+export const RELEASED_VERSION_5 = '61967e3';
 
 const PARTS = ['package.json', 'README.md', 'src', 'tools'] as const;
 const run = promisify(execFile);

@@ -1,0 +1,49 @@
+/** Nodes, clients and data of the release with protocol version 5 keep working. Ports 29840 to 29850. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import test from 'ava';
+import type { Check } from '../../tools/chaos/check.ts';
+import { rollingUpgrade } from '../../tools/upgrade/rolling.ts';
+import { openStores } from '../../tools/upgrade/stores.ts';
+import { RELEASED_VERSION_5, released, type Version } from '../../tools/upgrade/versions.ts';
+import { needs } from '../helpers/needs.ts';
+
+const PORT = 29_840;
+// `npm run upgrade` covers the other stores and modes.
+const store = { kind: 'sqlite', mode: 'through' } as const;
+
+type Scenario = (version: Version, place: { folder: string; say: (line: string) => void }) => Promise<Check[]>;
+
+const passes = test.macro<[Scenario]>(async (t, scenario) => {
+  t.timeout(240_000);
+  await using version = await released(RELEASED_VERSION_5);
+  const folder = mkdtempSync(join(tmpdir(), 'keyval-upgrade-test-'));
+  t.teardown(() => rmSync(folder, { recursive: true, force: true }));
+  const checks = await scenario(version, { folder, say: (line) => t.log(line) });
+  t.true(checks.length > 0);
+  t.deepEqual(
+    checks.filter(({ held }) => !held),
+    [],
+  );
+});
+
+needs('git-history').serial(
+  'a cluster is upgraded under load from clients of both versions, with one rollback',
+  passes,
+  (version, place) =>
+    rollingUpgrade(version, {
+      ...place,
+      store,
+      port: PORT,
+      order: [0, 1, 1, 1, 2],
+      dwellMs: 500,
+      rate: 200,
+      triesTooLate: false,
+      seed: 1,
+    }),
+);
+
+needs('git-history').serial('state directories, stores and backups open intact', passes, (version, place) =>
+  openStores(version, { ...place, store, port: PORT + 10 }),
+);
