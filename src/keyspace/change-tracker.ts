@@ -4,8 +4,8 @@
  * that is written many times has a single record. Positions count applied log entries, so the state at position p
  * includes every change recorded at p or earlier.
  */
-import { copyBytes, readU16, readU48, writeU16, writeU48 } from '../base/bytes.ts';
-import { RemovedKeys } from './removed-keys.ts';
+import { copyBytes, hashBytes, readU16, readU48, writeU16, writeU48 } from '../base/bytes.ts';
+import { ChangedHashes } from './changed-hashes.ts';
 
 /** The offset of the key in a removal record, whose layout is: position u48 | key length u16 | key. */
 export const REMOVAL_KEY = 8;
@@ -13,6 +13,24 @@ const REMOVAL_KEY_LENGTH = 6;
 const SPARE_BYTES = 4096;
 const INITIAL_CAPACITY = 64;
 export const NO_REMOVALS: Uint8Array = new Uint8Array(0);
+
+/** Describes a table's recent changes without its slots, so that another replica's tracker can continue from them. */
+export interface ChangeSummary {
+  /** Every key that changed after this log position is listed. */
+  readonly knownSince: number;
+  readonly lastChange: number;
+  /** The `hashBytes` of each changed key. `positions` has the log position of the change at the same index. */
+  readonly hashes: number[];
+  readonly positions: number[];
+}
+
+/** The part of `KeyTable` that provides the key in a slot. */
+interface SlotKeys {
+  next(slot: number, end: number): number;
+  keyChunk(slot: number): Uint8Array;
+  keyOffset(slot: number): number;
+  keyLength(slot: number): number;
+}
 
 export class ChangeTracker {
   /** The log position that is recorded for subsequent changes. */
@@ -34,16 +52,18 @@ export class ChangeTracker {
   #removalsStart = 0;
   #removalsEnd = 0;
   /**
-   * The log position after which `isWrittenAfter` and `isRemovedAfter` are precise. `forgetRemovedNames` advances only
-   * `since`, so this position can be lower.
+   * The log position after which `isChangedAfter` is precise. It can be lower than `since`, because
+   * `forgetRemovedNames` advances only `since`, and `inherit` lowers only this position.
    */
   #knownSince: number;
-  readonly #removedKeys: RemovedKeys | null;
+  /** Writes up to this log position were inherited, so they are recorded by hash instead of by slot. */
+  #inheritedUntil = 0;
+  readonly #hashes: ChangedHashes | null;
 
-  /** If `indexesRemovals` is false, removed keys are not indexed and `isRemovedAfter` returns true for every key. */
+  /** If `indexesRemovals` is false, removed keys are not indexed and every absent key counts as changed. */
   constructor(position: number, indexesRemovals: boolean) {
     this.#knownSince = position;
-    this.#removedKeys = indexesRemovals ? new RemovedKeys() : null;
+    this.#hashes = indexesRemovals ? new ChangedHashes() : null;
     this.position = position;
     this.since = position;
     this.lastChange = position;
@@ -51,12 +71,43 @@ export class ChangeTracker {
 
   /** Returns an empty change tracker with the same options, for a table that replaces this one at `position`. */
   restartedAt(position: number): ChangeTracker {
-    return new ChangeTracker(position, this.#removedKeys !== null);
+    return new ChangeTracker(position, this.#hashes !== null);
+  }
+
+  /** Lists the keys of `table` that changed after log position `position`, as far as this tracker knows them. */
+  summarize(position: number, table: SlotKeys): ChangeSummary {
+    const { lastChange } = this;
+    const hashes: number[] = [];
+    const positions: number[] = [];
+    if (this.#hashes === null) return { knownSince: lastChange, lastChange, hashes, positions };
+    const knownSince = Math.max(this.#knownSince, Math.min(position, lastChange));
+    this.#hashes.listAfter(knownSince, hashes, positions);
+    for (let index = 0; index < this.#count; index += 1) {
+      const changed = this.#positions[index] as number;
+      const slot = this.#slots[index] as number;
+      // The key of a slot that has been freed since is among the removed keys.
+      if (changed <= knownSince || table.next(slot, slot + 1) !== slot) continue;
+      const start = table.keyOffset(slot);
+      hashes.push(hashBytes(table.keyChunk(slot), start, start + table.keyLength(slot)));
+      positions.push(changed);
+    }
+    return { knownSince, lastChange, hashes, positions };
+  }
+
+  /**
+   * Takes over what another replica knew about the changes before this tracker's start (S37). The tracker must still be
+   * empty. `since` does not change, because hashes are not enough to write those changes to the store.
+   */
+  inherit({ knownSince, lastChange, hashes, positions }: ChangeSummary): void {
+    this.lastChange = lastChange;
+    this.#inheritedUntil = lastChange;
+    this.#knownSince = this.#hashes === null ? lastChange : knownSince;
+    this.#hashes?.reset(hashes, positions);
   }
 
   get bytes(): number {
     const written = this.#indexBySlot.byteLength + this.#slots.byteLength + this.#positions.byteLength;
-    return written + this.#removals.length + (this.#removedKeys?.bytes ?? 0);
+    return written + this.#removals.length + (this.#hashes?.bytes ?? 0);
   }
 
   /** The part of `bytes` that `forget` can release. */
@@ -92,7 +143,7 @@ export class ChangeTracker {
     writeU16(this.#removals, at + REMOVAL_KEY_LENGTH, end - start);
     copyBytes(key, start, end, this.#removals, at + REMOVAL_KEY);
     this.#removalsEnd = at + needed;
-    this.#removedKeys?.add(key, start, end, this.position);
+    this.#hashes?.add(key, start, end, this.position);
   }
 
   #moveRemovals(spareBytes: number): void {
@@ -102,16 +153,21 @@ export class ChangeTracker {
     this.#removalsEnd = kept.length;
   }
 
-  /** Returns true if the key in `slot` may have changed after log position `position`. */
+  /** Returns true if the key in `slot` may have been written after log position `position`. Ignores inherited writes. */
   isWrittenAfter(position: number, slot: number): boolean {
     const index = slot < this.#indexBySlot.length ? (this.#indexBySlot[slot] as number) : 0;
     return position < (index === 0 ? this.#knownSince : (this.#positions[index - 1] as number));
   }
 
-  /** Returns true if a key that does not exist now may have been removed after log position `position`. */
-  isRemovedAfter(position: number, key: Uint8Array, start: number, end: number): boolean {
-    if (position < this.#knownSince || this.#removedKeys === null) return true;
-    return position < this.#removedKeys.positionOf(key, start, end);
+  /**
+   * Returns true if the key `key[start, end)` may have been written or removed after log position `position`. `slot` is
+   * the key's slot, or −1 if the key does not exist.
+   */
+  isChangedAfter(position: number, slot: number, key: Uint8Array, start: number, end: number): boolean {
+    if (slot >= 0 && this.isWrittenAfter(position, slot)) return true;
+    if (slot >= 0 && position >= this.#inheritedUntil) return false;
+    if (position < this.#knownSince || this.#hashes === null) return true;
+    return position < this.#hashes.positionOf(key, start, end);
   }
 
   /** Returns the slots written after log position `position`, in ascending order. Some may have been freed since. */
@@ -158,7 +214,7 @@ export class ChangeTracker {
     const since = Math.min(position, this.lastChange);
     if (since <= this.#knownSince) return;
     this.#knownSince = since;
-    this.#removedKeys?.forget(since);
+    this.#hashes?.forget(since);
     this.forgetRemovedNames(since);
     const before = this.#count;
     this.#count = 0;
@@ -175,8 +231,8 @@ export class ChangeTracker {
   }
 
   /**
-   * Discards only the names of the keys removed up to log position `position`. The results of `isWrittenAfter` and
-   * `isRemovedAfter` do not change.
+   * Discards only the names of the keys removed up to log position `position`. The results of `isChangedAfter`
+   * do not change.
    */
   forgetRemovedNames(position: number): void {
     const since = Math.min(position, this.lastChange);

@@ -21,7 +21,7 @@ const nameOf = (key: number) => Buffer.from(`k\0${key}`.padEnd(key % 7 === 0 ? 3
 
 class Subject {
   readonly table = new KeyTable(new Arena());
-  readonly notes = new ChangeTracker(0, true);
+  notes = new ChangeTracker(0, true);
   /** By key: length, operation and deadline. */
   readonly model = new Map<string, number[]>();
 
@@ -48,12 +48,19 @@ class Subject {
     }
   }
 
+  /** Replaces the tracker as the installation of a snapshot does. */
+  restart(settled: number): void {
+    const { table, notes } = this;
+    const summary = notes.summarize(settled, table);
+    this.notes = notes.restartedAt(notes.position);
+    this.notes.inherit(summary);
+    table.notes = this.notes;
+  }
+
   isChangedAfter(position: number, key: number): boolean {
     const name = nameOf(key);
     const slot = this.table.find(name, 0, name.length);
-    return slot < 0
-      ? this.notes.isRemovedAfter(position, name, 0, name.length)
-      : this.notes.isWrittenAfter(position, slot);
+    return this.notes.isChangedAfter(position, slot, name, 0, name.length);
   }
 }
 
@@ -136,4 +143,26 @@ test('S11: which keys have changed is known after thousands of removals, also wi
   subject.notes.forget(subject.notes.lastChange);
   t.deepEqual(changedAfter(subject.notes.lastChange), []);
   t.true(subject.notes.bytes < bytes / 2);
+});
+
+test('S37: a tracker that inherits a summary reports the same keys as changed, also after further changes', (t) => {
+  const keys = Array.from({ length: 41 }, (_, key) => key);
+  const small = changes.map((all) => all.map((change) => ({ ...change, bytes: 1 })));
+  const property = fc.property(small, fc.array(small, { minLength: 2, maxLength: 4 }), (stored, rounds) => {
+    const original = new Subject();
+    const heir = new Subject();
+    for (const subject of [original, heir]) subject.apply(stored);
+    const settled = original.notes.position;
+    return rounds.every((round) => {
+      for (const subject of [original, heir]) subject.apply(round);
+      const isSame = keys.every((key) =>
+        [settled, (settled + original.notes.position) >> 1].every(
+          (position) => heir.isChangedAfter(position, key) === original.isChangedAfter(position, key),
+        ),
+      );
+      heir.restart(settled);
+      return isSame;
+    });
+  });
+  t.notThrows(() => fc.assert(property, { numRuns: 50 }));
 });

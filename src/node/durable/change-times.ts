@@ -35,6 +35,12 @@ export class ChangeTimes {
     });
   }
 
+  /** Replaces all samples with one, which dates the changes up to the log position `lastChange` to `atMs`. */
+  restart(lastChange: number, atMs: number): void {
+    this.#samples = lastChange === 0 ? [] : [{ position: lastChange, atMs }];
+    this.#position = lastChange;
+  }
+
   /** Returns the age of the oldest change after the log position `position`, or 0 if there is no such change. */
   ageMs(position: number, nowMs: number): number {
     for (const sample of this.#samples) if (sample.position > position) return nowMs - sample.atMs;

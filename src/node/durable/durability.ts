@@ -180,6 +180,7 @@ export class Durability implements OwnStoreHost {
     if (known !== undefined) this.#removePartition(known);
     if (kept === null) return;
     const partition = new DurablePartition(this.#context, kept, this.#ages);
+    kept.durable = partition;
     kept.gate = clusterMap?.store?.mode === 'through' ? partition : null;
     this.#partitions.set(id, partition);
     this.#sorted = null;
@@ -187,6 +188,7 @@ export class Durability implements OwnStoreHost {
 
   #removePartition({ id, kept }: DurablePartition): void {
     this.epochEnded(id);
+    kept.durable = null;
     kept.gate = null;
     kept.state.keys.notes = null;
     this.#partitions.delete(id);

@@ -15,6 +15,7 @@ import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { PartitionReplica } from '../partition/partition-replica.ts';
 import type { StaleReads } from '../partition/stale-reads.ts';
+import type { UnsettledChanges } from '../snapshot/change-parts.ts';
 import { ChangeTimes } from './change-times.ts';
 import { HeldReplies, keyHashOf, READ, writtenHashesOf } from './held-replies.ts';
 
@@ -156,6 +157,20 @@ export class DurablePartition {
     this.held.release(this.settled, this.#rejectionTexts);
   }
 
+  /** Describes the changes that are not settled, for a snapshot of the applied state (S37). */
+  unsettledChanges(): UnsettledChanges {
+    const settled = Math.min(this.settled, this.kept.applied);
+    const summary = this.notes.summarize(settled, this.kept.state.keys);
+    return { ...summary, settled, ageMs: Math.floor(this.times.ageMs(settled, this.#context.nowMs)) };
+  }
+
+  /** Takes over the sender's unsettled changes, immediately after its snapshot has been installed (S37). */
+  inherit(changes: UnsettledChanges): void {
+    this.notes.inherit(changes);
+    this.times.restart(changes.lastChange, this.#context.nowMs - changes.ageMs);
+    this.settle(changes.settled);
+  }
+
   // ---- Write-through mode: called by the request handlers before they reply (S11)
 
   get isUnsettled(): boolean {
@@ -167,9 +182,7 @@ export class DurablePartition {
    * the key table, or −1 if the key does not exist.
    */
   isKeyUnsettled(slot: number, key: Uint8Array, start: number, end: number): boolean {
-    if (!this.isUnsettled) return false;
-    const { notes, settled } = this;
-    return slot < 0 ? notes.isRemovedAfter(settled, key, start, end) : notes.isWrittenAfter(settled, slot);
+    return this.isUnsettled && this.notes.isChangedAfter(this.settled, slot, key, start, end);
   }
 
   /**

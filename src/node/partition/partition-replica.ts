@@ -29,6 +29,8 @@ export class PartitionReplica {
    * reads (R13).
    */
   latestMs: number = Number.NEGATIVE_INFINITY;
+  /** Tracks how much of this replica has reached the durable store. Null if the cluster has no store. */
+  durable: DurablePartition | null = null;
   /**
    * Delays replies until the data that they reveal is in the durable store (S11). Null unless the store mode is
    * `through`.

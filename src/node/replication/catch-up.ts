@@ -8,6 +8,7 @@
  */
 import { readU32 } from '../../base/bytes.ts';
 import type { TimerHandle } from '../../base/ports.ts';
+import { VERSION_6 } from '../../base/versions.ts';
 import { SNAP } from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/peer-codec.ts';
 import { type Follower, FollowerState } from '../../replication/follower.ts';
@@ -158,7 +159,10 @@ export class CatchUp {
       epochs: epochs.list.filter(({ start }) => start < kept.applied),
     };
     const base = offer && { ...offer, ownDigest: this.#bases?.digestOf(partition.id, state.keys) ?? null };
-    const snapshot = new StateSnapshot(state, head, (bytes) => this.#context.memory.reserveForCopy(bytes), base);
+    const { clusterMap, memory } = this.#context;
+    const isUnderstood = (clusterMap?.settings.clusterVersion ?? 0) >= VERSION_6;
+    const unsettled = isUnderstood ? (kept.durable?.unsettledChanges() ?? null) : null;
+    const snapshot = new StateSnapshot(state, head, (bytes) => memory.reserveForCopy(bytes), base, unsettled);
     this.#lastNumber = (this.#lastNumber % 0xffff_ffff) + 1;
     const transfer: Transfer = {
       number: this.#lastNumber,

@@ -219,6 +219,7 @@ export class SnapshotReceiver {
     else {
       kept.replica.restart(head.position, head.epochs, head.timeMs, this.#context.nowMs);
       kept.switchTo(loader.state(), head.position);
+      if (loader.unsettled !== null) kept.durable?.inherit(loader.unsettled);
       this.installed += 1;
     }
     backup.announce(this.#context.nowMs);

@@ -38,6 +38,10 @@
  *                      label text16 | by text16 | first bytes of the key
  *     17 earlyLocks    Empty. Present if every lock request so far has skipped the grace period (C22).
  *     18 feed          `RangeKind` u8 | revision of the latest change u32 u32 | key, channel or prefix
+ *     20 unsettled     From cluster version 6 on, if the cluster has a store (S37): settled position u48 |
+ *                      age of the oldest later change in ms u48 | position after which all changed keys are listed u48 |
+ *                      position of the last change u48
+ *     21 changedKeys   Follows part 20 in `through` mode. For each key: `hashBytes` u32 | position of its change u48
  *      9 entry         key length u16 | value length u32 | epoch u32 | operation u32 | deadlineMs u64 | key | value
  *                      The deadline of an ephemeral key is 2^53 − 1.
  *     10 more          Further bytes of the preceding entry's value, if it did not fit into one slice.
@@ -72,6 +76,8 @@ export const Part = {
   earlyLocks: 17,
   feed: 18,
   permits: 19,
+  unsettled: 20,
+  changedKeys: 21,
 } as const;
 
 export const RequestState = { granted: 0, waiting: 1, abandoned: 2 } as const;
@@ -86,6 +92,8 @@ export const RECORD_BYTES = 19;
 export const REQUEST_BYTES = 42;
 export const CONVERSION_BYTES = 24;
 export const FEED_PART_BYTES = 9;
+export const UNSETTLED_BYTES = 24;
+export const CHANGED_KEY_BYTES = 10;
 export const ENTRY_BYTES = 22;
 export const END_BYTES = 16;
 
@@ -93,3 +101,5 @@ export const END_BYTES = 16;
 export const SESSION_ID_BYTES = 16;
 /** The maximum number of entries in one list part. Longer lists are split into several parts. */
 export const LIST_PART_MAX = 32;
+/** The same limit for `changedKeys` parts. */
+export const CHANGED_KEYS_PART_MAX = 1024;

@@ -11,6 +11,7 @@ import { ByteReader } from '../../base/byte-reader.ts';
 import { readU32 } from '../../base/bytes.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
 import { type BaseCopy, BasePatch } from './base-copy.ts';
+import { readChangedKeys, readUnsettled, type UnsettledChanges } from './change-parts.ts';
 import { ControlLoader } from './control-loader.ts';
 import { restoreFeed } from './feed-parts.ts';
 import { KeyLoader } from './key-loader.ts';
@@ -34,8 +35,10 @@ const Section = {
   losses: 9,
   earlyLocks: 10,
   feeds: 11,
-  keys: 12,
-  end: 13,
+  unsettled: 12,
+  changedKeys: 13,
+  keys: 14,
+  end: 15,
 };
 
 const sectionOf: Readonly<Record<number, number>> = {
@@ -55,6 +58,8 @@ const sectionOf: Readonly<Record<number, number>> = {
   [Part.loss]: Section.losses,
   [Part.earlyLocks]: Section.earlyLocks,
   [Part.feed]: Section.feeds,
+  [Part.unsettled]: Section.unsettled,
+  [Part.changedKeys]: Section.changedKeys,
   [Part.entry]: Section.keys,
   [Part.more]: Section.keys,
   [Part.end]: Section.end,
@@ -68,6 +73,8 @@ export function isLaterSlice(slice: Uint8Array): boolean {
 export class StateLoader {
   /** The snapshot's header, or null until the first slice has been loaded. */
   head: SnapshotHead | null = null;
+  /** The changes that the sender had not seen stored, or null if the snapshot does not describe them (S37). */
+  unsettled: UnsettledChanges | null = null;
   #state: PartitionState | null;
   readonly #control: ControlLoader;
   #keys: KeyLoader;
@@ -99,7 +106,8 @@ export class StateLoader {
 
   /** The memory in bytes that the partly loaded state uses. */
   get bytes(): number {
-    return this.#state === null ? 0 : this.#state.bytes + this.#keys.bytes;
+    const changeBytes = (this.unsettled?.hashes.length ?? 0) * 2 * Float64Array.BYTES_PER_ELEMENT;
+    return this.#state === null ? 0 : this.#state.bytes + this.#keys.bytes + changeBytes;
   }
 
   /**
@@ -190,6 +198,12 @@ export class StateLoader {
         return;
       case Part.feed:
         return restoreFeed((this.#state as PartitionState).feeds, bytes, start, end);
+      case Part.unsettled:
+        expect(this.unsettled === null, 'duplicate part for unsettled changes');
+        this.unsettled = readUnsettled(bytes, start, end, (this.head as SnapshotHead).position);
+        return;
+      case Part.changedKeys:
+        return readChangedKeys(this.unsettled, bytes, start, end);
       case Part.entry:
         return this.#keys.entry(bytes, start, end);
       case Part.more:

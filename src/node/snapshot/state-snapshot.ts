@@ -17,6 +17,7 @@ import { valueFitsBlock } from '../../keyspace/entry.ts';
 import { type EntrySink, SnapshotState, TableSnapshot } from '../../keyspace/table-snapshot.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
 import { BaseComparison, type BaseOffer, type Replacement } from './base-comparison.ts';
+import { changeParts, type UnsettledChanges } from './change-parts.ts';
 import { beginPart, controlParts } from './control-parts.ts';
 import * as layout from './layout.ts';
 import { Part } from './layout.ts';
@@ -58,20 +59,22 @@ export class StateSnapshot implements EntrySink {
   /**
    * Takes a snapshot of `state`, whose last applied log entry `head` must describe. `reserve` returns whether there is
    * memory to retain the old values of keys that change later. Starting a snapshot never fails, so that a node at its
-   * memory limit can still be replicated. `offer` describes the receiver's base copy, if it has one.
+   * memory limit can still be replicated. `offer` describes the receiver's base copy, if it has one. `unsettled` is null
+   * if the cluster has no store, or if the receiver may not understand it (S37).
    */
   constructor(
     state: PartitionState,
     head: SnapshotHead,
     reserve: (bytes: number) => boolean = () => true,
     offer: BaseOffer | null = null,
+    unsettled: UnsettledChanges | null = null,
   ) {
     const { appliedEpoch, appliedOperation } = state;
     assert(
       head.epoch === appliedEpoch && head.operation === appliedOperation,
       'snapshot: the header must match the applied revision',
     );
-    const control = controlParts(state);
+    const control = unsettled === null ? controlParts(state) : concatBytes(controlParts(state), changeParts(unsettled));
     this.#prepared = concatBytes(headPart(state, head), control);
     this.#end = endPart(state);
     this.#table = new TableSnapshot(state.keys, appliedEpoch, appliedOperation, reserve);

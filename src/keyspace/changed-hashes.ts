@@ -1,14 +1,15 @@
 /**
- * Maps the 32-bit hash of each recently removed key to the log position of its last removal. In write-through mode, the
- * primary uses it to check in constant time whether a key's removal has reached the durable store (S11). Memory usage
- * does not depend on key length. A hash collision can make an unchanged key appear changed, but never the reverse.
+ * Maps the 32-bit hash of a key to the log position of its last change. It covers the changes that cannot be recorded by
+ * slot: removals, and the changes that preceded a snapshot (S37). In write-through mode, a replica uses it to check in
+ * constant time whether such a change has reached the durable store (S11). Memory usage does not depend on key length.
+ * A hash collision can make an unchanged key appear changed, but never the reverse.
  */
 import { hashBytes } from '../base/bytes.ts';
 
 const CAPACITY_MIN = 16;
 const LOAD_MAX = 0.75;
 
-export class RemovedKeys {
+export class ChangedHashes {
   /** An open-addressing table with linear probing. Position 0 marks a free cell. */
   #hashes: Int32Array = new Int32Array(CAPACITY_MIN);
   #positions: Float64Array = new Float64Array(CAPACITY_MIN);
@@ -28,12 +29,31 @@ export class RemovedKeys {
     this.#newest = position;
   }
 
-  /** Returns the position of the last removal of the key, or 0 if none is recorded. */
+  /** Replaces all records. The two arrays are parallel, and may list a hash several times and in any order. */
+  reset(hashes: readonly number[], positions: readonly number[]): void {
+    this.#allocate(capacityFor(hashes.length));
+    for (const [index, hash] of hashes.entries()) {
+      const position = positions[index] as number;
+      if (position > (this.#positions[this.#cellOf(hash)] as number)) this.#set(hash, position);
+      this.#newest = Math.max(this.#newest, position);
+    }
+  }
+
+  /** Appends the records after log position `position` to the two parallel arrays. */
+  listAfter(position: number, hashes: number[], positions: number[]): void {
+    for (let cell = 0; cell < this.#positions.length; cell += 1) {
+      if ((this.#positions[cell] as number) <= position) continue;
+      hashes.push(this.#hashes[cell] as number);
+      positions.push(this.#positions[cell] as number);
+    }
+  }
+
+  /** Returns the position of the last change of the key, or 0 if none is recorded. */
   positionOf(key: Uint8Array, start: number, end: number): number {
     return this.#positions[this.#cellOf(hashBytes(key, start, end))] as number;
   }
 
-  /** Marks the removals up to log position `position` as obsolete, so that their memory can be reclaimed. */
+  /** Marks the records up to log position `position` as obsolete, so that their memory can be reclaimed. */
   forget(position: number): void {
     this.#forgotten = position;
     if (position >= this.#newest && this.#hashes.length > CAPACITY_MIN) this.#allocate(CAPACITY_MIN);
@@ -58,9 +78,7 @@ export class RemovedKeys {
     const positions = this.#positions;
     let live = 0;
     for (let cell = 0; cell < positions.length; cell += 1) if ((positions[cell] as number) > this.#forgotten) live += 1;
-    let capacity = CAPACITY_MIN;
-    while (capacity < 2 * live) capacity *= 2;
-    this.#allocate(capacity);
+    this.#allocate(capacityFor(live));
     for (let cell = 0; cell < positions.length; cell += 1) {
       const position = positions[cell] as number;
       if (position > this.#forgotten) this.#set(hashes[cell] as number, position);
@@ -72,4 +90,10 @@ export class RemovedKeys {
     this.#positions = new Float64Array(capacity);
     this.#count = 0;
   }
+}
+
+function capacityFor(count: number): number {
+  let capacity = CAPACITY_MIN;
+  while (capacity < 2 * count) capacity *= 2;
+  return capacity;
 }

@@ -1,0 +1,70 @@
+/**
+ * Encodes and decodes the parts of a snapshot that describe the changes that are not in the durable store yet
+ * (layout.ts, S37). They are not replicated state, but what the sender knew when it took the snapshot.
+ */
+import { ByteReader } from '../../base/byte-reader.ts';
+import { ByteWriter } from '../../base/byte-writer.ts';
+import type { ChangeSummary } from '../../keyspace/change-tracker.ts';
+import { beginPart } from './control-parts.ts';
+import { CHANGED_KEY_BYTES, CHANGED_KEYS_PART_MAX, Part, UNSETTLED_BYTES } from './layout.ts';
+import { expect } from './malformed.ts';
+
+export interface UnsettledChanges extends ChangeSummary {
+  /** The log position up to which every change is durably stored. */
+  readonly settled: number;
+  /** The age of the oldest change after `settled`, or 0 if there is none. */
+  readonly ageMs: number;
+}
+
+export function changeParts({
+  settled,
+  ageMs,
+  knownSince,
+  lastChange,
+  hashes,
+  positions,
+}: UnsettledChanges): Uint8Array {
+  const writer = new ByteWriter();
+  beginPart(writer, Part.unsettled, UNSETTLED_BYTES);
+  for (const field of [settled, ageMs, knownSince, lastChange]) writer.u48(field);
+  for (let first = 0; first < hashes.length; first += CHANGED_KEYS_PART_MAX) {
+    const end = Math.min(hashes.length, first + CHANGED_KEYS_PART_MAX);
+    beginPart(writer, Part.changedKeys, (end - first) * CHANGED_KEY_BYTES);
+    for (let index = first; index < end; index += 1) {
+      writer.u32((hashes[index] as number) >>> 0);
+      writer.u48(positions[index] as number);
+    }
+  }
+  return writer.finish();
+}
+
+/**
+ * Decodes the `unsettled` part of a snapshot that was taken at log position `position`.
+ * @throws KeyvalError KV_BAD_FRAME if the part is invalid.
+ */
+export function readUnsettled(bytes: Uint8Array, start: number, end: number, position: number): UnsettledChanges {
+  const reader = new ByteReader(bytes, start, end);
+  const fields = { settled: reader.u48(), ageMs: reader.u48(), knownSince: reader.u48(), lastChange: reader.u48() };
+  expect(reader.isComplete, 'the part for unsettled changes has the wrong length');
+  const isInOrder = fields.knownSince <= fields.lastChange && Math.max(fields.lastChange, fields.settled) <= position;
+  expect(isInOrder, 'the log positions of the unsettled changes are out of order');
+  return { ...fields, hashes: [], positions: [] };
+}
+
+/**
+ * Adds the keys of a `changedKeys` part to `changes`, the result of `readUnsettled`.
+ * @throws KeyvalError KV_BAD_FRAME if the part is invalid.
+ */
+export function readChangedKeys(changes: UnsettledChanges | null, bytes: Uint8Array, start: number, end: number): void {
+  expect(changes !== null, 'changed keys precede the part for unsettled changes');
+  expect((end - start) % CHANGED_KEY_BYTES === 0, 'a list of changed keys has the wrong length');
+  for (const reader = new ByteReader(bytes, start, end); reader.remaining > 0; ) {
+    changes.hashes.push(reader.u32() | 0);
+    const position = reader.u48();
+    expect(
+      position > changes.knownSince && position <= changes.lastChange,
+      'a changed key has an invalid log position',
+    );
+    changes.positions.push(position);
+  }
+}
