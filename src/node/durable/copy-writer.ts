@@ -99,14 +99,18 @@ export class CopyWriter {
 
   /**
    * Returns the watermark of the partition's stored copy. Returns null if the copy cannot be trusted or does not belong
-   * to the partition's current log history.
+   * to the partition's current log history, or if this node does not know which of its rows were rejected (S13).
    */
   markOf({ id, entry, refused }: DurablePartition): Watermark | null {
+    const mark = this.#trustedMarkOf(id, entry);
+    return this.#session.hasClaimed(id, entry.epoch) && mark?.refused === refused.length ? mark : null;
+  }
+
+  #trustedMarkOf(id: number, entry: MapPartition): Watermark | null {
     const session = this.#session;
     const mark = session.markOf(id);
     if (mark === null || session.damage !== null || session.suspect.has(id)) return null;
-    const isKnown = session.hasClaimed(id, entry.epoch) && mark.refused === refused.length;
-    return isKnown && this.#isInCurrentHistory(mark, entry) ? mark : null;
+    return this.#isInCurrentHistory(mark, entry) ? mark : null;
   }
 
   #isInCurrentHistory({ cluster, epoch }: Watermark, entry: MapPartition): boolean {
@@ -152,8 +156,21 @@ export class CopyWriter {
    * Returns the age of the partition's oldest change that this node has not stored yet, or 0 if there is none (S20).
    */
   lagMs(partition: DurablePartition): number {
-    if (!this.hasPendingWrite(partition)) return 0;
-    return partition.times.ageMs(this.markOf(partition)?.position ?? 0, this.#context.nowMs);
+    return this.hasPendingWrite(partition) ? this.unstoredMs(partition) : 0;
+  }
+
+  /** Returns the age of the partition's oldest change that this node's store lacks, whichever node has to write it. */
+  unstoredMs(partition: DurablePartition): number {
+    return partition.times.ageMs(this.#storedPosition(partition), this.#context.nowMs);
+  }
+
+  /**
+   * Returns the log position up to which this node's store has the partition's changes. A node that has not claimed a
+   * shared copy does not know its watermark, and relies on the position that the primaries have reported (S5).
+   */
+  #storedPosition({ id, entry, settled }: DurablePartition): number {
+    if (!this.#session.hasClaimed(id, entry.epoch)) return settled;
+    return this.#trustedMarkOf(id, entry)?.position ?? 0;
   }
 
   /**

@@ -350,7 +350,8 @@ export class Durability implements OwnStoreHost {
   #runRound(clusterMap: ClusterMap): void {
     const { control, nowMs } = this.#context;
     const facts = this.status();
-    if (facts !== null) this.#log.update(facts, this.#configurationProblem, this.#awaitsFirstStore);
+    if (facts !== null)
+      this.#log.update(facts, this.#activeStore?.unstoredMs ?? 0, this.#configurationProblem, this.#awaitsFirstStore);
     if (clusterMap.settings.clusterVersion < STORE_VERSION) return;
     this.#duties = control.isCommander ? (this.#duties ?? new StoreDuties(this.#context, this.#send)) : null;
     if (nowMs - this.#obstaclesAtMs > REPORT_TTL_MS && this.#obstacles.size > 0) this.#obstacles = new Map();

@@ -319,6 +319,18 @@ export class OwnStore {
   }
 
   /**
+   * The age of the oldest change that the store lacks in any partition that this node hosts. It is infinite while the
+   * store is failing, because the changes may belong to a partition that has moved to other nodes (S20).
+   */
+  get unstoredMs(): number {
+    if (this.session.failure !== null) return Number.POSITIVE_INFINITY;
+    return largestOf(
+      this.#host.kept.map((partition) => this.writer.unstoredMs(partition)),
+      0,
+    );
+  }
+
+  /**
    * True if this node has recently written to the shared store without failures, so that a primary that cannot reach
    * the store may hand over to it (S12).
    */

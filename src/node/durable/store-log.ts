@@ -1,6 +1,6 @@
 /**
  * Logs store lag and store configuration problems (S20). A problem is logged once it has lasted for a while and then
- * every minute. The end of a lag is logged too.
+ * every minute. The end of a lag is logged once the overdue changes are stored.
  */
 import type { StoreFacts } from '../../protocol/node-facts.ts';
 import type { NodeContext } from '../context.ts';
@@ -16,6 +16,8 @@ const FIRST_START_MS = 30_000;
 export class StoreLog {
   readonly #context: NodeContext;
   #lagLoggedAtMs: number = Number.NEGATIVE_INFINITY;
+  /** The last time at which this node's own writes were lagging. */
+  #laggedAtMs = 0;
   #problemDueMs: number = Number.POSITIVE_INFINITY;
 
   constructor(context: NodeContext) {
@@ -25,18 +27,23 @@ export class StoreLog {
   /**
    * Logs the store's lag and the configuration problem `problem`, if either is due to be logged. Backups are allowed
    * twice the lag of primaries, because they delay their batches by five seconds.
+   * @param unstoredMs The age of the oldest change that the store lacks, even if another node must write it. A change of
+   *   roles can end this node's lag although nothing was stored.
    */
   update(
     { name: store, lagMs, backupLagMs, failure }: StoreFacts,
+    unstoredMs: number,
     problem: string | null,
     isFirstStart: boolean,
   ): void {
     const { log, nowMs } = this.#context;
     const lags = lagMs > FIRST_LOG_MS || backupLagMs > 2 * FIRST_LOG_MS;
+    if (lags) this.#laggedAtMs = nowMs;
+    const hasCaughtUp = !lags && nowMs - unstoredMs >= this.#laggedAtMs - FIRST_LOG_MS;
     if (lags && nowMs - this.#lagLoggedAtMs >= LOG_AGAIN_MS) {
       this.#lagLoggedAtMs = nowMs;
       log.write('warn', 'store lags', { store, lagMs, backupLagMs, failure });
-    } else if (!lags && this.#lagLoggedAtMs > Number.NEGATIVE_INFINITY) {
+    } else if (hasCaughtUp && this.#lagLoggedAtMs > Number.NEGATIVE_INFINITY) {
       this.#lagLoggedAtMs = Number.NEGATIVE_INFINITY;
       log.write('info', 'store lags no more', { store });
     }

@@ -1,4 +1,4 @@
-// S11, S37: restarting nodes during a store outage changes neither which keys are readable nor the reported lag.
+// S11, S37: restarting nodes during a store outage does not change which keys are readable.
 import type { ExecutionContext } from 'ava';
 import { type StoredCluster, scenario, THROUGH } from '../support/stored-cluster.ts';
 

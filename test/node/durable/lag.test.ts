@@ -1,0 +1,67 @@
+// S20: the reported lag is the age of the oldest unstored change, whichever node is the primary.
+import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
+import { BEHIND, SHARED_BEHIND, type StoredCluster, scenario } from '../support/stored-cluster.ts';
+
+/** Stores one write, and then leaves the cluster idle for a minute. */
+async function storeAndIdle(c: StoredCluster): Promise<void> {
+  await c.client.put('early', '1');
+  await c.stored();
+  await c.sleep(60_000);
+}
+
+async function moveTo(c: StoredCluster, seat: Seat): Promise<void> {
+  const slot = seat.node?.context.members.self as number;
+  c.primary.node?.dataPlane.handOvers.begin(0, slot);
+  await c.until(() => c.primary === seat);
+  await c.sleep(1000);
+}
+
+for (const failure of ['down', 'stalled'] as const) {
+  scenario(
+    `S20: a hand-over neither ends nor overstates the lag of a store that is ${failure}`,
+    { stores: BEHIND },
+    async (t, c) => {
+      await storeAndIdle(c);
+      const mend = c.suffer(failure);
+      const failedAtMs = c.sim.world.nowMs;
+      await c.client.put('late', '1');
+      await c.untilLogged('store lags');
+      await moveTo(c, c.backups[0]);
+      t.true(Math.abs(c.facts().lagMs - (c.sim.world.nowMs - failedAtMs)) < 2000);
+      await c.sleep(20_000);
+      t.deepEqual(c.logged('store lags no more'), []);
+      const warnings = c.logged('store lags').length;
+      mend();
+      await c.until(() => c.logged('store lags no more').length === warnings);
+    },
+  );
+}
+
+scenario('S20: a new primary reports no lag if every change is stored', { store: SHARED_BEHIND }, async (t, c) => {
+  await storeAndIdle(c);
+  c.suffer('down');
+  const first = c.primary;
+  c.kill([first]);
+  await c.sleep(10_000);
+  c.boot([first]);
+  await c.until(() => c.primary === first);
+  await c.sleep(10_000);
+  t.deepEqual(c.logged('store lags'), []);
+});
+
+scenario(
+  'S37: a node that restarts in an outage includes the time before its restart in the lag',
+  { stores: BEHIND },
+  async (t, c) => {
+    const first = c.primary;
+    c.suffer('down');
+    const failedAtMs = c.sim.world.nowMs;
+    await c.client.put('a', '1');
+    c.kill([first]);
+    await c.sleep(20_000);
+    c.boot([first]);
+    await c.until(() => c.primary === first);
+    await c.sleep(1000);
+    t.true(Math.abs(c.facts().lagMs - (c.sim.world.nowMs - failedAtMs)) < 2000);
+  },
+);
