@@ -62,6 +62,8 @@ export interface StoreIdentity {
   readonly partitions: number;
   readonly address: string;
   readonly incarnation: string;
+  /** True if the cluster already uses this kind of store, so that its tables are expected to exist (S23). */
+  readonly hasUsedStore?: boolean;
 }
 
 /**

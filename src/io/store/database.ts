@@ -19,6 +19,9 @@ export interface Locked {
   readonly copies: readonly StoredCopy[];
 }
 
+/** Returns true if a store may hold this cluster's keys. `owner` is the store's cluster ID, or null if that is unknown. */
+export type MayOwn = (owner: string | null) => boolean;
+
 export interface Database {
   readonly kind: StoreKind;
   readonly dialect: Dialect;
@@ -28,8 +31,11 @@ export interface Database {
   beginWith(partitions: readonly number[]): Promise<Locked>;
   /** Runs a SQL statement and returns its rows. Each `?` in `text` is a placeholder for the next of `values`. */
   query(text: string, ...values: Value[]): Promise<Row[]>;
-  /** Returns the names of the keyval tables that exist in the database. */
-  tables(): Promise<string[]>;
+  /**
+   * Returns the names of the keyval tables that exist in the database. A caller that will create the missing ones passes
+   * `mayOwn`, so that the call fails if they would hide an inaccessible store of this cluster.
+   */
+  tables(mayOwn?: MayOwn): Promise<string[]>;
   /** Yields all stored rows of a partition, in chunks of at most a few MiB. */
   scan(partition: number): AsyncIterable<ScanChunk>;
   apply(changes: Changes): Promise<RejectedRow[]>;

@@ -4,7 +4,7 @@
  */
 import { StoreError, type StoreIdentity } from '../../durable/store-port.ts';
 import { haveSameOrigin, recoveriesOf } from '../../protocol/cluster-id.ts';
-import type { Database } from './database.ts';
+import type { Database, MayOwn } from './database.ts';
 import { createTableSql, JOURNAL_FORMAT, type Owner, ownerOf, SELECT_OWNER, STORE_FORMAT, TABLES } from './tables.ts';
 
 /**
@@ -31,7 +31,10 @@ export function isOwnedBy(owner: Owner | null, { cluster, partitions }: StoreIde
  * up, so that a store on a full disk can still be loaded.
  */
 export async function takeOwnership(database: Database, user: StoreIdentity, adopt: string | null): Promise<void> {
-  await createMissingTables(database);
+  await createMissingTables(database, (owner) => {
+    if (owner === null) return user.hasUsedStore === true || adopt !== null;
+    return haveSameOrigin(owner, user.cluster) || (adopt !== null && haveSameOrigin(owner, adopt));
+  });
   if (isOwnedBy(ownerOf((await database.query(SELECT_OWNER))[0]), user)) return;
   const { forUpdate } = database.dialect;
   const owner = ownerOf((await database.query(`${SELECT_OWNER} ${forUpdate}`))[0]);
@@ -48,8 +51,8 @@ export async function takeOwnership(database: Database, user: StoreIdentity, ado
   await database.query(insert, STORE_FORMAT, user.cluster, user.partitions, member);
 }
 
-async function createMissingTables(database: Database): Promise<void> {
-  const present = await database.tables();
+async function createMissingTables(database: Database, mayOwn: MayOwn): Promise<void> {
+  const present = await database.tables(mayOwn);
   if (present.includes('keyval_store')) await checkFormat(database);
   const missing = TABLES.filter((table) => !present.includes(table));
   for (const table of missing) await database.query(createTableSql(table, database.dialect));

@@ -4,7 +4,7 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { HeartbeatRow, RejectedRow, StoreError, StoreIdentity } from '../../durable/store-port.ts';
-import type { Database, Locked, Row, ScanChunk, Value } from './database.ts';
+import type { Database, Locked, MayOwn, Row, ScanChunk, Value } from './database.ts';
 import { type Changes, PIECE_BYTES, type Put, piecesOf, type RowKey } from './key-rows.ts';
 import { stateOf } from './libpq/failures.ts';
 import { type ConnectionSettings, resolveSettings } from './libpq/settings.ts';
@@ -107,8 +107,8 @@ export class Postgres implements Database {
     return locked;
   }
 
-  tables(): Promise<string[]> {
-    return this.#tables.list(this);
+  tables(mayOwn?: MayOwn): Promise<string[]> {
+    return this.#tables.list(this, mayOwn);
   }
 
   scan(partition: number): AsyncIterable<ScanChunk> {

@@ -70,7 +70,7 @@ export class SqlStore {
         await database.begin('write');
         await takeOwnership(database, user, this.#settings.adopt);
         await database.query('COMMIT');
-        this.#user = user;
+        this.#user = { ...user, hasUsedStore: true };
         this.#isChecked = true;
       } catch (cause) {
         const error = database.failed(cause);

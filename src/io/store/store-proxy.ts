@@ -45,7 +45,7 @@ export class StoreProxy implements StorePort {
 
   async open(user: StoreIdentity): Promise<void> {
     await this.call({ kind: 'open', user });
-    this.#thread.work = { ...this.#thread.work, user };
+    this.#thread.work = { ...this.#thread.work, user: { ...user, hasUsedStore: true } };
   }
 
   contents(): Promise<StoreContents> {

@@ -204,13 +204,14 @@ export class StoreSession {
     log.write('info', 'store works again', { store: this.store.name, afterMs: Math.round(nowMs - sinceMs) });
   }
 
-  async open({ settings }: ClusterMap): Promise<void> {
+  async open({ settings, store }: ClusterMap): Promise<void> {
     const { clusterId: cluster, partitions } = settings;
     await this.store.open({
       cluster,
       partitions,
       address: this.#context.settings.address,
       incarnation: this.incarnation,
+      hasUsedStore: store?.kind === this.store.kind,
     });
     this.#openedFor = cluster;
     this.readAtMs = Number.NEGATIVE_INFINITY;

@@ -233,6 +233,38 @@ test('S23: existing tables further down the search path stay in use, also while 
   t.deepEqual(await tablesOf(site, later.role), []);
 });
 
+for (const [lost, object] of [
+  ['ALL', 'ALL TABLES IN SCHEMA'],
+  ['INSERT, UPDATE, DELETE', 'ALL TABLES IN SCHEMA'],
+  ['USAGE', 'SCHEMA'],
+])
+  test(`S23: a restarted node creates no tables while its role lacks ${lost} on ${object}`, async (t) => {
+    const site = await siteOf(t);
+    await (await opened(t, site)).write(batchOf(step(0, [A])));
+    const later = await roleAfter(site, 'ALL');
+    await site.sql(`REVOKE ${lost} ON ${object} s${schemas} FROM ${later.role}`);
+    const store = storeOf(t, later);
+    const user = { ...USER, hasUsedStore: true };
+    await fails(t, store.open(user), 'transient', new RegExp(`no access to the keyval tables in schema s${schemas}`));
+    const adopter = storeOf(t, later, { adopt: USER.cluster });
+    await fails(t, adopter.open({ ...USER, cluster: 'bb' }), 'transient', /no access to the keyval tables/);
+    t.deepEqual(await tablesOf(site, later.role), []);
+    await site.sql(`GRANT ${lost} ON ${object} s${schemas} TO ${later.role}`);
+    await store.open(user);
+    await holds(t, store, [A]);
+  });
+
+test('S23: an existing cluster creates its tables if the later store is known to be of another cluster', async (t) => {
+  const site = await siteOf(t);
+  await opened(t, site, { cluster: 'bb' });
+  const own = await roleAfter(site, 'SELECT');
+  const store = storeOf(t, own);
+  await store.open({ ...USER, hasUsedStore: true });
+  await site.sql(`REVOKE ALL ON keyval_store FROM ${own.role}; DROP TABLE ${own.role}.keyval_store`);
+  await store.open({ ...USER, hasUsedStore: true });
+  t.is((await tablesOf(site, own.role)).length, 5);
+});
+
 test('S23: a backup finds tables further down the search path with SELECT alone, and reports warnings', async (t) => {
   const site = await siteOf(t);
   await opened(t, site);
