@@ -6,6 +6,9 @@
  * 1. A primary does not start an epoch that is more than one above the current Unix second (`epochWaitMs`).
  * 2. A partition that is loaded or starts empty serves in an epoch above the current Unix second (`epochAtClock`). This
  *    happens at least one second after its last replica was lost, so the epoch is above all that rule 1 allowed before.
+ *
+ * A clock that was once far ahead leaves epochs that neither rule bounds. If a node then detects that its state was
+ * restored, it skips more epochs than the lost history can plausibly have used (`epochAfterRestore`).
  */
 import type { ClusterMap } from './cluster-map.ts';
 import { EPOCH_MAX } from './record-fields.ts';
@@ -30,8 +33,13 @@ const CLOCK_EPOCH_MAX = EPOCH_MAX - 2 ** 28;
  * disagree, and waiting would only block the partition.
  */
 const EPOCH_WAIT_MS_MAX = 3000;
-/** The commander reports a clock problem if an epoch is more than this many seconds ahead of its wall clock. */
-const REPORTED_LEAD_SECONDS = 60;
+/** The epochs count as ahead of a wall clock if the highest one leads it by more than this many seconds. */
+const LEAD_SECONDS_MAX = 60;
+/**
+ * The minimum number of epochs that are skipped after a restore. Each skipped epoch keeps the epochs ahead of the clock
+ * for one more second, so this number adds 9 to 18 hours.
+ */
+const SKIPPED_EPOCHS = 2 ** 15;
 
 /**
  * Returns the Unix second of `unixMs` as an epoch, or 0 if the clock is implausibly far ahead. The reducer calls this
@@ -51,12 +59,30 @@ export function epochWaitMs(epoch: number, unixMs: number): number {
 }
 
 /**
- * Returns why a commander with this wall clock cannot keep fencing tokens increasing after a state directory is
+ * Returns the epoch that lost partitions must exceed if `clusterMap` was restored from a backup, or 0 if its epochs are
+ * not ahead of the clock and `epochAtClock` is enough.
+ *
+ * The result is a multiple of `SKIPPED_EPOCHS` ahead of the clock. It therefore grows with time until that multiple
+ * drops, so that a second restore of the same backup usually skips the epochs of the first one too.
+ */
+export function epochAfterRestore(clusterMap: Pick<ClusterMap, 'partitions'>, unixMs: number): number {
+  const seconds = Math.floor(unixMs / MS_PER_SECOND);
+  const lead = highestEpochOf(clusterMap) - seconds;
+  if (lead <= LEAD_SECONDS_MAX) return 0;
+  return Math.min(CLOCK_EPOCH_MAX, seconds + (Math.ceil(lead / SKIPPED_EPOCHS) + 1) * SKIPPED_EPOCHS);
+}
+
+function highestEpochOf({ partitions }: Pick<ClusterMap, 'partitions'>): number {
+  return partitions.reduce((max, { epoch }) => Math.max(max, epoch), 0);
+}
+
+/**
+ * Returns why a node with this wall clock cannot keep fencing tokens increasing after a state directory is
  * restored from a backup, or null if the clock is fine.
  */
 export function clockProblem(clusterMap: Pick<ClusterMap, 'partitions'>, unixMs: number): string | null {
   const seconds = Math.floor(unixMs / MS_PER_SECOND);
-  const highest = clusterMap.partitions.reduce((max, { epoch }) => Math.max(max, epoch), 0);
-  if (highest - seconds > REPORTED_LEAD_SECONDS) return `the epochs are ${highest - seconds} s ahead of this clock`;
+  const lead = highestEpochOf(clusterMap) - seconds;
+  if (lead > LEAD_SECONDS_MAX) return `the epochs are ${lead} s ahead of this clock`;
   return epochAtClock(clusterMap, unixMs) === seconds ? null : 'this clock is implausibly far ahead of the epochs';
 }

@@ -76,6 +76,8 @@ export interface LoadQuestion {
   readonly waitedMs: number;
   readonly unixMs: number;
   readonly adoption: AdoptionEvidence;
+  /** The highest epoch that may have been used after the state directory was saved, if it was restored (L2). */
+  readonly skippedEpoch?: number;
 }
 
 interface Candidate extends CopyReport {
@@ -122,7 +124,8 @@ export function chooseLoad(question: LoadQuestion): Load | Obstacle {
   const storedEpochs = candidates.map(({ mark, writerEpoch }) => Math.max(writerEpoch, mark?.epoch ?? 0));
   // The cluster map and the stores may all have been restored from backups, so the wall clock also bounds the epoch
   // (L2). A load uses two epochs and serves in the second.
-  const aboveEpoch = largestOf(storedEpochs, epochAtClock(clusterMap, question.unixMs) - 1);
+  const usedEpoch = Math.max(epochAtClock(clusterMap, question.unixMs) - 1, question.skippedEpoch ?? 0);
+  const aboveEpoch = largestOf(storedEpochs, usedEpoch);
   return {
     partition,
     epoch: entry.epoch,

@@ -11,6 +11,7 @@ import { AcceptedSecretLog } from './access/accepted-secret-log.ts';
 import { Access } from './access/access.ts';
 import type { PeerIdentity } from './connection/peer-hello.ts';
 import type { ControlPlane } from './control/control-plane.ts';
+import { EpochGuard } from './control/epoch-guard.ts';
 import { identityOf } from './identity.ts';
 import { IdleWatch } from './idle-watch.ts';
 import { LockWaitStats } from './metrics/lock-wait-stats.ts';
@@ -55,6 +56,7 @@ export class NodeContext {
   readonly lockWaits: LockWaitStats = new LockWaitStats();
   readonly access: Access;
   readonly idle: IdleWatch = new IdleWatch(this);
+  readonly epochGuard: EpochGuard = new EpochGuard(this);
 
   /** Every other node to which this node has ever had a link, indexed by peer index. `Links` adds the entries. */
   readonly peers: Peer[] = [];

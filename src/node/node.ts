@@ -301,6 +301,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     dataPlane.staleReads.vouch();
     this.#links.tick();
     dataPlane.tick();
+    if (isMaintenanceDue && context.clusterMap !== null) context.epochGuard.tick(context.clusterMap);
     if (isMaintenanceDue) this.#duties.tick(dataPlane.durability.withoutStore);
     this.forwarder.tick();
     this.connections.tick();

@@ -4,7 +4,6 @@
  * Each term of leadership starts with a new policy object, which discards earlier observations.
  */
 import { hexOf } from '../../base/bytes.ts';
-import { clockProblem } from '../../cluster/clock-epochs.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import { Commander, type ObservedMember } from '../../cluster/commander.ts';
 import { isDrained } from '../../cluster/removals.ts';
@@ -61,7 +60,6 @@ export class CommanderDuties {
       this.#policy = null;
       return;
     }
-    if (this.#policy === null) this.#checkClock(clusterMap);
     this.#policy ??= new Commander();
     const members = clusterMap.members.map((member) =>
       this.#heartbeatState(member?.slot ?? -1, member?.health === 'down'),
@@ -77,15 +75,6 @@ export class CommanderDuties {
     for (const command of commands) this.#context.control.propose(command);
     for (const { partition, to } of transferRequests) this.requestTransfer(clusterMap, partition, to);
     this.#stepDownIfDrained(clusterMap);
-  }
-
-  #checkClock(clusterMap: ClusterMap): void {
-    const { log, ports } = this.#context;
-    const unixMs = Math.floor(ports.clock.unixMs());
-    const why = clockProblem(clusterMap, unixMs);
-    if (why === null) return;
-    const advice = 'check the clocks of all nodes; fencing tokens could repeat if the state directories are restored';
-    log.write('warn', 'wall clock does not match the epochs', { why, unixMs, advice });
   }
 
   /**

@@ -7,7 +7,7 @@
  */
 import { hexOf } from '../../base/bytes.ts';
 import type { Random } from '../../base/ports.ts';
-import { epochAtClock } from '../../cluster/clock-epochs.ts';
+import { epochAfterRestore, epochAtClock } from '../../cluster/clock-epochs.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import { withLongestLeases } from '../../cluster/lease-bounds.ts';
 import { ALL_STOPPED_MS } from '../../cluster/membership-changes.ts';
@@ -107,7 +107,7 @@ function withoutOthers(clusterMap: ClusterMap, { self, unixMs }: RecoveredCluste
  */
 function newHistory(clusterMap: ClusterMap, { clusterId, unixMs }: RecoveredCluster): ClusterMap {
   const version = clusterMap.version + 1;
-  const epochNow = epochAtClock(clusterMap, unixMs);
+  const epochNow = Math.max(epochAtClock(clusterMap, unixMs), epochAfterRestore(clusterMap, unixMs));
   const locksFromMs = Math.floor(unixMs) + clusterMap.settings.maxLeaseMs;
   const partitions = clusterMap.partitions.map((partition) => {
     const epoch = Math.max(partition.epoch + 1, epochNow);

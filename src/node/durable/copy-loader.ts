@@ -378,5 +378,6 @@ export class CopyLoader {
       downtimeCountedMs: largestOf(loaded.map(({ downtimeMs }) => downtimeMs)),
       tookMs: Math.round(nowMs - this.#startedMs),
     });
+    this.clock.warnIfLongDown(largestOf(loaded.map(({ source, mark }) => Math.max(source.untilUnixMs, mark.unixMs))));
   }
 }

@@ -15,6 +15,8 @@ import type { NodeContext } from '../context.ts';
  * first is logged.
  */
 const LOG_AGAIN_MS = 60_000;
+/** A load after a longer downtime is logged, because a clock that is ahead looks the same to the node. */
+const LONG_DOWNTIME_MS = 86_400_000;
 
 export class LoadClock {
   readonly #context: NodeContext;
@@ -70,6 +72,18 @@ export class LoadClock {
       log.write('error', 'wall clock looks wrong', { partition, writtenAt: mark.unixMs, why });
     }
     return false;
+  }
+
+  /**
+   * Logs a warning if, by the wall clock, the loaded partitions were last in use long ago. A clock that is ahead has
+   * then raised their epochs, which correcting it does not undo (L2).
+   */
+  warnIfLongDown(lastUsedUnixMs: number): void {
+    const unixMs = this.#unixMs;
+    if (unixMs - lastUsedUnixMs <= LONG_DOWNTIME_MS) return;
+    const advice = 'if the cluster was not down for that long, correct the clocks of all nodes';
+    const fields = { downtimeMs: unixMs - lastUsedUnixMs, writtenAt: lastUsedUnixMs, unixMs, advice };
+    this.#context.log.write('warn', 'wall clock is far ahead of the store', fields);
   }
 
   /** Clears the partition's clock rejection after a load, because an operator's override applies to one load only. */

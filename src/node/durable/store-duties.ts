@@ -164,7 +164,8 @@ export class StoreDuties {
       this.#seen.set(partition, { what, atMs });
       const reports = this.#reportsOf(clusterMap, partition, epoch);
       adoption ??= this.#adoptionEvidence(clusterMap);
-      const question = { clusterMap, partition, reports, waitedMs: nowMs - atMs, unixMs, adoption };
+      const skippedEpoch = this.#context.epochGuard.skippedEpoch(clusterMap);
+      const question = { clusterMap, partition, reports, waitedMs: nowMs - atMs, unixMs, adoption, skippedEpoch };
       const chosen = chooseLoad(question);
       const answer = 'why' in chosen || stops === null ? chosen : checkLoad(chosen, question, stops);
       if ('why' in answer) rows.push({ partition, ...answer });
