@@ -32,6 +32,7 @@ export const tls: Command = {
   details: `tls init FOLDER: create a certificate authority (ca.pem, ca.key) and issue certificates signed by it.
 
 tls issue FOLDER: issue more certificates from that authority. Existing certificates with the same names are renewed.
+A renewed node certificate keeps its extra hosts, unless --also replaces them.
 
 Copy ca.pem to every node and client. Do not copy ca.key to the nodes.`,
   options: {
@@ -66,9 +67,10 @@ Copy ca.pem to every node and client. Do not copy ca.key to the nodes.`,
   },
 };
 
+/** Issues a node's certificate. Without `also`, a renewed certificate covers the same hosts as the previous one. */
 function issueNode(authority: CertificateAuthority, host: string, also: readonly string[], days: number): Issued {
   const before = authority.hostsOf(host);
-  const issued = authority.node([host, ...also, ...LOOPBACK], days);
+  const issued = authority.node([host, ...(also.length > 0 ? also : before), ...LOOPBACK], days);
   const now = authority.hostsOf(host);
   const dropped = before.filter((name) => !now.includes(name));
   if (dropped.length > 0)

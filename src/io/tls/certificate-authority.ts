@@ -12,6 +12,7 @@ import {
   statSync,
   writeFileSync,
 } from 'node:fs';
+import { isIPv6, SocketAddress } from 'node:net';
 import { join, resolve } from 'node:path';
 import { KeyvalError } from '../../errors.ts';
 import { describeFileError } from '../fs/file-errors.ts';
@@ -65,7 +66,10 @@ export class CertificateAuthority implements Issued {
   /** Returns the host names and IP addresses in a node's current certificate, or an empty array if it has none. */
   hostsOf(node: string): string[] {
     const names = certificateAt(join(this.#folder, `${nodeFile(node)}.pem`))?.subjectAltName?.split(', ') ?? [];
-    return names.map((name) => name.slice(name.indexOf(':') + 1));
+    // OpenSSL prints IPv6 addresses in their long form.
+    return names
+      .map((name) => name.slice(name.indexOf(':') + 1))
+      .map((address) => (isIPv6(address) ? new SocketAddress({ address, family: 'ipv6' }).address : address));
   }
 
   /**

@@ -48,10 +48,20 @@ test('a renewal keeps the permissions of the key, and tells of dropped hosts and
   const make = (action: string, ...args: string[]) => keyval(t, '', ['tls', action, folder, '--nodes', 'a', ...args]);
   await make('init', '--also', 'lb,10.0.0.9');
   chmodSync(key, 0o640);
-  const { stderr } = await make('issue', '--days', '3650');
+  const { stderr } = await make('issue', '--also', 'other', '--days', '3650');
   t.regex(stderr, /no longer covers lb,10\.0\.0\.9;.*\n.*the certificate authority expires on \d{4}-/);
   t.is(statSync(key).mode & 0o777, 0o640);
   t.like(await make('issue'), { code: 0, stderr: '' });
+});
+
+test('a renewal without --also covers the same hosts as before', async (t) => {
+  const folder = emptyFolder(t);
+  const hosts = (): unknown => new X509Certificate(readFileSync(join(folder, 'node-a.pem'))).subjectAltName;
+  await keyval(t, '', ['tls', 'init', folder, '--nodes', 'a', '--also', '*.kv.test,10.0.0.9,[fd00::9]']);
+  const before = hosts();
+  t.regex(`${before}`, /\*\.kv\.test.*10\.0\.0\.9.*FD00/);
+  t.like(await keyval(t, '', ['tls', 'issue', folder, '--nodes', 'a']), { code: 0, stderr: '' });
+  t.is(hosts(), before);
 });
 
 test('mistakes are named, and leave no file', async (t) => {
