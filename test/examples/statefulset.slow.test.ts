@@ -37,12 +37,12 @@ class Cluster {
   /** Creates pods and their DNS records until there are `replicas`. */
   async schedule(replicas: number): Promise<void> {
     while (this.pods.length < replicas) this.pods.push(await this.network.add());
-    for (const pod of this.pods) pod.setHosts(this.#records(true));
-    this.client.setHosts(this.#records(false));
+    for (const pod of this.pods) pod.setHosts(this.records(true));
+    this.client.setHosts(this.records(false));
   }
 
   /** The search path completes a name without its namespace only for pods of the same namespace. */
-  #records(isSameNamespace: boolean): string[] {
+  records(isSameNamespace: boolean): string[] {
     const suffixes = [`.${NAMESPACE}.svc.cluster.local`, `.${NAMESPACE}.svc`, `.${NAMESPACE}`];
     if (isSameNamespace) suffixes.push('');
     return this.pods.flatMap(({ ip }, ordinal) =>
@@ -111,6 +111,39 @@ test.serial('a client in another namespace reaches every pod, and a fourth repli
   const values = advertised.map((address) => cluster.keyval(['get', 'greeting'], { KEYVAL_ENDPOINTS: address }));
   t.deepEqual(await Promise.all(values), ['hello', 'hello', 'hello', 'hello']);
 });
+
+test.serial('the pods serve HTTP under every name of the service, and under no other name', async (t) => {
+  const cluster = await Cluster.create(t);
+  await cluster.scale(spec.replicas);
+  const [pod] = cluster.pods as [Machine];
+  for (const suffix of ['', `.${NAMESPACE}`, `.${NAMESPACE}.svc`, `.${NAMESPACE}.svc.cluster.local`])
+    t.is(await pod.httpStatus(`http://${spec.serviceName}${suffix}:6234/whoami`), 200, suffix);
+  cluster.client.setHosts([`${pod.ip} other.example`]);
+  t.is(await cluster.client.httpStatus('http://other.example:6234/whoami'), 403);
+});
+
+test.serial(
+  'the cluster resumes after all pods are replaced, although DNS has their old addresses at first',
+  async (t) => {
+    const cluster = await Cluster.create(t);
+    const nodes = await cluster.scale(spec.replicas);
+    await cluster.keyval(['put', 'greeting', 'hello']);
+    await Promise.all(nodes.map((node) => node.stop()));
+
+    const outdated = cluster.records(true);
+    cluster.pods.length = 0;
+    await cluster.schedule(spec.replicas);
+    for (const pod of cluster.pods) pod.setHosts(outdated);
+    const restarted = cluster.pods.map((_, ordinal) => cluster.start(ordinal));
+    await Promise.all(restarted.map((node) => node.printed(/"msg":"waiting"/)));
+    t.deepEqual(await cluster.probe(), [200, 503]);
+
+    await cluster.schedule(spec.replicas);
+    await Promise.all(restarted.map((node) => node.serving()));
+    t.deepEqual(await cluster.probeUntilReady(), [200, 200]);
+    t.is(await cluster.keyval(['get', 'greeting']), 'hello');
+  },
+);
 
 test.serial('added replicas wait for the first three instead of bootstrapping a second cluster', async (t) => {
   const cluster = await Cluster.create(t);

@@ -98,6 +98,7 @@ export function dockerRun(): { publish: string; volume: string; args: string[] }
     publish: text,
     volume: text,
     'stop-timeout': text,
+    restart: text,
   } as const;
   const image = words.lastIndexOf('keyval');
   const { publish = '', volume = '' } = parseArgs({ args: words.slice(0, image), options }).values;
