@@ -70,9 +70,12 @@ type Primaries = readonly (PartitionPrimary | null)[];
  * Renews a session's lease in each requested partition (L3). The reply lists the partitions that were renewed and those
  * that this node does not serve. A primary renews sessions only while it holds its own lease (R12), because its
  * successor restarts every session's lease.
+ *
+ * An unknown session is reported as such only where a client could attach it now. Clients use this to find out whether a
+ * partition accepts requests (R28).
  */
 export function keepAlive(
-  primaries: Primaries,
+  { primaries, stopping }: { readonly primaries: Primaries; readonly stopping: boolean },
   to: ReplyTarget,
   messageId: number,
   bytes: Uint8Array,
@@ -80,7 +83,16 @@ export function keepAlive(
   end: number,
 ): void {
   const serves = (primary: PartitionPrimary): boolean => primary.acceptsRenewals && primary.lease.holds;
-  replyPerPartition(primaries, to, messageId, bytes, start, end, serves, (primary, id) => primary.renew(id, to.id));
+  replyPerPartition(
+    primaries,
+    to,
+    messageId,
+    bytes,
+    start,
+    end,
+    serves,
+    (primary, id) => primary.renew(id, to.id) || (primary.writable && !stopping ? false : null),
+  );
 }
 
 /**
@@ -103,6 +115,7 @@ export function leave(
   });
 }
 
+/** `act` returns whether the session exists in a partition, or null to list the partition as not served. */
 function replyPerPartition(
   primaries: Primaries,
   to: ReplyTarget,
@@ -111,7 +124,7 @@ function replyPerPartition(
   start: number,
   end: number,
   serves: (primary: PartitionPrimary) => boolean,
-  act: (primary: PartitionPrimary, id: Uint8Array, session: string) => boolean,
+  act: (primary: PartitionPrimary, id: Uint8Array, session: string) => boolean | null,
 ): void {
   const isTruncated = end - start < codec.KEEP_PARTITIONS;
   const count = isTruncated ? 0 : readU16(bytes, start + codec.KEEP_COUNT);
@@ -127,9 +140,9 @@ function replyPerPartition(
     const partition = readU16(bytes, start + codec.KEEP_PARTITIONS + index * 2);
     const primary = primaries[partition] ?? null;
     // A primary that is not serving yet may have unapplied entries, so it cannot determine whether the session exists.
-    if (primary === null || !serves(primary)) {
-      if (partition < primaries.length) elsewhere.push(partition);
-    } else if (act(primary, id, session)) succeeded.push(partition);
+    const exists = primary !== null && serves(primary) ? act(primary, id, session) : null;
+    if (exists) succeeded.push(partition);
+    else if (exists === null && partition < primaries.length) elsewhere.push(partition);
   }
   to.frames.begin(KEPT, messageId);
   writePartitions(to.frames, succeeded);
