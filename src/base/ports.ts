@@ -111,13 +111,14 @@ export interface TlsSettings {
 export interface Transport {
   /**
    * Connects to `address` and resolves with the open channel. Rejects with the system's error or with KV_TLS.
-   * `handlerOf` is called once, before any data arrives.
+   * `handlerOf` is called once, before any data arrives. `signal` cancels the attempt; do not abort it afterwards.
    */
   connect(
     address: Address,
     handlerOf: (channel: Channel) => ChannelHandler,
     timeoutMs: number,
     tls?: TlsSettings | null,
+    signal?: AbortSignal,
   ): Promise<Channel>;
 }
 

@@ -4,6 +4,7 @@ import type { Key } from './input/key-buffer.ts';
 import type { LockOptions, LockSettings } from './input/lock-options.ts';
 import type { ClientSettings } from './input/options.ts';
 import type { Lock } from './locks/lock.ts';
+import type { ClosingTime } from './requests/closing-time.ts';
 import type { Dispatcher } from './requests/dispatcher.ts';
 import type { Operation } from './requests/operation.ts';
 import type { WatchRoutes } from './watch/routes.ts';
@@ -13,6 +14,7 @@ export interface ClientCore<V> {
   readonly dispatcher: Dispatcher;
   /** The settings when the core was first used. The client may have lowered its lease since then. */
   readonly settings: ClientSettings<V>;
+  readonly closingTime: ClosingTime;
   watchRoutes(): WatchRoutes;
   submit(operation: Operation, signal: AbortSignal | undefined): void;
   pausedMs(): number;

@@ -46,6 +46,7 @@ import { checkFenceLock, heldUnder } from './locks/fence-check.ts';
 import { type Flow, type FlowClaim, Flows, runOutsideFlow } from './locks/flows.ts';
 import type { HeldLock } from './locks/held-lock.ts';
 import { LeaseSessions } from './locks/lease-sessions.ts';
+import { emitSafely } from './locks/listeners.ts';
 import type { Lock } from './locks/lock.ts';
 import { type LockGroup, lockAll } from './locks/lock-group.ts';
 import { Locks } from './locks/locks.ts';
@@ -54,6 +55,7 @@ import { KeepAlive } from './renewal/keep-alive.ts';
 import { Renewal } from './renewal/renewal.ts';
 import { listen, throwIfAborted } from './requests/aborts.ts';
 import type { Bounds } from './requests/body-request.ts';
+import { ClosingTime } from './requests/closing-time.ts';
 import { Dispatcher } from './requests/dispatcher.ts';
 import type { Operation } from './requests/operation.ts';
 import { clientVine } from './vine/client-vine.ts';
@@ -66,7 +68,7 @@ const CLOSE_TIMEOUT_MS = 1000;
  * A client of a keyval cluster. Create one with {@link connect} and share it across your program. It keeps a connection
  * to each node, sends each request to the primary of the key's partition, and follows failovers automatically.
  *
- * The client emits `status` when the connection to a node changes, and `warning` if the thread that renews locks fails.
+ * The client reconnects by itself after any outage. {@link ClientEvents} lists the events that report its state.
  * Besides the errors that each method lists, a request can fail with KV_USAGE, KV_UNREACHABLE, KV_NO_QUORUM,
  * KV_DEADLINE, KV_ABORTED, KV_FORBIDDEN or KV_CLOSED.
  * @typeParam V - The type of the values, which the `codec` option determines.
@@ -104,6 +106,8 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
   readonly #closeListeners: Set<() => void> = new Set();
   #core: ClientCore<V> | null = null;
   #closing: Promise<void> | null = null;
+  /** The time that a shutdown may wait for the cluster. The extra sessions share it. */
+  #closingTime: ClosingTime;
 
   /** @internal Applications create clients with `connect`. */
   constructor(
@@ -125,6 +129,7 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
       settings.codec as Codec<unknown>,
       {
         linkChanged: (link, state, error) => this.#onLinkChanged(link, state, error),
+        connectedChanged: (isConnected) => this.#onConnectedChange(isConnected),
         attached: (partition) => this.#keepAlive.attached(partition),
         leaseLowered: () => this.#onLeaseLowered(),
         attachmentLost: (partition, reason) => this.#locks.lost(partition, 'session', reason),
@@ -139,14 +144,17 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
       cache,
     );
     this.#dispatcher.session.isLeaseFlexible = settings.isLeaseFlexible;
+    const { availability } = this.#dispatcher;
+    this.#dispatcher.failsFast = settings.failFast;
+    if (settings.failFast) availability.monitor();
+    this.#closingTime = new ClosingTime(ports, settings.timeoutMs, () => availability.isUnreachable());
     this.#bulk = new BulkLoader(this.#dispatcher);
     this.#flows = flows;
     this.#renewal = this.#createRenewal(ports.renewal);
     this.#locks = new Locks<V>(this.#dispatcher, this, settings.codec, flows, this.#renewal);
     this.#sessions = new LeaseSessions<Client<V>>(this, ports.timers, (leaseMs) => this.#openSession(leaseMs));
     this.#keepAlive = new KeepAlive(this.#dispatcher);
-    // A `status` listener keeps the process alive, just as pending requests and held locks do.
-    watchListeners(this, 'status', (hasListeners) => this.#keepAlive.keepProcess(hasListeners));
+    watchListeners(this, (hasListeners) => this.#applyListeners(hasListeners));
     publishCalls(this, settings.cluster);
     if (settings.traceCalls) traceCalls(this);
   }
@@ -159,6 +167,7 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
     const settings = { ...withLease(this.#settings, leaseMs), isLeaseFlexible: true };
     const session = new Client(settings, this.#ports, this.#flows, this.#cache);
     session.#ownsCache = false;
+    session.#closingTime = this.#closingTime;
     return session.on('warning', (error) => this.#warn(error));
   }
 
@@ -204,6 +213,36 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
     const { endpoint, relayedBy } = link;
     const relay = state === 'connected' && relayedBy !== null ? { relayedBy } : {};
     this.emit('status', { endpoint, state, ...(error === null ? {} : { error }), ...relay });
+  }
+
+  /** A listener that waits for a connection keeps the process alive, just as pending requests and held locks do. */
+  #applyListeners(hasListeners: (event: 'status' | 'connected' | 'disconnected') => boolean): void {
+    const { availability } = this.#dispatcher;
+    if (hasListeners('connected') || hasListeners('disconnected')) availability.monitor();
+    this.#keepAlive.keepProcess(hasListeners('status') || (hasListeners('connected') && !availability.isConnected));
+  }
+
+  #onConnectedChange(isConnected: boolean): void {
+    this.#applyListeners((event) => this.listenerCount(event) > 0);
+    // A listener may send requests, so it must not run while the dispatcher handles the change.
+    void Promise.resolve().then(
+      () => this.#closing === null && emitSafely(this, isConnected ? 'connected' : 'disconnected'),
+    );
+  }
+
+  /**
+   * True while the client has a connection to at least one node that responds. A cluster can be connected and still
+   * reject requests, for example while most of its nodes are down.
+   * @example
+   * ```ts
+   * kv.on('disconnected', () => console.error('keyval is unreachable'));
+   * console.log(kv.connected);
+   * ```
+   */
+  get connected(): boolean {
+    const { availability } = this.#dispatcher;
+    availability.monitor();
+    return availability.isConnected && this.#closing === null;
   }
 
   /** @internal The request dispatcher, exposed for `connect` and for tests. */
@@ -299,6 +338,7 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
     this.#core ??= {
       dispatcher: this.#dispatcher,
       settings: this.#settings,
+      closingTime: this.#closingTime,
       watchRoutes: () => this.#routesOfWatches(),
       submit: (operation, signal) => this.submit(operation, signal),
       pausedMs: () => this.pausedMs(),
@@ -687,7 +727,7 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
   /**
    * Closes the client. It sends the queued requests, ends the session, which releases its locks, and closes the
    * connections. Locks that are still held are reported as lost, and pending lock waits and later requests fail with
-   * KV_CLOSED. Calling it again returns the same promise.
+   * KV_CLOSED. During an outage, it takes at most `timeoutMs`. Calling it again returns the same promise.
    * @example
    * ```ts
    * const kv = await connect();
@@ -707,14 +747,16 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
     for (const listener of this.#closeListeners) listener();
     this.#watchRoutes?.close();
     this.#locks.endWaits();
-    if (this.#vine !== null) await this.#vine.end();
+    if (this.#vine !== null) await this.#closingTime.waitFor(this.#vine.end());
     await this.#sessions.close();
+    // The deadline of a request is checked only periodically, so part of the timeout stays in reserve.
+    const leftMs = (): number => Math.min(CLOSE_TIMEOUT_MS, this.#closingTime.leftMs(4 / 5));
     // Mark the locks as lost first, because other clients can acquire them as soon as the session ends.
     this.#locks.close();
-    const leaving = this.#keepAlive.leave(CLOSE_TIMEOUT_MS, (partitions) => this.#locks.onSessionClosed(partitions));
+    const leaving = this.#keepAlive.leave(leftMs(), (partitions) => this.#locks.onSessionClosed(partitions));
     await Promise.all([leaving, this.#renewal?.close()]);
     this.#removeExitListener?.();
-    await this.#dispatcher.close(CLOSE_TIMEOUT_MS);
+    await this.#dispatcher.close(leftMs());
     if (this.#ownsCache) this.#cache.clear();
   }
 

@@ -21,19 +21,25 @@ export interface StatusEvent {
 
 /** The events of a client and the arguments of their listeners. */
 export interface ClientEvents {
+  /** Emitted when {@link Client.connected} has become true. Until then, a listener keeps the process alive. */
+  connected: [];
+  /** Emitted when {@link Client.connected} has become false, unless the client is closing. It reconnects by itself. */
+  disconnected: [];
   /** Emitted when the connection to a node changes state. A listener for this event keeps the process alive. */
   status: [StatusEvent];
   /**
    * Emitted once if the worker thread that renews locks fails. The client then renews locks from the main thread only.
-   * Also emitted for the error of a mirror or registration that has no `error` listener.
+   * Also emitted for the error of a mirror or registration that has no `error` listener, and when an outage makes `lead`
+   * campaign again.
    */
   warning: [KeyvalError];
 }
 
-/** Calls `notify` with whether `event` has any listeners, each time that may have changed. */
-export function watchListeners(emitter: EventEmitter, event: string, notify: (hasListeners: boolean) => void): void {
-  emitter.on('newListener', (added) => {
-    if (added === event) notify(true);
-  });
-  emitter.on('removeListener', () => notify(emitter.listenerCount(event) > 0));
+/** Calls `notify` each time that a listener is added or removed, with a function that tells whether an event has any. */
+export function watchListeners(
+  emitter: EventEmitter,
+  notify: (hasListeners: (event: string) => boolean) => void,
+): void {
+  emitter.on('newListener', (added) => notify((event) => event === added || emitter.listenerCount(event) > 0));
+  emitter.on('removeListener', () => notify((event) => emitter.listenerCount(event) > 0));
 }

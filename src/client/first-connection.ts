@@ -5,6 +5,7 @@ import type { StatusEvent } from './events.ts';
 
 /**
  * Resolves when any node has accepted the client's handshake. On failure, it closes the client before it throws.
+ * @param isOptional If true, the call also resolves after `timeoutMs`, and the client continues to connect.
  * @throws KeyvalError the handshake error if all nodes reject the client; KV_UNREACHABLE after `timeoutMs`; KV_ABORTED
  *   if the signal aborts.
  */
@@ -12,6 +13,7 @@ export async function waitForFirstConnection<V>(
   client: Client<V>,
   timeoutMs: number,
   signal: AbortSignal | undefined,
+  isOptional = false,
 ): Promise<void> {
   const { dispatcher } = client;
   if (dispatcher.router.known) return;
@@ -31,7 +33,9 @@ export async function waitForFirstConnection<V>(
     };
     const onAbort = (): void =>
       settle(new KeyvalError('KV_ABORTED', 'connecting was aborted', { cause: signal?.reason }));
-    const timer = dispatcher.ports.timers.after(timeoutMs, () => settle(unreachableError(client)));
+    const timer = dispatcher.ports.timers.after(timeoutMs, () =>
+      settle(isOptional ? null : dispatcher.unreachableError(adviceFor)),
+    );
     client.on('status', onStatus);
     signal?.addEventListener('abort', onAbort);
     if (signal?.aborted) onAbort();
@@ -41,9 +45,7 @@ export async function waitForFirstConnection<V>(
   throw error;
 }
 
-function unreachableError<V>(client: Client<V>): KeyvalError {
-  const reasons = client.dispatcher.links.map((link) => link.lastError?.message ?? `${link.endpoint}: no reply`);
-  // If an HTTP server has replied, its error message already contains the appropriate advice.
-  const advice = reasons.some((reason) => /HTTP server|WebSocket/.test(reason)) ? '' : '. Start one with: keyval-node';
-  return new KeyvalError('KV_UNREACHABLE', `no node is reachable: ${reasons.join('; ')}${advice}`);
+/** If an HTTP server has replied, its error message already contains the appropriate advice. */
+function adviceFor(reasons: string): string {
+  return /HTTP server|WebSocket/.test(reasons) ? '' : '. Start one with: keyval-node';
 }

@@ -13,12 +13,12 @@ import type { ClientPorts } from './connection/node-link.ts';
 import { waitForFirstConnection } from './first-connection.ts';
 import { type ConnectTarget, resolveConnectArguments } from './input/connect-arguments.ts';
 import type { Endpoint, HostAndPort } from './input/endpoints.ts';
-import { type ConnectOptions, clientSettings } from './input/options.ts';
+import { type ClientSettings, type ConnectOptions, clientSettings } from './input/options.ts';
 import { RenewalThread } from './renewal/thread.ts';
 
 /**
  * Connects to a cluster and returns a client as soon as one node has accepted the connection. The client discovers the
- * other nodes automatically.
+ * other nodes automatically. With `startOffline`, it returns the client without waiting.
  *
  * Without `host` or `port`, it connects to the nodes in the environment variable KEYVAL_ENDPOINTS, or else to
  * 127.0.0.1:6234. Values are strings unless you set `codec`.
@@ -93,14 +93,31 @@ export async function connect<V = unknown>(
 ): Promise<Client<V>>;
 export async function connect<V>(target?: ConnectTarget<V>, given: ConnectOptions<V> = {}): Promise<Client<V>> {
   const { endpoints, options } = resolveConnectArguments(target, given, process.env.KEYVAL_ENDPOINTS);
-  const settings = clientSettings(endpoints, options, `${hostname()}:${process.pid}`);
+  const settings = systemSettings(endpoints, options);
   if (options.signal?.aborted)
     throw new KeyvalError('KV_ABORTED', 'aborted before connecting', { cause: options.signal.reason });
-  if (settings.tls !== null) loadTls(settings.tls);
-  const client = new Client<V>(settings, systemPorts());
+  const client = systemClient(settings);
+  if (settings.startOffline) return client;
   const connected = waitForFirstConnection(client, settings.connectTimeoutMs, options.signal);
   await (settings.traceCalls ? traceRejection(connect as () => unknown, connected) : connected);
   return client;
+}
+
+/**
+ * Returns the settings of a client in this process.
+ * @throws KeyvalError KV_USAGE if an endpoint or option is invalid.
+ */
+export function systemSettings<V>(
+  endpoints: Endpoint | readonly Endpoint[],
+  options: ConnectOptions<V>,
+): ClientSettings<V> {
+  return clientSettings(endpoints, options, `${hostname()}:${process.pid}`);
+}
+
+/** Creates a client that uses real sockets. It starts to connect immediately. */
+export function systemClient<V>(settings: ClientSettings<V>): Client<V> {
+  if (settings.tls !== null) loadTls(settings.tls);
+  return new Client<V>(settings, systemPorts());
 }
 
 /**

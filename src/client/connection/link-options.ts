@@ -24,6 +24,8 @@ export interface LinkOptions {
   /** The user name and password to log in with. If they are set, `secret` is null. */
   readonly user?: UserLogin | null;
   readonly connectTimeoutMs: number;
+  /** The client's default request timeout, if it has one. */
+  readonly timeoutMs?: number;
   /** The prefix shared by the IDs of all sessions of this client. */
   readonly owner: Uint8Array;
   /**

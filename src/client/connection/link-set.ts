@@ -5,6 +5,7 @@
 
 import type { Random } from '../../base/ports.ts';
 import { RECOVERY_VERSION } from '../../base/versions.ts';
+import { KeyvalError } from '../../errors.ts';
 import type { Operation } from '../requests/operation.ts';
 import type { NodeLink } from './node-link.ts';
 
@@ -35,9 +36,10 @@ export class LinkSet {
     return link;
   }
 
-  first(): NodeLink | null {
-    for (const link of this) return link;
-    return null;
+  /** Returns an error that lists why each node is unreachable. */
+  unreachableError(advice: (reasons: string) => string = () => ''): KeyvalError {
+    const reasons = [...this].map((link) => link.lastError?.message ?? `${link.endpoint}: no reply`).join('; ');
+    return new KeyvalError('KV_UNREACHABLE', `no node is reachable: ${reasons}${advice(reasons)}`);
   }
 
   openGiven(): void {

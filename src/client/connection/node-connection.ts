@@ -73,6 +73,8 @@ export class NodeConnection implements ChannelHandler {
   #queue: WriterQueue | null = null;
   #caller: Caller | null = null;
   #loginTimer: TimerHandle | null = null;
+  /** Cancels the dial while it is pending, because it would keep the process alive. */
+  #dialling: AbortController | null = null;
 
   constructor(route: Route, parts: ConnectionParts, events: LoginEvents) {
     const { ports, options, refusals } = parts;
@@ -97,8 +99,11 @@ export class NodeConnection implements ChannelHandler {
     const address = parseEndpoint(endpoint);
     try {
       if (address === null) throw new Error('invalid address; expected host:port');
-      await ports.transport.connect(address, (channel) => this.#begin(channel), options.connectTimeoutMs, options.tls);
+      this.#dialling = new AbortController();
+      const begin = (channel: Channel): ChannelHandler => this.#begin(channel);
+      await ports.transport.connect(address, begin, options.connectTimeoutMs, options.tls, this.#dialling.signal);
     } catch (cause) {
+      this.#dialling = null;
       const text = cause instanceof Error ? cause.message : String(cause);
       const isRefused = cause instanceof KeyvalError && (cause.code === 'KV_TLS' || cause.code === 'KV_FORBIDDEN');
       const error = new KeyvalError(isRefused ? cause.code : 'KV_UNREACHABLE', `${endpoint}: ${text}`, { cause });
@@ -108,6 +113,7 @@ export class NodeConnection implements ChannelHandler {
 
   #begin(channel: Channel): ChannelHandler {
     const { ports, options } = this.#parts;
+    this.#dialling = null;
     this.#channel = channel;
     this.#queue = new WriterQueue(channel, ports.turn);
     if (this.#events === null) {
@@ -206,6 +212,7 @@ export class NodeConnection implements ChannelHandler {
   abandon(): void {
     this.#endLogin();
     this.reader = null;
+    this.#dialling?.abort();
     this.#channel?.destroy();
   }
 

@@ -31,7 +31,7 @@ import {
 import { Pending, PUSH_MESSAGE_ID } from './pending.ts';
 import { isReplyTo } from './reply-check.ts';
 import { type FailedRoute, RouteSearch, type SearchPlan } from './route-search.ts';
-import { SilenceWatch } from './silence-watch.ts';
+import { isUploading, SilenceWatch } from './silence-watch.ts';
 
 export type { ClientPorts, LinkOptions } from './link-options.ts';
 
@@ -73,6 +73,8 @@ export class NodeLink implements ConnectionReader {
   /** The timer that starts the next round of connection attempts. */
   #timer: TimerHandle | null = null;
   #isPaused = false;
+  /** The monotonic time at which the last PING was sent because of silence. */
+  #probedAtMs = 0;
 
   constructor(endpoint: string, ports: ClientPorts, options: LinkOptions, owner: LinkOwner) {
     this.endpoint = endpoint;
@@ -113,6 +115,13 @@ export class NodeLink implements ConnectionReader {
   open(): void {
     if (this.state !== 'idle') return;
     this.state = 'dialling';
+    this.#connect();
+  }
+
+  /** Forgets why the earlier attempts to connect failed, and starts the next one without waiting for the backoff. */
+  redial(): void {
+    if (this.state !== 'dialling' || this.lastError?.retryable !== true) return;
+    this.lastError = null;
     this.#connect();
   }
 
@@ -234,6 +243,16 @@ export class NodeLink implements ConnectionReader {
     return this.up && this.pending.size > 0 && !this.#isPaused && this.#silence.isLong(nowMs, this.lastReceivedAtMs);
   }
 
+  /** True if the node has sent nothing since a PING from `watchSilence`. */
+  get isSilent(): boolean {
+    return this.#probedAtMs > this.lastReceivedAtMs;
+  }
+
+  /** True while a healthy node may seem silent, because reading is paused or a PING is queued behind an upload. */
+  get mayBeSilent(): boolean {
+    return this.#isPaused || isUploading(this.pending);
+  }
+
   /**
    * Sends a PING on a silent connection. If the silence continues but a new connection to the node succeeds, switches
    * to the new connection. That happens when a NAT has dropped the connection or the relaying node is frozen. Call this
@@ -243,6 +262,7 @@ export class NodeLink implements ConnectionReader {
     if (!this.up || this.#isPaused) return;
     const step = this.#silence.nextStep(nowMs, this.lastReceivedAtMs);
     if (step === 'probe') {
+      this.#probedAtMs = nowMs;
       this.frames.begin(PING, PUSH_MESSAGE_ID);
       this.frames.end();
     } else if (step === 'replace') {

@@ -19,6 +19,10 @@ const TIMEOUT_RESET_MS = 60_000;
  */
 const UPLOAD_SILENCE_MS_MAX = 15_000;
 
+export function isUploading(pending: Pending): boolean {
+  return [...pending].some(({ opcode }) => opcode === STGE);
+}
+
 export class SilenceWatch {
   readonly #silenceMs: number;
   #pingTimeoutMs: number;
@@ -59,8 +63,7 @@ export class SilenceWatch {
 
   /** Returns true if the silent connection may be replaced now, and records the replacement. */
   claimReplacement(nowMs: number, lastReceivedAtMs: number, pending: Pending): boolean {
-    if (nowMs - lastReceivedAtMs < UPLOAD_SILENCE_MS_MAX && [...pending].some(({ opcode }) => opcode === STGE))
-      return false;
+    if (nowMs - lastReceivedAtMs < UPLOAD_SILENCE_MS_MAX && isUploading(pending)) return false;
     this.#replacedAtMs = nowMs;
     this.#pingTimeoutMs = Math.min(2 * this.#pingTimeoutMs, PING_TIMEOUT_MS_MAX);
     return true;

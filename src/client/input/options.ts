@@ -1,6 +1,16 @@
 /** Defines and validates the options of `connect`, and applies their defaults. */
 import { isWebSocketEndpoint } from '../../base/endpoint.ts';
-import { anything, bytes, flag, type Kind, number, OptionTable, signal, text } from '../../base/option-table.ts';
+import {
+  anything,
+  bytes,
+  flag,
+  type Kind,
+  type Kinds,
+  number,
+  OptionTable,
+  signal,
+  text,
+} from '../../base/option-table.ts';
 import type { TlsSettings } from '../../base/ports.ts';
 import { normalizeSecret } from '../../base/secret.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -45,6 +55,18 @@ export interface ConnectOptions<V = string> {
   readonly timeoutMs?: number;
   /** How long `connect` waits for the first node to accept the connection, in milliseconds. The default is 5000. */
   readonly connectTimeoutMs?: number;
+  /**
+   * Makes `connect` return the client immediately, even while the cluster is down. `lead`, `leaders`, `register`,
+   * `mirror`, `watch` and `subscribe` then wait for the cluster, unless they have their own `timeoutMs`. The default is
+   * false.
+   */
+  readonly startOffline?: boolean;
+  /**
+   * Makes a call fail immediately, without being executed, once its partition has been unavailable for 2.5 s, which is
+   * longer than a failover takes. By default, every call waits for its `timeoutMs`, but the adapters fail fast unless
+   * the client has an explicit `timeoutMs`.
+   */
+  readonly failFast?: boolean;
   /**
    * The lease of the client's session, and thus of its locks, in milliseconds: from 100 to the nodes' `--max-lease`,
    * which is at most 60,000. The default is 10,000, or `--max-lease` if that is lower. The client renews the lease when
@@ -127,16 +149,18 @@ function isCodec(value: unknown): boolean {
   return typeof encode === 'function' && typeof decode === 'function';
 }
 
-const connectTable: OptionTable<ConnectOptions<never>> = new OptionTable('connect', {
-  codec,
+/** The options of `connect` that an adapter also accepts. */
+export type ConnectionOptions = Omit<ConnectOptions, 'codec' | 'reads' | 'nearCache' | 'signal'>;
+
+export const connectionKinds: Kinds<ConnectionOptions> = {
   timeoutMs: number,
   connectTimeoutMs: number,
+  startOffline: flag,
+  failFast: flag,
   leaseMs: number,
   renewal: text,
   hangBudgetMs: number,
   releaseOnExit: { words: "true, false or 'exit'", accepts: (value) => typeof value === 'boolean' || value === 'exit' },
-  reads: text,
-  nearCache: anything,
   tls: anything,
   directRouting: flag,
   cluster: text,
@@ -145,6 +169,13 @@ const connectTable: OptionTable<ConnectOptions<never>> = new OptionTable('connec
   password: anything, // Validated separately, because an error from this table would reveal the value.
   name: text,
   traceCalls: flag,
+};
+
+const connectTable: OptionTable<ConnectOptions<never>> = new OptionTable('connect', {
+  codec,
+  ...connectionKinds,
+  reads: text,
+  nearCache: anything,
   signal,
 });
 
@@ -153,6 +184,10 @@ export interface ClientSettings<V> {
   readonly codec: Codec<V>;
   readonly timeoutMs: number;
   readonly connectTimeoutMs: number;
+  readonly startOffline: boolean;
+  readonly failFast: boolean;
+  /** The value of `failFast` for the calls of adapters. */
+  readonly adaptersFailFast: boolean;
   readonly leaseMs: number;
   /** True if the cluster's limit (`--max-lease`) may replace a longer `leaseMs`. */
   readonly isLeaseFlexible: boolean;
@@ -197,6 +232,9 @@ export function clientSettings<V>(
     codec: codecOf(options.codec),
     timeoutMs: positive('timeoutMs', options.timeoutMs ?? 5000),
     connectTimeoutMs: positive('connectTimeoutMs', options.connectTimeoutMs ?? 5000),
+    startOffline: options.startOffline ?? false,
+    failFast: options.failFast ?? false,
+    adaptersFailFast: options.failFast ?? options.timeoutMs === undefined,
     leaseMs,
     isLeaseFlexible: options.leaseMs === undefined,
     renewal: renewalOf(options.renewal ?? 'thread'),

@@ -420,7 +420,7 @@ export class Locks<V> implements LockHost<V> {
    * Releases a lock, retrying until a node replies or the session ends (L6). Without `confirm`, it returns as soon as
    * the release is queued. With `confirm`, it resolves when the release is committed.
    * @throws KeyvalError KV_NOT_HELD if the node no longer holds the lock; KV_AMBIGUOUS if no reply arrives within one
-   *   lease.
+   *   request timeout or lease.
    */
   release(held: HeldLock, { confirm = false }: { readonly confirm?: boolean }): Promise<void> | undefined {
     this.#drop(held);
@@ -429,7 +429,7 @@ export class Locks<V> implements LockHost<V> {
 
   async #releaseConfirmed(held: HeldLock): Promise<void> {
     const { done } = await this.#releases.send(held);
-    return this.#within(this.#dispatcher.session.leaseMs, done);
+    return this.#within(Math.min(this.#dispatcher.session.leaseMs, this.#keys.timeoutMs), done);
   }
 
   /**

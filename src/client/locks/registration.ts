@@ -9,6 +9,7 @@ import { type Key, keyText } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import type { LockOptions } from '../input/lock-options.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
+import type { ClosingTime } from '../requests/closing-time.ts';
 import { Backoff, isOutage } from '../requests/outages.ts';
 import { emitSafely } from './listeners.ts';
 import type { Lock } from './lock.ts';
@@ -33,6 +34,8 @@ export interface RegistrationEvents {
   restored: [];
   /** An attempt to restore the key has failed, and will be repeated. Without a listener, the client emits `warning`. */
   error: [error: KeyvalError];
+  /** The registration has ended, because it or its client was closed. */
+  close: [];
 }
 
 export interface RegistrationHost<V> {
@@ -44,11 +47,13 @@ export interface RegistrationHost<V> {
   /** @throws KeyvalError if the value cannot be an ephemeral value. */
   validate(value: V): void;
   warn(error: KeyvalError): void;
+  readonly closingTime: ClosingTime;
   /** Calls `listener` when the client starts to close, and returns a function that removes the listener. */
   onClose(listener: () => void): () => void;
 }
 
-const registerTable: OptionTable<RegisterOptions> = new OptionTable('register', {
+/** @internal */
+export const registerTable: OptionTable<RegisterOptions> = new OptionTable('register', {
   ...requestKinds,
   waitMs: number,
   leaseMs: number,
@@ -93,7 +98,6 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
     value: V,
     options: RegisterOptions,
   ): Promise<Registration<V>> {
-    validateOptions(registerTable, options);
     host.validate(value);
     const registration = new Registration(host, key, value, options);
     registration.#reserveKey();
@@ -103,6 +107,7 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
       const text = `${formatKey(key)} is registered or locked by another client; use another key, or raise waitMs`;
       throw new KeyvalError('KV_LOCK_BUSY', text, { cause: error });
     });
+    registration.#closer.signal.addEventListener('abort', () => emitSafely(registration, 'close'));
     registration.#removeCloseListener = host.onClose(() => registration.#closer.abort());
     registration.#adopt(lock);
     return registration;
@@ -250,8 +255,8 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
   }
 
   /**
-   * Deletes the key and stops restoring it. If the cluster cannot be reached, the call still resolves, and the key
-   * disappears as soon as the release arrives or the lease expires.
+   * Deletes the key and stops restoring it. If the cluster cannot be reached, the call still resolves within half of
+   * the client's `timeoutMs`, and the key disappears as soon as the release arrives or the lease expires.
    * @example
    * ```ts
    * const me = await kv.register('svc/api/host-1', '10.0.0.7:8080');
@@ -268,8 +273,12 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
   async #close(): Promise<void> {
     this.#closer.abort();
     this.#removeCloseListener();
+    await this.#host.closingTime.waitFor(this.#release());
+  }
+
+  async #release(): Promise<void> {
     await this.#restoring;
-    if (this.#lock?.held) await this.#lock.release({ confirm: true }).catch(ignore);
+    if (this.#lock?.held) await this.#lock.release({ confirm: true });
   }
 
   /** Closes the registration at the end of an `await using` block. See {@link Registration.close}. */

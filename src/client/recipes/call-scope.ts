@@ -18,7 +18,7 @@ export class CallScope implements Disposable {
   constructor(core: Omit<RecipeCore<unknown>, 'lock'>, subject: string, signal: AbortSignal | undefined) {
     this.#ports = core.dispatcher.ports;
     this.#backoff = new Backoff(this.#ports, this.signal);
-    const onClose = (): void => this.#end(new KeyvalError('KV_CLOSED', `the client was closed during ${subject}`));
+    const onClose = (): void => this.end(new KeyvalError('KV_CLOSED', `the client was closed during ${subject}`));
     this.#cleanups.push(core.onClose(onClose));
     if (signal !== undefined)
       this.endOn(signal, () => new KeyvalError('KV_ABORTED', `${subject} was aborted`, { cause: signal.reason }));
@@ -29,14 +29,15 @@ export class CallScope implements Disposable {
     return this.#controller.signal;
   }
 
-  #end(error: unknown): void {
+  /** Ends the call with `error`. */
+  end(error: unknown): void {
     this.#controller.abort(error);
   }
 
   /** Ends the call when `signal` aborts, by default with that signal's reason. */
   endOn(signal: AbortSignal, createError: () => unknown = () => signal.reason): void {
-    if (signal.aborted) this.#end(createError());
-    else this.#cleanups.push(onAbort(signal, () => this.#end(createError())));
+    if (signal.aborted) this.end(createError());
+    else this.#cleanups.push(onAbort(signal, () => this.end(createError())));
   }
 
   /** The error of the last step that `retry` repeated, or undefined if there was none. */
@@ -47,7 +48,7 @@ export class CallScope implements Disposable {
   /** Ends the call after `waitMs`, with the error that `createError` returns at that time. */
   endAfter(waitMs: number, createError: () => KeyvalError): void {
     if (waitMs === Number.POSITIVE_INFINITY) return;
-    const timer = this.#ports.timers.after(waitMs, () => this.#end(createError()));
+    const timer = this.#ports.timers.after(waitMs, () => this.end(createError()));
     this.#cleanups.push(() => timer.cancel());
   }
 

@@ -7,7 +7,7 @@ import { formatKey } from '../input/key-in-errors.ts';
 import type { LockOptions } from '../input/lock-options.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
 import type { Lock } from '../locks/lock.ts';
-import { isOutage } from '../requests/outages.ts';
+import { isOutage, isUnavailable, keyvalErrorsIn } from '../requests/outages.ts';
 import { valueStep } from '../transactions/operations.ts';
 import type { ListingRequests } from '../watch/listing-requests.ts';
 import type { MirrorOptions } from '../watch/updates.ts';
@@ -33,7 +33,7 @@ export interface Leadership<V = string> {
   readonly key: string;
   /** The fencing token. It is greater than that of every earlier term. */
   readonly token: bigint;
-  /** Aborts when the leadership is lost, the caller's signal aborts or the client closes. */
+  /** Aborts when the leadership is lost, an outage fails the body, the caller's signal aborts or the client closes. */
   readonly signal: AbortSignal;
   /** True until the term ends. Reading this property checks the lease against the local clock. */
   readonly held: boolean;
@@ -67,10 +67,12 @@ const leadTable = new OptionTable<LeadOptions<unknown>>('lead', {
 const leadersTable = new OptionTable<MirrorOptions>('leaders', requestKinds);
 const updateTable = new OptionTable<RequestOptions>('leadership.update', requestKinds);
 const LOST: unique symbol = Symbol('lost');
+/** During an outage, terms can fail in quick succession. A call reports at most one of them in this time. */
+const WARNING_INTERVAL_MS = 60_000;
 /** How long a campaign may exceed `waitMs`, so that the node's reply or the error of an outage can still arrive. */
 const GRACE_MS = 400;
 
-/** @internal Campaigns and runs `body` until it returns or throws during a term. */
+/** @internal Campaigns and runs `body` until it returns during a term, or throws an error that no outage explains. */
 export async function lead<V, T>(
   core: ClientCore<V>,
   view: TextView,
@@ -93,17 +95,43 @@ export async function lead<V, T>(
   valueStep(AtomicKind.putEphemeral, name, value, undefined, core.settings.codec);
   const subject = `the campaign for ${formatKey(name)}`;
   using call = new CallScope(core, subject, signal);
-  for (;;) {
+  const warn = warnerOf(core, name);
+  for (let hasFailed = false; ; ) {
+    if (hasFailed) await call.backOff();
+    hasFailed = false;
     await using lock = await campaignWithin(core, name, value, { ...lockOptions, waitMs, signal: call.signal });
     call.signal.throwIfAborted();
     if (!lock.held) continue;
     using term = new CallScope(core, subject, undefined);
     term.endOn(call.signal);
     term.endOn(lock.signal);
-    const result = await runTerm(view, lock, term.signal, body);
-    // Closing the client ends the leadership, even if the body returns before the lock is marked as lost.
-    if (result !== LOST && call.signal.reason?.code !== 'KV_CLOSED') return result;
+    try {
+      const result = await runTerm(view, lock, term.signal, body);
+      // Closing the client ends the leadership, even if the body returns before the lock is marked as lost.
+      if (result !== LOST && call.signal.reason?.code !== 'KV_CLOSED') return result;
+    } catch (error) {
+      const outage = keyvalErrorsIn(error).find(isUnavailable);
+      if (outage === undefined) throw error;
+      if (!call.signal.aborted) warn(outage);
+      term.end(outage);
+      hasFailed = true;
+    }
   }
+}
+
+/** Returns a function that reports an error which `lead` does not throw. */
+function warnerOf(
+  { dispatcher, warn }: Pick<ClientCore<unknown>, 'dispatcher' | 'warn'>,
+  name: string,
+): (cause: KeyvalError) => void {
+  let quietUntilMs = Number.NEGATIVE_INFINITY;
+  return (cause) => {
+    const nowMs = dispatcher.ports.clock.monotonicMs();
+    if (nowMs < quietUntilMs) return;
+    quietUntilMs = nowMs + WARNING_INTERVAL_MS;
+    const text = `the leader of ${formatKey(name)} has resigned and campaigns again, because a request failed: ${cause.message}`;
+    warn(new KeyvalError(cause.code, text, { cause }));
+  };
 }
 
 /** Campaigns across outages until `waitMs` has elapsed. If that is 0, it tries once, within the client's timeout. */
@@ -178,9 +206,12 @@ async function runTerm<V, T>(
   }
 }
 
-/** A fenced write can be rejected before the notice of the loss arrives, but the fence may also have been another lock. */
+/**
+ * Returns true if `error` reports a lost lock and the cluster cannot confirm the leadership. The error can arrive before
+ * the notice that the leadership is lost, but it may also concern another lock.
+ */
 async function isFencedOut(view: TextView, lock: Lock<unknown>, error: unknown): Promise<boolean> {
-  if (!(error instanceof KeyvalError) || error.code !== 'KV_FENCED') return false;
+  if (!keyvalErrorsIn(error).some(({ code }) => code === 'KV_FENCED' || code === 'KV_LOCK_LOST')) return false;
   return view.touch(lock.key, { fence: lock }).then(() => false, isOutage);
 }
 

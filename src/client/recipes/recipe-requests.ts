@@ -4,12 +4,15 @@ import { LOCK_SKIPS_GRACE } from '../../protocol/write.ts';
 import type { ClientCore } from '../client-core.ts';
 import { rejectExtraArgument } from '../input/extra-arguments.ts';
 import type { Key } from '../input/key-buffer.ts';
-import { type RegisterOptions, Registration, type RegistrationHost } from '../locks/registration.ts';
+import { formatKey } from '../input/key-in-errors.ts';
+import { validateOptions } from '../input/request-options.ts';
+import { type RegisterOptions, Registration, type RegistrationHost, registerTable } from '../locks/registration.ts';
 import { valueStep } from '../transactions/operations.ts';
 import { ListingRequests } from '../watch/listing-requests.ts';
 import type { MirrorOptions } from '../watch/updates.ts';
 import { WebLockManager } from '../web-locks/web-lock-manager.ts';
 import { Barrier } from './barrier.ts';
+import { CallScope } from './call-scope.ts';
 import { type Leader, type Leadership, type LeadOptions, lead, leaders } from './election.ts';
 import { Latch, type LatchOptions } from './latch.ts';
 import { type OncePerOptions, oncePer, type PeriodRun } from './once-per.ts';
@@ -27,16 +30,24 @@ export abstract class RecipeRequests<V> extends ListingRequests<V> {
   /** @internal */
   protected abstract override get core(): ClientCore<V>;
 
-  /** @internal The same keys and session with string values and fresh reads, for recipes and adapters. */
+  /** @internal The same keys and session with string values and fresh reads, for recipes. */
   get text(): TextView {
     this.#text ??= new TextView(this.core);
     return this.#text;
   }
 
+  /** @internal Like `text`, but for adapters, whose calls fail fast by default. */
+  adapterView(): TextView {
+    const { core } = this;
+    const failFast = core.settings.adaptersFailFast;
+    if (failFast) core.dispatcher.availability.monitor();
+    return new TextView({ ...core, settings: { ...core.settings, failFast } });
+  }
+
   /**
    * Creates an ephemeral key, which disappears when this client closes, crashes or is cut off for a lease. If that
    * happens while the client is running, it emits `lost`, writes the key again as soon as it can, and emits `restored`.
-   * The call waits while another client has registered or locked the key.
+   * The call waits while another client has registered or locked the key, and with `startOffline` also for the cluster.
    * @throws KeyvalError KV_CONFLICT if the key exists and is persistent; KV_LOCK_BUSY if `waitMs` elapses; KV_TOO_LARGE
    *   if the value exceeds 64 KiB; KV_FORBIDDEN unless the user may both lock and write the key; KV_USAGE if this
    *   client has already registered the key.
@@ -47,16 +58,21 @@ export abstract class RecipeRequests<V> extends ListingRequests<V> {
    * ```
    */
   async register(key: Key, value: V, options: RegisterOptions = {}): Promise<Registration<V>> {
-    const { dispatcher, settings, lock, warn, onClose } = this.core;
+    validateOptions(registerTable, options);
+    const { dispatcher, settings, closingTime, lock, warn, onClose } = this.core;
     const host: RegistrationHost<V> = {
       ports: dispatcher.ports,
       keys: this.#registeredKeys,
       lock: (wanted) => lock(key, wanted, { flags: LOCK_SKIPS_GRACE }),
       validate: (given) => void valueStep(AtomicKind.putEphemeral, key, given, undefined, settings.codec),
       warn,
+      closingTime,
       onClose,
     };
-    return Registration.open(host, key, value, options);
+    const open = (): Promise<Registration<V>> => Registration.open(host, key, value, options);
+    if (!settings.startOffline || options.timeoutMs !== undefined) return open();
+    using call = new CallScope(this.core, `the registration of ${formatKey(key)}`, options.signal);
+    return await call.retry(open);
   }
 
   /**
@@ -96,10 +112,11 @@ export abstract class RecipeRequests<V> extends ListingRequests<V> {
 
   /**
    * Waits to become the only leader of `name`, runs `body`, and returns its result. If the leadership is lost, the call
-   * aborts the body's signal, waits for the body, discards its outcome and campaigns again. It continues across outages.
+   * aborts the body's signal, waits for the body, discards its outcome and campaigns again. It also campaigns again if
+   * `body` fails because the cluster is unavailable.
    * @throws KeyvalError KV_ABORTED if the signal aborts; KV_LOCK_BUSY if `waitMs` elapses; KV_CONFLICT if `name` is a
-   *   persistent key; KV_FORBIDDEN, KV_OUT_OF_MEMORY or KV_CLOSED; KV_VERSION if the cluster has an old member. An error
-   *   that `body` throws while it is leading is rethrown.
+   *   persistent key; KV_FORBIDDEN, KV_OUT_OF_MEMORY or KV_CLOSED; KV_VERSION if the cluster has an old member. Any
+   *   other error that `body` throws while it is leading is rethrown.
    * @example
    * ```ts
    * await kv.lead('{indexer}', { value: 'host-1' }, async (leadership) => {

@@ -29,6 +29,7 @@ export class TextView extends ListingRequests<string> {
 
   protected override submit(operation: Operation, signal: AbortSignal | undefined): void {
     if (operation.opcode === GETK) operation.codec = stringCodec;
+    operation.failsFast = this.#core.settings.failFast;
     this.core.submit(operation, signal);
   }
 

@@ -30,6 +30,8 @@ export interface BodyRequest extends Bounds {
   readonly shape?: number;
   /** If true, KV_NO_QUORUM fails the request immediately. By default, the request is retried until its deadline. */
   readonly once?: boolean;
+  /** See `Operation.failsFast`. By default, the client's `failFast` option decides. */
+  readonly failsFast?: boolean;
   /**
    * True if the request changes state. Once sent, it may take effect even if no reply arrives, so an abort, timeout or
    * lost connection is reported as KV_AMBIGUOUS (R24).
@@ -52,6 +54,7 @@ export function requestBody<T = Uint8Array>(dispatcher: Dispatcher, request: Bod
     operation.shape = request.shape ?? Shape.raw;
     operation.body = request.body;
     operation.once = request.once ?? false;
+    operation.failsFast = request.failsFast ?? false;
     if (request.signal !== undefined && !listen(dispatcher, operation, request.signal)) return;
     dispatcher.submit(operation);
   }) as Promise<T>;

@@ -1,6 +1,6 @@
 /**
  * Periodically fails requests whose deadline has passed, whether they are in flight or still waiting to be sent. Time
- * during which the process was paused does not count.
+ * during which the process was paused does not count. It also ends the requests that fail fast in an outage.
  */
 import type { Clock, TimerHandle, Timers } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -8,6 +8,7 @@ import { CNCL, ULKK, WANT } from '../../protocol/opcode.ts';
 import type { LinkSet } from '../connection/link-set.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Router } from '../connection/router.ts';
+import { type Availability, OUTAGE_MS } from './availability.ts';
 import type { Endings } from './endings.ts';
 import type { Operation } from './operation.ts';
 import { SWEEP_MS } from './pause-detector.ts';
@@ -25,6 +26,9 @@ export interface DeadlineParts {
   readonly links: LinkSet;
   readonly waiting: Waiting;
   readonly endings: Endings;
+  readonly availability: Availability;
+  /** The client's default request timeout. */
+  readonly timeoutMs: number;
   /** Resends a read that any replica can serve to a different node. */
   retryOnOtherNode(operation: Operation): void;
   /** Called after each periodic check of the deadlines. */
@@ -37,6 +41,7 @@ export class Deadlines {
   readonly #onTimer: () => void;
   #timer: TimerHandle | null = null;
   #stopped = false;
+  #isFailingSoon = false;
   /** False while the timer lets the process exit, because only overdue background requests remain. */
   #keepsProcess = true;
   /** The total time for which the process had been paused as of the previous deadline check. */
@@ -82,13 +87,14 @@ export class Deadlines {
 
   /**
    * Releases, cancellations and queries of locks are retried without a deadline, because the session may outlive an
-   * outage. They keep the process alive for only one lease: once it exits, the session's expiry has the same effect.
+   * outage. They keep the process alive for only one request timeout or lease: once it exits, the session's expiry has
+   * the same effect.
    */
   #isOverdueBackground(operation: Operation, now: number): boolean {
     const { opcode, deadlineMs } = operation;
     if (deadlineMs !== Number.POSITIVE_INFINITY || (opcode !== ULKK && opcode !== CNCL && opcode !== WANT))
       return false;
-    operation.keepsProcessUntilMs ??= now + this.#parts.session.leaseMs;
+    operation.keepsProcessUntilMs ??= now + Math.min(this.#parts.session.leaseMs, this.#parts.timeoutMs);
     return now >= operation.keepsProcessUntilMs;
   }
 
@@ -134,14 +140,51 @@ export class Deadlines {
     this.#parts.retryOnOtherNode(operation);
   }
 
+  /**
+   * Fails a request that an outage blocks, without sending it. It waits for the end of the event-loop turn, because a
+   * caller that retries immediately would otherwise keep the client from reconnecting.
+   */
+  failSoon(operation: Operation): void {
+    this.#parts.waiting.add(operation);
+    if (this.#isFailingSoon) return;
+    this.#isFailingSoon = true;
+    this.#parts.timers.atTurnEnd(() => {
+      this.#isFailingSoon = false;
+      for (const waiting of this.#parts.waiting.all()) this.#failIfBlocked(waiting);
+    });
+  }
+
+  /** Fails all requests that fail fast and are blocked by an outage, whether or not they have been sent. */
+  failBlocked(): void {
+    const { links, waiting } = this.#parts;
+    for (const operation of waiting.all()) this.#failIfBlocked(operation);
+    for (const link of links) for (const operation of [...link.pending]) this.#failIfBlocked(operation, link);
+  }
+
+  #failIfBlocked(operation: Operation, sentOn: NodeLink | null = null): void {
+    const { availability, endings } = this.#parts;
+    if (!operation.failsFast || operation.done || !availability.isBlocked(operation)) return;
+    operation.cancelRetry();
+    sentOn?.pending.remove(operation);
+    if (sentOn !== null && operation.row.mutates) operation.unknown = true;
+    const error = this.#unreachable(operation) ?? this.#notServing(operation);
+    if (operation.unknown) endings.rejectUnknown(operation, error.message);
+    else endings.reject(operation, error);
+  }
+
   #expire(operation: Operation): void {
     operation.cancelRetry();
-    const { endings } = this.#parts;
+    const { endings, links } = this.#parts;
     if (operation.unknown) return endings.rejectUnknown(operation, 'no reply arrived before the deadline');
     const { lastError } = operation;
-    // If the partition has no primary, report that instead of the KV_MOVED from the last node that was tried.
-    const isKnown = lastError !== null && !(lastError.code === 'KV_MOVED' && this.#isWithoutPrimary(operation));
-    endings.reject(operation, isKnown ? lastError : this.#unreachable(operation));
+    // Report that the partition has no primary, or that all nodes are down, instead of the error from the last node.
+    const isOutdated =
+      (lastError?.code === 'KV_MOVED' && this.#isWithoutPrimary(operation)) ||
+      (lastError?.code === 'KV_UNREACHABLE' && !links.anyUp());
+    endings.reject(
+      operation,
+      lastError === null || isOutdated ? (this.#unreachable(operation) ?? this.#unsent(operation)) : lastError,
+    );
   }
 
   #isWithoutPrimary({ partition, link }: Operation): boolean {
@@ -149,27 +192,44 @@ export class Deadlines {
     return link === null && router.known && partition >= 0 && router.linkOf(partition) === null;
   }
 
-  #unreachable(operation: Operation): KeyvalError {
+  /** Returns the reason why no node can receive a request, or null if its node is connected and responds. */
+  #unreachable(operation: Operation): KeyvalError | null {
     const { router, links } = this.#parts;
     const { partition } = operation;
     const hasPartition = router.known && partition >= 0;
-    const link = operation.link ?? (hasPartition ? router.linkOf(partition) : links.first());
+    const link = operation.link ?? (hasPartition ? router.linkOf(partition) : null);
+    if (operation.link === null && [...links].every((one) => !one.up || one.isSilent)) {
+      // A rejected login is more useful to report than the nodes that are down.
+      const rejected = [...links].find(({ lastError }) => lastError?.retryable === false);
+      return rejected?.lastError ?? links.unreachableError();
+    }
     if (this.#isWithoutPrimary(operation))
       return new KeyvalError(
         'KV_NO_QUORUM',
-        `partition ${partition} currently has no primary; run 'keyval cluster status' to see whether it is lost, and 'keyval status' to see why it has not been restored from the durable store`,
+        `partition ${partition} currently has no primary; 'keyval status' shows why. If all nodes were restarted without a durable store, its keys are lost, and 'keyval cluster settings on-loss=empty' makes it serve again`,
       );
-    if (link?.up && hasPartition && this.#parts.session.at(partition).attaching) {
+    if (link === null || (link.up && !link.isSilent)) return null;
+    return link.lastError ?? new KeyvalError('KV_UNREACHABLE', `${link.endpoint} is not responding`);
+  }
+
+  #notServing({ partition }: Operation): KeyvalError {
+    const text = `partition ${partition} has not served requests for more than ${OUTAGE_MS} ms; 'keyval status' shows why`;
+    return new KeyvalError('KV_NO_QUORUM', text);
+  }
+
+  /** Returns the reason why a request has timed out before it was sent to a node that responds. */
+  #unsent({ partition }: Operation): KeyvalError {
+    const { router, session } = this.#parts;
+    const link = router.known && partition >= 0 ? router.linkOf(partition) : null;
+    if (link !== null && session.at(partition).attaching) {
       const text = `${link.endpoint} did not attach the session to partition ${partition} before the deadline; too few of the partition's replicas may be reachable; check 'keyval cluster status'`;
       return new KeyvalError('KV_NO_QUORUM', text);
     }
-    if (link?.up && hasPartition && this.#parts.session.at(partition).isVerifying) {
+    if (link !== null && session.at(partition).isVerifying) {
       const text = `${link.endpoint} did not renew the session in partition ${partition} before the deadline, so the request was not sent; check 'keyval cluster status'`;
       return new KeyvalError('KV_NO_QUORUM', text);
     }
-    if (link === null || link.up)
-      return new KeyvalError('KV_DEADLINE', 'the deadline passed before the request was sent');
-    return link.lastError ?? new KeyvalError('KV_UNREACHABLE', `${link.endpoint} is not responding`);
+    return new KeyvalError('KV_DEADLINE', 'the deadline passed before the request was sent');
   }
 
   #expireSent(link: NodeLink, operation: Operation): void {

@@ -22,9 +22,10 @@ import { Shape } from '../connection/reply-decoders.ts';
 import { Router } from '../connection/router.ts';
 import { TableRollback } from '../connection/table-rollback.ts';
 import type { Codec } from '../input/codecs.ts';
+import { Availability } from './availability.ts';
 import { Deadlines } from './deadlines.ts';
 import { Endings } from './endings.ts';
-import { ambiguous, survivesNewConnection } from './error-classification.ts';
+import { ambiguous, mayFailFast, survivesNewConnection } from './error-classification.ts';
 import { Operation } from './operation.ts';
 import { Replies } from './replies.ts';
 import { Retries } from './retries.ts';
@@ -45,6 +46,8 @@ export interface DispatcherEvents {
    * The session is not necessarily attached.
    */
   attached(partition: number): void;
+  /** Called when `Availability.isConnected` has changed. */
+  connectedChanged?(isConnected: boolean): void;
   /** Called when the session's lease has been lowered to the cluster's limit. */
   leaseLowered?(): void;
   /** Called when the session is no longer attached to `partition`. Its locks in that partition are lost. */
@@ -66,7 +69,10 @@ export class Dispatcher implements LinkOwner {
   readonly router: Router = new Router();
   readonly session: Session;
   readonly ports: ClientPorts;
+  readonly availability: Availability;
   closed = false;
+  /** True if the client's `failFast` option is set. */
+  failsFast = false;
   /** True to connect to all members in advance. If false, a member is dialled only when a request needs it. */
   dialsAll = true;
   /** The number of exports in progress. A node ties each export to the connection that started it. */
@@ -101,8 +107,21 @@ export class Dispatcher implements LinkOwner {
     const endings = new Endings(session, waiting, fragments, cache);
     const links = new LinkSet(endpoints, (endpoint) => new NodeLink(endpoint, ports, options, this));
     const attachmentLost = this.attachmentLost.bind(this);
-    const retries = new Retries({ clock, session, waiting, endings, fragments, attachmentLost });
     const { router } = this;
+    const availability = new Availability({
+      ports,
+      router,
+      links,
+      session,
+      send: (probe) => {
+        probe.released = true;
+        this.#sender.attempt(probe);
+      },
+      onConnectedChange: (isConnected) => events.connectedChanged?.(isConnected),
+      onChecked: () => this.#deadlines.failBlocked(),
+    });
+    const retries = new Retries({ clock, session, waiting, endings, fragments, attachmentLost });
+    this.availability = availability;
     this.ports = ports;
     this.session = session;
     this.#events = events;
@@ -123,6 +142,8 @@ export class Dispatcher implements LinkOwner {
       waiting,
       endings,
       retries,
+      availability,
+      failSoon: (operation) => this.#deadlines.failSoon(operation),
       attached,
       leaseLowered,
     });
@@ -145,6 +166,8 @@ export class Dispatcher implements LinkOwner {
       links,
       waiting,
       endings,
+      availability,
+      timeoutMs: options.timeoutMs ?? Number.POSITIVE_INFINITY,
       swept: () => this.#afterSweep(),
       retryOnOtherNode,
     });
@@ -159,6 +182,11 @@ export class Dispatcher implements LinkOwner {
     return [...this.#links];
   }
 
+  /** Returns an error that lists why each node is unreachable, followed by `advice` for those reasons. */
+  unreachableError(advice: (reasons: string) => string): KeyvalError {
+    return this.#links.unreachableError(advice);
+  }
+
   // ---- requests
 
   /** True while any request is in flight, apart from session renewals and PINGs. */
@@ -171,6 +199,7 @@ export class Dispatcher implements LinkOwner {
   submit(operation: Operation): void {
     this.#endings.active += 1;
     if (this.closed) return this.#endings.abandon(operation);
+    if (this.failsFast && mayFailFast(operation)) operation.failsFast = true;
     this.#deadlines.watch();
     this.#sender.attempt(operation);
   }
@@ -317,6 +346,7 @@ export class Dispatcher implements LinkOwner {
     if (link.clusterId !== '') this.#clusterId = link.clusterId;
     if (this.dialsAll) for (const member of this.router.links) member.open();
     this.#closeFormerMembers();
+    this.availability.onRoutesChanged(link);
     this.#events.linkChanged(link, 'connected', null);
     this.#waiting.wakeAll();
     this.#events.primariesFound([...changed, ...this.router.ownedBy(link, this.session.attached())]);
@@ -345,6 +375,7 @@ export class Dispatcher implements LinkOwner {
     if (changed === null) return;
     if (this.dialsAll) for (const member of this.router.links) member.open();
     this.#closeFormerMembers();
+    this.availability.onRoutesChanged(null);
     this.#waiting.wakeAll();
     this.#events.primariesFound(changed);
   }
@@ -399,6 +430,7 @@ export class Dispatcher implements LinkOwner {
   linkDown(link: NodeLink, unanswered: readonly Operation[], error: KeyvalError): void {
     this.#waiting.failureSeen();
     this.#fragments.dropLink(link);
+    this.availability.onRoutesChanged(link);
     this.#events.linkChanged(link, 'disconnected', error);
     for (const operation of unanswered) this.#retries.interrupted(operation, error);
     if (!this.#links.anyUp()) this.#links.openGiven();
@@ -428,6 +460,7 @@ export class Dispatcher implements LinkOwner {
     this.closed = true;
     this.#deadlines.stop();
     this.#rollback.stop();
+    this.availability.stop();
     for (const operation of [...this.#waiting.all(), ...this.#links.drain()]) this.#endings.abandon(operation);
     await this.#links.close(flushMs);
   }

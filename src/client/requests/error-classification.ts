@@ -21,6 +21,23 @@ export function retried(code: Code): boolean {
   );
 }
 
+/** The requests that maintain sessions, connections and watches. They have their own ways to outlast an outage. */
+const BACKGROUND_OPCODES: ReadonlySet<number> = new Set([
+  op.ULKK,
+  op.CNCL,
+  op.WANT,
+  op.KEEP,
+  op.CLOS,
+  op.PING,
+  op.POLL,
+  op.VINE,
+]);
+
+/** Returns true if the client's `failFast` option applies to the request. A lock's downgrade must always arrive. */
+export function mayFailFast({ opcode, timeoutMs }: Operation): boolean {
+  return !BACKGROUND_OPCODES.has(opcode) && !(opcode === op.LCKK && timeoutMs === 0);
+}
+
 /**
  * Returns true if `code` reports the committed outcome of a write. Such an error is definite even if an earlier attempt
  * got no reply.

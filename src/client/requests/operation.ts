@@ -99,6 +99,8 @@ export class Operation {
   onQueued: (() => void) | null = null;
   /** If true, KV_NO_QUORUM fails the request instead of causing a retry. */
   once = false;
+  /** If true, the request fails as soon as its partition has been unavailable for longer than a failover takes. */
+  failsFast = false;
   /**
    * The monotonic time after which the request is no longer retried when a node rejects it because the durable store is
    * stalled (S12). Null means no limit; Infinity would cost a heap allocation per request.

@@ -1,6 +1,6 @@
 /** Lets recipes and registrations outlast an outage: recognizes its errors, and spaces the attempts. */
 import { nextDelayMs } from '../../base/jitter.ts';
-import { KeyvalError } from '../../errors.ts';
+import { type Code, KeyvalError } from '../../errors.ts';
 import type { ClientPorts } from '../connection/node-link.ts';
 import { Pauses } from './delays.ts';
 
@@ -11,6 +11,34 @@ export function isOutage(error: unknown): boolean {
   if (!(error instanceof KeyvalError) || error.code === 'KV_LOCK_BUSY' || error.code === 'KV_OUT_OF_MEMORY')
     return false;
   return error.retryable || error.outcome === 'unknown' || error.code === 'KV_FENCED';
+}
+
+/** The codes with which a request fails if the cluster does not serve it in time. */
+const UNAVAILABLE_CODES: ReadonlySet<Code> = new Set([
+  'KV_UNREACHABLE',
+  'KV_NO_QUORUM',
+  'KV_DEADLINE',
+  'KV_AMBIGUOUS',
+  'KV_MOVED',
+  'KV_STOPPING',
+  'KV_NO_SESSION',
+  'KV_OVERLOADED',
+]);
+
+/** Returns `error` and the errors that it wraps, as far as they are errors of keyval. */
+export function keyvalErrorsIn(error: unknown): KeyvalError[] {
+  const errors = new Set([error]);
+  for (const one of errors) {
+    if (!(one instanceof Error)) continue;
+    // The cause of a keyval error may be the failure of an earlier attempt. Only that of a timed-out wait is its reason.
+    if (!(one instanceof KeyvalError) || one.code === 'KV_LOCK_BUSY') errors.add(one.cause);
+    if (one instanceof AggregateError) for (const part of one.errors) errors.add(part);
+  }
+  return [...errors].filter((one) => one instanceof KeyvalError);
+}
+
+export function isUnavailable({ code }: KeyvalError): boolean {
+  return UNAVAILABLE_CODES.has(code);
 }
 
 /** The delays between the attempts of one step. */

@@ -51,7 +51,9 @@ export class Retries {
     // The gossip client treats a timeout as the loss of its node, so report an overload instead of retrying until the
     // deadline.
     if (operation.opcode === op.VINE && error.code === 'KV_OVERLOADED') return endings.reject(operation, error);
-    if (isStoreStall(error) && this.#parts.clock.monotonicMs() >= (operation.storeWaitUntilMs ?? Infinity))
+    // A node reports a stalled store only after it has waited longer than a failover takes.
+    const storeWaitUntilMs = operation.failsFast ? -Infinity : (operation.storeWaitUntilMs ?? Infinity);
+    if (isStoreStall(error) && this.#parts.clock.monotonicMs() >= storeWaitUntilMs)
       return endings.reject(operation, error);
     if (retried(error.code) && !(operation.once && error.code === 'KV_NO_QUORUM')) return this.#retryLater(operation);
     if (operation.unknown && certain && !isFinalOutcome(error.code))

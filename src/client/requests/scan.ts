@@ -54,6 +54,7 @@ const DEFAULT_PAGE_SIZE = 1000;
 export interface ScanParts<V> {
   readonly client: KeyRequests<V>;
   readonly dispatcher: Dispatcher;
+  readonly failsFast: boolean;
   readonly codec: Codec<V>;
   readonly readFlags: number;
   deadlineOf(options: RequestOptions): number;
@@ -124,6 +125,7 @@ async function* pagesOf<V>(
 
 function createReader<V>(parts: ScanParts<V>, options: ScanOptions): PageReader<V> {
   const { values = true, pageSize = DEFAULT_PAGE_SIZE, signal } = options;
+  const { dispatcher, failsFast } = parts;
   if (!Number.isInteger(pageSize) || pageSize < 1 || pageSize > SCAN_PAGE_ENTRIES_MAX) {
     throw new KeyvalError(
       'KV_USAGE',
@@ -134,7 +136,7 @@ function createReader<V>(parts: ScanParts<V>, options: ScanOptions): PageReader<
     flags: (parts.readFlags & ReadsFlag.mask) | (values ? ScanFlag.values : 0),
     pageSize,
     request: (opcode, partition, body) =>
-      requestBody(parts.dispatcher, { opcode, partition, body, signal, deadlineMs: parts.deadlineOf(options) }),
+      requestBody(dispatcher, { opcode, partition, body, signal, failsFast, deadlineMs: parts.deadlineOf(options) }),
     decode: (body, start, count) => readEntries(body, start, count, parts.codec, values),
   };
 }

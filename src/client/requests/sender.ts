@@ -15,6 +15,7 @@ import type { NodeLink } from '../connection/node-link.ts';
 import type { Router } from '../connection/router.ts';
 import { type Fence, fencePartitionError } from '../input/fence.ts';
 import { Attacher, leaseAboveLimit } from './attacher.ts';
+import type { Availability } from './availability.ts';
 import type { Endings } from './endings.ts';
 import { uploadValue } from './large-values.ts';
 import type { Operation, ValueSource } from './operation.ts';
@@ -40,6 +41,9 @@ export interface SenderParts {
   readonly waiting: Waiting;
   readonly endings: Endings;
   readonly retries: Retries;
+  readonly availability: Availability;
+  /** Fails a request that is blocked by an outage. */
+  failSoon(operation: Operation): void;
   /**
    * Called when an attempt to attach the session to `partition` has finished. The session is not necessarily attached.
    */
@@ -53,6 +57,8 @@ export class Sender {
   readonly #waiting: Waiting;
   readonly #endings: Endings;
   readonly #retries: Retries;
+  readonly #availability: Availability;
+  readonly #failSoon: (operation: Operation) => void;
   readonly #clock: Clock;
   readonly #random: Random;
   readonly #encoder: RequestEncoder;
@@ -74,6 +80,8 @@ export class Sender {
     waiting,
     endings,
     retries,
+    availability,
+    failSoon,
     attached,
     leaseLowered,
   }: SenderParts) {
@@ -82,6 +90,8 @@ export class Sender {
     this.#waiting = waiting;
     this.#endings = endings;
     this.#retries = retries;
+    this.#availability = availability;
+    this.#failSoon = failSoon;
     this.#clock = clock;
     this.#random = random;
     this.#encoder = new RequestEncoder();
@@ -117,8 +127,10 @@ export class Sender {
     this.#startAttempt(operation);
     if (operation.retry !== null) operation.cancelRetry();
     if (operation.source?.isUsed) return this.#retries.cannotRepeat(operation);
-    if (!this.#router.known) return this.#waiting.add(operation);
-    if (operation.body === null && !this.#assignPartition(operation)) return;
+    const isRoutable = this.#router.known;
+    if (isRoutable && operation.body === null && !this.#assignPartition(operation)) return;
+    if (operation.failsFast && this.#availability.isBlocked(operation)) return this.#failSoon(operation);
+    if (!isRoutable) return this.#waiting.add(operation);
     const link = operation.link ?? this.#linkFor(operation);
     if (link === null) return this.#waiting.add(operation);
     if (!link.up) return this.#waitFor(operation, link);

@@ -28,6 +28,7 @@ export const cursorKind: typeof text = { words: text.words, accepts: (value) => 
 /** @internal The parts of a client that its watches and subscriptions use. */
 export interface StreamParts<V> extends Omit<PollerParts<V>, 'range'> {
   readonly timeoutMs: number;
+  readonly startOffline: boolean;
 }
 
 /** A stream of updates from the cluster, which is either a `Watch` or a `Subscription`. */
@@ -42,6 +43,10 @@ export abstract class FeedStream<V, Update> implements AsyncIterable<Update>, As
   protected hasStarted = false;
   readonly #words: (typeof WORDS)[keyof typeof WORDS];
   readonly #startTimeoutMs: number;
+  /** True if only a node's limits can make the start time out, and an outage cannot. */
+  readonly #waitsForCluster: boolean;
+  /** The last time at which an outage was found to delay the start. */
+  #unavailableAtMs: number = Number.NEGATIVE_INFINITY;
   readonly #updates: AsyncGenerator<Update, void, undefined>;
   readonly #listener: RouteListener = {
     onRoutesChanged: () => {
@@ -62,11 +67,13 @@ export abstract class FeedStream<V, Update> implements AsyncIterable<Update>, As
   #unlisten: (() => void) | null = null;
 
   /** @internal */
-  constructor(parts: PollerParts<V>, timeoutMs: number, signal: AbortSignal | undefined) {
+  constructor(parts: StreamParts<V> & PollerParts<V>, options: MirrorOptions) {
+    const { timeoutMs = parts.timeoutMs, signal } = options;
     if (!(timeoutMs > 0)) throw new KeyvalError('KV_USAGE', `timeoutMs must be greater than 0, got ${timeoutMs}`);
     this.parts = parts;
     this.#words = parts.range.isChannel ? WORDS.channels : WORDS.keys;
     this.#startTimeoutMs = timeoutMs;
+    this.#waitsForCluster = parts.startOffline && options.timeoutMs === undefined;
     this.#updates = this.#run(signal);
   }
 
@@ -182,8 +189,11 @@ export abstract class FeedStream<V, Update> implements AsyncIterable<Update>, As
       this.throwIfFailed();
       routes.add(this.#listener);
       this.#unlisten = signal === undefined ? null : onAbort(signal, abort);
-      for (const sinceMs = this.nowMs; routes.partitions === 0; await this.pause())
+      for (const sinceMs = this.nowMs; routes.partitions === 0; await this.#waitForNews(true)) {
+        this.throwIfFailed();
         this.throwIfStartIsLate(UNAVAILABLE, sinceMs);
+        this.#isWoken = false;
+      }
       yield* this.produce();
     } catch (error) {
       if (this.#error !== CLOSED) throw this.#error ?? error;
@@ -257,7 +267,10 @@ export abstract class FeedStream<V, Update> implements AsyncIterable<Update>, As
 
   /** @internal */
   protected throwIfStartIsLate({ code, message }: KeyvalError, sinceMs: number): void {
-    if (this.hasStarted || this.nowMs - sinceMs < this.#startTimeoutMs) return;
+    if (this.hasStarted) return;
+    if (this.#waitsForCluster && code !== 'KV_OVERLOADED' && code !== 'KV_OUT_OF_MEMORY')
+      this.#unavailableAtMs = this.nowMs;
+    if (this.nowMs - Math.max(sinceMs, this.#unavailableAtMs) < this.#startTimeoutMs) return;
     const { noun, preposition, everything } = this.#words;
     const name = formatKey(this.parts.range.bytes) || everything;
     throw new KeyvalError(

@@ -52,7 +52,8 @@ export abstract class ListingRequests<V> extends TransactionRequests<V> {
   #scanParts(options: ScanOptions): ScanParts<V> {
     const deadlineOf = (request: RequestOptions): number => this.deadline(request);
     const readFlags = this.readFlags(options);
-    return { client: this, dispatcher: this.core.dispatcher, codec: this.core.settings.codec, readFlags, deadlineOf };
+    const { dispatcher, settings } = this.core;
+    return { client: this, dispatcher, codec: settings.codec, failsFast: settings.failFast, readFlags, deadlineOf };
   }
 
   /**
@@ -100,7 +101,8 @@ export abstract class ListingRequests<V> extends TransactionRequests<V> {
   #streamParts(): StreamParts<V> {
     const { dispatcher, settings } = this.core;
     const { freshReadFlags: readFlags, timeoutMs } = this;
-    return { dispatcher, routes: this.core.watchRoutes(), codec: settings.codec, readFlags, timeoutMs };
+    const { codec, startOffline } = settings;
+    return { dispatcher, routes: this.core.watchRoutes(), codec, readFlags, timeoutMs, startOffline };
   }
 
   /**

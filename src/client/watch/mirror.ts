@@ -24,6 +24,8 @@ export interface MirrorEvents<V> {
   synced: [];
   /** The mirror has stopped permanently, for example with KV_FORBIDDEN. Without a listener, the client emits `warning`. */
   error: [error: KeyvalError];
+  /** The mirror has stopped for any reason: an error, its signal, or a call of `close` on it or its client. */
+  close: [];
 }
 
 export interface MirrorHost {
@@ -205,10 +207,20 @@ export class Mirror<V = string>
       for await (const update of this.#watch) if (this.#error === null) this.#apply(update);
     } catch (cause) {
       const error = cause as KeyvalError;
-      const isWanted = error.code === 'KV_CLOSED' || error.code === 'KV_ABORTED';
-      if (!isWanted) this.#setStale(true);
+      if (error.code !== 'KV_CLOSED') this.#setStale(true);
       this.#stop(error);
-      if (this.#hasStarted && !isWanted && !emitSafely(this, 'error', error)) this.#host.warn(error);
+      if (this.#hasStarted) this.#report(error);
+    }
+    emitSafely(this, 'close');
+  }
+
+  #report(error: KeyvalError): void {
+    if (error.code !== 'KV_CLOSED' && error.code !== 'KV_ABORTED') {
+      if (!emitSafely(this, 'error', error)) this.#host.warn(error);
+    } else if ((error.cause as Error | undefined)?.name === 'TimeoutError') {
+      const text =
+        'the mirror has stopped because its signal timed out; to limit only the start, pass timeoutMs instead';
+      this.#host.warn(new KeyvalError('KV_ABORTED', text, { cause: error.cause }));
     }
   }
 

@@ -104,8 +104,17 @@ export class WatchRoutes {
     for (const link of links) link.watchSilence(ports.clock.monotonicMs());
     this.update();
     for (const listener of this.troubled) listener.onTick();
-    const rejected = links.find(({ lastError }) => lastError?.code === 'KV_UNAUTHORIZED')?.lastError;
-    if (rejected && !links.some(({ up }) => up)) for (const listener of this.#listeners) listener.fail(rejected);
+    const rejection = this.#loginRejection(links);
+    if (rejection) for (const listener of this.#listeners) listener.fail(rejection);
+  }
+
+  /** Returns the error if no node is connected and waiting cannot change that. */
+  #loginRejection(links: readonly NodeLink[]): KeyvalError | null | undefined {
+    if (links.some(({ up }) => up)) return null;
+    // A client that started offline gets the errors here that `connect` would have thrown.
+    const errors = links.map(({ lastError }) => lastError);
+    if (!this.#dispatcher.router.known && errors.every((error) => error?.retryable === false)) return errors[0];
+    return errors.find((error) => error?.code === 'KV_UNAUTHORIZED');
   }
 }
 

@@ -28,8 +28,8 @@ interface SubscribeFields {
   /** Ends the subscription with KV_ABORTED. */
   readonly signal?: AbortSignal;
   /**
-   * How long `subscribe` waits for an unavailable partition, in milliseconds; default: the client's `timeoutMs`.
-   * Afterwards, an unavailable partition causes a `stale` update and never an error.
+   * How long `subscribe` waits for an unavailable partition, in milliseconds; default: the client's `timeoutMs`, or no
+   * limit with `startOffline`. Afterwards, an unavailable partition causes a `stale` update and never an error.
    */
   readonly timeoutMs?: number;
 }
@@ -103,8 +103,8 @@ export class Subscription<V = string> extends FeedStream<V, SubscriptionUpdate<V
 
   private constructor(parts: StreamParts<V>, options: SubscribeOptions) {
     const range = rangeOf(options);
-    const { after = null, timeoutMs = parts.timeoutMs, signal } = options;
-    super({ ...parts, range }, timeoutMs, signal);
+    const { after = null } = options;
+    super({ ...parts, range }, options);
     this.#delivered = after === null ? null : Cursor.parse(after, range);
   }
 

@@ -6,8 +6,9 @@ export interface MirrorOptions {
   /** Ends the watch or mirror with KV_ABORTED. */
   readonly signal?: AbortSignal;
   /**
-   * How long the start may be delayed by an unavailable partition, in milliseconds; default: the client's `timeoutMs`.
-   * After the first `synced` update, an unavailable partition causes a `stale` update and never an error.
+   * How long the start may be delayed by an unavailable partition, in milliseconds; default: the client's `timeoutMs`,
+   * or no limit with `startOffline`. After the first `synced` update, an unavailable partition causes a `stale` update
+   * and never an error.
    */
   readonly timeoutMs?: number;
 }

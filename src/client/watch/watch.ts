@@ -50,9 +50,8 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
     }
     validateOptions(table, options);
     const range = rangeOf(options);
-    const { after = null, values = true, timeoutMs = parts.timeoutMs, signal } = options;
-    const { dispatcher, routes, readFlags } = parts;
-    super({ dispatcher, routes, readFlags, range, codec: values ? parts.codec : null }, timeoutMs, signal);
+    const { after = null, values = true, timeoutMs = parts.timeoutMs } = options;
+    super({ ...parts, range, codec: values ? parts.codec : null }, options);
     this.#requestTimeoutMs = Math.min(timeoutMs, parts.timeoutMs);
     this.#after = after === null ? null : Cursor.parse(after, range);
   }

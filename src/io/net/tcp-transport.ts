@@ -15,6 +15,7 @@ interface DialOptions {
   readonly timeoutMs: number;
   readonly keepsProcess: boolean;
   readonly localAddress?: string;
+  readonly signal?: AbortSignal | undefined;
 }
 
 /**
@@ -33,8 +34,8 @@ export function tcpTransportOf(host: string | null, defaultTls: TlsSettings | nu
 
 /** The transport for clients. Its sockets are unref'd, so an idle connection does not keep the process alive. */
 export const tcpTransport: Transport = {
-  connect: (address, handlerOf, timeoutMs, tls = null) =>
-    open({ address, handlerOf, timeoutMs, keepsProcess: false }, tls),
+  connect: (address, handlerOf, timeoutMs, tls = null, signal = undefined) =>
+    open({ address, handlerOf, timeoutMs, keepsProcess: false, signal }, tls),
 };
 
 /**
@@ -50,7 +51,7 @@ function open(call: DialOptions, tls: TlsSettings | null): Promise<Channel> {
 }
 
 function dial(
-  { address, handlerOf, timeoutMs, keepsProcess, ...from }: DialOptions,
+  { address, handlerOf, timeoutMs, keepsProcess, signal, ...from }: DialOptions,
   tls: TlsSettings | null,
 ): Promise<Channel> {
   return new Promise((resolve, reject) => {
@@ -68,6 +69,7 @@ function dial(
     const timer = systemTimers.after(timeoutMs, () =>
       fail(new Error(`no ${socket.connecting ? 'connection' : handshake} within ${timeoutMs} ms`)),
     );
+    signal?.addEventListener('abort', () => fail(new Error('the connection attempt was cancelled')));
     if (!keepsProcess) {
       timer.keepProcess?.(false);
       // Unref the socket again once it connects, because Node.js creates a new handle for each address that it tries.

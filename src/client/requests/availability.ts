@@ -1,0 +1,208 @@
+/**
+ * Tracks since when the cluster and each of its partitions have been unavailable to a client. An interruption that has
+ * lasted longer than a failover is an outage, in which requests that fail fast are not sent or retried (R28).
+ *
+ * The client probes each primary with the renewal of a session that does not exist. The reply lists the partitions that
+ * the node does not serve, for example while it loads them, has too few replicas or stops.
+ */
+import type { TimerHandle } from '../../base/ports.ts';
+import type { KeyvalError } from '../../errors.ts';
+import { KEEP } from '../../protocol/opcode.ts';
+import type { LinkSet } from '../connection/link-set.ts';
+import type { ClientPorts, NodeLink } from '../connection/node-link.ts';
+import { Shape } from '../connection/reply-decoders.ts';
+import type { Router } from '../connection/router.ts';
+import { keepBody, keptIn } from '../renewal/keep.ts';
+import { Operation } from './operation.ts';
+import type { Session } from './session.ts';
+
+/** An interruption that lasts this long is an outage and not a failover. */
+export const OUTAGE_MS = 2500;
+const CHECK_MS = 100;
+/** The interval between probes of a primary that serves all its partitions. Any other is probed at each check. */
+const PROBE_MS = 400;
+/** A primary fails at some time between two probes, on average this long after its last reply. */
+const HALF_PROBE_MS = PROBE_MS / 2;
+/** A longer gap between two checks means that the process was paused, so its observations are outdated. */
+const PAUSE_MS = 1000;
+const NEVER = Number.POSITIVE_INFINITY;
+
+export interface AvailabilityParts {
+  readonly ports: Pick<ClientPorts, 'timers' | 'clock'>;
+  readonly router: Router;
+  readonly links: LinkSet;
+  readonly session: Session;
+  /** Sends a request that has no deadline and does not keep the process alive. */
+  send(probe: Operation): void;
+  onConnectedChange(isConnected: boolean): void;
+  /** Called when requests may have become blocked. */
+  onChecked(): void;
+}
+
+/** What the probes on one connection have shown. */
+interface Probes {
+  readonly connectedAtMs: number;
+  sentAtMs: number;
+  isPending: boolean;
+  /** The partitions that the node served at the last reply, or null before the first. */
+  served: ReadonlySet<number> | null;
+}
+
+export class Availability {
+  /** True while a node is connected and has not been silent for as long as an outage. */
+  isConnected = false;
+  readonly #parts: AvailabilityParts;
+  readonly #probes: Map<NodeLink | null, Probes> = new Map();
+  /** The time since which no node has responded. */
+  #unreachableSinceMs: number;
+  /** The time at which a node last responded again after an outage. */
+  #reconnectedAtMs: number = Number.NEGATIVE_INFINITY;
+  /** For each partition, the last time at which a primary was known to serve it. */
+  #servedAtMs: Float64Array = new Float64Array(0);
+  #timer: TimerHandle | null = null;
+  #checkedAtMs = 0;
+  /** The time since which the checks have run without a pause. */
+  #observedSinceMs: number = Number.NEGATIVE_INFINITY;
+  #isStopped = false;
+
+  constructor(parts: AvailabilityParts) {
+    this.#parts = parts;
+    this.#unreachableSinceMs = parts.ports.clock.monotonicMs();
+  }
+
+  /** Starts the periodic checks. Without them, the client notices only that connections open and close. */
+  monitor(): void {
+    if (this.#timer !== null || this.#isStopped) return;
+    this.#checkedAtMs = this.#parts.ports.clock.monotonicMs();
+    this.#scheduleCheck();
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#timer?.cancel();
+    this.#timer = null;
+    this.#setConnected(false);
+  }
+
+  #scheduleCheck(): void {
+    this.#timer = this.#parts.ports.timers.after(CHECK_MS, () => {
+      const nowMs = this.#now();
+      this.#scheduleCheck();
+      for (const link of this.#parts.links) link.watchSilence(nowMs);
+      this.#update(nowMs);
+      this.#parts.onChecked();
+    });
+    this.#timer.keepProcess?.(false);
+  }
+
+  /** Returns the monotonic time, and notes a pause of the process since the last call. */
+  #now(): number {
+    const nowMs = this.#parts.ports.clock.monotonicMs();
+    if (this.#timer !== null && nowMs - this.#checkedAtMs > PAUSE_MS) this.#observedSinceMs = nowMs;
+    this.#checkedAtMs = nowMs;
+    return nowMs;
+  }
+
+  #isOutage(sinceMs: number, nowMs: number): boolean {
+    return nowMs - Math.max(sinceMs, this.#observedSinceMs) >= OUTAGE_MS;
+  }
+
+  /** Call this when the routing table has changed, or with the link whose connection has opened or closed. */
+  onRoutesChanged(link: NodeLink | null): void {
+    if (this.#isStopped) return;
+    this.#probes.delete(link);
+    this.#update(this.#now());
+  }
+
+  #update(nowMs: number): void {
+    const { router, links } = this.#parts;
+    // If all endpoints of a new client have failed, there is no failover to wait for.
+    if (!router.known && [...links].every(({ lastError }) => lastError !== null))
+      this.#unreachableSinceMs = Number.NEGATIVE_INFINITY;
+    if (this.#timer !== null) this.#updatePartitions(nowMs);
+    const connected = [...links].filter(({ up }) => up);
+    const isAnyResponsive = connected.some((link) => !link.isSilent || link.mayBeSilent);
+    const lastReceivedMs = connected.length === 0 ? nowMs : Math.max(...connected.map((one) => one.lastReceivedAtMs));
+    if (isAnyResponsive && this.#timer !== null && this.#isOutage(this.#unreachableSinceMs, nowMs)) {
+      // The other nodes are probably back too.
+      this.#reconnectedAtMs = nowMs;
+      for (const link of links) link.redial();
+    }
+    this.#unreachableSinceMs = isAnyResponsive ? NEVER : Math.min(this.#unreachableSinceMs, lastReceivedMs);
+    this.#setConnected(connected.length > 0 && !this.#isOutage(this.#unreachableSinceMs, nowMs));
+  }
+
+  #setConnected(isConnected: boolean): void {
+    if (isConnected === this.isConnected) return;
+    this.isConnected = isConnected;
+    this.#parts.onConnectedChange(isConnected);
+  }
+
+  #updatePartitions(nowMs: number): void {
+    const { router } = this.#parts;
+    if (this.#servedAtMs.length !== router.partitions)
+      this.#servedAtMs = new Float64Array(router.partitions).fill(Math.min(this.#unreachableSinceMs, nowMs));
+    for (const [link, partitions] of Map.groupBy(this.#servedAtMs.keys(), (partition) => router.linkOf(partition))) {
+      if (!link?.up) continue;
+      const probes = this.#probes.get(link) ?? {
+        connectedAtMs: nowMs,
+        sentAtMs: -NEVER,
+        isPending: false,
+        served: null,
+      };
+      this.#probes.set(link, probes);
+      // A probe can be queued behind other traffic, so the last reply holds for as long as the node sends anything.
+      const aliveAtMs = link.isSilent && link.mayBeSilent ? nowMs : link.lastReceivedAtMs;
+      const served = partitions.filter((partition) => probes.served?.has(partition));
+      for (const partition of served) this.#servedAtMs[partition] = aliveAtMs;
+      const isDue = served.length < partitions.length || nowMs - probes.sentAtMs >= PROBE_MS;
+      if (isDue && !probes.isPending) this.#probe(link, partitions, probes, nowMs);
+    }
+  }
+
+  #probe(link: NodeLink, partitions: readonly number[], probes: Probes, nowMs: number): void {
+    const settle = (isServed: (partition: number) => boolean): void => {
+      probes.isPending = false;
+      probes.served = new Set(partitions.filter(isServed));
+      for (const partition of probes.served) this.#servedAtMs[partition] = link.lastReceivedAtMs;
+    };
+    const onReply = (body: unknown): void => {
+      const { elsewhere } = keptIn(body as Uint8Array);
+      settle((partition) => !elsewhere.has(partition));
+    };
+    // A node that rejects the probe as invalid or forbidden has still responded, so requests are sent to it.
+    const onError = (error: KeyvalError): void => settle(() => link.up && !error.retryable);
+    const probe = new Operation(KEEP, '', null, NEVER, onReply, onError);
+    const { id } = this.#parts.session;
+    probe.body = keepBody(id.with(-1, ~(id.at(-1) as number)), partitions);
+    probe.link = link;
+    probe.shape = Shape.raw;
+    probes.isPending = true;
+    probes.sentAtMs = nowMs;
+    this.#parts.send(probe);
+  }
+
+  /** Returns true if no node has responded for longer than a failover takes. */
+  isUnreachable(): boolean {
+    if (this.#isStopped) return true;
+    const nowMs = this.#now();
+    this.#update(nowMs);
+    return this.#isOutage(this.#unreachableSinceMs, nowMs);
+  }
+
+  /** Returns true if no node is known to serve the partition of `operation`, and that is due to an outage. */
+  isBlocked(operation: Operation): boolean {
+    const { partition } = operation;
+    if (partition < 0 || operation.link !== null || operation.isStale)
+      return this.#unreachableSinceMs !== NEVER && this.#isOutage(this.#unreachableSinceMs, this.#now());
+    const link = this.#parts.router.linkOf(partition);
+    const probes = this.#probes.get(link);
+    const isServed = probes?.served?.has(partition) === true;
+    if (isServed && !link?.isSilent) return false;
+    const nowMs = this.#now();
+    // A call that follows a new connection must not fail merely because a login or the first probe is in flight.
+    if (link?.state === 'dialling' && link.lastError === null && nowMs - this.#reconnectedAtMs < PROBE_MS) return false;
+    if (probes?.served === null && nowMs - probes.connectedAtMs < PROBE_MS) return false;
+    return this.#isOutage((this.#servedAtMs[partition] ?? NEVER) + HALF_PROBE_MS, nowMs);
+  }
+}
