@@ -1,9 +1,11 @@
 /** Provides an adapter with its client, which is either the application's or one that the adapter opens on first use. */
 import { describeValue } from '../base/option-table.ts';
 import type { Client } from '../client/client.ts';
-import { connect } from '../client/index.ts';
-import { parseEndpoints } from '../client/input/endpoints.ts';
+import { waitForFirstConnection } from '../client/first-connection.ts';
+import { systemClient, systemSettings } from '../client/index.ts';
+import { type ClientSettings, type ConnectionOptions, connectionKinds } from '../client/input/options.ts';
 import type { TextView } from '../client/recipes/text-view.ts';
+import { OUTAGE_MS } from '../client/requests/availability.ts';
 import { KeyvalError } from '../errors.ts';
 
 /**
@@ -21,25 +23,34 @@ export type ClusterUrl = string | { readonly href: string };
 /** @internal */
 export class Connection {
   readonly #adapter: string;
-  readonly #target: TextView | string;
-  #opened: Promise<Client> | null = null;
-  #isClosed = false;
+  /** The view of the application's client, or the settings of the adapter's own client. */
+  readonly #target: TextView | ClientSettings<string>;
+  #client: Client | null = null;
+  #opened: Promise<TextView> | null = null;
+  readonly #closer: AbortController = new AbortController();
 
-  /** @throws KeyvalError KV_USAGE unless `target` is a client or a valid URL. */
-  constructor(adapter: string, target: AnyClient | ClusterUrl) {
+  /**
+   * @param options The adapter's options. Those of `connect` among them apply to a client that is opened from a URL.
+   * @throws KeyvalError KV_USAGE unless `target` is a client or a valid URL, or if a client option is invalid.
+   */
+  constructor(adapter: string, target: AnyClient | ClusterUrl, options: ConnectionOptions) {
     this.#adapter = adapter;
+    const given = Object.entries(options).filter(([name, value]) => name in connectionKinds && value !== undefined);
     if (typeof target === 'string' || target instanceof URL) {
-      this.#target = String(target);
-      parseEndpoints(this.#target);
+      this.#target = systemSettings<string>(String(target), Object.fromEntries(given));
       return;
     }
-    // `instanceof` would reject a client from another copy of the package.
-    const view = (target as Partial<Client> | null | undefined)?.text;
-    if (typeof view?.atomic !== 'function') {
+    // `instanceof` would reject a client from another copy of the package, which may also be an older release.
+    const client = target as Partial<Client> | null | undefined;
+    if (typeof client?.text?.atomic !== 'function') {
       const expected = "a client from await connect() or a URL such as 'keyval://db1,db2,db3'";
       throw new KeyvalError('KV_USAGE', `${adapter} requires ${expected}, got ${describeValue(target)}`);
     }
-    this.#target = view;
+    if (given.length > 0) {
+      const text = `${adapter}: the option ${given[0]?.[0]} requires a URL instead of a client; pass it to connect()`;
+      throw new KeyvalError('KV_USAGE', text);
+    }
+    this.#target = client.adapterView?.() ?? client.text;
   }
 
   /**
@@ -47,19 +58,30 @@ export class Connection {
    * fails, they all reject, and the next call tries again.
    */
   async open(): Promise<TextView> {
-    if (typeof this.#target !== 'string') return this.#target;
-    if (this.#isClosed) throw new KeyvalError('KV_CLOSED', `${this.#adapter} was closed; create a new one`);
-    this.#opened ??= connect(this.#target).catch((error: unknown) => {
+    if (!('endpoints' in this.#target)) return this.#target;
+    this.#closer.signal.throwIfAborted();
+    this.#opened ??= this.#connect(this.#target).catch((error: unknown) => {
       this.#opened = null;
+      this.#closer.signal.throwIfAborted();
       throw error;
     });
-    return (await this.#opened).text;
+    return this.#opened;
+  }
+
+  /** A client that fails fast remains open if no node is reachable, so that only the first calls wait. */
+  async #connect(settings: ClientSettings<string>): Promise<TextView> {
+    const { adaptersFailFast, connectTimeoutMs, startOffline } = settings;
+    const client = systemClient(settings);
+    this.#client = client;
+    const view = client.adapterView();
+    const waitMs = adaptersFailFast ? Math.min(OUTAGE_MS, connectTimeoutMs) : connectTimeoutMs;
+    if (!startOffline) await waitForFirstConnection(client, waitMs, this.#closer.signal, adaptersFailFast);
+    return view;
   }
 
   /** Closes the client if this connection opened it. The application's client remains open. */
   async close(): Promise<void> {
-    this.#isClosed = true;
-    const client = await this.#opened?.catch(() => null);
-    await client?.close();
+    this.#closer.abort(new KeyvalError('KV_CLOSED', `${this.#adapter} was closed; create a new one`));
+    await this.#client?.close();
   }
 }

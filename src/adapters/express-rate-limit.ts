@@ -1,13 +1,15 @@
 /** The entry point `keyval/express-rate-limit`: a store of fixed-window counters for express-rate-limit. */
 import { OptionTable, text } from '../base/option-table.ts';
+import { type ConnectionOptions, connectionKinds } from '../client/input/options.ts';
 import { validateOptions } from '../client/input/request-options.ts';
+import { isOutage } from '../client/requests/outages.ts';
 import { KeyvalError } from '../errors.ts';
 import { KEEP_SUFFIX } from '../protocol/limits.ts';
 import { type AnyClient, type ClusterUrl, Connection } from './connection.ts';
 import { KeySpace, normalizePrefix } from './key-space.ts';
 
-/** The options of {@link KeyvalRateLimitStore}. */
-export interface KeyvalRateLimitStoreOptions {
+/** The options of {@link KeyvalRateLimitStore}. Beside a URL, they include the options of `connect`. */
+export interface KeyvalRateLimitStoreOptions extends ConnectionOptions {
   /**
    * The start of the store's keys. A slash is appended if it is missing. The default is `rate-limit/`. Limiters with the
    * same prefix share their counters.
@@ -24,7 +26,7 @@ export interface RateLimitHits {
 }
 
 const ADAPTER = 'KeyvalRateLimitStore';
-const table = new OptionTable<KeyvalRateLimitStoreOptions>(ADAPTER, { prefix: text });
+const table = new OptionTable<KeyvalRateLimitStoreOptions>(ADAPTER, { prefix: text, ...connectionKinds });
 
 /**
  * Counts the hits of one rate limiter across all processes. A window is the TTL of its counter, so it starts with the
@@ -49,7 +51,7 @@ export class KeyvalRateLimitStore {
    */
   constructor(target: AnyClient | ClusterUrl, options: KeyvalRateLimitStoreOptions = {}) {
     validateOptions(table, options);
-    this.#connection = new Connection(ADAPTER, target);
+    this.#connection = new Connection(ADAPTER, target, options);
     this.prefix = normalizePrefix(ADAPTER, options.prefix ?? 'rate-limit/');
     this.#keys = new KeySpace(this.prefix, KEEP_SUFFIX);
   }
@@ -81,14 +83,18 @@ export class KeyvalRateLimitStore {
     return { totalHits, resetTime: resetTimeOf(entry === null ? 0 : entry.ttlMs) };
   }
 
-  /** Takes back a hit. It does nothing if the counter is 0 or its window has ended. */
+  /**
+   * Takes back a hit. It does nothing if the counter is 0 or its window has ended. In an outage, it emits a process
+   * warning instead of rejecting, because early versions of express-rate-limit 8 do not handle that rejection.
+   */
   async decrement(key: string): Promise<void> {
-    const kv = await this.#connection.open();
     try {
+      const kv = await this.#connection.open();
       // A missing key counts as 0, so the minimum also prevents the creation of a counter.
       await kv.atomic([{ incr: this.#keys.keyOf(key), by: -1, min: 0 }]);
     } catch (error) {
-      if ((error as KeyvalError).code !== 'KV_CONFLICT') throw error;
+      if (isOutage(error)) process.emitWarning(error as KeyvalError);
+      else if ((error as KeyvalError).code !== 'KV_CONFLICT') throw error;
     }
   }
 

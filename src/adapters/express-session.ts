@@ -1,13 +1,14 @@
 /** The entry point `keyval/express-session`: a session store for express-session. */
 import { type SessionData, Store } from 'express-session';
 import { OptionTable, text } from '../base/option-table.ts';
+import { type ConnectionOptions, connectionKinds } from '../client/input/options.ts';
 import { validateOptions } from '../client/input/request-options.ts';
 import { KeyvalError } from '../errors.ts';
 import { type AnyClient, type ClusterUrl, Connection } from './connection.ts';
 import { KeySpace, normalizePrefix, putOrExpire } from './key-space.ts';
 
-/** The options of {@link KeyvalSessionStore}. */
-export interface KeyvalSessionStoreOptions {
+/** The options of {@link KeyvalSessionStore}. Beside a URL, they include the options of `connect`. */
+export interface KeyvalSessionStoreOptions extends ConnectionOptions {
   /** The start of the store's keys. A slash is appended if it is missing. The default is `session/`. */
   readonly prefix?: string;
   /** How long an unused session lasts if its cookie has no expiry, in milliseconds. The default is one day. */
@@ -21,6 +22,7 @@ const DEFAULT_TTL_MS = 86_400_000;
 const table = new OptionTable<KeyvalSessionStoreOptions>(ADAPTER, {
   prefix: text,
   ttlMs: { words: 'a number above 0', accepts: (value) => typeof value === 'number' && value > 0 },
+  ...connectionKinds,
 });
 
 /**
@@ -42,7 +44,7 @@ export class KeyvalSessionStore extends Store {
   constructor(target: AnyClient | ClusterUrl, options: KeyvalSessionStoreOptions = {}) {
     super();
     validateOptions(table, options);
-    this.#connection = new Connection(ADAPTER, target);
+    this.#connection = new Connection(ADAPTER, target, options);
     this.#keys = new KeySpace(normalizePrefix(ADAPTER, options.prefix ?? 'session/'));
     this.#ttlMs = options.ttlMs ?? DEFAULT_TTL_MS;
   }

@@ -1,14 +1,16 @@
 /** The entry point `keyval/keyv`: a storage adapter for Keyv 5 and 6. */
 import { EventEmitter } from 'node:events';
 import { describeValue, OptionTable, text } from '../base/option-table.ts';
+import { type ConnectionOptions, connectionKinds } from '../client/input/options.ts';
 import { validateOptions } from '../client/input/request-options.ts';
 import { awaitAllWrites } from '../client/requests/many-keys.ts';
+import { isOutage } from '../client/requests/outages.ts';
 import { KeyvalError } from '../errors.ts';
 import { type AnyClient, type ClusterUrl, Connection } from './connection.ts';
 import { escapeName, KeySpace, normalizePrefix, putOrExpire } from './key-space.ts';
 
-/** The options of {@link KeyvalStore}. */
-export interface KeyvalStoreOptions {
+/** The options of {@link KeyvalStore}. Beside a URL, they include the options of `connect`. */
+export interface KeyvalStoreOptions extends ConnectionOptions {
   /** The start of the store's keys. A slash is appended if it is missing. The default is `keyv/`. */
   readonly prefix?: string;
 }
@@ -17,7 +19,7 @@ export interface KeyvalStoreOptions {
 type KeyvResult = any;
 
 const ADAPTER = 'KeyvalStore';
-const table = new OptionTable<KeyvalStoreOptions>(ADAPTER, { prefix: text });
+const table = new OptionTable<KeyvalStoreOptions>(ADAPTER, { prefix: text, ...connectionKinds });
 
 /**
  * Stores the entries of one Keyv instance. Keyv 6 converts its expiry times to the TTLs that this class takes. It does so
@@ -44,7 +46,7 @@ export class KeyvalStore extends EventEmitter<Record<never, never>> {
   constructor(target: AnyClient | ClusterUrl, options: KeyvalStoreOptions = {}) {
     super();
     validateOptions(table, options);
-    this.#connection = new Connection(ADAPTER, target);
+    this.#connection = new Connection(ADAPTER, target, options);
     this.#prefix = normalizePrefix(ADAPTER, options.prefix ?? 'keyv/');
   }
 
@@ -59,15 +61,35 @@ export class KeyvalStore extends EventEmitter<Record<never, never>> {
     return new KeySpace(`${this.#prefix}${escapeName(this.namespace ?? '').replaceAll(':', '%3A')}:`);
   }
 
-  /** Returns the serialized entry, or undefined if there is none. */
-  async get(key: string): Promise<KeyvResult> {
+  async #read(key: string): Promise<string | undefined> {
     const stored = this.#keys.keyOf(key);
     return (await (await this.#connection.open()).get(stored)) ?? undefined;
   }
 
+  /**
+   * Reports a failed read to Keyv 5, which emits the errors of writes itself but leaves those of reads to the store.
+   * Returns false if no Keyv 5 is listening.
+   */
+  #reportToKeyv5(error: unknown): boolean {
+    const emitter = this as EventEmitter;
+    return !this.#isKeyv6 && emitter.listenerCount('error') > 0 && emitter.emit('error', error);
+  }
+
+  /** Returns the serialized entry, or undefined if there is none. */
+  async get(key: string): Promise<KeyvResult> {
+    return this.#read(key).catch((error: unknown) => {
+      this.#reportToKeyv5(error);
+      throw error;
+    });
+  }
+
   /** Returns the result of `get` for each key. */
   async getMany(keys: string[]): Promise<KeyvResult[]> {
-    return Promise.all(keys.map((key) => this.get(key)));
+    return Promise.all(keys.map((key) => this.#read(key))).catch((error: unknown) => {
+      // Keyv 5 turns a failed `get` into a miss, but expects the store to do that for `getMany`.
+      if (this.#reportToKeyv5(error) && isOutage(error)) return keys.map(() => undefined);
+      throw error;
+    });
   }
 
   /** Returns true if the entry exists. */

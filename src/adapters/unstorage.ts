@@ -1,6 +1,7 @@
 /** The entry point `keyval/unstorage`: a driver for unstorage. */
 import type { Driver, WatchCallback } from 'unstorage';
 import { anything, describeValue, OptionTable, text } from '../base/option-table.ts';
+import { type ConnectionOptions, connectionKinds } from '../client/input/options.ts';
 import { validateOptions } from '../client/input/request-options.ts';
 import type { Watch } from '../client/watch/watch.ts';
 import { KeyvalError } from '../errors.ts';
@@ -8,8 +9,8 @@ import { type AnyClient, type ClusterUrl, Connection } from './connection.ts';
 import { KeyChanges } from './key-changes.ts';
 import { KeySpace, normalizePrefix, putOrExpire } from './key-space.ts';
 
-/** The options of the driver. Exactly one of `client` and `url` is required. */
-export interface KeyvalDriverOptions {
+/** The options of the driver. Exactly one of `client` and `url` is required. Beside `url`, they include the options of `connect`. */
+export interface KeyvalDriverOptions extends ConnectionOptions {
   /** A client from `connect`, which the driver never closes. */
   readonly client?: AnyClient;
   /** The URL of a cluster, to which the driver connects on first use. */
@@ -29,6 +30,7 @@ const table = new OptionTable<KeyvalDriverOptions>(ADAPTER, {
   prefix: text,
   ttl: { words: 'a number of seconds, at least 0', accepts: (value) => typeof value === 'number' && value >= 0 },
   onError: { words: 'a function', accepts: (value) => typeof value === 'function' },
+  ...connectionKinds,
 });
 
 /**
@@ -46,7 +48,7 @@ export default function keyvalDriver(options: KeyvalDriverOptions): Driver {
   const target = options?.client ?? options?.url;
   if (target === undefined || (options.client !== undefined && options.url !== undefined))
     throw new KeyvalError('KV_USAGE', `${ADAPTER} requires exactly one of client and url, as in { client: kv }`);
-  const connection = new Connection(ADAPTER, target);
+  const connection = new Connection(ADAPTER, target, options);
   const keys = new KeySpace(normalizePrefix(ADAPTER, options.prefix ?? 'unstorage/'));
   const onError = options.onError ?? ((error: Error): void => process.emitWarning(error));
   const watches = new Set<Watch>();
