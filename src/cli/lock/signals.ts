@@ -2,7 +2,7 @@
  * Catches the signals that `keyval lock` receives. While keyval waits for the lock, a signal ends the wait. Afterwards
  * it is forwarded to the job. Ctrl-Z stops the job before keyval, because a stopped keyval cannot renew the lock.
  */
-import { systemTimers } from '../../io/process/clock.ts';
+import { systemClock, systemTimers } from '../../io/process/clock.ts';
 import { hasControllingTerminal } from '../../io/process/terminal.ts';
 import { signalsToHandle } from '../shared/parent-process.ts';
 import { signalExitCode } from '../shared/signal-exit-code.ts';
@@ -10,6 +10,13 @@ import { signalExitCode } from '../shared/signal-exit-code.ts';
 /** The signals that ask a job to exit. They start the --kill-after timer. */
 export const TERMINATING: readonly NodeJS.Signals[] = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT'];
 export const FORWARDED: readonly NodeJS.Signals[] = [...TERMINATING, 'SIGUSR1', 'SIGUSR2', 'SIGWINCH'];
+
+/**
+ * keyval misses a SIGCONT that arrives between its last poll for signals and its SIGSTOP. It therefore polls again if
+ * that interval has exceeded this time, for example because the process was preempted.
+ */
+const POLL_AGE_MS_MAX = 0.2;
+const POLLS_MAX = 100;
 
 export interface Recipient {
   forward(signal: NodeJS.Signals): void;
@@ -24,8 +31,18 @@ export class Catcher {
   interruption: NodeJS.Signals | null = null;
   readonly #waiting: AbortController = new AbortController();
   #recipient: Recipient | null = null;
+  readonly #stopProcess: () => void;
+  /** True if the last of the signals SIGTSTP and SIGCONT was SIGTSTP. */
   #isStopRequested = false;
+  #isStopping = false;
+  /** True if the job may have started or continued since it was last suspended. */
+  #mayJobRun = false;
   #hasReceivedSigint = false;
+
+  /** `stopProcess` stops keyval, and returns when keyval continues. */
+  constructor(stopProcess: () => void) {
+    this.#stopProcess = stopProcess;
+  }
 
   /** Aborts when a signal arrives before `forwardTo` is called. */
   get stopWaiting(): AbortSignal {
@@ -34,6 +51,7 @@ export class Catcher {
 
   forwardTo(recipient: Recipient): void {
     this.#recipient = recipient;
+    this.#mayJobRun = true;
     if (this.interruption !== null) recipient.forward(this.interruption);
   }
 
@@ -56,27 +74,54 @@ export class Catcher {
     return exitCode;
   }
 
+  /**
+   * Stops the job and then keyval, unless SIGCONT arrives first. Only one call at a time does this, because a second
+   * one would stop keyval again after it has been continued.
+   */
   async onStop(): Promise<void> {
-    if (this.#isStopRequested) return;
     this.#isStopRequested = true;
-    await this.#recipient?.suspend();
-    // SIGCONT may have arrived while the job was being stopped. Its handler runs in the next event-loop turn.
-    await new Promise<void>((resolve) => systemTimers.atTurnEnd(() => systemTimers.atTurnEnd(resolve)));
-    if (this.#isStopRequested) process.kill(process.pid, 'SIGSTOP');
+    this.#mayJobRun = true;
+    if (this.#isStopping) return;
+    this.#isStopping = true;
+    let polls = 0;
+    while (this.#isStopRequested) {
+      if (this.#mayJobRun) {
+        this.#mayJobRun = false;
+        await this.#recipient?.suspend();
+      }
+      // The handlers of signals that have arrived meanwhile run in the next event-loop turn.
+      await turnEnd();
+      const polledAtMs = systemClock.monotonicMs();
+      await turnEnd();
+      polls += 1;
+      const isFresh = systemClock.monotonicMs() - polledAtMs < POLL_AGE_MS_MAX || polls >= POLLS_MAX;
+      if (isFresh && !this.#mayJobRun) break;
+    }
+    this.#isStopping = false;
+    if (this.#isStopRequested) this.#stopProcess();
     else this.#recipient?.resume();
   }
 
   onContinue(): void {
     this.#isStopRequested = false;
-    this.#recipient?.resume();
+    if (!this.#isStopping) this.#recipient?.resume();
   }
+}
+
+function turnEnd(): Promise<void> {
+  return new Promise((resolve) => systemTimers.atTurnEnd(resolve));
 }
 
 /** Installs the handlers. The signals then no longer end the process, and SIGUSR1 no longer starts the debugger. */
 export function catchSignals(): Catcher {
-  const catcher = new Catcher();
+  const catcher = new Catcher(() => process.kill(process.pid, 'SIGSTOP'));
   for (const signal of signalsToHandle(FORWARDED)) process.on(signal, () => catcher.onSignal(signal));
-  process.on('SIGTSTP', () => void catcher.onStop());
+  process.on('SIGTSTP', () => {
+    // Before a process first signals itself, Node.js runs its exit hooks, which write the compile cache. SIGURG has no
+    // effect, and moves that delay out of the interval in which a SIGCONT would be missed.
+    process.kill(process.pid, 'SIGURG');
+    void catcher.onStop();
+  });
   process.on('SIGCONT', () => catcher.onContinue());
   return catcher;
 }

@@ -1,0 +1,51 @@
+/** How `keyval lock` handles sequences of SIGTSTP and SIGCONT. */
+import test from 'ava';
+import { Catcher } from '../../../src/cli/lock/signals.ts';
+
+function supervised(): { catcher: Catcher; events: string[] } {
+  const events: string[] = [];
+  const catcher = new Catcher(() => events.push('stop keyval'));
+  catcher.forwardTo({
+    forward: () => undefined,
+    suspend: async () => void events.push('suspend job'),
+    resume: () => void events.push('resume job'),
+  });
+  return { catcher, events };
+}
+
+test('SIGCONT during the handling of SIGTSTP leaves keyval and the job running', async (t) => {
+  const { catcher, events } = supervised();
+  const stopping = catcher.onStop();
+  catcher.onContinue();
+  await stopping;
+  t.deepEqual(events, ['suspend job', 'resume job']);
+});
+
+test('SIGTSTP, SIGCONT and SIGTSTP in quick succession stop keyval once, after the job', async (t) => {
+  const { catcher, events } = supervised();
+  const first = catcher.onStop();
+  catcher.onContinue();
+  await Promise.all([first, catcher.onStop()]);
+  catcher.onContinue();
+  t.deepEqual(events, ['suspend job', 'suspend job', 'stop keyval', 'resume job']);
+});
+
+test('SIGTSTP stops keyval again if the kernel has discarded the SIGCONT before it', async (t) => {
+  const { catcher, events } = supervised();
+  await catcher.onStop();
+  await catcher.onStop();
+  t.deepEqual(events, ['suspend job', 'stop keyval', 'suspend job', 'stop keyval']);
+});
+
+test('a job that starts during the handling of SIGTSTP is suspended before keyval stops', async (t) => {
+  const events: string[] = [];
+  const catcher = new Catcher(() => events.push('stop keyval'));
+  const stopping = catcher.onStop();
+  catcher.forwardTo({
+    forward: () => undefined,
+    suspend: async () => void events.push('suspend job'),
+    resume: () => undefined,
+  });
+  await stopping;
+  t.deepEqual(events, ['suspend job', 'stop keyval']);
+});
