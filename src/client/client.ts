@@ -663,7 +663,7 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
    * ```
    */
   get vine(): SharedVine<true> {
-    this.#vine ??= clientVine(this.#dispatcher, this.#settings, () => {
+    this.#vine ??= clientVine(this.core, () => {
       const settings = { ...this.#settings, codec: stringCodec };
       return new Client(settings, this.#ports, this.#flows).on('warning', (error) => this.#warn(error));
     });

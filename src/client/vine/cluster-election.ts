@@ -17,6 +17,7 @@ import type { ElectionListener, ElectionRules, OpenElection } from '../../gossip
 import { fromBase64, toBase64 } from '../../protocol/vine-codec.ts';
 import type { Client } from '../client.ts';
 import type { Lock } from '../locks/lock.ts';
+import { isOutage } from '../requests/outages.ts';
 import { type BallotBox, type Choice, nextBox, parseBox, withVote } from './ballot-box.ts';
 import { pause } from './pause.ts';
 
@@ -105,7 +106,9 @@ export class ClusterElection implements OpenElection {
   async #onStepError(error: KeyvalError): Promise<void> {
     const isTransient =
       error.retryable || error.outcome === 'unknown' || ['KV_FENCED', 'KV_NO_SESSION'].includes(error.code);
-    const hasTime = this.#leftMs + (this.#isDecided && this.#choice !== null ? KEPT_MS : 0) > 0;
+    // After an outage, the election's key still reveals the result for as long as it is retained.
+    const outlastsDeadline = isOutage(error) || (this.#isDecided && this.#choice !== null);
+    const hasTime = this.#leftMs + (outlastsDeadline ? KEPT_MS : 0) > 0;
     if (error.code === 'KV_LOCK_BUSY' || (isTransient && hasTime)) await this.#sleep(POLL_MS);
     else this.#finish(() => this.#listener.failed(error));
   }
@@ -116,6 +119,8 @@ export class ClusterElection implements OpenElection {
 
   async #step(): Promise<void> {
     const found = await this.#read();
+    // If the cluster has lost an undecided election in a restart, the voters start it again and repeat their votes.
+    if ((found?.box.round ?? 0) < this.#round && !this.#isDecided) this.#round = 0;
     if (this.#round === 0 && !isCurrent(found)) return this.#openNext(found);
     if (this.#round === 0) this.#enter(found as StoredElection);
     if (found?.box.round !== this.#round) return this.#conclude(this.#isDecided || found?.box.lastDone === this.#round);

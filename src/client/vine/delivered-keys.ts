@@ -12,7 +12,8 @@ export interface UnverifiedKey {
 }
 
 export class DeliveredKeys {
-  readonly #values: Map<string, WireStamp> = new Map();
+  /** The timestamps of the values delivered to the listener. A value from a map that was lost has none. */
+  readonly #values: Map<string, WireStamp | null> = new Map();
   /** The timestamps of the deletions delivered to the listener, oldest first. */
   readonly #deletions: Map<string, WireStamp> = new Map();
   /** The keys for which the current node has not yet shown a state at least as new as the one the listener received. */
@@ -24,8 +25,21 @@ export class DeliveredKeys {
   }
 
   markAllUnverified(): void {
-    this.#unverifiedValues = new Set(this.#values.keys());
+    this.#unverifiedValues = new Set([...this.#values.keys()].filter((key) => this.#values.get(key) !== null));
     this.#unverifiedDeletions = new Set(this.#deletions.keys());
+  }
+
+  /** Forgets the timestamps of the unverified keys, because the map that held those writes no longer exists. */
+  onMapLost(): void {
+    for (const key of this.#unverifiedValues) this.#values.set(key, null);
+    for (const key of this.#unverifiedDeletions) this.#deletions.delete(key);
+    this.#unverifiedValues.clear();
+    this.#unverifiedDeletions.clear();
+  }
+
+  /** True if a change of some key would be withheld from the listener unless it is newer than an earlier one. */
+  get isFiltering(): boolean {
+    return this.hasUnverified || this.#unverifiedDeletions.size > 0;
   }
 
   /**

@@ -33,6 +33,8 @@ export function changeWatch(key: string, changed: (change: WireChange) => void):
   const delivered = new DeliveredKeys();
   let last = { feed: '', cursor: 0, floor: 0 };
   let waitMs = 0;
+  /** The previous feed, until it is known whether the current node's map descends from that feed's map. */
+  let previousFeed = '';
   const take = (change: WireChange | undefined): void => {
     if (change !== undefined && delivered.take(change)) changed(change);
   };
@@ -40,14 +42,35 @@ export function changeWatch(key: string, changed: (change: WireChange) => void):
     const args: VineArguments = { feed: last.feed, cursor: last.cursor, waitMs };
     const { changes, hasMore, ...page } = await node.request<ChangePage>(VineCommand.changes, key, args, stop);
     if (page.feed !== last.feed || page.floor > Math.max(last.floor, last.cursor)) delivered.markAllUnverified();
+    if (page.feed !== last.feed) previousFeed ||= last.feed;
     last = page;
     changes.forEach(take);
     const unverified = delivered.nextUnverified(hasMore ? 0 : RECHECK_BATCH_SIZE);
     const answers = await Promise.all(unverified.map((unverifiedKey) => changeSince(node, delivered, unverifiedKey)));
     answers.forEach(take);
-    if (!delivered.hasUnverified) waitMs = VINE_WAIT_MS_MAX;
-    else waitMs = answers.some((change) => change !== undefined) ? 0 : POLL_MS;
+    const hasProgress = answers.some((change) => change !== undefined);
+    if (!delivered.isFiltering) previousFeed = '';
+    if (previousFeed !== '' && !hasMore && !hasProgress && (await isSynced(node))) {
+      if (!(await knowsMember(node, previousFeed))) {
+        // All nodes have restarted, and their clocks may be behind. List the changes again without a filter.
+        delivered.onMapLost();
+        last = { ...last, cursor: 0 };
+      }
+      previousFeed = '';
+    }
+    if (!delivered.hasUnverified && previousFeed === '') waitMs = VINE_WAIT_MS_MAX;
+    else waitMs = hasProgress ? 0 : POLL_MS;
   };
+}
+
+async function isSynced(node: VineNode): Promise<boolean> {
+  return (await node.request<{ isSynced: boolean }>(VineCommand.hello, '', {})).isSynced;
+}
+
+/** Returns true if the node knows the member that served a feed, as alive or dead. A feed's ID is that incarnation. */
+async function knowsMember(node: VineNode, feed: string): Promise<boolean> {
+  const { members } = await node.request<MembersReply>(VineCommand.members, '', {});
+  return members.some(({ incarnation }) => incarnation === feed);
 }
 
 /**

@@ -4,6 +4,7 @@
  * passed to them never throw and never run user code synchronously.
  */
 import type { Timers } from '../../base/ports.ts';
+import type { KeyvalError } from '../../errors.ts';
 import type { Change, MemberInfo, Quorum } from '../core/ports.ts';
 import type { Answer } from './types.ts';
 
@@ -85,4 +86,6 @@ export interface VineBackend<IsRemote extends boolean = boolean> {
   readonly timers: Pick<Timers, 'after' | 'atTurnEnd'>;
   /** Returns the wall-clock time in Unix milliseconds, for interpreting deadlines that users pass as dates. */
   unixMs(): number;
+  /** Reports that an outage has failed a write or an election while the vine had no `error` listener. */
+  warn?(error: KeyvalError): void;
 }

@@ -3,6 +3,7 @@
  * affects neither the gossip member nor the other listeners.
  */
 import { describeValue } from '../../base/option-table.ts';
+import type { Code, KeyvalError } from '../../errors.ts';
 import type { Unwatch, VineBackend } from './backend.ts';
 import { usage } from './call-options.ts';
 import { checkedKey } from './keys.ts';
@@ -10,6 +11,7 @@ import { Subscription } from './subscription.ts';
 import { decodeValue } from './values.ts';
 
 const EVENTS = ['data', 'member', 'quorum', 'expire', 'error'] as const;
+const OUTAGE_CODES: readonly Code[] = ['KV_UNREACHABLE', 'KV_NO_QUORUM', 'KV_DEADLINE', 'KV_AMBIGUOUS'];
 
 type EventName = (typeof EVENTS)[number];
 type Callback = (...values: unknown[]) => unknown;
@@ -88,6 +90,13 @@ export class Listeners {
   report(error: unknown, isKnown = false): void {
     if (this.#of('error').length > 0) void this.emit('error', error);
     else if (!isKnown) throwUncaught(error);
+  }
+
+  /** Like `report`, for a write or an election that failed in the background. An outage never ends the process. */
+  reportFailure(error: Error): void {
+    const isOutage = OUTAGE_CODES.includes((error as KeyvalError).code);
+    if (isOutage && this.#backend.warn && this.#of('error').length === 0) this.#backend.warn(error as KeyvalError);
+    else this.report(error);
   }
 
   /** Removes all listeners except those for `error`, which are still needed because pending writes may fail. */

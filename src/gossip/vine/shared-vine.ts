@@ -441,7 +441,9 @@ export class SharedVine<IsRemote extends boolean = boolean> implements AsyncDisp
     if (quorum !== undefined) return this.#quorumSet(key, encode, quorum);
     const sent = this.#map.set(checkedKey(key), encode());
     if (sent instanceof Promise) {
-      const write: Promise<unknown> = sent.catch((error) => this.report(error)).then(() => this.#writes.delete(write));
+      const write: Promise<unknown> = sent
+        .catch((error) => this.#listeners.reportFailure(error))
+        .then(() => this.#writes.delete(write));
       this.#writes.add(write);
     }
     return this;

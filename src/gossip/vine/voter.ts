@@ -41,7 +41,7 @@ export class Voter {
       },
       closed: () => void this.#close(topic),
       expired: () => void this.#close(topic, () => listeners.emit('expire', topic)),
-      failed: (error) => void this.#close(topic, () => listeners.report(error)),
+      failed: (error) => void this.#close(topic, () => listeners.reportFailure(error)),
     });
     this.#open.set(topic, { election, vote: null });
   }

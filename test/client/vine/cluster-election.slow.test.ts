@@ -138,15 +138,14 @@ scenario('V23: a slow voter overwrites no vote that was cast meanwhile', {}, asy
   t.deepEqual(poll.events, ['a: x']);
 });
 
-scenario('other rules, a foreign key and a cluster that is away are errors', {}, async (t, cluster) => {
+scenario('different rules and a key with another value are reported as errors', {}, async (t, cluster) => {
   await cluster.client.put('vine/elections/taken', 'null');
-  const polls = [{ expire: 2000 }, { total: 5 }, { topic: 'taken' }].map((options) => new Poll(cluster, options));
+  const polls = [{}, { total: 5 }, { topic: 'taken' }].map((options) => new Poll(cluster, options));
   for (const poll of polls) await poll.inTurn('a=x');
-  cluster.kill();
-  await cluster.sleep(10_000);
+  await cluster.sleep(1000);
   t.deepEqual(
     polls.flatMap(({ events }) => events),
-    ['a KV_UNREACHABLE', 'a KV_USAGE', 'a KV_USAGE'],
+    ['a KV_USAGE', 'a KV_USAGE'],
   );
 });
 
@@ -201,4 +200,24 @@ scenario('V24: a listener that closes its client loses no quorum of another topi
     await cluster.sleep(1100);
   }
   t.deepEqual(told.sort(), topics);
+});
+
+scenario('an election whose deadline passes in an outage expires afterwards', { nodes: 1 }, async (t, cluster) => {
+  const poll = new Poll(cluster, { expire: 2000 });
+  await poll.inTurn('a=x');
+  cluster.kill();
+  await cluster.sleep(30_000);
+  t.deepEqual(poll.events, []);
+  cluster.boot();
+  await cluster.until(() => poll.events.length > 0);
+  t.deepEqual(poll.events, ['a expired']);
+});
+
+scenario('voters repeat their votes if the cluster has lost an open election', {}, async (t, cluster) => {
+  const poll = new Poll(cluster, { expire: 60_000 });
+  await poll.inTurn('a=x');
+  await cluster.client.delete('vine/elections/mail');
+  await cluster.sleep(1000);
+  await poll.inTurn('b=x');
+  t.deepEqual(poll.events, ['b: x']);
 });

@@ -159,3 +159,21 @@ gossiping(
     t.deepEqual(heard, [1, 2]);
   },
 );
+
+gossiping('writes that fail in an outage cause one warning if there is no error listener', {}, async (t, cluster) => {
+  const { client } = cluster;
+  const warnings: string[] = [];
+  const values: unknown[] = [];
+  client.on('warning', ({ code }) => warnings.push(code));
+  client.vine.set('k', 1).on('data', 'k', (value) => values.push(value));
+  await cluster.sleep(500);
+  cluster.kill();
+  await cluster.sleep(100);
+  client.vine.set('k', 2).delete('other');
+  await cluster.sleep(20_000);
+  t.deepEqual(warnings, ['KV_UNREACHABLE']);
+  cluster.boot();
+  client.vine.set('k', 3);
+  await cluster.until(() => values.length > 1);
+  t.deepEqual(values, [1, 3]);
+});

@@ -38,3 +38,26 @@ test('a restarted member is announced again when its previous incarnation is fou
   }
   t.deepEqual(events, ['new alive', 'old dead', 'new alive']);
 });
+
+for (const isMapLost of [true, false]) {
+  const title = isMapLost
+    ? 'after a restart of all nodes, a listener receives a write although the clock has gone back'
+    : 'after a failover, a listener does not receive an older write from a node that knew the previous node';
+  test(title, async (t) => {
+    const values: unknown[] = [];
+    const step = changeWatch('k', ({ value }) => values.push(value));
+    const nodeWith = (feed: string, timeMs: number, known: string[]) =>
+      ({
+        async request(command: number, key: string, asked: { feed: string; cursor: number }) {
+          if (command !== VineCommand.changes)
+            return { isSynced: true, members: known.map((incarnation) => ({ incarnation })) };
+          const isCurrent = asked.feed === feed && asked.cursor === 1;
+          const changes = isCurrent ? [] : [{ key, value: feed, stamp: [timeMs, 0, 1, 1] }];
+          return { feed, cursor: 1, floor: 0, changes };
+        },
+      }) as unknown as VineNode;
+    const next = nodeWith('second', 1000, isMapLost ? ['second'] : ['first', 'second']);
+    for (const node of [nodeWith('first', 9000, ['first']), next, next, next]) await step(node, new AbortController());
+    t.deepEqual(values, isMapLost ? ['first', 'second'] : ['first']);
+  });
+}
