@@ -165,7 +165,7 @@ export const layers: readonly Layer[] = [
   },
   {
     files: 'client/',
-    may: ['client/', 'gossip/vine/shared-vine.ts', 'base/', 'protocol/', 'errors.ts'],
+    may: ['client/', 'gossip/vine/shared-vine.ts', 'gossip/vine/values.ts', 'base/', 'protocol/', 'errors.ts'],
     mayTypes: ['gossip/vine/backend.ts', 'gossip/core/ports.ts'],
     builtins: 'pure',
     packages: false,

@@ -3,6 +3,7 @@
  */
 import { KeyvalError } from '../../errors.ts';
 import type { ElectionRules } from '../../gossip/vine/backend.ts';
+import { canonicalChoice } from '../../gossip/vine/values.ts';
 
 const STATES = ['open', 'decided', 'done', 'expired'] as const;
 
@@ -38,8 +39,9 @@ export function nextBox({ min, total }: ElectionRules, previous: BallotBox | nul
 export function withVote(box: BallotBox, name: string, value: string): BallotBox | null {
   const voted = box.choices.flatMap(({ voters }) => voters);
   if (voted.includes(name) || voted.length >= box.total) return null;
-  const before = box.choices.find((choice) => choice.value === value);
-  const choice = { value, voters: [...(before?.voters ?? []), name] };
+  const canonical = canonicalChoice(value);
+  const before = box.choices.find((choice) => canonicalChoice(choice.value) === canonical);
+  const choice = { value: before?.value ?? value, voters: [...(before?.voters ?? []), name] };
   if (choice.voters.length >= box.min) return { ...box, state: 'decided', choices: [choice] };
   return { ...box, choices: [...box.choices.filter((other) => other !== before), choice] };
 }

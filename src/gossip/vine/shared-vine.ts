@@ -326,7 +326,7 @@ export class SharedVine<IsRemote extends boolean = boolean> implements AsyncDisp
    * Casts this vine's vote in an election that it has joined with `election`. A vote cannot be changed. A vote cast
    * after the election has ended is ignored.
    *
-   * @param value A string, Buffer, Uint8Array or JSON value of up to 4 KiB. Votes are compared by their encoded bytes.
+   * @param value A string, Buffer, Uint8Array or JSON value of up to 4 KiB. The order of properties is ignored.
    * @throws KeyvalError KV_USAGE if `election` was not called for the topic, the vine has voted for a different value,
    *   or the value has an unsupported type; KV_TOO_LARGE if the value is too large; KV_CLOSED if the vine has ended.
    * @example

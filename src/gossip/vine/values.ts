@@ -99,3 +99,18 @@ export function decodeValue(bytes: Uint8Array | null | undefined): unknown {
 export function isSameValue(one: Uint8Array | null, other: Uint8Array | null): boolean {
   return one === null || other === null ? one === other : Buffer.compare(one, other) === 0;
 }
+
+/** Returns a text that is equal for votes on the same value, whatever the order of its properties. */
+export function canonicalChoice(base64: string): string {
+  const { type, body } = splitValue(Buffer.from(base64, 'base64'));
+  try {
+    return type === 'json' ? `json ${JSON.stringify(JSON.parse(body.toString()), sortProperties)}` : base64;
+  } catch {
+    return base64; // Another member has written an invalid vote.
+  }
+}
+
+function sortProperties(_name: string, part: unknown): unknown {
+  if (typeof part !== 'object' || part === null || Array.isArray(part)) return part;
+  return Object.fromEntries(Object.entries(part).sort(([one], [other]) => (one < other ? -1 : 1)));
+}

@@ -20,7 +20,7 @@ class Poll {
     this.#options = { topic: 'mail', total: 3, expire: 20_000, ...options };
   }
 
-  vote(name: string, choice: string): SimClient {
+  vote(name: string, choice: unknown): SimClient {
     const voter = this.#cluster.sim.addClient({ name, leaseMs: LEASE_MS });
     voter.client.vine
       .on('quorum', async (_, value, { token }) => {
@@ -220,4 +220,12 @@ scenario('voters repeat their votes if the cluster has lost an open election', {
   await cluster.sleep(1000);
   await poll.inTurn('b=x');
   t.deepEqual(poll.events, ['b: x']);
+});
+
+scenario('votes for objects that differ only in the order of their properties agree', {}, async (t, cluster) => {
+  const poll = new Poll(cluster);
+  poll.vote('a', { id: 1, tag: 'x' });
+  poll.vote('b', { tag: 'x', id: 1 });
+  await cluster.sleep(1000);
+  t.deepEqual(poll.told[0]?.value, { id: 1, tag: 'x' });
 });

@@ -2,9 +2,10 @@
  * Stores and counts votes for elections without a cluster. Each voter writes its ballot to its own reserved key in the
  * gossiped map, one key per election, so ballots never conflict.
  */
+
 import type { Change } from '../../core/ports.ts';
 import { RESERVED_PREFIX } from '../keys.ts';
-import { decodeValue, encodeValue } from '../values.ts';
+import { canonicalChoice, decodeValue, encodeValue } from '../values.ts';
 
 const BALLOT_PREFIX = `${RESERVED_PREFIX}vote/`;
 
@@ -76,7 +77,10 @@ export function winningBallots(ballots: readonly Ballot[]): Ballot[] {
   const [first] = byName.values();
   if (first === undefined) return [];
   const counted = [...byName.values()].slice(0, first.total);
-  return [...Map.groupBy(counted, ({ choice }) => choice).values()].find(({ length }) => length >= first.min) ?? [];
+  // Older members count only identical votes. Such a quorum takes precedence, so that all nominate the same voter.
+  const quorumBy = (keyOf: (choice: string) => string): Ballot[] | undefined =>
+    [...Map.groupBy(counted, ({ choice }) => keyOf(choice)).values()].find(({ length }) => length >= first.min);
+  return quorumBy((choice) => choice) ?? quorumBy(canonicalChoice) ?? [];
 }
 
 export function byKey(one: Ballot, other: Ballot): number {

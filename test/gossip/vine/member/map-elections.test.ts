@@ -173,3 +173,13 @@ test.serial('a topic stays decided until it expires, is free afterwards, and lea
   await sim.run(90_000);
   t.deepEqual([a.gossip.size.keys, b.gossip.size.keys], [0, 0]);
 });
+
+test.serial('votes for objects that differ only in the order of their properties agree', async (t) => {
+  const sim = new Voters({ seed: 1 });
+  const [first, second, third] = (await sim.grow(3)) as Three;
+  sim.vote(first, { id: 1, tag: 'x' });
+  sim.vote(second, { tag: 'x', id: 1 });
+  sim.vote(third, { id: 2, tag: 'x' });
+  await sim.run(5000);
+  t.deepEqual(sim.values, [{ id: 1, tag: 'x' }]);
+});
