@@ -5,6 +5,7 @@
 
 import { basename } from 'node:path';
 import { MODE_NAMES } from '../../client/input/lock-options.ts';
+import type { Lock } from '../../client/locks/lock.ts';
 import { Permit } from '../../client/locks/permit.ts';
 import { DURATION_MS_MAX, requireName } from '../../client/recipes/names.ts';
 import { PeriodMarker } from '../../client/recipes/once-per.ts';
@@ -14,6 +15,7 @@ import { LEASE_MS_MAX, LEASE_MS_MIN, LOCK_DELAY_MS_MAX } from '../../protocol/li
 import { LABEL_BYTES_MAX, PERMITS_MAX } from '../../protocol/write.ts';
 import { Job } from '../lock/job.ts';
 import { type Catcher, catchSignals, FORWARDED, TERMINATING } from '../lock/signals.ts';
+import { waitAcrossOutages } from '../lock/wait.ts';
 import type { Command, Invocation } from '../shared/command.ts';
 import { valueOption } from '../shared/command-line.ts';
 import { openClient } from '../shared/connection.ts';
@@ -47,7 +49,7 @@ export const lock: Command = {
   options: {
     ...keyOptions,
     wait: valueOption(
-      'maximum time to wait for the lock: milliseconds, or 10s, 5m; 0 tries once. Time spent connecting or waiting for a failover is limited separately by --timeout',
+      'maximum time to wait for the lock: milliseconds, or 10s, 5m; 0 tries once. Connecting is limited separately by --timeout. A wait for a busy lock continues across outages of the cluster, unless --timeout is set',
       'no limit',
     ),
     lease: valueOption(
@@ -114,7 +116,7 @@ async function holdAndRun(
   signals: Catcher,
 ): Promise<number> {
   const leaseMs = values.durationMs('lease', LEASE_MS_MIN, LEASE_MS_MAX);
-  const waitMs = values.durationMs('wait', 0);
+  const waitMs = values.durationMs('wait', 0) ?? Number.POSITIVE_INFINITY;
   const mode = values.oneOf('mode', MODE_NAMES);
   const limit = values.wholeNumber('limit', 1, PERMITS_MAX);
   const periodMs = parsePeriodMs(values);
@@ -135,16 +137,18 @@ async function holdAndRun(
   const options = {
     signal: signals.stopWaiting,
     label,
-    ...(waitMs === undefined ? {} : { waitMs }),
     ...(delayMs === undefined ? {} : { delayMs }),
   };
   const marker = periodMs === undefined ? null : new PeriodMarker(client.text, operand, { periodMs }, startedUnixMs);
   const request = { signal: signals.stopWaiting };
   if (await marker?.isDone(request)) return skip(operand);
-  const held =
+  const acquire = (ms: number): Promise<Lock<Uint8Array> | Permit> =>
     limit === undefined
-      ? await client.lock(key, { ...options, fetch: false, ...(mode === undefined ? {} : { mode }) })
-      : await client.semaphore(key, limit).acquire(options);
+      ? client.lock(key, { ...options, waitMs: ms, fetch: false, ...(mode === undefined ? {} : { mode }) })
+      : client.semaphore(key, limit).acquire({ ...options, waitMs: ms });
+  const held = await (values.isGiven('timeout')
+    ? acquire(waitMs)
+    : waitAcrossOutages(acquire, waitMs, signals.stopWaiting));
   const heldFromMs = systemClock.monotonicMs();
   if (await marker?.isDone(request)) {
     await held.release();

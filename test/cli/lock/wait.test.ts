@@ -1,0 +1,34 @@
+import test from 'ava';
+import { waitAcrossOutages } from '../../../src/cli/lock/wait.ts';
+import { type Code, KeyvalError } from '../../../src/errors.ts';
+
+const { signal } = new AbortController();
+const FOREVER = Number.POSITIVE_INFINITY;
+
+/** Returns a lock request that fails with each of the codes in turn, and then succeeds. */
+function failing(...failures: Code[]): () => Promise<string> {
+  return async () => {
+    const code = failures.shift();
+    if (code !== undefined) throw new KeyvalError(code, 'a scripted failure');
+    return 'granted';
+  };
+}
+
+test('a wait for a busy lock continues across an outage', async (t) => {
+  const acquire = failing('KV_LOCK_BUSY', 'KV_AMBIGUOUS', 'KV_UNREACHABLE', 'KV_NO_QUORUM');
+  t.is(await waitAcrossOutages(acquire, FOREVER, signal), 'granted');
+});
+
+test('a cluster that is unavailable at the first attempt is reported', async (t) => {
+  await t.throwsAsync(waitAcrossOutages(failing('KV_NO_QUORUM'), FOREVER, signal), { code: 'KV_NO_QUORUM' });
+});
+
+test('an error that no outage explains ends the wait', async (t) => {
+  for (const code of ['KV_FORBIDDEN', 'KV_LOCK_BUSY', 'KV_LOCK_LOST', 'KV_ABORTED'] as const)
+    await t.throwsAsync(waitAcrossOutages(failing('KV_LOCK_BUSY', code), FOREVER, signal), { code });
+});
+
+test('an outage that outlasts the time limit is reported', async (t) => {
+  const acquire = failing('KV_LOCK_BUSY', ...Array.from({ length: 10 }, (): Code => 'KV_UNREACHABLE'));
+  await t.throwsAsync(waitAcrossOutages(acquire, 20, signal), { code: 'KV_UNREACHABLE' });
+});
