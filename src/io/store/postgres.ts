@@ -79,7 +79,8 @@ export class Postgres implements Database {
     let resolved: ConnectionSettings | undefined;
     // The settings are resolved only once. If the root certificate file disappears later, connections then fail instead
     // of silently skipping verification.
-    const settings = (): ConnectionSettings => (resolved ??= resolveSettings(url, process.env));
+    const settings = (): ConnectionSettings =>
+      (resolved ??= { ...resolveSettings(url, process.env), prefersWritable: !isReadOnly });
     this.#link = new PostgresLink(settings, limits);
     this.#heartbeatLink = new PostgresLink(settings, { ...limits, statementMs: limits.answerMs });
     this.#tables = new PostgresTables(isReadOnly, warn);

@@ -35,32 +35,43 @@ export async function connect(
   signal: AbortSignal,
 ): Promise<pg.Client> {
   const servers = settings.shufflesServers ? shuffled(settings.servers) : settings.servers;
-  const targets: Target[] = settings.target === 'prefer-standby' ? ['standby', 'any'] : [settings.target];
-  let failures: Failure[] = [];
+  const targets = targetsOf(settings);
+  const failures: Failure[] = [];
+  let candidates = servers;
   for (const target of targets) {
-    failures = [];
-    for (const server of servers) {
+    const loggedIn: Server[] = [];
+    for (const server of candidates) {
       for (const usesTls of server.isSocket ? [false] : settings.tls.attempts) {
         const attempt = new Attempt(settings, server, usesTls);
         try {
           return await attempt.run(target, settings.connectTimeoutMs ?? defaultTimeoutMs, signal);
         } catch (cause) {
           signal.throwIfAborted();
-          failures.push({ server, cause });
+          if (attempt.isLoggedIn && target !== targets.at(-1)) loggedIn.push(server);
+          else failures.push({ server, cause });
           if (!attempt.mayTryOtherTransport(cause)) break;
         }
       }
       const isRejected = failures.some(
         (failure) => failure.server === server && !['', CANNOT_CONNECT_NOW].includes(stateOf(failure.cause)),
       );
-      if (isRejected && !server.isDefaultSocket) throw summarize(settings, failures);
+      if (isRejected && !server.isDefaultSocket) break;
     }
+    // Only a server that is reachable but of the wrong kind can match the next target.
+    candidates = loggedIn;
   }
   throw summarize(settings, failures);
 }
 
+/** Returns the kinds of server to look for, in order of preference. */
+function targetsOf({ target, prefersWritable, servers }: ConnectionSettings): Target[] {
+  if (target === 'prefer-standby') return ['standby', 'any'];
+  return target === 'any' && prefersWritable && servers.length > 1 ? ['read-write', 'any'] : [target];
+}
+
 /** One attempt to connect to one PostgreSQL server, with or without TLS. */
 class Attempt {
+  isLoggedIn = false;
   readonly #settings: ConnectionSettings;
   readonly #server: Server;
   readonly #usesTls: boolean;
@@ -90,6 +101,7 @@ class Attempt {
       await client.connect();
       if (this.#owesProof) throw invalidSetting('the server did not complete the SCRAM authentication');
       this.#checkAuthMethod();
+      this.isLoggedIn = true;
       await checkTarget(client, target);
       return client;
     } catch (cause) {

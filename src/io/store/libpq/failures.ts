@@ -7,7 +7,7 @@ const READ_ONLY = '25006';
 export const PASSWORD_ADVICE = '; set the password in the URL, in PGPASSWORD or in ~/.pgpass';
 
 const ADVICE_BY_STATE: Readonly<Record<string, string>> = {
-  [READ_ONLY]: '; connect to the writable server, or list all servers with target_session_attrs=read-write',
+  [READ_ONLY]: '; connect to the writable server, or list all servers in the URL',
   '28P01': '; check the password in the URL, in PGPASSWORD or in ~/.pgpass',
   '3D000': '; create the database first',
   '3F000': '; create a schema of the search path first',

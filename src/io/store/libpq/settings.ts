@@ -62,6 +62,8 @@ export interface ConnectionSettings {
   readonly servers: readonly Server[];
   readonly shufflesServers: boolean;
   readonly target: Target;
+  /** If true, the target `any` means a writable server if there is one. A node sets this; psql has no such setting. */
+  readonly prefersWritable?: boolean;
   readonly user: string;
   readonly database: string;
   readonly password: string | undefined;

@@ -9,6 +9,8 @@ import { promisify } from 'node:util';
 import ava, { type ExecutionContext } from 'ava';
 import { connect } from '../../../../src/io/store/libpq/connect.ts';
 import { resolveSettings } from '../../../../src/io/store/libpq/settings.ts';
+import { defaultLimits } from '../../../../src/io/store/messages.ts';
+import { Postgres } from '../../../../src/io/store/postgres.ts';
 import { PostgresServer, queryPostgres } from '../../../../tools/postgres.ts';
 import { postgresProgram } from '../../../../tools/postgres-program.ts';
 import { needs } from '../../../helpers/needs.ts';
@@ -289,6 +291,19 @@ const WITHOUT_PSQL: readonly Case[] = [
 
 for (const one of WITHOUT_PSQL)
   test(`keyval alone: postgres://${one[0]}`, (t) => checkKeyval(t, one, environmentOf(t, one[2])));
+
+for (const [url, database] of [
+  ['app@{replica},{host}/main', 'main'],
+  ['app@{broken},{replica}/main', 'copy'],
+  ['plain_only@{replica},{host}/main?sslmode=disable&target_session_attrs=read-only', 'copy'],
+] as const)
+  test(`a node prefers a writable server, and connects to the database ${database} for postgres://${url}`, async (t) => {
+    const limits = { ...defaultLimits, answerMs: 30_000 };
+    const postgres = new Postgres(fill(`postgres://${url}`), limits, false, () => undefined);
+    t.teardown(() => postgres.close());
+    await postgres.begin('read');
+    t.deepEqual(await postgres.query('SELECT current_database()::text'), [[database]]);
+  });
 
 test("sslrootcert=system verifies the server with the system's trust store, in keyval backup too", async (t) => {
   const backUp = (host: string): Promise<unknown> => {
