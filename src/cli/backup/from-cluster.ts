@@ -13,7 +13,7 @@ import { KeyvalError } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
 import { ExportFlag } from '../../protocol/export-codec.ts';
 import { type ExportJob, ExportRun, type PageTarget } from '../bulk/export-run.ts';
-import { checkNoDataLoss, clusterStateOf } from './cluster-state.ts';
+import { clusterStateOf, DataLossWatch } from './cluster-state.ts';
 import { type BackupJob, beginBackup } from './job.ts';
 import type { BackupOutput } from './output.ts';
 
@@ -28,13 +28,14 @@ export async function backUpCluster(job: BackupJob & Omit<ExportJob, 'target'>):
   const { client, output, timeoutMs, retryForMs } = job;
   const limits = { timeoutMs, retryForMs, signal: job.interruption.signal };
   const cluster = await clusterStateOf(client, limits);
+  using lossWatch = new DataLossWatch(client, limits, cluster);
   const writer = await beginBackup(job, cluster.id, client.partitions);
   const pagesOf = (partition: number, options: ExportOptions): AsyncIterable<ExportedPage> =>
     cluster.clusterVersion >= RECOVERY_VERSION
       ? exportPartition(client.dispatcher, partition, options, deadlineOf, ExportFlag.packed)
       : packed(client.exportPartition(partition, options));
   if (!(await new ExportRun({ ...job, pagesOf, target: new BackupTarget(writer, output) }).run())) return false;
-  await checkNoDataLoss(client, limits, cluster, 'the backup was aborted because keys might be missing; run it again');
+  await lossWatch.check('the backup was aborted because keys might be missing; run it again');
   writer.finish();
   return true;
 }

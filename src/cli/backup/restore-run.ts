@@ -14,7 +14,7 @@ import type { BytesClient } from '../shared/connection.ts';
 import { quoted } from '../shared/key.ts';
 import { oneLine } from '../shared/output.ts';
 import { usage } from '../shared/values.ts';
-import { checkNoDataLoss, clusterStateOf } from './cluster-state.ts';
+import { clusterStateOf, DataLossWatch } from './cluster-state.ts';
 import type { Restorer } from './restorer.ts';
 import { type GuardOptions, RevisionGuard } from './revision-guard.ts';
 import type { RowExpiry } from './row-expiry.ts';
@@ -95,6 +95,7 @@ export async function restoreBackup(
 ): Promise<BackupContents> {
   const { source, expiry, figures } = job;
   const cluster = await clusterStateOf(client, limits);
+  using lossWatch = new DataLossWatch(client, limits, cluster);
   const guard = new RevisionGuard(client, cluster, { ...limits, acceptsLowerRevisions: job.acceptsLowerRevisions });
   const partition: BackupVisitor['partition'] = async (saved, head) => {
     // The rows in flight still need the age of their own partition.
@@ -122,7 +123,7 @@ export async function restoreBackup(
     await restorer.settle().catch(() => undefined);
     throw withRestoredCount(error, restorer.counts.restored);
   }
-  await checkNoDataLoss(client, limits, cluster, 'restored keys may be gone; run the restore again');
+  await lossWatch.check('restored keys may be gone; run the restore again');
   return contents;
 }
 
