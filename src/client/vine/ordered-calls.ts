@@ -28,6 +28,7 @@ export class OrderedCalls {
   readonly #choice: NodeChoice;
   readonly #ports: ClientPorts;
   readonly #timeoutMs: number;
+  readonly #isFailingFast: () => boolean;
   readonly #ending: AbortController = new AbortController();
   #queue: Call[] = [];
   #isRunning = false;
@@ -37,13 +38,17 @@ export class OrderedCalls {
    */
   #answeredAtMs: number = Number.NEGATIVE_INFINITY;
 
-  constructor(choice: NodeChoice, ports: ClientPorts, timeoutMs: number) {
+  /** While `isFailingFast` returns true, calls fail instead of waiting up to `timeoutMs` for a node. */
+  constructor(choice: NodeChoice, ports: ClientPorts, timeoutMs: number, isFailingFast: () => boolean) {
     this.#choice = choice;
     this.#ports = ports;
     this.#timeoutMs = timeoutMs;
+    this.#isFailingFast = isFailingFast;
   }
 
   call<T>(command: number, key = '', args: VineArguments = {}): Promise<T> {
+    if (this.#isFailingFast())
+      return Promise.reject(new KeyvalError('KV_UNREACHABLE', 'no node is available to serve kv.vine'));
     const calledAtMs = this.#ports.clock.monotonicMs();
     return new Promise<unknown>((resolve, reject) =>
       this.#add({ command, key, args, calledAtMs, resolve, reject, isInDoubt: false }),
@@ -122,7 +127,7 @@ export class OrderedCalls {
   /** Returns true if the call should be retried after `error`. Otherwise rejects the call and returns false. */
   #keepOrReject(call: Call, error: KeyvalError): boolean {
     const waitedMs = this.#ports.clock.monotonicMs() - Math.max(call.calledAtMs, this.#answeredAtMs);
-    if (isNodeLost(error) && waitedMs < this.#timeoutMs) return true;
+    if (isNodeLost(error) && waitedMs < this.#timeoutMs && !this.#isFailingFast()) return true;
     fail(call, isNodeLost(error) ? new KeyvalError('KV_UNREACHABLE', error.message) : error);
     return false;
   }

@@ -34,7 +34,9 @@ export class RemoteMap implements MapBackend<true> {
   constructor(dispatcher: Dispatcher, endpoints: readonly string[], timeoutMs: number) {
     this.#timers = dispatcher.ports.timers;
     this.#choice = new NodeChoice(dispatcher, endpoints);
-    this.#calls = new OrderedCalls(this.#choice, dispatcher.ports, timeoutMs);
+    const isFailingFast = (): boolean =>
+      dispatcher.closed || (dispatcher.failsFast && dispatcher.availability.isUnreachable());
+    this.#calls = new OrderedCalls(this.#choice, dispatcher.ports, timeoutMs, isFailingFast);
   }
 
   async get(key: string, args: VineArguments = {}): Promise<Change | undefined> {

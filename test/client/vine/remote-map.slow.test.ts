@@ -177,3 +177,16 @@ gossiping('writes that fail in an outage cause one warning if there is no error 
   await cluster.until(() => values.length > 1);
   t.deepEqual(values, [1, 3]);
 });
+
+gossiping('with failFast, calls fail immediately in an outage and work again after it', {}, async (t, cluster) => {
+  const { client, process } = cluster.sim.addClient({ failFast: true });
+  await client.vine.ready();
+  cluster.kill();
+  await cluster.sleep(3000);
+  const calledAtMs = process.clock.monotonicMs();
+  await t.throwsAsync(client.vine.get('k'), { code: 'KV_UNREACHABLE' });
+  t.is(process.clock.monotonicMs(), calledAtMs);
+  cluster.boot();
+  await cluster.until(() => client.connected);
+  t.is(await client.vine.set('k', 1).get('k'), 1);
+});
