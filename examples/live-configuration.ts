@@ -53,7 +53,8 @@ async function follow(kv: Client): Promise<void> {
 }
 
 const [command, ...assignments] = process.argv.slice(2);
-const kv = await connect();
+// A follower that starts during an outage waits for the cluster.
+const kv = await connect({ startOffline: command === 'follow' });
 try {
   if (command === 'follow') await follow(kv);
   else if (command === 'set') await set(kv, assignments);

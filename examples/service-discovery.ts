@@ -71,7 +71,8 @@ const stop = new AbortController();
 for (const signal of ['SIGTERM', 'SIGINT']) process.once(signal, () => stop.abort());
 
 const [command, name] = process.argv.slice(2);
-const kv = await connect();
+// A program that starts during an outage waits for the cluster.
+const kv = await connect({ startOffline: true });
 try {
   if (command === 'serve' && name) await serve(kv, name, stop.signal);
   else if (command === 'call') await call(kv, stop.signal);

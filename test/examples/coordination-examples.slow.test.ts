@@ -1,6 +1,8 @@
 /** Runs examples/live-configuration.ts and examples/service-discovery.ts as processes, each test with its own node. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { createServer } from 'node:net';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import test, { type ExecutionContext } from 'ava';
 import { type Client, type RunningNode, startNode } from '../../src/index.ts';
@@ -139,4 +141,27 @@ test('both examples keep running while the node is down, and recover when it res
   const restarted = await start(t, port);
   await Promise.all([follower.prints(/using 1 to 10/), follower.prints(/up to date/), ada.prints(/registered again/)]);
   t.regex((await restarted.kv.get(ADA)) ?? '', /^http:/);
+});
+
+test('both examples can start while the node is down, and can be stopped while they wait', async (t) => {
+  const port = await reservePort();
+  // This listener rejects every connection, and shows when the first program has started.
+  let attempts = 0;
+  const closed = createServer((socket) => {
+    attempts += 1;
+    socket.destroy();
+  }).listen(port, '127.0.0.1');
+  t.teardown(() => void closed.close());
+  const bob = run(t, port, DISCOVERY, 'serve', 'bob');
+  await until(() => attempts > 0);
+  bob.kill('SIGTERM');
+  t.is(await bob.ended, 0, bob.output);
+
+  const follower = run(t, port, CONFIGURATION, 'follow');
+  const [ada, caller] = [run(t, port, DISCOVERY, 'serve', 'ada'), run(t, port, DISCOVERY, 'call')];
+  // The outage is longer than the default timeouts and than the registration's waitMs.
+  await sleep(10_000);
+  closed.close();
+  await start(t, port);
+  await Promise.all([follower.prints(/using 1 to 10/), ada.prints(/^registered/m), caller.prints(/hello from ada/)]);
 });
