@@ -3,8 +3,10 @@
  * tolerated as long as one replica of each partition is up at all times; otherwise the partition may have been reset to
  * empty during the operation.
  */
+import type { TimerHandle } from '../../base/ports.ts';
 import type { ClusterAdmin } from '../../client/admin/cluster-admin.ts';
 import { KeyvalError } from '../../errors.ts';
+import { systemTimers } from '../../io/process/clock.ts';
 import type { MemberFacts, PartitionFacts } from '../../protocol/cluster-facts.ts';
 import { Attempts, type LoaderOptions } from '../bulk/attempts.ts';
 import type { BytesClient } from '../shared/connection.ts';
@@ -51,7 +53,7 @@ async function newestState(admin: ClusterAdmin): Promise<ClusterState> {
 export class DataLossWatch implements Disposable {
   readonly #client: BytesClient;
   readonly #options: LoaderOptions;
-  readonly #timer: NodeJS.Timeout;
+  #timer: TimerHandle;
   /** The latest state up to which every partition is known to have retained its data. */
   #intact: ClusterState;
   #isRefreshing = false;
@@ -60,7 +62,14 @@ export class DataLossWatch implements Disposable {
     this.#client = client;
     this.#options = options;
     this.#intact = initial;
-    this.#timer = setInterval(() => void this.refresh(), REFRESH_MS).unref();
+    this.#timer = this.#scheduleRefresh();
+  }
+
+  #scheduleRefresh(): TimerHandle {
+    return systemTimers.after(REFRESH_MS, () => {
+      this.#timer = this.#scheduleRefresh();
+      void this.refresh();
+    });
   }
 
   /** Rereads the cluster's state. It leaves errors and data loss for `check` to report, and never throws. */
@@ -85,7 +94,7 @@ export class DataLossWatch implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    clearInterval(this.#timer);
+    this.#timer.cancel();
   }
 }
 
