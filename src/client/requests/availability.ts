@@ -193,7 +193,7 @@ export class Availability {
   /** Returns true if no node is known to serve the partition of `operation`, and that is due to an outage. */
   isBlocked(operation: Operation): boolean {
     const { partition } = operation;
-    if (partition < 0 || operation.link !== null || operation.isStale)
+    if (partition < 0 || !this.#parts.router.known || operation.link !== null || operation.isStale)
       return this.#unreachableSinceMs !== NEVER && this.#isOutage(this.#unreachableSinceMs, this.#now());
     const link = this.#parts.router.linkOf(partition);
     const probes = this.#probes.get(link);

@@ -28,6 +28,9 @@ test('defaults', (t) => {
     isNamed: false,
     isLeaseFlexible: true,
     traceCalls: false,
+    startOffline: false,
+    failFast: false,
+    adaptersFailFast: true,
     releaseOnExit: 'exit',
   });
 });
@@ -42,6 +45,8 @@ test('what is given is taken', (t) => {
     cluster: 'other',
     name: 'me',
     traceCalls: true,
+    startOffline: true,
+    failFast: true,
     releaseOnExit: false,
     secret: 'ü',
   };
@@ -49,6 +54,7 @@ test('what is given is taken', (t) => {
   t.deepEqual(taken, {
     ...given,
     isNamed: true,
+    adaptersFailFast: true,
     directRouting: true,
     isLeaseFlexible: false,
     isHangBudgetDefault: false,
