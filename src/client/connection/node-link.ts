@@ -31,7 +31,7 @@ import {
 import { Pending, PUSH_MESSAGE_ID } from './pending.ts';
 import { isReplyTo } from './reply-check.ts';
 import { type FailedRoute, RouteSearch, type SearchPlan } from './route-search.ts';
-import { isUploading, SilenceWatch } from './silence-watch.ts';
+import { isUploading, SILENCE_MS, SilenceWatch } from './silence-watch.ts';
 
 export type { ClientPorts, LinkOptions } from './link-options.ts';
 
@@ -73,7 +73,7 @@ export class NodeLink implements ConnectionReader {
   /** The timer that starts the next round of connection attempts. */
   #timer: TimerHandle | null = null;
   #isPaused = false;
-  /** The monotonic time at which the last PING was sent because of silence. */
+  /** The monotonic time of the first PING in the latest period of silence. */
   #probedAtMs = 0;
 
   constructor(endpoint: string, ports: ClientPorts, options: LinkOptions, owner: LinkOwner) {
@@ -248,6 +248,11 @@ export class NodeLink implements ConnectionReader {
     return this.#probedAtMs > this.lastReceivedAtMs;
   }
 
+  /** The time since which a silent node should have sent something. Until shortly before the PING, it was merely idle. */
+  get silentSinceMs(): number {
+    return Math.max(this.lastReceivedAtMs, this.#probedAtMs - SILENCE_MS);
+  }
+
   /** True while a healthy node may seem silent, because reading is paused or a PING is queued behind an upload. */
   get mayBeSilent(): boolean {
     return this.#isPaused || isUploading(this.pending);
@@ -262,7 +267,7 @@ export class NodeLink implements ConnectionReader {
     if (!this.up || this.#isPaused) return;
     const step = this.#silence.nextStep(nowMs, this.lastReceivedAtMs);
     if (step === 'probe') {
-      this.#probedAtMs = nowMs;
+      if (!this.isSilent) this.#probedAtMs = nowMs;
       this.frames.begin(PING, PUSH_MESSAGE_ID);
       this.frames.end();
     } else if (step === 'replace') {

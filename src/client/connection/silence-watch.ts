@@ -9,7 +9,7 @@
 import { STGE } from '../../protocol/opcode.ts';
 import type { Pending } from './pending.ts';
 
-const SILENCE_MS = 1000;
+export const SILENCE_MS = 1000;
 const PING_TIMEOUT_MS_MAX = 30_000;
 /** The PING timeout returns to its initial value after this long without a connection being replaced. */
 const TIMEOUT_RESET_MS = 60_000;

@@ -15,10 +15,11 @@
 
 import type { TimerHandle } from '../../base/ports.ts';
 import { CLOS, KEEP, PING } from '../../protocol/opcode.ts';
+import type { Kept } from '../connection/keep-codec.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import { NO_PARTITION, requestBody } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
-import { CHECKS_PER_LEASE, type Kept, sendSessionRequest } from './keep.ts';
+import { CHECKS_PER_LEASE, sendSessionRequest } from './keep.ts';
 
 /** The client reconnects to a node that has pending requests and has been silent for one lease plus this time. */
 const SILENCE_MS = 5000;

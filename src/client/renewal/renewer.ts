@@ -4,9 +4,10 @@
  * thread is responsive, it keeps its connections open but sends no renewals.
  */
 import { KEEP } from '../../protocol/opcode.ts';
+import type { Kept } from '../connection/keep-codec.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
-import { CHECKS_PER_LEASE, type Kept, sendSessionRequest } from './keep.ts';
+import { CHECKS_PER_LEASE, sendSessionRequest } from './keep.ts';
 import type { LeaseBoard } from './lease-board.ts';
 import type { Pulse } from './pulse.ts';
 

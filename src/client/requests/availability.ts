@@ -5,14 +5,15 @@
  * The client probes each primary with the renewal of a session that does not exist. The reply lists the partitions that
  * the node does not serve, for example while it loads them, has too few replicas or stops.
  */
+import { largestOf } from '../../base/arrays.ts';
 import type { TimerHandle } from '../../base/ports.ts';
 import type { KeyvalError } from '../../errors.ts';
 import { KEEP } from '../../protocol/opcode.ts';
+import { keepBody, keptIn } from '../connection/keep-codec.ts';
 import type { LinkSet } from '../connection/link-set.ts';
 import type { ClientPorts, NodeLink } from '../connection/node-link.ts';
 import { Shape } from '../connection/reply-decoders.ts';
 import type { Router } from '../connection/router.ts';
-import { keepBody, keptIn } from '../renewal/keep.ts';
 import { Operation } from './operation.ts';
 import type { Session } from './session.ts';
 
@@ -122,13 +123,13 @@ export class Availability {
     if (this.#timer !== null) this.#updatePartitions(nowMs);
     const connected = [...links].filter(({ up }) => up);
     const isAnyResponsive = connected.some((link) => !link.isSilent || link.mayBeSilent);
-    const lastReceivedMs = connected.length === 0 ? nowMs : Math.max(...connected.map((one) => one.lastReceivedAtMs));
+    const silentSinceMs = connected.length === 0 ? nowMs : largestOf(connected.map((link) => link.silentSinceMs));
     if (isAnyResponsive && this.#timer !== null && this.#isOutage(this.#unreachableSinceMs, nowMs)) {
       // The other nodes are probably back too.
       this.#reconnectedAtMs = nowMs;
       for (const link of links) link.redial();
     }
-    this.#unreachableSinceMs = isAnyResponsive ? NEVER : Math.min(this.#unreachableSinceMs, lastReceivedMs);
+    this.#unreachableSinceMs = isAnyResponsive ? NEVER : Math.min(this.#unreachableSinceMs, silentSinceMs);
     this.#setConnected(connected.length > 0 && !this.#isOutage(this.#unreachableSinceMs, nowMs));
   }
 

@@ -266,3 +266,12 @@ scenario('R28: a call succeeds as soon as a client that started offline emits co
   await once(kv.client, 'connected');
   await kv.client.put('key', 'value');
 });
+
+scenario('a client that has been idle for long is still connected when its state is first used', {}, async (t, c) => {
+  const kv = c.sim.addClient().client;
+  await kv.get('key');
+  await c.sleep(60_000);
+  kv.on('disconnected', () => t.fail());
+  await c.sleep(5000);
+  t.true(kv.connected);
+});
