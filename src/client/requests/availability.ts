@@ -7,7 +7,6 @@
  */
 import { largestOf } from '../../base/arrays.ts';
 import type { TimerHandle } from '../../base/ports.ts';
-import type { KeyvalError } from '../../errors.ts';
 import { KEEP } from '../../protocol/opcode.ts';
 import { keepBody, keptIn } from '../connection/keep-codec.ts';
 import type { LinkSet } from '../connection/link-set.ts';
@@ -171,8 +170,8 @@ export class Availability {
       const { elsewhere } = keptIn(body as Uint8Array);
       settle((partition) => !elsewhere.has(partition));
     };
-    // A node that rejects the probe as invalid or forbidden has still responded, so requests are sent to it.
-    const onError = (error: KeyvalError): void => settle(() => link.up && !error.retryable);
+    // A node that does not know the cluster's partitions yet rejects the probe.
+    const onError = (): void => settle(() => false);
     const probe = new Operation(KEEP, '', null, NEVER, onReply, onError);
     const { id } = this.#parts.session;
     probe.body = keepBody(id.with(-1, ~(id.at(-1) as number)), partitions);

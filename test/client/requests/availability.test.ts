@@ -275,3 +275,17 @@ scenario('a client that has been idle for long is still connected when its state
   await c.sleep(5000);
   t.true(kv.connected);
 });
+
+scenario('R28: a node that has not joined a cluster yet does not end the outage', {}, async (t, c) => {
+  const kv = c.sim.addClient({ failFast: true }).client;
+  await kv.put('key', 'value');
+  const { primary } = c;
+  c.kill();
+  c.sim.replaceDisk(primary);
+  c.boot([primary]);
+  await c.sleep(4000);
+  t.true(kv.connected);
+  const { code, ms } = await timed(c, () => kv.get('key'));
+  t.regex(code, UNAVAILABLE);
+  t.true(ms < 10, `${ms} ms`);
+});
