@@ -24,7 +24,7 @@ test('every lock example in the manual has one row in support/lock-examples.ts',
 test('the only files in examples/ that take a lock are those that have their own tests', (t) => {
   t.deepEqual(
     exampleFiles().filter((file) => TAKES_LOCK.test(readText(file))),
-    ['examples/fenced-rows.ts', 'examples/service-discovery.ts'],
+    ['examples/fenced-rows.ts', 'examples/service-discovery.ts', 'examples/service/service.ts'],
   );
 });
 

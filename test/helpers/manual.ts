@@ -1,5 +1,5 @@
 /** Reads the README, the pages of docs/ and the files of examples/. */
-import { existsSync, globSync, readFileSync } from 'node:fs';
+import { existsSync, globSync, readFileSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
@@ -16,7 +16,9 @@ export function manualPages(): string[] {
 }
 
 export function exampleFiles(): string[] {
-  return globSync('examples/*', { cwd: ROOT }).sort();
+  return globSync('examples/**', { cwd: ROOT })
+    .filter((path) => statSync(join(ROOT, path)).isFile())
+    .sort();
 }
 
 /** Reads a file of the checkout. */

@@ -29,7 +29,7 @@ type Edit = readonly [pattern: string | RegExp, replacement: string];
 const TEMP_PATHS = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'];
 
 /** Resolves when nginx listens. It is stopped when the test ends. */
-export async function startNginx(t: ExecutionContext, options: NginxOptions): Promise<Nginx> {
+export async function startNginx(t: Pick<ExecutionContext, 'teardown'>, options: NginxOptions): Promise<Nginx> {
   const folder = mkdtempSync(join(tmpdir(), 'keyval-nginx-'));
   chmodSync(folder, 0o755);
   const address = `127.0.0.1:${await reservePort()}`;

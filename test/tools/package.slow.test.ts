@@ -17,7 +17,7 @@ test.before('build and list', async () => {
 
 test('holds the build, the launchers and the papers, nothing else', (t) => {
   const allowed =
-    /^(?:\.dist\/.+\.js|\.dist\/types\/[\w-]+\.d\.c?ts|src\/(?:cli\/bin|entry)\/[\w-]+\.js|(?:README|CHANGELOG|CONTRIBUTING|src\/ARCHITECTURE|docs\/.+)\.md|docs\/dashboard\.png|examples\/[\w.-]+|LICENSE|package\.json)$/;
+    /^(?:\.dist\/.+\.js|\.dist\/types\/[\w-]+\.d\.c?ts|src\/(?:cli\/bin|entry)\/[\w-]+\.js|(?:README|CHANGELOG|CONTRIBUTING|src\/ARCHITECTURE|docs\/.+)\.md|docs\/dashboard\.png|examples\/(?:service\/)?[\w.-]+|LICENSE|package\.json)$/;
   t.deepEqual(
     files.filter((file) => !allowed.test(file)),
     [],

@@ -4,7 +4,8 @@
  *
  * Suggested reading order: scene.ts, faults.ts, injector.ts, relay.ts, generation.ts, report.ts. For the lock scenario,
  * continue in locks/ with loop.ts, claim.ts, journal.ts, harms.ts and witness.ts. For the bank scenario, start
- * with bank/audit.ts, and for the recipes scenario with recipes/judge.ts.
+ * with bank/audit.ts, for the recipes scenario with recipes/judge.ts, and for the service scenario with
+ * service/site.ts.
  *
  * Exit codes: 0 if all checks passed; 1 if a check failed or a cluster did not start; 2 for invalid options.
  */
@@ -15,13 +16,14 @@ import { Certificates } from '../certificates.ts';
 import { runTool } from '../options.ts';
 import { BALANCER_VARIABLE } from './client.ts';
 import { BALANCER_HOST, hostsOf } from './hosts.ts';
-import { type ChaosOptions, chaosTool, type ScenarioName } from './options.ts';
+import { type ChaosOptions, chaosTool, type ScenarioName, selectScenarios } from './options.ts';
 import type { Outcome } from './report.ts';
 import { runBank } from './scenarios/bank.ts';
 import { runFaults } from './scenarios/faults.ts';
 import { runLocks } from './scenarios/locks.ts';
 import { runPlannedStop } from './scenarios/planned-stop.ts';
 import { runRecipes } from './scenarios/recipes.ts';
+import { runService } from './scenarios/service.ts';
 import { runStaleReads } from './scenarios/stale-reads.ts';
 import { runTotalLoss } from './scenarios/total-loss.ts';
 import type { Course } from './scene.ts';
@@ -32,6 +34,7 @@ const scenarios: Readonly<Record<ScenarioName, (course: Course) => Promise<Outco
   locks: runLocks,
   'planned-stop': runPlannedStop,
   recipes: runRecipes,
+  service: runService,
   'stale-reads': runStaleReads,
   'total-loss': runTotalLoss,
 };
@@ -63,7 +66,8 @@ function certificatesFor({ nodes, port, losses }: ChaosOptions): Certificates {
   ]);
 }
 
-await runTool(chaosTool, async (options) => {
+await runTool(chaosTool, async (options, operands) => {
+  const selected = selectScenarios(options, operands);
   const stop = new AbortController();
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.once(signal, () => stop.abort());
   console.log(
@@ -74,7 +78,7 @@ await runTool(chaosTool, async (options) => {
   Object.assign(process.env, certificates?.variables);
   if (options.balancer) process.env[BALANCER_VARIABLE] = `${BALANCER_HOST}:${options.port}`;
   let failed = false;
-  for (const name of options.scenario) {
+  for (const name of selected) {
     if (!stop.signal.aborted) failed = !(await passes(name, options, stop.signal)) || failed;
   }
   return failed ? 1 : 0;

@@ -1,7 +1,8 @@
 /** Defines the command-line options of `npm run chaos`. */
-import { flag, oneOf, seed, someOf, type Tool, text, whole } from '../options.ts';
+import { flag, oneOf, seed, someOf, type Tool, text, usage, whole } from '../options.ts';
 import { STORE_KINDS, type StoreSetup } from '../upgrade/store-setups.ts';
 import type { FaultCounts } from './faults.ts';
+import { FAULTS, type PlanOptions } from './service/plan.ts';
 
 export const scenarioNames = [
   'bank',
@@ -9,12 +10,13 @@ export const scenarioNames = [
   'locks',
   'planned-stop',
   'recipes',
+  'service',
   'stale-reads',
   'total-loss',
 ] as const;
 export type ScenarioName = (typeof scenarioNames)[number];
 
-export interface ChaosOptions extends FaultCounts {
+export interface ChaosOptions extends FaultCounts, PlanOptions {
   readonly scenario: readonly ScenarioName[];
   readonly nodes: number;
   readonly losses: number;
@@ -44,6 +46,7 @@ Scenarios:
   locks          also kills, pauses (for up to ten leases) and disconnects lock holders
   planned-stop   sends SIGTERM to each node in turn; clients must see no errors
   recipes        checks semaphores, elections, barriers, latches and channels under the faults of locks
+  service        runs examples/service/ through outages, directly and behind nginx; needs PostgreSQL and nginx
   stale-reads    resumes a paused primary after a failover; it must not serve stale data
   total-loss     kills all nodes at the same time and restarts them
 
@@ -53,9 +56,10 @@ Exit codes: 0 all checks passed; 1 a check failed; 2 invalid options.`;
 export const chaosTool: Tool<ChaosOptions> = {
   name: 'chaos',
   about: 'Injects faults into a cluster of real processes under load, and checks that its guarantees hold.',
+  operands: '[SCENARIO...]',
   notes: NOTES,
   options: {
-    scenario: someOf('scenarios to run', scenarioNames, ['faults']),
+    scenario: someOf('scenarios to run, unless they are given as arguments', scenarioNames, ['faults']),
     nodes: whole('number of nodes', 5, 3, 20),
     seconds: whole(
       'time over which the faults are spread; faults still pending after twice this time are skipped',
@@ -74,8 +78,11 @@ export const chaosTool: Tool<ChaosOptions> = {
     lockClients: whole('locks and recipes: number of client processes', 6, 2, 40),
     lockLoops: whole('locks and recipes: number of loops per process that compete for locks or permits', 6, 1, 200),
     store: oneOf('bank and recipes: durable store of the nodes', ['none', ...STORE_KINDS], 'none'),
-    storeMode: oneOf('bank and recipes: mode of the store', ['behind', 'through'], 'behind'),
+    storeMode: oneOf('bank, recipes and service: mode of the store', ['behind', 'through'], 'behind'),
     user: flag('bank and recipes: clients log in as a user who may access only the keys of the scenario'),
+    rounds: whole('service: number of rounds, each with one fault', 30, 1, 1000),
+    faults: someOf('service: faults to inject', FAULTS),
+    longestOutage: whole('service: length of the longest outage in seconds', 60, 1, 600),
     seed: seed('random seed that selects the faults and operations'),
     port: whole('port of the nodes and proxies, each of which has its own address', 27_360, 1024, 65_535),
     history: text('save the histories as FILE-1, FILE-2, … and FILE-locks, for `npm run judge`', null),
@@ -84,3 +91,19 @@ export const chaosTool: Tool<ChaosOptions> = {
     verbose: flag('print a line for every fault'),
   },
 };
+
+/**
+ * Returns the scenarios that the arguments name, or else those of `--scenario`.
+ * @throws KeyvalError KV_USAGE if a name is unknown, or if the service scenario is combined with an option that it lacks.
+ */
+export function selectScenarios(options: ChaosOptions, operands: readonly string[]): readonly ScenarioName[] {
+  const named = operands.map((operand) => {
+    const name = scenarioNames.find((known) => known === operand);
+    if (name === undefined) throw usage(`the scenario must be one of ${scenarioNames.join(', ')}, got '${operand}'`);
+    return name;
+  });
+  const selected = named.length > 0 ? named : options.scenario;
+  const unsupported = (['tls', 'balancer', 'user'] as const).find((option) => options[option]);
+  if (unsupported === undefined || !selected.includes('service')) return selected;
+  throw usage(`the service scenario does not support --${unsupported}; run it separately, without that option`);
+}

@@ -1,0 +1,164 @@
+/**
+ * A small shop that keeps running while its keyval cluster fails and restarts. See docs/guide/service.md.
+ * Needs Node.js 22.20 or newer. Run it in a clone, or copy this folder into a project that depends on keyval, express,
+ * express-session, express-rate-limit and keyv.
+ *
+ *     SESSION_SECRET=change-me node examples/service/service.ts
+ */
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import { hostname } from 'node:os';
+import { setTimeout as sleep } from 'node:timers/promises';
+import express, { type NextFunction, type Request, type Response } from 'express';
+import { rateLimit } from 'express-rate-limit';
+import session from 'express-session';
+import Keyv from 'keyv';
+import { connect, KeyvalError, type Leadership } from 'keyval';
+import { KeyvalRateLimitStore } from 'keyval/express-rate-limit';
+import { KeyvalSessionStore } from 'keyval/express-session';
+import { KeyvalStore } from 'keyval/keyv';
+
+declare module 'express-session' {
+  interface SessionData {
+    cart?: string[];
+  }
+}
+
+const { HOST = '127.0.0.1', PORT = '3000', SHOP = 'shop', SESSION_SECRET } = process.env;
+const { KEYVAL_ENDPOINTS, EVENTS_ORIGIN = 'http://127.0.0.1:6234' } = process.env;
+if (!SESSION_SECRET) throw new Error('set SESSION_SECRET to the same random string in every copy of the service');
+/** Unique to this process, so that it never waits for the registration of a crashed predecessor. */
+const instance = `${hostname()}-${process.pid}-${Date.now()}`;
+
+const kv = await connect(KEYVAL_ENDPOINTS, { startOffline: true });
+kv.on('connected', () => console.log('connected to keyval'));
+kv.on('disconnected', () => console.log('disconnected from keyval'));
+
+let settings: ReadonlyMap<string, string | null> = new Map();
+let leadership: Leadership | undefined;
+let lastOrder: string | undefined;
+
+const cache = new Keyv(new KeyvalStore(kv, { prefix: `${SHOP}/cache/` }));
+cache.on('error', (error) => console.error(`cache: ${error.message}`));
+const limiter = rateLimit({
+  store: new KeyvalRateLimitStore(kv, { prefix: `${SHOP}/rate-limit/` }),
+  windowMs: 60_000,
+  limit: 10_000,
+  passOnStoreError: true,
+});
+const sessions = session({
+  store: new KeyvalSessionStore(kv, { prefix: `${SHOP}/sessions/` }),
+  secret: SESSION_SECRET,
+  resave: false,
+  saveUninitialized: false,
+});
+const page = readFileSync(new URL('page.html', import.meta.url), 'utf8');
+const app = express();
+
+app.param('id', (_request, response, next, id) => (/^[\w-]{1,64}$/.test(id) ? next() : response.sendStatus(404)));
+
+// These pages work without the cluster.
+
+app.get('/', (_request, response) => {
+  response.send(page.replace('EVENTS_URL', `${EVENTS_ORIGIN}/kv/${SHOP}/settings/?watch`));
+});
+
+app.get('/status', (_request, response) => {
+  const term = leadership?.held ? String(leadership.token) : undefined;
+  response.json({ instance, connected: kv.connected, term, lastOrder });
+});
+
+app.get('/products/:id', limiter, async (request: Request<{ id: string }>, response) => {
+  let product = await cache.get(request.params.id);
+  if (product === undefined) {
+    product = { id: request.params.id, loadedAt: Date.now() }; // Query your database here.
+    await cache.set(request.params.id, product, 60_000);
+  }
+  response.json({ product, banner: settings.get(`${SHOP}/settings/banner`) ?? 'Welcome' });
+});
+
+// These pages need the cluster, and respond with 503 while it is unavailable.
+
+app.use('/cart', sessions);
+app.get('/cart', (request, response) => response.json(request.session.cart ?? []));
+app.post('/cart/:id', (request, response, next) => {
+  request.session.cart = [...(request.session.cart ?? []), request.params.id];
+  request.session.save((error) => (error ? next(error) : response.json(request.session.cart)));
+});
+
+app.post('/orders/:id', async (request, response) => {
+  const { id } = request.params;
+  const sold = await kv.transaction(async (tx) => {
+    const count = Number(await tx.get(`${SHOP}/sold/{${id}}`)) + 1;
+    tx.put(`${SHOP}/sold/{${id}}`, String(count));
+    tx.publish(`${SHOP}/orders/{${id}}`, id);
+    return count;
+  });
+  response.json({ sold });
+});
+
+app.post('/reports', async (_request, response) => {
+  const report = await kv.semaphore(`${SHOP}/{reports}`, 2).withPermit({ waitMs: 10_000 }, async (permit) => {
+    const text = `report of ${new Date().toISOString()}`; // Do the expensive work here.
+    await kv.put(`${SHOP}/{reports}/latest`, text, { fence: permit });
+    return text;
+  });
+  response.json({ report });
+});
+
+app.get('/cluster', async (_request, response) => {
+  const instances = await Array.fromAsync(kv.scan({ prefix: `${SHOP}/{instances}/` }), ({ key }) => key);
+  response.json({ instances, sweptAt: await kv.get(`${SHOP}/{sweeper}/swept-at`) });
+});
+
+app.use((error: Error, _request: Request, response: Response, next: NextFunction) => {
+  if (!(error instanceof KeyvalError)) return next(error);
+  console.error(error.message);
+  // express-session reports a failure to renew a session after the response has started.
+  if (!response.headersSent) response.status(503).json({ error: error.code });
+});
+
+// These tasks wait for the cluster, outlast its outages, and reject only if they cannot continue.
+
+async function followSettings(): Promise<void> {
+  const mirror = await kv.mirror(`${SHOP}/settings/`);
+  settings = mirror;
+  const [error] = await once(mirror, 'error');
+  throw error;
+}
+
+async function followOrders(): Promise<void> {
+  for await (const update of await kv.subscribe({ prefix: `${SHOP}/orders/` })) {
+    if (update.type === 'message') lastOrder = update.value;
+  }
+}
+
+async function stayRegistered(): Promise<void> {
+  const registration = await kv.register(`${SHOP}/{instances}/${instance}`, `http://${HOST}:${PORT}`);
+  const [error] = await once(registration, 'error');
+  throw error;
+}
+
+async function sweepWhileLeading(): Promise<void> {
+  await kv.lead(`${SHOP}/{sweeper}`, { value: instance }, async (term) => {
+    leadership = term;
+    for (;;) {
+      // Do the work that only one copy may do here.
+      await kv.put(`${SHOP}/{sweeper}/swept-at`, new Date().toISOString(), { fence: term });
+      await sleep(1000, undefined, { signal: term.signal });
+    }
+  });
+}
+
+const stopSignal = Promise.race([once(process, 'SIGTERM'), once(process, 'SIGINT')]);
+const server = app.listen(Number(PORT), HOST);
+await once(server, 'listening');
+console.log(`listening on http://${HOST}:${PORT}`);
+try {
+  await Promise.race([stopSignal, followSettings(), followOrders(), stayRegistered(), sweepWhileLeading()]);
+} finally {
+  // Requests in flight get half a second. Closing the client then ends the tasks and releases what they hold.
+  await Promise.race([once(server.close(), 'close'), sleep(500)]);
+  await kv.close();
+  server.closeAllConnections();
+}

@@ -1,0 +1,94 @@
+/**
+ * Runs examples/service/ against one node while its locks are busy or lost. test/tools/chaos/service-run.slow.test.ts
+ * runs it through outages.
+ */
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import test, { type ExecutionContext } from 'ava';
+import { type Client, startNode } from '../../src/index.ts';
+import { buildIfChanged } from '../../tools/build/build.ts';
+import { Copy } from '../../tools/chaos/service/copy.ts';
+import { reservePort } from '../../tools/reserve-port.ts';
+import { root } from '../../tools/start/serving-cluster.ts';
+import { until } from '../helpers/http.ts';
+import { folderFor } from '../helpers/notes.ts';
+
+const SWEEPER = 'shop/{sweeper}';
+const SWEPT_AT = 'shop/{sweeper}/swept-at';
+const REPORTS = 'shop/{reports}';
+
+test.before('build the package', async (t) => {
+  t.is((await buildIfChanged(root)).exitCode, 0);
+});
+
+/** Starts a node, and returns a client and a copy of the service that has not started yet. */
+async function setUp(t: ExecutionContext): Promise<{ kv: Client; service: Copy }> {
+  const node = await startNode({ listen: '127.0.0.1:0', partitions: 4, data: 'none', logLevel: 'silent' });
+  t.teardown(() => node.close());
+  await node.ready();
+  const kv = await node.client({ renewal: 'main' });
+  t.teardown(() => kv.close());
+  const service = new Copy({
+    name: 'service',
+    shop: 'shop',
+    host: '127.0.0.1',
+    port: await reservePort(),
+    endpoints: node.address,
+    eventsOrigin: `http://${node.address}`,
+    folder: folderFor(t),
+  });
+  t.teardown(() => service[Symbol.asyncDispose]());
+  return { kv, service };
+}
+
+function untilQueued(kv: Client, key: string): Promise<unknown> {
+  return until(async () => (await kv.admin().lock(key)).lock?.waiterCount === 1);
+}
+
+test.serial('the service leads only while it has the lock, and releases everything on SIGTERM', async (t) => {
+  const { kv, service } = await setUp(t);
+  const first = await kv.lock(SWEEPER);
+  await service.start();
+  await untilQueued(kv, SWEEPER);
+  t.is((await fetch(`${service.url}/products/1`)).status, 200);
+  t.is(await kv.get(SWEPT_AT), null);
+  await first.release();
+  await until(async () => (await kv.get(SWEPT_AT)) !== null);
+
+  const next = kv.lock(SWEEPER);
+  await untilQueued(kv, SWEEPER);
+  await kv.admin().breakLock(SWEEPER);
+  const second = await next;
+  await kv.delete(SWEPT_AT);
+  await untilQueued(kv, SWEEPER);
+  t.is(await kv.get(SWEPT_AT), null);
+  await second.release();
+  await until(async () => (await kv.get(SWEPT_AT)) !== null);
+
+  await service.stop();
+  t.like(service.exits, [{ status: 0 }]);
+  t.is(await kv.get(SWEEPER), null);
+  t.deepEqual(await Array.fromAsync(kv.scan({ prefix: 'shop/{instances}/' })), []);
+});
+
+test.serial('the service writes no report while the semaphore is busy, and responds with 503', async (t) => {
+  const { kv, service } = await setUp(t);
+  const permit = await kv.semaphore(REPORTS, 2).acquire({ permits: 2 });
+  await service.start();
+  const busy = await fetch(`${service.url}/reports`, { method: 'POST' });
+  t.deepEqual([busy.status, await busy.json()], [503, { error: 'KV_LOCK_BUSY' }]);
+  t.is(await kv.get(`${REPORTS}/latest`), null);
+  await permit.release();
+  t.is((await fetch(`${service.url}/reports`, { method: 'POST' })).status, 200);
+  t.regex(String(await kv.get(`${REPORTS}/latest`)), /^report of /);
+});
+
+test.serial('the service exits with the error of a task that cannot continue', async (t) => {
+  const { kv, service } = await setUp(t);
+  await kv.put(SWEEPER, 'a persistent value prevents the election');
+  await service.start();
+  await until(() => service.exits.length > 0);
+  t.like(service.exits, [{ status: 1 }]);
+  t.regex(readFileSync(join(service.options.folder, 'service-1.log'), 'utf8'), /KV_CONFLICT/);
+  t.is(await kv.get(SWEPT_AT), null);
+});

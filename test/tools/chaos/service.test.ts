@@ -1,0 +1,182 @@
+/** Tests the plan of the service scenario, and shows that each check of its judge can fail. */
+import test from 'ava';
+import { Prng } from '../../../src/base/prng.ts';
+import { type ChaosOptions, chaosTool, selectScenarios } from '../../../tools/chaos/options.ts';
+import { judgeService } from '../../../tools/chaos/service/judge.ts';
+import {
+  type Claim,
+  type Exit,
+  FEATURES,
+  type Feature,
+  type Observations,
+  type Probe,
+  type RoundRecord,
+  type Visit,
+} from '../../../tools/chaos/service/observations.ts';
+import { FAULTS, type Fault, planRounds, type Round } from '../../../tools/chaos/service/plan.ts';
+import { parseOptions } from '../../../tools/options.ts';
+
+const FAULT_MS = 1000;
+const REPAIR_MS = 11_000;
+const SERVES_MS = 12_000;
+
+function visit(page: string, sentMs: number, tookMs: number, failure: string | null = null): Visit {
+  return { copy: 'a', page, sentMs, doneMs: sentMs + tookMs, failure };
+}
+
+function probe(feature: Feature, sentMs: number, works = true): Probe {
+  return { copy: 'a', feature, works, sentMs, doneMs: sentMs + 10 };
+}
+
+function claim(copy: string, token: bigint, sentMs: number, election = 'shop'): Claim {
+  return { copy, election, token, sentMs, doneMs: sentMs + 10 };
+}
+
+function exit(signalledMs: number | null, endedMs: number, status: number | string = 0): Exit {
+  return { copy: 'a', signalledMs, endedMs, status };
+}
+
+/** Returns a round that passes, with further visits and probes. `/products` usually takes 20 ms. */
+function round(fault: Fault, visits: Visit[] = [], probes: Probe[] = []): RoundRecord {
+  return {
+    round: { fault, outageMs: REPAIR_MS - FAULT_MS, node: 0, cut: 'hold' },
+    faultMs: FAULT_MS,
+    repairMs: REPAIR_MS,
+    servesMs: SERVES_MS,
+    listeningMs: { a: 0 },
+    visits: [visit('/products', 0, 20), ...visits],
+    probes: [...FEATURES.map((feature) => probe(feature, SERVES_MS + 100)), ...probes],
+  };
+}
+
+/** Returns a round in which `feature` resumes `tookMs` after the cluster serves. */
+function resumingAfter(fault: Fault, feature: Feature, tookMs: number): RoundRecord {
+  return round(fault, [], [probe(feature, SERVES_MS + tookMs - 20, false), probe(feature, SERVES_MS + tookMs - 10)]);
+}
+
+/** Returns the failures and the exceeded limits, each on a line that starts with its kind. */
+function problemsOf(observations: Partial<Observations>): string {
+  const { failures, delays } = judgeService({ rounds: [], claims: [claim('a', 1n, 0)], exits: [], ...observations });
+  return [...failures.map((text) => `failure: ${text}`), ...delays.map((text) => `delay: ${text}`)].join('\n');
+}
+
+test('the judge passes an uneventful round of each fault', (t) => {
+  t.is(problemsOf({ rounds: FAULTS.map((fault) => round(fault)), exits: [exit(0, 6000)] }), '');
+});
+
+test('a process that ends without SIGTERM is a crash, even with exit code 0', (t) => {
+  t.is(problemsOf({ exits: [exit(null, 5)] }), 'failure: a crashed with 0');
+});
+
+test('a process must exit with 0 within 6 s of SIGTERM', (t) => {
+  t.is(problemsOf({ exits: [exit(0, 6001)] }), 'delay: a ended 6,001 ms after SIGTERM');
+  t.regex(problemsOf({ exits: [exit(0, 10, 1)] }), /^failure: a ended with 1 after SIGTERM/);
+  t.regex(problemsOf({ exits: [exit(0, 60_000, 'SIGKILL')] }), /^failure: a ended with SIGKILL/);
+});
+
+test('a claim after that of a later term, or with the token of another copy, shows two leaders', (t) => {
+  const overlapping = [claim('a', 1n, 0), claim('b', 2n, 100), claim('a', 1n, 200)];
+  t.is(problemsOf({ claims: overlapping }), 'failure: two leaders: a led with token 1 after b with 2');
+  t.regex(problemsOf({ claims: [claim('a', 1n, 0), claim('b', 1n, 100)] }), /^failure: two leaders/);
+});
+
+test('successive terms, concurrent responses and separate elections do not show two leaders', (t) => {
+  t.is(problemsOf({ claims: [claim('a', 1n, 0), claim('b', 2n, 100), claim('a', 3n, 200)] }), '');
+  t.is(problemsOf({ claims: [claim('b', 2n, 0), claim('a', 1n, 5)] }), '');
+  t.is(problemsOf({ claims: [claim('b', 2n, 0, 'other'), claim('a', 1n, 100)] }), '');
+});
+
+test('a run fails if it has seen no leader, or no request during a failover', (t) => {
+  t.regex(problemsOf({ claims: [] }), /^failure: no copy ever said/);
+  t.regex(problemsOf({ rounds: [{ ...round('kill-node'), visits: [] }] }), /^failure: .* no request was sent$/);
+});
+
+test('a request may fail in a full outage, but not when one node fails or the nodes restart in turn', (t) => {
+  const failed = [visit('/orders', 5000, 5, '503')];
+  for (const fault of ['kill-node', 'rolling-restart'] as const) {
+    t.regex(problemsOf({ rounds: [round(fault, failed)] }), /^failure: .* 1 request failed, such as \/orders of a/);
+  }
+  t.is(problemsOf({ rounds: [round('kill-all', failed)] }), '');
+});
+
+test('from 3 s into a full outage, an independent page must take less than 100 ms longer than usual', (t) => {
+  const problemsWith = (late: Visit, fault: Fault = 'kill-all'): string =>
+    problemsOf({ rounds: [round(fault, [late])] });
+  for (const fault of FAULTS.filter((name) => /-all|black-hole/.test(name))) {
+    t.regex(problemsWith(visit('/products', FAULT_MS + 3000, 120), fault), /^delay: .* took 100 ms longer/);
+  }
+  t.regex(problemsWith(visit('/products', FAULT_MS + 3000, 5, '500')), /^failure: .* during the outage/);
+  t.is(problemsWith(visit('/products', FAULT_MS + 3000, 119)), '');
+  t.is(problemsWith(visit('/products', FAULT_MS + 2999, 5000)), '');
+  t.regex(problemsWith(visit('/products', REPAIR_MS - 101, 5000)), /^delay/);
+  t.is(problemsWith(visit('/products', REPAIR_MS - 100, 5000)), '');
+  t.is(problemsWith(visit('/orders', FAULT_MS + 3000, 5000)), '');
+});
+
+test('the outage of a copy starts with its last successful transaction', (t) => {
+  const served = [probe('transaction', FAULT_MS + 990)];
+  t.is(problemsOf({ rounds: [round('stop-all', [visit('/products', FAULT_MS + 3999, 500)], served)] }), '');
+  t.regex(problemsOf({ rounds: [round('stop-all', [visit('/products', FAULT_MS + 4000, 500)], served)] }), /^delay/);
+});
+
+test('a page that fails during an outage is excused only while its copy shuts down', (t) => {
+  const rounds = [round('kill-all', [visit('/', 5000, 5, 'ECONNRESET')])];
+  t.is(problemsOf({ rounds, exits: [exit(5001, 5600)] }), '');
+  t.regex(problemsOf({ rounds, exits: [exit(4000, 4600)] }), /^failure/);
+  t.regex(problemsOf({ rounds, exits: [exit(6000, 6600)] }), /^failure/);
+});
+
+for (const feature of FEATURES) {
+  test(`'${feature}' must resume within 5 s, and must not fail again`, (t) => {
+    t.is(problemsOf({ rounds: [resumingAfter('store-outage', feature, 5000)] }), '');
+    const late = problemsOf({ rounds: [resumingAfter('store-outage', feature, 5001)] });
+    t.regex(late, new RegExp(`^delay: .*'${feature}' of a resumed after 5,001 ms$`));
+    const relapse = problemsOf({ rounds: [round('kill-all', [], [probe(feature, SERVES_MS + 200, false)])] });
+    t.regex(relapse, new RegExp(`^failure: .*'${feature}' of a did not resume$`));
+  });
+}
+
+test('a success from before the cluster served again does not count as resuming', (t) => {
+  const probes = FEATURES.map((feature) => probe(feature, feature === 'cache' ? 0 : SERVES_MS + 1));
+  t.regex(problemsOf({ rounds: [{ ...round('kill-all'), probes }] }), /^failure: .*'cache' of a did not resume$/);
+});
+
+test('only the features that need a lock may also wait for old leases', (t) => {
+  const allowed = (fault: Fault, tookMs: number): Feature[] =>
+    FEATURES.filter((feature) => problemsOf({ rounds: [resumingAfter(fault, feature, tookMs)] }) === '');
+  t.deepEqual(allowed('kill-all', 17_000), ['leader', 'semaphore']);
+  t.deepEqual(allowed('black-hole-all', 17_000), ['registration', 'leader', 'semaphore']);
+  t.deepEqual(allowed('black-hole-all', 17_001), []);
+  t.deepEqual(allowed('rolling-restart', 5001), []);
+});
+
+async function parse(...args: string[]): Promise<{ values: ChaosOptions; operands: readonly string[] }> {
+  return (await parseOptions(chaosTool, args)) as { values: ChaosOptions; operands: readonly string[] };
+}
+
+test('the default plan has 30 rounds with every fault and both extremes, and depends only on the seed', async (t) => {
+  const { values } = await parse();
+  const planOf = (seed: number): Round[] => planRounds(values, new Prng(seed));
+  for (let seed = 0; seed < 50; seed += 1) {
+    const plan = planOf(seed);
+    const lengths = plan.map(({ outageMs }) => outageMs);
+    t.is(plan.length, 30);
+    t.deepEqual([...new Set(plan.map(({ fault }) => fault))].sort(), FAULTS.toSorted());
+    t.deepEqual([...new Set(plan.flatMap(({ service }) => service?.action ?? []))].sort(), ['starts', 'stops']);
+    t.deepEqual([Math.min(...lengths), Math.max(...lengths)], [1000, 60_000]);
+  }
+  t.deepEqual(planOf(1), planOf(1));
+  t.notDeepEqual(planOf(1), planOf(2));
+});
+
+test('a scenario is selected by an argument or by --scenario', async (t) => {
+  const select = async (...args: string[]): Promise<readonly string[]> => {
+    const { values, operands } = await parse(...args);
+    return selectScenarios(values, operands);
+  };
+  t.deepEqual(await select(), ['faults']);
+  t.deepEqual(await select('service', '--rounds', '2'), ['service']);
+  t.deepEqual(await select('--scenario', 'bank,service'), ['bank', 'service']);
+  await t.throwsAsync(select('servce'), { code: 'KV_USAGE', message: /got 'servce'/ });
+  await t.throwsAsync(select('service', '--tls'), { code: 'KV_USAGE', message: /does not support --tls/ });
+});

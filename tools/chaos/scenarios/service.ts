@@ -1,0 +1,182 @@
+/**
+ * The chaos scenario for examples/service/. Each round injects one fault while users visit the service, repairs it, and
+ * waits until every feature works again. The checks are in service/judge.ts.
+ */
+import { writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { Prng } from '../../../src/base/prng.ts';
+import type { ChaosNode } from '../nodes.ts';
+import type { Outcome } from '../report.ts';
+import type { Course } from '../scene.ts';
+import type { Copy } from '../service/copy.ts';
+import { judgeService, type Verdict } from '../service/judge.ts';
+import { type Claim, FEATURES, type RoundRecord, resumedMs } from '../service/observations.ts';
+import { describeRound, planRounds, type Round } from '../service/plan.ts';
+import { LOCAL_HOST, Site } from '../service/site.ts';
+import { FRESH_MS, Users } from '../service/users.ts';
+import { count } from '../table.ts';
+
+/** The time before each fault in which the usual response times are measured. */
+const HEALTHY_MS = 1000;
+/** How long every feature must work before a round ends. A timestamp from before the fault is outdated by then. */
+const STEADY_MS = FRESH_MS + 500;
+const RECOVERY_MS_MAX = 90_000;
+const USE_INTERVAL_MS = 250;
+const POLL_MS = 250;
+
+export async function runService(course: Course): Promise<Outcome> {
+  const { options } = course;
+  const plan = planRounds(options, new Prng(options.seed).fork('plan'));
+  const { text, failures, delays, played } = await playRounds(course, plan, USE_INTERVAL_MS);
+  return { title: `service: ${played} of ${count(plan.length, 'round')}`, text, failures: [...failures, ...delays] };
+}
+
+/**
+ * Plays the rounds while each feature is used once every `intervalMs`, and judges them. It ends early if the service does
+ * not recover from a round.
+ */
+export async function playRounds(
+  course: Course,
+  plan: readonly Round[],
+  intervalMs: number,
+): Promise<Verdict & { played: number }> {
+  const { folder, say, stop } = course;
+  say('starting PostgreSQL, nginx, the nodes and the services');
+  await using site = await Site.start(course);
+  const first = new Users(site, intervalMs);
+  let isWorking = await untilSteady(site, first, 0, stop).finally(() => first.finish());
+  const problems = isWorking || stop.aborted ? [] : ['the service did not work before the first fault'];
+  const rounds: RoundRecord[] = [];
+  const claims: Claim[] = [...first.claims];
+  for (const round of plan) {
+    if (!isWorking || stop.aborted) break;
+    say(`round ${rounds.length + 1} of ${plan.length}: ${describeRound(round)}`);
+    const users = new Users(site, intervalMs);
+    try {
+      await delay(HEALTHY_MS);
+      const times = await playFault(site, round, leadersIn(site, [...claims, ...users.claims]));
+      // Ctrl-C does not interrupt this wait, because the judge would report the features that it cut off.
+      isWorking = await untilSteady(site, users, times.servesMs);
+      const listeningMs = Object.fromEntries(site.copies.map((copy) => [copy.options.name, copy.listeningMs]));
+      rounds.push({ round, ...times, listeningMs, visits: users.visits, probes: users.probes });
+    } finally {
+      await users.finish();
+    }
+    claims.push(...users.claims);
+    if (!isWorking) problems.push(`the service did not work steadily after round ${rounds.length}`);
+  }
+  await Promise.all(site.copies.map((copy) => copy.stop()));
+
+  const observations = { rounds, claims, exits: site.copies.flatMap(({ exits }) => exits) };
+  const json = JSON.stringify(observations, (_, value) => (typeof value === 'bigint' ? `${value}` : value));
+  await writeFile(join(folder, 'observations.json'), json);
+  const verdict = judgeService(observations);
+  const failures = [...verdict.failures, ...problems, ...site.nodes.complaints];
+  return { ...verdict, failures, played: rounds.length };
+}
+
+/** Injects the fault and repairs it. Resolves when the cluster serves and all nodes and copies have started. */
+async function playFault(
+  site: Site,
+  round: Round,
+  leaders: readonly Copy[],
+): Promise<Pick<RoundRecord, 'faultMs' | 'repairMs' | 'servesMs'>> {
+  const { service } = round;
+  const affected = site.copies.filter((copy) => leaders.includes(copy) === service?.isLeader);
+  const [start, stop] = [
+    () => Promise.all(affected.map((copy) => copy.start())),
+    () => Promise.all(affected.map((copy) => copy.stop())),
+  ];
+  if (service?.action === 'starts') await stop();
+
+  const faultMs = performance.now();
+  const repair = await inject(site, round, leaders);
+  const outage = delay(round.fault === 'rolling-restart' ? 0 : round.outageMs);
+  await delay(service?.afterMs ?? 0);
+  if (service?.action === 'starts') await start();
+  const stopped = service?.action === 'stops' ? stop() : null;
+  await outage;
+
+  const repairMs = performance.now();
+  await repair();
+  // The other nodes have served all along, but an EventSource that connects directly needs this one.
+  if (round.fault === 'kill-node') await Promise.all(site.nodes.all.map(untilReady));
+  if (!(await site.untilServing(RECOVERY_MS_MAX))) throw new Error('the cluster does not serve after the repair');
+  const servesMs = performance.now();
+  await Promise.all(site.nodes.all.map(untilReady));
+  await stopped;
+  // This also replaces a copy that has crashed, so that the later rounds can run.
+  await Promise.all(site.copies.map((copy) => copy.start()));
+  return { faultMs, repairMs, servesMs };
+}
+
+/** Starts the fault, and returns the function that repairs it. */
+async function inject(site: Site, round: Round, leaders: readonly Copy[]): Promise<() => Promise<unknown>> {
+  const { all } = site.nodes;
+  const nodeHosts = all.map(({ hosts }) => hosts.host);
+  const hostsOf = (copies: readonly Copy[]): string[] => copies.map(({ options }) => options.host);
+  const takeDown = async (nodes: readonly ChaosNode[], signal: NodeJS.Signals): Promise<() => Promise<unknown>> => {
+    await Promise.all(nodes.map((node) => node.signal(signal)));
+    return () => Promise.all(nodes.map((node) => node.start()));
+  };
+  const cutOff = async (hosts: readonly string[]): Promise<() => Promise<unknown>> => {
+    await Promise.all(hosts.map((host) => site.relays.between(host, [...nodeHosts, LOCAL_HOST], { cut: round.cut })));
+    return () => site.relays.heal();
+  };
+  switch (round.fault) {
+    case 'kill-node':
+      return takeDown([all[round.node] as ChaosNode], 'SIGKILL');
+    case 'kill-all':
+      return takeDown(all, 'SIGKILL');
+    case 'stop-all':
+      return takeDown(all, 'SIGTERM');
+    case 'rolling-restart':
+      for (const node of [...all.slice(round.node), ...all.slice(0, round.node)]) {
+        await node.signal('SIGTERM');
+        await node.start();
+        await untilReady(node);
+      }
+      return async () => undefined;
+    case 'store-outage':
+      await site.postgres.stop('crash');
+      return () => site.postgres.start();
+    case 'black-hole-leader':
+      return cutOff(hostsOf(leaders));
+    case 'black-hole-clients':
+      return cutOff([...hostsOf(site.copies), LOCAL_HOST]);
+    case 'black-hole-all':
+      return cutOff([...hostsOf(site.copies), LOCAL_HOST, ...nodeHosts]);
+  }
+}
+
+/** Waits until the node's `/readyz` returns 200, as an operator would. Throws if it ends or takes too long. */
+async function untilReady(node: ChaosNode): Promise<void> {
+  for (const untilMs = performance.now() + RECOVERY_MS_MAX; node.isUp && performance.now() < untilMs; await delay(50)) {
+    const signal = AbortSignal.timeout(RECOVERY_MS_MAX);
+    const response = await fetch(`http://${node.hosts.listen}/readyz`, { method: 'HEAD', signal }).catch(() => null);
+    if (response?.ok) return;
+  }
+  throw new Error(`${node.name} did not become ready:\n${node.logTail()}`);
+}
+
+/** Waits until every feature of every copy has worked for a while since `sinceMs`. Returns false if that takes too long. */
+async function untilSteady(site: Site, users: Users, sinceMs: number, stop?: AbortSignal): Promise<boolean> {
+  const isSteady = ({ options: { name } }: Copy): boolean =>
+    FEATURES.every((feature) => {
+      const fromMs = resumedMs(users.probes, name, feature, sinceMs);
+      return Number.isFinite(resumedMs(users.probes, name, feature, fromMs + STEADY_MS));
+    });
+  for (const untilMs = performance.now() + RECOVERY_MS_MAX; performance.now() < untilMs && !stop?.aborted; ) {
+    if (site.copies.every(isSteady)) return true;
+    await Promise.all([delay(POLL_MS), ...site.copies.map((copy) => copy.start())]);
+  }
+  return false;
+}
+
+/** Returns the copy of each pair that last said that it was the leader. */
+function leadersIn(site: Site, claims: readonly Claim[]): Copy[] {
+  return site.copies.filter(
+    ({ options }) => claims.findLast(({ election }) => election === options.shop)?.copy === options.name,
+  );
+}

@@ -1,0 +1,96 @@
+/** Starts and stops one copy of examples/service/, and records how each of its processes ends. */
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { NodeProcess } from '../../start/node-process.ts';
+import { root } from '../../start/serving-cluster.ts';
+import type { Exit } from './observations.ts';
+
+const START_MS_MAX = 60_000;
+/** A copy that ignores SIGTERM for this long is killed, which fails the run. */
+const KILL_AFTER_MS = 60_000;
+const POLL_MS = 50;
+
+export interface CopyOptions {
+  readonly name: string;
+  /** The prefix of its keys, which it shares with the other copy of its pair. */
+  readonly shop: string;
+  /** The address on which it listens and from which it connects. */
+  readonly host: string;
+  readonly port: number;
+  readonly endpoints: string;
+  readonly eventsOrigin: string;
+  /** The folder for its logs. */
+  readonly folder: string;
+}
+
+export class Copy implements AsyncDisposable {
+  readonly options: CopyOptions;
+  readonly url: string;
+  readonly exits: Exit[] = [];
+  /** True while a load balancer would send requests to it. */
+  isListening = false;
+  listeningMs = 0;
+  #process: NodeProcess | null = null;
+  #signalledMs: number | null = null;
+
+  constructor(options: CopyOptions) {
+    this.options = options;
+    this.url = `http://${options.host}:${options.port}`;
+  }
+
+  /** Starts a process unless one is running. Resolves when it serves, has crashed or has taken too long. */
+  async start(): Promise<void> {
+    if (this.#process !== null) return;
+    const { name, shop, host, port, endpoints, eventsOrigin, folder } = this.options;
+    const environment = {
+      HOST: host,
+      PORT: `${port}`,
+      SHOP: shop,
+      SESSION_SECRET: 'chaos',
+      KEYVAL_ENDPOINTS: endpoints,
+      EVENTS_ORIGIN: eventsOrigin,
+    };
+    this.#signalledMs = null;
+    this.#process = new NodeProcess({
+      entry: join(root, 'examples', 'service', 'service.ts'),
+      args: [],
+      execArgv: ['--import', new URL('preload.ts', import.meta.url).href],
+      env: { CHAOS_SERVICE_ENVIRONMENT: JSON.stringify(environment) },
+      address: name,
+      logFile: join(folder, `${name}-${this.exits.length + 1}.log`),
+    });
+    void this.#process.ended.then(({ code, signal }) => {
+      const status = code ?? (signal as string);
+      this.exits.push({ copy: name, signalledMs: this.#signalledMs, endedMs: performance.now(), status });
+      this.#process = null;
+      this.isListening = false;
+    });
+    const untilMs = performance.now() + START_MS_MAX;
+    while (this.#process !== null && !this.isListening && performance.now() < untilMs) {
+      await delay(POLL_MS);
+      this.isListening = (await this.#serves()) && this.#process !== null;
+    }
+    this.listeningMs = performance.now();
+  }
+
+  async #serves(): Promise<boolean> {
+    try {
+      const response = await fetch(`${this.url}/status`, { signal: AbortSignal.timeout(START_MS_MAX) });
+      await response.text();
+      return response.ok;
+    } catch {
+      return false;
+    }
+  }
+
+  /** Sends SIGTERM, and resolves when the process has ended. */
+  async stop(): Promise<void> {
+    this.isListening = false;
+    this.#signalledMs = performance.now();
+    await this.#process?.stop(KILL_AFTER_MS);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.#process?.stop(0);
+  }
+}

@@ -1,0 +1,224 @@
+/** Checks the observations of the service scenario against what docs/guide/service.md promises. */
+import { table } from '../../figures.ts';
+import { count, milliseconds, percentile } from '../table.ts';
+import {
+  type Claim,
+  type Exit,
+  FEATURES,
+  type Feature,
+  type Observations,
+  type RoundRecord,
+  resumedMs,
+  type Visit,
+} from './observations.ts';
+import { describeRound, type Fault } from './plan.ts';
+
+export interface Verdict {
+  /** The measured figures. */
+  readonly text: string;
+  /** The failed checks that do not depend on the speed of the machine. */
+  readonly failures: readonly string[];
+  /** The time limits that were exceeded. */
+  readonly delays: readonly string[];
+}
+
+const FAIL_FAST_AFTER_MS = 3000;
+const SLOWDOWN_MS_MAX = 100;
+const RESUME_MS_MAX = 5000;
+/** The cluster waits for 1.2 times the default lease before it grants a lock whose holder it has lost. */
+const OLD_LEASE_MS = 12_000;
+const STOP_MS_MAX = 6000;
+
+const INDEPENDENT_PAGES: readonly string[] = ['/', '/status', '/products'];
+const INVISIBLE_FAULTS: readonly Fault[] = ['kill-node', 'rolling-restart'];
+
+export function judgeService(observations: Observations): Verdict {
+  const { rounds, claims, exits } = observations;
+  const verdicts = [
+    judgeCrashes(exits),
+    judgeLeaders(claims),
+    judgeRequests(rounds),
+    judgeIndependentPages(observations),
+    judgeResumption(rounds),
+    judgeStops(exits),
+  ];
+  return {
+    text: verdicts.map(({ text }) => text).join('\n\n'),
+    failures: verdicts.flatMap(({ failures }) => failures),
+    delays: verdicts.flatMap(({ delays }) => delays),
+  };
+}
+
+function judgeCrashes(exits: readonly Exit[]): Verdict {
+  const failures = exits
+    .filter(({ signalledMs }) => signalledMs === null)
+    .map(({ copy, status }) => `${copy} crashed with ${status}`);
+  return { text: `Crashes: ${failures.length} of ${exits.length} service processes.`, failures, delays: [] };
+}
+
+/** Each term has a higher token, so a copy must not claim a term after another claim has shown it to be over. */
+function judgeLeaders(claims: readonly Claim[]): Verdict {
+  const terms = [...Map.groupBy(claims, ({ election, token, copy }) => `${election} ${token} ${copy}`).values()].map(
+    (group) => ({
+      ...(group[0] as Claim),
+      firstMs: group.reduce((first, { doneMs }) => Math.min(first, doneMs), Number.POSITIVE_INFINITY),
+      lastMs: group.reduce((last, { sentMs }) => Math.max(last, sentMs), 0),
+    }),
+  );
+  const overlaps = terms.flatMap((old) =>
+    terms
+      .filter((next) => next !== old && next.election === old.election)
+      .filter((next) => next.token >= old.token && next.firstMs < old.lastMs)
+      .map((next) => `two leaders: ${old.copy} led with token ${old.token} after ${next.copy} with ${next.token}`),
+  );
+  return {
+    text: `Two leaders: ${count(overlaps.length, 'time')} in ${count(terms.length, 'term')}.`,
+    failures: terms.length === 0 ? ['no copy ever said that it was the leader'] : overlaps,
+    delays: [],
+  };
+}
+
+function judgeRequests(rounds: readonly RoundRecord[]): Verdict {
+  const failures: string[] = [];
+  const totals = { all: 0, failed: 0 };
+  for (const [index, { round, visits }] of rounds.entries()) {
+    if (!INVISIBLE_FAULTS.includes(round.fault)) continue;
+    const failed = visits.filter(({ failure }) => failure !== null);
+    totals.all += visits.length;
+    totals.failed += failed.length;
+    if (visits.length === 0) failures.push(`${nameOf(rounds, index)}: no request was sent`);
+    if (failed.length > 0) failures.push(`${nameOf(rounds, index)}: ${describeFailed(failed)}`);
+  }
+  const text = `Failed requests when one node fails or the nodes restart in turn: ${totals.failed} of ${totals.all}.`;
+  return { text, failures, delays: [] };
+}
+
+function judgeIndependentPages({ rounds, exits }: Observations): Verdict {
+  const healthy = rounds.flatMap(({ visits, faultMs }) => visits.filter(({ doneMs }) => doneMs < faultMs));
+  const usualMs = new Map(
+    [...Map.groupBy(healthy, seriesOf)].map(([series, visits]) => [series, percentile(visits.map(durationOf), 50)]),
+  );
+  const slowdownOf = (visit: Visit): number => durationOf(visit) - (usualMs.get(seriesOf(visit)) ?? 0);
+  // A copy that is shutting down may close a connection before it has read the request.
+  const isCutShort = ({ copy, sentMs, doneMs, failure }: Visit): boolean =>
+    failure !== null &&
+    exits.some((exit) => exit.copy === copy && (exit.signalledMs ?? Infinity) < doneMs && sentMs < exit.endedMs);
+  const [failures, delays, slowdowns]: [string[], string[], number[][]] = [[], [], []];
+  for (const [index, record] of rounds.entries()) {
+    const visits = visitsDuringOutage(record).filter((visit) => !isCutShort(visit));
+    slowdowns.push(visits.map(slowdownOf));
+    const failed = visits.filter(({ failure }) => failure !== null);
+    if (failed.length > 0) failures.push(`${nameOf(rounds, index)}: during the outage, ${describeFailed(failed)}`);
+    const slow = visits.filter((visit) => slowdownOf(visit) >= SLOWDOWN_MS_MAX);
+    const [worst] = slow.sort((one, other) => slowdownOf(other) - slowdownOf(one));
+    if (worst === undefined) continue;
+    const when = `${milliseconds(worst.sentMs - record.faultMs)} ms into the outage`;
+    const example = `${seriesOf(worst)} took ${milliseconds(slowdownOf(worst))} ms longer than usual, ${when}`;
+    delays.push(`${nameOf(rounds, index)}: ${slow.length} of ${visits.length} pages were slow; ${example}`);
+  }
+  // The starting nodes compete with the services for the processor, so this phase has no limit.
+  const recovering = rounds.flatMap(({ round, repairMs, servesMs, visits }) =>
+    visits
+      .filter(({ page }) => isFullOutage(round.fault) && INDEPENDENT_PAGES.includes(page))
+      .filter(({ sentMs }) => sentMs >= repairMs && sentMs < servesMs),
+  );
+  const figures = (times: readonly number[]): string => {
+    const [median, p99, max] = [50, 99, 100].map((percent) => milliseconds(percentile(times, percent)));
+    return `median ${median} ms, 99th percentile ${p99} ms, maximum ${max} ms in ${count(times.length, 'request')}`;
+  };
+  const text = [
+    'Extra time of the pages that can do without the cluster',
+    `  from 3 s into a full outage (limit ${SLOWDOWN_MS_MAX} ms): ${figures(slowdowns.flat())}`,
+    `  between the repair and the cluster serving again: ${figures(recovering.map(slowdownOf))}`,
+  ].join('\n');
+  return { text, failures, delays };
+}
+
+/**
+ * Returns the requests for independent pages from 3 s into a full outage. The outage of a copy starts with its last
+ * successful transaction, because stopping nodes serve a little longer, and a black hole may spare the copy. The
+ * last 100 ms are left out, because such a request can exceed the limit only after the outage, while the nodes start.
+ */
+function visitsDuringOutage({ round, faultMs, repairMs, visits, probes }: RoundRecord): Visit[] {
+  if (!isFullOutage(round.fault)) return [];
+  const startMs = new Map<string, number>();
+  for (const { copy, feature, works, doneMs } of probes) {
+    if (feature !== 'transaction' || !works || doneMs >= repairMs) continue;
+    startMs.set(copy, Math.max(startMs.get(copy) ?? faultMs, doneMs));
+  }
+  return visits.filter(
+    ({ copy, page, sentMs }) =>
+      INDEPENDENT_PAGES.includes(page) &&
+      sentMs >= (startMs.get(copy) ?? faultMs) + FAIL_FAST_AFTER_MS &&
+      sentMs + SLOWDOWN_MS_MAX < repairMs,
+  );
+}
+
+function judgeResumption(rounds: readonly RoundRecord[]): Verdict {
+  const [failures, delays]: [string[], string[]] = [[], []];
+  const rows = FEATURES.map((feature) => {
+    const [plain, withLeases]: [number[], number[]] = [[], []];
+    for (const [index, { round, servesMs, listeningMs, probes }] of rounds.entries()) {
+      const leaseMs = waitsForOldLeases(feature, round.fault) ? OLD_LEASE_MS : 0;
+      for (const [copy, startedMs] of Object.entries(listeningMs)) {
+        const sinceMs = Math.max(servesMs, startedMs);
+        const tookMs = resumedMs(probes, copy, feature, sinceMs) - sinceMs;
+        (leaseMs === 0 ? plain : withLeases).push(tookMs);
+        const subject = `${nameOf(rounds, index)}: '${feature}' of ${copy}`;
+        if (tookMs === Number.POSITIVE_INFINITY) failures.push(`${subject} did not resume`);
+        else if (tookMs > RESUME_MS_MAX + leaseMs) delays.push(`${subject} resumed after ${milliseconds(tookMs)} ms`);
+      }
+    }
+    const figures = (times: number[]): string[] => [50, 100].map((percent) => milliseconds(percentile(times, percent)));
+    return [feature, ...figures(plain), ...figures(withLeases)];
+  });
+  const heading =
+    `Milliseconds until a feature has resumed after the cluster serves again (limit ${milliseconds(RESUME_MS_MAX)}, ` +
+    `or ${milliseconds(RESUME_MS_MAX + OLD_LEASE_MS)} with the wait for old leases):`;
+  const columns = ['feature', 'median', 'maximum', 'median with old leases', 'maximum with old leases'];
+  return { text: `${heading}\n\n${table(columns, rows)}`, failures, delays };
+}
+
+function judgeStops(exits: readonly Exit[]): Verdict {
+  const stops = exits.flatMap(({ signalledMs, endedMs, ...exit }) =>
+    signalledMs === null ? [] : [{ ...exit, tookMs: endedMs - signalledMs }],
+  );
+  const times = stops.map(({ tookMs }) => tookMs);
+  const [median, max] = [50, 100].map((percent) => milliseconds(percentile(times, percent)));
+  return {
+    text: `Exit after ${count(stops.length, 'SIGTERM')}: median ${median} ms, maximum ${max} ms (limit 6,000 ms).`,
+    failures: stops
+      .filter(({ status }) => status !== 0)
+      .map(({ copy, status }) => `${copy} ended with ${status} after SIGTERM, expected exit code 0`),
+    delays: stops
+      .filter(({ tookMs }) => tookMs > STOP_MS_MAX)
+      .map(({ copy, tookMs }) => `${copy} ended ${milliseconds(tookMs)} ms after SIGTERM`),
+  };
+}
+
+function isFullOutage(fault: Fault): boolean {
+  return !INVISIBLE_FAULTS.includes(fault) && fault !== 'store-outage';
+}
+
+/** A registration does not wait after a restart of all nodes, but after a black hole its old lock can still exist. */
+function waitsForOldLeases(feature: Feature, fault: Fault): boolean {
+  if (feature === 'registration') return fault.startsWith('black-hole');
+  return (feature === 'leader' || feature === 'semaphore') && isFullOutage(fault);
+}
+
+function describeFailed(failed: readonly Visit[]): string {
+  const first = failed[0] as Visit;
+  return `${count(failed.length, 'request')} failed, such as ${seriesOf(first)} with ${first.failure}`;
+}
+
+function nameOf(rounds: readonly RoundRecord[], index: number): string {
+  return `round ${index + 1} (${describeRound((rounds[index] as RoundRecord).round)})`;
+}
+
+function seriesOf({ page, copy }: Visit): string {
+  return `${page} of ${copy}`;
+}
+
+function durationOf({ sentMs, doneMs }: Visit): number {
+  return doneMs - sentMs;
+}

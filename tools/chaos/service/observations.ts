@@ -1,0 +1,85 @@
+/** What the users of the example service observe in a run. All times are readings of `performance.now()`. */
+import type { Round } from './plan.ts';
+
+export const FEATURES = [
+  'sessions',
+  'rate limit',
+  'cache',
+  'settings',
+  'registration',
+  'leader',
+  'semaphore',
+  'transaction',
+  'subscription',
+  'EventSource',
+] as const;
+export type Feature = (typeof FEATURES)[number];
+
+export interface Timed {
+  /** The copy of the service, such as `nginx-1`. It keeps its name when it restarts. */
+  readonly copy: string;
+  readonly sentMs: number;
+  readonly doneMs: number;
+}
+
+/** One HTTP request to the service. */
+export interface Visit extends Timed {
+  /** The first segment of the path, such as `/products`. */
+  readonly page: string;
+  /** Null if the response was complete and had status 200. */
+  readonly failure: string | null;
+}
+
+/** One test of whether a feature works, which takes one or two requests. */
+export interface Probe extends Timed {
+  readonly feature: Feature;
+  readonly works: boolean;
+}
+
+/** A response in which a copy said that it was the leader. */
+export interface Claim extends Timed {
+  readonly election: string;
+  readonly token: bigint;
+}
+
+/** The end of a service process. */
+export interface Exit {
+  readonly copy: string;
+  /** When it was sent SIGTERM, or null if it ended without that. */
+  readonly signalledMs: number | null;
+  readonly endedMs: number;
+  /** The exit code, or the signal that ended it. */
+  readonly status: number | string;
+}
+
+export interface RoundRecord {
+  readonly round: Round;
+  readonly faultMs: number;
+  /** When the tool started to repair the fault. */
+  readonly repairMs: number;
+  /** When the repaired cluster first served a write and a read of every partition. */
+  readonly servesMs: number;
+  /** When each copy last started to listen. */
+  readonly listeningMs: Readonly<Record<string, number>>;
+  readonly visits: readonly Visit[];
+  readonly probes: readonly Probe[];
+}
+
+export interface Observations {
+  readonly rounds: readonly RoundRecord[];
+  readonly claims: readonly Claim[];
+  readonly exits: readonly Exit[];
+}
+
+/**
+ * Returns when a feature of a copy resumed: the end of its first successful probe that started after `sinceMs` and after
+ * every unsuccessful one. Returns infinity if there is none.
+ */
+export function resumedMs(probes: readonly Probe[], copy: string, feature: Feature, sinceMs: number): number {
+  const own = probes.filter((probe) => probe.copy === copy && probe.feature === feature);
+  const afterMs = own.reduce((latest, { works, sentMs }) => (works ? latest : Math.max(latest, sentMs)), sinceMs);
+  return own.reduce(
+    (first, { works, sentMs, doneMs }) => (works && sentMs > afterMs ? Math.min(first, doneMs) : first),
+    Number.POSITIVE_INFINITY,
+  );
+}

@@ -1,0 +1,142 @@
+/**
+ * Runs everything that the service scenario needs: PostgreSQL, three nodes, nginx, two pairs of copies of the example
+ * service, and a browser. Each pair has its own keys. All traffic to a node or to nginx passes through a relay.
+ *
+ *     direct-1, direct-2 ─────────────────────────────► relays ──► nodes ──► PostgreSQL
+ *     nginx-1, nginx-2 ──► relay ──► nginx (WebSocket) ──┘
+ */
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { startNginx } from '../../../test/helpers/nginx.ts';
+import { buildIfChanged } from '../../build/build.ts';
+import { Child } from '../../child.ts';
+import { PostgresServer } from '../../postgres.ts';
+import { root } from '../../start/serving-cluster.ts';
+import { startThread, type Thread } from '../../thread.ts';
+import { BALANCER_HOST, hostsOf } from '../hosts.ts';
+import { type ChaosNode, ChaosNodes } from '../nodes.ts';
+import type { RelayNetwork } from '../relay.ts';
+import type { Course } from '../scene.ts';
+import type { BrowserQuestion } from './browser.ts';
+import { Copy } from './copy.ts';
+import { NODES } from './plan.ts';
+
+/** The address of nginx and of the browser. */
+export const LOCAL_HOST = '127.0.0.1';
+const SHOPS = ['direct', 'nginx'] as const;
+const OPERATOR_REQUEST_MS_MAX = 2000;
+const SERVES_POLL_MS = 100;
+
+export class Site implements AsyncDisposable {
+  readonly postgres: PostgresServer;
+  readonly nodes: ChaosNodes;
+  readonly relays: Thread<RelayNetwork>['calls'];
+  readonly copies: readonly Copy[];
+  readonly #browser: Child;
+  readonly #started: AsyncDisposableStack;
+  #tabs: Promise<Record<string, string>> | null = null;
+  #turn = 0;
+
+  /** Resolves when the copies listen and the browser has loaded their pages. Throws if something does not start. */
+  static async start({ options: { port, storeMode }, folder }: Course): Promise<Site> {
+    if ((await buildIfChanged(root)).exitCode !== 0) throw new Error('the build failed; run npm run build');
+    await using started = new AsyncDisposableStack();
+    const hosts = hostsOf(NODES, 2 * SHOPS.length, port);
+    const upstreams = hosts.nodes.map(({ address }) => address);
+    const postgres = started.use(await PostgresServer.create({ syncs: false }));
+    const nginx = await startNginx(
+      { teardown: (stop) => started.defer(async () => void (await stop())) },
+      { upstreams },
+    );
+    const proxy = `${BALANCER_HOST}:${port}`;
+    const addresses = [
+      ...hosts.nodes.map(({ address, listen }) => ({ listen: address, target: listen })),
+      { listen: proxy, target: nginx.address },
+    ];
+    const relayThread = new URL('../relay-thread.ts', import.meta.url);
+    const relays = started.use(await startThread<RelayNetwork>(relayThread, { addresses, tampers: false })).calls;
+    const nodes = started.use(
+      await ChaosNodes.start({
+        hosts: hosts.nodes,
+        folder: join(folder, 'nodes'),
+        args: ['--log-level', 'info', '--store', postgres.url(), '--store-mode', storeMode],
+        isNew: true,
+        entry: join(root, '.dist', 'cli', 'keyval-node.js'),
+      }),
+    );
+    const copies = hosts.clients.map((host, index) => {
+      const shop = SHOPS[index >> 1] as string;
+      const route =
+        shop === 'nginx'
+          ? { endpoints: `ws://${proxy}`, eventsOrigin: `http://${proxy}` }
+          : { endpoints: upstreams.join(), eventsOrigin: `http://${upstreams[index]}` };
+      return started.use(new Copy({ name: `${shop}-${(index % 2) + 1}`, shop, host, port, folder, ...route }));
+    });
+    await Promise.all(copies.map((copy) => copy.start()));
+    const execArgv = ['--experimental-eventsource', '--no-warnings'];
+    const browser = started.use(new Child(new URL('browser.ts', import.meta.url), { execArgv }));
+    for (const { url, options, isListening } of copies) {
+      if (!isListening) throw new Error(`${options.name} did not start; see its log in ${folder}`);
+      await browser.ask({ tab: options.name, html: await (await fetch(url)).text() } satisfies BrowserQuestion);
+    }
+    return new Site({ postgres, nodes, relays, copies }, browser, started.move());
+  }
+
+  private constructor(
+    parts: Pick<Site, 'postgres' | 'nodes' | 'relays' | 'copies'>,
+    browser: Child,
+    started: AsyncDisposableStack,
+  ) {
+    this.postgres = parts.postgres;
+    this.nodes = parts.nodes;
+    this.relays = parts.relays;
+    this.copies = parts.copies;
+    this.#browser = browser;
+    this.#started = started;
+  }
+
+  /** Returns the banner that the page of each copy displays. */
+  readTabs(): Promise<Record<string, string>> {
+    this.#tabs ??= this.#browser.ask<Record<string, string>>(null).finally(() => {
+      this.#tabs = null;
+    });
+    return this.#tabs;
+  }
+
+  /** Changes the setting `banner` of both pairs, as an operator would. It does nothing while the cluster is down. */
+  async setBanners(text: string): Promise<void> {
+    await Promise.all(SHOPS.map((shop) => this.#operate('PUT', `/kv/${shop}/settings/banner`, text)));
+  }
+
+  /** Resolves to true as soon as the cluster serves a write and a listing of all partitions, or to false after `waitMs`. */
+  async untilServing(waitMs: number): Promise<boolean> {
+    const served = Promise.withResolvers<true>();
+    for (const untilMs = performance.now() + waitMs; performance.now() < untilMs; ) {
+      void Promise.all([this.#operate('PUT', '/kv/probe/key', 'value'), this.#operate('GET', '/kv/probe/')]).then(
+        (results) => results.every(Boolean) && served.resolve(true),
+      );
+      if (await Promise.race([served.promise, delay(SERVES_POLL_MS, false)])) return true;
+    }
+    return false;
+  }
+
+  /** Sends a request to the next running node, past its relay. Returns whether it succeeded. */
+  async #operate(method: string, path: string, body: string | null = null): Promise<boolean> {
+    const { up } = this.nodes;
+    if (up.length === 0) return false;
+    this.#turn += 1;
+    const { listen } = (up[this.#turn % up.length] as ChaosNode).hosts;
+    try {
+      const signal = AbortSignal.timeout(OPERATOR_REQUEST_MS_MAX);
+      const response = await fetch(`http://${listen}${path}`, { method, body, signal });
+      await response.text();
+      return response.ok;
+    } catch {
+      return false;
+    }
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.#started.disposeAsync();
+  }
+}

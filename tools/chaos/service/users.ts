@@ -1,0 +1,145 @@
+/**
+ * Plays the users of the example service during one round. They use every feature of every copy at a fixed rate, whether
+ * or not their earlier requests have completed, and record what they see.
+ */
+import { setTimeout as delay } from 'node:timers/promises';
+import type { Copy } from './copy.ts';
+import type { Claim, Feature, Probe, Visit } from './observations.ts';
+import type { Site } from './site.ts';
+
+const REQUEST_MS_MAX = 60_000;
+/** The banner, the last order and the leader's output are timestamps. An older one shows that updates have stopped. */
+export const FRESH_MS = 2500;
+
+interface Reply {
+  readonly headers: Headers;
+  readonly text: string;
+}
+
+export class Users {
+  readonly visits: Visit[] = [];
+  readonly probes: Probe[] = [];
+  readonly claims: Claim[] = [];
+  readonly #site: Site;
+  readonly #pending: Set<Promise<unknown>> = new Set();
+  readonly #timer: NodeJS.Timeout;
+  /** The newest timestamp that each feature of each copy has shown. */
+  readonly #newest: Map<string, number> = new Map();
+  #lastId = 0;
+
+  /** Starts to use each feature of each copy once every `intervalMs`. */
+  constructor(site: Site, intervalMs: number) {
+    this.#site = site;
+    this.#timer = setInterval(() => this.#onTick(intervalMs), intervalMs);
+  }
+
+  /** Stops sending requests, and resolves when those in flight have ended. */
+  async finish(): Promise<void> {
+    clearInterval(this.#timer);
+    await Promise.all(this.#pending);
+  }
+
+  #onTick(intervalMs: number): void {
+    const { copies } = this.#site;
+    const work = Promise.all([
+      this.#site.setBanners(`${Date.now()}`),
+      this.#lookAtTabs(),
+      // The copies take turns, so that their requests do not arrive in one burst.
+      ...copies.map((copy, index) => delay((index * intervalMs) / copies.length).then(() => this.#use(copy))),
+    ]);
+    this.#pending.add(work);
+    void work.then(() => this.#pending.delete(work));
+  }
+
+  async #lookAtTabs(): Promise<void> {
+    const sentMs = performance.now();
+    const banners = await this.#site.readTabs();
+    for (const copy of this.#site.copies) {
+      this.#record(copy, sentMs, this.#freshness(copy, 'EventSource', Number(banners[copy.options.name])));
+    }
+  }
+
+  async #use(copy: Copy): Promise<void> {
+    if (!copy.isListening) return;
+    this.#lastId += 1;
+    const id = `${Date.now()}-${this.#lastId}`;
+    const sentMs = performance.now();
+    const attempts = [
+      this.#request(copy, 'GET', '/').then(() => ({})),
+      this.#request(copy, 'POST', '/reports').then((reply) => ({ semaphore: reply !== null })),
+      this.#request(copy, 'POST', `/orders/${id}`).then((reply) => ({ transaction: reply?.text === '{"sold":1}' })),
+      this.#fillCart(copy, id),
+      this.#viewProduct(copy, id),
+      this.#viewStatus(copy, sentMs),
+    ];
+    await Promise.all(attempts.map(async (attempt) => this.#record(copy, sentMs, await attempt)));
+  }
+
+  async #fillCart(copy: Copy, id: string): Promise<Results> {
+    const cookie = (await this.#request(copy, 'POST', `/cart/${id}`))?.headers.get('set-cookie')?.split(';')[0];
+    const cart = cookie === undefined ? null : await this.#request(copy, 'GET', '/cart', { cookie });
+    return { sessions: cart?.text === JSON.stringify([id]) };
+  }
+
+  /** Views a new product twice. The second response must come from the cache, and must count against the limit. */
+  async #viewProduct(copy: Copy, id: string): Promise<Results> {
+    const first = await this.#request(copy, 'GET', `/products/${id}`);
+    await delay(2); // Without the cache, the second response then has another `loadedAt`.
+    const second = await this.#request(copy, 'GET', `/products/${id}`);
+    if (first === null || second === null) return { cache: false, 'rate limit': false, settings: false };
+    const [before, after] = [JSON.parse(first.text), JSON.parse(second.text)];
+    return {
+      cache: before.product.loadedAt === after.product.loadedAt,
+      'rate limit': second.headers.has('x-ratelimit-remaining'),
+      ...this.#freshness(copy, 'settings', Number(after.banner)),
+    };
+  }
+
+  async #viewStatus(copy: Copy, sentMs: number): Promise<Results> {
+    const { instance, term, lastOrder } = JSON.parse((await this.#request(copy, 'GET', '/status'))?.text ?? '{}');
+    const { name, shop } = copy.options;
+    if (term !== undefined) {
+      this.claims.push({ copy: name, election: shop, token: BigInt(term), sentMs, doneMs: performance.now() });
+    }
+    this.#record(copy, sentMs, this.#freshness(copy, 'subscription', Number.parseInt(lastOrder, 10)));
+    const { instances = [], sweptAt } = JSON.parse((await this.#request(copy, 'GET', '/cluster'))?.text ?? '{}');
+    return {
+      registration: instances.includes(`${shop}/{instances}/${instance}`),
+      ...this.#freshness(copy, 'leader', Date.parse(sweptAt)),
+    };
+  }
+
+  /** Returns the response, or null if the request failed or the copy is no longer listening. */
+  async #request(copy: Copy, method: string, path: string, headers = {}): Promise<Reply | null> {
+    if (!copy.isListening) return null;
+    const visit = { copy: copy.options.name, page: `/${path.split('/')[1]}`, sentMs: performance.now() };
+    try {
+      const response = await fetch(copy.url + path, { method, headers, signal: AbortSignal.timeout(REQUEST_MS_MAX) });
+      const text = await response.text();
+      const failure = response.status === 200 ? null : `${response.status} ${text.slice(0, 100)}`;
+      this.visits.push({ ...visit, doneMs: performance.now(), failure });
+      return failure === null ? { headers: response.headers, text } : null;
+    } catch (error) {
+      this.visits.push({ ...visit, doneMs: performance.now(), failure: String((error as Error).cause ?? error) });
+      return null;
+    }
+  }
+
+  /** Judges a feature by its newest timestamp, because a delayed write can replace a value with an older one. */
+  #freshness(copy: Copy, feature: Feature, timestamp: number): Results {
+    if (Number.isNaN(timestamp)) return { [feature]: false };
+    const key = `${copy.options.name} ${feature}`;
+    const newest = Math.max(timestamp, this.#newest.get(key) ?? 0);
+    this.#newest.set(key, newest);
+    return { [feature]: Date.now() - newest < FRESH_MS };
+  }
+
+  #record(copy: Copy, sentMs: number, results: Results): void {
+    for (const [feature, works] of Object.entries(results) as [Feature, boolean][]) {
+      this.probes.push({ copy: copy.options.name, feature, works, sentMs, doneMs: performance.now() });
+    }
+  }
+}
+
+/** Whether each of the probed features worked. */
+type Results = Partial<Record<Feature, boolean>>;
