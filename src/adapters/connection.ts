@@ -5,7 +5,6 @@ import { waitForFirstConnection } from '../client/first-connection.ts';
 import { systemClient, systemSettings } from '../client/index.ts';
 import { type ClientSettings, type ConnectionOptions, connectionKinds } from '../client/input/options.ts';
 import type { TextView } from '../client/recipes/text-view.ts';
-import { OUTAGE_MS } from '../client/requests/availability.ts';
 import { KeyvalError } from '../errors.ts';
 
 /**
@@ -70,12 +69,15 @@ export class Connection {
 
   /** A client that fails fast remains open if no node is reachable, so that only the first calls wait. */
   async #connect(settings: ClientSettings<string>): Promise<TextView> {
-    const { adaptersFailFast, connectTimeoutMs, startOffline } = settings;
     const client = systemClient(settings);
     this.#client = client;
     const view = client.adapterView();
-    const waitMs = adaptersFailFast ? Math.min(OUTAGE_MS, connectTimeoutMs) : connectTimeoutMs;
-    if (!startOffline) await waitForFirstConnection(client, waitMs, this.#closer.signal, adaptersFailFast);
+    await waitForFirstConnection(
+      client,
+      settings,
+      this.#closer.signal,
+      settings.adaptersFailFast || settings.startOffline,
+    );
     return view;
   }
 

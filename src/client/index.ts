@@ -18,7 +18,7 @@ import { RenewalThread } from './renewal/thread.ts';
 
 /**
  * Connects to a cluster and returns a client as soon as one node has accepted the connection. The client discovers the
- * other nodes automatically. With `startOffline`, it returns the client without waiting.
+ * other nodes automatically. With `startOffline`, it also returns a client while the cluster is down.
  *
  * Without `host` or `port`, it connects to the nodes in the environment variable KEYVAL_ENDPOINTS, or else to
  * 127.0.0.1:6234. Values are strings unless you set `codec`.
@@ -97,8 +97,7 @@ export async function connect<V>(target?: ConnectTarget<V>, given: ConnectOption
   if (options.signal?.aborted)
     throw new KeyvalError('KV_ABORTED', 'aborted before connecting', { cause: options.signal.reason });
   const client = systemClient(settings);
-  if (settings.startOffline) return client;
-  const connected = waitForFirstConnection(client, settings.connectTimeoutMs, options.signal);
+  const connected = waitForFirstConnection(client, settings, options.signal);
   await (settings.traceCalls ? traceRejection(connect as () => unknown, connected) : connected);
   return client;
 }

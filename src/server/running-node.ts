@@ -148,7 +148,7 @@ export class RunningNode implements AsyncDisposable {
   async client<V = string>(options: ConnectOptions<V> = {}): Promise<Client<V>> {
     const settings = this.#settingsOf(options);
     const client = new Client<V>(settings, this.#ports());
-    if (!settings.startOffline) await waitForFirstConnection(client, settings.connectTimeoutMs, options.signal);
+    await waitForFirstConnection(client, settings, options.signal);
     return client;
   }
 

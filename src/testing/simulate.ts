@@ -238,7 +238,7 @@ class ClusterHandle implements SimulatedCluster {
 
   async client(options: ConnectOptions<string> = {}): Promise<Client> {
     const { client } = this.#cluster.addClient(options);
-    await waitForFirstConnection(client, options.connectTimeoutMs ?? 5000, options.signal);
+    await waitForFirstConnection(client, options, options.signal);
     return client;
   }
 

@@ -39,9 +39,17 @@ test('closing a client cancels a connection attempt that hangs', async (t) => {
   await using server = createServer().listen(0, '127.0.0.1');
   await once(server, 'listening');
   const url = `ws://127.0.0.1:${(server.address() as AddressInfo).port}`;
-  const kv = await connect(url, { startOffline: true, connectTimeoutMs: 3_600_000 });
-  const [socket] = await once(server, 'connection');
-  server.on('connection', (later) => later.destroy());
+  const closed: Promise<unknown>[] = [];
+  server.on('connection', (socket) => closed.push(once(socket.resume(), 'close')));
+  const kv = await connect(url, { startOffline: true, failFast: true, connectTimeoutMs: 3_600_000 });
+  await t.throwsAsync(kv.get('key', { timeoutMs: 3_600_000 }), { code: 'KV_UNREACHABLE' });
   await kv.close();
-  await t.notThrowsAsync(once(socket.resume(), 'close'));
+  t.true((await Promise.all(closed)).length > 0);
+});
+
+test('with startOffline, connect returns a connected client if a node is up, and throws if it rejects the login', async (t) => {
+  const { address } = await readyNode(t);
+  await using kv = await connect(address, { startOffline: true });
+  t.true(kv.connected);
+  await t.throwsAsync(connect(address, { startOffline: true, cluster: 'other' }), { code: 'KV_WRONG_CLUSTER' });
 });

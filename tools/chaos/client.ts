@@ -56,6 +56,6 @@ export async function connectFrom(
   };
   const settings = clientSettings<string>(balancer ?? endpoints, options, name);
   const client = new Client<string>(settings, { ...systemPorts(), transport: tcpTransportOf(host) });
-  await waitForFirstConnection(client, settings.connectTimeoutMs, undefined);
+  await waitForFirstConnection(client, settings, undefined);
   return client;
 }

@@ -37,6 +37,7 @@ import { type UserLogin, userLoginOf } from './user-login.ts';
 export type ReadMode = 'strict' | 'lease' | 'cached' | 'stale';
 
 export const DEFAULT_LEASE_MS = 10_000;
+export const CONNECT_TIMEOUT_MS = 5000;
 
 /** Selects which threads renew lock leases. See {@link ConnectOptions.renewal}. */
 export type RenewalMode = 'thread' | 'main';
@@ -56,9 +57,9 @@ export interface ConnectOptions<V = string> {
   /** How long `connect` waits for the first node to accept the connection, in milliseconds. The default is 5000. */
   readonly connectTimeoutMs?: number;
   /**
-   * Makes `connect` return the client immediately, even while the cluster is down. `lead`, `leaders`, `register`,
-   * `mirror`, `watch` and `subscribe` then wait for the cluster, unless they have their own `timeoutMs`. The default is
-   * false.
+   * Makes `connect` return a client even while the cluster is down: as soon as all endpoints have failed, or after 2.5 s
+   * if they do not reply. `lead`, `leaders`, `register`, `mirror`, `watch` and `subscribe` then wait for the cluster,
+   * unless they have their own `timeoutMs`. The default is false.
    */
   readonly startOffline?: boolean;
   /**
@@ -231,7 +232,7 @@ export function clientSettings<V>(
     endpoints: addresses,
     codec: codecOf(options.codec),
     timeoutMs: positive('timeoutMs', options.timeoutMs ?? 5000),
-    connectTimeoutMs: positive('connectTimeoutMs', options.connectTimeoutMs ?? 5000),
+    connectTimeoutMs: positive('connectTimeoutMs', options.connectTimeoutMs ?? CONNECT_TIMEOUT_MS),
     startOffline: options.startOffline ?? false,
     failFast: options.failFast ?? false,
     adaptersFailFast: options.failFast ?? options.timeoutMs === undefined,

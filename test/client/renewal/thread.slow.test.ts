@@ -56,7 +56,7 @@ async function clientWith(address: string, filename: string): Promise<Client> {
   const settings = clientSettings<string>(address, { leaseMs: 2000 }, 'failing');
   const renewal = new RenewalThread(threadOriginMs(), new URL(filename, import.meta.url).href);
   const client = new Client<string>(settings, { ...systemPorts(), renewal });
-  await waitForFirstConnection(client, settings.connectTimeoutMs, undefined);
+  await waitForFirstConnection(client, settings, undefined);
   return client;
 }
 

@@ -174,7 +174,7 @@ export const clientRows: Readonly<Record<string, Row>> = {
     const transport: typeof ports.transport = { connect: (_, ...rest) => ports.transport.connect(address, ...rest) };
     const names = keys.map((_, index) => `node${index}.invalid`);
     await using kv = new Client(clientSettings<string>(names, PATIENT, 'growth'), { ...ports, transport });
-    await inFlight(waitForFirstConnection(kv, 60_000, undefined), peak);
+    await inFlight(waitForFirstConnection(kv, { connectTimeoutMs: 60_000 }, undefined), peak);
     await kv.get('key');
   }),
 };
