@@ -58,7 +58,7 @@ import type { Bounds } from './requests/body-request.ts';
 import { ClosingTime } from './requests/closing-time.ts';
 import { Dispatcher } from './requests/dispatcher.ts';
 import type { Operation } from './requests/operation.ts';
-import { clientVine } from './vine/client-vine.ts';
+import { clientVine, endClientVine } from './vine/client-vine.ts';
 import { WatchRoutes } from './watch/routes.ts';
 
 /** How long `close` waits for the nodes to acknowledge the end of the session. */
@@ -106,7 +106,7 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
   readonly #closeListeners: Set<() => void> = new Set();
   #core: ClientCore<V> | null = null;
   #closing: Promise<void> | null = null;
-  /** The time that a shutdown may wait for the cluster. The extra sessions share it. */
+  /** The time that a shutdown may wait for the cluster. The extra sessions share it once the client is closing. */
   #closingTime: ClosingTime;
 
   /** @internal Applications create clients with `connect`. */
@@ -167,7 +167,6 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
     const settings = { ...withLease(this.#settings, leaseMs), isLeaseFlexible: true };
     const session = new Client(settings, this.#ports, this.#flows, this.#cache);
     session.#ownsCache = false;
-    session.#closingTime = this.#closingTime;
     return session.on('warning', (error) => this.#warn(error));
   }
 
@@ -747,7 +746,8 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
     for (const listener of this.#closeListeners) listener();
     this.#watchRoutes?.close();
     this.#locks.endWaits();
-    if (this.#vine !== null) await this.#closingTime.waitFor(this.#vine.end());
+    if (this.#vine !== null) await endClientVine(this.#vine, this.core);
+    for (const session of this.#sessions) session.#closingTime = this.#closingTime;
     await this.#sessions.close();
     // The deadline of a request is checked only periodically, so part of the timeout stays in reserve.
     const leftMs = (): number => Math.min(CLOSE_TIMEOUT_MS, this.#closingTime.leftMs(4 / 5));

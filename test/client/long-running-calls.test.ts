@@ -180,3 +180,16 @@ scenario('a mirror that its signal ends emits stale and close, and warns if the 
   }
   t.deepEqual(events, ['stale', 'close', 'stale', 'warning', 'close']);
 });
+
+scenario('registrations wait for their release again once an outage has ended', STORED, async (t, c) => {
+  const added = c.sim.addClient();
+  const kv = added.client;
+  const first = await kv.register('first', '');
+  const end = await OUTAGES['the nodes cannot reach each other']?.(c, added);
+  await first.close();
+  await end?.();
+  for (let round = 0; round < 5; round += 1) {
+    await (await kv.register('next', '')).close();
+    t.is(await c.client.get('next'), null);
+  }
+});

@@ -276,9 +276,14 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
     await this.#host.closingTime.waitFor(this.#release());
   }
 
-  async #release(): Promise<void> {
+  /** Returns true if a node has replied to the release. */
+  async #release(): Promise<boolean> {
     await this.#restoring;
-    if (this.#lock?.held) await this.#lock.release({ confirm: true });
+    if (!this.#lock?.held) return false;
+    return this.#lock.release({ confirm: true }).then(
+      () => true,
+      (error) => !isOutage(error),
+    );
   }
 
   /** Closes the registration at the end of an `await using` block. See {@link Registration.close}. */

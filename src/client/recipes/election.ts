@@ -7,7 +7,7 @@ import { formatKey } from '../input/key-in-errors.ts';
 import type { LockOptions } from '../input/lock-options.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
 import type { Lock } from '../locks/lock.ts';
-import { isOutage, isUnavailable, keyvalErrorsIn } from '../requests/outages.ts';
+import { isOutage, isUnavailable, keyvalErrorsIn, limitWarnings } from '../requests/outages.ts';
 import { valueStep } from '../transactions/operations.ts';
 import type { ListingRequests } from '../watch/listing-requests.ts';
 import type { MirrorOptions } from '../watch/updates.ts';
@@ -67,8 +67,6 @@ const leadTable = new OptionTable<LeadOptions<unknown>>('lead', {
 const leadersTable = new OptionTable<MirrorOptions>('leaders', requestKinds);
 const updateTable = new OptionTable<RequestOptions>('leadership.update', requestKinds);
 const LOST: unique symbol = Symbol('lost');
-/** During an outage, terms can fail in quick succession. A call reports at most one of them in this time. */
-const WARNING_INTERVAL_MS = 60_000;
 /** How long a campaign may exceed `waitMs`, so that the node's reply or the error of an outage can still arrive. */
 const GRACE_MS = 400;
 
@@ -95,7 +93,12 @@ export async function lead<V, T>(
   valueStep(AtomicKind.putEphemeral, name, value, undefined, core.settings.codec);
   const subject = `the campaign for ${formatKey(name)}`;
   using call = new CallScope(core, subject, signal);
-  const warn = warnerOf(core, name);
+  const warn = limitWarnings(
+    core.dispatcher.ports.clock,
+    core.warn,
+    ({ message }) =>
+      `the leader of ${formatKey(name)} has resigned and campaigns again, because a request failed: ${message}`,
+  );
   for (let hasFailed = false; ; ) {
     if (hasFailed) await call.backOff();
     hasFailed = false;
@@ -117,21 +120,6 @@ export async function lead<V, T>(
       hasFailed = true;
     }
   }
-}
-
-/** Returns a function that reports an error which `lead` does not throw. */
-function warnerOf(
-  { dispatcher, warn }: Pick<ClientCore<unknown>, 'dispatcher' | 'warn'>,
-  name: string,
-): (cause: KeyvalError) => void {
-  let quietUntilMs = Number.NEGATIVE_INFINITY;
-  return (cause) => {
-    const nowMs = dispatcher.ports.clock.monotonicMs();
-    if (nowMs < quietUntilMs) return;
-    quietUntilMs = nowMs + WARNING_INTERVAL_MS;
-    const text = `the leader of ${formatKey(name)} has resigned and campaigns again, because a request failed: ${cause.message}`;
-    warn(new KeyvalError(cause.code, text, { cause }));
-  };
 }
 
 /** Campaigns across outages until `waitMs` has elapsed. If that is 0, it tries once, within the client's timeout. */

@@ -37,15 +37,16 @@ export class ClosingTime {
   }
 
   /**
-   * Waits until `released` settles, but leaves enough time to close the client afterwards. It never rejects.
+   * Waits until `step` has ended, but leaves enough time to close the client afterwards. It never rejects.
+   * @param step Resolves with true if the cluster has replied, after which later steps get the full time again.
    */
-  async waitFor(released: Promise<unknown>): Promise<void> {
-    const late = (): KeyvalError => new KeyvalError('KV_DEADLINE', 'the release was not acknowledged in time');
-    try {
-      await within(released, { timers: this.#ports.timers, ms: Math.min(this.leftMs(1 / 2), 2 ** 31 - 1), late });
-      this.#sinceMs = null;
-    } catch {
-      this.#lastMs = this.#ports.clock.monotonicMs();
-    }
+  async waitFor(step: Promise<boolean>): Promise<void> {
+    const ms = Math.min(this.leftMs(1 / 2), 2 ** 31 - 1);
+    const ended = step.then((hasReplied) => {
+      if (hasReplied) this.#sinceMs = null;
+    });
+    const late = (): KeyvalError => new KeyvalError('KV_DEADLINE', 'the cluster did not reply in time');
+    await within(ended, { timers: this.#ports.timers, ms, late }).catch(() => undefined);
+    this.#lastMs = this.#ports.clock.monotonicMs();
   }
 }

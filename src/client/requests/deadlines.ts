@@ -41,7 +41,6 @@ export class Deadlines {
   readonly #onTimer: () => void;
   #timer: TimerHandle | null = null;
   #stopped = false;
-  #isFailingSoon = false;
   /** False while the timer lets the process exit, because only overdue background requests remain. */
   #keepsProcess = true;
   /** The total time for which the process had been paused as of the previous deadline check. */
@@ -146,11 +145,10 @@ export class Deadlines {
    */
   failSoon(operation: Operation): void {
     this.#parts.waiting.add(operation);
-    if (this.#isFailingSoon) return;
-    this.#isFailingSoon = true;
     this.#parts.timers.atTurnEnd(() => {
-      this.#isFailingSoon = false;
-      for (const waiting of this.#parts.waiting.all()) this.#failIfBlocked(waiting);
+      this.#failIfBlocked(operation);
+      // The outage may have ended in this turn.
+      this.#parts.waiting.wake([operation]);
     });
   }
 

@@ -423,6 +423,7 @@ export class Dispatcher implements LinkOwner {
     for (const link of this.#links.closeFormerMembers(this.router.links)) {
       const error = new KeyvalError('KV_UNREACHABLE', `${link.endpoint} is no longer a member of the cluster`);
       this.linkFailed(link, error);
+      this.availability.onRoutesChanged(link);
       this.#events.linkChanged(link, 'disconnected', error);
     }
   }

@@ -41,6 +41,23 @@ export function isUnavailable({ code }: KeyvalError): boolean {
   return UNAVAILABLE_CODES.has(code);
 }
 
+/** During an outage, failures come in quick succession. At most one in this time is reported as a warning. */
+const WARNING_INTERVAL_MS = 60_000;
+
+/** Returns a function that reports failures as warnings with the message from `describe`, at most once per minute. */
+export function limitWarnings(
+  clock: ClientPorts['clock'],
+  warn: (error: KeyvalError) => void,
+  describe: (cause: KeyvalError) => string,
+): (cause: KeyvalError) => void {
+  let quietUntilMs = Number.NEGATIVE_INFINITY;
+  return (cause) => {
+    if (clock.monotonicMs() < quietUntilMs) return;
+    quietUntilMs = clock.monotonicMs() + WARNING_INTERVAL_MS;
+    warn(new KeyvalError(cause.code, describe(cause), { cause }));
+  };
+}
+
 /** The delays between the attempts of one step. */
 export class Backoff {
   readonly #ports: Pick<ClientPorts, 'timers' | 'random'>;

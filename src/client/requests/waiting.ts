@@ -74,15 +74,17 @@ export class Waiting {
   readonly #random = (): number => this.#ports.random.u32() / 2 ** 32;
 
   wakeAt(partition: number): void {
-    this.#wake(this.at(partition));
+    this.wake(this.at(partition));
   }
 
-  /** Retries all waiting requests, except writes whose value is still being uploaded. */
   wakeAll(): void {
-    this.#wake(this.all().filter((operation) => operation.link === null || operation.body !== null));
+    this.wake(this.all());
   }
 
-  #wake(operations: readonly Operation[]): void {
-    for (const operation of operations) if (this.#idle.delete(operation)) this.#attempt(operation);
+  /** Retries those of the requests that are waiting, except writes whose value is still being uploaded. */
+  wake(operations: readonly Operation[]): void {
+    for (const operation of operations)
+      if ((operation.link === null || operation.body !== null) && this.#idle.delete(operation))
+        this.#attempt(operation);
   }
 }

@@ -289,3 +289,14 @@ scenario('R28: a node that has not joined a cluster yet does not end the outage'
   t.regex(code, UNAVAILABLE);
   t.true(ms < 10, `${ms} ms`);
 });
+
+scenario('R28: no call is left waiting when an outage ends', {}, async (t, c) => {
+  const added = c.sim.addClient({ failFast: true });
+  await added.client.put('key', 'value');
+  const { availability } = added.client.dispatcher;
+  // The outage ends between the call and the end of its event-loop turn.
+  availability.isBlocked = () => true;
+  const read = timed(c, () => added.client.get('key'));
+  Reflect.deleteProperty(availability, 'isBlocked');
+  t.is((await read).code, 'ok');
+});

@@ -190,3 +190,26 @@ gossiping('with failFast, calls fail immediately in an outage and work again aft
   await cluster.until(() => client.connected);
   t.is(await client.vine.set('k', 1).get('k'), 1);
 });
+
+gossiping('close sends all pending writes, even if that takes longer than the timeout', {}, async (t, cluster) => {
+  const { client } = cluster.sim.addClient({ timeoutMs: 20 });
+  await cluster.sleep(100);
+  await client.vine.get('first');
+  client.vine.on('error', (error) => t.fail(error.message));
+  for (let index = 0; index < 6000; index += 1) client.vine.set('k', index);
+  const startMs = cluster.sim.world.nowMs;
+  await client.close();
+  t.true(cluster.sim.world.nowMs - startMs > 20);
+  await cluster.sleep(2000);
+  t.is(await cluster.client.vine.get('k'), 5999);
+});
+
+gossiping('close does not wait for pending writes beyond the timeout during an outage', {}, async (t, cluster) => {
+  const { client } = cluster.sim.addClient();
+  await client.vine.get('first');
+  for (const seat of cluster.seats) cluster.sim.crashNode(seat, true);
+  client.vine.on('error', () => undefined).set('k', 1);
+  const startMs = cluster.sim.world.nowMs;
+  await client.close();
+  t.true(cluster.sim.world.nowMs - startMs <= 5000);
+});
