@@ -61,6 +61,10 @@ export function warningText(before: ClusterSummary, after: ClusterSummary): stri
   }
   if (after.settings.onLoss === 'empty' && before.settings.onLoss !== 'empty') {
     lines.push('From now on, a partition that loses all replicas restarts empty without waiting for an operator.');
+    if (before.settings.onLoss === 'load')
+      lines.push(
+        'This cluster has a store, and a restart of all nodes now DELETES its keys. To undo this, set on-loss=load.',
+      );
   }
   return lines.join('\n');
 }

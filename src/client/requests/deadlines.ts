@@ -10,6 +10,7 @@ import type { NodeLink } from '../connection/node-link.ts';
 import type { Router } from '../connection/router.ts';
 import { type Availability, OUTAGE_MS } from './availability.ts';
 import type { Endings } from './endings.ts';
+import type { MissingPrimaries } from './missing-primaries.ts';
 import type { Operation } from './operation.ts';
 import { SWEEP_MS } from './pause-detector.ts';
 import type { Session } from './session.ts';
@@ -27,6 +28,7 @@ export interface DeadlineParts {
   readonly waiting: Waiting;
   readonly endings: Endings;
   readonly availability: Availability;
+  readonly missingPrimaries: MissingPrimaries;
   /** The client's default request timeout. */
   readonly timeoutMs: number;
   /** Resends a read that any replica can serve to a different node. */
@@ -116,7 +118,10 @@ export class Deadlines {
     if (this.#stopped) return;
     const { links, waiting, endings } = this.#parts;
     this.#extendAfterPause();
-    for (const operation of waiting.all()) if (operation.deadlineMs <= now) this.#expire(operation);
+    for (const operation of waiting.all()) {
+      this.#queryMissingPrimary(operation);
+      if (operation.deadlineMs <= now) this.#expire(operation);
+    }
     for (const link of links) {
       for (const operation of link.pending.due(now)) {
         // An earlier timeout in this loop has ended the request.
@@ -164,6 +169,7 @@ export class Deadlines {
     if (!operation.failsFast || operation.done || !availability.isBlocked(operation)) return;
     operation.cancelRetry();
     sentOn?.pending.remove(operation);
+    this.#queryMissingPrimary(operation);
     if (sentOn !== null && operation.row.mutates) operation.unknown = true;
     const error = this.#unreachable(operation) ?? this.#notServing(operation);
     if (operation.unknown) endings.rejectUnknown(operation, error.message);
@@ -185,6 +191,11 @@ export class Deadlines {
     );
   }
 
+  #queryMissingPrimary(operation: Operation): void {
+    const { missingPrimaries, router, clock } = this.#parts;
+    if (this.#isWithoutPrimary(operation)) missingPrimaries.query(operation, router.links, clock.monotonicMs());
+  }
+
   #isWithoutPrimary({ partition, link }: Operation): boolean {
     const { router } = this.#parts;
     return link === null && router.known && partition >= 0 && router.linkOf(partition) === null;
@@ -202,10 +213,7 @@ export class Deadlines {
       return rejected?.lastError ?? links.unreachableError();
     }
     if (this.#isWithoutPrimary(operation))
-      return new KeyvalError(
-        'KV_NO_QUORUM',
-        `partition ${partition} currently has no primary; 'keyval status' shows why. If all nodes were restarted without a durable store, its keys are lost, and 'keyval cluster settings on-loss=empty' makes it serve again`,
-      );
+      return new KeyvalError('KV_NO_QUORUM', this.#parts.missingPrimaries.reasonFor(partition));
     if (link === null || (link.up && !link.isSilent)) return null;
     return link.lastError ?? new KeyvalError('KV_UNREACHABLE', `${link.endpoint} is not responding`);
   }

@@ -26,6 +26,7 @@ import { Availability } from './availability.ts';
 import { Deadlines } from './deadlines.ts';
 import { Endings } from './endings.ts';
 import { ambiguous, mayFailFast, survivesNewConnection } from './error-classification.ts';
+import { MissingPrimaries } from './missing-primaries.ts';
 import { Operation } from './operation.ts';
 import { Replies } from './replies.ts';
 import { Retries } from './retries.ts';
@@ -90,6 +91,7 @@ export class Dispatcher implements LinkOwner {
   readonly #replies: Replies;
   readonly #deadlines: Deadlines;
   readonly #rollback: TableRollback;
+  readonly #missingPrimaries: MissingPrimaries = new MissingPrimaries((query) => this.#sendInBackground(query));
 
   constructor(
     endpoints: readonly string[],
@@ -113,10 +115,7 @@ export class Dispatcher implements LinkOwner {
       router,
       links,
       session,
-      send: (probe) => {
-        probe.released = true;
-        this.#sender.attempt(probe);
-      },
+      send: (probe) => this.#sendInBackground(probe),
       onConnectedChange: (isConnected) => events.connectedChanged?.(isConnected),
       onChecked: () => this.#deadlines.failBlocked(),
     });
@@ -167,6 +166,7 @@ export class Dispatcher implements LinkOwner {
       waiting,
       endings,
       availability,
+      missingPrimaries: this.#missingPrimaries,
       timeoutMs: options.timeoutMs ?? Number.POSITIVE_INFINITY,
       swept: () => this.#afterSweep(),
       retryOnOtherNode,
@@ -201,6 +201,12 @@ export class Dispatcher implements LinkOwner {
     if (this.closed) return this.#endings.abandon(operation);
     if (this.failsFast && mayFailFast(operation)) operation.failsFast = true;
     this.#deadlines.watch();
+    this.#sender.attempt(operation);
+  }
+
+  /** Sends a request that does not count as active, so it has no deadline and does not keep the process alive. */
+  #sendInBackground(operation: Operation): void {
+    operation.released = true;
     this.#sender.attempt(operation);
   }
 
@@ -384,6 +390,7 @@ export class Dispatcher implements LinkOwner {
     const isFirst = !this.router.known;
     const changed = this.router.learn(table, (address) => this.#links.to(address), acceptOlder);
     if (changed === null || isFirst) return changed;
+    this.#missingPrimaries.clear();
     this.#waiting.failureSeen();
     if (changed.length > 0) this.#resendToNewPrimaries();
     return changed;

@@ -1,0 +1,28 @@
+/** The advice that a client gives when a partition has no primary after a restart of all nodes. */
+import { SHARED_BEHIND, scenario } from '../../node/support/stored-cluster.ts';
+
+scenario('without a store, the error names the command that restarts the lost partition', {}, async (t, c) => {
+  const clients = [c.sim.addClient().client, c.sim.addClient({ failFast: true }).client];
+  await Promise.all(clients.map((kv) => kv.put('key', '')));
+  await c.stop();
+  c.boot();
+  await c.sleep(10_000);
+  for (const kv of clients) {
+    await t.throwsAsync(kv.put('key', ''), { code: 'KV_NO_QUORUM' });
+    await c.sleep(10);
+    await t.throwsAsync(kv.put('key', ''), { code: 'KV_NO_QUORUM', message: /is lost .*settings on-loss=empty/ });
+  }
+});
+
+scenario('with a store, the error never advises emptying the partition', { store: SHARED_BEHIND }, async (t, c) => {
+  const kv = c.sim.addClient().client;
+  await kv.put('key', '');
+  await c.stop();
+  c.suffer('down');
+  c.boot();
+  const messages: string[] = [];
+  for (const timeoutMs of [500, 500, 5000, 5000])
+    messages.push((await t.throwsAsync(kv.get('key', { timeoutMs }))).message);
+  t.regex(messages.at(-1) ?? '', /store/);
+  t.notRegex(messages.join(), /on-loss/);
+});
