@@ -45,8 +45,8 @@ test('different --partitions and --replicas', async (t) => {
     { peers: hosts(port, 1, 2), listen: `127.0.0.1:${port}`, partitions: 64, replicas: 2 },
     { peers: hosts(port, 1, 2), listen: `127.0.0.2:${port}`, partitions: 128, replicas: 1 },
   );
-  t.regex(reason, /--partitions is 64 there and 128 here/);
-  t.regex(reason, /--replicas is 2 there and 1 here/);
+  t.regex(reason, /--partitions is 64 on 127\.0\.0\.1:\d+ and 128 on 127\.0\.0\.2:/);
+  t.regex(reason, /--replicas is 2 on 127\.0\.0\.1:\d+ and 1 on 127\.0\.0\.2:/);
 });
 
 test('who asks for a number of partitions and who takes the usual one wait for each other, and say which', async (t) => {
@@ -55,7 +55,7 @@ test('who asks for a number of partitions and who takes the usual one wait for e
     { peers: hosts(port, 1, 2), listen: `127.0.0.1:${port}`, partitions: 256 },
     { peers: hosts(port, 1, 2), listen: `127.0.0.2:${port}` },
   );
-  t.regex(reason, /--partitions is 256 there and 32 here/);
+  t.regex(reason, /--partitions is 256 on 127\.0\.0\.1:\d+ and 32 on 127\.0\.0\.2:/);
 });
 
 test('another cluster at the address of a peer', async (t) => {
@@ -100,4 +100,15 @@ test('a node waits for peers that start later', async (t) => {
   t.teardown(() => two.close());
   await put;
   t.is(await kv.get('key'), 'value');
+});
+
+test('a node that waits for a peer with other options names the difference in its status', async (t) => {
+  const peers = hosts(PORT + 9, 1, 2);
+  const nodes = await Promise.all(
+    peers.map((listen, index) => startNode({ ...fleeting, peers, listen, replicas: index + 1 })),
+  );
+  t.teardown(() => Promise.all(nodes.map((node) => node.close())) as never);
+  const obstacle = (): string => nodes.map((node) => (node.status() as { obstacle: string }).obstacle)[0] ?? '';
+  while (!obstacle().includes('refused')) await sleep(10);
+  t.regex(obstacle(), /^waiting for .* was refused: .*--replicas is \d on 127/);
 });

@@ -8,7 +8,6 @@ import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/clu
 import { lossPolicyOf } from '../../cluster/electorate.ts';
 import { noPrimaryText, RESTART_LOST_COMMAND } from '../connection/refusals.ts';
 import type { NodeContext } from '../context.ts';
-import type { ControlStatus } from '../control/host.ts';
 import type { Durability } from '../durable/durability.ts';
 
 /** The commander is considered missing after this long without contact, which is longer than an election takes. */
@@ -35,7 +34,7 @@ export function waitsForLostBackup(context: NodeContext, partition: number): boo
 /** Returns the reasons why the node is not ready, or an empty array if it is ready. */
 export function readiness(context: NodeContext, durability?: Durability): string[] {
   const { clusterMap, members, primaries, control, nowMs } = context;
-  if (clusterMap === null || members.self === NO_MEMBER) return [waiting(control.status)];
+  if (clusterMap === null || members.self === NO_MEMBER) return [waiting(context)];
   const { self } = members;
   const isBehind = ({ target, isr, primary }: MapPartition): boolean =>
     primary !== NO_MEMBER && target.includes(self) && !isr.includes(self);
@@ -70,6 +69,9 @@ export function partitionWithoutPrimary(clusterMap: ClusterMap | null, durabilit
   return partition < 0 ? null : noPrimaryText(clusterMap, partition, durability?.loadBlockerOf(partition)?.why);
 }
 
-function waiting({ waitsFor }: ControlStatus): string {
-  return waitsFor === '' ? 'this node has not joined the cluster yet' : `waiting for ${waitsFor}`;
+function waiting({ control, peers }: NodeContext): string {
+  const { waitsFor } = control.status;
+  const refused = peers.find(({ state }) => state === 'refused');
+  const why = refused === undefined ? '' : `; ${refused.name} was refused: ${refused.reason}`;
+  return `${waitsFor === '' ? 'this node has not joined the cluster yet' : `waiting for ${waitsFor}`}${why}`;
 }

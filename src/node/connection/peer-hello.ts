@@ -37,8 +37,8 @@ export function checkPeerHello(theirs: PeerHello, version: number, ours: PeerIde
   if (theirs.members.length === 0 || ours.members.length === 0) return;
   const differences = [
     ...memberDifferences(theirs, ours),
-    ...difference('--partitions', theirs.partitions, ours.partitions),
-    ...difference('--replicas', theirs.replicas, ours.replicas),
+    ...difference('partitions', theirs, ours),
+    ...difference('replicas', theirs, ours),
   ];
   if (differences.length === 0) return;
   throw new KeyvalError(
@@ -98,6 +98,7 @@ function memberDifferences(theirs: PeerHello, ours: PeerIdentity): string[] {
   return found;
 }
 
-function difference(option: string, theirs: number, ours: number): string[] {
-  return theirs === ours ? [] : [`${option} is ${theirs} there and ${ours} here`];
+function difference(option: 'partitions' | 'replicas', theirs: PeerHello, ours: PeerIdentity): string[] {
+  if (theirs[option] === ours[option]) return [];
+  return [`--${option} is ${theirs[option]} on ${theirs.address} and ${ours[option]} on ${ours.address}`];
 }

@@ -137,8 +137,8 @@ test('before there is a cluster, a node that was started with others is refused 
 test('a node that differs in more than that is told all of it', (t) => {
   const said = answerTo({ address: OTHER, members: [ADDRESS, OTHER], partitions: 16, replicas: 2 });
   t.regex(said, /^KV_CONFIG_MISMATCH/);
-  t.regex(said, /--partitions is 16 there and 4 here/);
-  t.regex(said, /--replicas is 2 there and 3 here/);
+  t.regex(said, /--partitions is 16 on 127\.0\.0\.2:\d+ and 4 on 127\.0\.0\.1:/);
+  t.regex(said, /--replicas is 2 on 127\.0\.0\.2:\d+ and 3 on 127\.0\.0\.1:/);
 });
 
 test('a node that says that it is this one is refused, in a cluster or before', (t) => {
