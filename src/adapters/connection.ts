@@ -72,11 +72,13 @@ export class Connection {
     const client = systemClient(settings);
     this.#client = client;
     const view = client.adapterView();
+    const { adaptersFailFast, startOffline, timeoutMs } = settings;
+    const connectTimeoutMs = Math.min(settings.connectTimeoutMs, adaptersFailFast ? timeoutMs : Infinity);
     await waitForFirstConnection(
       client,
-      settings,
+      { connectTimeoutMs, startOffline },
       this.#closer.signal,
-      settings.adaptersFailFast || settings.startOffline,
+      adaptersFailFast || startOffline,
     );
     return view;
   }

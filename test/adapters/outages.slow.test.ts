@@ -4,8 +4,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
 import Keyv5 from 'keyv';
 import { Keyv as Keyv6 } from 'keyv6';
+import { createStorage } from 'unstorage';
 import { KeyvalRateLimitStore } from '../../src/adapters/express-rate-limit.ts';
 import { KeyvalStore } from '../../src/adapters/keyv.ts';
+import keyvalDriver from '../../src/adapters/unstorage.ts';
 import { connect } from '../../src/index.ts';
 import { reservePort } from '../../tools/reserve-port.ts';
 import { readyNode } from '../helpers/node.ts';
@@ -37,6 +39,19 @@ test('adapters with a URL and client options start during an outage, fail fast a
   await node.close();
   await Promise.all(all.map((adapter) => t.throwsAsync(adapter.has('a'))));
   await Promise.all(all.map(expectFailure));
+});
+
+test("unstorage's watch waits for a cluster that is down, even beyond the timeout", async (t) => {
+  const port = await reservePort();
+  const storage = createStorage({ driver: keyvalDriver({ url: `127.0.0.1:${port}`, timeoutMs: 200, failFast: true }) });
+  t.teardown(() => storage.dispose());
+  const changed = Promise.withResolvers<string>();
+  const watching = storage.watch((_, key) => changed.resolve(key));
+  await sleep(1000);
+  await using kv = await (await readyNode(t, { port })).client();
+  await watching;
+  await kv.put('unstorage/a', '1');
+  t.is(await changed.promise, 'a');
 });
 
 test('adapters reject client options beside a client, and invalid ones beside a URL', async (t) => {

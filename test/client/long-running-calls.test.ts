@@ -193,3 +193,23 @@ scenario('registrations wait for their release again once an outage has ended', 
     t.is(await c.client.get('next'), null);
   }
 });
+
+for (const [name, begin] of Object.entries(OUTAGES)) {
+  scenario(`a leader that updates a registration leads again after ${name}`, STORED, async (t, c) => {
+    const added = c.sim.addClient();
+    const kv = added.client.on('warning', () => undefined);
+    const registration = await kv.register('member', 'starting');
+    let rounds = 0;
+    const leading = kv.lead('job', { value: 'me' }, async () => {
+      for (; ; await c.sleep(50)) await registration.update(`${++rounds}`);
+    });
+    await c.sleep(1000);
+    const end = await begin(c, added);
+    await c.sleep(30_000);
+    await end();
+    await c.sleep(RESUME_MS);
+    const before = rounds;
+    t.true(await c.waits(leading));
+    t.true(rounds > before);
+  });
+}

@@ -175,7 +175,10 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
     } catch (error) {
       const { code, outcome } = error as KeyvalError;
       if (code === 'KV_LOCK_LOST' || code === 'KV_FENCED' || outcome === 'unknown') this.#retain(value, number);
-      throw error;
+      if (code !== 'KV_FENCED') throw error;
+      // The cause shows `lead` that this failure is temporary.
+      const cause = new KeyvalError('KV_LOCK_LOST', `the registration of ${formatKey(this.key)} is lost at present`);
+      throw new KeyvalError(code, (error as KeyvalError).message, { cause });
     }
   }
 

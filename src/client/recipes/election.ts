@@ -195,11 +195,11 @@ async function runTerm<V, T>(
 }
 
 /**
- * Returns true if `error` reports a lost lock and the cluster cannot confirm the leadership. The error can arrive before
+ * Returns true if `error` reports a rejected fence and the cluster cannot confirm the leadership. The error can arrive before
  * the notice that the leadership is lost, but it may also concern another lock.
  */
 async function isFencedOut(view: TextView, lock: Lock<unknown>, error: unknown): Promise<boolean> {
-  if (!keyvalErrorsIn(error).some(({ code }) => code === 'KV_FENCED' || code === 'KV_LOCK_LOST')) return false;
+  if (!keyvalErrorsIn(error).some(({ code }) => code === 'KV_FENCED')) return false;
   return view.touch(lock.key, { fence: lock }).then(() => false, isOutage);
 }
 

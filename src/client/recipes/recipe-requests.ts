@@ -41,7 +41,9 @@ export abstract class RecipeRequests<V> extends ListingRequests<V> {
     const { core } = this;
     const failFast = core.settings.adaptersFailFast;
     if (failFast) core.dispatcher.availability.monitor();
-    return new TextView({ ...core, settings: { ...core.settings, failFast } });
+    // unstorage does not start a watch again after it has failed, so an adapter's watch waits for the cluster.
+    const startOffline = core.settings.startOffline || failFast;
+    return new TextView({ ...core, settings: { ...core.settings, failFast, startOffline } });
   }
 
   /**

@@ -13,7 +13,7 @@ export function isOutage(error: unknown): boolean {
   return error.retryable || error.outcome === 'unknown' || error.code === 'KV_FENCED';
 }
 
-/** The codes with which a request fails if the cluster does not serve it in time. */
+/** The codes with which a call fails if the cluster does not serve it, or does not renew its lock, in time. */
 const UNAVAILABLE_CODES: ReadonlySet<Code> = new Set([
   'KV_UNREACHABLE',
   'KV_NO_QUORUM',
@@ -23,6 +23,7 @@ const UNAVAILABLE_CODES: ReadonlySet<Code> = new Set([
   'KV_STOPPING',
   'KV_NO_SESSION',
   'KV_OVERLOADED',
+  'KV_LOCK_LOST',
 ]);
 
 /** Returns `error` and the errors that it wraps, as far as they are errors of keyval. */
@@ -30,8 +31,8 @@ export function keyvalErrorsIn(error: unknown): KeyvalError[] {
   const errors = new Set([error]);
   for (const one of errors) {
     if (!(one instanceof Error)) continue;
-    // The cause of a keyval error may be the failure of an earlier attempt. Only that of a timed-out wait is its reason.
-    if (!(one instanceof KeyvalError) || one.code === 'KV_LOCK_BUSY') errors.add(one.cause);
+    // The cause of a keyval error may be the failure of an earlier attempt. For these codes, it is the reason.
+    if (!(one instanceof KeyvalError) || one.code === 'KV_LOCK_BUSY' || one.code === 'KV_FENCED') errors.add(one.cause);
     if (one instanceof AggregateError) for (const part of one.errors) errors.add(part);
   }
   return [...errors].filter((one) => one instanceof KeyvalError);

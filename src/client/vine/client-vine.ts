@@ -37,6 +37,7 @@ export async function endClientVine<V>(
   { dispatcher, closingTime }: ClientCore<V>,
 ): Promise<void> {
   const isAnyResponsive = (): boolean => dispatcher.links.some((link) => link.up && !link.isSilent);
+  dispatcher.availability.monitor();
   const ended = vine.end().then(isAnyResponsive);
   await closingTime.waitFor(ended);
   if (isAnyResponsive()) await ended;
