@@ -85,7 +85,10 @@ async function playFault(
   const { service } = round;
   const affected = site.copies.filter((copy) => leaders.includes(copy) === service?.isLeader);
   const [start, stop] = [
-    () => Promise.all(affected.map((copy) => copy.start())),
+    // Copies that start together would take the processor from the running ones, whose pages are being timed.
+    async () => {
+      for (const copy of affected) await copy.start();
+    },
     () => Promise.all(affected.map((copy) => copy.stop())),
   ];
   if (service?.action === 'starts') await stop();
