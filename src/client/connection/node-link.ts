@@ -118,11 +118,9 @@ export class NodeLink implements ConnectionReader {
     this.#connect();
   }
 
-  /** Forgets why the earlier attempts to connect failed, and starts the next one without waiting for the backoff. */
+  /** Starts the next attempt to connect without waiting for the backoff, unless the node has rejected the login. */
   redial(): void {
-    if (this.state !== 'dialling' || this.lastError?.retryable !== true) return;
-    this.lastError = null;
-    this.#connect();
+    if (this.state === 'dialling' && this.lastError?.retryable === true) this.#connect();
   }
 
   #connect(): void {

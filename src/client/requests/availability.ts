@@ -41,11 +41,10 @@ export interface AvailabilityParts {
 
 /** What the probes on one connection have shown. */
 interface Probes {
-  readonly connectedAtMs: number;
   sentAtMs: number;
   isPending: boolean;
-  /** The partitions that the node served at the last reply, or null before the first. */
-  served: ReadonlySet<number> | null;
+  /** The partitions that the node served at the last reply. */
+  served: ReadonlySet<number>;
 }
 
 export class Availability {
@@ -55,8 +54,6 @@ export class Availability {
   readonly #probes: Map<NodeLink | null, Probes> = new Map();
   /** The time since which no node has responded. */
   #unreachableSinceMs: number;
-  /** The time at which a node last responded again after an outage. */
-  #reconnectedAtMs: number = Number.NEGATIVE_INFINITY;
   /** For each partition, the last time at which a primary was known to serve it. */
   #servedAtMs: Float64Array = new Float64Array(0);
   #timer: TimerHandle | null = null;
@@ -123,11 +120,9 @@ export class Availability {
     const connected = [...links].filter(({ up }) => up);
     const isAnyResponsive = connected.some((link) => !link.isSilent || link.mayBeSilent);
     const silentSinceMs = connected.length === 0 ? nowMs : largestOf(connected.map((link) => link.silentSinceMs));
-    if (isAnyResponsive && this.#timer !== null && this.#isOutage(this.#unreachableSinceMs, nowMs)) {
-      // The other nodes are probably back too.
-      this.#reconnectedAtMs = nowMs;
+    // When the first node responds again, the others are probably back too.
+    if (isAnyResponsive && this.#timer !== null && this.#isOutage(this.#unreachableSinceMs, nowMs))
       for (const link of links) link.redial();
-    }
     this.#unreachableSinceMs = isAnyResponsive ? NEVER : Math.min(this.#unreachableSinceMs, silentSinceMs);
     this.#setConnected(connected.length > 0 && !this.#isOutage(this.#unreachableSinceMs, nowMs));
   }
@@ -140,20 +135,22 @@ export class Availability {
 
   #updatePartitions(nowMs: number): void {
     const { router } = this.#parts;
-    if (this.#servedAtMs.length !== router.partitions)
-      this.#servedAtMs = new Float64Array(router.partitions).fill(Math.min(this.#unreachableSinceMs, nowMs));
+    if (this.#servedAtMs.length !== router.partitions) {
+      // The calls that follow a client's first connection must not fail before it has reached and probed the primaries.
+      const startMs = Math.max(Math.min(this.#unreachableSinceMs, nowMs), nowMs - OUTAGE_MS + PROBE_MS);
+      this.#servedAtMs = new Float64Array(router.partitions).fill(startMs);
+    }
     for (const [link, partitions] of Map.groupBy(this.#servedAtMs.keys(), (partition) => router.linkOf(partition))) {
       if (!link?.up) continue;
       const probes = this.#probes.get(link) ?? {
-        connectedAtMs: nowMs,
         sentAtMs: -NEVER,
         isPending: false,
-        served: null,
+        served: new Set(),
       };
       this.#probes.set(link, probes);
       // A probe can be queued behind other traffic, so the last reply holds for as long as the node sends anything.
       const aliveAtMs = link.isSilent && link.mayBeSilent ? nowMs : link.lastReceivedAtMs;
-      const served = partitions.filter((partition) => probes.served?.has(partition));
+      const served = partitions.filter((partition) => probes.served.has(partition));
       for (const partition of served) this.#servedAtMs[partition] = aliveAtMs;
       const isDue = served.length < partitions.length || nowMs - probes.sentAtMs >= PROBE_MS;
       if (isDue && !probes.isPending) this.#probe(link, partitions, probes, nowMs);
@@ -196,13 +193,7 @@ export class Availability {
     if (partition < 0 || !this.#parts.router.known || operation.link !== null || operation.isStale)
       return this.#unreachableSinceMs !== NEVER && this.#isOutage(this.#unreachableSinceMs, this.#now());
     const link = this.#parts.router.linkOf(partition);
-    const probes = this.#probes.get(link);
-    const isServed = probes?.served?.has(partition) === true;
-    if (isServed && !link?.isSilent) return false;
-    const nowMs = this.#now();
-    // A call that follows a new connection must not fail merely because a login or the first probe is in flight.
-    if (link?.state === 'dialling' && link.lastError === null && nowMs - this.#reconnectedAtMs < PROBE_MS) return false;
-    if (probes?.served === null && nowMs - probes.connectedAtMs < PROBE_MS) return false;
-    return this.#isOutage((this.#servedAtMs[partition] ?? NEVER) + HALF_PROBE_MS, nowMs);
+    if (this.#probes.get(link)?.served.has(partition) && !link?.isSilent) return false;
+    return this.#isOutage((this.#servedAtMs[partition] ?? NEVER) + HALF_PROBE_MS, this.#now());
   }
 }

@@ -224,7 +224,7 @@ scenario(
     const stopLoad = startLoad(c, kv);
     await c.sleep(15_000);
     t.deepEqual(
-      (await stopLoad()).filter(({ code, ms }) => code === 'ok' || ms > 500),
+      (await stopLoad()).filter(({ code, ms }) => code === 'ok' || ms > 10),
       [],
     );
     end();
