@@ -68,7 +68,7 @@ const CLOSE_TIMEOUT_MS = 1000;
  * A client of a keyval cluster. Create one with {@link connect} and share it across your program. It keeps a connection
  * to each node, sends each request to the primary of the key's partition, and follows failovers automatically.
  *
- * The client reconnects by itself after any outage. {@link ClientEvents} lists the events that report its state.
+ * The client reconnects by itself after any outage, and reports that with `disconnected`, `connected` and `status`.
  * Besides the errors that each method lists, a request can fail with KV_USAGE, KV_UNREACHABLE, KV_NO_QUORUM,
  * KV_DEADLINE, KV_ABORTED, KV_FORBIDDEN or KV_CLOSED.
  * @typeParam V - The type of the values, which the `codec` option determines.
