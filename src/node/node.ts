@@ -15,7 +15,7 @@ import { LOGIN_TIMEOUT_MS } from '../protocol/limits.ts';
 import type { CounterFacts } from '../protocol/node-facts.ts';
 import type { User } from './access/user.ts';
 import { MemoryReport } from './admin/memory-report.ts';
-import { readiness } from './admin/readiness.ts';
+import { noPartitionServed, readiness } from './admin/readiness.ts';
 import { nodeStatus } from './admin/status.ts';
 import { ClientUploads } from './connection/client-uploads.ts';
 import type { Connection } from './connection/connection.ts';
@@ -69,7 +69,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
   readonly #pushes: TablePushes;
   readonly #turnHook: () => void;
   readonly #ticker: Ticker;
-  readonly #whenServing: (() => void)[] = [];
+  readonly #whenServing: Map<() => void, boolean> = new Map();
 
   /**
    * Creates the node's components. Call `start()` to run the node.
@@ -135,11 +135,11 @@ export class Node implements ControlHost, PeerHost, RequestHost {
 
   /**
    * Resolves when all replicas assigned to this node are in sync and all partitions of which it is primary accept
-   * writes.
+   * writes. With `needsPrimary`, it also waits while no partition has a primary, as `/readyz` does.
    */
-  serving(): Promise<void> {
+  serving(needsPrimary = false): Promise<void> {
     return new Promise((resolve) => {
-      this.#whenServing.push(resolve);
+      this.#whenServing.set(resolve, needsPrimary);
       this.#checkServing();
     });
   }
@@ -149,19 +149,23 @@ export class Node implements ControlHost, PeerHost, RequestHost {
   }
 
   /** Returns human-readable reasons why the node is not ready, or an empty array if it is ready. */
-  obstacles(): string[] {
+  obstacles(needsPrimary = true): string[] {
     const { durability } = this.dataPlane;
-    const loading = durability.notReadyReason();
     return [
-      ...(loading === null ? [] : [loading]),
+      durability.notReadyReason(),
       ...this.memoryReport.copyObstacles(),
-      ...readiness(this.context, durability),
-    ];
+      ...readiness(this.context),
+      needsPrimary ? noPartitionServed(this.context.clusterMap, durability) : null,
+    ].filter((reason) => reason !== null);
   }
 
   #checkServing(): void {
-    if (this.#whenServing.length === 0 || !this.isServing) return;
-    for (const resolve of this.#whenServing.splice(0)) resolve();
+    if (this.#whenServing.size === 0 || this.context.stopping) return;
+    for (const [resolve, needsPrimary] of this.#whenServing) {
+      if (this.obstacles(needsPrimary).length > 0) continue;
+      this.#whenServing.delete(resolve);
+      resolve();
+    }
   }
 
   /** Logs a fatal error of the control plane and passes it to `onFailure`. */
@@ -284,7 +288,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     this.connections.relieved();
     this.#pushes.endOfTurn();
     this.dataPlane.endOfTurn();
-    if (this.#whenServing.length > 0) this.#checkServing();
+    if (this.#whenServing.size > 0) this.#checkServing();
   }
 
   #tick(): void {

@@ -95,7 +95,8 @@ export class RunningNode implements AsyncDisposable {
   }
 
   /**
-   * Resolves when all replicas on this node are in sync and the partitions of which it is primary accept writes.
+   * Resolves when all replicas on this node are in sync and the partitions of which it is primary accept writes. Unlike
+   * `/readyz`, it does not wait for lost partitions, so the program can then load or restart them.
    *
    * @throws KeyvalError KV_STORE, KV_STATE or another fatal error if the node fails before it is ready; see `failed`.
    * @example
@@ -105,6 +106,11 @@ export class RunningNode implements AsyncDisposable {
   async ready(): Promise<void> {
     await Promise.race([this.#node.serving(), this.failed]);
     if (this.#failure !== null) throw this.#failure;
+  }
+
+  /** @internal Resolves when `/readyz` first reports that the node is ready. */
+  serving(): Promise<void> {
+    return this.#node.serving(true);
   }
 
   /**

@@ -24,8 +24,9 @@ export async function serve(options: NodeOptions, launcher: Launcher): Promise<n
   const node = await startNode(withProcessDefaults(await withOwnPeer(options)));
   logStart(node, options);
   tuneV8During(node.ready());
+  void node.serving().then(() => node.log.write('info', 'serving', { address: node.address }));
   void node.ready().then(
-    () => announce(node, launcher),
+    () => launcher.ready(node.address),
     () => undefined, // `node.failed` reports the same error below.
   );
   const reason = await Promise.race([stop.requested, node.failed]);
@@ -74,9 +75,4 @@ function logStart(node: RunningNode, options: NodeOptions): void {
   }
   const absent = peers.filter(({ state }) => state !== 'up').map((peer) => peer.address);
   log.write('info', 'waiting', { for: absent.length > 0 ? absent : 'the cluster' });
-}
-
-function announce(node: RunningNode, launcher: Launcher): Promise<void> {
-  node.log.write('info', 'serving', { address: node.address });
-  return launcher.ready(node.address);
 }

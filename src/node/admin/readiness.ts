@@ -31,8 +31,8 @@ export function waitsForLostBackup(context: NodeContext, partition: number): boo
   return isWithoutCommander(context) && clusterMap?.partitions[partition]?.isr.some(isLost) === true;
 }
 
-/** Returns the reasons why the node is not ready, or an empty array if it is ready. */
-export function readiness(context: NodeContext, durability?: Durability): string[] {
+/** Returns the reasons in the node's own state why it is not ready, or an empty array if there are none. */
+export function readiness(context: NodeContext): string[] {
   const { clusterMap, members, primaries, control, nowMs } = context;
   if (clusterMap === null || members.self === NO_MEMBER) return [waiting(context)];
   const { self } = members;
@@ -43,8 +43,6 @@ export function readiness(context: NodeContext, durability?: Durability): string
   const silentMs = Math.round(nowMs - control.commanderHeardMs);
   if (isWithoutCommander(context))
     reasons.push(`no contact with a commander for ${silentMs} ms; check that a majority of the voters is running`);
-  if (clusterMap.partitions.every(({ primary }) => primary === NO_MEMBER))
-    reasons.push(noPartitionServed(clusterMap, durability));
   if (behind > 0) reasons.push(`${behind} partitions assigned to this node are not in sync yet`);
   const own = clusterMap.partitions.flatMap(({ primary }, partition) => (primary === self ? [partition] : []));
   const stuck = own.find((partition) => primaries[partition]?.writable !== true);
@@ -54,8 +52,9 @@ export function readiness(context: NodeContext, durability?: Durability): string
   return reasons;
 }
 
-/** Explains why no partition has a primary, and what the operator can do. */
-function noPartitionServed(clusterMap: ClusterMap, durability?: Durability): string {
+/** Explains why no partition has a primary, and what the operator can do. Returns null if any partition has one. */
+export function noPartitionServed(clusterMap: ClusterMap | null, durability?: Durability): string | null {
+  if (clusterMap === null || clusterMap.partitions.some(({ primary }) => primary !== NO_MEMBER)) return null;
   const { partitions, store } = clusterMap;
   if (store !== undefined || partitions.some(({ lost }) => lost === null))
     return `no partition is served; ${partitionWithoutPrimary(clusterMap, durability)}`;
