@@ -194,8 +194,13 @@ class Participant {
     const last = group[this.#barrier.count - 1]?.ticket;
     if (last === undefined || last < this.#ticket) return;
     if (this.#confirmed < last) {
+      const previous = this.#confirmed;
       this.#confirmed = last;
-      await this.#writeArrival(lock, signal);
+      await this.#writeArrival(lock, signal).catch((error: KeyvalError) => {
+        // No group can have counted a confirmation that was never written.
+        if (error.outcome === 'not-done') this.#confirmed = previous;
+        throw error;
+      });
     } else if (this.#replacedGate !== gateRevision && group.every(({ confirmed }) => confirmed >= last)) {
       this.#replacedGate = gateRevision;
       await this.#view.cas(this.#gateKey, gateRevision, `${last}`, { ttlMs: GATE_TTL_MS, fence: lock, signal });
