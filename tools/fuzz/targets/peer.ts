@@ -58,6 +58,8 @@ class Cluster {
     const channel = this.node.connect();
     const { member, role } = LINKS[index] as (typeof LINKS)[number];
     channel.receive(frame(op.HELO, 0, helloOfPeer(role, member)));
+    // A new cluster serves only when its members have announced their options on their control connections.
+    if (role === 1) channel.receive(frame(op.OPTS, 0, '{"store":"none"}'));
     this.node.endTurn();
     channel.take();
     return channel;
