@@ -88,6 +88,11 @@ export class LockWaits {
     this.#fetches[waiter] = fetches;
   }
 
+  /** Returns the connection and the message ID to which a waiter's reply is sent. */
+  recipientOf(waiter: number): [to: ReplyTarget | null, messageId: number] {
+    return [this.#replyTargets[waiter] ?? null, this.#messageIds[waiter] as number];
+  }
+
   /**
    * Marks a waiter as a deadlock victim, so that it fails with KV_DEADLOCK and `text` unless it is granted first.
    * Returns false if the waiter has no open connection.

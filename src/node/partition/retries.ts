@@ -4,12 +4,14 @@
  */
 
 import { readU48 } from '../../base/bytes.ts';
+import { NO_MEMBER } from '../../cluster/cluster-map.ts';
+import { MovedFlag } from '../../protocol/client-codec.ts';
 import { WriteKind } from '../../protocol/operations.ts';
 import { hasFlag, keyEndOf, WRITE_KEY, WRITE_SPAN, WriteFlag } from '../../protocol/write.ts';
 import { type Outcomes, RecordStatus } from '../../replication/outcomes.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
 import { unitsOfRequests } from '../connection/fair-share.ts';
-import { type ReplyTarget, replyFail, replyQueued } from '../connection/reply.ts';
+import { type ReplyTarget, replyFail, replyMoved, replyQueued } from '../connection/reply.ts';
 import { BUSY_TEXT, FORGOTTEN_TEXT } from '../connection/texts.ts';
 import type { GrantReplies } from '../locks/grant-replies.ts';
 import type { LockWaits } from '../locks/lock-waits.ts';
@@ -17,6 +19,7 @@ import { replyOutcome } from './outcome.ts';
 import type { PartitionState } from './partition-state.ts';
 
 export interface RetriedPartition {
+  readonly id: number;
   readonly state: PartitionState;
   readonly log: ReplicationLog;
   logTimeMs(): number;
@@ -54,7 +57,10 @@ export class Retries {
     const status = outcomes.status(attachment, sequence);
     if (status === RecordStatus.none) return false;
     if (status === RecordStatus.pending) {
-      this.#partition.log.setOwner(outcomes.pendingPosition(attachment, sequence), to, messageId);
+      const { log } = this.#partition;
+      const position = outcomes.pendingPosition(attachment, sequence);
+      this.#displace(log.owner(position) as ReplyTarget | null, log.tag(position), to);
+      log.setOwner(position, to, messageId);
     } else if (
       status === RecordStatus.queued ||
       (status === RecordStatus.granted && this.#isHeld(attachment, sequence))
@@ -62,6 +68,15 @@ export class Retries {
       this.#joinWait(kind, attachment, sequence, to, messageId, bytes, start);
     } else replyRecord(kind, outcomes, attachment, sequence, status, to, messageId);
     return true;
+  }
+
+  /**
+   * Prepares for sending a reply to `to` instead of `previous`. If a client has replaced its connection, the request on
+   * the old one can arrive last. The client is then waiting on the newer connection, so it is told to retry.
+   */
+  #displace(previous: ReplyTarget | null, messageId: number, to: ReplyTarget): void {
+    if (previous === null || previous.peer >= 0 || to.peer >= 0 || previous.id <= to.id) return;
+    replyMoved(previous, messageId, this.#partition.id, NO_MEMBER, MovedFlag.unknown);
   }
 
   #isHeld(attachment: number, sequence: number): boolean {
@@ -89,8 +104,10 @@ export class Retries {
       const fetches = this.#wantsValue(waiter, bytes, start);
       // The timeout of a wait that was queued under a previous primary is unknown here, so the retry's timeout is used.
       const spanMs = readU48(bytes, start + WRITE_SPAN);
-      if (this.#waits.isKnown(waiter)) this.#waits.answerTo(waiter, to, messageId, fetches);
-      else this.#waits.queued(waiter, to, messageId, fetches, this.#partition.logTimeMs(), spanMs);
+      if (this.#waits.isKnown(waiter)) {
+        this.#displace(...this.#waits.recipientOf(waiter), to);
+        this.#waits.answerTo(waiter, to, messageId, fetches);
+      } else this.#waits.queued(waiter, to, messageId, fetches, this.#partition.logTimeMs(), spanMs);
       return replyQueued(to, messageId);
     }
     const held = locks.heldFor(attachment, sequence);

@@ -57,6 +57,29 @@ test('R22: a retry over another connection is answered there', (t) => {
   t.deepEqual(broken.read(), []);
 });
 
+test('R22: a delayed attempt on an older connection makes the newer connection retry a write or a lock wait', (t) => {
+  const world = new PartitionWorld({ backups: 1 });
+  const [holder, session] = [new TestSession(world, 'a'), new TestSession(world, 'b')];
+  holder.lock('l', 0);
+  world.settle();
+  const older = session.reconnect();
+  const newer = session.caller;
+  session.lock('l', 1000);
+  world.settle();
+  session.incr('n', 5n);
+  session.read();
+  session.caller = older;
+  session.lock('l', 1000, { sequence: 1 });
+  session.incr('n', 5n, { sequence: 2 });
+  t.deepEqual(
+    newer.read().map((reply) => reply.split(' ').slice(0, 2).join(' ')),
+    ['2 MOVD', '3 MOVD'],
+  );
+  world.settle();
+  session.caller = newer;
+  t.regex(session.incr('n', 5n, { sequence: 2 }).join(), /DONE applied .* = 5$/);
+});
+
 test('R22: what was answered and forgotten cannot be asked for again', (t) => {
   const session = new TestSession(new PartitionWorld());
   session.incr('n');
