@@ -5,7 +5,7 @@
  * The client probes each primary with the renewal of a session that does not exist. The reply lists the partitions that
  * the node does not serve, for example while it loads them, has too few replicas or stops.
  */
-import { largestOf } from '../../base/arrays.ts';
+import { largestOf, smallestOf } from '../../base/arrays.ts';
 import type { TimerHandle } from '../../base/ports.ts';
 import { KEEP } from '../../protocol/opcode.ts';
 import { keepBody, keptIn } from '../connection/keep-codec.ts';
@@ -35,8 +35,8 @@ export interface AvailabilityParts {
   /** Sends a request that has no deadline and does not keep the process alive. */
   send(probe: Operation): void;
   onConnectedChange(isConnected: boolean): void;
-  /** Called when requests may have become blocked. */
-  onChecked(): void;
+  /** Called at each check during an outage of any partition, because requests may have become blocked. */
+  onOutage(): void;
 }
 
 /** What the probes on one connection have shown. */
@@ -87,7 +87,8 @@ export class Availability {
       this.#scheduleCheck();
       for (const link of this.#parts.links) link.watchSilence(nowMs);
       this.#update(nowMs);
-      this.#parts.onChecked();
+      const failedAtMs = Math.min(this.#unreachableSinceMs, smallestOf(this.#servedAtMs) + HALF_PROBE_MS);
+      if (this.#isOutage(failedAtMs, nowMs)) this.#parts.onOutage();
     });
     this.#timer.keepProcess?.(false);
   }

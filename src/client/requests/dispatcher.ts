@@ -117,7 +117,7 @@ export class Dispatcher implements LinkOwner {
       session,
       send: (probe) => this.#sendInBackground(probe),
       onConnectedChange: (isConnected) => events.connectedChanged?.(isConnected),
-      onChecked: () => this.#deadlines.failBlocked(),
+      onOutage: () => this.#deadlines.failBlocked(),
     });
     const retries = new Retries({ clock, session, waiting, endings, fragments, attachmentLost });
     this.availability = availability;
