@@ -8,7 +8,7 @@ import { KEEP_SUFFIX } from '../protocol/limits.ts';
 import { type AnyClient, type ClusterUrl, Connection } from './connection.ts';
 import { KeySpace, normalizePrefix } from './key-space.ts';
 
-/** The options of {@link KeyvalRateLimitStore}. Beside a URL, they include the options of `connect`. */
+/** The options of {@link KeyvalRateLimitStore}. With a URL, it also accepts the options of `connect`. */
 export interface KeyvalRateLimitStoreOptions extends ConnectionOptions {
   /**
    * The start of the store's keys. A slash is appended if it is missing. The default is `rate-limit/`. Limiters with the

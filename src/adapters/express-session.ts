@@ -7,7 +7,7 @@ import { KeyvalError } from '../errors.ts';
 import { type AnyClient, type ClusterUrl, Connection } from './connection.ts';
 import { KeySpace, normalizePrefix, putOrExpire } from './key-space.ts';
 
-/** The options of {@link KeyvalSessionStore}. Beside a URL, they include the options of `connect`. */
+/** The options of {@link KeyvalSessionStore}. With a URL, it also accepts the options of `connect`. */
 export interface KeyvalSessionStoreOptions extends ConnectionOptions {
   /** The start of the store's keys. A slash is appended if it is missing. The default is `session/`. */
   readonly prefix?: string;

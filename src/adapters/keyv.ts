@@ -9,7 +9,7 @@ import { KeyvalError } from '../errors.ts';
 import { type AnyClient, type ClusterUrl, Connection } from './connection.ts';
 import { escapeName, KeySpace, normalizePrefix, putOrExpire } from './key-space.ts';
 
-/** The options of {@link KeyvalStore}. Beside a URL, they include the options of `connect`. */
+/** The options of {@link KeyvalStore}. With a URL, it also accepts the options of `connect`. */
 export interface KeyvalStoreOptions extends ConnectionOptions {
   /** The start of the store's keys. A slash is appended if it is missing. The default is `keyv/`. */
   readonly prefix?: string;

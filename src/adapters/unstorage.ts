@@ -9,7 +9,10 @@ import { type AnyClient, type ClusterUrl, Connection } from './connection.ts';
 import { KeyChanges } from './key-changes.ts';
 import { KeySpace, normalizePrefix, putOrExpire } from './key-space.ts';
 
-/** The options of the driver. Exactly one of `client` and `url` is required. Beside `url`, they include the options of `connect`. */
+/**
+ * The options of the driver. Exactly one of `client` and `url` is required. With `url`, the driver also accepts the
+ * options of `connect`.
+ */
 export interface KeyvalDriverOptions extends ConnectionOptions {
   /** A client from `connect`, which the driver never closes. */
   readonly client?: AnyClient;

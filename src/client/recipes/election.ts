@@ -195,8 +195,8 @@ async function runTerm<V, T>(
 }
 
 /**
- * Returns true if `error` reports a rejected fence and the cluster cannot confirm the leadership. The error can arrive before
- * the notice that the leadership is lost, but it may also concern another lock.
+ * Returns true if `error` reports a rejected fence and the cluster cannot confirm the leadership. The error can arrive
+ * before the notice that the leadership is lost, but it may also concern another lock.
  */
 async function isFencedOut(view: TextView, lock: Lock<unknown>, error: unknown): Promise<boolean> {
   if (!keyvalErrorsIn(error).some(({ code }) => code === 'KV_FENCED')) return false;
