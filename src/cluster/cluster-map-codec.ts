@@ -7,6 +7,7 @@
  * settings, the members, the partitions and the top-level array.
  */
 
+import { EVICTION_POLICIES } from '../base/eviction-policy.ts';
 import { HEALING_VERSION, RECOVERY_VERSION, STORE_VERSION } from '../base/versions.ts';
 import {
   type ClusterMap,
@@ -22,7 +23,6 @@ import {
   ADDRESS,
   CLUSTER_TEXT,
   EPOCH_MAX,
-  EVICTION_CHOICES,
   FORMER,
   HEALTHS,
   INCARNATION,
@@ -112,7 +112,7 @@ function readSettings(value: unknown, format: number): MapSettings | null {
     primaries: format < HEALING_VERSION ? 'spread' : fields.choice(PRIMARY_CHOICES),
     replaceAfterMs: format < HEALING_VERSION ? 0 : fields.integer(WAIT_MS_MAX),
     ...(format >= RECOVERY_VERSION && fields.flag() ? { countsDowntime: true } : {}),
-    ...(format < RECOVERY_VERSION || fields.isAtEnd ? {} : { eviction: fields.choice(EVICTION_CHOICES) }),
+    ...(format < RECOVERY_VERSION || fields.isAtEnd ? {} : { eviction: fields.choice(EVICTION_POLICIES) }),
   };
   return fields.isComplete ? settings : null;
 }

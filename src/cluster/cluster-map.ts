@@ -5,6 +5,7 @@
  * A map is immutable; reducer.ts computes the next map from a command. Members are referred to by *slot*, their index
  * in `members`. The slot of a removed member can be reused by another node.
  */
+import type { EvictionPolicy } from '../base/eviction-policy.ts';
 import type { MapStore } from './map-store.ts';
 
 /**
@@ -178,7 +179,7 @@ export interface MapSettings {
    */
   readonly countsDowntime?: true;
   /** Whether keys with a TTL are evicted near the memory limit (C33). Absent until it is set, which means `none`. */
-  readonly eviction?: 'none' | 'ttl';
+  readonly eviction?: EvictionPolicy;
 }
 
 /** The result of applying a command to the cluster map. */

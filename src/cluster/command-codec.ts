@@ -6,6 +6,7 @@
  * cluster version guarantees that every member understands them.
  */
 
+import { EVICTION_POLICIES } from '../base/eviction-policy.ts';
 import { HEALING_VERSION } from '../base/versions.ts';
 import { NO_MEMBER } from './cluster-map.ts';
 import type { Command, InSyncCommand, PlaceCommand, UpgradeCommand } from './commands.ts';
@@ -16,7 +17,6 @@ import { isStoreCommand } from './map-store.ts';
 import {
   ADDRESS,
   EPOCH_MAX,
-  EVICTION_CHOICES,
   INCARNATION,
   LOSS_SETTINGS,
   NODE_ID_MAX,
@@ -183,8 +183,8 @@ function readCommand(fields: JsonFields): Command | null {
       const command = { kind, min, onLoss, primaries, replaceAfterMs, replicas };
       if (fields.isAtEnd) return command;
       const countsDowntime = fields.optional(() => fields.flag());
-      if (countsDowntime === null) return { ...command, eviction: fields.choice(EVICTION_CHOICES) };
-      return { ...command, countsDowntime, ...(fields.isAtEnd ? {} : { eviction: fields.choice(EVICTION_CHOICES) }) };
+      if (countsDowntime === null) return { ...command, eviction: fields.choice(EVICTION_POLICIES) };
+      return { ...command, countsDowntime, ...(fields.isAtEnd ? {} : { eviction: fields.choice(EVICTION_POLICIES) }) };
     }
     default:
       return readStoreCommand(kind, fields);

@@ -7,7 +7,8 @@
  * commands.
  */
 
-import { HEALING_VERSION, RECOVERY_VERSION, SETTINGS_VERSION } from '../base/versions.ts';
+import { versionOfEviction } from '../base/eviction-policy.ts';
+import { HEALING_VERSION, SETTINGS_VERSION } from '../base/versions.ts';
 import { Absences } from './absence.ts';
 import { type ClusterMap, type LossPolicy, type MapMember, NO_MEMBER } from './cluster-map.ts';
 import type { Command } from './commands.ts';
@@ -131,7 +132,11 @@ export class Commander {
  */
 function ownSettings({ settings }: ClusterMap, { own }: Observation): Command[] {
   const { replaceAfterMs = null, eviction } = own;
-  if (eviction !== undefined && settings.eviction === undefined && settings.clusterVersion >= RECOVERY_VERSION)
+  if (
+    eviction !== undefined &&
+    settings.eviction === undefined &&
+    settings.clusterVersion >= versionOfEviction(eviction)
+  )
     return [{ kind: 'settings', min: null, onLoss: null, primaries: null, eviction }];
   if (replaceAfterMs === null || settings.replaceAfterMs !== 0 || settings.clusterVersion < HEALING_VERSION) return [];
   return [{ kind: 'settings', min: null, onLoss: null, primaries: null, replaceAfterMs }];

@@ -4,6 +4,7 @@
  * on a partition includes the partition version that its proposer saw (R1).
  */
 
+import { type EvictionPolicy, versionOfEviction } from '../base/eviction-policy.ts';
 import { HEALING_VERSION, RECOVERY_VERSION, SETTINGS_VERSION, STORE_VERSION } from '../base/versions.ts';
 import type { MapSettings, NodeId } from './cluster-map.ts';
 import type { LeaseBoundsCommand } from './lease-bounds.ts';
@@ -178,7 +179,7 @@ export interface SettingsCommand {
   readonly replicas?: number | null;
   /** Since version 5. If absent, the setting is unchanged. */
   readonly countsDowntime?: boolean;
-  readonly eviction?: 'none' | 'ttl';
+  readonly eviction?: EvictionPolicy;
 }
 
 /** Raises the epoch of every partition to at least `epoch`, without changing its primary (S26). */
@@ -222,7 +223,8 @@ export function versionNeededBy(command: Command): number {
     case 'drop':
       return HEALING_VERSION;
     case 'settings':
-      if (command.countsDowntime !== undefined || command.eviction !== undefined) return RECOVERY_VERSION;
+      if (command.eviction !== undefined) return versionOfEviction(command.eviction);
+      if (command.countsDowntime !== undefined) return RECOVERY_VERSION;
       return (command.primaries ?? command.replaceAfterMs ?? command.replicas ?? null) === null
         ? SETTINGS_VERSION
         : HEALING_VERSION;

@@ -2,6 +2,7 @@
  * The commander's failure detector. It tracks the time since each member's last heartbeat, or since monitoring started
  * if none has arrived. Only heartbeats from the incarnation recorded in the cluster map count.
  */
+import type { EvictionPolicy } from '../base/eviction-policy.ts';
 import type { ClusterMap, LossPolicy, MapMember } from './cluster-map.ts';
 
 export interface ObservedMember {
@@ -25,7 +26,7 @@ export interface OwnOptions {
   readonly min: number | null;
   readonly onLoss: LossPolicy | null;
   readonly replaceAfterMs?: number | null;
-  readonly eviction?: 'none' | 'ttl';
+  readonly eviction?: EvictionPolicy;
 }
 
 /** The inputs to the commander's decisions, other than the cluster map. */

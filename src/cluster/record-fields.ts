@@ -27,5 +27,4 @@ export const HEALTHS = ['up', 'down', 'leaving'] as const;
 export const LOSS_CHOICES = ['stop', 'empty'] as const;
 export const LOSS_SETTINGS = ['stop', 'empty', 'auto'] as const;
 export const PRIMARY_CHOICES = ['together', 'spread'] as const;
-export const EVICTION_CHOICES = ['none', 'ttl'] as const;
 export const VERSION_MAX = 0xffff;

@@ -80,8 +80,11 @@ export interface SettingsChange {
    * Whether TTLs keep running (`count`) or are paused while the cluster is down and its keys exist only in the store.
    */
   readonly ttlDowntime?: 'count' | 'pause';
-  /** With `ttl`, a node near its memory limit evicts the keys that are closest to expiry. The default is `none`. */
-  readonly eviction?: 'none' | 'ttl';
+  /**
+   * Which keys with a TTL a node evicts near its memory limit: the least recently used ones (`lru`, which is recommended
+   * for caches and needs cluster version 6), or those closest to expiry (`ttl`). The default is `none`.
+   */
+  readonly eviction?: 'none' | 'lru' | 'ttl';
 }
 
 /** A request to remove a member from the cluster. The member's replicas are first moved to other members. */

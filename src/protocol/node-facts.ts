@@ -53,7 +53,7 @@ export interface MemoryFacts {
   readonly state?: MemoryState;
   /** The number of requests that the node has rejected with KV_OUT_OF_MEMORY since it started. */
   readonly rejectedRequests?: number;
-  /** The cluster's `eviction` setting: `none` or `ttl`. */
+  /** The cluster's `eviction` setting: `none`, `lru` or `ttl`. */
   readonly eviction?: string;
   /** The number of keys that the node has evicted as a primary since it started. */
   readonly evictedKeys?: number;

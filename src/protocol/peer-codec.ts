@@ -24,7 +24,7 @@
  *
  *   BEAT   incarnation 8 bytes | flags u8 | version u32 | sent u48 | echo u48 | capacity u48
  *
- * `capacity` is present only with `eviction=ttl` and a memory limit. It is the memory that the sender would have free
+ * `capacity` is present only with eviction and a memory limit. It is the memory that the sender would have free
  * after evicting every evictable key (C35).
  *
  * The remaining frames are:

@@ -6,6 +6,7 @@
 import { availableParallelism } from 'node:os';
 import { DEFAULT_PORT, formatAddress, isLoopback, parseAddress } from '../base/address.ts';
 import { CLUSTER_NAME_PATTERN, CLUSTER_NAME_RULE } from '../base/cluster-name.ts';
+import { EVICTION_POLICIES } from '../base/eviction-policy.ts';
 import { isPartitionCount } from '../base/hash-slot.ts';
 import { JOIN_RULE, type JoinSource, parseJoinSource } from '../base/join-source.ts';
 import { anything, bytes, flag, OptionTable, text, texts } from '../base/option-table.ts';
@@ -156,10 +157,11 @@ export interface NodeOptions extends RotationOptions, NodeTlsOptions, HttpOption
    */
   readonly replaceAfterMs?: number;
   /**
-   * What a node does near its memory limit. With `ttl`, it evicts the keys that are closest to expiry. This is a
-   * cluster-wide setting, and the option applies only if the cluster has no explicit value yet. Default: `none`.
+   * What a node does near its memory limit. With `lru`, which is recommended for caches, it evicts the least recently
+   * used keys that have a TTL. With `ttl`, it evicts the keys that are closest to expiry. This is a cluster-wide
+   * setting, and the option applies only if the cluster has no explicit value yet. Default: `none`.
    */
-  readonly eviction?: 'none' | 'ttl';
+  readonly eviction?: 'none' | 'lru' | 'ttl';
   /**
    * The consistency mode for reads that do not specify one. With `strict`, the primary confirms with the other replicas
    * that it is still the primary. With `lease`, it relies on its lease and saves that round trip. Default: `lease`.
@@ -409,7 +411,7 @@ export function checkNodeOptions(options: NodeOptions, version: string): Checked
       replaceAfterMs: replaceAfterOf(options.replaceAfterMs),
       ...(options.eviction === undefined
         ? {}
-        : { eviction: checkChoice('eviction', options.eviction, ['none', 'ttl'] as const) }),
+        : { eviction: checkChoice('eviction', options.eviction, EVICTION_POLICIES) }),
     },
     version,
   };

@@ -3,6 +3,7 @@
  * add an entry to `clusterSettings`.
  */
 
+import { EVICTION_POLICIES } from '../../base/eviction-policy.ts';
 import { parseDurationMs } from '../../base/quantities.ts';
 import type { ClusterSummary, SettingsChange } from '../../protocol/cluster-facts.ts';
 import { usage } from '../shared/values.ts';
@@ -98,9 +99,10 @@ export const clusterSettings: readonly ClusterSetting[] = [
   },
   {
     name: 'eviction',
-    rule: 'none or ttl',
-    summary: 'whether the keys closest to expiry are evicted when a node is near its memory limit',
-    change: oneOf(['none', 'ttl'], (eviction) => ({ eviction })),
+    rule: 'none, lru or ttl',
+    summary:
+      'which keys with a TTL a node evicts near its memory limit: the least recently used (lru, for caches) or those closest to expiry (ttl)',
+    change: oneOf(EVICTION_POLICIES, (eviction) => ({ eviction })),
     shown: ({ eviction = 'none' }) => eviction,
     origin: () => '',
   },

@@ -2,6 +2,7 @@
  * `keyval cluster status` shows the commander (Raft leader), the health of members and partitions, and how many node
  * failures the cluster tolerates.
  */
+import { evictsKeys } from '../../base/eviction-policy.ts';
 import type { ClusterView } from '../../client/admin/cluster-admin.ts';
 import type { ClusterStatus } from '../../client/admin/cluster-status.ts';
 import {
@@ -119,7 +120,8 @@ function headline(best: StatusAnswer | null, serving: number | null): string {
   ];
   if (partitions.copying) lines.push(`${counted(partitions.copying, 'copy', 'copies')} in progress`);
   if (settings.ttlDowntime === 'pause') lines.push('TTLs are paused while the cluster is down (ttl-downtime=pause)');
-  if (settings.eviction === 'ttl') lines.push('Keys with a TTL are evicted near the memory limit (eviction=ttl)');
+  if (evictsKeys(settings.eviction))
+    lines.push(`Keys with a TTL are evicted near the memory limit (eviction=${settings.eviction})`);
   if (node.commander !== '') lines.push(canLoseText(cluster));
   for (const zone of cluster.criticalZones ?? [])
     lines.push(`${criticalZoneText(zone)}; add a witness in a third zone`);

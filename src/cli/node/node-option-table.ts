@@ -4,6 +4,7 @@
  */
 
 import { DEFAULT_PORT } from '../../base/address.ts';
+import { EVICTION_POLICIES } from '../../base/eviction-policy.ts';
 import { SLOTS } from '../../base/hash-slot.ts';
 import type { NodeOptions } from '../../index.ts';
 import { defaultHotSettings, HOT_READS_MAX } from '../../node/popular/hot-options.ts';
@@ -226,10 +227,11 @@ export const nodeOptionTable: readonly NodeOption[] = [
     name: 'eviction',
     field: 'eviction',
     environment: 'KEYVAL_EVICTION',
-    kind: choice(['none', 'ttl']),
+    kind: choice(EVICTION_POLICIES),
     defaultValue: null,
     defaultText: 'none',
-    describe: 'what to do near --max-memory (reject writes at the limit, or evict the keys closest to expiry)',
+    describe:
+      'what to do near --max-memory (reject writes, or evict keys with a TTL by last use or by expiry; use lru for a cache)',
   },
   {
     name: 'reads',

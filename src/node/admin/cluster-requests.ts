@@ -4,6 +4,7 @@
  */
 
 import { grantorWaitMs } from '../../base/clock-drift.ts';
+import { isEvictionPolicy } from '../../base/eviction-policy.ts';
 import type { Clock } from '../../base/ports.ts';
 import { REPLICAS_MAX } from '../../base/replicas.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
@@ -135,7 +136,7 @@ export function requestOf(body: Uint8Array): ClusterRequest {
       if (!isMin || !isLossSetting(onLoss) || !isPrimaryChoice(primaries) || !isTime) throw malformed();
       if (replicas !== undefined && !isIndex(replicas)) throw malformed();
       if (ttlDowntime !== undefined && ttlDowntime !== 'count' && ttlDowntime !== 'pause') throw malformed();
-      if (eviction !== undefined && eviction !== 'none' && eviction !== 'ttl') throw malformed();
+      if (eviction !== undefined && !isEvictionPolicy(eviction)) throw malformed();
       return {
         command: 'settings',
         ...(min === undefined ? {} : { min }),

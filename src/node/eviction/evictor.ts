@@ -5,7 +5,9 @@
  * of all its partitions. In each round it finds the keys that are closest to expiry, and requests that many bytes from
  * the primary of each partition. The primary appends the log entries that remove the keys.
  */
+
 import { readU32 } from '../../base/bytes.ts';
+import { evictsKeys } from '../../base/eviction-policy.ts';
 import type { Code } from '../../errors.ts';
 import { EVCT } from '../../protocol/opcode.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
@@ -54,7 +56,7 @@ export class Evictor {
   /** Follows the cluster setting. Call it when the cluster map has changed. */
   onSettingsChanged(): void {
     const { clusterMap, memory } = this.#context;
-    this.#isOn = clusterMap?.settings.eviction === 'ttl';
+    this.#isOn = evictsKeys(clusterMap?.settings.eviction);
     memory.pinnedBytes = this.#isActive ? (memory.pinnedBytes ?? 0) : null;
   }
 

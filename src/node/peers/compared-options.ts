@@ -59,7 +59,7 @@ export const COMPARED_OPTIONS: readonly ComparedOption[] = [
   { option: 'deadlock-after', effect: COMMANDER_DECIDES, fix: SAME_VALUE },
   {
     option: 'eviction',
-    effect: 'the cluster starts to evict keys when a node with ttl becomes the commander',
+    effect: 'the cluster starts to evict keys when a node with lru or ttl becomes the commander',
     fix: 'choose the value with: keyval cluster settings eviction=VALUE',
     isOverridden: ({ eviction }) => eviction !== undefined,
   },

@@ -13,6 +13,7 @@
  */
 
 import { hexOf, readI32, readU32 } from '../../base/bytes.ts';
+import { evictsKeys } from '../../base/eviction-policy.ts';
 import { absorb } from '../../base/mix.ts';
 import { minOf } from '../../cluster/electorate.ts';
 import { QUEUE_DROP_BYTES } from '../../node/connection/connection.ts';
@@ -151,7 +152,7 @@ export class Observer {
     partition.primary.append = (kind, timeMs, source, start, end): number => {
       this.#checkAppend(seat, node, partition, kind);
       const position = append(kind, timeMs, source, start, end);
-      if (kind === EntryKind.evictKey && node.clusterMap?.settings.eviction !== 'ttl')
+      if (kind === EntryKind.evictKey && !evictsKeys(node.clusterMap?.settings.eviction))
         this.#fail('C33', `partition ${id}: ${seat.host} appended an eviction while eviction was off`);
       const key = kind === EntryKind.evictKey ? protectedKeyOf(partition.state.keys, partition.log, position) : null;
       if (key !== null)

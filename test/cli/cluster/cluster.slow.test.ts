@@ -295,7 +295,7 @@ const mistakes: readonly (readonly [readonly string[], string])[] = [
   ],
   [
     ['settings', 'max=2'],
-    "invalid setting 'max=2'; expected NAME=VALUE with one of these names: min (a positive integer or auto), on-loss (stop, empty, load or auto), replace-after (a duration of at least 1s, or auto), primaries (together or spread), replicas (a positive integer), ttl-downtime (count or pause), eviction (none or ttl)",
+    "invalid setting 'max=2'; expected NAME=VALUE with one of these names: min (a positive integer or auto), on-loss (stop, empty, load or auto), replace-after (a duration of at least 1s, or auto), primaries (together or spread), replicas (a positive integer), ttl-downtime (count or pause), eviction (none, lru or ttl)",
   ],
   [['settings', 'primaries=alone'], "primaries must be together or spread, got 'alone'"],
   [['remove'], 'missing ADDRESS; usage: keyval cluster remove ADDRESS'],

@@ -68,7 +68,7 @@ const samples: Readonly<Record<string, readonly (readonly [unknown, Setting])[]>
     ['30s', 30_000],
     ['1500', 1500],
   ],
-  eviction: [same('ttl'), same('none'), same('ttl')],
+  eviction: [same('lru'), same('none'), same('ttl')],
   reads: [same('strict'), same('lease'), same('strict')],
   zone: [same('a'), same('b.1'), same('c_2')],
   witness: [same(true), ['false', false], same(true)],

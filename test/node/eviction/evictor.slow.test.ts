@@ -45,7 +45,7 @@ scenario('eviction is off by default, and the setting turns it on and off', { me
   const evicted = evictedKeys(c);
   await t.throwsAsync(flood(c, LIMIT, { prefix: 'more/', loops: 1 }), OUT_OF_MEMORY);
   t.is(evictedKeys(c), evicted);
-  await t.throwsAsync(c.client.admin().changeSettings({ eviction: 'lru' as 'ttl' }), { code: 'KV_BAD_REQUEST' });
+  await t.throwsAsync(c.client.admin().changeSettings({ eviction: 'lfu' as 'ttl' }), { code: 'KV_BAD_REQUEST' });
 });
 
 scenario('a partition with long TTLs loses no key while another primary has short ones', CACHE, async (t, c) => {

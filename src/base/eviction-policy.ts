@@ -1,0 +1,20 @@
+/** The values of the cluster setting `eviction` (C33). */
+import { RECOVERY_VERSION, VERSION_6 } from './versions.ts';
+
+export const EVICTION_POLICIES = ['none', 'lru', 'ttl'] as const;
+
+export type EvictionPolicy = (typeof EVICTION_POLICIES)[number];
+
+export function isEvictionPolicy(value: unknown): value is EvictionPolicy {
+  return EVICTION_POLICIES.includes(value as EvictionPolicy);
+}
+
+/** Returns whether nodes evict keys under `policy`. An absent setting means `none`. */
+export function evictsKeys(policy: string | undefined): boolean {
+  return policy !== undefined && policy !== 'none';
+}
+
+/** Returns the lowest cluster version in which the setting can have the value `policy`. */
+export function versionOfEviction(policy: EvictionPolicy): number {
+  return policy === 'lru' ? VERSION_6 : RECOVERY_VERSION;
+}
