@@ -2,11 +2,15 @@
  * Manages the internal keyval clients that execute HTTP requests against the cluster, and limits the number of
  * concurrent scans and streamed values. Each client is created on first use.
  */
+
+import { Shares } from '../base/shares.ts';
 import type { Client } from '../client/client.ts';
 import type { Codec } from '../client/input/codecs.ts';
 import { type ConnectOptions, DEFAULT_LEASE_MS } from '../client/input/options.ts';
 import type { Dispatcher } from '../client/requests/dispatcher.ts';
 import { KeyvalError } from '../errors.ts';
+import { httpNameOf, SUPERUSER } from '../node/access/access.ts';
+import type { User } from '../node/access/user.ts';
 import { UPLOADED_BYTES_MAX } from '../node/connection/client-uploads.ts';
 import type { NodeContext } from '../node/context.ts';
 import { SESSIONS_PER_CONNECTION_MAX } from '../node/requests/session-requests.ts';
@@ -60,9 +64,9 @@ export class Clients {
   #keys: Client<Buffer> | null = null;
   #watches: Client<Buffer> | null = null;
   #locks: LockClient | null = null;
-  #scans = 0;
-  #streams = 0;
-  #uploadBytes = 0;
+  readonly #scans: Shares = new Shares();
+  readonly #streams: Shares = new Shares();
+  readonly #uploadBytes: Shares = new Shares();
   #isClosed = false;
 
   constructor(context: NodeContext, openClient: OpenClient) {
@@ -87,25 +91,26 @@ export class Clients {
    * Runs a key scan once the internal client has loaded its routing table.
    * @throws KeyvalError KV_OVERLOADED if too many scans are running.
    */
-  runScan<T>(walk: () => Promise<T>): Promise<T> {
-    return this.runLocalScan(() => this.awaitRouting(this.keys).then(walk));
+  runScan<T>(caller: User, walk: () => Promise<T>): Promise<T> {
+    return this.runLocalScan(caller, () => this.awaitRouting(this.keys).then(walk));
   }
 
   /**
    * Runs a key scan that needs only this node's data, so it does not wait for the cluster.
    * @throws KeyvalError KV_OVERLOADED if too many scans are running.
    */
-  async runLocalScan<T>(walk: () => Promise<T>): Promise<T> {
-    if (this.#scans >= SCANS_MAX)
+  async runLocalScan<T>(caller: User, walk: () => Promise<T>): Promise<T> {
+    const user = this.#context.access.shareOf(caller);
+    if (!this.#scans.admits(user, 1, SCANS_MAX))
       throw new KeyvalError(
         'KV_OVERLOADED',
-        `this node is already running ${SCANS_MAX} prefix listings or deletions; try again`,
+        `this node is already running ${this.#scans.used} prefix listings or deletions; try again`,
       );
-    this.#scans += 1;
+    this.#scans.add(user, 1);
     try {
       return await walk();
     } finally {
-      this.#scans -= 1;
+      this.#scans.add(user, -1);
     }
   }
 
@@ -113,32 +118,37 @@ export class Clients {
    * Runs `work` with a dedicated client for one large value, so that a slow HTTP caller does not block other requests.
    * @throws KeyvalError KV_OVERLOADED if too many values, or too many bytes, are being streamed.
    */
-  async withStreamClient<T>(uploadBytes: number, work: (client: Client<Buffer>) => Promise<T>): Promise<T> {
+  async withStreamClient<T>(
+    caller: User,
+    uploadBytes: number,
+    work: (client: Client<Buffer>) => Promise<T>,
+  ): Promise<T> {
     const { connectionsFit = Number.POSITIVE_INFINITY } = this.#context.settings;
-    const isAtLimit = this.#streams >= Math.min(STREAMS_MAX, connectionsFit / 8);
-    if (isAtLimit || this.#uploadBytes + uploadBytes > UPLOAD_BYTES_MAX)
+    const user = this.#context.access.shareOf(caller);
+    const isAtLimit = !this.#streams.admits(user, 1, Math.min(STREAMS_MAX, Math.ceil(connectionsFit / 8)));
+    if (isAtLimit || (uploadBytes > 0 && !this.#uploadBytes.admits(user, uploadBytes, UPLOAD_BYTES_MAX)))
       throw new KeyvalError('KV_OVERLOADED', 'too many large values are in flight on this node; try again');
-    const client = this.#createClient(null);
+    const client = this.#createClient(null, caller);
     client.dispatcher.dialsAll = false;
-    this.#streams += 1;
-    this.#uploadBytes += uploadBytes;
+    this.#streams.add(user, 1);
+    this.#uploadBytes.add(user, uploadBytes);
     try {
       return await work(client);
     } finally {
-      this.#streams -= 1;
-      this.#uploadBytes -= uploadBytes;
+      this.#streams.add(user, -1);
+      this.#uploadBytes.add(user, -uploadBytes);
       void client.close().then(() => this.#open.delete(client));
     }
   }
 
   /**
-   * Runs `work` with a dedicated client whose name starts with `user`, so that the nodes record who sent a request. It
+   * Runs `work` with a dedicated client whose name starts with the caller's, so that the nodes record who sent a request. It
    * counts as a scan, which bounds the number of these clients.
    * @throws KeyvalError KV_OVERLOADED if too many scans are running.
    */
-  withUserClient<T>(user: string | null, work: (client: Client<Buffer>) => Promise<T>): Promise<T> {
-    return this.runLocalScan(async () => {
-      const client = this.#createClient(null, user);
+  withUserClient<T>(caller: User, work: (client: Client<Buffer>) => Promise<T>): Promise<T> {
+    return this.runLocalScan(caller, async () => {
+      const client = this.#createClient(null, caller);
       try {
         await this.awaitRouting(client);
         return await work(client);
@@ -184,12 +194,12 @@ export class Clients {
     return dispatcher;
   }
 
-  #createClient(owner: Uint8Array | null, user: string | null = null): Client<Buffer> {
+  #createClient(owner: Uint8Array | null, caller: User = SUPERUSER): Client<Buffer> {
     const { settings, clusterMap } = this.#context;
     if (this.#isClosed) throw new KeyvalError('KV_STOPPING', 'the node is stopping; send the request to another node');
     if (clusterMap === null)
       throw new KeyvalError('KV_NO_QUORUM', 'this node has not joined a cluster yet; `keyval status` shows why');
-    const name = `${user === null ? '' : `${user}@`}${settings.address} (HTTP)`;
+    const name = httpNameOf(caller, settings.address);
     const client = this.#openClient({ codec, name, renewal: 'main' }, owner);
     this.#open.add(client);
     return client;

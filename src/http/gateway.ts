@@ -78,7 +78,9 @@ export class Gateway {
       }
       this.#browsers.check(exchange);
       if (method === 'OPTIONS' && headers.origin !== undefined) return answerPreflight(exchange);
-      caller = this.#logins.known(exchange) ?? (await this.#logins.logIn(exchange));
+      const user = this.#logins.known(exchange) ?? (await this.#logins.logIn(exchange));
+      connection.all.admit(connection, this.#node.context.access.shareOf(user));
+      caller = user;
       if (url.includes('#')) throw usage('the URL must not contain #; encode it as %23');
       const working = this.#route(exchange, caller, target);
       if (working !== undefined) await working;

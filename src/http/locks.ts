@@ -12,7 +12,7 @@ import { CLOCK_DRIFT } from '../base/clock-drift.ts';
 import { formatKey } from '../client/input/key-in-errors.ts';
 import { type DetachedGrant, DetachedLock } from '../client/locks/detached-lock.ts';
 import { KeyvalError } from '../errors.ts';
-import { SUPERUSER } from '../node/access/access.ts';
+import { httpNameOf } from '../node/access/access.ts';
 import { SESSION_BYTES } from '../protocol/client-codec.ts';
 import { LEASE_MS_MAX, LEASE_MS_MIN } from '../protocol/limits.ts';
 import { tooEarlyMs } from '../protocol/too-early.ts';
@@ -56,7 +56,7 @@ export async function acquireLock(call: Call): Promise<void> {
 function tryAcquire(call: Call, leaseMs: number, waitMs: number, startedMs: number): Promise<void> {
   const { exchange, caller, key, clients, node } = call;
   const { signal, remoteHost } = exchange.connection;
-  const name = `${caller === SUPERUSER ? '' : `${caller.name}@`}${remoteHost} (HTTP)`;
+  const name = httpNameOf(caller, remoteHost);
   const session = Buffer.alloc(BYTES);
   node.context.random.fill(session);
   session.writeUInt32BE(leaseMs, LEASE);

@@ -32,11 +32,10 @@ export class Logins {
 
   /**
    * Verifies the request's credentials, caches the result and returns the user.
-   * @throws KeyvalError KV_UNAUTHORIZED if the login fails, or KV_OVERLOADED if the node cannot accept it now.
+   * @throws KeyvalError KV_UNAUTHORIZED if the login fails, or KV_OVERLOADED if logins are being rate-limited.
    */
   async logIn({ connection, headers: { authorization } }: HttpExchange): Promise<User> {
     const caller = await this.#authenticate(connection, authorization);
-    connection.all.admit(connection);
     const known = this.#cache.get(connection) ?? new Map();
     if (known.size >= LOGINS_MAX) known.clear();
     this.#cache.set(connection, known.set(authorization, caller));

@@ -36,7 +36,7 @@ export function listPrefix(call: Call): Promise<void> {
     if (folders?.folderOf(key)) return bytesField('prefix', key);
     return withDetails ? readDetails(call, key) : keyToJson(key);
   };
-  return clients.runScan(async () => {
+  return clients.runScan(call.caller, async () => {
     let ageMs = AGE_UNKNOWN;
     const readKeys: ReadPage = async (span, limit) => {
       const page = new PageBuilder(limit);
@@ -129,7 +129,7 @@ export async function deletePrefix(call: Call): Promise<void> {
   const condition = CONDITIONS.find((name) => exchange.header(name) !== undefined);
   if (condition !== undefined)
     throw usage(`the ${condition} header applies to a single key, not a prefix; delete the keys one by one`);
-  const { deleted, ephemeral } = await clients.runScan(() => deleteAll(call));
+  const { deleted, ephemeral } = await clients.runScan(call.caller, () => deleteAll(call));
   if (isStrict && deleted === 0)
     notFound(call, ephemeral === 0 ? 'no key has this prefix' : 'only ephemeral keys have this prefix');
   else answerJson(exchange, 200, { deleted, ...(ephemeral > 0 && { ephemeral }) });

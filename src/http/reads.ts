@@ -89,7 +89,7 @@ async function fetchLarge(call: Call, size: number): Promise<void> {
   const { exchange, key, query, clients, node } = call;
   if (query.flag('local') || size <= BUFFERED_BYTES_MAX)
     return answer(call, await readWithValue(call, key, (bytes) => exchange.reserve(bytes)));
-  return clients.withStreamClient(0, async ({ dispatcher, timeoutMs }) => {
+  return clients.withStreamClient(call.caller, 0, async ({ dispatcher, timeoutMs }) => {
     const read = new StreamedRead<Buffer>(dispatcher, key, timeoutMs, (endpoint, bytes) => {
       // This node may have become the primary. In-memory channels have no backpressure, so reserve the full size.
       if (endpoint === node.context.settings.address) exchange.reserve(bytes);

@@ -51,7 +51,7 @@ export function deleteVineKey(call: Call): void {
 export function listVine(call: Call): Promise<void> {
   const member = memberOf(call);
   const withValues = call.query.flag('values');
-  return call.clients.runLocalScan(async () => {
+  return call.clients.runLocalScan(call.caller, async () => {
     const { keys, hasMore } = await findPage(call, (sink) => walk(call, member, sink));
     requirePermission(call.caller, 'read', call.key); // The permission may have been revoked during the walk.
     const rows = withValues ? rowsOf(member, keys) : keys.map(String);

@@ -76,7 +76,7 @@ async function streamBody(call: Call, length: number, options: StreamedOptions):
     requirePermission(call.caller, 'write', call.key);
     return chunk;
   };
-  return call.clients.withStreamClient(length, ({ dispatcher, timeoutMs }) =>
+  return call.clients.withStreamClient(call.caller, length, ({ dispatcher, timeoutMs }) =>
     putStreamed(dispatcher, call.key, { length, next }, options, timeoutMs),
   );
 }

@@ -63,6 +63,16 @@ export class LockView {
     return this.index.blockBytes + this.requests.size * LOCK_BYTES + this.permits.bytes;
   }
 
+  /** Estimates the part of `liveBytes` that belongs to one session. It stops counting once it has reached `most`. */
+  liveBytesOf(attachment: number, most: number): number {
+    let bytes = 0;
+    for (const list of [this.held, this.waits]) {
+      for (let request = list.first(attachment); request !== NONE && bytes < most; request = list.after(request))
+        bytes += LOCK_BYTES + this.keyLength(this.requests.lock(request));
+    }
+    return bytes;
+  }
+
   /** Returns the slot of the lock on a key, or -1 if the key is not locked. */
   find(key: Uint8Array, start: number, end: number): number {
     return this.index.find(key, start, end);

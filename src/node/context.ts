@@ -3,12 +3,14 @@
  * replicas, the memory accounting and a cached clock reading. The context is created first and passed to each
  * component.
  */
+
 import { Arena } from '../base/arena.ts';
 import type { Log, Random } from '../base/ports.ts';
 import type { ClusterMap } from '../cluster/cluster-map.ts';
 import { NO_MEMBER, type RoutingTable } from '../protocol/hello-codec.ts';
 import { AcceptedSecretLog } from './access/accepted-secret-log.ts';
 import { Access } from './access/access.ts';
+import { SessionShares } from './access/session-shares.ts';
 import type { PeerIdentity } from './connection/peer-hello.ts';
 import type { ControlPlane } from './control/control-plane.ts';
 import { EpochGuard } from './control/epoch-guard.ts';
@@ -55,6 +57,7 @@ export class NodeContext {
   readonly transactions: TransactionStats = new TransactionStats();
   readonly lockWaits: LockWaitStats = new LockWaitStats();
   readonly access: Access;
+  readonly shares: SessionShares = new SessionShares(this);
   readonly idle: IdleWatch = new IdleWatch(this);
   readonly epochGuard: EpochGuard = new EpochGuard(this);
 

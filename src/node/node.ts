@@ -54,7 +54,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
   readonly context: NodeContext;
   readonly connections: Connections;
   readonly uploads: ClientUploads;
-  readonly forwarder: Forwarder = new Forwarder();
+  readonly forwarder: Forwarder;
   readonly dataPlane: DataPlane;
   readonly requestStats: RequestStats;
   readonly memoryReport: MemoryReport;
@@ -81,6 +81,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     const control = new ControlPlane(ports, ports.disk, identityOf(settings, incarnation, null), this);
     const context = new NodeContext(settings, ports, incarnation, control);
     this.context = context;
+    this.forwarder = new Forwarder(context.access);
     this.uploads = new ClientUploads(context, () => this.dataPlane.evictor);
     this.connections = new Connections(
       context,

@@ -3,7 +3,8 @@
  * specifies them in full. The node reads requests in place using the offsets exported here, so it allocates nothing per
  * message.
  */
-import { copyBytes, writeU16, writeU32 } from '../base/bytes.ts';
+import { copyBytes, readU32, writeU16, writeU32 } from '../base/bytes.ts';
+import { NO_USER } from '../base/shares.ts';
 import type { FrameWriter } from './frame-writer.ts';
 
 /**
@@ -55,13 +56,22 @@ export const READ_KEY = 7;
  * The body of ATCH, the request that attaches a session to a partition:
  *
  *   timeLeftMs u32 | partition u16 | session 16 bytes | leaseMs u32 | nameLength u8 | name
+ *
+ * From cluster version 6 on, the node that receives the request from a user appends the user's ID as a u32.
  */
 export const ATTACH_PARTITION = 4;
 export const ATTACH_SESSION = 6;
 export const ATTACH_LEASE = 22;
 export const ATTACH_NAME_LENGTH = 26;
 export const ATTACH_NAME = 27;
+export const ATTACH_USER_BYTES = 4;
 export const SESSION_BYTES = 16;
+
+/** Returns the ID of the user that a node has appended to the ATCH request in `bytes[start, end)`, or NO_USER. */
+export function attachUserOf(bytes: Uint8Array, start: number, end: number): number {
+  const at = start + ATTACH_NAME + (bytes[start + ATTACH_NAME_LENGTH] as number);
+  return at + ATTACH_USER_BYTES <= end ? readU32(bytes, at) : NO_USER;
+}
 
 /**
  * The bodies of KEEP (renew a session), CLOS (close a session) and their reply, KEPT:

@@ -6,13 +6,15 @@
  * block instead of as an object:
  *
  *     row     epoch | operation | next slot in the revision hash chain | next slot in the ID hash chain | block
- *     block   session 16 bytes | leaseMs u32 | nameLength u16 | name
+ *     block   session 16 bytes | leaseMs u32 | user u32 | nameLength u16 | name
  */
+
 import { Arena } from '../base/arena.ts';
 import { assert } from '../base/assert.ts';
 import { bytesEqual, hexOf, readU16, readU32, writeU16, writeU32 } from '../base/bytes.ts';
 import { keyedHash } from '../base/keyed-hash.ts';
 import { finish } from '../base/mix.ts';
+import { NO_USER } from '../base/shares.ts';
 import { Attachment } from './attachment.ts';
 import { Outcomes } from './outcomes.ts';
 import { Renewals } from './renewals.ts';
@@ -33,8 +35,9 @@ export const NAME_BYTES_MAX: number = 3 * 255;
 
 const SESSION_BYTES = 16;
 const LEASE = 16;
-const NAME_LENGTH = 20;
-const NAME = 22;
+const USER = 20;
+const NAME_LENGTH = 24;
+const NAME = 26;
 
 const EPOCH = 0;
 const OPERATION = 1;
@@ -44,6 +47,9 @@ const NEXT_BY_SESSION = 3;
 /** The column that holds the attachment's arena block, or -1 if the slot is free. */
 const BLOCK = 4;
 const COLUMNS = 5;
+
+/** The approximate memory of a session without a name: its rows in all tables, and its block. */
+export const ATTACHMENT_BYTES = 112;
 
 const SLOTS_MIN = 4;
 const NONE = -1;
@@ -241,6 +247,24 @@ export class Attachments {
     writeU32(this.#arena.chunk(this.#block(slot)), this.#arena.offset(this.#block(slot)) + LEASE, leaseMs);
   }
 
+  /** Returns the ID of the user that the session counts for (base/shares.ts), or NO_USER. */
+  user(slot: number): number {
+    return readU32(this.#arena.chunk(this.#block(slot)), this.#arena.offset(this.#block(slot)) + USER);
+  }
+
+  setUser(slot: number, user: number): void {
+    writeU32(this.#arena.chunk(this.#block(slot)), this.#arena.offset(this.#block(slot)) + USER, user);
+  }
+
+  /** Estimates the memory of one session, including the recorded outcomes of its requests. */
+  bytesOf(slot: number): number {
+    const nameLength = readU16(
+      this.#arena.chunk(this.#block(slot)),
+      this.#arena.offset(this.#block(slot)) + NAME_LENGTH,
+    );
+    return ATTACHMENT_BYTES + nameLength + this.outcomes.bytesOf(slot);
+  }
+
   // ---- attaching and detaching
 
   /** Attaches a session that is not attached yet and returns its slot. */
@@ -260,6 +284,7 @@ export class Attachments {
     const at = this.#arena.offset(block);
     chunk.set(session, at);
     writeU32(chunk, at + LEASE, leaseMs);
+    writeU32(chunk, at + USER, NO_USER);
     writeU16(chunk, at + NAME_LENGTH, name.length);
     chunk.set(name, at + NAME);
     this.#blockBytes += this.#arena.capacity(block);

@@ -216,6 +216,11 @@ export class Outcomes {
     return ahead < capacity ? 0 : ringBytes(capacityFor(ahead + 1)) - ringBytes(capacity);
   }
 
+  /** Returns the memory of a session's records. */
+  bytesOf(slot: number): number {
+    return ringBytes((this.#columns[slot * COLUMNS + MASK] as number) + 1);
+  }
+
   // ---- updates
 
   /** Clears a session's pending records when an epoch starts or ends. Only the log then determines their outcome. */

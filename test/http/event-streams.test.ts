@@ -30,7 +30,7 @@ async function setUp(t: ExecutionContext, limits: Partial<HttpLimits> = {}) {
   };
   const opened: EventStream[] = [];
   const serve = (exchange: HttpExchange): void => {
-    exchange.connection.all.admit(exchange.connection);
+    exchange.connection.all.admit(exchange.connection, 0);
     if (exchange.url === '/plain') return exchange.answer(200, Buffer.from('plain'));
     try {
       const stream = streams.open(exchange, checkPermission, 100 * MIB);

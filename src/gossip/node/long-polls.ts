@@ -3,7 +3,9 @@
  * values, and only a few are sent per event-loop turn. The client then requests the changes, so the normal reply
  * backpressure applies however many clients are listening.
  */
+
 import type { TimerHandle, Timers } from '../../base/ports.ts';
+import { Shares } from '../../base/shares.ts';
 import type { Connection } from '../../node/connection/connection.ts';
 import { maySee } from './change-pages.ts';
 
@@ -25,9 +27,10 @@ export class LongPolls {
   readonly #byKey: Map<string, Set<Poll>> = new Map();
   readonly #counts: WeakMap<Connection, number> = new WeakMap();
   readonly #woken: Poll[] = [];
-  #size = 0;
+  readonly #shares: Shares;
 
-  constructor(timers: Timers) {
+  constructor(timers: Timers, users?: { readonly isShared: boolean }) {
+    this.#shares = new Shares(users);
     this.#timers = timers;
   }
 
@@ -36,7 +39,8 @@ export class LongPolls {
    * connection already has too many polls.
    */
   add(from: Connection, key: string, waitMs: number, answer: () => void): boolean {
-    if (this.#size >= POLLS_MAX || (this.#counts.get(from) ?? 0) >= POLLS_PER_CONNECTION_MAX) return false;
+    if (!this.#shares.admits(from.userId, 1, POLLS_MAX) || (this.#counts.get(from) ?? 0) >= POLLS_PER_CONNECTION_MAX)
+      return false;
     const poll: Poll = { from, key, answer, timer: this.#timers.after(waitMs, () => this.#wake(poll)) };
     this.#byKey.set(key, (this.#byKey.get(key) ?? new Set<Poll>()).add(poll));
     this.#count(from, 1);
@@ -69,7 +73,7 @@ export class LongPolls {
   }
 
   #count(from: Connection, by: number): void {
-    this.#size += by;
+    this.#shares.add(from.userId, by);
     this.#counts.set(from, (this.#counts.get(from) ?? 0) + by);
   }
 }

@@ -2,6 +2,7 @@
  * Serves clients' VINE requests from the node's gossip member. It does not depend on the commander or on any primary,
  * so it keeps working while the node is partitioned from the cluster.
  */
+import { Shares } from '../../base/shares.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { Connection } from '../../node/connection/connection.ts';
 import { replyFail } from '../../node/connection/reply.ts';
@@ -45,12 +46,13 @@ export class VineServer implements GossipListener {
   readonly #quorumCallsOf: WeakMap<Connection, number> = new WeakMap();
   #gossip: Gossip | null = null;
   #feed: ChangeFeed = new ChangeFeed('');
-  #quorumCalls = 0;
+  readonly #quorumCalls: Shares;
 
   constructor(context: NodeContext, map: MemberMap) {
     this.#map = map;
     this.#context = context;
-    this.#polls = new LongPolls(context.ports.timers);
+    this.#polls = new LongPolls(context.ports.timers, context.access);
+    this.#quorumCalls = new Shares(context.access);
   }
 
   /** Switches to a newly created gossip member and resets the change feed. With null, further requests are declined. */
@@ -143,7 +145,7 @@ export class VineServer implements GossipListener {
   }
 
   #replyLater(call: Call, run: () => Promise<object>): void {
-    if (this.#quorumCalls >= QUORUM_CALLS_MAX)
+    if (!this.#quorumCalls.admits(call.from.userId, 1, QUORUM_CALLS_MAX))
       throw new KeyvalError(
         'KV_OVERLOADED',
         `this node has reached its limit of ${QUORUM_CALLS_MAX} concurrent quorum calls; retry later`,
@@ -164,7 +166,7 @@ export class VineServer implements GossipListener {
   }
 
   #countQuorumCalls(from: Connection, more: number): void {
-    this.#quorumCalls += more;
+    this.#quorumCalls.add(from.userId, more);
     this.#quorumCallsOf.set(from, (this.#quorumCallsOf.get(from) ?? 0) + more);
   }
 

@@ -2,7 +2,6 @@
 import type { ClusterAdmin } from '../../client/admin/cluster-admin.ts';
 import { formatKey } from '../../client/input/key-in-errors.ts';
 import { type BrokenLockDocument, type LockStateDocument, lossDocument } from '../../json/documents/lock-json.ts';
-import { SUPERUSER } from '../../node/access/access.ts';
 import { keyNameOf } from '../../node/locks/lock-facts.ts';
 import { LOCKS_LISTED_MAX } from '../../protocol/lock-facts.ts';
 import { type Call, requirePermission } from '../call.ts';
@@ -36,7 +35,7 @@ export async function listLocks(call: Call): Promise<void> {
     200,
     await clients.lockReads.share(
       id,
-      () => clients.runScan(read),
+      () => clients.runScan(call.caller, read),
       () => REUSE_MS,
     ),
   );
@@ -54,7 +53,7 @@ export async function getWaitGraph(call: Call): Promise<void> {
   };
   const document = await clients.lockReads.share(
     `graph ${limit} ${prefix.toString('base64')}`,
-    () => clients.runScan(read),
+    () => clients.runScan(call.caller, read),
     ({ waitCount }) => Math.min(REUSE_MS + waitCount * REUSE_MS_PER_EDGE, REUSE_MS_MAX),
   );
   answerJson(exchange, 200, document);
@@ -82,8 +81,7 @@ export async function breakLock({ key, query, caller, exchange, clients }: Call)
     throw usage(
       `token must be a holder's fencing token from GET /locks?key=KEY, got ${text ? formatKey(text) : 'none'}`,
     );
-  const user = caller === SUPERUSER ? null : caller.name;
-  const { broken, lock } = await clients.withUserClient(user, (client) => client.admin().breakLock(key, { token }));
+  const { broken, lock } = await clients.withUserClient(caller, (client) => client.admin().breakLock(key, { token }));
   clients.lockReads.clear();
   const document: BrokenLockDocument = {
     ...keyNameOf(key),

@@ -1,6 +1,8 @@
 /** Tracks a node's HTTP connections, limits their number and enforces a timeout for each phase of a request. */
+
 import type { Socket } from 'node:net';
 import { formatAddress } from '../../base/address.ts';
+import { NO_USER, Shares } from '../../base/shares.ts';
 import { type Code, KeyvalError } from '../../errors.ts';
 import type { HttpConnectionInfo } from '../net/acceptor.ts';
 
@@ -48,6 +50,8 @@ export class HttpConnection {
   readonly facts: HttpConnectionInfo;
   readonly remoteHost: string;
   phase: Phase = 'head';
+  /** The ID of the user that sent the latest request (base/shares.ts). */
+  userId: number = NO_USER;
   /** The number of requests received whose responses have not been sent completely. */
   requests = 0;
   /** True if the connection is closed after the next response. */
@@ -139,7 +143,7 @@ export class HttpConnection {
 
 export class HttpConnections {
   readonly limits: HttpLimits;
-  bodyBytes = 0;
+  readonly bodyBytes: Shares = new Shares();
   isClosing = false;
   readonly #bySocket: Map<Socket, HttpConnection> = new Map();
   /** The unauthenticated connections, oldest first. The set of authenticated connections below has the same order. */
@@ -147,6 +151,7 @@ export class HttpConnections {
   readonly #authenticated: Set<HttpConnection> = new Set();
   /** The connections with an open-ended response. They do not count against `keptAliveMax`. */
   readonly #openEnded: Set<HttpConnection> = new Set();
+  readonly #shares: Shares = new Shares();
   #timer: NodeJS.Timeout | undefined;
 
   constructor(limits: HttpLimits) {
@@ -177,14 +182,20 @@ export class HttpConnections {
   }
 
   /**
-   * Marks a connection as authenticated. At the connection limit, the oldest idle connection is closed to make room.
-   * @throws KeyvalError KV_OVERLOADED if the limit is reached and no connection is idle.
+   * Marks a connection as authenticated, and counts it for the user of its current request. At the connection limit, or
+   * if the user has used up its share of it, the oldest idle connections are closed to make room.
+   * @throws KeyvalError KV_OVERLOADED if there is no room and no connection is idle.
    */
-  admit(connection: HttpConnection): void {
+  admit(connection: HttpConnection, user: number): void {
+    if (user !== connection.userId && this.#authenticated.delete(connection)) {
+      // A proxy has sent a request of another user over this connection.
+      this.#shares.add(connection.userId, -1);
+      this.#unauthenticated.add(connection);
+    }
     if (!this.#unauthenticated.has(connection)) return;
     const { size } = this.#authenticated;
     if (size - this.#openEnded.size >= this.limits.keptAliveMax) connection.isLast = true;
-    if (size >= this.limits.connectionsMax) {
+    while (!this.#shares.admits(user, 1, this.limits.connectionsMax)) {
       const idle = this.#oldestIdle();
       if (idle === null)
         throw new KeyvalError('KV_OVERLOADED', `all ${size} HTTP connections of this node are busy; try again`);
@@ -192,6 +203,8 @@ export class HttpConnections {
     }
     this.#unauthenticated.delete(connection);
     this.#authenticated.add(connection);
+    connection.userId = user;
+    this.#shares.add(user, 1);
   }
 
   /** Marks an authenticated connection as used by one response until it closes. */
@@ -209,7 +222,7 @@ export class HttpConnections {
   release(connection: HttpConnection): void {
     this.#bySocket.delete(connection.socket);
     this.#unauthenticated.delete(connection);
-    this.#authenticated.delete(connection);
+    if (this.#authenticated.delete(connection)) this.#shares.add(connection.userId, -1);
     this.#openEnded.delete(connection);
     if (this.#bySocket.size === 0) clearInterval(this.#timer);
   }

@@ -2,7 +2,9 @@
  * Wraps one HTTP request and its response. Bodies must be transferred at a minimum rate, and large buffered bodies
  * share a node-wide memory budget.
  */
+
 import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http';
+import { NO_USER } from '../../base/shares.ts';
 import { KeyvalError } from '../../errors.ts';
 import { BodyReader, bodyAbortedError } from './http-body.ts';
 import type { HttpConnection } from './http-connections.ts';
@@ -27,6 +29,7 @@ export class HttpExchange {
   readonly #request: IncomingMessage;
   readonly #response: ServerResponse;
   #reservedBytes = 0;
+  #reservedFor: number = NO_USER;
   /** True once the exchange can no longer reserve memory, because a later reservation would never be released. */
   #isFinished = false;
   #bodyReader: BodyReader | null = null;
@@ -67,9 +70,10 @@ export class HttpExchange {
   reserve(bytes: number): void {
     if (bytes <= SMALL_BYTES || bytes <= this.#reservedBytes || this.#isFinished) return;
     const { all } = this.connection;
-    if (all.bodyBytes + bytes - this.#reservedBytes > all.limits.bodyBytesMax)
+    if (this.#reservedBytes === 0) this.#reservedFor = this.connection.userId;
+    if (!all.bodyBytes.admits(this.#reservedFor, bytes - this.#reservedBytes, all.limits.bodyBytesMax))
       throw new KeyvalError('KV_OVERLOADED', 'too many large bodies are in flight on this node; try again');
-    all.bodyBytes += bytes - this.#reservedBytes;
+    all.bodyBytes.add(this.#reservedFor, bytes - this.#reservedBytes);
     this.#reservedBytes = bytes;
   }
 
@@ -234,7 +238,7 @@ export class HttpExchange {
 
   #releaseMemory(): void {
     this.#isFinished = true;
-    this.connection.all.bodyBytes -= this.#reservedBytes;
+    this.connection.all.bodyBytes.add(this.#reservedFor, -this.#reservedBytes);
     this.#reservedBytes = 0;
   }
 }

@@ -2,9 +2,11 @@
  * Holds a node's current users and authenticates logins. An unknown user name goes through the same steps as a known
  * one, against a dummy hash that no password matches, so that a login does not reveal which users exist.
  */
+
 import { hexOf } from '../../base/bytes.ts';
 import type { Clock, Crypto } from '../../base/ports.ts';
 import { normalizeSecret } from '../../base/secret.ts';
+import { NO_USER } from '../../base/shares.ts';
 import { finish, StepCounter, type Steps } from '../../base/steps.ts';
 import { KeyvalError } from '../../errors.ts';
 import { NO_PROOF, OWNER_BYTES } from '../../protocol/hello-codec.ts';
@@ -52,6 +54,13 @@ const PREFIXES_PER_STEP = 1000;
 
 const utf8 = new TextEncoder();
 
+const HTTP_SUFFIX = ' (HTTP)';
+
+/** Returns the name of a client or session that the HTTP API creates for `caller`, who connects from `host`. */
+export function httpNameOf(caller: User, host: string): string {
+  return `${caller === SUPERUSER ? '' : `${caller.name}@`}${host}${HTTP_SUFFIX}`;
+}
+
 export class Access {
   /** True if the node has neither a secret nor users, so that every client has all permissions. */
   readonly isOpen: boolean;
@@ -88,6 +97,26 @@ export class Access {
     this.#sessionKey = sessionKey === undefined ? this.#secret : normalizeSecret(sessionKey);
     this.#crypto = crypto;
     this.#guesses = new Guesses(clock);
+  }
+
+  /** True if there are several users, so that each gets only a share of a limit (base/shares.ts). */
+  get isShared(): boolean {
+    return this.#accounts.size > 1;
+  }
+
+  /**
+   * Returns the ID of the user on whose behalf a client or session called `name` acts, or NO_USER. `user` is the user
+   * that has logged in. The HTTP API logs in with the secret instead, and puts its caller into the name.
+   */
+  userIdOf(user: User | null, name = ''): number {
+    if (user !== null) return user === SUPERUSER ? NO_USER : user.id;
+    if (!this.hasUsers || !name.endsWith(HTTP_SUFFIX)) return NO_USER;
+    return this.#accounts.get(name.slice(0, Math.max(0, name.lastIndexOf('@'))))?.user.id ?? NO_USER;
+  }
+
+  /** Like `userIdOf`, but returns NO_USER for the only user of a cluster, which may use all of a limit. */
+  shareOf(user: User): number {
+    return this.isShared ? this.userIdOf(user) : NO_USER;
   }
 
   /** Replaces all users. The change also applies to users that have logged in. */

@@ -1,4 +1,5 @@
 /** An authenticated user and its rights by key prefix. Anything not granted is denied, and no right implies another. */
+import { hashBytes } from '../../base/bytes.ts';
 import { finish, StepCounter } from '../../base/steps.ts';
 import { toDisplayText } from '../../protocol/deadlock-cycle.ts';
 import { type Grants, Permissions, type Right } from './permissions.ts';
@@ -9,10 +10,13 @@ export { type Grants, RIGHTS, type Right } from './permissions.ts';
 export const ALL_KEYS: Uint8Array = new Uint8Array(0);
 
 const NO_PERMISSIONS = new Permissions();
+const encoder = new TextEncoder();
 const decoder = new TextDecoder();
 
 export class User {
   readonly name: string;
+  /** Identifies the user in the shares of limits (base/shares.ts). It is positive, and the same on every node. */
+  readonly id: number;
   /**
    * False once the user has been removed or its password or certificate name has changed. An invalid user has no
    * rights.
@@ -23,6 +27,8 @@ export class User {
 
   constructor(name: string, grants?: Grants) {
     this.name = name;
+    const bytes = encoder.encode(name);
+    this.id = hashBytes(bytes, 0, bytes.length) >>> 2 || 1;
     this.permissions = grants === undefined ? NO_PERMISSIONS : finish(Permissions.build(grants, new StepCounter()));
   }
 

@@ -6,9 +6,11 @@
  * To keep the latency of other requests low, the work in flight is limited (row-window.ts), and only a little is
  * started per event-loop turn. Work is counted in units of one put. Concurrent loads are served round-robin.
  */
+
 import { readU32 } from '../../base/bytes.ts';
 import { FixedQueue } from '../../base/fixed-queue.ts';
 import type { TimerHandle } from '../../base/ports.ts';
+import { admitsAnother } from '../../base/shares.ts';
 import { RECOVERY_VERSION } from '../../base/versions.ts';
 import { WireRowReader, WireRowWriter } from '../../base/wire-rows.ts';
 import type { BatchLimits, RowBatch } from '../../bulk/row-batches.ts';
@@ -113,8 +115,9 @@ export class BulkRequests {
     }
     const late = lateness(this.#context.stopping, bytes, start);
     if (late !== null) return late;
-    if (this.#loads.size >= LOADS_MAX)
-      return ['KV_OVERLOADED', `this node already has ${LOADS_MAX} loads in progress; retry later`];
+    const users = [...this.#loads].map(({ to }) => to.userId);
+    if (!admitsAnother(this.#context.access, from.userId, users, LOADS_MAX))
+      return ['KV_OVERLOADED', `this node already has ${users.length} loads in progress; retry later`];
     let own = 0;
     for (const load of this.#loads) if (load.to === from) own += 1;
     if (own >= LOADS_PER_CONNECTION_MAX)

@@ -7,6 +7,7 @@
 
 import { readU16, readU32 } from '../../base/bytes.ts';
 import type { TimerHandle } from '../../base/ports.ts';
+import { admitsAnother } from '../../base/shares.ts';
 import { KeyvalError } from '../../errors.ts';
 import { SlicedDigest } from '../../keyspace/sliced-digest.ts';
 import { SnapshotState, TableSnapshot } from '../../keyspace/table-snapshot.ts';
@@ -95,7 +96,8 @@ export class Digests {
    * specified in the request.
    */
   partition(state: PartitionState, to: Connection, messageId: number, bytes: Uint8Array, start: number): void {
-    if (this.#running.length + this.#waiting.size >= DIGESTS_MAX) {
+    const users = [...this.#running, ...this.#waiting].map((digest) => digest.to.userId);
+    if (!admitsAnother(this.#context.access, to.userId, users, DIGESTS_MAX)) {
       return replyFail(to, messageId, 'KV_OVERLOADED', 'too many partition digests are in progress; retry later');
     }
     const epoch = readU32(bytes, start + codec.HASH_EPOCH);

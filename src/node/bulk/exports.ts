@@ -4,8 +4,10 @@
  * text and hashed by a worker thread. The last page carries a checksum of all pages. An export that the client stops
  * reading is discarded.
  */
+
 import { createHash, type Hash } from 'node:crypto';
 import type { TimerHandle } from '../../base/ports.ts';
+import { admitsAnother } from '../../base/shares.ts';
 import { type Code, KeyvalError } from '../../errors.ts';
 import { KeyRange } from '../../keyspace/key-range.ts';
 import { SnapshotState, TableSnapshot } from '../../keyspace/table-snapshot.ts';
@@ -88,7 +90,8 @@ export class Exports {
     prefix: Uint8Array,
     isPacked: boolean,
   ): void {
-    if (this.#open.size >= EXPORTS_MAX) {
+    const users = [...this.#open.values()].map(({ connection }) => connection.userId);
+    if (!admitsAnother(this.#context.access, to.userId, users, EXPORTS_MAX)) {
       return replyFail(
         to,
         messageId,

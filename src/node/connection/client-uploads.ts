@@ -2,6 +2,7 @@
  * Tracks the large values that clients are uploading in chunks, per connection. The total announced size is capped so
  * that clients cannot exhaust the node's memory by announcing values, and stalled uploads are discarded.
  */
+import { Shares } from '../../base/shares.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { NodeContext } from '../context.ts';
 import type { Evictor } from '../eviction/evictor.ts';
@@ -24,7 +25,7 @@ const SWEEP_MS = 1000;
 export class ClientUploads {
   readonly #context: NodeContext;
   readonly #evictor: () => Evictor;
-  readonly #uploads: Map<number, Uploads> = new Map();
+  readonly #uploads: Map<Connection, Uploads> = new Map();
   #lastSweepMs = 0;
 
   constructor(context: NodeContext, evictor: () => Evictor) {
@@ -40,39 +41,41 @@ export class ClientUploads {
   }
 
   bytesOf(connection: Connection): number {
-    return this.#uploads.get(connection.id)?.bytes ?? 0;
+    return this.#uploads.get(connection)?.bytes ?? 0;
   }
 
   /** Returns the uploads of `connection`, creating the collection on first use. */
   of(connection: Connection): Uploads {
-    let uploads = this.#uploads.get(connection.id);
+    let uploads = this.#uploads.get(connection);
     if (uploads === undefined) {
-      uploads = new Uploads(UPLOADS_PER_CONNECTION_MAX, (bytes) => this.#reserve(bytes));
-      this.#uploads.set(connection.id, uploads);
+      uploads = new Uploads(UPLOADS_PER_CONNECTION_MAX, (bytes) => this.#reserve(connection.userId, bytes));
+      this.#uploads.set(connection, uploads);
     }
     return uploads;
   }
 
   /** @throws KeyvalError KV_OVERLOADED or KV_OUT_OF_MEMORY if eviction is on and the value does not fit now. */
-  #reserve(bytes: number): boolean {
-    if (this.bytes + bytes > UPLOADED_BYTES_MAX) return false;
+  #reserve(user: number, bytes: number): boolean {
+    const shares = new Shares(this.#context.access);
+    for (const [{ userId }, uploads] of this.#uploads) shares.add(userId, uploads.bytes);
+    if (!shares.admits(user, bytes, UPLOADED_BYTES_MAX)) return false;
     const code = this.#evictor().admitUpload(bytes);
     if (code !== null && this.#evictor().isOn) throw new KeyvalError(code, evictionText(code));
     return code === null;
   }
 
   drop(connection: Connection, upload: number): void {
-    this.#uploads.get(connection.id)?.drop(upload);
+    this.#uploads.get(connection)?.drop(upload);
   }
 
   /** Removes a complete upload and returns its value. Returns null if the upload is unknown or incomplete. */
   take(connection: Connection, upload: number): Uint8Array | null {
-    return this.#uploads.get(connection.id)?.take(upload) ?? null;
+    return this.#uploads.get(connection)?.take(upload) ?? null;
   }
 
   closed(connection: Connection): void {
-    this.#uploads.get(connection.id)?.clear();
-    this.#uploads.delete(connection.id);
+    this.#uploads.get(connection)?.clear();
+    this.#uploads.delete(connection);
   }
 
   /** Discards idle uploads, at most once per second. Call it on every tick. */

@@ -6,8 +6,10 @@
  * reading from a connection while too many replies are queued, and closes the connection if the client never reads
  * them.
  */
+
 import type { NumberSet } from '../../base/number-set.ts';
 import type { Channel, ChannelHandler, TimerHandle } from '../../base/ports.ts';
+import { NO_USER } from '../../base/shares.ts';
 import type { Turn } from '../../base/turn.ts';
 import { DecodeStatus, FrameDecoder } from '../../protocol/frame-decoder.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
@@ -71,6 +73,8 @@ export class Connection implements ChannelHandler, Sharer {
    * cluster secret or the cluster has none.
    */
   user: User | null = null;
+  /** The ID of the user against whose share of the node's limits this connection counts (base/shares.ts). */
+  userId: number = NO_USER;
   /**
    * For a user's connection, the owner ID that the client sent in HELO (`claimed`, in hex) and the user-specific ID
    * that replaces it inside the cluster (`owner`).

@@ -2,7 +2,9 @@
  * Tracks all connections of a node: unauthenticated connections, clients and links to other nodes. It limits their
  * number and their total unsent data, and closes connections that are stuck.
  */
+
 import type { Channel } from '../../base/ports.ts';
+import { Shares } from '../../base/shares.ts';
 import type { ConnectionFacts } from '../../protocol/node-facts.ts';
 import type { User } from '../access/user.ts';
 import type { NodeContext } from '../context.ts';
@@ -45,11 +47,12 @@ export class Connections {
   readonly #touch: () => number;
   readonly #clients: ClientCount = new ClientCount();
   #clientConnections = 0;
+  readonly #clientShares: Shares;
   /**
-   * The number of relay connections, two for each relayed client. The client itself counts against the target node's
-   * limit.
+   * Counts the connections of clients and those of relays, which are two for each relayed client. A relayed client
+   * itself counts against the target node's limit.
    */
-  #relayedConnections = 0;
+  readonly #fileShares: Shares;
   #lastId = 0;
   #lastSweepMs = 0;
   #crowded = false;
@@ -58,6 +61,8 @@ export class Connections {
   constructor(context: NodeContext, uploads: Pick<ClientUploads, 'bytesOf'>, isCongested: () => boolean) {
     this.#context = context;
     this.#uploads = uploads;
+    this.#clientShares = new Shares(context.access);
+    this.#fileShares = new Shares(context.access);
     this.lentValues = new LentValues(context.ports.timers);
     this.#touch = (): number => context.touch();
     this.#share = new FairShare((run) => context.ports.timers.atTurnEnd(run), isCongested);
@@ -89,18 +94,20 @@ export class Connections {
    * Returns a description of the limit that prevents another connection from `client`, or null if the connection is
    * allowed. `client` is null if the connection sent no owner ID.
    */
-  fullFor(client: string | null): string | null {
+  fullFor(client: string | null, user: number): string | null {
     const { connectionsMax } = this.#context.settings;
-    const withoutFiles = this.lacksFiles(1);
+    const withoutFiles = this.lacksFiles(1, user);
     if (withoutFiles !== null) return withoutFiles;
-    if (this.clients < connectionsMax || !this.#clients.countsAsNewClient(client)) return null;
+    if (this.#clientShares.admits(user, 1, connectionsMax) || !this.#clients.countsAsNewClient(client)) return null;
+    if (this.clients < connectionsMax)
+      return `reserved the rest of its limit of ${connectionsMax} clients for other users; raise --max-connections`;
     return `reached its limit of ${connectionsMax} clients; raise --max-connections`;
   }
 
   /** Returns a description of the open-file limit if `count` more connections would exceed it, otherwise null. */
-  lacksFiles(count: number): string | null {
+  lacksFiles(count: number, user: number): string | null {
     const { connectionsFit = Number.POSITIVE_INFINITY } = this.#context.settings;
-    const fits = this.#clientConnections + this.#relayedConnections + count <= connectionsFit;
+    const fits = this.#fileShares.admits(user, count, connectionsFit);
     return fits ? null : 'reached its open-file limit and cannot accept more connections; raise ulimit -n';
   }
 
@@ -155,8 +162,15 @@ export class Connections {
   welcomeClient(connection: Connection): void {
     this.#unauthenticated.delete(connection.id);
     this.#clients.add(connection.client);
+    this.#countClient(connection, 1);
     connection.lentValues = this.lentValues;
-    this.#clientConnections += 1;
+  }
+
+  /** Counts `change` connections for a user, and the clients that `#clients` has gained or lost with them. */
+  #countClient({ userId }: Connection, change: number): void {
+    this.#clientShares.add(userId, this.#clients.size - this.#clientShares.used);
+    this.#fileShares.add(userId, change);
+    this.#clientConnections += change;
   }
 
   /** Registers an incoming or outgoing connection as a link to another node. */
@@ -168,12 +182,12 @@ export class Connections {
   /** Registers one of the two connections of a relay. */
   addRelayed(connection: Connection): void {
     this.keepLink(connection);
-    this.#relayedConnections += 1;
+    this.#fileShares.add(connection.userId, 1);
   }
 
   relayedClosed(connection: Connection): void {
     this.#all.delete(connection.id);
-    this.#relayedConnections -= 1;
+    this.#fileShares.add(connection.userId, -1);
   }
 
   unauthenticatedClosed(connection: Connection): void {
@@ -183,7 +197,7 @@ export class Connections {
 
   clientClosed(connection: Connection): void {
     this.#clients.remove(connection.client);
-    this.#clientConnections -= 1;
+    this.#countClient(connection, -1);
     this.#all.delete(connection.id);
   }
 
@@ -220,10 +234,15 @@ export class Connections {
     for (const connection of this.#all.values()) connection.pauseBytes = pauseBytes;
   }
 
+  /** Closes the connections with the largest backlogs, starting with those of the user that has the most in total. */
   #dropLargest(unsentBytes: number): void {
     let left = unsentBytes;
     const clients = [...this.#all.values()].filter((connection) => connection.peer < 0);
-    for (const connection of clients.sort((a, b) => b.queue.queuedBytes - a.queue.queuedBytes)) {
+    const unsent = new Shares();
+    for (const { userId, queue } of clients) unsent.add(userId, queue.queuedBytes);
+    const totalOf = ({ userId, queue }: Connection): number => unsent.heldBy(userId) || queue.queuedBytes;
+    clients.sort((a, b) => totalOf(b) - totalOf(a) || b.queue.queuedBytes - a.queue.queuedBytes);
+    for (const connection of clients) {
       if (left <= UNSENT_BYTES_MAX) return;
       left -= connection.queue.queuedBytes;
       this.#drop(connection, 'the node has too many unsent replies, and this client has the largest backlog');

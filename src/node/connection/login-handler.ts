@@ -154,12 +154,13 @@ export class LoginHandler implements FrameHandler {
     const { settings, identity, incarnation, table, control } = this.#context;
     checkCluster(hello, settings);
     const user = callee instanceof UserCallee ? callee.user : this.#relayedUser(hello);
+    connection.userId = this.#context.access.userIdOf(user, hello.name);
     if (this.#wantsRelay(hello)) return this.#relay(connection, callee, hello, user);
     const owner = user === null ? hello.owner : this.#bind(connection, user, hello.owner as Uint8Array);
     const client = owner === null ? null : hexOf(owner);
     if (hello.peer !== null) checkPeerHello(hello.peer, hello.version, identity);
     else if (connection.channel.remoteAddress !== IN_PROCESS) {
-      const full = this.#connections.fullFor(client);
+      const full = this.#connections.fullFor(client, connection.userId);
       if (full !== null) throw new KeyvalError('KV_OVERLOADED', `${settings.address} has ${full}`);
     }
     connection.loggedIn();
@@ -198,7 +199,7 @@ export class LoginHandler implements FrameHandler {
   }
 
   #relay(client: Connection, callee: Callee | UserCallee, hello: Hello, user: User | null): void {
-    const full = this.#connections.lacksFiles(2);
+    const full = this.#connections.lacksFiles(2, client.userId);
     if (full !== null) throw new KeyvalError('KV_OVERLOADED', `${this.#context.settings.address} has ${full}`);
     const target = hello.target as string;
     this.#pending.delete(client.id);

@@ -89,6 +89,7 @@ export class Relay implements FrameHandler {
       context.touch(),
     );
     upstream.name = client.name;
+    upstream.userId = client.userId;
     upstream.decoder.lengthMax = FRAME_LENGTH_MAX;
     this.#upstream = upstream;
     this.#connections.addRelayed(upstream);

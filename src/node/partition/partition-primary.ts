@@ -26,7 +26,7 @@ import {
   WriteFlag,
 } from '../../protocol/write.ts';
 import type { Attachment } from '../../replication/attachment.ts';
-import { ATTACHMENTS_MAX } from '../../replication/attachments.ts';
+import { ATTACHMENT_BYTES, ATTACHMENTS_MAX } from '../../replication/attachments.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
 import { requestStart } from '../../replication/entry-layout.ts';
 import type { Follower } from '../../replication/follower.ts';
@@ -345,8 +345,18 @@ export class PartitionPrimary {
     // A conversion changes a lock that is already held.
     if (kind === WriteKind.acquire && converts(bytes, start)) return null;
     if (kind === WriteKind.acquire && this.#mustWaitForGrace(bytes, start, end)) return 'KV_NO_QUORUM';
-    if (kind === WriteKind.acquire && hasTooManyWaits(this.state.locks, attachment)) return 'KV_OVERLOADED';
-    return this.#hasRoom(operationOfEntry(kind) as OperationRow, bytes, start, end) ? null : 'KV_OUT_OF_MEMORY';
+    if (kind === WriteKind.acquire && !this.#mayWait(attachment)) return 'KV_OVERLOADED';
+    return this.#hasRoom(operationOfEntry(kind) as OperationRow, attachment, bytes, start, end)
+      ? null
+      : 'KV_OUT_OF_MEMORY';
+  }
+
+  /** Returns whether the partition can queue another lock request of a session (L12). */
+  #mayWait(attachment: number): boolean {
+    const { state } = this;
+    if (state.locks.waiting === 0) return true;
+    if (hasTooManyWaits(state.locks, attachment)) return false;
+    return this.#context.shares.admitWait(state.attachments.user(attachment), state, this.log.next - this.applied);
   }
 
   /** Returns whether a lock request must wait because locks from before a restart may still be held (R9, C22). */
@@ -357,12 +367,12 @@ export class PartitionPrimary {
   /**
    * Returns whether there is memory for a write. Locks and new TTLs may use a reserve above the limit for keys (H9).
    */
-  #hasRoom(row: OperationRow, bytes: Uint8Array, start: number, end: number): boolean {
+  #hasRoom(row: OperationRow, attachment: number, bytes: Uint8Array, start: number, end: number): boolean {
     const { followers } = this.#host;
     // An uploaded value was admitted before it was sent to the backups, and is already in their memory.
     if (this.#host.evictor.isOn && hasFlag(bytes, start, WriteFlag.uploaded)) return true;
     const needed = bytesAddedBy(row, bytes, start, end);
-    if (row.memory === 'lock') return followers.hasRoomForLock(needed, this);
+    if (row.memory === 'lock') return followers.hasRoomForLock(needed, this, attachment);
     if (row.memory !== 'deadline') return needed === 0 || followers.hasRoom(needed, this);
     const { memory } = this.#context;
     return memory.chargedBytes <= memory.limits.deadlines || !addsDeadline(this.state.keys, bytes, start);
@@ -371,7 +381,8 @@ export class PartitionPrimary {
   /** Returns whether there is enough memory to record the outcome of write `sequence` for a session's retries (R22). */
   hasRoomForRecord(attachment: number, sequence: number, lowestUnanswered: number): boolean {
     const needed = this.state.attachments.outcomes.bytesNeeded(attachment, sequence, lowestUnanswered);
-    return needed === 0 || this.#host.followers.hasRoom(needed, this) || this.#host.followers.hasRoomForSession(this);
+    if (needed === 0 || this.#host.followers.hasRoom(needed, this)) return true;
+    return this.#host.followers.hasRoomForSession(needed, this, this.state.attachments.user(attachment));
   }
 
   /**
@@ -477,10 +488,12 @@ export class PartitionPrimary {
   attach(to: ReplyTarget, messageId: number, bytes: Uint8Array, start: number, end: number): void {
     if (!this.writable) return void this.refuseNow(to, messageId);
     const { size } = this.state.attachments;
-    if (size >= ATTACHMENTS_MAX || this.isBackedUp) {
+    const user = codec.attachUserOf(bytes, start, end);
+    const isWithinShare = this.#context.shares.admitSession(user, this.state, this.log.next - this.applied);
+    if (size >= ATTACHMENTS_MAX || this.isBackedUp || !isWithinShare) {
       return replyFail(to, messageId, 'KV_OVERLOADED', sessionsText(this.id, size));
     }
-    if (!this.#host.followers.hasRoomForSession(this)) {
+    if (!this.#host.followers.hasRoomForSession(ATTACHMENT_BYTES + end - start, this, user)) {
       return replyFail(to, messageId, this.#host.evictor.onRejected(0, this), sessionsText(this.id, size));
     }
     // An already attached client counts its lease from when it sent this request, so the session must not expire before

@@ -12,7 +12,13 @@ import { readI32, readU16, readU32 } from '../../base/bytes.ts';
 import { KeyTable } from '../../keyspace/key-table.ts';
 import { LockTable } from '../../lock/lock-table.ts';
 import { Losses } from '../../lock/losses.ts';
-import { ATTACH_LEASE, ATTACH_NAME, ATTACH_NAME_LENGTH, ATTACH_SESSION } from '../../protocol/client-codec.ts';
+import {
+  ATTACH_LEASE,
+  ATTACH_NAME,
+  ATTACH_NAME_LENGTH,
+  ATTACH_SESSION,
+  attachUserOf,
+} from '../../protocol/client-codec.ts';
 import { operationOfEntry, WriteKind } from '../../protocol/operations.ts';
 import { fenceEpoch, fenceLength, fenceOperation, lockKeyEnd, uploadIn, WriteFlag } from '../../protocol/write.ts';
 import type { Attachment } from '../../replication/attachment.ts';
@@ -322,6 +328,7 @@ export class PartitionState {
     if (slot < 0) {
       const name = wellFormed(data.subarray(nameStart, nameStart + nameLength));
       slot = attachments.add({ epoch, operation, session, leaseMs, name });
+      attachments.setUser(slot, attachUserOf(data, request, this.entry.end));
     }
     if (leaseMs > attachments.leaseMs(slot)) attachments.setLease(slot, leaseMs);
     this.status = ApplyStatus.attached;

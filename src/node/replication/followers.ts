@@ -49,16 +49,17 @@ export class Followers {
   }
 
   /** Like `hasRoom`, but for a lock request, which may use the memory reserve for locks when the node is full. */
-  hasRoomForLock(bytes: number, partition: PartitionPrimary): boolean {
-    return this.hasRoom(bytes, partition) || this.#context.memory.admitLock(bytes);
+  hasRoomForLock(bytes: number, partition: PartitionPrimary, attachment: number): boolean {
+    if (this.hasRoom(bytes, partition)) return true;
+    return this.#context.shares.admitLockBytes(partition.state.attachments.user(attachment), bytes);
   }
 
   /**
    * Returns whether there is memory for another session or for more request records of a session. Sessions have their
    * own reserve, so that new clients can still delete keys on a full node.
    */
-  hasRoomForSession(partition: PartitionPrimary): boolean {
-    return this.hasRoom(0, partition) || this.#context.memory.hasRoomForSession;
+  hasRoomForSession(bytes: number, partition: PartitionPrimary, user: number): boolean {
+    return this.hasRoom(0, partition) || this.#context.shares.admitSessionBytes(user, bytes);
   }
 
   /**

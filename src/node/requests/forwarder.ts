@@ -7,6 +7,7 @@
  */
 
 import { readU16 } from '../../base/bytes.ts';
+import { Shares } from '../../base/shares.ts';
 import { codeOfWire } from '../../errors.ts';
 import { FAIL_CODE, FAIL_TEXT, MOVED_FLAGS, MovedFlag } from '../../protocol/client-codec.ts';
 import { writeHex } from '../../protocol/control-codec.ts';
@@ -34,6 +35,7 @@ const utf8 = new TextDecoder();
 export interface ForwardingCaller extends ReplyTarget {
   /** The number of this client's forwarded requests that are in flight. */
   forwards: number;
+  readonly userId: number;
 }
 
 export class Forwarder {
@@ -47,6 +49,11 @@ export class Forwarder {
    * lock waits and requests to an unresponsive node do not count as congestion for long.
    */
   #backlog = 0;
+  readonly #shares: Shares;
+
+  constructor(users?: { readonly isShared: boolean }) {
+    this.#shares = new Shares(users);
+  }
 
   get isCongested(): boolean {
     return this.#backlog >= FORWARDS_CONGESTED;
@@ -67,9 +74,10 @@ export class Forwarder {
     start: number,
     end: number,
   ): boolean {
-    if (caller.forwards >= FORWARDS_PER_CALLER_MAX) return false;
+    if (caller.forwards >= FORWARDS_PER_CALLER_MAX || !this.#shares.admits(caller.userId, 1, FORWARDS_MAX))
+      return false;
     const number = this.#free.pop() ?? this.#callers.length;
-    if (number >= FORWARDS_MAX) return false;
+    this.#shares.add(caller.userId, 1);
     caller.forwards += 1;
     this.#backlog += 1;
     this.#callers[number] = caller;
@@ -115,7 +123,9 @@ export class Forwarder {
   }
 
   #release(number: number): void {
-    (this.#callers[number] as ForwardingCaller).forwards -= 1;
+    const caller = this.#callers[number] as ForwardingCaller;
+    caller.forwards -= 1;
+    this.#shares.add(caller.userId, -1);
     this.#callers[number] = null;
     this.#free.push(number);
   }

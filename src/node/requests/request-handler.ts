@@ -57,7 +57,7 @@ import { echo, enterBatch } from './connection-requests.ts';
 import type { Forwarder } from './forwarder.ts';
 import { answerVine, type GossipHost } from './gossip-service.ts';
 import { rejectIfKeysElsewhere } from './row-routing.ts';
-import { keepAlive, leave, rejectIfSessionDenied } from './session-requests.ts';
+import { keepAlive, leave, rejectIfSessionDenied, withUser } from './session-requests.ts';
 import { checkFencePartition, checkWrite } from './write-check.ts';
 
 export interface RequestHost extends ClusterHost, GossipHost {
@@ -324,7 +324,10 @@ export class RequestHandler implements FrameHandler {
     const partition = readU16(bytes, start + codec.ATTACH_PARTITION);
     const leaseMs = readU32(bytes, start + codec.ATTACH_LEASE);
     const nameLength = bytes[start + codec.ATTACH_NAME_LENGTH] as number;
-    if (start + codec.ATTACH_NAME + nameLength !== end || partition >= this.#context.partitionCount) {
+    const excess = end - start - codec.ATTACH_NAME - nameLength;
+    // Only a node may name the user, when it forwards the request.
+    const isComplete = excess === 0 || (from.peer >= 0 && excess === codec.ATTACH_USER_BYTES);
+    if (!isComplete || partition >= this.#context.partitionCount) {
       return void malformed(from, messageId, 'ATCH');
     }
     const leaseMsMax = Math.min(LEASE_MS_MAX, this.#context.clusterMap?.settings.maxLeaseMs ?? LEASE_MS_MAX);
@@ -333,11 +336,13 @@ export class RequestHandler implements FrameHandler {
     if (this.#rejectIfLate(from, messageId, bytes, start)) return;
     if (rejectIfSessionDenied(from, messageId, partition, bytes, start + codec.ATTACH_SESSION)) return;
     const primary = this.#context.primaries[partition] ?? null;
-    if (primary === null) return this.#forwardOrRedirect(partition, op.ATCH, from, messageId, bytes, start, end);
-    if (primary.starting) return this.#parkUntilServing(partition, op.ATCH, from, messageId, bytes, start, end);
+    if (this.#context.elected.has(partition) || primary?.starting)
+      return this.#parkUntilServing(partition, op.ATCH, from, messageId, bytes, start, end);
+    const body = withUser(this.#context, from, bytes.subarray(start, end));
+    if (primary === null) return this.#forwardOrRedirect(partition, op.ATCH, from, messageId, body, 0, body.length);
     if (!this.#host.dataPlane.leaseBounds.admitsAttach(primary, leaseMs, bytes, start))
       return this.#waitForBound(partition, op.ATCH, from, messageId, bytes.slice(start, end));
-    primary.attach(from, messageId, bytes, start, end);
+    primary.attach(from, messageId, body, 0, body.length);
   }
 
   #waitForBound(partition: number, opcode: number, from: Connection, messageId: number, body: Uint8Array): void {

@@ -2,14 +2,18 @@
  * Handles the requests that renew (KEEP) and close (CLOS) a session. One request covers all partitions to which the
  * session is attached on this node (L3).
  */
-import { hexOf, readU16 } from '../../base/bytes.ts';
+
+import { hexOf, readU16, writeU32 } from '../../base/bytes.ts';
 import { NumberSet } from '../../base/number-set.ts';
+import { NO_USER } from '../../base/shares.ts';
+import { VERSION_6 } from '../../base/versions.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { KEPT } from '../../protocol/opcode.ts';
 import type { Connection } from '../connection/connection.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
 import { rejectIfForeignSession } from '../connection/session-ownership.ts';
+import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 
 /** The maximum number of sessions per connection. A typical client needs only a few. */
@@ -17,6 +21,22 @@ export const SESSIONS_PER_CONNECTION_MAX = 1000;
 /** The cost of attaching a session, in the work units that fair-share.ts uses to schedule connections. */
 const ATTACH_UNITS = 4;
 const TOO_MANY_TEXT = `this connection has reached the limit of ${SESSIONS_PER_CONNECTION_MAX} sessions; close some (CLOS) or open another connection`;
+
+const utf8 = new TextDecoder();
+
+/**
+ * Returns the body of a client's ATCH request with the ID of its user appended, so that the session counts for that user
+ * on every replica. Returns the body unchanged if there is no user, or if a member might not understand the field.
+ */
+export function withUser({ access, clusterMap }: NodeContext, from: Connection, body: Uint8Array): Uint8Array {
+  if (!access.hasUsers || from.peer >= 0 || (clusterMap?.settings.clusterVersion ?? 0) < VERSION_6) return body;
+  const user = access.userIdOf(from.user, utf8.decode(body.subarray(codec.ATTACH_NAME)));
+  if (user === NO_USER) return body;
+  const extended = new Uint8Array(body.length + codec.ATTACH_USER_BYTES);
+  extended.set(body);
+  writeU32(extended, body.length, user);
+  return extended;
+}
 
 /**
  * Registers an attaching session with its connection. Replies with an error and returns true if the session belongs to

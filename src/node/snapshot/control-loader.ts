@@ -93,6 +93,13 @@ export class ControlLoader {
     this.#session = slot;
   }
 
+  user(bytes: Uint8Array, start: number, end: number): void {
+    const reader = new ByteReader(bytes, start, end);
+    const user = reader.u32();
+    expect(reader.isComplete && this.#session !== NONE, 'a user has the wrong length or follows no session');
+    this.#state.attachments.setUser(this.#session, user);
+  }
+
   record(bytes: Uint8Array, start: number, end: number): void {
     const reader = new ByteReader(bytes, start, end);
     const ahead = reader.u16();

@@ -2,12 +2,15 @@
  * Encodes a partition's sessions, locks and feeds as parts of a snapshot (layout.ts). They are small compared with the keys,
  * so they are copied in one step when the snapshot is taken.
  */
+
 import { assert } from '../../base/assert.ts';
 import { ByteWriter } from '../../base/byte-writer.ts';
+import { NO_USER } from '../../base/shares.ts';
 import type { Conversion } from '../../lock/conversions.ts';
 import type { LockTable } from '../../lock/lock-table.ts';
 import type { Requests } from '../../lock/requests.ts';
 import type { Attachment } from '../../replication/attachment.ts';
+import type { Attachments } from '../../replication/attachments.ts';
 import { type Outcomes, RecordStatus } from '../../replication/outcomes.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
 import { writeFeeds } from './feed-parts.ts';
@@ -21,7 +24,7 @@ const utf8 = new TextEncoder();
 export function controlParts(state: PartitionState): Uint8Array {
   const writer = new ByteWriter();
   writeList(writer, Part.freeSlots, state.attachments.freeSlots);
-  for (const attachment of state.attachments) writeSession(writer, attachment, state.attachments.outcomes);
+  for (const attachment of state.attachments) writeSession(writer, attachment, state.attachments);
   writeLocks(writer, state.locks);
   writeList(writer, Part.held, heldInOrder(state));
   writeList(writer, Part.waits, waitsInOrder(state));
@@ -45,7 +48,8 @@ function writeList(writer: ByteWriter, tag: number, numbers: readonly number[]):
   }
 }
 
-function writeSession(writer: ByteWriter, attachment: Attachment, outcomes: Outcomes): void {
+function writeSession(writer: ByteWriter, attachment: Attachment, attachments: Attachments): void {
+  const { outcomes } = attachments;
   const { slot } = attachment;
   const lowestUnanswered = outcomes.lowestUnanswered(slot);
   const name = utf8.encode(attachment.name);
@@ -57,6 +61,7 @@ function writeSession(writer: ByteWriter, attachment: Attachment, outcomes: Outc
   writer.u32(attachment.leaseMs);
   writeHex(writer, attachment.session);
   writer.bytes(name);
+  if (attachments.user(slot) !== NO_USER) writeList(writer, Part.user, [attachments.user(slot)]);
   const span = outcomes.span(slot);
   for (let ahead = 0; ahead < span; ahead += 1)
     if (outcomes.status(slot, (lowestUnanswered + ahead) | 0) > RecordStatus.pending)

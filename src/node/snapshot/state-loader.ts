@@ -46,6 +46,7 @@ const sectionOf: Readonly<Record<number, number>> = {
   [Part.base]: Section.base,
   [Part.freeSlots]: Section.freeSlots,
   [Part.session]: Section.sessions,
+  [Part.user]: Section.sessions,
   [Part.record]: Section.sessions,
   [Part.lock]: Section.locks,
   [Part.request]: Section.locks,
@@ -173,6 +174,8 @@ export class StateLoader {
         return this.#control.freeSlots(bytes, start, end);
       case Part.session:
         return this.#control.session(bytes, start, end);
+      case Part.user:
+        return this.#control.user(bytes, start, end);
       case Part.record:
         return this.#control.record(bytes, start, end);
       case Part.lock:

@@ -12,8 +12,8 @@ import { RawHttp, until } from '../../helpers/http.ts';
 const GET = 'GET / HTTP/1.1\r\n\r\n';
 const { phaseMs } = defaultHttpLimits;
 
-function put(announced: number, sent = announced): string {
-  return `PUT / HTTP/1.1\r\nConnection: close\r\nContent-Length: ${announced}\r\n\r\n${'x'.repeat(sent)}`;
+function put(announced: number, sent = announced, user = 0): string {
+  return `PUT / HTTP/1.1\r\nUser: ${user}\r\nConnection: close\r\nContent-Length: ${announced}\r\n\r\n${'x'.repeat(sent)}`;
 }
 
 async function echo(t: ExecutionContext, limits: Partial<HttpLimits>) {
@@ -21,7 +21,7 @@ async function echo(t: ExecutionContext, limits: Partial<HttpLimits>) {
   const serve = async (exchange: HttpExchange): Promise<void> => {
     seen.push(exchange);
     try {
-      exchange.connection.all.admit(exchange.connection);
+      exchange.connection.all.admit(exchange.connection, Number(exchange.header('user') ?? 0));
       exchange.answer(200, await exchange.body(2 ** 25));
     } catch (error) {
       answerError(exchange, error as KeyvalError);
@@ -34,7 +34,7 @@ async function echo(t: ExecutionContext, limits: Partial<HttpLimits>) {
   await once(server, 'listening');
   t.teardown(() => http.close(0).then(() => void server.close()));
   const send = (bytes: string): RawHttp => new RawHttp(`127.0.0.1:${(server.address() as AddressInfo).port}`, bytes);
-  return { http, send, seen, reserved: () => seen[0]?.connection.all.bodyBytes ?? 0 };
+  return { http, send, seen, reserved: () => seen[0]?.connection.all.bodyBytes.used ?? 0 };
 }
 
 test('slow heads, also of a later request, and slow bodies are refused by name', async (t) => {
@@ -116,4 +116,20 @@ test('R24: an unknown outcome is 504, whatever its code', (t) => {
   t.is(statusOf(new KeyvalError('KV_NO_QUORUM', '')), 503);
   t.is(statusOf(new KeyvalError('KV_OVERLOADED', '', { outcome: 'unknown' })), 504);
   t.is(statusOf(new KeyvalError('KV_AMBIGUOUS', '')), 504);
+});
+
+test('a user that keeps its share of the connections busy leaves room for another user', async (t) => {
+  const { send, seen } = await echo(t, { connectionsMax: 8 });
+  for (let count = 0; count < 7; count += 1) send(put(9, 1, 1));
+  await until(() => seen.length === 7);
+  t.regex(await send(put(1, 1, 1)).closed, / 429 /);
+  t.regex(await send(put(1, 1, 2)).closed, / 200 /);
+});
+
+test('a user that holds its share of the budget for large bodies leaves room for another user', async (t) => {
+  const { send, reserved } = await echo(t, { bodyBytesMax: 800_000 });
+  send(put(700_000, 699_999, 1));
+  await until(() => reserved() === 700_000);
+  t.regex(await send(put(100_000, 100_000, 1)).closed, / 429 /);
+  t.regex(await send(put(100_000, 100_000, 2)).closed, / 200 /);
 });

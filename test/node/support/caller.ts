@@ -33,6 +33,7 @@ export class Caller implements ReplyTarget {
   closed = false;
   forwards = 0;
   owner: string = NO_OWNER;
+  userId = 0;
   units = 0;
   leased = false;
   turnedAway = false;

@@ -1,0 +1,127 @@
+/**
+ * Applies the users' shares (base/shares.ts) to the limits on replicated state: a partition's sessions and lock waits,
+ * and the node's memory reserves for locks and sessions. Each session records its user, so every replica knows who
+ * holds what, also after a failover.
+ *
+ * Applying a log entry counts nothing. The usage is recounted from the sessions, and only while a limit is nearly
+ * reached.
+ */
+import { isWithinShare, NO_USER, SHARE_MAX, Shares } from '../../base/shares.ts';
+import { ATTACHMENTS_MAX } from '../../replication/attachments.ts';
+import type { NodeContext } from '../context.ts';
+import { WAITS_MAX } from '../partition/admission.ts';
+import type { PartitionState } from '../partition/partition-state.ts';
+
+const NONE = -1;
+/** A count is reused for one millisecond per this many steps that it took, which bounds its share of the CPU time. */
+const STEPS_PER_MS = 1000;
+
+/** Returns what the session in `slot` holds of a limit. It may stop counting once the result has reached `most`. */
+type Measure = (state: PartitionState, slot: number, most: number) => number;
+type Replicas = readonly ({ readonly state: PartitionState } | null)[];
+
+/** The users' usage of one limit at the last count, plus what has been admitted since. */
+class Tally extends Shares {
+  readonly #measure: Measure;
+  readonly #amountPerStep: number;
+  #validUntilMs: number = Number.NEGATIVE_INFINITY;
+
+  /** `amountPerStep` is the amount that `measure` counts with one step of work. */
+  constructor(measure: Measure, amountPerStep: number = Number.POSITIVE_INFINITY) {
+    super();
+    this.#measure = measure;
+    this.#amountPerStep = amountPerStep;
+  }
+
+  /** Recounts the usage in `replicas` if the last count is too old. No user is counted with more than `most`. */
+  refresh(replicas: Replicas, nowMs: number, most: number): void {
+    if (nowMs < this.#validUntilMs) return;
+    this.clear();
+    let steps = replicas.length;
+    for (const replica of replicas) {
+      if (replica === null) continue;
+      const { attachments } = replica.state;
+      for (let slot = attachments.next(0); slot !== NONE; slot = attachments.next(slot + 1)) {
+        const user = attachments.user(slot);
+        const left = user === NO_USER ? most / SHARE_MAX - this.used : most - this.heldBy(user);
+        if (left > 0) this.add(user, Math.min(left, this.#measure(replica.state, slot, left)));
+      }
+      steps += attachments.size;
+    }
+    this.#validUntilMs = nowMs + (steps + this.used / this.#amountPerStep) / STEPS_PER_MS;
+  }
+}
+
+export class SessionShares {
+  readonly #context: Pick<NodeContext, 'access' | 'memory' | 'nowMs' | 'replicas'>;
+  readonly #lockBytes: Tally = new Tally(({ locks }, slot, most) => locks.liveBytesOf(slot, most), 200);
+  readonly #sessionBytes: Tally = new Tally(({ attachments }, slot) => attachments.bytesOf(slot));
+  readonly #waits: WeakMap<PartitionState, Tally> = new WeakMap();
+  readonly #sessions: WeakMap<PartitionState, Tally> = new WeakMap();
+
+  constructor(context: Pick<NodeContext, 'access' | 'memory' | 'nowMs' | 'replicas'>) {
+    this.#context = context;
+  }
+
+  /**
+   * Returns whether a lock request of `user` is within its share of the partition's waits. `pending` is the number of
+   * log entries that have not been applied yet, each of which may add a wait.
+   */
+  admitWait(user: number, state: PartitionState, pending: number): boolean {
+    return this.#admitTo(this.#waits, waitsOf, user, state, state.locks.waiting + pending, WAITS_MAX);
+  }
+
+  /** Like `admitWait`, but for another session in the partition. */
+  admitSession(user: number, state: PartitionState, pending: number): boolean {
+    return this.#admitTo(this.#sessions, () => 1, user, state, state.attachments.size + pending, ATTACHMENTS_MAX);
+  }
+
+  #admitTo(
+    tallies: WeakMap<PartitionState, Tally>,
+    measure: Measure,
+    user: number,
+    state: PartitionState,
+    used: number,
+    limit: number,
+  ): boolean {
+    const free = limit - used - 1;
+    if (user === NO_USER || isWithinShare(used, free) || !this.#context.access.isShared) return true;
+    const tally = tallies.get(state) ?? new Tally(measure);
+    tallies.set(state, tally);
+    tally.refresh([{ state }], this.#context.nowMs, Number.POSITIVE_INFINITY);
+    if (!isWithinShare(tally.heldBy(user), free)) return false;
+    tally.add(user, 1);
+    return true;
+  }
+
+  /** Admits `bytes` of `user` to the reserve for locks. Returns false if the reserve or the user's share is used up. */
+  admitLockBytes(user: number, bytes: number): boolean {
+    const { access, memory } = this.#context;
+    return access.isShared
+      ? this.#admitToReserve(this.#lockBytes, user, bytes, memory.limits.lockReserve)
+      : memory.admitLock(bytes);
+  }
+
+  /** Like `admitLockBytes`, but for the reserve for sessions and the recorded outcomes of their requests. */
+  admitSessionBytes(user: number, bytes: number): boolean {
+    const { access, memory } = this.#context;
+    return access.isShared
+      ? this.#admitToReserve(this.#sessionBytes, user, bytes, memory.limits.sessionReserve)
+      : memory.hasRoomForSession;
+  }
+
+  /**
+   * A user may have taken more than the entire reserve before the node was full. What exceeds its largest share came
+   * from the ordinary memory, so it does not count against the other users.
+   */
+  #admitToReserve(tally: Tally, user: number, bytes: number, reserve: number): boolean {
+    tally.refresh(this.#context.replicas, this.#context.nowMs, reserve * SHARE_MAX);
+    if (!tally.admits(user, bytes, reserve)) return false;
+    tally.add(user, bytes);
+    return true;
+  }
+}
+
+function waitsOf({ locks }: PartitionState, slot: number): number {
+  return locks.waitCount(slot);
+}

@@ -1,0 +1,49 @@
+/** The users' shares of a partition's sessions and lock waits, at the real limits. */
+import test from 'ava';
+import { LockMode } from '../../../src/base/lock-mode.ts';
+import type { NodeContext } from '../../../src/node/context.ts';
+import { WAITS_MAX } from '../../../src/node/partition/admission.ts';
+import { PartitionState } from '../../../src/node/partition/partition-state.ts';
+import { ATTACHMENTS_MAX } from '../../../src/replication/attachments.ts';
+import { contextOf } from '../support/context.ts';
+
+const KEY = Buffer.from('key');
+
+function setUp(names: readonly string[]): { context: NodeContext; state: PartitionState } {
+  const context = contextOf();
+  context.access.replace({ users: names.map((name) => ({ name, certificate: name })) });
+  return { context, state: new PartitionState(context.arena, () => null, context.feedBudget) };
+}
+
+function attach({ attachments }: PartitionState, user: number): number {
+  const operation = attachments.size + 1;
+  const session = Buffer.alloc(16);
+  session.writeUInt32BE(operation);
+  const slot = attachments.add({ epoch: 1, operation, session, leaseMs: 1000, name: KEY });
+  attachments.setUser(slot, user);
+  return slot;
+}
+
+for (const [names, share] of [
+  [['anna', 'ben'], 7 / 8],
+  [['anna'], 1],
+] as const) {
+  test(`with ${names.length} users, one user can queue ${share} of a partition's waits over many sessions`, (t) => {
+    const { context, state } = setUp(names);
+    const { locks } = state;
+    const slots = Array.from({ length: 16 }, () => attach(state, 1));
+    for (let sequence = 1; locks.waiting < WAITS_MAX && context.shares.admitWait(1, state, 0); sequence += 1) {
+      const request = locks.requests.take(slots[sequence % 16] as number, sequence, LockMode.exclusive, 0);
+      locks.acquire(KEY, 0, KEY.length, request, 1, sequence, 0, true);
+    }
+    t.is(locks.waiting, WAITS_MAX * share);
+    t.true(context.shares.admitWait(2, state, 0));
+  });
+
+  test(`with ${names.length} users, one user can attach ${share} of a partition's sessions`, (t) => {
+    const { context, state } = setUp(names);
+    while (state.attachments.size < ATTACHMENTS_MAX && context.shares.admitSession(1, state, 0)) attach(state, 1);
+    t.is(state.attachments.size, ATTACHMENTS_MAX * share);
+    t.true(context.shares.admitSession(2, state, 0));
+  });
+}
