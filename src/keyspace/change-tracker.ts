@@ -3,15 +3,21 @@
  * to the durable store (S3). It records the slots of written keys and the names of removed keys, but no values. A key
  * that is written many times has a single record. Positions count applied log entries, so the state at position p
  * includes every change recorded at p or earlier.
+ *
+ * A store never has an ephemeral key, so writing or removing one is normally not a change (C21).
  */
 import { copyBytes, hashBytes, readU16, readU48, writeU16, writeU48 } from '../base/bytes.ts';
 import { ChangedHashes } from './changed-hashes.ts';
+import { ChangedPrefixes } from './changed-prefixes.ts';
+import type { KeyRange } from './key-range.ts';
 
 /** The offset of the key in a removal record, whose layout is: position u48 | key length u16 | key. */
 export const REMOVAL_KEY = 8;
 const REMOVAL_KEY_LENGTH = 6;
 const SPARE_BYTES = 4096;
 const INITIAL_CAPACITY = 64;
+/** If the removal records exceed this size, a check of a range summarizes them instead of reading them every time. */
+const SEARCHED_BYTES_MAX = 64 * 1024;
 export const NO_REMOVALS: Uint8Array = new Uint8Array(0);
 
 /** Describes a table's recent changes without its slots, so that another replica's tracker can continue from them. */
@@ -22,6 +28,8 @@ export interface ChangeSummary {
   /** The `hashBytes` of each changed key. `positions` has the log position of the change at the same index. */
   readonly hashes: number[];
   readonly positions: number[];
+  /** Covers the names of the same keys. */
+  readonly prefixes: ChangedPrefixes;
 }
 
 /** The part of `KeyTable` that provides the key in a slot. */
@@ -30,7 +38,10 @@ interface SlotKeys {
   keyChunk(slot: number): Uint8Array;
   keyOffset(slot: number): number;
   keyLength(slot: number): number;
+  isEphemeral(slot: number): boolean;
 }
+
+const never = (): boolean => false;
 
 export class ChangeTracker {
   /** The log position that is recorded for subsequent changes. */
@@ -51,6 +62,8 @@ export class ChangeTracker {
   #removals: Uint8Array = new Uint8Array(0);
   #removalsStart = 0;
   #removalsEnd = 0;
+  /** The offset up to which `#prefixes` covers the removal records. */
+  #summarizedEnd = 0;
   /**
    * The log position after which `isChangedAfter` is precise. It can be lower than `since`, because
    * `forgetRemovedNames` advances only `since`, and `inherit` lowers only this position.
@@ -59,9 +72,14 @@ export class ChangeTracker {
   /** Writes up to this log position were inherited, so they are recorded by hash instead of by slot. */
   #inheritedUntil = 0;
   readonly #hashes: ChangedHashes | null;
+  /** Covers the changes after `#knownSince` that have neither a slot nor a removal record, and maybe others. */
+  readonly #prefixes: ChangedPrefixes = new ChangedPrefixes();
+  /** Returns true while every write and removal of an ephemeral key must count as a change. */
+  readonly tracksEphemeral: () => boolean;
 
   /** If `indexesRemovals` is false, removed keys are not indexed and every absent key counts as changed. */
-  constructor(position: number, indexesRemovals: boolean) {
+  constructor(position: number, indexesRemovals: boolean, tracksEphemeral: () => boolean = never) {
+    this.tracksEphemeral = tracksEphemeral;
     this.#knownSince = position;
     this.#hashes = indexesRemovals ? new ChangedHashes() : null;
     this.position = position;
@@ -71,7 +89,7 @@ export class ChangeTracker {
 
   /** Returns an empty change tracker with the same options, for a table that replaces this one at `position`. */
   restartedAt(position: number): ChangeTracker {
-    return new ChangeTracker(position, this.#hashes !== null);
+    return new ChangeTracker(position, this.#hashes !== null, this.tracksEphemeral);
   }
 
   /** Lists the keys of `table` that changed after log position `position`, as far as this tracker knows them. */
@@ -79,35 +97,47 @@ export class ChangeTracker {
     const { lastChange } = this;
     const hashes: number[] = [];
     const positions: number[] = [];
-    if (this.#hashes === null) return { knownSince: lastChange, lastChange, hashes, positions };
+    const prefixes = new ChangedPrefixes();
+    if (this.#hashes === null) return { knownSince: lastChange, lastChange, hashes, positions, prefixes };
     const knownSince = Math.max(this.#knownSince, Math.min(position, lastChange));
     this.#hashes.listAfter(knownSince, hashes, positions);
+    prefixes.addAll(this.#prefixes, knownSince);
+    this.#addRemovedNames(prefixes, knownSince, this.#removalsEnd);
     for (let index = 0; index < this.#count; index += 1) {
       const changed = this.#positions[index] as number;
       const slot = this.#slots[index] as number;
-      // The key of a slot that has been freed since is among the removed keys.
-      if (changed <= knownSince || table.next(slot, slot + 1) !== slot) continue;
+      if (changed <= knownSince || !hasPersistentKey(table, slot)) continue;
       const start = table.keyOffset(slot);
-      hashes.push(hashBytes(table.keyChunk(slot), start, start + table.keyLength(slot)));
+      const end = start + table.keyLength(slot);
+      hashes.push(hashBytes(table.keyChunk(slot), start, end));
       positions.push(changed);
+      prefixes.add(table.keyChunk(slot), start, end, changed);
     }
-    return { knownSince, lastChange, hashes, positions };
+    return { knownSince, lastChange, hashes, positions, prefixes };
+  }
+
+  /** Adds the removals after log position `position` and before the offset `end` that `#prefixes` does not cover. */
+  #addRemovedNames(prefixes: ChangedPrefixes, position: number, end: number): void {
+    const removals = this.#removals;
+    for (let at = this.#firstRemovalAfter(position, this.#summarizedEnd); at < end; at = removalEnd(removals, at))
+      prefixes.add(removals, at + REMOVAL_KEY, removalEnd(removals, at), readU48(removals, at));
   }
 
   /**
    * Takes over what another replica knew about the changes before this tracker's start (S37). The tracker must still be
    * empty. `since` does not change, because hashes are not enough to write those changes to the store.
    */
-  inherit({ knownSince, lastChange, hashes, positions }: ChangeSummary): void {
+  inherit({ knownSince, lastChange, hashes, positions, prefixes }: ChangeSummary): void {
     this.lastChange = lastChange;
     this.#inheritedUntil = lastChange;
     this.#knownSince = this.#hashes === null ? lastChange : knownSince;
     this.#hashes?.reset(hashes, positions);
+    this.#prefixes.addAll(prefixes, this.#knownSince);
   }
 
   get bytes(): number {
     const written = this.#indexBySlot.byteLength + this.#slots.byteLength + this.#positions.byteLength;
-    return written + this.#removals.length + (this.#hashes?.bytes ?? 0);
+    return written + this.#removals.length + (this.#hashes?.bytes ?? 0) + this.#prefixes.bytes;
   }
 
   /** The part of `bytes` that `forget` can release. */
@@ -146,9 +176,15 @@ export class ChangeTracker {
     this.#hashes?.add(key, start, end, this.position);
   }
 
+  /** Reports a write or removal of the ephemeral key `key[start, end)`. To a store, both are a removal. */
+  ephemeralChanged(key: Uint8Array, start: number, end: number): void {
+    if (this.tracksEphemeral()) this.removed(key, start, end);
+  }
+
   #moveRemovals(spareBytes: number): void {
     const kept = this.#removals.subarray(this.#removalsStart, this.#removalsEnd);
     this.#removals = copyInto(new Uint8Array(kept.length * 2 + spareBytes), kept);
+    this.#summarizedEnd -= this.#removalsStart;
     this.#removalsStart = 0;
     this.#removalsEnd = kept.length;
   }
@@ -161,13 +197,40 @@ export class ChangeTracker {
 
   /**
    * Returns true if the key `key[start, end)` may have been written or removed after log position `position`. `slot` is
-   * the key's slot, or −1 if the key does not exist.
+   * the key's slot, or −1 if the key does not exist or is ephemeral.
    */
   isChangedAfter(position: number, slot: number, key: Uint8Array, start: number, end: number): boolean {
     if (slot >= 0 && this.isWrittenAfter(position, slot)) return true;
     if (slot >= 0 && position >= this.#inheritedUntil) return false;
+    return this.#hashes === null || position < this.lastRemovalOf(key, start, end);
+  }
+
+  /** Returns a log position after which the key `key[start, end)`, which is absent or ephemeral, has not changed. */
+  lastRemovalOf(key: Uint8Array, start: number, end: number): number {
+    return Math.max(this.#knownSince, this.#hashes?.positionOf(key, start, end) ?? this.lastChange);
+  }
+
+  /** Returns true if a key of `table` within `range` may have been written or removed after log position `position`. */
+  isRangeChangedAfter(position: number, range: KeyRange, table: SlotKeys): boolean {
     if (position < this.#knownSince || this.#hashes === null) return true;
-    return position < this.#hashes.positionOf(key, start, end);
+    if (this.#removalsEnd - this.#summarizedEnd > SEARCHED_BYTES_MAX) this.#summarizeRemovals(this.#removalsEnd);
+    if (this.#prefixes.overlaps(range, position)) return true;
+    for (let index = 0; index < this.#count; index += 1) {
+      const slot = this.#slots[index] as number;
+      if ((this.#positions[index] as number) <= position || !hasPersistentKey(table, slot)) continue;
+      const start = table.keyOffset(slot);
+      if (range.includesKey(table.keyChunk(slot), start, start + table.keyLength(slot))) return true;
+    }
+    const removals = this.#removals;
+    const first = this.#firstRemovalAfter(position, this.#summarizedEnd);
+    for (let at = first; at < this.#removalsEnd; at = removalEnd(removals, at))
+      if (range.includesKey(removals, at + REMOVAL_KEY, removalEnd(removals, at))) return true;
+    return false;
+  }
+
+  #summarizeRemovals(end: number): void {
+    if (this.#hashes !== null) this.#addRemovedNames(this.#prefixes, this.#knownSince, end);
+    this.#summarizedEnd = Math.max(this.#summarizedEnd, end);
   }
 
   /** Returns the slots written after log position `position`, in ascending order. Some may have been freed since. */
@@ -203,8 +266,8 @@ export class ChangeTracker {
     return start === this.#removalsEnd ? NO_REMOVALS : this.#removals.subarray(start, this.#removalsEnd);
   }
 
-  #firstRemovalAfter(position: number): number {
-    let at = this.#removalsStart;
+  #firstRemovalAfter(position: number, from: number = this.#removalsStart): number {
+    let at = from;
     while (at < this.#removalsEnd && readU48(this.#removals, at) <= position) at = removalEnd(this.#removals, at);
     return at;
   }
@@ -215,6 +278,7 @@ export class ChangeTracker {
     if (since <= this.#knownSince) return;
     this.#knownSince = since;
     this.#hashes?.forget(since);
+    this.#prefixes.forget(since);
     this.forgetRemovedNames(since);
     const before = this.#count;
     this.#count = 0;
@@ -232,13 +296,14 @@ export class ChangeTracker {
 
   /**
    * Discards only the names of the keys removed up to log position `position`. The results of `isChangedAfter`
-   * do not change.
+   * do not change, but `isRangeChangedAfter` may become less precise.
    */
   forgetRemovedNames(position: number): void {
     const since = Math.min(position, this.lastChange);
     if (since <= this.since) return;
     this.since = since;
     this.#removalsStart = this.#firstRemovalAfter(since);
+    this.#summarizeRemovals(this.#removalsStart);
     if (this.#removalsStart * 2 > this.#removalsEnd + SPARE_BYTES) this.#moveRemovals(0);
   }
 }
@@ -246,6 +311,11 @@ export class ChangeTracker {
 /** Returns the end offset of the removal record that starts at offset `at`. This is also the end of its key. */
 export function removalEnd(removals: Uint8Array, at: number): number {
   return at + REMOVAL_KEY + readU16(removals, at + REMOVAL_KEY_LENGTH);
+}
+
+/** Returns false if the key that was written to `slot` has been removed since. It then has a removal record. */
+function hasPersistentKey(table: SlotKeys, slot: number): boolean {
+  return table.next(slot, slot + 1) === slot && !table.isEphemeral(slot);
 }
 
 function copyInto<T extends Int32Array | Float64Array | Uint8Array>(larger: T, from: T): T {

@@ -84,6 +84,23 @@ export class KeyRange {
     return this.#ifBelowTo(keys, this.#ifAtLeastFrom(keys, slot)) !== NONE;
   }
 
+  includesKey(key: Uint8Array, start: number, end: number): boolean {
+    return (
+      compareBytes(key, start, end, this.#from, this.#fromStart, this.#fromEnd) >= 0 && this.#isBelowTo(key, start, end)
+    );
+  }
+
+  /** Returns whether a key in the range can start with `prefix`. */
+  overlapsPrefix(prefix: Uint8Array): boolean {
+    const fromEnd = Math.min(this.#fromEnd, this.#fromStart + prefix.length);
+    const isAtLeastFrom = compareBytes(prefix, 0, prefix.length, this.#from, this.#fromStart, fromEnd) >= 0;
+    return isAtLeastFrom && this.#isBelowTo(prefix, 0, prefix.length);
+  }
+
+  #isBelowTo(key: Uint8Array, start: number, end: number): boolean {
+    return !this.#hasTo || compareBytes(key, start, end, this.#to, this.#toStart, this.#toEnd) < 0;
+  }
+
   get #hasTo(): boolean {
     return this.#toEnd > this.#toStart;
   }

@@ -95,6 +95,10 @@ export class KeyTable {
     return this.#index.size - this.ephemeralCount;
   }
 
+  get ephemeralSlots(): ReadonlySet<number> {
+    return this.#ephemeralSlots;
+  }
+
   /** The number of allocated slots. Every slot number is less than this. */
   get capacity(): number {
     return this.#index.capacity;
@@ -214,8 +218,8 @@ export class KeyTable {
     this.#uncount(slot);
     this.#dropLargeValue(slot);
     this.#expiration.set(slot, 0, this.#index.capacity);
-    if (this.ephemeralCount > 0) this.#setEphemeral(slot, false);
-    this.notes?.removed(this.keyChunk(slot), this.keyOffset(slot), this.keyOffset(slot) + this.keyLength(slot));
+    if (this.isEphemeral(slot)) this.#setEphemeral(slot, false);
+    else this.notes?.removed(this.keyChunk(slot), this.keyOffset(slot), this.keyOffset(slot) + this.keyLength(slot));
     this.#order.remove(slot);
     this.#index.remove(slot);
   }
@@ -387,9 +391,9 @@ export class KeyTable {
   #writeMetadata(slot: number, epoch: number, operation: number, valueLength: number, deadlineMs: number): void {
     writeEntryHeader(this.#index.chunk(slot), this.#index.payloadOffset(slot), epoch, operation, valueLength);
     const isEphemeral = deadlineMs === EPHEMERAL;
-    if (isEphemeral || this.ephemeralCount > 0) this.#setEphemeral(slot, isEphemeral);
+    if (isEphemeral || this.isEphemeral(slot)) this.#setEphemeral(slot, isEphemeral);
     this.#setDeadline(slot, isEphemeral ? 0 : deadlineMs);
-    this.notes?.written(slot, this.#index.capacity);
+    if (!isEphemeral) this.notes?.written(slot, this.#index.capacity);
   }
 
   /** Sets the deadline of a key that is not counted in `evictableBytes`, and counts the key if it is evictable. */
@@ -414,6 +418,8 @@ export class KeyTable {
   }
 
   #setEphemeral(slot: number, isEphemeral: boolean): void {
+    const start = this.keyOffset(slot);
+    this.notes?.ephemeralChanged(this.keyChunk(slot), start, start + this.keyLength(slot));
     if (isEphemeral) this.#ephemeralSlots.add(slot);
     else this.#ephemeralSlots.delete(slot);
     this.ephemeralCount = this.#ephemeralSlots.size;

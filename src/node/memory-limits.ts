@@ -39,6 +39,9 @@ export interface MemoryLimits {
   /** The memory that locks and sessions may each use, even if the keys have reached the limit. */
   readonly lockReserve: number;
   readonly sessionReserve: number;
+  /** The same for ephemeral keys. Large ones have their own reserve, so that a few of them cannot block elections. */
+  readonly smallEphemeralReserve: number;
+  readonly largeEphemeralReserve: number;
   /**
    * The reserve for export pages, and for the old values that snapshots, exports and digests retain while keys change.
    */
@@ -67,6 +70,8 @@ export function memoryLimitsOf(maxBytes: number): MemoryLimits {
     emergency: limit + Math.max(limit / 4, Math.min(64 * MIB, limit * 4)),
     lockReserve: limit * 0.05,
     sessionReserve: limit * 0.1,
+    smallEphemeralReserve: limit * 0.05,
+    largeEphemeralReserve: limit * 0.02,
     copyReserve,
     storeReserve: copyReserve + limit / 16,
   };

@@ -3,7 +3,8 @@ import test from 'ava';
 import { Arena } from '../../src/base/arena.ts';
 import { RowReader } from '../../src/durable/stored-rows.ts';
 import { ChangeTracker } from '../../src/keyspace/change-tracker.ts';
-import { KeyTable } from '../../src/keyspace/key-table.ts';
+import { KeyRange } from '../../src/keyspace/key-range.ts';
+import { EPHEMERAL, KeyTable } from '../../src/keyspace/key-table.ts';
 import { TableBatch } from '../../src/node/durable/table-batch.ts';
 import fc from '../helpers/fast-check.ts';
 
@@ -165,4 +166,63 @@ test('S37: a tracker that inherits a summary reports the same keys as changed, a
     });
   });
   t.notThrows(() => fc.assert(property, { numRuns: 50 }));
+});
+
+function isPrefixChanged({ notes, table }: Subject, position: number, prefix: string): boolean {
+  return notes.isRangeChangedAfter(position, new KeyRange().setPrefix(Buffer.from(prefix), 0, prefix.length), table);
+}
+
+function putAndRemove({ notes, table }: Subject, name: string, lifetime = 0): void {
+  const key = Buffer.from(name);
+  notes.position += 1;
+  table.remove(table.put(key, 0, key.length, key, 0, 0, 1, notes.position, lifetime));
+}
+
+test('S11: with few changes, a range counts as changed exactly if one of its keys has changed', (t) => {
+  const small = changes.map((all) => all.map((change) => ({ ...change, bytes: 1 })));
+  const rounds = fc.array(fc.tuple(small, fc.constantFrom('nothing', 'drop names', 'restart')), { maxLength: 4 });
+  const property = fc.property(small, rounds, (stored, all) => {
+    const subject = new Subject();
+    subject.apply(stored);
+    const settled = subject.notes.position;
+    const keys = Array.from({ length: 41 }, (_, key) => key);
+    return all.every(([round, event]) => {
+      subject.apply(round);
+      if (event === 'drop names') subject.notes.forgetRemovedNames(subject.notes.lastChange);
+      if (event === 'restart') subject.restart(settled);
+      const changed = keys.filter((key) => subject.isChangedAfter(settled, key)).map((key) => `${nameOf(key)}`);
+      return ['', 'j', 'l', ...keys.map((key) => `k\0${key}`)].every(
+        (prefix) => isPrefixChanged(subject, settled, prefix) === changed.some((name) => name.startsWith(prefix)),
+      );
+    });
+  });
+  t.notThrows(() => fc.assert(property, { numRuns: 100 }));
+});
+
+test('S11: after many removals, bounded memory still separates their ranges from unchanged ones', (t) => {
+  const subject = new Subject();
+  const names = Array.from({ length: 20_000 }, (_, index) => `app/${index % 2 ? 'rate' : 'session'}/${index * 7919}`);
+  for (const name of names) putAndRemove(subject, name);
+  for (const step of [() => undefined, () => subject.notes.forgetRemovedNames(10_000), () => subject.restart(0)]) {
+    step();
+    t.true(names.filter((_, index) => index % 97 === 0).every((name) => isPrefixChanged(subject, 0, name)));
+    t.deepEqual(
+      ['app/', 'app/rate/', 'app/services/', 'app/s', 'other/'].map((prefix) => isPrefixChanged(subject, 0, prefix)),
+      [true, true, false, true, false],
+    );
+  }
+  t.true(subject.notes.summarize(0, subject.table).prefixes.bytes < 64 * 1024);
+  subject.notes.forget(subject.notes.lastChange);
+  t.false(isPrefixChanged(subject, subject.notes.lastChange, ''));
+});
+
+test('C21: an ephemeral key is no change, even in the slot of a key whose removal is not stored', (t) => {
+  const subject = new Subject();
+  putAndRemove(subject, 'data/a');
+  const key = Buffer.from('service/a');
+  subject.notes.position += 1;
+  subject.table.put(key, 0, key.length, key, 0, 0, 1, 2, EPHEMERAL);
+  putAndRemove(subject, 'service/b', EPHEMERAL);
+  t.is(subject.notes.lastChange, 1);
+  t.false(isPrefixChanged(subject, 0, 'service/'));
 });

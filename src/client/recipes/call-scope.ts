@@ -59,16 +59,21 @@ export class CallScope implements Disposable {
 
   /**
    * Returns the result of `step`, which it repeats after each outage until the monotonic time `untilMs`.
+   * @param isTemporary Decides which errors count as an outage.
    * @throws the reason of {@link CallScope.signal} if the call has ended, or else the last error of `step`.
    */
-  async retry<T>(step: () => Promise<T>, untilMs: number = Number.POSITIVE_INFINITY): Promise<T> {
+  async retry<T>(
+    step: () => Promise<T>,
+    untilMs: number = Number.POSITIVE_INFINITY,
+    isTemporary: (error: unknown) => boolean = isOutage,
+  ): Promise<T> {
     for (this.#backoff.reset(); ; await this.backOff()) {
       this.signal.throwIfAborted();
       try {
         return await step();
       } catch (error) {
         this.signal.throwIfAborted();
-        if (!isOutage(error) || this.#ports.clock.monotonicMs() >= untilMs) throw error;
+        if (!isTemporary(error) || this.#ports.clock.monotonicMs() >= untilMs) throw error;
         this.#lastOutage = error;
       }
     }

@@ -99,10 +99,21 @@ export async function lead<V, T>(
     ({ message }) =>
       `the leader of ${formatKey(name)} has resigned and campaigns again, because a request failed: ${message}`,
   );
+  const warnOfMemory = limitWarnings(
+    core.dispatcher.ports.clock,
+    core.warn,
+    ({ message }) => `${subject} continues, but the cluster has no memory for it at present: ${message}`,
+  );
   for (let hasFailed = false; ; ) {
     if (hasFailed) await call.backOff();
     hasFailed = false;
-    await using lock = await campaignWithin(core, name, value, { ...lockOptions, waitMs, signal: call.signal });
+    await using lock = await campaignWithin(
+      core,
+      name,
+      value,
+      { ...lockOptions, waitMs, signal: call.signal },
+      warnOfMemory,
+    );
     call.signal.throwIfAborted();
     if (!lock.held) continue;
     using term = new CallScope(core, subject, undefined);
@@ -122,12 +133,16 @@ export async function lead<V, T>(
   }
 }
 
-/** Campaigns across outages until `waitMs` has elapsed. If that is 0, it tries once, within the client's timeout. */
+/**
+ * Campaigns until `waitMs` has elapsed, across outages and while the reserves of a full cluster are exhausted. If `waitMs`
+ * is 0, it tries once, within the client's timeout.
+ */
 async function campaignWithin<V>(
   core: ClientCore<V>,
   name: string,
   value: V,
   options: LockOptions & { readonly waitMs: number; readonly signal: AbortSignal },
+  warnOfMemory: (error: KeyvalError) => void,
 ): Promise<Lock<V>> {
   const { waitMs } = options;
   const { clock } = core.dispatcher.ports;
@@ -137,16 +152,25 @@ async function campaignWithin<V>(
   using scope = new CallScope(core, subject, undefined);
   scope.endOn(options.signal);
   if (waitMs === 0) return await scope.retry(() => campaign(core, name, value, options), untilMs);
-  scope.endAfter(waitMs + GRACE_MS, () => unavailableError(failure, scope.lastOutage));
+  const errorAfter = (last: unknown): KeyvalError => (lacksMemory(last) ? last : unavailableError(failure, last));
+  scope.endAfter(waitMs + GRACE_MS, () => errorAfter(scope.lastOutage));
+  const attempt = (): Promise<Lock<V>> => {
+    const leftMs = Math.max(0, Math.ceil(untilMs - clock.monotonicMs()));
+    const timeoutMs = Math.min(core.settings.timeoutMs, leftMs + GRACE_MS / 2);
+    return campaign(core, name, value, { ...options, waitMs: leftMs, timeoutMs, signal: scope.signal });
+  };
   try {
-    return await scope.retry(() => {
-      const leftMs = Math.max(0, Math.ceil(untilMs - clock.monotonicMs()));
-      const timeoutMs = Math.min(core.settings.timeoutMs, leftMs + GRACE_MS / 2);
-      return campaign(core, name, value, { ...options, waitMs: leftMs, timeoutMs, signal: scope.signal });
-    }, untilMs);
+    return await scope.retry(attempt, untilMs, (error) => {
+      if (lacksMemory(error)) warnOfMemory(error);
+      return lacksMemory(error) || isOutage(error);
+    });
   } catch (error) {
-    throw isOutage(error) ? unavailableError(failure, error) : error;
+    throw isOutage(error) ? errorAfter(error) : error;
   }
+}
+
+function lacksMemory(error: unknown): error is KeyvalError {
+  return error instanceof KeyvalError && error.code === 'KV_OUT_OF_MEMORY';
 }
 
 /** Acquires the lock and publishes the value. */

@@ -1,12 +1,13 @@
 /**
  * Applies the users' shares (base/shares.ts) to the limits on replicated state: a partition's sessions and lock waits,
- * and the node's memory reserves for locks and sessions. Each session records its user, so every replica knows who
+ * and the node's memory reserves for locks, ephemeral keys and sessions. Each session records its user, so every replica knows who
  * holds what, also after a failover.
  *
  * Applying a log entry counts nothing. The usage is recounted from the sessions, and only while a limit is nearly
  * reached.
  */
 import { isWithinShare, NO_USER, SHARE_MAX, Shares } from '../../base/shares.ts';
+import { bytesNeeded } from '../../keyspace/key-table.ts';
 import { ATTACHMENTS_MAX } from '../../replication/attachments.ts';
 import type { NodeContext } from '../context.ts';
 import { WAITS_MAX } from '../partition/admission.ts';
@@ -15,6 +16,9 @@ import type { PartitionState } from '../partition/partition-state.ts';
 const NONE = -1;
 /** A count is reused for one millisecond per this many steps that it took, which bounds its share of the CPU time. */
 const STEPS_PER_MS = 1000;
+/** Ephemeral keys that need more memory than this have a separate reserve, so that they cannot block elections (H9). */
+const SMALL_EPHEMERAL_BYTES_MAX = 1024;
+const STEPS_PER_EPHEMERAL_KEY = 4;
 
 /** Returns what the session in `slot` holds of a limit. It may stop counting once the result has reached `most`. */
 type Measure = (state: PartitionState, slot: number, most: number) => number;
@@ -43,7 +47,7 @@ class Tally extends Shares {
       const { attachments } = replica.state;
       for (let slot = attachments.next(0); slot !== NONE; slot = attachments.next(slot + 1)) {
         const user = attachments.user(slot);
-        const left = user === NO_USER ? most / SHARE_MAX - this.used : most - this.heldBy(user);
+        const left = uncounted(this, user, most);
         if (left > 0) this.add(user, Math.min(left, this.#measure(replica.state, slot, left)));
       }
       steps += attachments.size;
@@ -52,10 +56,42 @@ class Tally extends Shares {
   }
 }
 
+/** The usage of the reserve for small or for large ephemeral keys. A key belongs to the user that holds its lock. */
+class EphemeralTally extends Shares {
+  readonly #isLarge: boolean;
+  #validUntilMs: number = Number.NEGATIVE_INFINITY;
+
+  constructor(isLarge: boolean) {
+    super();
+    this.#isLarge = isLarge;
+  }
+
+  /** See `Tally.refresh`. Unless `isShared` is true, all keys count for NO_USER. */
+  refresh(replicas: Replicas, nowMs: number, most: number, isShared: boolean): void {
+    if (nowMs < this.#validUntilMs) return;
+    this.clear();
+    let steps = replicas.length;
+    for (const replica of replicas) {
+      if (replica === null) continue;
+      const { keys } = replica.state;
+      for (const slot of keys.ephemeralSlots) {
+        const bytes = bytesNeeded(keys.keyLength(slot), keys.valueLength(slot));
+        if (bytes > SMALL_EPHEMERAL_BYTES_MAX !== this.#isLarge) continue;
+        const user = isShared ? ownerOf(replica.state, slot) : NO_USER;
+        this.add(user, Math.min(bytes, uncounted(this, user, most)));
+      }
+      steps += keys.ephemeralCount * STEPS_PER_EPHEMERAL_KEY;
+    }
+    this.#validUntilMs = nowMs + steps / STEPS_PER_MS;
+  }
+}
+
 export class SessionShares {
   readonly #context: Pick<NodeContext, 'access' | 'memory' | 'nowMs' | 'replicas'>;
   readonly #lockBytes: Tally = new Tally(({ locks }, slot, most) => locks.liveBytesOf(slot, most), 200);
   readonly #sessionBytes: Tally = new Tally(({ attachments }, slot) => attachments.bytesOf(slot));
+  readonly #smallEphemeralBytes: EphemeralTally = new EphemeralTally(false);
+  readonly #largeEphemeralBytes: EphemeralTally = new EphemeralTally(true);
   readonly #waits: WeakMap<PartitionState, Tally> = new WeakMap();
   readonly #sessions: WeakMap<PartitionState, Tally> = new WeakMap();
 
@@ -110,16 +146,38 @@ export class SessionShares {
       : memory.hasRoomForSession;
   }
 
+  /** Like `admitLockBytes`, but for an ephemeral key and the reserve for keys of its size. */
+  admitEphemeralBytes(user: number, bytes: number): boolean {
+    const { access, memory } = this.#context;
+    const owner = access.isShared ? user : NO_USER;
+    return bytes > SMALL_EPHEMERAL_BYTES_MAX
+      ? this.#admitToReserve(this.#largeEphemeralBytes, owner, bytes, memory.limits.largeEphemeralReserve)
+      : this.#admitToReserve(this.#smallEphemeralBytes, owner, bytes, memory.limits.smallEphemeralReserve);
+  }
+
   /**
    * A user may have taken more than the entire reserve before the node was full. What exceeds its largest share came
    * from the ordinary memory, so it does not count against the other users.
    */
-  #admitToReserve(tally: Tally, user: number, bytes: number, reserve: number): boolean {
-    tally.refresh(this.#context.replicas, this.#context.nowMs, reserve * SHARE_MAX);
+  #admitToReserve(tally: Tally | EphemeralTally, user: number, bytes: number, reserve: number): boolean {
+    const { replicas, nowMs, access } = this.#context;
+    tally.refresh(replicas, nowMs, reserve * SHARE_MAX, access.isShared);
     if (!tally.admits(user, bytes, reserve)) return false;
     tally.add(user, bytes);
     return true;
   }
+}
+
+/** Returns how much more a tally counts for `user`, if it counts no user with more than `most`. */
+function uncounted(tally: Shares, user: number, most: number): number {
+  return Math.max(0, user === NO_USER ? most / SHARE_MAX - tally.used : most - tally.heldBy(user));
+}
+
+/** Returns the user whose session holds the lock of the ephemeral key in `slot`. */
+function ownerOf({ keys, locks, attachments }: PartitionState, slot: number): number {
+  const start = keys.keyOffset(slot);
+  const lock = locks.find(keys.keyChunk(slot), start, start + keys.keyLength(slot));
+  return attachments.user(locks.requests.attachment(locks.firstGranted(lock)));
 }
 
 function waitsOf({ locks }: PartitionState, slot: number): number {

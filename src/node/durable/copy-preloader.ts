@@ -92,7 +92,8 @@ export class CopyPreloader implements BaseCopies {
 
   digestOf(partition: number, keys: KeyTable): BucketDigest | null {
     const served = this.#served.get(partition);
-    return served?.copy.keys === keys && keys.notes?.lastChange === served.position ? served.copy.digest : null;
+    if (served?.copy.keys !== keys || keys.ephemeralCount > 0) return null;
+    return keys.notes?.lastChange === served.position ? served.copy.digest : null;
   }
 
   discard(partition: number): void {

@@ -343,7 +343,7 @@ export class CopyWriter {
     const isWhole = known === null && this.needsComparison(partition);
     const refused = partition.refused.filter(({ key }) => {
       const slot = keys.find(key, 0, key.length);
-      return !isWhole && slot >= 0 && !notes.isWrittenAfter(position, slot);
+      return !isWhole && slot >= 0 && !keys.isEphemeral(slot) && !notes.isWrittenAfter(position, slot);
     });
     const { logMs, unixMs } = partition.markTimes();
     const to: Watermark = {

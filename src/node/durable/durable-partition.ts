@@ -4,14 +4,20 @@
  * depend on unsettled changes. A new instance is created whenever the partition's log restarts.
  */
 
+import { VERSION_6 } from '../../base/versions.ts';
 import type { MapPartition } from '../../cluster/cluster-map.ts';
 import type { StoredPartition } from '../../cluster/map-store.ts';
 import type { RejectedRow, Watermark } from '../../durable/store-port.ts';
 import { ChangeTracker } from '../../keyspace/change-tracker.ts';
+import type { KeyRange } from '../../keyspace/key-range.ts';
+import { AtomicKind, operationsIn } from '../../protocol/atomic-codec.ts';
 import { AGE_UNKNOWN } from '../../protocol/client-codec.ts';
 import { toDisplayText } from '../../protocol/deadlock-cycle.ts';
+import { WriteKind } from '../../protocol/operations.ts';
+import { keyEndOf, WRITE_KEY } from '../../protocol/write.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
+import { isSelfContained } from '../operations/ephemeral.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { PartitionReplica } from '../partition/partition-replica.ts';
 import type { StaleReads } from '../partition/stale-reads.ts';
@@ -75,7 +81,10 @@ export class DurablePartition {
     this.times = new ChangeTimes(context.nowMs);
     this.writtenAtMs = context.nowMs;
     this.comparedAtMs = context.nowMs;
-    kept.state.keys.notes = new ChangeTracker(kept.applied, context.clusterMap?.store?.mode === 'through');
+    // An older primary waits until the stores of its backups have every change of an ephemeral key (C21).
+    const tracksEphemeral = (): boolean => (context.clusterMap?.settings.clusterVersion ?? 0) < VERSION_6;
+    const isThrough = context.clusterMap?.store?.mode === 'through';
+    kept.state.keys.notes = new ChangeTracker(kept.applied, isThrough, tracksEphemeral);
   }
 
   get notes(): ChangeTracker {
@@ -182,7 +191,36 @@ export class DurablePartition {
    * the key table, or −1 if the key does not exist.
    */
   isKeyUnsettled(slot: number, key: Uint8Array, start: number, end: number): boolean {
-    return this.isUnsettled && this.notes.isChangedAfter(this.settled, slot, key, start, end);
+    if (!this.isUnsettled) return false;
+    return this.notes.isChangedAfter(this.settled, this.kept.state.keys.isEphemeral(slot) ? -1 : slot, key, start, end);
+  }
+
+  /** Returns true if a key in `range` may have a change that is not durably stored yet. */
+  isRangeUnsettled(range: KeyRange): boolean {
+    return this.isUnsettled && this.notes.isRangeChangedAfter(this.settled, range, this.kept.state.keys);
+  }
+
+  /**
+   * Returns false if the write in `bytes[start, end)` neither changes a persistent key nor reveals an unsettled change
+   * (C21). A primary calls it before it appends the write and again before it replies, because other entries may
+   * change the key in between.
+   */
+  needsStore(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
+    const keyEnd = keyEndOf(bytes, start);
+    if (kind === WriteKind.remove || kind === WriteKind.timeToLive)
+      return this.#needsStoreFor(bytes, start + WRITE_KEY, keyEnd);
+    if (kind !== WriteKind.atomic || !isSelfContained(bytes, keyEnd, end)) return true;
+    for (const operation = operationsIn(bytes, keyEnd, end); operation.next(); )
+      if (operation.kind !== AtomicKind.publish)
+        return this.#needsStoreFor(bytes, operation.keyStart, operation.keyEnd);
+    return false;
+  }
+
+  #needsStoreFor(key: Uint8Array, start: number, end: number): boolean {
+    const { keys } = this.kept.state;
+    const slot = keys.find(key, start, end);
+    if (slot >= 0 && !keys.isEphemeral(slot)) return true;
+    return this.notes.tracksEphemeral() || this.isKeyUnsettled(slot, key, start, end);
   }
 
   /**

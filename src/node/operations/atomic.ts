@@ -3,12 +3,13 @@
  * all writes or none (C1). No key is written twice, so the writes are independent of each other.
  */
 import { bytesEqual, readU32, readU48 } from '../../base/bytes.ts';
+import type { ChangeTracker } from '../../keyspace/change-tracker.ts';
 import { EPHEMERAL, type KeyTable } from '../../keyspace/key-table.ts';
 import * as codec from '../../protocol/atomic-codec.ts';
 import { AtomicFailure, AtomicKind, AtomicReader } from '../../protocol/atomic-codec.ts';
 import { RecordStatus } from '../../replication/outcomes.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
-import { isFencedByOwnLock } from './ephemeral.ts';
+import { isFencedByOwnLock, isSelfContained, noteDependentChange } from './ephemeral.ts';
 import { readI64, setSum, sumOf, writeSum } from './increment.ts';
 import { KeyChange } from './key-listeners.ts';
 
@@ -43,12 +44,29 @@ export function applyAtomic(state: PartitionState): void {
 
 /**
  * Adds the entry's messages to the feeds of their channels. It must run after the writes, so that in `through` mode the
- * messages wait until the store has those writes (C31).
+ * messages wait until the store has the keys that the transaction names (C31).
  */
-function publishMessages({ entry, feeds }: PartitionState): void {
+function publishMessages({ entry, feeds, keys }: PartitionState): void {
+  const position = keys.notes === null ? 0 : revealedPosition(keys, keys.notes, entry);
   for (const operation = cursor.reset(entry.data, entry.keyEnd, entry.end); operation.next(); )
     if (operation.kind === AtomicKind.publish)
-      feeds.publish(entry.data, operation.keyStart, operation.keyEnd, operation.end);
+      feeds.publish(entry.data, operation.keyStart, operation.keyEnd, operation.end, position);
+}
+
+/** Returns the log position of the last change that the success of the applied transaction may reveal. */
+function revealedPosition(
+  keys: KeyTable,
+  notes: ChangeTracker,
+  { data, keyEnd, end }: PartitionState['entry'],
+): number {
+  if (!isSelfContained(data, keyEnd, end)) return notes.lastChange;
+  for (const named = cursor.reset(data, keyEnd, end); named.next(); ) {
+    if (named.kind === AtomicKind.publish) continue;
+    const slot = keys.find(data, named.keyStart, named.keyEnd);
+    const isPersistent = slot >= 0 && !keys.isEphemeral(slot);
+    return isPersistent ? notes.lastChange : notes.lastRemovalOf(data, named.keyStart, named.keyEnd);
+  }
+  return 0;
 }
 
 /** Returns whether the key in `slot`, or a missing key if that is -1, passes a check. A get always passes. */
@@ -92,6 +110,7 @@ function write(state: PartitionState, { bytes, kind, keyStart, keyEnd, end }: At
   if (kind === AtomicKind.remove) {
     const slot = keys.find(bytes, keyStart, keyEnd);
     if (slot < 0) return null;
+    if (keys.isEphemeral(slot)) noteDependentChange(state, bytes, keyStart, keyEnd);
     keys.remove(slot);
     keyListeners.notify(KeyChange.removed, bytes, keyStart, keyEnd);
     return null;
@@ -107,6 +126,7 @@ function write(state: PartitionState, { bytes, kind, keyStart, keyEnd, end }: At
   }
   const valueStart = isEphemeral ? keyEnd : keyEnd + codec.TTL_BYTES;
   const lifetime = isEphemeral ? EPHEMERAL : deadlineMs;
+  if (isEphemeral) noteDependentChange(state, bytes, keyStart, keyEnd);
   keys.put(bytes, keyStart, keyEnd, bytes, valueStart, end, entry.epoch, entry.operation, lifetime);
   keyListeners.notify(KeyChange.written, bytes, keyStart, keyEnd);
   return null;

@@ -1,4 +1,6 @@
 /** Ties an ephemeral key to the exclusive lock on the same key (C19), and protects it from other writes (C20). */
+import { bytesEqual } from '../../base/bytes.ts';
+import { AtomicKind, AtomicReader } from '../../protocol/atomic-codec.ts';
 import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
 import { WriteKind } from '../../protocol/operations.ts';
 import { PutMode, rowsIn } from '../../protocol/put-rows-codec.ts';
@@ -9,6 +11,37 @@ import { rejectIfConflict } from './common.ts';
 import { KeyChange } from './key-listeners.ts';
 
 const lockKey: Uint8Array = new Uint8Array(KEY_BYTES_MAX);
+const cursor = new AtomicReader();
+
+/**
+ * Returns whether the operations of a transaction in `bytes[start, end)` name at most one key, and do not make it
+ * persistent. If that key is ephemeral or absent, the transaction reveals nothing about any other key (C21).
+ */
+export function isSelfContained(bytes: Uint8Array, start: number, end: number): boolean {
+  let firstStart = 0;
+  let firstLength = 0;
+  for (const operation = cursor.reset(bytes, start, end); operation.next(); ) {
+    const { kind, keyStart, keyEnd } = operation;
+    if (kind === AtomicKind.put || kind === AtomicKind.increment) return false;
+    if (kind === AtomicKind.publish) continue;
+    if (firstLength === 0) {
+      firstStart = keyStart;
+      firstLength = keyEnd - keyStart;
+    } else if (keyEnd - keyStart !== firstLength || !bytesEqual(bytes, firstStart, bytes, keyStart, firstLength))
+      return false;
+  }
+  return true;
+}
+
+/**
+ * Counts the transaction's write or removal of the ephemeral key `bytes[start, end)` as a change for the store, unless
+ * the transaction is self-contained. The key would otherwise reveal the transaction's other keys too early (S11).
+ */
+export function noteDependentChange(state: PartitionState, bytes: Uint8Array, start: number, end: number): void {
+  const { keys, entry } = state;
+  if (keys.notes !== null && !isSelfContained(entry.data, entry.keyEnd, entry.end))
+    keys.notes.removed(bytes, start, end);
+}
 
 /** Returns whether the current entry is fenced by an exclusive lock on the key `bytes[start, end)`. */
 export function isFencedByOwnLock(state: PartitionState, bytes: Uint8Array, start: number, end: number): boolean {

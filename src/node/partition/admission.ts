@@ -13,6 +13,7 @@ import { WriteKind, writesKey } from '../../protocol/operations.ts';
 import { rowsIn } from '../../protocol/put-rows-codec.ts';
 import { keyEndOf, Payload, TTL_UNCHANGED, WRITE_KEY, WRITE_KEY_LENGTH, WRITE_SPAN } from '../../protocol/write.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
+import { isSelfContained } from '../operations/ephemeral.ts';
 
 /** The maximum number of uncommitted log entries per partition. Further writes are rejected with KV_OVERLOADED. */
 export const PENDING_ENTRIES_MAX = 65_536;
@@ -101,6 +102,11 @@ function bytesOfOperations(bytes: Uint8Array, start: number, end: number): numbe
       needed += bytesNeeded(keyEnd - keyStart, operation.end - keyEnd);
   }
   return needed;
+}
+
+/** Returns whether the memory that the write in `bytes[start, end)` adds belongs to one ephemeral key. */
+export function addsOnlyEphemeralKey(row: OperationRow, bytes: Uint8Array, start: number, end: number): boolean {
+  return row.payload === Payload.operations && isSelfContained(bytes, keyEndOf(bytes, start), end);
 }
 
 /** Returns whether the TTLK request at `start` gives a TTL to a key that has none, which takes memory. */

@@ -39,7 +39,14 @@ import { evictionText, NO_COMMANDER_TEXT, NO_SESSION_TEXT, refusalText, sessions
 import type { NodeContext } from '../context.ts';
 import type { DurablePartition } from '../durable/durable-partition.ts';
 import { PrimaryLocks } from '../locks/primary-locks.ts';
-import { addsDeadline, bytesAddedBy, exceedsBatchBacklog, hasTooManyWaits, isBackedUp } from './admission.ts';
+import {
+  addsDeadline,
+  addsOnlyEphemeralKey,
+  bytesAddedBy,
+  exceedsBatchBacklog,
+  hasTooManyWaits,
+  isBackedUp,
+} from './admission.ts';
 import { EpochLease } from './epoch-lease.ts';
 import { rejectWithoutEntry } from './fast-rejection.ts';
 import { KeyExpiry } from './key-expiry.ts';
@@ -279,7 +286,7 @@ export class PartitionPrimary {
     if (attachment < 0 || attachments.renewals.isEnding(attachment))
       return reject(to, messageId, 'KV_NO_SESSION', NO_SESSION_TEXT);
     const sequence = readI32(bytes, start + WRITE_SEQUENCE);
-    const gate = this.#gateFor(kind, bytes, start);
+    const gate = this.#gateFor(kind, bytes, start, end);
     const retryAt = to.frames.length;
     if (this.#retries.handleIfRetry(kind, attachment, sequence, to, messageId, bytes, start)) {
       gate?.holdWrite(to, retryAt, kind, bytes, start, end);
@@ -313,9 +320,10 @@ export class PartitionPrimary {
    * Returns the gate that delays this write's reply until the durable store has the change, or null if the reply need
    * not wait (S11).
    */
-  #gateFor(kind: number, bytes: Uint8Array, start: number): DurablePartition | null {
+  #gateFor(kind: number, bytes: Uint8Array, start: number, end: number): DurablePartition | null {
     const { gate } = this.kept;
-    return gate !== null && writesKey(operationOfEntry(kind), bytes, start) ? gate : null;
+    if (gate === null || !writesKey(operationOfEntry(kind), bytes, start)) return null;
+    return gate.needsStore(kind, bytes, start, end) ? gate : null;
   }
 
   /** Rejects a write that needs `bytes` of memory, with an error that clients retry if eviction can free them (C35). */
@@ -365,7 +373,8 @@ export class PartitionPrimary {
   }
 
   /**
-   * Returns whether there is memory for a write. Locks and new TTLs may use a reserve above the limit for keys (H9).
+   * Returns whether there is memory for a write. Locks, ephemeral keys and new TTLs may use a reserve above the limit
+   * for keys (H9).
    */
   #hasRoom(row: OperationRow, attachment: number, bytes: Uint8Array, start: number, end: number): boolean {
     const { followers } = this.#host;
@@ -373,9 +382,12 @@ export class PartitionPrimary {
     if (this.#host.evictor.isOn && hasFlag(bytes, start, WriteFlag.uploaded)) return true;
     const needed = bytesAddedBy(row, bytes, start, end);
     if (row.memory === 'lock') return followers.hasRoomForLock(needed, this, attachment);
-    if (row.memory !== 'deadline') return needed === 0 || followers.hasRoom(needed, this);
-    const { memory } = this.#context;
-    return memory.chargedBytes <= memory.limits.deadlines || !addsDeadline(this.state.keys, bytes, start);
+    const { memory, shares } = this.#context;
+    if (row.memory === 'deadline')
+      return memory.chargedBytes <= memory.limits.deadlines || !addsDeadline(this.state.keys, bytes, start);
+    if (needed === 0 || followers.hasRoom(needed, this)) return true;
+    const user = this.state.attachments.user(attachment);
+    return addsOnlyEphemeralKey(row, bytes, start, end) && shares.admitEphemeralBytes(user, needed);
   }
 
   /** Returns whether there is enough memory to record the outcome of write `sequence` for a session's retries (R22). */
@@ -477,7 +489,8 @@ export class PartitionPrimary {
       if (status === ApplyStatus.granted) this.locks.grants.grantedAt(position, to, messageId);
       else replyOutcome(kind, status, to, messageId, epoch, operation, payloadHigh, payloadLow);
       const request = requestStart(log, position);
-      this.#gateFor(kind, log.data, request)?.holdWrite(to, at, kind, log.data, request, state.entry.end);
+      const { end } = state.entry;
+      this.#gateFor(kind, log.data, request, end)?.holdWrite(to, at, kind, log.data, request, end);
     }
     this.locks.onApplied(kind);
   }

@@ -5,6 +5,7 @@
  */
 
 import { readU16 } from '../../base/bytes.ts';
+import type { KeyRange } from '../../keyspace/key-range.ts';
 import { operationsIn } from '../../protocol/atomic-codec.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import { GETK, MGET, RNGE } from '../../protocol/opcode.ts';
@@ -15,8 +16,8 @@ import { multiGetOperationsAt, replyMultiGet } from './multi-get.ts';
 import type { PartitionReplica } from './partition-replica.ts';
 import type { PartitionState } from './partition-state.ts';
 import { type PrimaryHost, Until } from './primary-host.ts';
-import { writeRangePage } from './range-page.ts';
-import { writeScanPage } from './scan-page.ts';
+import { requestedRange, writeRangePage } from './range-page.ts';
+import { scannedRange, writeScanPage } from './scan-page.ts';
 import { replyValue } from './value-reply.ts';
 
 export const NOT_NOW = -2;
@@ -146,12 +147,12 @@ export class PartitionReads {
   }
 
   /**
-   * Returns whether the partition's keys may be added to a reply to `to` in this event-loop turn, which is the case if
-   * `scan` would neither defer nor hold back a request with these flags.
+   * Returns whether the partition's keys in `range` may be added to a reply to `to` in this event-loop turn, which is the
+   * case if `scan` would neither defer nor hold back a request with these flags.
    */
-  canListNow(to: ReplyTarget, flags: number): boolean {
+  canListNow(to: ReplyTarget, flags: number, range: KeyRange): boolean {
     const { serving, state, kept } = this.#partition;
-    if (!serving || this.isStrict(flags) || kept.gate?.isUnsettled) return false;
+    if (!serving || this.isStrict(flags) || kept.gate?.isRangeUnsettled(range)) return false;
     return this.#host.leasedAnswers.may(this.#lease, to) && state.keys.dueSlot(this.#partition.logTimeMs()) < 0;
   }
 
@@ -203,13 +204,14 @@ export class PartitionReads {
     confirmed: boolean = false,
   ): void {
     if (!this.#mayServe(to, messageId, bytes, bodyStart, bodyEnd, opcode, confirmed)) return;
-    const { id, state, epoch, commitOperation: operation } = this.#partition;
+    const { id, state, kept, epoch, commitOperation: operation } = this.#partition;
     const nowMs = this.#partition.logTimeMs();
     const arrivedAtMs = this.#arrivedAtMs.get(bytes) ?? nowMs;
     const due = state.keys.dueSlot(arrivedAtMs);
     if (due >= 0)
       return this.#awaitExpiry(due, to, messageId, opcode, this.#copyArrivedAt(bytes, bodyStart, bodyEnd, arrivedAtMs));
-    const gate = this.#partition.kept.gate?.isUnsettled ? this.#partition.kept.gate : null;
+    const rangeOf = opcode === RNGE ? requestedRange : scannedRange;
+    const gate = kept.gate?.isRangeUnsettled(rangeOf(bytes, bodyStart)) ? kept.gate : null;
     if (gate?.rejectIfStalled(to, messageId)) return;
     const at = to.frames.length;
     if (opcode === RNGE) writeRangePage(to, messageId, this.#context.primaries, bytes, bodyStart, bodyEnd);

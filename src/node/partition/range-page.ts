@@ -14,12 +14,20 @@ import { writeEntry } from './scan-page.ts';
 
 interface RangePartition {
   readonly state: { readonly keys: KeyTable };
-  readonly reads: { canListNow(to: ReplyTarget, flags: number): boolean };
+  readonly reads: { canListNow(to: ReplyTarget, flags: number, range: KeyRange): boolean };
   logTimeMs(): number;
 }
 
 const range = new KeyRange();
 const merge = new RangeMerge();
+
+/** Returns the range of the valid RNGE request at `body[start]`. It is valid until the next call. */
+export function requestedRange(body: Uint8Array, start: number): KeyRange {
+  range.setPrefix(body, start + codec.RANGE_PREFIX, codec.rangeFromAt(body, start));
+  range.limitFrom(body, codec.rangeFromAt(body, start), codec.rangeToAt(body, start));
+  range.limitTo(body, codec.rangeToAt(body, start), codec.rangePartitionsAt(body, start));
+  return range;
+}
 
 /**
  * Writes the reply to the valid RNGE request in `body[start, end)`. The caller must have checked that the request's
@@ -37,10 +45,7 @@ export function writeRangePage(
   const { frames } = to;
   const flags = body[start + codec.RANGE_FLAGS] as number;
   const partitionsAt = codec.rangePartitionsAt(body, start);
-  range.setPrefix(body, start + codec.RANGE_PREFIX, codec.rangeFromAt(body, start));
-  range.limitFrom(body, codec.rangeFromAt(body, start), codec.rangeToAt(body, start));
-  range.limitTo(body, codec.rangeToAt(body, start), partitionsAt);
-  merge.begin(range, (flags & codec.RangeFlag.reverse) !== 0);
+  merge.begin(requestedRange(body, start), (flags & codec.RangeFlag.reverse) !== 0);
 
   frames.begin(RNGD, messageId);
   const headAt = frames.length;
@@ -50,7 +55,7 @@ export function writeRangePage(
   for (let at = partitionsAt; at < end; at += 2) {
     const id = readU16(body, at);
     const primary = primaries[id] ?? null;
-    if (primary !== null && (at === partitionsAt || primary.reads.canListNow(to, flags))) {
+    if (primary !== null && (at === partitionsAt || primary.reads.canListNow(to, flags, range))) {
       merge.add(primary.state.keys, id);
     } else {
       frames.u16(id);

@@ -31,6 +31,12 @@ export function checkScan(body: Uint8Array, start: number, end: number, partitio
   return prefixEnd === end && partition < partitions ? partition : -1;
 }
 
+/** Returns the range of the valid SCAN request at `body[start]`. It is valid until the next call. */
+export function scannedRange(body: Uint8Array, start: number): KeyRange {
+  const prefixStart = start + codec.SCAN_PREFIX;
+  return range.setPrefix(body, prefixStart, prefixStart + readU16(body, start + codec.SCAN_PREFIX_LENGTH));
+}
+
 /**
  * Writes the reply to a SCAN request. Keys never change slots, so a key that exists throughout the scan is returned
  * exactly once. A key that is added or removed during the scan may or may not be returned.
@@ -70,14 +76,7 @@ export function writeScanPage(
   frames.u32(0);
   frames.u32(0);
   if (cursor === 0 && prefixEnd > prefixStart) {
-    const count = writeAllInRange(
-      to,
-      keys,
-      range.setPrefix(body, prefixStart, prefixEnd),
-      entriesMax,
-      nowMs,
-      withValues,
-    );
+    const count = writeAllInRange(to, keys, scannedRange(body, start), entriesMax, nowMs, withValues);
     if (count >= 0) {
       writeU32(frames.buffer, cursorAt + 4, count);
       return frames.end();

@@ -5,8 +5,9 @@
 import { ByteReader } from '../../base/byte-reader.ts';
 import { ByteWriter } from '../../base/byte-writer.ts';
 import type { ChangeSummary } from '../../keyspace/change-tracker.ts';
+import { ChangedPrefixes, PREFIX_BYTES_MAX } from '../../keyspace/changed-prefixes.ts';
 import { beginPart } from './control-parts.ts';
-import { CHANGED_KEY_BYTES, CHANGED_KEYS_PART_MAX, Part, UNSETTLED_BYTES } from './layout.ts';
+import { CHANGED_KEY_BYTES, CHANGED_KEYS_PART_MAX, CHANGED_NAME_BYTES, Part, UNSETTLED_BYTES } from './layout.ts';
 import { expect } from './malformed.ts';
 
 export interface UnsettledChanges extends ChangeSummary {
@@ -23,6 +24,7 @@ export function changeParts({
   lastChange,
   hashes,
   positions,
+  prefixes,
 }: UnsettledChanges): Uint8Array {
   const writer = new ByteWriter();
   beginPart(writer, Part.unsettled, UNSETTLED_BYTES);
@@ -34,6 +36,16 @@ export function changeParts({
       writer.u32((hashes[index] as number) >>> 0);
       writer.u48(positions[index] as number);
     }
+  }
+  const names = prefixes.listAfter(knownSince);
+  if (names.length === 0) return writer.finish();
+  const namesBytes = names.reduce((sum, { bytes }) => sum + CHANGED_NAME_BYTES + bytes.length, 0);
+  beginPart(writer, Part.changedNames, 1 + namesBytes);
+  writer.u8(prefixes.length);
+  for (const { bytes, position } of names) {
+    writer.u48(position);
+    writer.u8(bytes.length);
+    writer.bytes(bytes);
   }
   return writer.finish();
 }
@@ -48,7 +60,7 @@ export function readUnsettled(bytes: Uint8Array, start: number, end: number, pos
   expect(reader.isComplete, 'the part for unsettled changes has the wrong length');
   const isInOrder = fields.knownSince <= fields.lastChange && Math.max(fields.lastChange, fields.settled) <= position;
   expect(isInOrder, 'the log positions of the unsettled changes are out of order');
-  return { ...fields, hashes: [], positions: [] };
+  return { ...fields, hashes: [], positions: [], prefixes: new ChangedPrefixes() };
 }
 
 /**
@@ -67,4 +79,32 @@ export function readChangedKeys(changes: UnsettledChanges | null, bytes: Uint8Ar
     );
     changes.positions.push(position);
   }
+}
+
+/**
+ * Adds the names of a `changedNames` part to `changes`, the result of `readUnsettled`.
+ * @throws KeyvalError KV_BAD_FRAME if the part is invalid.
+ */
+export function readChangedNames(
+  changes: UnsettledChanges | null,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): void {
+  expect(changes !== null, 'changed names precede the part for unsettled changes');
+  const reader = new ByteReader(bytes, start, end);
+  const names = new ChangedPrefixes();
+  names.length = reader.u8();
+  expect(names.length <= PREFIX_BYTES_MAX, 'the prefixes of changed names are too long');
+  while (reader.remaining > 0) {
+    const position = reader.u48();
+    const name = reader.bytes(reader.u8());
+    expect(
+      position > changes.knownSince && position <= changes.lastChange,
+      'a changed name has an invalid log position',
+    );
+    names.add(name, 0, name.length, position);
+  }
+  expect(reader.isComplete, 'the part for changed names has the wrong length');
+  changes.prefixes.addAll(names, changes.knownSince);
 }

@@ -43,6 +43,9 @@
  *                      age of the oldest later change in ms u48 | position after which all changed keys are listed u48 |
  *                      position of the last change u48
  *     21 changedKeys   Follows part 20 in `through` mode. For each key: `hashBytes` u32 | position of its change u48
+ *     22 changedNames  Follows if a key has changed, and covers the names of those keys: prefix length u8 |
+ *                      for each name: position of its change u48 | length u8 | name. A name of the prefix length
+ *                      stands for all keys that start with it.
  *      9 entry         key length u16 | value length u32 | epoch u32 | operation u32 | deadlineMs u64 | key | value
  *                      The deadline of an ephemeral key is 2^53 − 1.
  *     10 more          Further bytes of the preceding entry's value, if it did not fit into one slice.
@@ -80,6 +83,7 @@ export const Part = {
   permits: 19,
   unsettled: 20,
   changedKeys: 21,
+  changedNames: 22,
 } as const;
 
 export const RequestState = { granted: 0, waiting: 1, abandoned: 2 } as const;
@@ -96,6 +100,7 @@ export const CONVERSION_BYTES = 24;
 export const FEED_PART_BYTES = 9;
 export const UNSETTLED_BYTES = 24;
 export const CHANGED_KEY_BYTES = 10;
+export const CHANGED_NAME_BYTES = 7;
 export const ENTRY_BYTES = 22;
 export const END_BYTES = 16;
 

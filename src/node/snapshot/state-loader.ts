@@ -11,7 +11,7 @@ import { ByteReader } from '../../base/byte-reader.ts';
 import { readU32 } from '../../base/bytes.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
 import { type BaseCopy, BasePatch } from './base-copy.ts';
-import { readChangedKeys, readUnsettled, type UnsettledChanges } from './change-parts.ts';
+import { readChangedKeys, readChangedNames, readUnsettled, type UnsettledChanges } from './change-parts.ts';
 import { ControlLoader } from './control-loader.ts';
 import { restoreFeed } from './feed-parts.ts';
 import { KeyLoader } from './key-loader.ts';
@@ -37,8 +37,9 @@ const Section = {
   feeds: 11,
   unsettled: 12,
   changedKeys: 13,
-  keys: 14,
-  end: 15,
+  changedNames: 14,
+  keys: 15,
+  end: 16,
 };
 
 const sectionOf: Readonly<Record<number, number>> = {
@@ -61,6 +62,7 @@ const sectionOf: Readonly<Record<number, number>> = {
   [Part.feed]: Section.feeds,
   [Part.unsettled]: Section.unsettled,
   [Part.changedKeys]: Section.changedKeys,
+  [Part.changedNames]: Section.changedNames,
   [Part.entry]: Section.keys,
   [Part.more]: Section.keys,
   [Part.end]: Section.end,
@@ -207,6 +209,8 @@ export class StateLoader {
         return;
       case Part.changedKeys:
         return readChangedKeys(this.unsettled, bytes, start, end);
+      case Part.changedNames:
+        return readChangedNames(this.unsettled, bytes, start, end);
       case Part.entry:
         return this.#keys.entry(bytes, start, end);
       case Part.more:

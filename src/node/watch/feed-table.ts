@@ -47,6 +47,8 @@ export class FeedTable {
   readonly #keyRanges: RangeCounts = new RangeCounts();
   readonly #channelRanges: RangeCounts = new RangeCounts();
   #feeds: RangeMap<Feed> | null = null;
+  /** The log position that must be settled before the current event may be delivered (S11). */
+  #position = 0;
 
   constructor(arena: Arena, budget: FeedBudget, state: FeedState) {
     this.#arena = arena;
@@ -147,11 +149,19 @@ export class FeedTable {
 
   #record(change: number, key: Uint8Array, start: number, end: number): void {
     if (change === KeyChange.ttl) return;
+    const { notes } = this.#state.keys;
+    // An entry that is no change for the store has only written or removed ephemeral keys (C21).
+    if (notes === null) this.#position = 0;
+    else this.#position = notes.lastChange === notes.position ? notes.position : notes.lastRemovalOf(key, start, end);
     this.#appendToAll(RangeKind.key, change, key, start, end, end);
   }
 
-  /** Adds the message `bytes[end, messageEnd)` to every feed whose range contains the channel `bytes[start, end)`. */
-  publish(bytes: Uint8Array, start: number, end: number, messageEnd: number): void {
+  /**
+   * Adds the message `bytes[end, messageEnd)` to every feed whose range contains the channel `bytes[start, end)`. In
+   * `through` mode, it is delivered once the log position `position` is settled.
+   */
+  publish(bytes: Uint8Array, start: number, end: number, messageEnd: number, position: number): void {
+    this.#position = position;
     this.#appendToAll(RangeKind.channel, KeyChange.written, bytes, start, end, messageEnd);
   }
 
@@ -184,7 +194,7 @@ export class FeedTable {
     const valueBytes = codec.includedBytes(valueLength);
     const eventBytes = codec.EVENT_KEY + end - start + valueBytes;
     const { bytes: previousBytes } = feed;
-    const chunk = feed.append(entry.epoch, entry.operation, keys.notes?.lastChange ?? 0, eventBytes);
+    const chunk = feed.append(entry.epoch, entry.operation, this.#position, eventBytes);
     if (chunk !== null) {
       const at = chunk.length - eventBytes;
       chunk.writtenAt = this.#budget.ticks;

@@ -56,7 +56,7 @@ export class Feed {
   /**
    * Adds `eventBytes` to the batch of a revision, and returns the chunk at whose end the caller must write the event.
    * Returns null if the batch has been evicted. `position` is the log position that the store must reach before the
-   * batch may be delivered in `through` mode.
+   * event may be delivered in `through` mode.
    */
   append(epoch: number, operation: number, position: number, eventBytes: number): Chunk | null {
     if (epoch === this.floorEpoch && operation === this.floorOperation) return null;
@@ -72,6 +72,8 @@ export class Feed {
     }
     if (chunk === null || chunk.length + needed > chunk.bytes.length) chunk = this.#addChunk(openBytes, needed);
     if (!isOpen) startBatch(chunk, epoch, operation, position);
+    else if (position > readU48(chunk.bytes, chunk.lastAt + POSITION))
+      writeU48(chunk.bytes, chunk.lastAt + POSITION, position);
     chunk.length += eventBytes;
     writeU32(chunk.bytes, chunk.lastAt + BATCH + BATCH_LENGTH, chunk.length - chunk.lastAt - HEAD_BYTES);
     return chunk;

@@ -50,9 +50,9 @@ export interface ReplyHost {
   readonly strictReads: Pick<StrictReads, 'confirmedSince'>;
 }
 
-/** Returns whether the primary can serve polls: it holds its lease, and its store is not stalled (C13). */
+/** Returns whether the primary can serve polls, which requires its lease (C13). */
 export function isReadable(primary: PartitionPrimary, nowMs: number): boolean {
-  return primary.serving && primary.lease.untilAsOf(nowMs) > nowMs && (primary.kept.gate?.stall ?? null) === null;
+  return primary.serving && primary.lease.untilAsOf(nowMs) > nowMs;
 }
 
 export class PollReplies {
@@ -156,8 +156,9 @@ export class PollReplies {
     if (feed === null || isLater(feed.floorEpoch, feed.floorOperation, epoch, operation)) return PollStatus.lagged;
     if (!isLater(feed.headEpoch, feed.headOperation, epoch, operation)) return State.idle;
     const settled = settledOf(primary);
-    if (settled === Number.POSITIVE_INFINITY) return PollStatus.ok;
-    return this.#reader.seek(feed, epoch, operation).position > settled ? State.unsettled : PollStatus.ok;
+    if (settled === Number.POSITIVE_INFINITY || this.#reader.seek(feed, epoch, operation).position <= settled)
+      return PollStatus.ok;
+    return primary.kept.gate?.stall ? State.waiting : State.unsettled;
   }
 
   #write(poll: Poll, count: number): void {

@@ -304,7 +304,7 @@ scenario('windows, periods and latches with a TTL start again', { partitions: 4 
   t.is(await partitionsOf('{rate}'), 1);
 });
 
-scenario('a full node rejects new state before any body runs', { memoryBytesMax: 2 ** 22 }, async (t, c) => {
+scenario('a full node rejects new persistent state before any body runs', { memoryBytesMax: 2 ** 22 }, async (t, c) => {
   const { client } = c;
   const filled: string[] = [];
   for (const size of [60_000, 2000, 50, 0]) {
@@ -316,7 +316,7 @@ scenario('a full node rejects new state before any body runs', { memoryBytesMax:
     while ((await put(`fill/${filled.length}`)) > 0);
   }
   const calls = callsOf(client, 'full', () => t.fail());
-  for (const name of ['lead', 'barrier', 'countDown', 'consume', 'oncePer'])
+  for (const name of ['countDown', 'consume', 'oncePer'])
     await t.throwsAsync(calls[name] as () => Promise<unknown>, { code: 'KV_OUT_OF_MEMORY' }, name);
   await client.deleteMany(filled);
   await c.sleep(5000);

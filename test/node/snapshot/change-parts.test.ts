@@ -1,10 +1,17 @@
 /** S37: a snapshot carries the sender's unsettled changes, and the loader rejects inconsistent ones. */
 import test from 'ava';
 import { Arena } from '../../../src/base/arena.ts';
+import { ChangedPrefixes } from '../../../src/keyspace/changed-prefixes.ts';
 import type { UnsettledChanges } from '../../../src/node/snapshot/change-parts.ts';
 import { StateLoader } from '../../../src/node/snapshot/state-loader.ts';
 import { StateSnapshot } from '../../../src/node/snapshot/state-snapshot.ts';
 import { emptyState, History } from './support/history.ts';
+
+const prefixes = new ChangedPrefixes();
+for (let index = 0; index < 2500; index += 1) {
+  const key = Buffer.from(`key/${index}`);
+  prefixes.add(key, 0, key.length, 11 + (index % 80));
+}
 
 const CHANGES: UnsettledChanges = {
   settled: 10,
@@ -13,6 +20,7 @@ const CHANGES: UnsettledChanges = {
   lastChange: 90,
   hashes: Array.from({ length: 2500 }, (_, index) => Math.imul(index, 0x9e37_79b1)),
   positions: Array.from({ length: 2500 }, (_, index) => 11 + (index % 80)),
+  prefixes,
 };
 
 /** Sends `changes` in a snapshot at log position 100, and returns what the receiver has decoded. */
@@ -25,7 +33,9 @@ function transfer(changes: UnsettledChanges | null): UnsettledChanges | null {
 }
 
 test('the loader restores unsettled changes that span several slices', (t) => {
-  t.deepEqual(transfer(CHANGES), CHANGES);
+  const received = transfer(CHANGES);
+  t.deepEqual(received, CHANGES);
+  t.deepEqual(received?.prefixes.listAfter(0), prefixes.listAfter(0));
 });
 
 test('the loader accepts a snapshot that does not describe unsettled changes', (t) => {

@@ -7,7 +7,7 @@ import type { ResetReason, WatchEvent, WatchUpdate } from '../../../src/client/w
 import { INLINE_VALUE_BYTES_MAX } from '../../../src/protocol/limits.ts';
 import type { Workload } from '../scenario/workload.ts';
 import type { FeedObserver } from './feed-observer.ts';
-import { ALL_KEYS } from './keys.ts';
+import { ALL_KEYS, EPHEMERAL_KEYS } from './keys.ts';
 import { formatRevision, formatValue, type Ledger, type PartitionLedger, type Value, type Version } from './ledger.ts';
 
 export type Event = WatchEvent<string>;
@@ -169,8 +169,12 @@ export class WatchModel {
     }
   }
 
-  /** In `through` mode, the store must have the event's revision (C13), unless the partition has restarted since. */
+  /**
+   * In `through` mode, the store must have the revision of a persistent key's event (C13), unless the partition has
+   * restarted since.
+   */
   #checkSettled({ key, revision }: Event): void {
+    if (EPHEMERAL_KEYS.includes(key)) return;
     const partition = this.#ledger.of(key);
     if (partition.find(partition.indexAt(revision) + 1, ({ isRestart }) => isRestart) < 0)
       this.#load.recorder.onRevision?.(key, revision);

@@ -1,0 +1,136 @@
+/** Elections, registrations, watches and subscriptions while a write-through store is unavailable (S11, C21). */
+import type { Client } from '../../../src/client/client.ts';
+import { handOver, linesUntilSynced, rebuild, slotOf, synced } from '../support/coordination.ts';
+import { LOCAL_THROUGH, SHARED_THROUGH, type StoredCluster, scenario, THROUGH } from '../support/stored-cluster.ts';
+
+const STALLED = { code: 'KV_NO_QUORUM' };
+const BRIEF = { timeoutMs: 1000 };
+
+/** Stops the store, applies `change` in memory only, and waits until the primary rejects further writes. */
+async function stall(c: StoredCluster, change: (client: Client) => Promise<unknown>): Promise<() => void> {
+  const mend = c.suffer('down');
+  await change(c.sim.addClient().client).catch(() => undefined);
+  await c.until(() => c.primary.node?.context.replicas[0]?.gate?.stall != null);
+  return mend;
+}
+
+scenario('a candidate takes over from a leader during a store outage', { stores: THROUGH }, async (t, c) => {
+  const resign = Promise.withResolvers<void>();
+  const first = c.client.lead('indexer', { value: 'first' }, () => resign.promise);
+  await c.sleep(500);
+  const watch = await synced(c, { key: 'indexer' });
+  const second = c.sim.addClient().client.lead('indexer', { value: 'second' }, (term) => term.update('ready'));
+  await stall(c, (client) => client.put('data', 'x'));
+  resign.resolve();
+  await Promise.all([first, second]);
+  await c.sleep(500);
+  t.deepEqual(watch.take(), ['release indexer', 'write indexer=second', 'write indexer=ready', 'release indexer']);
+});
+
+scenario(
+  'service discovery and messages work beside changes that are not stored',
+  { stores: THROUGH },
+  async (t, c) => {
+    const { client } = c;
+    await client.put('svc/config', 'stored');
+    await client.put('data/removed', 'x');
+    await stall(c, (writer) => Promise.all([writer.put('data/written', 'x'), writer.delete('data/removed')]));
+    const registration = await client.register('svc/a', 'up');
+    await using mirror = await client.mirror('svc/');
+    t.deepEqual(Object.fromEntries(mirror.entries()), { 'svc/a': 'up', 'svc/config': 'stored' });
+    await registration.update('busy');
+    t.is(await client.get('svc/a'), 'busy');
+    await registration.close();
+    await client.withLock('svc/b', async (lock) => {
+      await lock.put('up', { ephemeral: true });
+      t.true(await client.delete('svc/b', { fence: lock }));
+    });
+    await mirror.sync();
+    t.deepEqual([[...mirror.keys()], mirror.stale], [['svc/config'], false]);
+
+    await using subscription = await client.subscribe({ channel: 'news' });
+    await client.publish('news', 'hello');
+    t.like((await subscription[Symbol.asyncIterator]().next()).value, { value: 'hello' });
+    for (const prefix of ['data/w', 'data/r', ''])
+      await t.throwsAsync(Array.fromAsync(client.range({ prefix, ...BRIEF })), STALLED, prefix);
+  },
+);
+
+scenario('an ephemeral key does not reveal a delete that is not stored', { stores: THROUGH }, async (t, c) => {
+  const { client } = c;
+  await client.put('svc/a', 'persistent');
+  const watch = await synced(c, { prefix: 'svc/' });
+  const mend = c.suffer('stalled');
+  const deleting = client.delete('svc/a', { timeoutMs: 100_000 });
+  await c.until(() => slotOf(c.primary, 'svc/a') < 0);
+  const registering = client.register('svc/a', 'ephemeral', { timeoutMs: 100_000 });
+  await c.until(() => slotOf(c.primary, 'svc/a') >= 0);
+  const late = [registering, client.get('svc/a'), Array.fromAsync(client.range({ prefix: 'svc/' }))];
+  for (const request of late) t.true(await c.waits(request));
+  t.deepEqual(watch.take(), []);
+  mend();
+  await Promise.all([deleting, ...late]);
+  t.deepEqual(await watch.through('write svc/a=ephemeral'), ['delete svc/a', 'write svc/a=ephemeral']);
+  t.deepEqual(c.storedKeys(), []);
+});
+
+for (const [what, other] of [
+  ['writes', { put: '{t}/data', value: 'new' }],
+  ['checks', { check: '{t}/data', value: 'changed' }],
+] as const) {
+  const title = `the ephemeral key and the message of a transaction that ${what} a persistent key wait for the store`;
+  scenario(title, { store: LOCAL_THROUGH }, async (t, c) => {
+    const { client } = c;
+    const lock = await client.lock('{t}/owner');
+    const watch = await synced(c, { key: '{t}/owner' });
+    const messages = (await client.subscribe({ channel: '{t}/news' }))[Symbol.asyncIterator]();
+    const mend = c.suffer('stalled');
+    const writing = client.put('{t}/data', 'changed');
+    await c.until(() => slotOf(c.primary, '{t}/data') >= 0);
+    const committing = client.atomic(
+      [{ put: '{t}/owner', value: 'me', ephemeral: true }, other, { publish: '{t}/news', value: 'done' }],
+      { fence: lock },
+    );
+    await c.until(() => slotOf(c.primary, '{t}/owner') >= 0);
+    const late = [committing, client.get('{t}/owner'), messages.next()];
+    for (const request of late) t.true(await c.waits(request));
+    t.deepEqual(watch.take(), []);
+    mend();
+    await Promise.all([writing, ...late]);
+    t.deepEqual(await watch.through('write {t}/owner=me'), ['write {t}/owner=me']);
+  });
+}
+
+scenario(
+  'S37: a node that restarts during the outage knows which ranges have changed',
+  { stores: THROUGH },
+  async (t, c) => {
+    await c.client.put('data/removed', 'x');
+    await stall(c, (writer) => Promise.all([writer.put('data/written', 'x'), writer.delete('data/removed')]));
+    const [backup] = c.backups;
+    await rebuild(c, backup);
+    await handOver(c, backup);
+    await c.client.register('svc/a', 'up');
+    t.deepEqual(await linesUntilSynced(c, { prefix: 'svc/' }), ['reset start', 'list svc/a=up', 'synced']);
+    for (const prefix of ['data/w', 'data/r'])
+      await t.throwsAsync(Array.fromAsync(c.client.range({ prefix, ...BRIEF })), STALLED, prefix);
+  },
+);
+
+scenario(
+  'a mirror opens after the keys of another prefix have expired in an outage',
+  { store: SHARED_THROUGH, memoryBytesMax: 2 ** 22 },
+  async (t, c) => {
+    const { client } = c;
+    for (let first = 0; first < 1500; first += 100) {
+      const keys = Array.from({ length: 100 }, (_, index) => `cache/${first + index}/`.padEnd(200, '.'));
+      await Promise.all(keys.map((key) => client.put(key, '', { ttlMs: 5000 })));
+    }
+    await stall(c, () => c.sleep(10_000));
+    const { notes, settled } = c.primary.node?.context.replicas[0]?.gate ?? t.fail();
+    t.true(notes.since > settled, 'the names of the expired keys exceed the budget');
+    await client.register('svc/a', 'up');
+    t.deepEqual([...(await client.mirror('svc/')).keys()], ['svc/a']);
+    await t.throwsAsync(Array.fromAsync(client.range({ prefix: 'cache/77/', ...BRIEF })), STALLED);
+  },
+);
