@@ -117,7 +117,8 @@ export abstract class RecipeRequests<V> extends ListingRequests<V> {
    * aborts the body's signal, waits for the body, discards its outcome and campaigns again. It also campaigns again if
    * `body` fails because the cluster is unavailable.
    * @throws KeyvalError KV_ABORTED if the signal aborts; KV_LOCK_BUSY if `waitMs` elapses; KV_CONFLICT if `name` is a
-   *   persistent key; KV_FORBIDDEN, KV_OUT_OF_MEMORY or KV_CLOSED; KV_VERSION if the cluster has an old member. Any
+   *   persistent key; KV_OUT_OF_MEMORY if `waitMs` elapses while the memory reserves are exhausted; KV_FORBIDDEN or
+   *   KV_CLOSED; KV_VERSION if the cluster has an old member. Any
    *   other error that `body` throws while it is leading is rethrown.
    * @example
    * ```ts
