@@ -15,7 +15,8 @@ const HOST = '127.0.0.1';
 /** What is used here of a client of the package ioredis. */
 export interface Redis {
   get(key: string): Promise<string | null>;
-  set(key: string, value: string): Promise<string>;
+  set(key: string, value: string, ...ttl: [] | ['PX', number]): Promise<string>;
+  config(action: 'SET', name: string, value: string): Promise<string>;
   /** How many replicas hold all that this client has written. */
   wait(replicas: number, timeoutMs: number): Promise<number>;
   info(section: string): Promise<string>;

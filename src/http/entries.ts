@@ -56,22 +56,29 @@ function revisionOf(epoch: number, operation: number): bigint {
 }
 
 /**
- * Reads a key's size, revision and TTL. `omit` is an `OmitFlag` that selects which values are left out of the reply.
+ * Reads a key's size, revision and TTL. `flags` has an `OmitFlag` that selects which values are left out of the reply,
+ * and optionally `LISTING_FLAG`.
  */
-export function readOutline(call: Call, key: Uint8Array, omit: number): Promise<Found> {
+export function readOutline(call: Call, key: Uint8Array, flags: number): Promise<Found> {
   return read(call, key, (operation) => {
     operation.shape = Shape.outline;
-    operation.flags |= omit;
+    operation.flags |= flags;
   });
 }
 
 /**
  * Reads a key with its complete value. `reserve` is called with the size of a large value before memory is allocated,
- * and may throw to reject the read.
+ * and may throw to reject the read. `flags` is 0 or `LISTING_FLAG`.
  */
-export async function readWithValue(call: Call, key: Uint8Array, reserve: (bytes: number) => void): Promise<Found> {
+export async function readWithValue(
+  call: Call,
+  key: Uint8Array,
+  reserve: (bytes: number) => void,
+  flags = 0,
+): Promise<Found> {
   const entry = await read<Entry<Buffer> | null>(call, key, (operation) => {
     operation.shape = Shape.entry;
+    operation.flags |= flags;
     operation.reserve = reserve;
   });
   return entry && { ...entry, size: entry.value.length };

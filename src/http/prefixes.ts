@@ -3,7 +3,7 @@ import { isUtf8 } from 'node:buffer';
 import type { KeySpan } from '../client/requests/key-span.ts';
 import { KeyvalError } from '../errors.ts';
 import { bytesField } from '../json/documents/bytes-field.ts';
-import { AGE_UNKNOWN, OmitFlag } from '../protocol/client-codec.ts';
+import { AGE_UNKNOWN, LISTING_FLAG, OmitFlag } from '../protocol/client-codec.ts';
 import { type Call, requirePermission, yieldTurn } from './call.ts';
 import { type Found, readOutline, readWithValue } from './entries.ts';
 import { Folders } from './folders.ts';
@@ -109,9 +109,9 @@ async function rowsOf(call: Call, keys: readonly Buffer[]): Promise<(object | nu
 }
 
 async function readUnlessLarge(call: Call, key: Buffer): Promise<Found> {
-  const found = await readOutline(call, key, OmitFlag.large);
+  const found = await readOutline(call, key, OmitFlag.large | LISTING_FLAG);
   if (found === null || found.value !== null || found.size > VALUES_BYTES_MAX) return found;
-  return readWithValue(call, key, (bytes) => call.exchange.reserve(CONCURRENT_READS * bytes));
+  return readWithValue(call, key, (bytes) => call.exchange.reserve(CONCURRENT_READS * bytes), LISTING_FLAG);
 }
 
 function keyToJson(key: Buffer): string | object {

@@ -25,19 +25,23 @@ const SLOTS_PER_STALE_PAIR = 16;
 export const HEAP_PAIR_BYTES_MAX = 24;
 
 /**
- * Iterates over the evictable keys, closest to expiry first. The caller must call `restore` before the table is used in
- * any other way, except for reading keys.
+ * Iterates over the evictable keys in the order of their eviction. The caller must call `restore` before the table is
+ * used in any other way, except for reading the contents of slots.
  */
 export interface Victims {
-  /** Returns the deadline of the key that `take` would return, or Infinity if there is none. */
-  nextDeadlineMs(): number;
   /** Returns the slot of the next key, or -1 if there is none. */
   take(): number;
   /** Ends the iteration. */
   restore(): void;
 }
 
-export class Expiration implements Victims {
+/** Iterates over the evictable keys, closest to expiry first. */
+export interface VictimsByDeadline extends Victims {
+  /** Returns the deadline of the key that `take` would return, or Infinity if there is none. */
+  nextDeadlineMs(): number;
+}
+
+export class Expiration implements VictimsByDeadline {
   /**
    * Each slot's deadline in milliseconds of log time, or 0 if it has none. Allocated when the first deadline is set,
    * because most tables have none.

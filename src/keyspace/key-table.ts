@@ -27,7 +27,7 @@ import {
   valueFitsBlock,
   writeEntryHeader,
 } from './entry.ts';
-import { Expiration, HEAP_PAIR_BYTES_MAX, type Victims } from './expiration.ts';
+import { Expiration, HEAP_PAIR_BYTES_MAX, type VictimsByDeadline } from './expiration.ts';
 import { type KeyCursor, KeyOrder, ORDER_BYTES_PER_KEY_MAX } from './key-order.ts';
 
 const NONE = -1;
@@ -46,6 +46,16 @@ export interface ChangeWatcher {
   cleared(): void;
 }
 
+/** An observer that the key table notifies of each use of an evictable key, for `eviction=lru` (C37). */
+export interface UseTracker {
+  /** The memory that the tracker holds, in bytes. It counts towards the table's memory usage. */
+  readonly bytes: number;
+  /** Called when the evictable key in `slot` is read or written. */
+  use(slot: number): void;
+  /** Called when the key in `slot` stops being evictable, and before it is rewritten. */
+  forget(slot: number): void;
+}
+
 /** The JavaScript engine's overhead for a large value: the ArrayBuffer, its view and the map entry. */
 const LARGE_VALUE_OVERHEAD_BYTES = 256;
 
@@ -62,10 +72,13 @@ const EPHEMERAL_SLOT_BYTES = 32;
 export class KeyTable {
   /** Records changed keys for the durable store. Null if the cluster has no durable store. */
   notes: ChangeTracker | null = null;
+  /** Records the uses of keys. Null unless the cluster has `eviction=lru`. `clear` resets it to null. */
+  uses: UseTracker | null = null;
   /** The number of ephemeral keys. */
   ephemeralCount = 0;
   /** The memory that removing all evictable keys would free, at least. */
   evictableBytes = 0;
+  evictableCount = 0;
   readonly #ephemeralSlots: Set<number> = new Set();
   readonly #index: KeyIndex;
   readonly #order: KeyOrder;
@@ -110,7 +123,8 @@ export class KeyTable {
    */
   get bytes(): number {
     const indexBytes = this.#index.bytes + this.#order.bytes + this.ephemeralCount * EPHEMERAL_SLOT_BYTES;
-    return indexBytes + this.#largeBytes + this.#expiration.bytes + this.watchedBytes + (this.notes?.bytes ?? 0);
+    const trackerBytes = (this.notes?.bytes ?? 0) + (this.uses?.bytes ?? 0);
+    return indexBytes + this.#largeBytes + this.#expiration.bytes + this.watchedBytes + trackerBytes;
   }
 
   /** The part of `bytes` that the ordered index uses. */
@@ -150,6 +164,13 @@ export class KeyTable {
   /** Returns the slot of the key `key[start, end)`, or -1 if the key does not exist. */
   find(key: Uint8Array, start: number, end: number): number {
     return this.#index.find(key, start, end);
+  }
+
+  /** Like `find`, for a client's request that names the key, which counts as a use of the key (C37). */
+  access(key: Uint8Array, start: number, end: number): number {
+    const slot = this.#index.find(key, start, end);
+    if (this.uses !== null && slot !== NONE && this.isEvictable(slot)) this.uses.use(slot);
+    return slot;
   }
 
   /**
@@ -233,6 +254,8 @@ export class KeyTable {
     this.#ephemeralSlots.clear();
     this.ephemeralCount = 0;
     this.evictableBytes = 0;
+    this.evictableCount = 0;
+    this.uses = null;
     this.#largeValues.clear();
     this.#largeBytes = 0;
   }
@@ -352,8 +375,8 @@ export class KeyTable {
     return this.#expiration.isEvictable(slot);
   }
 
-  /** The table's only iterator over its evictable keys. */
-  get victims(): Victims {
+  /** The table's only iterator over its evictable keys by deadline. */
+  get victims(): VictimsByDeadline {
     return this.#expiration;
   }
 
@@ -400,11 +423,17 @@ export class KeyTable {
   #setDeadline(slot: number, deadlineMs: number): void {
     const isProtected = deadlineMs !== 0 && this.#isProtected(slot);
     this.#expiration.set(slot, deadlineMs, this.#index.capacity, isProtected);
-    if (deadlineMs !== 0 && !isProtected) this.evictableBytes += this.bytesOf(slot);
+    if (deadlineMs === 0 || isProtected) return;
+    this.evictableBytes += this.bytesOf(slot);
+    this.evictableCount += 1;
+    this.uses?.use(slot);
   }
 
   #uncount(slot: number): void {
-    if (this.#expiration.isEvictable(slot)) this.evictableBytes -= this.bytesOf(slot);
+    if (!this.#expiration.isEvictable(slot)) return;
+    this.evictableBytes -= this.bytesOf(slot);
+    this.evictableCount -= 1;
+    this.uses?.forget(slot);
   }
 
   #isProtected(slot: number): boolean {

@@ -90,7 +90,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.followers = new Followers(context);
     this.partitions = new Partitions(context, this.replicator, this);
     this.#inSync = new InSyncKeeper(context, host.reportUnreachable);
-    this.staleReads = new StaleReads(context);
+    this.staleReads = new StaleReads(context, this.evictor.uses);
     this.durability = new Durability(context, this.partitions, this.replicator, this.staleReads, host.transfer);
     this.catchUp = new CatchUp(context, this.replicator, this.durability.baseCopies);
     this.handOvers = new HandOvers(context, this.#inSync, this.durability, this.replicator);

@@ -48,6 +48,12 @@ export function isCachedRead(flags: number): boolean {
  */
 export const OmitFlag = { mask: 0xc0, large: 0x40, any: 0x80 } as const;
 
+/**
+ * Bit 0 of the GETK flags marks a read that completes a scan or a watch, and so does not count as a use of the key
+ * (C37). Nodes older than protocol version 6 ignore it.
+ */
+export const LISTING_FLAG = 0x01;
+
 export const READ_FLAGS = 4;
 export const READ_KEY_LENGTH = 5;
 export const READ_KEY = 7;

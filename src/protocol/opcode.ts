@@ -72,8 +72,12 @@ export const SNAP = 0x534e4150;
 export const SNPD = 0x534e5044;
 export const REPT = 0x52455054;
 export const WISH = 0x57495348;
-export const EVCT = 0x45564354;
 export const LRLS = 0x4c524c53;
+
+// Eviction
+export const EVCT = 0x45564354;
+export const IDLE = 0x49444c45;
+export const USED = 0x55534544;
 
 // Request forwarding
 export const OWNR = 0x4f574e52;

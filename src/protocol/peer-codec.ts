@@ -41,8 +41,13 @@
  *          Reports the members that a primary cannot reach (R18).
  *   WISH   partition u16 | epoch u32 | slot u16
  *          The commander's request that a primary hand the partition over to that member.
- *   EVCT   partition u16 | epoch u32 | operation u32 | bytes u32
+ *   EVCT   partition u16 | epoch u32 | operation u32 | bytes u32 | idleMs u32
  *          A backup that has applied the log up to that operation requests the eviction of keys of that size (C34).
+ *          `idleMs` is present only with `eviction=lru`. It is the time for which each victim must have been idle.
+ *   IDLE   partition u16 | epoch u32 | idleMs u32
+ *          A primary reports how long its least recently used key has been idle (C38).
+ *   USED   key
+ *          A backup reports a key of which it has served a stale read (C37).
  *   SNAP   partition u16 | configuration u32 | number u32 | slice …
  *          One chunk of a snapshot, sent on the bulk link (R21). From cluster version 5 on, a frame with number 0
  *          and no slice asks for the digest of the receiver's base copy (S36).
@@ -97,7 +102,7 @@ export const BeatFlag = {
   vouches: 2,
 } as const;
 
-/** The offsets of the partition and epoch fields with which the CONF, CNFD, LRLS, REPT, WISH and EVCT frames start. */
+/** The offsets of the partition and epoch fields with which CONF, CNFD, LRLS, REPT, WISH, EVCT and IDLE start. */
 export const NAMED_PARTITION = 0;
 export const NAMED_EPOCH = 2;
 export const NAMED_REST = 6;

@@ -14,6 +14,7 @@ const SUITES: Readonly<Record<string, readonly [program: string, about: string]>
   http: ['./http.ts', "requests over HTTP, compared with Node's bare server"],
   dashboard: ['./dashboard.ts', "the dashboard's load times and its CPU cost, with many keys and locks"],
   hot: ['./hot.ts', 'reads of one hot key, with and without copies'],
+  eviction: ['./eviction.ts', 'the hit rate of a cache under each eviction policy, compared with Redis'],
   size: ['./size.ts', 'idle cost and recovery in clusters of several sizes'],
   bulk: ['./bulk-bench/bulk-bench.ts', 'small requests during an import'],
   healing: ['./healing-bench/healing-bench.ts', 're-replication when members join, leave or fail'],

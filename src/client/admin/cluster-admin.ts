@@ -1,6 +1,9 @@
 /** The cluster administration API. Any node can answer its queries from its own copy of the cluster map. */
+
 import { pushAll } from '../../base/arrays.ts';
+import { versionOfEviction } from '../../base/eviction-policy.ts';
 import { anything, flag, OptionTable, text } from '../../base/option-table.ts';
+import { VERSION_6 } from '../../base/versions.ts';
 import { KeyvalError } from '../../errors.ts';
 import type {
   ClusterRequest,
@@ -235,12 +238,23 @@ export class ClusterAdmin {
     const { ttlDowntime, eviction } = await this.#proposeAndWait(
       { command: 'settings', ...change },
       'the settings were',
-    );
+    ).catch(async (error: KeyvalError) => {
+      // A node that is too old for eviction=lru rejects the request as malformed.
+      if (error.code !== 'KV_BAD_REQUEST' || change.eviction !== 'lru') throw error;
+      const version =
+        (await this.#request<StatusAnswer>(this.#anyLink(), { command: 'status' })).cluster?.clusterVersion ?? 1;
+      if (version >= VERSION_6) throw error;
+      const text = `eviction=lru requires cluster version ${VERSION_6}, but the cluster is at version ${version}; upgrade all nodes first`;
+      throw new KeyvalError('KV_VERSION', text);
+    });
     if (ttlDowntime !== change.ttlDowntime) {
       throw new KeyvalError('KV_VERSION', 'ttl-downtime requires cluster version 5; upgrade all nodes first');
     }
     if (eviction !== change.eviction) {
-      throw new KeyvalError('KV_VERSION', 'eviction requires cluster version 5; upgrade all nodes first');
+      throw new KeyvalError(
+        'KV_VERSION',
+        `eviction=${change.eviction} requires cluster version ${versionOfEviction(change.eviction ?? 'none')}; upgrade all nodes first`,
+      );
     }
   }
 

@@ -4,7 +4,7 @@ import { EventEmitter } from 'node:events';
 import { describeValue, type OptionTable } from '../../base/option-table.ts';
 import type { Clock } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
-import { CACHED_READ, ReadsFlag } from '../../protocol/client-codec.ts';
+import { CACHED_READ, LISTING_FLAG, ReadsFlag } from '../../protocol/client-codec.ts';
 import * as op from '../../protocol/opcode.ts';
 import { TTL_UNCHANGED } from '../../protocol/write.ts';
 import { type Content, type Entry, Shape, type SwapResult } from '../connection/reply-decoders.ts';
@@ -152,6 +152,16 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
     return this.#request(op.GETK, key, null, shape, options, (operation) => {
       validateOptions(table, options);
       operation.flags = this.readFlags(options);
+    });
+  }
+
+  /**
+   * Like `getEntry`, for a value that was too large for a page of a scan. The read does not count as a use of the key.
+   * @internal
+   */
+  getListedEntry(key: Key, options: ReadOptions): Promise<Entry<V> | null> {
+    return this.#request(op.GETK, key, null, Shape.entry, options, (operation) => {
+      operation.flags = this.readFlags(options) | LISTING_FLAG;
     });
   }
 

@@ -149,7 +149,7 @@ async function fetchLarge<V>(
 ): Promise<ScannedEntry<V> | null> {
   let found: Entry<V> | null;
   try {
-    found = await client.getEntry(entry.keyBytes, options);
+    found = await client.getListedEntry(entry.keyBytes, options);
   } catch (error) {
     if ((error as KeyvalError).code !== 'KV_USAGE') throw error;
     return withoutValue(entry, error);

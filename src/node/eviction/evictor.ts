@@ -1,9 +1,9 @@
 /**
- * Keeps a node below its memory limit by evicting keys, if the cluster has the setting `eviction=ttl` (C33 to C36).
+ * Keeps a node below its memory limit by evicting keys, if the cluster's `eviction` setting allows it (C33 to C38).
  *
  * The node that is short of memory decides, whether it is a primary or a backup, because only it can compare the keys
- * of all its partitions. In each round it finds the keys that are closest to expiry, and requests that many bytes from
- * the primary of each partition. The primary appends the log entries that remove the keys.
+ * of all its partitions. In each round it determines how many bytes each partition should give up, and requests them
+ * from the partition's primary. The primary selects the keys and appends the log entries that remove them.
  */
 
 import { readU32 } from '../../base/bytes.ts';
@@ -18,6 +18,8 @@ import type { Peer } from '../peers/peer.ts';
 import { fullFollowerOf } from '../replication/followers.ts';
 import type { Replicator } from '../replication/replicator.ts';
 import { Compactor } from './compactor.ts';
+import { type LruSource, planLruEviction } from './lru-search.ts';
+import { UseTracking } from './use-tracking.ts';
 import { VictimSearch } from './victim-search.ts';
 
 /** The minimum time between two rounds, and the time that applies while less than half of the limit is used. */
@@ -31,6 +33,7 @@ const DEMAND_MS = 2000;
 export class Evictor {
   /** The number of keys that this node has evicted as a primary. */
   evictedKeys = 0;
+  readonly uses: UseTracking;
   readonly #context: NodeContext;
   readonly #replicator: Pick<Replicator, 'sendCommitPoint' | 'closeBatches'>;
   readonly #search: VictimSearch = new VictimSearch();
@@ -47,6 +50,7 @@ export class Evictor {
     this.#context = context;
     this.#replicator = replicator;
     this.#compactor = new Compactor(context);
+    this.uses = new UseTracking(context);
   }
 
   get isOn(): boolean {
@@ -57,6 +61,7 @@ export class Evictor {
   onSettingsChanged(): void {
     const { clusterMap, memory } = this.#context;
     this.#isOn = evictsKeys(clusterMap?.settings.eviction);
+    this.uses.setOn(clusterMap?.settings.eviction === 'lru');
     memory.pinnedBytes = this.#isActive ? (memory.pinnedBytes ?? 0) : null;
   }
 
@@ -121,26 +126,35 @@ export class Evictor {
 
   // ---- rounds
 
-  /** Handles the fields `operation u32 | bytes u32` at `body[at]` of a backup's request to evict keys (EVCT). */
-  onRequest(peer: Peer, id: number, epoch: number, body: Uint8Array, at: number): void {
+  /** Handles the fields `operation u32 | bytes u32 | idleMs u32` in `body[at, end)` of a backup's request (EVCT). */
+  onRequest(peer: Peer, id: number, epoch: number, body: Uint8Array, at: number, end: number): void {
     const partition = this.#context.primaries[id] ?? null;
     if (partition?.epoch !== epoch || partition.primary.follower(peer.slot) === null) return;
-    this.#evict(partition, readU32(body, at), readU32(body, at + 4));
+    const idleMs = end - at < 12 ? 0 : readU32(body, at + 8);
+    if (this.#evict(partition, readU32(body, at), readU32(body, at + 4), idleMs)) return;
+    // The backup's estimate of the partition's idle time may be out of date (C38).
+    this.uses.reportSoon(partition);
+    this.#context.ports.turn.wake();
   }
 
   /** Called when a primary has applied an eviction entry, which has no effect if the key was changed meanwhile. */
-  onApplied(isEvicted: boolean): void {
+  onApplied(partition: PartitionPrimary, isEvicted: boolean): void {
+    this.uses.reportSoon(partition);
     if (isEvicted) this.evictedKeys += 1;
     this.#hasCommitted = true;
   }
 
   endOfTurn(): void {
     if (this.#hasCommitted) this.#sendCommitPoints();
-    if (!this.#isActive) return;
+    this.uses.sendReports();
+    if (!this.#isOn) return;
     const { memory, nowMs, stopping } = this.#context;
     const intervalMs = memory.usedBytes < memory.limits.writes / 2 ? RELAXED_ROUND_MS : ROUND_MS;
     if (stopping || nowMs - this.#roundAtMs < intervalMs) return;
     this.#roundAtMs = nowMs;
+    // A primary without a memory limit still selects the victims for its backups.
+    if (this.uses.isOn) this.uses.attachAll();
+    if (!this.#isActive) return;
     this.#measure();
     this.#compactor.check();
     const excess = this.#excessBytes();
@@ -178,15 +192,22 @@ export class Evictor {
   /** Requests the eviction of about `bytes`. Returns false if no partition has a key that can be evicted now. */
   #requestEvictions(bytes: number): boolean {
     const { replicas, primaries, nowMs } = this.#context;
-    const search = this.#search;
+    const { uses } = this;
+    const sources: LruSource[] = [];
     for (const replica of replicas) {
-      if (replica === null) continue;
-      const primary = primaries[replica.id] ?? null;
-      if (primary === null ? this.#reachablePrimaryOf(replica.id) === null : !primary.writable) continue;
-      search.add(replica.id, replica.state.keys, primary?.logTimeMs() ?? replica.replica.logTimeAt(nowMs));
+      if (replica === null || replica.state.keys.evictableCount === 0) continue;
+      const { id, state } = replica;
+      const primary = primaries[id] ?? null;
+      if (primary === null ? this.#reachablePrimaryOf(id) === null : !primary.writable) continue;
+      if (uses.isOn) {
+        const order = uses.orderOf(state.keys);
+        sources.push({ partition: id, keys: state.keys, idleMs: primary ? order.oldestIdleMs : order.reportedIdleMs });
+      } else this.#search.add(id, state.keys, primary?.logTimeMs() ?? replica.replica.logTimeAt(nowMs));
     }
-    const shares = search.run(bytes);
-    for (const [id, share] of shares) this.#request(id, share);
+    const { shares, idleMs } = uses.isOn
+      ? planLruEviction(sources, bytes)
+      : { shares: this.#search.run(bytes), idleMs: 0 };
+    for (const [id, share] of shares) this.#request(id, share, idleMs);
     return shares.size > 0;
   }
 
@@ -200,11 +221,11 @@ export class Evictor {
     return peer?.healthy && peer.control !== null && backup.kept.state.appliedEpoch === backup.epoch ? peer : null;
   }
 
-  #request(id: number, bytes: number): void {
+  #request(id: number, bytes: number, idleMs: number): void {
     const { primaries, replicas } = this.#context;
     const { appliedEpoch = 0, appliedOperation = 0 } = replicas[id]?.state ?? {};
     const primary = primaries[id] ?? null;
-    if (primary !== null) return this.#evict(primary, appliedOperation >>> 0, bytes);
+    if (primary !== null) return void this.#evict(primary, appliedOperation >>> 0, bytes, idleMs);
     const frames = this.#reachablePrimaryOf(id)?.control?.frames;
     if (frames === undefined) return;
     frames.begin(EVCT, 0);
@@ -212,13 +233,19 @@ export class Evictor {
     frames.u32(appliedEpoch);
     frames.u32(appliedOperation);
     frames.u32(Math.min(bytes, 2 ** 32 - 1));
+    if (this.uses.isOn) frames.u32(idleMs);
     frames.end();
   }
 
-  #evict(partition: PartitionPrimary, seenOperation: number, bytes: number): void {
+  /** Appends the evictions that a replica has requested, and returns whether there were any. */
+  #evict(partition: PartitionPrimary, seenOperation: number, bytes: number, idleMs: number): boolean {
     // A stopping node evicts no keys, or its final flush to the durable store might never finish (S30).
-    if (!this.#isOn || this.#context.stopping || !partition.writable) return;
-    if (partition.expiry.appendEvictions(bytes, seenOperation, partition.logTimeMs()) > 0) partition.changed();
+    if (!this.#isOn || this.#context.stopping || !partition.writable) return false;
+    const { keys } = partition.state;
+    const victims = this.uses.isOn ? this.uses.orderOf(keys).idleFor(idleMs) : keys.victims;
+    if (partition.expiry.appendEvictions(victims, bytes, seenOperation, partition.logTimeMs()) === 0) return false;
+    partition.changed();
+    return true;
   }
 
   /** Makes sure that another round follows, even if no request arrives. */

@@ -6,7 +6,7 @@ import { BinaryHeap } from '../../base/binary-heap.ts';
 import type { KeyTable } from '../../keyspace/key-table.ts';
 
 /** The maximum number of keys that one search selects, which bounds the time that it blocks the event loop. */
-const VICTIMS_MAX = 2048;
+export const VICTIMS_MAX = 2048;
 
 interface Source {
   readonly partition: number;
@@ -21,7 +21,7 @@ export class VictimSearch {
 
   /** Includes a partition in the next search. `nowMs` is the current time on its log clock. */
   add(partition: number, keys: KeyTable, nowMs: number): void {
-    if (keys.evictableBytes > 0) this.#pushHead(this.#sources.push({ partition, keys, nowMs }) - 1);
+    this.#pushHead(this.#sources.push({ partition, keys, nowMs }) - 1);
   }
 
   /** Selects keys that use about `bytes` of memory, and returns how many of those bytes are in each partition. */

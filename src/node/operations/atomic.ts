@@ -24,7 +24,7 @@ export function applyAtomic(state: PartitionState): void {
     // Only an ephemeral key can prevent a plain put or a delete.
     const isPlain = operation.kind === AtomicKind.put || operation.kind === AtomicKind.remove;
     if (isPlain && keys.ephemeralCount === 0) continue;
-    const slot = keys.find(data, operation.keyStart, operation.keyEnd);
+    const slot = keys.access(data, operation.keyStart, operation.keyEnd);
     const failure = failureOf(state, operation, slot);
     if (failure === PASSED) continue;
     state.refuse(RecordStatus.refused, slot < 0 ? 0 : keys.epoch(slot), slot < 0 ? 0 : keys.operation(slot));

@@ -15,7 +15,7 @@ const digits: Uint8Array = new Uint8Array(DECIMAL_BYTES_MAX);
 export function applyIncrement(state: PartitionState): void {
   const { entry, keys } = state;
   const { data, keyStart, keyEnd } = entry;
-  const slot = keys.find(data, keyStart, keyEnd);
+  const slot = keys.access(data, keyStart, keyEnd);
   const sum = sumOf(keys, slot, readI64(data, keyEnd));
   if (sum === null) return state.refuse(RecordStatus.notInteger, 0, 0);
   const deadline = slot < 0 ? deadlineOf(entry) : keys.deadlineMs(slot);

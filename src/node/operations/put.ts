@@ -8,7 +8,7 @@ export function applyPut(state: PartitionState): void {
   // An unconditional put skips this lookup.
   if (
     entry.hasFlag(WriteFlag.ifRevision) &&
-    rejectIfConflict(state, state.keys.find(entry.data, entry.keyStart, entry.keyEnd))
+    rejectIfConflict(state, state.keys.access(entry.data, entry.keyStart, entry.keyEnd))
   ) {
     state.takeUpload(); // A rejected write must still free its uploaded value.
     return;

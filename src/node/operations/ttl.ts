@@ -7,7 +7,7 @@ import { KeyChange } from './key-listeners.ts';
 export function applyTimeToLive(state: PartitionState): void {
   const { entry, keys } = state;
   const { data, keyStart, keyEnd } = entry;
-  const slot = keys.find(data, keyStart, keyEnd);
+  const slot = keys.access(data, keyStart, keyEnd);
   if (rejectIfConflict(state, slot)) return;
   if (slot < 0) return succeedWithoutKey(state);
   if (entry.span !== TTL_UNCHANGED) {

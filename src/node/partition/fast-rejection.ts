@@ -61,7 +61,7 @@ export function rejectWithoutEntry(
   }
   if ((flags & WriteFlag.ifRevision) === 0 || (flags & MORE_THAN_REVISION) !== 0) return false;
   const { keys } = state;
-  const slot = keys.find(bytes, keyStart, keyEnd);
+  const slot = keys.access(bytes, keyStart, keyEnd);
   const epoch = slot < 0 ? 0 : keys.epoch(slot);
   const operation = slot < 0 ? 0 : keys.operation(slot);
   const revisionMatches =

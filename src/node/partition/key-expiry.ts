@@ -3,8 +3,10 @@
  * only when that entry commits. Many expiries can be in flight at once, so their throughput does not depend on
  * replication latency. Evictions are appended and tracked in the same way (C33).
  */
+
 import { writeU16, writeU32 } from '../../base/bytes.ts';
 import { FixedQueue } from '../../base/fixed-queue.ts';
+import type { Victims } from '../../keyspace/expiration.ts';
 import type { KeyTable } from '../../keyspace/key-table.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
 import { EXPIRE_KEY, EXPIRE_KEY_LENGTH } from '../../replication/entry-layout.ts';
@@ -76,17 +78,17 @@ export class KeyExpiry {
   }
 
   /**
-   * Appends eviction entries for the keys closest to expiry that use about `bytes`, and returns their number.
+   * Appends eviction entries for the first `victims` that use about `bytes`, and returns their number.
    * `seenOperation` is the last operation that the requesting replica has applied. If it precedes an eviction, the
    * request is ignored, because that eviction may already free the memory (C34).
    */
-  appendEvictions(bytes: number, seenOperation: number, nowMs: number): number {
+  appendEvictions(victims: Victims, bytes: number, seenOperation: number, nowMs: number): number {
     if (seenOperation < this.#lastEviction) return 0;
     const keys = this.#keys;
     let appended = 0;
     let keyBytes = 0;
     for (let left = bytes; left > 0 && appended < EXPIRIES_IN_FLIGHT_MAX && keyBytes < BATCH_BYTES_MAX; ) {
-      const slot = this.#primary.exhausted ? -1 : keys.victims.take();
+      const slot = this.#primary.exhausted ? -1 : victims.take();
       if (slot < 0) break;
       left -= keys.bytesOf(slot);
       if (this.#pending.has(slot)) continue;
@@ -94,7 +96,7 @@ export class KeyExpiry {
       appended += 1;
       keyBytes += keys.keyLength(slot);
     }
-    keys.victims.restore();
+    victims.restore();
     return appended;
   }
 

@@ -35,7 +35,7 @@ export function replyMultiGet(
   const first = multiGetOperationsAt(bytes, start);
   for (const operation = cursor.reset(bytes, first, end); operation.next(); ) {
     if (operation.kind === AtomicKind.get) continue;
-    const slot = keys.find(bytes, operation.keyStart, operation.keyEnd);
+    const slot = keys.access(bytes, operation.keyStart, operation.keyEnd);
     if (!passesCheck(keys, operation, slot)) return replyFailedCheck(to, messageId, keys, slot, operation.index);
   }
   frames.begin(MGOT, messageId);
@@ -44,7 +44,7 @@ export function replyMultiGet(
   frames.u32(state.appliedOperation);
   for (const get = cursor.reset(bytes, first, end); frames.frameBytes < SCAN_PAGE_BYTES_MAX && get.next(); ) {
     if (get.kind !== AtomicKind.get) continue;
-    const slot = keys.find(bytes, get.keyStart, get.keyEnd);
+    const slot = keys.access(bytes, get.keyStart, get.keyEnd);
     const length = slot < 0 ? 0 : keys.valueLength(slot);
     if (length > ATOMIC_VALUE_BYTES_MAX) {
       frames.abandon();

@@ -446,7 +446,7 @@ export class PartitionPrimary {
       const kind = log.kind(position);
       state.apply(log, position);
       this.#reply(kind, position);
-      if (kind === EntryKind.evictKey) this.#host.evictor.onApplied(state.status === ApplyStatus.evicted);
+      if (kind === EntryKind.evictKey) this.#host.evictor.onApplied(this, state.status === ApplyStatus.evicted);
       if (kind === EntryKind.expireKey || kind === EntryKind.evictKey) this.#expiryApplied(position);
       else if (kind === WriteKind.atomic) this.#context.transactions.record(state);
     }

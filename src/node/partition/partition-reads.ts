@@ -114,14 +114,16 @@ export class PartitionReads {
     const keyEnd = keyStart + readU16(bytes, bodyStart + codec.READ_KEY_LENGTH);
     if (!this.#mayServe(to, messageId, bytes, bodyStart, keyEnd, opcode, confirmed)) return;
     const { keys } = this.#partition.state;
-    const slot = keys.find(bytes, keyStart, keyEnd);
+    const flags = bytes[bodyStart + codec.READ_FLAGS] as number;
+    const isListing = (flags & codec.LISTING_FLAG) !== 0;
+    const slot = isListing ? keys.find(bytes, keyStart, keyEnd) : keys.access(bytes, keyStart, keyEnd);
     const deadline = slot < 0 ? 0 : keys.deadlineMs(slot);
     const ttlMs = deadline === 0 ? 0 : deadline - this.#partition.logTimeMs();
     if (deadline !== 0 && ttlMs <= 0)
       return this.#awaitExpiry(slot, to, messageId, opcode, bytes.slice(bodyStart, keyEnd));
     const { gate } = this.#partition.kept;
     const holding = gate?.isKeyUnsettled(slot, bytes, keyStart, keyEnd) ? gate : null;
-    replyValue(to, messageId, bytes[bodyStart + codec.READ_FLAGS] as number, keys, slot, ttlMs, holding);
+    replyValue(to, messageId, flags, keys, slot, ttlMs, holding);
   }
 
   /**
@@ -132,7 +134,7 @@ export class PartitionReads {
     const { serving, state, kept } = this.#partition;
     if (!serving || this.#context.settings.reads === 'strict') return NOT_NOW;
     if (!this.#host.leasedAnswers.mayNow(this.#lease)) return NOT_NOW;
-    const slot = state.keys.find(key, 0, key.length);
+    const slot = state.keys.access(key, 0, key.length);
     const dueMs = slot < 0 ? 0 : state.keys.deadlineMs(slot);
     if (dueMs !== 0 && dueMs <= this.#partition.logTimeMs()) return NOT_NOW;
     return kept.gate?.isKeyUnsettled(slot, key, 0, key.length) ? NOT_NOW : slot;

@@ -10,6 +10,7 @@ import * as codec from '../../protocol/client-codec.ts';
 import { type Follower, FollowerState } from '../../replication/follower.ts';
 import type { ReplyTarget } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
+import type { UseTracking } from '../eviction/use-tracking.ts';
 import type { ClosedTimestamp } from '../peers/closed-timestamp.ts';
 import type { Peer } from '../peers/peer.ts';
 import type { PartitionPrimary } from './partition-primary.ts';
@@ -21,9 +22,11 @@ const DUE_TTL_MS = 1;
 
 export class StaleReads {
   readonly #context: NodeContext;
+  readonly #uses: Pick<UseTracking, 'onStaleRead'>;
 
-  constructor(context: NodeContext) {
+  constructor(context: NodeContext, uses: Pick<UseTracking, 'onStaleRead'>) {
     this.#context = context;
+    this.#uses = uses;
   }
 
   /**
@@ -42,6 +45,7 @@ export class StaleReads {
     const gate = kept.gate?.isKeyUnsettled(slot, bytes, keyStart, keyEnd) ? kept.gate : null;
     const flags = bytes[start + codec.READ_FLAGS] as number;
     replyValue(to, messageId, flags, keys, slot, ttlMs, gate, this.ageMs(partition));
+    if (slot >= 0 && (flags & codec.LISTING_FLAG) === 0) this.#uses.onStaleRead(partition, keys, slot);
     return true;
   }
 

@@ -5,9 +5,11 @@
  * Every message about a partition carries the sender's incarnation or arrives on a connection that is bound to it (R2).
  * Only the incarnation listed in the cluster map is accepted (R3).
  */
+
 import { hexOf, readI32, readU16, readU32, readU48 } from '../../base/bytes.ts';
 import { KeyvalError } from '../../errors.ts';
 import { OWNER_BYTES } from '../../protocol/hello-codec.ts';
+import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
 import * as op from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/peer-codec.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
@@ -104,7 +106,11 @@ export class PeerHandler implements FrameHandler {
       case op.REPT:
       case op.WISH:
       case op.EVCT:
+      case op.IDLE:
         return this.#onPartitionFrame(peer, connection);
+      case op.USED:
+        if (bodyEnd === bodyStart || bodyEnd - bodyStart > KEY_BYTES_MAX) return this.#check(false, connection);
+        return peer.isNamed ? dataPlane.evictor.uses.onUseReport(buffer, bodyStart, bodyEnd) : undefined;
       case op.RBEA:
         this.#check(this.#context.control.frame(peer.name, opcode, buffer, bodyStart, bodyEnd), connection);
         return this.#host.onLeaderHeartbeat();
@@ -141,7 +147,11 @@ export class PeerHandler implements FrameHandler {
     if (opcode === op.LRLS) return dataPlane.partitions.released(partition, epoch);
     if (opcode === op.EVCT) {
       if (bodyEnd - rest < 8) return this.#check(false, connection);
-      return dataPlane.evictor.onRequest(peer, partition, epoch, buffer, rest);
+      return dataPlane.evictor.onRequest(peer, partition, epoch, buffer, rest, bodyEnd);
+    }
+    if (opcode === op.IDLE) {
+      if (bodyEnd - rest < 4) return this.#check(false, connection);
+      return dataPlane.evictor.uses.onIdleReport(peer, partition, epoch, readU32(buffer, rest));
     }
     if (opcode === op.WISH) {
       if (bodyEnd - rest < 2) return this.#check(false, connection);

@@ -60,7 +60,7 @@ export class Loan {
   find(): number {
     const { key, primary } = this;
     const { keys } = primary.state;
-    const slot = keys.find(key, 0, key.length);
+    const slot = keys.access(key, 0, key.length);
     if (primary.kept.gate?.isKeyUnsettled(slot, key, 0, key.length)) return UNSETTLED;
     if (slot < 0) return slot;
     const isDue = keys.deadlineMs(slot) !== 0 && keys.deadlineMs(slot) <= primary.logTimeMs();

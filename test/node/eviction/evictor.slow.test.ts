@@ -73,7 +73,7 @@ scenario('a key that changes while its eviction is in flight survives', { ...CAC
     kv.expire('extended', 2 * HOUR_MS),
   ];
   await c.until(() => primary.log.next >= next + 3);
-  t.is(primary.expiry.appendEvictions(MIB, 0, primary.logTimeMs()), 4);
+  t.is(primary.expiry.appendEvictions(primary.state.keys.victims, MIB, 0, primary.logTimeMs()), 4);
   primary.changed();
   heal();
   await Promise.all(changes);

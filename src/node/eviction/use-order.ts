@@ -1,0 +1,200 @@
+/**
+ * Orders the evictable keys of one replica by their last use, for `eviction=lru` (C37). The order is local to the node:
+ * it is not in the log, in snapshots or in the store.
+ *
+ * The keys form a circular, doubly linked list in one array that is indexed by slot. Recording a use and finding the
+ * next victim therefore take constant time, however many other keys the table has.
+ */
+import { BinaryHeap } from '../../base/binary-heap.ts';
+import { HEAP_PAIR_BYTES_MAX, type Victims } from '../../keyspace/expiration.ts';
+import type { KeyTable, UseTracker } from '../../keyspace/key-table.ts';
+
+/** The largest idle time that a frame can carry. It also stands for an idle time that is not known yet. */
+export const IDLE_MS_MAX: number = 2 ** 32 - 1;
+
+/**
+ * A link is `previous | next | time of the last use`, and the link of a slot starts at `(slot + 1) * LINK`. The link at
+ * offset 0 closes the circle: its next link is the oldest key, and its previous link is the newest.
+ */
+const LINK = 3;
+const PREVIOUS = 0;
+const NEXT = 1;
+const USED_AT = 2;
+const ENDS = 0;
+const UNLINKED = -1;
+/** Times are stored in 32 bits in this unit, so an idle time is correct for 497 days. */
+const TICK_MS = 10;
+/** The maximum number of keys that one report of the primary moves. */
+const MOVES_MAX = 1024;
+const TWO_TO_32 = 0x1_0000_0000;
+
+interface Time {
+  readonly nowMs: number;
+}
+
+export class UseOrder implements UseTracker, Victims {
+  readonly #keys: KeyTable;
+  readonly #time: Time;
+  #links: Int32Array = new Int32Array(LINK);
+  /** The time that counts as the last use of the keys that the table already had. */
+  readonly #createdAt: number;
+  /** Those keys, from when `build` has found them until it links them, newest revision first. */
+  #found: BinaryHeap | null = null;
+  /** The next slot that `build` examines, or -1 if it has examined all of them. */
+  #scanSlot: number;
+  /** The epoch of the first key that `build` found. Other epochs are relative to it, so that revisions fit a number. */
+  #baseEpoch = 0;
+  /** On a backup, the last use of the oldest key on the primary, as far as the primary has reported it. */
+  #reportedUseMs: number = Number.NEGATIVE_INFINITY;
+  /** The link of the last victim of the current iteration, and the idle time below which the iteration ends. */
+  #victim: number = ENDS;
+  #victimIdleMs = 0;
+
+  /** Creates an order for `keys`. The keys that the table already has are not victims until `build` has added them. */
+  constructor(keys: KeyTable, time: Time) {
+    this.#keys = keys;
+    this.#time = time;
+    this.#createdAt = this.#now;
+    this.#scanSlot = keys.evictableCount === 0 ? -1 : 0;
+  }
+
+  get bytes(): number {
+    return this.#links.byteLength + (this.#found?.size ?? 0) * HEAP_PAIR_BYTES_MAX;
+  }
+
+  get isBuilt(): boolean {
+    return this.#scanSlot < 0 && this.#found === null;
+  }
+
+  /** For how long the least recently used key has not been used on this node. */
+  get oldestIdleMs(): number {
+    if (!this.isBuilt) return this.#msSince(this.#createdAt);
+    const oldest = this.#links[ENDS + NEXT] as number;
+    return oldest === ENDS ? 0 : this.#idleMsAt(oldest);
+  }
+
+  /** On a backup, an upper estimate of the primary's `oldestIdleMs`. */
+  get reportedIdleMs(): number {
+    return Math.min(IDLE_MS_MAX, this.#time.nowMs - this.#reportedUseMs);
+  }
+
+  /** Returns for how long the evictable key in `slot` has not been used on this node. */
+  idleMs(slot: number): number {
+    const link = linkOf(slot);
+    return this.#isLinked(link) ? this.#idleMsAt(link) : this.#msSince(this.#createdAt);
+  }
+
+  use(slot: number): void {
+    this.#moveToNewest(linkOf(slot));
+  }
+
+  forget(slot: number): void {
+    const link = linkOf(slot);
+    if (this.#isLinked(link)) this.#unlink(link);
+  }
+
+  /**
+   * Records on a backup that no key has been idle on the primary for more than `idleMs`. A key that looks older here
+   * must have been read there, so it becomes a recent key, and stays one if this replica takes over (C38).
+   */
+  onPrimaryReport(idleMs: number): void {
+    this.#reportedUseMs = this.#time.nowMs - idleMs;
+    for (let moves = 0; moves < MOVES_MAX && this.isBuilt && this.oldestIdleMs > idleMs + TICK_MS; moves += 1)
+      this.#moveToNewest(this.#links[ENDS + NEXT] as number);
+  }
+
+  /**
+   * Continues to add the keys that the table had before this order existed, and returns how many of the `steps` it
+   * used. Their reads are unknown, so they are ordered by their last write, before all keys that were used since.
+   */
+  build(steps: number): number {
+    let left = steps;
+    for (; left > 0 && this.#scanSlot >= 0; left -= 1) this.#scanNext();
+    for (; left > 0 && this.#found !== null; left -= 1) {
+      const slot = this.#found.pop();
+      if (slot < 0) this.#found = null;
+      else if (this.#keys.isEvictable(slot) && !this.#isLinked(linkOf(slot)))
+        this.#link(linkOf(slot), ENDS, this.#createdAt);
+    }
+    return steps - left;
+  }
+
+  #scanNext(): void {
+    const keys = this.#keys;
+    const slot = this.#scanSlot;
+    this.#scanSlot = slot + 1 < keys.capacity ? slot + 1 : -1;
+    if (!keys.isEvictable(slot)) return;
+    if (this.#found === null) this.#baseEpoch = keys.epoch(slot);
+    this.#found ??= new BinaryHeap();
+    this.#found.push((this.#baseEpoch - keys.epoch(slot)) * TWO_TO_32 - keys.operation(slot), slot);
+  }
+
+  /** Starts an iteration over the keys that have not been used for at least `idleMs`, oldest first. */
+  idleFor(idleMs: number): Victims {
+    this.#victimIdleMs = idleMs;
+    return this;
+  }
+
+  take(): number {
+    const link = this.#links[this.#victim + NEXT] as number;
+    if (link === ENDS || !this.isBuilt || this.#idleMsAt(link) < this.#victimIdleMs) return -1;
+    this.#victim = link;
+    return link / LINK - 1;
+  }
+
+  restore(): void {
+    this.#victim = ENDS;
+  }
+
+  get #now(): number {
+    return (this.#time.nowMs / TICK_MS) | 0;
+  }
+
+  #msSince(time: number): number {
+    return Math.min(IDLE_MS_MAX, ((this.#now - time) >>> 0) * TICK_MS);
+  }
+
+  #idleMsAt(link: number): number {
+    return this.#msSince(this.#links[link + USED_AT] as number);
+  }
+
+  #isLinked(link: number): boolean {
+    return link < this.#links.length && this.#links[link + NEXT] !== UNLINKED;
+  }
+
+  #moveToNewest(link: number): void {
+    if (this.#isLinked(link)) this.#unlink(link);
+    this.#link(link, this.#links[ENDS + PREVIOUS] as number, this.#now);
+  }
+
+  #link(link: number, previous: number, usedAt: number): void {
+    if (link >= this.#links.length) this.#grow(link);
+    const links = this.#links;
+    const next = links[previous + NEXT] as number;
+    links[link + PREVIOUS] = previous;
+    links[link + NEXT] = next;
+    links[link + USED_AT] = usedAt;
+    links[previous + NEXT] = link;
+    links[next + PREVIOUS] = link;
+  }
+
+  #unlink(link: number): void {
+    const links = this.#links;
+    const previous = links[link + PREVIOUS] as number;
+    const next = links[link + NEXT] as number;
+    links[previous + NEXT] = next;
+    links[next + PREVIOUS] = previous;
+    links[link + NEXT] = UNLINKED;
+  }
+
+  /** Grows the array by an eighth instead of doubling it, because its spare capacity displaces cached keys. */
+  #grow(link: number): void {
+    const grown = new Int32Array(link + LINK * (8 + ((link / LINK) >>> 3))).fill(UNLINKED);
+    grown.set(this.#links);
+    this.#links = grown;
+  }
+}
+
+function linkOf(slot: number): number {
+  return (slot + 1) * LINK;
+}

@@ -1,0 +1,132 @@
+/**
+ * Maintains the use order of a node's replicas while the cluster has `eviction=lru`, and exchanges the two hints that
+ * replace the replication of reads (C37, C38). A primary reports how long its oldest key has been idle (IDLE), and a
+ * backup reports a key that only its stale reads keep in use (USED). Either hint may be lost.
+ */
+import { hashSlot, partitionOfSlot } from '../../base/hash-slot.ts';
+import type { KeyTable } from '../../keyspace/key-table.ts';
+import { IDLE, USED } from '../../protocol/opcode.ts';
+import type { NodeContext } from '../context.ts';
+import type { PartitionPrimary } from '../partition/partition-primary.ts';
+import type { Peer } from '../peers/peer.ts';
+import { isBackedUp } from '../popular/loan.ts';
+import { UseOrder } from './use-order.ts';
+
+/** The number of keys that one event-loop turn examines or adds while use orders are being built. */
+const BUILD_STEPS_PER_TURN = 8192;
+/** A backup reports a key again after this share of the oldest key's idle time, within these bounds. */
+const REPORT_SHARE = 1 / 4;
+const REPORT_MS_MIN = 50;
+const REPORT_MS_MAX = 60_000;
+
+export class UseTracking {
+  readonly #context: NodeContext;
+  #isOn = false;
+  #isBuilding = false;
+  /** The partitions whose followers are due an IDLE frame. */
+  readonly #unreported: Set<PartitionPrimary> = new Set();
+
+  constructor(context: NodeContext) {
+    this.#context = context;
+  }
+
+  get isOn(): boolean {
+    return this.#isOn;
+  }
+
+  /** Starts or stops the tracking. Stopping frees its memory. */
+  setOn(isOn: boolean): void {
+    if (isOn === this.#isOn) return;
+    this.#isOn = isOn;
+    if (isOn) return this.attachAll();
+    for (const replica of this.#context.replicas) if (replica !== null) replica.state.keys.uses = null;
+  }
+
+  /** Gives a use order to each key table that a snapshot, a load or a new replica has brought since the last call. */
+  attachAll(): void {
+    for (const replica of this.#context.replicas) if (replica !== null) this.orderOf(replica.state.keys);
+  }
+
+  /** Returns the use order of `keys`, which it creates if necessary. Call it only while the tracking is on. */
+  orderOf(keys: KeyTable): UseOrder {
+    if (keys.uses instanceof UseOrder) return keys.uses;
+    const order = new UseOrder(keys, this.#context);
+    keys.uses = order;
+    if (!order.isBuilt && !this.#isBuilding) {
+      this.#isBuilding = true;
+      this.#context.ports.timers.atTurnEnd(this.#build);
+    }
+    return order;
+  }
+
+  readonly #build = (): void => {
+    const { replicas, ports, stopping } = this.#context;
+    let steps = BUILD_STEPS_PER_TURN;
+    for (let id = 0; id < replicas.length && steps > 0; id += 1) {
+      const order = replicas[id]?.state.keys.uses;
+      if (order instanceof UseOrder) steps -= order.build(steps);
+    }
+    this.#isBuilding = steps === 0 && !stopping;
+    if (this.#isBuilding) ports.timers.atTurnEnd(this.#build);
+  };
+
+  // ---- from a primary to its backups
+
+  /** Schedules a report of the partition's idle time for the next call of `sendReports`. */
+  reportSoon(partition: PartitionPrimary): void {
+    if (this.#isOn) this.#unreported.add(partition);
+  }
+
+  sendReports(): void {
+    if (this.#unreported.size === 0) return;
+    for (const partition of this.#unreported) if (this.#isOn && !partition.ended) this.#sendReport(partition);
+    this.#unreported.clear();
+  }
+
+  #sendReport({ id, epoch, state, primary }: PartitionPrimary): void {
+    const { oldestIdleMs } = this.orderOf(state.keys);
+    for (const { member } of primary.followers) {
+      const control = this.#context.members.peerOf(member)?.control ?? null;
+      if (control === null || isBackedUp(control)) continue;
+      control.frames.begin(IDLE, 0);
+      control.frames.u16(id);
+      control.frames.u32(epoch);
+      control.frames.u32(oldestIdleMs);
+      control.frames.end();
+    }
+  }
+
+  /** Handles a primary's report of how long the oldest key of a partition has been idle (IDLE). */
+  onIdleReport(peer: Peer, id: number, epoch: number, idleMs: number): void {
+    const backup = this.#context.backups[id] ?? null;
+    if (!this.#isOn || backup?.epoch !== epoch || backup.primaryMember !== peer.slot) return;
+    this.orderOf(backup.kept.state.keys).onPrimaryReport(idleMs);
+  }
+
+  // ---- from a backup to its primary
+
+  /**
+   * Counts a stale read of the key in `slot` as a use. A backup reports the key to the primary only when the key has
+   * aged noticeably, so the traffic does not grow with the number of its reads.
+   */
+  onStaleRead(id: number, keys: KeyTable, slot: number): void {
+    if (!this.#isOn || !keys.isEvictable(slot)) return;
+    const order = this.orderOf(keys);
+    const backup = this.#context.backups[id] ?? null;
+    if (backup === null) return order.use(slot);
+    const intervalMs = Math.max(REPORT_MS_MIN, Math.min(REPORT_MS_MAX, order.oldestIdleMs * REPORT_SHARE));
+    if (order.idleMs(slot) < intervalMs) return;
+    const control = this.#context.members.peerOf(backup.primaryMember)?.control ?? null;
+    if (control === null || isBackedUp(control)) return;
+    order.use(slot);
+    control.frames.begin(USED, 0);
+    control.frames.bytes(keys.keyChunk(slot), keys.keyOffset(slot), keys.keyOffset(slot) + keys.keyLength(slot));
+    control.frames.end();
+  }
+
+  /** Handles a backup's report that it has served a stale read of the key `bytes[start, end)` (USED). */
+  onUseReport(bytes: Uint8Array, start: number, end: number): void {
+    const { primaries, partitionCount } = this.#context;
+    primaries[partitionOfSlot(hashSlot(bytes, start, end), partitionCount)]?.state.keys.access(bytes, start, end);
+  }
+}

@@ -1,0 +1,152 @@
+/**
+ * `npm run bench -- eviction`: compares the hit rates of `eviction=lru` and `eviction=ttl` on three nodes with that of
+ * Redis's `volatile-lru`, on the same Zipf workload and with the same number of cached keys.
+ */
+import { setTimeout as sleep } from 'node:timers/promises';
+import { Prng } from '../../src/base/prng.ts';
+import { type Client, connect } from '../../src/index.ts';
+import { machineFacts, machineText, table } from '../figures.ts';
+import { pickerOf } from '../loadgen/zipf.ts';
+import { decimal, oneOf, runTool, usage, whole } from '../options.ts';
+import { isRedisInstalled, RedisServer } from '../redis.ts';
+import { ServingCluster } from '../start/serving-cluster.ts';
+
+const RATIO_MIN = 0.95;
+/** The workload has this many times the memory limit in values. */
+const DATA_PER_MEMORY = 10;
+/** The comparison is valid only if the numbers of cached keys differ by less than this share. */
+const KEYS_TOLERANCE = 0.02;
+const VALUE_BYTES = 1000;
+const VALUE: string = 'v'.repeat(VALUE_BYTES);
+const TTL_MS = 3_600_000;
+const LOOPS = 32;
+/** The warm-up and the measurement each consist of this many slices, after each of which the keys are counted. */
+const SLICES = 20;
+const MIB: number = 1024 * 1024;
+
+interface Cache {
+  get(key: string): Promise<string | null>;
+  set(key: string): Promise<unknown>;
+  countKeys(): Promise<number>;
+  /** Called after each slice of the warm-up. */
+  calibrate?(): Promise<void>;
+}
+
+interface Workload {
+  readonly keys: number;
+  readonly exponent: number;
+  readonly reads: number;
+  readonly seed: number;
+}
+
+interface Result {
+  readonly hitRate: number;
+  /** The mean number of cached keys during the measurement. */
+  readonly keys: number;
+}
+
+await runTool(
+  {
+    name: 'eviction-bench',
+    about: "Compares the hit rates of eviction=lru and eviction=ttl with that of Redis's volatile-lru.",
+    options: {
+      memory: whole('the memory limit of each node in MiB', 16, 8, 4096),
+      exponent: decimal('the exponent of the Zipf distribution', 0.99),
+      reads: whole('the number of measured reads, which follow a warm-up with as many', 200_000, 10_000, 100_000_000),
+      primaries: oneOf('the cluster setting primaries', ['spread', 'together'], 'spread'),
+      seed: whole('the seed of the sequence of keys', 1),
+      port: whole('the first port to try', 25_900, 1, 65_000),
+    },
+    notes: `Each miss writes a value of ${VALUE_BYTES} bytes with a TTL. The values total ${DATA_PER_MEMORY} times the memory limit.
+The exit code is 1 if eviction=lru has less than ${RATIO_MIN} of Redis's hit rate, or if they hold different numbers of keys.`,
+  },
+  async ({ memory, exponent, reads, primaries, seed, port }) => {
+    if (!isRedisInstalled()) throw usage('this benchmark needs the program redis-server; install it first');
+    const workload = { keys: Math.ceil((DATA_PER_MEMORY * memory * MIB) / VALUE_BYTES), exponent, reads, seed };
+    const lru = await measureKeyval('lru', memory, primaries, port, workload);
+    const ttl = await measureKeyval('ttl', memory, primaries, port, workload);
+    const redis = await measureRedis(lru.keys, workload);
+    const rows = Object.entries({ 'eviction=lru': lru, 'eviction=ttl': ttl, 'Redis volatile-lru': redis }).map(
+      ([name, { keys, hitRate }]) => [name, keys.toFixed(0), hitRate.toFixed(4), (hitRate / redis.hitRate).toFixed(3)],
+    );
+    const text = table(['cache', 'keys held', 'hit rate', '÷ Redis'], rows);
+    process.stdout.write(`${text}\n${workload.keys} keys in the workload\n${machineText(machineFacts())}\n`);
+    const isComparable = Math.abs(redis.keys / lru.keys - 1) < KEYS_TOLERANCE;
+    if (!isComparable) process.stderr.write('Redis and keyval held different numbers of keys; raise --reads\n');
+    return isComparable && lru.hitRate >= RATIO_MIN * redis.hitRate ? 0 : 1;
+  },
+);
+
+/** Runs the workload on `cache`. Every cache receives the same sequence of keys. */
+async function measure(cache: Cache, { keys, exponent, reads, seed }: Workload): Promise<Result> {
+  const picker = pickerOf(keys, exponent);
+  const random = new Prng(seed);
+  const readsPerSlice = Math.ceil(reads / SLICES);
+  const runSlice = async (): Promise<number> => {
+    let [left, hits] = [readsPerSlice, 0];
+    const loop = async (): Promise<void> => {
+      while (left-- > 0) {
+        const key = `key/${`${picker.pick(random)}`.padStart(9, '0')}`;
+        if ((await cache.get(key)) === null) await cache.set(key);
+        else hits += 1;
+      }
+    };
+    await Promise.all(Array.from({ length: LOOPS }, loop));
+    return hits;
+  };
+  for (let slice = 0; slice < SLICES; slice += 1) {
+    await runSlice();
+    await cache.calibrate?.();
+  }
+  let [hits, held] = [0, 0];
+  for (let slice = 0; slice < SLICES; slice += 1) {
+    hits += await runSlice();
+    held += await cache.countKeys();
+  }
+  return { hitRate: hits / (SLICES * readsPerSlice), keys: held / SLICES };
+}
+
+async function measureKeyval(
+  eviction: 'lru' | 'ttl',
+  memoryMib: number,
+  primaries: 'spread' | 'together',
+  port: number,
+  workload: Workload,
+): Promise<Result> {
+  await using cluster = await ServingCluster.start({ port, args: ['--max-memory', `${memoryMib}M`] });
+  await using kv = await connect([...cluster.endpoints], { timeoutMs: 60_000 });
+  await kv.admin().changeSettings({ eviction, primaries });
+  const primaryCount = primaries === 'spread' ? cluster.endpoints.length : 1;
+  while (new Set((await kv.admin().partitions()).map(({ primary }) => primary)).size !== primaryCount) await sleep(100);
+  const cache: Cache = {
+    get: (key) => kv.get(key),
+    set: (key) => kv.put(key, VALUE, { ttlMs: TTL_MS }),
+    countKeys: () => countKeys(kv),
+  };
+  return await cluster.whileServing(measure(cache, workload));
+}
+
+async function countKeys(kv: Client): Promise<number> {
+  return (await Array.fromAsync(kv.scan({ values: false }))).length;
+}
+
+/** Measures a Redis server whose `maxmemory` is adjusted during the warm-up, so that it holds `wantedKeys` keys. */
+async function measureRedis(wantedKeys: number, workload: Workload): Promise<Result> {
+  await using server = await RedisServer.start(['--maxmemory-policy', 'volatile-lru']);
+  const { client } = server;
+  const emptyBytes = await server.fact('memory', 'used_memory');
+  let limitBytes = 0;
+  const cache: Cache = {
+    get: (key) => client.get(key),
+    set: (key) => client.set(key, VALUE, 'PX', TTL_MS),
+    countKeys: () => client.dbsize(),
+    calibrate: async () => {
+      const keys = await client.dbsize();
+      if (limitBytes === 0 && keys < wantedKeys) return;
+      const usedBytes = limitBytes === 0 ? await server.fact('memory', 'used_memory') : limitBytes;
+      limitBytes = Math.round(emptyBytes + ((usedBytes - emptyBytes) * wantedKeys) / keys);
+      await client.config('SET', 'maxmemory', `${limitBytes}`);
+    },
+  };
+  return await measure(cache, workload);
+}
