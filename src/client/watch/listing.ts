@@ -1,6 +1,6 @@
 /** Lists the existing keys of a watch after a reset, one page at a time (C14, C15). */
 import { readBigU64, readU32 } from '../../base/bytes.ts';
-import { GOT_EPOCH, GOT_VALUE, GotFlag, OmitFlag, ScanFlag } from '../../protocol/client-codec.ts';
+import { GOT_EPOCH, GOT_VALUE, GotFlag, LISTING_FLAG, OmitFlag, ScanFlag } from '../../protocol/client-codec.ts';
 import { GETK } from '../../protocol/opcode.ts';
 import { Shape } from '../connection/reply-decoders.ts';
 import type { Codec } from '../input/codecs.ts';
@@ -99,7 +99,7 @@ export class Listing<V> {
         reject,
       );
       operation.shape = Shape.body;
-      operation.flags = readFlags | (codec === null ? OmitFlag.any : OmitFlag.large);
+      operation.flags = readFlags | LISTING_FLAG | (codec === null ? OmitFlag.any : OmitFlag.large);
       if (listen(dispatcher, operation, this.#aborter.signal)) dispatcher.submit(operation);
     });
     const flags = reply[0] as number;

@@ -1,6 +1,10 @@
-/** Checks that an eviction entry removes only a key that may be evicted (C33). */
+/** Checks that an eviction entry removes only a key that may be evicted (C33), in the policy's order (C34, C37). */
+
 import { readU16 } from '../../base/bytes.ts';
+import { evictsKeys } from '../../base/eviction-policy.ts';
 import { ELECTION_PREFIX, KEEP_SUFFIX } from '../../base/protected-keys.ts';
+import { UseOrder } from '../../node/eviction/use-order.ts';
+import type { PartitionPrimary } from '../../node/partition/partition-primary.ts';
 import type { PartitionState } from '../../node/partition/partition-state.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
 import { EXPIRE_KEY, EXPIRE_KEY_LENGTH } from '../../replication/entry-layout.ts';
@@ -14,11 +18,40 @@ const decoder = new TextDecoder();
  */
 export function protectedKeyOf(keys: PartitionState['keys'], log: ReplicationLog, position: number): string | null {
   if (log.kind(position) !== EntryKind.evictKey) return null;
-  const body = log.offset(position) + ENTRY_HEAD_BYTES;
-  const bytes = log.data.subarray(body + EXPIRE_KEY, body + EXPIRE_KEY + readU16(log.data, body + EXPIRE_KEY_LENGTH));
+  const bytes = keyOf(log, position);
   const slot = keys.find(bytes, 0, bytes.length);
   if (slot < 0) return null;
   const key = decoder.decode(bytes);
   const hasProtectedName = key.endsWith(KEEP_SUFFIX) || key.startsWith(ELECTION_PREFIX);
   return keys.deadlineMs(slot) === 0 || keys.isEphemeral(slot) || hasProtectedName ? key : null;
+}
+
+/**
+ * Returns what is wrong with the eviction entry that `partition` has just appended at `position`, or null if `policy`
+ * selects its key next.
+ */
+export function faultOfEviction(
+  partition: PartitionPrimary,
+  position: number,
+  policy: string | undefined,
+): string | null {
+  const { state, log, expiry } = partition;
+  const { keys } = state;
+  if (!evictsKeys(policy)) return 'appended an eviction while eviction was off';
+  const bytes = keyOf(log, position);
+  const key = decoder.decode(bytes);
+  if (protectedKeyOf(keys, log, position) !== null) return `selected the protected key ${key} for eviction`;
+  const order = keys.uses instanceof UseOrder ? keys.uses : null;
+  if ((order !== null) !== (policy === 'lru')) return `tracks the wrong order for eviction=${policy}`;
+  const rankOf = (slot: number): number => (order === null ? keys.deadlineMs(slot) : -order.idleMs(slot));
+  const rank = rankOf(keys.find(bytes, 0, bytes.length));
+  for (let slot = keys.next(0); slot >= 0; slot = keys.next(slot + 1))
+    if (keys.isEvictable(slot) && rankOf(slot) < rank && expiry.pending(slot) < 0)
+      return `selected ${key}, although eviction=${policy} puts another key of the partition first`;
+  return null;
+}
+
+function keyOf(log: ReplicationLog, position: number): Uint8Array {
+  const body = log.offset(position) + ENTRY_HEAD_BYTES;
+  return log.data.subarray(body + EXPIRE_KEY, body + EXPIRE_KEY + readU16(log.data, body + EXPIRE_KEY_LENGTH));
 }

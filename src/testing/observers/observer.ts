@@ -5,7 +5,7 @@
  *   - After a replica applies an entry: all in-sync replicas have the entry (R5), all replicas apply the same
  *     sequence (R6), the primary applied it first, and the lock invariants hold.
  *   - On each append: the in-sync set is large enough (R7), and the epoch's first entry is committed (R11).
- *   - For each eviction: the setting is on when it is appended, and it removes no protected key (C33).
+ *   - For each eviction: the policy selects its key when it is appended, and it removes no protected key (C33).
  *   - When a node becomes primary: no other node is primary in the same epoch (R1).
  *   - After each event of a node: no commit index has decreased.
  *   - Once per virtual second: queues and logs are within their limits, and replicas at the same revision
@@ -13,7 +13,6 @@
  */
 
 import { hexOf, readI32, readU32 } from '../../base/bytes.ts';
-import { evictsKeys } from '../../base/eviction-policy.ts';
 import { absorb } from '../../base/mix.ts';
 import { minOf } from '../../cluster/electorate.ts';
 import { QUEUE_DROP_BYTES } from '../../node/connection/connection.ts';
@@ -29,7 +28,7 @@ import type { Seat, SimCluster } from '../cluster/sim-cluster.ts';
 import type { Counters } from '../world/counters.ts';
 import { MapWatch } from './cluster-map-watch.ts';
 import { DeadlockWatch } from './deadlock-watch.ts';
-import { protectedKeyOf } from './eviction-check.ts';
+import { faultOfEviction, protectedKeyOf } from './eviction-check.ts';
 import { LockObserver } from './lock-observer.ts';
 import { digestOf } from './replica-digest.ts';
 import { SilenceWatch } from './silence-watch.ts';
@@ -152,11 +151,9 @@ export class Observer {
     partition.primary.append = (kind, timeMs, source, start, end): number => {
       this.#checkAppend(seat, node, partition, kind);
       const position = append(kind, timeMs, source, start, end);
-      if (kind === EntryKind.evictKey && !evictsKeys(node.clusterMap?.settings.eviction))
-        this.#fail('C33', `partition ${id}: ${seat.host} appended an eviction while eviction was off`);
-      const key = kind === EntryKind.evictKey ? protectedKeyOf(partition.state.keys, partition.log, position) : null;
-      if (key !== null)
-        this.#fail('C33', `partition ${id}: ${seat.host} selected the protected key ${key} for eviction`);
+      const policy = node.clusterMap?.settings.eviction;
+      const fault = kind === EntryKind.evictKey ? faultOfEviction(partition, position, policy) : null;
+      if (fault !== null) this.#fail('C33', `partition ${id}: ${seat.host} ${fault}`);
       return position;
     };
     const write = partition.write.bind(partition);

@@ -1,17 +1,19 @@
 /** Tests which keys a simulated cluster evicts, and how it treats writers at the limit (C33 to C36). */
+
 import { hashSlot, partitionShift } from '../../../src/base/hash-slot.ts';
 import { nodeStatus } from '../../../src/node/admin/status.ts';
+import { UseOrder } from '../../../src/node/eviction/use-order.ts';
 import { metricsText } from '../../../src/node/metrics/metrics-text.ts';
 import { nodeOf, stateOf } from '../support/coordination.ts';
 import { scenario } from '../support/stored-cluster.ts';
-import { CACHE, evictedKeys, flood, fullest, HOUR_MS, keysOf, LIMIT, MIB } from './support.ts';
+import { cacheScenario, cacheWith, evictedKeys, flood, fullest, HOUR_MS, keysOf, LIMIT, MIB } from './support.ts';
 
 const OUT_OF_MEMORY = { code: 'KV_OUT_OF_MEMORY' };
 
-scenario(
+cacheScenario(
   'ten times the limit is written without an error, and protected keys and locks survive',
-  CACHE,
-  async (t, c) => {
+  {},
+  async (t, c, eviction) => {
     const kv = c.client;
     await kv.put('safe/plain', 'x');
     await kv.put('safe/counter/.keep', 'x', { ttlMs: HOUR_MS / 10 });
@@ -29,7 +31,7 @@ scenario(
     t.false(lock.signal.aborted);
     await lock.release();
     const node = nodeOf(c.primary);
-    t.like(nodeStatus(node), { memory: { state: 'ok', eviction: 'ttl', rejectedRequests: 0 }, obstacle: null });
+    t.like(nodeStatus(node), { memory: { state: 'ok', eviction, rejectedRequests: 0 }, obstacle: null });
     t.regex(metricsText(node), /^keyval_evicted_keys_total [1-9]/m);
   },
 );
@@ -48,19 +50,23 @@ scenario('eviction is off by default, and the setting turns it on and off', { me
   await t.throwsAsync(c.client.admin().changeSettings({ eviction: 'lfu' as 'ttl' }), { code: 'KV_BAD_REQUEST' });
 });
 
-scenario('a partition with long TTLs loses no key while another primary has short ones', CACHE, async (t, c) => {
-  await c.client.admin().changeSettings({ primaries: 'spread' });
-  await c.until(() => new Set(c.map.partitions.map(({ primary }) => primary)).size > 1);
-  await c.served();
-  const primaryOf = (tag: string): number | undefined =>
-    c.map.partitions[hashSlot(Buffer.from(tag), 0, tag.length) >>> partitionShift(4)]?.primary;
-  const other = [...'bcdefghijk'].find((tag) => primaryOf(tag) !== primaryOf('a'));
-  const long = await flood(c, LIMIT / 3, { prefix: '{a}/', ttlMs: 10 * HOUR_MS });
-  await flood(c, 3 * LIMIT, { prefix: `{${other}}/`, loops: 4 });
-  t.is((await keysOf(c, '{a}/')).length, long);
-});
+scenario(
+  'eviction=ttl: a partition with long TTLs loses no key while another primary has short ones',
+  cacheWith('ttl'),
+  async (t, c) => {
+    await c.client.admin().changeSettings({ primaries: 'spread' });
+    await c.until(() => new Set(c.map.partitions.map(({ primary }) => primary)).size > 1);
+    await c.served();
+    const primaryOf = (tag: string): number | undefined =>
+      c.map.partitions[hashSlot(Buffer.from(tag), 0, tag.length) >>> partitionShift(4)]?.primary;
+    const other = [...'bcdefghijk'].find((tag) => primaryOf(tag) !== primaryOf('a'));
+    const long = await flood(c, LIMIT / 3, { prefix: '{a}/', ttlMs: 10 * HOUR_MS });
+    await flood(c, 3 * LIMIT, { prefix: `{${other}}/`, loops: 4 });
+    t.is((await keysOf(c, '{a}/')).length, long);
+  },
+);
 
-scenario('a key that changes while its eviction is in flight survives', { ...CACHE, partitions: 1 }, async (t, c) => {
+cacheScenario('a key that changes while its eviction is in flight survives', { partitions: 1 }, async (t, c) => {
   const kv = c.client;
   for (const key of ['rewritten', 'persisted', 'extended', 'untouched']) await kv.put(key, 'x', { ttlMs: HOUR_MS });
   const primary = nodeOf(c.primary).context.primaries[0];
@@ -73,7 +79,9 @@ scenario('a key that changes while its eviction is in flight survives', { ...CAC
     kv.expire('extended', 2 * HOUR_MS),
   ];
   await c.until(() => primary.log.next >= next + 3);
-  t.is(primary.expiry.appendEvictions(primary.state.keys.victims, MIB, 0, primary.logTimeMs()), 4);
+  const { keys } = primary.state;
+  const victims = keys.uses instanceof UseOrder ? keys.uses.idleFor(0) : keys.victims;
+  t.is(primary.expiry.appendEvictions(victims, MIB, 0, primary.logTimeMs()), 4);
   primary.changed();
   heal();
   await Promise.all(changes);
@@ -82,7 +90,7 @@ scenario('a key that changes while its eviction is in flight survives', { ...CAC
   t.is(evictedKeys(c), 1);
 });
 
-scenario('a watch reports an eviction with its own cause', CACHE, async (t, c) => {
+cacheScenario('a watch reports an eviction with its own cause', {}, async (t, c) => {
   await c.client.put('first', 'x', { ttlMs: HOUR_MS / 2 });
   const causes: string[] = [];
   for await (const update of c.client.watch({ key: 'first' })) {
@@ -93,7 +101,7 @@ scenario('a watch reports an eviction with its own cause', CACHE, async (t, c) =
   t.is(causes.at(-1), 'delete evict');
 });
 
-scenario('writers of large values are delayed, and one that can never fit evicts nothing', CACHE, async (t, c) => {
+cacheScenario('writers of large values are delayed, and one that can never fit evicts nothing', {}, async (t, c) => {
   await flood(c, 5 * LIMIT, { valueBytes: 600_000, loops: 8 });
   await flood(c, LIMIT, { prefix: 'small/' });
   await c.sleep(500);
@@ -105,7 +113,7 @@ scenario('writers of large values are delayed, and one that can never fit evicts
   t.is((await c.client.get('big'))?.length, Math.floor(0.7 * LIMIT));
 });
 
-scenario('when nothing evictable is left, a write fails without being retried', CACHE, async (t, c) => {
+cacheScenario('when nothing evictable is left, a write fails without being retried', {}, async (t, c) => {
   await flood(c, LIMIT);
   const fill = async (): Promise<void> => {
     for (let index = 0; ; index += 1) await c.client.put(`plain/${index}`, 'v'.repeat(8000));
@@ -120,9 +128,9 @@ scenario('when nothing evictable is left, a write fails without being retried', 
   await (await c.sim.addClient().client.lock('lock')).release();
 });
 
-const ROOMY = { ...CACHE, partitions: 1, memoryBytesMax: 8 * MIB };
+const ROOMY = { partitions: 1, memoryBytesMax: 8 * MIB };
 
-scenario(
+cacheScenario(
   'changing value sizes neither empties the cache nor retains the chunks of earlier sizes',
   ROOMY,
   async (t, c) => {

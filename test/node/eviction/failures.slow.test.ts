@@ -1,10 +1,10 @@
 /** Tests eviction together with failover, a store, unequal nodes and an old member, on a simulated cluster. */
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { nodeOf } from '../support/coordination.ts';
-import { LOCAL_BEHIND, SHARED_THROUGH, type StoredCluster, scenario } from '../support/stored-cluster.ts';
-import { CACHE, evictedKeys, flood, fullest, HOUR_MS, keysOf, LIMIT } from './support.ts';
+import { LOCAL_BEHIND, SHARED_THROUGH } from '../support/stored-cluster.ts';
+import { cacheScenario, evictedKeys, flood, fullest, HOUR_MS, keysOf, LIMIT, withoutLimits } from './support.ts';
 
-scenario('a primary fails during eviction, and receives its partitions again at the limit', CACHE, async (t, c) => {
+cacheScenario('a primary fails during eviction, and receives its partitions again at the limit', {}, async (t, c) => {
   const lock = await c.client.lock('lock');
   await c.client.put('safe', 'x');
   const failed = c.primary;
@@ -28,9 +28,9 @@ scenario('a primary fails during eviction, and receives its partitions again at 
   t.false(lock.signal.aborted);
 });
 
-const STORED = { ...CACHE, partitions: 1, stores: [LOCAL_BEHIND, SHARED_THROUGH] };
+const STORED = { partitions: 1, stores: [LOCAL_BEHIND, SHARED_THROUGH] };
 
-scenario('evicted keys leave the store, and the setting survives a restart', STORED, async (t, c) => {
+cacheScenario('evicted keys leave the store, and the setting survives a restart', STORED, async (t, c) => {
   await c.client.put('safe/.keep', 'x', { ttlMs: HOUR_MS / 2 });
   const written = await flood(c, 3 * LIMIT);
   await c.stored();
@@ -46,13 +46,9 @@ scenario('evicted keys leave the store, and the setting survives a restart', STO
   t.is(await c.client.get('safe/.keep'), 'x');
 });
 
-function withoutLimits(c: StoredCluster): void {
-  for (const seat of c.seats) seat.memoryBytesMax = 0;
-}
-
-scenario(
+cacheScenario(
   'a backup with less memory than its primary decides what is evicted',
-  { ...CACHE, prepare: withoutLimits },
+  { prepare: withoutLimits },
   async (t, c) => {
     const small = c.seats.find((seat) => nodeOf(seat).context.primaries.every((one) => one === null)) as Seat;
     await c.stop([small]);
@@ -70,14 +66,21 @@ scenario(
   },
 );
 
-scenario('nothing is evicted until the last old member is upgraded', { ...CACHE, isUpgraded: true }, async (t, c) => {
-  for (const seat of c.seats.slice(1)) await c.roll(null, [seat]);
-  await t.throwsAsync(c.client.admin().changeSettings({ eviction: 'ttl' }), { code: 'KV_VERSION' });
-  await t.throwsAsync(flood(c, 2 * LIMIT, { loops: 1 }), { code: 'KV_OUT_OF_MEMORY' });
-  t.is(evictedKeys(c), 0);
-  await c.roll(null, c.seats.slice(0, 1));
-  await c.until(() => c.map.settings.eviction === 'ttl');
-  await c.sleep(500);
-  await flood(c, 2 * LIMIT);
-  t.true(evictedKeys(c) > 0);
-});
+cacheScenario(
+  'nothing is evicted until the last old member is upgraded',
+  { isUpgraded: true },
+  async (t, c, eviction) => {
+    for (const seat of c.seats.slice(1)) await c.roll(null, [seat]);
+    await t.throwsAsync(c.client.admin().changeSettings({ eviction }), {
+      code: 'KV_VERSION',
+      message: eviction === 'lru' ? /version 6/ : /version 5/,
+    });
+    await t.throwsAsync(flood(c, 2 * LIMIT, { loops: 1 }), { code: 'KV_OUT_OF_MEMORY' });
+    t.is(evictedKeys(c), 0);
+    await c.roll(null, c.seats.slice(0, 1));
+    await c.until(() => c.map.settings.eviction === eviction);
+    await c.sleep(500);
+    await flood(c, 2 * LIMIT);
+    t.true(evictedKeys(c) > 0);
+  },
+);

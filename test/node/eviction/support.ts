@@ -1,18 +1,34 @@
 /** Helpers for tests of eviction on a simulated cluster. */
+import type { ExecutionContext } from 'ava';
 import { defaultSettings } from '../../../src/node/settings.ts';
 import { nodeOf } from '../support/coordination.ts';
-import type { Setup, StoredCluster } from '../support/stored-cluster.ts';
+import { type Setup, type StoredCluster, scenario } from '../support/stored-cluster.ts';
 
 export const MIB: number = 1024 * 1024;
 export const LIMIT: number = 2 * MIB;
 export const HOUR_MS = 3_600_000;
 
-/** Three nodes that were started with `--eviction ttl`. */
-export const CACHE: Setup = {
-  memoryBytesMax: LIMIT,
-  partitions: 4,
-  clusterMap: { ...defaultSettings, maxLeaseMs: 10_000, own: { ...defaultSettings.own, eviction: 'ttl' } },
-};
+export type Policy = 'lru' | 'ttl';
+
+/** Returns the setup of three nodes that were started with `--eviction`. */
+export function cacheWith(eviction: Policy): Setup {
+  const clusterMap = { ...defaultSettings, maxLeaseMs: 10_000, own: { ...defaultSettings.own, eviction } };
+  return { memoryBytesMax: LIMIT, partitions: 4, clusterMap };
+}
+
+/** Declares a scenario once for each policy, on the nodes of `cacheWith` with the changes in `setup`. */
+export function cacheScenario(
+  title: string,
+  setup: Setup,
+  body: (t: ExecutionContext, cluster: StoredCluster, eviction: Policy) => Promise<void>,
+): void {
+  for (const eviction of ['lru', 'ttl'] as const)
+    scenario(`eviction=${eviction}: ${title}`, { ...cacheWith(eviction), ...setup }, (t, c) => body(t, c, eviction));
+}
+
+export function withoutLimits(c: StoredCluster): void {
+  for (const seat of c.seats) seat.memoryBytesMax = 0;
+}
 
 export interface Flood {
   readonly prefix?: string;

@@ -1,0 +1,154 @@
+/** Tests which keys survive under `eviction=lru` on a simulated cluster (C37, C38). */
+import { hashSlot, partitionShift } from '../../../src/base/hash-slot.ts';
+import type { Client } from '../../../src/client/client.ts';
+import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
+import { nodeOf, stateOf } from '../support/coordination.ts';
+import { LOCAL_BEHIND, type StoredCluster, scenario } from '../support/stored-cluster.ts';
+import { cacheWith, evictedKeys, flood, HOUR_MS, keysOf, LIMIT, withoutLimits } from './support.ts';
+
+const LRU = cacheWith('lru');
+const SHORT = { ttlMs: HOUR_MS / 2 } as const;
+
+/** Writes `limits` times the memory limit in tenths of the limit, and calls `between` before each tenth. */
+async function churn(c: StoredCluster, limits: number, prefix: string, between: () => Promise<unknown>): Promise<void> {
+  for (let part = 0; part < 10 * limits; part += 1) {
+    await between();
+    await flood(c, LIMIT / 10, { prefix: `${prefix}${part}/`, loops: 4 });
+    await c.sleep(100);
+  }
+}
+
+/** Writes `count` keys with a shorter TTL than that of `flood`, and returns their sorted names. */
+async function putKeys(kv: Client, prefix: string, count: number, valueBytes = 10): Promise<string[]> {
+  const keys = Array.from({ length: count }, (_, index) => `${prefix}${index}`).sort();
+  for (const key of keys) await kv.put(key, 'v'.repeat(valueBytes), SHORT);
+  return keys;
+}
+
+scenario('every kind of request keeps its key in use', LRU, async (t, c) => {
+  const kv = c.client;
+  const near = c.sim.addClient({ nearCache: { keys: 10 } }).client;
+  const uses: Record<string, (key: string) => Promise<unknown>> = {
+    get: (key) => kv.get(key),
+    getMany: (key) => kv.getMany([key]),
+    strict: (key) => kv.get(key, { reads: 'strict' }),
+    stale: (key) => kv.get(key, { reads: 'stale' }),
+    nearCache: (key) => near.get(key, { reads: 'cached' }),
+    transaction: (key) => kv.transaction(async (tx) => tx.get(key)),
+    touch: (key) => kv.expire(key, SHORT.ttlMs),
+    increment: (key) => kv.incr(key),
+    ifAbsent: (key) => kv.put(key, '1', { ...SHORT, ifAbsent: true }).catch(() => undefined),
+  };
+  for (const name of [...Object.keys(uses), 'unused']) await kv.put(`key/${name}`, '1', SHORT);
+  const revision = (await kv.getEntry('key/ifAbsent'))?.revision;
+  await churn(c, 2, 'cache/', () => Promise.all(Object.entries(uses).map(([name, use]) => use(`key/${name}`))));
+  t.deepEqual(
+    await keysOf(c, 'key/'),
+    Object.keys(uses)
+      .map((name) => `key/${name}`)
+      .sort(),
+  );
+  t.is((await kv.getEntry('key/ifAbsent'))?.revision, revision);
+  t.is(await kv.get('key/increment'), '21');
+});
+
+scenario('scans and the listings of watches keep no key in use, whatever its size', LRU, async (t, c) => {
+  const kv = c.client;
+  await kv.put('listed/small', 'x', SHORT);
+  await kv.put('listed/large', 'x'.repeat(70_000), SHORT);
+  await churn(c, 2, 'cache/', async () => {
+    await Array.fromAsync(kv.scan({ prefix: 'listed/' }));
+    for (const range of [{ prefix: 'listed/' }, { key: 'listed/small' }])
+      for await (const update of kv.watch(range)) if (update.type === 'synced') break;
+  });
+  t.deepEqual(await keysOf(c, 'listed/'), []);
+});
+
+scenario(
+  'stale reads on a backup keep a key in use without a report for each read',
+  { ...LRU, partitions: 1 },
+  async (t, c) => {
+    const [key = ''] = await putKeys(c.client, 'hot/', 1);
+    const { uses } = nodeOf(c.primary).dataPlane.evictor;
+    const onUseReport = uses.onUseReport.bind(uses);
+    let reports = 0;
+    uses.onUseReport = (...report): void => {
+      reports += 1;
+      onUseReport(...report);
+    };
+    const reader = c.sim.addClient({ directRouting: false }, 5, [c.backups[0].address]).client;
+    await churn(c, 3, 'cache/', async () => {
+      for (let read = 0; read < 20; read += 1) await reader.get(key, { reads: 'stale' });
+    });
+    t.deepEqual(await keysOf(c, 'hot/'), [key]);
+    t.true(reports > 0 && reports < 30, `${reports} reports`);
+  },
+);
+
+scenario(
+  'a backup that is short of memory spares a partition that is only read',
+  { ...LRU, prepare: withoutLimits },
+  async (t, c) => {
+    const small = c.seats.find((seat) => nodeOf(seat).context.primaries.every((one) => one === null)) as Seat;
+    await c.stop([small]);
+    small.memoryBytesMax = LIMIT;
+    await c.start([small]);
+    const partitionOf = (tag: string): number => hashSlot(Buffer.from(tag), 0, tag.length) >>> partitionShift(4);
+    const other = [...'bcdefghijk'].find((tag) => partitionOf(tag) !== partitionOf('a'));
+    const hot = await putKeys(c.client, '{a}/', 50, 8000);
+    await churn(c, 2, `{${other}}/`, () => c.client.getMany(hot));
+    t.true(nodeOf(small).context.primaries.every((one) => one === null));
+    t.true(evictedKeys(c) > 200);
+    t.deepEqual(await keysOf(c, '{a}/'), hot);
+  },
+);
+
+scenario(
+  'after a failover, the keys that were read on the previous primary are not the first victims',
+  LRU,
+  async (t, c) => {
+    const hot = await putKeys(c.client, 'hot/', 20);
+    await churn(c, 1, 'cache/', () => c.client.getMany(hot));
+    c.kill([c.primary]);
+    const evicted = evictedKeys(c);
+    await flood(c, LIMIT / 4, { prefix: 'later/' });
+    t.true(evictedKeys(c) > evicted + 30);
+    t.deepEqual(await keysOf(c, 'hot/'), hot);
+  },
+);
+
+scenario(
+  'after a load from the store, the keys that were written first are evicted first',
+  { ...LRU, partitions: 1, stores: [LOCAL_BEHIND] },
+  async (t, c) => {
+    await flood(c, LIMIT / 2, { prefix: 'old/' });
+    const recent = await putKeys(c.client, 'a/', 20, 8000);
+    await c.stored();
+    await c.killAndStart();
+    await c.client.get('old/0');
+    await flood(c, LIMIT / 2, { prefix: 'later/' });
+    t.true(evictedKeys(c) > 20);
+    t.deepEqual(await keysOf(c, 'a/'), recent);
+    t.not(await c.client.get('old/0'), null);
+  },
+);
+
+scenario(
+  'the policy can change while the cache is full, and only lru needs memory for the order',
+  cacheWith('ttl'),
+  async (t, c) => {
+    const kv = c.client;
+    await flood(c, LIMIT, { prefix: 'old/' });
+    t.true(c.seats.every((seat) => stateOf(seat).keys.uses === null));
+    await kv.admin().changeSettings({ eviction: 'lru' });
+    await c.sleep(200);
+    const hot = await putKeys(kv, 'hot/', 20);
+    await churn(c, 1, 'cache/', () => kv.getMany(hot));
+    t.deepEqual(await keysOf(c, 'hot/'), hot);
+    t.deepEqual(await keysOf(c, 'old/'), []);
+    await kv.admin().changeSettings({ eviction: 'ttl' });
+    await churn(c, 0.2, 'later/', () => kv.getMany(hot));
+    t.deepEqual(await keysOf(c, 'hot/'), []);
+    t.true(c.seats.every((seat) => stateOf(seat).keys.uses === null));
+  },
+);
