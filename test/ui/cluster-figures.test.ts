@@ -13,7 +13,7 @@ function node(
 ): NodeDocument {
   const histogram = { boundsMs: [10, 20], counts };
   const counters = { reads, writes: 0, lockRequests: 0, errors: 0, latency: histogram, lockWaits: histogram };
-  const memory = { usedBytes: 0, maxBytes: 0, state: null };
+  const memory = { usedBytes: 0, maxBytes: 0, state: null, eviction: 'none' };
   return {
     ...{ address, zone: '', role: 'data', state: 'up', isCommander: false, isVoter: true },
     partitions: { primary: 1, inSync: 2, catchingUp: 0 },

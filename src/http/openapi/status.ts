@@ -1,4 +1,5 @@
 /** The schemas and parameters of `GET /status` and `GET /partitions`. */
+import { EVICTION_POLICIES } from '../../base/eviction-policy.ts';
 import { WARNING_SEVERITIES } from '../../json/documents/status-json.ts';
 import { array, count, flag, nullable, object, text } from './schema.ts';
 
@@ -10,7 +11,12 @@ const report = object({
   version: text,
   incarnation: text,
   uptimeMs: count,
-  memory: object({ usedBytes: number, maxBytes: number, state: nullable({ enum: ['ok', 'high', 'full'] }) }),
+  memory: object({
+    usedBytes: number,
+    maxBytes: number,
+    state: nullable({ enum: ['ok', 'high', 'full'] }),
+    eviction: { enum: [...EVICTION_POLICIES] },
+  }),
   store: nullable(object({ mode: { enum: ['behind', 'through', 'off'] }, lagMs: number, failure: nullable(text) })),
   keys: count,
   locks: count,

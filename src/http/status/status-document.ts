@@ -146,7 +146,12 @@ function reportOf(facts: UpNode): NodeReport {
     version,
     incarnation,
     uptimeMs,
-    memory: { usedBytes: memory.usedBytes, maxBytes: memory.maxBytes, state: memory.state ?? null },
+    memory: {
+      usedBytes: memory.usedBytes,
+      maxBytes: memory.maxBytes,
+      state: memory.state ?? null,
+      eviction: memory.eviction ?? 'none',
+    },
     store: store === undefined ? null : { mode: store.mode, lagMs: store.lagMs, failure: store.failure },
     keys,
     locks,

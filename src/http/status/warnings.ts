@@ -26,7 +26,8 @@ import type { Survey, SurveyedMember } from './survey.ts';
 const STORE_LAG_MS = 10_000;
 const SEVERITY_ORDER: readonly Severity[] = ['critical', 'warning', 'info'];
 
-const FREE_MEMORY = 'Delete keys, add a node, or restart the nodes one at a time with a higher `--max-memory`.';
+const FREE_MEMORY =
+  'Delete keys, add a node, or restart the nodes one at a time with a higher `--max-memory`. For a cache, give the keys a TTL and run `keyval cluster settings eviction=lru`.';
 const MEMORY_ACTIONS: Readonly<Record<MemoryProblem['code'], string>> = {
   'memory-high': FREE_MEMORY,
   'memory-full': FREE_MEMORY,

@@ -50,7 +50,13 @@ export interface NodeReport {
   /** Changes when the node restarts, which also resets `counters`. */
   readonly incarnation: string;
   readonly uptimeMs: number;
-  readonly memory: { readonly usedBytes: number; readonly maxBytes: number; readonly state: MemoryState | null };
+  readonly memory: {
+    readonly usedBytes: number;
+    readonly maxBytes: number;
+    readonly state: MemoryState | null;
+    /** The cluster's `eviction` setting. */
+    readonly eviction: string;
+  };
   readonly store: Pick<StoreFacts, 'mode' | 'lagMs' | 'failure'> | null;
   /** The keys, locks and waiters in the partitions of which the node is the primary. */
   readonly keys: number;

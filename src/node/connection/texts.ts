@@ -17,7 +17,7 @@ export const NOT_INTEGER_TEXT = 'the stored value is not a 64-bit decimal intege
 /** Returns the error message for a write that was rejected with `code` before it was appended to the log. */
 export function refusalText(code: Code): string {
   if (code === 'KV_OUT_OF_MEMORY')
-    return 'a replica of the partition has reached --max-memory; delete keys or raise the limit';
+    return 'a replica of the partition has reached --max-memory; delete keys or raise the limit, or set eviction=lru if the keys are a cache';
   return 'this session or partition has too many requests in flight; retry later';
 }
 

@@ -8,6 +8,7 @@
  */
 
 import { grantorWaitMs } from '../../base/clock-drift.ts';
+import { versionOfEviction } from '../../base/eviction-policy.ts';
 import type { Disk } from '../../base/ports.ts';
 import { SETTINGS_VERSION } from '../../base/versions.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
@@ -409,6 +410,11 @@ export class ControlPlane implements BootstrapHost {
     for (const [option, ifPresent, kept] of options) {
       const isIgnored = ifPresent !== null && ifPresent !== kept;
       if (isIgnored) this.ports.log.write('warn', 'option ignored', { option, given: ifPresent, kept });
+    }
+    const needed = own.eviction === undefined ? 0 : versionOfEviction(own.eviction);
+    if (settings.eviction === undefined && settings.clusterVersion < needed) {
+      const reason = `it requires cluster version ${needed}, but the cluster is at version ${settings.clusterVersion}; upgrade all nodes`;
+      this.ports.log.write('warn', 'option not in effect', { option: '--eviction', given: own.eviction, reason });
     }
   }
 

@@ -34,6 +34,12 @@ export class UseTracking {
     return this.#isOn;
   }
 
+  /** The longest time for which an evictable key of this node's primaries has been unused, or 0 without tracking. */
+  get oldestIdleMs(): number {
+    const orders = this.#context.primaries.map((partition) => partition?.state.keys.uses);
+    return orders.reduce((most, order) => (order instanceof UseOrder ? Math.max(most, order.oldestIdleMs) : most), 0);
+  }
+
   /** Starts or stops the tracking. Stopping frees its memory. */
   setOn(isOn: boolean): void {
     if (isOn === this.#isOn) return;

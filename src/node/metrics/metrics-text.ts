@@ -136,6 +136,11 @@ function writeKeyAndLockMetrics(out: Exposition, node: Node): void {
     node.dataPlane.evictor.evictedKeys,
   );
   out.gauge(
+    'keyval_lru_idle_seconds',
+    'With eviction=lru, the time since the last use of the next key that this node would evict as a primary.',
+    node.dataPlane.evictor.uses.oldestIdleMs / 1000,
+  );
+  out.gauge(
     'keyval_locks_held',
     'Locks held in the partitions for which this node is primary.',
     sum(node, ({ state }) => state.locks.size),

@@ -64,7 +64,7 @@ function NodeRow({ node, isServing }: { readonly node: NodeDocument; readonly is
   );
 }
 
-function Memory({ usedBytes, maxBytes, state }: NodeReport['memory']): VNode {
+function Memory({ usedBytes, maxBytes, state, eviction }: NodeReport['memory']): VNode {
   if (maxBytes === 0) return <>{formatBytes(usedBytes)}</>;
   const tone = state === 'full' ? 'danger' : state === 'high' ? 'warning' : 'info';
   return (
@@ -73,6 +73,7 @@ function Memory({ usedBytes, maxBytes, state }: NodeReport['memory']): VNode {
         <rect width={48 * Math.min(1, usedBytes / maxBytes)} height="6" />
       </svg>
       {formatBytes(usedBytes)} <span class="hint">of {formatBytes(maxBytes)}</span>
+      {eviction !== 'none' && <span class="hint">, eviction={eviction}</span>}
     </>
   );
 }

@@ -77,6 +77,7 @@ cacheScenario(
     });
     await t.throwsAsync(flood(c, 2 * LIMIT, { loops: 1 }), { code: 'KV_OUT_OF_MEMORY' });
     t.is(evictedKeys(c), 0);
+    t.like(c.logged('option not in effect').at(-1), { option: '--eviction', given: eviction });
     await c.roll(null, c.seats.slice(0, 1));
     await c.until(() => c.map.settings.eviction === eviction);
     await c.sleep(500);

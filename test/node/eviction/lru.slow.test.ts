@@ -1,6 +1,8 @@
 /** Tests which keys survive under `eviction=lru` on a simulated cluster (C37, C38). */
+
 import { hashSlot, partitionShift } from '../../../src/base/hash-slot.ts';
 import type { Client } from '../../../src/client/client.ts';
+import { metricsText } from '../../../src/node/metrics/metrics-text.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { nodeOf, stateOf } from '../support/coordination.ts';
 import { LOCAL_BEHIND, type StoredCluster, scenario } from '../support/stored-cluster.ts';
@@ -50,6 +52,7 @@ scenario('every kind of request keeps its key in use', LRU, async (t, c) => {
   );
   t.is((await kv.getEntry('key/ifAbsent'))?.revision, revision);
   t.is(await kv.get('key/increment'), '21');
+  t.regex(metricsText(nodeOf(c.primary)), /^keyval_lru_idle_seconds (0\.|[1-9])/m);
 });
 
 scenario('scans and the listings of watches keep no key in use, whatever its size', LRU, async (t, c) => {
@@ -146,6 +149,7 @@ scenario(
     await churn(c, 1, 'cache/', () => kv.getMany(hot));
     t.deepEqual(await keysOf(c, 'hot/'), hot);
     t.deepEqual(await keysOf(c, 'old/'), []);
+    t.deepEqual(c.logged('option not in effect'), []);
     await kv.admin().changeSettings({ eviction: 'ttl' });
     await churn(c, 0.2, 'later/', () => kv.getMany(hot));
     t.deepEqual(await keysOf(c, 'hot/'), []);

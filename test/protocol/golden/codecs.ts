@@ -80,6 +80,8 @@ export const bodyCodecs: Readonly<Record<string, BodyCodec>> = {
   REPT: peer.report,
   WISH: peer.requestTransfer,
   EVCT: peer.requestEviction,
+  IDLE: peer.idleReport,
+  USED: anything,
   OWNR: anything,
   STLL: peer.stall,
   LEND: anything,

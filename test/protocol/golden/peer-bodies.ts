@@ -82,11 +82,20 @@ export const named: BodyCodec = ofLayout(namedLayout);
 
 export const requestTransfer: BodyCodec = ofLayout([...namedLayout, ['slot', 'u16', codec.NAMED_REST]]);
 
-export const requestEviction: BodyCodec = ofLayout([
+const evictionLayout: Layout = [
   ...namedLayout,
   ['operation', 'u32', codec.NAMED_REST],
   ['bytes', 'u32', codec.NAMED_REST + 4],
-]);
+];
+const evictionByTtl: BodyCodec = ofLayout(evictionLayout);
+const evictionByUse: BodyCodec = ofLayout([...evictionLayout, ['idleMs', 'u32']]);
+
+export const requestEviction: BodyCodec = {
+  read: (body) => (body.length > codec.NAMED_REST + 8 ? evictionByUse : evictionByTtl).read(body),
+  write: (frames, fields) => ('idleMs' in fields ? evictionByUse : evictionByTtl).write(frames, fields),
+};
+
+export const idleReport: BodyCodec = ofLayout([...namedLayout, ['idleMs', 'u32', codec.NAMED_REST]]);
 
 export const report: BodyCodec = {
   read: (body) => {

@@ -99,8 +99,8 @@ class Cluster {
   }
 
   /** Raft applies the setting in a later event, so the constructor cannot do this. */
-  async enableEviction(): Promise<void> {
-    await this.send(0, enableEviction(this.node));
+  async enableEviction(policy: 'lru' | 'ttl'): Promise<void> {
+    await this.send(0, enableEviction(this.node, policy));
     this.node.advance(0);
     mustHold(this.node.node.dataPlane.evictor.isOn, 'eviction is on');
   }
@@ -140,14 +140,16 @@ function storeSeeds(): Uint8Array[] {
   );
 }
 
-/** Returns, for each partition, a backup's acknowledgement of a write, followed by its requests to evict keys (C34). */
+/** Returns, for each partition, a backup's acknowledgement of a write, followed by the frames of eviction (C34, C38). */
 function evictionSeeds(): Uint8Array[] {
   const epoch = number(4, FIRST_EPOCH);
   return Array.from({ length: MEMBERS_PARTITIONS }, (_, id) => {
     const partition = number(2, id);
     const evict = (size: number): Uint8Array => frame(op.EVCT, 0, partition, epoch, number(4, 3), number(4, size));
     const acknowledgement = frame(op.ACKN, 0, INCARNATION, partition, 0, epoch, epoch, number(4, 3));
-    return [bytes(2, acknowledgement), bytes(0, acknowledgement, evict(1), evict(2 ** 32 - 1))];
+    const byUse = frame(op.EVCT, 0, partition, epoch, number(4, 3), number(4, 1), number(4, 1000));
+    const hints = [frame(op.IDLE, 0, partition, epoch, number(4, 1000)), frame(op.USED, 0, 'key')];
+    return [bytes(2, acknowledgement), bytes(0, acknowledgement, ...hints, byUse, evict(1), evict(2 ** 32 - 1))];
   }).flat();
 }
 
@@ -181,7 +183,7 @@ export function peerTarget(seeds: readonly Uint8Array[]): Target {
       cluster = new Cluster();
     },
     run: async (input) => {
-      if (turns === 0) await (cluster as Cluster).enableEviction();
+      if (turns === 0) await (cluster as Cluster).enableEviction(input.length % 2 === 0 ? 'lru' : 'ttl');
       turns += 1;
       if (turns % 16 === 0) (cluster as Cluster).node.advance(turns % 64 === 0 ? 1000 : 100);
       return (cluster as Cluster).send((input[0] ?? 0) % LINKS.length, input.subarray(1));

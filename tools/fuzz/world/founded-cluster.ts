@@ -44,9 +44,9 @@ export function bootstrap({ node }: FuzzedNode): Uint8Array {
   return bytes(frame(FNDQ, 0, set.finish()), frame(FNDC, 0, Buffer.from(CLUSTER_ID, 'hex')));
 }
 
-/** Returns the Raft frame with which the first member, as the commander, commits the setting `eviction=ttl`. */
-export function enableEviction({ node }: FuzzedNode): Uint8Array {
-  const command = bytes(JSON.stringify(['settings', '', '', '', '', '', '', 'ttl']));
+/** Returns the Raft frame with which the first member, as the commander, commits the setting `eviction`. */
+export function enableEviction({ node }: FuzzedNode, policy: 'lru' | 'ttl'): Uint8Array {
+  const command = bytes(JSON.stringify(['settings', '', '', '', '', '', '', policy]));
   const [term, previousIndex, previousTerm] = [2, 1, 1];
   const header = [nodeIdOf(0), node.context.control.nodeId, term, previousIndex, previousTerm, previousIndex + 1];
   const entry = bytes(number(6, term), 1, number(4, command.length), command);
