@@ -3,13 +3,14 @@
  * replace the replication of reads (C37, C38). A primary reports how long its oldest key has been idle (IDLE), and a
  * backup reports a key that only its stale reads keep in use (USED). Either hint may be lost.
  */
+
 import { hashSlot, partitionOfSlot } from '../../base/hash-slot.ts';
 import type { KeyTable } from '../../keyspace/key-table.ts';
+import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { IDLE, USED } from '../../protocol/opcode.ts';
 import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { Peer } from '../peers/peer.ts';
-import { isBackedUp } from '../popular/loan.ts';
 import { UseOrder } from './use-order.ts';
 
 /** The number of keys that one event-loop turn examines or adds while use orders are being built. */
@@ -18,6 +19,8 @@ const BUILD_STEPS_PER_TURN = 8192;
 const REPORT_SHARE = 1 / 4;
 const REPORT_MS_MIN = 50;
 const REPORT_MS_MAX = 60_000;
+/** No hint is sent on a link that has more than this many unsent bytes. */
+const QUEUED_BYTES_MAX: number = 1024 * 1024;
 
 export class UseTracking {
   readonly #context: NodeContext;
@@ -76,6 +79,12 @@ export class UseTracking {
     if (this.#isBuilding) ports.timers.atTurnEnd(this.#build);
   };
 
+  /** Returns the writer of the control link to `member`, or null if there is no link or it is congested. */
+  #framesTo(member: number): FrameWriter | null {
+    const frames = this.#context.members.peerOf(member)?.control?.frames;
+    return frames === undefined || frames.queuedBytes > QUEUED_BYTES_MAX ? null : frames;
+  }
+
   // ---- from a primary to its backups
 
   /** Schedules a report of the partition's idle time for the next call of `sendReports`. */
@@ -92,13 +101,13 @@ export class UseTracking {
   #sendReport({ id, epoch, state, primary }: PartitionPrimary): void {
     const { oldestIdleMs } = this.orderOf(state.keys);
     for (const { member } of primary.followers) {
-      const control = this.#context.members.peerOf(member)?.control ?? null;
-      if (control === null || isBackedUp(control)) continue;
-      control.frames.begin(IDLE, 0);
-      control.frames.u16(id);
-      control.frames.u32(epoch);
-      control.frames.u32(oldestIdleMs);
-      control.frames.end();
+      const frames = this.#framesTo(member);
+      if (frames === null) continue;
+      frames.begin(IDLE, 0);
+      frames.u16(id);
+      frames.u32(epoch);
+      frames.u32(oldestIdleMs);
+      frames.end();
     }
   }
 
@@ -122,12 +131,12 @@ export class UseTracking {
     if (backup === null) return order.use(slot);
     const intervalMs = Math.max(REPORT_MS_MIN, Math.min(REPORT_MS_MAX, order.oldestIdleMs * REPORT_SHARE));
     if (order.idleMs(slot) < intervalMs) return;
-    const control = this.#context.members.peerOf(backup.primaryMember)?.control ?? null;
-    if (control === null || isBackedUp(control)) return;
+    const frames = this.#framesTo(backup.primaryMember);
+    if (frames === null) return;
     order.use(slot);
-    control.frames.begin(USED, 0);
-    control.frames.bytes(keys.keyChunk(slot), keys.keyOffset(slot), keys.keyOffset(slot) + keys.keyLength(slot));
-    control.frames.end();
+    frames.begin(USED, 0);
+    frames.bytes(keys.keyChunk(slot), keys.keyOffset(slot), keys.keyOffset(slot) + keys.keyLength(slot));
+    frames.end();
   }
 
   /** Handles a backup's report that it has served a stale read of the key `bytes[start, end)` (USED). */
