@@ -39,6 +39,11 @@ export class Shares {
     this.#users = users;
   }
 
+  /** What each user holds, without the callers that have no user. */
+  get holdings(): ReadonlyMap<number, number> {
+    return this.#held;
+  }
+
   heldBy(user: number): number {
     return user === NO_USER ? 0 : (this.#held.get(user) ?? 0);
   }

@@ -6,6 +6,7 @@ import type { TimerHandle, Timers } from '../base/ports.ts';
 import { onAbort } from '../client/requests/abort-listeners.ts';
 import { KeyvalError } from '../errors.ts';
 import type { HttpExchange } from '../io/http/http-exchange.ts';
+import { WatchShares } from '../node/watch/watch-shares.ts';
 
 const STREAMS_MAX = 2048;
 /** The interval between checks. Times are counted in checks, so that a stall of the node is not blamed on readers. */
@@ -21,6 +22,8 @@ export class EventStream {
   hasStarted = false;
   /** Throws KV_FORBIDDEN if the caller may no longer read the stream. */
   readonly checkPermission: () => void;
+  /** The user against whose share of the limits the stream counts (C32). */
+  readonly owner: number;
   /** The time for which the stream has been sending, or else the time since it last sent anything. */
   elapsedMs = 0;
   readonly #exchange: HttpExchange;
@@ -36,6 +39,7 @@ export class EventStream {
     this.#exchange = exchange;
     this.checkPermission = checkPermission;
     this.#sourceBytes = sourceBytes;
+    this.owner = exchange.connection.userId;
     this.#unlisten = onAbort(signal, () => this.#aborter.abort(signal.reason));
   }
 
@@ -97,6 +101,7 @@ export class EventStream {
 export class EventStreams {
   readonly #timers: Pick<Timers, 'after'>;
   readonly #open: Set<EventStream> = new Set();
+  readonly #counts: WatchShares = new WatchShares();
   #timer: TimerHandle | null = null;
 
   constructor(timers: Pick<Timers, 'after'>) {
@@ -109,22 +114,24 @@ export class EventStreams {
    * @throws KeyvalError KV_OVERLOADED if the node has too many streams, or KV_STOPPING if the connection is closing.
    */
   open(exchange: HttpExchange, checkPermission: () => void, sourceBytes: number): EventStream {
-    // Half of the connections remain for other requests.
+    const owner = exchange.connection.userId;
+    // The other connections remain for other requests.
     const limit = Math.min(STREAMS_MAX, Math.ceil(exchange.connection.all.limits.connectionsMax / 2));
-    if (this.#open.size >= limit)
+    if (!this.#counts.admits(owner, 1, limit))
       throw new KeyvalError(
         'KV_OVERLOADED',
-        `this node already serves ${limit} watches over HTTP; use another node, or watch a common prefix`,
+        `this node already serves ${this.#open.size} watches over HTTP; use another node, or watch a common prefix`,
       );
     const stream = new EventStream(exchange, checkPermission, sourceBytes);
     this.#open.add(stream);
+    this.#counts.add(owner, 1);
     this.#timer ??= this.#timers.after(CHECK_MS, () => this.#check());
     return stream;
   }
 
   close(stream: EventStream): void {
     stream.onClosed();
-    this.#open.delete(stream);
+    if (this.#open.delete(stream)) this.#counts.add(stream.owner, -1);
     if (this.#open.size > 0) return;
     this.#timer?.cancel();
     this.#timer = null;
@@ -138,10 +145,10 @@ export class EventStreams {
       if (stream.blockedBytes > 0) blocked.push(stream);
     }
     // The streams that have been blocked the longest are disconnected. Their readers can resume from their cursors.
-    let bytes = 0;
+    const bytes = new WatchShares();
     for (const stream of blocked.sort((one, other) => one.elapsedMs - other.elapsedMs)) {
-      if (bytes >= BLOCKED_BYTES_MAX) stream.disconnect();
-      else bytes += stream.blockedBytes;
+      if (bytes.admits(stream.owner, 1, BLOCKED_BYTES_MAX)) bytes.add(stream.owner, stream.blockedBytes);
+      else stream.disconnect();
     }
   }
 }

@@ -70,7 +70,7 @@ async function sendUpdates(call: Call, range: WatchRange, stream: EventStream): 
   const { exchange, key, query, clients } = call;
   // An EventSource reconnects with its original URL, so the header is newer than the parameter.
   const after = exchange.header('last-event-id') || query.text('after');
-  const watch = clients.watches.watch({
+  const watch = clients.watches.watchFor(stream.owner, {
     ...(range.isPrefix ? { prefix: key } : { key }),
     ...(after && { after }),
     values: query.text('values') === undefined || query.flag('values'),

@@ -42,6 +42,8 @@ export interface MemoryLimits {
   /** The same for ephemeral keys. Large ones have their own reserve, so that a few of them cannot block elections. */
   readonly smallEphemeralReserve: number;
   readonly largeEphemeralReserve: number;
+  /** The memory that the feeds of watches and subscriptions may use, even if the keys have reached the limit. */
+  readonly feedReserve: number;
   /**
    * The reserve for export pages, and for the old values that snapshots, exports and digests retain while keys change.
    */
@@ -72,6 +74,7 @@ export function memoryLimitsOf(maxBytes: number): MemoryLimits {
     sessionReserve: limit * 0.1,
     smallEphemeralReserve: limit * 0.05,
     largeEphemeralReserve: limit * 0.02,
+    feedReserve: limit * 0.05,
     copyReserve,
     storeReserve: copyReserve + limit / 16,
   };

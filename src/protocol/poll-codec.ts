@@ -2,7 +2,7 @@
  * The bodies of POLL, which waits for changes to keys or for messages on channels in several partitions of one node, and
  * of its reply PLLD (C12, C31):
  *
- *   POLL     waitMs u32 | flags u8 | cluster u32 | count u16 | rangeLength u16 | range | position × count
+ *   POLL     waitMs u32 | flags u8 | cluster u32 | count u16 | rangeLength u16 | range | position × count | [owner u32]
  *   position partition u16 | revision u64
  *   PLLD     cluster u32 | section …
  *   section  partition u16 | status u8 | head revision u64 | length u32 | batch …
@@ -22,6 +22,7 @@ export const POLL_COUNT = 9;
 export const POLL_RANGE_LENGTH = 11;
 export const POLL_RANGE = 13;
 export const POSITION_BYTES = 10;
+export const POLL_OWNER_BYTES = 4;
 /** Bits 4 and 5 select the read consistency, as in GETK. */
 export const PollFlag = {
   values: 1,
@@ -31,8 +32,10 @@ export const PollFlag = {
   confirm: 4,
   /** The range names channels, not keys. Each event is then a message, with the channel as its key. */
   channel: 8,
+  /** From version 6 on: the body ends with the user for whom a privileged client polls (C32). */
+  owner: 64,
 } as const;
-const KNOWN_FLAGS = 0b11_1111;
+const KNOWN_FLAGS = 0b111_1111;
 
 /** The bits of a range's kind, as in log entries and snapshots. Kind 0 is a single key. */
 export const RangeKind = { key: 0, prefix: 1, channel: 2 } as const;
@@ -95,7 +98,10 @@ export function positionsAt(bytes: Uint8Array, start: number): number {
   return start + POLL_RANGE + readU16(bytes, start + POLL_RANGE_LENGTH);
 }
 
-/** Encodes a POLL body whose `count` positions the caller must fill in, in ascending order of partition. */
+/**
+ * Encodes a POLL body whose `count` positions the caller must fill in, in ascending order of partition, as well as
+ * the owner if the flags announce one.
+ */
 export function encodePoll(
   waitMs: number,
   flags: number,
@@ -103,7 +109,7 @@ export function encodePoll(
   range: Uint8Array,
   count: number,
 ): Uint8Array {
-  const body = new Uint8Array(POLL_RANGE + range.length + count * POSITION_BYTES);
+  const body = new Uint8Array(POLL_RANGE + range.length + count * POSITION_BYTES + ownerBytes(flags));
   writeU32(body, 0, waitMs);
   body[POLL_FLAGS] = flags;
   writeU32(body, POLL_CLUSTER, cluster);
@@ -113,6 +119,10 @@ export function encodePoll(
   return body;
 }
 
+function ownerBytes(flags: number): number {
+  return flags & PollFlag.owner ? POLL_OWNER_BYTES : 0;
+}
+
 /** Returns whether `bytes[start, end)` is a valid POLL body. */
 export function isPoll(bytes: Uint8Array, start: number, end: number): boolean {
   if (end - start < POLL_RANGE) return false;
@@ -120,8 +130,9 @@ export function isPoll(bytes: Uint8Array, start: number, end: number): boolean {
   const count = readU16(bytes, start + POLL_COUNT);
   const first = positionsAt(bytes, start);
   if ((flags & ~KNOWN_FLAGS) !== 0 || ((flags & PollFlag.prefix) === 0 && first === start + POLL_RANGE)) return false;
-  if (count === 0 || count > POLL_PARTITIONS_MAX || first + count * POSITION_BYTES !== end) return false;
-  for (let at = first; at < end; at += POSITION_BYTES) {
+  const positionsEnd = first + count * POSITION_BYTES;
+  if (count === 0 || count > POLL_PARTITIONS_MAX || positionsEnd + ownerBytes(flags) !== end) return false;
+  for (let at = first; at < positionsEnd; at += POSITION_BYTES) {
     if (at > first && readU16(bytes, at) <= readU16(bytes, at - POSITION_BYTES)) return false;
     if ((flags & PollFlag.confirm) === 0 && readU32(bytes, at + 2) === 0) return false;
   }

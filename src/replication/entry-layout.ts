@@ -42,7 +42,14 @@ export const CANCEL_BROKEN = 13;
 export const CANCEL_TOKEN = 14;
 export const CANCEL_BY = 22;
 
-/** The layout of a `feed` entry: action u8 | `RangeKind` u8 | key, channel or prefix. */
+/** The layout of a `feed` entry: action u8 | `RangeKind` u8 | [owner u32] | key, channel or prefix. */
 export const FeedAction = { register: 1, drop: 2 } as const;
 export const FEED_KIND = 1;
 export const FEED_RANGE = 2;
+/** From cluster version 6 on, this bit in the kind of a feed means that its owner precedes its range (C32). */
+export const FEED_HAS_OWNER = 0x80;
+
+/** Returns the length of the owner field that goes with a feed's kind byte, in a log entry or a snapshot. */
+export function feedOwnerBytes(kindByte: number): number {
+  return kindByte & FEED_HAS_OWNER ? 4 : 0;
+}

@@ -5,7 +5,7 @@ import { type AddressInfo, connect, createServer } from 'node:net';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import test, { type ExecutionContext } from 'ava';
-import type { NodeOptions } from '../../src/index.ts';
+import { connect as connectClient, type NodeOptions } from '../../src/index.ts';
 import { Certificates } from '../../tools/certificates.ts';
 import { httpOf, until } from '../helpers/http.ts';
 import { needs } from '../helpers/needs.ts';
@@ -93,6 +93,19 @@ test('an idle stream ends when its permission is revoked or its user is removed'
   }
   await httpOf(node.address, { auth: ':swordfish' })('PUT /kv/a/1');
   await until(() => permitted.changes.length === 1);
+});
+
+test("a stream counts against the same share of the limits as its user's other watches", async (t) => {
+  const users = join(folderFor(t), 'users.json');
+  writeFileSync(users, usersText(['anna', 'ben'].map((name) => ({ name, read: [''] }))));
+  // The polls of one user may use 1 MiB, which 16 of these prefixes fill.
+  const { node, watch } = await setUp(t, { secret: 'swordfish', users, maxMemoryBytes: 16 * 1024 * 1024 });
+  await using anna = await connectClient(node.address, { user: 'anna', password: PASSWORD });
+  for (let index = 0; index < 16; index += 1) await anna.mirror(`${index}`.padEnd(64_850), { timeoutMs: 60_000 });
+  const path = `/kv?watch&prefix=${'p'.repeat(2000)}`;
+  await watch(path, { auth: `ben:${PASSWORD}` });
+  const rejected = await httpOf(node.address, { auth: `anna:${PASSWORD}` })(`GET ${path}q`);
+  t.like(rejected.json, { code: 'KV_OVERLOADED' });
 });
 
 test('each operation of a transaction needs its permissions', async (t) => {

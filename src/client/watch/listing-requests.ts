@@ -1,4 +1,5 @@
 /** The methods of a client that list keys and follow their changes. */
+import { NO_USER } from '../../base/shares.ts';
 import type { ClientCore } from '../client-core.ts';
 import { rejectExtraArgument } from '../input/extra-arguments.ts';
 import type { Key } from '../input/key-buffer.ts';
@@ -75,6 +76,11 @@ export abstract class ListingRequests<V> extends TransactionRequests<V> {
     return new Watch(this.#streamParts(), options);
   }
 
+  /** @internal Like `watch`, but the nodes count it against a user's share of their limits (C32). */
+  watchFor(owner: number, options: WatchOptions): Watch<V> {
+    return new Watch({ ...this.#streamParts(), owner }, options);
+  }
+
   /**
    * Subscribes to a channel, or to all channels with a prefix. Once the call has resolved, the subscription yields every
    * message that is published, once and in order per channel, even across a failover, or else it yields a `gap`.
@@ -102,7 +108,7 @@ export abstract class ListingRequests<V> extends TransactionRequests<V> {
     const { dispatcher, settings } = this.core;
     const { freshReadFlags: readFlags, timeoutMs } = this;
     const { codec, startOffline } = settings;
-    return { dispatcher, routes: this.core.watchRoutes(), codec, readFlags, timeoutMs, startOffline };
+    return { dispatcher, routes: this.core.watchRoutes(), codec, readFlags, owner: NO_USER, timeoutMs, startOffline };
   }
 
   /**

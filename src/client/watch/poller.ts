@@ -5,9 +5,11 @@
  * A partition is *confirmed* once a primary has reported its head, which is the revision of the range's latest change.
  * The watch is up to date when it has received everything up to the heads of all partitions.
  */
-import { copyBytes, readU16, readU32, writeU16 } from '../../base/bytes.ts';
+import { copyBytes, readU16, readU32, writeU16, writeU32 } from '../../base/bytes.ts';
 import { hashSlot, partitionOfSlot } from '../../base/hash-slot.ts';
 import { nextDelayMs } from '../../base/jitter.ts';
+import { NO_USER } from '../../base/shares.ts';
+import { VERSION_6 } from '../../base/versions.ts';
 import { KeyvalError } from '../../errors.ts';
 import { POLL, UNPL } from '../../protocol/opcode.ts';
 import * as wire from '../../protocol/poll-codec.ts';
@@ -39,6 +41,8 @@ export interface PollerParts<V> {
   readonly codec: Codec<V> | null;
   /** The bits of `ReadsFlag`. */
   readonly readFlags: number;
+  /** The user for whom a node's internal client watches, or `NO_USER` (C32). */
+  readonly owner: number;
 }
 
 /** The reason why a poller cannot continue from its cursor. */
@@ -201,23 +205,25 @@ export class Poller<V> {
     const operation = new Operation(POLL, '', null, this.#nowMs + waitMs + REPLY_MS, onEnd, onEnd);
     operation.link = route.link;
     operation.shape = Shape.raw;
-    operation.body = this.#encode(partitions, waitMs, isConfirm);
+    operation.body = this.#encode(route.link as NodeLink, partitions, waitMs, isConfirm);
     const poll: Poll = { route, partitions, operation, isConfirm, result: null };
     this.#polls.push(poll);
     this.#parts.dispatcher.submit(operation);
   }
 
-  #encode(partitions: readonly number[], waitMs: number, isConfirm: boolean): Uint8Array {
-    const { range, codec, readFlags } = this.#parts;
+  #encode(link: NodeLink, partitions: readonly number[], waitMs: number, isConfirm: boolean): Uint8Array {
+    const { range, codec, readFlags, owner } = this.#parts;
+    const ownerFlag = owner !== NO_USER && link.version >= VERSION_6 ? PollFlag.owner : 0;
     const kind = (codec === null ? 0 : PollFlag.values) | (range.isPrefix ? PollFlag.prefix : 0);
     const flags = readFlags | kind | (range.isChannel ? PollFlag.channel : 0) | (isConfirm ? PollFlag.confirm : 0);
-    const body = wire.encodePoll(waitMs, flags, this.cursor.cluster, range.bytes, partitions.length);
+    const body = wire.encodePoll(waitMs, flags | ownerFlag, this.cursor.cluster, range.bytes, partitions.length);
     let at = wire.positionsAt(body, 0);
     for (const partition of partitions) {
       writeU16(body, at, partition);
       if (!this.isStarting) this.cursor.copyRevision(this.#indexOf(partition), body, at + 2);
       at += wire.POSITION_BYTES;
     }
+    if (ownerFlag !== 0) writeU32(body, at, owner);
     return body;
   }
 

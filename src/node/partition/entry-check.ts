@@ -60,9 +60,10 @@ function isAttach(bytes: Uint8Array, start: number, end: number): boolean {
   return end - start >= ATTACH_NAME && end - start >= ATTACH_NAME + (bytes[start + ATTACH_NAME_LENGTH] as number);
 }
 
-function isFeed(bytes: Uint8Array, body: number, rangeLength: number): boolean {
+function isFeed(bytes: Uint8Array, body: number, restLength: number): boolean {
   const isKnown = bytes[body] === layout.FeedAction.register || bytes[body] === layout.FeedAction.drop;
-  return isKnown && isValidRange(bytes[body + layout.FEED_KIND] as number, rangeLength);
+  const kind = bytes[body + layout.FEED_KIND] as number;
+  return isKnown && isValidRange(kind & ~layout.FEED_HAS_OWNER, restLength - layout.feedOwnerBytes(kind));
 }
 
 function hasKey(keyLength: number, length: number): boolean {

@@ -38,7 +38,7 @@
  *                      delayMs u32 | has session u8 | session ID 16 bytes, if present | name text16 |
  *                      label text16 | by text16 | first bytes of the key
  *     17 earlyLocks    Empty. Present if every lock request so far has skipped the grace period (C22).
- *     18 feed          `RangeKind` u8 | revision of the latest change u32 u32 | key, channel or prefix
+ *     18 feed          `RangeKind` u8 | revision of the latest change u32 u32 | [owner u32] | key, channel or prefix
  *     20 unsettled     From cluster version 6 on, if the cluster has a store (S37): settled position u48 |
  *                      age of the oldest later change in ms u48 | position after which all changed keys are listed u48 |
  *                      position of the last change u48

@@ -2,22 +2,25 @@
  * Registers and drops the feeds of one partition, on its primary and for one epoch (C7). It also enforces the limits on
  * feeds, because replicas apply every committed registration.
  */
-import { isPrefixKind } from '../../protocol/poll-codec.ts';
+import { writeU32 } from '../../base/bytes.ts';
+import { NO_USER } from '../../base/shares.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
-import { FEED_KIND, FEED_RANGE, FeedAction } from '../../replication/entry-layout.ts';
+import { FEED_HAS_OWNER, FEED_KIND, FEED_RANGE, FeedAction, feedOwnerBytes } from '../../replication/entry-layout.ts';
 import type { Refusal } from '../connection/refusals.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
-import type { Followers } from '../replication/followers.ts';
+import type { Feed } from './feed.ts';
 import { FEED_BYTES } from './feed-table.ts';
 import { kindOfId } from './range-map.ts';
+import { WatchShares } from './watch-shares.ts';
 
 export const FEEDS_MAX = 16_384;
-/** Each write looks up one prefix of its key for each distinct length. */
-export const PREFIX_LENGTHS_MAX = 64;
 /** A snapshot copies all ranges in one step. */
 const RANGE_BYTES_MAX: number = 4 * 1024 * 1024;
-/** A feed is dropped when it has had no poll for this long, or for the shorter time after a limit was reached. */
-export const IDLE_SECONDS = { usual: 300, crowded: 10 } as const;
+/**
+ * A feed is dropped when it has had no poll for this long. After a limit was reached, the time is `crowded`, or
+ * `crowding` for the feeds of the rejected user and of those who have at least as many.
+ */
+export const IDLE_SECONDS = { usual: 300, crowded: 10, crowding: 2 } as const;
 /** The number of feed IDs that one tick examines. */
 const SWEEP_STEPS = { usual: 128, crowded: 4096 } as const;
 
@@ -29,11 +32,10 @@ export interface WatchedRange {
 }
 
 export interface KeeperHost {
-  readonly followers: Pick<Followers, 'hasRoom'>;
   /** Returns whether a poll for the range is waiting on this node. */
   isPolled(kind: number, range: Uint8Array): boolean;
-  /** Returns whether the node's limit for the memory of feeds allows another one, and counts it if so. */
-  admitFeed(rangeLength: number): boolean;
+  /** Returns whether the node has memory for another feed of `owner`, and counts it if so. */
+  admitFeed(primary: PartitionPrimary, owner: number, rangeLength: number): boolean;
 }
 
 export class FeedKeeper {
@@ -44,14 +46,15 @@ export class FeedKeeper {
   readonly #startedAtSeconds: number;
   /** The ranges whose registration has been appended and may not be applied yet. */
   readonly #pending: Set<string> = new Set();
-  /** The lengths of the pending prefixes, by kind. */
-  readonly #pendingLengths: Map<number, Set<number>> = new Map();
-  #pendingBytes = 0;
+  readonly #pendingCounts: WatchShares = new WatchShares();
+  readonly #pendingBytes: WatchShares = new WatchShares();
   /** The log position after the last pending registration. */
   #pendingUntil = 0;
   #sweepAt = 0;
-  /** The number of feed IDs that are still to be examined with the shorter idle time. */
+  /** The number of feed IDs that are still to be examined with the shorter idle times. */
   #crowdedSteps = 0;
+  /** An owner with at least this many feeds gets the shortest idle time. */
+  #crowdingCount: number = Number.POSITIVE_INFINITY;
 
   constructor(primary: PartitionPrimary, host: KeeperHost) {
     this.primary = primary;
@@ -59,72 +62,69 @@ export class FeedKeeper {
     this.#startedAtSeconds = secondsOf(primary.nowMs);
   }
 
-  /** The memory of the partition's feeds without their buffers, including those that are being registered. */
-  get bytes(): number {
-    const { size, rangeBytes } = this.primary.state.feeds;
-    return (size + this.#pending.size) * FEED_BYTES + rangeBytes + this.#pendingBytes;
+  /** Adds the memory of each owner's feeds without their buffers, including those that are being registered. */
+  addBytesTo(bytes: WatchShares): void {
+    const { counts, rangeBytes } = this.primary.state.feeds;
+    this.#forgetApplied();
+    bytes.addAll(counts, FEED_BYTES);
+    bytes.addAll(this.#pendingCounts, FEED_BYTES);
+    bytes.addAll(rangeBytes);
+    bytes.addAll(this.#pendingBytes);
   }
 
   /**
    * Starts to register a feed that the partition does not have. Returns the reason if a limit prevents that. The caller
    * must try again until the feed exists.
    */
-  register(range: WatchedRange): Refusal | null {
+  register(range: WatchedRange, owner: number): Refusal | null {
     const { primary } = this;
     this.#forgetApplied();
     if (this.#pending.has(range.name) || !primary.writable || primary.isBackedUp) return null;
-    const limit = this.#limitFor(range);
+    const limit = this.#limitFor(owner, range.bytes.length);
     // Pending registrations are counted twice while some of them are applied, so only an exact count is reported.
     if (limit !== null && this.#pending.size > 0) return null;
-    if (limit !== null) return this.#crowded('KV_OVERLOADED', `${limit}; watch fewer ranges or a common prefix`);
-    if (
-      !this.#host.followers.hasRoom(FEED_BYTES + 2 * range.bytes.length, primary) ||
-      !this.#host.admitFeed(range.bytes.length)
-    )
+    if (limit !== null) return this.#crowded(owner, 'KV_OVERLOADED', `${limit}; watch fewer ranges or a common prefix`);
+    if (!this.#host.admitFeed(primary, owner, range.bytes.length))
       return this.#crowded(
+        owner,
         'KV_OUT_OF_MEMORY',
         'has no memory for another watch; close watches, delete keys or raise --max-memory',
       );
     this.#pending.add(range.name);
-    if (isPrefixKind(range.kind))
-      this.#pendingLengths.set(
-        range.kind,
-        (this.#pendingLengths.get(range.kind) ?? new Set<number>()).add(range.bytes.length),
-      );
-    this.#pendingBytes += range.bytes.length;
+    this.#pendingCounts.add(owner, 1);
+    this.#pendingBytes.add(owner, range.bytes.length);
     this.#pendingUntil = primary.log.next + 1;
-    this.#append(FeedAction.register, range.kind, range.bytes);
+    this.#append(FeedAction.register, range.kind, range.bytes, owner);
     return null;
   }
 
   #forgetApplied(): void {
     if (this.#pending.size === 0 || this.primary.applied < this.#pendingUntil) return;
     this.#pending.clear();
-    this.#pendingLengths.clear();
-    this.#pendingBytes = 0;
+    this.#pendingCounts.clear();
+    this.#pendingBytes.clear();
   }
 
-  /** Describes the limit that another feed would exceed, or returns null if there is none. */
-  #limitFor({ kind, bytes: { length } }: WatchedRange): string | null {
-    const { feeds } = this.primary.state;
-    const { size, rangeBytes } = feeds;
-    if (size + this.#pending.size >= FEEDS_MAX) return `already has ${FEEDS_MAX} watched keys and prefixes`;
-    if (rangeBytes + this.#pendingBytes + length > RANGE_BYTES_MAX)
-      return `already has ${RANGE_BYTES_MAX} bytes of watched keys and prefixes`;
-    const [prefixLengths, pendingLengths] = [feeds.prefixLengthsOf(kind), this.#pendingLengths.get(kind)];
-    if (!isPrefixKind(kind) || prefixLengths.includes(length) || pendingLengths?.has(length)) return null;
-    const hasRoom = prefixLengths.length + (pendingLengths?.size ?? 0) < PREFIX_LENGTHS_MAX;
-    return hasRoom ? null : `already has watched prefixes of ${PREFIX_LENGTHS_MAX} different lengths`;
+  /** Describes the limit that another feed of `owner` would exceed, or returns null if there is none. */
+  #limitFor(owner: number, length: number): string | null {
+    const { counts, rangeBytes } = this.primary.state.feeds;
+    if (!counts.admits(owner, 1, FEEDS_MAX, this.#pendingCounts))
+      return `already has ${counts.used} watched keys and prefixes, and this user has ${counts.heldBy(owner)} of them`;
+    if (!rangeBytes.admits(owner, length, RANGE_BYTES_MAX, this.#pendingBytes))
+      return `already has ${rangeBytes.used} bytes of watched keys and prefixes, and this user has ${rangeBytes.heldBy(owner)} of them`;
+    return null;
   }
 
-  #crowded(code: Refusal[0], text: string): Refusal {
-    this.sweepSooner();
+  #crowded(owner: number, code: Refusal[0], text: string): Refusal {
+    this.sweepSooner(owner);
     return [code, `partition ${this.primary.id} ${text}`];
   }
 
-  /** Makes the next sweep over all feeds use the shorter idle time. */
-  sweepSooner(): void {
-    this.#crowdedSteps = this.primary.state.feeds.capacity;
+  /** Makes the next sweep over all feeds use the shorter idle times, because a feed of `owner` was rejected. */
+  sweepSooner(owner: number): void {
+    const { capacity, counts } = this.primary.state.feeds;
+    this.#crowdedSteps = capacity;
+    this.#crowdingCount = Math.min(this.#crowdingCount, counts.heldBy(owner));
   }
 
   /** Examines the next feeds, and drops those that are idle. Call it on every tick. */
@@ -133,27 +133,38 @@ export class FeedKeeper {
     const { feeds } = primary.state;
     this.#forgetApplied();
     if (feeds.size === 0) return;
+    if (this.#crowdedSteps <= 0) this.#crowdingCount = Number.POSITIVE_INFINITY;
     const pace = this.#crowdedSteps > 0 ? 'crowded' : 'usual';
-    const usedBefore = secondsOf(primary.nowMs) - IDLE_SECONDS[pace];
     const steps = Math.min(SWEEP_STEPS[pace], feeds.capacity);
     this.#crowdedSteps -= steps;
-    if (this.#startedAtSeconds >= usedBefore) return;
     for (let step = 0; step < steps && primary.writable && !primary.isBackedUp; step += 1) {
       this.#sweepAt = this.#sweepAt + 1 < feeds.capacity ? this.#sweepAt + 1 : 0;
       const feed = feeds.at(this.#sweepAt);
-      if (feed === null || feed.usedAtSeconds >= usedBefore) continue;
+      if (feed === null || !this.#isIdle(feed, pace)) continue;
       const [kind, range] = [kindOfId(feed.id), feeds.rangeOf(feed)];
-      if (!this.#host.isPolled(kind, range)) this.#append(FeedAction.drop, kind, range);
+      if (!this.#host.isPolled(kind, range)) this.#append(FeedAction.drop, kind, range, NO_USER);
     }
   }
 
-  #append(action: number, kind: number, range: Uint8Array): void {
+  #isIdle({ usedAtSeconds, owner }: Feed, pace: 'usual' | 'crowded'): boolean {
+    const { nowMs, state } = this.primary;
+    const seconds = secondsOf(nowMs) - Math.max(usedAtSeconds, this.#startedAtSeconds);
+    if (seconds > IDLE_SECONDS[pace]) return true;
+    return (
+      pace === 'crowded' && seconds > IDLE_SECONDS.crowding && state.feeds.counts.heldBy(owner) >= this.#crowdingCount
+    );
+  }
+
+  #append(action: number, kind: number, range: Uint8Array, owner: number): void {
     const { primary } = this;
-    if (body.length < FEED_RANGE + range.length) body = new Uint8Array(FEED_RANGE + range.length);
+    const kindByte = owner === NO_USER ? kind : kind | FEED_HAS_OWNER;
+    const start = FEED_RANGE + feedOwnerBytes(kindByte);
+    if (body.length < start + range.length) body = new Uint8Array(start + range.length);
     body[0] = action;
-    body[FEED_KIND] = kind;
-    body.set(range, FEED_RANGE);
-    primary.primary.append(EntryKind.feed, primary.logTimeMs(), body, 0, FEED_RANGE + range.length);
+    body[FEED_KIND] = kindByte;
+    if (owner !== NO_USER) writeU32(body, FEED_RANGE, owner);
+    body.set(range, start);
+    primary.primary.append(EntryKind.feed, primary.logTimeMs(), body, 0, start + range.length);
     primary.changed();
   }
 }

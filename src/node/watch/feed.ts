@@ -5,6 +5,7 @@
  *     batch   offset of the previous batch in the chunk i32 | log position u48 | the batch as in PLLD (poll-codec.ts)
  */
 import { copyBytes, readI32, readU32, readU48, writeU32, writeU48 } from '../../base/bytes.ts';
+import { NO_USER } from '../../base/shares.ts';
 import { BATCH_EVENTS, BATCH_LENGTH } from '../../protocol/poll-codec.ts';
 
 /** A larger batch is not buffered, so its watchers have to list the keys again. */
@@ -30,6 +31,12 @@ export interface Chunk {
 export class Feed {
   /** The ID of the feed's range in its table. */
   readonly id: number;
+  /** The user whose poll registered the feed, and against whose share of the limits it counts (C32). */
+  readonly owner: number;
+  /** For a prefix, the feed with the longest shorter prefix that matches it. */
+  parent: Feed | null = null;
+  /** True if a poll on this node has examined the feed since its last change, and so may be waiting for the next. */
+  isAwaited = false;
   /** The revision of the latest change, or of the feed's registration. It is the same on all replicas (C10). */
   headEpoch: number;
   headOperation: number;
@@ -45,8 +52,9 @@ export class Feed {
   older: Feed | null = null;
   newer: Feed | null = null;
 
-  constructor(id: number, epoch: number, operation: number) {
+  constructor(id: number, epoch: number, operation: number, owner: number = NO_USER) {
     this.id = id;
+    this.owner = owner;
     this.headEpoch = epoch;
     this.headOperation = operation;
     this.floorEpoch = epoch;
@@ -77,6 +85,13 @@ export class Feed {
     chunk.length += eventBytes;
     writeU32(chunk.bytes, chunk.lastAt + BATCH + BATCH_LENGTH, chunk.length - chunk.lastAt - HEAD_BYTES);
     return chunk;
+  }
+
+  /** Records a change without buffering it, so that the watchers have to list the keys again. */
+  skip(epoch: number, operation: number): void {
+    this.headEpoch = epoch;
+    this.headOperation = operation;
+    this.evictAll();
   }
 
   /** Adds a chunk with `needed` free bytes. An unfinished batch of `openBytes` moves to it, so that it stays contiguous. */

@@ -3,6 +3,8 @@
  * partition, and the second writes a section for each partition that has something to report.
  */
 import { readU16, readU32, writeU32 } from '../../base/bytes.ts';
+import { NO_USER } from '../../base/shares.ts';
+import { VERSION_6 } from '../../base/versions.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { PLLD } from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/poll-codec.ts';
@@ -128,7 +130,10 @@ export class PollReplies {
     if (!isReadable(primary, nowMs) || !this.#isConfirmed(poll, primary)) return State.waiting;
     const feed = primary.state.feeds.find(poll.kind, body, codec.POLL_RANGE, positionsAt);
     this.#feeds[index] = feed;
-    if (feed !== null) feed.usedAtSeconds = secondsOf(nowMs);
+    if (feed !== null) {
+      feed.usedAtSeconds = secondsOf(nowMs);
+      feed.isAwaited = true;
+    }
     const epoch = readU32(body, at + 2);
     if (epoch !== 0) return this.#stateAfter(poll, primary, feed, epoch, readU32(body, at + 6));
     if (feed !== null) return State.idle;
@@ -136,8 +141,12 @@ export class PollReplies {
     if (this.registrationUnits >= TURN_UNITS) return State.waiting;
     this.#range ??= poll.describeRange();
     this.registrationUnits += REGISTRATION_UNITS + unitsOfBulk(this.#range.bytes.length);
-    this.#refusal = keeper.register(this.#range);
+    this.#refusal = keeper.register(this.#range, this.#hasFeedOwners ? poll.owner : NO_USER);
     return State.waiting;
+  }
+
+  get #hasFeedOwners(): boolean {
+    return (this.#context.clusterMap?.settings.clusterVersion ?? 0) >= VERSION_6;
   }
 
   /** Returns false if the poll is a strict read for which the other replicas have not confirmed the primary yet. */

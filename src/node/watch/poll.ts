@@ -1,6 +1,7 @@
 /** One poll of a watcher: the changes to a key or prefix that it waits for in several partitions of this node (C12). */
 import { readU32 } from '../../base/bytes.ts';
 import { FixedQueue } from '../../base/fixed-queue.ts';
+import { NO_USER } from '../../base/shares.ts';
 import * as codec from '../../protocol/poll-codec.ts';
 import type { Connection } from '../connection/connection.ts';
 import type { WatchedRange } from './feed-keeper.ts';
@@ -42,6 +43,8 @@ export class Poll {
   /** A copy of the request's body. */
   readonly body: Uint8Array;
   readonly group: PollGroup;
+  /** The user against whose share of the limits the poll counts (C32). */
+  readonly owner: number;
   readonly untilMs: number;
   /** The number of confirmation rounds that had started when the poll arrived (R10). */
   readonly roundsBefore: number;
@@ -56,6 +59,7 @@ export class Poll {
     this.messageId = messageId;
     this.body = body;
     this.group = group;
+    this.owner = ownerOfPoll(watcher.to, body, 0, body.length);
     this.untilMs = nowMs + Math.min(readU32(body, 0), codec.POLL_WAIT_MS_MAX);
     this.roundsBefore = rounds;
   }
@@ -85,6 +89,13 @@ export class Poll {
     const text = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('latin1');
     return { kind, bytes, name: `${kind} ${text}` };
   }
+}
+
+/** Returns the owner of the POLL request in `bytes[start, end)`. Only a privileged client can name another user. */
+export function ownerOfPoll({ user }: Connection, bytes: Uint8Array, start: number, end: number): number {
+  if (user !== null) return user.id;
+  const hasOwner = ((bytes[start + codec.POLL_FLAGS] as number) & codec.PollFlag.owner) !== 0;
+  return hasOwner ? readU32(bytes, end - codec.POLL_OWNER_BYTES) : NO_USER;
 }
 
 export function bytesOfPoll(bodyLength: number): number {

@@ -4,6 +4,7 @@
  * number per turn, so that neither many watchers nor slow ones delay writers.
  */
 import { readU16 } from '../../base/bytes.ts';
+import { SHARE_MAX } from '../../base/shares.ts';
 import * as codec from '../../protocol/poll-codec.ts';
 import type { Connection } from '../connection/connection.ts';
 import { TURN_UNITS, unitsOf, unitsOfSlots } from '../connection/fair-share.ts';
@@ -11,12 +12,14 @@ import { replyFail } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { StrictReads } from '../partition/strict-reads.ts';
+import type { Followers } from '../replication/followers.ts';
 import { FeedKeeper, type KeeperHost } from './feed-keeper.ts';
 import { FEED_BYTES, type FeedListener } from './feed-table.ts';
-import { bytesOfPoll, Poll, type PollGroup, Watcher } from './poll.ts';
+import { bytesOfPoll, ownerOfPoll, Poll, type PollGroup, Watcher } from './poll.ts';
 import { PollQueue } from './poll-queue.ts';
 import { isReadable, PollReplies, PollResult, type ReplyHost } from './poll-replies.ts';
 import { RangeMap } from './range-map.ts';
+import { isFairShare, WatchShares } from './watch-shares.ts';
 
 export const POLLS_PER_CONNECTION_MAX = 16_384;
 export const POLLS_MAX = 500_000;
@@ -28,15 +31,13 @@ const FEED_MEMORY_SHARE = 1 / 4;
 const UNREADABLE_MS = 500;
 const DEADLINE_CHECK_MS = 1000;
 
-export interface PollsHost extends ReplyHost, Pick<KeeperHost, 'followers'> {
+export interface PollsHost extends ReplyHost {
+  readonly followers: Pick<Followers, 'hasRoom'>;
   readonly strictReads: Pick<StrictReads, 'confirmedSince' | 'started' | 'rounds'>;
 }
 
 export class Polls implements KeeperHost {
-  /** The number of waiting polls. */
-  size = 0;
   readonly replies: PollReplies;
-  readonly followers: KeeperHost['followers'];
   readonly #context: NodeContext;
   readonly #host: PollsHost;
   /** The keeper of each partition of which this node is the primary, by partition. */
@@ -47,10 +48,13 @@ export class Polls implements KeeperHost {
   readonly #queue: PollQueue = new PollQueue((poll) => this.#serve(poll));
   readonly #blocked: Set<Poll> = new Set();
   readonly #bytesMax: number;
-  #bytes = 0;
-  /** The memory of the primaries' feeds at the last tick, plus that of the registrations since then. */
-  #feedBytes = 0;
-  #lacksFeedMemory = false;
+  /** The number and the memory of each owner's waiting polls. */
+  readonly #counts: WatchShares = new WatchShares();
+  readonly #bytes: WatchShares = new WatchShares();
+  /** The memory of each owner's feeds in this node's primaries, or null if it has not been counted in this tick. */
+  #feedBytes: WatchShares | null = null;
+  /** The owners for whose feeds there was no memory in this tick. */
+  readonly #rejectedOwners: Set<number> = new Set();
   #wakesAll = false;
   /** A number that changes whenever a blocked poll may be able to continue. */
   #progress = 0;
@@ -61,14 +65,18 @@ export class Polls implements KeeperHost {
   constructor(context: NodeContext, host: PollsHost) {
     this.#context = context;
     this.#host = host;
-    this.followers = host.followers;
     this.#groups = new RangeMap(context.arena);
     this.replies = new PollReplies(context, host, this.#keepers);
     this.#bytesMax = Math.min(POLL_BYTES_MAX, context.memory.limits.writes / 16);
   }
 
+  /** The number of waiting polls. */
+  get size(): number {
+    return this.#counts.used;
+  }
+
   get bytes(): number {
-    return this.#bytes + this.#groups.bytes;
+    return this.#bytes.used + this.#groups.bytes;
   }
 
   // ---- requests
@@ -81,8 +89,12 @@ export class Polls implements KeeperHost {
       const text = `the connection already has ${POLLS_PER_CONNECTION_MAX} watches; spread them over several clients`;
       return replyFail(from, messageId, 'KV_OVERLOADED', text);
     }
-    if (this.size >= POLLS_MAX || this.#bytes + bytesOfPoll(end - start) > this.#bytesMax) {
-      const text = `this node cannot hold more than its ${this.size} watches; close some or raise --max-memory`;
+    const owner = ownerOfPoll(from, bytes, start, end);
+    if (
+      !this.#counts.admits(owner, 1, POLLS_MAX) ||
+      !this.#bytes.admits(owner, bytesOfPoll(end - start), this.#bytesMax)
+    ) {
+      const text = `this node cannot hold more than its ${this.size} watches, and this user has ${this.#counts.heldBy(owner)} of them; close some or raise --max-memory`;
       return replyFail(from, messageId, 'KV_OVERLOADED', text);
     }
     const body = bytes.slice(start, end);
@@ -97,8 +109,8 @@ export class Polls implements KeeperHost {
     this.#byConnection.set(from, own);
     own.polls.set(messageId, poll);
     poll.group.size += 1;
-    this.size += 1;
-    this.#bytes += bytesOfPoll(body.length);
+    this.#counts.add(owner, 1);
+    this.#bytes.add(owner, bytesOfPoll(body.length));
     from.units += this.#try(poll);
   }
 
@@ -120,12 +132,31 @@ export class Polls implements KeeperHost {
     return this.#groups.get(kind, range, 0, range.length) !== null;
   }
 
-  admitFeed(rangeLength: number): boolean {
-    const bytes = this.#feedBytes + FEED_BYTES + rangeLength;
-    const isAdmitted = bytes <= this.#context.memory.limits.writes * FEED_MEMORY_SHARE;
-    if (isAdmitted) this.#feedBytes = bytes;
-    else this.#lacksFeedMemory = true;
+  admitFeed(primary: PartitionPrimary, owner: number, rangeLength: number): boolean {
+    this.#feedBytes ??= this.#countFeedBytes();
+    const held = this.#feedBytes;
+    const bytes = FEED_BYTES + rangeLength;
+    const isAdmitted =
+      held.admits(owner, bytes, this.#context.memory.limits.writes * FEED_MEMORY_SHARE) &&
+      (this.#host.followers.hasRoom(bytes + rangeLength, primary) || this.#fitsReserve(held, primary, owner, bytes));
+    if (isAdmitted) held.add(owner, bytes);
+    else this.#rejectedOwners.add(owner);
     return isAdmitted;
+  }
+
+  #countFeedBytes(): WatchShares {
+    const bytes = new WatchShares();
+    for (const keeper of this.#keepers) keeper?.addBytesTo(bytes);
+    return bytes;
+  }
+
+  /** Returns whether a feed fits the reserve, which lets watches start when a replica is full (C7). */
+  #fitsReserve(held: WatchShares, { primary }: PartitionPrimary, owner: number, bytes: number): boolean {
+    // A node also has the feeds of the partitions of which it is a backup.
+    const limit = (this.#context.memory.limits.feedReserve * SHARE_MAX) / (1 + primary.followers.length);
+    const own = held.heldBy(owner) + bytes;
+    // An owner with more than the limit got its feeds while there was memory, so they do not use up the reserve.
+    return own <= limit && isFairShare(own, held.usedUpTo(limit) + bytes, limit);
   }
 
   #groupOf(body: Uint8Array): PollGroup {
@@ -136,21 +167,21 @@ export class Polls implements KeeperHost {
   }
 
   #remove(poll: Poll): void {
-    const { group, watcher, messageId, body } = poll;
+    const { group, watcher, messageId, body, owner } = poll;
     poll.isDone = true;
     this.#blocked.delete(poll);
     watcher.polls.delete(messageId);
     group.listening.delete(poll);
     group.size -= 1;
     if (group.size === 0) this.#groups.remove(group.id);
-    this.size -= 1;
-    if (!poll.isQueued) this.#bytes -= bytesOfPoll(body.length);
+    this.#counts.add(owner, -1);
+    if (!poll.isQueued) this.#bytes.add(owner, -bytesOfPoll(body.length));
   }
 
   /** Handles a poll that has left the queue. The memory of a cancelled poll counts until then. */
   #serve(poll: Poll): number {
     if (!poll.isDone) return this.#try(poll);
-    this.#bytes -= bytesOfPoll(poll.body.length);
+    this.#bytes.add(poll.owner, -bytesOfPoll(poll.body.length));
     return 1;
   }
 
@@ -244,15 +275,14 @@ export class Polls implements KeeperHost {
 
   tick(): void {
     const { nowMs, stopping, ports } = this.#context;
-    this.#feedBytes = 0;
+    this.#feedBytes = null;
     for (const keeper of this.#keepers) {
       if (keeper === null) continue;
-      if (this.#lacksFeedMemory) keeper.sweepSooner();
-      this.#feedBytes += keeper.bytes;
+      if (this.#rejectedOwners.size > 0) for (const owner of this.#rejectedOwners) keeper.sweepSooner(owner);
       if (!stopping) keeper.sweep();
       if (this.size > 0) this.#checkReadable(keeper, nowMs);
     }
-    this.#lacksFeedMemory = false;
+    if (this.#rejectedOwners.size > 0) this.#rejectedOwners.clear();
     this.#queue.resumeReaders();
     this.#wake(this.#blocked);
     if (nowMs - this.#deadlinesCheckedMs >= DEADLINE_CHECK_MS) {

@@ -66,6 +66,30 @@ export class RangeMap<T> {
     return index.keyChunk(slot).subarray(start, start + index.keyLength(slot));
   }
 
+  lengthAt(id: number): number {
+    return id < RANGE_KINDS ? 0 : this.#indexOf(kindOfId(id)).keyLength(slotOf(id));
+  }
+
+  /** Returns one byte of a range. `offset` must be less than its length. */
+  byteAt(id: number, offset: number): number {
+    const index = this.#indexOf(kindOfId(id));
+    const slot = slotOf(id);
+    return index.keyChunk(slot)[index.keyOffset(slot) + offset] as number;
+  }
+
+  /** Returns the length of the longest common prefix of a range and `bytes[start, end)`. */
+  commonLength(id: number, bytes: Uint8Array, start: number, end: number): number {
+    if (id < RANGE_KINDS) return 0;
+    const index = this.#indexOf(kindOfId(id));
+    const slot = slotOf(id);
+    const chunk = index.keyChunk(slot);
+    const offset = index.keyOffset(slot);
+    const limit = Math.min(index.keyLength(slot), end - start);
+    let length = 0;
+    while (length < limit && chunk[offset + length] === bytes[start + length]) length += 1;
+    return length;
+  }
+
   /** Frees the memory of the ranges. The map must not be used afterwards. */
   discard(): void {
     for (const index of this.#indexes) index?.clear();

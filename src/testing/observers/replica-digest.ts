@@ -20,7 +20,7 @@ function feedsDigest({ feeds }: PartitionState): number {
   for (let id = 0; id < feeds.capacity; id += 1) {
     const feed = feeds.at(id);
     if (feed !== null)
-      sum = (sum + hashOf(feeds.rangeOf(feed), [kindOfId(id), feed.headEpoch, feed.headOperation])) | 0;
+      sum = (sum + hashOf(feeds.rangeOf(feed), [kindOfId(id), feed.owner, feed.headEpoch, feed.headOperation])) | 0;
   }
   return sum;
 }

@@ -150,14 +150,6 @@ test.serial('close ends a waiting loop, while an abort and a closed client throw
   await t.throwsAsync(Array.fromAsync(kv.watch({ key: 'end', signal: aborter.signal })), { code: 'KV_ABORTED' });
 });
 
-test.serial('the 65th prefix length is rejected with a message that names the limit', async (t) => {
-  await using own = await (await readyNode(t, { partitions: 1 })).client();
-  await Promise.all(Array.from({ length: 64 }, (_, length) => own.mirror('p'.repeat(length), { timeoutMs: 60_000 })));
-  const message = /could not start within 200 ms: partition 0 already has watched prefixes of 64 different lengths/;
-  await t.throwsAsync(own.mirror('p'.repeat(64), { timeoutMs: 200 }), { code: 'KV_OVERLOADED', message });
-  await t.notThrowsAsync(own.mirror('q'.repeat(63)));
-});
-
 test.serial('a watch has one reader at a time, and cannot be iterated after its end', async (t) => {
   const watch = kv.watch({ prefix: 'loops/', after: null });
   const second = { code: 'KV_USAGE', message: /another loop/ };

@@ -138,7 +138,6 @@ scenario('C31: a full node publishes, and a slow reader gets a gap', { memoryByt
   t.deepEqual(await through(slow, 'gap lagged'), ['gap lagged']);
   await client.publish(channel, 'after the gap');
   t.deepEqual(await through(slow, 'after the gap'), ['after the gap']);
-  await t.throwsAsync(client.subscribe({ prefix: 'new/'.repeat(500), timeoutMs: 2000 }), { code: 'KV_OUT_OF_MEMORY' });
 });
 
 scenario('C31: a message neither changes nor invalidates the key with its name', {}, async (t, c) => {

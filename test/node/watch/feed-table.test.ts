@@ -2,7 +2,8 @@
 import test from 'ava';
 import { Arena } from '../../../src/base/arena.ts';
 import { readU32 } from '../../../src/base/bytes.ts';
-import { type Feed, FeedReader } from '../../../src/node/watch/feed.ts';
+import { Feed, FeedReader } from '../../../src/node/watch/feed.ts';
+import { PrefixIndex } from '../../../src/node/watch/prefix-index.ts';
 import { kindOfId, RangeMap } from '../../../src/node/watch/range-map.ts';
 import { WriteKind } from '../../../src/protocol/operations.ts';
 import { EntryKind } from '../../../src/replication/entry-kind.ts';
@@ -37,6 +38,34 @@ test('a range map finds each range under a stable ID, and frees all its memory',
     t.is(arena.usedBytes, 0);
   });
   fc.assert(property, { numRuns: 50 });
+});
+
+test('the prefix index finds exactly the prefixes of a key, longest first, after any additions and removals', (t) => {
+  const text = fc.string({ unit: fc.constantFrom('a', 'b', '\u0000'), maxLength: 4 });
+  const property = fc.property(fc.array(text, { maxLength: 80, size: 'max' }), fc.array(text), (toggled, keys) => {
+    const map = new RangeMap<Feed>(new Arena());
+    const index = new PrefixIndex(map);
+    const model = new Set<string>();
+    for (const prefix of toggled) {
+      const bytes = Buffer.from(prefix);
+      if (model.delete(prefix)) {
+        const feed = map.get(1, bytes, 0, bytes.length) as Feed;
+        index.remove(feed);
+        map.remove(feed.id);
+      } else {
+        model.add(prefix);
+        index.add(map.add(1, bytes, 0, bytes.length, (id) => new Feed(id, 1, 1)));
+      }
+    }
+    for (const key of [...keys, ...toggled]) {
+      const found: string[] = [];
+      for (let feed = index.longestMatch(Buffer.from(`x${key}a`), 1, 1 + key.length); feed; feed = feed.parent)
+        found.unshift(Buffer.from(map.rangeAt(feed.id)).toString());
+      t.is(JSON.stringify(found), JSON.stringify([...model].filter((prefix) => key.startsWith(prefix)).sort()));
+    }
+    t.pass();
+  });
+  fc.assert(property, { numRuns: 100 });
 });
 
 function batchesOf(feed: Feed): number[] {
@@ -94,13 +123,8 @@ test('each feed holds exactly the changes to its range since it was last registe
       t.deepEqual(feed && batchesOf(feed), subject.model.get(range) ?? null);
     }
     const ranges = [...subject.model.keys()];
-    const lengths = ranges.flatMap(({ isPrefix, text }) => (isPrefix ? text.length : []));
-    t.deepEqual(
-      feeds.prefixLengthsOf(1),
-      [...new Set(lengths)].sort((one, other) => one - other),
-    );
     t.is(
-      feeds.rangeBytes,
+      feeds.rangeBytes.used,
       ranges.reduce((sum, { text }) => sum + text.length, 0),
     );
     for (const range of ranges) subject.feed(range, false);

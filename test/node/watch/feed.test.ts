@@ -38,7 +38,7 @@ test('every cursor from the floor on reads exactly the later batches, within the
     fc.integer({ min: 0, max: 300_000 }),
     (entries, bytesMax) => {
       const budget = new FeedBudget(bytesMax);
-      const feeds = [0, 1, 2].map((id) => ({ feed: new Feed(id, EPOCH, 1), model: [] as [number, Buffer][] }));
+      const feeds = [0, 1, 2].map((id) => ({ feed: new Feed(id, EPOCH, 1, id % 2), model: [] as [number, Buffer][] }));
       for (const [index, [id, sizes]] of entries.entries()) {
         const { feed, model } = feeds[id] as (typeof feeds)[number];
         for (const [fill, length] of sizes.entries()) append(budget, feed, index + 2, length, index + fill);
@@ -81,6 +81,28 @@ test('a recent large batch displaces old batches of smaller buffers, until it is
   budget.ticks += RECENT_TICKS;
   append(budget, feeds[0] as Feed, 4, 5000, 0);
   t.deepEqual([large.floorOperation, batchesAfter(feeds[0] as Feed, 2).length], [3, 1]);
+});
+
+test("one user's many small buffers do not displace another user's backlog", (t) => {
+  const budget = new FeedBudget(1_000_000);
+  const backlog = new Feed(0, EPOCH, 1, 1);
+  const others = Array.from({ length: 500 }, (_, id) => new Feed(id, EPOCH, 1, 2));
+  for (let operation = 2; operation < 300; operation += 1) append(budget, backlog, operation, 1000, 0);
+  budget.ticks += RECENT_TICKS;
+  for (let operation = 300; operation < 320; operation += 1)
+    for (const feed of others) append(budget, feed, operation, 1000, 0);
+  t.is(backlog.floorOperation, 1);
+  t.true(budget.bytes > 900_000 && budget.bytes <= 1_000_000);
+});
+
+test('among many users, a recent large batch displaces the old batches of the others', (t) => {
+  const budget = new FeedBudget(1_000_000);
+  const feeds = Array.from({ length: 1000 }, (_, id) => new Feed(id, EPOCH, 1, id));
+  for (const feed of feeds) append(budget, feed, 2, 1000, 0);
+  budget.ticks += RECENT_TICKS;
+  const large = feeds.at(-1) as Feed;
+  append(budget, large, 3, 20_000, 0);
+  t.is(batchesAfter(large, 2).length, 1);
 });
 
 test('an oversized batch is evicted as a whole, together with everything before it', (t) => {

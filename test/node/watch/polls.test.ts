@@ -1,7 +1,6 @@
 /** Tests POLL and UNPL with raw frames: validation, limits, memory, and fairness between partitions and connections. */
 import test from 'ava';
 import { TURN_UNITS } from '../../../src/node/connection/fair-share.ts';
-import { PREFIX_LENGTHS_MAX } from '../../../src/node/watch/feed-keeper.ts';
 import { POLL_REPLY_BYTES } from '../../../src/node/watch/poll-replies.ts';
 import { POLLS_PER_CONNECTION_MAX } from '../../../src/node/watch/polls.ts';
 import * as bodies from '../../helpers/bodies.ts';
@@ -175,17 +174,32 @@ test('feeds leave most of the memory to writes, and idle ones make room for new 
   const kinds = Array.from({ length: 20 }, (_, number) => register(number));
   t.is(kinds.indexOf('KV_OUT_OF_MEMORY'), Math.floor((4 * MIB) / (4 * 60_160)));
   t.is(world.writer.write('PUTK', { key: 'k', payload: Buffer.alloc(60_000) }).kind, 'DONE');
-  world.node.advance(12_000);
+  world.node.advance(4000);
   t.is(register(19), 'KV_OUT_OF_MEMORY');
   world.node.advance(300);
   t.is(register(19), 'PLLD');
 });
 
-test('a partition accepts only 64 prefix lengths', (t) => {
-  const world = new World();
-  for (let length = 0; length < PREFIX_LENGTHS_MAX; length += 1) world.start('p'.repeat(length));
-  t.is(world.writer.request('POLL', bodies.firstPoll('p'.repeat(100), [0])).kind, 'KV_OVERLOADED');
-  t.is(world.writer.request('POLL', bodies.firstPoll('other', [0])).kind, 'PLLD');
+test('a write reaches the polls of hundreds of nested prefixes', (t) => {
+  const world = new World({ partitions: 1 });
+  const client = world.client();
+  for (let length = 0; length < 300; length += 1)
+    client.send(frame('POLL', length + 1, bodies.poll(world.start('p'.repeat(length)))));
+  world.put('p'.repeat(249));
+  world.turns(5);
+  const sections = client.take().flatMap(sectionsIn);
+  t.is(sections.length, 250);
+  t.true(sections.every(({ status, batches }) => status === 0 && batches.length === 1));
+});
+
+test('a large value is buffered for the 64 shortest nested prefixes, and the other watchers must list again', (t) => {
+  const world = new World({ partitions: 1 });
+  const polls = Array.from({ length: 70 }, (_, length) => world.start('p'.repeat(length)));
+  world.put('p'.repeat(70), Buffer.alloc(60_000));
+  t.deepEqual(
+    polls.map((parts) => sectionsIn(world.writer.request('POLL', bodies.poll(parts)))[0]?.status),
+    polls.map((_, length) => (length < 64 ? 0 : 1)),
+  );
 });
 
 test('a long prefix is registered in a few partitions per event-loop turn', (t) => {

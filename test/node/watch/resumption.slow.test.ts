@@ -1,6 +1,5 @@
 /** When a cursor resumes exactly and when it causes a reset, on a simulated cluster (C7, C9 to C11, C14). */
-import { PREFIX_LENGTHS_MAX } from '../../../src/node/watch/feed-keeper.ts';
-import { beforeSending, feedOf, linesUntilSynced, nodeOf, Recorder, stateOf, synced } from '../support/coordination.ts';
+import { beforeSending, feedOf, linesUntilSynced, nodeOf, Recorder, synced } from '../support/coordination.ts';
 import { BEHIND, scenario } from '../support/stored-cluster.ts';
 
 const prefix = 'app/';
@@ -63,24 +62,6 @@ scenario(
     t.deepEqual(await open.through('write open/a=1'), ['write open/a=1']);
   },
 );
-
-scenario('C7: at a limit, feeds are dropped after ten idle seconds', {}, async (t, c) => {
-  const open = await synced(c, { prefix: 'o' });
-  for (let length = 2; length <= PREFIX_LENGTHS_MAX; length += 1)
-    await linesUntilSynced(c, { prefix: 'x'.repeat(length) });
-  const oneMore = { prefix: 'x'.repeat(PREFIX_LENGTHS_MAX + 1) };
-  t.deepEqual(await linesUntilSynced(c, { ...oneMore, timeoutMs: 3000 }), ['error KV_OVERLOADED']);
-  t.is(stateOf(c.primary).feeds.size, PREFIX_LENGTHS_MAX);
-  await c.sleep(12_000);
-  t.deepEqual(await linesUntilSynced(c, { ...oneMore, timeoutMs: 3000 }), ['reset start', 'synced']);
-  await c.sleep(500);
-  t.deepEqual(
-    c.seats.map((seat) => stateOf(seat).feeds.size),
-    [2, 2, 2],
-  );
-  await c.client.put('o', '1');
-  t.deepEqual(await open.through('write o=1'), ['write o=1']);
-});
 
 scenario('C11: a load that continues from before a delivered change is data-loss', { stores: BEHIND }, async (t, c) => {
   await c.client.put('app/a', '90');

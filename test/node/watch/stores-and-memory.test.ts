@@ -1,5 +1,5 @@
-/** Watches on a simulated cluster with a failing store or without free memory (C13). */
-import { linesUntilSynced, slotOf, synced } from '../support/coordination.ts';
+/** Watches on a simulated cluster with a failing store (C13). */
+import { slotOf, synced } from '../support/coordination.ts';
 import { BEHIND, scenario, THROUGH } from '../support/stored-cluster.ts';
 
 const prefix = 'app/';
@@ -43,36 +43,3 @@ scenario('C13: in behind mode, a stalled store does not delay changes', { stores
   t.deepEqual(await watch.through('write app/a=1'), ['write app/a=1']);
   t.deepEqual(c.storedKeys(), []);
 });
-
-scenario(
-  'a full node rejects a watch of a new range, and serves the existing ones',
-  { memoryBytesMax: 2 ** 20 },
-  async (t, c) => {
-    const { client } = c;
-    await client.put('app/a', '1');
-    const registration = await client.register('app/service', 'up');
-    const watch = await synced(c, { prefix });
-    let keys = 0;
-    for (const bytes of [20_000, 1000, 1000, 10]) {
-      // Trimming the log frees memory.
-      await c.sleep(1000);
-      const fill = async (): Promise<never> => {
-        for (; ; keys += 1) await client.put(`filler/${keys}`, 'x'.repeat(bytes));
-      };
-      await t.throwsAsync(fill, { code: 'KV_OUT_OF_MEMORY' });
-    }
-    const fresh = { prefix: 'new/'.repeat(500), timeoutMs: 2000 };
-    t.deepEqual(await linesUntilSynced(c, fresh), ['error KV_OUT_OF_MEMORY']);
-    t.deepEqual(await linesUntilSynced(c, { prefix }), [
-      'reset start',
-      'list app/a=1',
-      'list app/service=up',
-      'synced',
-    ]);
-    await client.delete('app/a');
-    await registration.close();
-    t.deepEqual(await watch.through('release app/service'), ['delete app/a', 'release app/service']);
-    await client.atomic(Array.from({ length: 20 }, (_, index) => ({ delete: `filler/${index}` })));
-    t.deepEqual(await linesUntilSynced(c, fresh), ['reset start', 'synced']);
-  },
-);

@@ -13,6 +13,8 @@ const CONNECTIONS = 8;
 const WRITES_PER_SECOND = 50;
 const LIMITS = ['KV_OVERLOADED', 'KV_OUT_OF_MEMORY'];
 const RANGES_MAX = 1000;
+/** This many ranges of the greatest length exceed the limit of a partition. */
+const LONG_RANGES = 70;
 /** The attacks on many ranges use only this many partitions, because their feeds outlast them by minutes. */
 const PARTITIONS = 4;
 const NOTHING = Buffer.alloc(0);
@@ -67,7 +69,7 @@ function crowdAttack(name: string, does: string, valueBytes: number, reads: bool
 
 const manyRanges: Attack = {
   name: 'watch-ranges',
-  does: 'bursts of polls on distinct prefixes of 200 different lengths',
+  does: 'bursts of polls on distinct prefixes of 200 different lengths, and then long prefixes up to the limit',
   async run({ nodes, requests, seconds, tally }) {
     const { wire, welcome } = await Wire.login(nodes[0] as string);
     const partitions = partitionsOf(welcome.table).slice(0, PARTITIONS);
@@ -86,6 +88,12 @@ const manyRanges: Attack = {
       wire.send(Buffer.concat(polls));
       if (!(await wire.untilFrames(expected, patience.hangMs))) tally.hung('a burst of polls is not answered');
     });
+    for (let index = 0; index < LONG_RANGES && tally.refused === 0; index += 1) {
+      const expected = wire.frames + 1;
+      tally.attempts += 1;
+      wire.send(frame('POLL', 1, firstPoll(`long ${index}`.padEnd(65_535), partitions.slice(0, 1))));
+      if (!(await wire.untilFrames(expected, patience.hangMs))) tally.hung('a poll is not answered');
+    }
     tally.expect(tally.refused > 0, 'no limit on feeds was enforced');
     wire.destroy();
   },
