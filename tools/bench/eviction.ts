@@ -53,7 +53,7 @@ await runTool(
       memory: whole('the memory limit of each node in MiB', 16, 8, 4096),
       exponent: decimal('the exponent of the Zipf distribution', 0.99),
       reads: whole('the number of measured reads, which follow a warm-up with as many', 200_000, 10_000, 100_000_000),
-      primaries: oneOf('the cluster setting primaries', ['spread', 'together'], 'spread'),
+      primaries: oneOf('the cluster setting primaries', ['spread', 'together'] as const, 'spread'),
       seed: whole('the seed of the sequence of keys', 1),
       port: whole('the first port to try', 25_900, 1, 65_000),
     },

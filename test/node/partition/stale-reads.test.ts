@@ -51,7 +51,7 @@ class Member {
       peers,
       members: { self, peerOf: (slot) => this.peerOf(slot) },
     });
-    this.reads = new StaleReads(this.context);
+    this.reads = new StaleReads(this.context, { onStaleRead: () => undefined });
   }
 
   peerOf(slot: number): Peer | null {
