@@ -1,6 +1,6 @@
 /** The entry point `keyval/keyv`: a storage adapter for Keyv 5 and 6. */
 import { EventEmitter } from 'node:events';
-import { describeValue, OptionTable, text } from '../base/option-table.ts';
+import { describeValue, flag, OptionTable, text } from '../base/option-table.ts';
 import { type ConnectionOptions, connectionKinds } from '../client/input/options.ts';
 import { validateOptions } from '../client/input/request-options.ts';
 import { awaitAllWrites } from '../client/requests/many-keys.ts';
@@ -13,13 +13,18 @@ import { escapeName, KeySpace, normalizePrefix, putOrExpire } from './key-space.
 export interface KeyvalStoreOptions extends ConnectionOptions {
   /** The start of the store's keys. A slash is appended if it is missing. The default is `keyv/`. */
   readonly prefix?: string;
+  /**
+   * If false, `has` and `hasMany` report a miss during an outage instead of rejecting. Keyv 5 leaves that choice to the
+   * store, and does not pass on its own `throwOnErrors`. The default is true.
+   */
+  readonly throwOnErrors?: boolean;
 }
 
 // biome-ignore lint/suspicious/noExplicitAny: Keyv 5 and 6 declare incompatible types for the same methods
 type KeyvResult = any;
 
 const ADAPTER = 'KeyvalStore';
-const table = new OptionTable<KeyvalStoreOptions>(ADAPTER, { prefix: text, ...connectionKinds });
+const table = new OptionTable<KeyvalStoreOptions>(ADAPTER, { prefix: text, throwOnErrors: flag, ...connectionKinds });
 
 /**
  * Stores the entries of one Keyv instance. Keyv 6 converts its expiry times to the TTLs that this class takes. It does so
@@ -37,6 +42,7 @@ export class KeyvalStore extends EventEmitter<Record<never, never>> {
   namespace: string | undefined = undefined;
   readonly #connection: Connection;
   readonly #prefix: string;
+  readonly #throwsOnOutage: boolean;
   #isKeyv6 = false;
 
   /**
@@ -48,6 +54,7 @@ export class KeyvalStore extends EventEmitter<Record<never, never>> {
     validateOptions(table, options);
     this.#connection = new Connection(ADAPTER, target, options);
     this.#prefix = normalizePrefix(ADAPTER, options.prefix ?? 'keyv/');
+    this.#throwsOnOutage = options.throwOnErrors ?? true;
   }
 
   /** @internal Only Keyv 6 reads this property when it adopts a store, which tells `deleteMany` what to return. */
@@ -94,12 +101,16 @@ export class KeyvalStore extends EventEmitter<Record<never, never>> {
 
   /** Returns true if the entry exists. */
   async has(key: string): Promise<boolean> {
-    return (await this.get(key)) !== undefined;
+    return (await this.hasMany([key]))[0] as boolean;
   }
 
   /** Returns the result of `has` for each key. */
   async hasMany(keys: string[]): Promise<boolean[]> {
-    return Promise.all(keys.map((key) => this.has(key)));
+    return Promise.all(keys.map(async (key) => (await this.#read(key)) !== undefined)).catch((error: unknown) => {
+      this.#reportToKeyv5(error);
+      if (this.#throwsOnOutage || !isOutage(error)) throw error;
+      return keys.map(() => false);
+    });
   }
 
   /**

@@ -85,6 +85,19 @@ test('Keyv 5 with throwOnErrors, and a store without Keyv, reject a failed read'
   await t.throwsAsync(new KeyvalStore(kv).getMany(['a']), { code: 'KV_UNREACHABLE' });
 });
 
+test('has of Keyv 5 is a miss during an outage only if the store has throwOnErrors: false', async (t) => {
+  await using kv = await connect(`127.0.0.1:${await reservePort()}`, { startOffline: true });
+  await t.throwsAsync(new Keyv5(new KeyvalStore(kv), { throwOnErrors: true }).has('a'), { code: 'KV_UNREACHABLE' });
+  const cache = new Keyv5(new KeyvalStore(kv, { throwOnErrors: false }));
+  const codes: string[] = [];
+  cache.on('error', ({ code }) => codes.push(code));
+  t.false(await cache.has('a'));
+  t.deepEqual(await cache.hasMany(['a', 'b']), [false, false]);
+  t.deepEqual(codes, ['KV_UNREACHABLE', 'KV_UNREACHABLE']);
+  await kv.close();
+  await t.throwsAsync(cache.has('a'), { code: 'KV_CLOSED' });
+});
+
 test('taking back a rate limit hit during an outage emits a warning instead of rejecting', async (t) => {
   await using kv = await connect(`127.0.0.1:${await reservePort()}`, { startOffline: true });
   const [[warning]] = await Promise.all([once(process, 'warning'), new KeyvalRateLimitStore(kv).decrement('a')]);
