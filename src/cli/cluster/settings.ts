@@ -25,9 +25,16 @@ export const settingsAction: Action = {
     if (operand !== '') await admin.changeSettings(parseSettingChange(operand));
     const after = operand === '' ? before : await summary();
     const { settings, clusterVersion = 1 } = after;
-    const text = [settingsText(after), warningText(before, after)].filter((part) => part !== '').join('\n\n');
+    const warning = warningText(before, after, startsEmptying(before, after) && (await hasStore()));
+    const text = [settingsText(after), warning].filter((part) => part !== '').join('\n\n');
     await printReport(format, { ...settings, clusterVersion }, text);
     return ExitCode.ok;
+
+    /** The setting has already changed, so a failure to ask the nodes must not fail the command. */
+    async function hasStore(): Promise<boolean> {
+      const status = await client.status().catch(() => null);
+      return status?.nodes.some((node) => node.state === 'up' && (node.store?.mode ?? 'off') !== 'off') ?? false;
+    }
 
     async function summary(): Promise<ClusterSummary> {
       const cluster = bestView(await admin.views())?.cluster ?? null;
@@ -51,17 +58,21 @@ export function settingsText({ settings, partitions, clusterVersion = 1 }: Clust
   ]);
 }
 
+function startsEmptying(before: ClusterSummary, after: ClusterSummary): boolean {
+  return after.settings.onLoss === 'empty' && before.settings.onLoss !== 'empty';
+}
+
 /** Returns warnings if a change of settings weakens durability, or an empty string if it does not. */
-export function warningText(before: ClusterSummary, after: ClusterSummary): string {
+export function warningText(before: ClusterSummary, after: ClusterSummary, hasStore = false): string {
   const lines: string[] = [];
   const { min } = after.settings;
   if (min < before.settings.min) {
     const lost = min === 1 ? 'one node fails' : `${min} nodes fail at the same time`;
     lines.push(`min is lower than before (${before.settings.min}): an acknowledged write can be lost if ${lost}.`);
   }
-  if (after.settings.onLoss === 'empty' && before.settings.onLoss !== 'empty') {
+  if (startsEmptying(before, after)) {
     lines.push('From now on, a partition that loses all replicas restarts empty without waiting for an operator.');
-    if (before.settings.onLoss === 'load')
+    if (hasStore || before.settings.onLoss === 'load')
       lines.push(
         'This cluster has a store, and a restart of all nodes now DELETES its keys. To undo this, set on-loss=load.',
       );

@@ -1,10 +1,14 @@
 /** Operators and a real cluster: what it says of itself, and a primary that moves while a client writes. */
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import test from 'ava';
 import { handOver, handOversText } from '../../../src/cli/cluster/hand-overs.ts';
 import { statusText } from '../../../src/cli/cluster/status.ts';
 import { connect } from '../../../src/index.ts';
 import { LocalCluster } from '../../helpers/local-cluster.ts';
 import { readyNode } from '../../helpers/node.ts';
+import { keyval } from '../../helpers/processes.ts';
 
 test('a cluster of one', async (t) => {
   const { address } = await readyNode(t, { partitions: 4 });
@@ -40,4 +44,17 @@ test('R17: a primary moves, and no write fails', async (t) => {
   writing.stopped = true;
   t.is(handOversText(outcomes), `partition 0 moved from ${first?.primary} to ${to}`);
   t.true((await writes) > 0);
+});
+
+test('changing on-loss from stop to empty warns about deleted keys only in a cluster with a store', async (t) => {
+  const folder = mkdtempSync(join(tmpdir(), 'keyval-on-loss-'));
+  t.teardown(() => rmSync(folder, { recursive: true }));
+  const stored = await readyNode(t, { store: `sqlite:${join(folder, 'keys.db')}`, data: join(folder, 'state') });
+  for (const node of [stored, await readyNode(t)]) {
+    await using client = await connect(node.address, { timeoutMs: 30_000 });
+    await client.admin().changeSettings({ onLoss: 'stop' });
+    const { stdout } = await keyval(t, node.address, ['cluster', 'settings', 'on-loss=empty']);
+    t.regex(stdout, /restarts empty/);
+    t.is(stdout.includes('DELETES its keys'), node === stored);
+  }
 });
