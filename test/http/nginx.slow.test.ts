@@ -1,7 +1,7 @@
 /** The HTTP API behind nginx with examples/nginx.conf. */
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { createServer as createHttpServer } from 'node:http';
+import { createServer as createHttpServer, type ServerResponse } from 'node:http';
 import { type AddressInfo, connect, createServer, type Server } from 'node:net';
 import type { ExecutionContext } from 'ava';
 import { reservePort } from '../../tools/reserve-port.ts';
@@ -62,6 +62,31 @@ test('a write whose reply is lost on a reused connection is not repeated', async
   t.is(writes, 1);
 });
 
+test('a frozen node fails a write after the short timeout, which does not apply to lock waits and prefixes', async (t) => {
+  const held: ServerResponse[] = [];
+  const frozen = await listening(
+    t,
+    createHttpServer((_, response) => void held.push(response)),
+  );
+  const upstreams = [`127.0.0.1:${await reservePort()}`, frozen];
+  const edits = [['proxy_read_timeout 30s', 'proxy_read_timeout 1s']] as const;
+  const { address } = await startNginx(t, { upstreams, edits });
+  const ask = (line: string): Promise<Response> => {
+    const [method = '', path] = line.split(' ');
+    return fetch(`http://${address}${path}`, { method });
+  };
+  const slow = ['POST /lock/a?lease=5s&wait=1m', 'DELETE /kv/a/', 'DELETE /kv/a/?all', 'DELETE /kv?prefix=a'];
+  const waiting = slow.map((line) => ask(line));
+  await until(() => held.length === slow.length);
+  const quick = ['PUT /kv/a', 'DELETE /kv/a', 'DELETE /kv?key=a/', 'POST /lock/a', 'PUT /lock/a', 'POST /atomic'];
+  for (const reply of await Promise.all(quick.map((line) => ask(line))))
+    t.like(await reply.json(), { code: 'KV_AMBIGUOUS' });
+  held[0]?.destroy();
+  for (const response of held.slice(1)) response.end();
+  t.deepEqual((await Promise.all(waiting)).map(({ status }) => status).sort(), [200, 200, 200, 504]);
+  t.is(held.length, slow.length + quick.length);
+});
+
 test('a write that no node has received is sent to the next node, with its path and body', async (t) => {
   const { address } = await readyNode(t);
   const upstreams = [`127.0.0.1:${await reservePort()}`, `127.0.0.1:${await reservePort()}`, address];
@@ -76,14 +101,14 @@ test('a request that one node rejects with 503 is sent to the next node', async 
   const { address } = await readyNode(t);
   const stopping = createHttpServer((_, response) => response.writeHead(503).end());
   const upstreams = [await listening(t, stopping), address];
-  for (const line of ['PUT /kv/a', 'GET /kv/a', 'POST /lock/a'])
+  for (const line of ['PUT /kv/a', 'GET /kv/a', 'POST /lock/a', 'POST /lock/b?wait=1s'])
     t.is((await httpOf((await startNginx(t, { upstreams })).address)(line)).status, 200, line);
 });
 
 test('requests get 503 while all nodes are down, and succeed as soon as a node is back', async (t) => {
   const ports = [await reservePort(), await reservePort(), await reservePort()];
   const ask = httpOf((await startNginx(t, { upstreams: ports.map((port) => `127.0.0.1:${port}`) })).address);
-  const lines = ['PUT /kv/a', 'GET /kv/a', 'DELETE /kv/a'];
+  const lines = ['PUT /kv/a', 'GET /kv/a', 'DELETE /kv/a', 'DELETE /kv/a/'];
   const unavailable = { status: 503, headers: { 'retry-after': '1' }, json: { outcome: 'not-done' } };
   for (const line of lines) t.like(await ask(line), unavailable, line);
   await readyNode(t, { port: ports[2] as number });
