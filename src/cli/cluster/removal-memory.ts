@@ -1,0 +1,103 @@
+/** Estimates whether the remaining nodes have the memory for the replicas of a member that is about to be removed (H10). */
+import type { Client } from '../../client/client.ts';
+import { KeyvalError } from '../../errors.ts';
+import { memoryLimitsOf } from '../../node/memory-limits.ts';
+import type { MemberFacts, PartitionFacts } from '../../protocol/cluster-facts.ts';
+import type { MemoryFacts } from '../../protocol/node-facts.ts';
+import { note } from '../shared/streams.ts';
+import { bytesText } from '../shared/table.ts';
+
+/** A node that does not report its memory within this time is left out of the estimate. */
+const STATUS_TIMEOUT_MS = 2000;
+
+export interface RemovalFacts {
+  readonly members: readonly Pick<MemberFacts, 'address' | 'role' | 'health' | 'replicas' | 'leavesWith'>[];
+  readonly partitions: readonly Pick<PartitionFacts, 'target' | 'inSync'>[];
+  /** The memory of the nodes that have replied, by address. */
+  readonly memory: ReadonlyMap<string, Pick<MemoryFacts, 'usedBytes' | 'maxBytes' | 'eviction'>>;
+}
+
+/** A node that a removal can fill. */
+export interface Shortage {
+  readonly address: string;
+  readonly neededBytes: number;
+  readonly maxBytes: number;
+  /**
+   * True if the node ends up full even if the replicas are spread evenly. It is false if the node is full only until the
+   * cluster has rebalanced them, or if it can evict keys.
+   */
+  readonly isLasting: boolean;
+}
+
+/**
+ * Warns on standard error about the nodes that removing `address` can fill. `to` is the successor, if one was named.
+ * @throws KeyvalError KV_USAGE if a node would stay full, unless `isForced` is set.
+ */
+export async function checkMemory(
+  client: Client<unknown>,
+  address: string,
+  to: string | undefined,
+  isForced: boolean,
+): Promise<void> {
+  const admin = client.admin();
+  const { members } = await admin.members();
+  const { nodes } = await client.status({ timeoutMs: STATUS_TIMEOUT_MS });
+  const memory = new Map(nodes.flatMap((node) => (node.state === 'up' ? [[node.address, node.memory] as const] : [])));
+  const shortages = shortagesAfterRemoval({ members, partitions: await admin.partitions(), memory }, address, to);
+  const lasting = shortages.filter(({ isLasting }) => isLasting);
+  if (lasting.length > 0 && !isForced) {
+    throw new KeyvalError(
+      'KV_USAGE',
+      `${address} was not removed, because the remaining nodes would reject writes: ${lasting.map(shortageText).join(', ')}; add a node, delete keys or raise --max-memory first, or pass --exceed-memory`,
+    );
+  }
+  for (const shortage of shortages) {
+    const effect = shortage.isLasting ? 'it will reject writes' : 'it may reject writes or evict keys during the move';
+    note(`warning: ${shortageText(shortage)}, so ${effect}`);
+  }
+}
+
+function shortageText({ address, neededBytes, maxBytes, isLasting }: Shortage): string {
+  return `${address} needs ${isLasting ? 'about' : 'up to'} ${bytesText(neededBytes)} and has a limit of ${bytesText(maxBytes)}`;
+}
+
+/** Returns the nodes that can reach their limit when they take over the replicas of `address`. */
+export function shortagesAfterRemoval(facts: RemovalFacts, address: string, to?: string): Shortage[] {
+  const { members, partitions, memory } = facts;
+  if (members.find((member) => member.address === address)?.leavesWith != null) return [];
+  const isStaying = ({ address: own, role, health, leavesWith }: RemovalFacts['members'][number]): boolean =>
+    own !== address && role === 'data' && health !== 'down' && leavesWith == null;
+  // For each staying node, what it receives if the replicas are spread evenly, and the most that it can receive.
+  const growth = new Map(members.filter(isStaying).map((member) => [member.address, { even: 0, most: 0 }]));
+  const replicaBytes = bytesPerReplica(facts);
+  for (const { target, inSync } of partitions) {
+    // A replica of a member that is down may have been reassigned already, and wait for memory.
+    const waiting = target.filter((one) => growth.has(one) && !inSync.includes(one));
+    const free = target.includes(address) ? [...growth.keys()].filter((one) => !target.includes(one)) : [];
+    const receivers = to !== undefined && free.includes(to) ? [to] : free;
+    const sizes = inSync.flatMap((one) => replicaBytes.get(one) ?? []);
+    const bytes = sizes.reduce((sum, size) => sum + size / sizes.length, 0);
+    for (const [one, added] of growth) {
+      if (!waiting.includes(one) && !receivers.includes(one)) continue;
+      added.even += waiting.includes(one) ? bytes : bytes / receivers.length;
+      added.most += bytes;
+    }
+  }
+  return [...growth].flatMap(([one, { even, most }]) => {
+    const { usedBytes = 0, maxBytes = 0, eviction = 'none' } = memory.get(one) ?? {};
+    const { full } = memoryLimitsOf(maxBytes);
+    if (most === 0 || usedBytes + most < full) return [];
+    const isLasting = eviction === 'none' && usedBytes + even >= full;
+    return { address: one, neededBytes: Math.round(usedBytes + (isLasting ? even : most)), maxBytes, isLasting };
+  });
+}
+
+/** Returns the average size of a replica on each node that holds any. */
+function bytesPerReplica({ members, memory }: RemovalFacts): Map<string, number> {
+  const sizes = new Map<string, number>();
+  for (const { address, replicas } of members) {
+    const usedBytes = memory.get(address)?.usedBytes;
+    if (usedBytes !== undefined && replicas > 0) sizes.set(address, usedBytes / replicas);
+  }
+  return sizes;
+}
