@@ -9,7 +9,7 @@ x-node: &node
   # A stopping node may need 40 s to hand over its partitions and flush its writes to the durable store. The remaining
   # time lets it save any unflushed writes to a local rescue file.
   stop_grace_period: 120s
-  # By default a node uses up to half of its container's memory for keys.
+  # The default --max-memory is the largest whose process fits into the container, here 512 MiB. It also suits a cache.
   mem_limit: 1g
   environment:
     KEYVAL_PEERS: keyval-1,keyval-2,keyval-3

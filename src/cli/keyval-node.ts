@@ -1,6 +1,8 @@
 /** The entry point of the `keyval-node` executable, which runs one cluster node. */
+import { restartWithTunedAllocator } from '../io/process/allocator.ts';
 import { watchParentProcess } from './shared/parent-process.ts';
 
+restartWithTunedAllocator();
 watchParentProcess();
 // The program is imported only after `watchParentProcess` has recorded the parent processes, because a parent could
 // exit during the slow import.

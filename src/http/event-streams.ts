@@ -102,9 +102,15 @@ export class EventStreams {
   readonly #timers: Pick<Timers, 'after'>;
   readonly #open: Set<EventStream> = new Set();
   readonly #counts: WatchShares = new WatchShares();
+  readonly #memory: { readonly bufferBytesMax: number };
   #timer: TimerHandle | null = null;
 
-  constructor(timers: Pick<Timers, 'after'>) {
+  /** `memory` lowers the limit for blocked streams while the process is near its size. */
+  constructor(
+    timers: Pick<Timers, 'after'>,
+    memory: { readonly bufferBytesMax: number } = { bufferBytesMax: BLOCKED_BYTES_MAX },
+  ) {
+    this.#memory = memory;
     this.#timers = timers;
   }
 
@@ -146,8 +152,9 @@ export class EventStreams {
     }
     // The streams that have been blocked the longest are disconnected. Their readers can resume from their cursors.
     const bytes = new WatchShares();
+    const bytesMax = Math.min(BLOCKED_BYTES_MAX, this.#memory.bufferBytesMax);
     for (const stream of blocked.sort((one, other) => one.elapsedMs - other.elapsedMs)) {
-      if (bytes.admits(stream.owner, 1, BLOCKED_BYTES_MAX)) bytes.add(stream.owner, stream.blockedBytes);
+      if (bytes.admits(stream.owner, 1, bytesMax)) bytes.add(stream.owner, stream.blockedBytes);
       else stream.disconnect();
     }
   }

@@ -56,7 +56,7 @@ export class Gateway {
     this.#node = node;
     this.#settings = settings;
     this.#clients = new Clients(node.context, openClient);
-    this.#streams = new EventStreams(node.context.ports.timers);
+    this.#streams = new EventStreams(node.context.ports.timers, node.context.memory);
     this.#browsers = new BrowserGuard(settings, node.context.settings.address);
     this.#logins = new Logins(node.context.access);
   }

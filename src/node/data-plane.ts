@@ -10,6 +10,7 @@ import type { Connection } from './connection/connection.ts';
 import type { Connections } from './connection/connections.ts';
 import type { NodeContext } from './context.ts';
 import { Durability, type Transfer } from './durable/durability.ts';
+import { Compactor } from './eviction/compactor.ts';
 import { Evictor } from './eviction/evictor.ts';
 import { Deadlocks } from './locks/deadlocks.ts';
 import { LeaseBoundKeeper } from './locks/lease-bound-keeper.ts';
@@ -78,6 +79,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
   epochsEnded = 0;
   readonly #context: NodeContext;
   readonly #inSync: InSyncKeeper;
+  readonly #compactor: Compactor;
   readonly #roles: RoleLog = new RoleLog();
 
   constructor(context: NodeContext, connections: Pick<Connections, 'of'>, host: DataPlaneHost) {
@@ -87,6 +89,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.largeWrites = new LargeWrites(context);
     this.replicator = new Replicator(context, this.largeWrites);
     this.evictor = new Evictor(context, this.replicator);
+    this.#compactor = new Compactor(context);
     this.followers = new Followers(context);
     this.partitions = new Partitions(context, this.replicator, this);
     this.#inSync = new InSyncKeeper(context, host.reportUnreachable);
@@ -263,6 +266,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.strictReads.endOfTurn();
     if (this.handOvers.size > 0) this.handOvers.tick();
     this.evictor.endOfTurn();
+    if (this.evictor.isOn) this.#compactor.check();
     this.replicator.endOfTurn();
     this.durability.endOfTurn();
     this.leasedAnswers.endOfTurn();
@@ -285,6 +289,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     if (this.handOvers.size > 0) this.handOvers.tick();
     if (isMaintenanceDue) this.catchUp.tick();
     this.largeWrites.tick();
+    if (isMaintenanceDue) this.#compactor.check();
     this.strictReads.tick();
     this.polls.tick();
     this.#context.feedBudget.ticks += 1;

@@ -5,8 +5,26 @@
 
 const MIB = 1024 * 1024;
 
-/** The process needs at least this multiple of --max-memory in order to use all reserves. */
-export const PROCESS_BYTES_PER_LIMIT = 1.5;
+/** The least memory that a process needs beyond its limit: Node.js, its threads and the reserves of a small limit. */
+const OVERHEAD_BYTES_MIN = 256 * MIB;
+const LIMIT_BYTES_MIN = 16 * MIB;
+
+/**
+ * Returns the resident size within which a node with a --max-memory of `limitBytes` stays, including all reserves (H9).
+ * This is the formula of the manual.
+ */
+export function processBytesFor(limitBytes: number): number {
+  return limitBytes + Math.max(limitBytes, OVERHEAD_BYTES_MIN);
+}
+
+/**
+ * Returns the default --max-memory for each of `nodes` nodes that share a machine: the largest limit whose process fits
+ * into the node's share. It is the inverse of `processBytesFor`.
+ */
+export function defaultMemoryLimit(machineBytes: number, nodes = 1): number {
+  const share = machineBytes / nodes;
+  return Math.floor(Math.max(LIMIT_BYTES_MIN, Math.min(share / 2, share - OVERHEAD_BYTES_MIN)));
+}
 
 export interface MemoryLimits {
   /** Above this usage, the node's status and log show a warning. */
@@ -53,6 +71,11 @@ export interface MemoryLimits {
    * cannot block persistence.
    */
   readonly storeReserve: number;
+  /**
+   * The reserve for data that waits for a slow receiver: unsent replies and events, overwritten values that are still
+   * being read, HTTP bodies, and large values that a lagging follower needs.
+   */
+  readonly buffers: number;
 }
 
 /** Returns the thresholds in bytes for a --max-memory of `maxBytes`. All are infinite for 0, which means no limit. */
@@ -77,5 +100,6 @@ export function memoryLimitsOf(maxBytes: number): MemoryLimits {
     feedReserve: limit * 0.05,
     copyReserve,
     storeReserve: copyReserve + limit / 16,
+    buffers: Math.max(limit / 4, 32 * MIB),
   };
 }

@@ -5,9 +5,15 @@
  * measured periodically. Between two measurements, admitted writes are added up as an upper estimate. When that
  * estimate reaches a threshold the node measures again, so that a burst neither overshoots the limit nor is rejected
  * below it.
+ *
+ * These counts decide which data fits. The size of the process is measured at the allocator (process-budget.ts), so it
+ * does not depend on them being complete.
  */
 import type { Arena } from '../base/arena.ts';
+import type { Clock } from '../base/ports.ts';
 import { type MemoryLimits, memoryLimitsOf } from './memory-limits.ts';
+import type { ProcessMemory } from './ports.ts';
+import { ProcessBudget } from './process-budget.ts';
 
 /**
  * A memory measurement visits every partition, so it normally runs only on every fourth tick. It runs on every tick
@@ -35,6 +41,10 @@ export class NodeMemory {
   /** The part of the usage that large values and snapshots in transfer had at the last measurement. */
   transferBytes = 0;
   readonly limits: MemoryLimits;
+  /** Null if the node has no limit, or shares its process with a program whose memory it cannot control. */
+  budget: ProcessBudget | null = null;
+  /** The large values that the node's primaries have applied and retain for lagging followers. */
+  readonly retained: { bytes: number } = { bytes: 0 };
   /** Calls `measure` with the current state of the node. */
   remeasure: () => void = () => undefined;
   readonly #arena: Arena;
@@ -53,6 +63,11 @@ export class NodeMemory {
     this.limits = memoryLimitsOf(bytesMax);
   }
 
+  /** Starts to keep `process` within the size that belongs to the limit, if the node has a limit. */
+  ownProcess(process: ProcessMemory, clock: Clock): void {
+    if (Number.isFinite(this.limits.writes)) this.budget = new ProcessBudget(process, clock, this);
+  }
+
   get usedBytes(): number {
     return this.#arena.usedBytes + this.#otherBytes;
   }
@@ -69,7 +84,17 @@ export class NodeMemory {
    * use within their reserve, so that they never cause a request to be rejected.
    */
   get chargedBytes(): number {
-    return this.usedBytes - Math.min(this.#copyBytes, this.limits.storeReserve);
+    return this.usedBytes - Math.min(this.#copyBytes, this.limits.storeReserve) + this.withheldBytes;
+  }
+
+  /** The part of the limit that is not available for data, because the process has almost reached its size. */
+  get withheldBytes(): number {
+    return this.budget === null ? 0 : this.budget.withheldBytes;
+  }
+
+  /** The memory that each kind of buffer for slow receivers may currently use (see `MemoryLimits.buffers`). */
+  get bufferBytesMax(): number {
+    return this.budget === null ? Number.POSITIVE_INFINITY : this.budget.bufferBytesMax;
   }
 
   /** The memory that would be free after evicting every evictable key. It is infinite if `pinnedBytes` is null. */
@@ -90,13 +115,14 @@ export class NodeMemory {
    * `replacedBytes` is memory in use that the new data will replace.
    *
    * The recovery limits do not count the ordered key indexes. Versions without the index could fill a node with more
-   * keys, and those keys must still load (H9).
+   * keys, and those keys must still load (H9). For the same reason, they do not count withheld memory.
    *
    * @example
    * if (!memory.admit(slice.length, memory.limits.recovery)) return rejected;
    */
   admit(bytes: number, limit: number = this.limits.writes, replacedBytes = 0): boolean {
-    const allowed = limit + replacedBytes + (limit >= this.limits.recovery ? this.#arena.orderBytes : 0);
+    const exemptBytes = limit >= this.limits.recovery ? this.#arena.orderBytes + this.withheldBytes : 0;
+    const allowed = limit + replacedBytes + exemptBytes;
     if (this.chargedBytes + this.#admittedBytes + bytes > allowed) {
       if (this.#admittedBytes === 0) return false;
       this.#admittedBytes = 0;

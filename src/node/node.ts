@@ -286,10 +286,16 @@ export class Node implements ControlHost, PeerHost, RequestHost {
   }
 
   #endOfTurn(): void {
+    this.#checkBudget();
     this.connections.relieved();
     this.#pushes.endOfTurn();
     this.dataPlane.endOfTurn();
     if (this.#whenServing.size > 0) this.#checkServing();
+  }
+
+  #checkBudget(): void {
+    const { memory, nowMs } = this.context;
+    if (memory.budget?.check(nowMs) && memory.budget.isCrowded) this.connections.limitUnsent();
   }
 
   #tick(): void {
@@ -300,6 +306,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     idle.tick();
     const { isMaintenanceDue } = idle;
     control.tick(isMaintenanceDue);
+    if (isMaintenanceDue) this.#checkBudget();
     if (isMaintenanceDue && memory.isDue()) memory.remeasure();
     if (isMaintenanceDue) this.memoryReport.tick();
     if (isMaintenanceDue) context.agreement.tick();

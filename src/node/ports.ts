@@ -68,6 +68,16 @@ export interface BulkWriter {
   close(): Promise<void>;
 }
 
+/** The memory of a process that runs nothing but one node. */
+export interface ProcessMemory {
+  /** The memory of the machine or container. */
+  readonly availableBytes: number;
+  /** Returns the resident size of the process, and the size of all buffers that are allocated and not yet collected. */
+  sample(): { readonly residentBytes: number; readonly bufferBytes: number };
+  /** Runs a full garbage collection. */
+  collect(): void;
+}
+
 export interface ProcessFacts {
   readonly pid: number;
   /** The user and system CPU time used so far, in microseconds. */

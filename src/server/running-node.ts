@@ -21,6 +21,7 @@ import type { NodeStore } from '../io/store/node-store.ts';
 import type { NodeTls } from '../io/tls/node-tls.ts';
 import { loadTls } from '../io/tls/tls-client.ts';
 import type { Node } from '../node/node.ts';
+import type { ProcessMemory } from '../node/ports.ts';
 import type { NodeGossip } from './start-gossip.ts';
 
 /** How long in-flight requests may take to finish when the node closes. */
@@ -106,6 +107,16 @@ export class RunningNode implements AsyncDisposable {
   async ready(): Promise<void> {
     await Promise.race([this.#node.serving(), this.failed]);
     if (this.#failure !== null) throw this.#failure;
+  }
+
+  /**
+   * @internal Makes the node control the size of its process, which must run nothing else. Returns the node's memory
+   * limit, which is infinite if it has none.
+   */
+  ownProcess(process: ProcessMemory): number {
+    const { memory, ports } = this.#node.context;
+    memory.ownProcess(process, ports.clock);
+    return memory.limits.writes;
   }
 
   /** @internal Resolves when `/readyz` first reports that the node is ready. */

@@ -14,6 +14,9 @@ import type { Node } from '../node/node.ts';
 /** How long in-flight HTTP requests may take to finish when the node closes. */
 const CLOSE_GRACE_MS = 2000;
 
+/** The least memory for buffered bodies. However little the process has left, the largest value must fit. */
+const BODY_BYTES_MIN = 64 * 1024 * 1024;
+
 export interface NodeHttp {
   readonly accept: OnHttp;
   close(): Promise<void>;
@@ -33,7 +36,14 @@ export function startHttp(
   const strangersMax = Math.min(defaultHttpLimits.strangersMax, Math.ceil(files / 8));
   const gateway = new Gateway(node, settings, openClient, gossipMap, loadUiFiles);
   const server = new HttpServer(
-    { ...defaultHttpLimits, connectionsMax, strangersMax },
+    {
+      ...defaultHttpLimits,
+      connectionsMax,
+      strangersMax,
+      get bodyBytesMax(): number {
+        return Math.min(defaultHttpLimits.bodyBytesMax, Math.max(BODY_BYTES_MIN, node.context.memory.bufferBytesMax));
+      },
+    },
     gateway.serve.bind(gateway),
     new WebSocketGate(node, settings),
   );

@@ -21,7 +21,7 @@ test('a leak of a tenth of the written bytes fails', (t) => {
 
 test('a plateau above the advised size fails', (t) => {
   const high = MEASURED.map((bytes) => bytes + 60 * MIB);
-  t.throws(() => checkResidentMemory(high, LIMIT), { message: /reached 358 MiB, .* advises 352 MiB/ });
+  t.throws(() => checkResidentMemory(high, LIMIT), { message: /reached 358 MiB, .* advises 304 MiB/ });
 });
 
 test('a run that is too short to show a plateau fails', (t) => {

@@ -1,7 +1,8 @@
 /** Starts, restarts and stops a cluster of node processes on the local machine. */
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { defaultMemoryLimit, machineMemoryBytes } from '../../src/io/process/machine-memory.ts';
+import { machineMemoryBytes } from '../../src/io/process/machine-memory.ts';
+import { defaultMemoryLimit } from '../../src/node/memory-limits.ts';
 import { type Address, format } from './addresses.ts';
 import { type NodeEnd, NodeProcess } from './node-process.ts';
 

@@ -4,6 +4,7 @@
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, openSync, readFileSync } from 'node:fs';
+import { ALLOCATOR_VARIABLES } from '../../src/io/process/allocator.ts';
 import { askProcess } from '../child.ts';
 
 /** What a node tells its launcher. */
@@ -119,7 +120,13 @@ function start({ entry, args, execArgv = [], logFile, env, keepsState, appendsLo
     return spawn(process.execPath, [...execArgv, entry, ...args], {
       stdio: ['ignore', log, log, 'ipc'],
       detached: true,
-      env: { ...env, ...process.env, ...(keepsState ? {} : fleeting), KEYVAL_EXIT_WITH_PARENT: '1' },
+      env: {
+        ...ALLOCATOR_VARIABLES,
+        ...env,
+        ...process.env,
+        ...(keepsState ? {} : fleeting),
+        KEYVAL_EXIT_WITH_PARENT: '1',
+      },
     });
   } finally {
     closeSync(log);

@@ -7,11 +7,12 @@ import { ExitCode, KeyvalError } from '../../errors.ts';
 import { type NodeOptions, type RunningNode, startNode, version } from '../../index.ts';
 import { withOwnPeer } from '../../io/net/own-peer.ts';
 import { machineMemoryBytes } from '../../io/process/machine-memory.ts';
-import { PROCESS_BYTES_PER_LIMIT } from '../../node/memory-limits.ts';
+import { SystemMemory } from '../../io/process/process-memory.ts';
+import { processBytesFor } from '../../node/memory-limits.ts';
 import { withProcessDefaults } from '../../server/node-options.ts';
 import type { Launcher } from './launcher.ts';
 import { StopRequest } from './stop-request.ts';
-import { tuneV8During } from './v8-flags.ts';
+import { limitYoungGeneration, tuneV8During } from './v8-flags.ts';
 
 /**
  * Runs a node until it is stopped or fails, and returns the exit code.
@@ -24,6 +25,8 @@ export async function serve(options: NodeOptions, launcher: Launcher): Promise<n
   const node = await startNode(withProcessDefaults(await withOwnPeer(options)));
   logStart(node, options);
   tuneV8During(node.ready());
+  const limitBytes = node.ownProcess(new SystemMemory());
+  limitYoungGeneration(limitBytes);
   void node.serving().then(() => node.log.write('info', 'serving', { address: node.address }));
   void node.ready().then(
     () => launcher.ready(node.address),
@@ -69,9 +72,10 @@ function logStart(node: RunningNode, options: NodeOptions): void {
   if (maxMemoryBytes > machineMemoryBytes()) {
     const text = '--max-memory is more than this machine has: the system may end the node before the limit is reached';
     log.write('warn', text, { maxMemoryBytes, machineBytes: machineMemoryBytes() });
-  } else if (maxMemoryBytes * PROCESS_BYTES_PER_LIMIT > machineMemoryBytes()) {
-    const text = '--max-memory leaves too little for the reserves above it: use at most two thirds of the memory';
-    log.write('warn', text, { maxMemoryBytes, machineBytes: machineMemoryBytes() });
+  } else if (maxMemoryBytes > 0 && processBytesFor(maxMemoryBytes) > machineMemoryBytes()) {
+    const text = '--max-memory leaves too little for the reserves above it: lower it, or give the process more memory';
+    const processBytes = processBytesFor(maxMemoryBytes);
+    log.write('warn', text, { maxMemoryBytes, processBytes, machineBytes: machineMemoryBytes() });
   }
   const absent = peers.filter(({ state }) => state !== 'up').map((peer) => peer.address);
   log.write('info', 'waiting', { for: absent.length > 0 ? absent : 'the cluster' });

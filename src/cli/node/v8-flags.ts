@@ -9,7 +9,7 @@
  * This V8 version rereads these flags whenever it uses them, so they are safe to change at run time. Other versions are
  * not tuned.
  */
-import { getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { systemTimers } from '../../io/process/clock.ts';
 
 const AFFECTED_V8 = '13.6.';
@@ -34,6 +34,12 @@ const LOADING_FLAGS: Readonly<Record<string, number>> = { ...FLAGS, '--heap-grow
 /** A node that is not ready yet is loading keys if it has this much memory outside the JavaScript heap. */
 const LOADING_BYTES = 16 * 1024 * 1024;
 const LOADING_CHECK_MS = 50;
+
+/** Below this memory limit, a young generation of 128 MiB would take too much of the process's size. */
+const SMALL_LIMIT_BYTES = 1024 * 1024 * 1024;
+/** The young generation of such a node stops growing once each of its two halves has reached 16 MiB. */
+const SEMI_SPACE_BYTES = 12 * 1024 * 1024;
+const SEMI_SPACE_CHECK_MS = 250;
 
 /**
  * Returns the V8 flags to set for this V8 version. Flags that the user passed to Node.js (`execArgv`) are not
@@ -66,4 +72,22 @@ export function tuneV8During(startUp: Promise<void>): void {
     tuneV8();
   };
   startUp.then(onEnd, onEnd);
+}
+
+/**
+ * Limits the young generation of a node whose --max-memory is small. Its maximum size cannot be changed at run time, so
+ * this function turns its growth off, and on again if V8 has shrunk it.
+ */
+export function limitYoungGeneration(limitBytes: number): void {
+  const isSetByUser = /semi.space/.test(`${process.execArgv} ${process.env.NODE_OPTIONS}`);
+  if (limitBytes >= SMALL_LIMIT_BYTES || isSetByUser || !process.versions.v8.startsWith(AFFECTED_V8)) return;
+  let mayGrow = true;
+  const check = (): void => {
+    const space = getHeapSpaceStatistics().find(({ space_name }) => space_name === 'new_space');
+    const isSmall = space === undefined || space.space_used_size + space.space_available_size < SEMI_SPACE_BYTES;
+    if (isSmall !== mayGrow) setFlagsFromString(`--semi-space-growth-factor=${isSmall ? 2 : 1}`);
+    mayGrow = isSmall;
+    systemTimers.after(SEMI_SPACE_CHECK_MS, check).keepProcess?.(false);
+  };
+  check();
 }

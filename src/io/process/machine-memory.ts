@@ -6,10 +6,6 @@ import { readFileSync } from 'node:fs';
 import { totalmem } from 'node:os';
 import { join } from 'node:path';
 
-/** The memory that a node needs in addition to what `--max-memory` counts: code, threads and a nearly empty V8 heap. */
-const OVERHEAD_BYTES: number = 256 * 1024 * 1024;
-const LIMIT_BYTES_MIN: number = 16 * 1024 * 1024;
-
 /** The mount points and memory limit file names of one cgroup version. */
 interface Hierarchy {
   readonly mounts: readonly string[];
@@ -21,16 +17,6 @@ const unified: Hierarchy = {
   limits: ['memory.max', 'memory.high'],
 };
 const legacy: Hierarchy = { mounts: ['sys/fs/cgroup/memory'], limits: ['memory.limit_in_bytes'] };
-
-/**
- * Returns the default `--max-memory` for each of `nodes` nodes that share a machine: at most half of the node's share.
- * The rest is left for memory that the limit does not count: the V8 heap (up to a quarter), connection buffers,
- * fragmentation and other programs.
- */
-export function defaultMemoryLimit(machineBytes: number, nodes = 1): number {
-  const share = machineBytes / nodes;
-  return Math.floor(Math.max(LIMIT_BYTES_MIN, Math.min(share / 2, share - OVERHEAD_BYTES)));
-}
 
 /** Returns the memory available to this process in bytes. `root` is the directory that contains `proc` and `sys`. */
 export function machineMemoryBytes(root = '/', totalBytes: number = totalmem()): number {

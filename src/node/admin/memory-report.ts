@@ -21,6 +21,7 @@ export class MemoryReport {
   readonly #catchUp: Pick<CatchUp, 'lastSliceMs' | 'partitionsWithoutMemory'>;
   readonly #countRejected: () => number;
   #hasWarned = false;
+  #isWithholding = false;
   #loggedRejected = 0;
   #rejectedLoggedAtMs: number = Number.NEGATIVE_INFINITY;
   #olderLoggedAtMs: number = Number.NEGATIVE_INFINITY;
@@ -88,6 +89,7 @@ export class MemoryReport {
   /** Logs changes in the memory state. Call it on every tick. */
   tick(): void {
     this.#logLevel();
+    this.#logWithholding();
     this.#logRejections();
     this.#watchOlderPrimaries();
   }
@@ -101,6 +103,17 @@ export class MemoryReport {
     const fields = { usedBytes, maxBytes: settings.memoryBytesMax };
     if (isHigh) log.write('warn', 'memory is nearly full: writes are rejected at --max-memory', fields);
     else log.write('info', 'memory is no longer nearly full', fields);
+  }
+
+  /** A cache only gets smaller when memory is withheld, but a node without eviction may reject writes below its limit. */
+  #logWithholding(): void {
+    const { memory, log } = this.#context;
+    const { withheldBytes, usedBytes } = memory;
+    const wasWithholding = this.#isWithholding;
+    this.#isWithholding = withheldBytes > 0 && (wasWithholding || memory.pinnedBytes === null);
+    if (!this.#isWithholding || wasWithholding) return;
+    const text = 'the process has almost used up the memory of its machine: writes are rejected below --max-memory';
+    log.write('warn', text, { withheldBytes, usedBytes });
   }
 
   #logRejections(): void {

@@ -142,6 +142,7 @@ export class Connection implements ChannelHandler, Sharer {
   readonly #now: () => number;
   readonly #share: FairShare | null;
   #ending = false;
+  #isDestroyed = false;
 
   /**
    * `now` returns monotonic milliseconds. It is called for each received chunk and also updates the node's cached
@@ -313,6 +314,11 @@ export class Connection implements ChannelHandler, Sharer {
     return this.#paused;
   }
 
+  /** The unsent bytes that closing this connection would free. It is 0 for a link to another node. */
+  get unsentClientBytes(): number {
+    return this.peer >= 0 || this.#isDestroyed ? 0 : this.queue.queuedBytes;
+  }
+
   /** The memory held by the connection's receive buffer and reply queue, in bytes. */
   get memoryBytes(): number {
     return this.decoder.memoryBytes + this.queue.memoryBytes;
@@ -367,6 +373,7 @@ export class Connection implements ChannelHandler, Sharer {
 
   destroy(): void {
     this.#ending = true;
+    this.#isDestroyed = true;
     this.channel.destroy();
   }
 

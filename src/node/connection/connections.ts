@@ -63,7 +63,7 @@ export class Connections {
     this.#uploads = uploads;
     this.#clientShares = new Shares(context.access);
     this.#fileShares = new Shares(context.access);
-    this.lentValues = new LentValues(context.ports.timers);
+    this.lentValues = new LentValues(context.ports.timers, context.memory);
     this.#touch = (): number => context.touch();
     this.#share = new FairShare((run) => context.ports.timers.atTurnEnd(run), isCongested);
   }
@@ -218,14 +218,22 @@ export class Connections {
     const { nowMs } = this.#context;
     if (nowMs - this.#lastSweepMs < SWEEP_MS) return;
     this.#lastSweepMs = nowMs;
-    let unsentBytes = 0;
     for (const connection of this.#all.values()) {
       const reason = connection.overdue;
       if (reason !== null) this.#drop(connection, reason);
-      else if (connection.peer < 0) unsentBytes += connection.queue.queuedBytes;
     }
-    if (unsentBytes > UNSENT_BYTES_CROWDED !== this.#crowded) this.#setCrowded(!this.#crowded);
-    if (unsentBytes > UNSENT_BYTES_MAX) this.#dropLargest(unsentBytes);
+    this.limitUnsent();
+  }
+
+  /** Enforces the limits on the unsent data of all clients, which are lower while the process is near its size. */
+  limitUnsent(): void {
+    const { bufferBytesMax } = this.#context.memory;
+    let unsentBytes = 0;
+    for (const connection of this.#all.values()) unsentBytes += connection.unsentClientBytes;
+    const isCrowded = unsentBytes > Math.min(UNSENT_BYTES_CROWDED, bufferBytesMax / 4);
+    if (isCrowded !== this.#crowded) this.#setCrowded(isCrowded);
+    const excessBytes = unsentBytes - Math.min(UNSENT_BYTES_MAX, bufferBytesMax);
+    if (excessBytes > 0) this.#dropLargest(excessBytes);
   }
 
   #setCrowded(crowded: boolean): void {
@@ -235,15 +243,15 @@ export class Connections {
   }
 
   /** Closes the connections with the largest backlogs, starting with those of the user that has the most in total. */
-  #dropLargest(unsentBytes: number): void {
-    let left = unsentBytes;
-    const clients = [...this.#all.values()].filter((connection) => connection.peer < 0);
+  #dropLargest(excessBytes: number): void {
+    let left = excessBytes;
+    const clients = [...this.#all.values()].filter((connection) => connection.unsentClientBytes > 0);
     const unsent = new Shares();
     for (const { userId, queue } of clients) unsent.add(userId, queue.queuedBytes);
     const totalOf = ({ userId, queue }: Connection): number => unsent.heldBy(userId) || queue.queuedBytes;
     clients.sort((a, b) => totalOf(b) - totalOf(a) || b.queue.queuedBytes - a.queue.queuedBytes);
     for (const connection of clients) {
-      if (left <= UNSENT_BYTES_MAX) return;
+      if (left <= 0) return;
       left -= connection.queue.queuedBytes;
       this.#drop(connection, 'the node has too many unsent replies, and this client has the largest backlog');
     }

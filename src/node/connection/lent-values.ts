@@ -7,7 +7,7 @@ import type { Timers } from '../../base/ports.ts';
 
 const REPLACED_BYTES_MAX: number = 256 * 1024 * 1024;
 const CHECK_INTERVAL_MS = 250;
-/** A reader that finishes within this time is never disconnected, however often the key changes. */
+/** A reader that finishes within this time is disconnected only if the process would otherwise exceed its size. */
 const GRACE_MS = 2000;
 
 export interface StoredValue {
@@ -19,9 +19,15 @@ export interface Loan extends StoredValue {
   cutOff(): void;
 }
 
+/** The part of `NodeMemory` that lowers the limit while the process is near its size. */
+interface BufferLimit {
+  readonly bufferBytesMax: number;
+  readonly budget: { readonly isCrowded: boolean } | null;
+}
+
 export class LentValues {
   readonly #timers: Timers;
-  readonly #bytesMax: number;
+  readonly #memory: BufferLimit;
   /**
    * The transfers in progress, with their ages in milliseconds. An age grows by a fixed amount per check, so a pause of
    * the node does not count against its readers.
@@ -29,9 +35,9 @@ export class LentValues {
   readonly #loans: Map<Loan, number> = new Map();
   #isWatching = false;
 
-  constructor(timers: Timers, bytesMax: number = REPLACED_BYTES_MAX) {
+  constructor(timers: Timers, memory: BufferLimit) {
     this.#timers = timers;
-    this.#bytesMax = bytesMax;
+    this.#memory = memory;
   }
 
   lend(loan: Loan, sending: Promise<void>): Promise<void> {
@@ -47,13 +53,15 @@ export class LentValues {
 
   /** Disconnects the oldest readers of overwritten values while those values exceed the memory limit. */
   #enforceLimit(): void {
+    const bytesMax = Math.min(REPLACED_BYTES_MAX, this.#memory.bufferBytesMax);
+    const graceMs = this.#memory.budget?.isCrowded ? CHECK_INTERVAL_MS : GRACE_MS;
     const kept = new Set<Uint8Array>();
     let bytes = 0;
     for (const [loan, ageMs] of [...this.#loans].reverse()) {
       this.#loans.set(loan, ageMs + CHECK_INTERVAL_MS);
       if (kept.has(loan.value) || loan.isStored()) continue;
       bytes += loan.value.length;
-      if (bytes > this.#bytesMax && ageMs >= GRACE_MS) loan.cutOff();
+      if (bytes > bytesMax && ageMs >= graceMs) loan.cutOff();
       else kept.add(loan.value);
     }
     this.#watch();

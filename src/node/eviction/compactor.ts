@@ -1,7 +1,7 @@
 /**
- * Returns sparsely used arena chunks to the process while eviction is on (C36). A chunk holds blocks of one size class,
- * so when the size of the cached values changes, a few surviving keys could otherwise retain every chunk of the previous
- * size. The compactor visits all keys, a bounded number per event-loop turn, and moves those in sparse chunks.
+ * Returns sparsely used arena chunks to the process (C36). A chunk holds blocks of one size class, so when the size of
+ * the values changes, a few surviving keys could otherwise retain every chunk of the previous size.
+ * The compactor visits all keys, a bounded number per event-loop turn, and moves those in sparse chunks.
  */
 import { CHUNK_BYTES } from '../../base/arena.ts';
 import type { NodeContext } from '../context.ts';

@@ -17,7 +17,6 @@ import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { Peer } from '../peers/peer.ts';
 import { fullFollowerOf } from '../replication/followers.ts';
 import type { Replicator } from '../replication/replicator.ts';
-import { Compactor } from './compactor.ts';
 import { type LruSource, planLruEviction } from './lru-search.ts';
 import { UseTracking } from './use-tracking.ts';
 import { VictimSearch } from './victim-search.ts';
@@ -37,7 +36,6 @@ export class Evictor {
   readonly #context: NodeContext;
   readonly #replicator: Pick<Replicator, 'sendCommitPoint' | 'closeBatches'>;
   readonly #search: VictimSearch = new VictimSearch();
-  readonly #compactor: Compactor;
   #isOn = false;
   #roundAtMs: number = Number.NEGATIVE_INFINITY;
   #isTimerSet = false;
@@ -49,7 +47,6 @@ export class Evictor {
   constructor(context: NodeContext, replicator: Pick<Replicator, 'sendCommitPoint' | 'closeBatches'>) {
     this.#context = context;
     this.#replicator = replicator;
-    this.#compactor = new Compactor(context);
     this.uses = new UseTracking(context);
   }
 
@@ -156,7 +153,6 @@ export class Evictor {
     if (this.uses.isOn) this.uses.attachAll();
     if (!this.#isActive) return;
     this.#measure();
-    this.#compactor.check();
     const excess = this.#excessBytes();
     if (excess > 0 && this.#requestEvictions(excess + memory.limits.writes * BATCH_SHARE)) this.#scheduleRound();
   }

@@ -77,6 +77,11 @@ function writeProcessMetrics(out: Exposition, node: Node): void {
     memory.fragmentedBytes,
   );
   out.gauge(
+    'keyval_memory_withheld_bytes',
+    'The part of --max-memory that is not available because the process has almost reached its size.',
+    memory.withheldBytes,
+  );
+  out.gauge(
     'keyval_partitions_without_memory',
     'Partitions that are assigned to this node but do not fit in its memory.',
     node.dataPlane.catchUp.partitionsWithoutMemory,

@@ -6,9 +6,6 @@ import type { Follower } from '../../replication/follower.ts';
 import type { PartitionPrimary } from './partition-primary.ts';
 import type { PrimaryHost } from './primary-host.ts';
 
-/** The maximum total size of already applied large values that a partition retains for lagging followers. */
-const LARGE_KEPT_BYTES: number = 64 * 1024 * 1024;
-
 /** Drops the log entries that are applied locally and that no follower still needs to catch up from the log. */
 export function dropAcknowledged(partition: PartitionPrimary, host: PrimaryHost): void {
   const { kept, log } = partition;
@@ -18,15 +15,14 @@ export function dropAcknowledged(partition: PartitionPrimary, host: PrimaryHost)
 }
 
 /**
- * Releases applied large values that no follower needs or that exceed the size limit. The log is trimmed past their
- * entries, which can no longer be resent.
+ * Releases applied large values that are not retained for any follower. The log is trimmed past their entries, which
+ * can no longer be resent.
  */
 function dropLarge(partition: PartitionPrimary, host: PrimaryHost): void {
   const { kept } = partition;
   const from = firstNeeded(partition, host);
   for (const [position, holders] of partition.holders) {
-    if (position >= kept.applied) continue;
-    if (position >= from && kept.retainedBytes <= LARGE_KEPT_BYTES) continue; // A follower still needs this value.
+    if (position >= kept.applied || position >= from) continue;
     const upload = position >= kept.log.first ? kept.uploadAt(position) : -1;
     partition.holders.delete(position);
     host.largeWrites.discardUpload(upload, holders);

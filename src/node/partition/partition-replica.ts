@@ -48,10 +48,19 @@ export class PartitionReplica {
   /** On a primary, the large values of applied entries that a follower may still need, by upload number. */
   readonly #retainedValues: Map<number, Uint8Array> = new Map();
   retainedBytes = 0;
+  readonly #nodeRetained: { bytes: number };
   #retainsApplied = false;
 
-  /** `makeState` creates an empty partition state that obtains its large values from `takeUpload`. */
-  constructor(id: number, makeState: (takeUpload: TakeUpload) => PartitionState) {
+  /**
+   * `makeState` creates an empty partition state that obtains its large values from `takeUpload`. `nodeRetained` is the
+   * sum of `retainedBytes` over all replicas of the node.
+   */
+  constructor(
+    id: number,
+    makeState: (takeUpload: TakeUpload) => PartitionState,
+    nodeRetained: { bytes: number } = { bytes: 0 },
+  ) {
+    this.#nodeRetained = nodeRetained;
     this.id = id;
     this.#makeState = makeState;
     this.#state = this.newState();
@@ -132,7 +141,7 @@ export class PartitionReplica {
     this.removeValue(upload);
     if (this.#retainsApplied) {
       this.#retainedValues.set(upload, value);
-      this.retainedBytes += value.length;
+      this.#countRetained(value.length);
     }
     return value;
   }
@@ -143,12 +152,17 @@ export class PartitionReplica {
   setRetainsApplied(keeps: boolean): void {
     this.#retainsApplied = keeps;
     this.#retainedValues.clear();
-    this.retainedBytes = 0;
+    this.#countRetained(-this.retainedBytes);
   }
 
   releaseValue(upload: number): void {
-    this.retainedBytes -= this.#retainedValues.get(upload)?.length ?? 0;
+    this.#countRetained(-(this.#retainedValues.get(upload)?.length ?? 0));
     this.#retainedValues.delete(upload);
+  }
+
+  #countRetained(bytes: number): void {
+    this.retainedBytes += bytes;
+    this.#nodeRetained.bytes += bytes;
   }
 
   removeValue(upload: number): void {

@@ -127,7 +127,11 @@ export class Partitions {
   keep(partition: number): PartitionReplica {
     const known = this.#context.replicas[partition] ?? null;
     if (known !== null) return known;
-    const kept = new PartitionReplica(partition, (takeUpload) => this.makeState(partition, takeUpload));
+    const kept = new PartitionReplica(
+      partition,
+      (takeUpload) => this.makeState(partition, takeUpload),
+      this.#context.memory.retained,
+    );
     this.#context.replicas[partition] = kept;
     return kept;
   }

@@ -9,11 +9,14 @@ import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { Peer } from '../peers/peer.ts';
 
 /**
- * The primary retains log entries for a disconnected follower for this long, but only while the log is within
- * RETAINED_FOR_ABSENT_BYTES.
+ * The primary retains log entries for a disconnected follower for this long, but only while the log and its large
+ * values are within RETAINED_FOR_ABSENT_BYTES.
  */
 const EXPECTED_BACK_MS = 30_000;
 const RETAINED_FOR_ABSENT_BYTES: number = 256 * 1024;
+/** The most that a partition and a node retain of large values for followers that lag, even without a memory limit. */
+const LARGE_PER_PARTITION_BYTES: number = 64 * 1024 * 1024;
+const LARGE_PER_NODE_BYTES: number = 1024 * 1024 * 1024;
 /** The log size at which writes are about to outrun a follower that is catching up. */
 export const LONG_LOG_BYTES: number = PENDING_BYTES_MAX / 4;
 /**
@@ -79,24 +82,26 @@ export class Followers {
    * Returns whether the primary should retain the log entries that the follower is missing. It does so, within size
    * limits, while the follower is connected or has only recently disconnected.
    */
-  shouldRetainLogFor(follower: Follower, { log }: PartitionPrimary): boolean {
-    const logBytes = log.usedBytes;
+  shouldRetainLogFor(follower: Follower, partition: PartitionPrimary): boolean {
+    const { log, kept } = partition;
     const peer = this.#context.members.peerOf(follower.member);
     if (peer === null) return false;
     if (peer.control !== null && peer.state !== 'silent') {
-      return logBytes <= PENDING_BYTES_MAX || this.#holdsWritesFor(follower);
+      const isWithinLimits = log.usedBytes <= PENDING_BYTES_MAX && !retainsTooMuch(partition, this.#context.memory);
+      return isWithinLimits || this.#holdsWritesFor(follower);
     }
     // With eviction, writers wait for memory, so a log that no follower is reading must not occupy it (C35).
     const { pinnedBytes, chargedBytes, limits } = this.#context.memory;
     if (pinnedBytes !== null && chargedBytes > limits.spare) return false;
+    const logBytes = log.usedBytes + kept.retainedBytes;
     if (peer.control !== null) return logBytes <= RETAINED_FOR_ABSENT_BYTES;
     return logBytes <= RETAINED_FOR_ABSENT_BYTES && this.#context.nowMs - peer.lostAtMs < EXPECTED_BACK_MS;
   }
 
   /**
    * Returns whether to retain an oversized log for a follower that is catching up from a snapshot. While the log is
-   * retained, the primary rejects writes (`isBackedUp`) and clients retry them. Without this pause, a high write rate
-   * could force the snapshot to restart forever (H7).
+   * retained, the primary rejects writes (`isBackedUp`, `retainsTooMuch`) and clients retry them. Without this pause,
+   * a high write rate could force the snapshot to restart forever (H7).
    */
   #holdsWritesFor(follower: Follower): boolean {
     const { nowMs } = this.#context;
@@ -119,4 +124,14 @@ export function fullFollowerOf({ primary }: PartitionPrimary, members: NodeConte
     if (peer?.memoryFull === true) return peer;
   }
   return null;
+}
+
+/**
+ * Returns whether the partition retains large values for lagging followers beyond its own limit or that of the node.
+ * That lasts only while writes are held back for a follower, and further large values must then be rejected.
+ */
+export function retainsTooMuch({ kept: { retainedBytes } }: PartitionPrimary, memory: NodeContext['memory']): boolean {
+  if (retainedBytes === 0) return false;
+  const nodeBytesMax = Math.min(LARGE_PER_NODE_BYTES, memory.limits.buffers, memory.bufferBytesMax);
+  return retainedBytes > LARGE_PER_PARTITION_BYTES || memory.retained.bytes > nodeBytesMax;
 }

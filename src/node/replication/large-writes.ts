@@ -16,6 +16,13 @@ import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { Peer } from '../peers/peer.ts';
 import { dropLeftUploads } from './abandoned-uploads.ts';
+import { retainsTooMuch } from './followers.ts';
+
+/**
+ * No further value is uploaded to a lagging follower while this much is in flight to it. An upload holds its value even
+ * after the log has released it.
+ */
+const CATCH_UP_BYTES_MAX: number = 8 * 1024 * 1024;
 
 interface LargeWrite {
   readonly upload: number;
@@ -46,6 +53,7 @@ interface CatchUpUpload {
   readonly partition: PartitionPrimary;
   readonly position: number;
   readonly member: number;
+  readonly bytes: number;
   /**
    * The number of drop notices (requests to discard an upload) that had been issued to the peer before the first chunk,
    * or −1 if no chunk has been sent.
@@ -60,6 +68,8 @@ export class LargeWrites {
   readonly #context: NodeContext;
   readonly #writes: Map<number, LargeWrite> = new Map();
   readonly #catchUpUploads: Set<CatchUpUpload> = new Set();
+  /** The partitions that wait for CATCH_UP_BYTES_MAX, in the order in which they get their turn. */
+  readonly #waitingPartitions: Set<PartitionPrimary> = new Set();
   #bytes = 0;
 
   constructor(context: NodeContext) {
@@ -80,6 +90,13 @@ export class LargeWrites {
     value: Uint8Array,
   ): void {
     if (!partition.writable) return void partition.refuseNow(to, messageId);
+    if (retainsTooMuch(partition, this.#context.memory))
+      return replyFail(
+        to,
+        messageId,
+        'KV_OVERLOADED',
+        `partition ${partition.id}: a replica is catching up; retry later`,
+      );
     const members = partition.primary.followers.filter(({ mustHold }) => mustHold).map(({ member }) => member);
     const write: LargeWrite = {
       upload: this.#newUpload(partition),
@@ -205,18 +222,27 @@ export class LargeWrites {
   ensureValueSent(partition: PartitionPrimary, follower: Follower, position: number): boolean {
     const holders = partition.holders.get(position);
     if (holders === undefined || holders.has(follower.member)) return true;
-    this.#startCatchUpUpload(partition, follower.member, position);
+    this.#startCatchUpUpload(partition, follower, position);
     return false;
   }
 
-  #startCatchUpUpload(partition: PartitionPrimary, member: number, position: number): void {
+  #startCatchUpUpload(partition: PartitionPrimary, { member, mustHold }: Follower, position: number): void {
     const upload = partition.kept.uploadAt(position);
     const peer = this.#context.members.peerOf(member);
     const link = peer?.bulk ?? null;
     const value = partition.kept.named(upload);
     if (peer === null || link === null || value === null) return;
     if (peer.entryDrops.has(upload)) return; // A pending drop notice for this ID would discard the new upload.
-    for (const one of this.#catchUpUploads) if (one.peer === peer && one.upload === upload) return;
+    let inFlightBytes = 0;
+    for (const one of this.#catchUpUploads) {
+      if (one.peer !== peer) continue;
+      if (one.upload === upload) return;
+      inFlightBytes += one.bytes;
+    }
+    if (inFlightBytes >= CATCH_UP_BYTES_MAX && !mustHold) {
+      this.#waitingPartitions.add(partition);
+      return;
+    }
     peer.pieceDrops.cancel(upload);
     const carried: CatchUpUpload = {
       peer,
@@ -224,6 +250,7 @@ export class LargeWrites {
       partition,
       position,
       member,
+      bytes: value.length,
       begunAt: -1,
       sending: true,
       ended: false,
@@ -252,8 +279,14 @@ export class LargeWrites {
       if (error === null && holders !== undefined) holders.add(carried.member);
       // The entry has already been trimmed from the log.
       else if (error === null) peer.pieceDrops.add(upload, peer.bulk);
+      this.#resumeWaiting();
       carried.partition.changed();
     }
+  }
+
+  #resumeWaiting(): void {
+    for (const partition of this.#waitingPartitions) if (!partition.ended) partition.changed();
+    this.#waitingPartitions.clear();
   }
 
   // ---- cleanup
@@ -322,6 +355,7 @@ export class LargeWrites {
     const { peer, upload, begunAt } = carried;
     this.#catchUpUploads.delete(carried);
     if (begunAt >= 0) peer.pieceDrops.add(upload, peer.bulk);
+    this.#resumeWaiting();
   }
 
   bulkLinked(peer: Peer): void {

@@ -3,7 +3,8 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir, totalmem } from 'node:os';
 import { dirname, join } from 'node:path';
 import test from 'ava';
-import { defaultMemoryLimit, machineMemoryBytes } from '../../../src/io/process/machine-memory.ts';
+import { machineMemoryBytes } from '../../../src/io/process/machine-memory.ts';
+import { defaultMemoryLimit } from '../../../src/node/memory-limits.ts';
 
 const GIB = 2 ** 30;
 const MACHINE = 64 * GIB;

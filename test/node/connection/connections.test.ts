@@ -24,11 +24,12 @@ interface Bench {
   client(): { connection: Connection; channel: FakeChannel };
 }
 
-function bench(): Bench {
+function bench(memory: { readonly bufferBytesMax?: number } = {}): Bench {
   const manual = new ManualTurn();
   const clock = { nowMs: 1000 };
   const dropped: string[] = [];
   const context = contextOf({
+    memory,
     ports: { turn: manual.turn },
     log: { write: (_level, event, fields) => void dropped.push(`${event}: ${fields.reason}`) },
     get nowMs() {
@@ -113,6 +114,17 @@ test('with far too much unsent, those that have most are dropped', (t) => {
   t.deepEqual(dropped, [
     'connection dropped: the node has too many unsent replies, and this client has the largest backlog',
   ]);
+});
+
+test('H9: near the size of the process, unsent replies are limited to their reserve without waiting for a sweep', (t) => {
+  const { connections, client, dropped } = bench({ bufferBytesMax: 1_000_000 });
+  const [large, small] = [client(), client()];
+  owe(large.connection, 900_000);
+  owe(small.connection, 400_000);
+  connections.limitUnsent();
+  connections.limitUnsent();
+  t.deepEqual([large.channel.destroyed, small.channel.destroyed, dropped.length], [true, false, 1]);
+  t.is(small.connection.pauseBytes, PAUSE_BYTES_CROWDED);
 });
 
 test('a listing shows those that hold most memory first, and who they are', (t) => {

@@ -9,7 +9,7 @@ import { readyNode } from '../../helpers/node.ts';
 
 test('replaced values that readers keep are bounded; each counts once, stored ones not at all', (t) => {
   const time = new ManualTime();
-  const lent = new LentValues(time, 10);
+  const lent = new LentValues(time, { bufferBytesMax: 10, budget: null });
   const [old, shared] = [new Uint8Array(8), new Uint8Array(8)];
   const stored = new Set([old, shared]);
   const cut = new Set<number>();
@@ -30,7 +30,7 @@ test('a reader that has just begun is not cut off', (t) => {
   const time = new ManualTime();
   let cuts = 0;
   const loan = { value: new Uint8Array(11), isStored: () => false, cutOff: () => cuts++ };
-  void new LentValues(time, 10).lend(loan, new Promise(() => undefined));
+  void new LentValues(time, { bufferBytesMax: 10, budget: null }).lend(loan, new Promise(() => undefined));
   time.advance(2000);
   t.is(cuts, 0);
   time.advance(250);

@@ -6,9 +6,9 @@ import { Follower } from '../../../src/replication/follower.ts';
 
 const MIB = 1024 * 1024;
 
-function isKept(logMib: number, peer: object | null, memory: object = { pinnedBytes: null }): boolean {
+function isKept(logMib: number, peer: object | null, memory: object = { pinnedBytes: null }, largeMib = 0): boolean {
   const context = { nowMs: 60_000, memory, members: { peerOf: () => peer } };
-  const partition = { log: { usedBytes: logMib * MIB } };
+  const partition = { log: { usedBytes: logMib * MIB }, kept: { retainedBytes: largeMib * MIB } };
   return new Followers(context as unknown as NodeContext).shouldRetainLogFor(
     new Follower(1),
     partition as PartitionPrimary,
@@ -31,4 +31,21 @@ test('C35: with eviction, a nearly full node retains no log for a disconnected f
   const peer = { control: null, state: 'connecting', lostAtMs: 40_000 };
   t.true(isKept(0.2, peer, { pinnedBytes: 0, chargedBytes: 90, limits: { spare: 90 } }));
   t.false(isKept(0.2, peer, { pinnedBytes: 0, chargedBytes: 91, limits: { spare: 90 } }));
+});
+
+test('H9: large values count towards what is retained for an absent follower', (t) => {
+  t.false(isKept(0, { control: {}, state: 'silent' }, undefined, 1));
+  t.false(isKept(0, { control: null, state: 'connecting', lostAtMs: 40_000 }, undefined, 1));
+});
+
+test('H9: the large values that all partitions retain for slow followers share one reserve', (t) => {
+  const peer = { control: {}, state: 'up' };
+  const memoryWith = (mib: number): object => ({
+    retained: { bytes: mib * MIB },
+    limits: { buffers: 32 * MIB },
+    bufferBytesMax: Number.POSITIVE_INFINITY,
+  });
+  t.true(isKept(0, peer, memoryWith(32), 1));
+  t.false(isKept(0, peer, memoryWith(33), 1));
+  t.true(isKept(0, peer, memoryWith(33), 0));
 });

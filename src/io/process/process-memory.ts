@@ -1,0 +1,34 @@
+/** Reads the memory of this process from the operating system and the buffer allocator, and collects its garbage. */
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
+import { machineMemoryBytes } from './machine-memory.ts';
+
+/** Every so many collections, starting with the first, also release the unused pages of the heap, which takes longer. */
+const COLLECTIONS_PER_RELEASE = 64;
+
+export class SystemMemory {
+  readonly availableBytes: number = machineMemoryBytes();
+  #gc: NodeJS.GCFunction | null = null;
+  #collections = 0;
+
+  sample(): { readonly residentBytes: number; readonly bufferBytes: number } {
+    const { rss, arrayBuffers } = process.memoryUsage();
+    return { residentBytes: rss, bufferBytes: arrayBuffers };
+  }
+
+  collect(): void {
+    this.#gc ??= globalThis.gc ?? exposeCollector();
+    if (this.#collections % COLLECTIONS_PER_RELEASE === 0)
+      this.#gc({ type: 'major', execution: 'sync', flavor: 'last-resort' });
+    else this.#gc();
+    this.#collections += 1;
+  }
+}
+
+/** Returns V8's `gc` function, which only contexts that are created while `--expose-gc` is set have. */
+function exposeCollector(): NodeJS.GCFunction {
+  setFlagsFromString('--expose-gc');
+  const gc: NodeJS.GCFunction = runInNewContext('gc');
+  setFlagsFromString('--no-expose-gc');
+  return gc;
+}

@@ -1,0 +1,111 @@
+/**
+ * Keeps the whole process within the size that its memory limit promises (H9).
+ *
+ * `NodeMemory` knows what the node holds on purpose. This class reads what the process has actually allocated, from the
+ * buffer allocator and the operating system. Those counts also include garbage, buffers that no component reports, and
+ * freed memory that `malloc` has not returned. As the process approaches its size, the budget takes three steps:
+ *
+ * 1. It collects garbage buffers earlier than V8 would.
+ * 2. It limits the buffers that wait for slow receivers (`bufferBytesMax`).
+ * 3. It withholds a part of the memory limit, so that a cache evicts keys and new values reuse their memory.
+ */
+import type { Clock } from '../base/ports.ts';
+import { processBytesFor } from './memory-limits.ts';
+import type { ProcessMemory } from './ports.ts';
+
+const MIB = 1024 * 1024;
+/** The time between two samples while the process is far from its size, and while it is near. */
+const SAMPLE_MS = 50;
+const NEAR_SAMPLE_MS = 10;
+/** The process is near its size from this distance below the point at which memory is withheld. */
+const NEAR_BYTES = 64 * MIB;
+/** The garbage that a process near its size may accumulate, as a share of the limit and at least. */
+const GARBAGE_SHARE = 1 / 32;
+const GARBAGE_BYTES_MIN = 12 * MIB;
+/** After a collection, the node works for at least this multiple of its duration before it starts another. */
+const WORK_PER_COLLECTION = 4;
+/** While all buffers together exceed their reserve, each kind of buffer may use this share of it. */
+const CROWDED_SHARE = 1 / 4;
+/** The distance from the process size at which the most is withheld. It covers the growth between two samples. */
+const MARGIN_BYTES = 12 * MIB;
+/** The growth of the process over which the withheld memory rises to its maximum, with and without eviction. */
+const CACHE_RAMP_SHARE = 1 / 4;
+const RAMP_BYTES = 24 * MIB;
+/** The part of the limit that is never withheld. `malloc` cannot retain much more than was once in use. */
+const KEPT_SHARE = 1 / 4;
+const KEPT_BYTES_MIN = 64 * MIB;
+
+/** What the budget needs to know about the memory that the node counts itself. */
+export interface CountedMemory {
+  readonly usedBytes: number;
+  readonly fragmentedBytes: number;
+  /** The usage that eviction cannot free, including `withheldBytes`, or null if eviction is off. */
+  readonly pinnedBytes: number | null;
+  readonly limits: { readonly writes: number; readonly buffers: number };
+}
+
+export class ProcessBudget {
+  /** The part of the memory limit that is currently not available for data. */
+  withheldBytes = 0;
+  /** True while the process is near its size and the buffers outside the memory limit exceed their reserve. */
+  isCrowded = false;
+  /** The memory that each kind of buffer for slow receivers may use. It is infinite while the process has room. */
+  bufferBytesMax: number = Number.POSITIVE_INFINITY;
+  readonly #process: ProcessMemory;
+  readonly #clock: Pick<Clock, 'monotonicMs'>;
+  readonly #memory: CountedMemory;
+  #sampleAtMs = 0;
+  #collectAtMs = 0;
+  /** The least memory in uncounted buffers since the last collection. Anything above it may be garbage. */
+  #liveBytes = 0;
+
+  constructor(process: ProcessMemory, clock: Pick<Clock, 'monotonicMs'>, memory: CountedMemory) {
+    this.#process = process;
+    this.#clock = clock;
+    this.#memory = memory;
+  }
+
+  /** Samples the process and updates the public fields if a sample is due. Returns whether it did. */
+  check(nowMs: number): boolean {
+    if (nowMs < this.#sampleAtMs) return false;
+    const { usedBytes, fragmentedBytes, pinnedBytes, limits } = this.#memory;
+    const { residentBytes, bufferBytes } = this.#process.sample();
+    const { availableBytes } = this.#process;
+    const limit = limits.writes;
+    const sizeBytes = Math.min(availableBytes, processBytesFor(limit)) - MARGIN_BYTES;
+    const cacheRampBytes = limit * CACHE_RAMP_SHARE;
+    const isNear = residentBytes > sizeBytes - cacheRampBytes - NEAR_BYTES;
+    this.#sampleAtMs = nowMs + (isNear ? NEAR_SAMPLE_MS : SAMPLE_MS);
+
+    const uncountedBytes = bufferBytes - usedBytes - fragmentedBytes;
+    this.#liveBytes = Math.min(this.#liveBytes, uncountedBytes);
+    this.isCrowded = isNear && this.#liveBytes > limits.buffers;
+    this.bufferBytesMax = isNear ? limits.buffers * (this.isCrowded ? CROWDED_SHARE : 1) : Number.POSITIVE_INFINITY;
+    const hasGarbage = uncountedBytes - this.#liveBytes > Math.max(GARBAGE_BYTES_MIN, limit * GARBAGE_SHARE);
+    if (isNear && hasGarbage && nowMs >= this.#collectAtMs) this.#collect(uncountedBytes);
+
+    // Without eviction, withheld memory rejects writes, which is right only if the process would otherwise be killed.
+    const share =
+      pinnedBytes === null
+        ? rampShare(residentBytes, availableBytes - MARGIN_BYTES, RAMP_BYTES)
+        : rampShare(residentBytes, sizeBytes, cacheRampBytes);
+    const unevictableBytes = pinnedBytes === null ? 0 : Math.max(0, pinnedBytes - this.withheldBytes);
+    const mostBytes = limit - unevictableBytes - Math.max(KEPT_BYTES_MIN, limit * KEPT_SHARE);
+    this.withheldBytes = Math.floor(share * Math.max(0, mostBytes));
+    return true;
+  }
+
+  #collect(uncountedBytes: number): void {
+    const startMs = this.#clock.monotonicMs();
+    this.#process.collect();
+    const endMs = this.#clock.monotonicMs();
+    this.#collectAtMs = endMs + WORK_PER_COLLECTION * (endMs - startMs);
+    // Buffers are freed in the background, so the following samples find out how much of this is live.
+    this.#liveBytes = uncountedBytes;
+  }
+}
+
+/** Returns a share that rises from 0 to 1 while `bytes` grows through the last `rampBytes` below `endBytes`. */
+function rampShare(bytes: number, endBytes: number, rampBytes: number): number {
+  return Math.min(1, Math.max(0, 1 - (endBytes - bytes) / rampBytes));
+}

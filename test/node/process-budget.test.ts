@@ -1,0 +1,105 @@
+import test from 'ava';
+import { Arena } from '../../src/base/arena.ts';
+import { defaultMemoryLimit, processBytesFor } from '../../src/node/memory-limits.ts';
+import { NodeMemory } from '../../src/node/node-memory.ts';
+import { ProcessBudget } from '../../src/node/process-budget.ts';
+
+const MIB = 1024 * 1024;
+
+/** A node's memory accounting in a process whose size the test sets. All sizes are in MiB. */
+class Process {
+  readonly availableBytes: number;
+  readonly memory: NodeMemory;
+  readonly budget: ProcessBudget;
+  collections = 0;
+  garbage = 0;
+  uncounted = 0;
+  #resident = 0;
+  #nowMs = 0;
+
+  constructor(limit: number, available = 65_536) {
+    this.availableBytes = available * MIB;
+    this.memory = new NodeMemory(new Arena(), limit * MIB);
+    this.budget = new ProcessBudget(this, { monotonicMs: () => this.#nowMs }, this.memory);
+    this.memory.budget = this.budget;
+  }
+
+  sample(): { residentBytes: number; bufferBytes: number } {
+    const bufferBytes = this.memory.usedBytes + (this.garbage + this.uncounted) * MIB;
+    return { residentBytes: this.#resident * MIB, bufferBytes };
+  }
+
+  collect(): void {
+    this.collections += 1;
+    this.garbage = 0;
+  }
+
+  /** Lets the budget take a few samples at this resident size. */
+  runAt(resident: number): void {
+    this.#resident = resident;
+    for (let sample = 0; sample < 3; sample += 1) {
+      this.#nowMs += 100;
+      this.budget.check(this.#nowMs);
+    }
+  }
+}
+
+test('the process of a node with the default limit fits into its container', (t) => {
+  for (const size of [272, 384, 512, 1024, 65_536]) t.is(processBytesFor(defaultMemoryLimit(size * MIB)), size * MIB);
+});
+
+test('garbage is collected only while the process is near its size', (t) => {
+  const process = new Process(256);
+  process.garbage = 50;
+  process.runAt(300);
+  t.is(process.collections, 0);
+  process.runAt(400);
+  t.is(process.collections, 1);
+  t.false(process.budget.isCrowded);
+});
+
+test('buffers that no component counts lower the limit for slow receivers, and are not collected repeatedly', (t) => {
+  const process = new Process(256);
+  process.runAt(300);
+  t.is(process.memory.bufferBytesMax, Number.POSITIVE_INFINITY);
+  process.runAt(400);
+  t.is(process.memory.bufferBytesMax, 64 * MIB);
+  process.uncounted = 70;
+  process.runAt(400);
+  t.deepEqual([process.memory.bufferBytesMax, process.collections], [16 * MIB, 1]);
+  process.uncounted = 10;
+  process.runAt(400);
+  t.is(process.memory.bufferBytesMax, 64 * MIB);
+});
+
+test('a cache loses up to three quarters of its limit as the process approaches its size, and gets them back', (t) => {
+  const process = new Process(256);
+  const { memory } = process;
+  const withheld = [436, 468, 500, 600, 400].map((resident) => {
+    for (let round = 0; round < 2; round += 1) {
+      process.runAt(resident);
+      memory.pinnedBytes = memory.withheldBytes;
+    }
+    return memory.withheldBytes / MIB;
+  });
+  t.deepEqual(withheld, [0, 96, 192, 192, 0]);
+});
+
+test('withheld memory delays writes, but not the recovery of a partition', (t) => {
+  const process = new Process(256);
+  const { memory } = process;
+  memory.pinnedBytes = 0;
+  process.runAt(500);
+  t.false(memory.admit(100 * MIB));
+  t.true(memory.admit(300 * MIB, memory.limits.recovery));
+});
+
+test('no memory is withheld from keys that cannot be evicted while the machine has room', (t) => {
+  const [plain, pinned, contained] = [new Process(256), new Process(256), new Process(256, 512)];
+  pinned.memory.pinnedBytes = 200 * MIB;
+  for (const process of [plain, pinned]) process.runAt(600);
+  contained.runAt(470);
+  t.deepEqual([plain.memory.withheldBytes, pinned.memory.withheldBytes, contained.memory.withheldBytes], [0, 0, 0]);
+  contained.runAt(500);
+  t.is(contained.memory.withheldBytes, 192 * MIB);
+});
