@@ -21,6 +21,7 @@ import type { Outcome } from './report.ts';
 import { runBank } from './scenarios/bank.ts';
 import { runFaults } from './scenarios/faults.ts';
 import { runLocks } from './scenarios/locks.ts';
+import { runMemory } from './scenarios/memory.ts';
 import { runPlannedStop } from './scenarios/planned-stop.ts';
 import { runRecipes } from './scenarios/recipes.ts';
 import { runService } from './scenarios/service.ts';
@@ -32,6 +33,7 @@ const scenarios: Readonly<Record<ScenarioName, (course: Course) => Promise<Outco
   bank: runBank,
   faults: runFaults,
   locks: runLocks,
+  memory: runMemory,
   'planned-stop': runPlannedStop,
   recipes: runRecipes,
   service: runService,
@@ -76,6 +78,7 @@ await runTool(chaosTool, async (options, operands) => {
   using certificates = options.tls ? certificatesFor(options) : null;
   // Nodes, threads and programs of the run inherit them.
   Object.assign(process.env, certificates?.variables);
+  process.env.KEYVAL_MAX_MEMORY = `${options.maxMemory}M`;
   if (options.balancer) process.env[BALANCER_VARIABLE] = `${BALANCER_HOST}:${options.port}`;
   let failed = false;
   for (const name of selected) {

@@ -1,6 +1,6 @@
 /**
  * Manages the node processes of a chaos run. It starts, kills and pauses them, restarts them with or without their
- * state directories, and scans their logs for errors.
+ * state directories, and scans their logs for errors. It also checks the peak resident memory of every process.
  */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -9,14 +9,26 @@ import { mkdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
+import { processBytesFor } from '../../src/node/memory-limits.ts';
+import { factsOf } from '../process-facts.ts';
 import { type NodeEnd, NodeProcess } from '../start/node-process.ts';
 import type { NodeHosts } from './hosts.ts';
 
 const presentEntry: string = fileURLToPath(new URL('../../src/cli/keyval-node.ts', import.meta.url));
+/** The node that `npm run build` makes. Unlike the sources, it has no TypeScript compiler in its memory. */
+export const builtEntry: string = fileURLToPath(new URL('../../.dist/cli/keyval-node.js', import.meta.url));
+/** The programs of the current version. Older releases do not keep to its formula for the process size. */
+const currentEntries: readonly string[] = [presentEntry, builtEntry];
 const START_MS_MAX = 60_000;
 const STOP_GRACE_MS = 3000;
 /** Lines of logs that speak of a bug. */
 const COMPLAINT = /uncaught|KV_INTERNAL|"level":(?:60|"fatal")|Assertion|(?<!Experimental)Warning:/;
+
+/** The log line in which a node states its --max-memory. */
+const MEMORY_LIMIT = /"bytes":(\d+).*"msg":"memory limit"/;
+/** The kernel forgets the peak of a process when it exits, so the peak is read this often. */
+const PEAK_INTERVAL_MS = 100;
+const MIB = 1024 * 1024;
 
 export interface ChaosNodesOptions {
   readonly hosts: readonly NodeHosts[];
@@ -42,6 +54,8 @@ export interface StartOptions {
 
 export class ChaosNode {
   readonly hosts: NodeHosts;
+  /** The highest resident memory of any of its processes that ran the current version. */
+  peakBytes = 0;
   readonly #place: string;
   readonly #args: readonly string[];
   readonly #execArgv: readonly string[];
@@ -103,9 +117,28 @@ export class ChaosNode {
     const process = new NodeProcess({ entry, args, execArgv: this.#execArgv, address: this.name, logFile });
     this.#process = process;
     this.#isUp = true;
+    const timer = setInterval(() => this.readPeak(), PEAK_INTERVAL_MS).unref();
     void process.ended.then(() => {
+      clearInterval(timer);
       if (this.#process === process) this.#isUp = false;
     });
+  }
+
+  /** Updates `peakBytes` from the running process. */
+  readPeak(): void {
+    if (this.#isUp && currentEntries.includes(this.#entry))
+      this.peakBytes = Math.max(this.peakBytes, factsOf(this.pid).peakBytes);
+  }
+
+  /** Describes by how much the node has exceeded the process size for its memory limit, or returns null if it has not. */
+  memoryExcess(): string | null {
+    this.readPeak();
+    const limitBytes = Number(MEMORY_LIMIT.exec(this.logged(MEMORY_LIMIT, Infinity).at(-1) ?? '')?.[1] ?? Infinity);
+    if (this.peakBytes <= processBytesFor(limitBytes)) return null;
+    const [peak, size, limit] = [this.peakBytes, processBytesFor(limitBytes), limitBytes].map((bytes) =>
+      Math.ceil(bytes / MIB),
+    );
+    return `${this.name} had ${peak} MiB resident, expected at most ${size} MiB for a limit of ${limit} MiB`;
   }
 
   /** Resolves when it serves, with null; with what is wrong when it ends, or takes too long. */
@@ -133,6 +166,7 @@ export class ChaosNode {
 
   /** Resolves when it has ended. */
   signal(signal: NodeJS.Signals): Promise<NodeEnd> {
+    this.readPeak();
     if (this.#isUp) process.kill(this.pid, signal);
     return this.#running.ended;
   }
@@ -202,9 +236,18 @@ export class ChaosNodes implements AsyncDisposable {
     return this.all.filter(({ isUp }) => isUp);
   }
 
-  /** Lines of all logs that speak of a bug. */
+  /** The highest resident memory of any node so far. */
+  get peakBytes(): number {
+    for (const node of this.all) node.readPeak();
+    return Math.max(...this.#ever.map(({ peakBytes }) => peakBytes));
+  }
+
+  /** The log lines that indicate a bug, and the nodes whose process has exceeded its size. */
   get complaints(): string[] {
-    return this.#ever.flatMap((node) => node.logged(COMPLAINT, Infinity).map((line) => `log of ${node.name}: ${line}`));
+    return this.#ever.flatMap((node) => [
+      ...node.logged(COMPLAINT, Infinity).map((line) => `log of ${node.name}: ${line}`),
+      ...[node.memoryExcess() ?? []].flat(),
+    ]);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -8,6 +8,7 @@ export const scenarioNames = [
   'bank',
   'faults',
   'locks',
+  'memory',
   'planned-stop',
   'recipes',
   'service',
@@ -19,6 +20,7 @@ export type ScenarioName = (typeof scenarioNames)[number];
 export interface ChaosOptions extends FaultCounts, PlanOptions {
   readonly scenario: readonly ScenarioName[];
   readonly nodes: number;
+  readonly maxMemory: number;
   readonly losses: number;
   readonly seconds: number;
   readonly rate: number;
@@ -44,11 +46,14 @@ Scenarios:
   bank           checks transactions, watches, mirrors, registrations and backups under faults
   faults         kills, pauses and partitions nodes under load, then checks the history
   locks          also kills, pauses (for up to ten leases) and disconnects lock holders
+  memory         writes values of 100 bytes to 8 MiB while a backup is killed, stopped, paused or slow
   planned-stop   sends SIGTERM to each node in turn; clients must see no errors
   recipes        checks semaphores, elections, barriers, latches and channels under the faults of locks
   service        runs examples/service/ through outages, directly and behind nginx; needs PostgreSQL and nginx
   stale-reads    resumes a paused primary after a failover; it must not serve stale data
   total-loss     kills all nodes at the same time and restarts them
+
+Every scenario fails if the resident memory of a node exceeds the size that the manual gives for its limit.
 
 Ctrl-C and SIGTERM stop a run early and print the results so far.
 Exit codes: 0 all checks passed; 1 a check failed; 2 invalid options.`;
@@ -61,6 +66,7 @@ export const chaosTool: Tool<ChaosOptions> = {
   options: {
     scenario: someOf('scenarios to run, unless they are given as arguments', scenarioNames, ['faults']),
     nodes: whole('number of nodes', 5, 3, 20),
+    maxMemory: whole('--max-memory of each node in MiB', 256, 128, 65_536),
     seconds: whole(
       'time over which the faults are spread; faults still pending after twice this time are skipped',
       900,

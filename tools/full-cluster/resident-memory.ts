@@ -1,4 +1,5 @@
 /** Checks that the resident memory of a cache reaches a plateau, and stays within the size that the manual advises. */
+import { processBytesFor } from '../../src/node/memory-limits.ts';
 
 const MIB = 1024 * 1024;
 
@@ -32,10 +33,10 @@ export function checkResidentMemory(residentBytes: readonly number[], maxMemory:
     );
   }
   const highestBytes = Math.max(earlierBytes, lastBytes);
-  const advisedBytes = 2 * maxMemory + 256 * MIB;
+  const advisedBytes = processBytesFor(maxMemory);
   if (highestBytes > advisedBytes) {
     throw new Error(
-      `resident memory reached ${mibText(highestBytes)}, but "Choosing the limit" in docs/operations/cluster.md advises ${mibText(advisedBytes)} for values of changing sizes`,
+      `resident memory reached ${mibText(highestBytes)}, but "Choosing the limit" in docs/operations/cluster.md advises ${mibText(advisedBytes)}`,
     );
   }
   return { earlierBytes, lastBytes };

@@ -13,9 +13,9 @@ import { loadFailures } from '../chaos/report.ts';
 import type { Figures } from '../chaos/watch.ts';
 import { Child } from '../child.ts';
 import { machineTime } from '../machine-time.ts';
+import { factsOf, forgetPeak, type ProcessFacts } from '../process-facts.ts';
 import { type Attack, type Findings, pause } from './attack.ts';
 import type { AttackOrder, AttackOutcome } from './attacker.ts';
-import { factsOf, forgetPeak, type ProcessFacts } from './facts.ts';
 import { startTargets, type Targets, type TargetsOptions } from './targets.ts';
 import { Watch } from './watch.ts';
 

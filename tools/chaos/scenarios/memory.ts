@@ -1,0 +1,160 @@
+/**
+ * The chaos scenario for the size of a node's process. It writes values of 100 bytes to 8 MiB while one backup is
+ * killed, stopped, paused or slow, and while a watcher and a reader hardly receive anything. It does so once with a
+ * fixed set of keys, and once as a cache whose values change in size. `ChaosNodes` checks the peak of every process.
+ */
+import { KeyvalError } from '../../../src/errors.ts';
+import type { Client } from '../../../src/index.ts';
+import { buildIfChanged } from '../../build/build.ts';
+import { root } from '../../start/serving-cluster.ts';
+import { connectFrom } from '../client.ts';
+import { judgeHistories } from '../judging.ts';
+import { builtEntry, type ChaosNode } from '../nodes.ts';
+import { loadFailures, type Outcome, requestLines } from '../report.ts';
+import { type Course, type Scene, withScene } from '../scene.ts';
+import { tableText, whole } from '../table.ts';
+
+const MIB = 1024 * 1024;
+const VALUE_BYTES = [100, 4000, 40_000, 300_000, 1_500_000, 8 * MIB] as const;
+const FAULTS = ['killed', 'stopped', 'paused', 'slow'] as const;
+type Fault = (typeof FAULTS)[number];
+/** The bandwidth of a slow backup, and of the slow client. */
+const SLOW_BACKUP_BYTES_PER_SECOND = 4 * MIB;
+const SLOW_CLIENT_BYTES_PER_SECOND = 50_000;
+/** Without eviction, the keys take at most this share of the limit. */
+const DATA_SHARE = 0.6;
+const KEYS_PER_SIZE_MAX = 2000;
+/** The most writes, and about the most bytes, that are in flight. */
+const LOOPS_MAX = 64;
+const IN_FLIGHT_BYTES = 16 * MIB;
+const HEAL_MS_MAX = 120_000;
+/** The errors with which a write may fail during a fault. */
+const EXPECTED_CODES: readonly string[] = ['KV_DEADLINE', 'KV_AMBIGUOUS', 'KV_NO_QUORUM', 'KV_OVERLOADED'];
+
+interface Round {
+  readonly fault: Fault;
+  readonly isCache: boolean;
+}
+
+interface RoundResult extends Round {
+  readonly writtenBytes: number;
+  readonly peakBytes: number;
+  readonly failures: readonly string[];
+}
+
+export async function runMemory(course: Course): Promise<Outcome> {
+  const { options, say, stop } = course;
+  if ((await buildIfChanged(root)).exitCode !== 0) throw new Error('the build failed; run npm run build');
+  const rounds = [false, true].flatMap((isCache) => FAULTS.map((fault): Round => ({ fault, isCache })));
+  const play = async (scene: Scene) => {
+    const done: RoundResult[] = [];
+    using _progress = scene.tellProgress(say, () => `${done.length} of ${rounds.length} rounds`);
+    await scene.load.begin();
+    for (const round of rounds) {
+      if (stop.aborted) break;
+      const run = runRound(scene, round, options.maxMemory * MIB, (options.seconds * 1000) / rounds.length);
+      done.push(await Promise.race([run, scene.load.broken]));
+    }
+    return { results: done, end: await scene.load.end(), complaints: scene.nodes.complaints };
+  };
+  const { results, end, complaints } = await withScene(course, play, {
+    nodes: 3,
+    entry: builtEntry,
+    programs: 2,
+    rate: Math.min(options.rate, 200),
+  });
+  const judgements = await judgeHistories(end.histories);
+  const rows = results.map(({ fault, isCache, writtenBytes, peakBytes }) => [
+    fault,
+    isCache ? 'ttl' : 'none',
+    whole(writtenBytes / MIB),
+    whole(peakBytes / MIB),
+  ]);
+  return {
+    title: `values of 100 bytes to 8 MiB with a failing backup, --max-memory ${options.maxMemory}M`,
+    text: `${tableText(['backup', 'eviction', 'written MiB', 'peak so far MiB'], rows)}\n\n${requestLines(end)}`,
+    failures: [...results.flatMap(({ failures }) => failures), ...loadFailures(end, judgements), ...complaints],
+  };
+}
+
+/** Writes each size of value in turn during one fault, then waits until all replicas are in sync again. */
+async function runRound(scene: Scene, round: Round, limitBytes: number, durationMs: number): Promise<RoundResult> {
+  const [writerHost, readerHost] = scene.programHosts as [string, string];
+  await scene.client.admin().changeSettings({ eviction: round.isCache ? 'ttl' : 'none' });
+  await using writer = await connectFrom(writerHost, scene.endpoints, 'writer');
+  await using reader = await connectFrom(readerHost, scene.endpoints, 'slow reader');
+  const watch = await reader.watch({ prefix: 'memory/' });
+  for (const { hosts } of scene.nodes.all)
+    await scene.relays.set(hosts.host, readerHost, { bytesPerSecond: SLOW_CLIENT_BYTES_PER_SECOND });
+  const { replicas } = await scene.client.locate('memory/');
+  const backup = scene.nodes.all.find(({ name }) => name === replicas.at(-1)) as ChaosNode;
+  const failures = new Set<string>();
+  let writtenBytes = 0;
+  {
+    await using _fault = await inject(scene, backup, round.fault);
+    for (const valueBytes of VALUE_BYTES) {
+      const untilMs = performance.now() + durationMs / VALUE_BYTES.length;
+      writtenBytes += await writeValues({ writer, reader, valueBytes, limitBytes, untilMs, failures, ...round });
+    }
+  }
+  await watch.close();
+  const obstacle = (await backup.untilReady()) ?? (await scene.untilWhole(HEAL_MS_MAX));
+  if (obstacle !== null) failures.add(`the cluster did not heal: ${obstacle}`);
+  if (writtenBytes === 0) failures.add('no write succeeded');
+  const name = `${round.fault} backup ${round.isCache ? 'with' : 'without'} eviction`;
+  const { peakBytes } = scene.nodes;
+  return { ...round, writtenBytes, peakBytes, failures: [...failures].map((text) => `${name}: ${text}`) };
+}
+
+/** Starts a fault of `backup`. Disposing of the result ends it, and all network faults. */
+async function inject({ nodes, relays }: Scene, backup: ChaosNode, fault: Fault): Promise<AsyncDisposable> {
+  if (fault === 'killed' || fault === 'stopped') await backup.signal(fault === 'killed' ? 'SIGKILL' : 'SIGTERM');
+  else if (fault === 'paused') void backup.signal('SIGSTOP');
+  else {
+    const others = nodes.all.filter((node) => node !== backup).map(({ hosts }) => hosts.host);
+    await relays.between(backup.hosts.host, others, { bytesPerSecond: SLOW_BACKUP_BYTES_PER_SECOND });
+  }
+  return {
+    async [Symbol.asyncDispose](): Promise<void> {
+      if (backup.isUp) void backup.signal('SIGCONT');
+      else await backup.start();
+      await relays.heal();
+    },
+  };
+}
+
+interface Writes extends Round {
+  readonly writer: Client;
+  readonly reader: Client;
+  readonly valueBytes: number;
+  readonly limitBytes: number;
+  readonly untilMs: number;
+  readonly failures: Set<string>;
+}
+
+/** Writes as much as the memory limit, unless the time runs out first. Returns the bytes written. */
+async function writeValues(writes: Writes): Promise<number> {
+  const { writer, reader, valueBytes, limitBytes, untilMs, failures, isCache, fault } = writes;
+  const value = 'v'.repeat(valueBytes);
+  const keys = Math.min(KEYS_PER_SIZE_MAX, Math.ceil((DATA_SHARE * limitBytes) / VALUE_BYTES.length / valueBytes));
+  let started = 0;
+  let writtenBytes = 0;
+  const loop = async (): Promise<void> => {
+    while (writtenBytes < limitBytes && performance.now() < untilMs) {
+      started += 1;
+      const key = `memory/${valueBytes}/${isCache ? `${fault}/${started}` : started % keys}`;
+      try {
+        await writer.put(key, value, { ttlMs: 3_600_000 });
+        writtenBytes += valueBytes;
+        // These reads time out. Until then, the node holds their values, even after they have been replaced.
+        if (valueBytes > MIB) reader.get(key).catch(() => undefined);
+      } catch (error) {
+        if (!(error instanceof KeyvalError)) throw error;
+        if (!EXPECTED_CODES.includes(error.code))
+          failures.add(`a write of ${valueBytes} bytes failed with ${error.code}`);
+      }
+    }
+  };
+  await Promise.all(Array.from({ length: Math.min(LOOPS_MAX, Math.ceil(IN_FLIGHT_BYTES / valueBytes)) }, loop));
+  return writtenBytes;
+}
