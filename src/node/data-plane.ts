@@ -33,6 +33,7 @@ import { HandOvers } from './replication/hand-overs.ts';
 import { InSyncKeeper, type ReportUnreachable } from './replication/in-sync-keeper.ts';
 import { LargeWrites } from './replication/large-writes.ts';
 import { Replicator } from './replication/replicator.ts';
+import { Turns } from './turns/turns.ts';
 import { Polls } from './watch/polls.ts';
 
 /**
@@ -66,6 +67,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
   readonly popularKeys: PopularKeys;
   readonly parked: ParkedRequests;
   readonly polls: Polls;
+  readonly turns: Turns;
   /** Cleanup of expired state, notifications about lost locks, deadlock detection and lease bounds. */
   readonly clearance: Clearance;
   readonly evictor: Evictor;
@@ -101,6 +103,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.popularKeys = new PopularKeys(context, this.leasedAnswers);
     this.strictReads = new StrictReads(context, host.handleAgain);
     this.parked = new ParkedRequests(context, host.handleAgain);
+    this.turns = new Turns(context, this.parked, host.handleAgain);
     this.polls = new Polls(context, this);
     this.clearance = new Clearance(context);
     this.losses = new LockLosses(context);
@@ -157,6 +160,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.largeWrites.epochEnded(partition);
     this.durability.epochEnded(partition.id);
     this.polls.epochEnded(partition);
+    this.turns.epochEnded(partition);
     const { id, epoch } = partition;
     const frames = this.#context.members.peerOf(this.#context.primaryOf(id))?.control?.frames;
     this.#roles.ended(id);
@@ -242,7 +246,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
 
   /** The memory held by in-flight requests, uploads, snapshots, store batches, hot-key copies and watches, in bytes. */
   get inFlightBytes(): number {
-    const bytes = this.transferBytes + this.parked.bytes + this.strictReads.bytes;
+    const bytes = this.transferBytes + this.parked.bytes + this.strictReads.bytes + this.turns.bytes;
     return bytes + this.durability.bytes + this.popularKeys.bytes + this.polls.bytes + this.#context.feedBudget.bytes;
   }
 
@@ -261,6 +265,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.#roles.write(log, clusterMap?.version ?? 0);
     this.losses.endOfTurn();
     this.leaseBounds.endOfTurn();
+    this.turns.endOfTurn();
     if (this.parked.size > 0) this.parked.retry();
     this.polls.endOfTurn();
     this.strictReads.endOfTurn();
@@ -292,6 +297,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     if (isMaintenanceDue) this.#compactor.check();
     this.strictReads.tick();
     this.polls.tick();
+    this.turns.tick();
     this.#context.feedBudget.ticks += 1;
     this.popularKeys.tick();
     this.deadlocks.tick();

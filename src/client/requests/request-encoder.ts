@@ -8,6 +8,7 @@ import * as codec from '../../protocol/client-codec.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { LCKK, LOAD } from '../../protocol/opcode.ts';
 import { NO_LIMIT_MS, toTimeLeft } from '../../protocol/time-left.ts';
+import { TURN_BYTES, TurnFlag } from '../../protocol/turn-codec.ts';
 import { beginWrite, fenceTail, WRITE_SPAN, WriteFlag } from '../../protocol/write.ts';
 import type { Fence } from '../input/fence.ts';
 import { type Key, KeyBuffer } from '../input/key-buffer.ts';
@@ -36,14 +37,16 @@ export class RequestEncoder {
     codec.writeGet(frames, opcode, messageId, this.#timeLeft(operation), flags, bytes, length);
   }
 
-  multiGet(frames: FrameWriter, operation: Operation): void {
+  /** Encodes an MGET. Its turn is left out unless the node `supportsTurns`. */
+  multiGet(frames: FrameWriter, operation: Operation, supportsTurns: boolean): void {
     const payload = operation.payload as Uint8Array;
+    const omitsTurn = !supportsTurns && (operation.flags & TurnFlag.named) !== 0;
     frames.begin(operation.opcode, operation.messageId);
     frames.u32(this.#timeLeft(operation));
-    frames.u8(operation.flags);
+    frames.u8(omitsTurn ? operation.flags & ~TurnFlag.mask : operation.flags);
     frames.u16(this.key.length);
     frames.bytes(this.key.bytes, 0, this.key.length);
-    frames.bytes(payload, 0, payload.length);
+    frames.bytes(payload, 0, omitsTurn ? payload.length - TURN_BYTES : payload.length);
     frames.end();
   }
 

@@ -5,7 +5,7 @@
  */
 
 import type { Clock, Random } from '../../base/ports.ts';
-import { COPIES_VERSION, RECOVERY_VERSION } from '../../base/versions.ts';
+import { COPIES_VERSION, RECOVERY_VERSION, VERSION_6 } from '../../base/versions.ts';
 import { KeyvalError } from '../../errors.ts';
 import { ReadsFlag } from '../../protocol/client-codec.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
@@ -138,6 +138,8 @@ export class Sender {
     if (operation.body !== null) return this.#sendBody(operation, link);
     if (operation.opcode === op.GETK) return this.#sendGet(operation, link);
     if (operation.opcode === op.MGET) return this.#sendMultiGet(operation, link);
+    // This field of an ATOM has the ID of its turn.
+    if (operation.opcode === op.ATOM && link.version < VERSION_6) operation.operation = 0;
     this.#sendWrite(operation, link);
   }
 
@@ -230,7 +232,7 @@ export class Sender {
 
   #sendMultiGet(operation: Operation, link: NodeLink): void {
     this.#recordAttempt(operation, link);
-    this.#encoder.multiGet(link.frames, operation);
+    this.#encoder.multiGet(link.frames, operation, link.version >= VERSION_6);
   }
 
   #sendBody(operation: Operation, link: NodeLink): void {

@@ -4,18 +4,25 @@
  */
 import { readBigU64, readU32 } from '../../base/bytes.ts';
 import { KeyvalError } from '../../errors.ts';
-import { AtomicKind, FAILED_REASON } from '../../protocol/atomic-codec.ts';
+import { ATOMIC_OPERATIONS_MAX, AtomicKind, FAILED_REASON } from '../../protocol/atomic-codec.ts';
 import { DONE_EPOCH, DONE_OUTCOME, DONE_PAYLOAD, DoneOutcome } from '../../protocol/client-codec.ts';
 import { ATOM, MGET } from '../../protocol/opcode.ts';
-import { encodeSteps, failedIndex, failureError, plainStep, revisionCheck, type Step } from './operations.ts';
-import { requireSharedTag } from './shared-tag.ts';
+import { TurnFlag, withTurn } from '../../protocol/turn-codec.ts';
+import type { Conflict, Contention } from './contention.ts';
+import { encodeSteps, failedIndex, failureError, isWrite, plainStep, revisionCheck, type Step } from './operations.ts';
+import { requireSharedTag, tagOf } from './shared-tag.ts';
 
 /** Sends the requests of one transaction with its options. */
 export interface TransactionLink {
   /** The number of partitions in the cluster, or 0 if it is not known yet. */
   readonly partitions: () => number;
-  /** Sends ATOM or MGET to the partition of the first step, and returns the body of the reply. */
-  send(opcode: number, first: Step, payload: Uint8Array): Promise<Uint8Array>;
+  /**
+   * Sends ATOM or MGET to the partition of the first step, and returns the body of the reply. `turn` is the turn's ID for
+   * ATOM, its `TurnFlag` bits for MGET, and 0 without a turn.
+   */
+  send(opcode: number, first: Step, payload: Uint8Array, turn: number): Promise<Uint8Array>;
+  /** Sends an MGET that ends a turn, even if the transaction was aborted, and ignores its outcome. */
+  endTurn(first: Step, payload: Uint8Array): void;
 }
 
 export interface Committed {
@@ -23,7 +30,13 @@ export interface Committed {
   readonly sum: bigint;
 }
 
+interface Entry {
+  readonly revision: bigint;
+  readonly value: Uint8Array;
+}
+
 const ENTRY_HEAD_BYTES = 12;
+const NO_KEYS: readonly string[] = [];
 
 export class Attempt {
   /** The error that was thrown when a key changed after it had been read, or null if none has. */
@@ -31,15 +44,28 @@ export class Attempt {
   /** The revision of the state in which the reads were last validated. */
   revision = 0n;
   readonly #link: TransactionLink;
+  /** What earlier attempts have revealed, or null if this is the first. The first attempt takes no turn. */
+  readonly #contention: Contention | null;
   readonly #values: Map<string, Uint8Array | null> = new Map();
   readonly #checks: Step[] = [];
+  /** The keys that the last reply contained although the callback has not asked for them yet (C41). */
+  #readAhead: Map<string, Entry> | null = null;
+  /** The ID of the turn at the primary and a key that routes to it, or null if the attempt has no turn to end. */
+  #turn: { readonly id: number; readonly key: string } | null = null;
+  #failure: Conflict | null = null;
 
-  constructor(link: TransactionLink) {
+  constructor(link: TransactionLink, contention: Contention | null) {
     this.#link = link;
+    this.#contention = contention;
   }
 
   get hasRead(): boolean {
     return this.#checks.length > 0;
+  }
+
+  /** The keys that were involved in `conflict`, which must not be null. */
+  get failure(): Conflict {
+    return this.#failure as Conflict;
   }
 
   /** Returns the value of a key that has been read, or null if the key does not exist. */
@@ -54,28 +80,56 @@ export class Attempt {
    */
   async read(keys: readonly string[], checks: readonly Step[] = [], indexes: readonly number[] = []): Promise<void> {
     if (this.conflict !== null) throw this.conflict;
-    const gets = [...new Set(keys)]
-      .filter((key) => !this.#values.has(key))
-      .map((key) => plainStep(AtomicKind.get, key));
-    while (gets.length > 0) {
-      const reply = await this.#request(MGET, [...checks, ...gets], indexes);
-      this.revision = readBigU64(reply, DONE_EPOCH);
-      let at = FAILED_REASON;
-      do at = this.#take(reply, at, gets.shift());
-      while (at < reply.length);
+    const wanted = [...new Set(keys)].filter((key) => !this.#values.has(key));
+    const readAhead = this.#readAhead;
+    if (readAhead !== null && wanted.every((key) => readAhead.has(key)))
+      for (const key of wanted.splice(0)) this.#record(key, readAhead.get(key) as Entry);
+    while (wanted.length > 0) {
+      const extra = this.#keysToReadAhead(wanted, checks.length);
+      const gets = [...wanted, ...extra].map((key) => plainStep(AtomicKind.get, key));
+      try {
+        this.#takeValues(await this.#request(MGET, [...checks, ...gets], indexes), wanted, extra);
+      } catch (error) {
+        // A key that the callback may not need any more must not fail the transaction.
+        const { code } = error as KeyvalError;
+        if (extra.length === 0 || (code !== 'KV_TOO_LARGE' && code !== 'KV_FORBIDDEN')) throw error;
+        (this.#contention as Contention).readKeys = [];
+      }
     }
   }
 
-  /** Records the value at `reply[at]` as the result of `get`, and returns the offset of the next value. */
-  #take(reply: Uint8Array, at: number, get: Step | undefined): number {
-    const start = at + ENTRY_HEAD_BYTES;
-    const end = start > reply.length ? start : start + readU32(reply, at + 8);
-    if (get === undefined || end > reply.length)
-      throw new KeyvalError('KV_BAD_FRAME', 'malformed transaction reply: its values do not match the request');
-    const revision = readBigU64(reply, at);
-    this.#values.set(get.key, revision === 0n ? null : reply.subarray(start, end));
-    this.#checks.push(revisionCheck(get.key, revision));
-    return end;
+  /** Returns the keys of earlier attempts that fit into a request for `wanted` with this many other checks. */
+  #keysToReadAhead(wanted: readonly string[], checks: number): readonly string[] {
+    if (this.#contention === null) return NO_KEYS;
+    const tag = this.#link.partitions() === 1 ? null : tagOf(wanted[0] as string);
+    return this.#contention.readKeys
+      .filter((key) => !this.#values.has(key) && !wanted.includes(key) && (tag === null || tagOf(key) === tag))
+      .slice(0, Math.max(0, ATOMIC_OPERATIONS_MAX - this.#checks.length - checks - wanted.length));
+  }
+
+  /** Records the values of a reply, and removes their keys from `wanted`. The values of `extra` follow those. */
+  #takeValues(reply: Uint8Array, wanted: string[], extra: readonly string[]): void {
+    this.revision = readBigU64(reply, DONE_EPOCH);
+    // The values that an earlier reply has read ahead were not checked in this state.
+    this.#readAhead = this.#contention?.usesReadAhead ? new Map() : null;
+    let extras = 0;
+    let at = FAILED_REASON;
+    do {
+      const start = at + ENTRY_HEAD_BYTES;
+      const end = start > reply.length ? start : start + readU32(reply, at + 8);
+      const key = wanted.shift() ?? extra[extras++];
+      if (key === undefined || end > reply.length)
+        throw new KeyvalError('KV_BAD_FRAME', 'malformed transaction reply: its values do not match the request');
+      const entry = { revision: readBigU64(reply, at), value: reply.subarray(start, end) };
+      if (extras === 0) this.#record(key, entry);
+      else this.#readAhead?.set(key, entry);
+      at = end;
+    } while (at < reply.length);
+  }
+
+  #record(key: string, { revision, value }: Entry): void {
+    this.#values.set(key, revision === 0n ? null : value);
+    this.#checks.push(revisionCheck(key, revision));
   }
 
   /**
@@ -84,20 +138,62 @@ export class Attempt {
    */
   async commit(steps: readonly Step[], indexes: readonly number[]): Promise<Committed> {
     const reply = await this.#request(ATOM, steps, indexes);
+    this.#contention?.onCommitted(writtenKeysOf(steps));
     return { revision: readBigU64(reply, DONE_EPOCH), sum: BigInt.asIntN(64, readBigU64(reply, DONE_PAYLOAD)) };
+  }
+
+  /** Gives up the turn at the primary, unless a commit has done so. */
+  end(): void {
+    if (this.#turn === null) return;
+    const check = plainStep(AtomicKind.checkExists, this.#turn.key);
+    this.#link.endTurn(check, withTurn(encodeSteps([check]), this.#turn.id, []));
+    this.#turn = null;
   }
 
   async #request(opcode: number, steps: readonly Step[], indexes: readonly number[]): Promise<Uint8Array> {
     const reads = this.#checks.length;
     const all = reads === 0 ? steps : [...this.#checks, ...steps];
     requireSharedTag(all, this.#link.partitions());
-    const reply = await this.#link.send(opcode, all[0] as Step, encodeSteps(all));
+    const reply = await (this.#contention === null
+      ? this.#link.send(opcode, all[0] as Step, encodeSteps(all), 0)
+      : this.#sendInTurn(opcode, all, this.#contention));
     if (reply[DONE_OUTCOME] === DoneOutcome.applied) return reply;
     if (reply[DONE_OUTCOME] !== DoneOutcome.refused)
       throw new KeyvalError('KV_BAD_FRAME', `malformed transaction reply: unknown outcome ${reply[DONE_OUTCOME]}`);
     const failed = failedIndex(reply);
     const error = failureError(reply, all[failed], indexes[failed - reads]);
-    if (failed < reads) this.conflict = error;
+    if (failed >= reads) throw error;
+    this.conflict = error;
+    this.#failure = {
+      changedKey: (all[failed] as Step).key,
+      readKeys: all.filter(({ kind }, index) => index < reads || kind === AtomicKind.get).map(({ key }) => key),
+      writtenKeys: opcode === ATOM ? writtenKeysOf(steps) : null,
+    };
     throw error;
   }
+
+  /** Sends a request of a repeated attempt. Its first read asks for a turn, and its commit ends that turn (C40). */
+  async #sendInTurn(opcode: number, steps: readonly Step[], contention: Contention): Promise<Uint8Array> {
+    const { turn: localTurn, contendedKeys, needsGuard } = contention;
+    const first = steps[0] as Step;
+    const operations = encodeSteps(steps);
+    localTurn?.onRequestSent();
+    try {
+      if (opcode === ATOM) {
+        const reply = await this.#link.send(ATOM, first, operations, this.#turn?.id ?? 0);
+        this.#turn = null;
+        return reply;
+      }
+      const queued = this.hasRead ? [] : [...steps.keys()].filter((at) => contendedKeys.has((steps[at] as Step).key));
+      this.#turn ??= { id: contention.newTurnId(), key: first.key };
+      const flags = needsGuard ? TurnFlag.named | TurnFlag.guards : TurnFlag.named;
+      return await this.#link.send(MGET, first, withTurn(operations, this.#turn.id, queued), flags);
+    } finally {
+      localTurn?.onRequestEnded();
+    }
+  }
+}
+
+function writtenKeysOf(steps: readonly Step[]): string[] {
+  return steps.filter((step) => isWrite(step) && step.kind !== AtomicKind.publish).map(({ key }) => key);
 }

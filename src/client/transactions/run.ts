@@ -1,21 +1,23 @@
-/** Runs `atomic` and `transaction`, and repeats them when a key that they have read changes (C4). */
+/** Runs `atomic` and `transaction`, and repeats them in turns when a key that they have read changes (C4, C39). */
 import { nextDelayMs } from '../../base/jitter.ts';
 import { describeValue } from '../../base/option-table.ts';
-import type { Clock, Random, Timers } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 import { AtomicKind } from '../../protocol/atomic-codec.ts';
 import type { Codec } from '../input/codecs.ts';
 import { onAbort } from '../requests/abort-listeners.ts';
 import { throwIfAborted } from '../requests/aborts.ts';
 import { Attempt, type TransactionLink } from './attempt.ts';
+import { Contention, type ContentionParts } from './contention.ts';
 import { type AtomicOperation, encodeSteps, isWrite, type Step, stepsOf } from './operations.ts';
 import { requireSharedTag } from './shared-tag.ts';
 import { decodeValue, Transaction } from './transaction.ts';
 
+/** A transaction that still fails after a plain and a guarded turn also backs off, as it must with older nodes. */
+const BACKOFF_FROM_ATTEMPT = 3;
 const RETRY_MS = { base: 1, cap: 50 } as const;
 const ATOMIC_ADVICE =
   'a get makes atomic read first and retry if that key changes; remove the get (the result has the sum of an incr), or raise timeoutMs';
-const TRANSACTION_ADVICE = 'raise timeoutMs, or hold a lock around it';
+const TRANSACTION_ADVICE = 'raise timeoutMs, make the callback faster, or use atomic with incr for a counter';
 
 /** The result of an `atomic` call. */
 export interface AtomicResult<V> {
@@ -27,13 +29,9 @@ export interface AtomicResult<V> {
   readonly values: (V | null)[];
 }
 
-export interface TransactionParts<V> extends TransactionLink {
+export interface TransactionParts<V> extends TransactionLink, ContentionParts {
   readonly codec: Codec<V>;
-  readonly ports: { readonly clock: Clock; readonly timers: Timers; readonly random: Random };
   readonly isFenced: boolean;
-  /** No further attempt starts after this monotonic time. */
-  readonly deadlineMs: number;
-  readonly signal: AbortSignal | undefined;
 }
 
 export async function runAtomic<V>(
@@ -106,23 +104,36 @@ async function repeat<T>(
   run: (attempt: Attempt) => Promise<T>,
 ): Promise<T> {
   const { clock, timers, random } = parts.ports;
+  let contention: Contention | null = null;
   let delayMs = 0;
-  for (let attempts = 1; ; attempts += 1) {
-    throwIfAborted(parts.signal);
-    const attempt = new Attempt(parts);
-    try {
-      return await run(attempt);
-    } catch (error) {
-      if (attempt.conflict === null) throw error;
+  try {
+    for (let attempts = 1; ; attempts += 1) {
       throwIfAborted(parts.signal);
-      delayMs = nextDelayMs(delayMs, RETRY_MS.base, RETRY_MS.cap, () => random.u32() / 2 ** 32);
+      const attempt: Attempt = new Attempt(parts, contention);
+      try {
+        return await run(attempt);
+      } catch (error) {
+        if (attempt.conflict === null) throw error;
+      } finally {
+        attempt.end();
+      }
+      throwIfAborted(parts.signal);
+      contention ??= new Contention(parts);
+      contention.record(attempt.failure);
+      if (attempts >= BACKOFF_FROM_ATTEMPT)
+        delayMs = nextDelayMs(delayMs, RETRY_MS.base, RETRY_MS.cap, () => random.u32() / 2 ** 32);
       if (clock.monotonicMs() + delayMs >= parts.deadlineMs) throw contentionError(attempt.conflict, attempts, advice);
+      if (delayMs > 0) await new Promise<void>((resolve) => timers.after(delayMs, resolve));
+      if (await contention.wait()) continue;
+      throwIfAborted(parts.signal);
+      throw contentionError(attempt.conflict, attempts, advice, ', and the timeout ended its wait for a turn on them');
     }
-    await new Promise<void>((resolve) => timers.after(delayMs, resolve));
+  } finally {
+    contention?.turn?.end();
   }
 }
 
-function contentionError(cause: KeyvalError, attempts: number, advice: string): KeyvalError {
-  const text = `other clients changed the transaction's keys during each of its ${attempts} attempts; ${advice} (last attempt: ${cause.message})`;
+function contentionError(cause: KeyvalError, attempts: number, advice: string, ending = ''): KeyvalError {
+  const text = `other clients changed the transaction's keys during each of its ${attempts} attempts${ending}; ${advice} (last attempt: ${cause.message})`;
   return new KeyvalError('KV_CONFLICT', text, { cause });
 }

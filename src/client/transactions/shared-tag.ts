@@ -6,7 +6,7 @@ import { KeyvalError } from '../../errors.ts';
 import { nameOf, type Step } from './operations.ts';
 
 /** Returns the part of a key that determines its partition, as base/hash-slot.ts defines it. */
-function tagOf(key: string): string {
+export function tagOf(key: string): string {
   const start = key.indexOf('{') + 1;
   const end = start === 0 ? -1 : key.indexOf('}', start);
   return end > start ? key.slice(start, end) : key;

@@ -1,6 +1,8 @@
 /** The client methods that run transactions. `Client` inherits them. */
+import { KeyQueues } from '../../base/key-queues.ts';
 import { anything, type Kinds, OptionTable } from '../../base/option-table.ts';
-import { ATOM } from '../../protocol/opcode.ts';
+import { ATOM, MGET } from '../../protocol/opcode.ts';
+import { TurnFlag } from '../../protocol/turn-codec.ts';
 import type { ClientPorts } from '../connection/node-link.ts';
 import { Shape } from '../connection/reply-decoders.ts';
 import type { Codec } from '../input/codecs.ts';
@@ -10,6 +12,7 @@ import type { ClientSettings } from '../input/options.ts';
 import { type PutOptions, requestKinds, validateOptions, type WriteOptions } from '../input/request-options.ts';
 import { KeyRequests } from '../requests/key-requests.ts';
 import { Operation } from '../requests/operation.ts';
+import type { LocalTurn } from './contention.ts';
 import { type AtomicOperation, keyBytesOf, type Step, withoutIndex } from './operations.ts';
 import { type AtomicResult, runAtomic, runTransaction, type TransactionParts } from './run.ts';
 import type { Transaction } from './transaction.ts';
@@ -22,6 +25,7 @@ const publishTable = new OptionTable<WriteOptions>('publish', kinds);
 export abstract class TransactionRequests<V> extends KeyRequests<V> {
   readonly #codec: Codec<V>;
   readonly #ports: ClientPorts;
+  readonly #queues: KeyQueues<string, LocalTurn> = new KeyQueues();
 
   /** @internal */
   constructor(settings: ClientSettings<V>, ports: ClientPorts) {
@@ -59,9 +63,10 @@ export abstract class TransactionRequests<V> extends KeyRequests<V> {
    * Runs `body` as a strictly serializable transaction over keys that share a `{tag}`, and returns its result.
    *
    * If another client changes a key that `body` has read, `body` is run again, so it must have no other side effects.
+   * Transactions that have met such a change take turns on their keys.
    * `timeoutMs` limits each request, and also the time in which further runs may start. It does not interrupt `body`,
    * but `signal` does end the call while `body` runs. If `body` throws, nothing is written and the error is rethrown.
-   * @throws KeyvalError KV_CONFLICT if every run until the timeout met a change; otherwise the errors of `atomic`.
+   * @throws KeyvalError KV_CONFLICT if no run succeeded before the timeout; otherwise the errors of `atomic`.
    * @example
    * ```ts
    * await kv.transaction(async (tx) => {
@@ -115,22 +120,33 @@ export abstract class TransactionRequests<V> extends KeyRequests<V> {
     return {
       codec: this.#codec,
       ports: this.#ports,
+      queues: this.#queues,
       isFenced: options?.fence !== undefined,
       deadlineMs: this.deadline(options),
       signal: options?.signal,
       partitions: () => this.partitions,
-      send: (opcode, first, payload) => this.#send(opcode, first, payload, options),
+      send: (opcode, first, payload, turn) => this.#send(opcode, first, payload, turn, options),
+      endTurn: (first, payload) =>
+        void this.#send(MGET, first, payload, TurnFlag.named | TurnFlag.ends, {}).catch(() => undefined),
     };
   }
 
-  #send(opcode: number, first: Step, payload: Uint8Array, options: WriteOptions | undefined): Promise<Uint8Array> {
+  #send(
+    opcode: number,
+    first: Step,
+    payload: Uint8Array,
+    turn: number,
+    options: WriteOptions | undefined,
+  ): Promise<Uint8Array> {
     return new Promise<unknown>((resolve, reject) => {
       // A key as text gives better error messages, and is the same as its bytes if it is ASCII.
       const key = /^[ -~]*$/.test(first.key) ? first.key : keyBytesOf(first);
       const operation = new Operation(opcode, key, payload, this.deadline(options), resolve, reject);
       operation.shape = opcode === ATOM ? Shape.body : Shape.raw;
-      if (opcode === ATOM) applyFence(operation, options?.fence);
-      else operation.flags = this.freshReadFlags;
+      if (opcode === ATOM) {
+        applyFence(operation, options?.fence);
+        operation.operation = turn;
+      } else operation.flags = this.freshReadFlags | turn;
       this.submit(operation, options?.signal);
     }) as Promise<Uint8Array>;
   }

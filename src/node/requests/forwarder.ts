@@ -8,13 +8,17 @@
 
 import { readU16 } from '../../base/bytes.ts';
 import { Shares } from '../../base/shares.ts';
+import { RECOVERY_VERSION, VERSION_6 } from '../../base/versions.ts';
 import { codeOfWire } from '../../errors.ts';
 import { FAIL_CODE, FAIL_TEXT, MOVED_FLAGS, MovedFlag } from '../../protocol/client-codec.ts';
 import { writeHex } from '../../protocol/control-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
-import { FAIL, MOVD, OWNR, WAIT } from '../../protocol/opcode.ts';
+import { FAIL, MGET, MOVD, OWNR, WAIT } from '../../protocol/opcode.ts';
+import type { OperationRow } from '../../protocol/operation-row.ts';
 import { operationOf } from '../../protocol/operations.ts';
+import { removeTurn } from '../../protocol/turn-codec.ts';
+import { clearOnlyAttempt, WriteFlag } from '../../protocol/write.ts';
 import { NO_OWNER } from '../connection/connection.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
 
@@ -129,6 +133,18 @@ export class Forwarder {
     this.#callers[number] = null;
     this.#free.push(number);
   }
+}
+
+/** Removes from the request in `bytes[start, end)` the optional parts that `version` lacks, and returns its new end. */
+export function downgradeRequest(
+  row: OperationRow,
+  version: number,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): number {
+  if (version < RECOVERY_VERSION && (row.flags & WriteFlag.onlyAttempt) !== 0) clearOnlyAttempt(bytes, start);
+  return version < VERSION_6 && row.opcode === MGET ? removeTurn(bytes, start, end) : end;
 }
 
 /** Writes the OWNR frame, which identifies the client that sent the next request on the link. */

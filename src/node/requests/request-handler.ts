@@ -18,16 +18,8 @@ import type { OperationRow } from '../../protocol/operation-row.ts';
 import { operationOf, WriteKind } from '../../protocol/operations.ts';
 import { isPoll } from '../../protocol/poll-codec.ts';
 import { checkRange } from '../../protocol/range-codec.ts';
-import {
-  clearOnlyAttempt,
-  hasFlag,
-  keyEndOf,
-  Payload,
-  uploadIn,
-  WRITE_FLAGS,
-  WRITE_KEY,
-  WriteFlag,
-} from '../../protocol/write.ts';
+import { operationsEndOf } from '../../protocol/turn-codec.ts';
+import { hasFlag, keyEndOf, Payload, uploadIn, WRITE_FLAGS, WRITE_KEY, WriteFlag } from '../../protocol/write.ts';
 import { answerClusterFrame, type ClusterHost } from '../admin/cluster-requests.ts';
 import { OperatorLockRequests } from '../admin/operator-lock-requests.ts';
 import { BulkRequests } from '../bulk/bulk-requests.ts';
@@ -53,8 +45,9 @@ import { multiGetOperationsAt } from '../partition/multi-get.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import { Until } from '../partition/primary-host.ts';
 import { checkScan } from '../partition/scan-page.ts';
+import type { Turns } from '../turns/turns.ts';
 import { echo, enterBatch } from './connection-requests.ts';
-import type { Forwarder } from './forwarder.ts';
+import { downgradeRequest, type Forwarder } from './forwarder.ts';
 import { answerVine, type GossipHost } from './gossip-service.ts';
 import { rejectIfKeysElsewhere } from './row-routing.ts';
 import { keepAlive, leave, rejectIfSessionDenied, withUser } from './session-requests.ts';
@@ -83,6 +76,7 @@ export class RequestHandler implements FrameHandler {
   readonly #context: NodeContext;
   #shift: number;
   readonly #uploads: ClientUploads;
+  readonly #turns: Turns;
   readonly #wholePartitions: WholePartitionRequests;
   readonly #bulk: BulkRequests;
   readonly #operatorLocks: OperatorLockRequests;
@@ -93,6 +87,7 @@ export class RequestHandler implements FrameHandler {
     this.#context = context;
     this.#shift = partitionShift(context.partitionCount);
     this.#uploads = host.uploads;
+    this.#turns = host.dataPlane.turns;
     this.#wholePartitions = new WholePartitionRequests(context, poolWork(context.ports.workers, context.ports.timers));
     this.#bulk = new BulkRequests(context, host.dataPlane.evictor);
     this.#operatorLocks = new OperatorLockRequests(context);
@@ -240,6 +235,7 @@ export class RequestHandler implements FrameHandler {
     const primary = this.#context.primaries[partition] ?? null;
     if (primary === null) return this.#forwardOrRedirect(partition, opcode, from, messageId, bytes, start, end);
     if (primary.starting) return this.#parkUntilServing(partition, opcode, from, messageId, bytes, start, end);
+    if (this.#turns.isActive && this.#turns.delayWrite(partition, row, from, messageId, bytes, start, end)) return;
     if (entryKind === WriteKind.acquire && !this.#host.dataPlane.leaseBounds.admitsLock(primary, bytes, start, end))
       return this.#waitForBound(partition, opcode, from, messageId, bytes.slice(start, end));
     if (entryKind !== null) primary.write(entryKind, from, messageId, bytes, start, end);
@@ -360,19 +356,17 @@ export class RequestHandler implements FrameHandler {
   #multiGet(from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {
     const keyStart = start + codec.READ_KEY;
     const keyEnd = keyStart > end ? keyStart : multiGetOperationsAt(bytes, start);
-    if (keyEnd === keyStart || !areValidOperations(bytes, keyEnd, end, true))
+    const operationsEnd = operationsEndOf(bytes, start, end);
+    if (keyEnd === keyStart || !areValidOperations(bytes, keyEnd, operationsEnd, true))
       return void malformed(from, messageId, 'MGET');
     if (this.#rejectIfOlder(from, messageId, 'a transaction') || this.#rejectIfLate(from, messageId, bytes, start))
       return;
     const partition = this.#partitionOf(bytes, keyStart, keyEnd);
     if (rejectIfKeysElsewhere(from, messageId, Payload.operations, partition, this.#shift, bytes, keyEnd, end)) return;
-    this.#primaryForRead(partition, op.MGET, from, messageId, bytes, start, end)?.reads.multiGet(
-      from,
-      messageId,
-      bytes,
-      start,
-      end,
-    );
+    const primary = this.#primaryForRead(partition, op.MGET, from, messageId, bytes, start, end);
+    const hasTurn = operationsEnd < end && primary?.serving;
+    if (hasTurn && this.#turns.deferRead(primary, from, messageId, bytes, start, end)) return;
+    primary?.reads.multiGet(from, messageId, bytes, start, end);
   }
 
   #poll(from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {
@@ -430,17 +424,17 @@ export class RequestHandler implements FrameHandler {
       const why = this.#host.dataPlane.durability.loadBlockerOf(partition)?.why;
       return replyFail(from, messageId, 'KV_NO_QUORUM', noPrimaryText(clusterMap, partition, why));
     }
-    const { forwarding, flags } = operationOf(opcode) as OperationRow;
-    if (from.routes || from.peer >= 0 || forwarding === 'never') return this.#redirect(partition, from, messageId);
+    const row = operationOf(opcode) as OperationRow;
+    if (from.routes || from.peer >= 0 || row.forwarding === 'never') return this.#redirect(partition, from, messageId);
     const peer = members.anyPeerOf(slot);
     if (peer === null) return this.#redirect(partition, from, messageId);
     if (!peer.healthy || peer.control === null) {
       const text = `partition ${partition}: its primary ${peer.name} is unreachable: ${peer.reason}`;
       return replyFail(from, messageId, 'KV_NO_QUORUM', text);
     }
-    if (peer.protocolVersion < RECOVERY_VERSION && (flags & WriteFlag.onlyAttempt) !== 0)
-      clearOnlyAttempt(bytes, start);
-    if (!this.#host.forwarder.forward(from, messageId, peer.index, peer.control.frames, opcode, bytes, start, end)) {
+    const sentEnd = downgradeRequest(row, peer.protocolVersion, bytes, start, end);
+    const { forwarder } = this.#host;
+    if (!forwarder.forward(from, messageId, peer.index, peer.control.frames, opcode, bytes, start, sentEnd)) {
       replyFail(from, messageId, 'KV_OVERLOADED', 'too many forwarded requests are in flight; retry later');
     }
   }

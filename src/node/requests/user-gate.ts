@@ -12,6 +12,7 @@ import * as op from '../../protocol/opcode.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { operationOf, writesKey } from '../../protocol/operations.ts';
 import { PutMode, rowsIn } from '../../protocol/put-rows-codec.ts';
+import { isQueued, TURN_BYTES, TurnFlag } from '../../protocol/turn-codec.ts';
 import { VINE_COMMAND, VineCommand, vineKeyEnd } from '../../protocol/vine-codec.ts';
 import {
   fenceLength,
@@ -136,7 +137,21 @@ function admitsOperations(from: Connection, row: OperationRow, keyStart: number)
     if (isWrite && !requireRight(from, 'write', start, end)) return false;
     if ((!isWrite || kind === AtomicKind.increment) && !requireRight(from, 'read', start, end)) return false;
   }
-  return row.payload === null || admitsFence(from, keyStart, keyEnd);
+  if (row.payload !== null) return admitsFence(from, keyStart, keyEnd);
+  rationTurn(from, keyEnd);
+  return true;
+}
+
+/** Marks the turn of an MGET, whose operations begin at `start`, if it covers a key that the user may not write (C43). */
+function rationTurn({ decoder, user }: Connection, start: number): void {
+  const { buffer, bodyStart, bodyEnd } = decoder;
+  const flags = buffer[bodyStart + codec.READ_FLAGS] as number;
+  if ((flags & TurnFlag.named) === 0) return;
+  for (const operation = operationsIn(buffer, start, bodyEnd - TURN_BYTES); operation.next(); ) {
+    const isCovered = (flags & TurnFlag.guards) !== 0 || isQueued(buffer, bodyEnd, operation.index);
+    if (isCovered && !user?.may('write', buffer, operation.keyStart, operation.keyEnd))
+      buffer[bodyStart + codec.READ_FLAGS] = flags | TurnFlag.rationed;
+  }
 }
 
 function admitsKey(from: Connection, row: OperationRow, start: number, end: number): boolean {

@@ -187,7 +187,8 @@ test.serial('errors name the fields and limits of an operation', async (t) => {
 test.serial('a get that conflicts until the timeout is named as the cause', async (t) => {
   await kv.put('contended', '0');
   const decode = (): string => {
-    void client.incr('contended'); // This is sent between the read and the commit.
+    // This is sent between the read and the commit, and its timeout is too short for a guard to delay it.
+    client.incr('contended', 1, { timeoutMs: 700 }).catch(() => undefined);
     return '';
   };
   const codec = { encode: (text: string) => Buffer.from(text), decode };

@@ -2,6 +2,7 @@
 import { setTimeout } from 'node:timers/promises';
 import test from 'ava';
 import { connect } from '../../../src/index.ts';
+import { TurnFlag, withTurn } from '../../../src/protocol/turn-codec.ts';
 import { spreadPrimaries } from '../../cluster/support/counting.ts';
 import * as bodies from '../../helpers/bodies.ts';
 import { LocalCluster } from '../../helpers/local-cluster.ts';
@@ -90,6 +91,18 @@ for (const member of [0, 1, 2]) {
     const got = await ask(() => plain.request('MGET', nextMessageId(), gets));
     const entry = Buffer.concat([done.body.subarray(1, 9), bodies.u32(1), Buffer.from('v')]);
     t.deepEqual([got.opcode, got.body.subarray(9)], ['MGOT', Buffer.concat([entry, entry])]);
+    const inTurn = withTurn(
+      bodies.multiGet(
+        [key, tagged].map((name) => [4, name]),
+        TurnFlag.named,
+      ),
+      7 + member,
+      [0],
+    );
+    t.deepEqual(
+      (await ask(() => plain.request('MGET', nextMessageId(), inTurn))).body.subarray(9),
+      got.body.subarray(9),
+    );
     t.is(codeIn(await ask(() => routing.request('MGET', nextMessageId(), gets))), member === 0 ? 'MGOT' : 'MOVD');
   });
 

@@ -2,6 +2,7 @@
 import test from 'ava';
 import { contentDigest } from '../../../src/keyspace/content-digest.ts';
 import { areValidOperations, operationsIn } from '../../../src/protocol/atomic-codec.ts';
+import { TURN_MS, TurnFlag, withTurn } from '../../../src/protocol/turn-codec.ts';
 import * as bodies from '../../helpers/bodies.ts';
 import { i64, type OperationParts, operationsPayload, u8, u32, u48, u64 } from '../../helpers/bodies.ts';
 import fc from '../../helpers/fast-check.ts';
@@ -153,4 +154,41 @@ test('a multi-get returns only the values that fit a page', (t) => {
   const own = new ScriptedClient(new ScriptedNode());
   own.write('PUTK', { key: 'large', payload: Buffer.alloc(65_536) });
   t.is(own.request('MGET', bodies.multiGet(Array(128).fill(get('large')))).body.length, 9 + 4 * (12 + 65_536));
+});
+
+function readInTurn(id: number, key: string): Uint8Array {
+  return withTurn(bodies.multiGet([get(key)], TurnFlag.named), id, [0]);
+}
+
+test('a multi-get with a turn rejects every truncation', (t) => {
+  const body = readInTurn(1, '{k}cut');
+  for (let length = 0; length < body.length; length += 1)
+    t.is(client.request('MGET', body.subarray(0, length)).kind, 'KV_BAD_REQUEST');
+});
+
+test('reads get their turns in order, and wait for at most a second', (t) => {
+  const own = new ScriptedNode();
+  const reader = new ScriptedClient(own);
+  const ids = (replies: Reply[]): number[] => replies.map(({ messageId }) => messageId);
+  t.deepEqual(
+    ids(reader.send(...[1, 2, 3, 4, 5, 6, 7].map((id) => bodies.frame('MGET', id, readInTurn(id, 'k'))))),
+    [1],
+  );
+  const served = [1, 2, 3, 4].map(() => {
+    own.advance(TURN_MS);
+    return ids(reader.take());
+  });
+  t.deepEqual(served, [[2], [3], [4], [5, 6, 7]]);
+  t.is(own.node.dataPlane.turns.bytes, 0);
+});
+
+test('reads beyond the memory limit for turns are served without waiting', (t) => {
+  const own = new ScriptedNode();
+  const reader = new ScriptedClient(own);
+  const frames = Array.from({ length: 100 }, (_, id) =>
+    bodies.frame('MGET', id + 1, readInTurn(id + 1, 'k'.repeat(50_000))),
+  );
+  const replies = reader.send(...frames);
+  t.deepEqual([replies.length, new Set(replies.map(({ kind }) => kind))], [18, new Set(['MGOT'])]);
+  t.true(own.node.dataPlane.turns.bytes <= 8 * 2 ** 20);
 });

@@ -1,0 +1,169 @@
+/**
+ * Tracks what a transaction has learned from its conflicts, and queues it behind the client's other transactions on the
+ * same keys (C39). Only the first of such a queue also waits for a turn at the primary (C40).
+ */
+import type { KeyQueues } from '../../base/key-queues.ts';
+import type { Clock, Random, TimerHandle, Timers } from '../../base/ports.ts';
+import { ATOMIC_OPERATIONS_MAX } from '../../protocol/atomic-codec.ts';
+import { TURN_MS } from '../../protocol/turn-codec.ts';
+import { onAbort } from '../requests/abort-listeners.ts';
+
+export interface ContentionParts {
+  readonly ports: { readonly clock: Clock; readonly timers: Timers; readonly random: Random };
+  readonly queues: KeyQueues<string, LocalTurn>;
+  /** No further attempt starts after this monotonic time. */
+  readonly deadlineMs: number;
+  readonly signal: AbortSignal | undefined;
+}
+
+/** What a failed attempt has revealed. */
+export interface Conflict {
+  /** The key that had changed. */
+  readonly changedKey: string;
+  /** The keys that the attempt has read or tried to read. */
+  readonly readKeys: readonly string[];
+  /** The keys that the attempt tried to write, or null if it failed before its commit. */
+  readonly writtenKeys: readonly string[] | null;
+}
+
+/** After this many failed commits, values that were read ahead are not used. The callback may be changing them itself. */
+const READ_AHEAD_FAILURES_MAX = 3;
+
+/** A transaction's position in the client's queues. It lapses if the callback runs for too long without a request. */
+export class LocalTurn {
+  readonly keys: readonly string[];
+  /** True if the turn has lapsed while it was held. */
+  wasSlow = false;
+  readonly #parts: ContentionParts;
+  #state: 'waiting' | 'held' | 'ended' = 'waiting';
+  #timer: TimerHandle | null = null;
+  #onWaitEnded: (() => void) | null = null;
+  /** True while the callback works with values that it has read. */
+  #isComputing = false;
+
+  constructor(parts: ContentionParts, keys: readonly string[]) {
+    this.#parts = parts;
+    this.keys = keys;
+  }
+
+  get isHeld(): boolean {
+    return this.#state === 'held';
+  }
+
+  /** Joins the queues. Resolves when the turn is held, or has ended at `untilMs` or through the signal. */
+  async wait(untilMs: number): Promise<void> {
+    const { queues, ports, signal } = this.#parts;
+    if (queues.join(this)) return this.#grant();
+    const unlisten = signal && onAbort(signal, () => this.end());
+    this.#endAfter(Math.max(0, untilMs - ports.clock.monotonicMs()));
+    await new Promise<void>((resolve) => {
+      this.#onWaitEnded = resolve;
+    });
+    unlisten?.();
+  }
+
+  #grant(): void {
+    this.#state = 'held';
+    this.#endAfter(TURN_MS);
+    this.#onWaitEnded?.();
+  }
+
+  #endAfter(afterMs: number): void {
+    this.#timer?.cancel();
+    // A longer delay would overflow the timer.
+    this.#timer = afterMs < 2 ** 31 ? this.#parts.ports.timers.after(afterMs, () => this.#onTimeout()) : null;
+  }
+
+  #onTimeout(): void {
+    this.wasSlow = this.isHeld;
+    this.end();
+  }
+
+  /** Retains the turn while a request is in flight. Other transactions could not finish sooner than this one. */
+  onRequestSent(): void {
+    this.#isComputing = false;
+    if (this.isHeld) this.#timer?.cancel();
+  }
+
+  onRequestEnded(): void {
+    this.#isComputing = true;
+    if (this.isHeld) this.#endAfter(TURN_MS);
+  }
+
+  /** Ends the turn if its transaction has already read the key that changed, and can therefore not commit. */
+  onKeyChanged(): void {
+    if (this.isHeld && this.#isComputing) this.end();
+  }
+
+  end(): void {
+    if (this.#state === 'ended') return;
+    this.#state = 'ended';
+    this.#timer?.cancel();
+    this.#onWaitEnded?.();
+    for (const next of this.#parts.queues.leave(this)) next.#grant();
+  }
+}
+
+export class Contention {
+  /** The keys that earlier attempts have read, starting with those of the latest. */
+  readKeys: readonly string[] = [];
+  /** The keys to queue for: those that have changed, and those that an attempt has both read and written. */
+  readonly contendedKeys: Set<string> = new Set();
+  /** True if the next turn at the primary should delay the writes of others (C42). */
+  needsGuard = false;
+  /** The transaction's position in the client's queues. */
+  turn: LocalTurn | null = null;
+  readonly #parts: ContentionParts;
+  /** The monotonic time at which a transaction that may be read-only stops waiting in the client's queues. */
+  readonly #readerWaitsUntilMs: number;
+  #failures = 0;
+  #failedCommits = 0;
+
+  constructor(parts: ContentionParts) {
+    this.#parts = parts;
+    this.#readerWaitsUntilMs = (parts.ports.clock.monotonicMs() + parts.deadlineMs) / 2;
+  }
+
+  get usesReadAhead(): boolean {
+    return this.#failedCommits <= READ_AHEAD_FAILURES_MAX;
+  }
+
+  /** Returns a random ID for a turn at the primary. */
+  newTurnId(): number {
+    return this.#parts.ports.random.u32() || 1;
+  }
+
+  /** Records a failed attempt. */
+  record({ changedKey, readKeys, writtenKeys }: Conflict): void {
+    const { contendedKeys } = this;
+    const known = contendedKeys.size;
+    this.readKeys = [...new Set([...readKeys, ...this.readKeys])].slice(0, ATOMIC_OPERATIONS_MAX);
+    contendedKeys.add(changedKey);
+    for (const key of writtenKeys ?? []) if (readKeys.includes(key)) contendedKeys.add(key);
+    const hasNewKeys = contendedKeys.size > known;
+    for (const key of contendedKeys) if (!this.readKeys.includes(key)) contendedKeys.delete(key);
+    this.#failures += 1;
+    if (writtenKeys !== null) this.#failedCommits += 1;
+    // If a turn on the right keys did not help, they are changed by writers that take no turns. A guard would lapse
+    // before a slow callback has finished, so it would delay them in vain.
+    this.needsGuard = !this.turn?.wasSlow && (!hasNewKeys || this.#failures > 2);
+    // The first guarded attempt retains its position. Later ones queue again, so that they cannot hold up the others.
+    if (hasNewKeys || this.#failures > 2) this.turn?.end();
+  }
+
+  /** Waits for the transaction's turn in the client. Returns false if the deadline has passed or the signal has aborted. */
+  async wait(): Promise<boolean> {
+    const { ports, deadlineMs, signal } = this.#parts;
+    if (signal?.aborted) return false;
+    if (this.turn?.isHeld) return true;
+    const mayBeReadOnly = this.#failedCommits === 0;
+    this.turn = new LocalTurn(this.#parts, [...this.contendedKeys]);
+    await this.turn.wait(mayBeReadOnly ? this.#readerWaitsUntilMs : deadlineMs);
+    return (this.turn.isHeld || mayBeReadOnly) && !signal?.aborted && ports.clock.monotonicMs() < deadlineMs;
+  }
+
+  /** Passes on the turns on keys that this transaction has written after its own turn had lapsed. */
+  onCommitted(keys: readonly string[]): void {
+    if (!this.turn?.isHeld) for (const key of keys) this.#parts.queues.firstOf(key)?.onKeyChanged();
+  }
+}

@@ -1,0 +1,64 @@
+/**
+ * The turns of contended transactions, from protocol version 6 (C40). An MGET with the flag `TurnFlag.named` ends with
+ *
+ *   turn u32 | queued 16 bytes
+ *
+ * `turn` is a random ID other than 0. Bit `i % 8` of byte `i / 8` of `queued` is set if the request queues for the key
+ * of operation `i`. The ATOM that ends the turn has the ID in the low half of its revision field.
+ */
+import { writeU32 } from '../base/bytes.ts';
+import { ATOMIC_OPERATIONS_MAX } from './atomic-codec.ts';
+import { READ_FLAGS } from './client-codec.ts';
+
+/** Bits 0 to 3 of the flags of MGET. */
+export const TurnFlag = {
+  mask: 0x0f,
+  /** The request belongs to a turn. The other flags have no effect without this one. */
+  named: 0x01,
+  /** Writes to the keys of the request wait until the turn ends (C42). */
+  guards: 0x02,
+  /** The turn ends without a commit. */
+  ends: 0x04,
+  /** The user may not write all keys of the turn (C43). The node that checks permissions sets this flag. */
+  rationed: 0x08,
+} as const;
+
+/** The time after which a turn lapses. */
+export const TURN_MS = 250;
+const TURN_ID_BYTES = 4;
+const QUEUED_BYTES: number = ATOMIC_OPERATIONS_MAX / 8;
+export const TURN_BYTES: number = TURN_ID_BYTES + QUEUED_BYTES;
+
+/** Returns the offset at which the operations of the MGET body in `bytes[start, end)` end. */
+export function operationsEndOf(bytes: Uint8Array, start: number, end: number): number {
+  return ((bytes[start + READ_FLAGS] as number) & TurnFlag.named) === 0 ? end : end - TURN_BYTES;
+}
+
+/** Returns `operations` followed by the fields of a turn. `queued` has the indexes of the operations to queue for. */
+export function withTurn(operations: Uint8Array, id: number, queued: readonly number[]): Uint8Array {
+  const bytes = new Uint8Array(operations.length + TURN_BYTES);
+  bytes.set(operations);
+  writeU32(bytes, operations.length, id);
+  for (const index of queued) {
+    const at = bytes.length - QUEUED_BYTES + (index >> 3);
+    bytes[at] = (bytes[at] as number) | (1 << (index & 7));
+  }
+  return bytes;
+}
+
+/** Returns whether the MGET with a turn that ends at `bytes[end]` queues for the key of the operation at `index`. */
+export function isQueued(bytes: Uint8Array, end: number, index: number): boolean {
+  return (((bytes[end - QUEUED_BYTES + (index >> 3)] as number) >> (index & 7)) & 1) === 1;
+}
+
+/** Changes an MGET body with a turn so that it queues for no key. */
+export function clearQueued(body: Uint8Array): void {
+  body.fill(0, body.length - QUEUED_BYTES);
+}
+
+/** Removes the turn from the MGET body in `bytes[start, end)`, for an older node. Returns the new end of the body. */
+export function removeTurn(bytes: Uint8Array, start: number, end: number): number {
+  const operationsEnd = operationsEndOf(bytes, start, end);
+  bytes[start + READ_FLAGS] = (bytes[start + READ_FLAGS] as number) & ~TurnFlag.mask;
+  return operationsEnd;
+}
