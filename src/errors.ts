@@ -85,7 +85,8 @@ export type Code =
   | 'KV_STORE'
   | 'KV_FORBIDDEN'
   | 'KV_TLS'
-  | 'KV_CROSS_PARTITION';
+  | 'KV_CROSS_PARTITION'
+  | 'KV_LAGGING';
 
 /** The properties and the description of every error code. */
 export const codes: Readonly<Record<Code, CodeInfo>> = {
@@ -258,6 +259,13 @@ export const codes: Readonly<Record<Code, CodeInfo>> = {
     'not-done',
     usage,
     'The keys of a transaction do not share a hash tag; give all of them the same {tag}.',
+  ),
+  KV_LAGGING: row(
+    39,
+    true,
+    'not-done',
+    error,
+    'A watch cannot catch up, because its keys change faster than it reads them.',
   ),
 };
 

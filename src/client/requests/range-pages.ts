@@ -73,6 +73,11 @@ export class RangePages<V> {
     return this.#takeMerged();
   }
 
+  /** Discards the entries that have been received but not returned, if they satisfy `isOutdated`. */
+  discard(isOutdated: (entry: PageEntry<V>) => boolean): void {
+    for (const source of this.#sources) source.entries = source.entries.filter((entry) => !isOutdated(entry));
+  }
+
   #groupPartitions(): number[][] {
     const only = partitionOfPrefix(this.#span.prefix, this.#partitions);
     if (only >= 0) return [[only]];

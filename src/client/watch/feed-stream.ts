@@ -1,7 +1,7 @@
 /** The parts that watches and subscriptions share: iteration, closing, polling and reporting an outage (C12, C13). */
 import { nextDelayMs } from '../../base/jitter.ts';
 import { type Kinds, number, signal, text } from '../../base/option-table.ts';
-import { KeyvalError } from '../../errors.ts';
+import { type Code, KeyvalError } from '../../errors.ts';
 import { rejectCloseOptions } from '../input/extra-arguments.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { onAbort } from '../requests/abort-listeners.ts';
@@ -13,7 +13,10 @@ import type { MirrorOptions, WatchEvent } from './updates.ts';
 /** A shorter interruption, such as a planned hand-over, is not reported as `stale`. */
 const STALE_MS = 500;
 const RETRY_MS = { base: 100, cap: 2000 } as const;
+const TIMER_MS_MAX: number = 2 ** 31 - 1;
 const CLOSED = new KeyvalError('KV_CLOSED', 'the stream was closed');
+/** The errors of a start that waiting for the cluster does not resolve. */
+const LIMIT_CODES: ReadonlySet<Code> = new Set(['KV_OVERLOADED', 'KV_OUT_OF_MEMORY', 'KV_LAGGING']);
 /** The words for error messages. */
 const WORDS = {
   keys: { noun: 'watch', preposition: 'of', method: 'kv.watch', everything: 'all keys' },
@@ -29,6 +32,7 @@ export const cursorKind: typeof text = { words: text.words, accepts: (value) => 
 export interface StreamParts<V> extends Omit<PollerParts<V>, 'range'> {
   readonly timeoutMs: number;
   readonly startOffline: boolean;
+  warn(error: KeyvalError): void;
 }
 
 /** A stream of updates from the cluster, which is either a `Watch` or a `Subscription`. */
@@ -43,8 +47,10 @@ export abstract class FeedStream<V, Update> implements AsyncIterable<Update>, As
   protected hasStarted = false;
   readonly #words: (typeof WORDS)[keyof typeof WORDS];
   readonly #startTimeoutMs: number;
-  /** True if only a node's limits can make the start time out, and an outage cannot. */
+  /** True if only a limit can make the start time out, and an outage cannot. */
   readonly #waitsForCluster: boolean;
+  /** What remains of the caller's own `timeoutMs` for the start. Only the time in which the reader waits counts. */
+  #startBudgetMs: number;
   /** The last time at which an outage was found to delay the start. */
   #unavailableAtMs: number = Number.NEGATIVE_INFINITY;
   readonly #updates: AsyncGenerator<Update, void, undefined>;
@@ -54,6 +60,9 @@ export abstract class FeedStream<V, Update> implements AsyncIterable<Update>, As
       this.wake();
     },
     onTick: () => this.wake(),
+    onKeepAlive: () => {
+      if (this.#resume === null) this.poller?.keepAlive();
+    },
     fail: (error) => this.fail(error),
   };
   #retryMs = 0;
@@ -73,6 +82,7 @@ export abstract class FeedStream<V, Update> implements AsyncIterable<Update>, As
     this.parts = parts;
     this.#words = parts.range.isChannel ? WORDS.channels : WORDS.keys;
     this.#startTimeoutMs = timeoutMs;
+    this.#startBudgetMs = options.timeoutMs ?? Number.POSITIVE_INFINITY;
     this.#waitsForCluster = parts.startOffline && options.timeoutMs === undefined;
     this.#updates = this.#run(signal);
   }
@@ -89,8 +99,8 @@ export abstract class FeedStream<V, Update> implements AsyncIterable<Update>, As
   /**
    * Returns an iterator that continues after the updates that have been read. Only one loop can read at a time.
    * @throws KeyvalError KV_FORBIDDEN if the user may not read the range, also after the start; KV_ABORTED or KV_CLOSED;
-   *   KV_VERSION if the cluster has an old member. Before a watch's first `synced`, also KV_NO_QUORUM, KV_OVERLOADED or
-   *   KV_OUT_OF_MEMORY. KV_USAGE if another loop is reading, or if the stream has ended.
+   *   KV_VERSION if the cluster has an old member. Before a watch's first `synced`, also KV_NO_QUORUM, KV_OVERLOADED,
+   *   KV_OUT_OF_MEMORY, KV_LAGGING or KV_DEADLINE. KV_USAGE if another loop is reading, or if the stream has ended.
    */
   [Symbol.asyncIterator](): AsyncIterator<Update, void, undefined> & AsyncIterable<Update> {
     const { noun, method } = this.#words;
@@ -110,11 +120,30 @@ export abstract class FeedStream<V, Update> implements AsyncIterable<Update>, As
   async #next(reader: object): Promise<IteratorResult<Update, void>> {
     if (reader !== this.#reader) throw this.#secondLoopError();
     this.#pendingReads += 1;
+    const stopClock = this.hasStarted || this.#startBudgetMs > TIMER_MS_MAX ? null : this.#startClock();
     try {
       return await this.#updates.next();
     } finally {
       this.#pendingReads -= 1;
+      stopClock?.();
     }
+  }
+
+  /** Spends the time for the start until the returned function is called, and fails the stream if none remains. */
+  #startClock(): () => void {
+    const startedAtMs = this.nowMs;
+    const timer = this.parts.dispatcher.ports.timers.after(Math.max(0, this.#startBudgetMs), () => {
+      if (!this.hasStarted) this.fail(this.#lateError(this.reasonForDelay()));
+    });
+    return () => {
+      timer.cancel();
+      this.#startBudgetMs -= this.nowMs - startedAtMs;
+    };
+  }
+
+  /** @internal Returns what the start is waiting for. */
+  protected reasonForDelay(): KeyvalError {
+    return this.poller?.trouble ?? UNAVAILABLE;
   }
 
   #secondLoopError(): KeyvalError {
@@ -222,10 +251,13 @@ export abstract class FeedStream<V, Update> implements AsyncIterable<Update>, As
   }
 
   /**
-   * @internal Yields updates until the poller cannot continue, and returns the reason. A starting poller returns null
-   * once it has the revisions of all partitions.
+   * @internal Yields updates until the poller cannot continue, and returns the reason. With `endsWhenCurrent`, it
+   * returns null once the poller is up to date, instead of reporting `synced`.
    */
-  protected async *poll(poller: Poller<V>): AsyncGenerator<Update, Interruption | null, undefined> {
+  protected async *poll(
+    poller: Poller<V>,
+    endsWhenCurrent: boolean = poller.isStarting,
+  ): AsyncGenerator<Update, Interruption | null, undefined> {
     for (;;) {
       this.throwIfFailed();
       this.#isWoken = false;
@@ -239,9 +271,9 @@ export abstract class FeedStream<V, Update> implements AsyncIterable<Update>, As
         if (!this.hasStarted) poller.troubleSinceMs += this.nowMs - yieldedAtMs;
         continue;
       }
+      if (endsWhenCurrent && poller.trouble === null && poller.checkUpToDate()) return null;
       poller.send();
       const status = this.#newStatus(poller);
-      if (status === 'synced' && poller.isStarting) return null;
       if (status !== null) yield* this.report(status);
       else await this.#waitForNews(poller.trouble !== null);
     }
@@ -266,16 +298,19 @@ export abstract class FeedStream<V, Update> implements AsyncIterable<Update>, As
   }
 
   /** @internal */
-  protected throwIfStartIsLate({ code, message }: KeyvalError, sinceMs: number): void {
+  protected throwIfStartIsLate(reason: KeyvalError, sinceMs: number): void {
     if (this.hasStarted) return;
-    if (this.#waitsForCluster && code !== 'KV_OVERLOADED' && code !== 'KV_OUT_OF_MEMORY')
-      this.#unavailableAtMs = this.nowMs;
-    if (this.nowMs - Math.max(sinceMs, this.#unavailableAtMs) < this.#startTimeoutMs) return;
+    if (this.#waitsForCluster && !LIMIT_CODES.has(reason.code)) this.#unavailableAtMs = this.nowMs;
+    if (this.nowMs - Math.max(sinceMs, this.#unavailableAtMs) >= this.#startTimeoutMs) throw this.#lateError(reason);
+  }
+
+  #lateError({ code, message }: KeyvalError): KeyvalError {
+    return new KeyvalError(code, `${this.subject} could not start within ${this.#startTimeoutMs} ms: ${message}`);
+  }
+
+  /** @internal The name of the stream in messages. */
+  protected get subject(): string {
     const { noun, preposition, everything } = this.#words;
-    const name = formatKey(this.parts.range.bytes) || everything;
-    throw new KeyvalError(
-      code,
-      `the ${noun} ${preposition} ${name} could not start within ${this.#startTimeoutMs} ms: ${message}`,
-    );
+    return `the ${noun} ${preposition} ${formatKey(this.parts.range.bytes) || everything}`;
   }
 }

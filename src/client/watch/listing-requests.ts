@@ -105,17 +105,28 @@ export abstract class ListingRequests<V> extends TransactionRequests<V> {
   }
 
   #streamParts(): StreamParts<V> {
-    const { dispatcher, settings } = this.core;
+    const { dispatcher, settings, warn } = this.core;
     const { freshReadFlags: readFlags, timeoutMs } = this;
     const { codec, startOffline } = settings;
-    return { dispatcher, routes: this.core.watchRoutes(), codec, readFlags, owner: NO_USER, timeoutMs, startOffline };
+    return {
+      dispatcher,
+      routes: this.core.watchRoutes(),
+      codec,
+      readFlags,
+      owner: NO_USER,
+      timeoutMs,
+      startOffline,
+      warn,
+    };
   }
 
   /**
    * Returns a read-only `Map` of the keys that start with `prefix`, once it has all of them. The map follows their
    * changes until it is closed.
    * @throws KeyvalError KV_FORBIDDEN if the user may not read the prefix; KV_NO_QUORUM if a partition is unavailable;
-   *   KV_OVERLOADED or KV_OUT_OF_MEMORY if a node cannot take another watch; KV_VERSION if the cluster has an old member.
+   *   KV_OVERLOADED or KV_OUT_OF_MEMORY if a node cannot take another watch; KV_LAGGING if the keys change faster than
+   *   the client can download them; KV_DEADLINE if the download exceeds `options.timeoutMs`; KV_VERSION if the cluster
+   *   has an old member.
    * @example
    * ```ts
    * await using services = await kv.mirror('svc/api/');

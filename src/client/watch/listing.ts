@@ -4,6 +4,7 @@ import { GOT_EPOCH, GOT_VALUE, GotFlag, LISTING_FLAG, OmitFlag, ScanFlag } from 
 import { GETK } from '../../protocol/opcode.ts';
 import { Shape } from '../connection/reply-decoders.ts';
 import type { Codec } from '../input/codecs.ts';
+import { keyText } from '../input/key-buffer.ts';
 import { listen } from '../requests/aborts.ts';
 import { requestBody } from '../requests/body-request.ts';
 import { type KeySpan, spanAfter, spanOf } from '../requests/key-span.ts';
@@ -14,7 +15,6 @@ import { withDecoded } from './events.ts';
 import type { PollerParts } from './poller.ts';
 import type { WatchEvent } from './updates.ts';
 
-const PAGE_SIZE = 1000;
 const utf8 = new TextDecoder('utf-8', { ignoreBOM: true });
 /** Values are decoded only once their key is known to belong to the listing. */
 const undecoded: Codec<Uint8Array> = {
@@ -26,12 +26,14 @@ export class Listing<V> {
   isDone = false;
   readonly #parts: PollerParts<V>;
   readonly #timeoutMs: number;
+  readonly #pageSize: number;
   readonly #aborter: AbortController = new AbortController();
   #unread: KeySpan;
   #pages: RangePages<Uint8Array> | null = null;
 
   /** `timeoutMs` applies to each request. */
-  constructor(parts: PollerParts<V>, timeoutMs: number) {
+  constructor(parts: PollerParts<V>, timeoutMs: number, pageSize: number) {
+    this.#pageSize = pageSize;
     this.#parts = parts;
     this.#timeoutMs = timeoutMs;
     this.#unread = spanOf({ prefix: parts.range.bytes }) as KeySpan;
@@ -55,7 +57,7 @@ export class Listing<V> {
     }
     const pages = this.#pages ?? new RangePages(dispatcher.router, this.#reader(), this.#unread);
     this.#pages = null;
-    const entries = await pages.next(PAGE_SIZE);
+    const entries = await pages.next(this.#pageSize);
     const events: WatchEvent<V>[] = [];
     for (const entry of entries) {
       // A page does not tell the size of a large value.
@@ -70,6 +72,13 @@ export class Listing<V> {
     return events;
   }
 
+  /** Omits the keys of `events` from the entries that were received ahead, whose values may be older than the events. */
+  supersede(events: readonly WatchEvent<V>[]): void {
+    if (this.#pages === null || this.isDone) return;
+    const keys = new Set(events.map(({ keyBytes }) => keyText(keyBytes)));
+    this.#pages.discard(({ keyBytes }) => keys.has(keyText(keyBytes)));
+  }
+
   get #deadlineMs(): number {
     return this.#parts.dispatcher.ports.clock.monotonicMs() + this.#timeoutMs;
   }
@@ -79,7 +88,7 @@ export class Listing<V> {
     const { signal } = this.#aborter;
     return {
       flags: readFlags | (codec === null ? 0 : ScanFlag.values),
-      pageSize: PAGE_SIZE,
+      pageSize: this.#pageSize,
       request: (opcode, partition, body) =>
         requestBody(dispatcher, { opcode, partition, body, signal, deadlineMs: this.#deadlineMs }),
       decode: (body, start, count) => readEntries(body, start, count, undecoded, codec !== null),

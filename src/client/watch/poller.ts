@@ -30,6 +30,8 @@ const WAIT_MS = { least: 30_000, most: 55_000 } as const;
 const CONFIRM_WAIT_MS = 5000;
 /** The time for a reply to arrive after the node's wait has ended. */
 const REPLY_MS = 5000;
+/** A watch whose reader is busy polls this often, so that the nodes can tell it from a closed one (C7). */
+const KEEP_ALIVE_MS = 1000;
 const RETRY_MS = { base: 50, cap: 1000 } as const;
 const CANCELLED = new KeyvalError('KV_ABORTED', 'the poll was cancelled');
 
@@ -47,6 +49,9 @@ export interface PollerParts<V> {
 
 /** The reason why a poller cannot continue from its cursor. */
 export type Interruption = Exclude<ResetReason, 'start'>;
+
+/** A poll waits for a change, requests the heads, or only retains the feeds. */
+type Purpose = 'wait' | 'confirm' | 'keep-alive';
 
 interface Poll {
   readonly route: Route;
@@ -76,6 +81,10 @@ export class Poller<V> {
   /** The heads that the watch has yet to reach, or null if there are none. */
   #heads: Uint8Array | null = null;
   #polls: Poll[] = [];
+  /** The polls in flight that only retain the feeds. */
+  #keepAlives: Poll[] = [];
+  /** When the poller last sent a poll or consumed a reply. */
+  #activeAtMs = 0;
   #retryAtMs = 0;
   #retryMs = 0;
 
@@ -110,11 +119,6 @@ export class Poller<V> {
     return true;
   }
 
-  /** Returns the revision up to which the partition of a key has been received. */
-  revisionFor(key: Uint8Array): bigint {
-    return this.cursor.revision(this.indexFor(key));
-  }
-
   /** Returns the position in the cursor of the partition of a key or channel. */
   indexFor(key: Uint8Array): number {
     return this.#only < 0 ? partitionOfSlot(hashSlot(key, 0, key.length), this.partitions) : 0;
@@ -131,7 +135,7 @@ export class Poller<V> {
   }
 
   cancelAll(): void {
-    for (const poll of this.#polls.splice(0)) this.#cancel(poll);
+    for (const poll of [...this.#polls.splice(0), ...this.#keepAlives.splice(0)]) this.#cancel(poll);
   }
 
   #cancel({ route, operation, result }: Poll): void {
@@ -158,6 +162,19 @@ export class Poller<V> {
     if (outdated.length > 0) this.#polls = this.#polls.filter((poll) => !outdated.includes(poll));
     for (const poll of outdated) this.#cancel(poll);
     for (const route of routes) this.#sendOn(route);
+  }
+
+  /** Keeps the nodes from dropping the feeds while `send` is not called. The polls start at revision 0 and get no batches. */
+  keepAlive(): void {
+    if (this.#nowMs - this.#activeAtMs < KEEP_ALIVE_MS || !this.fitsCluster) return;
+    this.#keepAlives = this.#keepAlives.filter(({ result }) => result === null);
+    const inFlight = [...this.#polls.filter(({ result }) => result === null), ...this.#keepAlives];
+    for (const route of this.#parts.routes.of(this.#only)) {
+      const isCovered = inFlight.some(
+        (poll) => poll.route === route && poll.partitions.length === route.partitions.length,
+      );
+      if (route.link !== null && !isCovered) this.#keepAlives.push(this.#submit(route, route.partitions, 'keep-alive'));
+    }
   }
 
   /** Polls unconfirmed partitions separately, so that an unavailable one does not delay the changes of the others. */
@@ -195,23 +212,30 @@ export class Poller<V> {
   }
 
   #poll(route: Route, partitions: readonly number[], isConfirm: boolean): void {
+    this.#polls.push(this.#submit(route, partitions, isConfirm ? 'confirm' : 'wait'));
+  }
+
+  #submit(route: Route, partitions: readonly number[], purpose: Purpose): Poll {
+    const isConfirm = purpose !== 'wait';
     const waitMs = isConfirm
       ? CONFIRM_WAIT_MS
       : WAIT_MS.least + Math.floor(this.#random() * (WAIT_MS.most - WAIT_MS.least));
     const onEnd = (result: unknown): void => {
       poll.result = result as Uint8Array | KeyvalError;
-      if (result !== CANCELLED) this.#onResult();
+      if (result !== CANCELLED && purpose !== 'keep-alive') this.#onResult();
     };
     const operation = new Operation(POLL, '', null, this.#nowMs + waitMs + REPLY_MS, onEnd, onEnd);
     operation.link = route.link;
     operation.shape = Shape.raw;
-    operation.body = this.#encode(route.link as NodeLink, partitions, waitMs, isConfirm);
+    operation.body = this.#encode(route.link as NodeLink, partitions, waitMs, purpose);
     const poll: Poll = { route, partitions, operation, isConfirm, result: null };
-    this.#polls.push(poll);
+    this.#activeAtMs = this.#nowMs;
     this.#parts.dispatcher.submit(operation);
+    return poll;
   }
 
-  #encode(link: NodeLink, partitions: readonly number[], waitMs: number, isConfirm: boolean): Uint8Array {
+  #encode(link: NodeLink, partitions: readonly number[], waitMs: number, purpose: Purpose): Uint8Array {
+    const isConfirm = purpose !== 'wait';
     const { range, codec, readFlags, owner } = this.#parts;
     const ownerFlag = owner !== NO_USER && link.version >= VERSION_6 ? PollFlag.owner : 0;
     const kind = (codec === null ? 0 : PollFlag.values) | (range.isPrefix ? PollFlag.prefix : 0);
@@ -220,7 +244,8 @@ export class Poller<V> {
     let at = wire.positionsAt(body, 0);
     for (const partition of partitions) {
       writeU16(body, at, partition);
-      if (!this.isStarting) this.cursor.copyRevision(this.#indexOf(partition), body, at + 2);
+      if (!this.isStarting && purpose !== 'keep-alive')
+        this.cursor.copyRevision(this.#indexOf(partition), body, at + 2);
       at += wire.POSITION_BYTES;
     }
     if (ownerFlag !== 0) writeU32(body, at, owner);
@@ -239,6 +264,7 @@ export class Poller<V> {
     if (index < 0) return null;
     const [poll] = this.#polls.splice(index, 1) as [Poll];
     const { result, partitions } = poll;
+    this.#activeAtMs = this.#nowMs;
     if (!(result instanceof KeyvalError)) return this.#read(result as Uint8Array, poll);
     if (!result.retryable) throw result;
     this.#onUnavailable(partitions, result);

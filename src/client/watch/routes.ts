@@ -9,6 +9,8 @@ import type { NodeLink } from '../connection/node-link.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 
 const CHECK_MS = 100;
+/** The number of checks from one call of `onKeepAlive` to the next. */
+const CHECKS_PER_KEEP_ALIVE = 5;
 /** A node that has not replied to PINGs for this long counts as unavailable. */
 const SILENT_MS = 3000;
 
@@ -23,6 +25,8 @@ export interface RouteListener {
   onRoutesChanged(): void;
   /** Called periodically while the listener is in `WatchRoutes.troubled`. */
   onTick(): void;
+  /** Called twice per second. */
+  onKeepAlive(): void;
   /** Called when no watch can continue. */
   fail(error: KeyvalError): void;
 }
@@ -38,6 +42,7 @@ export class WatchRoutes {
   readonly #single: Map<number, readonly Route[]> = new Map();
   #timer: TimerHandle | null = null;
   #closedError: KeyvalError | null = null;
+  #checks = 0;
 
   constructor(dispatcher: Dispatcher) {
     this.#dispatcher = dispatcher;
@@ -104,6 +109,8 @@ export class WatchRoutes {
     for (const link of links) link.watchSilence(ports.clock.monotonicMs());
     this.update();
     for (const listener of this.troubled) listener.onTick();
+    this.#checks += 1;
+    if (this.#checks % CHECKS_PER_KEEP_ALIVE === 0) for (const listener of this.#listeners) listener.onKeepAlive();
     const rejection = this.#loginRejection(links);
     if (rejection) for (const listener of this.#listeners) listener.fail(rejection);
   }

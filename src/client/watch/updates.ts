@@ -6,9 +6,10 @@ export interface MirrorOptions {
   /** Ends the watch or mirror with KV_ABORTED. */
   readonly signal?: AbortSignal;
   /**
-   * How long the start may be delayed by an unavailable partition, in milliseconds; default: the client's `timeoutMs`,
-   * or no limit with `startOffline`. After the first `synced` update, an unavailable partition causes a `stale` update
-   * and never an error.
+   * How long to wait for the first `synced` update, in milliseconds. The time in which your loop handles updates does
+   * not count. By default, the keys may take any time to list, and an unavailable partition may delay the start for the
+   * client's `timeoutMs`, or without a limit with `startOffline`. After the first `synced` update, an unavailable
+   * partition causes a `stale` update and never an error.
    */
   readonly timeoutMs?: number;
 }
@@ -79,13 +80,14 @@ export type ResetReason = 'start' | 'lagged' | 'data-loss';
 /**
  * An update of a watch. Pass its `cursor` as `after` to resume after it.
  *
- * - `reset`: drop your state. The existing keys follow as `changes`, and then `synced`.
+ * - `reset`: drop your state. The existing keys follow as `changes`, and then `synced`. `isLagging` is set if the watch
+ *   has repeatedly failed to get there, because the keys change faster than it is read.
  * - `changes`: apply the `events` in order. After `synced`, an update never contains only a part of a transaction.
  * - `synced`: your state is complete and live.
  * - `stale`: a partition is unavailable, so your state may be outdated. `synced` follows when it has recovered.
  */
 export type WatchUpdate<V> =
-  | { readonly type: 'reset'; readonly reason: ResetReason; readonly cursor: string }
+  | { readonly type: 'reset'; readonly reason: ResetReason; readonly isLagging?: true; readonly cursor: string }
   | { readonly type: 'changes'; readonly events: readonly WatchEvent<V>[]; readonly cursor: string }
   | { readonly type: 'synced'; readonly cursor: string }
   | { readonly type: 'stale'; readonly cursor: string };

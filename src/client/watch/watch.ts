@@ -1,6 +1,6 @@
 /**
- * Implements `watch`. After a reset, it notes the revision of each partition, lists the keys that are not newer than
- * that, and then replays the changes from those revisions (C14). A new watch starts in the same way.
+ * Implements `watch`. After a reset, it notes the revision of each partition, and lists the keys that are not newer
+ * than that. Between the pages, it delivers the changes from those revisions (C14). A new watch starts in the same way.
  */
 import { bytes, describeValue, flag, OptionTable } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -10,7 +10,7 @@ import { bytesOfPrefix } from '../requests/key-span.ts';
 import { Cursor, type WatchRange } from './cursor.ts';
 import { cursorKind, FeedStream, type StreamParts, startKinds } from './feed-stream.ts';
 import { Listing } from './listing.ts';
-import type { Poller } from './poller.ts';
+import { type Interruption, type Poller, UNAVAILABLE } from './poller.ts';
 import type { MirrorOptions, ResetReason, WatchEvent, WatchOptions, WatchUpdate } from './updates.ts';
 
 const mirrorTable: OptionTable<MirrorOptions> = new OptionTable('mirror', startKinds);
@@ -21,6 +21,22 @@ const table = new OptionTable<WatchOptions>('watch', {
   after: cursorKind,
   values: flag,
 });
+
+/**
+ * The number of keys in a page of the first and each further attempt to reach `synced`. The nodes must buffer the changes
+ * during one page, so a watch that lags tries smaller pages. If it lags with the last size, its reader is too slow.
+ */
+const PAGE_SIZES: readonly number[] = [1000, 125, 16, 2];
+/** A listing polls after a page only if this much time has passed, so that a fast one needs few extra round trips. */
+const POLL_AFTER_MS = 10;
+const LAGGING = new KeyvalError(
+  'KV_LAGGING',
+  'its keys change faster than it reads them; read faster, watch a narrower prefix or pass values: false',
+);
+const STILL_LISTING = new KeyvalError(
+  'KV_DEADLINE',
+  'it is still receiving keys and changes; raise timeoutMs, or omit it to allow any time for that',
+);
 
 type Updates<V, Result = void> = AsyncGenerator<WatchUpdate<V>, Result, undefined>;
 
@@ -38,7 +54,12 @@ type Updates<V, Result = void> = AsyncGenerator<WatchUpdate<V>, Result, undefine
 export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
   readonly #requestTimeoutMs: number;
   readonly #after: Cursor | null;
+  readonly #warn: (error: KeyvalError) => void;
   #listing: Listing<V> | null = null;
+  /** The error of the last page, or null if it succeeded. */
+  #pageError: KeyvalError | null = null;
+  /** The number of attempts since the last `synced` update that lagged before they got there. */
+  #laggedAttempts = 0;
   /** The cursor of the updates from a reset until the next `synced`, or null outside that time. */
   #resetCursor: string | null = null;
 
@@ -53,6 +74,7 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
     const { after = null, values = true, timeoutMs = parts.timeoutMs } = options;
     super({ ...parts, range, codec: values ? parts.codec : null }, options);
     this.#requestTimeoutMs = Math.min(timeoutMs, parts.timeoutMs);
+    this.#warn = parts.warn;
     this.#after = after === null ? null : Cursor.parse(after, range);
   }
 
@@ -82,41 +104,76 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
   protected override async *produce(): Updates<V, never> {
     const after = this.#after;
     let reason = after === null || after.count === 0 ? 'start' : yield* this.#follow(this.newPoller(after));
-    for (;;) {
+    for (const startedAtMs = this.nowMs; ; ) {
       this.poller?.cancelAll();
-      // A reader that lags while it lists would otherwise reset in a tight loop.
-      if (this.#resetCursor !== null) await this.pause();
+      if (this.#resetCursor !== null) {
+        if (reason === 'lagged') this.#onLagged(startedAtMs);
+        // A reader that lags while it lists would otherwise reset in a tight loop.
+        await this.pause();
+      }
       this.#resetCursor = Cursor.empty(this.parts.range, 0).toString();
       const poller = this.newPoller(null);
       reason = (yield* this.#start(poller, reason)) ?? (yield* this.#follow(poller));
     }
   }
 
+  /** Tells a reader that cannot catch up: with an error before its first `synced`, and with a warning afterwards. */
+  #onLagged(startedAtMs: number): void {
+    this.#laggedAttempts += 1;
+    if (this.#isLagging) this.throwIfStartIsLate(LAGGING, startedAtMs);
+    if (this.hasStarted && this.#laggedAttempts === PAGE_SIZES.length)
+      this.#warn(new KeyvalError(LAGGING.code, `${this.subject} cannot catch up: ${LAGGING.message}`));
+  }
+
+  get #isLagging(): boolean {
+    return this.#laggedAttempts >= PAGE_SIZES.length;
+  }
+
   /** Yields the reset and the existing keys. Returns the reason if the watch must reset again before that is done. */
   async *#start(poller: Poller<V>, reason: ResetReason): Updates<V, ResetReason | null> {
+    const reset: WatchUpdate<V> = {
+      type: 'reset',
+      reason,
+      ...(this.#isLagging && { isLagging: true }),
+      cursor: this.#cursor,
+    };
     // The first reset waits for the feeds, so that a watch that is not permitted fails before it yields anything.
-    if (reason !== 'start') yield { type: 'reset', reason, cursor: this.#cursor };
+    if (reason !== 'start') yield reset;
     const again = yield* this.poll(poller);
     if (again !== null) return reason === 'start' ? reason : again;
-    if (reason === 'start') yield { type: 'reset', reason, cursor: this.#cursor };
-    const listing = new Listing(this.parts, this.#requestTimeoutMs);
-    this.#listing = listing;
-    for (let failingSinceMs = this.nowMs; !listing.isDone; ) {
+    if (reason === 'start') yield reset;
+    poller.isStarting = false;
+    const pageSize = PAGE_SIZES[Math.min(this.#laggedAttempts, PAGE_SIZES.length - 1)] as number;
+    this.#listing = new Listing(this.parts, this.#requestTimeoutMs, pageSize);
+    const interruption = yield* this.#list(poller, this.#listing);
+    this.#listing = null;
+    poller.confirmAgain();
+    return interruption;
+  }
+
+  /** Yields the pages, and after each one the changes up to that time. Returns the reason if the watch must reset. */
+  async *#list(poller: Poller<V>, listing: Listing<V>): Updates<V, Interruption | null> {
+    const heads = poller.cursor.clone();
+    let polledAtMs = this.nowMs;
+    for (let failingSinceMs = this.nowMs; ; ) {
       this.throwIfFailed();
       const page = await listing.next().catch((error: KeyvalError) => error);
       if (!poller.fitsCluster) return 'data-loss';
-      if (!Array.isArray(page)) {
-        yield* this.#onPageFailed(page, failingSinceMs);
-        continue;
+      this.#pageError = Array.isArray(page) ? null : page;
+      if (Array.isArray(page)) {
+        // The feeds deliver every key that is newer than the heads, before or after this page.
+        const events = page.filter(({ keyBytes, revision }) => revision <= heads.revision(poller.indexFor(keyBytes)));
+        if (events.length > 0) yield { type: 'changes', events, cursor: this.#cursor };
+      } else yield* this.#onPageFailed(page, failingSinceMs);
+      if (listing.isDone) return null;
+      if (this.nowMs - polledAtMs >= POLL_AFTER_MS) {
+        poller.confirmAgain();
+        const interruption = yield* this.poll(poller, true);
+        if (interruption !== null) return interruption;
+        polledAtMs = this.nowMs;
       }
-      const events = page.filter(({ keyBytes, revision }) => revision <= poller.revisionFor(keyBytes));
-      if (events.length > 0) yield { type: 'changes', events, cursor: this.#cursor };
-      failingSinceMs = this.nowMs;
+      if (Array.isArray(page)) failingSinceMs = this.nowMs;
     }
-    this.#listing = null;
-    poller.isStarting = false;
-    poller.confirmAgain();
-    return null;
   }
 
   async *#onPageFailed(error: KeyvalError, sinceMs: number): Updates<V> {
@@ -126,6 +183,13 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
     await this.pause();
   }
 
+  /** @internal */
+  protected override reasonForDelay(): KeyvalError {
+    const { poller } = this;
+    const error = poller?.trouble ?? this.#pageError ?? (this.#laggedAttempts > 0 ? LAGGING : null);
+    return error ?? (poller?.isStarting === false ? STILL_LISTING : UNAVAILABLE);
+  }
+
   /** Yields the changes until the watch must reset, and returns the reason. */
   async *#follow(poller: Poller<V>): Updates<V, ResetReason> {
     return (yield* this.poll(poller)) as ResetReason;
@@ -133,12 +197,16 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
 
   /** @internal */
   protected override updatesFor(events: WatchEvent<V>[]): Iterable<WatchUpdate<V>> {
+    this.#listing?.supersede(events);
     return [{ type: 'changes', events, cursor: this.#cursor }];
   }
 
   /** @internal */
   protected override updateFor(status: 'synced' | 'stale'): WatchUpdate<V> {
-    if (status === 'synced') this.#resetCursor = null;
+    if (status === 'synced') {
+      this.#resetCursor = null;
+      this.#laggedAttempts = 0;
+    }
     return { type: status, cursor: this.#cursor };
   }
 }

@@ -179,7 +179,7 @@ const schemas = {
   }),
   WatchUpdate: object(
     { type: { enum: ['reset', 'changes', 'synced', 'stale'] }, cursor: text },
-    { reason: { enum: ['start', 'lagged', 'data-loss'] }, events: { type: 'array', items: change } },
+    { reason: { enum: ['start', 'lagged', 'data-loss'] }, isLagging: flag, events: { type: 'array', items: change } },
   ),
   Stored: object({ revision: digits }),
   Accepted: object({ accepted: flag }),

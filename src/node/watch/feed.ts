@@ -12,6 +12,8 @@ import { BATCH_EVENTS, BATCH_LENGTH } from '../../protocol/poll-codec.ts';
 export const BATCH_BYTES_MAX: number = 2 * 1024 * 1024;
 const CHUNK_BYTES_MIN = 128;
 const CHUNK_BYTES_MAX: number = 16 * 1024;
+/** A new chunk has this share of its buffer's size, so that evicting a chunk to make room for it retains the rest. */
+const CHUNK_SHARE: number = 1 / 4;
 /** The JavaScript engine's overhead for a chunk. */
 const CHUNK_OVERHEAD_BYTES = 320;
 const POSITION = 4;
@@ -96,7 +98,7 @@ export class Feed {
 
   /** Adds a chunk with `needed` free bytes. An unfinished batch of `openBytes` moves to it, so that it stays contiguous. */
   #addChunk(openBytes: number, needed: number): Chunk {
-    const usual = Math.min(CHUNK_BYTES_MAX, Math.max(CHUNK_BYTES_MIN, this.bytes));
+    const usual = Math.min(CHUNK_BYTES_MAX, Math.max(CHUNK_BYTES_MIN, Math.floor(this.bytes * CHUNK_SHARE)));
     const chunk = {
       bytes: new Uint8Array(Math.max(usual, 2 * openBytes + needed)),
       length: openBytes,

@@ -105,6 +105,17 @@ test('among many users, a recent large batch displaces the old batches of the ot
   t.is(batchesAfter(large, 2).length, 1);
 });
 
+test('feeds that share a small budget always retain their latest batches', (t) => {
+  const budget = new FeedBudget(512 * 1024);
+  const feeds = Array.from({ length: 32 }, (_, id) => new Feed(id, EPOCH, 1));
+  let fewest = Number.POSITIVE_INFINITY;
+  for (let operation = 2; operation < 1000; operation += 1) {
+    for (const feed of feeds) append(budget, feed, operation, 100, 0);
+    if (operation > 200) fewest = Math.min(fewest, ...feeds.map(({ floorOperation }) => operation - floorOperation));
+  }
+  t.true(fewest >= 40, `${fewest} batches`);
+});
+
 test('an oversized batch is evicted as a whole, together with everything before it', (t) => {
   const budget = new FeedBudget();
   const feed = new Feed(0, EPOCH, 1);
