@@ -11,6 +11,9 @@
  * survives a search, so a new commander simply starts its own. A deposed commander does no harm, because the deadlocks
  * that it found are real.
  *
+ * A full search of very many waits takes several periods. A second instance of this class meanwhile runs short searches,
+ * which cover only the sessions with few waits (L19).
+ *
  * After a process pause, the analysis is suspended until a majority has confirmed the commander again. It must not be
  * abandoned, because a large search causes such pauses itself through garbage collection and might never finish.
  */
@@ -20,9 +23,9 @@ import type { Steps } from '../../base/steps.ts';
 import { type Deadlock, findDeadlocks, findSuspects, intersectReports, type Suspects } from '../../lock/deadlock.ts';
 import type { ReportPage } from '../../lock/messages.ts';
 import type { NodeContext } from '../context.ts';
-import { ReportRound } from './report-round.ts';
+import { ReportRound, SHORT_ROUND } from './report-round.ts';
 import type { SearchGap, SearchGaps } from './search-gaps.ts';
-import type { Report } from './wait-reports.ts';
+import { type Report, SHORT_SEARCH_WAITS_MAX } from './wait-reports.ts';
 
 /**
  * The number of analysis steps after which the deadlock search yields to the event loop. A step handles one grant or
@@ -40,9 +43,9 @@ const SELF_SLOT = -1;
  */
 export interface Inquiry {
   /** Returns the report on lock holders or waiters for this node's own partitions. */
-  report(afterMs: number, owners: OwnerFilter | null): Report;
-  /** Returns the slots of the other members that are reachable. */
-  reachable(): number[];
+  report(afterMs: number, owners: OwnerFilter | null, round: number): Report;
+  /** Returns the slots of the other members that are reachable and can take part in this kind of search. */
+  reachable(isShort: boolean): number[];
   /** Requests the first page of a report from the member in `slot`. */
   request(slot: number, round: number, afterMs: number, owners: OwnerFilter | null): void;
   requestNextPage(slot: number, round: number): void;
@@ -55,6 +58,8 @@ export interface Inquiry {
 
 interface Search {
   readonly gaps: Set<SearchGap>;
+  /** True once a round has had more entries than a short search covers. */
+  isLarge: boolean;
   /** The members that have replied in every round so far. */
   members: readonly number[];
   /**
@@ -75,7 +80,8 @@ export class DeadlockRounds {
   searches = 0;
   readonly #context: NodeContext;
   readonly #inquiry: Inquiry;
-  readonly #gaps: SearchGaps;
+  readonly #gaps: SearchGaps | null;
+  #wasLarge = false;
   #search: Search | null = null;
   #lastNumber = 0;
   #nextAtMs: number = Number.NEGATIVE_INFINITY;
@@ -84,13 +90,20 @@ export class DeadlockRounds {
    */
   onConfirming: () => void = () => undefined;
 
-  constructor(context: NodeContext, inquiry: Inquiry, gaps: SearchGaps) {
+  /** `gaps` is null for short searches, which are incomplete on purpose. */
+  constructor(context: NodeContext, inquiry: Inquiry, gaps: SearchGaps | null) {
     this.#context = context;
     this.#inquiry = inquiry;
     this.#gaps = gaps;
   }
 
-  tick(): void {
+  /** True if the current or the previous search involves more waits than a short search covers. */
+  get isLarge(): boolean {
+    return this.#wasLarge || this.#search?.isLarge === true;
+  }
+
+  /** Continues the current search. Without one, it starts the next when that is due, unless `mayStart` is false. */
+  tick(mayStart = true): void {
     const { nowMs, settings, control } = this.#context;
     if (!this.#isSearcher) {
       this.#search = null;
@@ -102,12 +115,13 @@ export class DeadlockRounds {
       if (this.#search.suspended === null) this.#endRoundIfOver(this.#search);
       else this.#runSlice(this.#search, this.#search.suspended);
     }
-    if (this.#search !== null || nowMs < this.#nextAtMs || !control.isCommander) return;
+    if (this.#search !== null || nowMs < this.#nextAtMs || !control.isCommander || !mayStart) return;
     this.#nextAtMs = nowMs + settings.deadlockPeriodMs;
     this.searches += 1;
     const search: Search = {
       gaps: new Set(),
-      members: this.#inquiry.reachable(),
+      isLarge: false,
+      members: this.#inquiry.reachable(this.#gaps === null),
       collecting: null,
       judging: null,
       suspended: null,
@@ -145,11 +159,12 @@ export class DeadlockRounds {
 
   #startRound(search: Search, owners: OwnerFilter | null, analyse: (round: ReportRound) => Steps<void>): void {
     const { nowMs, settings } = this.#context;
-    this.#lastNumber = (this.#lastNumber + 1) >>> 0;
-    const round = new ReportRound(this.#lastNumber, [SELF_SLOT, ...search.members], nowMs);
+    this.#lastNumber = (this.#lastNumber + 1) % SHORT_ROUND;
+    const number = this.#lastNumber + (this.#gaps === null ? SHORT_ROUND : 0);
+    const round = new ReportRound(number, [SELF_SLOT, ...search.members], nowMs);
     search.collecting = { round, analyse };
     for (const slot of search.members) this.#inquiry.request(slot, round.number, settings.deadlockAfterMs, owners);
-    this.#readOwnPage(search, round, this.#inquiry.report(settings.deadlockAfterMs, owners));
+    this.#readOwnPage(search, round, this.#inquiry.report(settings.deadlockAfterMs, owners, number));
   }
 
   #readOwnPage(search: Search, round: ReportRound, report: Report): void {
@@ -161,6 +176,7 @@ export class DeadlockRounds {
 
   #endRoundIfOver(search: Search): void {
     const { collecting } = search;
+    search.isLarge ||= (collecting?.round.entries ?? 0) > SHORT_SEARCH_WAITS_MAX;
     if (collecting === null || !collecting.round.isOver || !this.#isCurrent(search)) return;
     const { round, analyse } = collecting;
     search.collecting = null;
@@ -238,6 +254,7 @@ export class DeadlockRounds {
 
   #finish(search: Search): void {
     this.#search = null;
-    this.#gaps.record(search.gaps);
+    this.#wasLarge = search.isLarge;
+    this.#gaps?.record(search.gaps);
   }
 }

@@ -7,7 +7,7 @@
 import { readU32 } from '../../base/bytes.ts';
 import { LOCK_MODE_NAMES } from '../../base/lock-mode.ts';
 import type { OwnerFilter } from '../../base/owner-filter.ts';
-import { RECOVERY_VERSION } from '../../base/versions.ts';
+import { RECOVERY_VERSION, VERSION_6 } from '../../base/versions.ts';
 import type { DeadlockStep } from '../../errors.ts';
 import type { Deadlock } from '../../lock/deadlock.ts';
 import type { ReportPage } from '../../lock/messages.ts';
@@ -19,6 +19,7 @@ import type { Connection } from '../connection/connection.ts';
 import type { NodeContext } from '../context.ts';
 import type { Peer } from '../peers/peer.ts';
 import { DeadlockRounds, type Inquiry } from './deadlock-rounds.ts';
+import { isShortRound } from './report-round.ts';
 import { type SearchGap, SearchGaps } from './search-gaps.ts';
 import { holdersReport, type Report, singleReport, waitsReport } from './wait-reports.ts';
 
@@ -43,31 +44,49 @@ export class Deadlocks implements Inquiry {
   /** The number of waiting lock requests that this node has aborted as deadlock victims. */
   ended = 0;
   readonly #context: NodeContext;
+  readonly #shortRounds: DeadlockRounds;
   readonly #replying: Map<Peer, Replying> = new Map();
+  readonly #replyingShort: Map<Peer, Replying> = new Map();
 
   constructor(context: NodeContext) {
     this.#context = context;
     this.gaps = new SearchGaps(context.log);
     this.rounds = new DeadlockRounds(context, this, this.gaps);
+    this.#shortRounds = new DeadlockRounds(context, this, null);
+    this.#shortRounds.onConfirming = (): void => this.rounds.onConfirming();
   }
 
   tick(): void {
-    for (const [peer, { atMs }] of this.#replying)
-      if (this.#context.nowMs - atMs > ROUND_VALID_MS) this.#replying.delete(peer);
+    this.#forgetExpired(this.#replying);
+    this.#forgetExpired(this.#replyingShort);
     this.rounds.tick();
+    this.#shortRounds.tick(this.rounds.isLarge);
+  }
+
+  #forgetExpired(replying: Map<Peer, Replying>): void {
+    for (const [peer, { atMs }] of replying) if (this.#context.nowMs - atMs > ROUND_VALID_MS) replying.delete(peer);
+  }
+
+  /** Returns the rounds in which this node is reporting that belong to the same kind of search as `round`. */
+  #replyingIn(round: number): Map<Peer, Replying> {
+    return isShortRound(round) ? this.#replyingShort : this.#replying;
   }
 
   // ---- as the commander
 
-  report(afterMs: number, owners: OwnerFilter | null): Report {
+  report(afterMs: number, owners: OwnerFilter | null, round: number): Report {
     const { primaries } = this.#context;
-    return owners === null ? holdersReport(primaries, afterMs) : waitsReport(primaries, afterMs, owners);
+    const isShort = isShortRound(round);
+    return owners === null
+      ? holdersReport(primaries, afterMs, isShort)
+      : waitsReport(primaries, afterMs, owners, isShort);
   }
 
-  reachable(): number[] {
+  reachable(isShort: boolean): number[] {
     const { peers } = this.#context;
     return peers
       .filter(({ isNamed, healthy, control }) => isNamed && healthy && control !== null)
+      .filter(({ protocolVersion }) => !isShort || protocolVersion >= VERSION_6)
       .map(({ slot }) => slot);
   }
 
@@ -125,7 +144,8 @@ export class Deadlocks implements Inquiry {
       return condemned !== null;
     }
     const page = (opcode === DLKP ? pages.decodePage : decodeOnlyPage)(buffer, bodyStart, bodyEnd);
-    if (page !== null && peer.isNamed) this.rounds.onPage(peer.slot, messageId, page);
+    const rounds = isShortRound(messageId) ? this.#shortRounds : this.rounds;
+    if (page !== null && peer.isNamed) rounds.onPage(peer.slot, messageId, page);
     return page !== null;
   }
 
@@ -138,7 +158,7 @@ export class Deadlocks implements Inquiry {
     const { nowMs } = this.#context;
     if (!peer.isNamed || control === null) return;
     if (kind !== pages.SearchKind.next)
-      this.#replying.set(peer, { round, atMs: nowMs, report: this.report(afterMs, owners) });
+      this.#replyingIn(round).set(peer, { round, atMs: nowMs, report: this.report(afterMs, owners, round) });
     const replying = this.#replyingTo(peer, round);
     if (replying === null) return;
     replying.atMs = nowMs;
@@ -157,7 +177,7 @@ export class Deadlocks implements Inquiry {
   #onOlderRequest(peer: Peer, round: number, afterMs: number): void {
     const { control } = peer;
     if (!peer.isNamed || control === null) return;
-    this.#replying.set(peer, { round, atMs: this.#context.nowMs, report: null });
+    this.#replyingIn(round).set(peer, { round, atMs: this.#context.nowMs, report: null });
     const { locks, isCut } = singleReport(this.#context.primaries, afterMs);
     this.gaps.record(new Set<SearchGap>(isCut ? ['older-commander'] : []));
     control.frames.begin(DLKA, round);
@@ -167,7 +187,7 @@ export class Deadlocks implements Inquiry {
 
   /** Returns the state of `round` if it is the peer's latest round and has not expired, otherwise null. */
   #replyingTo(peer: Peer, round: number): Replying | null {
-    const last = this.#replying.get(peer);
+    const last = this.#replyingIn(round).get(peer);
     return peer.isNamed && last?.round === round && this.#context.nowMs - last.atMs <= ROUND_VALID_MS ? last : null;
   }
 

@@ -31,14 +31,22 @@ export class PartitionWaits {
   readonly #locks: LockTable;
   readonly #afterMs: number;
   readonly #owners: OwnerFilter | null;
+  readonly #sessions: ReadonlySet<number> | null;
   readonly #nowMs: number;
   readonly #clients: Map<number, Client> = new Map();
 
   /**
    * Creates a reader that considers only requests that have waited for at least `afterMs`. If `owners` is set, it
-   * considers only the waits and grants of those owners.
+   * considers only the waits and grants of those owners. If `sessions` is set, it considers only the waits of the
+   * sessions in those slots.
    */
-  constructor(partition: PartitionPrimary, afterMs: number, owners: OwnerFilter | null) {
+  constructor(
+    partition: PartitionPrimary,
+    afterMs: number,
+    owners: OwnerFilter | null,
+    sessions: ReadonlySet<number> | null,
+  ) {
+    this.#sessions = sessions;
     this.partition = partition;
     this.#locks = partition.state.locks;
     this.#afterMs = afterMs;
@@ -51,10 +59,11 @@ export class PartitionWaits {
     const locks = this.#locks;
     const slots: Set<number> = new Set();
     for (const { slot } of this.partition.state.attachments) {
+      if (this.#sessions?.has(slot) === false) continue;
+      this.visited += locks.waitCount(slot);
       for (let wait = locks.firstWait(slot); wait !== NONE; wait = locks.waitAfter(wait))
         if (this.#counts(wait)) slots.add(locks.requests.lock(wait));
     }
-    this.visited += locks.waiting;
     return slots;
   }
 
@@ -90,6 +99,7 @@ export class PartitionWaits {
    * long enough. The owner of a conversion always holds a lock, namely the one being converted.
    */
   #counts(wait: number): boolean {
+    if (this.#sessions?.has(this.#locks.requests.attachment(wait)) === false) return false;
     const tag = this.#locks.requests.flow(wait);
     const isOwned = this.#locks.requests.isWaiting(wait) ? (tag & 1) !== 0 : tag > 1;
     return isOwned && this.#isSelected(wait) && this.#waitsMs(wait) >= this.#afterMs;

@@ -9,6 +9,13 @@ const PAGE_TIMEOUT_MS = 1000;
 /** Bounds the commander's memory: it requests no further pages once a round has this many grants and waits. */
 export const ROUND_ENTRIES_MAX = 1_000_000;
 
+/** The rounds of a short search (L19) have this bit set in their number. */
+export const SHORT_ROUND: number = 2 ** 31;
+
+export function isShortRound(round: number): boolean {
+  return round >= SHORT_ROUND;
+}
+
 interface GrowingLock extends ReportedLock {
   readonly grants: ReportedGrant[];
   readonly waits: ReportedWait[];
@@ -33,8 +40,9 @@ export class ReportRound {
   isPartial = false;
   /** True if a report was truncated because the round reached ROUND_ENTRIES_MAX. */
   isCut = false;
+  /** The number of grants and waits received so far. */
+  entries = 0;
   readonly #pending: Map<number, Pending> = new Map();
-  #entries = 0;
 
   constructor(number: number, slots: readonly number[], nowMs: number) {
     this.number = number;
@@ -68,9 +76,9 @@ export class ReportRound {
         for (const grant of lock.grants) pending.lastLock.grants.push(grant);
         for (const wait of lock.waits) pending.lastLock.waits.push(wait);
       }
-      this.#entries += entriesOf(lock);
+      this.entries += entriesOf(lock);
     }
-    if (!page.isLast && this.#entries < ROUND_ENTRIES_MAX) return;
+    if (!page.isLast && this.entries < ROUND_ENTRIES_MAX) return;
     this.isCut ||= !page.isLast;
     this.#pending.delete(slot);
   }

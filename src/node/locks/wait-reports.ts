@@ -18,6 +18,9 @@ export const SINGLE_REPORT_ENTRIES_MAX = 8192;
 /** The single-frame report is built without yielding, so it stops after skipping this many locks that do not fit. */
 const SKIPPED_LOCKS_MAX = 16;
 
+/** The maximum number of waits that a node considers in a short search (L19). */
+export const SHORT_SEARCH_WAITS_MAX = 4096;
+
 type Primaries = readonly (PartitionPrimary | null)[];
 /** A deadlock detection report, produced one page at a time. The last page has `isLast` set. */
 export type Report = Generator<ReportPage, void, void>;
@@ -28,12 +31,43 @@ const EMPTY: ReportPage = { isLast: false, isPartial: false, continuesLock: fals
  * Creates a reader for each partition that has waiting lock requests. All readers capture their time now, so that the
  * ages of waits are comparable across partitions.
  */
-function readersOf(primaries: Primaries, afterMs: number, owners: OwnerFilter | null): PartitionWaits[] {
-  const readers: PartitionWaits[] = [];
-  for (const partition of primaries)
-    if (partition !== null && partition.state.locks.waiting > 0)
-      readers.push(new PartitionWaits(partition, afterMs, owners));
-  return readers;
+function readersOf(
+  primaries: Primaries,
+  afterMs: number,
+  owners: OwnerFilter | null,
+  isShort: boolean,
+): PartitionWaits[] {
+  const contended = primaries.filter((one): one is PartitionPrimary => one !== null && one.state.locks.waiting > 0);
+  const chosen = isShort ? smallestSessions(contended) : contended.map((partition) => [partition, null] as const);
+  return [...chosen].map(([partition, sessions]) => new PartitionWaits(partition, afterMs, owners, sessions));
+}
+
+/**
+ * Chooses the sessions for a short search, and returns their slots by partition. Each user gets an equal part of
+ * SHORT_SEARCH_WAITS_MAX as far as it needs it, and within a user, the sessions with the fewest waits come first.
+ */
+function smallestSessions(partitions: readonly PartitionPrimary[]): Map<PartitionPrimary, Set<number>> {
+  const sessions: { partition: PartitionPrimary; slot: number; waits: number; rank: number }[] = [];
+  for (const partition of partitions) {
+    for (const { slot } of partition.state.attachments) {
+      const waits = partition.state.locks.waitCount(slot);
+      if (waits > 0) sessions.push({ partition, slot, waits, rank: 0 });
+    }
+  }
+  const waitsOfUsers: Map<number, number> = new Map();
+  for (const session of sessions.sort((one, other) => one.waits - other.waits)) {
+    const user = session.partition.state.attachments.user(session.slot);
+    session.rank = (waitsOfUsers.get(user) ?? 0) + session.waits;
+    waitsOfUsers.set(user, session.rank);
+  }
+  const chosen: Map<PartitionPrimary, Set<number>> = new Map();
+  let room = SHORT_SEARCH_WAITS_MAX;
+  for (const { partition, slot, waits } of sessions.sort((one, other) => one.rank - other.rank)) {
+    if (waits > room) continue;
+    room -= waits;
+    chosen.set(partition, (chosen.get(partition) ?? new Set<number>()).add(slot));
+  }
+  return chosen;
 }
 
 /**
@@ -47,9 +81,9 @@ class Walk {
   readonly #readers: readonly PartitionWaits[];
   #visited = 0;
 
-  constructor(primaries: Primaries, afterMs: number, owners: OwnerFilter | null) {
+  constructor(primaries: Primaries, afterMs: number, owners: OwnerFilter | null, isShort = false) {
     this.#primaries = primaries;
-    this.#readers = readersOf(primaries, afterMs, owners);
+    this.#readers = readersOf(primaries, afterMs, owners, isShort);
   }
 
   /** Yields each lock, and yields null whenever the current page has used up its work budget. */
@@ -100,8 +134,8 @@ class Walk {
  * Reports the owners that hold a contended lock. A lock counts as contended if an owner that holds another lock has
  * been waiting for it for at least `afterMs`.
  */
-export function* holdersReport(primaries: Primaries, afterMs: number): Report {
-  const walk = new Walk(primaries, afterMs, null);
+export function* holdersReport(primaries: Primaries, afterMs: number, isShort = false): Report {
+  const walk = new Walk(primaries, afterMs, null, isShort);
   const holders = new OwnerFilter();
   for (const step of walk.locks()) {
     if (step === null) yield EMPTY;
@@ -114,8 +148,8 @@ export function* holdersReport(primaries: Primaries, afterMs: number): Report {
  * Reports the locks for which one of `owners` has been waiting for at least `afterMs`. A lock that does not fit on a
  * page continues on the next page.
  */
-export function* waitsReport(primaries: Primaries, afterMs: number, owners: OwnerFilter): Report {
-  const walk = new Walk(primaries, afterMs, owners);
+export function* waitsReport(primaries: Primaries, afterMs: number, owners: OwnerFilter, isShort = false): Report {
+  const walk = new Walk(primaries, afterMs, owners, isShort);
   let locks: ReportedLock[] = [];
   let room = PAGE_ENTRIES_MAX;
   let continuesLock = false;

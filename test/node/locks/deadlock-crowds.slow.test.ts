@@ -223,3 +223,27 @@ scenario(
     t.is(gaps.total, total, 'searches are complete after the upgrade');
   },
 );
+
+scenario(
+  'L19: a deadlock of a small session ends while the full search makes no progress',
+  SETUP,
+  async (t, cluster) => {
+    const crowd = await crowdIn(cluster, 'chain', 6000);
+    const commander = commanderOf(cluster);
+    const { rounds } = deadlocksOf(commander);
+    await cluster.until(() => rounds.isLarge);
+    rounds.tick = (): void => undefined;
+    const client = clientOf(cluster, 'pair');
+    const pairs = [
+      [crowdKey('a'), crowdKey('b')],
+      ['x', 'y'],
+    ] as const;
+    await cluster.sleep(PERIOD_MS);
+    const errors = await withinPeriods(t, cluster, 2, Promise.all(pairs.map((keys) => deadlockPair(client, keys))));
+    t.deepEqual(
+      errors.flat().map(({ code }) => code),
+      ['KV_DEADLOCK', 'KV_DEADLOCK'],
+    );
+    t.deepEqual(crowd.errors, []);
+  },
+);
