@@ -28,6 +28,7 @@ export interface Result {
 
 const WARM_UP_RUNS = 20;
 const IDLE_MS = 400;
+const BASELINE_SAMPLES = 3;
 /** The least CPU time of a sample. A shorter one would depend on whether a garbage collection happens to fall into it. */
 const SAMPLE_MS = 250;
 const AGENT = new URL('../../node-agent.ts', import.meta.url).href;
@@ -66,8 +67,7 @@ class Measurement {
   async take(rounds: number): Promise<Costs[]> {
     const { size, inProcess } = this.#row;
     await this.#warmUp(inProcess === 'member' ? size : Math.ceil(size / FACTOR));
-    await settledUsage();
-    const baseline = await this.#kibibytes();
+    const baseline = await this.#baseline();
     const usualPeak = await this.#peak(size);
     await settledUsage();
     const largePeak = await this.#peak(FACTOR * size);
@@ -99,6 +99,20 @@ class Measurement {
     const job = await this.#row.prepare(size, this.#endpoint);
     for (let run = 0; run < WARM_UP_RUNS; run += 1) await job.run(noPeak);
     await job.close?.();
+  }
+
+  /**
+   * Returns the memory of each process at rest: the lowest of several samples. A single sample can include temporary
+   * memory that is as large as that of the usual size, which would then count as nothing and inflate the ratio.
+   */
+  async #baseline(): Promise<number[]> {
+    const samples: number[][] = [];
+    while (samples.length < BASELINE_SAMPLES) {
+      await settledUsage();
+      samples.push(await this.#kibibytes());
+      await sleep(IDLE_MS);
+    }
+    return this.#meters.map((_, at) => Math.min(...samples.map((sample) => sample[at] as number)));
   }
 
   async #peak(size: number): Promise<number[]> {
