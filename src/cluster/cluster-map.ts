@@ -214,3 +214,23 @@ export interface ClusterMap {
   /** The IDs of the nodes that operators removed most recently, oldest first. These nodes cannot rejoin (H12). */
   readonly removed: readonly NodeId[];
 }
+
+/** Returns the IDs of the partitions whose entry is not shared between two versions of the cluster map. */
+export function changedPartitions(before: ClusterMap | null, { partitions }: ClusterMap): number[] {
+  const old = before?.partitions ?? [];
+  const ids: number[] = [];
+  if (old === partitions) return ids;
+  for (let id = 0; id < partitions.length; id += 1) if (partitions[id] !== old[id]) ids.push(id);
+  return ids;
+}
+
+/** The number of partitions for which the limits on concurrent copies and hand-overs are chosen. */
+const PARTITIONS_UNSCALED = 256;
+
+/**
+ * Scales a limit on the partitions that change at the same time. More partitions are smaller, so the same fraction of
+ * them may move, and the number of steps does not grow with them (H26).
+ */
+export function scaledLimit({ partitions }: ClusterMap, limit: number): number {
+  return limit * Math.ceil(partitions.length / PARTITIONS_UNSCALED);
+}

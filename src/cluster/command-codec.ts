@@ -9,8 +9,8 @@
 import { EVICTION_POLICIES } from '../base/eviction-policy.ts';
 import { HEALING_VERSION } from '../base/versions.ts';
 import { NO_MEMBER } from './cluster-map.ts';
-import type { Command, InSyncCommand, PlaceCommand, UpgradeCommand } from './commands.ts';
-import { versionNeededBy } from './commands.ts';
+import type { Command, InSyncCommand, PartitionCommand, PlaceCommand, UpgradeCommand } from './commands.ts';
+import { isPartitionCommand, versionNeededBy } from './commands.ts';
 import { bytesOfJson, JsonFields, jsonOfBytes } from './json-fields.ts';
 import { itemsOfLeaseBoundsCommand, readLeaseBoundsCommand } from './lease-bounds.ts';
 import { isStoreCommand } from './map-store.ts';
@@ -72,6 +72,8 @@ function itemsOf(command: Command): readonly unknown[] {
       return [command.kind, command.partition, command.version, command.epoch, command.by, command.to];
     case 'retarget':
       return [command.kind, command.partition, command.version, command.target];
+    case 'batch':
+      return [command.kind, command.commands.map(itemsOf)];
     case 'place': {
       const targets = command.targets.map(({ partition, version, target }) => [partition, version, target]);
       return [command.kind, command.since, targets];
@@ -152,6 +154,8 @@ function readCommand(fields: JsonFields): Command | null {
     }
     case 'retarget':
       return { kind, ...readVersion(fields), target: fields.integers(SLOT_MAX, SLOT_MAX) };
+    case 'batch':
+      return { kind, commands: fields.list(PARTITIONS_MAX, readPartitionCommand) };
     case 'place':
       return { kind, since: fields.integer(), targets: fields.list(PARTITIONS_MAX, readTarget) };
     case 'revive':
@@ -194,6 +198,13 @@ function readCommand(fields: JsonFields): Command | null {
 function readVersion(fields: JsonFields): { readonly partition: number; readonly version: number } {
   const partition = fields.integer(PARTITIONS_MAX - 1);
   return { partition, version: fields.integer() };
+}
+
+function readPartitionCommand(value: unknown): PartitionCommand | null {
+  if (!Array.isArray(value) || value[0] === 'batch') return null;
+  const fields = new JsonFields(value);
+  const command = readCommand(fields);
+  return command !== null && fields.isComplete && isPartitionCommand(command) ? command : null;
 }
 
 function readTarget(value: unknown): PlaceCommand['targets'][number] | null {

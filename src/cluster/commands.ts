@@ -5,7 +5,7 @@
  */
 
 import { type EvictionPolicy, versionOfEviction } from '../base/eviction-policy.ts';
-import { HEALING_VERSION, RECOVERY_VERSION, SETTINGS_VERSION, STORE_VERSION } from '../base/versions.ts';
+import { HEALING_VERSION, RECOVERY_VERSION, SETTINGS_VERSION, STORE_VERSION, VERSION_6 } from '../base/versions.ts';
 import type { MapSettings, NodeId } from './cluster-map.ts';
 import type { LeaseBoundsCommand } from './lease-bounds.ts';
 import { isStoreCommand, type StoreCommand } from './map-store.ts';
@@ -146,6 +146,22 @@ export interface TouchCommand {
   readonly version: number;
 }
 
+/** A command that changes one partition, provided that the partition still has the given version (R1). */
+export type PartitionCommand = InSyncCommand | HandOverCommand | RetargetCommand | ReviveCommand | TouchCommand;
+
+/**
+ * Applies the commands for many partitions in one version of the cluster map (H26). Each command is accepted or rejected
+ * independently.
+ */
+export interface BatchCommand {
+  readonly kind: 'batch';
+  readonly commands: readonly PartitionCommand[];
+}
+
+export function isPartitionCommand(command: Command): command is PartitionCommand {
+  return 'partition' in command;
+}
+
 /** Raises the cluster version once every member supports the new version, which enables that version's features. */
 export interface UpgradeCommand {
   readonly kind: 'upgrade';
@@ -195,12 +211,9 @@ export type Command =
   | AdmitCommand
   | DrainCommand
   | DropCommand
-  | InSyncCommand
-  | HandOverCommand
-  | RetargetCommand
+  | PartitionCommand
+  | BatchCommand
   | PlaceCommand
-  | ReviveCommand
-  | TouchCommand
   | RaiseEpochsCommand
   | LeaseBoundsCommand
   | UpgradeCommand
@@ -214,6 +227,8 @@ export type Command =
 export function versionNeededBy(command: Command): number {
   if (isStoreCommand(command)) return STORE_VERSION;
   switch (command.kind) {
+    case 'batch':
+      return VERSION_6;
     case 'admit':
     case 'raise-epochs':
     case 'lease-bounds':

@@ -137,9 +137,13 @@ export interface Routing {
 }
 
 export function routingOf(clusterMap: ClusterMap): Routing {
+  const primaries = new Uint16Array(clusterMap.partitions.length);
+  clusterMap.partitions.forEach(({ primary }, partition) => {
+    primaries[partition] = primary;
+  });
   return {
     version: clusterMap.version,
     addresses: clusterMap.members.map((member) => member?.address ?? ''),
-    primaries: Uint16Array.from(clusterMap.partitions, (partition) => partition.primary),
+    primaries,
   };
 }

@@ -17,7 +17,7 @@
 import { compareRanks } from '../base/ranks.ts';
 import { HEALING_VERSION } from '../base/versions.ts';
 import { Absences, type Absentee } from './absence.ts';
-import { type ClusterMap, type MapMember, type MapPartition, NO_MEMBER } from './cluster-map.ts';
+import { type ClusterMap, type MapMember, type MapPartition, NO_MEMBER, scaledLimit } from './cluster-map.ts';
 import type { RetargetCommand } from './commands.ts';
 import { dataMembers, electorateOf, isFlapping, isUpDataMember, learnersOf, memberIn, minOf } from './electorate.ts';
 import { StalledRemoval } from './stalled-removal.ts';
@@ -61,7 +61,8 @@ export class Healing {
     if (clusterMap.settings.clusterVersion < HEALING_VERSION) return [];
     const absentees = this.#absences.update(clusterMap, nowMs, unixMs);
     const leavers = clusterMap.members.filter((member): member is MapMember => member?.drainTo != null);
-    if (absentees.length === 0 && leavers.length === 0) return [];
+    const isUrgent = (one: Absentee): boolean => isAwayFor(one, clusterMap, URGENT_FRACTION);
+    if (leavers.length === 0 && !absentees.some(isUrgent)) return [];
     const vacancies = vacanciesOf(clusterMap, absentees);
     if (vacancies.length > 0) return new Assignment(clusterMap, unixMs, withoutStore).give(vacancies);
     return absentees.length === 0 ? this.#stalledRemoval.commands(clusterMap, nowMs, withoutStore) : [];
@@ -166,14 +167,15 @@ class Assignment {
 
   give(vacancies: readonly Vacancy[]): RetargetCommand[] {
     const commands: RetargetCommand[] = [];
+    const outMax = scaledLimit(this.#clusterMap, COPIES_OUT_MAX);
+    const inMax = scaledLimit(this.#clusterMap, COPIES_IN_MAX);
     for (const { index, partition, from } of vacancies) {
       const { primary, target, version } = partition;
       if (learnersOf(this.#clusterMap, partition).length > 0) continue; // Copy to one new replica at a time.
       const to = this.#successor(partition, from);
       if (to === NO_MEMBER) continue;
       if (!partition.isr.includes(to)) {
-        if ((this.#copiesOut.get(primary) ?? 0) >= COPIES_OUT_MAX || (this.#copiesIn.get(to) ?? 0) >= COPIES_IN_MAX)
-          continue;
+        if ((this.#copiesOut.get(primary) ?? 0) >= outMax || (this.#copiesIn.get(to) ?? 0) >= inMax) continue;
         this.#countCopy(primary, to);
       }
       // The new member goes last, which makes it the least preferred primary.

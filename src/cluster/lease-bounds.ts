@@ -5,7 +5,14 @@
  * when no lock needs it (node/locks/lease-gate.ts).
  */
 import { RECOVERY_VERSION } from '../base/versions.ts';
-import { type Applied, type ClusterMap, type LeaseBound, type MapPartition, NO_MEMBER } from './cluster-map.ts';
+import {
+  type Applied,
+  type ClusterMap,
+  changedPartitions,
+  type LeaseBound,
+  type MapPartition,
+  NO_MEMBER,
+} from './cluster-map.ts';
 import type { JsonFields } from './json-fields.ts';
 import { EPOCH_MAX, PARTITIONS_MAX, WAIT_MS_MAX } from './record-fields.ts';
 
@@ -62,7 +69,7 @@ export function changeLeaseBounds(clusterMap: ClusterMap, { changes }: LeaseBoun
 export function withPreviousLeases(before: ClusterMap, after: ClusterMap): ClusterMap {
   const isRestarted = (partition: number): boolean =>
     after.partitions[partition]?.firstEpoch !== before.partitions[partition]?.firstEpoch;
-  if (after.leases === undefined || !after.leases.some((_, partition) => isRestarted(partition))) return after;
+  if (after.leases === undefined || !changedPartitions(before, after).some(isRestarted)) return after;
   const leases = after.leases.map((bound, partition) => {
     if (!isRestarted(partition)) return bound;
     const old = before.partitions[partition] as MapPartition;

@@ -9,15 +9,13 @@ import type { MapDraft } from './cluster-map-draft.ts';
 import type {
   HandOverCommand,
   InSyncCommand,
+  PartitionCommand,
   PlaceCommand,
   RetargetCommand,
   ReviveCommand,
-  TouchCommand,
 } from './commands.ts';
 import { primaryEpoch } from './election.ts';
 import { electorateOf, isUpDataMember, memberIn, minOf, wantedMin } from './electorate.ts';
-
-export type PartitionCommand = InSyncCommand | HandOverCommand | RetargetCommand | ReviveCommand | TouchCommand;
 
 export type Changed = MapPartition | string;
 

@@ -19,13 +19,14 @@ import type {
   HealthCommand,
   JoinCommand,
   LeaveCommand,
+  PartitionCommand,
   PlaceCommand,
 } from './commands.ts';
 import { versionNeededBy } from './commands.ts';
 import { changeLeaseBounds, withLongestLeases, withPreviousLeases } from './lease-bounds.ts';
 import { isStoreCommand } from './map-store.ts';
 import { admit, changeHealth, join, leave } from './membership-changes.ts';
-import { changePartition, type PartitionCommand, place } from './partition-changes.ts';
+import { changePartition, place } from './partition-changes.ts';
 import { raiseEpochs } from './raise-epochs.ts';
 import { drain, drop } from './removals.ts';
 import { changeSettings, upgrade } from './settings-changes.ts';
@@ -64,8 +65,10 @@ function change(clusterMap: ClusterMap, command: Command): Applied {
       return changeLeaseBounds(clusterMap, command);
     case 'place':
       return applyPlaces(clusterMap, command);
+    case 'batch':
+      return { clusterMap: applyToPartitions(clusterMap, command.commands).clusterMap, refused: null };
     default:
-      return applyToPartition(clusterMap, command);
+      return applyToPartitions(clusterMap, [command]);
   }
 }
 
@@ -101,18 +104,32 @@ function applyPlaces(clusterMap: ClusterMap, command: PlaceCommand): Applied {
   return { clusterMap: refused === null ? draft.finish() : clusterMap, refused };
 }
 
-function applyToPartition(clusterMap: ClusterMap, command: PartitionCommand): Applied {
-  const partition = clusterMap.partitions[command.partition];
-  if (partition === undefined) return { clusterMap, refused: `there is no partition ${command.partition}` };
-  if (partition.version !== command.version)
-    return { clusterMap, refused: `stale partition version; the current version is ${partition.version}` };
-  const changed = changePartition(clusterMap, partition, command);
-  const refused = typeof changed === 'string' ? changed : null;
-  const next = typeof changed === 'string' ? partition : settle(changed, clusterMap);
-  const after = withPartition(clusterMap, command.partition, next);
-  if (next.firstEpoch !== partition.firstEpoch) return { clusterMap: withoutCopies(after, command.partition), refused };
-  const isLate = partition.target.some((slot) => !next.target.includes(slot) && hasRecentlyReturned(clusterMap, slot));
-  return { clusterMap: isLate ? { ...after, unplacedSince: after.version } : after, refused };
+/** Applies `commands` in a single new version of the cluster map. `refused` explains the last rejection, if any. */
+function applyToPartitions(clusterMap: ClusterMap, commands: readonly PartitionCommand[]): Applied {
+  const version = clusterMap.version + 1;
+  const entries: Map<number, MapPartition> = new Map();
+  const restarted: number[] = [];
+  let { unplacedSince } = clusterMap;
+  let refused: string | null = null;
+  for (const command of commands) {
+    const partition = clusterMap.partitions[command.partition];
+    if (partition === undefined) refused = `there is no partition ${command.partition}`;
+    else if (partition.version !== command.version || entries.has(command.partition))
+      refused = `stale partition version; the current version is ${partition.version}`;
+    else {
+      const changed = changePartition(clusterMap, partition, command);
+      if (typeof changed === 'string') refused = changed;
+      const next = typeof changed === 'string' ? partition : settle(changed, clusterMap);
+      entries.set(command.partition, { ...next, version });
+      if (next.firstEpoch !== partition.firstEpoch) restarted.push(command.partition);
+      else if (partition.target.some((slot) => !next.target.includes(slot) && hasRecentlyReturned(clusterMap, slot)))
+        unplacedSince = version;
+    }
+  }
+  if (entries.size === 0) return { clusterMap, refused };
+  const partitions = clusterMap.partitions.slice();
+  for (const [index, entry] of entries) partitions[index] = entry;
+  return { clusterMap: withoutCopies({ ...clusterMap, version, partitions, unplacedSince }, restarted), refused };
 }
 
 /**
@@ -122,10 +139,4 @@ function applyToPartition(clusterMap: ClusterMap, command: PartitionCommand): Ap
 function hasRecentlyReturned({ members, settings }: ClusterMap, slot: number): boolean {
   const member = settings.clusterVersion < STORE_VERSION ? null : members[slot];
   return member?.health === 'up' && member.drainTo === null && member.absentMs > 0;
-}
-
-function withPartition(clusterMap: ClusterMap, at: number, partition: MapPartition): ClusterMap {
-  const version = clusterMap.version + 1;
-  const partitions = clusterMap.partitions.with(at, { ...partition, version });
-  return { ...clusterMap, version, partitions };
 }

@@ -3,12 +3,12 @@
  * serving (R9). The wait is measured on the commander's monotonic clock from the moment it saw the loss, so that
  * wall-clock adjustments can neither extend nor shorten it.
  */
-import type { ClusterMap, MapPartition } from './cluster-map.ts';
+import { type ClusterMap, changedPartitions, type MapPartition } from './cluster-map.ts';
 import type { ReviveCommand } from './commands.ts';
 import { isUpDataMember } from './electorate.ts';
 import { isAdopting, type StoredPartition } from './map-store.ts';
 
-/** The maximum number of partitions restarted per tick. Each restart is one Raft log entry. */
+/** The maximum number of partitions restarted per tick. */
 export const REVIVALS_MAX = 256;
 
 export class Revivals {
@@ -34,11 +34,10 @@ export class Revivals {
   }
 
   #trackLosses(clusterMap: ClusterMap, nowMs: number): void {
-    if (clusterMap === this.#clusterMap) return;
-    this.#clusterMap = clusterMap;
-    for (const [index, { lost }] of clusterMap.partitions.entries()) {
-      if (lost === null) this.#seenMs.delete(index);
+    for (const index of changedPartitions(this.#clusterMap, clusterMap)) {
+      if (clusterMap.partitions[index]?.lost === null) this.#seenMs.delete(index);
       else if (!this.#seenMs.has(index)) this.#seenMs.set(index, nowMs);
     }
+    this.#clusterMap = clusterMap;
   }
 }

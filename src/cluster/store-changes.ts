@@ -138,17 +138,16 @@ function neverStored({ version }: ClusterMap, epoch: number): StoredPartition {
   return { durable: [], durableVersion: version + 1, floor, source: null, askedAt: 0, acceptsLoss: false, forks: [] };
 }
 
-/**
- * Returns the cluster map with the stored copies of a partition marked as obsolete, because the partition was restarted
- * empty (R9).
- */
-export function withoutCopies(clusterMap: ClusterMap, partition: number): ClusterMap {
+/** Returns the cluster map with the stored copies of the partitions `ids` marked as obsolete after an empty restart (R9). */
+export function withoutCopies(clusterMap: ClusterMap, ids: readonly number[]): ClusterMap {
   const { store } = clusterMap;
-  if (store === undefined) return clusterMap;
-  const { epoch } = clusterMap.partitions[partition] as MapPartition;
-  const forks = withFork(store.partitions[partition] as StoredPartition, epoch, NO_REVISION);
-  const stored = { ...neverStored(clusterMap, epoch), forks };
-  const partitions = store.partitions.with(partition, { ...stored, durableVersion: clusterMap.version });
+  if (store === undefined || ids.length === 0) return clusterMap;
+  const partitions = store.partitions.slice();
+  for (const partition of ids) {
+    const { epoch } = clusterMap.partitions[partition] as MapPartition;
+    const forks = withFork(partitions[partition] as StoredPartition, epoch, NO_REVISION);
+    partitions[partition] = { ...neverStored(clusterMap, epoch), forks, durableVersion: clusterMap.version };
+  }
   return { ...clusterMap, store: { ...store, partitions } };
 }
 

@@ -3,7 +3,7 @@
  * commander sends a transfer request to the current primary, which hands over when it is ready (R17). Only a few
  * transfers run at a time, and only to members that have been in sync for a while.
  */
-import { type ClusterMap, type MapPartition, NO_MEMBER } from './cluster-map.ts';
+import { type ClusterMap, type MapPartition, NO_MEMBER, scaledLimit } from './cluster-map.ts';
 import { isFlapping, isUpDataMember, memberIn } from './electorate.ts';
 
 export interface TransferRequest {
@@ -41,7 +41,7 @@ export class TransferRequests {
     if (clusterMap !== this.#clusterMap || nowMs - this.#refreshedMs >= RECHECK_MS)
       this.#refresh(clusterMap, nowMs, unixMs);
     this.#requeueExpired(nowMs);
-    let room = TRANSFER_REQUESTS_MAX;
+    let room = scaledLimit(clusterMap, TRANSFER_REQUESTS_MAX);
     for (const { sentMs } of this.#waiting.values()) if (sentMs !== null) room--;
     const transferRequests: TransferRequest[] = [];
     for (const [partition, waiting] of this.#waiting) {
@@ -65,7 +65,7 @@ export class TransferRequests {
   }
 
   #requeueExpired(nowMs: number): void {
-    for (const [partition, { to, sentMs }] of [...this.#waiting]) {
+    for (const [partition, { to, sentMs }] of this.#waiting) {
       if (sentMs === null || nowMs - sentMs < REQUEST_TIMEOUT_MS) continue;
       this.#waiting.delete(partition);
       this.#waiting.set(partition, { to, sinceMs: nowMs, sentMs: null });

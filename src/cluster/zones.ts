@@ -19,7 +19,12 @@ export function zoneOf({ zone, slot }: MapMember): string | number {
 
 /** Returns the number of distinct zones among the members in `slots`. */
 export function zonesIn({ members }: Pick<ClusterMap, 'members'>, slots: readonly number[]): number {
-  return new Set(slots.flatMap((slot) => members[slot] ?? []).map(zoneOf)).size;
+  const zones: (string | number)[] = [];
+  for (const slot of slots) {
+    const member = members[slot];
+    if (member && !zones.includes(zoneOf(member))) zones.push(zoneOf(member));
+  }
+  return zones.length;
 }
 
 /**

@@ -12,6 +12,7 @@ import type { NodeContext } from './context.ts';
 import { Durability, type Transfer } from './durable/durability.ts';
 import { Compactor } from './eviction/compactor.ts';
 import { Evictor } from './eviction/evictor.ts';
+import { SWEEP_PARTITIONS_MAX } from './idle-watch.ts';
 import { Deadlocks } from './locks/deadlocks.ts';
 import { LeaseBoundKeeper } from './locks/lease-bound-keeper.ts';
 import { LockLosses } from './locks/lock-losses.ts';
@@ -124,6 +125,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
 
   #forgetRestartedFollowers(clusterMap: ClusterMap, before: ClusterMap | null): void {
     const skipped = before === null || clusterMap.version !== before.version + 1;
+    if (!skipped && clusterMap.members === before.members) return;
     for (const partition of this.#context.primaries) {
       if (partition === null) continue;
       for (const follower of partition.primary.followers) {
@@ -301,14 +303,16 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.#context.feedBudget.ticks += 1;
     this.popularKeys.tick();
     this.deadlocks.tick();
-    if (isMaintenanceDue) this.leaseBounds.tick();
+    if (isMaintenanceDue && idle.sweepFrom === 0) this.leaseBounds.tick();
     this.durability.tick();
     if (this.parked.size > 0 || this.replicator.pending || this.evictor.isOn) ports.turn.wake();
   }
 
   #announceAgain(): void {
-    const { nowMs } = this.#context;
-    for (const backup of this.#context.backups) {
+    const { nowMs, backups, idle } = this.#context;
+    const end = Math.min(backups.length, idle.sweepFrom + SWEEP_PARTITIONS_MAX);
+    for (let id = idle.sweepFrom; id < end; id += 1) {
+      const backup = backups[id] ?? null;
       if (backup === null || backup.heard || nowMs - backup.announcedAtMs < ANNOUNCE_AGAIN_MS) continue;
       backup.announce(nowMs);
       this.replicator.acknowledge(backup);

@@ -1,7 +1,7 @@
 /**
  * Detects that a node is idle, so that it can run its maintenance work less often. Maintenance is the part of a tick
  * that examines every partition or member for something to repair, store or measure. Heartbeats, leases and timeouts
- * run on every tick regardless.
+ * run on every tick regardless. A node with very many partitions examines only a range of them on each tick (H26).
  *
  * A node is idle once nothing has happened for a while: no log has grown, the cluster map is unchanged and needs no
  * repair, and every member and the commander are sending heartbeats. The conditions are checked at the start of each
@@ -18,11 +18,16 @@ const TICKS_PER_MAINTENANCE = 10;
 /** A node is not idle if a member or the commander has been silent for this long. */
 const LATE_MS = SILENCE_MS / 2;
 
+/** The maximum number of partitions that the maintenance of one tick examines. */
+export const SWEEP_PARTITIONS_MAX = 2048;
+
 export class IdleWatch {
   /** True if the node was idle at the start of the current tick. */
   isIdle = false;
   /** True if the current tick includes maintenance. */
   isMaintenanceDue = true;
+  /** The ID of the first partition that the current maintenance examines. */
+  sweepFrom = 0;
   readonly #context: NodeContext;
   #quietTicks = 0;
   #clusterMap: ClusterMap | null = null;
@@ -45,6 +50,9 @@ export class IdleWatch {
     this.#quietTicks = isQuiet ? this.#quietTicks + 1 : 0;
     this.isIdle = this.#quietTicks >= TICKS_UNTIL_IDLE;
     this.isMaintenanceDue = !this.isIdle || this.#quietTicks % TICKS_PER_MAINTENANCE === 0;
+    if (!this.isMaintenanceDue) return;
+    this.sweepFrom += SWEEP_PARTITIONS_MAX;
+    if (this.sweepFrom >= this.#context.replicas.length) this.sweepFrom = 0;
   }
 
   #isMapQuiet(): boolean {

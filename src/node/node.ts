@@ -28,6 +28,7 @@ import { Departure } from './control/graceful-leave.ts';
 import type { ControlHost, ControlStatus } from './control/host.ts';
 import { DataPlane } from './data-plane.ts';
 import { identityOf } from './identity.ts';
+import { SWEEP_PARTITIONS_MAX } from './idle-watch.ts';
 import { counterFacts } from './metrics/counter-facts.ts';
 import { RequestStats } from './metrics/request-stats.ts';
 import { isCongested } from './partition/admission.ts';
@@ -290,7 +291,8 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     this.connections.relieved();
     this.#pushes.endOfTurn();
     this.dataPlane.endOfTurn();
-    if (this.#whenServing.size > 0) this.#checkServing();
+    // The check visits every partition, so a node with very many of them leaves it to the tick.
+    if (this.#whenServing.size > 0 && this.context.partitionCount <= SWEEP_PARTITIONS_MAX) this.#checkServing();
   }
 
   #checkBudget(): void {
@@ -307,7 +309,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     const { isMaintenanceDue } = idle;
     control.tick(isMaintenanceDue);
     if (isMaintenanceDue) this.#checkBudget();
-    if (isMaintenanceDue && memory.isDue()) memory.remeasure();
+    if (isMaintenanceDue && idle.sweepFrom === 0 && memory.isDue()) memory.remeasure();
     if (isMaintenanceDue) this.memoryReport.tick();
     if (isMaintenanceDue) context.agreement.tick();
     dataPlane.staleReads.vouch();

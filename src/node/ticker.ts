@@ -55,5 +55,11 @@ export class Ticker {
   readonly #tick = (): void => {
     this.start();
     this.#onTick();
+    const nowMs = this.#clock.monotonicMs();
+    if (this.#timer === null || nowMs - this.#tickedMs < INTERVAL_MS_MIN) return;
+    // After a slow tick, the next one would be due almost immediately, and the node would never read its sockets.
+    this.#timer.cancel();
+    this.#tickedMs = nowMs;
+    this.#timer = this.#timers.after(INTERVAL_MS_MIN, this.#tick);
   };
 }

@@ -47,3 +47,22 @@ test('a burst of heartbeats causes one tick', (t) => {
 test('a stopped ticker ignores heartbeats', (t) => {
   t.deepEqual(ticksOf(500, [160, 260], 160), [100]);
 });
+
+test('after a tick that outlasts the interval, a node has 50 ms for its sockets', (t) => {
+  let nowMs = 0;
+  const pending = new Set<{ atMs: number; run: () => void }>();
+  const after = (afterMs: number, run: () => void): { cancel(): void } => {
+    const timer = { atMs: nowMs + afterMs, run };
+    pending.add(timer);
+    return { cancel: () => void pending.delete(timer) };
+  };
+  const soon = (run: () => void): void => run();
+  const ticker = new Ticker({ monotonicMs: () => nowMs, unixMs: () => nowMs }, { after, soon, atTurnEnd: soon }, () => {
+    nowMs += 300;
+  });
+  ticker.start();
+  nowMs = 100;
+  ticker.onLeaderHeartbeat();
+  ticker.onLeaderHeartbeat();
+  t.deepEqual([nowMs, ...[...pending].map(({ atMs }) => atMs)], [400, 450]);
+});

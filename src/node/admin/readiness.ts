@@ -4,7 +4,7 @@
  * because the node still serves the others. If no partition has a primary, no node is ready.
  */
 
-import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
+import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { lossPolicyOf } from '../../cluster/electorate.ts';
 import { noPrimaryText, RESTART_LOST_COMMAND } from '../connection/refusals.ts';
 import type { NodeContext } from '../context.ts';
@@ -31,20 +31,40 @@ export function waitsForLostBackup(context: NodeContext, partition: number): boo
   return isWithoutCommander(context) && clusterMap?.partitions[partition]?.isr.some(isLost) === true;
 }
 
+interface Roles {
+  readonly self: number;
+  /** The number of partitions that are assigned to the member but do not have it in sync. */
+  behind: number;
+  /** The partitions of which the member is primary. */
+  readonly own: number[];
+}
+
+/** Readiness is checked far more often than the cluster map changes. */
+const knownRoles: WeakMap<ClusterMap['partitions'], Roles> = new WeakMap();
+
+function rolesOf({ partitions }: ClusterMap, self: number): Roles {
+  const known = knownRoles.get(partitions);
+  if (known?.self === self) return known;
+  const roles: Roles = { self, behind: 0, own: [] };
+  partitions.forEach(({ target, isr, primary }, partition) => {
+    if (primary === self) roles.own.push(partition);
+    else if (primary !== NO_MEMBER && target.includes(self) && !isr.includes(self)) roles.behind += 1;
+  });
+  knownRoles.set(partitions, roles);
+  return roles;
+}
+
 /** Returns the reasons in the node's own state why it is not ready, or an empty array if there are none. */
 export function readiness(context: NodeContext): string[] {
   const { clusterMap, members, primaries, control, nowMs } = context;
   if (clusterMap === null || members.self === NO_MEMBER) return [waiting(context)];
   const { self } = members;
-  const isBehind = ({ target, isr, primary }: MapPartition): boolean =>
-    primary !== NO_MEMBER && target.includes(self) && !isr.includes(self);
-  const behind = clusterMap.partitions.filter(isBehind).length;
+  const { behind, own } = rolesOf(clusterMap, self);
   const reasons: string[] = [];
   const silentMs = Math.round(nowMs - control.commanderHeardMs);
   if (isWithoutCommander(context))
     reasons.push(`no contact with a commander for ${silentMs} ms; check that a majority of the voters is running`);
   if (behind > 0) reasons.push(`${behind} partitions assigned to this node are not in sync yet`);
-  const own = clusterMap.partitions.flatMap(({ primary }, partition) => (primary === self ? [partition] : []));
   const stuck = own.find((partition) => primaries[partition]?.writable !== true);
   if (stuck !== undefined) {
     reasons.push(primaries[stuck]?.obstacle() ?? `partition ${stuck}: this node has not taken over as primary yet`);

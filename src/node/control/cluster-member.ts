@@ -4,9 +4,10 @@
  */
 
 import { assert } from '../../base/assert.ts';
+import { VERSION_6 } from '../../base/versions.ts';
 import { Absences } from '../../cluster/absence.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
-import type { Command } from '../../cluster/commands.ts';
+import { type Command, isPartitionCommand } from '../../cluster/commands.ts';
 import { isAwayFor, URGENT_FRACTION } from '../../cluster/healing.ts';
 import { KeyvalError } from '../../errors.ts';
 import { encodeFounder, type Founder, raftOpcodes } from '../../protocol/control-codec.ts';
@@ -17,6 +18,7 @@ import { type Entry, EntryKind, type Message, NO_NODE, type NodeId, type Snapsho
 import type { RaftStatus } from '../../raft/raft.ts';
 import { defaultRaftSettings } from '../../raft/settings.ts';
 import { applyCommand, decodeCommand, decodeMap, encodeCommand, encodeMap } from './cluster-map-machine.ts';
+import { CommandQueue } from './command-queue.ts';
 import type { ControlPorts } from './host.ts';
 import { JoinRequests } from './join-requests.ts';
 import { Joining } from './joining.ts';
@@ -47,6 +49,7 @@ export class ClusterMember implements DriverHost {
   readonly #joining: Joining;
   readonly #absences: Absences = new Absences();
   readonly #joinRequests: JoinRequests;
+  readonly #queue: CommandQueue = new CommandQueue();
   readonly #notices: RemovalNotices;
   /** True once this node has been removed from the cluster and has stopped following the Raft log. */
   #hasLeft = false;
@@ -178,7 +181,21 @@ export class ClusterMember implements DriverHost {
     return true;
   }
 
+  /** Appends a command to the log. A command for one partition waits until it can share an entry with others (H26). */
   #propose(command: Command): void {
+    if (isPartitionCommand(command) && (this.clusterMap?.settings.clusterVersion ?? 0) >= VERSION_6) {
+      this.#queue.add(command);
+      return this.#driver.wake();
+    }
+    this.#appendQueued();
+    this.#append(command);
+  }
+
+  #appendQueued(): void {
+    for (const command of this.#queue.take()) this.#append(command);
+  }
+
+  #append(command: Command): void {
     const bytes = encodeCommand(command);
     // An entry that cannot be decoded would stop every member, and again after each restart.
     const result = decodeCommand(bytes) === null ? { refused: 'a field is out of range' } : this.#driver.propose(bytes);
@@ -355,6 +372,7 @@ export class ClusterMember implements DriverHost {
     const { raft } = this;
     if (raft.mayAct) this.#actedMs = this.ports.clock.monotonicMs();
     this.leadership.observe(raft);
+    if (this.#queue.size > 0 && (raft.commit === raft.lastIndex || raft.role !== 'leader')) this.#appendQueued();
     if (raft.leader === this.#leader) return;
     this.#leader = raft.leader;
     this.#joinRequests.reset();

@@ -3,7 +3,7 @@
  * to in-sync replicas, transfers Raft leadership, and leaves every in-sync set that is large enough without it. Clients
  * only see redirects. Partitions that cannot be handed over are left to normal failure detection.
  */
-import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
+import { type ClusterMap, type MapPartition, NO_MEMBER, scaledLimit } from '../../cluster/cluster-map.ts';
 import { isUpDataMember, minOf } from '../../cluster/electorate.ts';
 import type { NodeContext } from '../context.ts';
 import type { HandOvers } from '../replication/hand-overs.ts';
@@ -59,18 +59,18 @@ export class Departure {
     const { clusterMap, members, control } = this.#context;
     if (clusterMap === null || members.self === NO_MEMBER || !this.#hasOthers(clusterMap)) return false;
     const { self } = members;
-    const own = clusterMap.partitions.flatMap((entry, partition) =>
-      entry.primary === self ? [{ entry, partition }] : [],
-    );
-    const transferable = own.filter(({ entry }) => successorOf(clusterMap, entry, self) !== NO_MEMBER);
-    for (const { entry, partition } of transferable) {
-      if (this.#handOvers.size >= CONCURRENT_HAND_OVERS) break;
-      this.#handOvers.begin(partition, successorOf(clusterMap, entry, self));
+    let canTransfer = false;
+    for (const [partition, entry] of clusterMap.partitions.entries()) {
+      const successor = entry.primary === self ? successorOf(clusterMap, entry, self) : NO_MEMBER;
+      if (successor === NO_MEMBER) continue;
+      canTransfer = true;
+      if (this.#handOvers.size >= scaledLimit(clusterMap, CONCURRENT_HAND_OVERS)) break;
+      this.#handOvers.begin(partition, successor);
     }
     if (nowMs - this.#askedMs > RETRY_MS) this.#proposeLeaving(clusterMap, self, nowMs);
     const leads = control.isCommander && control.status.voters.length > 1;
-    if (transferable.length === 0 && leads) control.transferLeadership();
-    return transferable.length > 0 || leads || this.#canLeaveInSyncSet(clusterMap, self);
+    if (!canTransfer && leads) control.transferLeadership();
+    return canTransfer || leads || this.#canLeaveInSyncSet(clusterMap, self);
   }
 
   /**

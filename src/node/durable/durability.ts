@@ -484,11 +484,12 @@ export class Durability implements OwnStoreHost {
   #missingStoreReason(): string | null {
     const { clusterMap, agreement, elected, members, replicas, settings } = this.#context;
     if (clusterMap === null || clusterMap.store !== undefined || settings.isWitness) return null;
+    const other = agreement.memberWithStore();
+    if (other === null) return null;
     const isInitial = clusterMap.members[members.self]?.joinedAt === FIRST_VERSION;
     const isUnserved = isInitial && replicas.some((kept) => kept?.replica.isEmpty === true);
     const isWaiting = isUnserved || [...elected].some((id) => this.awaitsStore(id));
-    const other = isWaiting ? agreement.memberWithStore() : null;
-    if (other === null) return null;
+    if (!isWaiting) return null;
     return `${other} was started with --store and this node without; restart the nodes with the same --store and --store-mode`;
   }
 

@@ -2,7 +2,9 @@
  * Starts and ends a node's role for each partition (primary, backup or none) as the cluster map changes (R1). Before a
  * new primary starts, it waits until no previous primary can serve reads under a lease that this node granted (R12).
  */
+
 import { assert } from '../../base/assert.ts';
+import type { TimerHandle } from '../../base/ports.ts';
 import { epochWaitMs } from '../../cluster/clock-epochs.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { electorateOf, minOf, wantedMin } from '../../cluster/electorate.ts';
@@ -40,6 +42,9 @@ export class Partitions {
   readonly #host: PartitionsHost & PrimaryHost;
   readonly #previousLeases: PreviousLeases;
   readonly #restartWaits: RestartWaits;
+  /** The timer for the earliest epoch that is waiting to start, and the time at which it fires. */
+  #timer: TimerHandle | null = null;
+  #timerDueMs: number = Number.POSITIVE_INFINITY;
 
   constructor(context: NodeContext, replicator: Replicator, host: PartitionsHost & PrimaryHost) {
     this.#context = context;
@@ -159,20 +164,21 @@ export class Partitions {
     const primary = this.#context.primaries[partition] ?? null;
     if (primary !== null) return this.#reconfigure(primary, entry);
     this.#context.elected.add(partition);
-    this.beginEpochs();
+    this.beginEpochs([partition]);
   }
 
   /**
    * Starts the epochs that no longer wait for the store, for a predecessor's leases (R12) or for the wall clock (L2).
+   * By default, it examines all partitions for which this node has been elected.
    */
-  beginEpochs(): void {
+  beginEpochs(partitions: Iterable<number> = this.#context.elected): void {
     if (this.#context.elected.size === 0) return;
     const now = this.#context.touch();
     const unixMs = this.#context.ports.clock.unixMs();
     let earliest = Number.POSITIVE_INFINITY;
     let waitsForLeases = false;
-    for (const partition of [...this.#context.elected]) {
-      if (this.#host.durability.awaitsStore(partition)) continue;
+    for (const partition of [...partitions]) {
+      if (!this.#context.elected.has(partition) || this.#host.durability.awaitsStore(partition)) continue;
       const leasesUntil = this.#previousLeases.untilMs(partition);
       const until = Math.max(leasesUntil, now + epochWaitMs(this.entry(partition).epoch, unixMs));
       waitsForLeases ||= now < leasesUntil;
@@ -180,9 +186,13 @@ export class Partitions {
       else earliest = Math.min(earliest, until);
     }
     if (waitsForLeases) this.waitsForPreviousLeases += 1;
-    if (earliest < Number.POSITIVE_INFINITY) {
-      this.#context.ports.timers.after(earliest - now, () => this.beginEpochs());
-    }
+    if (earliest >= this.#timerDueMs) return;
+    this.#timer?.cancel();
+    this.#timerDueMs = earliest;
+    this.#timer = this.#context.ports.timers.after(earliest - now, () => {
+      this.#timerDueMs = Number.POSITIVE_INFINITY;
+      this.beginEpochs();
+    });
   }
 
   #begin(partition: number): void {
@@ -235,7 +245,7 @@ export class Partitions {
   released(partition: number, epoch: number): void {
     if (partition >= this.#context.replicas.length) return;
     this.#previousLeases.released(partition, epoch);
-    this.beginEpochs();
+    this.beginEpochs([partition]);
   }
 }
 

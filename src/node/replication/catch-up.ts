@@ -6,6 +6,7 @@
  * (followers.ts). A transfer that cannot finish is aborted and retried later (H7). A follower that has read the
  * partition from its local store receives only the keys that differ (S36).
  */
+
 import { readU32 } from '../../base/bytes.ts';
 import type { TimerHandle } from '../../base/ports.ts';
 import { VERSION_6 } from '../../base/versions.ts';
@@ -13,6 +14,7 @@ import { SNAP } from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/peer-codec.ts';
 import { type Follower, FollowerState } from '../../replication/follower.ts';
 import type { NodeContext } from '../context.ts';
+import { SWEEP_PARTITIONS_MAX } from '../idle-watch.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { Peer } from '../peers/peer.ts';
 import type { BaseCopies } from '../snapshot/base-copy.ts';
@@ -115,7 +117,7 @@ export class CatchUp {
     this.#questions.tick();
     for (const transfer of [...this.#sending]) this.#checkTransfer(transfer);
     const { primaries } = this.#context;
-    for (let step = 0; step < primaries.length; step += 1) {
+    for (let step = 0; step < Math.min(primaries.length, SWEEP_PARTITIONS_MAX); step += 1) {
       if (this.#sending.size >= SENDING_MAX) return;
       const partition = primaries[this.#nextPartition] ?? null;
       this.#nextPartition = (this.#nextPartition + 1) % primaries.length;

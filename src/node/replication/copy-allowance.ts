@@ -24,6 +24,8 @@ export class CopyAllowance {
    */
   #previousShare = 0;
   readonly #sizes: Map<number, number> = new Map();
+  /** The number of partitions that are assigned to this node. */
+  #assigned = 0;
   #seen: ClusterMap | null = null;
 
   constructor(context: NodeContext) {
@@ -36,6 +38,7 @@ export class CopyAllowance {
     if (clusterMap === null || clusterMap === this.#seen || members.self === NO_MEMBER) return;
     this.#seen = clusterMap;
     const isInSync = clusterMap.partitions.map(({ isr }) => isr.includes(members.self));
+    this.#assigned = clusterMap.partitions.filter(({ target }) => target.includes(members.self)).length;
     const largest = largestShareOf(clusterMap);
     if (dataMembers(clusterMap).every(({ health }) => health !== 'down')) this.#setShare(largest);
     // A node that has just started may never have seen the cluster with all members up.
@@ -73,7 +76,9 @@ export class CopyAllowance {
     if (clusterMap === null || entry === undefined) return memory.limits.takeover;
     const isNeeded = entry.isr.length < minOf(clusterMap, entry) || electorateOf(entry).includes(members.self);
     if (isNeeded) return memory.limits.emergency;
-    if (this.#countHeld(clusterMap.partitions, partition) >= this.#provenShare) return memory.limits.takeover;
+    const isWithinShare = this.#assigned <= this.#share && entry.target.includes(members.self);
+    if (!isWithinShare && this.#countHeld(clusterMap.partitions, partition) >= this.#provenShare)
+      return memory.limits.takeover;
     return isPrimaryFull ? memory.limits.emergency : memory.limits.recovery;
   }
 

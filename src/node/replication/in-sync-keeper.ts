@@ -6,12 +6,14 @@
  * for those being added. A proposal is valid for one version of the partition's map entry, so the primary withdraws an
  * obsolete proposal by advancing that version.
  */
+
 import type { ClusterMap, MapPartition } from '../../cluster/cluster-map.ts';
 import type { Command } from '../../cluster/commands.ts';
 import { minOf } from '../../cluster/electorate.ts';
 import { STALLED_MS } from '../../cluster/failure-detector.ts';
 import { type Follower, FollowerState } from '../../replication/follower.ts';
 import type { NodeContext } from '../context.ts';
+import { SWEEP_PARTITIONS_MAX } from '../idle-watch.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import { SILENCE_MS } from '../peers/peer.ts';
 import { IN_FLIGHT_PER_FOLLOWER_MAX, SlowFollowers } from './slow-followers.ts';
@@ -42,6 +44,8 @@ export class InSyncKeeper {
   /** The pending proposals, by partition ID. */
   readonly #proposals: Map<number, Proposal> = new Map();
   #reportedAtMs = 0;
+  /** True if the current sweep over the partitions reports unreachable followers. */
+  #reports = false;
 
   constructor(context: NodeContext, report: ReportUnreachable) {
     this.#context = context;
@@ -50,22 +54,24 @@ export class InSyncKeeper {
 
   /** Returns whether this node has a pending proposal to change the partition's in-sync set. */
   isProposing(partition: number): boolean {
-    return this.#proposals.has(partition);
+    const proposal = this.#proposals.get(partition);
+    return proposal !== undefined && proposal.version === this.#context.clusterMap?.partitions[partition]?.version;
   }
 
   tick(): void {
-    const { clusterMap, primaries, nowMs } = this.#context;
+    const { clusterMap, primaries, nowMs, idle } = this.#context;
     if (clusterMap === null) return;
-    const reports = nowMs - this.#reportedAtMs > RESEND_MS;
-    if (reports) this.#reportedAtMs = nowMs;
-    for (let id = 0; id < primaries.length; id += 1) {
+    if (idle.sweepFrom === 0) this.#reports = nowMs - this.#reportedAtMs > RESEND_MS;
+    if (idle.sweepFrom === 0 && this.#reports) this.#reportedAtMs = nowMs;
+    const end = Math.min(primaries.length, idle.sweepFrom + SWEEP_PARTITIONS_MAX);
+    for (let id = idle.sweepFrom; id < end; id += 1) {
       const partition = primaries[id] ?? null;
       if (partition === null) this.#proposals.delete(id);
-      else this.#checkPartition(partition, clusterMap, clusterMap.partitions[id] as MapPartition, reports);
+      else this.#checkPartition(partition, clusterMap, clusterMap.partitions[id] as MapPartition);
     }
   }
 
-  #checkPartition(partition: PartitionPrimary, clusterMap: ClusterMap, entry: MapPartition, reports: boolean): void {
+  #checkPartition(partition: PartitionPrimary, clusterMap: ClusterMap, entry: MapPartition): void {
     if (!this.#isSettled(partition.id, entry)) return;
     if (partition.closedFor !== null || this.#isStable(partition)) return;
     const gone = partition.primary.followers.filter((one) => one.inSync && !this.#isReachable(one));
@@ -86,7 +92,7 @@ export class InSyncKeeper {
     const ready = partition.primary.followers.filter((one) => this.#hasCaughtUp(partition, entry, one));
     if (ready.length > 0) return this.#proposeExpand(partition, clusterMap, entry, ready);
     // A primary never shrinks the in-sync set below the minimum itself. It leaves the decision to the commander (R18).
-    if (gone.length > 0 && reports) {
+    if (gone.length > 0 && this.#reports) {
       const unreachable = partition.primary.followers.filter((one) => !this.#isReachable(one));
       this.#report(
         partition,

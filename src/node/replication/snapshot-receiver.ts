@@ -3,8 +3,10 @@
  * swapped in atomically. The receiver decides whether a snapshot fits in memory (H6) and how many snapshots it accepts
  * concurrently (H8).
  */
+
 import { readU16, readU32 } from '../../base/bytes.ts';
 import { RECOVERY_VERSION } from '../../base/versions.ts';
+import { scaledLimit } from '../../cluster/cluster-map.ts';
 import { KeyvalError } from '../../errors.ts';
 import { SNPD } from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/peer-codec.ts';
@@ -139,7 +141,9 @@ export class SnapshotReceiver {
     this.#loading.delete(backup.id);
     this.#withoutMemory.delete(backup.id);
     const isInstalled = this.#install(loading);
-    this.#context.memory.remeasure();
+    // A measurement visits every partition, so a node with many small ones measures only after several (H26).
+    const { clusterMap, memory } = this.#context;
+    if (!isInstalled || clusterMap === null || this.installed % scaledLimit(clusterMap, 1) === 0) memory.remeasure();
     return isInstalled ? codec.SnapStatus.installed : codec.SnapStatus.again;
   }
 

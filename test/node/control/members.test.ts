@@ -270,8 +270,8 @@ test('snapshot: a member that missed more than the log keeps gets the cluster ma
   const leader = commanderOf(world);
   const rounds = defaultRaftSettings.compactEntries + 600;
   for (let round = 0; round < rounds; round += 1) {
-    // Refused, since the version is old by now: an entry all the same.
-    leader.plane?.propose({ kind: 'touch', partition: 0, version: 0 });
+    // The command changes nothing, but takes a log entry.
+    leader.plane?.propose({ kind: 'lease-bounds', changes: [] });
     if (round % 500 === 499) world.run(50);
   }
   world.run(200);

@@ -1,0 +1,72 @@
+/** H26: the command `batch`, and the queue in which the commander builds it. */
+import test from 'ava';
+import { RECOVERY_VERSION, VERSION_6 } from '../../src/base/versions.ts';
+import type { ClusterMap, MapPartition } from '../../src/cluster/cluster-map.ts';
+import { decodeCommand, encodeCommand } from '../../src/cluster/command-codec.ts';
+import type { Command, PartitionCommand } from '../../src/cluster/commands.ts';
+import { applyCommand } from '../../src/cluster/reducer.ts';
+import { CommandQueue } from '../../src/node/control/command-queue.ts';
+import { mapOf, partitionOf } from './support/cluster-maps.ts';
+
+function mapAt(clusterVersion: number): ClusterMap {
+  const clusterMap = mapOf(3, { partitions: 4 });
+  return { ...clusterMap, settings: { ...clusterMap.settings, clusterVersion } };
+}
+
+function handOverOf(clusterMap: ClusterMap, partition: number, to?: number): PartitionCommand {
+  const { version, epoch, primary, isr } = partitionOf(clusterMap, partition);
+  const backup = isr.find((slot) => slot !== primary) as number;
+  return { kind: 'hand-over', partition, version, epoch, by: primary, to: to ?? backup };
+}
+
+function withoutVersions({ partitions }: ClusterMap): MapPartition[] {
+  return partitions.map((partition) => ({ ...partition, version: 0 }));
+}
+
+test('a batch has the effects of its commands, including the rejected and stale ones, in one version', (t) => {
+  const before = mapAt(VERSION_6);
+  const commands: PartitionCommand[] = [
+    handOverOf(before, 0),
+    handOverOf(before, 1, 200),
+    { kind: 'touch', partition: 2, version: 99 },
+    { kind: 'touch', partition: 3, version: partitionOf(before, 3).version },
+    handOverOf(before, 3),
+  ];
+  const { clusterMap } = applyCommand(before, { kind: 'batch', commands });
+  const oneByOne = commands.reduce((map, command) => applyCommand(map, command).clusterMap, before);
+  t.deepEqual(withoutVersions(clusterMap), withoutVersions(oneByOne));
+  t.is(clusterMap.version, before.version + 1);
+  t.deepEqual(
+    clusterMap.partitions.map(({ version }) => version === clusterMap.version),
+    [true, true, false, true],
+  );
+  t.not(partitionOf(clusterMap, 0).primary, partitionOf(before, 0).primary);
+  t.is(partitionOf(clusterMap, 3).primary, partitionOf(before, 3).primary);
+});
+
+test('a batch is rejected below cluster version 6', (t) => {
+  const before = mapAt(RECOVERY_VERSION);
+  t.is(applyCommand(before, { kind: 'batch', commands: [handOverOf(before, 0)] }).clusterMap, before);
+});
+
+test('a batch is decoded only if it consists of commands for single partitions', (t) => {
+  const batch: Command = { kind: 'batch', commands: [handOverOf(mapAt(VERSION_6), 0)] };
+  t.deepEqual(decodeCommand(encodeCommand(batch)), batch);
+  for (const inner of ['["batch",[]]', '["raise-epochs",1]', '["touch",0]', '7'])
+    t.is(decodeCommand(Buffer.from(`["batch",[${inner}]]`)), null, inner);
+});
+
+test('the queue retains the first command for the newest version of each partition, in bounded batches', (t) => {
+  const queue = new CommandQueue();
+  const revive: PartitionCommand = { kind: 'revive', partition: 0, version: 2, nowMs: 0 };
+  queue.add({ kind: 'touch', partition: 0, version: 1 });
+  queue.add(revive);
+  queue.add({ kind: 'touch', partition: 0, version: 2 });
+  t.deepEqual(queue.take(), [revive]);
+  for (let partition = 0; partition < 1500; partition += 1) queue.add({ kind: 'touch', partition, version: 1 });
+  t.deepEqual(
+    queue.take().map((entry) => entry.kind === 'batch' && entry.commands.length),
+    [1024, 476],
+  );
+  t.deepEqual(queue.take(), []);
+});
