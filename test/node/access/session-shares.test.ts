@@ -12,7 +12,7 @@ const KEY = Buffer.from('key');
 function setUp(names: readonly string[]): { context: NodeContext; state: PartitionState } {
   const context = contextOf();
   context.access.replace({ users: names.map((name) => ({ name, certificate: name })) });
-  return { context, state: new PartitionState(context.arena, () => null, context.feedBudget) };
+  return { context, state: new PartitionState(context.arena, () => KEY, context.feedBudget) };
 }
 
 function attach({ attachments }: PartitionState, user: number): number {
