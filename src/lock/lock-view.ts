@@ -73,6 +73,16 @@ export class LockView {
     return bytes;
   }
 
+  /** Like `liveBytesOf`, but for the lost locks whose lock-delay has not ended (L13). */
+  abandonedBytes(most: number): number {
+    let bytes = 0;
+    for (const request of this.requests.abandoned) {
+      if (bytes >= most) break;
+      bytes += LOCK_BYTES + this.keyLength(this.requests.lock(request));
+    }
+    return bytes;
+  }
+
   /** Returns the slot of the lock on a key, or -1 if the key is not locked. */
   find(key: Uint8Array, start: number, end: number): number {
     return this.index.find(key, start, end);

@@ -36,6 +36,7 @@ export class SessionLists {
 
   /** The approximate memory used by the indexes, in bytes. */
   get bytes(): number {
+    if (this.#indexes.size === 0) return 0;
     let bytes = 0;
     for (const index of this.#indexes.values()) bytes += (index?.size ?? 0) * BYTES_PER_REQUEST;
     return bytes;

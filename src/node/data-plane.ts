@@ -12,7 +12,6 @@ import type { NodeContext } from './context.ts';
 import { Durability, type Transfer } from './durable/durability.ts';
 import { Compactor } from './eviction/compactor.ts';
 import { Evictor } from './eviction/evictor.ts';
-import { SWEEP_PARTITIONS_MAX } from './idle-watch.ts';
 import { Deadlocks } from './locks/deadlocks.ts';
 import { LeaseBoundKeeper } from './locks/lease-bound-keeper.ts';
 import { LockLosses } from './locks/lock-losses.ts';
@@ -310,7 +309,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
 
   #announceAgain(): void {
     const { nowMs, backups, idle } = this.#context;
-    const end = Math.min(backups.length, idle.sweepFrom + SWEEP_PARTITIONS_MAX);
+    const end = Math.min(backups.length, idle.sweepFrom + idle.sweepLength);
     for (let id = idle.sweepFrom; id < end; id += 1) {
       const backup = backups[id] ?? null;
       if (backup === null || backup.heard || nowMs - backup.announcedAtMs < ANNOUNCE_AGAIN_MS) continue;

@@ -18,9 +18,6 @@ const TICKS_PER_MAINTENANCE = 10;
 /** A node is not idle if a member or the commander has been silent for this long. */
 const LATE_MS = SILENCE_MS / 2;
 
-/** The maximum number of partitions that the maintenance of one tick examines. */
-export const SWEEP_PARTITIONS_MAX = 2048;
-
 export class IdleWatch {
   /** True if the node was idle at the start of the current tick. */
   isIdle = false;
@@ -28,6 +25,8 @@ export class IdleWatch {
   isMaintenanceDue = true;
   /** The ID of the first partition that the current maintenance examines. */
   sweepFrom = 0;
+  /** The maximum number of partitions that the maintenance of one tick examines. */
+  readonly sweepLength = 2048;
   readonly #context: NodeContext;
   #quietTicks = 0;
   #clusterMap: ClusterMap | null = null;
@@ -51,7 +50,7 @@ export class IdleWatch {
     this.isIdle = this.#quietTicks >= TICKS_UNTIL_IDLE;
     this.isMaintenanceDue = !this.isIdle || this.#quietTicks % TICKS_PER_MAINTENANCE === 0;
     if (!this.isMaintenanceDue) return;
-    this.sweepFrom += SWEEP_PARTITIONS_MAX;
+    this.sweepFrom += this.sweepLength;
     if (this.sweepFrom >= this.#context.replicas.length) this.sweepFrom = 0;
   }
 

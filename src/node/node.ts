@@ -28,7 +28,6 @@ import { Departure } from './control/graceful-leave.ts';
 import type { ControlHost, ControlStatus } from './control/host.ts';
 import { DataPlane } from './data-plane.ts';
 import { identityOf } from './identity.ts';
-import { SWEEP_PARTITIONS_MAX } from './idle-watch.ts';
 import { counterFacts } from './metrics/counter-facts.ts';
 import { RequestStats } from './metrics/request-stats.ts';
 import { isCongested } from './partition/admission.ts';
@@ -292,7 +291,8 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     this.#pushes.endOfTurn();
     this.dataPlane.endOfTurn();
     // The check visits every partition, so a node with very many of them leaves it to the tick.
-    if (this.#whenServing.size > 0 && this.context.partitionCount <= SWEEP_PARTITIONS_MAX) this.#checkServing();
+    if (this.#whenServing.size > 0 && this.context.partitionCount <= this.context.idle.sweepLength)
+      this.#checkServing();
   }
 
   #checkBudget(): void {

@@ -127,6 +127,7 @@ export const layers: readonly Layer[] = [
       'base/address.ts',
       'base/ports.ts',
       'base/printable.ts',
+      'base/shares.ts',
       'base/turn.ts',
       'bulk/',
       'gossip/core/limits.ts',

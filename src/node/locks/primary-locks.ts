@@ -61,6 +61,8 @@ export class PrimaryLocks {
   readonly #losses: Pick<LockLosses, 'add'>;
   readonly #delays: LockDelays;
   readonly #notices: LockNotices;
+  /** The applied log position at the last tick that found no lock, or -1 if that tick found one. */
+  #emptyAt: number = NONE;
 
   constructor(partition: LockingPartition, losses: Pick<LockLosses, 'add'>, waitStats: LockWaitStats) {
     const { id, state, primary } = partition;
@@ -175,8 +177,10 @@ export class PrimaryLocks {
 
   /** Ends expired lock waits and lock-delays, and removes obsolete subscriptions. */
   tick(): void {
-    this.#notices.removeObsolete();
     const partition = this.#partition;
+    if (partition.applied === this.#emptyAt) return;
+    this.#emptyAt = partition.state.locks.size === 0 ? partition.applied : NONE;
+    this.#notices.removeObsolete();
     if (!partition.writable) return;
     const now = partition.logTimeMs();
     const waitsEnd = this.#endWaits(now);

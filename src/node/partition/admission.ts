@@ -11,9 +11,19 @@ import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { WriteKind, writesKey } from '../../protocol/operations.ts';
 import { rowsIn } from '../../protocol/put-rows-codec.ts';
-import { keyEndOf, Payload, TTL_UNCHANGED, WRITE_KEY, WRITE_KEY_LENGTH, WRITE_SPAN } from '../../protocol/write.ts';
+import {
+  keyEndOf,
+  Payload,
+  requestedDelay,
+  TTL_UNCHANGED,
+  WRITE_KEY,
+  WRITE_KEY_LENGTH,
+  WRITE_SPAN,
+} from '../../protocol/write.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
 import { isSelfContained } from '../operations/ephemeral.ts';
+import type { PartitionState } from './partition-state.ts';
+import type { SessionShares } from './session-shares.ts';
 
 /** The maximum number of uncommitted log entries per partition. Further writes are rejected with KV_OVERLOADED. */
 export const PENDING_ENTRIES_MAX = 65_536;
@@ -73,6 +83,23 @@ export function isCongested(partitions: readonly (Appending | null)[]): boolean 
 
 export function hasTooManyWaits(locks: LockTable, attachment: number): boolean {
   return locks.waitCount(attachment) >= WAITS_PER_SESSION_MAX || locks.waiting >= WAITS_MAX;
+}
+
+/** Returns whether a partition can queue another lock request of the session in slot `attachment` (L12). */
+export function mayWait(
+  partition: Appending & { readonly state: PartitionState },
+  attachment: number,
+  shares: Pick<SessionShares, 'admitWait'>,
+): boolean {
+  const { state } = partition;
+  if (state.locks.waiting === 0) return true;
+  if (hasTooManyWaits(state.locks, attachment)) return false;
+  return shares.admitWait(state.attachments.user(attachment), state, partition.log.next - partition.applied);
+}
+
+/** Returns whether the lock request in `bytes[start, end)` specifies a lock-delay. */
+export function hasDelay(bytes: Uint8Array, start: number, end: number): boolean {
+  return requestedDelay(bytes, start, keyEndOf(bytes, start), end) > 0;
 }
 
 /**

@@ -44,8 +44,9 @@ import {
   addsOnlyEphemeralKey,
   bytesAddedBy,
   exceedsBatchBacklog,
-  hasTooManyWaits,
+  hasDelay,
   isBackedUp,
+  mayWait,
 } from './admission.ts';
 import { EpochLease } from './epoch-lease.ts';
 import { rejectWithoutEntry } from './fast-rejection.ts';
@@ -353,18 +354,10 @@ export class PartitionPrimary {
     // A conversion changes a lock that is already held.
     if (kind === WriteKind.acquire && converts(bytes, start)) return null;
     if (kind === WriteKind.acquire && this.#mustWaitForGrace(bytes, start, end)) return 'KV_NO_QUORUM';
-    if (kind === WriteKind.acquire && !this.#mayWait(attachment)) return 'KV_OVERLOADED';
+    if (kind === WriteKind.acquire && !mayWait(this, attachment, this.#context.shares)) return 'KV_OVERLOADED';
     return this.#hasRoom(operationOfEntry(kind) as OperationRow, attachment, bytes, start, end)
       ? null
       : 'KV_OUT_OF_MEMORY';
-  }
-
-  /** Returns whether the partition can queue another lock request of a session (L12). */
-  #mayWait(attachment: number): boolean {
-    const { state } = this;
-    if (state.locks.waiting === 0) return true;
-    if (hasTooManyWaits(state.locks, attachment)) return false;
-    return this.#context.shares.admitWait(state.attachments.user(attachment), state, this.log.next - this.applied);
   }
 
   /** Returns whether a lock request must wait because locks from before a restart may still be held (R9, C22). */
@@ -381,7 +374,7 @@ export class PartitionPrimary {
     // An uploaded value was admitted before it was sent to the backups, and is already in their memory.
     if (this.#host.evictor.isOn && hasFlag(bytes, start, WriteFlag.uploaded)) return true;
     const needed = bytesAddedBy(row, bytes, start, end);
-    if (row.memory === 'lock') return followers.hasRoomForLock(needed, this, attachment);
+    if (row.memory === 'lock') return followers.hasRoomForLock(needed, this, attachment, hasDelay(bytes, start, end));
     const { memory, shares } = this.#context;
     if (row.memory === 'deadline')
       return memory.chargedBytes <= memory.limits.deadlines || !addsDeadline(this.state.keys, bytes, start);
@@ -503,24 +496,17 @@ export class PartitionPrimary {
     const { size } = this.state.attachments;
     const user = codec.attachUserOf(bytes, start, end);
     const isWithinShare = this.#context.shares.admitSession(user, this.state, this.log.next - this.applied);
-    if (size >= ATTACHMENTS_MAX || this.isBackedUp || !isWithinShare) {
+    if (size >= ATTACHMENTS_MAX || this.isBackedUp || !isWithinShare)
       return replyFail(to, messageId, 'KV_OVERLOADED', sessionsText(this.id, size));
-    }
-    if (!this.#host.followers.hasRoomForSession(ATTACHMENT_BYTES + end - start, this, user)) {
+    if (!this.#host.followers.hasRoomForSession(ATTACHMENT_BYTES + end - start, this, user))
       return replyFail(to, messageId, this.#host.evictor.onRejected(0, this), sessionsText(this.id, size));
-    }
     // An already attached client counts its lease from when it sent this request, so the session must not expire before
     // the entry is applied (L3).
     const session = bytes.subarray(start + codec.ATTACH_SESSION, start + codec.ATTACH_SESSION + codec.SESSION_BYTES);
     this.renew(session);
     this.#sessions.attaching(session);
-    const position = this.primary.append(
-      EntryKind.attach,
-      this.logTimeMs(),
-      bytes,
-      start + codec.ATTACH_PARTITION,
-      end,
-    );
+    const body = start + codec.ATTACH_PARTITION;
+    const position = this.primary.append(EntryKind.attach, this.logTimeMs(), bytes, body, end);
     this.log.setOwner(position, to, messageId);
     this.changed();
   }

@@ -14,7 +14,6 @@ import { SNAP } from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/peer-codec.ts';
 import { type Follower, FollowerState } from '../../replication/follower.ts';
 import type { NodeContext } from '../context.ts';
-import { SWEEP_PARTITIONS_MAX } from '../idle-watch.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { Peer } from '../peers/peer.ts';
 import type { BaseCopies } from '../snapshot/base-copy.ts';
@@ -117,7 +116,7 @@ export class CatchUp {
     this.#questions.tick();
     for (const transfer of [...this.#sending]) this.#checkTransfer(transfer);
     const { primaries } = this.#context;
-    for (let step = 0; step < Math.min(primaries.length, SWEEP_PARTITIONS_MAX); step += 1) {
+    for (let step = 0; step < Math.min(primaries.length, this.#context.idle.sweepLength); step += 1) {
       if (this.#sending.size >= SENDING_MAX) return;
       const partition = primaries[this.#nextPartition] ?? null;
       this.#nextPartition = (this.#nextPartition + 1) % primaries.length;

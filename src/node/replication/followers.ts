@@ -52,9 +52,9 @@ export class Followers {
   }
 
   /** Like `hasRoom`, but for a lock request, which may use the memory reserve for locks when the node is full. */
-  hasRoomForLock(bytes: number, partition: PartitionPrimary, attachment: number): boolean {
+  hasRoomForLock(bytes: number, partition: PartitionPrimary, attachment: number, hasDelay: boolean): boolean {
     if (this.hasRoom(bytes, partition)) return true;
-    return this.#context.shares.admitLockBytes(partition.state.attachments.user(attachment), bytes);
+    return this.#context.shares.admitLockBytes(partition.state.attachments.user(attachment), bytes, hasDelay);
   }
 
   /**

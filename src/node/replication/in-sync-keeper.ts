@@ -13,7 +13,6 @@ import { minOf } from '../../cluster/electorate.ts';
 import { STALLED_MS } from '../../cluster/failure-detector.ts';
 import { type Follower, FollowerState } from '../../replication/follower.ts';
 import type { NodeContext } from '../context.ts';
-import { SWEEP_PARTITIONS_MAX } from '../idle-watch.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import { SILENCE_MS } from '../peers/peer.ts';
 import { IN_FLIGHT_PER_FOLLOWER_MAX, SlowFollowers } from './slow-followers.ts';
@@ -63,7 +62,7 @@ export class InSyncKeeper {
     if (clusterMap === null) return;
     if (idle.sweepFrom === 0) this.#reports = nowMs - this.#reportedAtMs > RESEND_MS;
     if (idle.sweepFrom === 0 && this.#reports) this.#reportedAtMs = nowMs;
-    const end = Math.min(primaries.length, idle.sweepFrom + SWEEP_PARTITIONS_MAX);
+    const end = Math.min(primaries.length, idle.sweepFrom + idle.sweepLength);
     for (let id = idle.sweepFrom; id < end; id += 1) {
       const partition = primaries[id] ?? null;
       if (partition === null) this.#proposals.delete(id);

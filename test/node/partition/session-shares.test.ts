@@ -1,8 +1,10 @@
 /** The users' shares of a partition's sessions and lock waits, at the real limits. */
+
 import test from 'ava';
 import { LockMode } from '../../../src/base/lock-mode.ts';
 import type { NodeContext } from '../../../src/node/context.ts';
 import { WAITS_MAX } from '../../../src/node/partition/admission.ts';
+import type { PartitionReplica } from '../../../src/node/partition/partition-replica.ts';
 import { PartitionState } from '../../../src/node/partition/partition-state.ts';
 import { ATTACHMENTS_MAX } from '../../../src/replication/attachments.ts';
 import { contextOf } from '../support/context.ts';
@@ -47,3 +49,19 @@ for (const [names, share] of [
     t.true(context.shares.admitSession(2, state, 0));
   });
 }
+
+test('lost locks with a lock-delay neither fill the reserve for locks nor let it grow without bound', (t) => {
+  const context = contextOf({ settings: { memoryBytesMax: 2 ** 20 } });
+  context.access.replace({ users: ['anna', 'ben'].map((name) => ({ name, certificate: name })) });
+  const state = new PartitionState(context.arena, () => KEY, context.feedBudget);
+  context.replicas.push({ state } as PartitionReplica);
+  const { locks } = state;
+  for (let sequence = 1; sequence <= 1000; sequence += 1) {
+    const key = Buffer.from(`key ${sequence}`);
+    const request = locks.requests.take(0, sequence, LockMode.exclusive, 0);
+    locks.acquire(key, 0, key.length, request, 1, sequence, 0, true);
+    locks.requests.abandon(request, 1000);
+  }
+  t.false(context.shares.admitLockBytes(1, 200, true));
+  t.true(context.shares.admitLockBytes(2, 200, false));
+});

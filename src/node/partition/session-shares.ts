@@ -10,8 +10,8 @@ import { isWithinShare, NO_USER, SHARE_MAX, Shares } from '../../base/shares.ts'
 import { bytesNeeded } from '../../keyspace/key-table.ts';
 import { ATTACHMENTS_MAX } from '../../replication/attachments.ts';
 import type { NodeContext } from '../context.ts';
-import { WAITS_MAX } from '../partition/admission.ts';
-import type { PartitionState } from '../partition/partition-state.ts';
+import { WAITS_MAX } from './admission.ts';
+import type { PartitionState } from './partition-state.ts';
 
 const NONE = -1;
 /** A count is reused for one millisecond per this many steps that it took, which bounds its share of the CPU time. */
@@ -19,6 +19,12 @@ const STEPS_PER_MS = 1000;
 /** Ephemeral keys that need more memory than this have a separate reserve, so that they cannot block elections (H9). */
 const SMALL_EPHEMERAL_BYTES_MAX = 1024;
 const STEPS_PER_EPHEMERAL_KEY = 4;
+
+/**
+ * The part of the reserve for locks that locks with a lock-delay may use. Once lost, such a lock belongs to no session
+ * and so to no user's share.
+ */
+const DELAYED_LOCKS_SHARE = 1 / 16;
 
 /** Returns what the session in `slot` holds of a limit. It may stop counting once the result has reached `most`. */
 type Measure = (state: PartitionState, slot: number, most: number) => number;
@@ -37,9 +43,12 @@ class Tally extends Shares {
     this.#amountPerStep = amountPerStep;
   }
 
-  /** Recounts the usage in `replicas` if the last count is too old. No user is counted with more than `most`. */
-  refresh(replicas: Replicas, nowMs: number, most: number): void {
-    if (nowMs < this.#validUntilMs) return;
+  /**
+   * Recounts the usage in `replicas` if the last count is too old, and returns true if it did. No user is counted with
+   * more than `most`.
+   */
+  refresh(replicas: Replicas, nowMs: number, most: number): boolean {
+    if (nowMs < this.#validUntilMs) return false;
     this.clear();
     let steps = replicas.length;
     for (const replica of replicas) {
@@ -53,6 +62,7 @@ class Tally extends Shares {
       steps += attachments.size;
     }
     this.#validUntilMs = nowMs + (steps + this.used / this.#amountPerStep) / STEPS_PER_MS;
+    return true;
   }
 }
 
@@ -92,6 +102,8 @@ export class SessionShares {
   readonly #sessionBytes: Tally = new Tally(({ attachments }, slot) => attachments.bytesOf(slot));
   readonly #smallEphemeralBytes: EphemeralTally = new EphemeralTally(false);
   readonly #largeEphemeralBytes: EphemeralTally = new EphemeralTally(true);
+  /** The memory of the lost locks that wait for their lock-delay, at the last count of `#lockBytes`. */
+  #abandonedBytes = 0;
   readonly #waits: WeakMap<PartitionState, Tally> = new WeakMap();
   readonly #sessions: WeakMap<PartitionState, Tally> = new WeakMap();
 
@@ -131,11 +143,21 @@ export class SessionShares {
   }
 
   /** Admits `bytes` of `user` to the reserve for locks. Returns false if the reserve or the user's share is used up. */
-  admitLockBytes(user: number, bytes: number): boolean {
-    const { access, memory } = this.#context;
-    return access.isShared
-      ? this.#admitToReserve(this.#lockBytes, user, bytes, memory.limits.lockReserve)
-      : memory.admitLock(bytes);
+  admitLockBytes(user: number, bytes: number, hasDelay: boolean): boolean {
+    const { access, memory, replicas, nowMs } = this.#context;
+    if (!access.isShared) return memory.admitLock(bytes);
+    const { lockReserve } = memory.limits;
+    const delayedMax = lockReserve * DELAYED_LOCKS_SHARE;
+    const tally = this.#lockBytes;
+    if (tally.refresh(replicas, nowMs, lockReserve * SHARE_MAX)) {
+      this.#abandonedBytes = 0;
+      for (const replica of replicas)
+        this.#abandonedBytes += replica?.state.locks.abandonedBytes(delayedMax - this.#abandonedBytes) ?? 0;
+    }
+    if (hasDelay && this.#abandonedBytes + tally.heldBy(user) + bytes > delayedMax) return false;
+    if (!tally.admits(user, bytes, lockReserve - Math.min(this.#abandonedBytes, delayedMax))) return false;
+    tally.add(user, bytes);
+    return true;
   }
 
   /** Like `admitLockBytes`, but for the reserve for sessions and the recorded outcomes of their requests. */
