@@ -18,9 +18,10 @@ export interface TransactionLink {
   readonly partitions: () => number;
   /**
    * Sends ATOM or MGET to the partition of the first step, and returns the body of the reply. `turn` is the turn's ID for
-   * ATOM, its `TurnFlag` bits for MGET, and 0 without a turn.
+   * ATOM, its `TurnFlag` bits for MGET, and 0 without a turn. `onSent` is called if the ATOM is sent immediately, to a
+   * node that supports turns.
    */
-  send(opcode: number, first: Step, payload: Uint8Array, turn: number): Promise<Uint8Array>;
+  send(opcode: number, first: Step, payload: Uint8Array, turn: number, onSent?: () => void): Promise<Uint8Array>;
   /** Sends an MGET that ends a turn, even if the transaction was aborted, and ignores its outcome. */
   endTurn(first: Step, payload: Uint8Array): void;
 }
@@ -180,7 +181,7 @@ export class Attempt {
     localTurn?.onRequestSent();
     try {
       if (opcode === ATOM) {
-        const reply = await this.#link.send(ATOM, first, operations, this.#turn?.id ?? 0);
+        const reply = await this.#link.send(ATOM, first, operations, this.#turn?.id ?? 0, () => localTurn?.passOn());
         this.#turn = null;
         return reply;
       }

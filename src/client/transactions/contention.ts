@@ -34,6 +34,8 @@ export class LocalTurn {
   readonly keys: readonly string[];
   /** True if the turn has lapsed while it was held. */
   wasSlow = false;
+  /** True if the turn was held until its commit was sent. */
+  wasPassedOn = false;
   readonly #parts: ContentionParts;
   #state: 'waiting' | 'held' | 'ended' = 'waiting';
   #timer: TimerHandle | null = null;
@@ -88,6 +90,12 @@ export class LocalTurn {
   onRequestEnded(): void {
     this.#isComputing = true;
     if (this.isHeld) this.#endAfter(TURN_MS);
+  }
+
+  /** Ends the turn when its commit has been sent. The primary makes the next transaction's read wait for that commit. */
+  passOn(): void {
+    this.wasPassedOn = this.isHeld;
+    this.end();
   }
 
   /** Ends the turn if its transaction has already read the key that changed, and can therefore not commit. */
@@ -148,14 +156,16 @@ export class Contention {
     // before a slow callback has finished, so it would delay them in vain.
     this.needsGuard = !this.turn?.wasSlow && (!hasNewKeys || this.#failures > 2);
     // The first guarded attempt retains its position. Later ones queue again, so that they cannot hold up the others.
-    if (hasNewKeys || this.#failures > 2) this.turn?.end();
+    if (!hasNewKeys && this.#failures <= 2) return;
+    this.turn?.end();
+    this.turn = null;
   }
 
   /** Waits for the transaction's turn in the client. Returns false if the deadline has passed or the signal has aborted. */
   async wait(): Promise<boolean> {
     const { ports, deadlineMs, signal } = this.#parts;
     if (signal?.aborted) return false;
-    if (this.turn?.isHeld) return true;
+    if (this.turn?.isHeld || this.turn?.wasPassedOn) return true;
     const mayBeReadOnly = this.#failedCommits === 0;
     this.turn = new LocalTurn(this.#parts, [...this.contendedKeys]);
     await this.turn.wait(mayBeReadOnly ? this.#readerWaitsUntilMs : deadlineMs);
@@ -164,6 +174,6 @@ export class Contention {
 
   /** Passes on the turns on keys that this transaction has written after its own turn had lapsed. */
   onCommitted(keys: readonly string[]): void {
-    if (!this.turn?.isHeld) for (const key of keys) this.#parts.queues.firstOf(key)?.onKeyChanged();
+    if (this.turn?.wasSlow) for (const key of keys) this.#parts.queues.firstOf(key)?.onKeyChanged();
   }
 }

@@ -125,7 +125,7 @@ export abstract class TransactionRequests<V> extends KeyRequests<V> {
       deadlineMs: this.deadline(options),
       signal: options?.signal,
       partitions: () => this.partitions,
-      send: (opcode, first, payload, turn) => this.#send(opcode, first, payload, turn, options),
+      send: (opcode, first, payload, turn, onSent) => this.#send(opcode, first, payload, turn, options, onSent),
       endTurn: (first, payload) =>
         void this.#send(MGET, first, payload, TurnFlag.named | TurnFlag.ends, {}).catch(() => undefined),
     };
@@ -137,6 +137,7 @@ export abstract class TransactionRequests<V> extends KeyRequests<V> {
     payload: Uint8Array,
     turn: number,
     options: WriteOptions | undefined,
+    onSent?: () => void,
   ): Promise<Uint8Array> {
     return new Promise<unknown>((resolve, reject) => {
       // A key as text gives better error messages, and is the same as its bytes if it is ASCII.
@@ -148,6 +149,8 @@ export abstract class TransactionRequests<V> extends KeyRequests<V> {
         operation.operation = turn;
       } else operation.flags = this.freshReadFlags | turn;
       this.submit(operation, options?.signal);
+      // The sender clears the turn's ID for an older node.
+      if (operation.attempts > 0 && operation.operation !== 0) onSent?.();
     }) as Promise<Uint8Array>;
   }
 }
