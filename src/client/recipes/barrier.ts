@@ -11,15 +11,15 @@ import { defineInspect } from '../input/inspect.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { validateOptions } from '../input/request-options.ts';
 import type { Lock } from '../locks/lock.ts';
-import type { WatchEvent } from '../watch/updates.ts';
+import { onAbort } from '../requests/abort-listeners.ts';
+import { BarrierState, gateKeyOf, passedTicket } from './barrier-state.ts';
 import { CallScope, type RecipeCore, unavailableError, unwrapAbort } from './call-scope.ts';
 import { countMismatchError, requireInteger, requireName, statePrefix } from './names.ts';
-import { type State, statesOf } from './states.ts';
 import type { TextView } from './text-view.ts';
 
 /** The options of `Barrier.wait`. */
 export interface BarrierWaitOptions {
-  /** Withdraws the participant, and ends the call with KV_ABORTED. */
+  /** Withdraws the participant and ends the call with KV_ABORTED, unless the barrier has already opened for it. */
   readonly signal?: AbortSignal;
   /** The maximum time to wait, in milliseconds. It must be above 0. By default, there is no limit. */
   readonly waitMs?: number;
@@ -27,17 +27,12 @@ export interface BarrierWaitOptions {
   readonly leaseMs?: number;
 }
 
-interface Arrival {
-  readonly count: number;
-  readonly ticket: bigint;
-  /** The last ticket of the group that the participant has confirmed, or 0n. */
-  readonly confirmed: bigint;
-}
-
 /** Every participant watches every other, so the work grows with the square of the count. */
 const COUNT_MAX = 1024;
 /** The gate only has to outlive members of its group that are cut off and have not seen it yet. */
 const GATE_TTL_MS = 86_400_000;
+/** How long a participant that may have been counted tries to withdraw after its call has ended. */
+const WITHDRAWAL_MS = 2000;
 const waitTable = new OptionTable<BarrierWaitOptions>('barrier.wait', { signal, waitMs: number, leaseMs: number });
 
 /**
@@ -68,7 +63,8 @@ export class Barrier {
 
   /**
    * Arrives at the barrier and waits until it opens, also across outages. Each call is one participant. A participant
-   * that aborts or crashes before the last one arrives does not count.
+   * that aborts or crashes before the last one arrives does not count. If its group has already counted it when its signal
+   * aborts or `waitMs` elapses, it passes with the group.
    * @throws KeyvalError KV_LOCK_BUSY if `waitMs` elapses; KV_ABORTED if the signal aborts; KV_USAGE if others are waiting
    *   with another count; KV_FORBIDDEN, KV_OUT_OF_MEMORY or KV_CLOSED; KV_VERSION if the cluster has an old member.
    * @example
@@ -100,9 +96,8 @@ export class Barrier {
       // No other client locks this key, so there is no earlier holder to wait for after a restart.
       await using lock = await this.#core.lock(participant.key, wanted, { flags: LOCK_SKIPS_GRACE });
       using attempt = new CallScope(this.#core, `the wait at ${subject}`, undefined);
-      attempt.endOn(call.signal);
       attempt.endOn(lock.signal);
-      await participant.pass(lock, attempt.signal).catch((error) => {
+      await participant.pass(lock, call.signal, attempt).catch((error) => {
         throw unwrapAbort(error, attempt.signal);
       });
     });
@@ -131,7 +126,7 @@ class Participant {
     this.#view = view;
     this.#barrier = barrier;
     this.#prefix = statePrefix(barrier.name, 'barrier');
-    this.#gateKey = `${this.#prefix}gate${KEEP_SUFFIX}`;
+    this.#gateKey = gateKeyOf(this.#prefix);
     this.key = `${this.#prefix}${id}${KEEP_SUFFIX}`;
   }
 
@@ -140,29 +135,68 @@ class Participant {
     return this.#isSynced ? this.#arrived : null;
   }
 
-  /** Writes the arrival under `lock`, and resolves when the gate has passed its ticket. */
-  async pass(lock: Lock<unknown>, signal: AbortSignal): Promise<void> {
+  /**
+   * Writes the arrival under `lock`, and resolves when the gate has passed its ticket. If `ending` aborts first, the
+   * participant withdraws, and still resolves if its group has counted it. `attempt` limits all requests.
+   */
+  async pass(lock: Lock<unknown>, ending: AbortSignal, attempt: CallScope): Promise<void> {
+    const { signal } = attempt;
+    ending.throwIfAborted();
+    const unlisten = onAbort(ending, () => {
+      if (this.#confirmed > 0n && this.#isSynced) attempt.endAfter(WITHDRAWAL_MS, () => ending.reason);
+      else attempt.end(ending.reason);
+    });
     this.#replacedGate = null;
-    await this.#writeArrival(lock, signal);
     try {
-      await this.#followGate(lock, signal);
+      await this.#writeArrival(lock, signal);
+      await this.#followGate(lock, AbortSignal.any([ending, signal]), signal);
+    } catch (error) {
+      if (!ending.aborted || signal.aborted || (await this.#withdraw(lock, signal))) throw error;
     } finally {
+      unlisten();
       this.#isSynced = false;
     }
   }
 
-  async #followGate(lock: Lock<unknown>, signal: AbortSignal): Promise<void> {
-    const onSyncChange = (isSynced: boolean): void => {
-      this.#isSynced = isSynced;
-    };
-    for await (const state of statesOf(this.#view.watch({ prefix: this.#prefix, signal }), onSyncChange)) {
-      const gate = state.get(this.#gateKey);
-      const passed = passedTicket(gate);
+  /** `signal` is for the writes. They outlast the watch, so that a withdrawal cannot overtake a confirmation. */
+  async #followGate(lock: Lock<unknown>, watchSignal: AbortSignal, signal: AbortSignal): Promise<void> {
+    const { count } = this.#barrier;
+    let state = new BarrierState(this.#prefix, count);
+    let isComplete = false;
+    for await (const update of this.#view.watch({ prefix: this.#prefix, signal: watchSignal })) {
+      if (update.type === 'changes') for (const event of update.events) state.apply(event);
+      else this.#isSynced = update.type === 'synced';
+      if (update.type === 'reset') state = new BarrierState(this.#prefix, count);
+      isComplete = update.type === 'synced' || (isComplete && update.type !== 'reset');
+      if (!isComplete) continue;
+      const { passed } = state;
       if (this.#ticket <= passed && this.#confirmed > 0n) return;
-      if (state.get(this.key)?.revision !== this.#written) continue;
+      if (state.revisionOf(this.key) !== this.#written) continue;
       // A group has passed without this participant, which therefore needs a new ticket.
       if (this.#ticket <= passed) await this.#writeArrival(lock, signal);
-      else await this.#advance(this.#groupAfter(passed, state), gate?.revision ?? 0n, lock, signal);
+      else await this.#advance(state, lock, signal);
+    }
+  }
+
+  /**
+   * Deletes the arrival, unless the gate has passed it, and returns whether it did. The same transaction rewrites the
+   * gate, so that the compare-and-set of a member that has already counted this participant fails.
+   */
+  async #withdraw(lock: Lock<unknown>, signal: AbortSignal): Promise<boolean> {
+    for (;;) {
+      const gate = await this.#view.getEntry(this.#gateKey, { signal });
+      const passed = passedTicket(gate);
+      if (this.#ticket <= passed) return this.#confirmed === 0n;
+      // The check ignores the revision, so that participants that withdraw together do not conflict.
+      const unchanged =
+        gate === null ? { check: this.#gateKey, exists: false } : { check: this.#gateKey, value: gate.value };
+      const rewritten = { put: this.#gateKey, value: `${passed}`, ttlMs: GATE_TTL_MS };
+      try {
+        await this.#view.atomic([unchanged, rewritten, { delete: this.key }], { fence: lock, signal });
+        return true;
+      } catch (error) {
+        if ((error as KeyvalError).code !== 'KV_CONFLICT') throw error;
+      }
     }
   }
 
@@ -174,24 +208,12 @@ class Participant {
     if (this.#confirmed === 0n) this.#ticket = this.#written;
   }
 
-  /** Returns the next group, which may be incomplete. The earliest arrival determines the barrier's count. */
-  #groupAfter(passed: bigint, state: State<string>): Arrival[] {
-    const { name, count } = this.#barrier;
-    const waiting: Arrival[] = [];
-    for (const [key, event] of state) {
-      const arrival = arrivalOf(key.slice(this.#prefix.length), event);
-      if (arrival !== null && arrival.ticket > passed) waiting.push(arrival);
-    }
-    waiting.sort((one, other) => (one.ticket < other.ticket ? -1 : 1));
-    const inUse = waiting[0]?.count ?? count;
-    if (inUse !== count) throw countMismatchError('barrier', name, count, inUse);
-    return waiting.filter((arrival) => arrival.count === count).slice(0, count);
-  }
-
   /** Confirms a complete group that includes this participant, or advances the gate once all its members have. */
-  async #advance(group: Arrival[], gateRevision: bigint, lock: Lock<unknown>, signal: AbortSignal): Promise<void> {
-    this.#arrived = group.length;
-    const last = group[this.#barrier.count - 1]?.ticket;
+  async #advance(state: BarrierState, lock: Lock<unknown>, signal: AbortSignal): Promise<void> {
+    const { name, count } = this.#barrier;
+    const { countInUse, gateRevision, lastTicket: last } = state;
+    if (countInUse !== count) throw countMismatchError('barrier', name, count, countInUse);
+    this.#arrived = state.groupSize;
     if (last === undefined || last < this.#ticket) return;
     if (this.#confirmed < last) {
       const previous = this.#confirmed;
@@ -201,22 +223,9 @@ class Participant {
         if (error.outcome === 'not-done') this.#confirmed = previous;
         throw error;
       });
-    } else if (this.#replacedGate !== gateRevision && group.every(({ confirmed }) => confirmed >= last)) {
+    } else if (this.#replacedGate !== gateRevision && state.isGroupConfirmed()) {
       this.#replacedGate = gateRevision;
       await this.#view.cas(this.#gateKey, gateRevision, `${last}`, { ttlMs: GATE_TTL_MS, fence: lock, signal });
     }
   }
-}
-
-/** Returns the highest ticket that has passed. A gate that no participant can have written counts as absent. */
-function passedTicket(gate: WatchEvent<string> | undefined): bigint {
-  const ticket = BigInt(/^\d+$/.exec(gate?.value ?? '')?.[0] ?? 0);
-  return gate !== undefined && ticket < gate.revision ? ticket : 0n;
-}
-
-/** Returns null for any other key under the prefix, such as one of a barrier with a longer name. */
-function arrivalOf(part: string, { value, revision }: WatchEvent<string>): Arrival | null {
-  if (part.length !== 32 + KEEP_SUFFIX.length || !/^[0-9a-f]{32}\//.test(part)) return null;
-  const [, count, ticket = revision, confirmed = 0n] = /^(\d+)(?: (\d+) (\d+))?$/.exec(value ?? '') ?? [];
-  return count === undefined ? null : { count: Number(count), ticket: BigInt(ticket), confirmed: BigInt(confirmed) };
 }

@@ -1,6 +1,7 @@
 /** The recipes on a simulated cluster, with failing nodes and clients, a full node, a restricted user and an old member. */
 import { once } from 'node:events';
 import type { Client } from '../../../src/client/client.ts';
+import type { BarrierWaitOptions } from '../../../src/client/recipes/barrier.ts';
 import { counterKey } from '../../../src/client/recipes/names.ts';
 import type { KeyvalError } from '../../../src/errors.ts';
 import { formatHash } from '../../../src/node/access/hash-text.ts';
@@ -101,6 +102,29 @@ for (const fault of ['killed', 'paused']) {
       t.false(await run(c.client, false, name));
       if (fault === 'paused') await victim.client.close();
     }
+  });
+}
+
+for (const ending of ['times out', 'aborts']) {
+  scenario(`C25: a group passes or fails together if a member ${ending} as the last one arrives`, {}, async (t, c) => {
+    const clients = (await Promise.all([connected(c), connected(c), connected(c)])).map(({ client }) => client);
+    const outcomes = new Set<string>();
+    for (let step = 0; step < 60; step += 1) {
+      const wait = (index: number, options: BarrierWaitOptions): Promise<string> =>
+        (clients[index % 3] as Client)
+          .barrier(`race/${step}`, 4)
+          .wait(options)
+          .then(
+            () => 'passed',
+            () => 'failed',
+          );
+      const aborter = new AbortController();
+      void c.sleep(50).then(() => aborter.abort());
+      const leaving = ending === 'aborts' ? { signal: aborter.signal } : { waitMs: 50 };
+      const last = c.sleep(38 + step / 4).then(() => wait(3, { waitMs: 500 }));
+      outcomes.add((await Promise.all([wait(0, leaving), wait(1, leaving), wait(2, { waitMs: 500 }), last])).join(' '));
+    }
+    t.deepEqual([...outcomes].sort(), ['failed failed failed failed', 'passed passed passed passed']);
   });
 }
 
