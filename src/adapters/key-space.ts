@@ -5,7 +5,7 @@
  * and `app/cache/` therefore never overlap.
  */
 import { describeValue } from '../base/option-table.ts';
-import { requireWellFormed } from '../client/input/key-buffer.ts';
+import { rejectOversizedKey, requireWellFormed } from '../client/input/key-buffer.ts';
 import type { TextView } from '../client/recipes/text-view.ts';
 import { awaitAllWrites } from '../client/requests/many-keys.ts';
 import { KeyvalError } from '../errors.ts';
@@ -19,9 +19,13 @@ const ESCAPE_SEQUENCE = /%(?:u([0-9A-F]{4})|([0-9A-F]{2}))/g;
 /** The number of deletes that `clear` has in flight. */
 const DELETES_PER_BATCH = 1000;
 
-/** Percent-encodes the characters that must not appear in the library's part of a key. */
+/**
+ * Percent-encodes the characters that must not appear in the library's part of a key.
+ * @throws KeyvalError KV_USAGE if `name` is not a string; KV_BAD_KEY if it is longer than any key.
+ */
 export function escapeName(name: string): string {
   if (typeof name !== 'string') throw new KeyvalError('KV_USAGE', `key must be a string, got ${describeValue(name)}`);
+  rejectOversizedKey(name);
   return name.replace(ESCAPED, (character) => {
     const hex = character.charCodeAt(0).toString(16).toUpperCase();
     return hex.length === 2 ? `%${hex}` : `%u${hex}`;

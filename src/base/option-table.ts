@@ -86,16 +86,24 @@ function classOf(value: object): string | undefined {
 
 /** The maximum number of characters of a string value that an error message quotes. */
 const QUOTED_LENGTH_MAX = 64;
+/** A longer string is not searched for credentials, because that takes quadratic time in the worst case. */
+const REDACTED_LENGTH_MAX = 4096;
 
 /** Describes a value for an error message. Strings are truncated, and credentials in URLs are removed. */
 export function describeValue(value: unknown): string {
-  if (typeof value === 'string') return quoteText(redactCredentials(value));
+  if (typeof value === 'string')
+    return value.length > REDACTED_LENGTH_MAX ? quoteStart(value) : quoteText(redactCredentials(value));
   if (typeof value === 'bigint') return `${value}n`;
   if (typeof value === 'function') return 'a function';
   if (typeof value !== 'object' || value === null) return String(value);
   const name = classOf(value);
   if (name === undefined) return 'an object';
   return name === 'Array' ? 'a list' : `${/^[AEIOU]/.test(name) ? 'an' : 'a'} ${name}`;
+}
+
+/** Quotes the start of a long text, up to the first character after which credentials could follow. */
+function quoteStart(text: string): string {
+  return `'${text.slice(0, QUOTED_LENGTH_MAX).split(/[:?&]/)[0]}…'`;
 }
 
 function quoteText(text: string): string {

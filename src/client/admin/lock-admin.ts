@@ -25,7 +25,7 @@ import {
 import { SEARCH_LENGTH_MAX } from '../../protocol/lock-search.ts';
 import { CLUS } from '../../protocol/opcode.ts';
 import type { NodeLink } from '../connection/node-link.ts';
-import { type Key, keyTypeError, requireWellFormed } from '../input/key-buffer.ts';
+import { type Key, keyTypeError, rejectOversizedKey, requireWellFormed } from '../input/key-buffer.ts';
 import { type FullLockModeName, modeName } from '../input/lock-options.ts';
 import { validateOptions } from '../input/request-options.ts';
 import { type Bounds, NO_PARTITION, requestBody } from '../requests/body-request.ts';
@@ -407,11 +407,12 @@ function bytesOf(key: Key): Uint8Array {
 }
 
 function nameOf(key: Key): KeyName {
+  if (typeof key !== 'string' && !(key instanceof Uint8Array)) throw keyTypeError(key);
+  rejectOversizedKey(key);
   if (typeof key === 'string') {
     requireWellFormed(key);
     return { key };
   }
-  if (!(key instanceof Uint8Array)) throw keyTypeError(key);
   try {
     return { key: strict.decode(key) };
   } catch {

@@ -13,6 +13,7 @@ import { AtomicKind, operationsIn } from '../../protocol/atomic-codec.ts';
 import { CacheFlag, GOT_FLAGS, GotFlag } from '../../protocol/client-codec.ts';
 import { COPY_COUNT, COPY_MEMBERS, copyKeyStart, copyValueStart, isStampedBefore } from '../../protocol/copy-codec.ts';
 import type { Asked } from '../../protocol/lent-copy.ts';
+import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
 import { ATOM, LOAD } from '../../protocol/opcode.ts';
 import type { ClientPorts } from '../connection/node-link.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';
@@ -161,7 +162,8 @@ const PLAIN = /^[ -~]*$/;
  * rejected later.
  */
 function cacheKeyOf(key: Key): string | null {
-  if (typeof key !== 'string') return key instanceof Uint8Array ? keyText(key) : null;
+  if ((typeof key !== 'string' && !(key instanceof Uint8Array)) || key.length > KEY_BYTES_MAX) return null;
+  if (typeof key !== 'string') return keyText(key);
   if (PLAIN.test(key)) return key;
   return key.isWellFormed() ? keyText(key) : null;
 }

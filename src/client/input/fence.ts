@@ -64,8 +64,8 @@ export function fencePartitionError(key: Key, fence: Fence): KeyvalError {
  * the tag goes last, because the user's permissions may cover only that prefix.
  */
 function withLockTag(key: string, lock: string): string {
-  const tag = /\{([^}]+)\}/.exec(lock)?.[1] ?? lock;
-  const untagged = key.replace(/\{[^}]*\}/, '');
+  const tag = /^[^{]*\{([^}]+)\}/.exec(lock)?.[1] ?? lock;
+  const untagged = key.replace(/^([^{]*)\{[^}]*\}/, '$1');
   const directory = /^[^/{]*\//.exec(lock)?.[0];
   // Only the first opening brace of a key can start its tag.
   const keepsPrefix = directory !== undefined && key.startsWith(directory) && !untagged.includes('{');

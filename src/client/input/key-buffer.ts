@@ -5,6 +5,7 @@
 import { describeValue } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
+import { withKeyInMessage } from './key-in-errors.ts';
 
 /**
  * A key of 1 to 65,535 bytes. A string is encoded as UTF-8. If the key contains a `{tag}`, only the tag determines its
@@ -67,6 +68,15 @@ export function requireWellFormed(key: string): void {
 }
 
 /**
+ * Rejects a key, or a part of one, that has more characters than a key may have bytes. Call it before escaping or
+ * encoding text of unknown length, because that work blocks the process.
+ * @throws KeyvalError KV_BAD_KEY
+ */
+export function rejectOversizedKey(key: Key): void {
+  if (key.length > KEY_BYTES_MAX) throw withKeyInMessage(keyTooLongError(), key);
+}
+
+/**
  * Validates the name of a channel, which follows the rules for keys.
  * @throws KeyvalError KV_BAD_KEY if it is empty, too long or not valid Unicode; KV_USAGE if it has the wrong type.
  */
@@ -96,10 +106,12 @@ export function keyTypeError(given: unknown): KeyvalError {
 
 /**
  * Returns the key's bytes as a Latin-1 string (one character per byte), for use as a `Map` key.
- * @throws KeyvalError KV_USAGE if the key has the wrong type; KV_BAD_KEY if it contains a lone surrogate.
+ * @throws KeyvalError KV_USAGE if the key has the wrong type; KV_BAD_KEY if it is far too long or contains a lone
+ *   surrogate.
  */
 export function keyText(key: Key): string {
   if (typeof key !== 'string' && !(key instanceof Uint8Array)) throw keyTypeError(key);
+  rejectOversizedKey(key);
   if (typeof key === 'string') requireWellFormed(key);
   const bytes = typeof key === 'string' ? Buffer.from(key) : Buffer.from(key.buffer, key.byteOffset, key.byteLength);
   return bytes.toString('latin1');

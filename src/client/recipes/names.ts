@@ -5,6 +5,7 @@
 import { describeValue } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { KEEP_SUFFIX } from '../../protocol/limits.ts';
+import { rejectOversizedKey } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 
 const NAME_BYTES_MAX = 1024;
@@ -55,10 +56,11 @@ export function countMismatchError(kind: string, name: string, given: number, in
 
 /**
  * Encodes any string as a key segment without slashes, braces or lone surrogates. Different IDs have different results.
- * @throws KeyvalError KV_USAGE if `id` is not a string.
+ * @throws KeyvalError KV_USAGE if `id` is not a string; KV_BAD_KEY if it is longer than any key.
  */
 export function escapeId(id: string): string {
   if (typeof id !== 'string') throw new KeyvalError('KV_USAGE', `the ID must be a string, got ${describeValue(id)}`);
+  rejectOversizedKey(id);
   return id.replace(/[%/{}\p{Surrogate}]/gu, (unit) => {
     const hex = unit.charCodeAt(0).toString(16).toUpperCase();
     return hex.length > 2 ? `%u${hex}` : `%${hex}`;

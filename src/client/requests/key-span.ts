@@ -77,10 +77,10 @@ function bytesOf(name: string, key: Key, bytesMax: number): Uint8Array {
   const subject = name === 'prefix' ? 'the prefix' : `the bound '${name}'`;
   if (typeof key === 'string' && !key.isWellFormed())
     throw new KeyvalError('KV_BAD_KEY', `${subject} contains an unpaired surrogate, which cannot be encoded as UTF-8`);
-  const bytes = typeof key === 'string' ? encoder.encode(key) : new Uint8Array(key);
-  if (bytes.length > bytesMax)
-    throw new KeyvalError('KV_BAD_KEY', `${subject} must have at most ${bytesMax} bytes, got ${bytes.length}`);
-  return bytes;
+  const length = Buffer.byteLength(key);
+  if (length > bytesMax)
+    throw new KeyvalError('KV_BAD_KEY', `${subject} must have at most ${bytesMax} bytes, got ${length}`);
+  return typeof key === 'string' ? encoder.encode(key) : new Uint8Array(key);
 }
 
 function sharedLength(a: Uint8Array, b: Uint8Array): number {

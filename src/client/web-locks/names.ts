@@ -16,15 +16,19 @@ const ESCAPE_SEQUENCE = /%u([0-9A-F]{4})|%([0-9A-F]{2})/g;
 export function prefixOfScope(scope: string): string {
   if (typeof scope !== 'string')
     throw new KeyvalError('KV_USAGE', `lockManager: scope must be a string, got ${describeValue(scope)}`);
+  if (scope.length > KEY_BYTES_MAX) throw scopeTooLongError();
   requireWellFormed(scope);
   const prefix = hasTag(scope) ? `${scope}/` : `${scope}/{${scope}}/`;
   if (!hasTag(prefix)) {
     const problem = `the scope ${describeValue(scope)} would have an empty hash tag`;
     throw new KeyvalError('KV_BAD_KEY', `lockManager: ${problem}; use a non-empty scope without braces`);
   }
-  if (Buffer.byteLength(prefix) > KEY_BYTES_MAX)
-    throw new KeyvalError('KV_BAD_KEY', 'lockManager: the scope is too long; its keys must fit in 65,535 bytes');
+  if (Buffer.byteLength(prefix) > KEY_BYTES_MAX) throw scopeTooLongError();
   return prefix;
+}
+
+function scopeTooLongError(): KeyvalError {
+  return new KeyvalError('KV_BAD_KEY', 'lockManager: the scope is too long; its keys must fit in 65,535 bytes');
 }
 
 function hasTag(text: string): boolean {
@@ -36,9 +40,11 @@ function hasTag(text: string): boolean {
  * @throws DOMException NotSupportedError if the key would be too long.
  */
 export function keyOfName(prefix: string, name: string): string {
-  const key = prefix + name.replace(RESERVED, escapeCharacter);
-  const excess = Buffer.byteLength(key) - KEY_BYTES_MAX;
-  if (excess <= 0) return key;
+  // Escaping never shortens a name, and would block the process for a very long one.
+  const key = name.length > KEY_BYTES_MAX ? null : prefix + name.replace(RESERVED, escapeCharacter);
+  if (key !== null && Buffer.byteLength(key) <= KEY_BYTES_MAX) return key;
+  const excess =
+    key === null ? `at least ${prefix.length + name.length - KEY_BYTES_MAX}` : Buffer.byteLength(key) - KEY_BYTES_MAX;
   const limit = 'together with its scope, the escaped name must fit in 65,535 bytes';
   throw new DOMException(`the lock name is ${excess} bytes too long; ${limit}`, 'NotSupportedError');
 }
