@@ -11,20 +11,21 @@ import { reservePort } from '../../../tools/reserve-port.ts';
 import { needs } from '../../helpers/needs.ts';
 
 const program = fileURLToPath(new URL('../../../tools/bench/run.ts', import.meta.url));
-const SIZES = '--rounds 1 --seconds 0.05 --failovers 1 --watchers 20 --keys 10000 --warm-up-grants 64';
+const SIZES =
+  '--rounds 1 --seconds 0.05 --failovers 1 --watchers 20 --keys 10000 --warm-up-grants 64 --burst 20 --participants 16';
 
 needs(
   'linux',
   'etcd',
   'redis',
 )('every measurement reports a figure', async (t) => {
-  t.timeout(600_000, 'the benchmark starts nine clusters');
+  t.timeout(600_000, 'the benchmark starts eleven clusters');
   const folder = mkdtempSync(join(tmpdir(), 'keyval-coordination-bench-test-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
   const args = [...SIZES.split(' '), '--folder', folder, '--etcd-folder', folder, '--port', `${await reservePort()}`];
   const { stdout } = await promisify(execFile)(process.execPath, [program, 'coordination', ...args]);
   const rows = stdout.split('\n').filter((line) => /^\| (?!measure|---)/.test(line));
-  t.is(rows.length, 15 + 15);
+  t.is(rows.length, 15 + 15 + 10);
   for (const row of rows) t.regex(row, /\| +-?[\d.,]+ \(-?[\d.,]+–-?[\d.,]+\) +\|$/);
   t.deepEqual(readdirSync(folder), [], 'the benchmark deletes its files');
 });

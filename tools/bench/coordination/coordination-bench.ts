@@ -1,7 +1,7 @@
 /**
  * `npm run bench -- coordination`: compares transactions and watch latency with etcd and semaphores with
- * redis-semaphore, follows many watchers through a failover, and measures the start of a watch. It starts all servers
- * itself, and reports if etcd or Redis is missing.
+ * redis-semaphore, follows many watchers through a failover, and measures the start of a watch, bursts of
+ * transactions and barriers. It starts all servers itself, and reports if etcd or Redis is missing.
  */
 import { existsSync, statfsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -12,6 +12,7 @@ import { isRedisInstalled } from '../../redis.ts';
 import { comparisonTable } from '../store/comparison.ts';
 import { DataSet } from '../store/data-set.ts';
 import { prepareRun } from '../store/systems.ts';
+import { measureBarriers, measureBursts } from './contention.ts';
 import { compareEventLatency } from './event-latency.ts';
 import { measureFailovers } from './failover.ts';
 import { compareSemaphores } from './semaphore.ts';
@@ -31,6 +32,8 @@ interface Group {
 
 const GROUPS: Readonly<Record<string, Group>> = {
   transactions: { needs: 'etcd-server', run: compareTransactions },
+  burst: { run: measureBursts },
+  barrier: { run: measureBarriers },
   latency: { needs: 'etcd-server', run: compareEventLatency },
   failover: { run: measureFailovers },
   start: { run: compareWatchStart },
@@ -41,7 +44,7 @@ await runTool(
   {
     name: 'bench -- coordination',
     about:
-      'Compares transactions and watches with etcd and semaphores with Redis, and measures watchers in a failover.',
+      'Compares transactions and watches with etcd and semaphores with Redis, and measures watchers in a failover, bursts of transactions and barriers.',
     options: {
       groups: someOf('the measurements to run', Object.keys(GROUPS)),
       rounds: whole('the number of rounds of each comparison', 5, 1, 50),
@@ -50,6 +53,8 @@ await runTool(
       failovers: whole('failover: the number of rounds, each with a new cluster', 3),
       keys: whole('start: the number of keys, which is compared with a tenth of it', 1_000_000, 10_000, 10_000_000),
       warmUpGrants: whole('semaphore: the number of grants before the first round', 20_000, 1, 1_000_000),
+      burst: whole('burst: the number of transactions that start together', 2000, 1, 1_000_000),
+      participants: whole('barrier: the number of participants, which is compared with an eighth of it', 1024, 2, 1024),
       folder: text("where to create keyval's logs and the files to import", tmpdir()),
       etcdFolder: text("where to create etcd's data; it should be on tmpfs", '/dev/shm'),
       port: whole('the first port to try', 26_900, 1, 65_000),

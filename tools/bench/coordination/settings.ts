@@ -7,6 +7,8 @@ export interface Settings extends Omit<StoreSettings, 'against'> {
   readonly watchers: number;
   readonly failovers: number;
   readonly warmUpGrants: number;
+  readonly burst: number;
+  readonly participants: number;
 }
 
 /** A row of the report that is not compared with anything. It has one figure per round. */
