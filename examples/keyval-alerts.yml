@@ -31,7 +31,7 @@ groups:
         expr: keyval_memory_full == 1
         for: 1m
         labels: { severity: critical }
-        annotations: { summary: '{{ $labels.instance }} has reached --max-memory. Delete keys or raise the limit.' }
+        annotations: { summary: '{{ $labels.instance }} has reached --max-memory. Delete keys, raise the limit, or set eviction=lru for a cache.' }
       - alert: KeyvalRequestsRejectedForMemory
         expr: increase(keyval_request_errors_total{code="KV_OUT_OF_MEMORY"}[5m]) > 0
         labels: { severity: critical }

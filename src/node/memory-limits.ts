@@ -29,7 +29,7 @@ export function defaultMemoryLimit(machineBytes: number, nodes = 1): number {
 export interface MemoryLimits {
   /** Above this usage, the node's status and log show a warning. */
   readonly warning: number;
-  /** With `eviction=ttl`, keys are evicted above this usage. It is below `spare`, so that hot keys are still copied. */
+  /** With eviction, keys are evicted above this usage. It is below `spare`, so that hot keys are still copied. */
   readonly eviction: number;
   /** Copies of hot keys are created only below this usage, so that they never cause a write to be rejected. */
   readonly spare: number;
@@ -44,7 +44,7 @@ export interface MemoryLimits {
   readonly writes: number;
   /** A TTL can be set on an existing key up to this usage. */
   readonly deadlines: number;
-  /** With `eviction=ttl`, uploads of large values are accepted up to this usage while eviction catches up. */
+  /** With eviction, uploads of large values are accepted up to this usage while eviction catches up. */
   readonly uploads: number;
   /** The node accepts snapshots for its normal share of the partitions up to this usage. */
   readonly recovery: number;

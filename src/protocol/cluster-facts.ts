@@ -192,7 +192,7 @@ export interface ClusterSummary {
     readonly replaceAfterMs?: number;
     /** `count` or `pause`. Nodes older than version 5 omit it, and pause TTLs. */
     readonly ttlDowntime?: string;
-    /** `none` or `ttl`. Nodes older than version 5 omit it, and never evict keys. */
+    /** `none`, `lru` or `ttl`. Nodes older than version 5 omit it, and never evict keys. */
     readonly eviction?: string;
     /** The settings that an operator has set explicitly, out of `min`, `on-loss` and `replace-after`. */
     readonly asked?: readonly string[];
