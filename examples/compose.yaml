@@ -10,6 +10,7 @@ x-node: &node
   # time lets it save any unflushed writes to a local rescue file.
   stop_grace_period: 120s
   # The default --max-memory is the largest whose process fits into the container, here 512 MiB. It also suits a cache.
+  # For a cache, also set KEYVAL_EVICTION: lru in the environment.
   mem_limit: 1g
   environment:
     KEYVAL_PEERS: keyval-1,keyval-2,keyval-3
