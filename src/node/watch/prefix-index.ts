@@ -1,7 +1,7 @@
 /**
  * Finds the feeds whose prefix matches a key or channel, without allocating (C8). The feeds are sorted by their
  * prefixes, and each links to the feed with the longest shorter prefix that matches its own. A prefix of a key sorts
- * before the key, and is also a prefix of everything between the two, so one binary search and these links find all.
+ * before the key, and is also a prefix of everything between the two, so a binary search and these links find all.
  */
 import type { Feed } from './feed.ts';
 import type { RangeMap } from './range-map.ts';
@@ -16,13 +16,22 @@ export class PrefixIndex {
 
   /** Returns the feed with the longest prefix of `name[start, end)`. The other matches follow through `parent`. */
   longestMatch(name: Uint8Array, start: number, end: number): Feed | null {
-    const count = this.#countUpTo(name, start, end, false);
-    if (count === 0) return null;
     const ranges = this.#ranges;
-    let feed = this.#sorted[count - 1] as Feed | null;
-    const common = ranges.commonLength((feed as Feed).id, name, start, end);
+    let feed = this.#lastUpTo(name, start, end);
+    if (feed === null) return null;
+    let common = ranges.commonLength(feed.id, name, start, end);
+    if (feed.parent !== null && ranges.lengthAt(feed.parent.id) > common) {
+      // A second search skips the nested prefixes of a neighbouring range, which may be another user's and very many.
+      feed = this.#lastUpTo(name, start, start + common);
+      if (feed !== null) common = ranges.commonLength(feed.id, name, start, end);
+    }
     while (feed !== null && ranges.lengthAt(feed.id) > common) feed = feed.parent;
     return feed;
+  }
+
+  #lastUpTo(name: Uint8Array, start: number, end: number): Feed | null {
+    const count = this.#countUpTo(name, start, end, false);
+    return count === 0 ? null : (this.#sorted[count - 1] as Feed);
   }
 
   /** Adds a feed whose prefix is in the range map. */
