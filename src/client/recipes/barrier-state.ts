@@ -1,6 +1,6 @@
 /**
- * Tracks the gate and the arrivals of a barrier from the events of a watch (C25). Every participant receives the events of
- * all others, so the cost of an event must not grow with their number.
+ * Tracks the gate and the arrivals of a barrier from the events of a watch (C25). Every client receives the events of all
+ * participants, so the cost of an event must not grow with their number.
  */
 import { KEEP_SUFFIX } from '../../protocol/limits.ts';
 import type { WatchEvent } from '../watch/updates.ts';

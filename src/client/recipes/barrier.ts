@@ -12,7 +12,8 @@ import { formatKey } from '../input/key-in-errors.ts';
 import { validateOptions } from '../input/request-options.ts';
 import type { Lock } from '../locks/lock.ts';
 import { onAbort } from '../requests/abort-listeners.ts';
-import { BarrierState, gateKeyOf, passedTicket } from './barrier-state.ts';
+import { type BarrierState, gateKeyOf, passedTicket } from './barrier-state.ts';
+import { BarrierWatch } from './barrier-watch.ts';
 import { CallScope, type RecipeCore, unavailableError, unwrapAbort } from './call-scope.ts';
 import { countMismatchError, requireInteger, requireName, statePrefix } from './names.ts';
 import type { TextView } from './text-view.ts';
@@ -27,7 +28,7 @@ export interface BarrierWaitOptions {
   readonly leaseMs?: number;
 }
 
-/** Every participant watches every other, so the work grows with the square of the count. */
+/** Every client watches all participants, so the work can grow with the square of the count. */
 const COUNT_MAX = 1024;
 /** The gate only has to outlive members of its group that are cut off and have not seen it yet. */
 const GATE_TTL_MS = 86_400_000;
@@ -120,7 +121,7 @@ class Participant {
   /** The revision of the gate that this participant has last tried to replace. */
   #replacedGate: bigint | null = null;
   #arrived = 1;
-  #isSynced = false;
+  #watch: BarrierWatch | null = null;
 
   constructor(view: TextView, barrier: Barrier, id: string) {
     this.#view = view;
@@ -132,7 +133,7 @@ class Participant {
 
   /** The number of participants in the next group, or null if the watch is not up to date. */
   get arrived(): number | null {
-    return this.#isSynced ? this.#arrived : null;
+    return this.#watch?.isSynced ? this.#arrived : null;
   }
 
   /**
@@ -143,7 +144,7 @@ class Participant {
     const { signal } = attempt;
     ending.throwIfAborted();
     const unlisten = onAbort(ending, () => {
-      if (this.#confirmed > 0n && this.#isSynced) attempt.endAfter(WITHDRAWAL_MS, () => ending.reason);
+      if (this.#confirmed > 0n && this.#watch?.isSynced) attempt.endAfter(WITHDRAWAL_MS, () => ending.reason);
       else attempt.end(ending.reason);
     });
     this.#replacedGate = null;
@@ -154,21 +155,14 @@ class Participant {
       if (!ending.aborted || signal.aborted || (await this.#withdraw(lock, signal))) throw error;
     } finally {
       unlisten();
-      this.#isSynced = false;
+      this.#watch = null;
     }
   }
 
   /** `signal` is for the writes. They outlast the watch, so that a withdrawal cannot overtake a confirmation. */
   async #followGate(lock: Lock<unknown>, watchSignal: AbortSignal, signal: AbortSignal): Promise<void> {
-    const { count } = this.#barrier;
-    let state = new BarrierState(this.#prefix, count);
-    let isComplete = false;
-    for await (const update of this.#view.watch({ prefix: this.#prefix, signal: watchSignal })) {
-      if (update.type === 'changes') for (const event of update.events) state.apply(event);
-      else this.#isSynced = update.type === 'synced';
-      if (update.type === 'reset') state = new BarrierState(this.#prefix, count);
-      isComplete = update.type === 'synced' || (isComplete && update.type !== 'reset');
-      if (!isComplete) continue;
+    this.#watch = BarrierWatch.of(this.#view, this.#prefix, this.#barrier.count);
+    for await (const state of this.#watch.states(watchSignal)) {
       const { passed } = state;
       if (this.#ticket <= passed && this.#confirmed > 0n) return;
       if (state.revisionOf(this.key) !== this.#written) continue;

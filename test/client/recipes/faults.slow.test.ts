@@ -105,6 +105,17 @@ for (const fault of ['killed', 'paused']) {
   });
 }
 
+scenario('a barrier of 1,024 participants opens with one watch for each client', {}, async (t, c) => {
+  const clients = (await Promise.all([connected(c, 10_000), connected(c, 10_000)])).map(({ client }) => client);
+  const wait = (index: number): Promise<void> => (clients[index % 2] as Client).barrier('large', 1024).wait();
+  const waits = Array.from({ length: 1023 }, (_, index) => wait(index));
+  t.true(await c.waits(Promise.race(waits)));
+  t.is(nodeOf(c.primary).dataPlane.polls.size, 2);
+  await Promise.all([...waits, wait(1023)]);
+  await c.sleep(100);
+  t.is(nodeOf(c.primary).dataPlane.polls.size, 0);
+});
+
 for (const ending of ['times out', 'aborts']) {
   scenario(`C25: a group passes or fails together if a member ${ending} as the last one arrives`, {}, async (t, c) => {
     const clients = (await Promise.all([connected(c), connected(c), connected(c)])).map(({ client }) => client);
