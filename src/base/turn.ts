@@ -103,6 +103,11 @@ export class Turn {
     this.#held = true;
   }
 
+  /** Stops this turn from postponing its flush any further, because the work that is waiting would delay it too long. */
+  hurry(): void {
+    this.#lingersLeft = 0;
+  }
+
   /** Runs `hook` at the end of every turn in which anything was marked or `wake` was called, before flushing. */
   onEnd(hook: () => void): void {
     this.#hooks.push(hook);

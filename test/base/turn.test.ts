@@ -181,3 +181,14 @@ test('turns are rarely held while no work joins them, and held again once some d
   t.is(countHeld(100, 1), 100);
   t.is(flushes, FUTILE_HOLDS_MAX + 5 * HOLD_RETRY_PERIOD + 100);
 });
+
+test('a busy turn that is hurried flushes without lingering', (t) => {
+  const scheduled: (() => void)[] = [];
+  const turn = new Turn((run) => scheduled.push(run), { busyAt: 3, lingers: 2 });
+  let flushes = 0;
+  turn.mark({ flush: () => (flushes += 1) });
+  turn.work = 3;
+  turn.hurry();
+  scheduled.shift()?.();
+  t.deepEqual([flushes, scheduled.length], [1, 0]);
+});

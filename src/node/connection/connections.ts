@@ -65,7 +65,10 @@ export class Connections {
     this.#fileShares = new Shares(context.access);
     this.lentValues = new LentValues(context.ports.timers, context.memory);
     this.#touch = (): number => context.touch();
-    this.#share = new FairShare((run) => context.ports.timers.atTurnEnd(run), isCongested);
+    this.#share = new FairShare((run) => context.ports.timers.atTurnEnd(run), isCongested, {
+      monotonicMs: () => context.ports.clock.monotonicMs(),
+      hurry: () => context.ports.turn.hurry(),
+    });
   }
 
   nextId(): number {

@@ -6,7 +6,9 @@
  * handled round-robin in later turns. A connection that sends little is served immediately, regardless of the backlog
  * of others.
  *
- * Work is counted in units: one per frame, plus one per 256 bytes received or sent.
+ * Work is counted in units: one per frame, plus one per 256 bytes received or sent. Units only estimate time, so the
+ * size of a round follows the measured duration of the previous one. A write waits for several rounds on its way through
+ * the primary, which multiplies any error of the estimate.
  *
  * While the node is congested, connections with a backlog are not served, because their requests would only queue up
  * ahead of those from other clients.
@@ -20,6 +22,9 @@ import { FixedQueue } from '../../base/fixed-queue.ts';
 export const TURN_UNITS = 1024;
 /** The work units that a connection without a backlog may always spend immediately, however busy the node is. */
 export const IMMEDIATE_UNITS = 32;
+/** The intended duration of a round for the connections with a backlog, and the least work that a round may do. */
+const ROUND_MS = 2;
+export const ROUND_UNITS_MIN = 64;
 /** The minimum number of work units that a connection with a backlog gets when it is served. */
 const QUANTUM_UNITS_MIN = 8;
 /**
@@ -38,6 +43,15 @@ export interface Sharer {
   /** Handles buffered input for about `units` of work. Returns true if input remains. */
   serve(units: number): boolean;
 }
+
+/** The clock by which rounds are measured, and the output batching that they must not hold up. */
+export interface Pace {
+  monotonicMs(): number;
+  /** Sends the output of the current turn before the next round starts. */
+  hurry(): void;
+}
+
+const UNMEASURED: Pace = { monotonicMs: () => 0, hurry: () => undefined };
 
 /** Returns the work units for one frame whose request and reply total `bytes`. */
 export function unitsOf(bytes: number): number {
@@ -64,6 +78,8 @@ export class FairShare {
   readonly #run: () => void;
   readonly #waiting: FixedQueue<Sharer> = new FixedQueue();
   readonly #isCongested: () => boolean;
+  readonly #pace: Pace;
+  #roundUnits: number = TURN_UNITS;
   #spent = 0;
   #scheduled = false;
   #isStalled = false;
@@ -72,7 +88,8 @@ export class FairShare {
    * `atTurnEnd` schedules a callback to run after all pending I/O events have been handled. `isCongested` returns true
    * while the node has more requests in flight than it can complete soon.
    */
-  constructor(atTurnEnd: (run: () => void) => void, isCongested: () => boolean = () => false) {
+  constructor(atTurnEnd: (run: () => void) => void, isCongested: () => boolean = () => false, pace: Pace = UNMEASURED) {
+    this.#pace = pace;
     this.#atTurnEnd = atTurnEnd;
     this.#isCongested = isCongested;
     this.#run = (): void => this.#endOfTurn();
@@ -139,11 +156,17 @@ export class FairShare {
     const waiting = this.#waiting;
     const { size } = waiting;
     if (size === 0) return;
-    const quantum = Math.max(QUANTUM_UNITS_MIN, Math.floor(TURN_UNITS / size));
-    const rounds = Math.min(size, Math.ceil(TURN_UNITS / quantum));
+    const units = this.#roundUnits;
+    const quantum = Math.max(QUANTUM_UNITS_MIN, Math.floor(units / size));
+    const rounds = Math.min(size, Math.ceil(units / quantum));
+    const startMs = this.#pace.monotonicMs();
     for (let round = 0; round < rounds; round += 1) {
       const sharer = waiting.shift() as Sharer;
       if (sharer.serve(quantum)) waiting.push(sharer);
     }
+    // The size changes by at most a factor of two, so that a single pause of the process has little effect.
+    const factor = Math.min(2, Math.max(1 / 2, ROUND_MS / (this.#pace.monotonicMs() - startMs)));
+    this.#roundUnits = Math.min(TURN_UNITS, Math.max(ROUND_UNITS_MIN, Math.floor(units * factor)));
+    if (waiting.size > 0) this.#pace.hurry();
   }
 }

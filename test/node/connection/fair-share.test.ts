@@ -2,6 +2,7 @@ import test from 'ava';
 import {
   FairShare,
   IMMEDIATE_UNITS,
+  ROUND_UNITS_MIN,
   type Sharer,
   TURN_UNITS,
   unitsOf,
@@ -112,4 +113,27 @@ test('while the node is congested nobody who waits is served, then all go on', (
   endTurn();
   t.is(eater.served.length, 3);
   t.is(later.served.length, 1);
+});
+
+test('rounds shrink while their units take too long, grow again, and each sends its output immediately', (t) => {
+  const turns: (() => void)[] = [];
+  const served: number[] = [];
+  let [nowMs, msPerUnit, hurries] = [0, 1, 0];
+  const share = new FairShare((run) => turns.push(run), undefined, {
+    monotonicMs: () => nowMs,
+    hurry: () => hurries++,
+  });
+  share.wait({
+    serve(units) {
+      served.push(units);
+      nowMs += units * msPerUnit;
+      return true;
+    },
+  });
+  for (let round = 0; round < 12; round += 1) {
+    if (round === 5) msPerUnit = 0.001;
+    turns.shift()?.();
+  }
+  t.deepEqual(served, [1024, 512, 256, 128, ROUND_UNITS_MIN, ROUND_UNITS_MIN, 128, 256, 512, 1024, 1024, 1024]);
+  t.is(hurries, 12);
 });
