@@ -23,8 +23,8 @@ export const TURN_UNITS = 1024;
 /** The work units that a connection without a backlog may always spend immediately, however busy the node is. */
 export const IMMEDIATE_UNITS = 32;
 /** The intended duration of a round for the connections with a backlog, and the least work that a round may do. */
-const ROUND_MS = 2;
-export const ROUND_UNITS_MIN = 64;
+const ROUND_MS = 3;
+export const ROUND_UNITS_MIN = 128;
 /** The minimum number of work units that a connection with a backlog gets when it is served. */
 const QUANTUM_UNITS_MIN = 8;
 /**
@@ -103,7 +103,7 @@ export class FairShare {
   /** The work units that a connection without a backlog may spend now. */
   get allowance(): number {
     if (this.#waiting.size > 0) return IMMEDIATE_UNITS;
-    return Math.max(IMMEDIATE_UNITS, TURN_UNITS - this.#spent);
+    return Math.max(IMMEDIATE_UNITS, this.#roundUnits - this.#spent);
   }
 
   /** Charges the work done for a connection without a backlog to the budget of the current event-loop turn. */

@@ -8,7 +8,7 @@ import type { KeyTable } from '../../keyspace/key-table.ts';
 import { SCAN_PAGE_BYTES_MAX } from '../../protocol/limits.ts';
 import { RNGD } from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/range-codec.ts';
-import { unitsOf, unitsOfSlots } from '../connection/fair-share.ts';
+import { unitsOf } from '../connection/fair-share.ts';
 import type { ReplyTarget } from '../connection/reply.ts';
 import { writeEntry } from './scan-page.ts';
 
@@ -75,6 +75,7 @@ export function writeRangePage(
   writeU16(frames.buffer, headAt + codec.RANGED_SKIPPED_COUNT, skipped);
   frames.end();
   merge.end();
-  // Every partition costs a search, which compares keys that can be as long as the bounds.
-  to.units += readU16(body, start + codec.RANGE_PARTITION_COUNT) * unitsOf(partitionsAt - start) + unitsOfSlots(count);
+  // Every partition costs a search, which compares keys that can be as long as the bounds. Merging and
+  // encoding two entries takes about as long as a small request.
+  to.units += readU16(body, start + codec.RANGE_PARTITION_COUNT) * unitsOf(partitionsAt - start) + (count >>> 1);
 }

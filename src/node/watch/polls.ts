@@ -30,6 +30,8 @@ const FEED_MEMORY_SHARE = 1 / 4;
 /** The polls are told about a partition that has been unable to serve them for this long. */
 const UNREADABLE_MS = 500;
 const DEADLINE_CHECK_MS = 1000;
+/** The fair-share cost of registering, waking and removing a poll, in addition to its lookups and its reply. */
+const POLL_UNITS = 3;
 
 export interface PollsHost extends ReplyHost {
   readonly followers: Pick<Followers, 'hasRoom'>;
@@ -196,7 +198,7 @@ export class Polls implements KeeperHost {
     else this.#blocked.delete(poll);
     // Each partition looks up the range.
     const lookups = readU16(body, codec.POLL_COUNT) * unitsOf(poll.positionsAt);
-    return unitsOf(to.frames.length - length) + unitsOfSlots(4 * lookups) + this.replies.registrationUnits;
+    return POLL_UNITS + unitsOf(to.frames.length - length) + unitsOfSlots(4 * lookups) + this.replies.registrationUnits;
   }
 
   // ---- events

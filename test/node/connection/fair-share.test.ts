@@ -134,6 +134,6 @@ test('rounds shrink while their units take too long, grow again, and each sends 
     if (round === 5) msPerUnit = 0.001;
     turns.shift()?.();
   }
-  t.deepEqual(served, [1024, 512, 256, 128, ROUND_UNITS_MIN, ROUND_UNITS_MIN, 128, 256, 512, 1024, 1024, 1024]);
+  t.deepEqual(served, [1024, 512, 256, 128, ROUND_UNITS_MIN, ROUND_UNITS_MIN, 256, 512, 1024, 1024, 1024, 1024]);
   t.is(hurries, 12);
 });

@@ -222,7 +222,7 @@ test('one event-loop turn answers a bounded number of polls, and later turns ans
   world.put(keyIn(0, 'p'));
   t.true(world.attemptsDuring(() => world.turns(1)) <= 2 * TURN_UNITS);
   t.true(world.polls.size > 0);
-  world.turns(20);
+  world.turns(40);
   t.is(new Set(idsOf(client.take())).size, 8000);
 });
 
