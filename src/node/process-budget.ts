@@ -14,9 +14,10 @@ import { processBytesFor } from './memory-limits.ts';
 import type { ProcessMemory } from './ports.ts';
 
 const MIB = 1024 * 1024;
-/** The time between two samples while the process is far from its size, and while it is near. */
-const SAMPLE_MS = 50;
-const NEAR_SAMPLE_MS = 10;
+/** The next sample is taken when a process that grows at this rate would be near its size, within these bounds. */
+const GROWTH_BYTES_PER_MS = 2 * MIB;
+const SAMPLE_MS_MIN = 20;
+const SAMPLE_MS_MAX = 2000;
 /** The process is near its size from this distance below the point at which memory is withheld. */
 const NEAR_BYTES = 64 * MIB;
 /** The garbage that a process near its size may accumulate, as a share of the limit and at least. */
@@ -74,8 +75,9 @@ export class ProcessBudget {
     const limit = limits.writes;
     const sizeBytes = Math.min(availableBytes, processBytesFor(limit)) - MARGIN_BYTES;
     const cacheRampBytes = limit * CACHE_RAMP_SHARE;
-    const isNear = residentBytes > sizeBytes - cacheRampBytes - NEAR_BYTES;
-    this.#sampleAtMs = nowMs + (isNear ? NEAR_SAMPLE_MS : SAMPLE_MS);
+    const roomBytes = sizeBytes - cacheRampBytes - NEAR_BYTES - residentBytes;
+    const isNear = roomBytes < 0;
+    this.#sampleAtMs = nowMs + Math.min(SAMPLE_MS_MAX, Math.max(SAMPLE_MS_MIN, roomBytes / GROWTH_BYTES_PER_MS));
 
     const uncountedBytes = bufferBytes - usedBytes - fragmentedBytes;
     this.#liveBytes = Math.min(this.#liveBytes, uncountedBytes);
