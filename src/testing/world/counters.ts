@@ -107,6 +107,8 @@ const happenings = {
   feedEvictions: 'entries that exceeded a feed budget',
   feedsDropped: 'idle feeds dropped',
   registrationsRestored: 'registrations restored',
+  progressWhileFull: 'checks of progress on a full cluster',
+  progressInOutages: 'checks of progress during a store outage',
   permitsGranted: 'permits granted',
   permitsLost: 'permits lost',
   permitFollowUps: 'permits granted by a further entry',

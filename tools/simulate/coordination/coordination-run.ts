@@ -20,6 +20,7 @@ import { checkEphemeralKeys, startLeaders } from './leaders.ts';
 import { Ledger } from './ledger.ts';
 import { MessageLog } from './message-log.ts';
 import { MirrorReader } from './mirror-reader.ts';
+import { CoordinationProgress } from './progress.ts';
 import { startPublisher } from './publisher.ts';
 import { Registrar } from './registrar.ts';
 import { StoredCopies } from './stored-copies.ts';
@@ -119,10 +120,8 @@ export class CoordinationRun {
 
   /** Checks the end of the run. Call it when the faults have ended and the workload is idle. */
   async finish(): Promise<void> {
-    const { cluster } = this.#load;
     await this.#recipes.finish();
-    if ((newestMapOf(cluster)?.settings.clusterVersion ?? 0) >= RECOVERY_VERSION)
-      await this.#until('not caught up', CAUGHT_UP_MS, () => this.#lag);
+    if (this.#isSupported) await this.#until('not caught up', CAUGHT_UP_MS, () => this.#lag);
     // Clients leave either by closing their watches and registrations, or by exiting.
     if (chance(this.#random, 0.5)) for (const actor of this.#actors) void actor.close();
     else for (const side of this.#sides) side.crash(false);
@@ -130,6 +129,17 @@ export class CoordinationRun {
     // The polls of a broken connection remain until their deadline.
     await this.#until('C12: poll memory', POLL_WAIT_MS_MAX * SLOW_CLOCK, () => this.#feeds.remainingPolls);
     for (const side of this.#sides) side.crash(false);
+  }
+
+  get #isSupported(): boolean {
+    return (newestMapOf(this.#load.cluster)?.settings.clusterVersion ?? 0) >= RECOVERY_VERSION;
+  }
+
+  /** Checks that coordination makes progress under pressure, which writes further keys. Returns false if it cannot. */
+  async mustProgress(): Promise<boolean> {
+    if (!this.#isSupported || this.#load.cluster.world.breach !== null) return false;
+    await new CoordinationProgress(this.#load).check();
+    return true;
   }
 
   /** In some runs, checks that the nodes drop all feeds once they are idle (C7). */
@@ -148,10 +158,7 @@ export class CoordinationRun {
   }
 
   get #lag(): string | null {
-    const mayBeFull = this.#load.cluster.settings.memoryBytesMax > 0;
-    const late = this.#actors.find(
-      ({ lag, error }) => lag !== null && !(mayBeFull && error?.code === 'KV_OUT_OF_MEMORY'),
-    );
+    const late = this.#actors.find(({ lag }) => lag !== null);
     return late === undefined ? null : `${late.lag} (last error: ${late.error?.message ?? 'none'})`;
   }
 

@@ -293,6 +293,7 @@ class Scenario {
     this.#judge();
     await this.#mustKeepNothingUploaded();
     await this.#store?.mustStoreEverything();
+    if (await this.#coordination?.mustProgress()) await this.#store?.mustStoreEverything();
     await this.#coordination?.mustDropFeeds();
     return this.#result();
   }

@@ -1,0 +1,197 @@
+/**
+ * Checks that coordination makes progress once the faults have ended: watches reach `synced`, elections get leaders and
+ * transactions end. It checks this on the recovered cluster, then at the memory limit, and then while the store is
+ * unavailable as well, where it requires everything that S11 allows.
+ */
+import type { Client } from '../../../src/client/client.ts';
+import { KeyvalError } from '../../../src/errors.ts';
+import { STALL_MS } from '../../../src/node/durable/settling.ts';
+import { pick } from '../../../src/testing/cluster/swarm.ts';
+import { SideClient } from '../combined/side-client.ts';
+import type { Workload } from '../scenario/workload.ts';
+
+const CLIENT = { timeoutMs: 30_000, leaseMs: 10_000 } as const;
+const WITHIN_MS = 120_000;
+const TRANSACTIONS = 24;
+/** The slow reader needs 12 s for its listing, and handles 2.5 times as many events per second as the writer causes. */
+const SLOW_WATCH = { keys: 120, eventMs: 100, writeMs: 250, valueBytes: 100 } as const;
+const FILL_BYTES: readonly number[] = [20_000, 500, 0];
+const TOP_UP_MS = 200;
+
+type Check = (prefix: string) => Promise<unknown>;
+
+export class CoordinationProgress {
+  readonly #load: Workload;
+  readonly #side: SideClient;
+  readonly #first: Client;
+  readonly #second: Client;
+  #fillers = 0;
+  #messages = 0;
+  #isFilling = false;
+
+  constructor(load: Workload) {
+    this.#load = load;
+    this.#side = new SideClient(load, CLIENT);
+    this.#first = this.#side.client;
+    this.#second = new SideClient(load, { ...CLIENT, reads: 'strict' }).client;
+  }
+
+  /** Call it when the cluster serves and the store has all keys. */
+  async check(): Promise<void> {
+    const { cluster, counters } = this.#load;
+    const { memoryBytesMax, store } = cluster.settings;
+    const isLimited = memoryBytesMax > 0;
+    const coordination: Record<string, Check> = {
+      'the election': (prefix) => this.#elect(prefix),
+      'service discovery': (prefix) => this.#discover(prefix),
+      'the subscription': (prefix) => this.#subscribe(prefix),
+    };
+    // The workload may have filled the memory, which leaves none for the keys of these checks.
+    const mayFail = (error: KeyvalError): boolean => isLimited && error.code === 'KV_OUT_OF_MEMORY';
+    const transactions = (expected: typeof mayFail): Record<string, Check> => ({
+      'a transaction': (prefix) => this.#transact(prefix, expected),
+    });
+    await this.#mustPass('recovered', {
+      ...coordination,
+      ...transactions(mayFail),
+      'the slow watch': (prefix) => this.#watchSlowly(prefix).catch((error) => rethrowUnless(error, mayFail)),
+      'a write': () => this.#inEachPartition((key) => this.#first.put(key, '').catch((e) => rethrowUnless(e, mayFail))),
+    });
+    if (isLimited) {
+      await this.#mustPass('filling', { 'filling the memory': () => this.#fill() });
+      await this.#mustPass('full', { ...coordination, ...transactions(mayFail) });
+      counters.count('progressWhileFull');
+    }
+    if (store !== undefined) {
+      const mode = pick(this.#side.random, ['down', 'full', 'stalled'] as const);
+      const ends = cluster.seats.map((seat) => seat.store.injectFailure(mode));
+      void this.#inEachPartition((key) => this.#side.attempt('progress', this.#first.delete(key)));
+      await cluster.world.run(2 * STALL_MS);
+      await this.#mustPass('outage', { ...coordination, ...transactions(store.mode === 'through' ? any : mayFail) });
+      for (const end of ends) end();
+      counters.count('progressInOutages');
+    }
+    this.#isFilling = false;
+  }
+
+  /** Runs the checks concurrently, and fails the run unless all of them succeed in time. */
+  async #mustPass(condition: string, checks: Readonly<Record<string, Check>>): Promise<void> {
+    const { world } = this.#load.cluster;
+    const rule = `no progress (${condition})`;
+    const pending = new Set(Object.keys(checks));
+    for (const [index, [name, check]] of Object.entries(checks).entries())
+      check(`progress/${condition}/${index}/`).then(
+        () => pending.delete(name),
+        (error) => world.fail(rule, `${name} failed: ${error}`),
+      );
+    if (!(await world.run(WITHIN_MS, () => pending.size === 0)))
+      world.fail(rule, `${[...pending].join(' and ')} did not end within ${WITHIN_MS} ms`);
+  }
+
+  #inEachPartition(action: (key: string) => Promise<unknown>): Promise<unknown> {
+    const { partitions } = this.#load.cluster.settings;
+    return Promise.all(Array.from({ length: partitions }, (_, id) => action(this.#side.keyIn(id, 'unstored'))));
+  }
+
+  /** Two candidates lead in turn, and each resigns when an observer has reported it. */
+  async #elect(prefix: string): Promise<void> {
+    const name = `${prefix}leader`;
+    const observe = async (value: string): Promise<void> => {
+      for await (const leader of this.#second.leaders(name)) if (leader?.value === value) return;
+    };
+    await Promise.all(
+      [this.#first, this.#second].map((client, index) =>
+        client.lead(name, { value: `candidate ${index}` }, () => observe(`candidate ${index}`)),
+      ),
+    );
+  }
+
+  /** A new mirror lists a registration, and follows its update and its end. */
+  async #discover(prefix: string): Promise<void> {
+    const key = `${prefix}service`;
+    const registration = await this.#first.register(key, 'starting');
+    await using mirror = await this.#second.mirror(prefix);
+    const mustShow = async (expected: string | undefined): Promise<void> => {
+      await mirror.sync();
+      if (mirror.get(key) !== expected) throw new Error(`the mirror shows ${mirror.get(key)} instead of ${expected}`);
+    };
+    await mustShow('starting');
+    await registration.update('ready');
+    await mustShow('ready');
+    await registration.close();
+    await mustShow(undefined);
+  }
+
+  async #subscribe(prefix: string): Promise<void> {
+    await using subscription = await this.#second.subscribe({ prefix });
+    // The check of publications identifies a message by its value.
+    const publish = (): Promise<unknown> => this.#first.publish(`${prefix}news`, `progress ${this.#messages++}`);
+    await publish();
+    for await (const update of subscription) {
+      if (update.type === 'message') return;
+      if (update.type === 'gap') await publish();
+    }
+  }
+
+  /** Transactions of both clients start together on one pair of keys. Each must commit or fail as `expected` allows. */
+  async #transact(prefix: string, expected: (error: KeyvalError) => boolean): Promise<void> {
+    const [from, to] = [`{${prefix}}from`, `{${prefix}}to`];
+    const transfer = (client: Client): Promise<unknown> =>
+      client.transaction(async (tx) => {
+        tx.put(from, `${Number(await tx.get(from)) - 1}`);
+        tx.put(to, `${Number(await tx.get(to)) + 1}`);
+      });
+    const clients = Array.from({ length: TRANSACTIONS }, (_, index) => (index % 2 ? this.#first : this.#second));
+    await Promise.all(clients.map((client) => transfer(client).catch((error) => rethrowUnless(error, expected))));
+  }
+
+  /** A reader that is faster than the writer must reach `synced`, even if its listing outlasts a small feed buffer. */
+  async #watchSlowly(prefix: string): Promise<void> {
+    const { keys, eventMs, writeMs, valueBytes } = SLOW_WATCH;
+    const put = (index: number): Promise<unknown> => this.#first.put(prefix + (index % keys), 'x'.repeat(valueBytes));
+    await Promise.all(Array.from({ length: keys }, (_, index) => put(index)));
+    let isWriting = true;
+    const write = async (): Promise<void> => {
+      for (let index = 0; isWriting; index += 1) {
+        await this.#side.attempt('progress', put(index));
+        await this.#side.sleep(writeMs);
+      }
+    };
+    void write();
+    try {
+      for await (const update of this.#second.watch({ prefix })) {
+        if (update.type === 'synced') return;
+        if (update.type === 'changes') await this.#side.sleep(eventMs * update.events.length);
+      }
+    } finally {
+      isWriting = false;
+    }
+  }
+
+  /** Writes ever smaller values until all partitions reject them, and then takes any memory that becomes free. */
+  async #fill(): Promise<void> {
+    for (const bytes of FILL_BYTES) while (await this.#putFillers(bytes));
+    this.#isFilling = true;
+    const topUp = async (): Promise<void> => {
+      while (this.#isFilling) if (!(await this.#putFillers(FILL_BYTES[1] as number))) await this.#side.sleep(TOP_UP_MS);
+    };
+    void topUp();
+  }
+
+  /** Writes one new key to each partition. Returns true if any was accepted. */
+  async #putFillers(bytes: number): Promise<boolean> {
+    const side = this.#side;
+    const puts = Array.from({ length: this.#load.cluster.settings.partitions }, (_, id) =>
+      side.attempt('progress', this.#first.put(side.keyIn(id, `filler${this.#fillers++}`), 'x'.repeat(bytes))),
+    );
+    return (await Promise.all(puts)).some((result) => !(result instanceof KeyvalError));
+  }
+}
+
+function any(): boolean {
+  return true;
+}
+
+function rethrowUnless(error: unknown, expected: (error: KeyvalError) => boolean): void {
+  if (!(error instanceof KeyvalError && expected(error))) throw error;
+}
