@@ -14,7 +14,12 @@ const CLIENT = { timeoutMs: 30_000, leaseMs: 10_000 } as const;
 const WITHIN_MS = 120_000;
 const TRANSACTIONS = 24;
 /** The slow reader needs 12 s for its listing, and handles 2.5 times as many events per second as the writer causes. */
-const SLOW_WATCH = { keys: 120, eventMs: 100, writeMs: 250, valueBytes: 100 } as const;
+const SLOW_WATCH = { keys: 120, eventMs: 100, writeMs: 250, valueBytes: 1000 } as const;
+/**
+ * Replaces the smaller limits for feed buffers, with which a feed cannot count on a single chunk (C9). It is still less
+ * than the changes during the slow reader's listing.
+ */
+const FEED_BYTES_MIN = 32 * 1024;
 const FILL_BYTES: readonly number[] = [20_000, 500, 0];
 const TOP_UP_MS = 200;
 
@@ -41,6 +46,8 @@ export class CoordinationProgress {
     const { cluster, counters } = this.#load;
     const { memoryBytesMax, store } = cluster.settings;
     const isLimited = memoryBytesMax > 0;
+    for (const { node } of cluster.seats)
+      if (node !== null) node.context.feedBudget.bytesMax = Math.max(node.context.feedBudget.bytesMax, FEED_BYTES_MIN);
     const coordination: Record<string, Check> = {
       'the election': (prefix) => this.#elect(prefix),
       'service discovery': (prefix) => this.#discover(prefix),
