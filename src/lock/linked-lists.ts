@@ -4,12 +4,14 @@
  */
 const NONE = -1;
 const SIZE_MIN = 8;
+/** Most partitions of a large cluster never have a lock, so their lists share this array. */
+const EMPTY: Int32Array = new Int32Array(0);
 
 export class LinkedLists {
   /** The first and the last item of each list. */
-  #ends: Int32Array = new Int32Array(2 * SIZE_MIN).fill(NONE);
+  #ends: Int32Array = EMPTY;
   /** The predecessor and the successor of each item. */
-  #links: Int32Array = new Int32Array(2 * SIZE_MIN).fill(NONE);
+  #links: Int32Array = EMPTY;
 
   /** Returns the first item of `list`, or -1 if the list is empty. */
   first(list: number): number {
@@ -68,7 +70,7 @@ export class LinkedLists {
 }
 
 function grow(old: Int32Array, index: number): Int32Array {
-  let size = old.length * 2;
+  let size = Math.max(2 * SIZE_MIN, old.length * 2);
   while (size <= index) size *= 2;
   const larger = new Int32Array(size).fill(NONE);
   larger.set(old);
