@@ -10,6 +10,7 @@
 import { readU32 } from '../../base/bytes.ts';
 import type { TimerHandle } from '../../base/ports.ts';
 import { VERSION_6 } from '../../base/versions.ts';
+import { scaledLimit } from '../../cluster/cluster-map.ts';
 import { SNAP } from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/peer-codec.ts';
 import { type Follower, FollowerState } from '../../replication/follower.ts';
@@ -26,6 +27,8 @@ import { SnapshotReceiver, STALLED_FILL_MS } from './snapshot-receiver.ts';
 
 /** The maximum number of snapshots that a node sends concurrently. */
 const SENDING_MAX = 2;
+/** The limit that replaces SENDING_MAX for snapshots of one slice, in a cluster with many partitions (H26). */
+const SENDING_SMALL_MAX = 32;
 const SLICE_BYTES = 64 * 1024;
 /** The initial delay before an aborted snapshot is retried. It doubles with each failure. */
 const RETRY_MS = 1000;
@@ -37,6 +40,7 @@ interface Transfer {
   readonly follower: Follower;
   readonly peer: Peer;
   readonly position: number;
+  readonly isSmall: boolean;
   readonly snapshot: StateSnapshot;
   readonly window: SliceWindow;
   /** The send times of the unacknowledged slices, oldest first. */
@@ -116,13 +120,26 @@ export class CatchUp {
     this.#questions.tick();
     for (const transfer of [...this.#sending]) this.#checkTransfer(transfer);
     const { primaries } = this.#context;
-    for (let step = 0; step < Math.min(primaries.length, this.#context.idle.sweepLength); step += 1) {
-      if (this.#sending.size >= SENDING_MAX) return;
+    let isBusy = this.#isBusy;
+    for (let step = 0; !isBusy && step < Math.min(primaries.length, this.#context.idle.sweepLength); step += 1) {
       const partition = primaries[this.#nextPartition] ?? null;
       this.#nextPartition = (this.#nextPartition + 1) % primaries.length;
+      const { size } = this.#sending;
       for (const follower of partition?.primary.followers ?? [])
         this.#startTransfer(partition as PartitionPrimary, follower);
+      if (this.#sending.size > size) isBusy = this.#isBusy;
     }
+  }
+
+  /** True if no further snapshot may start. Small snapshots take a round trip each, so more of them may be in flight. */
+  get #isBusy(): boolean {
+    const { size } = this.#sending;
+    if (size < SENDING_MAX) return false;
+    const { clusterMap } = this.#context;
+    if (clusterMap === null || size >= Math.min(SENDING_SMALL_MAX, scaledLimit(clusterMap, SENDING_MAX))) return true;
+    let large = 0;
+    for (const { isSmall } of this.#sending) if (!isSmall) large += 1;
+    return large >= SENDING_MAX;
   }
 
   #checkTransfer(transfer: Transfer): void {
@@ -139,7 +156,7 @@ export class CatchUp {
   }
 
   #startTransfer(partition: PartitionPrimary, follower: Follower): void {
-    if (follower.state !== FollowerState.needsSnapshot || this.#sending.size >= SENDING_MAX) return;
+    if (follower.state !== FollowerState.needsSnapshot || this.#isBusy) return;
     const peer = this.#context.members.peerOf(follower.member);
     if (peer === null || peer.bulk === null || !peer.healthy) return;
     for (const transfer of this.#sending) if (transfer.follower === follower) return;
@@ -171,6 +188,7 @@ export class CatchUp {
       follower,
       peer,
       position: kept.applied,
+      isSmall: state.bytes < SLICE_BYTES,
       snapshot,
       window,
       open: [],
