@@ -21,7 +21,7 @@ export default {
     'src/io/{store,threads}/worker.ts',
     'tools/bench/store/store-bench.ts',
     'tools/bench/coordination/{coordination-bench,watchers}.ts',
-    'tools/bench/{bench,dashboard,echo,keyval,peers,loop-probe}.ts',
+    'tools/bench/{bench,dashboard,echo,eviction,keyval,peers,loop-probe}.ts',
     'tools/{ci,smoke,ci/missing-packages,mutants/seeds,package/wait-ready,upgrade/program}.ts',
     'tools/transports/*.ts',
   ],
