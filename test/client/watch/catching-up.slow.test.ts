@@ -2,7 +2,7 @@
 import type { ExecutionContext } from 'ava';
 import type { WatchEvent, WatchOptions, WatchUpdate } from '../../../src/client/watch/updates.ts';
 import type { KeyvalError } from '../../../src/errors.ts';
-import { nodeOf } from '../../node/support/coordination.ts';
+import { handOver, nodeOf } from '../../node/support/coordination.ts';
 import { type Setup, type StoredCluster, scenario } from '../../node/support/stored-cluster.ts';
 
 const prefix = 'doc/';
@@ -107,6 +107,8 @@ scenario('C14: a long listing outlasts the buffer and a failover', { partitions:
 });
 
 scenario('C14: a key that was received ahead is not listed after its change', { partitions: 4 }, async (t, c) => {
+  // With two primaries, their pages end at different keys.
+  await handOver(c, c.backups[0]);
   await putKeys(c, 1500);
   const reader = new SlowReader(c, 1);
   await reader.readUntil(({ type }) => type === 'changes');
