@@ -323,6 +323,18 @@ export class LargeWrites {
     const { peers, backups, nowMs } = this.#context;
     for (const { entryDrops, control } of peers) if (control !== null) entryDrops.flush(control, nowMs);
     dropLeftUploads(peers, backups, nowMs);
+    for (const write of this.#writes.values()) this.#failIfMemberLeft(write);
+  }
+
+  /**
+   * Fails a write that waits for a member that has left the in-sync set, so that its client retries without that member.
+   * The link to a paused member stays open for much longer.
+   */
+  #failIfMemberLeft(write: LargeWrite): void {
+    for (const member of write.missing) {
+      if (write.partition.primary.follower(member)?.mustHold) continue;
+      return this.#fail(write, `the member in slot ${member} is no longer in sync`);
+    }
   }
 
   /**

@@ -69,3 +69,15 @@ test('the last follower is told to forget a value that was on its way when it le
   planes.beat(3);
   t.is(uploads.bytes, 0);
 });
+
+test('a large write stops waiting for a paused backup once that backup has left the in-sync set', async (t) => {
+  const planes = new Planes(3, 2);
+  const session = new TestSession(planes);
+  planes.node(2).stopped = true;
+  const caller = putLarge(planes, session, 'k');
+  await settle(planes);
+  planes.change({ isr: [0, 1] });
+  planes.beat();
+  t.regex(caller.read().join(), /FAIL KV_NO_QUORUM/);
+  t.is(planes.node(0).dataPlane.largeWrites.bytes, 0);
+});
