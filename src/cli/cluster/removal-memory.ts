@@ -1,6 +1,5 @@
 /** Estimates whether the remaining nodes have the memory for the replicas of a member that is about to be removed (H10). */
 import type { Client } from '../../client/client.ts';
-import { KeyvalError } from '../../errors.ts';
 import { memoryLimitsOf } from '../../node/memory-limits.ts';
 import type { MemberFacts, PartitionFacts } from '../../protocol/cluster-facts.ts';
 import type { MemoryFacts } from '../../protocol/node-facts.ts';
@@ -30,31 +29,28 @@ export interface Shortage {
 }
 
 /**
- * Warns on standard error about the nodes that removing `address` can fill. `to` is the successor, if one was named.
- * @throws KeyvalError KV_USAGE if a node would stay full, unless `isForced` is set.
+ * Warns on standard error about the nodes that removing `address` can fill. `to` is the successor, if one was named. It
+ * prints nothing if the cluster does not report its memory, because the removal does not depend on that.
  */
-export async function checkMemory(
-  client: Client<unknown>,
-  address: string,
-  to: string | undefined,
-  isForced: boolean,
-): Promise<void> {
-  const admin = client.admin();
-  const { members } = await admin.members();
-  const { nodes } = await client.status({ timeoutMs: STATUS_TIMEOUT_MS });
-  const memory = new Map(nodes.flatMap((node) => (node.state === 'up' ? [[node.address, node.memory] as const] : [])));
-  const shortages = shortagesAfterRemoval({ members, partitions: await admin.partitions(), memory }, address, to);
-  const lasting = shortages.filter(({ isLasting }) => isLasting);
-  if (lasting.length > 0 && !isForced) {
-    throw new KeyvalError(
-      'KV_USAGE',
-      `${address} was not removed, because the remaining nodes would reject writes: ${lasting.map(shortageText).join(', ')}; add a node, delete keys or raise --max-memory first, or pass --exceed-memory`,
-    );
-  }
-  for (const shortage of shortages) {
-    const effect = shortage.isLasting ? 'it will reject writes' : 'it may reject writes or evict keys during the move';
+export async function warnOfShortages(client: Client<unknown>, address: string, to: string | undefined): Promise<void> {
+  const facts = await readFacts(client).catch(() => null);
+  for (const shortage of facts === null ? [] : shortagesAfterRemoval(facts, address, to)) {
+    const effect = shortage.isLasting
+      ? `it will reject writes; add a node, delete keys, raise --max-memory, or cancel with 'keyval cluster remove ${address} --keep'`
+      : 'it may reject writes or evict keys during the move';
     note(`warning: ${shortageText(shortage)}, so ${effect}`);
   }
+}
+
+async function readFacts(client: Client<unknown>): Promise<RemovalFacts> {
+  const admin = client.admin();
+  const [{ members }, partitions, { nodes }] = await Promise.all([
+    admin.members(),
+    admin.partitions(),
+    client.status({ timeoutMs: STATUS_TIMEOUT_MS }),
+  ]);
+  const memory = new Map(nodes.flatMap((node) => (node.state === 'up' ? [[node.address, node.memory] as const] : [])));
+  return { members, partitions, memory };
 }
 
 function shortageText({ address, neededBytes, maxBytes, isLasting }: Shortage): string {

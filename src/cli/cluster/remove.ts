@@ -11,7 +11,7 @@ import { printResult } from '../shared/output.ts';
 import { usage, type Values } from '../shared/values.ts';
 import type { Action, ActionContext } from './action.ts';
 import { toMemberAddress } from './member-address.ts';
-import { checkMemory } from './removal-memory.ts';
+import { warnOfShortages } from './removal-memory.ts';
 import { counted } from './text.ts';
 
 const POLL_INTERVAL_MS = 200;
@@ -20,8 +20,8 @@ export const removeAction: Action = {
   name: 'remove',
   synopsis: 'remove ADDRESS [--lost [--yes]] [--keep]',
   summary:
-    "copy a node's replicas to other nodes, then remove the node from the cluster. Waits until that is done or --timeout expires. --lost removes a permanently failed node immediately, and also needs --yes if the node holds the only copy of some data. --keep cancels a removal. If the remaining nodes lack the memory for the replicas, the removal needs --exceed-memory",
-  options: ['lost', 'keep', 'yes', 'exceed-memory'],
+    "copy a node's replicas to other nodes, then remove the node from the cluster. Waits until that is done or --timeout expires. --lost removes a permanently failed node immediately, and also needs --yes if the node holds the only copy of some data. --keep cancels a removal",
+  options: ['lost', 'keep', 'yes'],
   takesOperand: true,
   check(values, operand) {
     if (operand === '') throw usage('missing ADDRESS; usage: keyval cluster remove ADDRESS');
@@ -35,7 +35,7 @@ export const replaceAction: Action = {
   name: 'replace',
   synopsis: 'replace OLD NEW',
   summary: 'move the replicas of the member at OLD to the member at NEW, then remove OLD from the cluster',
-  options: ['exceed-memory'],
+  options: [],
   takesOperand: true,
   takesSecond: true,
   check(_, operand, second) {
@@ -52,7 +52,7 @@ function removalOf(values: Values): RemovalOptions {
 async function remove({ client, values, format, operand }: ActionContext, options: RemovalOptions): Promise<number> {
   const admin = client.admin();
   const address = toMemberAddress(operand);
-  if (!options.stays) await checkMemory(client, address, options.to, values.flag('exceed-memory'));
+  if (!options.stays) await warnOfShortages(client, address, options.to);
   await admin.removeMember(address, options);
   if (options.stays) return await end(true, `${address} stays in the cluster`, 0);
   const left = await waitForRemoval(admin, address, values.durationMs('timeout') ?? Number.POSITIVE_INFINITY);

@@ -35,7 +35,6 @@ const options: OptionTable = {
   to: valueOption('(transfer) address of the new primary; by default an in-sync replica is chosen'),
   lost: flag('(partitions) list only partitions that lost all replicas; (remove) the node is permanently down'),
   keep: flag('(remove) cancel a removal that is in progress'),
-  'exceed-memory': flag('(remove, replace) proceed even if the remaining nodes would exceed --max-memory'),
   'accept-loss': flag('(load) accept the loss of writes that the best stored copy lacks'),
   yes: flag('(recover, remove --lost) confirm the operation, even if it loses data'),
 };
