@@ -189,6 +189,8 @@ export interface ClientSettings<V> {
   readonly failFast: boolean;
   /** The value of `failFast` for the calls of adapters. */
   readonly adaptersFailFast: boolean;
+  /** True if the option `timeoutMs` was not given. */
+  readonly isTimeoutDefault: boolean;
   readonly leaseMs: number;
   /** True if the cluster's limit (`--max-lease`) may replace a longer `leaseMs`. */
   readonly isLeaseFlexible: boolean;
@@ -236,6 +238,7 @@ export function clientSettings<V>(
     startOffline: options.startOffline ?? false,
     failFast: options.failFast ?? false,
     adaptersFailFast: options.failFast ?? options.timeoutMs === undefined,
+    isTimeoutDefault: options.timeoutMs === undefined,
     leaseMs,
     isLeaseFlexible: options.leaseMs === undefined,
     renewal: renewalOf(options.renewal ?? 'thread'),

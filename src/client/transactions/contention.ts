@@ -2,6 +2,7 @@
  * Tracks what a transaction has learned from its conflicts, and queues it behind the client's other transactions on the
  * same keys (C39). Only the first of such a queue also waits for a turn at the primary (C40).
  */
+import { largestOf } from '../../base/arrays.ts';
 import type { KeyQueues } from '../../base/key-queues.ts';
 import type { Clock, Random, TimerHandle, Timers } from '../../base/ports.ts';
 import { ATOMIC_OPERATIONS_MAX } from '../../protocol/atomic-codec.ts';
@@ -11,8 +12,10 @@ import { onAbort } from '../requests/abort-listeners.ts';
 export interface ContentionParts {
   readonly ports: { readonly clock: Clock; readonly timers: Timers; readonly random: Random };
   readonly queues: KeyQueues<string, LocalTurn>;
-  /** No further attempt starts after this monotonic time. */
+  /** No further attempt starts after this monotonic time, unless `patienceMs` extends it. */
   readonly deadlineMs: number;
+  /** A queued transaction waits for at least this long after each commit in its queue. It is 0 if a timeout was given. */
+  readonly patienceMs: number;
   readonly signal: AbortSignal | undefined;
 }
 
@@ -29,6 +32,9 @@ export interface Conflict {
 /** After this many failed commits, values that were read ahead are not used. The callback may be changing them itself. */
 const READ_AHEAD_FAILURES_MAX = 3;
 
+/** After this many conflicts, the commits of others no longer extend the deadline, so that every transaction ends. */
+const PATIENT_FAILURES_MAX = 3;
+
 /** A transaction's position in the client's queues. It lapses if the callback runs for too long without a request. */
 export class LocalTurn {
   readonly keys: readonly string[];
@@ -36,6 +42,9 @@ export class LocalTurn {
   wasSlow = false;
   /** True if the turn was held until its commit was sent. */
   wasPassedOn = false;
+  /** The monotonic time of the last commit in the queues in which this turn is or was the first. */
+  lastCommitAtMs: number = Number.NEGATIVE_INFINITY;
+  #patienceMs = 0;
   readonly #parts: ContentionParts;
   #state: 'waiting' | 'held' | 'ended' = 'waiting';
   #timer: TimerHandle | null = null;
@@ -52,8 +61,12 @@ export class LocalTurn {
     return this.#state === 'held';
   }
 
-  /** Joins the queues. Resolves when the turn is held, or has ended at `untilMs` or through the signal. */
-  async wait(untilMs: number): Promise<void> {
+  /**
+   * Joins the queues. Resolves when the turn is held, when the signal aborts, or when both `untilMs` and `patienceMs`
+   * since the last commit in the queues have passed.
+   */
+  async wait(untilMs: number, patienceMs: number): Promise<void> {
+    this.#patienceMs = patienceMs;
     const { queues, ports, signal } = this.#parts;
     if (queues.join(this)) return this.#grant();
     const unlisten = signal && onAbort(signal, () => this.end());
@@ -77,6 +90,10 @@ export class LocalTurn {
   }
 
   #onTimeout(): void {
+    const { queues, ports } = this.#parts;
+    const lastCommitAtMs = largestOf(this.keys.map((key) => (queues.firstOf(key) as LocalTurn).lastCommitAtMs));
+    const leftMs = lastCommitAtMs + this.#patienceMs - ports.clock.monotonicMs();
+    if (!this.isHeld && leftMs > 0) return this.#endAfter(leftMs);
     this.wasSlow = this.isHeld;
     this.end();
   }
@@ -108,7 +125,17 @@ export class LocalTurn {
     this.#state = 'ended';
     this.#timer?.cancel();
     this.#onWaitEnded?.();
-    for (const next of this.#parts.queues.leave(this)) next.#grant();
+    const granted = this.#parts.queues.leave(this);
+    this.reportCommit(this.lastCommitAtMs);
+    for (const next of granted) next.#grant();
+  }
+
+  /** Records the time of a commit with the turns that are now the first in this turn's queues. */
+  reportCommit(atMs: number): void {
+    for (const key of this.keys) {
+      const first = this.#parts.queues.firstOf(key);
+      if (first !== undefined) first.lastCommitAtMs = Math.max(first.lastCommitAtMs, atMs);
+    }
   }
 }
 
@@ -121,6 +148,8 @@ export class Contention {
   needsGuard = false;
   /** The transaction's position in the client's queues. */
   turn: LocalTurn | null = null;
+  /** No further attempt starts after this monotonic time. */
+  deadlineMs: number;
   readonly #parts: ContentionParts;
   /** The monotonic time at which a transaction that may be read-only stops waiting in the client's queues. */
   readonly #readerWaitsUntilMs: number;
@@ -129,6 +158,7 @@ export class Contention {
 
   constructor(parts: ContentionParts) {
     this.#parts = parts;
+    this.deadlineMs = parts.deadlineMs;
     this.#readerWaitsUntilMs = (parts.ports.clock.monotonicMs() + parts.deadlineMs) / 2;
   }
 
@@ -163,17 +193,20 @@ export class Contention {
 
   /** Waits for the transaction's turn in the client. Returns false if the deadline has passed or the signal has aborted. */
   async wait(): Promise<boolean> {
-    const { ports, deadlineMs, signal } = this.#parts;
+    const { ports, signal } = this.#parts;
     if (signal?.aborted) return false;
     if (this.turn?.isHeld || this.turn?.wasPassedOn) return true;
     const mayBeReadOnly = this.#failedCommits === 0;
     this.turn = new LocalTurn(this.#parts, [...this.contendedKeys]);
-    await this.turn.wait(mayBeReadOnly ? this.#readerWaitsUntilMs : deadlineMs);
-    return (this.turn.isHeld || mayBeReadOnly) && !signal?.aborted && ports.clock.monotonicMs() < deadlineMs;
+    const patienceMs = mayBeReadOnly || this.#failures > PATIENT_FAILURES_MAX ? 0 : this.#parts.patienceMs;
+    await this.turn.wait(mayBeReadOnly ? this.#readerWaitsUntilMs : this.deadlineMs, patienceMs);
+    this.deadlineMs = Math.max(this.deadlineMs, this.turn.lastCommitAtMs + patienceMs);
+    return (this.turn.isHeld || mayBeReadOnly) && !signal?.aborted && ports.clock.monotonicMs() < this.deadlineMs;
   }
 
-  /** Passes on the turns on keys that this transaction has written after its own turn had lapsed. */
+  /** Records that the queues have advanced. If this transaction's turn had lapsed, it ends the turns on the written keys. */
   onCommitted(keys: readonly string[]): void {
+    this.turn?.reportCommit(this.#parts.ports.clock.monotonicMs());
     if (this.turn?.wasSlow) for (const key of keys) this.#parts.queues.firstOf(key)?.onKeyChanged();
   }
 }

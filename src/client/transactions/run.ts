@@ -122,7 +122,8 @@ async function repeat<T>(
       contention.record(attempt.failure);
       if (attempts >= BACKOFF_FROM_ATTEMPT)
         delayMs = nextDelayMs(delayMs, RETRY_MS.base, RETRY_MS.cap, () => random.u32() / 2 ** 32);
-      if (clock.monotonicMs() + delayMs >= parts.deadlineMs) throw contentionError(attempt.conflict, attempts, advice);
+      if (clock.monotonicMs() + delayMs >= contention.deadlineMs)
+        throw contentionError(attempt.conflict, attempts, advice);
       if (delayMs > 0) await new Promise<void>((resolve) => timers.after(delayMs, resolve));
       if (await contention.wait()) continue;
       throwIfAborted(parts.signal);

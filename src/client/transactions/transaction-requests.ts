@@ -25,6 +25,7 @@ const publishTable = new OptionTable<WriteOptions>('publish', kinds);
 export abstract class TransactionRequests<V> extends KeyRequests<V> {
   readonly #codec: Codec<V>;
   readonly #ports: ClientPorts;
+  readonly #patienceMs: number;
   readonly #queues: KeyQueues<string, LocalTurn> = new KeyQueues();
 
   /** @internal */
@@ -32,6 +33,7 @@ export abstract class TransactionRequests<V> extends KeyRequests<V> {
     super(settings, ports.clock);
     this.#codec = settings.codec;
     this.#ports = ports;
+    this.#patienceMs = settings.isTimeoutDefault ? settings.timeoutMs : 0;
   }
 
   /** The number of partitions in the cluster. */
@@ -63,7 +65,8 @@ export abstract class TransactionRequests<V> extends KeyRequests<V> {
    * Runs `body` as a strictly serializable transaction over keys that share a `{tag}`, and returns its result.
    *
    * If another client changes a key that `body` has read, `body` is run again, so it must have no other side effects.
-   * Transactions that have met such a change take turns on their keys.
+   * Transactions that have met such a change take turns on their keys. If neither the call nor the client has a
+   * `timeoutMs`, a transaction waits for its turn for as long as those before it keep committing.
    * `timeoutMs` limits each request, and also the time in which further runs may start. It does not interrupt `body`,
    * but `signal` does end the call while `body` runs. If `body` throws, nothing is written and the error is rethrown.
    * @throws KeyvalError KV_CONFLICT if no run succeeded before the timeout; otherwise the errors of `atomic`.
@@ -123,6 +126,7 @@ export abstract class TransactionRequests<V> extends KeyRequests<V> {
       queues: this.#queues,
       isFenced: options?.fence !== undefined,
       deadlineMs: this.deadline(options),
+      patienceMs: options?.timeoutMs === undefined ? this.#patienceMs : 0,
       signal: options?.signal,
       partitions: () => this.partitions,
       send: (opcode, first, payload, turn, onSent) => this.#send(opcode, first, payload, turn, options, onSent),

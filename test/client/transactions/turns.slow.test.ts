@@ -99,6 +99,21 @@ for (const count of [1, 8]) {
   });
 }
 
+scenario('a queue that advances extends the default timeout, but not one that was given', {}, async (t, c) => {
+  const body: Body = (tx) => increment(tx).then(() => c.sleep(100));
+  await burst(await clientsOf(c, 2), 120, body);
+  t.deepEqual(await c.client.getMany(PAIR), ['120', '120']);
+  await t.throwsAsync(burst([c.sim.addClient({ timeoutMs: 5000 }).client], 120, body), { code: 'KV_CONFLICT' });
+});
+
+scenario('queued transactions end soon after all nodes have failed', {}, async (t, c) => {
+  const [client] = (await clientsOf(c, 1)) as [Client];
+  const calls = Array.from({ length: 500 }, () => client.transaction((tx) => increment(tx)));
+  await c.sleep(50);
+  c.kill();
+  t.true((await msOf(c, () => Promise.allSettled(calls))) < 12_000);
+});
+
 scenario('transfers between overlapping pairs of keys need at most 3 runs each', {}, async (t, c) => {
   const keys = Array.from({ length: 7 }, (_, index) => `{t}/${index}`);
   const runs = await burst(await clientsOf(c, 8), 600, async (tx, index) => {

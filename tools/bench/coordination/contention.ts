@@ -35,11 +35,9 @@ export async function measureBursts({ folder, port, rounds, burst }: Settings): 
     const figures: Record<string, number> = {};
     for (const count of [1, CLIENTS]) {
       await untilIdle(cluster.pids);
-      // V8 has not optimized the code in the first round, so a full burst could time out on a slow machine.
-      const size = round === 0 ? Math.ceil(burst / 4) : burst;
-      const { runs, ms } = await runBurst(clients.slice(0, count), `{burst-${round}-${count}}`, size);
+      const { runs, ms } = await runBurst(clients.slice(0, count), `{burst-${round}-${count}}`, burst);
       const title = `${burst} transactions on one pair of keys, ${count === 1 ? '1 client' : `${count} clients`}`;
-      figures[`${title}: runs per commit`] = runs / size;
+      figures[`${title}: runs per commit`] = runs / burst;
       figures[`${title}: ms until all have committed`] = ms;
     }
     return figures;
