@@ -7,6 +7,7 @@ import { KeyvalError } from '../../errors.ts';
 import { ATOMIC_OPERATIONS_MAX, AtomicKind, FAILED_REASON } from '../../protocol/atomic-codec.ts';
 import { DONE_EPOCH, DONE_OUTCOME, DONE_PAYLOAD, DoneOutcome } from '../../protocol/client-codec.ts';
 import { ATOM, MGET } from '../../protocol/opcode.ts';
+import { isStoreStall } from '../../protocol/store-stall.ts';
 import { TurnFlag, withTurn } from '../../protocol/turn-codec.ts';
 import type { Conflict, Contention } from './contention.ts';
 import { encodeSteps, failedIndex, failureError, isWrite, plainStep, revisionCheck, type Step } from './operations.ts';
@@ -93,7 +94,8 @@ export class Attempt {
       } catch (error) {
         // A key that the callback may not need any more must not fail the transaction.
         const { code } = error as KeyvalError;
-        if (extra.length === 0 || (code !== 'KV_TOO_LARGE' && code !== 'KV_FORBIDDEN')) throw error;
+        const concernsOneKey = code === 'KV_TOO_LARGE' || code === 'KV_FORBIDDEN' || isStoreStall(error as KeyvalError);
+        if (extra.length === 0 || !concernsOneKey) throw error;
         (this.#contention as Contention).readKeys = [];
       }
     }

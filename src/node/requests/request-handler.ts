@@ -279,6 +279,7 @@ export class RequestHandler implements FrameHandler {
       );
     }
     if (this.#host.dataPlane.evictor.rejectIfBackupFull(primary, from, messageId, value.length)) return;
+    if (this.#turns.isActive) this.#turns.releaseWritesOf(partition, from);
     this.#host.dataPlane.largeWrites.begin(primary, kind, from, messageId, bytes.slice(start, end), value);
   }
 

@@ -21,7 +21,7 @@ import { multiGetOperationsAt } from '../partition/multi-get.ts';
 import { type HandleAgain, type ParkedRequests, WAITING_BYTES } from '../partition/parked-requests.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import { accountOf, TurnBudget } from './turn-budget.ts';
-import { WriteGuards } from './write-guards.ts';
+import { laneOf, WriteGuards } from './write-guards.ts';
 
 /** A read waits for its turn for at most this time, or half of its timeout. */
 const WAIT_MS_MAX = 1000;
@@ -186,6 +186,11 @@ export class Turns {
       return true;
     if (turn !== undefined) this.#end(turn);
     return false;
+  }
+
+  /** Handles the delayed writes of a client now, because its write of a large value must not overtake them. */
+  releaseWritesOf(partition: number, { owner }: ReplyTarget): void {
+    this.#guards.release(laneOf(partition, owner));
   }
 
   /** Ends a turn whose key has changed after it was read, because its commit can only fail. */

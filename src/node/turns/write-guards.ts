@@ -124,6 +124,6 @@ export class WriteGuards {
   }
 }
 
-function laneOf(partition: number, owner: string): string {
+export function laneOf(partition: number, owner: string): string {
   return `${partition} ${owner}`;
 }

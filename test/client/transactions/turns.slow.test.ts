@@ -413,3 +413,45 @@ scenario('a user who may only read cannot delay writers for long', { secret: Buf
   await stopReading();
   t.true(writes > 650 && reads > 0, `${writes} of about 1,000 writes, and ${reads} reads`);
 });
+
+scenario('a large write does not overtake the write of its client that a guard has delayed', {}, async (t, c) => {
+  const [reader, disturber, writer] = (await clientsOf(c, 3)) as [Client, Client, Client];
+  const large = 'x'.repeat(1_500_000);
+  let runs = 0;
+  let writing: Promise<unknown> = Promise.resolve();
+  await reader.transaction(async (tx) => {
+    runs += 1;
+    if (runs <= 3) await tx.get('{t}/a');
+    if (runs < 3) await disturber.put('{t}/a', `${runs}`);
+    if (runs === 3) {
+      writing = Promise.all([writer.put('{t}/a', 'small'), writer.put('{t}/a', large)]);
+      await c.sleep(TURN_MS / 2);
+    }
+    tx.put('{t}/b', 'done');
+  });
+  await writing;
+  t.is((await writer.get('{t}/a'))?.length, large.length);
+});
+
+scenario(
+  'an unstored key that only an earlier run has read does not fail a transaction',
+  { stores: THROUGH },
+  async (t, c) => {
+    const [reader, writer] = (await clientsOf(c, 2)) as [Client, Client];
+    await writer.put('{t}/pointer', '{t}/a');
+    await writer.put('{t}/b', 'stored');
+    let runs = 0;
+    const result = await reader.transaction(async (tx) => {
+      runs += 1;
+      if (runs === 2) {
+        c.suffer('down');
+        await t.throwsAsync(writer.put('{t}/a', 'unstored'));
+      }
+      const value = await tx.get((await tx.get('{t}/pointer')) as string);
+      if (runs === 1) await writer.put('{t}/pointer', '{t}/b');
+      await tx.get('{t}/connected');
+      return value;
+    }, PATIENT);
+    t.is(result, 'stored');
+  },
+);
