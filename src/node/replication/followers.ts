@@ -100,7 +100,7 @@ export class Followers {
 
   /**
    * Returns whether to retain an oversized log for a follower that is catching up from a snapshot. While the log is
-   * retained, the primary rejects writes (`isBackedUp`, `retainsTooMuch`) and clients retry them. Without this pause,
+   * retained, the primary rejects or delays writes (`isBackedUp`, `retainsTooMuch`). Without this pause,
    * a high write rate could force the snapshot to restart forever (H7).
    */
   #holdsWritesFor(follower: Follower): boolean {
@@ -128,7 +128,7 @@ export function fullFollowerOf({ primary }: PartitionPrimary, members: NodeConte
 
 /**
  * Returns whether the partition retains large values for lagging followers beyond its own limit or that of the node.
- * That lasts only while writes are held back for a follower, and further large values must then be rejected.
+ * That lasts only while writes are held back for a follower, and further large values must then wait.
  */
 export function retainsTooMuch({ kept: { retainedBytes } }: PartitionPrimary, memory: NodeContext['memory']): boolean {
   if (retainedBytes === 0) return false;

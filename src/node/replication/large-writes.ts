@@ -16,7 +16,7 @@ import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { Peer } from '../peers/peer.ts';
 import { dropLeftUploads } from './abandoned-uploads.ts';
-import { retainsTooMuch } from './followers.ts';
+import { DelayedLargeWrites, type LargeRequest } from './delayed-large-writes.ts';
 
 /**
  * No further value is uploaded to a lagging follower while this much is in flight to it. An upload holds its value even
@@ -24,14 +24,8 @@ import { retainsTooMuch } from './followers.ts';
  */
 const CATCH_UP_BYTES_MAX: number = 8 * 1024 * 1024;
 
-interface LargeWrite {
+interface LargeWrite extends LargeRequest {
   readonly upload: number;
-  readonly partition: PartitionPrimary;
-  readonly kind: number;
-  readonly to: Connection;
-  readonly messageId: number;
-  readonly body: Uint8Array;
-  readonly value: Uint8Array;
   /** The member slots of the followers that must receive the value. */
   readonly members: readonly number[];
   /** The member slots of the followers that have not yet acknowledged the value. */
@@ -70,15 +64,17 @@ export class LargeWrites {
   readonly #catchUpUploads: Set<CatchUpUpload> = new Set();
   /** The partitions that wait for CATCH_UP_BYTES_MAX, in the order in which they get their turn. */
   readonly #waitingPartitions: Set<PartitionPrimary> = new Set();
+  readonly #delayed: DelayedLargeWrites;
   #bytes = 0;
 
   constructor(context: NodeContext) {
     this.#context = context;
+    this.#delayed = new DelayedLargeWrites(context, (request) => this.#start(request));
   }
 
   /** The total size of the large values that have no log entry yet, in bytes. */
   get bytes(): number {
-    return this.#bytes;
+    return this.#bytes + this.#delayed.bytes;
   }
 
   begin(
@@ -89,23 +85,16 @@ export class LargeWrites {
     body: Uint8Array,
     value: Uint8Array,
   ): void {
+    this.#delayed.startOrDelay({ partition, kind, to, messageId, body, value });
+  }
+
+  #start(request: LargeRequest): void {
+    const { partition, to, messageId, value } = request;
     if (!partition.writable) return void partition.refuseNow(to, messageId);
-    if (retainsTooMuch(partition, this.#context.memory))
-      return replyFail(
-        to,
-        messageId,
-        'KV_OVERLOADED',
-        `partition ${partition.id}: a replica is catching up; retry later`,
-      );
     const members = partition.primary.followers.filter(({ mustHold }) => mustHold).map(({ member }) => member);
     const write: LargeWrite = {
+      ...request,
       upload: this.#newUpload(partition),
-      partition,
-      kind,
-      to,
-      messageId,
-      body,
-      value,
       members,
       missing: new Set(members),
       sending: new Set(),
@@ -323,6 +312,7 @@ export class LargeWrites {
     const { peers, backups, nowMs } = this.#context;
     for (const { entryDrops, control } of peers) if (control !== null) entryDrops.flush(control, nowMs);
     dropLeftUploads(peers, backups, nowMs);
+    this.#delayed.tick();
     for (const write of this.#writes.values()) this.#failIfMemberLeft(write);
   }
 
