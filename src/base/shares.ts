@@ -57,9 +57,8 @@ export class Shares {
   add(user: number, amount: number): void {
     this.used += amount;
     if (user === NO_USER) return;
-    const held = this.heldBy(user) + amount;
-    if (held === 0) this.#held.delete(user);
-    else this.#held.set(user, held);
+    // An entry stays when it reaches 0, so that counting a request allocates nothing. There is one for each user.
+    this.#held.set(user, this.heldBy(user) + amount);
   }
 
   clear(): void {

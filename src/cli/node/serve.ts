@@ -73,7 +73,10 @@ function logStart(node: RunningNode, options: NodeOptions): void {
     const text = '--max-memory is more than this machine has: the system may end the node before the limit is reached';
     log.write('warn', text, { maxMemoryBytes, machineBytes: machineMemoryBytes() });
   } else if (maxMemoryBytes > 0 && processBytesFor(maxMemoryBytes) > machineMemoryBytes()) {
-    const text = '--max-memory leaves too little for the reserves above it: lower it, or give the process more memory';
+    const text =
+      maxMemoryBytes > (2 / 3) * machineMemoryBytes()
+        ? '--max-memory leaves too little for the reserves above it: use at most two thirds of the memory'
+        : 'the process has less memory than is advised for its --max-memory';
     const processBytes = processBytesFor(maxMemoryBytes);
     log.write('warn', text, { maxMemoryBytes, processBytes, machineBytes: machineMemoryBytes() });
   }

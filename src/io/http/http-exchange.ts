@@ -71,10 +71,13 @@ export class HttpExchange {
     if (bytes <= SMALL_BYTES || bytes <= this.#reservedBytes || this.#isFinished) return;
     const { all } = this.connection;
     if (this.#reservedBytes === 0) this.#reservedFor = this.connection.userId;
-    if (!all.bodyBytes.admits(this.#reservedFor, bytes - this.#reservedBytes, all.limits.bodyBytesMax))
+    // A growing body is one request, so its own reservation does not count against the user's share.
+    all.bodyBytes.add(this.#reservedFor, -this.#reservedBytes);
+    const isAdmitted = all.bodyBytes.admits(this.#reservedFor, bytes, all.limits.bodyBytesMax);
+    if (isAdmitted) this.#reservedBytes = bytes;
+    all.bodyBytes.add(this.#reservedFor, this.#reservedBytes);
+    if (!isAdmitted)
       throw new KeyvalError('KV_OVERLOADED', 'too many large bodies are in flight on this node; try again');
-    all.bodyBytes.add(this.#reservedFor, bytes - this.#reservedBytes);
-    this.#reservedBytes = bytes;
   }
 
   /**

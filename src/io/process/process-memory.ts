@@ -6,14 +6,26 @@ import { machineMemoryBytes } from './machine-memory.ts';
 /** Every so many collections, starting with the first, also release the unused pages of the heap, which takes longer. */
 const COLLECTIONS_PER_RELEASE = 64;
 
+interface Sample {
+  readonly residentBytes: number;
+  readonly bufferBytes: number;
+}
+
 export class SystemMemory {
   readonly availableBytes: number = machineMemoryBytes();
   #gc: NodeJS.GCFunction | null = null;
   #collections = 0;
+  #sample: Sample = { residentBytes: 0, bufferBytes: 0 };
 
-  sample(): { readonly residentBytes: number; readonly bufferBytes: number } {
-    const { rss, arrayBuffers } = process.memoryUsage();
-    return { residentBytes: rss, bufferBytes: arrayBuffers };
+  /** Returns the previous sample if the process has no free file descriptor, which Linux needs for a new one. */
+  sample(): Sample {
+    try {
+      const { rss, arrayBuffers } = process.memoryUsage();
+      this.#sample = { residentBytes: rss, bufferBytes: arrayBuffers };
+    } catch {
+      // The next sample tries again.
+    }
+    return this.#sample;
   }
 
   collect(): void {

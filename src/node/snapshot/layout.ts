@@ -16,7 +16,7 @@
  *      2 freeSlots     The free session slots, u32 each. They are reused from the end of the list.
  *      3 session       slot u32 | epoch u32 | operation u32 | lowest unanswered sequence u32 | leaseMs u32 |
  *                      session ID 16 bytes | name
- *     30 user          From cluster version 6 on, follows a session of a user: the user's ID u32
+ *     23 user          From cluster version 6 on, follows a session of a user: the user's ID u32
  *      4 record        The outcome of a request of the preceding session, retained for retries:
  *                      offset from the lowest unanswered sequence u16 | status u8 | epoch u32 | operation u32 |
  *                      payload u32 u32
@@ -64,7 +64,6 @@ export const Part = {
   head: 1,
   freeSlots: 2,
   session: 3,
-  user: 30,
   record: 4,
   lock: 5,
   request: 6,
@@ -84,6 +83,7 @@ export const Part = {
   unsettled: 20,
   changedKeys: 21,
   changedNames: 22,
+  user: 23,
 } as const;
 
 export const RequestState = { granted: 0, waiting: 1, abandoned: 2 } as const;

@@ -133,3 +133,8 @@ test('a user that holds its share of the budget for large bodies leaves room for
   t.regex(await send(put(100_000, 100_000, 1)).closed, / 429 /);
   t.regex(await send(put(100_000, 100_000, 2)).closed, / 200 /);
 });
+
+test('a single body can grow to the entire budget for large bodies', async (t) => {
+  const { send } = await echo(t, { bodyBytesMax: 2_000_000 });
+  t.regex((await send(put(2_000_000, 2_000_000, 1)).closed).slice(0, 20), / 200 /);
+});

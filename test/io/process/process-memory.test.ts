@@ -1,0 +1,15 @@
+import test from 'ava';
+import { SystemMemory } from '../../../src/io/process/process-memory.ts';
+
+test('a process without a free file descriptor reports its previous sample', (t) => {
+  const memory = new SystemMemory();
+  const previous = memory.sample();
+  t.true(previous.residentBytes > 0);
+  const { memoryUsage } = process;
+  t.teardown(() => Object.assign(process, { memoryUsage }));
+  const fail = (): never => {
+    throw Object.assign(new Error('too many open files'), { code: 'EMFILE' });
+  };
+  Object.assign(process, { memoryUsage: fail });
+  t.is(memory.sample(), previous);
+});
