@@ -23,8 +23,12 @@ const NEAR_BYTES = 64 * MIB;
 /** The garbage that a process near its size may accumulate, as a share of the limit and at least. */
 const GARBAGE_SHARE = 1 / 32;
 const GARBAGE_BYTES_MIN = 12 * MIB;
-/** After a collection, the node works for at least this multiple of its duration before it starts another. */
-const WORK_PER_COLLECTION = 4;
+/**
+ * After a collection, the node works for at least this multiple of its duration before it starts another. The multiple
+ * is lower within `URGENT_BYTES` of the process size, where the garbage of a longer wait would not fit.
+ */
+const WORK_PER_COLLECTION = { usual: 4, urgent: 1 / 2 } as const;
+const URGENT_BYTES = 48 * MIB;
 /** While all buffers together exceed their reserve, each kind of buffer may use this share of it. */
 const CROWDED_SHARE = 1 / 4;
 /** The distance from the process size at which the most is withheld. It covers the growth between two samples. */
@@ -34,7 +38,7 @@ const CACHE_RAMP_SHARE = 1 / 4;
 const RAMP_BYTES = 24 * MIB;
 /** The part of the limit that is never withheld. `malloc` cannot retain much more than was once in use. */
 const KEPT_SHARE = 1 / 4;
-const KEPT_BYTES_MIN = 64 * MIB;
+const KEPT_BYTES_MIN = 16 * MIB;
 
 /** What the budget needs to know about the memory that the node counts itself. */
 export interface CountedMemory {
@@ -56,7 +60,8 @@ export class ProcessBudget {
   readonly #clock: Pick<Clock, 'monotonicMs'>;
   readonly #memory: CountedMemory;
   #sampleAtMs = 0;
-  #collectAtMs = 0;
+  #collectedAtMs = 0;
+  #collectionMs = 0;
   /** The least memory in uncounted buffers since the last collection. Anything above it may be garbage. */
   #liveBytes = 0;
 
@@ -74,7 +79,7 @@ export class ProcessBudget {
     const { availableBytes } = this.#process;
     const limit = limits.writes;
     const sizeBytes = Math.min(availableBytes, processBytesFor(limit)) - MARGIN_BYTES;
-    const cacheRampBytes = limit * CACHE_RAMP_SHARE;
+    const cacheRampBytes = Math.max(RAMP_BYTES, limit * CACHE_RAMP_SHARE);
     const roomBytes = sizeBytes - cacheRampBytes - NEAR_BYTES - residentBytes;
     const isNear = roomBytes < 0;
     this.#sampleAtMs = nowMs + Math.min(SAMPLE_MS_MAX, Math.max(SAMPLE_MS_MIN, roomBytes / GROWTH_BYTES_PER_MS));
@@ -84,7 +89,8 @@ export class ProcessBudget {
     this.isCrowded = isNear && this.#liveBytes > limits.buffers;
     this.bufferBytesMax = isNear ? limits.buffers * (this.isCrowded ? CROWDED_SHARE : 1) : Number.POSITIVE_INFINITY;
     const hasGarbage = uncountedBytes - this.#liveBytes > Math.max(GARBAGE_BYTES_MIN, limit * GARBAGE_SHARE);
-    if (isNear && hasGarbage && nowMs >= this.#collectAtMs) this.#collect(uncountedBytes);
+    const work = residentBytes > sizeBytes - URGENT_BYTES ? WORK_PER_COLLECTION.urgent : WORK_PER_COLLECTION.usual;
+    if (isNear && hasGarbage && nowMs >= this.#collectedAtMs + work * this.#collectionMs) this.#collect(uncountedBytes);
 
     // Without eviction, withheld memory rejects writes, which is right only if the process would otherwise be killed.
     const share =
@@ -100,8 +106,8 @@ export class ProcessBudget {
   #collect(uncountedBytes: number): void {
     const startMs = this.#clock.monotonicMs();
     this.#process.collect();
-    const endMs = this.#clock.monotonicMs();
-    this.#collectAtMs = endMs + WORK_PER_COLLECTION * (endMs - startMs);
+    this.#collectedAtMs = this.#clock.monotonicMs();
+    this.#collectionMs = this.#collectedAtMs - startMs;
     // Buffers are freed in the background, so the following samples find out how much of this is live.
     this.#liveBytes = uncountedBytes;
   }

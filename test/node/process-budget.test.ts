@@ -103,3 +103,12 @@ test('no memory is withheld from keys that cannot be evicted while the machine h
   contained.runAt(500);
   t.is(contained.memory.withheldBytes, 192 * MIB);
 });
+
+test('a small cache also shrinks as its process approaches its size', (t) => {
+  const process = new Process(64);
+  process.memory.pinnedBytes = 0;
+  process.runAt(280);
+  t.is(process.memory.withheldBytes, 0);
+  process.runAt(308);
+  t.true(process.memory.withheldBytes >= 32 * MIB);
+});

@@ -86,7 +86,10 @@ export class Barrier {
       const failure = `${subject} did not open within ${waitMs} ms`;
       const { arrived } = participant;
       if (arrived === null) return unavailableError(failure, call.lastOutage);
-      const advice = arrived < this.count ? '' : ', but not all have confirmed that they are alive';
+      const advice =
+        arrived < this.count
+          ? ''
+          : ", but not all have confirmed that they are alive, or the cluster accepts no writes; check 'keyval status'";
       return new KeyvalError(
         'KV_LOCK_BUSY',
         `${failure}; participants that have arrived: ${arrived} of ${this.count}${advice}`,

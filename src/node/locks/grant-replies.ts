@@ -110,7 +110,7 @@ export class GrantReplies {
     end: number,
   ): void {
     const { keys } = this.#partition.state;
-    const slot = keys.find(bytes, start, end);
+    const slot = keys.access(bytes, start, end);
     const deadlineMs = slot < 0 ? 0 : keys.deadlineMs(slot);
     const ttlMs = deadlineMs === 0 ? 0 : deadlineMs - this.#partition.logTimeMs();
     const isFull = to.frames.queuedBytes > UNSENT_BYTES_MAX;

@@ -55,6 +55,8 @@ export class Polls implements KeeperHost {
   readonly #bytes: WatchShares = new WatchShares();
   /** The memory of each owner's feeds in this node's primaries, or null if it has not been counted in this tick. */
   #feedBytes: WatchShares | null = null;
+  /** The part of the node's replicas that were primaries at that count. The rest of the reserve is for its backups. */
+  #primaryShare = 1;
   /** The owners for whose feeds there was no memory in this tick. */
   readonly #rejectedOwners: Set<number> = new Set();
   #wakesAll = false;
@@ -140,7 +142,7 @@ export class Polls implements KeeperHost {
     const bytes = FEED_BYTES + rangeLength;
     const isAdmitted =
       held.admits(owner, bytes, this.#context.memory.limits.writes * FEED_MEMORY_SHARE) &&
-      (this.#host.followers.hasRoom(bytes + rangeLength, primary) || this.#fitsReserve(held, primary, owner, bytes));
+      (this.#host.followers.hasRoom(bytes + rangeLength, primary) || this.#fitsReserve(held, owner, bytes));
     if (isAdmitted) held.add(owner, bytes);
     else this.#rejectedOwners.add(owner);
     return isAdmitted;
@@ -149,13 +151,14 @@ export class Polls implements KeeperHost {
   #countFeedBytes(): WatchShares {
     const bytes = new WatchShares();
     for (const keeper of this.#keepers) keeper?.addBytesTo(bytes);
+    const { primaries, replicas } = this.#context;
+    this.#primaryShare = primaries.filter(Boolean).length / replicas.filter(Boolean).length;
     return bytes;
   }
 
   /** Returns whether a feed fits the reserve, which lets watches start when a replica is full (C7). */
-  #fitsReserve(held: WatchShares, { primary }: PartitionPrimary, owner: number, bytes: number): boolean {
-    // A node also has the feeds of the partitions of which it is a backup.
-    const limit = (this.#context.memory.limits.feedReserve * SHARE_MAX) / (1 + primary.followers.length);
+  #fitsReserve(held: WatchShares, owner: number, bytes: number): boolean {
+    const limit = this.#context.memory.limits.feedReserve * SHARE_MAX * this.#primaryShare;
     const own = held.heldBy(owner) + bytes;
     // An owner with more than the limit got its feeds while there was memory, so they do not use up the reserve.
     return own <= limit && isFairShare(own, held.usedUpTo(limit) + bytes, limit);

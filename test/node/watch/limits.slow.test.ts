@@ -67,7 +67,7 @@ scenario('C32: the reserve is bounded, and one user cannot exhaust it', { memory
   await fill(c);
   const { watches, code } = await openAll(client, GREEDY, 1000);
   t.is(code, 'KV_OUT_OF_MEMORY');
-  t.true(watches.length >= 10 && watches.length * 1000 < 0.05 * MIB, `${watches.length} watches`);
+  t.true(watches.length * 1000 > 0.03 * MIB && watches.length * 1000 < 0.05 * MIB, `${watches.length} watches`);
   t.is(typeof (await open(client, OTHER, 'other/'.padEnd(1000))), 'object');
   for (const watch of watches) await watch.close();
   t.is(typeof (await open(client, GREEDY, 'again/'.padEnd(1000))), 'object');
