@@ -32,7 +32,9 @@ export const FORWARDS_PER_CALLER_MAX = 16_384;
  * The backlog of forwarded requests at which the node counts as congested. A larger backlog would only delay
  * replication and heartbeats on the same links.
  */
-export const FORWARDS_CONGESTED = 1024;
+export const FORWARDS_CONGESTED = 256;
+/** The fair-share cost of forwarding a request, for the work of its primary and the relay of its reply. */
+const FORWARD_UNITS = 3;
 
 const utf8 = new TextDecoder();
 
@@ -83,6 +85,7 @@ export class Forwarder {
     const number = this.#free.pop() ?? this.#callers.length;
     this.#shares.add(caller.userId, 1);
     caller.forwards += 1;
+    caller.units += FORWARD_UNITS;
     this.#backlog += 1;
     this.#callers[number] = caller;
     this.#messageIds[number] = messageId;

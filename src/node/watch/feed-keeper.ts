@@ -23,6 +23,8 @@ const RANGE_BYTES_MAX: number = 4 * 1024 * 1024;
 export const IDLE_SECONDS = { usual: 300, crowded: 10, crowding: 2 } as const;
 /** The number of feed IDs that one tick examines. */
 const SWEEP_STEPS = { usual: 128, crowded: 4096 } as const;
+/** The number of feeds that one tick drops. Every replica applies the drops in one step, which delays its requests. */
+const DROPS_MAX = 128;
 
 /** A watched key, channel or prefix. `name` identifies it in a `Map`. */
 export interface WatchedRange {
@@ -136,8 +138,9 @@ export class FeedKeeper {
     if (this.#crowdedSteps <= 0) this.#crowdingCount = Number.POSITIVE_INFINITY;
     const pace = this.#crowdedSteps > 0 ? 'crowded' : 'usual';
     const steps = Math.min(SWEEP_STEPS[pace], feeds.capacity);
-    this.#crowdedSteps -= steps;
-    for (let step = 0; step < steps && primary.writable && !primary.isBackedUp; step += 1) {
+    const until = primary.log.next + DROPS_MAX;
+    for (let step = 0; step < steps && primary.log.next < until && primary.writable && !primary.isBackedUp; step += 1) {
+      this.#crowdedSteps -= 1;
       this.#sweepAt = this.#sweepAt + 1 < feeds.capacity ? this.#sweepAt + 1 : 0;
       const feed = feeds.at(this.#sweepAt);
       if (feed === null || !this.#isIdle(feed, pace)) continue;
