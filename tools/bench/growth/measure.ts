@@ -102,7 +102,7 @@ class Measurement {
   }
 
   /**
-   * Returns the memory of each process at rest: the lowest of several samples. A single sample can include temporary
+   * Returns the memory of each process at rest: the median of several samples. A single sample can include temporary
    * memory that is as large as that of the usual size, which would then count as nothing and inflate the ratio.
    */
   async #baseline(): Promise<number[]> {
@@ -112,7 +112,7 @@ class Measurement {
       samples.push(await this.#kibibytes());
       await sleep(IDLE_MS);
     }
-    return this.#meters.map((_, at) => Math.min(...samples.map((sample) => sample[at] as number)));
+    return this.#meters.map((_, at) => spreadOf(samples.map((sample) => sample[at] as number)).median);
   }
 
   async #peak(size: number): Promise<number[]> {
