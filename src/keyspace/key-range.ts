@@ -81,7 +81,8 @@ export class KeyRange {
 
   /** Returns whether the key in `slot` is in the range. */
   includes(keys: KeyTable, slot: number): boolean {
-    return this.#ifBelowTo(keys, this.#ifAtLeastFrom(keys, slot)) !== NONE;
+    const start = keys.keyOffset(slot);
+    return this.includesKey(keys.keyChunk(slot), start, start + keys.keyLength(slot));
   }
 
   includesKey(key: Uint8Array, start: number, end: number): boolean {

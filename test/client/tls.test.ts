@@ -27,6 +27,16 @@ test('a large value goes both ways', async (t) => {
   t.true((await kv.get('large')) === value);
 });
 
+test('contended transactions of two clients all commit over TLS', async (t) => {
+  const { address } = await readyNode(t, options);
+  await using first = await client(address, { caFile });
+  await using second = await client(address, { caFile });
+  const increment = (kv: Client): Promise<void> =>
+    kv.transaction(async (tx) => tx.put('counter', `${Number(await tx.get('counter')) + 1}`));
+  await Promise.all(Array.from({ length: 100 }, (_, index) => increment(index % 2 === 0 ? first : second)));
+  t.is(await first.get('counter'), '100');
+});
+
 test('the renewal thread speaks TLS, with the former file where that is half written', async (t) => {
   const { address } = await readyNode(t, { ...options, tls: 'allow' });
   const copy = join(own.folder, 'copy.pem');

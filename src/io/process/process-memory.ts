@@ -3,7 +3,7 @@ import { setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { machineMemoryBytes } from './machine-memory.ts';
 
-/** Every so many collections, starting with the first, also release the unused pages of the heap, which takes longer. */
+/** The first of this many collections also returns the heap's unused pages to the operating system, which is slower. */
 const COLLECTIONS_PER_RELEASE = 64;
 
 interface Sample {

@@ -27,6 +27,13 @@ export function evictionText(code: Code): string {
   return 'the write does not fit into the --max-memory of a replica, and not enough evictable keys are left to make room; only keys with a TTL are evicted, so delete other keys or raise the limit';
 }
 
+/** Returns the error message for a write without memory. `reserve` names the reserve that had no room for it either. */
+export function memoryText(code: Code, isEvicting: boolean, reserve: string | null): string {
+  const text = isEvicting ? evictionText(code) : refusalText(code);
+  if (reserve === null) return text;
+  return `${text}; the memory reserve for ${reserve}, or this user's share of it, is used up too, so having fewer ${reserve} also helps`;
+}
+
 /** Returns the error message for a partition that cannot accept another session. */
 export function sessionsText(partition: number, sessions: number): string {
   return `partition ${partition} has ${sessions} sessions and cannot accept another one right now`;

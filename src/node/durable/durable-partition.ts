@@ -10,14 +10,13 @@ import type { StoredPartition } from '../../cluster/map-store.ts';
 import type { RejectedRow, Watermark } from '../../durable/store-port.ts';
 import { ChangeTracker } from '../../keyspace/change-tracker.ts';
 import type { KeyRange } from '../../keyspace/key-range.ts';
-import { AtomicKind, operationsIn } from '../../protocol/atomic-codec.ts';
 import { AGE_UNKNOWN } from '../../protocol/client-codec.ts';
 import { toDisplayText } from '../../protocol/deadlock-cycle.ts';
 import { WriteKind } from '../../protocol/operations.ts';
 import { keyEndOf, WRITE_KEY } from '../../protocol/write.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
-import { isSelfContained } from '../operations/ephemeral.ts';
+import { selfContainedKey } from '../operations/ephemeral.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { PartitionReplica } from '../partition/partition-replica.ts';
 import type { StaleReads } from '../partition/stale-reads.ts';
@@ -209,11 +208,8 @@ export class DurablePartition {
     const keyEnd = keyEndOf(bytes, start);
     if (kind === WriteKind.remove || kind === WriteKind.timeToLive)
       return this.#needsStoreFor(bytes, start + WRITE_KEY, keyEnd);
-    if (kind !== WriteKind.atomic || !isSelfContained(bytes, keyEnd, end)) return true;
-    for (const operation = operationsIn(bytes, keyEnd, end); operation.next(); )
-      if (operation.kind !== AtomicKind.publish)
-        return this.#needsStoreFor(bytes, operation.keyStart, operation.keyEnd);
-    return false;
+    const key = kind === WriteKind.atomic ? selfContainedKey(bytes, keyEnd, end) : null;
+    return key === null || (key.end > key.start && this.#needsStoreFor(bytes, key.start, key.end));
   }
 
   #needsStoreFor(key: Uint8Array, start: number, end: number): boolean {

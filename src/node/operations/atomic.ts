@@ -9,7 +9,7 @@ import * as codec from '../../protocol/atomic-codec.ts';
 import { AtomicFailure, AtomicKind, AtomicReader } from '../../protocol/atomic-codec.ts';
 import { RecordStatus } from '../../replication/outcomes.ts';
 import type { PartitionState } from '../partition/partition-state.ts';
-import { isFencedByOwnLock, isSelfContained, noteDependentChange } from './ephemeral.ts';
+import { isFencedByOwnLock, noteDependentChange, selfContainedKey } from './ephemeral.ts';
 import { readI64, setSum, sumOf, writeSum } from './increment.ts';
 import { KeyChange } from './key-listeners.ts';
 
@@ -59,14 +59,12 @@ function revealedPosition(
   notes: ChangeTracker,
   { data, keyEnd, end }: PartitionState['entry'],
 ): number {
-  if (!isSelfContained(data, keyEnd, end)) return notes.lastChange;
-  for (const named = cursor.reset(data, keyEnd, end); named.next(); ) {
-    if (named.kind === AtomicKind.publish) continue;
-    const slot = keys.find(data, named.keyStart, named.keyEnd);
-    const isPersistent = slot >= 0 && !keys.isEphemeral(slot);
-    return isPersistent ? notes.lastChange : notes.lastRemovalOf(data, named.keyStart, named.keyEnd);
-  }
-  return 0;
+  const key = selfContainedKey(data, keyEnd, end);
+  if (key === null) return notes.lastChange;
+  if (key.start === key.end) return 0;
+  const slot = keys.find(data, key.start, key.end);
+  const isPersistent = slot >= 0 && !keys.isEphemeral(slot);
+  return isPersistent ? notes.lastChange : notes.lastRemovalOf(data, key.start, key.end);
 }
 
 /** Returns whether the key in `slot`, or a missing key if that is -1, passes a check. A get always passes. */

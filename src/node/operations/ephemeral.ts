@@ -12,25 +12,33 @@ import { KeyChange } from './key-listeners.ts';
 
 const lockKey: Uint8Array = new Uint8Array(KEY_BYTES_MAX);
 const cursor = new AtomicReader();
+const soleKey = { start: 0, end: 0 };
 
 /**
- * Returns whether the operations of a transaction in `bytes[start, end)` name at most one key, and do not make it
- * persistent. If that key is ephemeral or absent, the transaction reveals nothing about any other key (C21).
+ * A transaction is *self-contained* if it names at most one key, and does not make it persistent. If that key is
+ * ephemeral or absent, the transaction reveals nothing about any other key (C21).
+ *
+ * Returns the offsets of that key for the operations in `bytes[start, end)`, or null if they are not self-contained. The
+ * offsets are equal if no key is named, and valid until the next call.
  */
-export function isSelfContained(bytes: Uint8Array, start: number, end: number): boolean {
-  let firstStart = 0;
-  let firstLength = 0;
+export function selfContainedKey(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): { readonly start: number; readonly end: number } | null {
+  soleKey.start = 0;
+  soleKey.end = 0;
   for (const operation = cursor.reset(bytes, start, end); operation.next(); ) {
     const { kind, keyStart, keyEnd } = operation;
-    if (kind === AtomicKind.put || kind === AtomicKind.increment) return false;
+    if (kind === AtomicKind.put || kind === AtomicKind.increment) return null;
     if (kind === AtomicKind.publish) continue;
-    if (firstLength === 0) {
-      firstStart = keyStart;
-      firstLength = keyEnd - keyStart;
-    } else if (keyEnd - keyStart !== firstLength || !bytesEqual(bytes, firstStart, bytes, keyStart, firstLength))
-      return false;
+    const length = soleKey.end - soleKey.start;
+    if (length === 0) {
+      soleKey.start = keyStart;
+      soleKey.end = keyEnd;
+    } else if (keyEnd - keyStart !== length || !bytesEqual(bytes, soleKey.start, bytes, keyStart, length)) return null;
   }
-  return true;
+  return soleKey;
 }
 
 /**
@@ -39,7 +47,7 @@ export function isSelfContained(bytes: Uint8Array, start: number, end: number): 
  */
 export function noteDependentChange(state: PartitionState, bytes: Uint8Array, start: number, end: number): void {
   const { keys, entry } = state;
-  if (keys.notes !== null && !isSelfContained(entry.data, entry.keyEnd, entry.end))
+  if (keys.notes !== null && selfContainedKey(entry.data, entry.keyEnd, entry.end) === null)
     keys.notes.removed(bytes, start, end);
 }
 

@@ -21,7 +21,7 @@ import {
   WRITE_SPAN,
 } from '../../protocol/write.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
-import { isSelfContained } from '../operations/ephemeral.ts';
+import { selfContainedKey } from '../operations/ephemeral.ts';
 import type { PartitionState } from './partition-state.ts';
 import type { SessionShares } from './session-shares.ts';
 
@@ -132,8 +132,14 @@ function bytesOfOperations(bytes: Uint8Array, start: number, end: number): numbe
 }
 
 /** Returns whether the memory that the write in `bytes[start, end)` adds belongs to one ephemeral key. */
-export function addsOnlyEphemeralKey(row: OperationRow, bytes: Uint8Array, start: number, end: number): boolean {
-  return row.payload === Payload.operations && isSelfContained(bytes, keyEndOf(bytes, start), end);
+function addsOnlyEphemeralKey(row: OperationRow, bytes: Uint8Array, start: number, end: number): boolean {
+  return row.payload === Payload.operations && selfContainedKey(bytes, keyEndOf(bytes, start), end) !== null;
+}
+
+/** Returns the name of the memory reserve that the write in `bytes[start, end)` may use on a full node, or null (H9). */
+export function reserveOf(row: OperationRow, bytes: Uint8Array, start: number, end: number): string | null {
+  if (row.memory === 'lock') return 'locks';
+  return addsOnlyEphemeralKey(row, bytes, start, end) ? 'ephemeral keys' : null;
 }
 
 /** Returns whether the TTLK request at `start` gives a TTL to a key that has none, which takes memory. */

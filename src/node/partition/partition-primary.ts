@@ -35,18 +35,18 @@ import { Primary } from '../../replication/primary.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
 import { type ReplyTarget, replyFail, replyMoved } from '../connection/reply.ts';
 import { attachmentIn, rejectIfForeignAttachment } from '../connection/session-ownership.ts';
-import { evictionText, NO_COMMANDER_TEXT, NO_SESSION_TEXT, refusalText, sessionsText } from '../connection/texts.ts';
+import { memoryText, NO_COMMANDER_TEXT, NO_SESSION_TEXT, refusalText, sessionsText } from '../connection/texts.ts';
 import type { NodeContext } from '../context.ts';
 import type { DurablePartition } from '../durable/durable-partition.ts';
 import { PrimaryLocks } from '../locks/primary-locks.ts';
 import {
   addsDeadline,
-  addsOnlyEphemeralKey,
   bytesAddedBy,
   exceedsBatchBacklog,
   hasDelay,
   isBackedUp,
   mayWait,
+  reserveOf,
 } from './admission.ts';
 import { EpochLease } from './epoch-lease.ts';
 import { rejectWithoutEntry } from './fast-rejection.ts';
@@ -296,12 +296,7 @@ export class PartitionPrimary {
     if (gate?.rejectIfStalled(to, messageId)) return false;
     const lowestUnanswered = readI32(bytes, start + WRITE_LOWEST_UNANSWERED);
     const refusal = this.#checkAdmission(kind, attachment, sequence, lowestUnanswered, bytes, start, end);
-    if (refusal === 'KV_OUT_OF_MEMORY')
-      return this.rejectForMemory(
-        to,
-        messageId,
-        bytesAddedBy(operationOfEntry(kind) as OperationRow, bytes, start, end),
-      );
+    if (refusal === 'KV_OUT_OF_MEMORY') return this.#rejectForMemory(kind, to, messageId, bytes, start, end);
     if (refusal !== null) return reject(to, messageId, refusal, this.#refusalText(refusal));
     if (!this.#expireDueKeys(kind, bytes, start, end)) return this.refuseNow(to, messageId);
     if (kind === WriteKind.acquire) this.sessionEnds.onLockRequested(bytes, start);
@@ -327,11 +322,12 @@ export class PartitionPrimary {
     return gate.needsStore(kind, bytes, start, end) ? gate : null;
   }
 
-  /** Rejects a write that needs `bytes` of memory, with an error that clients retry if eviction can free them (C35). */
-  rejectForMemory(to: ReplyTarget, messageId: number, bytes: number): false {
+  /** Rejects a write for which there is no memory, with an error that clients retry if eviction can free it (C35). */
+  #rejectForMemory(kind: number, to: ReplyTarget, id: number, bytes: Uint8Array, start: number, end: number): false {
     const { evictor } = this.#host;
-    const code = evictor.onRejected(bytes, this);
-    return reject(to, messageId, code, evictor.isOn ? evictionText(code) : refusalText(code));
+    const row = operationOfEntry(kind) as OperationRow;
+    const code = evictor.onRejected(bytesAddedBy(row, bytes, start, end), this);
+    return reject(to, id, code, memoryText(code, evictor.isOn, reserveOf(row, bytes, start, end)));
   }
 
   #refusalText(code: Code): string {
@@ -374,13 +370,13 @@ export class PartitionPrimary {
     // An uploaded value was admitted before it was sent to the backups, and is already in their memory.
     if (this.#host.evictor.isOn && hasFlag(bytes, start, WriteFlag.uploaded)) return true;
     const needed = bytesAddedBy(row, bytes, start, end);
-    if (row.memory === 'lock') return followers.hasRoomForLock(needed, this, attachment, hasDelay(bytes, start, end));
     const { memory, shares } = this.#context;
     if (row.memory === 'deadline')
       return memory.chargedBytes <= memory.limits.deadlines || !addsDeadline(this.state.keys, bytes, start);
     if (needed === 0 || followers.hasRoom(needed, this)) return true;
     const user = this.state.attachments.user(attachment);
-    return addsOnlyEphemeralKey(row, bytes, start, end) && shares.admitEphemeralBytes(user, needed);
+    if (row.memory === 'lock') return shares.admitLockBytes(user, needed, hasDelay(bytes, start, end));
+    return reserveOf(row, bytes, start, end) !== null && shares.admitEphemeralBytes(user, needed);
   }
 
   /** Returns whether there is enough memory to record the outcome of write `sequence` for a session's retries (R22). */

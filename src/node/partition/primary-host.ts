@@ -26,10 +26,7 @@ export const Until = {
 /** The node-wide services that a partition's primary uses. */
 export interface PrimaryHost {
   readonly replicator: Pick<Replicator, 'replicate'>;
-  readonly followers: Pick<
-    Followers,
-    'hasRoom' | 'hasRoomForLock' | 'hasRoomForSession' | 'obstacle' | 'shouldRetainLogFor'
-  >;
+  readonly followers: Pick<Followers, 'hasRoom' | 'hasRoomForSession' | 'obstacle' | 'shouldRetainLogFor'>;
   readonly evictor: Pick<Evictor, 'isOn' | 'onRejected' | 'onApplied'>;
   readonly largeWrites: Pick<LargeWrites, 'discardUpload'>;
   readonly clearance: Pick<Clearance, 'wait'>;

@@ -1,7 +1,7 @@
 /**
  * Applies the users' shares (base/shares.ts) to the limits on replicated state: a partition's sessions and lock waits,
- * and the node's memory reserves for locks, ephemeral keys and sessions. Each session records its user, so every replica knows who
- * holds what, also after a failover.
+ * and the node's memory reserves for locks, ephemeral keys and sessions. Each session records its user, so every
+ * replica knows who holds what, also after a failover.
  *
  * Applying a log entry counts nothing. The usage is recounted from the sessions, and only while a limit is nearly
  * reached.
@@ -26,21 +26,19 @@ const STEPS_PER_EPHEMERAL_KEY = 4;
  */
 const DELAYED_LOCKS_SHARE = 1 / 16;
 
-/** Returns what the session in `slot` holds of a limit. It may stop counting once the result has reached `most`. */
-type Measure = (state: PartitionState, slot: number, most: number) => number;
+/** Adds to a tally what each user holds in one partition, and returns the steps of work that this took. */
+type Counter = (state: PartitionState, tally: Tally) => number;
 type Replicas = readonly ({ readonly state: PartitionState } | null)[];
 
 /** The users' usage of one limit at the last count, plus what has been admitted since. */
 class Tally extends Shares {
-  readonly #measure: Measure;
-  readonly #amountPerStep: number;
+  readonly #counter: Counter;
+  #most = 0;
   #validUntilMs: number = Number.NEGATIVE_INFINITY;
 
-  /** `amountPerStep` is the amount that `measure` counts with one step of work. */
-  constructor(measure: Measure, amountPerStep: number = Number.POSITIVE_INFINITY) {
+  constructor(counter: Counter) {
     super();
-    this.#measure = measure;
-    this.#amountPerStep = amountPerStep;
+    this.#counter = counter;
   }
 
   /**
@@ -50,58 +48,48 @@ class Tally extends Shares {
   refresh(replicas: Replicas, nowMs: number, most: number): boolean {
     if (nowMs < this.#validUntilMs) return false;
     this.clear();
+    this.#most = most;
     let steps = replicas.length;
-    for (const replica of replicas) {
-      if (replica === null) continue;
-      const { attachments } = replica.state;
-      for (let slot = attachments.next(0); slot !== NONE; slot = attachments.next(slot + 1)) {
-        const user = attachments.user(slot);
-        const left = uncounted(this, user, most);
-        if (left > 0) this.add(user, Math.min(left, this.#measure(replica.state, slot, left)));
-      }
-      steps += attachments.size;
-    }
-    this.#validUntilMs = nowMs + (steps + this.used / this.#amountPerStep) / STEPS_PER_MS;
+    for (const replica of replicas) if (replica !== null) steps += this.#counter(replica.state, this);
+    this.#validUntilMs = nowMs + steps / STEPS_PER_MS;
     return true;
   }
+
+  /** Returns how much more the current count may add for `user`. */
+  leftFor(user: number): number {
+    return Math.max(0, user === NO_USER ? this.#most / SHARE_MAX - this.used : this.#most - this.heldBy(user));
+  }
 }
 
-/** The usage of the reserve for small or for large ephemeral keys. A key belongs to the user that holds its lock. */
-class EphemeralTally extends Shares {
-  readonly #isLarge: boolean;
-  #validUntilMs: number = Number.NEGATIVE_INFINITY;
-
-  constructor(isLarge: boolean) {
-    super();
-    this.#isLarge = isLarge;
-  }
-
-  /** See `Tally.refresh`. Unless `isShared` is true, all keys count for NO_USER. */
-  refresh(replicas: Replicas, nowMs: number, most: number, isShared: boolean): void {
-    if (nowMs < this.#validUntilMs) return;
-    this.clear();
-    let steps = replicas.length;
-    for (const replica of replicas) {
-      if (replica === null) continue;
-      const { keys } = replica.state;
-      for (const slot of keys.ephemeralSlots) {
-        const bytes = bytesNeeded(keys.keyLength(slot), keys.valueLength(slot));
-        if (bytes > SMALL_EPHEMERAL_BYTES_MAX !== this.#isLarge) continue;
-        const user = isShared ? ownerOf(replica.state, slot) : NO_USER;
-        this.add(user, Math.min(bytes, uncounted(this, user, most)));
-      }
-      steps += keys.ephemeralCount * STEPS_PER_EPHEMERAL_KEY;
+/**
+ * Returns a counter that adds up what each session holds. `measure` may stop once its result has reached `most`, and
+ * counts `amountPerStep` with one step of work.
+ */
+function countBySession(
+  measure: (state: PartitionState, slot: number, most: number) => number,
+  amountPerStep: number = Number.POSITIVE_INFINITY,
+): Counter {
+  return (state, tally) => {
+    const { attachments } = state;
+    const usedBefore = tally.used;
+    for (let slot = attachments.next(0); slot !== NONE; slot = attachments.next(slot + 1)) {
+      const user = attachments.user(slot);
+      const left = tally.leftFor(user);
+      if (left > 0) tally.add(user, Math.min(left, measure(state, slot, left)));
     }
-    this.#validUntilMs = nowMs + steps / STEPS_PER_MS;
-  }
+    return attachments.size + (tally.used - usedBefore) / amountPerStep;
+  };
 }
+
+const countWaits: Counter = countBySession(({ locks }, slot) => locks.waitCount(slot));
+const countSessions: Counter = countBySession(() => 1);
 
 export class SessionShares {
   readonly #context: Pick<NodeContext, 'access' | 'memory' | 'nowMs' | 'replicas'>;
-  readonly #lockBytes: Tally = new Tally(({ locks }, slot, most) => locks.liveBytesOf(slot, most), 200);
-  readonly #sessionBytes: Tally = new Tally(({ attachments }, slot) => attachments.bytesOf(slot));
-  readonly #smallEphemeralBytes: EphemeralTally = new EphemeralTally(false);
-  readonly #largeEphemeralBytes: EphemeralTally = new EphemeralTally(true);
+  readonly #lockBytes: Tally = new Tally(countBySession(({ locks }, slot, most) => locks.liveBytesOf(slot, most), 200));
+  readonly #sessionBytes: Tally = new Tally(countBySession(({ attachments }, slot) => attachments.bytesOf(slot)));
+  readonly #smallEphemeralBytes: Tally = new Tally((state, tally) => this.#countEphemeral(state, tally, false));
+  readonly #largeEphemeralBytes: Tally = new Tally((state, tally) => this.#countEphemeral(state, tally, true));
   /** The memory of the lost locks that wait for their lock-delay, at the last count of `#lockBytes`. */
   #abandonedBytes = 0;
   readonly #waits: WeakMap<PartitionState, Tally> = new WeakMap();
@@ -116,17 +104,17 @@ export class SessionShares {
    * log entries that have not been applied yet, each of which may add a wait.
    */
   admitWait(user: number, state: PartitionState, pending: number): boolean {
-    return this.#admitTo(this.#waits, waitsOf, user, state, state.locks.waiting + pending, WAITS_MAX);
+    return this.#admitTo(this.#waits, countWaits, user, state, state.locks.waiting + pending, WAITS_MAX);
   }
 
   /** Like `admitWait`, but for another session in the partition. */
   admitSession(user: number, state: PartitionState, pending: number): boolean {
-    return this.#admitTo(this.#sessions, () => 1, user, state, state.attachments.size + pending, ATTACHMENTS_MAX);
+    return this.#admitTo(this.#sessions, countSessions, user, state, state.attachments.size + pending, ATTACHMENTS_MAX);
   }
 
   #admitTo(
     tallies: WeakMap<PartitionState, Tally>,
-    measure: Measure,
+    counter: Counter,
     user: number,
     state: PartitionState,
     used: number,
@@ -134,7 +122,7 @@ export class SessionShares {
   ): boolean {
     const free = limit - used - 1;
     if (user === NO_USER || isWithinShare(used, free) || !this.#context.access.isShared) return true;
-    const tally = tallies.get(state) ?? new Tally(measure);
+    const tally = tallies.get(state) ?? new Tally(counter);
     tallies.set(state, tally);
     tally.refresh([{ state }], this.#context.nowMs, Number.POSITIVE_INFINITY);
     if (!isWithinShare(tally.heldBy(user), free)) return false;
@@ -177,22 +165,29 @@ export class SessionShares {
       : this.#admitToReserve(this.#smallEphemeralBytes, owner, bytes, memory.limits.smallEphemeralReserve);
   }
 
+  /** Counts the small or the large ephemeral keys. In a cluster with several users, a key belongs to its lock's holder. */
+  #countEphemeral(state: PartitionState, tally: Tally, isLarge: boolean): number {
+    const { keys } = state;
+    for (const slot of keys.ephemeralSlots) {
+      const bytes = bytesNeeded(keys.keyLength(slot), keys.valueLength(slot));
+      if (bytes > SMALL_EPHEMERAL_BYTES_MAX !== isLarge) continue;
+      const user = this.#context.access.isShared ? ownerOf(state, slot) : NO_USER;
+      tally.add(user, Math.min(bytes, tally.leftFor(user)));
+    }
+    return keys.ephemeralCount * STEPS_PER_EPHEMERAL_KEY;
+  }
+
   /**
-   * A user may have taken more than the entire reserve before the node was full. What exceeds its largest share came
-   * from the ordinary memory, so it does not count against the other users.
+   * Counts `bytes` for `user` and returns true if they fit into its share of `reserve`. No user is counted with more than
+   * the largest share, because it got anything beyond that from the ordinary memory, before the node was full.
    */
-  #admitToReserve(tally: Tally | EphemeralTally, user: number, bytes: number, reserve: number): boolean {
-    const { replicas, nowMs, access } = this.#context;
-    tally.refresh(replicas, nowMs, reserve * SHARE_MAX, access.isShared);
+  #admitToReserve(tally: Tally, user: number, bytes: number, reserve: number): boolean {
+    const { replicas, nowMs } = this.#context;
+    tally.refresh(replicas, nowMs, reserve * SHARE_MAX);
     if (!tally.admits(user, bytes, reserve)) return false;
     tally.add(user, bytes);
     return true;
   }
-}
-
-/** Returns how much more a tally counts for `user`, if it counts no user with more than `most`. */
-function uncounted(tally: Shares, user: number, most: number): number {
-  return Math.max(0, user === NO_USER ? most / SHARE_MAX - tally.used : most - tally.heldBy(user));
 }
 
 /** Returns the user whose session holds the lock of the ephemeral key in `slot`. */
@@ -200,8 +195,4 @@ function ownerOf({ keys, locks, attachments }: PartitionState, slot: number): nu
   const start = keys.keyOffset(slot);
   const lock = locks.find(keys.keyChunk(slot), start, start + keys.keyLength(slot));
   return attachments.user(locks.requests.attachment(locks.firstGranted(lock)));
-}
-
-function waitsOf({ locks }: PartitionState, slot: number): number {
-  return locks.waitCount(slot);
 }

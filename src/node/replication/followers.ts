@@ -51,12 +51,6 @@ export class Followers {
     return fullFollowerOf(partition, members) === null && memory.admit(bytes);
   }
 
-  /** Like `hasRoom`, but for a lock request, which may use the memory reserve for locks when the node is full. */
-  hasRoomForLock(bytes: number, partition: PartitionPrimary, attachment: number, hasDelay: boolean): boolean {
-    if (this.hasRoom(bytes, partition)) return true;
-    return this.#context.shares.admitLockBytes(partition.state.attachments.user(attachment), bytes, hasDelay);
-  }
-
   /**
    * Returns whether there is memory for another session or for more request records of a session. Sessions have their
    * own reserve, so that new clients can still delete keys on a full node.

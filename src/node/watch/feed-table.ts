@@ -196,12 +196,13 @@ export class FeedTable {
     const valueLength = slot < 0 ? messageEnd - end : keys.valueLength(slot);
     const valueBytes = codec.includedBytes(valueLength);
     const eventBytes = codec.EVENT_KEY + end - start + valueBytes;
-    let skipped = -Math.max(COPIES_MAX.feeds, Math.floor(COPIES_MAX.bytes / eventBytes));
-    for (let feed = longest; feed !== null; feed = feed.parent) skipped += 1;
+    const copiesMax = Math.max(COPIES_MAX.feeds, Math.floor(COPIES_MAX.bytes / eventBytes));
+    let prefixesLeft = 0;
+    for (let feed = longest; feed !== null; feed = feed.parent) prefixesLeft += 1;
     for (let feed = single ?? longest; feed !== null; feed = feed === single ? longest : feed.parent) {
       const { bytes: previousBytes } = feed;
       let chunk: Chunk | null = null;
-      if (feed !== single && skipped-- > 0) feed.skip(entry.epoch, entry.operation);
+      if (feed !== single && prefixesLeft-- > copiesMax) feed.skip(entry.epoch, entry.operation);
       else chunk = feed.append(entry.epoch, entry.operation, this.#position, eventBytes);
       if (chunk !== null) {
         const at = chunk.length - eventBytes;

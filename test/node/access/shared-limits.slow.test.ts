@@ -42,7 +42,10 @@ scenario(
     for (const index of [0, 1, 2]) {
       const ben = logIn(cluster, 'ben');
       await t.notThrowsAsync(ben.lock(`ben/${index}`.padEnd(5000)));
-      await t.throwsAsync(hoard(count + index), { code: 'KV_OUT_OF_MEMORY' });
+      await t.throwsAsync(hoard(count + index), {
+        code: 'KV_OUT_OF_MEMORY',
+        message: /reserve for locks, or this user's share/,
+      });
       await ben.close();
       cluster.kill([cluster.seats[index] as Seat]);
       cluster.sim.startNode(cluster.seats[index] as Seat);

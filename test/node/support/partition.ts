@@ -259,6 +259,7 @@ export class PartitionWorld {
       },
       touch: () => this.nowMs + this.sleptMs,
       primaryOf: () => this.primaryMember,
+      memory: { admitLock: () => false },
       settings: {
         get reads() {
           return world.readsStrictly ? 'strict' : 'lease';
@@ -276,7 +277,6 @@ export class PartitionWorld {
       replicator: { replicate: () => undefined },
       followers: {
         hasRoom: () => this.room,
-        hasRoomForLock: () => this.room,
         hasRoomForSession: () => this.roomForSessions,
         obstacle: (follower) => this.#obstacle(follower),
         shouldRetainLogFor: ({ member }) => !this.given.has(member),
