@@ -1,8 +1,8 @@
 /** The entry point of the `keyval-node` executable, which runs one cluster node. */
-import { restartWithTunedAllocator } from '../io/process/allocator.ts';
+import { restartWithTuning } from '../io/process/tuned-restart.ts';
 import { watchParentProcess } from './shared/parent-process.ts';
 
-restartWithTunedAllocator();
+restartWithTuning();
 watchParentProcess();
 // The program is imported only after `watchParentProcess` has recorded the parent processes, because a parent could
 // exit during the slow import.

@@ -4,7 +4,7 @@
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, openSync, readFileSync } from 'node:fs';
-import { ALLOCATOR_VARIABLES } from '../../src/io/process/allocator.ts';
+import { ALLOCATOR_VARIABLES, threadPoolFlags } from '../../src/io/process/tuned-restart.ts';
 import { askProcess } from '../child.ts';
 
 /** What a node tells its launcher. */
@@ -117,7 +117,7 @@ export class NodeProcess {
 function start({ entry, args, execArgv = [], logFile, env, keepsState, appendsLog }: NodeProcessOptions): ChildProcess {
   const log = openSync(logFile, appendsLog ? 'a' : 'w');
   try {
-    return spawn(process.execPath, [...execArgv, entry, ...args], {
+    return spawn(process.execPath, [...threadPoolFlags(process.env.NODE_OPTIONS), ...execArgv, entry, ...args], {
       stdio: ['ignore', log, log, 'ipc'],
       detached: true,
       env: {

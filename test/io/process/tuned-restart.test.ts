@@ -3,15 +3,16 @@ import { closeSync, mkdtempSync, openSync, rmSync, writeFileSync } from 'node:fs
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'ava';
+import { threadPoolFlags } from '../../../src/io/process/tuned-restart.ts';
 
-const source = new URL('../../../src/io/process/allocator.ts', import.meta.url);
+const source = new URL('../../../src/io/process/tuned-restart.ts', import.meta.url);
 const folder = mkdtempSync(join(tmpdir(), 'keyval-allocator-'));
 const program = join(folder, 'program.mjs');
 writeFileSync(
   program,
-  `import { restartWithTunedAllocator } from '${source}';
-  restartWithTunedAllocator();
-  console.log(JSON.stringify([process.pid, process.env.MALLOC_MMAP_THRESHOLD_, process.argv.slice(2)]));`,
+  `import { restartWithTuning } from '${source}';
+  restartWithTuning();
+  console.log(JSON.stringify([process.pid, process.env.MALLOC_MMAP_THRESHOLD_, process.argv.slice(2), process.execArgv]));`,
 );
 test.after.always(() => rmSync(folder, { recursive: true }));
 
@@ -19,12 +20,24 @@ const onLinux = process.platform === 'linux' ? test : test.skip;
 
 function run(args: string[], env: NodeJS.ProcessEnv = {}, stdio: StdioOptions = 'pipe') {
   const { pid, stdout, stderr } = spawnSync(process.execPath, [program, ...args], { env, stdio, encoding: 'utf8' });
-  const [ownPid, threshold, ownArgs] = JSON.parse(stdout);
-  return { isSameProcess: ownPid === pid, threshold, args: ownArgs, stderr };
+  const [ownPid, threshold, ownArgs, flags] = JSON.parse(stdout);
+  return { isSameProcess: ownPid === pid, threshold, args: ownArgs, flags, stderr };
 }
 
 onLinux('the process restarts silently with a tuned allocator, and keeps its ID and arguments', (t) => {
-  t.deepEqual(run(['a b', '']), { isSameProcess: true, threshold: '131072', args: ['a b', ''], stderr: '' });
+  t.deepEqual(run(['a b', '']), {
+    isSameProcess: true,
+    threshold: '131072',
+    args: ['a b', ''],
+    flags: threadPoolFlags(),
+    stderr: '',
+  });
+});
+
+test('V8 gets one thread less than a small machine has cores, unless the operator has chosen a number', (t) => {
+  const flags = [1, 2, 4, 5, 64].map((cores) => threadPoolFlags('', cores).join());
+  t.deepEqual(flags, ['--v8-pool-size=1', '--v8-pool-size=1', '--v8-pool-size=3', '', '']);
+  t.deepEqual(threadPoolFlags('--no-warnings --v8_pool_size=8', 2), []);
 });
 
 onLinux("the process does not restart if it would lose a descriptor or the operator's own setting", (t) => {
