@@ -1,7 +1,7 @@
 /**
  * Encodes packed rows as NDJSON, one line per row: `{"key":"text","value":"text","ttlMs":12345}`. A key or value that
- * is not valid UTF-8 is written in base64 as `key64` or `value64`. The output is built as bytes, without creating
- * strings.
+ * is not valid UTF-8, or that is large and full of control characters, is written in base64 as `key64` or `value64`. The
+ * output is built as bytes, without creating strings.
  */
 import { isUtf8 } from 'node:buffer';
 import { copyBytes } from '../base/bytes.ts';
@@ -29,6 +29,8 @@ const SPACE = 0x20;
  * `ttlMs`.
  */
 const FRAME_BYTES_MAX = 64;
+/** Above this size, a value counts as binary if escaping would more than double it, as it would a buffer of zeros. */
+const ALWAYS_ESCAPED_BYTES_MAX = 1024 * 1024;
 /** The maximum size of one byte after JSON escaping, as in `\u001f`. */
 const ESCAPED_BYTES_MAX = 6;
 
@@ -82,7 +84,7 @@ class TextBuffer {
   }
 
   member(source: Uint8Array, start: number, end: number, open: Uint8Array, open64: Uint8Array): void {
-    if (isText(source, start, end)) {
+    if (isText(source, start, end) && !isInflatedByEscapes(source, start, end)) {
       this.put(open);
       this.length = writeEscaped(source, start, end, this.bytes, this.length);
     } else {
@@ -114,6 +116,16 @@ function isText(bytes: Uint8Array, start: number, end: number): boolean {
   let at = start;
   while (at < end && (bytes[at] as number) < 0x80) at += 1;
   return at === end || isUtf8(bytes.subarray(at, end));
+}
+
+function isInflatedByEscapes(bytes: Uint8Array, start: number, end: number): boolean {
+  if (end - start <= ALWAYS_ESCAPED_BYTES_MAX) return false;
+  let added = 0;
+  for (let at = start; at < end; at += 1) {
+    const byte = bytes[at] as number;
+    if (byte < SPACE && SHORT_ESCAPE[byte] === 0) added += ESCAPED_BYTES_MAX - 1;
+  }
+  return added > end - start;
 }
 
 /**

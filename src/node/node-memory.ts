@@ -130,6 +130,7 @@ export class NodeMemory {
       if (this.chargedBytes + bytes > allowed) return false;
     }
     this.#admittedBytes += bytes;
+    this.budget?.onAllocated(bytes);
     return true;
   }
 
@@ -156,14 +157,19 @@ export class NodeMemory {
 
   /** Reserves memory for a copy of a hot key. Returns false if the node is close to its memory limit. */
   reserveSpare(bytes: number): boolean {
-    if (this.usedBytes + bytes > this.limits.spare) return false;
+    if (!this.#isSpare(bytes)) return false;
     this.#otherBytes += bytes;
     return true;
   }
 
   /** Returns whether a snapshot, export or digest may use `bytes` more, either from spare memory or from `reserve`. */
   hasRoomForCopy(bytes: number, reserve: number = this.limits.copyReserve): boolean {
-    return this.usedBytes + bytes <= this.limits.spare || this.#copyBytes + bytes <= reserve;
+    return this.#isSpare(bytes) || this.#copyBytes + bytes <= reserve;
+  }
+
+  /** Withheld memory is not spare, or the copies would retain the very values that a cache evicts to give it up. */
+  #isSpare(bytes: number): boolean {
+    return this.usedBytes + this.withheldBytes + bytes <= this.limits.spare;
   }
 
   /** Reserves `bytes` for a snapshot, export or digest. Returns false if there is not enough memory. */
@@ -175,6 +181,7 @@ export class NodeMemory {
     }
     this.#otherBytes += bytes;
     this.#copyBytes += bytes;
+    this.budget?.onAllocated(bytes);
     return true;
   }
 

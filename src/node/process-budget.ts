@@ -5,7 +5,7 @@
  * buffer allocator and the operating system. Those counts also include garbage, buffers that no component reports, and
  * freed memory that `malloc` has not returned. As the process approaches its size, the budget takes three steps:
  *
- * 1. It collects garbage buffers earlier than V8 would.
+ * 1. It collects garbage buffers earlier than V8 would, and avoids worker threads, whose garbage it cannot collect.
  * 2. It limits the buffers that wait for slow receivers (`bufferBytesMax`).
  * 3. It withholds a part of the memory limit, so that a cache evicts keys and new values reuse their memory.
  */
@@ -18,6 +18,8 @@ const MIB = 1024 * 1024;
 const GROWTH_BYTES_PER_MS = 2 * MIB;
 const SAMPLE_MS_MIN = 20;
 const SAMPLE_MS_MAX = 2000;
+/** Near its size, the process is also sampled after this much was allocated, because one turn can allocate far more. */
+const SAMPLE_BYTES = 4 * MIB;
 /** The process is near its size from this distance below the point at which memory is withheld. */
 const NEAR_BYTES = 64 * MIB;
 /** The garbage that a process near its size may accumulate, as a share of the limit and at least. */
@@ -54,12 +56,18 @@ export class ProcessBudget {
   withheldBytes = 0;
   /** True while the process is near its size and the buffers outside the memory limit exceed their reserve. */
   isCrowded = false;
+  /** True while the process is so close to its size that a worker thread and its garbage might not fit. */
+  isUrgent = false;
+  /** True while the process has no room for work that can be repeated later, such as an export. */
+  isExhausted = false;
   /** The memory that each kind of buffer for slow receivers may use. It is infinite while the process has room. */
   bufferBytesMax: number = Number.POSITIVE_INFINITY;
   readonly #process: ProcessMemory;
   readonly #clock: Pick<Clock, 'monotonicMs'>;
   readonly #memory: CountedMemory;
   #sampleAtMs = 0;
+  /** The allocations after which a sample is due regardless of the time. */
+  #sampleInBytes: number = Number.POSITIVE_INFINITY;
   #collectedAtMs = 0;
   #collectionMs = 0;
   /** The least memory in uncounted buffers since the last collection. Anything above it may be garbage. */
@@ -74,6 +82,21 @@ export class ProcessBudget {
   /** Samples the process and updates the public fields if a sample is due. Returns whether it did. */
   check(nowMs: number): boolean {
     if (nowMs < this.#sampleAtMs) return false;
+    this.#sample(nowMs);
+    return true;
+  }
+
+  /** Records that the node is about to allocate `bytes`, which may make a sample due. */
+  onAllocated(bytes: number): void {
+    this.#sampleInBytes -= bytes;
+    if (this.#sampleInBytes > 0) return;
+    // The periodic sample stays due, because its caller also acts on the result.
+    const sampleAtMs = this.#sampleAtMs;
+    this.#sample(this.#clock.monotonicMs());
+    this.#sampleAtMs = Math.min(sampleAtMs, this.#sampleAtMs);
+  }
+
+  #sample(nowMs: number): void {
     const { usedBytes, fragmentedBytes, pinnedBytes, limits } = this.#memory;
     const { residentBytes, bufferBytes } = this.#process.sample();
     const { availableBytes } = this.#process;
@@ -82,6 +105,8 @@ export class ProcessBudget {
     const cacheRampBytes = Math.max(RAMP_BYTES, limit * CACHE_RAMP_SHARE);
     const roomBytes = sizeBytes - cacheRampBytes - NEAR_BYTES - residentBytes;
     const isNear = roomBytes < 0;
+    this.isExhausted = residentBytes > sizeBytes;
+    this.#sampleInBytes = Math.max(SAMPLE_BYTES, roomBytes);
     this.#sampleAtMs = nowMs + Math.min(SAMPLE_MS_MAX, Math.max(SAMPLE_MS_MIN, roomBytes / GROWTH_BYTES_PER_MS));
 
     const uncountedBytes = bufferBytes - usedBytes - fragmentedBytes;
@@ -89,7 +114,8 @@ export class ProcessBudget {
     this.isCrowded = isNear && this.#liveBytes > limits.buffers;
     this.bufferBytesMax = isNear ? limits.buffers * (this.isCrowded ? CROWDED_SHARE : 1) : Number.POSITIVE_INFINITY;
     const hasGarbage = uncountedBytes - this.#liveBytes > Math.max(GARBAGE_BYTES_MIN, limit * GARBAGE_SHARE);
-    const work = residentBytes > sizeBytes - URGENT_BYTES ? WORK_PER_COLLECTION.urgent : WORK_PER_COLLECTION.usual;
+    this.isUrgent = residentBytes > sizeBytes - URGENT_BYTES;
+    const work = this.isUrgent ? WORK_PER_COLLECTION.urgent : WORK_PER_COLLECTION.usual;
     if (isNear && hasGarbage && nowMs >= this.#collectedAtMs + work * this.#collectionMs) this.#collect(uncountedBytes);
 
     // Without eviction, withheld memory rejects writes, which is right only if the process would otherwise be killed.
@@ -100,7 +126,6 @@ export class ProcessBudget {
     const unevictableBytes = pinnedBytes === null ? 0 : Math.max(0, pinnedBytes - this.withheldBytes);
     const mostBytes = limit - unevictableBytes - Math.max(KEPT_BYTES_MIN, limit * KEPT_SHARE);
     this.withheldBytes = Math.floor(share * Math.max(0, mostBytes));
-    return true;
   }
 
   #collect(uncountedBytes: number): void {

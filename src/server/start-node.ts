@@ -168,6 +168,7 @@ function run(
   const turn = new Turn(systemTimers.atTurnEnd, { soon: afterRead, busyAt: BUSY_TURN, lingers: 2 });
   const workers = new ThreadPool({
     threadsMax: checked.workerThreads,
+    isShortOfMemory: () => node.context.memory.budget?.isUrgent === true,
     onFailure: (message) => log.write('error', 'worker thread failed', { message }),
   });
   // The thread starts only when there are other nodes to notify, so a single-node cluster does not run it.

@@ -204,3 +204,18 @@ test('a text of several megabytes', (t) => {
     `${JSON.stringify({ key: 'large', value })}\n{"key":"next","value":""}\n`,
   );
 });
+
+test('a value above 1 MiB is written in base64 if escaping would more than double it', (t) => {
+  const MIB = 1024 * 1024;
+  const fieldFor = (value: Uint8Array): string | undefined => {
+    const writer = new RowWriter();
+    writer.append(utf8.encode('k'), 0, 1, value, 0, value.length, 0, 1);
+    const row = JSON.parse(Buffer.from(encodeRows(writer.take())).toString());
+    t.true(Buffer.from(row.value ?? row.value64, 'value' in row ? 'utf8' : 'base64').equals(value));
+    return Object.keys(row)[1];
+  };
+  t.is(fieldFor(new Uint8Array(MIB + 1)), 'value64');
+  t.is(fieldFor(new Uint8Array(MIB)), 'value');
+  t.is(fieldFor(Buffer.alloc(2 * MIB, '\n"')), 'value');
+  t.is(fieldFor(Buffer.alloc(2 * MIB, 'mostly text\u0000')), 'value');
+});

@@ -14,7 +14,7 @@ class Process {
   collections = 0;
   garbage = 0;
   uncounted = 0;
-  #resident = 0;
+  resident = 0;
   #nowMs = 0;
 
   constructor(limit: number, available = 65_536) {
@@ -26,7 +26,7 @@ class Process {
 
   sample(): { residentBytes: number; bufferBytes: number } {
     const bufferBytes = this.memory.usedBytes + (this.garbage + this.uncounted) * MIB;
-    return { residentBytes: this.#resident * MIB, bufferBytes };
+    return { residentBytes: this.resident * MIB, bufferBytes };
   }
 
   collect(): void {
@@ -36,7 +36,7 @@ class Process {
 
   /** Lets the budget take a few samples at this resident size. */
   runAt(resident: number): void {
-    this.#resident = resident;
+    this.resident = resident;
     for (let sample = 0; sample < 3; sample += 1) {
       this.#nowMs += 100;
       this.budget.check(this.#nowMs);
@@ -111,4 +111,26 @@ test('a small cache also shrinks as its process approaches its size', (t) => {
   t.is(process.memory.withheldBytes, 0);
   process.runAt(308);
   t.true(process.memory.withheldBytes >= 32 * MIB);
+});
+
+test('exports cannot use the memory that a cache withholds', (t) => {
+  const process = new Process(256);
+  const { memory, budget } = process;
+  memory.pinnedBytes = 0;
+  process.runAt(300);
+  t.deepEqual([memory.hasRoomForCopy(100 * MIB), budget.isUrgent], [true, false]);
+  process.runAt(500);
+  t.deepEqual([memory.hasRoomForCopy(100 * MIB), budget.isUrgent], [false, true]);
+  t.true(memory.hasRoomForCopy(memory.limits.copyReserve));
+});
+
+test('a process near its size is sampled during a burst of allocations, before any time has passed', (t) => {
+  const process = new Process(256);
+  process.runAt(400);
+  process.resident = 505;
+  process.garbage = 50;
+  process.memory.admit(3 * MIB);
+  t.deepEqual([process.collections, process.budget.isExhausted], [0, false]);
+  process.memory.reserveForCopy(2 * MIB);
+  t.deepEqual([process.collections, process.budget.isExhausted], [1, true]);
 });

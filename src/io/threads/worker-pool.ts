@@ -18,6 +18,8 @@ export interface WorkerPoolOptions {
   readonly threadsMax: number;
   /** Called when a worker thread fails. */
   readonly onFailure: (message: string) => void;
+  /** Returns true while the process has no memory for threads. Short tasks then run on the calling thread. */
+  readonly isShortOfMemory?: () => boolean;
   /** Overrides the worker's entry file, for tests. */
   readonly filename?: string;
 }
@@ -32,6 +34,8 @@ interface Task {
 /** The limits on queued tasks and on their total input size. Tasks beyond them are rejected with KV_OVERLOADED. */
 const QUEUE_TASKS_MAX = 64;
 const QUEUE_BYTES_MAX: number = 256 * 1024 * 1024;
+/** A task with a larger input would block the calling thread for too long, even to save memory. */
+const SHORT_TASK_BYTES_MAX: number = 1024 * 1024;
 /** An idle thread is stopped after this long, to free the several megabytes that it uses. */
 const IDLE_MS = 10_000;
 /**
@@ -61,7 +65,8 @@ export class ThreadPool implements WorkerPool {
   }
 
   shouldOffload(kind: TaskKind, bytes: number): boolean {
-    return this.#options.threadsMax > 0 && bytes >= WORKER_BYTES_MIN[kind];
+    if (this.#options.threadsMax === 0 || bytes < WORKER_BYTES_MIN[kind]) return false;
+    return bytes > SHORT_TASK_BYTES_MAX || !this.#options.isShortOfMemory?.();
   }
 
   countInline(): void {

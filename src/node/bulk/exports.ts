@@ -44,6 +44,8 @@ interface Export {
   waiting: { readonly messageId: number; readonly rowsMax: number } | null;
 }
 
+/** The memory of a page that is being encoded, as a multiple of its rows: the rows, their text and a copy for hashing. */
+const ENCODING_FACTOR = 4;
 const NO_TEXT = new Uint8Array(0);
 const NO_CHECK = new Uint8Array(codec.CHECK_BYTES);
 
@@ -102,7 +104,8 @@ export class Exports {
     const gate = partition.kept.gate?.isUnsettled ? partition.kept.gate : null;
     if (gate?.rejectIfStalled(to, messageId)) return;
     const { state } = partition;
-    const reserve = (bytes: number): boolean => this.#context.memory.reserveForCopy(bytes);
+    const { memory } = this.#context;
+    const reserve = (bytes: number): boolean => !memory.budget?.isExhausted && memory.reserveForCopy(bytes);
     // Rows in key order are also cheaper to import or restore, for both the ordered index and the durable store.
     const range = new KeyRange().setPrefix(prefix, 0, prefix.length);
     this.#lastNumber = (this.#lastNumber + 1) >>> 0 || 1;
@@ -176,11 +179,12 @@ export class Exports {
   }
 
   /**
-   * Returns true if a new page must wait because the memory for copies is exhausted and a large page is in flight. A
-   * page holds at least one row of any size, so it is delayed rather than rejected (H9).
+   * Returns true if a new page must wait because the memory for copies or of the process is exhausted and a large page
+   * is in flight. A page holds at least one row of any size, so it is delayed rather than rejected (H9).
    */
   #mustWait(): boolean {
-    if (this.#context.memory.hasRoomForCopy(0)) return false;
+    const { memory } = this.#context;
+    if (memory.hasRoomForCopy(0) && !memory.budget?.isUrgent) return false;
     for (const { busyBytes } of this.#open.values()) if (busyBytes > EXPORT_FRAME_TEXT_BYTES_MAX) return true;
     return false;
   }
@@ -207,7 +211,7 @@ export class Exports {
     if (state !== SnapshotState.open && state !== SnapshotState.done) return this.#abort(one, messageId, state);
     const { count } = sink;
     const rows = sink.take();
-    one.busyBytes = rows.length;
+    one.busyBytes = sink.isPacked ? rows.length : rows.length * ENCODING_FACTOR;
     const last = state === SnapshotState.done;
     if (rows.length > EXPORT_FRAME_TEXT_BYTES_MAX) this.#context.memory.remeasure();
     connection.units += unitsOfBulk(rows.length);

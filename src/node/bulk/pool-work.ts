@@ -19,8 +19,9 @@ export function poolWork(workers: WorkerPool, timers: Timers): BulkWork {
       return runTask('encodeRows', rows);
     },
     sha256(bytes) {
-      // A worker thread is given a copy, because the caller still needs its buffer.
-      const isOffloaded = workers.shouldOffload('sha256', bytes.length);
+      // A worker thread is given a copy, because the caller still needs its buffer. Hashing in slices is a series of
+      // short tasks, which the pool leaves to this thread when it is short of memory.
+      const isOffloaded = workers.shouldOffload('sha256', Math.min(bytes.length, SINGLE_STEP_BYTES_MAX));
       if (!isOffloaded) workers.countInline();
       if (bytes.length > SINGLE_STEP_BYTES_MAX) {
         if (!isOffloaded) return slicedSha256(bytes, timers);

@@ -106,3 +106,10 @@ test('close ends what runs and what waits', async (t) => {
   await t.throwsAsync(pool.run('sha256', input('sha256')), { code: 'KV_STOPPING' });
   t.is(pool.stats.threads, 0);
 });
+
+test('a pool that is short of memory starts no thread for short tasks', async (t) => {
+  const { pool } = pooled(t, { isShortOfMemory: () => true });
+  await pool.run('sha256', input('sha256'));
+  t.like(pool.stats, { inline: 1, threads: 0 });
+  t.true(pool.shouldOffload('sha256', 2 * 2 ** 20));
+});
