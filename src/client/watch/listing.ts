@@ -30,6 +30,8 @@ export class Listing<V> {
   readonly #aborter: AbortController = new AbortController();
   #unread: KeySpan;
   #pages: RangePages<Uint8Array> | null = null;
+  /** The entries that `#pages` has returned beyond the page size, as it may with many sources. */
+  #surplus: PageEntry<Uint8Array>[] = [];
 
   /** `timeoutMs` applies to each request. */
   constructor(parts: PollerParts<V>, timeoutMs: number, pageSize: number) {
@@ -56,8 +58,10 @@ export class Listing<V> {
       return event === null ? [] : [event];
     }
     const pages = this.#pages ?? new RangePages(dispatcher.router, this.#reader(), this.#unread);
+    const isContinued = this.#pages !== null && this.#surplus.length > 0;
     this.#pages = null;
-    const entries = await pages.next(this.#pageSize);
+    if (!isContinued) this.#surplus = await pages.next(this.#pageSize);
+    const entries = this.#surplus.splice(0, this.#pageSize);
     const events: WatchEvent<V>[] = [];
     for (const entry of entries) {
       // A page does not tell the size of a large value.
@@ -67,7 +71,7 @@ export class Listing<V> {
       if (event !== null) events.push(event);
     }
     this.#pages = pages;
-    this.isDone = pages.isDone;
+    this.isDone = pages.isDone && this.#surplus.length === 0;
     if (entries.length > 0) this.#unread = spanAfter(this.#unread, (entries.at(-1) as PageEntry<Uint8Array>).keyBytes);
     return events;
   }
@@ -76,7 +80,9 @@ export class Listing<V> {
   supersede(events: readonly WatchEvent<V>[]): void {
     if (this.#pages === null || this.isDone) return;
     const keys = new Set(events.map(({ keyBytes }) => keyText(keyBytes)));
-    this.#pages.discard(({ keyBytes }) => keys.has(keyText(keyBytes)));
+    const isOutdated = ({ keyBytes }: PageEntry<Uint8Array>): boolean => keys.has(keyText(keyBytes));
+    this.#pages.discard(isOutdated);
+    this.#surplus = this.#surplus.filter((entry) => !isOutdated(entry));
   }
 
   get #deadlineMs(): number {

@@ -47,8 +47,8 @@ class SlowReader {
   readonly #updates: AsyncIterator<WatchUpdate<string>>;
   readonly #latest: Map<string, WatchEvent<string>> = new Map();
 
-  constructor(c: StoredCluster, eachMs: number, options: Pick<WatchOptions, 'timeoutMs'> = {}) {
-    const { client } = c.sim.addClient();
+  constructor(c: StoredCluster, eachMs: number, options: Pick<WatchOptions, 'timeoutMs'> = {}, clientOptions = {}) {
+    const { client } = c.sim.addClient(clientOptions);
     client.on('warning', ({ code }) => this.warnings.push(code));
     this.eachMs = eachMs;
     this.#cluster = c;
@@ -137,6 +137,27 @@ scenario('C14: a watch lists smaller pages if the changes during one exceed the 
   await reader.mustMatch(t);
   t.deepEqual([reader.resets, reader.warnings], [['start', 'lagged', 'lagged'], []]);
 });
+
+scenario(
+  'C14: pages shrink even if each partition is listed separately',
+  { ...SINGLE, partitions: 16 },
+  async (t, c) => {
+    await putKeys(c, 1200);
+    limitBuffers(c, 40_000);
+    const stop = keepWriting(c, 1200, 20);
+    // With strict reads, a node does not merge its partitions.
+    const reader = new SlowReader(c, 10, {}, { reads: 'strict' });
+    const pageSizes: number[] = [];
+    await reader.readUntil((update) => {
+      if (update.type === 'reset') pageSizes.length = 0;
+      if (update.type === 'changes' && update.events[0]?.cause === 'list') pageSizes.push(update.events.length);
+      return update.type === 'synced';
+    });
+    await stop();
+    await reader.mustMatch(t);
+    t.is(Math.max(...pageSizes), [1000, 125, 16, 2][reader.resets.length - 1] as number);
+  },
+);
 
 scenario('C14: a reader that is slower than the writers fails with KV_LAGGING', SINGLE, async (t, c) => {
   await putKeys(c, 200);
