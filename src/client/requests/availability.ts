@@ -42,6 +42,7 @@ export interface AvailabilityParts {
 /** What the probes on one connection have shown. */
 interface Probes {
   sentAtMs: number;
+  repliedAtMs: number;
   isPending: boolean;
   /** The partitions that the node served at the last reply. */
   served: ReadonlySet<number>;
@@ -145,6 +146,7 @@ export class Availability {
       if (!link?.up) continue;
       const probes = this.#probes.get(link) ?? {
         sentAtMs: -NEVER,
+        repliedAtMs: -NEVER,
         isPending: false,
         served: new Set(),
       };
@@ -161,6 +163,10 @@ export class Availability {
   #probe(link: NodeLink, partitions: readonly number[], probes: Probes, nowMs: number): void {
     const settle = (isServed: (partition: number) => boolean): void => {
       probes.isPending = false;
+      // The node has stopped serving these partitions at some time since its previous reply.
+      for (const partition of partitions)
+        if (probes.served.has(partition) && !isServed(partition)) this.#servedAtMs[partition] = probes.repliedAtMs;
+      probes.repliedAtMs = link.lastReceivedAtMs;
       probes.served = new Set(partitions.filter(isServed));
       for (const partition of probes.served) this.#servedAtMs[partition] = link.lastReceivedAtMs;
     };

@@ -10,6 +10,7 @@ import { VERSION_6 } from '../../base/versions.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { KEPT } from '../../protocol/opcode.ts';
+import type { Follower } from '../../replication/follower.ts';
 import type { Connection } from '../connection/connection.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
 import { rejectIfForeignSession } from '../connection/session-ownership.ts';
@@ -95,7 +96,7 @@ type Primaries = readonly (PartitionPrimary | null)[];
  * partition accepts requests (R28).
  */
 export function keepAlive(
-  { primaries, stopping }: { readonly primaries: Primaries; readonly stopping: boolean },
+  { primaries, members, stopping }: Pick<NodeContext, 'primaries' | 'members' | 'stopping'>,
   to: ReplyTarget,
   messageId: number,
   bytes: Uint8Array,
@@ -103,6 +104,9 @@ export function keepAlive(
   end: number,
 ): void {
   const serves = (primary: PartitionPrimary): boolean => primary.acceptsRenewals && primary.lease.holds;
+  const isMissing = ({ member, mustHold }: Follower): boolean => mustHold && members.anyPeerOf(member)?.state !== 'up';
+  const commits = (primary: PartitionPrimary): boolean =>
+    primary.writable && !stopping && !primary.primary.followers.some(isMissing);
   replyPerPartition(
     primaries,
     to,
@@ -111,7 +115,7 @@ export function keepAlive(
     start,
     end,
     serves,
-    (primary, id) => primary.renew(id, to.id) || (primary.writable && !stopping ? false : null),
+    (primary, id) => primary.renew(id, to.id) || (commits(primary) ? false : null),
   );
 }
 

@@ -53,7 +53,7 @@ for (const [name, begin] of Object.entries(OUTAGES)) {
       await c.stored();
       const end = await begin(c, added);
       const isPartial = name in PARTIAL_OUTAGES;
-      for (const waitMs of [isPartial ? 4000 : 3000, 20_000]) {
+      for (const waitMs of [name.includes('each other') ? 4000 : 3000, 20_000]) {
         await c.sleep(waitMs);
         for (const [method, call] of Object.entries(callsOf(kv, 'during'))) {
           const { code, ms } = await timed(c, call);
@@ -71,6 +71,25 @@ for (const [name, begin] of Object.entries(OUTAGES)) {
     },
   );
 }
+
+scenario(
+  'R28: a primary whose backups have exited causes fast failures within 3 s for every client',
+  STORED,
+  async (t, c) => {
+    const clients: Client[] = [];
+    // The clients send their probes at different times.
+    for (let count = 0; count < 8; count += 1, await c.sleep(50)) {
+      clients.push(c.sim.addClient({ failFast: true }).client);
+      await clients[count]?.put('key', '');
+    }
+    await c.sleep(1000);
+    c.kill(c.backups);
+    for (const { code, ms } of await Promise.all(clients.map((kv) => timed(c, () => kv.put('key', ''))))) {
+      t.is(code, 'KV_AMBIGUOUS');
+      t.true(ms > 2200 && ms < 3000, `${ms}`);
+    }
+  },
+);
 
 for (const viaBalancer of [false, true]) {
   const route = viaBalancer ? 'through a balancer' : 'directly';

@@ -164,7 +164,14 @@ test('L3, R12: a primary whose own lease has run out renews nobody, and says tha
   const body = keep(session.id, [PARTITION]);
   const answer = (): string => {
     const caller = new Caller();
-    keepAlive({ primaries, stopping: false }, caller, 1, body, 0, body.length);
+    keepAlive(
+      { primaries, members: { anyPeerOf: () => ({ state: 'up' }) } as never, stopping: false },
+      caller,
+      1,
+      body,
+      0,
+      body.length,
+    );
     return caller
       .takeFrames()
       .map((frame) => `${frame.opcode} ${Buffer.from(frame.body).toString('hex')}`)
