@@ -14,12 +14,12 @@ const CLIENT = { timeoutMs: 30_000, leaseMs: 10_000 } as const;
 const WITHIN_MS = 120_000;
 const TRANSACTIONS = 24;
 /** The slow reader needs 12 s for its listing, and handles 2.5 times as many events per second as the writer causes. */
-const SLOW_WATCH = { keys: 120, eventMs: 100, writeMs: 250, valueBytes: 1000 } as const;
+const SLOW_WATCH = { keys: 1200, eventMs: 10, writeMs: 25, valueBytes: 300 } as const;
 /**
- * Replaces the smaller limits for feed buffers, with which a feed cannot count on a single chunk (C9). It is still less
- * than the changes during the slow reader's listing.
+ * Replaces smaller limits for feed buffers. A feed can count on a sixteenth of it (C9), or about 17 changes. It is
+ * still less than the changes during the slow reader's listing.
  */
-const FEED_BYTES_MIN = 32 * 1024;
+const FEED_BYTES_MIN = 128 * 1024;
 const FILL_BYTES: readonly number[] = [20_000, 500, 0];
 const TOP_UP_MS = 200;
 
