@@ -3,6 +3,7 @@
  * epoch that the replica has seen (R2). The roles (primary.ts, backup.ts) are replaced as the cluster map changes.
  */
 import { assert } from '../base/assert.ts';
+import { CLOCK_DRIFT } from '../base/clock-drift.ts';
 import type { Revision } from '../base/revision.ts';
 import { type EpochStart, EpochStarts } from './epoch-starts.ts';
 import { ReplicationLog } from './replication-log.ts';
@@ -17,9 +18,9 @@ export class Replica {
    */
   promised = 0;
   /**
-   * The latest known reading of the log clock, or 0 if there is none. `lastTakenAtMs` is the monotonic time at which it
-   * was received. The reading must come from a primary that had every entry of this log, because the clock of any other
-   * primary may be far ahead of those entries (R23).
+   * The latest known reading of the log clock, or 0 if there is none. `lastTakenAtMs` is the latest monotonic time at
+   * which it can have been taken. The reading must come from a primary that had every entry of this log, because the
+   * clock of any other primary may be far ahead of those entries (R23).
    */
   lastTimeMs = 0;
   lastTakenAtMs = 0;
@@ -35,10 +36,12 @@ export class Replica {
   }
 
   /**
-   * Records another reading of the same primary's clock. Ignores a reading that is not newer than the last one (R23).
+   * Records another reading of the same primary's clock. Ignores a reading that is not newer than the last one. A
+   * reading that arrives late, as after a pause of this process, is dated from the previous one (R23).
    */
   observeTime(timeMs: number, nowMs: number): void {
-    if (timeMs > this.lastTimeMs) this.resetTime(timeMs, nowMs);
+    if (timeMs <= this.lastTimeMs) return;
+    this.resetTime(timeMs, Math.min(nowMs, this.lastTakenAtMs + (timeMs - this.lastTimeMs) / (1 - CLOCK_DRIFT)));
   }
 
   /** Switches to the clock of another primary, even if that clock is behind the previous one (R23). */

@@ -295,6 +295,14 @@ test('R23: a late entry of the same primary does not set the clock back', (t) =>
   t.is(backup.replica.logTimeAt(450), 60_350);
 });
 
+test('R23: a reading that was delayed by a pause is dated from the previous reading', (t) => {
+  const { replica } = backupWithFastReading();
+  replica.observeTime(62_000, 10_100);
+  t.is(replica.logTimeAt(10_100), 69_500, 'the 2,000 ms between the readings count as 2,500 ms, for clock drift');
+  replica.observeTime(70_000, 10_100);
+  t.is(replica.logTimeAt(10_200), 70_100);
+});
+
 test('R23: a snapshot replaces the clock reading, and a replica that is emptied has none', (t) => {
   const { replica } = backupWithFastReading();
   replica.restart(20, [{ epoch: 6, start: 0 }], 3000, 400);
