@@ -3,7 +3,9 @@ import { NO_USER } from '../../base/shares.ts';
 import type { ClientCore } from '../client-core.ts';
 import { rejectExtraArgument } from '../input/extra-arguments.ts';
 import type { Key } from '../input/key-buffer.ts';
-import type { RequestOptions } from '../input/request-options.ts';
+import * as tables from '../input/option-tables.ts';
+import { type RequestOptions, validateOptions } from '../input/request-options.ts';
+import { deleteListed, requireDeletablePrefix } from '../requests/delete-prefix.ts';
 import { listEntries, type RangeOptions, type ScanOptions, type ScanParts } from '../requests/scan.ts';
 import type { ScannedEntry } from '../requests/scan-entries.ts';
 import { TransactionRequests } from '../transactions/transaction-requests.ts';
@@ -48,6 +50,24 @@ export abstract class ListingRequests<V> extends TransactionRequests<V> {
    */
   range(options: RangeOptions = {}): AsyncIterable<ScannedEntry<V>> {
     return listEntries('range', this.#scanParts(options), options);
+  }
+
+  /**
+   * Deletes all keys that start with `prefix`, except for ephemeral keys, and returns their number. The call is not
+   * atomic: a key that is written while it runs may remain. `timeoutMs` applies to each request.
+   * @throws KeyvalError KV_USAGE if the prefix is empty; the errors of `scan` and `delete`, after which some keys may
+   *   have been deleted. It is safe to repeat the call.
+   * @example
+   * ```ts
+   * const count = await kv.deletePrefix('cache/');
+   * ```
+   */
+  async deletePrefix(prefix: Key, options?: RequestOptions): Promise<number> {
+    requireDeletablePrefix('deletePrefix', prefix);
+    validateOptions(tables.deletePrefix, options);
+    const listing = { ...options, prefix, values: false };
+    const parts = { ...this.#scanParts(listing), readFlags: this.freshReadFlags };
+    return deleteListed(listEntries('scan', parts, listing), (key) => this.delete(key, options));
   }
 
   #scanParts(options: ScanOptions): ScanParts<V> {
