@@ -26,5 +26,8 @@ export const GOSSIP_VERSION = 4;
  * cluster's guarantees hold across restarts.
  */
 export const RECOVERY_VERSION = 5;
-/** Adds the comparison of the options that must agree on all nodes (OPTS), and unstored changes in snapshots (S37). */
+/**
+ * Adds the comparison of the options that must agree on all nodes (OPTS), unstored changes in snapshots (S37), and
+ * semaphores whose requests have different limits (C24).
+ */
 export const VERSION_6 = 6;

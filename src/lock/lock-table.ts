@@ -22,7 +22,7 @@ import type { LinkedLists } from './linked-lists.ts';
 import { LockView } from './lock-view.ts';
 import { anyConflicts } from './wanted-modes.ts';
 
-export const AcquireOutcome = { granted: 0, queued: 1, busy: 2, deadlock: 3, otherLimit: 4 } as const;
+export const AcquireOutcome = { granted: 0, queued: 1, busy: 2, deadlock: 3 } as const;
 
 const NONE = -1;
 
@@ -52,8 +52,8 @@ export class LockTable extends LockView {
 
   /**
    * Grants or queues a request for the lock on a key, and returns an `AcquireOutcome`. `request` must come from
-   * `Requests.take`. If the lock is granted, (epoch, operation) becomes its fencing token. If the outcome is `busy`
-   * or `otherLimit`, the request has been freed.
+   * `Requests.take`. If the lock is granted, (epoch, operation) becomes its fencing token. If the outcome is `busy`,
+   * the request has been freed.
    */
   acquire(
     key: Uint8Array,
@@ -71,9 +71,6 @@ export class LockTable extends LockView {
     if (slot < 0) {
       slot = this.index.insertHashed(key, start, end, hash, 0);
       this.ensureLockCapacity(slot);
-    } else if (this.#hasOtherLimit(slot, request)) {
-      this.requests.free(request);
-      return AcquireOutcome.otherLimit;
     } else if (!this.isFreeFor(slot, mode) || !this.hasPermitsFor(slot, request)) {
       if (mayWait) this.#enqueue(slot, request, nowMs);
       else this.requests.free(request);
@@ -82,11 +79,6 @@ export class LockTable extends LockView {
     this.#assign(request, slot);
     this.#grant(request, epoch, operation, nowMs);
     return AcquireOutcome.granted;
-  }
-
-  #hasOtherLimit(slot: number, request: number): boolean {
-    const limit = this.requests.permitLimit(request);
-    return limit !== 0 && (this.permits.limitOf(slot) || limit) !== limit;
   }
 
   #assign(request: number, slot: number): void {

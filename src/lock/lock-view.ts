@@ -327,10 +327,10 @@ export class LockView {
     return true;
   }
 
-  /** Returns true if the semaphore in `slot` has enough free permits for a request, or the request needs none. */
+  /** Returns true if a request needs no permits, or if granting them leaves the total within its own limit. */
   protected hasPermitsFor(slot: number, request: number): boolean {
     const count = this.requests.permits(request);
-    return count === 0 || this.permits.areFree(slot, count);
+    return count === 0 || this.permits.heldOf(slot) + count <= this.requests.permitLimit(request);
   }
 
   /**

@@ -17,7 +17,7 @@ const SEQUENCE = 3;
 const FLOW = 4;
 const EPOCH = 5;
 const OPERATION = 6;
-/** For a request for permits, the semaphore's limit in the high half and the number of permits in the low half. */
+/** For a request for permits, its limit in the high half and the number of permits in the low half. */
 const PERMITS = 7;
 const COLUMNS = 8;
 /** The state is the low byte of its column, and the mode is the next byte. */

@@ -202,6 +202,16 @@ export const LOST_BYTES = 11;
 export const LostCause = { broken: 1 } as const;
 
 /**
+ * The body of LMTS, which notifies a client that its pending request for permits found the semaphore in use with another
+ * limit (C24). The node pushes it with message id 0, before the reply to the request.
+ *
+ *   request u32 (the message id of the LCKK) | limit u16
+ */
+export const LIMITS_REQUEST = 0;
+export const LIMITS_OTHER = 4;
+export const LIMITS_BYTES = 6;
+
+/**
  * The bodies of MOVD, which redirects a request to the partition's primary, and of FAIL, the error reply:
  *
  *   MOVD   partition u16 | member u16 (the primary, or 0xffff if unknown) | flags u8

@@ -110,6 +110,8 @@ export interface OwnerFacts {
   readonly label: string;
   /** The number of permits, if the request is for a semaphore. */
   readonly permits?: number;
+  /** The limit that the caller passed, if the request is for a semaphore. */
+  readonly limit?: number;
 }
 
 /** Describes a holder of a lock. */
@@ -142,7 +144,7 @@ export type LockFacts = KeyName & {
   readonly partition: number;
   /** The full length of the key. A listing truncates keys that are longer than `KEY_LISTED_BYTES_MAX`. */
   readonly keyBytes: number;
-  /** The number of permits that can be held at a time, if the lock is used as a semaphore. */
+  /** The highest limit among the holders and waiters, if the lock is used as a semaphore. */
   readonly limit?: number;
   /** The number of permits that all holders have together, if the lock is used as a semaphore. */
   readonly permitsHeld?: number;

@@ -20,6 +20,7 @@ export const LKDK = 0x4c4b444b;
 export const WAIT = 0x57414954;
 export const WNTD = 0x574e5444;
 export const LOST = 0x4c4f5354;
+export const LMTS = 0x4c4d5453;
 export const KEPT = 0x4b455054;
 export const SCND = 0x53434e44;
 export const RNGD = 0x524e4744;

@@ -276,6 +276,11 @@ export const LOCK_SKIPS_GRACE = 0x80;
 export const LOCK_STEALS = 0x40;
 /** A bit in the mode byte of a new concurrent-write request, which then asks for permits of a semaphore (C24). */
 export const LOCK_TAKES_PERMITS = 0x20;
+/**
+ * A bit beside `LOCK_TAKES_PERMITS`, with which the request may join a semaphore that is in use with another limit. The
+ * node sets it from cluster version 6 on, so that the log entry tells every replica which rule applies (C24).
+ */
+export const LOCK_MIXES_LIMITS = 0x10;
 const LOCK_FLAGS: number = LOCK_SKIPS_GRACE | LOCK_STEALS | LOCK_TAKES_PERMITS;
 export const LOCK_FLOW = 1;
 export const LOCK_DELAY = 5;
@@ -328,12 +333,20 @@ export function converts(bytes: Uint8Array, start: number): boolean {
 
 /** Returns the mode that a lock request asks for. A request without a payload asks for an exclusive lock. */
 export function requestedMode(bytes: Uint8Array, keyEnd: number, end: number): number {
-  return keyEnd === end ? LockMode.exclusive : (bytes[keyEnd + LOCK_MODE] as number) & ~LOCK_FLAGS;
+  return keyEnd === end
+    ? LockMode.exclusive
+    : (bytes[keyEnd + LOCK_MODE] as number) & ~(LOCK_FLAGS | LOCK_MIXES_LIMITS);
 }
 
 /** Returns the flags in the mode byte of a lock request. They all require cluster version 5. */
 export function lockFlagsOf(bytes: Uint8Array, keyEnd: number, end: number): number {
   return keyEnd === end ? 0 : (bytes[keyEnd + LOCK_MODE] as number) & LOCK_FLAGS;
+}
+
+/** Sets or clears `LOCK_MIXES_LIMITS` in a request for permits. */
+export function setMixesLimits(bytes: Uint8Array, keyEnd: number, isSet: boolean): void {
+  const others = (bytes[keyEnd + LOCK_MODE] as number) & ~LOCK_MIXES_LIMITS;
+  bytes[keyEnd + LOCK_MODE] = isSet ? others | LOCK_MIXES_LIMITS : others;
 }
 
 /** Returns whether a lock request has the flag `LOCK_SKIPS_GRACE`. */
@@ -353,6 +366,7 @@ function isLockPayload(bytes: Uint8Array, start: number, end: number, isConversi
   const mode = requestedMode(bytes, start, end);
   const flags = lockFlagsOf(bytes, start, end);
   if (mode >= LOCK_MODES) return false;
+  if (flags !== LOCK_TAKES_PERMITS && ((bytes[start + LOCK_MODE] as number) & LOCK_MIXES_LIMITS) !== 0) return false;
   if (isConversion) return flags === 0 && length === CONVERSION_BYTES;
   const labelBytes = length - (flags === LOCK_TAKES_PERMITS ? LOCK_PERMITS_LABEL : LOCK_LABEL);
   if (labelBytes < 0 || labelBytes > LABEL_BYTES_MAX) return false;

@@ -33,7 +33,7 @@ export const RecordStatus = {
   notHolder: 15,
   /** The key is ephemeral, and its holder's write would have made it persistent or given it a TTL (C20). */
   isEphemeral: 16,
-  /** The semaphore is in use with another limit, which is the record's operation (C24). */
+  /** Below cluster version 6, the semaphore is in use with another limit, which is the record's operation (C24). */
   otherLimit: 17,
 } as const;
 

@@ -171,8 +171,12 @@ export function lockOf(mode: number, { flow = 0, delayMs = 0, label = '' }: Lock
 }
 
 /** The payload of an LCKK that requests permits of a semaphore. */
-export function permitsOf(permits: number, limit: number, { label = '', ...parts }: LockParts = {}): Buffer {
-  return Buffer.concat([lockOf(0x22, parts), u16(limit), u16(permits), Buffer.from(label)]);
+export function permitsOf(
+  permits: number,
+  limit: number,
+  { label = '', mixesLimits = false, ...parts }: LockParts & { readonly mixesLimits?: boolean } = {},
+): Buffer {
+  return Buffer.concat([lockOf(mixesLimits ? 0x32 : 0x22, parts), u16(limit), u16(permits), Buffer.from(label)]);
 }
 
 /** LCKK with a token: the mode, and the sequence of the grant that is converted; 0: the exclusive one. */

@@ -117,6 +117,12 @@ class CheckedPermits {
     assert.equal(this.#slotOf(key) >= 0, holders.length > 0);
     if (first !== undefined && this.#fits(first))
       assert.ok(this.followUps.includes(key), 'an entry is pending for a waiter that fits');
+    const limits = this.requests.filter((one) => one.key === key && one.count > 0).map(({ limit }) => limit);
+    assert.equal(this.table.permits.limitOf(this.#slotOf(key)), Math.max(0, ...limits));
+    for (const own of [4, 5, 7]) {
+      const other = this.table.permits.otherLimitOf(this.#slotOf(key), own);
+      assert.ok(other === 0 ? limits.every((limit) => limit === own) : other !== own && limits.includes(other));
+    }
     const slots = holders.flatMap((holder) => holder.slots);
     assert.equal(new Set(slots).size, slots.length, 'no slot has two holders');
     for (const holder of holders.filter(({ count }) => count > 0)) {
@@ -139,8 +145,6 @@ class CheckedPermits {
   }
 
   #expectedOutcome(wanted: Wanted, mayWait: boolean): number {
-    const limit = this.requests.find(({ key, count }) => key === wanted.key && count > 0)?.limit ?? wanted.limit;
-    if (wanted.count > 0 && limit !== wanted.limit) return AcquireOutcome.otherLimit;
     const isNext = wanted.mode === LockMode.null || this.#of(wanted.key, true).length === 0;
     if (isNext && this.#fits(wanted)) return AcquireOutcome.granted;
     return mayWait ? AcquireOutcome.queued : AcquireOutcome.busy;
@@ -206,7 +210,7 @@ const permits = fc.record({
   ...owner,
   mode: fc.constant(LockMode.concurrentWrite),
   count: fc.constantFrom(1, 1, 1, 2, 3, 4),
-  limit: fc.constantFrom(4, 4, 4, 4, 4, 5),
+  limit: fc.constantFrom(4, 4, 4, 5, 7),
 });
 const ordinary = fc.record({
   ...owner,
@@ -233,7 +237,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   steps(1, fc.constant(0), (model) => model.failOver()),
 );
 
-test('C24: permits respect the limit and the queue, have their own slots and tokens, and never leak', (t) => {
+test('C24: permits respect their own limit and the queue, have their own slots and tokens, and never leak', (t) => {
   const seen = new Set<string>();
   fc.assert(
     fc.property(fc.array(step, { maxLength: 120, size: 'max' }), (history) => {

@@ -134,6 +134,7 @@ async function holdAndRun(
     // If keyval crashes, the job is still running, so the lock must stay held until its lease expires.
     releaseOnExit: false,
   });
+  client.on('warning', ({ message }) => note(message));
   const options = {
     signal: signals.stopWaiting,
     label,

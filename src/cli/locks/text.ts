@@ -38,8 +38,9 @@ export function shownText(text: string): string {
   return orDash(oneLine(encoder.encode(text)));
 }
 
-/** Formats the mode of a holder or waiter. For a semaphore, formats its permits and the limit instead. */
-export function modeText({ mode, permits }: LockHolder | LockWaiter, { limit }: Pick<LockInfo, 'limit'>): string {
+/** Formats the mode of a holder or waiter. For a semaphore, formats its permits and its limit instead. */
+export function modeText(request: LockHolder | LockWaiter, lock: Pick<LockInfo, 'limit'>): string {
+  const { mode, permits, limit = lock.limit } = request;
   return permits === undefined ? mode : `${permits} of ${counted(limit ?? permits, 'permit')}`;
 }
 

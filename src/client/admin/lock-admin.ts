@@ -57,7 +57,7 @@ export interface LockInfo {
   readonly partition: number;
   /** The full length of the key, in bytes. In a listing, `key` is truncated to the first 1024 bytes. */
   readonly keyBytes: number;
-  /** The number of permits that can be held at a time, if the lock is used as a semaphore. */
+  /** The highest limit among the holders and waiters, if the lock is used as a semaphore. */
   readonly limit?: number;
   /** The number of permits that all holders have together, if the lock is used as a semaphore. */
   readonly permitsHeld?: number;

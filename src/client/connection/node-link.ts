@@ -7,16 +7,17 @@
  * is not a member's address is a seed: it accepts whichever node responds and transfers its connection to that node's
  * link.
  */
-import { hexOf } from '../../base/bytes.ts';
+import { hexOf, readU16, readU32 } from '../../base/bytes.ts';
 import { Backoff } from '../../base/jitter.ts';
 import type { TimerHandle } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
+import { LIMITS_BYTES, LIMITS_OTHER, LIMITS_REQUEST } from '../../protocol/client-codec.ts';
 import { isCopy } from '../../protocol/copy-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { decodeTable, type Welcome } from '../../protocol/hello-codec.ts';
 import { checkTable, decodeFail } from '../../protocol/login.ts';
-import { COPY, FAIL, LOST, opcodeName, PING, TABL, WNTD } from '../../protocol/opcode.ts';
+import { COPY, FAIL, LMTS, LOST, opcodeName, PING, TABL, WNTD } from '../../protocol/opcode.ts';
 import type { WriterQueue } from '../../protocol/writer-queue.ts';
 import type { ClientPorts, LinkOptions } from './link-options.ts';
 import type { LinkOwner } from './link-owner.ts';
@@ -325,6 +326,10 @@ export class NodeLink implements ConnectionReader {
     if (opcode === FAIL) this.lastError = decodeFail(buffer.slice(bodyStart, bodyEnd));
     if (opcode === WNTD) this.#owner.onLockWanted(buffer, bodyStart, bodyEnd);
     if (opcode === LOST) this.#owner.onLockLost(buffer, bodyStart, bodyEnd);
+    if (opcode === LMTS && bodyEnd - bodyStart >= LIMITS_BYTES) {
+      const request = this.pending.get(readU32(buffer, bodyStart + LIMITS_REQUEST));
+      request?.progress?.onOtherLimit?.(readU16(buffer, bodyStart + LIMITS_OTHER));
+    }
     if (opcode === COPY && isCopy(buffer, bodyStart, bodyEnd))
       this.#owner.copyPushed(buffer.subarray(bodyStart, bodyEnd));
     if (opcode !== TABL) return true;

@@ -149,16 +149,18 @@ export interface LockSettings extends WaitSettings {
   readonly flags: number;
   /** The number of permits and the limit if the request is for a semaphore (C24), and otherwise null. */
   readonly permits: { readonly count: number; readonly limit: number } | null;
-  /** Observes a request whose successors must not overtake it (C29). It is null for other requests. */
+  /** Observes a request for permits, or one whose successors must not overtake it (C29). It is null for others. */
   readonly progress: LockProgress | null;
 }
 
 /** Receives the events of a lock request that its promise does not show. */
 export interface LockProgress {
   /** Called when the request has joined the replicated queue, and again after each retry. */
-  onQueued(): void;
+  onQueued?(): void;
   /** Called before a request fails that a node may have received. The promise resolves when it has been cancelled. */
-  onCancel(acknowledged: Promise<void>): void;
+  onCancel?(acknowledged: Promise<void>): void;
+  /** Called when a request for permits finds its semaphore in use with another limit (C24). */
+  onOtherLimit?(limit: number): void;
 }
 
 interface Defaults {

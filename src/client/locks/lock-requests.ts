@@ -92,7 +92,7 @@ export class LockRequests {
       this.#waiting.delete(operation);
       if (!isDefiniteRejection(error) || operation.unknown) {
         const cancelled = this.cancel(operation);
-        settings.progress?.onCancel(cancelled);
+        settings.progress?.onCancel?.(cancelled);
       }
       const ask = (leftMs: number): void => this.#begin(wanted, this.#nowMs, leftMs, resolve, reject);
       this.#retryLater(error, untilMs, settings.signal, ask, reject);
@@ -103,7 +103,7 @@ export class LockRequests {
     };
     const operation = new Operation(op.LCKK, key, payload, nowMs + settings.timeoutMs, granted, fail);
     operation.minLeaseMs = settings.minLeaseMs;
-    operation.onQueued = settings.progress?.onQueued ?? null;
+    operation.progress = settings.progress;
     this.#waiting.add(operation);
     this.#submit(operation, settings, waitMs, nowMs);
   }

@@ -10,7 +10,7 @@ import type { LockLoss } from './lock-loss.ts';
 
 /** One of a semaphore's numbered slots. No other permit has the same index at the same time. */
 export interface PermitSlot {
-  /** A number from 0 to the semaphore's limit minus 1, for example to select one of several devices. */
+  /** A number from 0 to the caller's limit minus 1, for example to select one of several devices. */
   readonly index: number;
   /** The fencing token. It is greater than that of every earlier holder of this slot. */
   readonly token: bigint;

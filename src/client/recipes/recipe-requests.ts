@@ -17,7 +17,7 @@ import { type Leader, type Leadership, type LeadOptions, lead, leaders } from '.
 import { Latch, type LatchOptions } from './latch.ts';
 import { type OncePerOptions, oncePer, type PeriodRun } from './once-per.ts';
 import { RateLimiter, type RateLimiterOptions } from './rate-limiter.ts';
-import { Semaphore } from './semaphore.ts';
+import { LimitWarnings, Semaphore } from './semaphore.ts';
 import { TextView } from './text-view.ts';
 
 /** The registrations and recipes of a {@link Client}. */
@@ -26,6 +26,7 @@ export abstract class RecipeRequests<V> extends ListingRequests<V> {
   readonly #registeredKeys: Set<string> = new Set();
   #text: TextView | null = null;
   #webLocks: WebLockManager | null = null;
+  #limitWarnings: LimitWarnings | null = null;
 
   /** @internal */
   protected abstract override get core(): ClientCore<V>;
@@ -79,7 +80,8 @@ export abstract class RecipeRequests<V> extends ListingRequests<V> {
 
   /**
    * Returns the semaphore with this name, of which at most `limit` permits are held at a time. Requests are served in
-   * FIFO order, and a permit is freed when its holder dies. The call sends no request.
+   * FIFO order, and a permit is freed when its holder dies. While callers pass different limits, each caller's own limit
+   * applies to it, and the client emits `warning`. The call sends no request.
    * @throws KeyvalError KV_USAGE unless `limit` is an integer from 1 to 1024.
    * @example
    * ```ts
@@ -90,7 +92,8 @@ export abstract class RecipeRequests<V> extends ListingRequests<V> {
   semaphore(name: Key, limit: number): Semaphore;
   semaphore(name: Key, limit: number, extra?: unknown): Semaphore {
     rejectExtraArgument('semaphore(name, limit)', extra, 'pass options to acquire() or withPermit()');
-    return new Semaphore(this.core, name, limit);
+    this.#limitWarnings ??= new LimitWarnings(this.core);
+    return new Semaphore(this.core, this.#limitWarnings, name, limit);
   }
 
   /** The Web Locks API across all clients of the cluster, in the scope `web-locks`. It can replace `navigator.locks`. */

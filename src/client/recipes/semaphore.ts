@@ -7,7 +7,7 @@ import { rejectExtraArgument } from '../input/extra-arguments.ts';
 import { defineInspect } from '../input/inspect.ts';
 import { type Key, keyTypeError } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
-import type { LockOptions } from '../input/lock-options.ts';
+import type { LockOptions, LockProgress } from '../input/lock-options.ts';
 import { requestKinds, validateOptions } from '../input/request-options.ts';
 import { Permit } from '../locks/permit.ts';
 
@@ -30,9 +30,41 @@ const tryKinds: Kinds<Omit<AcquireOptions, 'waitMs'>> = {
 const acquireTable = new OptionTable<AcquireOptions>('acquire', { ...tryKinds, waitMs: number });
 const tryAcquireTable = new OptionTable<Omit<AcquireOptions, 'waitMs'>>('tryAcquire', tryKinds);
 
+/** A client repeats a warning about different limits after this time, and emits only a few of them within it. */
+const WARNING_PERIOD_MS = 60_000;
+const WARNINGS_PER_PERIOD_MAX = 10;
+
+/** @internal Emits a client's warnings about semaphores that are in use with different limits. */
+export class LimitWarnings {
+  readonly #core: Pick<ClientCore<unknown>, 'dispatcher' | 'warn'>;
+  /** The warnings of the current period. */
+  readonly #emitted: Set<string> = new Set();
+  #periodEndMs: number = Number.NEGATIVE_INFINITY;
+
+  constructor(core: Pick<ClientCore<unknown>, 'dispatcher' | 'warn'>) {
+    this.#core = core;
+  }
+
+  report({ name, limit }: Semaphore, otherLimit: number): void {
+    const nowMs = this.#core.dispatcher.ports.clock.monotonicMs();
+    if (nowMs >= this.#periodEndMs) {
+      this.#emitted.clear();
+      this.#periodEndMs = nowMs + WARNING_PERIOD_MS;
+    }
+    if (this.#emitted.size === WARNINGS_PER_PERIOD_MAX) return;
+    const problem = `the semaphore ${formatKey(name)} was called with a limit of ${limit} while it is in use with a limit of ${otherLimit}`;
+    if (this.#emitted.has(problem)) return;
+    this.#emitted.add(problem);
+    const advice = `each caller's own limit applies to it, so pass the same limit everywhere unless a deployment is changing it`;
+    // A listener that throws must not interrupt the processing of the node's replies.
+    queueMicrotask(() => this.#core.warn(new KeyvalError('KV_USAGE', `${problem}; ${advice}`)));
+  }
+}
+
 /**
  * Limits how many callers do something at a time, across all clients of the cluster. Requests are served in FIFO order,
- * so a request for several permits is not overtaken by smaller ones. Permits are not reentrant.
+ * so a request for several permits is not overtaken by smaller ones. Permits are not reentrant. Callers may have
+ * different limits, as during a deployment: each gets a permit only if the total stays within its own limit.
  * @example
  * ```ts
  * const gpus = kv.semaphore('gpu', 3);
@@ -42,18 +74,20 @@ const tryAcquireTable = new OptionTable<Omit<AcquireOptions, 'waitMs'>>('tryAcqu
 export class Semaphore {
   /** The name of the semaphore, which is also the key of its lock. */
   readonly name: Key;
-  /** The number of permits that can be held at a time. */
+  /** The highest total of held permits at which this object's calls are granted, including their own permits. */
   readonly limit: number;
   readonly #core: Pick<ClientCore<unknown>, 'lock'>;
+  readonly #progress: LockProgress;
 
   /** @internal Applications call `Client.semaphore`. */
-  constructor(core: Pick<ClientCore<unknown>, 'lock'>, name: Key, limit: number) {
+  constructor(core: Pick<ClientCore<unknown>, 'lock'>, warnings: LimitWarnings, name: Key, limit: number) {
     if (typeof name !== 'string' && !(name instanceof Uint8Array)) throw keyTypeError(name);
     if (!Number.isInteger(limit) || limit < 1 || limit > PERMITS_MAX) {
       const problem = `must be an integer from 1 to ${PERMITS_MAX}, got ${describeValue(limit)}`;
       throw new KeyvalError('KV_USAGE', `the limit of the semaphore ${formatKey(name)} ${problem}`);
     }
     this.#core = core;
+    this.#progress = { onOtherLimit: (otherLimit) => warnings.report(this, otherLimit) };
     this.name = name;
     this.limit = limit;
   }
@@ -62,7 +96,8 @@ export class Semaphore {
    * Waits for free permits, by default without a time limit, and returns them. The client renews their lease until you
    * release them.
    * @throws KeyvalError KV_LOCK_BUSY if `waitMs` elapses; KV_ABORTED if the signal aborts; KV_USAGE if `permits` is out
-   *   of range or the semaphore is in use with another limit; KV_VERSION if the cluster has an old member.
+   *   of range, or if the semaphore is in use with another limit below cluster version 6; KV_VERSION if the cluster
+   *   has an old member.
    * @example
    * ```ts
    * await using permit = await kv.semaphore('gpu', 3).acquire({ permits: 2, waitMs: 5000 });
@@ -84,7 +119,8 @@ export class Semaphore {
       throw new KeyvalError('KV_USAGE', `permits must be an integer ${range}, got ${count}`);
     }
     const wanted = { ...rest, mode: 'concurrent-write', fetch: false } as const;
-    const lock = await this.#core.lock(name, wanted, { permits: { count, limit } }).catch((error: KeyvalError) => {
+    const special = { permits: { count, limit }, progress: this.#progress };
+    const lock = await this.#core.lock(name, wanted, special).catch((error: KeyvalError) => {
       throw error.code === 'KV_LOCK_BUSY' ? this.#busyError(count, error) : error;
     });
     const { slots } = lock.grant;

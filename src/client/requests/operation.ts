@@ -20,6 +20,7 @@ import type { Outline } from '../connection/reply-decoders.ts';
 import type { Codec } from '../input/codecs.ts';
 import type { Fence } from '../input/fence.ts';
 import type { Key } from '../input/key-buffer.ts';
+import type { LockProgress } from '../input/lock-options.ts';
 import { NO_SEQUENCE } from './session.ts';
 
 /** Resolves the caller's promise with the result of a request. */
@@ -95,8 +96,8 @@ export class Operation {
   unknown = false;
   /** True if the node has added this lock request to the lock's wait queue. */
   queued = false;
-  /** Called each time a node reports that this lock request is in the wait queue. */
-  onQueued: (() => void) | null = null;
+  /** Receives what a node reports about this lock request before its reply. */
+  progress: LockProgress | null = null;
   /** If true, KV_NO_QUORUM fails the request instead of causing a retry. */
   once = false;
   /** If true, the request fails as soon as its partition has been unavailable for longer than a failover takes. */

@@ -146,7 +146,7 @@ export class Replies {
     operation.queued = true;
     operation.deadlineMs = operation.queuedUntilMs;
     this.#session.at(operation.partition).answered(operation.sequence);
-    operation.onQueued?.();
+    operation.progress?.onQueued?.();
   }
 
   #onMoved(link: NodeLink, operation: Operation, frame: FrameDecoder): void {

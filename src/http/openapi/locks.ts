@@ -22,10 +22,10 @@ const holder = object(
     delayMs: ms,
     abandonedForMs: nullable(ms),
   },
-  { permits: count },
+  { permits: count, limit: count },
 );
 
-const waiter = object({ ...request, waitedMs: ms, holds: nullable(digits) }, { permits: count });
+const waiter = object({ ...request, waitedMs: ms, holds: nullable(digits) }, { permits: count, limit: count });
 
 const loss = object({
   ...client,

@@ -60,6 +60,8 @@ export class Connection implements ChannelHandler, Sharer {
   closed = false;
   /** True if the client routes requests to the primaries itself, so the node redirects it instead of forwarding. */
   routes = false;
+  /** The protocol version that both sides agreed on at the login. */
+  version = 0;
   /** The index of the peer if this connection is a link to another node, otherwise −1. */
   peer = -1;
   /** The name shown in connection listings. */

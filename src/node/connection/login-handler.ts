@@ -171,6 +171,7 @@ export class LoginHandler implements FrameHandler {
     connection.decoder.lengthMax = CLIENT_FRAME_LENGTH_MAX;
     const { nodeId, clusterId, address } = identity;
     const version = Math.min(hello.version, settings.own.protocolVersion);
+    connection.version = version;
     const commander = control.commanderAddress ?? '';
     const maxLeaseMs = this.#context.clusterMap?.settings.maxLeaseMs ?? 0;
     callee.welcome(

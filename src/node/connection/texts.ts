@@ -40,7 +40,7 @@ export function sessionsText(partition: number, sessions: number): string {
 }
 
 export function otherLimitText(limit: number): string {
-  return `the semaphore is in use with a limit of ${limit}; use the same limit everywhere, or change it while no client holds or awaits a permit`;
+  return `the semaphore is in use with a limit of ${limit}; different limits require cluster version 6, so upgrade all nodes, or change the limit while the semaphore is idle`;
 }
 
 export const NOT_HOLDER_TEXT =

@@ -15,6 +15,7 @@ import {
   LOCK_FLOW,
   LOCK_LABEL,
   LOCK_LIMIT,
+  LOCK_MIXES_LIMITS,
   LOCK_MODE,
   LOCK_PERMITS,
   LOCK_PERMITS_LABEL,
@@ -67,6 +68,7 @@ export class LockEntries {
     const flags = lockFlagsOf(data, keyEnd, this.#entry.end);
     if (flags !== LOCK_SKIPS_GRACE) this.hasOnlyEarlyLocks = false;
     else if (this.#locks.size === 0 && this.#outcome.losses.added === 0) this.hasOnlyEarlyLocks = true;
+    if (flags === LOCK_TAKES_PERMITS && this.#rejectIfOtherLimit()) return;
     const request = this.#request(attachment, sequence, flags);
     const stolen = flags === LOCK_STEALS ? this.#locks.find(data, keyStart, keyEnd) : NONE;
     if (stolen >= 0) return this.#steal(stolen, request);
@@ -119,15 +121,24 @@ export class LockEntries {
     if (outcome === AcquireOutcome.granted) return this.#granted(request);
     if (outcome === AcquireOutcome.busy) return this.#outcome.refuse(RecordStatus.busy, epoch, operation);
     if (outcome === AcquireOutcome.deadlock) return this.#outcome.refuse(RecordStatus.deadlock, 0, 0);
-    if (outcome === AcquireOutcome.otherLimit) return this.#outcome.refuse(RecordStatus.otherLimit, 0, this.#limit);
     this.#outcome.refuse(RecordStatus.queued, epoch, operation);
     this.#outcome.queuedRequest = request;
   }
 
-  /** The limit of the semaphore on the current entry's key. */
-  get #limit(): number {
+  /** Returns a limit with which the current entry's semaphore is in use and that differs from the entry's, or 0. */
+  otherLimit(): number {
     const { data, keyStart, keyEnd } = this.#entry;
-    return this.#locks.permits.limitOf(this.#locks.find(data, keyStart, keyEnd));
+    const slot = this.#locks.find(data, keyStart, keyEnd);
+    return this.#locks.permits.otherLimitOf(slot, readU16(data, keyEnd + LOCK_LIMIT));
+  }
+
+  /** Applies the rule of cluster version 5, under which all requests for a semaphore must have the same limit. */
+  #rejectIfOtherLimit(): boolean {
+    const { data, keyEnd } = this.#entry;
+    if (((data[keyEnd + LOCK_MODE] as number) & LOCK_MIXES_LIMITS) !== 0) return false;
+    const limit = this.otherLimit();
+    if (limit !== 0) this.#outcome.refuse(RecordStatus.otherLimit, 0, limit);
+    return limit !== 0;
   }
 
   #granted(request: number): void {

@@ -75,11 +75,9 @@ export function lockFacts(partition: PartitionPrimary, slot: number, extent: Ext
   locks.copyKey(slot, key, 0);
   const holders: HolderFacts[] = [];
   let holderCount = 0;
-  let permitsHeld = 0;
   for (let held = locks.firstGranted(slot); held !== NONE; held = locks.grantedAfter(held)) {
     if (holderCount < extent.holders) holders.push(holderFacts(partition, held));
     holderCount += 1;
-    permitsHeld += locks.requests.permits(held);
   }
   const waiters: WaiterFacts[] = [];
   let waiterCount = 0;
@@ -97,7 +95,10 @@ export function lockFacts(partition: PartitionPrimary, slot: number, extent: Ext
     ...keyNameOf(shown),
     partition: partition.id,
     keyBytes: key.length,
-    ...(locks.permits.limitOf(slot) > 0 && { limit: locks.permits.limitOf(slot), permitsHeld }),
+    ...(locks.permits.limitOf(slot) > 0 && {
+      limit: locks.permits.limitOf(slot),
+      permitsHeld: locks.permits.heldOf(slot),
+    }),
     ...(keySlot >= 0 && keys.isEphemeral(keySlot) && { hasEphemeralKey: true }),
     holders,
     holderCount,
@@ -120,7 +121,7 @@ function ownerFacts(partition: PartitionPrimary, request: number, mode: number):
     flow: requests.flow(request) >>> 1,
     mode,
     label: requests.label(request),
-    ...(requests.permits(request) > 0 && { permits: requests.permits(request) }),
+    ...(requests.permits(request) > 0 && { permits: requests.permits(request), limit: requests.permitLimit(request) }),
   };
 }
 

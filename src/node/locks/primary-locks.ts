@@ -5,14 +5,24 @@
  */
 
 import { readI32, readU32, readU48, writeU32 } from '../../base/bytes.ts';
+import { VERSION_6 } from '../../base/versions.ts';
 import * as codec from '../../protocol/client-codec.ts';
-import { WantSpan, WRITE_EPOCH, WRITE_OPERATION, WRITE_SPAN } from '../../protocol/write.ts';
+import { LMTS } from '../../protocol/opcode.ts';
+import {
+  LOCK_TAKES_PERMITS,
+  lockFlagsOf,
+  WantSpan,
+  WRITE_EPOCH,
+  WRITE_OPERATION,
+  WRITE_SPAN,
+} from '../../protocol/write.ts';
 import type { Attachment } from '../../replication/attachment.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
 import * as layout from '../../replication/entry-layout.ts';
-import { RECORDS_MAX } from '../../replication/outcomes.ts';
+import { RECORDS_MAX, RecordStatus } from '../../replication/outcomes.ts';
 import type { Primary } from '../../replication/primary.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
+import { Connection } from '../connection/connection.ts';
 import { unitsOfRequests } from '../connection/fair-share.ts';
 import { type ReplyTarget, replyDone, replyFail } from '../connection/reply.ts';
 import { attachmentIn, rejectIfForeignAttachment } from '../connection/session-ownership.ts';
@@ -84,6 +94,22 @@ export class PrimaryLocks {
     const span = readU48(log.data, layout.requestStart(log, position) + WRITE_SPAN);
     this.waits.queued(request, to, messageId, fetchesAt(log, position), log.timeMs(position), span);
     this.#notices.queued(request);
+  }
+
+  /**
+   * Notifies the sender of the last applied entry, a lock request, if it asked for permits of a semaphore that is in use
+   * with another limit (C24). Call it before the reply.
+   */
+  reportOtherLimit(to: ReplyTarget, messageId: number): void {
+    const { entry, lockEntries, status } = this.#partition.state;
+    if (lockFlagsOf(entry.data, entry.keyEnd, entry.end) !== LOCK_TAKES_PERMITS) return;
+    const isUnderstood = to instanceof Connection && to.routes && to.version >= VERSION_6 && !to.closed;
+    const limit = isUnderstood && status !== RecordStatus.otherLimit ? lockEntries.otherLimit() : 0;
+    if (limit === 0) return;
+    to.frames.begin(LMTS, 0);
+    to.frames.u32(messageId);
+    to.frames.u16(limit);
+    to.frames.end();
   }
 
   /**

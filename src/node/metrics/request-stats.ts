@@ -105,7 +105,7 @@ function count(counts: Float64Array, at: number): void {
 
 /** Returns whether an opcode is a server push, which is never the reply to a request regardless of its message id. */
 function isPushed(opcode: number): boolean {
-  return opcode === op.TABL || opcode === op.LOST || opcode === op.WNTD;
+  return opcode === op.TABL || opcode === op.LOST || opcode === op.WNTD || opcode === op.LMTS;
 }
 
 /** Returns the index in `METRIC_KINDS`. */

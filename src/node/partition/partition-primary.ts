@@ -474,6 +474,7 @@ export class PartitionPrimary {
     if (to !== null) {
       log.setOwner(position, null, 0);
       const { status, epoch, operation, payloadHigh, payloadLow } = state;
+      if (kind === WriteKind.acquire && state.locks.permits.bytes > 0) this.locks.reportOtherLimit(to, messageId);
       const at = to.frames.length;
       if (status === ApplyStatus.granted) this.locks.grants.grantedAt(position, to, messageId);
       else replyOutcome(kind, status, to, messageId, epoch, operation, payloadHigh, payloadLow);

@@ -1,7 +1,7 @@
 /** Validates the requests that have the common write layout, before they are routed to a partition. */
 
 import { hashSlot } from '../../base/hash-slot.ts';
-import { RECOVERY_VERSION } from '../../base/versions.ts';
+import { RECOVERY_VERSION, VERSION_6 } from '../../base/versions.ts';
 import { codes } from '../../errors.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
@@ -16,6 +16,7 @@ import {
   lockKeyEnd,
   Payload,
   payloadExcess,
+  setMixesLimits,
   WRITE_KEY,
 } from '../../protocol/write.ts';
 import type { Connection } from '../connection/connection.ts';
@@ -58,6 +59,8 @@ export function checkWrite(
   const lockFlags = payload === Payload.lock ? lockFlagsOf(bytes, keyEnd, end) : 0;
   if (lockFlags !== 0 && rejectIfOlder(context.clusterMap, from, messageId, featureOf(lockFlags), RECOVERY_VERSION))
     return REFUSED;
+  if (lockFlags === LOCK_TAKES_PERMITS)
+    setMixesLimits(bytes, keyEnd, (context.clusterMap?.settings.clusterVersion ?? 0) >= VERSION_6);
   if (rejectIfUnsupported(context.clusterMap, from, messageId, row, bytes, start)) return REFUSED;
   return rejectIfLate(context.stopping, from, messageId, bytes, start) ? REFUSED : keyEnd;
 }

@@ -255,7 +255,6 @@ export class ControlLoader {
     else requests.grant(number, epoch, operation, sinceMs);
     if (state === RequestState.abandoned) requests.abandon(number, untilMs);
     const { limit, count, slots } = this.#permits.get(number) ?? NO_PERMITS;
-    expect(count === 0 || (locks.permits.limitOf(lock) || limit) === limit, 'a semaphore has several limits');
     requests.setPermits(number, count, limit);
     locks.restoreRequest(number);
     for (const slot of slots) expect(locks.permits.restore(number, slot), 'a permit slot is invalid or held twice');

@@ -32,7 +32,7 @@ test.serial('--limit: a job gets a free slot, is listed, and is ended when its p
   const [slot, token = ''] = (await firstLine(job)).split(' ');
   t.is(slot, '1');
   t.like(await run(t, ['gpu', '--limit', '2', '--wait', '0'], 'echo ran'), [6, '']);
-  t.regex((await run(t, ['gpu', '--limit', '3'], 'echo ran')).join(), /^2,,.*in use with a limit of 2/);
+  t.regex((await run(t, ['gpu', '--limit', '3'], 'echo ran')).join(), /^0,ran\n,.*in use with a limit of 2/s);
   const waiting = await start(t, ['gpu', '--limit', '2'], 'echo "$KEYVAL_SLOT"');
   while ((await kv.admin().lock('gpu')).lock?.waiterCount !== 1) await kv.ping();
   t.is((await keyval(t, address, ['locks', 'show', 'gpu'])).stdout.match(/1 of 2 permits/g)?.length, 3);

@@ -42,14 +42,38 @@ test('listings show the limit and the permits', async (t) => {
   t.like((await kv.admin().locks({ prefix: 'listed' })).locks, [expected]);
 });
 
-test('another limit is rejected until the semaphore is idle', async (t) => {
+test('a higher limit applies immediately, and a lower one waits until the total is within it', async (t) => {
   await using kv = await open();
-  const held = await kv.semaphore('limits', 2).acquire();
-  const other = kv.semaphore('limits', 3);
-  await t.throwsAsync(other.acquire(), { ...USAGE, message: /in use with a limit of 2/ });
-  await t.throwsAsync(other.tryAcquire(), USAGE);
-  await held.release({ confirm: true });
-  t.deepEqual(await other.withPermit({ permits: 3 }, indexesOf), [0, 1, 2]);
+  kv.on('warning', () => undefined);
+  const [lower, higher] = [kv.semaphore('limits', 2), kv.semaphore('limits', 4)];
+  const first = await lower.acquire({ permits: 2 });
+  const second = await higher.acquire();
+  t.deepEqual(indexesOf(second), [2]);
+  t.is(await lower.tryAcquire(), null);
+  const waiting = lower.acquire();
+  await untilWaiting(kv, 'limits', 1);
+  t.is(await higher.tryAcquire(), null, 'a free permit of the higher limit does not overtake the waiter');
+  const expected = { limit: 4, permitsHeld: 3, holders: [{ limit: 2 }, { limit: 4 }], waiters: [{ limit: 2 }] };
+  t.like((await kv.admin().lock('limits')).lock, expected);
+  await second.release({ confirm: true });
+  t.like((await kv.admin().lock('limits')).lock, { limit: 2, waiterCount: 1 });
+  await first.release();
+  t.deepEqual(indexesOf(await waiting), [0]);
+});
+
+test('a request that finds another limit causes one warning, whether it is granted, queued or busy', async (t) => {
+  await using kv = await open();
+  const warnings: string[] = [];
+  kv.on('warning', ({ code, message }) => warnings.push(`${code} ${message.match(/'warned'|\d+/g)}`));
+  await kv.semaphore('warned', 3).acquire();
+  await kv.semaphore('warned', 3).acquire();
+  t.deepEqual(warnings, []);
+  for (let call = 0; call < 3; call += 1) {
+    await kv.semaphore('warned', 4).withPermit(() => undefined);
+    await t.throwsAsync(kv.semaphore('warned', 2).acquire({ waitMs: 1 }), { code: 'KV_LOCK_BUSY' });
+    t.is(await kv.semaphore('warned', 1).tryAcquire(), null);
+  }
+  t.deepEqual(warnings, ["KV_USAGE 'warned',4,3", "KV_USAGE 'warned',2,3", "KV_USAGE 'warned',1,3"]);
 });
 
 test('invalid limits, permits, options and arguments are rejected', async (t) => {

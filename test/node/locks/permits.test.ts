@@ -1,9 +1,14 @@
 /** C24: semaphores on a simulated cluster, with failing clients and nodes, a store, a full node, users and an old member. */
-import { RECOVERY_VERSION } from '../../../src/base/versions.ts';
+import test from 'ava';
+import { RECOVERY_VERSION, VERSION_6 } from '../../../src/base/versions.ts';
 import type { Client, Permit, Semaphore } from '../../../src/client.ts';
 import { formatHash } from '../../../src/node/access/hash-text.ts';
+import { defaultSettings } from '../../../src/node/settings.ts';
 import { hashPassword } from '../../../src/protocol/password-proofs.ts';
 import { simCrypto } from '../../../src/testing/world/sim-random.ts';
+import * as b from '../../helpers/bodies.ts';
+import { decodeOne } from '../../helpers/decode.ts';
+import { ScriptedNode } from '../../helpers/scripted-node.ts';
 import { handOver, nodeOf, rebuild, replicaVerdicts, stateOf } from '../support/coordination.ts';
 import { LOCAL_BEHIND, type StoredCluster, scenario } from '../support/stored-cluster.ts';
 
@@ -123,11 +128,78 @@ scenario('holders, slots and waiters survive a snapshot and a hand-over', {}, as
   const [backup] = c.backups;
   await rebuild(c, backup);
   await handOver(c, backup);
-  await t.throwsAsync(c.client.semaphore('gpu', 4).acquire(), { code: 'KV_USAGE' });
   await rest.release();
   t.deepEqual([lowest, ...(await Promise.all(waits))].map(indexesOf), [[0], [1], [2]]);
   t.deepEqual(await replicaVerdicts(c), ['same']);
 });
+
+scenario(
+  'requests with different limits retain them and their order through a snapshot and a failover',
+  {},
+  async (t, c) => {
+    const acquire = (limit: number): Promise<Permit> =>
+      c.sim
+        .addClient({ timeoutMs: 20_000 })
+        .client.on('warning', () => undefined)
+        .semaphore('gpu', limit)
+        .acquire();
+    const holders = [await acquire(2), await acquire(2), await acquire(5)];
+    const waits: Promise<Permit>[] = [];
+    for (const limit of [2, 5, 3, 3]) {
+      waits.push(acquire(limit));
+      await c.until(() => stateOf(c.primary).locks.waiting === waits.length);
+    }
+    for (const backup of c.backups) await rebuild(c, backup);
+    t.deepEqual(await replicaVerdicts(c), ['same']);
+    c.kill([c.primary]);
+    await holders[0]?.release({ confirm: true });
+    t.true(await c.waits(Promise.race(waits)));
+    await holders[1]?.release();
+    t.deepEqual((await Promise.all(waits.slice(0, 2))).map(indexesOf), [[0], [1]]);
+    t.true(await c.waits(Promise.race(waits.slice(2))));
+    await holders[2]?.release();
+    t.deepEqual(indexesOf(await (waits[2] as Promise<Permit>)), [2]);
+    t.true(await c.waits(waits[3] as Promise<Permit>));
+  },
+);
+
+scenario('the warning about different limits repeats once a minute, and ends when they agree', {}, async (t, c) => {
+  let warnings = 0;
+  c.client.on('warning', () => {
+    warnings += 1;
+  });
+  const held = await gpus(c.sim.addClient()).acquire();
+  const counts: number[] = [];
+  for (let round = 0; round < 5; round += 1) {
+    if (round === 3) await held.release({ confirm: true });
+    await c.client.semaphore('gpu', LIMIT + 1).withPermit(() => undefined);
+    counts.push(warnings);
+    await c.sleep(40_000);
+  }
+  t.deepEqual(counts, [1, 1, 2, 2, 2]);
+});
+
+for (const version of [RECOVERY_VERSION, VERSION_6]) {
+  for (const mixesLimits of [false, true]) {
+    test(`cluster version ${version} decides whether limits may differ (flag in the request: ${mixesLimits})`, (t) => {
+      const own = { ...defaultSettings.own, protocolVersion: version };
+      const node = new ScriptedNode({ partitions: 1, own });
+      const connection = node.connect();
+      connection.send(b.frame('HELO', 0, b.hello()));
+      const attach = b.attach({ partition: 0, session: Buffer.alloc(16, 7) });
+      const attachment = Buffer.from(decodeOne(connection.send(b.frame('ATCH', 1, attach))).body).readBigUInt64BE(1);
+      const [first, second] = [2, 3].map((limit) => {
+        const payload = b.permitsOf(1, limit, { mixesLimits });
+        const body = b.write({ attachment, sequence: limit, lowestUnanswered: 1, key: 'gpu', payload });
+        const immediate = connection.send(b.frame('LCKK', limit, body));
+        node.advance(200); // The first grant waits until the cluster map records a bound on leases.
+        return Buffer.concat([immediate, connection.received()]).toString('latin1', 4);
+      });
+      t.regex(first as string, /^LKDK/);
+      t.regex(second as string, version === VERSION_6 ? /^LKDK/ : /^FAIL.*limit of 2; .*cluster version 6/s);
+    });
+  }
+}
 
 scenario(
   'after a restart from the store, permits wait until earlier ones have expired',

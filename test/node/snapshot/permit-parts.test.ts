@@ -48,7 +48,14 @@ test('a snapshot lists the slots of each holder, and the loader restores them', 
   const { locks } = load(PARTS.with(FIRST, permitPart(4, 1, 3))).state();
   const lock = locks.next(0);
   t.is(locks.permits.nextSlot(locks.firstGranted(lock), 0), 3);
-  t.deepEqual([locks.permits.areFree(lock, 1), locks.permits.areFree(lock, 2)], [true, false]);
+  t.is(locks.permits.heldOf(lock), 3);
+});
+
+test('the loader restores a semaphore whose requests have different limits', (t) => {
+  const { locks } = load(PARTS.with(SECOND, permitPart(9, 2, 1, 8)).with(WAITER, permitPart(2, 2))).state();
+  const lock = locks.next(0);
+  t.deepEqual([locks.permits.limitOf(lock), locks.permits.otherLimitOf(lock, 9)], [9, 2]);
+  t.is(locks.permits.nextSlot(locks.grantedAfter(locks.firstGranted(lock)), 2), 8);
 });
 
 const MODE_OFFSET = PART_HEAD_BYTES + 27;
@@ -58,7 +65,10 @@ const MALFORMED: Readonly<Record<string, readonly [parts: Buffer[], message: Reg
   'has no permits': [PARTS.with(WAITER, permitPart(4, 0)), /invalid number of permits/],
   'has more permits than the limit': [PARTS.with(WAITER, permitPart(4, 5)), /invalid number of permits/],
   'has too high a limit': [PARTS.with(FIRST, permitPart(1025, 1, 0)), /invalid number of permits/],
-  'has another limit': [PARTS.with(WAITER, permitPart(5, 2)), /several limits/],
+  'has a slot that only another limit allows': [
+    PARTS.with(FIRST, permitPart(9, 1, 0)).with(SECOND, permitPart(4, 2, 1, 5)),
+    /invalid or held twice/,
+  ],
   'lacks a slot': [PARTS.with(SECOND, permitPart(4, 2, 1)), /wrong number of permit slots/],
   'gives a slot to a waiter': [PARTS.with(WAITER, permitPart(4, 1, 3)), /wrong number of permit slots/],
   'has a slot above the limit': [PARTS.with(FIRST, permitPart(4, 1, 4)), /invalid or held twice/],

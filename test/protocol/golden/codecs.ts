@@ -58,6 +58,7 @@ export const bodyCodecs: Readonly<Record<string, BodyCodec>> = {
   LKDK: reply.locked,
   WAIT: nothing,
   WNTD: reply.wanted,
+  LMTS: reply.otherLimit,
   LOST: reply.lost,
   KEPT: request.kept,
   RNGD: reply.ranged,

@@ -122,6 +122,11 @@ export const lost: BodyCodec = ofLayout([
   ['cause', 'u8', codec.LOST_CAUSE],
 ]);
 
+export const otherLimit: BodyCodec = ofLayout([
+  ['request', 'u32', codec.LIMITS_REQUEST],
+  ['limit', 'u16', codec.LIMITS_OTHER],
+]);
+
 const movedHead: Layout = [
   ['partition', 'u16', codec.MOVED_PARTITION],
   ['member', 'u16', codec.MOVED_MEMBER],

@@ -48,7 +48,10 @@ function semaphoreSeeds(): Uint8Array[] {
   const start = bytes(
     frame(APND, 0, EntryKind.attach, bodies.attach({ partition: 0, session: SESSION }).subarray(4)),
     ...[3, 1, 2].map((permits, index) =>
-      request(WriteKind.acquire, index + 1, { span: 1000, payload: bodies.permitsOf(permits, 3, { delayMs: 10 }) }),
+      request(WriteKind.acquire, index + 1, {
+        span: 1000,
+        payload: bodies.permitsOf(permits, 3 + index, { delayMs: 10, mixesLimits: true }),
+      }),
     ),
   );
   return [
@@ -110,7 +113,7 @@ function checkPermits({ locks }: PartitionState): void {
     let held = 0;
     for (let holder = locks.firstGranted(lock); holder >= 0; holder = locks.grantedAfter(holder))
       held += locks.requests.permits(holder);
-    mustHold(held <= locks.permits.limitOf(lock), 'a semaphore grants no more permits than its limit');
+    mustHold(held <= locks.permits.limitOf(lock), 'a semaphore grants no more permits than its highest limit');
   }
 }
 

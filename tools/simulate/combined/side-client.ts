@@ -24,7 +24,7 @@ export class SideClient {
     const { cluster, names } = load;
     this.load = load;
     this.#sim = cluster.addClient({ timeoutMs: TIMEOUT_MS, connectTimeoutMs: 2000, ...options });
-    this.client = this.#sim.client;
+    this.client = this.#sim.client.on('warning', ({ message }) => cluster.world.trace.line(this.name, message));
     this.random = cluster.world.random(`load of ${this.name}`);
     for (let at = 0; Object.keys(this.#tags).length < cluster.settings.partitions; at += 1)
       this.#tags[names.partitionOf(`side${at}`)] ??= `side${at}`;

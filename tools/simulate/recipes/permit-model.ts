@@ -1,4 +1,7 @@
-/** Checks the replicated state of one semaphore after each log entry (C24). Each request must have a unique label. */
+/**
+ * Checks the replicated state of one semaphore after each log entry (C24). Each request must have a unique label that
+ * ends with a slash and the limit that its caller passed.
+ */
 import type { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';
 import type { PartitionState } from '../../../src/node/partition/partition-state.ts';
 import { slotsOf } from '../../../src/testing/observers/replica-digest.ts';
@@ -11,6 +14,7 @@ interface Request {
   readonly id: string;
   readonly label: string;
   readonly count: number;
+  readonly limit: number;
 }
 
 export interface Holder extends Request {
@@ -32,7 +36,6 @@ const IDLE_POLLS_MAX = 4;
 
 export class PermitModel {
   readonly name: string;
-  readonly limit: number;
   /** The key to which holders write their token, fenced by their permit. */
   readonly fencedKey: string;
   /** All committed grants by their token. */
@@ -47,9 +50,8 @@ export class PermitModel {
   #newestToken = 0n;
 
   /** `name` must have a hash tag. */
-  constructor(load: Workload, ledger: Ledger, name: string, limit: number) {
+  constructor(load: Workload, ledger: Ledger, name: string) {
     this.name = name;
-    this.limit = limit;
     this.fencedKey = `${name}/fenced`;
     this.#load = load;
     this.#partition = load.names.partitionOf(name);
@@ -71,7 +73,7 @@ export class PermitModel {
     this.#requests = after;
     const fail = (rule: string, text: string): void => {
       const change = `from ${formatValue(before)} to ${formatValue(after)}`;
-      const where = `at ${formatRevision(revision)}, '${this.name}' with ${this.limit} permits went ${change}`;
+      const where = `at ${formatRevision(revision)}, '${this.name}' went ${change}`;
       this.#load.cluster.world.fail(`C24: ${rule}`, `${text}: ${where}`);
     };
     const written = writtenBy(state, this.#fencedBytes);
@@ -79,12 +81,12 @@ export class PermitModel {
       fail('fence accepted', `a write fenced by the token ${formatRevision(BigInt(written))} took effect`);
     if (after === NO_REQUESTS) return;
     const slots = after.holders.flatMap((holder) => holder.slots);
-    if (this.#freeIn(after) < 0 || slots.some((slot) => slot >= this.limit))
-      fail('too many permits', 'the holders exceed the limit');
     if (new Set(slots).size < slots.length || after.holders.some((holder) => holder.slots.length !== holder.count))
       fail('wrong slots', 'a permit has no slot of its own');
     for (const holder of after.holders) {
       const known = this.grants.get(holder.token);
+      if (holder.slots.some((slot) => slot >= holder.limit) || (known === undefined && heldIn(after) > holder.limit))
+        fail('too many permits', `the grant of ${holder.label} exceeds its limit`);
       if (known === undefined) this.#onGrant(holder, revision, fail);
       else if (known.id !== holder.id) fail('shared token', `${known.label} and ${holder.label} have the same token`);
       else if (`${known.slots}` !== `${holder.slots}`) fail('wrong slots', `the slots of ${holder.label} changed`);
@@ -126,13 +128,9 @@ export class PermitModel {
     return this.#fittingWaiterIn(this.#read(state))?.id === id;
   }
 
-  #freeIn({ holders }: Requests): number {
-    return holders.reduce((free, { count }) => free - count, this.limit);
-  }
-
   #fittingWaiterIn(requests: Requests): Request | null {
     const [first] = requests.waiters;
-    return first !== undefined && first.count <= this.#freeIn(requests) ? first : null;
+    return first !== undefined && heldIn(requests) + first.count <= first.limit ? first : null;
   }
 
   #read({ locks }: PartitionState): Requests {
@@ -141,7 +139,12 @@ export class PermitModel {
     const { requests } = locks;
     const describe = (request: number): Request => {
       const label = requests.label(request);
-      return { id: `${label}#${request}`, label, count: requests.permits(request) };
+      return {
+        id: `${label}#${request}`,
+        label,
+        count: requests.permits(request),
+        limit: Number(label.split('/').at(-1)),
+      };
     };
     const holders: Holder[] = [];
     for (let held = locks.firstGranted(lock); held >= 0; held = locks.grantedAfter(held)) {
@@ -153,6 +156,10 @@ export class PermitModel {
       waiters.push(describe(waiter));
     return { holders, waiters };
   }
+}
+
+function heldIn({ holders }: Requests): number {
+  return holders.reduce((held, { count }) => held + count, 0);
 }
 
 /** Returns true if the new holders, followed by the remaining waiters, are in the order in which they arrived. */

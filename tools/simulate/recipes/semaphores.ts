@@ -11,6 +11,8 @@ import { PermitModel } from './permit-model.ts';
 import { limitedWait, PREFIX, type Recipe } from './recipe.ts';
 
 const LIMITS: readonly number[] = [1, 2, 3, 3, 4];
+/** The share of requests that choose their own limit, as callers do while a deployment changes it. */
+const OTHER_LIMIT_SHARE = 0.25;
 
 export class Semaphores implements Recipe {
   readonly name = 'semaphore';
@@ -19,11 +21,12 @@ export class Semaphores implements Recipe {
   readonly #holders: Holders = new Holders('C24: two holders of a slot');
   /** By label: functions that abort a request when its grant commits. */
   readonly #races: Map<string, () => void> = new Map();
+  readonly #usualLimit: number;
   #requests = 0;
 
   constructor(load: Workload, ledger: Ledger) {
-    const limit = pick(load.cluster.world.random('semaphore'), LIMITS);
-    this.#model = new PermitModel(load, ledger, `${PREFIX}{semaphore}`, limit);
+    this.#usualLimit = pick(load.cluster.world.random('semaphore'), LIMITS);
+    this.#model = new PermitModel(load, ledger, `${PREFIX}{semaphore}`);
     this.#model.onGrant = ({ label }) => this.#races.get(label)?.();
   }
 
@@ -33,8 +36,9 @@ export class Semaphores implements Recipe {
 
   async step(side: SideClient): Promise<void> {
     const { random } = side;
-    const label = this.#nextLabel(side);
-    const permits = chance(random, 0.6) ? 1 : 1 + random.below(this.#model.limit);
+    const limit = chance(random, OTHER_LIMIT_SHARE) ? pick(random, LIMITS) : this.#usualLimit;
+    const label = this.#nextLabel(side, limit);
+    const permits = chance(random, 0.6) ? 1 : 1 + random.below(limit);
     const wait = pick<() => AcquireOptions>(random, [
       () => ({}),
       () => ({}),
@@ -42,7 +46,12 @@ export class Semaphores implements Recipe {
       () => limitedWait(side, 3000),
       () => ({ signal: this.#abortOnGrant(side, label) }),
     ])();
-    const permit = await this.#acquire(side, { ...wait, permits, label, delayMs: chance(random, 0.2) ? 1000 : 0 });
+    const permit = await this.#acquire(side, limit, {
+      ...wait,
+      permits,
+      label,
+      delayMs: chance(random, 0.2) ? 1000 : 0,
+    });
     this.#races.delete(label);
     if (permit instanceof KeyvalError) return;
     await side.sleep(spread(random, 20, 1500));
@@ -55,13 +64,14 @@ export class Semaphores implements Recipe {
 
   async probe(sides: readonly SideClient[]): Promise<unknown> {
     const side = sides[0] as SideClient;
-    const permit = await this.#acquire(side, { permits: this.#model.limit, label: this.#nextLabel(side) });
+    const limit = this.#usualLimit;
+    const permit = await this.#acquire(side, limit, { permits: limit, label: this.#nextLabel(side, limit) });
     return permit instanceof KeyvalError ? permit : side.attempt('permit', permit.release());
   }
 
-  #nextLabel({ name }: SideClient): string {
+  #nextLabel({ name }: SideClient, limit: number): string {
     this.#requests += 1;
-    return `${name}.${this.#requests}`;
+    return `${name}.${this.#requests}/${limit}`;
   }
 
   #abortOnGrant({ load, process }: SideClient, label: string): AbortSignal {
@@ -73,8 +83,8 @@ export class Semaphores implements Recipe {
     return aborter.signal;
   }
 
-  async #acquire(side: SideClient, options: AcquireOptions): Promise<Permit | KeyvalError> {
-    const { name, limit, grants } = this.#model;
+  async #acquire(side: SideClient, limit: number, options: AcquireOptions): Promise<Permit | KeyvalError> {
+    const { name, grants } = this.#model;
     const permit = await side.attempt('permit', side.client.semaphore(name, limit).acquire(options));
     if (permit instanceof KeyvalError) return permit;
     const { counters, cluster } = side.load;

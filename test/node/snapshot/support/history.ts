@@ -261,7 +261,8 @@ export class History {
         return { kind: WriteKind.acquire, body: body({ key: lock, span: one.drawn % 3 === 0 ? 0 : 1000, payload }) };
       }
       case 'permits': {
-        const payload = bodies.permitsOf(1 + (one.further % 3), one.drawn % 16 === 0 ? 5 : 4, {
+        const payload = bodies.permitsOf(1 + (one.further % 3), one.drawn % 4 === 0 ? 5 : 4, {
+          mixesLimits: one.drawn % 3 !== 0,
           delayMs: DELAYS[one.drawn % 4] as number,
         });
         // Most semaphores have their own key, because exclusive locks would leave them few holders.
