@@ -67,6 +67,7 @@ for (const [title, bundle, format, source] of [
     const [file, ...others] = readdirSync(folder);
     t.deepEqual(others, []);
     t.notRegex(readFileSync(join(folder, file as string), 'utf8'), /pino|piscina|package\.json/);
+    t.regex(readFileSync(join(folder, file as string), 'utf8'), /keyval needs Node\.js/, 'the version check is kept');
     const { address } = await server.node();
     const { stdout, stderr } = await run(process.execPath, [join(folder, file as string), address, title]);
     t.deepEqual([stdout, stderr], ['hello true\n', '']);

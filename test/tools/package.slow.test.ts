@@ -1,13 +1,13 @@
 /** The package that npm would publish: what is in it, and that it works where nothing else of the checkout is. */
 import { execFile, execFileSync } from 'node:child_process';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import test from 'ava';
 import { addAdapterLibraries, installed, publishedFiles, root } from '../helpers/installed-package.ts';
 import { brokenLinks, exampleFiles, manualPages } from '../helpers/manual.ts';
 
-const { bin, version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
+const { bin, exports, version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
 const run = promisify(execFile);
 let files: string[] = [];
 
@@ -117,14 +117,34 @@ for (const [title, type, load, clientLoad] of [
   });
 }
 
-test('without a build, as from git without scripts, each says in a line what to do', async (t) => {
+/** Returns the Node.js arguments that replace `process.versions`. */
+function pretend(versions: Record<string, string>): string[] {
+  const code = `Object.defineProperty(process, 'versions', { value: ${JSON.stringify(versions)} });`;
+  return ['--import', `data:text/javascript,${encodeURIComponent(code)}`];
+}
+
+test('every entry point rejects an unsupported Node.js when it is imported or required', async (t) => {
+  const cwd = installed(t, files);
+  addAdapterLibraries(cwd);
+  const names = Object.keys(exports).flatMap((path) => (path.endsWith('.json') ? [] : `keyval${path.slice(1)}`));
+  const outcomeOf = async (load: string, versions: Record<string, string>): Promise<string> => {
+    const program = `(async () => ${load})().then(() => console.log('loaded'), (error) => console.log(error.code, error.message))`;
+    return (await run(process.execPath, [...pretend(versions), '--input-type=commonjs', '-e', program], { cwd }))
+      .stdout;
+  };
+  const rejection = (version: string): string =>
+    `KV_USAGE keyval needs Node.js 22 (22.20 or later), or 24 or newer, but this is ${version}; upgrade Node.js\n`;
+  for (const name of names) t.is(await outcomeOf(`import('${name}')`, { node: '20.20.0' }), rejection('20.20.0'), name);
+  t.is(await outcomeOf(`require('keyval')`, { node: '22.19.0' }), rejection('22.19.0'));
+  for (const versions of [{ node: '22.20.0' }, { node: '22.6.0', bun: '1.2.0' }, { node: '20.11.1', deno: '2.1.0' }])
+    t.is(await outcomeOf(`import('keyval')`, versions), 'loaded\n');
+});
+
+test('the commands explain a missing build, as after an installation from git without scripts', async (t) => {
   const app = installed(
     t,
     files.filter((file) => !file.startsWith('.dist/')),
   );
-  const told = [...(await loaded(app, 'module', 'import')), ...(await loaded(app, 'commonjs', 'require'))];
-  t.is(told.length, 6);
-  for (const line of told) t.regex(line, /^keyval is not built: .+ Install it again with --ignore-scripts=false, /);
   for (const file of Object.values<string>(bin)) {
     const running = run(process.execPath, [join(app, 'node_modules', 'keyval', file), '--version']);
     const { stderr, code } = (await t.throwsAsync(running)) as Error & { stderr: string; code: number };
@@ -194,4 +214,15 @@ test('a store runs from the build, and PostgreSQL says which package it lacks', 
   const { stdout } = await run(process.execPath, ['--input-type=module', '-e', program], { cwd, timeout: 55_000 });
   t.regex(stdout, /requires the pg package; install it next to keyval/);
   t.true(readFileSync(join(cwd, 'keys.db')).includes('kept on a disk'));
+});
+
+test('a PostgreSQL store rejects an old pg package and names the version that it needs', async (t) => {
+  const cwd = installed(t, files);
+  mkdirSync(join(cwd, 'node_modules', 'pg'));
+  writeFileSync(join(cwd, 'node_modules', 'pg', 'package.json'), '{ "name": "pg", "version": "8.9.0" }');
+  const program = `import { startNode } from 'keyval';
+    await startNode({ port: 0, data: 'none', logLevel: 'silent', store: 'postgres:///keys?host=' + process.cwd() })
+      .then((node) => node.close(), (error) => console.log(error.code, error.message));`;
+  const { stdout } = await run(process.execPath, ['--input-type=module', '-e', program], { cwd });
+  t.regex(stdout, /^KV_USAGE .* requires pg 8\.23\.1 or newer, but 8\.9\.0 is installed; upgrade it/);
 });

@@ -39,7 +39,7 @@ export async function buildIfChanged(root: string, complaints: Complaints = 'sho
 /** A hash over the sources, the build, the compiler and its settings. */
 function fingerprint(root: string): string {
   const hash = createHash('sha256');
-  const sources = globSync('src/**/*.{ts,tsx,css,html,svg,json}', { cwd: root }).sort();
+  const sources = globSync('src/**/*.{js,ts,tsx,css,html,svg,json}', { cwd: root }).sort();
   for (const file of [
     ...sources,
     ...globSync('tools/build/**/*.{ts,json}', { cwd: root }).sort(),

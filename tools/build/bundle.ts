@@ -7,6 +7,7 @@ import { globSync, readFileSync } from 'node:fs';
 import { isAbsolute, join, relative, sep } from 'node:path';
 import type { Plugin } from 'rollup';
 import { bindConstants } from './constants.ts';
+import { checksNodeFirst, makeCallable } from './entries.ts';
 
 /** The package's entry points, its executables, and the scripts of its child processes and worker threads. */
 const ENTRIES: readonly string[] = [
@@ -30,6 +31,7 @@ const EMBEDDED: readonly string[] = ['client/renewal/worker.js'];
 /** Bundles the modules in the directory `compiled` into `dist`. Entry files keep their relative paths. */
 export async function bundle(compiled: string, dist: string): Promise<void> {
   const { rollup } = await import('rollup');
+  makeCallable(compiled);
   const entries = globSync([...ENTRIES], { cwd: compiled, exclude: EMBEDDED });
   const located = globSync('**/*.js', { cwd: compiled, exclude: entries }).filter(
     (file) => file === join(SEPARATE) || usesOwnUrl(join(compiled, file)),
@@ -39,7 +41,7 @@ export async function bundle(compiled: string, dist: string): Promise<void> {
     external: (id) => !id.startsWith('.') && !isAbsolute(id),
     // Nearly all code is reachable from some entry, so tree shaking would only slow the build down.
     treeshake: false,
-    plugins: [constants, keepsLocation(compiled, located.sort())],
+    plugins: [constants, checksNodeFirst, keepsLocation(compiled, located.sort())],
     onwarn: (warning) => {
       // The helpers that TypeScript emits for `using` test a top-level `this`, which is harmless.
       if (warning.code !== 'THIS_IS_UNDEFINED') throw new Error(`cannot bundle the build: ${warning.message}`);

@@ -8,6 +8,7 @@ import { usage } from '../options.ts';
 import { addDocuments, type Release } from './documents.ts';
 import { addProgram, manifestOf } from './program.ts';
 import { EXECUTABLE, Tree } from './tree.ts';
+import { checkVersion } from './version.ts';
 
 export interface DebOptions {
   readonly out: string;
@@ -30,6 +31,11 @@ const places: readonly (readonly [name: string, path: string, mode?: number])[] 
 export async function buildDeb(root: string, { out, revision, maintainer, compression }: DebOptions): Promise<string> {
   if (!/^[^<>\n]+ <[^<>\s]+@[^<>\s]+>$/.test(maintainer)) {
     throw usage(`--maintainer is 'NAME <USER@HOST>', not '${maintainer}'`);
+  }
+  try {
+    checkVersion(manifestOf(root).version, readFileSync(join(root, 'CHANGELOG.md'), 'utf8'));
+  } catch (cause) {
+    throw usage((cause as Error).message);
   }
   const architecture = dpkg('dpkg', '--print-architecture');
   try {

@@ -7,7 +7,7 @@ import { existsSync } from 'node:fs';
 import * as module from 'node:module';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
-import { missingBuild } from '../../entry/built.js';
+import { isSupported, SUPPORTED_VERSIONS } from '../../entry/node-version.js';
 
 /**
  * The oldest major version of Node.js that can run the source. The source uses `await using`, which the build
@@ -15,15 +15,22 @@ import { missingBuild } from '../../entry/built.js';
  */
 const SOURCE_MAJOR_MIN = 24;
 
+/** An installation from git has no build if its install scripts were disabled. */
+const NOT_BUILT =
+  'keyval is not built: it was installed from its sources without running scripts. ' +
+  'Install it again with --ignore-scripts=false, or from a tarball made by `npm pack`.';
+
 /** Imports `src/cli/NAME.ts` or `.dist/cli/NAME.js`, which reads its arguments from `process.argv`. */
 export async function launch(name) {
   const source = new URL(`../${name}.ts`, import.meta.url);
   const isCheckout = existsSync(source);
-  if (!isSupported(process.versions.node, isCheckout)) return reportUnsupportedVersion(name, isCheckout);
-  const missing = isCheckout ? null : missingBuild();
-  if (missing !== null) return fail(missing);
+  const build = new URL(`../../../.dist/cli/${name}.js`, import.meta.url);
+  const { node } = process.versions;
+  const canRun = isCheckout ? Number.parseInt(node, 10) >= SOURCE_MAJOR_MIN : isSupported(node);
+  if (!canRun) return reportUnsupportedVersion(name, isCheckout);
+  if (!isCheckout && !existsSync(build)) return fail(NOT_BUILT);
   enableCompileCache();
-  await import(isCheckout ? source : new URL(`../../../.dist/cli/${name}.js`, import.meta.url));
+  await import(isCheckout ? source : build);
 }
 
 /**
@@ -45,20 +52,8 @@ function cacheFolder() {
   }
 }
 
-/**
- * Returns true if this Node.js version can run keyval. For an installed package, the check mirrors `engines` in
- * package.json. Node.js 23 lacks parts of `node:sqlite` that 22.20 and 24 have.
- */
-function isSupported(version, isCheckout) {
-  const [major, minor] = version.split('.').map(Number);
-  if (isCheckout) return major >= SOURCE_MAJOR_MIN;
-  return major >= 24 || (major === 22 && minor >= 20);
-}
-
 function reportUnsupportedVersion(name, isCheckout) {
-  const needed = isCheckout
-    ? `${SOURCE_MAJOR_MIN} or newer to run from a checkout`
-    : '22 (22.20 or later), or 24 or newer';
+  const needed = isCheckout ? `${SOURCE_MAJOR_MIN} or newer to run from a checkout` : SUPPORTED_VERSIONS;
   const hint = isCheckout ? ` Run \`npm ci\` in the checkout, which installs one, and then \`npx ${name}\`.` : '';
   fail(`${name}: needs Node.js ${needed}, this is ${process.versions.node}.${hint}`);
 }

@@ -11,6 +11,9 @@ import { workerFileUrl } from '../threads/threads.ts';
 import { resolveSettings } from './libpq/settings.ts';
 import type { WarningHandler } from './messages.ts';
 
+/** Older versions of `pg` ignore options that the store passes, such as those for pipelining and channel binding. */
+const PG_VERSION_MIN = '8.23.1';
+
 /**
  * Validates a store location and returns it, with a SQLite path made absolute. Reports questionable settings to `warn`.
  * @throws KeyvalError KV_USAGE if the location cannot be used.
@@ -55,11 +58,15 @@ function findSettingsProblem(url: string, warn: WarningHandler): string | null {
 }
 
 function findPackageProblem(): string | null {
+  const where = '(add -g if keyval is installed globally)';
+  let version: string;
   try {
     // This indirect form stops bundlers from trying to resolve the optional `pg` package.
-    process.getBuiltinModule('node:module').createRequire(workerFileUrl('../store/worker')).resolve('pg');
-    return null;
+    const require = process.getBuiltinModule('node:module').createRequire(workerFileUrl('../store/worker'));
+    ({ version } = require('pg/package.json') as { readonly version: string });
   } catch {
-    return 'a PostgreSQL store requires the pg package; install it next to keyval: npm install pg (add -g if keyval is installed globally)';
+    return `a PostgreSQL store requires the pg package; install it next to keyval: npm install pg ${where}`;
   }
+  if (version.localeCompare(PG_VERSION_MIN, 'en', { numeric: true }) >= 0) return null;
+  return `a PostgreSQL store requires pg ${PG_VERSION_MIN} or newer, but ${version} is installed; upgrade it: npm install pg@latest ${where}`;
 }

@@ -1,0 +1,49 @@
+/** The rules for package.json: its version, its entry points and its peer dependencies. */
+import { readFileSync } from 'node:fs';
+import test from 'ava';
+import { checkVersion, readSections } from '../../../tools/package/version.ts';
+import * as versions from '../../../tools/upgrade/versions.ts';
+
+const read = (path: string): string => readFileSync(new URL(`../../../${path}`, import.meta.url), 'utf8');
+const manifest = JSON.parse(read('package.json'));
+
+test('the version is above that of every release, and the lock file and the manual agree with it', (t) => {
+  t.notThrows(() => checkVersion(manifest.version, read('CHANGELOG.md')));
+  t.is(JSON.parse(read('package-lock.json')).version, manifest.version);
+  for (const page of ['README.md', 'docs/reference/cli.md'])
+    t.deepEqual([...new Set(read(page).match(/keyval-[\d.]+\S*\.tgz/g))], [`keyval-${manifest.version}.tgz`], page);
+});
+
+test('the changelog has a section for each release that the upgrade tests or the format reference know', (t) => {
+  const tested = Object.values(versions).filter((value) => typeof value === 'string');
+  const table = /^## Releases\n\n(.*?)\n\n/ms.exec(read('docs/reference/formats.md'))?.[1] ?? '';
+  const known = new Set<string>([...tested, ...(table.match(/\b[0-9a-f]{7}\b/g) ?? [])]);
+  // The changelog starts after the first build, and protocol version 2 was never released by itself.
+  for (const commit of [versions.RELEASED, versions.RELEASED_VERSION_2]) known.delete(commit);
+  const listed = readSections(read('CHANGELOG.md')).flatMap(({ commit }) => commit ?? []);
+  t.deepEqual(listed.sort(), [...known].sort());
+});
+
+test('checkVersion rejects a version that was not raised after a release', (t) => {
+  const check =
+    (version: string, ...headings: string[]) =>
+    (): void =>
+      checkVersion(version, headings.map((heading) => `## ${heading}\n\n- A change.\n`).join('\n'));
+  t.throws(check('0.2.0', '0.2.0 (unreleased)', '0.2.0 (abcdef1)'), { message: /0\.2\.0 is not above 0\.2\.0/ });
+  t.throws(check('0.9.0', '0.9.0 (1234567)', '0.10.0 (abcdef1)'), { message: /is not above/ });
+  t.throws(check('1.0.0-rc.1', '1.0.0-rc.1 (unreleased)', '1.0.0 (abcdef1)'), { message: /is not above/ });
+  t.throws(check('0.2.0', '0.3.0 (unreleased)', '0.2.0 (abcdef1)'), { message: /make them equal/ });
+  t.throws(check('0.2.0', 'Unreleased', '0.2.0 (abcdef1)'), { message: /has the heading '## Unreleased'/ });
+  t.throws(check('0.3.0', '0.3.0 (unreleased)', '0.2.0 (unreleased)'), { message: /name its commit/ });
+  t.notThrows(check('1.0.0', '1.0.0 (unreleased)', '1.0.0-rc.1 (1234567)', '0.10.0 (abcdef1)', '0.9.0 (abcdef2)'));
+});
+
+test('each entry point resolves to one file under all export conditions', (t) => {
+  for (const [path, target] of Object.entries<object | string>(manifest.exports))
+    if (typeof target !== 'string') t.deepEqual(Object.keys(target), ['types', 'default'], path);
+});
+
+test('peer dependencies are optional and accept every version, so they never block an installation', (t) => {
+  for (const [name, range] of Object.entries(manifest.peerDependencies))
+    t.deepEqual([range, manifest.peerDependenciesMeta[name]], ['*', { optional: true }], name);
+});
