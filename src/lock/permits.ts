@@ -63,8 +63,7 @@ export class Permits {
     const semaphore = this.#semaphores.get(lock) ?? this.#create(lock, limit);
     if (limit > semaphore.holders.length) this.#addSlots(semaphore, limit);
     semaphore.limits.set(limit, (semaphore.limits.get(limit) ?? 0) + 1);
-    semaphore.lowestLimit = Math.min(semaphore.lowestLimit, limit);
-    semaphore.highestLimit = Math.max(semaphore.highestLimit, limit);
+    includeLimit(semaphore, limit);
   }
 
   #create(lock: number, limit: number): Semaphore {
@@ -150,6 +149,12 @@ function removeLimit(semaphore: Semaphore, limit: number): void {
   if (left > 0) return void limits.set(limit, left);
   limits.delete(limit);
   if (limits.size === 0) return;
-  semaphore.lowestLimit = Math.min(...limits.keys());
-  semaphore.highestLimit = Math.max(...limits.keys());
+  semaphore.lowestLimit = Number.POSITIVE_INFINITY;
+  semaphore.highestLimit = 0;
+  for (const other of limits.keys()) includeLimit(semaphore, other);
+}
+
+function includeLimit(semaphore: Semaphore, limit: number): void {
+  semaphore.lowestLimit = Math.min(semaphore.lowestLimit, limit);
+  semaphore.highestLimit = Math.max(semaphore.highestLimit, limit);
 }
