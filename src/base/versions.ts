@@ -27,7 +27,7 @@ export const GOSSIP_VERSION = 4;
  */
 export const RECOVERY_VERSION = 5;
 /**
- * Adds the comparison of the options that must agree on all nodes (OPTS), unstored changes in snapshots (S37), and
- * semaphores whose requests have different limits (C24).
+ * Adds the comparison of the options that must agree on all nodes (OPTS), unstored changes in snapshots (S37),
+ * semaphores whose requests have different limits (C24), and token buckets (C27).
  */
 export const VERSION_6 = 6;

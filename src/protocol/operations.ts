@@ -5,7 +5,7 @@
  * Every field is required, and an opcode in request-opcodes.ts without a row fails the type check. See
  * docs/design/adding-an-operation.md.
  */
-import { EXPIRE_VERSION, GOSSIP_VERSION, RECOVERY_VERSION } from '../base/versions.ts';
+import { EXPIRE_VERSION, GOSSIP_VERSION, RECOVERY_VERSION, VERSION_6 } from '../base/versions.ts';
 import { FAILED_BYTES, FAILED_REASON } from './atomic-codec.ts';
 import * as codec from './client-codec.ts';
 import { EXPORT_PREFIX, EXPORTED_TEXT, HASH_KEY, HASHED_DIGEST } from './export-codec.ts';
@@ -31,6 +31,7 @@ export const WriteKind = {
   timeToLive: 12,
   putRows: 13,
   atomic: 14,
+  rate: 17,
 } as const;
 
 export type RequestName = keyof typeof requestOpcodes;
@@ -39,6 +40,7 @@ const { ifRevision, uploaded, fenced, wantsValue, store, namesGrant, givenBack, 
 const TOKEN_BYTES = 8;
 const COUNT_BYTES = 2;
 const PUT_COUNTS_BYTES = 8;
+const REMAINING_BYTES = 8;
 
 // biome-ignore format: related fields share a line, so that rows are easy to compare.
 const specs: Readonly<Record<RequestName, OperationSpec>> = {
@@ -85,6 +87,12 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
     keyOffset: WRITE_KEY, permission: 'write', minVersion: EXPIRE_VERSION, minVersionWithSpan: EXPIRE_VERSION,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'deadline', forwarding: 'write', resend: 'if-routed',
+  },
+  RATE: {
+    feature: 'a token bucket or a block of a rate limiter', entryKind: WriteKind.rate, payload: Payload.rate, flags: 0,
+    keyOffset: WRITE_KEY, permission: 'read-write', minVersion: VERSION_6, minVersionWithSpan: VERSION_6,
+    reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD + REMAINING_BYTES, metric: 'write', mutates: true,
+    writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
   },
   ATOM: {
     feature: 'a transaction', entryKind: WriteKind.atomic, payload: Payload.operations, flags: fenced,

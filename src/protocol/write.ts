@@ -1,6 +1,6 @@
 /**
- * Encodes and validates write requests. PUTK, PUTS, CASK, DELK, INCR, TTLK, ATOM, LCKK, ULKK, CNCL and WANT share one
- * layout, so that routing, deduplication and replication can treat them alike:
+ * Encodes and validates write requests. PUTK, PUTS, CASK, DELK, INCR, TTLK, RATE, ATOM, LCKK, ULKK, CNCL and WANT share
+ * one layout, so that routing, deduplication and replication can treat them alike:
  *
  *   timeLeftMs u32
  *   attachment u64         the revision at which the session attached to the partition (R22)
@@ -8,7 +8,8 @@
  *   lowestUnanswered u32   the lowest sequence number for which the client has no reply yet
  *   flags u8
  *   span u48               a duration in ms, or 0 for none. It is the TTL for PUTK, CASK, TTLK, a ULKK that
- *                          stores a value and an INCR that creates the key. It is the maximum wait for LCKK.
+ *                          stores a value and an INCR that creates the key. It is the maximum wait for LCKK,
+ *                          and the duration of a block for RATE.
  *   revision u64           the expected revision (PUTK, CASK, DELK, TTLK) or the fencing token (ULKK, WANT,
  *                          and an LCKK that converts a lock)
  *   keyLength u16 | key
@@ -20,11 +21,23 @@
  * `timeLeftMs` (replication/entry-layout.ts). `start` is always the offset of `timeLeftMs`, or of where that field
  * would be in a log entry.
  */
-import { copyBytes, highU32, lowU32, readI32, readU16, readU32, writeU16, writeU32, writeU48 } from '../base/bytes.ts';
+import {
+  copyBytes,
+  highU32,
+  lowU32,
+  readI32,
+  readU16,
+  readU32,
+  readU48,
+  writeU16,
+  writeU32,
+  writeU48,
+} from '../base/bytes.ts';
 import { LOCK_MODES, LockMode } from '../base/lock-mode.ts';
 import { areValidOperations } from './atomic-codec.ts';
 import type { FrameWriter } from './frame-writer.ts';
 import { isRowsPayload } from './put-rows-codec.ts';
+import { isRatePayload } from './token-bucket.ts';
 
 export const WRITE_ATTACH_EPOCH = 4;
 export const WRITE_ATTACH_OPERATION = 8;
@@ -134,6 +147,8 @@ export const Payload = {
   rows: 6,
   /** The operations of a transaction, as described in atomic-codec.ts (ATOM). */
   operations: 7,
+  /** An action on a rate limiter's key, as described in token-bucket.ts (RATE). */
+  rate: 8,
 } as const;
 
 /** The fixed size of each kind of `Payload`, excluding any value. */
@@ -176,6 +191,8 @@ export function payloadExcess(payload: number, bytes: Uint8Array, start: number,
   if (payload === Payload.lock) return isLockPayload(bytes, keyEnd, end, converts(bytes, start)) ? 0 : -1;
   if (payload === Payload.rows) return isRowsPayload(bytes, keyEnd, end) ? 0 : -1;
   if (payload === Payload.operations) return areValidOperations(bytes, keyEnd, end - fence, false) ? 0 : -1;
+  if (payload === Payload.rate)
+    return isRatePayload(bytes, keyEnd, end - fence, readU48(bytes, start + WRITE_SPAN)) ? 0 : -1;
   const needed = bytesNeeded(payload, bytes[start + WRITE_FLAGS] as number);
   return Math.max(-1, end - keyEnd - fence - needed);
 }

@@ -179,6 +179,12 @@ export function permitsOf(
   return Buffer.concat([lockOf(mixesLimits ? 0x32 : 0x22, parts), u16(limit), u16(permits), Buffer.from(label)]);
 }
 
+/** The payload of a RATE request. */
+export function rateOf(action: number, fields: Readonly<Record<string, number | undefined>> = {}): Buffer {
+  const { capacity = 5, cost = 1, refill = 1, periodMs = 1000 } = fields;
+  return Buffer.concat([u8(action), ...[capacity, cost, refill, periodMs].map((field) => u48(field))]);
+}
+
 /** LCKK with a token: the mode, and the sequence of the grant that is converted; 0: the exclusive one. */
 export function conversionOf(mode: number, sequence: number): Buffer {
   return Buffer.concat([u8(mode), u32(sequence >>> 0)]);

@@ -98,7 +98,7 @@ test('the proofs between nodes of version 2 are those of the secret, and name th
 });
 
 const requests =
-  'GETK PUTK CASK DELK INCR TTLK ATOM MGET POLL LCKK ULKK CNCL ATCH KEEP CLOS RNGE SCAN XPRT HASH BTCH PING STAT CLUS TABL'.split(
+  'GETK PUTK CASK DELK INCR TTLK RATE ATOM MGET POLL LCKK ULKK CNCL ATCH KEEP CLOS RNGE SCAN XPRT HASH BTCH PING STAT CLUS TABL'.split(
     ' ',
   );
 /** What a node answers when it does not understand. */

@@ -84,6 +84,13 @@ const WRITES: readonly Write[] = [
     version: 5,
     send: (kv) => kv.atomic([{ check: 'k', exists: true }, { delete: 'k' }]),
   },
+  {
+    ...increment,
+    opcode: 'RATE',
+    parts: { payload: b.rateOf(0) },
+    version: 6,
+    send: (kv) => kv.rateLimiter('k', { algorithm: 'token-bucket', limit: 1, windowMs: 600_000 }).consume('a'),
+  },
   { ...lockOnly, opcode: 'LCKK', rights: ['lock'], send: (kv) => kv.lock('another') },
   { ...lockOnly, opcode: 'ULKK', rights: [], send: (_, lock) => lock.release({ confirm: true }) },
   {

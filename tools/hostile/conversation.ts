@@ -38,6 +38,7 @@ export async function conversation({ nodes, random }: AttackContext): Promise<Bu
     ['DELK', write()],
     ['INCR', write({ payload: bodies.i64(1n) })],
     ['TTLK', write({ span: 60_000 })],
+    ['RATE', write({ span: 1, payload: bodies.rateOf(2) })],
     [
       'PUTS',
       write({

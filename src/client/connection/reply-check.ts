@@ -46,7 +46,7 @@ function isAsFreshAsAsked(operation: Operation, frame: FrameDecoder, bytes: numb
 
 /** Returns the minimum length of a write reply (DONE). A successful increment has the new value after the revision. */
 function doneBytes(operation: Operation, frame: FrameDecoder): number {
-  if (operation.opcode === op.ATOM) return operation.row.replyBytesMin;
+  if (operation.opcode === op.ATOM || operation.opcode === op.RATE) return operation.row.replyBytesMin;
   const applied = frame.buffer[frame.bodyStart + codec.DONE_OUTCOME] === codec.DoneOutcome.applied;
   return operation.shape === Shape.sum && applied ? codec.DONE_PAYLOAD + SUM_BYTES : codec.DONE_PAYLOAD;
 }

@@ -76,3 +76,8 @@ export function statePrefix(name: string, kind: 'barrier' | 'latch' | 'once'): s
 export function counterKey(name: string, id: string): string {
   return `${name}/rate/${escapeId(id)}${KEEP_SUFFIX}`;
 }
+
+/** Returns the key of a token bucket. It differs from the counter's, so that a deployment can change the algorithm. */
+export function bucketKey(name: string, id: string): string {
+  return `${name}/bucket/${escapeId(id)}${KEEP_SUFFIX}`;
+}

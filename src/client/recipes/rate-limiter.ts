@@ -1,42 +1,69 @@
-/** Implements `rateLimiter`: one counter per ID, with a maximum and a TTL (C27). */
-import { number, OptionTable } from '../../base/option-table.ts';
-import type { KeyvalError } from '../../errors.ts';
+/** Implements `rateLimiter`. Each ID has one key with a TTL, which holds a counter or a token bucket (C27). */
+import { readBigU64 } from '../../base/bytes.ts';
+import { describeValue, number, OptionTable, text } from '../../base/option-table.ts';
+import { KeyvalError } from '../../errors.ts';
+import { DONE_EPOCH, DONE_OUTCOME, DONE_PAYLOAD, DoneOutcome } from '../../protocol/client-codec.ts';
+import {
+  type BucketShape,
+  isCountable,
+  RATE_FIELD_MAX,
+  RateAction,
+  ratePayload,
+  TokenBucket,
+} from '../../protocol/token-bucket.ts';
+import type { Entry } from '../connection/reply-decoders.ts';
 import { defineInspect } from '../input/inspect.ts';
+import { formatKey } from '../input/key-in-errors.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
 import { withoutIndex } from '../transactions/operations.ts';
-import { counterKey, DURATION_MS_MAX, requireInteger, requireName } from './names.ts';
+import { bucketKey, counterKey, DURATION_MS_MAX, requireInteger, requireName } from './names.ts';
 import type { TextView } from './text-view.ts';
 
 /** The options of `rateLimiter`. */
 export interface RateLimiterOptions {
-  /** How much each ID may consume per window. */
+  /** How much each ID may consume per window. A token bucket gains this many tokens, evenly, during each window. */
   readonly limit: number;
-  /** The length of a window in milliseconds. The window of an ID starts with its first call. */
+  /** The length of a window in milliseconds. The fixed window of an ID starts with its first call. */
   readonly windowMs: number;
+  /** The default is 'fixed-window'. A token bucket requires cluster version 6. */
+  readonly algorithm?: 'fixed-window' | 'token-bucket';
+  /** The number of tokens in a full bucket, which is the largest burst. The default is `limit`. */
+  readonly capacity?: number;
 }
 
-/** The options of `RateLimiter.consume`. */
+/** The options of `RateLimiter.consume` and `RateLimiter.peek`. */
 export interface ConsumeOptions extends RequestOptions {
-  /** How much the call consumes, from 1 to the limit. The default is 1. */
+  /** How much the call consumes, from 1 to the limiter's capacity. The default is 1. */
   readonly cost?: number;
 }
 
-/** The result of `RateLimiter.consume`. */
+/** The result of `RateLimiter.consume` and `RateLimiter.peek`. */
 export interface RateLimitResult {
   /** Whether the call is within the limit. A denied call consumes nothing. */
   readonly allowed: boolean;
-  /** How much the ID may still consume in its current window. */
+  /** How much the ID may still consume now. It is 0 while the ID is blocked. */
   readonly remaining: number;
-  /** For a denied call, the milliseconds until the window ends, which is at least 1. It is 0 for an allowed call. */
+  /**
+   * For a denied call, the milliseconds until a call with the same cost can be allowed, which is at least 1. It is 0 for
+   * an allowed call.
+   */
   readonly retryAfterMs: number;
 }
 
-const limiterTable = new OptionTable<RateLimiterOptions>('rateLimiter', { limit: number, windowMs: number });
+const limiterTable = new OptionTable<RateLimiterOptions>('rateLimiter', {
+  limit: number,
+  windowMs: number,
+  algorithm: text,
+  capacity: number,
+});
 const consumeTable = new OptionTable<ConsumeOptions>('rateLimiter.consume', { ...requestKinds, cost: number });
+const peekTable = new OptionTable<ConsumeOptions>('rateLimiter.peek', { ...requestKinds, cost: number });
+const blockTable = new OptionTable<RequestOptions>('rateLimiter.block', requestKinds);
 const resetTable = new OptionTable<RequestOptions>('rateLimiter.reset', requestKinds);
 
 /**
- * A fixed-window rate limiter that all clients of the cluster share. It does not use the clients' clocks.
+ * A rate limiter that all clients of the cluster share, with fixed windows or token buckets. It does not use the
+ * clients' clocks.
  * @example
  * ```ts
  * const logins = kv.rateLimiter('logins', { limit: 5, windowMs: 60_000 });
@@ -46,11 +73,17 @@ const resetTable = new OptionTable<RequestOptions>('rateLimiter.reset', requestK
 export class RateLimiter {
   /** The name of the rate limiter, which is the prefix of its keys. */
   readonly name: string;
-  /** How much each ID may consume per window. */
+  /** How much each ID may consume per window, or how many tokens its bucket gains per window. */
   readonly limit: number;
   /** The length of a window in milliseconds. */
   readonly windowMs: number;
+  /** How the calls of an ID are counted. */
+  readonly algorithm: 'fixed-window' | 'token-bucket';
+  /** The most that an ID can consume at one instant. For a fixed window, it equals `limit`. */
+  readonly capacity: number;
   readonly #view: TextView;
+  /** Null for a fixed window. */
+  readonly #bucket: BucketShape | null;
 
   /** @internal Applications call `Client.rateLimiter`. */
   constructor(view: TextView, name: string, options: RateLimiterOptions) {
@@ -59,13 +92,16 @@ export class RateLimiter {
     requireInteger('rateLimiter', 'limit', options?.limit, Number.MAX_SAFE_INTEGER);
     requireInteger('rateLimiter', 'windowMs', options.windowMs, DURATION_MS_MAX);
     this.#view = view;
+    this.#bucket = bucketShapeOf(options);
     this.name = name;
     this.limit = options.limit;
     this.windowMs = options.windowMs;
+    this.algorithm = options.algorithm ?? 'fixed-window';
+    this.capacity = options.capacity ?? options.limit;
   }
 
   /**
-   * Counts a call for `id`, which may be any string, unless that would exceed the limit. It never waits for a window.
+   * Counts a call for `id`, which may be any string, unless that would exceed the limit. It never waits for capacity.
    * @throws KeyvalError KV_USAGE if `cost` is out of range; KV_BAD_KEY if the ID is too long for a key; KV_VERSION if the
    *   cluster has an old member; the errors of `Client.incr`.
    * @example
@@ -78,21 +114,66 @@ export class RateLimiter {
     validateOptions(consumeTable, options);
     const { cost = 1, ...request } = options;
     const { limit, windowMs } = this;
-    requireInteger('rateLimiter.consume', 'cost', cost, limit);
-    const key = counterKey(this.name, id);
+    requireInteger('rateLimiter.consume', 'cost', cost, this.capacity);
+    const key = this.#keyOf(id);
+    if (this.#bucket !== null) return this.#send(key, ratePayload(RateAction.take, this.#bucket, cost), 0, request);
     try {
       const { sum } = await this.#view.atomic([{ incr: key, by: cost, max: limit, ttlMs: windowMs }], request);
       return { allowed: true, remaining: limit - Number(sum), retryAfterMs: 0 };
     } catch (error) {
       if ((error as KeyvalError).code !== 'KV_CONFLICT') throw withoutIndex(error);
     }
-    const counter = await this.#view.getEntry(key, request);
-    const retryAfterMs = counter === null ? 1 : Math.max(1, Math.ceil(counter.ttlMs ?? windowMs));
-    return { allowed: false, remaining: Math.max(0, limit - Number(counter?.value ?? 0)), retryAfterMs };
+    // The window may have ended since the denial.
+    const { remaining, retryAfterMs } = this.#evaluateCounter(key, await this.#view.getEntry(key, request), cost);
+    return { allowed: false, remaining, retryAfterMs: Math.max(1, retryAfterMs) };
   }
 
   /**
-   * Deletes the counter of `id`, so that its next call starts a new window.
+   * Returns whether a call for `id` would be allowed now and how much remains, without consuming anything. It is a read,
+   * so concurrent callers can all see the same last token; only `consume` enforces the limit.
+   * @throws KeyvalError KV_USAGE if `cost` is out of range; the errors of `Client.get`.
+   * @example
+   * ```ts
+   * const { remaining } = await kv.rateLimiter('logins', { limit: 5, windowMs: 60_000 }).peek('ada');
+   * ```
+   */
+  async peek(id: string, options: ConsumeOptions = {}): Promise<RateLimitResult> {
+    validateOptions(peekTable, options);
+    const { cost = 1, ...request } = options;
+    requireInteger('rateLimiter.peek', 'cost', cost, this.capacity);
+    const key = this.#keyOf(id);
+    const entry = await this.#view.getEntry(key, request);
+    if (this.#bucket === null) return this.#evaluateCounter(key, entry, cost);
+    const bucket = new TokenBucket().reset(this.capacity, this.#bucket.refill, this.#bucket.periodMs);
+    const value = Buffer.from(entry?.value ?? '');
+    if (entry !== null && !bucket.read(value, 0, value.length, entry.ttlMs ?? 0)) throw foreignValueError(key);
+    const retryAfterMs = bucket.waitMs(cost);
+    return { allowed: retryAfterMs === 0, remaining: bucket.remaining, retryAfterMs };
+  }
+
+  /**
+   * Denies every call for `id` for the next `durationMs`, or until `reset`. It shortens neither an earlier block nor a
+   * window that is used up. A token bucket refills during the block, and a fixed window starts anew after it.
+   * @throws KeyvalError KV_USAGE unless `durationMs` is a positive integer of at most ten years; KV_VERSION below cluster
+   *   version 6; the errors of `Client.incr`.
+   * @example
+   * ```ts
+   * await kv.rateLimiter('logins', { limit: 5, windowMs: 60_000 }).block('ada', 3_600_000);
+   * ```
+   */
+  async block(id: string, durationMs: number, options: RequestOptions = {}): Promise<void> {
+    requireInteger('rateLimiter.block', 'durationMs', durationMs, DURATION_MS_MAX);
+    validateOptions(blockTable, options);
+    const limit = Math.min(this.limit, RATE_FIELD_MAX);
+    const payload =
+      this.#bucket === null
+        ? ratePayload(RateAction.blockWindow, { capacity: limit, refill: limit, periodMs: 1 }, 1)
+        : ratePayload(RateAction.blockBucket, this.#bucket, 1);
+    await this.#send(this.#keyOf(id), payload, durationMs, options);
+  }
+
+  /**
+   * Forgets the calls and any block of `id`, so that its next call starts a new window or finds a full bucket.
    * @throws KeyvalError the errors of `Client.delete`.
    * @example
    * ```ts
@@ -101,8 +182,71 @@ export class RateLimiter {
    */
   async reset(id: string, options: RequestOptions = {}): Promise<void> {
     validateOptions(resetTable, options);
-    await this.#view.delete(counterKey(this.name, id), options);
+    await this.#view.delete(this.#keyOf(id), options);
+  }
+
+  #keyOf(id: string): string {
+    return this.#bucket === null ? counterKey(this.name, id) : bucketKey(this.name, id);
+  }
+
+  #evaluateCounter(key: string, counter: Entry<string> | null, cost: number): RateLimitResult {
+    if (counter !== null && !/^-?\d+$/.test(counter.value)) throw foreignValueError(key);
+    const remaining = Math.max(0, this.limit - Number(counter?.value ?? 0));
+    if (cost <= remaining) return { allowed: true, remaining, retryAfterMs: 0 };
+    return { allowed: false, remaining, retryAfterMs: Math.max(1, Math.ceil(counter?.ttlMs ?? this.windowMs)) };
+  }
+
+  async #send(key: string, payload: Uint8Array, span: number, options: RequestOptions): Promise<RateLimitResult> {
+    try {
+      const reply = await this.#view.rate(key, payload, span, options);
+      const allowed = reply[DONE_OUTCOME] === DoneOutcome.applied;
+      const retryAfterMs = allowed ? 0 : Number(readBigU64(reply, DONE_EPOCH));
+      return { allowed, remaining: Number(readBigU64(reply, DONE_PAYLOAD)), retryAfterMs };
+    } catch (cause) {
+      const { code } = cause as KeyvalError;
+      if (code !== 'KV_VERSION') throw code === 'KV_NOT_INTEGER' ? foreignValueError(key) : cause;
+      const feature = `${span === 0 ? 'the token bucket' : 'block'} of the rate limiter ${formatKey(this.name)}`;
+      const advice = "upgrade every node first (see 'keyval cluster status')";
+      throw new KeyvalError(code, `${feature} requires cluster version 6; ${advice}`, { cause });
+    }
   }
 }
 
-defineInspect(RateLimiter, ({ name, limit, windowMs }) => ({ name, limit, windowMs }));
+defineInspect(RateLimiter, ({ name, algorithm, limit, windowMs, capacity }) => ({
+  name,
+  limit,
+  windowMs,
+  ...(algorithm === 'token-bucket' && { algorithm, capacity }),
+}));
+
+/**
+ * Returns the shape of a limiter's token buckets, with the rate in lowest terms, or null if it has fixed windows.
+ * @throws KeyvalError KV_USAGE if `algorithm` or `capacity` is invalid.
+ */
+function bucketShapeOf(options: RateLimiterOptions): BucketShape | null {
+  const { algorithm = 'fixed-window', limit, windowMs, capacity = limit } = options;
+  const usage = (problem: string): KeyvalError => new KeyvalError('KV_USAGE', `rateLimiter: ${problem}`);
+  if (algorithm === 'fixed-window') {
+    if (options.capacity === undefined) return null;
+    throw usage("a fixed window has no capacity; add algorithm: 'token-bucket', or remove capacity");
+  }
+  if (algorithm !== 'token-bucket')
+    throw usage(`algorithm must be 'fixed-window' or 'token-bucket', got ${describeValue(algorithm)}`);
+  requireInteger('rateLimiter', 'capacity', capacity, RATE_FIELD_MAX);
+  const divisor = greatestCommonDivisor(limit, windowMs);
+  const shape = { capacity, refill: limit / divisor, periodMs: windowMs / divisor };
+  const bucket = `a bucket of ${capacity} tokens that gains ${limit} per ${windowMs} ms`;
+  if ((capacity / limit) * windowMs > DURATION_MS_MAX)
+    throw usage(`${bucket} takes more than ten years to fill; lower capacity or raise limit`);
+  if (isCountable(capacity, shape.refill, shape.periodMs)) return shape;
+  throw usage(`${bucket} is too large to count exactly; use round numbers, a shorter window or larger tokens`);
+}
+
+function greatestCommonDivisor(a: number, b: number): number {
+  return b === 0 ? a : greatestCommonDivisor(b, a % b);
+}
+
+function foreignValueError(key: string): KeyvalError {
+  const problem = `the key ${formatKey(key)} has a value that no rate limiter wrote`;
+  return new KeyvalError('KV_NOT_INTEGER', `${problem}; call reset, or give the limiter another name`);
+}

@@ -175,8 +175,10 @@ export abstract class RecipeRequests<V> extends ListingRequests<V> {
   }
 
   /**
-   * Returns the rate limiter with this name, which allows each ID `limit` calls per window. The call sends no request.
-   * @throws KeyvalError KV_USAGE unless `limit` and `windowMs` are positive integers; KV_BAD_KEY if the name is invalid.
+   * Returns the rate limiter with this name, which allows each ID `limit` calls per window, counted in fixed windows or
+   * with a token bucket. The call sends no request.
+   * @throws KeyvalError KV_USAGE unless `limit`, `windowMs` and `capacity` are positive integers; KV_BAD_KEY if the name
+   *   is invalid.
    * @example
    * ```ts
    * const { allowed } = await kv.rateLimiter('api', { limit: 100, windowMs: 1000 }).consume('10.0.0.7');

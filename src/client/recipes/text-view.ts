@@ -2,11 +2,13 @@
  * Gives recipes and adapters a client's keys with string values, whatever codec and read mode the application chose. It
  * uses the client's session and connections.
  */
-import { GETK } from '../../protocol/opcode.ts';
+import { GETK, RATE } from '../../protocol/opcode.ts';
 import type { ClientCore } from '../client-core.ts';
+import { Shape } from '../connection/reply-decoders.ts';
 import { stringCodec } from '../input/codecs.ts';
+import type { RequestOptions } from '../input/request-options.ts';
 import { freshReadFlagsOf } from '../requests/key-requests.ts';
-import type { Operation } from '../requests/operation.ts';
+import { Operation } from '../requests/operation.ts';
 import { ListingRequests } from '../watch/listing-requests.ts';
 
 /** @internal */
@@ -25,6 +27,16 @@ export class TextView extends ListingRequests<string> {
 
   override get partitions(): number {
     return this.core.dispatcher.router.partitions;
+  }
+
+  /** Sends a RATE request, and returns the body of its reply. */
+  rate(key: string, payload: Uint8Array, span: number, options: RequestOptions): Promise<Uint8Array> {
+    return new Promise<unknown>((resolve, reject) => {
+      const operation = new Operation(RATE, key, payload, this.deadline(options), resolve, reject);
+      operation.shape = Shape.body;
+      operation.span = span;
+      this.submit(operation, options.signal);
+    }) as Promise<Uint8Array>;
   }
 
   protected override submit(operation: Operation, signal: AbortSignal | undefined): void {

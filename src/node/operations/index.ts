@@ -13,6 +13,7 @@ import { applyIncrement } from './increment.ts';
 import { applyAcquire, applyRelease } from './lock.ts';
 import { applyPut } from './put.ts';
 import { applyPutRows } from './put-rows.ts';
+import { applyRate } from './rate.ts';
 import { applyRemove } from './remove.ts';
 import { applyTimeToLive } from './ttl.ts';
 
@@ -30,6 +31,7 @@ const byName: Readonly<Record<keyof typeof WriteKind, Apply>> = {
   acquire: applyAcquire,
   release: applyRelease,
   timeToLive: applyTimeToLive,
+  rate: applyRate,
 };
 
 const byKind: Apply[] = [];

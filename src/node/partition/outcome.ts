@@ -38,13 +38,18 @@ export function replyOutcome(
 ): void {
   switch (status) {
     case ApplyStatus.applied:
-      if (kind === WriteKind.increment || kind === WriteKind.putRows || kind === WriteKind.atomic)
+      if (
+        kind === WriteKind.increment ||
+        kind === WriteKind.putRows ||
+        kind === WriteKind.atomic ||
+        kind === WriteKind.rate
+      )
         return replyDoneWith(to, messageId, DoneOutcome.applied, epoch, operation, payloadHigh, payloadLow);
       return replyDone(to, messageId, DoneOutcome.applied, epoch, operation);
     case ApplyStatus.attached:
       return replyDone(to, messageId, DoneOutcome.applied, epoch, operation);
     case ApplyStatus.refused:
-      if (kind === WriteKind.atomic)
+      if (kind === WriteKind.atomic || kind === WriteKind.rate)
         return replyDoneWith(to, messageId, DoneOutcome.refused, epoch, operation, payloadHigh, payloadLow);
       return replyDone(to, messageId, DoneOutcome.refused, epoch, operation);
     case ApplyStatus.granted:

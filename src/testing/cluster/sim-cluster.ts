@@ -14,7 +14,7 @@ import { partitionWithoutPrimary } from '../../node/admin/readiness.ts';
 import { removalText } from '../../node/control/removal-notices.ts';
 import type { Node } from '../../node/node.ts';
 import { defaultSettings } from '../../node/settings.ts';
-import { PROTOCOL_VERSION, PROTOCOL_VERSION_OLDEST } from '../../protocol/limits.ts';
+import { PROTOCOL_VERSION_OLDEST } from '../../protocol/limits.ts';
 import { MachineStore } from '../store/machine-store.ts';
 import { SimDatabase } from '../store/sim-database.ts';
 import { MachineClock } from '../world/sim-clock.ts';
@@ -241,7 +241,9 @@ export class SimCluster {
     const isInitialMember = this.#initialMembers.includes(seat.address);
     const hasMemberList = isInitialMember && expect === 0;
     const protocolVersion =
-      isUpgraded && isInitialMember && seat.incarnations === 1 ? PROTOCOL_VERSION_OLDEST : PROTOCOL_VERSION;
+      isUpgraded && isInitialMember && seat.incarnations === 1
+        ? PROTOCOL_VERSION_OLDEST
+        : clusterMap.own.protocolVersion;
     // Every second start passes a different on-loss option, to test that a node's own options do not override the
     // cluster-wide setting.
     const onLoss = isCareful && store.choice === null && seat.incarnations % 2 === 0 ? 'empty' : clusterMap.own.onLoss;

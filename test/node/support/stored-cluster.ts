@@ -54,6 +54,8 @@ const USUAL: ClusterSettings = {
 };
 
 export interface Setup extends Partial<ClusterSettings> {
+  /** The seed of the simulation. The default is 1. */
+  readonly seed?: number;
   /** The test is run with each. */
   readonly stores?: readonly StoreChoice[];
   /** False: the rules of replication are not checked, for an operator breaks them. */
@@ -70,7 +72,7 @@ export function scenario(
 ): void {
   for (const store of setup.stores ?? [setup.store]) {
     test.serial(store === undefined ? title : `${title} (${store.kind}, ${store.mode})`, async (t) => {
-      const world = new World(1, { trace: true });
+      const world = new World(setup.seed ?? 1, { trace: true });
       const cluster = new StoredCluster(world, { ...USUAL, ...setup, ...(store && { store }) });
       setup.prepare?.(cluster);
       let hasEnded = false;

@@ -28,6 +28,7 @@ export const bodyCodecs: Readonly<Record<string, BodyCodec>> = {
   CASK: request.write,
   DELK: request.write,
   INCR: request.write,
+  RATE: request.write,
   TTLK: request.write,
   ATOM: request.write,
   MGET: request.multiGet,

@@ -30,7 +30,7 @@ export function entriesTarget(): Target {
     framesFrom: 0,
     inputBytesMax: 2048,
     inputsPerLife: 1000,
-    seeds: [...seeds(), ...semaphoreSeeds()],
+    seeds: [...seeds(), ...semaphoreSeeds(), rateSeed()],
     words: [number(8, ATTACHMENT), number(8, TOKEN)],
     reset: () => {
       arena = new Arena({ low: 1, high: 2 });
@@ -41,6 +41,20 @@ export function entriesTarget(): Target {
 
 function request(kind: number, sequence: number, parts: Partial<bodies.WriteParts>): Uint8Array {
   return frame(APND, 0, kind, bodies.write({ attachment: ATTACHMENT, key: 'e', sequence, ...parts }).subarray(4));
+}
+
+/** Returns a log that takes tokens from a bucket, blocks it and is denied, and then blocks a counter. */
+function rateSeed(): Uint8Array {
+  return bytes(
+    frame(APND, 0, EntryKind.attach, bodies.attach({ partition: 0, session: SESSION }).subarray(4)),
+    ...[0, 1, 0, 2].map((action, index) =>
+      request(WriteKind.rate, index + 1, {
+        key: action === 2 ? 'n' : 'e',
+        span: action,
+        payload: bodies.rateOf(action),
+      }),
+    ),
+  );
 }
 
 /** Returns logs in which two requests wait for a semaphore whose permits are then released, stolen or lost. */

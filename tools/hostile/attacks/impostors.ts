@@ -13,7 +13,7 @@ import { attachTo, keysOf, newSession, randomBytes } from '../place.ts';
 import { codeIn, type Heard, hello, told, Wire } from '../wire.ts';
 
 const ofClients =
-  'HELO GETK PUTK PUTS DELK CASK INCR TTLK ATOM MGET POLL UNPL LCKK ULKK CNCL WANT ATCH KEEP CLOS RNGE SCAN XPRT HASH STGE BTCH LOAD PING STAT TABL CLUS VINE';
+  'HELO GETK PUTK PUTS DELK CASK INCR TTLK RATE ATOM MGET POLL UNPL LCKK ULKK CNCL WANT ATCH KEEP CLOS RNGE SCAN XPRT HASH STGE BTCH LOAD PING STAT TABL CLUS VINE';
 const everything = Object.keys(opcodes).filter((name) => /^[A-Z]{4}$/.test(name));
 /** Replies, and what nodes say to each other. */
 const notOfClients = everything.filter((name) => !ofClients.includes(name));

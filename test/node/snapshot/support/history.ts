@@ -59,7 +59,7 @@ export function emptyState(arena: Arena): PartitionState {
 }
 
 const small = fc.nat(255);
-const weights = { attach: 3, detach: 1, put: 6, uploaded: 1, remove: 2, increment: 2, live: 2, expire: 1 };
+const weights = { attach: 3, detach: 1, put: 6, uploaded: 1, remove: 2, increment: 2, rate: 2, live: 2, expire: 1 };
 const lockWeights = { acquire: 12, permits: 6, convert: 8, release: 3, cancel: 4, endDelay: 1 };
 const watchWeights = { feed: 3, register: 4, ephemeral: 5 };
 
@@ -251,6 +251,11 @@ export class History {
           kind: WriteKind.increment,
           body: body({ key: 'n', span, payload: bodies.i64(BigInt(one.drawn) - 128n) }),
         };
+      case 'rate': {
+        const action = one.drawn % 8 === 0 ? 1 : 0;
+        const payload = bodies.rateOf(action, { cost: 1 + (one.further % 5), refill: 3 });
+        return { kind: WriteKind.rate, body: body({ key: 'r', span: action * 2 ** 33, payload }) };
+      }
       case 'live':
         return {
           kind: WriteKind.timeToLive,

@@ -1,0 +1,43 @@
+/** C27: the bound of a token bucket on three node processes, whose primary is killed under load. */
+import { setTimeout as sleep } from 'node:timers/promises';
+import test from 'ava';
+import { bucketKey } from '../../src/client/recipes/names.ts';
+import type { Client } from '../../src/index.ts';
+import {
+  BUCKET,
+  BucketLoad,
+  CALLERS,
+  describeInterval,
+  ID,
+  NAME,
+  tightestInterval,
+} from '../client/recipes/support/bucket-load.ts';
+import { keepingCluster } from '../helpers/process-cluster.ts';
+
+const PORT = 26_937;
+const REFILLED_TOKENS = 100;
+
+test('C27: 64 callers take no more than the capacity and the refill in any interval of a failover', async (t) => {
+  const cluster = await keepingCluster(t, PORT, '--partitions', '4');
+  const clients = await Promise.all(Array.from({ length: 4 }, () => cluster.client({ timeoutMs: 60_000 })));
+  t.teardown(() => Promise.all(clients.map((client) => client.close())));
+  const kv = clients[0] as Client;
+  const startMs = performance.now();
+  const load = new BucketLoad(clients, { nowMs: () => performance.now(), pause: () => Promise.resolve() });
+  t.teardown(() => load.stop());
+  const untilTaken = async (tokens: number): Promise<void> => {
+    while (load.tokens < tokens && load.errors.length === 0) await sleep(20);
+  };
+  await untilTaken(BUCKET.capacity + REFILLED_TOKENS);
+  const { primary } = await kv.locate(bucketKey(NAME, ID));
+  await cluster.kill(cluster.addresses.indexOf(primary as string));
+  await untilTaken(load.tokens + 2 * REFILLED_TOKENS);
+  const tightest = tightestInterval(load.allowed);
+  const seconds = (performance.now() - startMs) / 1000;
+  t.log(`${CALLERS} callers made ${load.calls} calls in ${seconds.toFixed(1)} s, and took ${load.tokens} tokens`);
+  t.log(describeInterval(tightest));
+  t.not((await kv.locate(bucketKey(NAME, ID))).primary, primary);
+  t.true(tightest.tokens <= tightest.bound);
+  await load.stop();
+  t.deepEqual(load.errors, []);
+});

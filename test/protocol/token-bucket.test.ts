@@ -1,0 +1,83 @@
+/** C27: the stored token bucket, compared with a model that counts exactly, and the validation of RATE payloads. */
+import assert from 'node:assert/strict';
+import test from 'ava';
+import { BUCKET_BYTES_MAX, isCountable, isRatePayload, TokenBucket } from '../../src/protocol/token-bucket.ts';
+import { rateOf } from '../helpers/bodies.ts';
+import fc from '../helpers/fast-check.ts';
+
+const size = fc.oneof(fc.integer({ min: 1, max: 12 }), fc.integer({ min: 1, max: 2 ** 25 }));
+const shapes = fc.tuple(size, size, size).filter((shape) => isCountable(...shape));
+const share = fc.double({ min: 0, max: 1, noNaN: true });
+const steps = fc.array(fc.record({ afterMs: fc.nat(9), wait: share, cost: share, blockMs: fc.nat(100) }), {
+  size: 'medium',
+});
+
+test('a bucket that is stored after every call agrees with an exact model', (t) => {
+  fc.assert(
+    fc.property(shapes, steps, ([capacity, refill, periodMs], calls) => {
+      const [full, perMs, perToken] = [BigInt(capacity) * BigInt(periodMs), BigInt(refill), BigInt(periodMs)];
+      const value = new Uint8Array(BUCKET_BYTES_MAX);
+      let [nowMs, deadlineMs, length, openAtMs, lastWaitMs, level] = [0, 0, 0, 0, 0, full];
+      for (const call of calls) {
+        const elapsedMs = call.afterMs < 5 ? call.afterMs : Math.round(lastWaitMs * call.wait);
+        nowMs += elapsedMs;
+        level += BigInt(elapsedMs) * perMs;
+        if (level > full) level = full;
+        const bucket = new TokenBucket().reset(capacity, refill, periodMs);
+        if (length > 0) assert.ok(bucket.read(value, 0, length, deadlineMs - nowMs));
+        const cost = Math.max(1, Math.round(capacity * call.cost));
+        const lacking = BigInt(cost) * perToken - level;
+        lastWaitMs = Math.max(0, openAtMs - nowMs, Number((lacking + perMs - 1n) / perMs));
+        assert.equal(bucket.waitMs(cost), lastWaitMs);
+        assert.equal(bucket.remaining, openAtMs > nowMs ? 0 : Number(level / perToken));
+        if (call.blockMs > 0 && call.blockMs < 10) {
+          bucket.block(call.blockMs);
+          openAtMs = Math.max(openAtMs, nowMs + call.blockMs);
+        } else if (lastWaitMs === 0) {
+          bucket.take(cost);
+          level -= BigInt(cost) * perToken;
+        } else continue;
+        [length, deadlineMs] = [bucket.write(value), nowMs + bucket.ttlMs];
+        assert.ok(deadlineMs > nowMs);
+      }
+    }),
+    { numRuns: 500 },
+  );
+  t.pass();
+});
+
+test('a value that is not three numbers is not a bucket', (t) => {
+  const isBucket = (text: string): boolean => new TokenBucket().read(Buffer.from(text), 0, text.length, 5);
+  t.true(isBucket('0 12 999999999999999'));
+  for (const text of [
+    '',
+    '1',
+    '1 2',
+    '1 2 ',
+    '1 2 3 ',
+    '1 2 3 4',
+    ' 1 2 3',
+    '1  2',
+    '1 -2 3',
+    '1 2 x',
+    `1 2 ${'9'.repeat(16)}`,
+  ])
+    t.false(isBucket(text), text);
+});
+
+test('a RATE payload is rejected if its action, span or numbers are out of range', (t) => {
+  const isValid = (payload: Buffer, span = 0): boolean => isRatePayload(payload, 0, payload.length, span);
+  t.true(isValid(rateOf(0)) && isValid(rateOf(1), 1) && isValid(rateOf(2), 2 ** 40));
+  t.false(isValid(rateOf(0), 1) || isValid(rateOf(1)) || isValid(rateOf(3), 1) || isValid(rateOf(1), 2 ** 40 + 1));
+  t.false(isValid(rateOf(0).subarray(0, -1)) || isValid(Buffer.concat([rateOf(0), Buffer.of(0)])));
+  for (const fields of [
+    { capacity: 0 },
+    { cost: 0 },
+    { cost: 6 },
+    { refill: 0 },
+    { periodMs: 0 },
+    { periodMs: 2 ** 40 },
+    { capacity: 2 ** 26, periodMs: 2 ** 26, refill: 2 ** 26 },
+  ])
+    t.false(isValid(rateOf(0, fields)), JSON.stringify(fields));
+});
