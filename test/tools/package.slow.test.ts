@@ -218,11 +218,13 @@ test('a store runs from the build, and PostgreSQL says which package it lacks', 
 
 test('a PostgreSQL store rejects an old pg package and names the version that it needs', async (t) => {
   const cwd = installed(t, files);
-  mkdirSync(join(cwd, 'node_modules', 'pg'));
-  writeFileSync(join(cwd, 'node_modules', 'pg', 'package.json'), '{ "name": "pg", "version": "8.9.0" }');
+  const pg = join(cwd, 'node_modules', 'pg');
+  mkdirSync(join(pg, 'lib'), { recursive: true });
+  writeFileSync(join(pg, 'lib', 'index.js'), '');
+  writeFileSync(join(pg, 'package.json'), '{ "name": "pg", "version": "8.6.0", "main": "./lib" }');
   const program = `import { startNode } from 'keyval';
     await startNode({ port: 0, data: 'none', logLevel: 'silent', store: 'postgres:///keys?host=' + process.cwd() })
       .then((node) => node.close(), (error) => console.log(error.code, error.message));`;
   const { stdout } = await run(process.execPath, ['--input-type=module', '-e', program], { cwd });
-  t.regex(stdout, /^KV_USAGE .* requires pg 8\.23\.1 or newer, but 8\.9\.0 is installed; upgrade it/);
+  t.regex(stdout, /^KV_USAGE .* requires pg 8\.7 or later, but 8\.6\.0 is installed; upgrade it/);
 });

@@ -7,12 +7,9 @@ import { dirname, resolve } from 'node:path';
 import { type StoreLocation, storeName } from '../../durable/store-url.ts';
 import { KeyvalError } from '../../errors.ts';
 import { describeFileError } from '../fs/file-errors.ts';
-import { workerFileUrl } from '../threads/threads.ts';
 import { resolveSettings } from './libpq/settings.ts';
 import type { WarningHandler } from './messages.ts';
-
-/** Older versions of `pg` ignore options that the store passes, such as those for pipelining and channel binding. */
-const PG_VERSION_MIN = '8.23.1';
+import { findPgVersionProblem, installedPgVersion } from './pg-version.ts';
 
 /**
  * Validates a store location and returns it, with a SQLite path made absolute. Reports questionable settings to `warn`.
@@ -24,10 +21,7 @@ export function validateLocation(
   warn: WarningHandler,
 ): StoreLocation {
   const place = requested.kind === 'local' ? { ...requested, path: resolve(requested.path) } : requested;
-  const problem =
-    place.kind === 'local'
-      ? findFileProblem(place.path, access)
-      : (findPackageProblem() ?? findSettingsProblem(place.url, warn));
+  const problem = place.kind === 'local' ? findFileProblem(place.path, access) : findPostgresProblem(place.url, warn);
   if (problem !== null) throw new KeyvalError('KV_USAGE', `--store ${storeName(place)}: ${problem}`);
   return place;
 }
@@ -48,25 +42,15 @@ function findFileProblem(path: string, access: 'read' | 'write'): string | null 
   }
 }
 
-function findSettingsProblem(url: string, warn: WarningHandler): string | null {
+function findPostgresProblem(url: string, warn: WarningHandler): string | null {
+  const version = installedPgVersion();
+  if (version === null)
+    return 'a PostgreSQL store requires the pg package; install it next to keyval: npm install pg (add -g if keyval is installed globally)';
   try {
-    for (const message of resolveSettings(url, process.env).warnings) warn(message, 'store settings need attention');
-    return null;
+    const settings = resolveSettings(url, process.env);
+    for (const message of settings.warnings) warn(message, 'store settings need attention');
+    return findPgVersionProblem(version, settings);
   } catch (cause) {
     return (cause as Error).message;
   }
-}
-
-function findPackageProblem(): string | null {
-  const where = '(add -g if keyval is installed globally)';
-  let version: string;
-  try {
-    // This indirect form stops bundlers from trying to resolve the optional `pg` package.
-    const require = process.getBuiltinModule('node:module').createRequire(workerFileUrl('../store/worker'));
-    ({ version } = require('pg/package.json') as { readonly version: string });
-  } catch {
-    return `a PostgreSQL store requires the pg package; install it next to keyval: npm install pg ${where}`;
-  }
-  if (version.localeCompare(PG_VERSION_MIN, 'en', { numeric: true }) >= 0) return null;
-  return `a PostgreSQL store requires pg ${PG_VERSION_MIN} or newer, but ${version} is installed; upgrade it: npm install pg@latest ${where}`;
 }
