@@ -1,12 +1,13 @@
 /** The entry point `keyval/express-rate-limit`: a store of fixed-window counters for express-rate-limit. */
-import { OptionTable, text } from '../base/option-table.ts';
+import { describeValue, OptionTable, text } from '../base/option-table.ts';
 import { type ConnectionOptions, connectionKinds } from '../client/input/options.ts';
 import { validateOptions } from '../client/input/request-options.ts';
+import { TTL_MS_MAX } from '../client/input/values.ts';
 import { isOutage } from '../client/requests/outages.ts';
 import { KeyvalError } from '../errors.ts';
 import { KEEP_SUFFIX } from '../protocol/limits.ts';
 import { type AnyClient, type ClusterUrl, Connection } from './connection.ts';
-import { KeySpace, normalizePrefix } from './key-space.ts';
+import { KeySpace, normalizePrefix, toNumber } from './key-space.ts';
 
 /** The options of {@link KeyvalRateLimitStore}. With a URL, it also accepts the options of `connect`. */
 export interface KeyvalRateLimitStoreOptions extends ConnectionOptions {
@@ -43,7 +44,7 @@ export class KeyvalRateLimitStore {
   readonly prefix: string;
   readonly #connection: Connection;
   readonly #keys: KeySpace;
-  #windowMs: number | null = null;
+  #windowMs: unknown = undefined;
 
   /**
    * @param target A client, or the URL of a cluster to which the store connects on first use.
@@ -56,7 +57,7 @@ export class KeyvalRateLimitStore {
     this.#keys = new KeySpace(this.prefix, KEEP_SUFFIX);
   }
 
-  /** Sets the length of a window. express-rate-limit calls it with the limiter's options. */
+  /** Sets the length of a window. express-rate-limit 6 and later call it with the limiter's options. */
   init(options: { readonly windowMs: number }): void {
     this.#windowMs = options.windowMs;
   }
@@ -69,12 +70,21 @@ export class KeyvalRateLimitStore {
 
   /**
    * Atomically counts a hit, and starts a window if the key has none.
-   * @throws KeyvalError KV_USAGE if `init` has not been called.
+   * @throws KeyvalError KV_USAGE if `init` has not been called with a number.
    */
   async increment(key: string): Promise<RateLimitHits> {
-    const ttlMs = this.#windowMs;
-    if (typeof ttlMs !== 'number')
-      throw new KeyvalError('KV_USAGE', `${ADAPTER} has no window; pass it to rateLimit() or call init({ windowMs })`);
+    // Even an endless window gets a TTL, because the standard headers require a reset time.
+    const ttlMs = Math.min(toNumber(this.#windowMs), TTL_MS_MAX);
+    if (Number.isNaN(ttlMs)) {
+      const advice =
+        'pass the store and windowMs to rateLimit(), and before express-rate-limit 6 also call store.init({ windowMs })';
+      throw new KeyvalError(
+        'KV_USAGE',
+        `${ADAPTER}: windowMs must be a number, got ${describeValue(this.#windowMs)}; ${advice}`,
+      );
+    }
+    // As in the library's own store, a window without a length has ended before the next hit.
+    if (ttlMs <= 0) return { totalHits: 1, resetTime: resetTimeOf(0) };
     const kv = await this.#connection.open();
     const counter = this.#keys.keyOf(key);
     const totalHits = Number(await kv.incr(counter, 1, { ttlMs }));
@@ -83,9 +93,14 @@ export class KeyvalRateLimitStore {
     return { totalHits, resetTime: resetTimeOf(entry === null ? 0 : entry.ttlMs) };
   }
 
+  /** @internal The form of `increment` that express-rate-limit 5 and earlier call. */
+  incr(key: string, callback: (error: unknown, totalHits?: number, resetTime?: Date) => void): void {
+    this.increment(key).then(({ totalHits, resetTime }) => callback(null, totalHits, resetTime), callback);
+  }
+
   /**
    * Takes back a hit. It does nothing if the counter is 0 or its window has ended. In an outage, it emits a process
-   * warning instead of rejecting, because early versions of express-rate-limit 8 do not handle that rejection.
+   * warning instead of rejecting, because older versions of express-rate-limit do not handle that rejection.
    */
   async decrement(key: string): Promise<void> {
     try {

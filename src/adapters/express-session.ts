@@ -1,11 +1,13 @@
 /** The entry point `keyval/express-session`: a session store for express-session. */
-import { type SessionData, Store } from 'express-session';
+import { type Session, type SessionData, Store } from 'express-session';
 import { OptionTable, text } from '../base/option-table.ts';
 import { type ConnectionOptions, connectionKinds } from '../client/input/options.ts';
 import { validateOptions } from '../client/input/request-options.ts';
-import { KeyvalError } from '../errors.ts';
+import { type Callback, deliver } from './callbacks.ts';
 import { type AnyClient, type ClusterUrl, Connection } from './connection.ts';
-import { KeySpace, normalizePrefix, putOrExpire } from './key-space.ts';
+import { normalizePrefix } from './key-space.ts';
+import { SessionRecords } from './session-records.ts';
+import { UserIndex } from './user-index.ts';
 
 /** The options of {@link KeyvalSessionStore}. With a URL, it also accepts the options of `connect`. */
 export interface KeyvalSessionStoreOptions extends ConnectionOptions {
@@ -13,20 +15,27 @@ export interface KeyvalSessionStoreOptions extends ConnectionOptions {
   readonly prefix?: string;
   /** How long an unused session lasts if its cookie has no expiry, in milliseconds. The default is one day. */
   readonly ttlMs?: number;
+  /**
+   * Returns the ID of a session's user, or null or undefined if no user is logged in. It receives the session as parsed
+   * JSON. With this option, the store indexes sessions by user, and a request that is in flight when its session ends
+   * cannot store that session again.
+   */
+  readonly userOf?: (session: SessionData) => string | number | null | undefined;
 }
-
-type Callback<T = void> = (error: unknown, result?: T) => void;
 
 const ADAPTER = 'KeyvalSessionStore';
 const DEFAULT_TTL_MS = 86_400_000;
 const table = new OptionTable<KeyvalSessionStoreOptions>(ADAPTER, {
   prefix: text,
   ttlMs: { words: 'a number above 0', accepts: (value) => typeof value === 'number' && value > 0 },
+  userOf: { words: 'a function', accepts: (value) => typeof value === 'function' },
   ...connectionKinds,
 });
+const destroyTable = new OptionTable<{ except?: string }>('destroySessionsOf', { except: text });
 
 /**
- * Stores each session as JSON in a key that expires with the session's cookie.
+ * Stores each session as JSON in a key that expires with the session's cookie. A method that takes a callback returns a
+ * promise if it is called without one.
  * @example
  * ```ts
  * app.use(session({ store: new KeyvalSessionStore(kv), secret, resave: false, saveUninitialized: false }));
@@ -34,8 +43,7 @@ const table = new OptionTable<KeyvalSessionStoreOptions>(ADAPTER, {
  */
 export class KeyvalSessionStore extends Store {
   readonly #connection: Connection;
-  readonly #keys: KeySpace;
-  readonly #ttlMs: number;
+  readonly #records: SessionRecords;
 
   /**
    * @param target A client, or the URL of a cluster to which the store connects on first use.
@@ -45,104 +53,118 @@ export class KeyvalSessionStore extends Store {
     super();
     validateOptions(table, options);
     this.#connection = new Connection(ADAPTER, target, options);
-    this.#keys = new KeySpace(normalizePrefix(ADAPTER, options.prefix ?? 'session/'));
-    this.#ttlMs = options.ttlMs ?? DEFAULT_TTL_MS;
+    const prefix = normalizePrefix(ADAPTER, options.prefix ?? 'session/');
+    const index = options.userOf === undefined ? null : new UserIndex(prefix, options.userOf);
+    this.#records = new SessionRecords(this.#connection, prefix, options.ttlMs ?? DEFAULT_TTL_MS, index);
   }
 
-  /** Passes the session to the callback, or null if the key does not exist or does not hold a session. */
-  override get(id: string, callback: Callback<SessionData | null>): void {
-    runWithCallback(callback, async () =>
-      parseSession(await (await this.#connection.open()).get(this.#keys.keyOf(id))),
-    );
+  /** Returns the session, or null if the key does not exist or does not hold a session. */
+  override get(id: string): Promise<SessionData | null>;
+  override get(id: string, callback: Callback<SessionData | null>): void;
+  override get(id: string, callback?: Callback<SessionData | null>): unknown {
+    return deliver(this.#records.get(id), callback);
   }
 
   /** Stores the session, or deletes it if its cookie has expired. */
-  override set(id: string, session: SessionData, callback?: Callback): void {
-    runWithCallback(callback, async () => {
-      const json = serializeSession(session);
-      await putOrExpire(await this.#connection.open(), this.#keys.keyOf(id), json, this.#ttlOf(session));
-    });
+  override set(id: string, session: SessionData): Promise<void>;
+  override set(id: string, session: SessionData, callback?: Callback): void;
+  override set(id: string, session: SessionData, callback?: Callback): unknown {
+    return deliver(this.#records.set(id, session), callback);
   }
 
-  /** Changes only the session's TTL, so it neither undoes a concurrent change nor restores a destroyed session. */
-  override touch(id: string, session: SessionData, callback?: Callback): void {
-    runWithCallback(callback, async () => {
-      const kv = await this.#connection.open();
-      const ttlMs = this.#ttlOf(session);
-      await (ttlMs <= 0 ? kv.delete(this.#keys.keyOf(id)) : kv.expire(this.#keys.keyOf(id), ttlMs));
-    });
+  /** Changes only the session's cookie and TTL, so it neither undoes a concurrent change nor restores a session. */
+  override touch(id: string, session: SessionData): Promise<void>;
+  override touch(id: string, session: SessionData, callback?: Callback): void;
+  override touch(id: string, session: SessionData, callback?: Callback): unknown {
+    return deliver(this.#records.touch(id, session), callback);
   }
 
   /** Deletes the session. */
-  override destroy(id: string, callback?: Callback): void {
-    runWithCallback(callback, async () => {
-      await (await this.#connection.open()).delete(this.#keys.keyOf(id));
-    });
+  override destroy(id: string): Promise<void>;
+  override destroy(id: string, callback?: Callback): void;
+  override destroy(id: string, callback?: Callback): unknown {
+    return deliver(this.#records.destroy(id), callback);
   }
 
-  /** Passes all sessions to the callback, in an object whose keys are their IDs. */
-  override all(callback: Callback<Record<string, SessionData>>): void {
-    runWithCallback(callback, async () => Object.fromEntries(await Array.fromAsync(this.#sessions())));
+  /** Returns all sessions, in an object whose keys are their IDs. */
+  override all(): Promise<Record<string, SessionData>>;
+  override all(callback: Callback<Record<string, SessionData>>): void;
+  override all(callback?: Callback<Record<string, SessionData>>): unknown {
+    return deliver(Array.fromAsync(this.#records.all()).then(Object.fromEntries), callback);
   }
 
-  /** Passes the number of sessions to the callback. */
-  override length(callback: Callback<number>): void {
-    runWithCallback(callback, async () => {
-      let count = 0;
-      for await (const _ of this.#sessions()) count += 1;
-      return count;
-    });
+  /** Returns the number of sessions. */
+  override length(): Promise<number>;
+  override length(callback: Callback<number>): void;
+  override length(callback?: Callback<number>): unknown {
+    return deliver(this.#records.count(), callback);
   }
 
   /** Deletes all sessions of this store. */
-  override clear(callback?: Callback): void {
-    runWithCallback(callback, async () => this.#keys.clear(await this.#connection.open()));
+  override clear(): Promise<void>;
+  override clear(callback?: Callback): void;
+  override clear(callback?: Callback): unknown {
+    return deliver(this.#records.clear(), callback);
+  }
+
+  /** Like `get`, but returns a `Session` with methods such as `save`, or undefined if there is none. */
+  override load(id: string): Promise<(Session & SessionData) | undefined>;
+  override load(id: string, callback: Callback<SessionData>): void;
+  override load(id: string, callback?: Callback<SessionData>): unknown {
+    if (callback) return super.load(id, callback);
+    return new Promise((resolve, reject) =>
+      super.load(id, (error, session) => (error ? reject(error) : resolve(session))),
+    );
+  }
+
+  /** @internal express-session calls this to copy a loaded session into the object that a request later saves. */
+  override createSession(...[request, loaded]: Parameters<Store['createSession']>): Session & SessionData {
+    const session = super.createSession(request, loaded);
+    this.#records.trackCopy(loaded, session);
+    return session;
+  }
+
+  /**
+   * Returns the sessions of one user, in an object whose keys are their IDs. It reads no other sessions.
+   * @throws KeyvalError KV_USAGE if the store has no `userOf` option, or if `user` is not a string or a number.
+   * @example
+   * ```ts
+   * const devices = Object.keys(await store.sessionsOf('ada')).length;
+   * ```
+   */
+  sessionsOf(user: string | number): Promise<Record<string, SessionData>> {
+    return this.#records.sessionsOf(user);
+  }
+
+  /**
+   * Ends the sessions of one user, apart from the one with the ID `except`, and returns their number. Requests that are
+   * in flight cannot store them again. If the call fails, some sessions may remain, and it is safe to repeat it.
+   * @throws KeyvalError KV_USAGE if the store has no `userOf` option, or if `user` is not a string or a number.
+   * @example
+   * ```ts
+   * await store.destroySessionsOf(request.session.userId, { except: request.sessionID });
+   * ```
+   */
+  async destroySessionsOf(user: string | number, options: { readonly except?: string } = {}): Promise<number> {
+    validateOptions(destroyTable, options);
+    return this.#records.destroySessionsOf(user, options.except);
+  }
+
+  /**
+   * Reads all sessions, and indexes those that were stored without `userOf`. Call it once when all processes have that
+   * option. Without this call, such a session is indexed by its next request.
+   * @throws KeyvalError KV_USAGE if the store has no `userOf` option.
+   * @example
+   * ```ts
+   * await store.reindex();
+   * ```
+   */
+  reindex(): Promise<void> {
+    return this.#records.reindex();
   }
 
   /** Closes the client if the store opened it from a URL. */
   close(): Promise<void> {
     return this.#connection.close();
   }
-
-  async *#sessions(): AsyncGenerator<[string, SessionData]> {
-    for await (const [id, json] of this.#keys.entries(await this.#connection.open())) {
-      const session = parseSession(json);
-      if (session !== null) yield [id, session];
-    }
-  }
-
-  #ttlOf(session: SessionData): number {
-    const expires = session.cookie?.expires;
-    return expires ? new Date(expires).getTime() - Date.now() : this.#ttlMs;
-  }
-}
-
-function serializeSession(session: SessionData): string {
-  try {
-    return JSON.stringify(session);
-  } catch (cause) {
-    throw new KeyvalError('KV_USAGE', `JSON cannot represent the session: ${(cause as Error).message}`, { cause });
-  }
-}
-
-/** Returns null for a value that is not a session. An error would lock the browser out until its cookie expires. */
-function parseSession(json: string | null): SessionData | null {
-  if (json === null) return null;
-  try {
-    const session = JSON.parse(json) as SessionData | null;
-    return typeof session?.cookie === 'object' && session.cookie !== null ? session : null;
-  } catch {
-    return null;
-  }
-}
-
-/**
- * Calls the callback outside the promise chain, so that an exception from it is an ordinary uncaught exception. Without a
- * callback, a failure becomes a process warning.
- */
-function runWithCallback<T>(callback: Callback<T> | undefined, work: () => Promise<T>): void {
-  work().then(
-    (result) => callback && process.nextTick(callback, null, result),
-    (error: Error) => (callback ? process.nextTick(callback, error) : process.emitWarning(error)),
-  );
 }

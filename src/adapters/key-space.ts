@@ -2,13 +2,18 @@
  * Maps a library's keys to the keys under an adapter's prefix, and lists and deletes them.
  *
  * A prefix ends with a slash, and slashes in the library's keys are escaped. The keys of the prefixes `app/`, `app2/`
- * and `app/cache/` therefore never overlap.
+ * and `app/cache/` therefore never overlap. A name that is too long for a key is replaced by its start and its digest,
+ * and is stored with the value.
  */
+import { createHash } from 'node:crypto';
 import { describeValue } from '../base/option-table.ts';
 import { rejectOversizedKey, requireWellFormed } from '../client/input/key-buffer.ts';
+import { TTL_MS_MAX } from '../client/input/values.ts';
 import type { TextView } from '../client/recipes/text-view.ts';
 import { awaitAllWrites } from '../client/requests/many-keys.ts';
 import { KeyvalError } from '../errors.ts';
+import { KEY_BYTES_MAX } from '../protocol/limits.ts';
+import { decodeValue, encodeValue } from './stored-values.ts';
 
 /**
  * Besides `%` and `/`, these are escaped: braces, which would choose the partition; a leading dot, because `/.keep`
@@ -16,15 +21,39 @@ import { KeyvalError } from '../errors.ts';
  */
 const ESCAPED = /^\.|[%/{}\ud800-\udfff\ufffd]/gu;
 const ESCAPE_SEQUENCE = /%(?:u([0-9A-F]{4})|([0-9A-F]{2}))/g;
-/** The number of deletes that `clear` has in flight. */
-const DELETES_PER_BATCH = 1000;
+/** Precedes the digest of a long name. No escaped name contains it. */
+const DIGEST_MARK = '%#';
+const SHORTENED_NAME = /^[^/]*%#[0-9a-f]{64}$/;
+/** The number of characters of a long name that its key retains, so that a listing by prefix finds it. */
+const HEAD_LENGTH = 256;
+/** The number of keys for which `forEachInBatches` has requests in flight. */
+const KEYS_PER_BATCH = 1000;
+
+/**
+ * Converts a key that a library passes on unchecked, such as a numeric user ID, to a string. An object becomes JSON,
+ * because `String` would give most objects the same name.
+ * @throws KeyvalError KV_USAGE if JSON cannot represent the object.
+ */
+export function toName(key: unknown): string {
+  if (typeof key !== 'object') return String(key);
+  try {
+    return String(JSON.stringify(key));
+  } catch (cause) {
+    const text = `cannot use ${describeValue(key)} as a key, because JSON cannot represent it; use a string or a number`;
+    throw new KeyvalError('KV_USAGE', text, { cause });
+  }
+}
+
+/** Returns the start of a name, without splitting a surrogate pair. */
+function headOf(name: string): string {
+  return name.slice(0, HEAD_LENGTH).replace(/[\ud800-\udbff]$/, '');
+}
 
 /**
  * Percent-encodes the characters that must not appear in the library's part of a key.
- * @throws KeyvalError KV_USAGE if `name` is not a string; KV_BAD_KEY if it is longer than any key.
+ * @throws KeyvalError KV_BAD_KEY if `name` is longer than any key.
  */
 export function escapeName(name: string): string {
-  if (typeof name !== 'string') throw new KeyvalError('KV_USAGE', `key must be a string, got ${describeValue(name)}`);
   rejectOversizedKey(name);
   return name.replace(ESCAPED, (character) => {
     const hex = character.charCodeAt(0).toString(16).toUpperCase();
@@ -61,52 +90,114 @@ export class KeySpace {
     this.#suffix = suffix;
   }
 
-  keyOf(name: string): string {
-    return this.prefix + escapeName(name) + this.#suffix;
+  /** Returns the key for a library's key of any type and length. */
+  keyOf(libraryKey: unknown): string {
+    const name = toName(libraryKey);
+    if (name.length <= KEY_BYTES_MAX) {
+      const key = this.prefix + escapeName(name) + this.#suffix;
+      if (Buffer.byteLength(key) <= KEY_BYTES_MAX) return key;
+    }
+    // UTF-8 would give all lone surrogates the same digest.
+    const digest = createHash('sha256').update(name, 'utf16le').digest('hex');
+    return this.prefix + escapeName(headOf(name)) + DIGEST_MARK + digest + this.#suffix;
   }
 
-  /** Returns the library's name for a key, or null if the key does not belong to this space. */
+  /** Returns the library's name for a key, or null if the key is shortened or does not belong to this space. */
   nameOf(key: string): string | null {
-    const name = unescapeName(key.slice(this.prefix.length, key.length - this.#suffix.length));
+    const name = unescapeName(this.#middleOf(key));
     return this.keyOf(name) === key ? name : null;
+  }
+
+  /** Returns true if the key belongs to this space, and contains a digest instead of the complete name. */
+  isShortened(key: string): boolean {
+    return key.includes(DIGEST_MARK) && key.endsWith(this.#suffix) && SHORTENED_NAME.test(this.#middleOf(key));
+  }
+
+  #middleOf(key: string): string {
+    return key.slice(this.prefix.length, key.length - this.#suffix.length);
+  }
+
+  /** Like `nameOf`, but reads the name of a shortened key from its value. */
+  async findName(kv: TextView, key: string): Promise<string | null> {
+    if (!this.isShortened(key)) return this.nameOf(key);
+    const stored = await kv.get(key);
+    return stored === null ? null : decodeValue(stored).name;
+  }
+
+  /** Returns the key and the text under which a library's key and value are stored. */
+  encode(libraryKey: unknown, value: unknown): [key: string, stored: string] {
+    const key = this.keyOf(libraryKey);
+    return [key, encodeValue(value, this.isShortened(key) ? toName(libraryKey) : null)];
+  }
+
+  /** Returns the value, or undefined if there is none. */
+  async read(kv: TextView, libraryKey: unknown): Promise<unknown> {
+    const stored = await kv.get(this.keyOf(libraryKey));
+    return stored === null ? undefined : decodeValue(stored).value;
+  }
+
+  /** Writes a value with a TTL, which may be Infinity. A TTL that has already ended deletes the key instead. */
+  async write(kv: TextView, libraryKey: unknown, value: unknown, ttlMs: number): Promise<void> {
+    if (ttlMs <= 0) await kv.delete(this.keyOf(libraryKey));
+    else await kv.put(...this.encode(libraryKey, value), { ttlMs: limitTtl(ttlMs) });
   }
 
   /** Yields the names that start with `start`. */
   async *names(kv: TextView, start = ''): AsyncGenerator<string, void> {
-    for await (const { key } of kv.scan({ prefix: this.prefix + escapeName(start), values: false })) {
-      const name = this.nameOf(key);
-      if (name !== null) yield name;
+    for await (const { key } of kv.scan({ prefix: this.prefix + escapeName(headOf(start)), values: false })) {
+      const name = this.nameOf(key) ?? (await this.findName(kv, key));
+      if (name?.startsWith(start)) yield name;
     }
   }
 
-  /** Yields all names with their values. */
-  async *entries(kv: TextView): AsyncGenerator<[string, string], void> {
-    for await (const { key, value } of kv.scan({ prefix: this.prefix })) {
-      const name = this.nameOf(key);
-      if (name !== null && value !== null) yield [name, value];
+  /** Yields all names with their values and remaining TTLs. */
+  async *entries(kv: TextView): AsyncGenerator<[name: string, value: unknown, ttlMs: number | null], void> {
+    for await (const { key, value: stored, ttlMs } of kv.scan({ prefix: this.prefix })) {
+      if (stored === null) continue;
+      const decoded = decodeValue(stored);
+      const name = this.isShortened(key) ? decoded.name : this.nameOf(key);
+      if (name !== null) yield [name, decoded.value, ttlMs];
     }
   }
 
   /** Deletes the keys whose names start with `start`, except for ephemeral keys. It is not atomic. */
-  async clear(kv: TextView, start = ''): Promise<void> {
-    const batch: string[] = [];
-    const deleteBatch = (): Promise<unknown> =>
-      awaitAllWrites(batch.splice(0).map((name) => kv.delete(this.keyOf(name)).catch(ignoreEphemeralKey)));
-    for await (const name of this.names(kv, start)) {
-      if (batch.push(name) === DELETES_PER_BATCH) await deleteBatch();
-    }
-    await deleteBatch();
+  clear(kv: TextView, start = ''): Promise<void> {
+    return forEachInBatches(
+      kv.scan({ prefix: this.prefix + escapeName(headOf(start)), values: false }),
+      async ({ key }) => {
+        // A counter cannot store its name, so a shortened key must not need one to be deleted.
+        const name = start === '' && this.isShortened(key) ? '' : await this.findName(kv, key);
+        if (name?.startsWith(start)) await kv.delete(key).catch(ignoreEphemeralKey);
+      },
+    );
   }
 }
 
+/** Calls `visit` for all items, many at a time. After a failure, it waits for the calls in flight and rejects. */
+export async function forEachInBatches<T>(
+  items: AsyncIterable<T>,
+  visit: (item: T) => Promise<unknown>,
+): Promise<void> {
+  const batch: T[] = [];
+  const visitBatch = (): Promise<unknown> => awaitAllWrites(batch.splice(0).map(visit));
+  for await (const item of items) {
+    if (batch.push(item) === KEYS_PER_BATCH) await visitBatch();
+  }
+  await visitBatch();
+}
+
 /** Adapters write no ephemeral keys, so such a key belongs to another client. Deleting it fails with KV_FENCED. */
-function ignoreEphemeralKey(error: KeyvalError): void {
+export function ignoreEphemeralKey(error: KeyvalError): void {
   if (error.code !== 'KV_FENCED') throw error;
 }
 
-/** Writes a key with an optional TTL. A TTL that has already ended deletes the key instead. */
-export async function putOrExpire(kv: TextView, key: string, value: string, ttlMs: number | undefined): Promise<void> {
-  if (ttlMs === undefined) await kv.put(key, value);
-  else if (ttlMs <= 0) await kv.delete(key);
-  else await kv.put(key, value, { ttlMs });
+/** Shortens a finite TTL to the longest that the cluster accepts. Unlike a key without a TTL, its key can be evicted. */
+export function limitTtl(ttlMs: number): number {
+  return Number.isFinite(ttlMs) ? Math.min(ttlMs, TTL_MS_MAX) : ttlMs;
+}
+
+/** Converts a number that was configured as text, as in an environment variable. Returns NaN for other values. */
+export function toNumber(value: unknown): number {
+  if (typeof value === 'number') return value;
+  return typeof value === 'string' && value.trim() !== '' ? Number(value) : Number.NaN;
 }

@@ -1,13 +1,12 @@
-/** The entry point `keyval/keyv`: a storage adapter for Keyv 5 and 6. */
+/** The entry point `keyval/keyv`: a storage adapter for Keyv 3 to 6. */
 import { EventEmitter } from 'node:events';
-import { describeValue, flag, OptionTable, text } from '../base/option-table.ts';
+import { flag, OptionTable, text } from '../base/option-table.ts';
 import { type ConnectionOptions, connectionKinds } from '../client/input/options.ts';
 import { validateOptions } from '../client/input/request-options.ts';
 import { awaitAllWrites } from '../client/requests/many-keys.ts';
 import { isOutage } from '../client/requests/outages.ts';
-import { KeyvalError } from '../errors.ts';
 import { type AnyClient, type ClusterUrl, Connection } from './connection.ts';
-import { escapeName, KeySpace, normalizePrefix, putOrExpire } from './key-space.ts';
+import { escapeName, KeySpace, normalizePrefix } from './key-space.ts';
 
 /** The options of {@link KeyvalStore}. With a URL, it also accepts the options of `connect`. */
 export interface KeyvalStoreOptions extends ConnectionOptions {
@@ -38,11 +37,15 @@ const table = new OptionTable<KeyvalStoreOptions>(ADAPTER, { prefix: text, throw
 export class KeyvalStore extends EventEmitter<Record<never, never>> {
   /** Keyv 5 offers `iterator()` only for the dialects on a fixed list, and uses the dialect for nothing else. */
   readonly opts: Record<string, unknown> = { dialect: 'redis' };
-  /** The namespace of the entries, which Keyv sets. */
-  namespace: string | undefined = undefined;
+  /**
+   * @internal Keyv 3 and 4 take their first argument for options. Without this property, `new Keyv(store)` would
+   * silently keep its entries in a Map.
+   */
+  readonly store: unknown = this;
   readonly #connection: Connection;
   readonly #prefix: string;
   readonly #throwsOnOutage: boolean;
+  #namespace: string | undefined = undefined;
   #isKeyv6 = false;
 
   /**
@@ -57,6 +60,16 @@ export class KeyvalStore extends EventEmitter<Record<never, never>> {
     this.#throwsOnOutage = options.throwOnErrors ?? true;
   }
 
+  /** The namespace of the entries, which Keyv sets. */
+  get namespace(): string | undefined {
+    return this.#namespace;
+  }
+
+  // An own property would replace the default namespace of Keyv 3 and 4.
+  set namespace(namespace: string | undefined) {
+    this.#namespace = namespace;
+  }
+
   /** @internal Only Keyv 6 reads this property when it adopts a store, which tells `deleteMany` what to return. */
   get capabilities(): undefined {
     this.#isKeyv6 = true;
@@ -65,12 +78,11 @@ export class KeyvalStore extends EventEmitter<Record<never, never>> {
 
   /** The keys of the current namespace. Its colons are escaped, so that `a` does not include `a:b`. */
   get #keys(): KeySpace {
-    return new KeySpace(`${this.#prefix}${escapeName(this.namespace ?? '').replaceAll(':', '%3A')}:`);
+    return new KeySpace(`${this.#prefix}${escapeName(String(this.namespace ?? '')).replaceAll(':', '%3A')}:`);
   }
 
-  async #read(key: string): Promise<string | undefined> {
-    const stored = this.#keys.keyOf(key);
-    return (await (await this.#connection.open()).get(stored)) ?? undefined;
+  async #read(key: string): Promise<unknown> {
+    return this.#keys.read(await this.#connection.open(), key);
   }
 
   /**
@@ -114,16 +126,12 @@ export class KeyvalStore extends EventEmitter<Record<never, never>> {
   }
 
   /**
-   * Stores a serialized entry for `ttl` milliseconds, or permanently if `ttl` is 0 or missing.
-   * @throws KeyvalError KV_USAGE if Keyv's serializer is disabled or does not return a string.
+   * Stores an entry for `ttl` milliseconds. As in Keyv's own store, it is permanent if `ttl` is 0 or not a finite number.
+   * @throws KeyvalError KV_USAGE if Keyv's serializer is disabled and the value cannot be cloned.
    */
   async set(key: string, value: unknown, ttl?: number): Promise<boolean> {
-    if (typeof value !== 'string') {
-      const text = `${ADAPTER} stores strings, got ${describeValue(value)}; use a Keyv serializer that returns a string`;
-      throw new KeyvalError('KV_USAGE', text);
-    }
-    const stored = this.#keys.keyOf(key);
-    await putOrExpire(await this.#connection.open(), stored, value, ttl || undefined);
+    const ttlMs = ttl && Number.isFinite(ttl) ? ttl : Number.POSITIVE_INFINITY;
+    await this.#keys.write(await this.#connection.open(), key, value, ttlMs);
     return true;
   }
 
@@ -151,7 +159,7 @@ export class KeyvalStore extends EventEmitter<Record<never, never>> {
 
   /** Yields the keys and serialized entries of the current namespace. */
   async *iterator(): AsyncGenerator<[string, string], void> {
-    yield* this.#keys.entries(await this.#connection.open());
+    for await (const [key, value] of this.#keys.entries(await this.#connection.open())) yield [key, value as string];
   }
 
   /** Closes the client if the store opened it from a URL. */

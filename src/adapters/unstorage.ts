@@ -1,13 +1,14 @@
 /** The entry point `keyval/unstorage`: a driver for unstorage. */
-import type { Driver, WatchCallback } from 'unstorage';
+import type { Driver, StorageValue, WatchCallback } from 'unstorage';
 import { anything, describeValue, OptionTable, text } from '../base/option-table.ts';
 import { type ConnectionOptions, connectionKinds } from '../client/input/options.ts';
 import { validateOptions } from '../client/input/request-options.ts';
+import type { TextView } from '../client/recipes/text-view.ts';
 import type { Watch } from '../client/watch/watch.ts';
 import { KeyvalError } from '../errors.ts';
 import { type AnyClient, type ClusterUrl, Connection } from './connection.ts';
 import { KeyChanges } from './key-changes.ts';
-import { KeySpace, normalizePrefix, putOrExpire } from './key-space.ts';
+import { KeySpace, normalizePrefix, toNumber } from './key-space.ts';
 
 /**
  * The options of the driver. Exactly one of `client` and `url` is required. With `url`, the driver also accepts the
@@ -20,6 +21,10 @@ export interface KeyvalDriverOptions extends ConnectionOptions {
   readonly url?: ClusterUrl;
   /** The start of the driver's keys. A slash is appended if it is missing. The default is `unstorage/`. */
   readonly prefix?: string;
+  /** The name that unstorage's own drivers have for `prefix`. An empty `base` selects the default. */
+  readonly base?: string;
+  /** Ignored. Nitro and Nuxt pass the driver's module name along with its options. */
+  readonly driver?: string;
   /** The TTL of items that are set without one, in seconds as everywhere in unstorage. By default, there is none. */
   readonly ttl?: number;
   /** Receives an error that ends a running watch or that a watch callback throws. The default emits a process warning. */
@@ -31,7 +36,9 @@ const table = new OptionTable<KeyvalDriverOptions>(ADAPTER, {
   client: anything,
   url: anything,
   prefix: text,
-  ttl: { words: 'a number of seconds, at least 0', accepts: (value) => typeof value === 'number' && value >= 0 },
+  base: text,
+  driver: anything,
+  ttl: { words: 'a number of seconds, at least 0', accepts: (value) => !value || toNumber(value) >= 0 },
   onError: { words: 'a function', accepts: (value) => typeof value === 'function' },
   ...connectionKinds,
 });
@@ -51,22 +58,26 @@ export default function keyvalDriver(options: KeyvalDriverOptions): Driver {
   const target = options?.client ?? options?.url;
   if (target === undefined || (options.client !== undefined && options.url !== undefined))
     throw new KeyvalError('KV_USAGE', `${ADAPTER} requires exactly one of client and url, as in { client: kv }`);
+  if (options.base && options.prefix !== undefined)
+    throw new KeyvalError('KV_USAGE', `${ADAPTER}: base and prefix mean the same; pass only one of them`);
   const connection = new Connection(ADAPTER, target, options);
-  const keys = new KeySpace(normalizePrefix(ADAPTER, options.prefix ?? 'unstorage/'));
+  const keys = new KeySpace(normalizePrefix(ADAPTER, options.prefix ?? (options.base || 'unstorage/')));
   const onError = options.onError ?? ((error: Error): void => process.emitWarning(error));
   const watches = new Set<Watch>();
   let disposals = 0;
-  const getItem = async (key: string): Promise<string | null> => (await connection.open()).get(keys.keyOf(key));
+  const read = async (key: string): Promise<unknown> => keys.read(await connection.open(), key);
+  const write = async (key: string, value: unknown, itemOptions?: { ttl?: unknown }): Promise<void> => {
+    const ttlMs = ttlMsOf(itemOptions?.ttl ?? options.ttl);
+    await keys.write(await connection.open(), key, value, ttlMs);
+  };
 
   return {
     name: 'keyval',
     flags: { ttl: true },
-    getItem,
-    hasItem: async (key) => (await getItem(key)) !== null,
-    async setItem(key, value, itemOptions) {
-      const ttlMs = ttlMsOf(itemOptions?.ttl ?? options.ttl);
-      await putOrExpire(await connection.open(), keys.keyOf(key), value, ttlMs);
-    },
+    getItem: async (key) => ((await read(key)) ?? null) as StorageValue,
+    hasItem: async (key) => (await read(key)) !== undefined,
+    setItem: write,
+    setItemRaw: (key, value, itemOptions) => write(key, encodeBytes(value), itemOptions),
     async removeItem(key) {
       await (await connection.open()).delete(keys.keyOf(key));
     },
@@ -82,7 +93,7 @@ export default function keyvalDriver(options: KeyvalDriverOptions): Driver {
       if (disposals !== disposalsAtStart) return () => undefined;
       const watch = kv.watch({ prefix: keys.prefix, values: false });
       watches.add(watch);
-      await followWatch(watch, keys, callback, onError, () => watches.delete(watch));
+      await followWatch(watch, kv, keys, callback, onError, () => watches.delete(watch));
       return () => watch.close();
     },
     async dispose() {
@@ -93,11 +104,18 @@ export default function keyvalDriver(options: KeyvalDriverOptions): Driver {
   };
 }
 
-/** Converts unstorage's `ttl`, where 0 means that the item does not expire. */
-function ttlMsOf(seconds: unknown): number | undefined {
-  if (seconds === undefined || seconds === 0) return undefined;
-  if (typeof seconds === 'number') return seconds * 1000;
-  throw new KeyvalError('KV_USAGE', `ttl must be a number of seconds, got ${describeValue(seconds)}`);
+/** Converts unstorage's `ttl`, where 0 and other falsy values mean that the item does not expire. */
+function ttlMsOf(ttl: unknown): number {
+  const seconds = toNumber(ttl || 0);
+  if (Number.isNaN(seconds))
+    throw new KeyvalError('KV_USAGE', `ttl must be a number of seconds, got ${describeValue(ttl)}`);
+  return seconds * 1000 || Number.POSITIVE_INFINITY;
+}
+
+/** Converts bytes to the text that unstorage's `getItemRaw` decodes. Other values are returned unchanged. */
+function encodeBytes(value: unknown): unknown {
+  const bytes = value instanceof ArrayBuffer ? new Uint8Array(value) : value;
+  return bytes instanceof Uint8Array ? `base64:${Buffer.from(bytes).toString('base64')}` : value;
 }
 
 /**
@@ -106,6 +124,7 @@ function ttlMsOf(seconds: unknown): number | undefined {
  */
 function followWatch(
   watch: Watch,
+  kv: TextView,
   keys: KeySpace,
   callback: WatchCallback,
   onError: (error: Error) => void,
@@ -115,10 +134,21 @@ function followWatch(
   const changes = new KeyChanges();
   let hasStarted = false;
   const report = async (event: 'update' | 'remove', name: string): Promise<void> => callback(event, name);
+  /** The names of the shortened keys, which cannot be read any more when a key has been removed. */
+  const longNames = new Map<string, string>();
+  const findLongName = async (key: string): Promise<string | null> => {
+    const name = longNames.get(key) ?? (await keys.findName(kv, key).catch((error: Error) => void onError(error)));
+    if (name) longNames.set(key, name);
+    return name ?? null;
+  };
   const follow = async (): Promise<void> => {
     for await (const update of watch) {
+      for (const { type, key } of update.type === 'changes' ? update.events : []) {
+        if (type === 'put' && keys.isShortened(key)) await findLongName(key);
+      }
       for (const [event, key] of changes.apply(update)) {
-        const name = keys.nameOf(key);
+        const name = keys.isShortened(key) ? await findLongName(key) : keys.nameOf(key);
+        if (event === 'remove') longNames.delete(key);
         if (name !== null) report(event, name).catch(onError);
       }
       if (update.type !== 'synced') continue;

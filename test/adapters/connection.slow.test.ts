@@ -5,12 +5,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import test from 'ava';
+import { KeyvalSessionStore } from '../../src/adapters/express-session.ts';
 import { connect } from '../../src/index.ts';
 import { reservePort } from '../../tools/reserve-port.ts';
 import { FileNode, readyNode } from '../helpers/node.ts';
 import { secretFile } from '../helpers/secret-file.ts';
 import { PASSWORD, usersText } from '../helpers/users.ts';
-import { adapters, keysUnder } from './support/adapters.ts';
+import { adapters, keysUnder, sessionOf } from './support/adapters.ts';
 
 const server = new FileNode();
 
@@ -90,6 +91,9 @@ test('a user with one prefix can use every adapter, and a rejected first login i
     await adapter.close();
   }
   await using kv = await connect(url);
+  const sessions = new KeyvalSessionStore(kv, { prefix: 'app/', userOf: ({ user }) => user });
+  await sessions.set('a', sessionOf('ada'));
+  t.is(await sessions.destroySessionsOf('ada'), 1);
   for (const create of Object.values(adapters)) await t.throwsAsync(create(kv).write('a'), { code: 'KV_FORBIDDEN' });
 });
 

@@ -48,5 +48,5 @@ test('decrement stops at 0, and neither creates nor restores a counter', async (
 
 test('a store without a window creates no permanent counter', async (t) => {
   await t.throwsAsync(new KeyvalRateLimitStore(await server.client()).increment('a'), { code: 'KV_USAGE' });
-  await t.throwsAsync((await limiter('zero', 0)).increment('a'), { code: 'KV_USAGE' });
+  await t.throwsAsync((await limiter('invalid', Number.NaN)).increment('a'), { code: 'KV_USAGE' });
 });

@@ -1,15 +1,18 @@
 /** The session store's expiry, touch and listings. */
+import { once } from 'node:events';
+import { setImmediate } from 'node:timers/promises';
 import test from 'ava';
+import type { SessionData } from 'express-session';
 import { KeyvalSessionStore } from '../../src/adapters/express-session.ts';
 import { FileNode } from '../helpers/node.ts';
-import { promisified, sessionOf } from './support/adapters.ts';
+import { sessionOf } from './support/adapters.ts';
 
 const HOUR = 3_600_000;
 const server = new FileNode();
 
 test('a session expires with its cookie, or else after ttlMs', async (t) => {
   const kv = await server.client();
-  const store = promisified(new KeyvalSessionStore(kv, { prefix: 'ttl', ttlMs: 5 * HOUR }));
+  const store = new KeyvalSessionStore(kv, { prefix: 'ttl', ttlMs: 5 * HOUR });
   const hoursLeft = async (): Promise<number> => Math.round(((await kv.getEntry('ttl/a'))?.ttlMs ?? 0) / HOUR);
   await store.set('a', sessionOf('ada', 2 * HOUR));
   t.is(await hoursLeft(), 2);
@@ -23,7 +26,7 @@ test('a session expires with its cookie, or else after ttlMs', async (t) => {
 });
 
 test('touch neither overwrites nor restores a session', async (t) => {
-  const store = promisified(new KeyvalSessionStore(await server.client(), { prefix: 'touch' }));
+  const store = new KeyvalSessionStore(await server.client(), { prefix: 'touch' });
   await store.set('a', sessionOf('new'));
   await store.touch('a', sessionOf('old', HOUR));
   t.is((await store.get('a'))?.user, 'new');
@@ -34,7 +37,7 @@ test('touch neither overwrites nor restores a session', async (t) => {
 
 test('all, length and get ignore values that are not sessions', async (t) => {
   const kv = await server.client();
-  const store = promisified(new KeyvalSessionStore(kv, { prefix: 'all' }));
+  const store = new KeyvalSessionStore(kv, { prefix: 'all' });
   await store.set('a/b', sessionOf('ada'));
   for (const [index, value] of ['{', 'null', '{"cookie":null}'].entries()) {
     await kv.put(`all/${index}`, value);
@@ -45,6 +48,34 @@ test('all, length and get ignore values that are not sessions', async (t) => {
 });
 
 test('a session that JSON cannot represent is reported to the callback', async (t) => {
-  const store = promisified(new KeyvalSessionStore(await server.client()));
+  const store = new KeyvalSessionStore(await server.client());
   await t.throwsAsync(store.set('a', sessionOf(1n as never)), { code: 'KV_USAGE' });
+});
+
+test('a session that touch has renewed is loaded with its new expiry, so saving it does not delete it', async (t) => {
+  const kv = await server.client();
+  const store = new KeyvalSessionStore(kv, { prefix: 'renewed' });
+  await kv.put('renewed/a', JSON.stringify(sessionOf('ada', -HOUR)), { ttlMs: HOUR });
+  await store.set('a', (await store.get('a')) as SessionData);
+  t.is(Math.round(Number((await kv.getEntry('renewed/a'))?.ttlMs) / HOUR), 1);
+});
+
+test('touch does not rewrite a loaded session whose cookie has the same settings', async (t) => {
+  const kv = await server.client();
+  const store = new KeyvalSessionStore(kv, { prefix: 'unchanged', userOf: ({ user }) => user });
+  await store.set('a', sessionOf('ada'));
+  const before = await kv.getEntry('unchanged/a');
+  await store.touch('a', (await store.get('a')) as SessionData);
+  t.is((await kv.getEntry('unchanged/a'))?.revision, before?.revision);
+});
+
+test('a failure without a callback is a warning only if the caller ignores the promise', async (t) => {
+  const store = new KeyvalSessionStore('keyval://127.0.0.1');
+  await store.close();
+  const warned = once(process, 'warning');
+  await t.throwsAsync(store.get('a'), { code: 'KV_CLOSED' });
+  await t.throwsAsync(store.load('a'), { code: 'KV_CLOSED' });
+  await setImmediate();
+  void store.set('a', sessionOf(1n as never));
+  t.is((await warned)[0].code, 'KV_USAGE');
 });

@@ -48,9 +48,9 @@ for (const [version, create] of [
   });
 }
 
-test('a value that is not serialized is rejected, and a TTL in the past deletes the entry', async (t) => {
+test('a value that cannot be cloned is rejected, and a TTL in the past deletes the entry', async (t) => {
   const store = new KeyvalStore(await server.client());
-  await t.throwsAsync(store.set('a', { value: 1 }), { code: 'KV_USAGE', message: /serializer/ });
+  await t.throwsAsync(store.set('a', { value: () => 1 }), { code: 'KV_USAGE', message: /serializer/ });
   await store.set('a', 'old');
   await store.set('a', 'new', -1);
   t.false(await store.has('a'));

@@ -26,7 +26,7 @@ test('stores objects, bytes and TTLs, and lists keys by base', async (t) => {
   t.deepEqual((await storage.getKeys('kv:a')).sort(), ['kv:a:2', 'kv:a:{1}']);
   await driver.clear?.('a:', {});
   t.deepEqual(await storage.getKeys(), ['kv:ab']);
-  await t.throwsAsync(storage.setItem('kv:a', 1, { ttl: '60' }), { code: 'KV_USAGE' });
+  await t.throwsAsync(storage.setItem('kv:a', 1, { ttl: '1h' }), { code: 'KV_USAGE' });
 });
 
 test('watch reports the changes of other clients, and survives a callback that throws', async (t) => {

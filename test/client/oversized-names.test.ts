@@ -17,7 +17,6 @@ test.serial('an oversized name is rejected without being escaped', async (t) => 
     lock: () => kv.lock(LONG),
     register: () => kv.register(LONG, ''),
     'cached get': () => kv.get(LONG, { reads: 'cached' }),
-    adapter: () => new KeySpace('cache/').keyOf(LONG),
   };
   const { replace } = String.prototype;
   t.teardown(() => void Object.assign(String.prototype, { replace }));
@@ -27,6 +26,7 @@ test.serial('an oversized name is rejected without being escaped', async (t) => 
   };
   for (const [name, call] of Object.entries(calls))
     await t.throwsAsync(async () => call(), { code: 'KV_BAD_KEY' }, name);
+  t.true(new KeySpace('cache/').keyOf(LONG).length < 1000, 'an adapter shortens the name instead');
   const error = await kv.locks.request(LONG, () => t.fail()).catch((reason) => reason);
   t.like(error, { name: 'NotSupportedError' });
 });

@@ -141,12 +141,14 @@ import { client } from './client.cjs';
 
 void [new Keyv(new KeyvalStore(client)), new Keyv6(new KeyvalStore(new URL('keyval://db1'), { prefix: 'a' }))];
 session({ secret: 's', store: new KeyvalSessionStore(client, { ttlMs: 1 }) });
+const sessions = new KeyvalSessionStore(client, { userOf: ({ cookie }) => cookie.path });
+void sessions.get('a').then((found) => found?.cookie.path);
 rateLimit({ store: new KeyvalRateLimitStore('keyval://db1') });
 createStorage({ driver: driver({ client, ttl: 1 }) });
 // @ts-expect-error: the client must be awaited
 new KeyvalStore(Promise.resolve(client));
 // @ts-expect-error: no such option
-driver({ client, base: 'a' });
+driver({ client, bass: 'a' });
 // @ts-expect-error: a session needs a cookie
 new KeyvalSessionStore(client).set('a', {});
 `;

@@ -6,7 +6,8 @@ import type { Codec } from './codecs.ts';
 import type { Key } from './key-buffer.ts';
 import { withKeyInMessage } from './key-in-errors.ts';
 
-const TTL_MS_MAX: number = 2 ** 47;
+/** The longest TTL, about 4,460 years. */
+export const TTL_MS_MAX: number = 2 ** 47;
 
 /**
  * Encodes a value with the codec. Errors from the codec are propagated.

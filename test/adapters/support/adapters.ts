@@ -1,5 +1,4 @@
 /** The four adapters behind one interface, for the tests of what they have in common. */
-import { promisify } from 'node:util';
 import type { SessionData } from 'express-session';
 import { createStorage } from 'unstorage';
 import type { AnyClient } from '../../../src/adapters/connection.ts';
@@ -30,11 +29,10 @@ export const adapters: Readonly<Record<string, Create>> = {
   },
   'express-session': (target, options) => {
     const store = new KeyvalSessionStore(target, options);
-    const { set, get, clear } = promisified(store);
     return {
-      write: (key) => set(key, sessionOf('ada')),
-      has: async (key) => (await get(key))?.user === 'ada',
-      clear,
+      write: (key) => store.set(key, sessionOf('ada')),
+      has: async (key) => (await store.get(key))?.user === 'ada',
+      clear: () => store.clear(),
       close: () => store.close(),
     };
   },
@@ -71,21 +69,6 @@ declare module 'express-session' {
 export function sessionOf(user: string, maxAge?: number): SessionData {
   const expires = maxAge === undefined ? null : new Date(Date.now() + maxAge);
   return { user, cookie: { originalMaxAge: maxAge ?? null, expires } };
-}
-
-interface Sessions {
-  get(id: string): Promise<SessionData | null | undefined>;
-  set(id: string, session: SessionData): Promise<void>;
-  touch(id: string, session: SessionData): Promise<void>;
-  destroy(id: string): Promise<void>;
-  all(): Promise<unknown>;
-  length(): Promise<unknown>;
-  clear(): Promise<void>;
-}
-
-export function promisified(store: KeyvalSessionStore): Sessions {
-  const names = ['get', 'set', 'touch', 'destroy', 'all', 'length', 'clear'] as const;
-  return Object.fromEntries(names.map((name) => [name, promisify(store[name].bind(store))])) as unknown as Sessions;
 }
 
 export async function keysUnder(kv: Client, prefix: string): Promise<string[]> {

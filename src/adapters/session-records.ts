@@ -1,0 +1,296 @@
+/**
+ * Reads and writes the sessions of one store, and their entries in the index of users.
+ *
+ * Without an index, a save is one put. With an index, every write requires the revision that it is based on, so a
+ * request that loaded a session notices that the session has ended in the meantime.
+ */
+import type { SessionData } from 'express-session';
+import type { TextView } from '../client/recipes/text-view.ts';
+import type { AtomicOperation } from '../client/transactions/operations.ts';
+import { KeyvalError } from '../errors.ts';
+import { INLINE_VALUE_BYTES_MAX } from '../protocol/limits.ts';
+import type { Connection } from './connection.ts';
+import { forEachInBatches, ignoreEphemeralKey, KeySpace, limitTtl } from './key-space.ts';
+import { cookieSettingsOf, parseSession, serializeSession } from './session-json.ts';
+import { decodeValue } from './stored-values.ts';
+import { toUserId, type UserIndex } from './user-index.ts';
+
+/** What a session's key held when it was read or written. The revision of a missing key is 0. */
+interface Version {
+  readonly key: string;
+  readonly revision: bigint;
+  readonly user: string | null;
+  /** The result of `cookieSettingsOf`, or null if the key held no session. */
+  readonly cookie: string | null;
+}
+
+interface Stored extends Version {
+  readonly session: SessionData | null;
+  readonly ttlMs: number;
+}
+
+/** The new content of a session's key. A TTL that has ended deletes the key. */
+interface Change {
+  readonly json: string;
+  readonly ttlMs: number;
+  readonly user: string | null;
+  readonly cookie: string | null;
+}
+
+const DELETION: Change = { json: '', ttlMs: 0, user: null, cookie: null };
+/** An attempt fails only if another process has changed the session, so this limit is rarely approached. */
+const ATTEMPTS_MAX = 100;
+
+export class SessionRecords {
+  readonly #connection: Connection;
+  readonly #keys: KeySpace;
+  readonly #defaultTtlMs: number;
+  readonly #index: UserIndex | null;
+  /** The version from which a session object comes. It is also recorded for the cookie, which shallow copies share. */
+  readonly #versions: WeakMap<object, Version> = new WeakMap();
+  /** For each key, the last call that later calls must wait for. */
+  readonly #pending: Map<string, Promise<unknown>> = new Map();
+
+  constructor(connection: Connection, prefix: string, defaultTtlMs: number, index: UserIndex | null) {
+    this.#connection = connection;
+    this.#keys = new KeySpace(prefix);
+    this.#defaultTtlMs = defaultTtlMs;
+    this.#index = index;
+  }
+
+  async get(id: string): Promise<SessionData | null> {
+    const stored = await this.#inOrder(id, false, (kv) => this.#read(kv, id));
+    if (stored.session !== null) this.#track(stored.session, stored);
+    return stored.session;
+  }
+
+  async set(id: string, session: SessionData): Promise<void> {
+    const change = this.#changeTo(session, this.#ttlOf(session));
+    await this.#inOrder(id, this.#index !== null, async (kv) => {
+      if (this.#index === null) return this.#track(session, await this.#write(kv, id, change, null));
+      const loaded = this.#versionOf(id, session);
+      const expected = loaded ?? { key: this.#keys.keyOf(id), revision: 0n, user: null, cookie: null };
+      const written =
+        (await this.#write(kv, id, change, expected).catch(ignoreConflict)) ??
+        (await this.#update(kv, id, (stored) => (loaded && wouldRestore(change, loaded, stored) ? null : change)));
+      if (written !== null) this.#track(session, written);
+    });
+  }
+
+  /** Renews the TTL. It rewrites the session only if the cookie has other settings, or if the index needs repair. */
+  async touch(id: string, session: SessionData): Promise<void> {
+    const ttlMs = this.#ttlOf(session);
+    const loaded = this.#versionOf(id, session);
+    const cookie = cookieSettingsOf(session);
+    const canRenew = ttlMs > 0 && loaded?.cookie === cookie;
+    if (canRenew && (await this.#inOrder(id, false, (kv) => this.#renew(kv, id, loaded, ttlMs)))) return;
+    const replaceCookie = (stored: Stored): Change | null =>
+      stored.session && this.#changeTo({ ...stored.session, cookie: session.cookie }, ttlMs);
+    await this.#inOrder(id, true, (kv) => this.#update(kv, id, replaceCookie));
+    const latest = this.#versionOf(id, session);
+    if (latest !== undefined) this.#track(session, { ...latest, cookie });
+  }
+
+  async destroy(id: string): Promise<void> {
+    await this.#inOrder<unknown>(id, this.#index !== null, (kv) =>
+      this.#index === null
+        ? kv.delete(this.#keys.keyOf(id))
+        : this.#update(kv, id, ({ revision }) => (revision === 0n ? null : DELETION)),
+    );
+  }
+
+  async *all(): AsyncGenerator<[string, SessionData], void> {
+    for await (const [id, json, ttlMs] of this.#keys.entries(await this.#connection.open())) {
+      const session = parseSession(json, ttlMs);
+      if (session !== null) yield [id, session];
+    }
+  }
+
+  async count(): Promise<number> {
+    let count = 0;
+    for await (const _ of this.all()) count += 1;
+    return count;
+  }
+
+  async clear(): Promise<void> {
+    const kv = await this.#connection.open();
+    if (this.#index === null) return this.#keys.clear(kv);
+    await forEachInBatches(this.#keys.names(kv), (id) => this.destroy(id).catch(ignoreEphemeralKey));
+  }
+
+  async sessionsOf(user: unknown): Promise<Record<string, SessionData>> {
+    const found: [string, SessionData][] = [];
+    await this.#forEachEntry('sessionsOf', user, async (id, userId) => {
+      const session = await this.get(id);
+      if (session !== null && this.#index?.userOf(session) === userId) found.push([id, session]);
+    });
+    return Object.fromEntries(found);
+  }
+
+  async destroySessionsOf(user: unknown, except: string | undefined): Promise<number> {
+    let count = 0;
+    await this.#forEachEntry('destroySessionsOf', user, async (id, userId) => {
+      if (id === except) return;
+      const decide = (stored: Stored): Change | null => (stored.user === userId ? DELETION : null);
+      if (await this.#inOrder(id, true, (kv) => this.#update(kv, id, decide))) count += 1;
+    });
+    return count;
+  }
+
+  async reindex(): Promise<void> {
+    this.#requireIndex('reindex');
+    const rewrite = ({ session, user, ttlMs }: Stored): Change | null =>
+      session === null || user === null ? null : this.#changeTo(session, ttlMs);
+    await forEachInBatches(this.#keys.names(await this.#connection.open()), (id) =>
+      this.#inOrder(id, true, (kv) => this.#update(kv, id, rewrite)),
+    );
+  }
+
+  /** Records that `copy` comes from the same version as `session`. */
+  trackCopy(session: SessionData, copy: SessionData): void {
+    const version = this.#versions.get(session);
+    if (version !== undefined) this.#track(copy, version);
+  }
+
+  #track(session: SessionData, version: Version): void {
+    for (const part of [session, session.cookie]) {
+      if (typeof part === 'object' && part !== null) this.#versions.set(part, version);
+    }
+  }
+
+  /** Returns undefined for a new session, even if it has the data or the cookie of a session with another ID. */
+  #versionOf(id: string, session: SessionData): Version | undefined {
+    const version = this.#versions.get(session) ?? this.#versions.get(session.cookie);
+    return version?.key === this.#keys.keyOf(id) ? version : undefined;
+  }
+
+  #requireIndex(method: string): UserIndex {
+    if (this.#index !== null) return this.#index;
+    const example = 'new KeyvalSessionStore(kv, { userOf: (session) => session.userId })';
+    throw new KeyvalError('KV_USAGE', `${method} requires the store's userOf option, as in ${example}`);
+  }
+
+  /** Visits the IDs in a user's index. A store without `userOf` may since have given such a session to another user. */
+  async #forEachEntry(
+    method: string,
+    user: unknown,
+    visit: (id: string, userId: string) => Promise<void>,
+  ): Promise<void> {
+    const userId = toUserId(user, `the argument of ${method}`);
+    const entries = this.#requireIndex(method).entriesOf(userId);
+    await forEachInBatches(entries.names(await this.#connection.open()), (id) => visit(id, userId));
+  }
+
+  /**
+   * Starts `work` in the order of the calls for one session. The client orders single requests itself, so only work
+   * that may take several steps makes later calls wait.
+   */
+  #inOrder<T>(id: string, hasSteps: boolean, work: (kv: TextView) => Promise<T>): Promise<T> {
+    const key = this.#keys.keyOf(id);
+    const previous = this.#pending.get(key);
+    const start = async (): Promise<T> => work(await this.#connection.open());
+    const result = previous === undefined ? start() : previous.then(start);
+    if (hasSteps || previous !== undefined) {
+      const onSettled = (): unknown => this.#pending.get(key) === settled && this.#pending.delete(key);
+      const settled: Promise<unknown> = result.then(onSettled, onSettled);
+      this.#pending.set(key, settled);
+    }
+    return result;
+  }
+
+  async #read(kv: TextView, id: string): Promise<Stored> {
+    const key = this.#keys.keyOf(id);
+    const entry = await kv.getEntry(key);
+    const session = entry && parseSession(decodeValue(entry.value).value, entry.ttlMs);
+    return {
+      key,
+      session,
+      revision: entry?.revision ?? 0n,
+      ttlMs: entry?.ttlMs ?? Number.POSITIVE_INFINITY,
+      user: session && (this.#index?.userOf(session) ?? null),
+      cookie: session && cookieSettingsOf(session),
+    };
+  }
+
+  /** Reads the key and applies the change that `decide` returns, until no other write intervenes. */
+  async #update(kv: TextView, id: string, decide: (stored: Stored) => Change | null): Promise<Version | null> {
+    for (let attempt = 1; ; attempt += 1) {
+      const stored = await this.#read(kv, id);
+      const change = decide(stored);
+      if (change === null) return null;
+      const writing = this.#write(kv, id, change, stored);
+      const written = await (attempt < ATTEMPTS_MAX ? writing.catch(ignoreConflict) : writing);
+      if (written !== null) return written;
+    }
+  }
+
+  /**
+   * Changes a session and its index entries.
+   * @throws KeyvalError KV_CONFLICT if `expected` is given and is no longer the key's version.
+   */
+  async #write(kv: TextView, id: string, change: Change, expected: Version | null): Promise<Version> {
+    const { ttlMs, user, cookie } = change;
+    const [key, value] = this.#keys.encode(id, change.json);
+    const condition = expected === null ? {} : { ifRevision: expected.revision };
+    const entry = ttlMs > 0 ? this.#entryOf(user, id) : null;
+    const previousEntry = this.#entryOf(expected?.user ?? null, id);
+    const operations: AtomicOperation<string>[] = [];
+    if (entry !== null) operations.push({ put: entry, value: '', ttlMs });
+    if (previousEntry !== null && previousEntry !== entry) operations.push({ delete: previousEntry });
+    let revision = 0n;
+    if (expected !== null && operations.length > 0 && Buffer.byteLength(value) <= INLINE_VALUE_BYTES_MAX) {
+      operations.push(
+        { check: key, revision: expected.revision },
+        ttlMs > 0 ? { put: key, value, ttlMs } : { delete: key },
+      );
+      ({ revision } = await kv.atomic(operations));
+    } else if (ttlMs > 0) {
+      // A session that is too large for a transaction is written after its entry, so that the index never lacks it. The
+      // entry is then renewed, so that it does not expire first. The entry of a previous user is left to expire.
+      if (entry !== null) await kv.put(entry, '', { ttlMs });
+      revision = await kv.put(key, value, { ttlMs, ...condition });
+      if (entry !== null) await kv.expire(entry, ttlMs);
+    } else await kv.delete(key, condition);
+    return { key, revision, user, cookie };
+  }
+
+  /** Sets the TTL of a session and its index entry. Returns false if the two may disagree afterwards. */
+  async #renew(kv: TextView, id: string, loaded: Version, ttlMs: number): Promise<boolean> {
+    if (this.#index === null) return kv.expire(loaded.key, ttlMs).then(() => true);
+    const entry = this.#entryOf(loaded.user, id);
+    const renewals = await Promise.all([
+      kv.expire(loaded.key, ttlMs, { ifRevision: loaded.revision }).catch(ignoreConflict),
+      entry === null || kv.expire(entry, ttlMs),
+    ]);
+    return renewals.every(Boolean);
+  }
+
+  #entryOf(user: string | null, id: string): string | null {
+    return user === null ? null : (this.#index?.entriesOf(user).keyOf(id) ?? null);
+  }
+
+  #changeTo(session: SessionData, ttlMs: number): Change {
+    const json = serializeSession(session);
+    // `userOf` must see the same data when a session is saved as when it is loaded.
+    const user = this.#index?.userOf(JSON.parse(json)) ?? null;
+    return { json, ttlMs, user, cookie: cookieSettingsOf(session) };
+  }
+
+  /** An invalid date, which an endless `maxAge` produces, is stored as null and therefore counts as no expiry. */
+  #ttlOf(session: SessionData): number {
+    const ttlMs = new Date(session.cookie?.expires || Number.NaN).getTime() - Date.now();
+    return limitTtl(Number.isNaN(ttlMs) ? this.#defaultTtlMs : ttlMs);
+  }
+}
+
+/** Returns true if saving a loaded session would undo its deletion, or the logout of its user. */
+function wouldRestore(change: Change, loaded: Version, stored: Stored): boolean {
+  return (
+    stored.session === null || (change.user !== null && change.user === loaded.user && change.user !== stored.user)
+  );
+}
+
+function ignoreConflict(error: KeyvalError): null {
+  if (error.code !== 'KV_CONFLICT') throw error;
+  return null;
+}
