@@ -17,6 +17,12 @@ export interface ClientCore<V> {
   readonly closingTime: ClosingTime;
   watchRoutes(): WatchRoutes;
   submit(operation: Operation, signal: AbortSignal | undefined): void;
+  /**
+   * Calls `action` when `ready` has resolved, and returns its result. The requests on `keys` that `action` submits
+   * synchronously are ordered as if they were submitted now, so later operations on these keys wait for them (R29).
+   * `keys` are complete keys, as in the requests.
+   */
+  inOrder<T, R>(keys: readonly Key[], ready: PromiseLike<T>, action: (value: T) => Promise<R>): Promise<R>;
   pausedMs(): number;
   /**
    * Acquires a lock outside any flow, so that it is neither reentrant nor part of a deadlock search. It throws

@@ -50,6 +50,7 @@ import { emitSafely } from './locks/listeners.ts';
 import type { Lock } from './locks/lock.ts';
 import { type LockGroup, lockAll } from './locks/lock-group.ts';
 import { Locks } from './locks/locks.ts';
+import { CallOrder } from './order/call-order.ts';
 import { RecipeRequests } from './recipes/recipe-requests.ts';
 import { KeepAlive } from './renewal/keep-alive.ts';
 import { Renewal } from './renewal/renewal.ts';
@@ -89,7 +90,8 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
    * entries.
    */
   readonly #cache: CachedReads;
-  #ownsCache = true;
+  /** False for an extra session, which shares the cache and the call order of its client. */
+  #isMainSession = true;
   readonly #bulk: BulkLoader;
   readonly #locks: Locks<V>;
   readonly #keepAlive: KeepAlive;
@@ -115,6 +117,7 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
     ports: ClientPorts,
     flows: Flows = new Flows(ports.random),
     cache: CachedReads = new CachedReads(settings, ports),
+    order: CallOrder = new CallOrder(ports),
   ) {
     super(settings, ports);
     this.#settings = settings;
@@ -142,6 +145,7 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
         lockBroken: (partition) => this.#locks.verifyLocks([partition]),
       },
       cache,
+      order,
     );
     this.#dispatcher.session.isLeaseFlexible = settings.isLeaseFlexible;
     const { availability } = this.#dispatcher;
@@ -165,8 +169,8 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
    */
   #openSession(leaseMs: number): Client<V> {
     const settings = { ...withLease(this.#settings, leaseMs), isLeaseFlexible: true };
-    const session = new Client(settings, this.#ports, this.#flows, this.#cache);
-    session.#ownsCache = false;
+    const session = new Client(settings, this.#ports, this.#flows, this.#cache, this.#dispatcher.order);
+    session.#isMainSession = false;
     return session.on('warning', (error) => this.#warn(error));
   }
 
@@ -272,9 +276,15 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
   /** @internal Serves a request from the near cache if possible, and otherwise passes it to the dispatcher. */
   protected override submit(operation: Operation, signal: AbortSignal | undefined): void {
     if (operation.fence !== null) this.#checkFence(operation.fence);
-    if (operation.isCached && this.#closing === null && !signal?.aborted && this.#cache.begin(operation)) return;
+    const mayUseCache = operation.isCached && this.#closing === null && !signal?.aborted;
+    if (mayUseCache && this.#cache.begin(operation, this.#dispatcher.order.hasWrite(operation.key))) return;
     if (signal !== undefined && !listen(this.#dispatcher, operation, signal)) return;
     this.#dispatcher.submit(operation);
+  }
+
+  /** @internal */
+  protected override get order(): CallOrder {
+    return this.#dispatcher.order;
   }
 
   /** @internal Returns the total time for which this process was detected to be paused, in milliseconds. */
@@ -340,6 +350,7 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
       closingTime: this.#closingTime,
       watchRoutes: () => this.#routesOfWatches(),
       submit: (operation, signal) => this.submit(operation, signal),
+      inOrder: (keys, ready, action) => this.#dispatcher.order.inOrder(keys, ready, action),
       pausedMs: () => this.pausedMs(),
       lock: (key, options, special) => {
         const settings = { ...lockSettings(options, this.#settings), ...special };
@@ -525,6 +536,7 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
    * wait for replies. No lock loss is reported, since a listener could change how the process exits.
    */
   #onProcessExit(): void {
+    this.#dispatcher.order.flushWrites();
     this.#locks.abandon();
     void this.#keepAlive.leave(CLOSE_TIMEOUT_MS, () => undefined);
     this.#ports.turn.end();
@@ -747,6 +759,8 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
     this.#watchRoutes?.close();
     this.#locks.endWaits();
     if (this.#vine !== null) await endClientVine(this.#vine, this.core);
+    const unblocked = this.#isMainSession ? this.#dispatcher.order.allUnblocked() : null;
+    if (unblocked !== null) await this.#closingTime.waitFor(unblocked.then(() => false));
     for (const session of this.#sessions) session.#closingTime = this.#closingTime;
     await this.#sessions.close();
     // The deadline of a request is checked only periodically, so part of the timeout stays in reserve.
@@ -757,7 +771,7 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
     await Promise.all([leaving, this.#renewal?.close()]);
     this.#removeExitListener?.();
     await this.#dispatcher.close(leftMs());
-    if (this.#ownsCache) this.#cache.clear();
+    if (this.#isMainSession) this.#cache.clear();
   }
 
   /** Closes the client at the end of an `await using` block. See {@link Client.close}. */

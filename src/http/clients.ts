@@ -201,6 +201,7 @@ export class Clients {
       throw new KeyvalError('KV_NO_QUORUM', 'this node has not joined a cluster yet; `keyval status` shows why');
     const name = httpNameOf(caller, settings.address);
     const client = this.#openClient({ codec, name, renewal: 'main' }, owner);
+    client.dispatcher.order.isEnabled = false;
     this.#open.add(client);
     return client;
   }

@@ -164,6 +164,8 @@ export const DoneOutcome = {
   applied: 1,
   /** The write's condition failed. The reply has the key's current revision, or 0 if the key does not exist. */
   refused: 0,
+  /** The write's predecessor (`WriteFlag.follows`) is not in the log, so the write was not appended either. */
+  early: 2,
 } as const;
 
 /**

@@ -36,7 +36,7 @@ export const WriteKind = {
 
 export type RequestName = keyof typeof requestOpcodes;
 
-const { ifRevision, uploaded, fenced, wantsValue, store, namesGrant, givenBack, onlyAttempt } = WriteFlag;
+const { ifRevision, uploaded, fenced, wantsValue, follows, store, namesGrant, givenBack, onlyAttempt } = WriteFlag;
 const TOKEN_BYTES = 8;
 const COUNT_BYTES = 2;
 const PUT_COUNTS_BYTES = 8;
@@ -51,13 +51,13 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
     writesKey: 'never', memory: 'none', forwarding: 'read', resend: 'if-routed',
   },
   PUTK: {
-    feature: 'put', entryKind: WriteKind.put, payload: Payload.value, flags: ifRevision | uploaded | fenced | onlyAttempt,
+    feature: 'put', entryKind: WriteKind.put, payload: Payload.value, flags: ifRevision | uploaded | fenced | follows | onlyAttempt,
     keyOffset: WRITE_KEY, permission: 'write', minVersion: 1, minVersionWithSpan: 1,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
   },
   CASK: {
-    feature: 'cas', entryKind: WriteKind.put, payload: Payload.value, flags: ifRevision | uploaded | fenced | onlyAttempt,
+    feature: 'cas', entryKind: WriteKind.put, payload: Payload.value, flags: ifRevision | uploaded | fenced | follows | onlyAttempt,
     keyOffset: WRITE_KEY, permission: 'write', minVersion: 1, minVersionWithSpan: 1,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
@@ -70,20 +70,20 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
   },
   DELK: {
-    feature: 'delete', entryKind: WriteKind.remove, payload: Payload.none, flags: ifRevision | fenced | onlyAttempt,
+    feature: 'delete', entryKind: WriteKind.remove, payload: Payload.none, flags: ifRevision | fenced | follows | onlyAttempt,
     keyOffset: WRITE_KEY, permission: 'write', minVersion: 1, minVersionWithSpan: 1,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'none', forwarding: 'write', resend: 'if-routed',
   },
   // The reply contains the new value, so the user must also be allowed to read the key.
   INCR: {
-    feature: 'incr', entryKind: WriteKind.increment, payload: Payload.summand, flags: fenced,
+    feature: 'incr', entryKind: WriteKind.increment, payload: Payload.summand, flags: fenced | follows,
     keyOffset: WRITE_KEY, permission: 'read-write', minVersion: 1, minVersionWithSpan: EXPIRE_VERSION,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
   },
   TTLK: {
-    feature: 'expire', entryKind: WriteKind.timeToLive, payload: Payload.none, flags: ifRevision | fenced | onlyAttempt,
+    feature: 'expire', entryKind: WriteKind.timeToLive, payload: Payload.none, flags: ifRevision | fenced | follows | onlyAttempt,
     keyOffset: WRITE_KEY, permission: 'write', minVersion: EXPIRE_VERSION, minVersionWithSpan: EXPIRE_VERSION,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'deadline', forwarding: 'write', resend: 'if-routed',
@@ -95,7 +95,7 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
   },
   ATOM: {
-    feature: 'a transaction', entryKind: WriteKind.atomic, payload: Payload.operations, flags: fenced,
+    feature: 'a transaction', entryKind: WriteKind.atomic, payload: Payload.operations, flags: fenced | follows,
     keyOffset: WRITE_KEY, permission: 'per-operation', minVersion: RECOVERY_VERSION, minVersionWithSpan: RECOVERY_VERSION,
     reply: op.DONE, replyBytesMin: FAILED_BYTES, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
@@ -127,7 +127,7 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
   },
   // A holder may always release its lock, even after it has lost the permission to lock the key.
   ULKK: {
-    feature: 'unlock', entryKind: WriteKind.release, payload: Payload.release, flags: store | uploaded | namesGrant | givenBack,
+    feature: 'unlock', entryKind: WriteKind.release, payload: Payload.release, flags: store | uploaded | follows | namesGrant | givenBack,
     keyOffset: WRITE_KEY, permission: 'write-if-storing', minVersion: 1, minVersionWithSpan: 1,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'release', mutates: true,
     writesKey: 'if-storing', memory: 'key', forwarding: 'write', resend: 'if-routed',

@@ -5,7 +5,7 @@
  *   timeLeftMs u32
  *   attachment u64         the revision at which the session attached to the partition (R22)
  *   sequence u32           the request's sequence number
- *   lowestUnanswered u32   the lowest sequence number for which the client has no reply yet
+ *   lowestUnanswered u32   the lowest sequence number for which the client has no reply yet; see also `follows`
  *   flags u8
  *   span u48               a duration in ms, or 0 for none. It is the TTL for PUTK, CASK, TTLK, a ULKK that
  *                          stores a value and an INCR that creates the key. It is the maximum wait for LCKK,
@@ -59,6 +59,12 @@ export const WriteFlag = {
   fenced: 4,
   /** For a lock request, includes the key's value in the grant. */
   wantsValue: 8,
+  /**
+   * For a write of a key, from version 6, names an earlier write that must be appended first (R29). In place of
+   * `lowestUnanswered`, the request has two u16: the distances from `sequence` back to that write and to
+   * `lowestUnanswered`. The log never contains this flag.
+   */
+  follows: 8,
   /** For a lock release, writes the payload to the key atomically with the release. */
   store: 16,
   /**
@@ -125,6 +131,25 @@ export function beginWrite(
   writeU16(buffer, at + WRITE_KEY_LENGTH, keyLength);
   copyBytes(key, 0, keyLength, buffer, at + WRITE_KEY);
   writer.length = at + WRITE_KEY + keyLength;
+}
+
+/** Makes the encoded write at `bytes[start]` follow the unanswered write with the sequence number `predecessor`. */
+export function setPredecessor(bytes: Uint8Array, start: number, predecessor: number): void {
+  const sequence = readI32(bytes, start + WRITE_SEQUENCE);
+  const at = start + WRITE_LOWEST_UNANSWERED;
+  writeU16(bytes, at + 2, sequence - readI32(bytes, at));
+  writeU16(bytes, at, sequence - predecessor);
+  bytes[start + WRITE_FLAGS] = (bytes[start + WRITE_FLAGS] as number) | WriteFlag.follows;
+}
+
+/** Undoes `setPredecessor`, and returns the sequence number of the predecessor. */
+export function takePredecessor(bytes: Uint8Array, start: number): number {
+  const sequence = readI32(bytes, start + WRITE_SEQUENCE);
+  const at = start + WRITE_LOWEST_UNANSWERED;
+  const predecessor = (sequence - readU16(bytes, at)) | 0;
+  writeU32(bytes, at, (sequence - readU16(bytes, at + 2)) | 0);
+  bytes[start + WRITE_FLAGS] = (bytes[start + WRITE_FLAGS] as number) & ~WriteFlag.follows;
+  return predecessor;
 }
 
 // ---- checking

@@ -68,18 +68,18 @@ export class CachedReads {
 
   /**
    * Starts a cached read. Returns true if the near cache served it. Otherwise it prepares the request for sending and
-   * returns false.
+   * returns false. `followsWrite` is true if the read will wait for a write of its key, which outdates every copy.
    */
-  begin(operation: Operation): boolean {
+  begin(operation: Operation, followsWrite = false): boolean {
     const name = cacheKeyOf(operation.key);
     if (name === null) return false;
-    if (this.#near?.answer(name, operation)) return true;
+    if (!followsWrite && this.#near?.answer(name, operation)) return true;
     const { clock, random } = this.#ports;
     this.#written ??= new Float64Array(WRITE_BUCKETS);
     const keeps = this.#near?.wants(name) === true;
     if (keeps) operation.flags |= CacheFlag.keeps;
     const askedMs = clock.monotonicMs();
-    const named = this.#holdersAt(name, askedMs);
+    const named = followsWrite ? null : this.#holdersAt(name, askedMs);
     const member = named?.members[random.u32() % named.members.length] ?? -1;
     operation.cached = { name, askedMs, askedUnixMs: keeps ? clock.unixMs() : 0, writes: this.#writes, named, member };
     return false;

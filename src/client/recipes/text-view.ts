@@ -7,6 +7,7 @@ import type { ClientCore } from '../client-core.ts';
 import { Shape } from '../connection/reply-decoders.ts';
 import { stringCodec } from '../input/codecs.ts';
 import type { RequestOptions } from '../input/request-options.ts';
+import type { CallOrder } from '../order/call-order.ts';
 import { freshReadFlagsOf } from '../requests/key-requests.ts';
 import { Operation } from '../requests/operation.ts';
 import { ListingRequests } from '../watch/listing-requests.ts';
@@ -43,6 +44,10 @@ export class TextView extends ListingRequests<string> {
     if (operation.opcode === GETK) operation.codec = stringCodec;
     operation.failsFast = this.#core.settings.failFast;
     this.core.submit(operation, signal);
+  }
+
+  protected override get order(): CallOrder {
+    return this.#core.dispatcher.order;
   }
 
   protected override pausedMs(): number {

@@ -8,6 +8,7 @@ import { CNCL, ULKK, WANT } from '../../protocol/opcode.ts';
 import type { LinkSet } from '../connection/link-set.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Router } from '../connection/router.ts';
+import type { CallOrder } from '../order/call-order.ts';
 import { type Availability, OUTAGE_MS } from './availability.ts';
 import type { Endings } from './endings.ts';
 import type { MissingPrimaries } from './missing-primaries.ts';
@@ -28,6 +29,7 @@ export interface DeadlineParts {
   readonly waiting: Waiting;
   readonly endings: Endings;
   readonly availability: Availability;
+  readonly order: CallOrder;
   readonly missingPrimaries: MissingPrimaries;
   /** The client's default request timeout. */
   readonly timeoutMs: number;
@@ -116,8 +118,9 @@ export class Deadlines {
   #sweep(now: number): void {
     this.#timer = null;
     if (this.#stopped) return;
-    const { links, waiting, endings } = this.#parts;
+    const { links, waiting, endings, order } = this.#parts;
     this.#extendAfterPause();
+    for (const operation of waiting.all()) order.review(operation, now);
     for (const operation of waiting.all()) {
       this.#queryMissingPrimary(operation);
       if (operation.deadlineMs <= now) this.#expire(operation);
@@ -224,8 +227,9 @@ export class Deadlines {
   }
 
   /** Returns the reason why a request has timed out before it was sent to a node that responds. */
-  #unsent({ partition }: Operation): KeyvalError {
-    const { router, session } = this.#parts;
+  #unsent(operation: Operation): KeyvalError {
+    const { router, session, order } = this.#parts;
+    const { partition } = operation;
     const link = router.known && partition >= 0 ? router.linkOf(partition) : null;
     if (link !== null && session.at(partition).attaching) {
       const text = `${link.endpoint} did not attach the session to partition ${partition} before the deadline; too few of the partition's replicas may be reachable; check 'keyval cluster status'`;
@@ -235,7 +239,10 @@ export class Deadlines {
       const text = `${link.endpoint} did not renew the session in partition ${partition} before the deadline, so the request was not sent; check 'keyval cluster status'`;
       return new KeyvalError('KV_NO_QUORUM', text);
     }
-    return new KeyvalError('KV_DEADLINE', 'the deadline passed before the request was sent');
+    const why = order.isBlocked(operation)
+      ? ", because it waited for this client's earlier operations on the key; send fewer of them at a time or raise timeoutMs"
+      : '';
+    return new KeyvalError('KV_DEADLINE', `the deadline passed before the request was sent${why}`);
   }
 
   #expireSent(link: NodeLink, operation: Operation): void {

@@ -22,6 +22,7 @@ import { Shape } from '../connection/reply-decoders.ts';
 import { Router } from '../connection/router.ts';
 import { TableRollback } from '../connection/table-rollback.ts';
 import type { Codec } from '../input/codecs.ts';
+import { CallOrder } from '../order/call-order.ts';
 import { Availability } from './availability.ts';
 import { Deadlines } from './deadlines.ts';
 import { Endings } from './endings.ts';
@@ -71,6 +72,7 @@ export class Dispatcher implements LinkOwner {
   readonly session: Session;
   readonly ports: ClientPorts;
   readonly availability: Availability;
+  readonly order: CallOrder;
   closed = false;
   /** True if the client's `failFast` option is set. */
   failsFast = false;
@@ -101,12 +103,13 @@ export class Dispatcher implements LinkOwner {
     decode: Codec<unknown>,
     events: DispatcherEvents,
     cache: CachedReads | null = null,
+    order: CallOrder = new CallOrder(ports),
   ) {
     const { clock, timers, random } = ports;
     const session = new Session(leaseMs, ports.random, options.owner);
     const waiting = new Waiting(ports, (operation) => this.#sender.attempt(operation));
     const fragments = this.#fragments;
-    const endings = new Endings(session, waiting, fragments, cache);
+    const endings = new Endings(session, waiting, fragments, cache, order);
     const links = new LinkSet(endpoints, (endpoint) => new NodeLink(endpoint, ports, options, this));
     const attachmentLost = this.attachmentLost.bind(this);
     const { router } = this;
@@ -119,8 +122,9 @@ export class Dispatcher implements LinkOwner {
       onConnectedChange: (isConnected) => events.connectedChanged?.(isConnected),
       onOutage: () => this.#deadlines.failBlocked(),
     });
-    const retries = new Retries({ clock, session, waiting, endings, fragments, attachmentLost });
+    const retries = new Retries({ clock, session, waiting, endings, fragments, order, attachmentLost });
     this.availability = availability;
+    this.order = order;
     this.ports = ports;
     this.session = session;
     this.#events = events;
@@ -142,6 +146,7 @@ export class Dispatcher implements LinkOwner {
       endings,
       retries,
       availability,
+      order,
       failSoon: (operation) => this.#deadlines.failSoon(operation),
       attached,
       leaseLowered,
@@ -166,6 +171,7 @@ export class Dispatcher implements LinkOwner {
       waiting,
       endings,
       availability,
+      order,
       missingPrimaries: this.#missingPrimaries,
       timeoutMs: options.timeoutMs ?? Number.POSITIVE_INFINITY,
       swept: () => this.#afterSweep(),
@@ -201,6 +207,7 @@ export class Dispatcher implements LinkOwner {
     if (this.closed) return this.#endings.abandon(operation);
     if (this.failsFast && mayFailFast(operation)) operation.failsFast = true;
     this.#deadlines.watch();
+    this.order.enter(operation, this.#waiting);
     this.#sender.attempt(operation);
   }
 

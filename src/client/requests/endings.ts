@@ -4,6 +4,7 @@ import { ATOM, MGET } from '../../protocol/opcode.ts';
 import type { CachedReads } from '../cache/cached-reads.ts';
 import type { FragmentedReplies } from '../connection/fragmented-replies.ts';
 import { withKeyInMessage } from '../input/key-in-errors.ts';
+import type { CallOrder } from '../order/call-order.ts';
 import { ambiguous, leavesWriteInDoubt } from './error-classification.ts';
 import type { Operation } from './operation.ts';
 import { NO_SEQUENCE, type Session } from './session.ts';
@@ -14,10 +15,18 @@ export class Endings {
   readonly #waiting: Waiting;
   readonly #fragments: FragmentedReplies;
   readonly #cache: CachedReads | null;
+  readonly #order: CallOrder;
   /** The number of requests that have been submitted and have not completed yet. */
   active = 0;
 
-  constructor(session: Session, waiting: Waiting, fragments: FragmentedReplies, cache: CachedReads | null) {
+  constructor(
+    session: Session,
+    waiting: Waiting,
+    fragments: FragmentedReplies,
+    cache: CachedReads | null,
+    order: CallOrder,
+  ) {
+    this.#order = order;
     this.#cache = cache;
     this.#session = session;
     this.#waiting = waiting;
@@ -65,6 +74,7 @@ export class Endings {
       operation.released = true;
       this.active -= 1;
       this.#cache?.ended(operation);
+      this.#order.leave(operation);
     }
     operation.unlisten?.();
     operation.unlisten = null;

@@ -28,6 +28,7 @@ import {
   type WriteOptions,
 } from '../input/request-options.ts';
 import { encodeIncrement, encodeTtl, encodeValue } from '../input/values.ts';
+import type { CallOrder } from '../order/call-order.ts';
 import { type BatchOperation, type BatchResult, runBatch } from './batch.ts';
 import { getAndDelete } from './get-and-delete.ts';
 import { awaitAllWrites, validateKeys } from './many-keys.ts';
@@ -59,6 +60,9 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
    * @internal
    */
   protected abstract pausedMs(): number;
+
+  /** @internal The order of the client's operations on each key. */
+  protected abstract get order(): CallOrder;
 
   /**
    * Returns the monotonic deadline for a request that starts now.
@@ -311,13 +315,18 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
     validateOptions(tables.getAndDelete, options);
     const deadlineMs = this.deadline(options) - this.pausedMs();
     const { fence, ...readOptions } = options ?? {};
-    return getAndDelete({
-      key,
-      isFenced: fence !== undefined,
-      get: (bounds) => this.getEntry(key, { ...this.#freshReadOptions, ...readOptions, ...bounds }),
-      delete: (condition) => this.delete(key, { ...options, ...condition }),
-      timeLeftMs: () => deadlineMs + this.pausedMs() - this.#clock.monotonicMs(),
-    });
+    const { run, release } = this.order.reserve([key]);
+    try {
+      return await getAndDelete({
+        key,
+        isFenced: fence !== undefined,
+        get: (bounds) => run(() => this.getEntry(key, { ...this.#freshReadOptions, ...readOptions, ...bounds })),
+        delete: (condition) => run(() => this.delete(key, { ...options, ...condition })),
+        timeLeftMs: () => deadlineMs + this.pausedMs() - this.#clock.monotonicMs(),
+      });
+    } finally {
+      release();
+    }
   }
 
   /**

@@ -10,7 +10,8 @@ import { RECOVERY_VERSION } from '../../base/versions.ts';
 import type { KeyvalError } from '../../errors.ts';
 import { isCachedRead, ReadsFlag } from '../../protocol/client-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
-import { GETK, LCKK } from '../../protocol/opcode.ts';
+import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
+import { ATOM, GETK, LCKK } from '../../protocol/opcode.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { operationOf } from '../../protocol/operations.ts';
 import { lockFlagsOf } from '../../protocol/write.ts';
@@ -21,6 +22,7 @@ import type { Codec } from '../input/codecs.ts';
 import type { Fence } from '../input/fence.ts';
 import type { Key } from '../input/key-buffer.ts';
 import type { LockProgress } from '../input/lock-options.ts';
+import type { KeyUse } from '../order/key-lists.ts';
 import { NO_SEQUENCE } from './session.ts';
 
 /** Resolves the caller's promise with the result of a request. */
@@ -41,6 +43,14 @@ export interface ValueSource {
   readonly isUsed: boolean;
   /** Sends the value as the chunks (STGE frames) of the request `upload`. The promise never rejects. */
   send(link: NodeLink, upload: Operation, givenUp: () => boolean): Promise<void>;
+}
+
+/** How a request of a transaction waits for the client's earlier operations on its keys (R29). */
+export interface Ordering {
+  /** The hashes of the keys on which the request does not wait for earlier writes (C42), or null if there are none. */
+  readonly overtakes: ReadonlySet<number> | null;
+  /** Returns the monotonic time to which the deadline is extended while the request waits. */
+  waitsUntilMs(): number;
 }
 
 export class Operation {
@@ -86,8 +96,11 @@ export class Operation {
   sink: ValueSink | null = null;
   /** A streamed value that is sent instead of `payload`. */
   source: ValueSource | null = null;
+  ordering: Ordering | null = null;
 
   // The remaining fields track the request across attempts.
+  /** The request's position among the client's operations on its first key, or null if it is not ordered (R29). */
+  keyUse: KeyUse | null = null;
   /** The write's sequence number within the session and partition, or NO_SEQUENCE if none is assigned. */
   sequence: number = NO_SEQUENCE;
   attachEpoch = 0;
@@ -167,6 +180,14 @@ export class Operation {
     if (this.opcode === LCKK && this.payload !== null && lockFlagsOf(this.payload, 0, this.payload.length) > 0)
       return RECOVERY_VERSION;
     return this.span > 0 ? this.row.minVersionWithSpan : this.row.minVersion;
+  }
+
+  /** True for a write whose value is uploaded in chunks before the request is sent. */
+  get isLarge(): boolean {
+    const { payload } = this;
+    return (
+      this.source !== null || (payload !== null && payload.length > INLINE_VALUE_BYTES_MAX && this.opcode !== ATOM)
+    );
   }
 
   /** True for a `stale` read, which any replica may serve (R13). */

@@ -1,6 +1,6 @@
 /** Handles the replies from nodes. Depending on the reply, a request is resolved, rejected, retried or left waiting. */
 import type { KeyvalError } from '../../errors.ts';
-import { ReadsFlag } from '../../protocol/client-codec.ts';
+import { DONE_OUTCOME, DoneOutcome, ReadsFlag } from '../../protocol/client-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import { decodeFail } from '../../protocol/login.ts';
 import * as op from '../../protocol/opcode.ts';
@@ -10,6 +10,7 @@ import type { NodeLink } from '../connection/node-link.ts';
 import * as answers from '../connection/reply-decoders.ts';
 import type { Router } from '../connection/router.ts';
 import { type Codec, decodeError } from '../input/codecs.ts';
+import { isEarlyRead } from '../order/call-order.ts';
 import type { Endings } from './endings.ts';
 import type { Operation } from './operation.ts';
 import type { Retries } from './retries.ts';
@@ -70,6 +71,7 @@ export class Replies {
       case op.MOVD:
         return this.#onMoved(link, operation, frame);
       default:
+        if (isEarlyRead(operation)) return this.#onEarly(link, operation);
         return this.#resolve(link, operation, answers.readOther(frame, operation.shape));
     }
   }
@@ -77,13 +79,9 @@ export class Replies {
   #onReadReply(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
     try {
       if (operation.shape === answers.Shape.outline) return this.#onOutline(link, operation, frame);
-      if (!answers.isFragmented(frame))
-        return this.#resolveRead(
-          link,
-          operation,
-          answers.readGot(frame, operation.shape, operation.codec ?? this.#decode),
-        );
-      this.#fragments.begin(link, operation, answers.bodyOf(frame));
+      if (answers.isFragmented(frame)) return this.#fragments.begin(link, operation, answers.bodyOf(frame));
+      if (isEarlyRead(operation)) return this.#onEarly(link, operation);
+      this.#resolveRead(link, operation, answers.readGot(frame, operation.shape, operation.codec ?? this.#decode));
     } catch (error) {
       this.#reject(link, operation, decodeError(error));
     }
@@ -123,6 +121,7 @@ export class Replies {
     if (operation.sink?.take(link, frame)) return this.#resolve(link, operation, null);
     const whole = this.#fragments.add(link, operation, frame);
     if (whole === null) return;
+    if (isEarlyRead(operation)) return this.#onEarly(link, operation);
     try {
       this.#resolveRead(link, operation, answers.readWhole(whole, operation.shape, operation.codec ?? this.#decode));
     } catch (error) {
@@ -130,7 +129,13 @@ export class Replies {
     }
   }
 
+  #onEarly(link: NodeLink, operation: Operation): void {
+    link.pending.remove(operation);
+    this.#retries.cameEarly(operation);
+  }
+
   #onWriteReply(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
+    if (frame.buffer[frame.bodyStart + DONE_OUTCOME] === DoneOutcome.early) return this.#onEarly(link, operation);
     try {
       this.#resolve(link, operation, answers.readDone(frame, operation.shape));
     } catch (error) {

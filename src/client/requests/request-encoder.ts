@@ -9,7 +9,7 @@ import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { LCKK, LOAD } from '../../protocol/opcode.ts';
 import { NO_LIMIT_MS, toTimeLeft } from '../../protocol/time-left.ts';
 import { TURN_BYTES, TurnFlag } from '../../protocol/turn-codec.ts';
-import { beginWrite, fenceTail, WRITE_SPAN, WriteFlag } from '../../protocol/write.ts';
+import { beginWrite, fenceTail, setPredecessor, WRITE_KEY, WRITE_SPAN, WriteFlag } from '../../protocol/write.ts';
 import type { Fence } from '../input/fence.ts';
 import { type Key, KeyBuffer } from '../input/key-buffer.ts';
 import type { Operation } from './operation.ts';
@@ -50,9 +50,17 @@ export class RequestEncoder {
     frames.end();
   }
 
-  write(frames: FrameWriter, operation: Operation, lowestUnanswered: number, payload: Uint8Array | null): void {
+  /** Encodes a write, which the primary must append after `predecessor` unless that is null. */
+  write(
+    frames: FrameWriter,
+    operation: Operation,
+    lowestUnanswered: number,
+    predecessor: Operation | null,
+    payload: Uint8Array | null,
+  ): void {
     const { bytes, length } = this.key;
     beginWrite(frames, operation, this.#timeLeft(operation), lowestUnanswered, bytes, length);
+    if (predecessor !== null) setPredecessor(frames.buffer, frames.length - length - WRITE_KEY, predecessor.sequence);
     if (payload !== null) frames.bytes(payload, 0, payload.length);
     if (operation.fence !== null) this.#fence(frames, operation.key, operation.fence);
     if ((operation.flags & WriteFlag.namesGrant) !== 0) frames.u32(operation.grantSequence >>> 0);

@@ -15,6 +15,7 @@ import { isStoreStall } from '../../protocol/store-stall.ts';
 import { tooEarlyMs } from '../../protocol/too-early.ts';
 import type { FragmentedReplies } from '../connection/fragmented-replies.ts';
 import type { NodeLink } from '../connection/node-link.ts';
+import type { CallOrder } from '../order/call-order.ts';
 import type { Endings } from './endings.ts';
 import { isFinalOutcome, retried } from './error-classification.ts';
 import type { Operation } from './operation.ts';
@@ -27,6 +28,7 @@ export interface RetryParts {
   readonly waiting: Waiting;
   readonly endings: Endings;
   readonly fragments: FragmentedReplies;
+  readonly order: CallOrder;
   attachmentLost(partition: number, reason: string): void;
 }
 
@@ -59,6 +61,14 @@ export class Retries {
     if (operation.unknown && certain && !isFinalOutcome(error.code))
       return endings.rejectUnknown(operation, error.message);
     endings.reject(operation, error);
+  }
+
+  /** Repeats a request that has overtaken an earlier one on its key (R29). The attempt had no effect. */
+  cameEarly(operation: Operation): void {
+    const { order, waiting } = this.#parts;
+    operation.attempts -= 1;
+    waiting.add(operation);
+    if (order.mayRepeatNow(operation, waiting)) waiting.wake([operation]);
   }
 
   /** Fails a write that would need a retry, because its value was streamed and cannot be sent again. */

@@ -8,12 +8,12 @@ import type { Clock, Random } from '../../base/ports.ts';
 import { COPIES_VERSION, RECOVERY_VERSION, VERSION_6 } from '../../base/versions.ts';
 import { KeyvalError } from '../../errors.ts';
 import { ReadsFlag } from '../../protocol/client-codec.ts';
-import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import * as op from '../../protocol/opcode.ts';
 import { WriteFlag } from '../../protocol/write.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Router } from '../connection/router.ts';
 import { type Fence, fencePartitionError } from '../input/fence.ts';
+import { type CallOrder, predecessorOf } from '../order/call-order.ts';
 import { Attacher, leaseAboveLimit } from './attacher.ts';
 import type { Availability } from './availability.ts';
 import type { Endings } from './endings.ts';
@@ -42,6 +42,7 @@ export interface SenderParts {
   readonly endings: Endings;
   readonly retries: Retries;
   readonly availability: Availability;
+  readonly order: CallOrder;
   /** Fails a request that is blocked by an outage. */
   failSoon(operation: Operation): void;
   /**
@@ -58,6 +59,7 @@ export class Sender {
   readonly #endings: Endings;
   readonly #retries: Retries;
   readonly #availability: Availability;
+  readonly #order: CallOrder;
   readonly #failSoon: (operation: Operation) => void;
   readonly #clock: Clock;
   readonly #random: Random;
@@ -81,6 +83,7 @@ export class Sender {
     endings,
     retries,
     availability,
+    order,
     failSoon,
     attached,
     leaseLowered,
@@ -91,6 +94,7 @@ export class Sender {
     this.#endings = endings;
     this.#retries = retries;
     this.#availability = availability;
+    this.#order = order;
     this.#failSoon = failSoon;
     this.#clock = clock;
     this.#random = random;
@@ -132,7 +136,8 @@ export class Sender {
     if (operation.failsFast && this.#availability.isBlocked(operation)) return this.#failSoon(operation);
     if (!isRoutable) return this.#waiting.add(operation);
     const link = operation.link ?? this.#linkFor(operation);
-    if (link === null) return this.#waiting.add(operation);
+    const isInOrder = this.#order.admits(operation, link, this.#session, this.#waiting);
+    if (link === null || !isInOrder) return this.#waiting.add(operation);
     if (!link.up) return this.#waitFor(operation, link);
     if (link.version < operation.version) return this.#retries.failed(operation, tooOld(link));
     if (operation.body !== null) return this.#sendBody(operation, link);
@@ -215,6 +220,7 @@ export class Sender {
   #recordAttempt(operation: Operation, link: NodeLink): void {
     operation.attempts += 1;
     link.pending.add(operation);
+    if (operation.keyUse !== null) this.#order.onSent(operation);
   }
 
   #sendGet(operation: Operation, link: NodeLink): void {
@@ -262,9 +268,7 @@ export class Sender {
       operation.attachEpoch = attachment.epoch;
       operation.attachOperation = attachment.operation;
     }
-    if (operation.source !== null) return this.#sendLarge(operation, link, operation.source);
-    if (payload !== null && payload.length > INLINE_VALUE_BYTES_MAX && operation.opcode !== op.ATOM)
-      return this.#sendLarge(operation, link, payload);
+    if (operation.isLarge) return this.#sendLarge(operation, link, operation.source ?? (payload as Uint8Array));
     this.#writeFrame(operation, link, attachment.lowestUnanswered, payload);
   }
 
@@ -322,7 +326,7 @@ export class Sender {
     this.#session.hasWritten = true;
     if (allowsFastRejection(operation, link)) operation.flags |= WriteFlag.onlyAttempt;
     else operation.flags &= ~WriteFlag.onlyAttempt;
-    this.#encoder.write(link.frames, operation, lowestUnanswered, payload);
+    this.#encoder.write(link.frames, operation, lowestUnanswered, predecessorOf(operation), payload);
   }
 
   /** Uploads a large value in chunks, and then sends a small write request that refers to the upload. */
@@ -393,11 +397,13 @@ export class Sender {
 
 /**
  * Returns true for a conditional write or a non-waiting lock request that the primary may reject without a log entry.
- * After an attempt that got no reply, only a logged rejection is final, because that attempt may still arrive (R24).
+ * After an attempt that got no reply, only a logged rejection is final, because that attempt may still arrive (R24). A
+ * write that is pipelined with others needs a log entry too, so that its successor can be appended (R29).
  */
-function allowsFastRejection({ opcode, flags, span, unknown }: Operation, link: NodeLink): boolean {
+function allowsFastRejection({ opcode, flags, span, unknown, keyUse }: Operation, link: NodeLink): boolean {
   const isConditional = opcode === op.LCKK ? span === 0 : (flags & WriteFlag.ifRevision) !== 0;
-  return isConditional && !unknown && link.version >= RECOVERY_VERSION;
+  if (!isConditional || unknown || link.version < RECOVERY_VERSION) return false;
+  return keyUse === null || (keyUse.previous === null && keyUse.next === null);
 }
 
 function tooOld({ endpoint }: NodeLink): KeyvalError {

@@ -13,16 +13,22 @@ import type { Conflict, Contention } from './contention.ts';
 import { encodeSteps, failedIndex, failureError, isWrite, plainStep, revisionCheck, type Step } from './operations.ts';
 import { requireSharedTag, tagOf } from './shared-tag.ts';
 
+/** The turn to which a request belongs. */
+export interface RequestTurn {
+  /** The turn's ID for ATOM, and its `TurnFlag` bits for MGET. */
+  readonly field: number;
+  /** The hashes of the keys on which the request does not wait for the client's earlier writes. */
+  readonly overtakes: ReadonlySet<number> | null;
+  /** Called if the ATOM is sent immediately, to a node that supports turns. */
+  readonly onSent?: () => void;
+}
+
 /** Sends the requests of one transaction with its options. */
 export interface TransactionLink {
   /** The number of partitions in the cluster, or 0 if it is not known yet. */
   readonly partitions: () => number;
-  /**
-   * Sends ATOM or MGET to the partition of the first step, and returns the body of the reply. `turn` is the turn's ID for
-   * ATOM, its `TurnFlag` bits for MGET, and 0 without a turn. `onSent` is called if the ATOM is sent immediately, to a
-   * node that supports turns.
-   */
-  send(opcode: number, first: Step, payload: Uint8Array, turn: number, onSent?: () => void): Promise<Uint8Array>;
+  /** Sends ATOM or MGET to the partition of the first step, and returns the body of the reply. */
+  send(opcode: number, first: Step, payload: Uint8Array, turn?: RequestTurn): Promise<Uint8Array>;
   /** Sends an MGET that ends a turn, even if the transaction was aborted, and ignores its outcome. */
   endTurn(first: Step, payload: Uint8Array): void;
 }
@@ -158,7 +164,7 @@ export class Attempt {
     const all = reads === 0 ? steps : [...this.#checks, ...steps];
     requireSharedTag(all, this.#link.partitions());
     const reply = await (this.#contention === null
-      ? this.#link.send(opcode, all[0] as Step, encodeSteps(all), 0)
+      ? this.#link.send(opcode, all[0] as Step, encodeSteps(all))
       : this.#sendInTurn(opcode, all, this.#contention));
     if (reply[DONE_OUTCOME] === DoneOutcome.applied) return reply;
     if (reply[DONE_OUTCOME] !== DoneOutcome.refused)
@@ -180,17 +186,25 @@ export class Attempt {
     const { turn: localTurn, contendedKeys, needsGuard } = contention;
     const first = steps[0] as Step;
     const operations = encodeSteps(steps);
+    // The guard delays the client's own writes too, so waiting for them would outlast it (C42).
+    const overtakes = needsGuard && this.#turn !== null ? contention.orderedKeys : null;
     localTurn?.onRequestSent();
     try {
       if (opcode === ATOM) {
-        const reply = await this.#link.send(ATOM, first, operations, this.#turn?.id ?? 0, () => localTurn?.passOn());
+        const turn = { field: this.#turn?.id ?? 0, overtakes, onSent: () => localTurn?.passOn() };
+        const reply = await this.#link.send(ATOM, first, operations, turn);
         this.#turn = null;
         return reply;
       }
       const queued = this.hasRead ? [] : [...steps.keys()].filter((at) => contendedKeys.has((steps[at] as Step).key));
       this.#turn ??= { id: contention.newTurnId(), key: first.key };
-      const flags = needsGuard ? TurnFlag.named | TurnFlag.guards : TurnFlag.named;
-      return await this.#link.send(MGET, first, withTurn(operations, this.#turn.id, queued), flags);
+      const field = needsGuard ? TurnFlag.named | TurnFlag.guards : TurnFlag.named;
+      const reply = await this.#link.send(MGET, first, withTurn(operations, this.#turn.id, queued), {
+        field,
+        overtakes,
+      });
+      contention.addOrderedKeys(steps.map(({ key }) => key));
+      return reply;
     } finally {
       localTurn?.onRequestEnded();
     }

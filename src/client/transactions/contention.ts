@@ -7,11 +7,15 @@ import type { KeyQueues } from '../../base/key-queues.ts';
 import type { Clock, Random, TimerHandle, Timers } from '../../base/ports.ts';
 import { ATOMIC_OPERATIONS_MAX } from '../../protocol/atomic-codec.ts';
 import { TURN_MS } from '../../protocol/turn-codec.ts';
+import { hashOfKey } from '../order/key-lists.ts';
 import { onAbort } from '../requests/abort-listeners.ts';
+import { keyBytesOf } from './operations.ts';
 
 export interface ContentionParts {
   readonly ports: { readonly clock: Clock; readonly timers: Timers; readonly random: Random };
   readonly queues: KeyQueues<string, LocalTurn>;
+  /** True if the client's later operations on the keys wait for this call, which must therefore not queue behind them. */
+  readonly isReserved: boolean;
   /** No further attempt starts after this monotonic time, unless `patienceMs` extends it. */
   readonly deadlineMs: number;
   /** A queued transaction waits for at least this long after each commit in its queue. It is 0 if a timeout was given. */
@@ -144,6 +148,8 @@ export class Contention {
   readKeys: readonly string[] = [];
   /** The keys to queue for: those that have changed, and those that an attempt has both read and written. */
   readonly contendedKeys: Set<string> = new Set();
+  /** The hashes of the keys on which a request has waited for the operations that preceded the transaction (R29). */
+  readonly orderedKeys: Set<number> = new Set();
   /** True if the next turn at the primary should delay the writes of others (C42). */
   needsGuard = false;
   /** The transaction's position in the client's queues. */
@@ -171,11 +177,16 @@ export class Contention {
     return this.#parts.ports.random.u32() || 1;
   }
 
+  addOrderedKeys(keys: readonly string[]): void {
+    for (const key of keys) this.orderedKeys.add(hashOfKey(keyBytesOf({ key })));
+  }
+
   /** Records a failed attempt. */
   record({ changedKey, readKeys, writtenKeys }: Conflict): void {
     const { contendedKeys } = this;
     const known = contendedKeys.size;
     this.readKeys = [...new Set([...readKeys, ...this.readKeys])].slice(0, ATOMIC_OPERATIONS_MAX);
+    this.addOrderedKeys([...readKeys, ...(writtenKeys ?? [])]);
     contendedKeys.add(changedKey);
     for (const key of writtenKeys ?? []) if (readKeys.includes(key)) contendedKeys.add(key);
     const hasNewKeys = contendedKeys.size > known;
@@ -195,7 +206,7 @@ export class Contention {
   async wait(): Promise<boolean> {
     const { ports, signal } = this.#parts;
     if (signal?.aborted) return false;
-    if (this.turn?.isHeld || this.turn?.wasPassedOn) return true;
+    if (this.#parts.isReserved || this.turn?.isHeld || this.turn?.wasPassedOn) return true;
     const mayBeReadOnly = this.#failedCommits === 0;
     this.turn = new LocalTurn(this.#parts, [...this.contendedKeys]);
     const patienceMs = mayBeReadOnly || this.#failures > PATIENT_FAILURES_MAX ? 0 : this.#parts.patienceMs;

@@ -4,11 +4,12 @@ import { describeValue } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { AtomicKind } from '../../protocol/atomic-codec.ts';
 import type { Codec } from '../input/codecs.ts';
+import type { CallOrder } from '../order/call-order.ts';
 import { onAbort } from '../requests/abort-listeners.ts';
 import { throwIfAborted } from '../requests/aborts.ts';
 import { Attempt, type TransactionLink } from './attempt.ts';
 import { Contention, type ContentionParts } from './contention.ts';
-import { type AtomicOperation, encodeSteps, isWrite, type Step, stepsOf } from './operations.ts';
+import { type AtomicOperation, encodeSteps, isWrite, keyBytesOf, type Step, stepsOf } from './operations.ts';
 import { requireSharedTag } from './shared-tag.ts';
 import { decodeValue, Transaction } from './transaction.ts';
 
@@ -32,6 +33,9 @@ export interface AtomicResult<V> {
 export interface TransactionParts<V> extends TransactionLink, ContentionParts {
   readonly codec: Codec<V>;
   readonly isFenced: boolean;
+  readonly order: CallOrder;
+  /** When a call that reserved its keys last succeeded, in monotonic time. The client's calls share this object. */
+  readonly reserved: { succeededAtMs: number };
 }
 
 export async function runAtomic<V>(
@@ -44,18 +48,44 @@ export async function runAtomic<V>(
   const steps = indexes.map((index) => all[index] as Step);
   const needsCommit = gets.length === 0 || parts.isFenced || steps.some(isWrite);
   const hasSum = steps.some(({ kind }) => kind === AtomicKind.increment);
-  if (gets.length > 0) {
-    // These would otherwise fail only after the reads.
-    requireSharedTag(all, parts.partitions());
-    encodeSteps(all);
-  }
-  return repeat(parts, ATOMIC_ADVICE, async (attempt) => {
+  const run = async (attempt: Attempt): Promise<AtomicResult<V>> => {
     if (gets.length > 0) await (needsCommit ? attempt.read(gets) : attempt.read(gets, steps, indexes));
     const values = gets.map((key) => decodeValue(parts.codec, key, attempt.valueOf(key)));
     if (!needsCommit) return { revision: attempt.revision, sum: null, values };
     const { revision, sum } = await attempt.commit(steps, indexes);
     return { revision, sum: hasSum ? sum : null, values };
-  });
+  };
+  if (gets.length === 0) return repeat(parts, ATOMIC_ADVICE, run);
+  // These would otherwise fail only after the reads.
+  requireSharedTag(all, parts.partitions());
+  encodeSteps(all);
+  return withReservedKeys(parts, all, (reserved) => repeat(reserved, ATOMIC_ADVICE, run));
+}
+
+/** Makes the client's later operations on the keys of `steps` wait until `run` has sent all its requests (R29). */
+async function withReservedKeys<V, T>(
+  parts: TransactionParts<V>,
+  steps: readonly Step[],
+  run: (parts: TransactionParts<V>) => Promise<T>,
+): Promise<T> {
+  const keys = steps.filter(({ kind }) => kind !== AtomicKind.publish);
+  const reservation = parts.order.reserve(keys.filter(isWrite).map(keyBytesOf), keys.map(keyBytesOf));
+  const { reserved, patienceMs } = parts;
+  try {
+    const result = await run({
+      ...parts,
+      isReserved: parts.order.isEnabled,
+      get deadlineMs(): number {
+        return Math.max(parts.deadlineMs, reserved.succeededAtMs + patienceMs);
+      },
+      send: (opcode, first, payload, turn) =>
+        reservation.run(() => parts.send(opcode, first, payload, turn && { ...turn, overtakes: null })),
+    });
+    reserved.succeededAtMs = parts.ports.clock.monotonicMs();
+    return result;
+  } finally {
+    reservation.release();
+  }
 }
 
 export async function runTransaction<V, T>(

@@ -12,6 +12,7 @@ import type { ClientSettings } from '../input/options.ts';
 import { type PutOptions, requestKinds, validateOptions, type WriteOptions } from '../input/request-options.ts';
 import { KeyRequests } from '../requests/key-requests.ts';
 import { Operation } from '../requests/operation.ts';
+import type { RequestTurn } from './attempt.ts';
 import type { LocalTurn } from './contention.ts';
 import { type AtomicOperation, keyBytesOf, type Step, withoutIndex } from './operations.ts';
 import { type AtomicResult, runAtomic, runTransaction, type TransactionParts } from './run.ts';
@@ -22,11 +23,14 @@ const atomicTable = new OptionTable<WriteOptions>('atomic', kinds);
 const transactionTable = new OptionTable<WriteOptions>('transaction', kinds);
 const publishTable = new OptionTable<WriteOptions>('publish', kinds);
 
+const END_OF_TURN: RequestTurn = { field: TurnFlag.named | TurnFlag.ends, overtakes: null };
+
 export abstract class TransactionRequests<V> extends KeyRequests<V> {
   readonly #codec: Codec<V>;
   readonly #ports: ClientPorts;
   readonly #patienceMs: number;
   readonly #queues: KeyQueues<string, LocalTurn> = new KeyQueues();
+  readonly #reserved: { succeededAtMs: number } = { succeededAtMs: Number.NEGATIVE_INFINITY };
 
   /** @internal */
   constructor(settings: ClientSettings<V>, ports: ClientPorts) {
@@ -124,37 +128,44 @@ export abstract class TransactionRequests<V> extends KeyRequests<V> {
       codec: this.#codec,
       ports: this.#ports,
       queues: this.#queues,
+      order: this.order,
+      reserved: this.#reserved,
+      isReserved: false,
       isFenced: options?.fence !== undefined,
       deadlineMs: this.deadline(options),
-      patienceMs: options?.timeoutMs === undefined ? this.#patienceMs : 0,
+      patienceMs: this.#patienceOf(options),
       signal: options?.signal,
       partitions: () => this.partitions,
-      send: (opcode, first, payload, turn, onSent) => this.#send(opcode, first, payload, turn, options, onSent),
-      endTurn: (first, payload) =>
-        void this.#send(MGET, first, payload, TurnFlag.named | TurnFlag.ends, {}).catch(() => undefined),
+      send: (opcode, first, payload, turn) => this.#send(opcode, first, payload, turn, options),
+      endTurn: (first, payload) => void this.#send(MGET, first, payload, END_OF_TURN, {}).catch(() => undefined),
     };
+  }
+
+  #patienceOf(options: WriteOptions | undefined): number {
+    return options?.timeoutMs === undefined ? this.#patienceMs : 0;
   }
 
   #send(
     opcode: number,
     first: Step,
     payload: Uint8Array,
-    turn: number,
+    turn: RequestTurn | undefined,
     options: WriteOptions | undefined,
-    onSent?: () => void,
   ): Promise<Uint8Array> {
     return new Promise<unknown>((resolve, reject) => {
       // A key as text gives better error messages, and is the same as its bytes if it is ASCII.
       const key = /^[ -~]*$/.test(first.key) ? first.key : keyBytesOf(first);
       const operation = new Operation(opcode, key, payload, this.deadline(options), resolve, reject);
       operation.shape = opcode === ATOM ? Shape.body : Shape.raw;
+      const waitsUntilMs = (): number => this.#reserved.succeededAtMs + this.#patienceOf(options);
+      operation.ordering = { overtakes: turn?.overtakes ?? null, waitsUntilMs };
       if (opcode === ATOM) {
         applyFence(operation, options?.fence);
-        operation.operation = turn;
-      } else operation.flags = this.freshReadFlags | turn;
+        operation.operation = turn?.field ?? 0;
+      } else operation.flags = this.freshReadFlags | (turn?.field ?? 0);
       this.submit(operation, options?.signal);
       // The sender clears the turn's ID for an older node.
-      if (operation.attempts > 0 && operation.operation !== 0) onSent?.();
+      if (operation.attempts > 0 && operation.operation !== 0) turn?.onSent?.();
     }) as Promise<Uint8Array>;
   }
 }

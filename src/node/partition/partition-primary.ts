@@ -58,7 +58,7 @@ import type { PartitionReplica } from './partition-replica.ts';
 import { PartitionSessions } from './partition-sessions.ts';
 import { ApplyStatus, type PartitionState } from './partition-state.ts';
 import type { PrimaryHost } from './primary-host.ts';
-import { Retries } from './retries.ts';
+import { Retries, replyEarly } from './retries.ts';
 import { SessionEnds } from './session-ends.ts';
 
 export interface PrimaryEpoch {
@@ -294,10 +294,12 @@ export class PartitionPrimary {
       return false;
     }
     if (gate?.rejectIfStalled(to, messageId)) return false;
+    const isEarly = this.#retries.isEarly(kind, attachment, bytes, start);
     const lowestUnanswered = readI32(bytes, start + WRITE_LOWEST_UNANSWERED);
     const refusal = this.#checkAdmission(kind, attachment, sequence, lowestUnanswered, bytes, start, end);
     if (refusal === 'KV_OUT_OF_MEMORY') return this.#rejectForMemory(kind, to, messageId, bytes, start, end);
     if (refusal !== null) return reject(to, messageId, refusal, this.#refusalText(refusal));
+    if (isEarly) return replyEarly(to, messageId);
     if (!this.#expireDueKeys(kind, bytes, start, end)) return this.refuseNow(to, messageId);
     if (kind === WriteKind.acquire) this.sessionEnds.onLockRequested(bytes, start);
     const isApplied = this.applied === this.log.next && this.#context.settings.reads === 'lease';

@@ -1,17 +1,17 @@
 /**
  * Deduplicates retried writes on a partition's primary. A retry either waits for the original request, if that is still
- * in flight, or receives its recorded outcome (R22).
+ * in flight, or receives its recorded outcome (R22). It also keeps a retry from falling behind a later write (R29).
  */
 
 import { readU48 } from '../../base/bytes.ts';
 import { NO_MEMBER } from '../../cluster/cluster-map.ts';
-import { MovedFlag } from '../../protocol/client-codec.ts';
+import { DoneOutcome, MovedFlag } from '../../protocol/client-codec.ts';
 import { WriteKind } from '../../protocol/operations.ts';
-import { hasFlag, keyEndOf, WRITE_KEY, WRITE_SPAN, WriteFlag } from '../../protocol/write.ts';
+import { hasFlag, keyEndOf, takePredecessor, WRITE_KEY, WRITE_SPAN, WriteFlag } from '../../protocol/write.ts';
 import { type Outcomes, RecordStatus } from '../../replication/outcomes.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
 import { unitsOfRequests } from '../connection/fair-share.ts';
-import { type ReplyTarget, replyFail, replyMoved, replyQueued } from '../connection/reply.ts';
+import { type ReplyTarget, replyDone, replyFail, replyMoved, replyQueued } from '../connection/reply.ts';
 import { BUSY_TEXT, FORGOTTEN_TEXT } from '../connection/texts.ts';
 import type { GrantReplies } from '../locks/grant-replies.ts';
 import type { LockWaits } from '../locks/lock-waits.ts';
@@ -71,6 +71,19 @@ export class Retries {
   }
 
   /**
+   * Removes the predecessor from the write at `bytes[start]`, if it names one. Returns true if that predecessor is
+   * neither in the log nor finished, so that the write must not be appended.
+   */
+  isEarly(kind: number, attachment: number, bytes: Uint8Array, start: number): boolean {
+    if (!hasFlag(bytes, start, WriteFlag.follows) || kind === WriteKind.acquire) return false;
+    const { outcomes } = this.#partition.state.attachments;
+    const predecessor = takePredecessor(bytes, start);
+    return (
+      !outcomes.isAnswered(attachment, predecessor) && outcomes.status(attachment, predecessor) === RecordStatus.none
+    );
+  }
+
+  /**
    * Prepares for sending a reply to `to` instead of `previous`. If a client has replaced its connection, the request on
    * the old one can arrive last. The client is then waiting on the newer connection, so it is told to retry.
    */
@@ -124,6 +137,12 @@ export class Retries {
     const { locks } = this.#partition.state;
     return locks.find(bytes, start + WRITE_KEY, keyEndOf(bytes, start)) === locks.requests.lock(request);
   }
+}
+
+/** Replies that a write has overtaken its predecessor, and returns false to indicate that no entry was appended. */
+export function replyEarly(to: ReplyTarget, messageId: number): false {
+  replyDone(to, messageId, DoneOutcome.early, 0, 0);
+  return false;
 }
 
 function replyRecord(

@@ -162,7 +162,7 @@ function admitsKey(from: Connection, row: OperationRow, start: number, end: numb
     return false;
   // By default clients request the value with every lock. A user who may not read the key gets the lock without the
   // value.
-  if ((row.flags & WriteFlag.wantsValue) !== 0 && !from.user?.may('read', buffer, start, end)) {
+  if (row.opcode === op.LCKK && !from.user?.may('read', buffer, start, end)) {
     buffer[bodyStart + WRITE_FLAGS] = (buffer[bodyStart + WRITE_FLAGS] as number) & ~WriteFlag.wantsValue;
   }
   return permission !== 'read-write' || requireRight(from, 'read', start, end);

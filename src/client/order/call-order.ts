@@ -1,0 +1,311 @@
+/**
+ * Makes a client's operations on one key take effect in the order of the calls (R29). All sessions of a client share it.
+ *
+ * A read waits until the earlier writes of its key have ended, and a write until the earlier reads have. Requests of one
+ * kind are pipelined on a connection. A pipelined write names its predecessor, and the primary appends it only after that
+ * one. A pipelined read is repeated if an earlier read may have been served after it.
+ */
+import type { Clock, Timers } from '../../base/ports.ts';
+import { VERSION_6 } from '../../base/versions.ts';
+import { AtomicKind, operationsIn } from '../../protocol/atomic-codec.ts';
+import { ReadsFlag } from '../../protocol/client-codec.ts';
+import { ATOM, GETK, LCKK, MGET, PUTS, ULKK } from '../../protocol/opcode.ts';
+import { TURN_BYTES, TurnFlag } from '../../protocol/turn-codec.ts';
+import { WriteFlag } from '../../protocol/write.ts';
+import type { NodeLink } from '../connection/node-link.ts';
+import type { Key } from '../input/key-buffer.ts';
+import type { Operation } from '../requests/operation.ts';
+import type { Session } from '../requests/session.ts';
+import type { Waiting } from '../requests/waiting.ts';
+import { BlockedRequests } from './blocked-requests.ts';
+import { Access, hashOfBytes, hashOfKey, KeyLists, KeyUse } from './key-lists.ts';
+
+/** A position among the operations on some keys, reserved for a call that submits its requests later. */
+export interface Reservation {
+  /** Calls `submit`. The requests that it submits synchronously take the reserved position. */
+  run<T>(submit: () => T): T;
+  /** Lets the later operations on the keys proceed. It must be called exactly once. */
+  release(): void;
+}
+
+export class CallOrder {
+  /** False for a client that serves unrelated callers, whose requests must not wait for each other. */
+  isEnabled = true;
+  readonly #clock: Clock;
+  readonly #lists: KeyLists = new KeyLists();
+  readonly #blocked: BlockedRequests;
+  /** The uses of the reservation whose `run` is in progress, by the hash of their key. */
+  #reserved: ReadonlyMap<number, KeyUse> | null = null;
+
+  constructor({ clock, timers }: { readonly clock: Clock; readonly timers: Timers }) {
+    this.#clock = clock;
+    this.#blocked = new BlockedRequests(timers);
+  }
+
+  // ---- the start and end of a request
+
+  /** Adds a new request to the lists of its keys. `waiting` is where it is parked if it is blocked. */
+  enter(operation: Operation, waiting: Waiting): void {
+    const { opcode } = operation;
+    if (!this.isEnabled || operation.body !== null) return;
+    if (opcode === GETK) {
+      if (!operation.isStale) this.#enterKey(operation, operation.cached === null ? Access.read : Access.check);
+    } else if (opcode === LCKK || opcode === ULKK) this.#enterLockRequest(operation, waiting);
+    else if (opcode === ATOM || opcode === MGET) this.#enterTransaction(operation);
+    else if (operation.row.writesKey === 'always' && opcode !== PUTS) this.#enterKey(operation, Access.write);
+  }
+
+  #enterKey(operation: Operation, access: number): void {
+    const use = new KeyUse(hashOfKey(operation.key), access, operation, null);
+    operation.keyUse = use;
+    this.#link(use);
+  }
+
+  #link(use: KeyUse): void {
+    const reserved = this.#reserved?.get(use.hash);
+    if (reserved === undefined) this.#lists.append(use);
+    else this.#lists.insertBefore(use, reserved);
+  }
+
+  #enterLockRequest(operation: Operation, waiting: Waiting): void {
+    const flags = operation.opcode === ULKK ? operation.flags : 0;
+    // The release of a lost lock must overtake the writes that it fences.
+    if (this.#blocked.size > 0 && (flags & WriteFlag.givenBack) === 0)
+      this.#blocked.delayLockRequest(operation, waiting, this.#clock.monotonicMs());
+    if ((flags & WriteFlag.store) !== 0) this.#enterKey(operation, Access.write);
+  }
+
+  #enterTransaction(operation: Operation): void {
+    const { opcode, flags, ordering } = operation;
+    if (opcode === MGET && (flags & TurnFlag.ends) !== 0) return;
+    const payload = operation.payload as Uint8Array;
+    const isInTurn = isTurnRead(operation);
+    const readAccess = opcode === MGET && !isInTurn ? Access.read : Access.check;
+    const accesses = new Map<number, number>();
+    const overtaken = new Set<number>();
+    for (const step = operationsIn(payload, 0, payload.length - (isInTurn ? TURN_BYTES : 0)); step.next(); ) {
+      if (step.kind === AtomicKind.publish) continue;
+      const hash = hashOfBytes(payload, step.keyStart, step.keyEnd);
+      if (ordering?.overtakes?.has(hash)) overtaken.add(hash);
+      if (step.isWrite) accesses.set(hash, Access.write);
+      else if (!accesses.has(hash) && !overtaken.has(hash)) accesses.set(hash, readAccess);
+    }
+    operation.keyUse = this.#linkAll(accesses, operation);
+    for (let use = operation.keyUse; use !== null; use = use.sibling) use.overtakes = overtaken.has(use.hash);
+  }
+
+  /** Adds a use of each key, and returns the first. */
+  #linkAll(accesses: ReadonlyMap<number, number>, operation: Operation | null): KeyUse | null {
+    const reserved = this.#reserved;
+    // A request that is early on one key and late on another could wait in a cycle.
+    const isReserved = reserved !== null && [...accesses.keys()].some((hash) => reserved.has(hash));
+    let first: KeyUse | null = null;
+    for (const [hash, access] of accesses) {
+      if (isReserved && !reserved.has(hash)) continue;
+      first = new KeyUse(hash, access, operation, first);
+      this.#link(first);
+    }
+    return first;
+  }
+
+  /** Removes a request that has ended, and resumes the requests that waited for it. */
+  leave(operation: Operation): void {
+    if (this.#blocked.size > 0) this.#blocked.delete(operation);
+    const first = operation.keyUse;
+    if (first === null) return;
+    operation.keyUse = null;
+    this.#unlinkAll(first);
+  }
+
+  #unlinkAll(first: KeyUse | null): void {
+    for (let use = first; use !== null; use = use.sibling) {
+      this.#lists.remove(use);
+      if (use.next !== null) this.#wakeSuccessors(use, (first as KeyUse).isAhead);
+    }
+  }
+
+  #wakeSuccessors(removed: KeyUse, wasAhead: boolean): void {
+    const { next } = removed;
+    this.#blocked.wake((next as KeyUse).operation);
+    if (removed.access === Access.read) this.#wake(removed.nextRead(), wasAhead);
+    for (let use = next; use !== null && !use.isReadable && use.updateReadable(); use = use.next)
+      this.#blocked.wake(use.operation);
+  }
+
+  #wake(use: KeyUse | null, isAhead: boolean): void {
+    if (use === null || use.operation === null) return;
+    if (isAhead) (use.operation.keyUse as KeyUse).isAhead = true;
+    this.#blocked.wake(use.operation);
+  }
+
+  /** Reserves the next position on keys for a call that will write `written` and read `read`. */
+  reserve(written: readonly Key[], read: readonly Key[] = []): Reservation {
+    const accesses = new Map<number, number>();
+    for (const key of read) accesses.set(hashOfKey(key), Access.check);
+    for (const key of written) accesses.set(hashOfKey(key), Access.write);
+    const first = this.isEnabled ? this.#linkAll(accesses, null) : null;
+    const uses = new Map<number, KeyUse>();
+    for (let use = first; use !== null; use = use.sibling) uses.set(use.hash, use);
+    return {
+      run: (submit) => {
+        const outer = this.#reserved;
+        this.#reserved = uses;
+        try {
+          return submit();
+        } finally {
+          this.#reserved = outer;
+        }
+      },
+      release: () => this.#unlinkAll(first),
+    };
+  }
+
+  /** Implements `ClientCore.inOrder`. */
+  async inOrder<T, R>(keys: readonly Key[], ready: PromiseLike<T>, action: (value: T) => Promise<R>): Promise<R> {
+    const reservation = this.reserve(keys);
+    let result: Promise<R>;
+    try {
+      const value = await ready;
+      result = reservation.run(() => action(value));
+    } finally {
+      reservation.release();
+    }
+    return result;
+  }
+
+  /** Returns true if a write of the key has been called and has not ended. */
+  hasWrite(key: Key): boolean {
+    return this.#lists.size > 0 && this.#lists.lastOf(hashOfKey(key))?.isReadable === false;
+  }
+
+  // ---- attempts
+
+  /**
+   * Returns true if a request may be sent on `link`, which is null if it has no destination yet. Otherwise the caller
+   * must park the request in `waiting`.
+   */
+  admits(operation: Operation, link: NodeLink | null, session: Session, waiting: Waiting): boolean {
+    const use = operation.keyUse;
+    const blocked = this.#blocked;
+    if (blocked.size === 0 && (use === null || (use.previous === null && use.sibling === null))) return true;
+    const isAdmitted = !blocked.isDelayed(operation) && maySend(operation, link, session);
+    if (isAdmitted) blocked.delete(operation);
+    else blocked.add(operation, waiting);
+    return isAdmitted;
+  }
+
+  /** Records an attempt of a request that has a `keyUse`, so that the next requests can be pipelined behind it. */
+  onSent(operation: Operation): void {
+    const first = operation.keyUse as KeyUse;
+    first.isAhead = false;
+    // This read may wait for the commit of a later request (C40), so nothing must wait for it.
+    if (isTurnRead(operation)) return this.leave(operation);
+    for (let use: KeyUse | null = first; use !== null; use = use.sibling) {
+      if (use.next === null || use.access === Access.check) continue;
+      this.#wake(use.access === Access.read ? use.nextRead() : use.next, true);
+    }
+  }
+
+  /**
+   * Handles a reply that came too early, after which the request must be sent again. Returns true if it can be attempted
+   * now. Otherwise the caller must park it in `waiting`, until an earlier request ends or is sent again.
+   */
+  mayRepeatNow(operation: Operation, waiting: Waiting): boolean {
+    const follows = operation.row.mutates ? predecessorOf(operation) !== null : followsRead(operation);
+    if (!follows || operation.keyUse?.isAhead) return true;
+    this.#blocked.add(operation, waiting);
+    return false;
+  }
+
+  // ---- deadlines and shutdown
+
+  isBlocked(operation: Operation): boolean {
+    return this.#blocked.size > 0 && this.#blocked.has(operation);
+  }
+
+  /** Updates a parked request before its deadline is checked. Call it in the order in which requests were parked. */
+  review(operation: Operation, nowMs: number): void {
+    if (!this.isBlocked(operation)) return;
+    this.#blocked.endOverdueDelay(operation, nowMs);
+    if (operation.ordering !== null)
+      operation.deadlineMs = Math.max(operation.deadlineMs, operation.ordering.waitsUntilMs());
+    // If the request times out, it reports why the earlier one makes no progress.
+    for (let use = operation.keyUse; use !== null; use = use.sibling)
+      operation.lastError = use.previous?.operation?.lastError ?? operation.lastError;
+  }
+
+  /** Returns a promise that resolves when the requests that are blocked now have been sent, or null if there are none. */
+  allUnblocked(): Promise<void> | null {
+    return this.#blocked.size === 0 ? null : this.#blocked.allUnblocked();
+  }
+
+  /** Sends the writes that only wait for reads, because the process is exiting and will receive no reply. */
+  flushWrites(): void {
+    for (const last of this.#lists.lasts())
+      for (let use: KeyUse | null = last; use !== null; use = use.previous)
+        if (use.operation?.row.mutates === false) this.leave(use.operation);
+    this.#blocked.resumeWoken();
+  }
+}
+
+/** Returns the unfinished write that a write must name as its predecessor, or null if there is none. */
+export function predecessorOf(write: Operation): Operation | null {
+  for (let use = write.keyUse; use !== null; use = use.sibling)
+    if (use.previous !== null && use.access === Access.write && !use.overtakes) return use.previous.operation;
+  return null;
+}
+
+/** Returns true if the reply to a read must be discarded, because an earlier read of its key may return a newer value. */
+export function isEarlyRead(operation: Operation): boolean {
+  const use = operation.keyUse;
+  return use !== null && use.access === Access.read && (use.isAhead || followsRead(operation));
+}
+
+function followsRead(operation: Operation): boolean {
+  for (let use = operation.keyUse; use !== null; use = use.sibling) if (use.previousRead() !== null) return true;
+  return false;
+}
+
+function maySend(operation: Operation, link: NodeLink | null, session: Session): boolean {
+  for (let use = operation.keyUse; use !== null; use = use.sibling) {
+    const { previous } = use;
+    if (previous === null) continue;
+    if (use.access !== Access.write) {
+      if (!mayRead(operation, use, link)) return false;
+    } else if (use.overtakes ? previous.isReadable : !mayFollow(operation, previous, link, session)) return false;
+  }
+  return true;
+}
+
+function mayRead(operation: Operation, use: KeyUse, link: NodeLink | null): boolean {
+  if (!use.isReadable) return isTurnRead(operation) && isTurnCommitInFlight(use.previous as KeyUse, link);
+  const earlier = use.access === Access.read ? (use.previousRead()?.operation ?? null) : null;
+  // The replies to reads with different consistency levels would overtake each other.
+  return earlier === null || (isInFlight(earlier, link) && ((earlier.flags ^ operation.flags) & ReadsFlag.mask) === 0);
+}
+
+/** Returns true if a write can be pipelined behind `previous`. A write can name only one predecessor. */
+function mayFollow(write: Operation, previous: KeyUse, link: NodeLink | null, session: Session): boolean {
+  const earlier = previous.operation;
+  if (earlier === null || previous.access !== Access.write || (previous.overtakes && previous.previous !== null))
+    return false;
+  if (link === null || link.version < VERSION_6 || !isInFlight(earlier, link) || write.isLarge || earlier.isLarge)
+    return false;
+  const attachment = session.at(write.partition);
+  const isInSession =
+    earlier.partition === write.partition && attachment.is(earlier.attachEpoch, earlier.attachOperation);
+  return isInSession && predecessorOf(write) === earlier;
+}
+
+function isInFlight(operation: Operation, link: NodeLink | null): boolean {
+  return link !== null && link.pending.get(operation.messageId) === operation;
+}
+
+function isTurnRead({ opcode, flags }: Operation): boolean {
+  return opcode === MGET && (flags & TurnFlag.named) !== 0;
+}
+
+/** Returns true if the only earlier use is the commit of a turn, which the primary orders before the next turn (C40). */
+function isTurnCommitInFlight({ operation, previous }: KeyUse, link: NodeLink | null): boolean {
+  return previous === null && operation?.opcode === ATOM && operation.operation !== 0 && isInFlight(operation, link);
+}

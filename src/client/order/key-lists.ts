@@ -1,0 +1,177 @@
+/**
+ * Stores, for each key, the list of a client's unfinished uses of that key in the order of the calls. Keys are identified
+ * by a 30-bit hash, because a collision only causes a needless wait. A `Map` would add a tenth to the cost of a request.
+ */
+import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
+import type { Key } from '../input/key-buffer.ts';
+import type { Operation } from '../requests/operation.ts';
+
+export const Access = {
+  /** Reads the key, and must not return an older value than an earlier `read`. */
+  read: 0,
+  /** Reads the key, and is ordered only relative to writes. Cached reads and the checks of a write are of this kind. */
+  check: 1,
+  write: 2,
+} as const;
+
+/** One request's use of one key. */
+export class KeyUse {
+  readonly hash: number;
+  readonly access: number;
+  /** The request, or null if this use reserves a position for requests that are submitted later. */
+  readonly operation: Operation | null;
+  /** The same request's use of its next key. */
+  readonly sibling: KeyUse | null;
+  previous: KeyUse | null = null;
+  next: KeyUse | null = null;
+  /** For the last use of a key, the last use of the next key in the same bucket. */
+  nextInBucket: KeyUse | null = null;
+  /** True if neither this use nor an earlier one is a write. */
+  isReadable = false;
+  /** True for a write that does not wait for earlier writes (C42). */
+  overtakes = false;
+  /** In a request's first use, true if a request that it follows was sent again after it. */
+  isAhead = false;
+
+  constructor(hash: number, access: number, operation: Operation | null, sibling: KeyUse | null) {
+    this.hash = hash;
+    this.access = access;
+    this.operation = operation;
+    this.sibling = sibling;
+  }
+
+  /** Returns the nearest earlier use with `read` access, unless a write is nearer. */
+  previousRead(): KeyUse | null {
+    let use = this.previous;
+    while (use !== null && use.access === Access.check) use = use.previous;
+    return use !== null && use.access === Access.read ? use : null;
+  }
+
+  /** Returns the nearest later use with `read` access, unless a write is nearer. */
+  nextRead(): KeyUse | null {
+    let use = this.next;
+    while (use !== null && use.access === Access.check) use = use.next;
+    return use !== null && use.access === Access.read ? use : null;
+  }
+
+  /** Recomputes `isReadable` from the previous use, and returns it. */
+  updateReadable(): boolean {
+    this.isReadable = this.access !== Access.write && (this.previous === null || this.previous.isReadable);
+    return this.isReadable;
+  }
+}
+
+const BUCKETS_MIN = 16;
+/** An empty table with more buckets than this is replaced by a small one. */
+const BUCKETS_RETAINED = 4096;
+
+export class KeyLists {
+  #buckets: (KeyUse | null)[] = emptyBuckets(BUCKETS_MIN);
+  /** The number of keys that have a use. */
+  size = 0;
+
+  /** Returns the latest use of a key, or null if it has none. */
+  lastOf(hash: number): KeyUse | null {
+    let last = this.#buckets[hash & (this.#buckets.length - 1)] as KeyUse | null;
+    while (last !== null && last.hash !== hash) last = last.nextInBucket;
+    return last;
+  }
+
+  append(use: KeyUse): void {
+    const last = this.lastOf(use.hash);
+    if (last !== null) {
+      this.#removeFromBucket(last);
+      use.previous = last;
+      last.next = use;
+    } else if (this.size * 2 >= this.#buckets.length) this.#grow();
+    this.#addToBucket(use);
+    use.updateReadable();
+  }
+
+  insertBefore(use: KeyUse, next: KeyUse): void {
+    use.previous = next.previous;
+    use.next = next;
+    if (next.previous !== null) next.previous.next = use;
+    next.previous = use;
+    use.updateReadable();
+  }
+
+  /** Unlinks a use. The caller must update `isReadable` of the later uses. */
+  remove(use: KeyUse): void {
+    const { previous, next } = use;
+    if (previous !== null) previous.next = next;
+    if (next !== null) next.previous = previous;
+    else {
+      this.#removeFromBucket(use);
+      if (previous !== null) this.#addToBucket(previous);
+      else if (this.size === 0 && this.#buckets.length > BUCKETS_RETAINED) this.#buckets = emptyBuckets(BUCKETS_MIN);
+    }
+  }
+
+  /** Returns the latest use of every key. */
+  lasts(): KeyUse[] {
+    const lasts: KeyUse[] = [];
+    for (const first of this.#buckets) for (let last = first; last !== null; last = last.nextInBucket) lasts.push(last);
+    return lasts;
+  }
+
+  #addToBucket(last: KeyUse): void {
+    const index = last.hash & (this.#buckets.length - 1);
+    last.nextInBucket = this.#buckets[index] as KeyUse | null;
+    this.#buckets[index] = last;
+    this.size += 1;
+  }
+
+  #removeFromBucket(last: KeyUse): void {
+    const index = last.hash & (this.#buckets.length - 1);
+    let before = this.#buckets[index] as KeyUse;
+    if (before === last) this.#buckets[index] = last.nextInBucket;
+    else {
+      while (before.nextInBucket !== last) before = before.nextInBucket as KeyUse;
+      before.nextInBucket = last.nextInBucket;
+    }
+    last.nextInBucket = null;
+    this.size -= 1;
+  }
+
+  #grow(): void {
+    const lasts = this.lasts();
+    this.#buckets = emptyBuckets(this.#buckets.length * 4);
+    this.size = 0;
+    for (const last of lasts) this.#addToBucket(last);
+  }
+}
+
+function emptyBuckets(count: number): (KeyUse | null)[] {
+  return new Array<KeyUse | null>(count).fill(null);
+}
+
+// These are the parameters of the FNV-1a hash.
+const OFFSET_BASIS: number = 0x811c9dc5 | 0;
+const PRIME = 0x01000193;
+
+/** Returns the hash of a key, which is the same for a string and its UTF-8 bytes. An invalid key is rejected later. */
+export function hashOfKey(key: Key): number {
+  if (typeof key !== 'string')
+    return key instanceof Uint8Array && key.length <= KEY_BYTES_MAX ? hashOfBytes(key, 0, key.length) : 0;
+  const { length } = key;
+  if (length > KEY_BYTES_MAX) return 0;
+  let state = OFFSET_BASIS;
+  for (let at = 0; at < length; at += 1) {
+    const code = key.charCodeAt(at);
+    if (code > 127) return hashOfKey(Buffer.from(key));
+    state = Math.imul(state ^ code, PRIME);
+  }
+  return fold(state);
+}
+
+/** Returns the hash of the key in `bytes[start, end)`. */
+export function hashOfBytes(bytes: Uint8Array, start: number, end: number): number {
+  let state = OFFSET_BASIS;
+  for (let at = start; at < end; at += 1) state = Math.imul(state ^ (bytes[at] as number), PRIME);
+  return fold(state);
+}
+
+function fold(state: number): number {
+  return (state ^ (state >>> 15)) & 0x3fffffff;
+}
