@@ -43,7 +43,7 @@ import * as tables from './input/option-tables.ts';
 import { type ClientSettings, withLease } from './input/options.ts';
 import { type RequestOptions, validateOptions } from './input/request-options.ts';
 import { checkFenceLock, heldUnder } from './locks/fence-check.ts';
-import { type Flow, type FlowClaim, Flows, runOutsideFlow } from './locks/flows.ts';
+import { endingClaim, type Flow, Flows, runOutsideFlow } from './locks/flows.ts';
 import type { HeldLock } from './locks/held-lock.ts';
 import { LeaseSessions } from './locks/lease-sessions.ts';
 import { emitSafely } from './locks/listeners.ts';
@@ -135,6 +135,7 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
         connectedChanged: (isConnected) => this.#onConnectedChange(isConnected),
         attached: (partition) => this.#keepAlive.attached(partition),
         leaseLowered: () => this.#onLeaseLowered(),
+        warning: (warning) => this.#warn(warning),
         attachmentLost: (partition, reason) => this.#locks.lost(partition, 'session', reason),
         primariesFound: (partitions) => {
           this.#keepAlive.renewSoon(partitions);
@@ -475,21 +476,11 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
     try {
       if (options !== NO_OPTIONS) validateOptions(lockTable, options);
       const turn = this.#flows.claim();
-      return turn === null ? this.#take(wanted, options, null) : this.#takeInFlow(turn, wanted, options);
+      return turn === null
+        ? this.#take(wanted, options, null)
+        : endingClaim(turn, () => this.#take(wanted, options, turn.flow));
     } catch (error) {
       return Promise.reject(error);
-    }
-  }
-
-  async #takeInFlow(
-    turn: FlowClaim,
-    wanted: Key | readonly Key[],
-    options: LockOptions,
-  ): Promise<Lock<V> | LockGroup<V>> {
-    try {
-      return await this.#take(wanted, options, turn.flow);
-    } finally {
-      turn.end();
     }
   }
 
@@ -511,13 +502,7 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
       throwIfAborted(settings.signal);
       return this.#locks.acquire(wanted, settings, flow);
     }
-    const { clock } = this.#ports;
-    const untilMs = clock.monotonicMs() + settings.waitMs;
-    return lockAll(wanted, settings.signal, (key, signal) => {
-      throwIfAborted(signal);
-      const waitMs = Math.max(0, untilMs - clock.monotonicMs());
-      return this.#locks.acquire(key, { ...settings, waitMs, signal }, flow);
-    });
+    return lockAll(wanted, settings, this.#ports.clock, (key, one) => this.#locks.acquire(key, one, flow));
   }
 
   /**

@@ -201,7 +201,9 @@ export class Clients {
       throw new KeyvalError('KV_NO_QUORUM', 'this node has not joined a cluster yet; `keyval status` shows why');
     const name = httpNameOf(caller, settings.address);
     const client = this.#openClient({ codec, name, renewal: 'main' }, owner);
+    // The client serves unrelated callers, so it orders no requests, and its warnings have no recipient.
     client.dispatcher.order.isEnabled = false;
+    client.on('warning', () => undefined);
     this.#open.add(client);
     return client;
   }

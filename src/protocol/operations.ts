@@ -89,7 +89,7 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
     writesKey: 'always', memory: 'deadline', forwarding: 'write', resend: 'if-routed',
   },
   RATE: {
-    feature: 'a token bucket or a block of a rate limiter', entryKind: WriteKind.rate, payload: Payload.rate, flags: 0,
+    feature: 'a token bucket or a block of a rate limiter', entryKind: WriteKind.rate, payload: Payload.rate, flags: follows,
     keyOffset: WRITE_KEY, permission: 'read-write', minVersion: VERSION_6, minVersionWithSpan: VERSION_6,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD + REMAINING_BYTES, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',

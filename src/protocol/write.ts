@@ -133,16 +133,15 @@ export function beginWrite(
   writer.length = at + WRITE_KEY + keyLength;
 }
 
-/** Makes the encoded write at `bytes[start]` follow the unanswered write with the sequence number `predecessor`. */
+/** Stores the predecessor's sequence number in the encoded write at `bytes[start]`, which has the flag `follows`. */
 export function setPredecessor(bytes: Uint8Array, start: number, predecessor: number): void {
   const sequence = readI32(bytes, start + WRITE_SEQUENCE);
   const at = start + WRITE_LOWEST_UNANSWERED;
   writeU16(bytes, at + 2, sequence - readI32(bytes, at));
   writeU16(bytes, at, sequence - predecessor);
-  bytes[start + WRITE_FLAGS] = (bytes[start + WRITE_FLAGS] as number) | WriteFlag.follows;
 }
 
-/** Undoes `setPredecessor`, and returns the sequence number of the predecessor. */
+/** Undoes `setPredecessor`, clears the flag, and returns the sequence number of the predecessor. */
 export function takePredecessor(bytes: Uint8Array, start: number): number {
   const sequence = readI32(bytes, start + WRITE_SEQUENCE);
   const at = start + WRITE_LOWEST_UNANSWERED;

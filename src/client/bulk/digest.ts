@@ -5,7 +5,7 @@ import { HASH } from '../../protocol/opcode.ts';
 import { NO_LIMIT_MS, toTimeLeft } from '../../protocol/time-left.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import { type Key, KeyBuffer } from '../input/key-buffer.ts';
-import { type Bounds, requestBody } from '../requests/body-request.ts';
+import { type Bounds, NO_PARTITION, requestBody } from '../requests/body-request.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 
 /** The result of `Client.digest`. */
@@ -37,8 +37,7 @@ export async function digestOfValue(dispatcher: Dispatcher, key: Key, bounds: Bo
   body[codec.HASH_KIND] = codec.HashKind.value;
   writeU16(body, codec.HASH_KEY_LENGTH, buffer.length);
   body.set(buffer.bytes.subarray(0, buffer.length), codec.HASH_KEY);
-  const partition = dispatcher.router.partitionOf(buffer);
-  const answer = await requestBody(dispatcher, { opcode: HASH, body, partition, ...bounds });
+  const answer = await requestBody(dispatcher, { opcode: HASH, key, body, partition: NO_PARTITION, ...bounds });
   if (answer[codec.HASHED_STATE] === codec.HashedState.absent) return null;
   return {
     sha256: hexOf(answer, codec.HASHED_DIGEST),

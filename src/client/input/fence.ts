@@ -8,6 +8,7 @@ import { KeyvalError } from '../../errors.ts';
 import { WriteFlag } from '../../protocol/write.ts';
 import type { Operation } from '../requests/operation.ts';
 import type { Key } from './key-buffer.ts';
+import { formatKey } from './key-in-errors.ts';
 
 /**
  * Identifies the lock that guards a write. A `Lock` can be used as a `Fence`. The lock's key and the written key must
@@ -56,6 +57,14 @@ export function fencePartitionError(key: Key, fence: Fence): KeyvalError {
     typeof key === 'string' && typeof fence.key === 'string'
       ? `the lock '${fence.key}' cannot guard '${key}', which is in another partition; use a key with the lock's tag, such as '${withLockTag(key, fence.key)}'`
       : 'the lock cannot guard a key in another partition; give both keys the same {tag}';
+  return new KeyvalError('KV_FENCE_PARTITION', text);
+}
+
+/** Creates the warning for a fenced write whose key is in the partition of its lock only by chance. */
+export function fenceByChanceWarning(key: Key, fence: Fence): KeyvalError {
+  const example =
+    typeof key === 'string' && typeof fence.key === 'string' ? `, such as '${withLockTag(key, fence.key)}'` : '';
+  const text = `the lock ${formatKey(fence.key)} guards ${formatKey(key)} only because they happen to share a partition, and similar writes will fail; use a key with the lock's tag${example}`;
   return new KeyvalError('KV_FENCE_PARTITION', text);
 }
 

@@ -219,3 +219,12 @@ function selfDeadlock({ name, mode }: HeldLock, wanted: number): KeyvalError {
     `this flow holds ${name} in mode ${modeName(mode)} and would wait for itself to acquire it in mode ${modeName(wanted)}; call convert() on the held lock instead`,
   );
 }
+
+/** Returns the result of `request`, and ends `claim` when the request has ended. */
+export async function endingClaim<T>(claim: FlowClaim, request: () => Promise<T>): Promise<T> {
+  try {
+    return await request();
+  } finally {
+    claim.end();
+  }
+}

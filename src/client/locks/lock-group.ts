@@ -4,11 +4,14 @@
  */
 import { hashSlot } from '../../base/hash-slot.ts';
 import { flag, OptionTable } from '../../base/option-table.ts';
+import type { Clock } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 import { defineInspect } from '../input/inspect.ts';
 import { type Key, KeyBuffer } from '../input/key-buffer.ts';
+import type { LockSettings } from '../input/lock-options.ts';
 import { validateOptions } from '../input/request-options.ts';
 import { onAbort } from '../requests/abort-listeners.ts';
+import { throwIfAborted } from '../requests/aborts.ts';
 import type { HeldLock } from './held-lock.ts';
 import type { Lock, LockHost, ReleaseOptions } from './lock.ts';
 
@@ -131,10 +134,10 @@ export class LockGroup<V = string> implements AsyncDisposable {
 defineInspect(LockGroup, ({ held, locks }) => ({ held, locks }));
 
 /**
- * Acquires one lock of a group. The wait must end when `stop` aborts, which happens if the caller aborts or an earlier
+ * Acquires one lock of a group. The wait must end when the signal aborts, which happens if the caller aborts or an earlier
  * lock is lost.
  */
-type Take<V> = (key: Key, stop: AbortSignal) => Promise<Lock<V>>;
+type Take<V> = (key: Key, settings: LockSettings) => Promise<Lock<V>>;
 
 /**
  * Takes all of the locks or none: if one cannot be taken, those taken before it are released.
@@ -142,9 +145,12 @@ type Take<V> = (key: Key, stop: AbortSignal) => Promise<Lock<V>>;
  */
 export async function lockAll<V>(
   keys: readonly Key[],
-  signal: AbortSignal | undefined,
+  settings: LockSettings,
+  clock: Clock,
   take: Take<V>,
 ): Promise<LockGroup<V>> {
+  const { signal } = settings;
+  const untilMs = clock.monotonicMs() + settings.waitMs;
   const taken = new Map<Key, Lock<V>>();
   const stop = new AbortController();
   const subscriptions: (() => void)[] = [];
@@ -153,7 +159,9 @@ export async function lockAll<V>(
   else if (signal !== undefined) subscriptions.push(onAbort(signal, () => stop.abort(signal.reason)));
   try {
     for (const key of sortForLocking(keys)) {
-      const lock = await take(key, stop.signal);
+      throwIfAborted(stop.signal);
+      const waitMs = Math.max(0, untilMs - clock.monotonicMs());
+      const lock = await take(key, { ...settings, waitMs, signal: stop.signal });
       taken.set(key, lock);
       lock.assertHeld();
       const lost = lock.signal;

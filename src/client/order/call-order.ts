@@ -47,8 +47,10 @@ export class CallOrder {
   /** Adds a new request to the lists of its keys. `waiting` is where it is parked if it is blocked. */
   enter(operation: Operation, waiting: Waiting): void {
     const { opcode } = operation;
-    if (!this.isEnabled || operation.body !== null) return;
-    if (opcode === GETK) {
+    if (!this.isEnabled) return;
+    if (operation.body !== null) {
+      if (operation.key !== '') this.#enterKey(operation, Access.check);
+    } else if (opcode === GETK) {
       if (!operation.isStale) this.#enterKey(operation, operation.cached === null ? Access.read : Access.check);
     } else if (opcode === LCKK || opcode === ULKK) this.#enterLockRequest(operation, waiting);
     else if (opcode === ATOM || opcode === MGET) this.#enterTransaction(operation);

@@ -5,6 +5,7 @@
 import type { Code, KeyvalError } from '../../errors.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import { Shape } from '../connection/reply-decoders.ts';
+import type { Key } from '../input/key-buffer.ts';
 import { listen } from './aborts.ts';
 import type { Dispatcher } from './dispatcher.ts';
 import { ambiguous } from './error-classification.ts';
@@ -26,6 +27,8 @@ export interface BodyRequest extends Bounds {
   /** The partition whose primary receives the request, unless `link` selects a specific node. */
   readonly partition: number;
   readonly link?: NodeLink;
+  /** The key that the request reads. It selects the partition, and orders the request among the key's operations (R29). */
+  readonly key?: Key;
   /** The `Shape` that selects how the reply is decoded. By default, the raw reply body is returned. */
   readonly shape?: number;
   /** If true, KV_NO_QUORUM fails the request immediately. By default, the request is retried until its deadline. */
@@ -48,7 +51,7 @@ export function requestBody<T = Uint8Array>(dispatcher: Dispatcher, request: Bod
       const isUnknown = request.changes === true && operation.attempts > 0 && UNANSWERED.has(error.code);
       reject(isUnknown ? ambiguous(operation, `${error.message}, after it had been sent`) : error);
     };
-    const operation = new Operation(request.opcode, '', null, request.deadlineMs, resolve, fail);
+    const operation = new Operation(request.opcode, request.key ?? '', null, request.deadlineMs, resolve, fail);
     operation.partition = request.partition;
     operation.link = request.link ?? null;
     operation.shape = request.shape ?? Shape.raw;

@@ -52,6 +52,8 @@ export interface DispatcherEvents {
   connectedChanged?(isConnected: boolean): void;
   /** Called when the session's lease has been lowered to the cluster's limit. */
   leaseLowered?(): void;
+  /** Called when a request is valid only by chance. */
+  warning?(warning: KeyvalError): void;
   /** Called when the session is no longer attached to `partition`. Its locks in that partition are lost. */
   attachmentLost(partition: number, reason: string): void;
   /**
@@ -150,6 +152,8 @@ export class Dispatcher implements LinkOwner {
       failSoon: (operation) => this.#deadlines.failSoon(operation),
       attached,
       leaseLowered,
+      // A listener may send requests, so it must not run while one is being encoded.
+      warn: (warning) => timers.soon(() => events.warning?.(warning)),
     });
     const retryOnOtherNode = this.#retryOnOtherNode.bind(this);
     this.#replies = new Replies({

@@ -4,6 +4,7 @@ import { DONE_OUTCOME, DoneOutcome, ReadsFlag } from '../../protocol/client-code
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import { decodeFail } from '../../protocol/login.ts';
 import * as op from '../../protocol/opcode.ts';
+import { WriteFlag } from '../../protocol/write.ts';
 import type { CachedReads } from '../cache/cached-reads.ts';
 import type { FragmentedReplies } from '../connection/fragmented-replies.ts';
 import type { NodeLink } from '../connection/node-link.ts';
@@ -135,7 +136,9 @@ export class Replies {
   }
 
   #onWriteReply(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
-    if (frame.buffer[frame.bodyStart + DONE_OUTCOME] === DoneOutcome.early) return this.#onEarly(link, operation);
+    const follows = (operation.flags & WriteFlag.follows) !== 0;
+    if (follows && frame.buffer[frame.bodyStart + DONE_OUTCOME] === DoneOutcome.early)
+      return this.#onEarly(link, operation);
     try {
       this.#resolve(link, operation, answers.readDone(frame, operation.shape));
     } catch (error) {

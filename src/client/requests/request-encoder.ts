@@ -59,6 +59,8 @@ export class RequestEncoder {
     payload: Uint8Array | null,
   ): void {
     const { bytes, length } = this.key;
+    if (predecessor !== null) operation.flags |= WriteFlag.follows;
+    else if (operation.keyUse !== null) operation.flags &= ~WriteFlag.follows;
     beginWrite(frames, operation, this.#timeLeft(operation), lowestUnanswered, bytes, length);
     if (predecessor !== null) setPredecessor(frames.buffer, frames.length - length - WRITE_KEY, predecessor.sequence);
     if (payload !== null) frames.bytes(payload, 0, payload.length);

@@ -4,6 +4,7 @@
  * event-loop turn are flushed in one socket write per node.
  */
 
+import { hashSlot } from '../../base/hash-slot.ts';
 import type { Clock, Random } from '../../base/ports.ts';
 import { COPIES_VERSION, RECOVERY_VERSION, VERSION_6 } from '../../base/versions.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -12,7 +13,7 @@ import * as op from '../../protocol/opcode.ts';
 import { WriteFlag } from '../../protocol/write.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Router } from '../connection/router.ts';
-import { type Fence, fencePartitionError } from '../input/fence.ts';
+import { type Fence, fenceByChanceWarning, fencePartitionError } from '../input/fence.ts';
 import { type CallOrder, predecessorOf } from '../order/call-order.ts';
 import { Attacher, leaseAboveLimit } from './attacher.ts';
 import type { Availability } from './availability.ts';
@@ -50,6 +51,7 @@ export interface SenderParts {
    */
   attached(partition: number): void;
   leaseLowered(): void;
+  warn(warning: KeyvalError): void;
 }
 
 export class Sender {
@@ -67,6 +69,8 @@ export class Sender {
   readonly #attacher: Attacher;
   readonly #attached: (partition: number) => void;
   readonly #leaseLowered: () => void;
+  readonly #warn: (warning: KeyvalError) => void;
+  #hasWarnedOfFence = false;
   /**
    * For each partition, the writes that are held back because too many writes are unacknowledged. They are in FIFO
    * order, and `at` is the index of the next write to send.
@@ -87,6 +91,7 @@ export class Sender {
     failSoon,
     attached,
     leaseLowered,
+    warn,
   }: SenderParts) {
     this.#router = router;
     this.#session = session;
@@ -102,6 +107,7 @@ export class Sender {
     this.#attacher = new Attacher(session, name, clock);
     this.#attached = attached;
     this.#leaseLowered = leaseLowered;
+    this.#warn = warn;
     session.hasRoom = (partition): void => this.#sendHeldWrites(partition);
     session.onVerified = (partition): void => waiting.wakeAt(partition);
     session.pauses.onLongPause(() => this.#reconsiderUnsentWrites());
@@ -132,7 +138,8 @@ export class Sender {
     if (operation.retry !== null) operation.cancelRetry();
     if (operation.source?.isUsed) return this.#retries.cannotRepeat(operation);
     const isRoutable = this.#router.known;
-    if (isRoutable && operation.body === null && !this.#assignPartition(operation)) return;
+    const hasKey = operation.body === null || operation.key !== '';
+    if (isRoutable && hasKey && !this.#assignPartition(operation)) return;
     if (operation.failsFast && this.#availability.isBlocked(operation)) return this.#failSoon(operation);
     if (!isRoutable) return this.#waiting.add(operation);
     const link = operation.link ?? this.#linkFor(operation);
@@ -200,12 +207,18 @@ export class Sender {
   }
 
   /**
-   * Checks that the lock of a fenced write is in the same partition as the key.
+   * Checks that the lock of a fenced write is in the same partition as the key, and warns once if that is a
+   * coincidence.
    * @throws KeyvalError KV_FENCE_PARTITION if it is not, or KV_BAD_KEY or KV_USAGE if the lock key is invalid.
    */
   #validateFence(fence: Fence, { key, partition }: Operation): void {
-    this.#encoder.lockKey.set(fence.key);
-    if (this.#router.partitionOf(this.#encoder.lockKey) !== partition) throw fencePartitionError(key, fence);
+    const { key: written, lockKey } = this.#encoder;
+    lockKey.set(fence.key);
+    if (this.#router.partitionOf(lockKey) !== partition) throw fencePartitionError(key, fence);
+    if (fence.key === key || this.#hasWarnedOfFence || this.#router.partitions === 1) return;
+    if (hashSlot(lockKey.bytes, 0, lockKey.length) === hashSlot(written.bytes, 0, written.length)) return;
+    this.#hasWarnedOfFence = true;
+    this.#warn(fenceByChanceWarning(key, fence));
   }
 
   #waitFor(operation: Operation, link: NodeLink): void {

@@ -93,6 +93,7 @@ const happenings = {
   transactions: 'transactions committed',
   transactionConflicts: 'transactions rejected by a check or range',
   transactionReruns: 'transaction callbacks run again',
+  orderedBursts: 'bursts of calls whose order was checked',
   bankCopiesChecked: 'stored copies checked for whole transactions',
   watchEvents: 'watch events delivered',
   watchStarts: 'watch resets: start',

@@ -127,8 +127,8 @@ scenario('P1: a copy that was asked for before an own write had ended is not kep
   popularAt(c.primary).lender.newValues.add = (): void => undefined;
   await client.put('a', '1');
   const aborted = new AbortController();
-  const read = client.get('a');
   const write = client.put('a', '2', { signal: aborted.signal });
+  const read = client.get('a');
   aborted.abort();
   await t.throwsAsync(write, { code: 'KV_AMBIGUOUS' });
   t.is(await read, '1');

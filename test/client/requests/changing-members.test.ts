@@ -213,7 +213,7 @@ for (const [reads, flag] of [
   test(`reads: '${reads}', by the client or by one request, in GETK and SCAN`, async (t) => {
     const [plain, all] = [await ClientWorld.connected(table), await ClientWorld.connected(table, { reads })];
     void plain.client.get('key').catch(() => undefined);
-    void plain.client.getEntry('key', { reads }).catch(() => undefined);
+    void plain.client.getEntry('other', { reads }).catch(() => undefined);
     void plain.client
       .scan({ reads })
       [Symbol.asyncIterator]()

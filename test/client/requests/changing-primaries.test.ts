@@ -199,7 +199,7 @@ function page({ epoch, cursor, keys }: PageParts): (Uint8Array | string)[] {
 test('requests go out in the order in which they were first sent', async (t) => {
   const world = await ClientWorld.connected(primaryA);
   await world.attach(A, 'key');
-  const puts = ['1', '2', '3'].map((value) => codeOf(world.client.put('key', value)));
+  const puts = ['a', 'b', 'c'].map((key) => codeOf(world.client.put(key, 'value')));
   await world.rest();
   await world.end(C).push(primaryB);
   const again = world

@@ -184,11 +184,13 @@ export class ClientWorld {
     table: TableParts,
     options: ConnectOptions = {},
     renewal: RenewalHost | null = null,
+    version = 1,
   ): Promise<ClientWorld> {
     const world = new ClientWorld([A], options, renewal);
     await world.rest();
-    await world.end(A).welcome(table);
-    for (const [self, endpoint] of [B, C].entries()) await world.end(endpoint).welcome({ ...table, self: self + 1 });
+    await world.end(A).welcome(table, undefined, version);
+    for (const [self, endpoint] of [B, C].entries())
+      await world.end(endpoint).welcome({ ...table, self: self + 1 }, undefined, version);
     return world;
   }
 

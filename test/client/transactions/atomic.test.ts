@@ -193,6 +193,8 @@ test.serial('a get that conflicts until the timeout is named as the cause', asyn
   };
   const codec = { encode: (text: string) => Buffer.from(text), decode };
   await using client: Client = await connect((await file.node()).address, { codec });
+  // This lets the increments overtake the call, like those of another client.
+  client.dispatcher.order.isEnabled = false;
   const run = client.atomic([{ get: 'contended' }, { incr: 'contended' }], { timeoutMs: 1000 });
   const error = await t.throwsAsync(run, { code: 'KV_CONFLICT', message: /remove the get/ });
   t.false('index' in error);

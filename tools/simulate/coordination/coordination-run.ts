@@ -14,6 +14,7 @@ import { SideClient } from '../combined/side-client.ts';
 import { RecipesRun } from '../recipes/recipes-run.ts';
 import type { Workload } from '../scenario/workload.ts';
 import type { Actor } from './actor.ts';
+import { CallOrderCheck } from './call-order.ts';
 import { FeedObserver } from './feed-observer.ts';
 import { EPHEMERAL_KEYS, GROUPS, LEADER_KEY, PREFIX, SERVICE_KEYS } from './keys.ts';
 import { checkEphemeralKeys, startLeaders } from './leaders.ts';
@@ -95,6 +96,7 @@ export class CoordinationRun {
     ];
     for (const actor of this.#actors) void actor.run();
     this.#recipes.start();
+    new CallOrderCheck(pick(random, sides), ledger).start();
   }
 
   #newSide(reads: 'lease' | 'strict'): SideClient {

@@ -1,0 +1,146 @@
+/** A client's operations on one key take effect in the order of the calls, on a simulated cluster (R29). */
+import type { Client } from '../../../src/client/client.ts';
+import type { KeyvalError } from '../../../src/errors.ts';
+import { LOCAL_THROUGH, scenario } from '../../node/support/stored-cluster.ts';
+
+/** Calls every kind of operation without awaiting any, and returns what the reads have seen. */
+async function callEverything(kv: Client): Promise<unknown[]> {
+  const seen: Promise<unknown>[] = [];
+  const writes: Promise<unknown>[] = [kv.put('{t}a', '1')];
+  seen.push(kv.get('{t}a'));
+  writes.push(kv.incr('{t}a'), kv.cas('{t}a', 0n, 'conflict'), kv.incr(Buffer.from('{t}a')));
+  seen.push(kv.getMany(['{t}a', '{t}b']));
+  seen.push(kv.atomic([{ get: '{t}a' }, { put: '{t}b', value: 'x' }]).then(({ values }) => values));
+  seen.push(kv.get('{t}b', { reads: 'cached' }));
+  writes.push(kv.put('{t}b', 'y'.repeat(100_000)));
+  seen.push(kv.digest('{t}b').then((digest) => digest?.length));
+  writes.push(kv.put('{t}b', 'z'));
+  seen.push(kv.getAndDelete('{t}b'));
+  seen.push(
+    kv
+      .batch([{ get: '{t}b' }, { put: '{t}b', value: 'w' }, { get: '{t}b' }])
+      .then((all) => all.map((one) => one.ok && one.value)),
+  );
+  seen.push(kv.transaction((tx) => tx.getMany(['{t}a', '{t}b'])));
+  writes.push(kv.delete('{t}a'), kv.delete('{t}b'));
+  await Promise.all(writes);
+  return Promise.all(seen);
+}
+
+const SEEN = ['1', ['3', null], ['3'], 'x', 100_000, 'z', [null, undefined, 'w'], ['3', 'w']];
+
+scenario('calls that are not awaited take effect in order', {}, async (t, c) => {
+  for (let round = 0; round < 2; round += 1) t.deepEqual(await callEverything(c.client), SEEN);
+});
+
+scenario('calls take effect in order if the primary fails at any point', { stores: [LOCAL_THROUGH] }, async (t, c) => {
+  for (const afterMs of [0, 1, 3, 6, 10]) {
+    await c.client.put('{t}c', '');
+    const seen = callEverything(c.client);
+    await c.sleep(afterMs);
+    const { primary } = c;
+    c.kill([primary]);
+    t.deepEqual(await seen, SEEN);
+    c.boot([primary]);
+    await c.served();
+    await c.sleep(5000);
+  }
+});
+
+scenario('pipelined increments return consecutive sums although the primary rejects some of them', {}, async (t, c) => {
+  await c.client.put('n', '0');
+  const heal = c.cutOff(c.primary);
+  const sums: Promise<bigint>[] = [];
+  for (let call = 0; call < 300; call += 1) {
+    sums.push(c.client.incr('n'));
+    await c.sleep(10);
+  }
+  heal();
+  t.deepEqual(
+    await Promise.all(sums),
+    sums.map((_, index) => BigInt(index + 1)),
+  );
+});
+
+scenario('5,000 writes to one key take a few round trips', {}, async (t, c) => {
+  await c.client.put('n', '0');
+  const startMs = c.sim.world.nowMs;
+  const sums = await Promise.all(Array.from({ length: 5000 }, () => c.client.incr('n')));
+  t.true(sums.every((sum, index) => sum === BigInt(index + 1)));
+  t.true(c.sim.world.nowMs - startMs < 100, 'one round trip for each write would take 4 simulated seconds');
+});
+
+scenario('a release does not overtake a fenced write that waits for a read', {}, async (t, c) => {
+  const lock = await c.client.lock('{t}');
+  const calls = [c.client.get('{t}a'), c.client.put('{t}a', 'value', { fence: lock })];
+  await lock.release();
+  await using again = await c.client.tryLock('{t}');
+  await t.notThrowsAsync(Promise.all(calls));
+  t.not(again, null);
+});
+
+scenario('a read sees the value of a release in a session with another lease', {}, async (t, c) => {
+  const lock = await c.client.lock('key', { leaseMs: 2000 });
+  const released = lock.release({ value: 'stored' });
+  t.is(await c.client.get('key'), 'stored');
+  await released;
+});
+
+scenario('the near cache does not serve a key that the client is writing', {}, async (t, c) => {
+  const { client } = c.sim.addClient({ nearCache: {}, reads: 'cached' });
+  await client.put('key', 'old');
+  for (let read = 0; read < 50; read += 1) await client.get('key');
+  const written = client.put('key', 'new');
+  t.is(await client.get('key'), 'new');
+  await written;
+});
+
+scenario('close sends the requests that wait for earlier ones', {}, async (t, c) => {
+  const { client } = c.sim.addClient();
+  await client.put('key', '1');
+  const calls = Promise.allSettled([client.get('key'), client.incr('key'), client.get('key'), client.incr('key')]);
+  await client.close();
+  await calls;
+  await c.sleep(10);
+  t.is(await c.client.get('key'), '3');
+});
+
+scenario(
+  'a read behind a write that the store delays reports the outage',
+  { stores: [LOCAL_THROUGH] },
+  async (t, c) => {
+    const { client } = c.sim.addClient({ timeoutMs: 5000 });
+    await client.put('key', '1');
+    c.suffer('down');
+    await client.put('other', '').catch(() => undefined);
+    const calls = [client.put('key', '2'), client.put('key', '3'), client.get('key', { timeoutMs: 2000 })];
+    const lock = await client.lock('key', { fetch: false, timeoutMs: 1000 });
+    const errors = await Promise.all(calls.map((call) => call.catch((error) => error)));
+    t.deepEqual(new Set(errors.map(({ code }) => code)), new Set(['KV_NO_QUORUM']));
+    t.true(lock.held);
+  },
+);
+
+scenario(
+  'queued atomic calls with gets outlast the default timeout while they make progress',
+  { stores: [LOCAL_THROUGH] },
+  async (t, c) => {
+    const { client } = c.sim.addClient();
+    const startMs = c.sim.world.nowMs;
+    const calls = Array.from({ length: 4000 }, () => client.atomic([{ get: 'n' }, { incr: 'n' }]));
+    t.true((await Promise.all(calls)).every(({ values }, index) => Number(values[0]) === index));
+    t.true(c.sim.world.nowMs - startMs > client.timeoutMs);
+  },
+);
+
+scenario('a fence that works only by chance succeeds, with one warning', { partitions: 2 }, async (t, c) => {
+  const warnings: KeyvalError[] = [];
+  c.client.on('warning', (warning) => warnings.push(warning));
+  await using lock = await c.client.lock('{job}');
+  await c.client.put('{job}.state', 'tagged', { fence: lock });
+  t.deepEqual(warnings, []);
+  const writes = Array.from({ length: 20 }, (_, id) => c.client.put(`state:${id}`, '', { fence: lock }));
+  t.true((await Promise.allSettled(writes)).filter(({ status }) => status === 'fulfilled').length > 1);
+  t.is(warnings.length, 1);
+  t.regex(warnings[0]?.message as string, /happen to share a partition.*'\{job\}state:\d+'/);
+});

@@ -1,0 +1,132 @@
+/** Which requests a client sends, holds back or repeats to preserve the order of its calls, seen from scripted nodes. */
+import test from 'ava';
+import { codes } from '../../../src/errors.ts';
+import { DoneOutcome } from '../../../src/protocol/client-codec.ts';
+import * as op from '../../../src/protocol/opcode.ts';
+import { WRITE_FLAGS, WRITE_LOWEST_UNANSWERED, WriteFlag } from '../../../src/protocol/write.ts';
+import { number } from '../../../tools/fuzz/world/frames.ts';
+import { A, type Asked, ClientWorld, NOTHING_THERE, TIMEOUT_MS } from '../support/world.ts';
+
+async function attached(version = 6): Promise<ClientWorld> {
+  const world = await ClientWorld.connected({ version: 1, primaries: [0] }, {}, null, version);
+  await world.attach(A, 'key');
+  return world;
+}
+
+/** Returns the requests that the client has sent since the last call, without session renewals. */
+async function sent(world: ClientWorld, afterMs = 0): Promise<Asked[]> {
+  await world.pass(afterMs);
+  await world.rest();
+  return world
+    .end(A)
+    .asked()
+    .filter(({ opcode }) => opcode !== 'KEEP');
+}
+
+const opcodesOf = (requests: readonly Asked[]): string[] => requests.map(({ opcode }) => opcode);
+const ignore = (request: Promise<unknown>): void => void request.catch(() => undefined);
+
+/** Returns the distance to a write's predecessor, or 0 if it names none. */
+const distanceOf = ({ body }: Asked): number =>
+  ((body[WRITE_FLAGS] as number) & WriteFlag.follows) === 0 ? 0 : body.readUInt16BE(WRITE_LOWEST_UNANSWERED);
+
+const reply = (world: ClientWorld, read: Asked | undefined, value: string): Promise<void> =>
+  world.end(A).say(op.GOTK, (read as Asked).messageId, 1, number(8, 1n), number(6, 0), value);
+
+test('writes to one key are pipelined, and each names the previous write of that key', async (t) => {
+  const world = await attached();
+  for (const key of ['key', 'other', 'key', Buffer.from('key')]) ignore(world.client.put(key, 'value'));
+  t.deepEqual((await sent(world)).map(distanceOf), [0, 0, 2, 1]);
+});
+
+test('with a node before version 6, a write waits for the previous write of its key', async (t) => {
+  const world = await attached(5);
+  for (const key of ['key', 'key', 'other']) ignore(world.client.put(key, 'value'));
+  const first = await sent(world);
+  t.deepEqual(first.map(distanceOf), [0, 0]);
+  await world.end(A).done(first[0] as Asked, 1n);
+  t.deepEqual((await sent(world)).map(distanceOf), [0]);
+});
+
+test('a read waits for a write of its key, but stale reads and reads of other keys do not', async (t) => {
+  const world = await attached();
+  ignore(world.client.put('{tag}a', 'value'));
+  ignore(world.client.get('{tag}a'));
+  ignore(world.client.get('{tag}b'));
+  const requests = await sent(world);
+  t.deepEqual(opcodesOf(requests), ['PUTK', 'GETK']);
+  t.true(requests[1]?.body.includes('{tag}b'));
+  const { order } = world.client.dispatcher;
+  await world.end(A).done(requests[0] as Asked, 1n);
+  t.true((await sent(world))[0]?.body.includes('{tag}a'));
+  ignore(world.client.put('{tag}c', 'value'));
+  ignore(world.client.get('{tag}c', { reads: 'stale' }));
+  t.is(order.allUnblocked(), null);
+});
+
+test('a write that overtook its predecessor is sent again behind the retry of that predecessor', async (t) => {
+  const world = await attached();
+  const puts = ['1', '2'].map((value) => world.client.put('key', value));
+  const [first, second] = (await sent(world)) as [Asked, Asked];
+  await world.end(A).fail(first, codes.KV_OVERLOADED.wire);
+  await world.end(A).say(op.DONE, second.messageId, DoneOutcome.early, number(8, 0n));
+  t.deepEqual(await sent(world), []);
+  const again = await sent(world, 200);
+  t.deepEqual(again.map(distanceOf), [0, 1]);
+  for (const [index, write] of again.entries()) await world.end(A).done(write, BigInt(index + 1));
+  t.deepEqual(await Promise.all(puts), [1n, 2n]);
+});
+
+for (const isRetriedFirst of [false, true])
+  test(`a read is repeated if its reply arrives ${isRetriedFirst ? 'after' : 'before'} the retry of an earlier read`, async (t) => {
+    const world = await attached();
+    const reads = [world.client.get('key'), world.client.get('key')];
+    const [first, second] = await sent(world);
+    await world.end(A).fail(first as Asked, codes.KV_OVERLOADED.wire);
+    if (!isRetriedFirst) await reply(world, second, 'old');
+    const again = await sent(world, 200);
+    await reply(world, again[0], 'new');
+    if (isRetriedFirst) await reply(world, second, 'old');
+    await reply(world, again[1] ?? (await sent(world))[0], 'new');
+    t.deepEqual(await Promise.all(reads), ['new', 'new']);
+  });
+
+test('a blocked request that is aborted or times out has no effect, and the next one proceeds', async (t) => {
+  const world = await attached();
+  const aborter = new AbortController();
+  ignore(world.client.get('key'));
+  const aborted = world.client.put('key', 'aborted', { signal: aborter.signal });
+  const late = t.throwsAsync(world.client.put('key', 'late', { timeoutMs: TIMEOUT_MS / 4 }), {
+    code: 'KV_DEADLINE',
+    message: /earlier operations on the key/,
+  });
+  ignore(world.client.put('key', 'last'));
+  aborter.abort();
+  await t.throwsAsync(aborted, { code: 'KV_ABORTED' });
+  const [read] = await sent(world, TIMEOUT_MS / 2);
+  await late;
+  await world.end(A).say(op.GOTK, (read as Asked).messageId, NOTHING_THERE);
+  const writes = (await sent(world)).filter(({ opcode }) => opcode === 'PUTK');
+  t.deepEqual(
+    writes.map(({ body }) => body.includes('last')),
+    [true],
+  );
+});
+
+test('a lock request stays behind a blocked write with its tag, but for less than half a second', async (t) => {
+  const world = await attached();
+  ignore(world.client.get('{tag}a'));
+  ignore(world.client.put('{tag}a', 'value'));
+  ignore(world.client.lock('{tag}'));
+  ignore(world.client.lock('other'));
+  t.deepEqual(opcodesOf(await sent(world)), ['GETK', 'LCKK']);
+  t.true(opcodesOf(await sent(world, 450)).includes('LCKK'));
+});
+
+test('the writes that wait only for reads are sent when the process exits', async (t) => {
+  const world = await attached();
+  ignore(world.client.get('key'));
+  for (const value of ['1', '2']) ignore(world.client.put('key', value));
+  world.client.dispatcher.order.flushWrites();
+  t.deepEqual(opcodesOf(await sent(world)), ['GETK', 'PUTK', 'PUTK']);
+});

@@ -1,0 +1,143 @@
+/**
+ * Checks that a client's operations on a key take effect in the order of the calls (R29). The client calls bursts of
+ * operations without awaiting them, on keys that only it writes, and their results must equal those of a sequential model.
+ */
+import type { Client } from '../../../src/client/client.ts';
+import { KeyvalError } from '../../../src/errors.ts';
+import { chance, pick, spread } from '../../../src/testing/cluster/swarm.ts';
+import type { SideClient } from '../combined/side-client.ts';
+import { formatValue, type Ledger } from './ledger.ts';
+
+const THINK_MS = { least: 5, most: 1500 } as const;
+const CALLS_MAX = 10;
+/** A value of this size is uploaded in chunks. */
+const LARGE_BYTES = 66_000;
+
+type Model = Map<string, string>;
+
+interface Call {
+  readonly name: string;
+  start(client: Client): Promise<unknown>;
+  /** Applies the call to the model, and returns the expected result. */
+  apply(model: Model): unknown;
+}
+
+const ignore = (): null => null;
+
+/** Returns the calls that a burst can make with the keys `a` and `b` and a new value. */
+function callsWith(a: string, b: string, value: string): Call[] {
+  const read = (model: Model, key: string): string | null => model.get(key) ?? null;
+  const put = (model: Model, key: string): null => {
+    model.set(key, value);
+    return null;
+  };
+  const increment = (model: Model): bigint => BigInt(model.set(a, String(Number(read(model, a)) + 1)).get(a) as string);
+  return [
+    { name: 'get', start: (kv) => kv.get(a), apply: (model) => read(model, a) },
+    { name: 'cached get', start: (kv) => kv.get(a, { reads: 'cached' }), apply: (model) => read(model, a) },
+    { name: 'put', start: (kv) => kv.put(a, value).then(ignore), apply: (model) => put(model, a) },
+    { name: 'incr', start: (kv) => kv.incr(a), apply: increment },
+    { name: 'delete', start: (kv) => kv.delete(a), apply: (model) => model.delete(a) },
+    {
+      name: 'cas',
+      start: (kv) => kv.cas(a, 0n, value).then(({ ok }) => ok),
+      apply: (model) => !model.has(a) && put(model, a) === null,
+    },
+    {
+      name: 'getAndDelete',
+      start: (kv) => kv.getAndDelete(a),
+      apply: (model) => [read(model, a), model.delete(a)][0],
+    },
+    {
+      name: 'atomic write',
+      start: (kv) => kv.atomic([{ incr: a }, { put: b, value }]).then(({ sum }) => sum),
+      apply: (model) => put(model, b) ?? increment(model),
+    },
+    {
+      name: 'atomic read and write',
+      start: (kv) => kv.atomic([{ get: a }, { put: b, value }]).then(({ values }) => values),
+      apply: (model) => put(model, b) ?? [read(model, a)],
+    },
+    {
+      name: 'atomic read',
+      start: (kv) => kv.atomic([{ get: a }, { get: b }]).then(({ values }) => values),
+      apply: (model) => [read(model, a), read(model, b)],
+    },
+  ];
+}
+
+export class CallOrderCheck {
+  readonly #side: SideClient;
+  readonly #ledger: Ledger;
+  readonly #partition: number;
+  /** The values of the current keys. New keys are used when these are no longer known. */
+  #model: Model = new Map();
+  #keys: readonly [string, string] = ['', ''];
+  #restarts = -1;
+  #count = 0;
+
+  constructor(side: SideClient, ledger: Ledger) {
+    this.#side = side;
+    this.#ledger = ledger;
+    this.#partition = side.random.below(ledger.partitions.length);
+  }
+
+  start(): void {
+    const side = this.#side;
+    side.repeat('call order', async () => {
+      await this.#runBurst();
+      await side.sleep(spread(side.random, THINK_MS.least, THINK_MS.most));
+      return true;
+    });
+  }
+
+  /** The number of times that the partition has started empty or from a store, which may have lost writes. */
+  get #currentRestarts(): number {
+    return this.#ledger.partitions[this.#partition]?.versions.filter(({ isRestart }) => isRestart).length ?? 0;
+  }
+
+  async #runBurst(): Promise<void> {
+    const side = this.#side;
+    const { random, client, load } = side;
+    if (this.#restarts !== this.#currentRestarts) this.#useNewKeys();
+    const calls = Array.from({ length: 2 + random.below(CALLS_MAX - 1) }, () => this.#newCall());
+    const pending: Promise<unknown>[] = [];
+    for (const call of calls) {
+      pending.push(side.attempt('ordered', call.start(client)));
+      if (chance(random, 0.2)) await side.sleep(spread(random, 0.1, 50));
+    }
+    const results = await Promise.all(pending);
+    // A write with an unknown outcome is not ordered, and may still take effect.
+    if (results.some((result) => result instanceof KeyvalError && result.outcome !== 'not-done')) this.#restarts = -1;
+    if (this.#restarts !== this.#currentRestarts) return;
+    for (const [index, call] of calls.entries()) {
+      if (results[index] instanceof KeyvalError) continue;
+      const [expected, actual] = [call.apply(this.#model), results[index]].map(describe);
+      if (expected === actual) continue;
+      const text = `call ${index + 1} of ${calls.map(({ name }) => name).join(', ')} returned ${actual} instead of ${expected}`;
+      return load.cluster.world.fail('R29: call order', `${side.name}, ${this.#keys[0]}: ${text}`);
+    }
+    load.counters.count('orderedBursts');
+  }
+
+  #useNewKeys(): void {
+    this.#count += 1;
+    const prefix = this.#side.keyIn(this.#partition, `order${this.#count}`);
+    this.#keys = [`${prefix}a`, `${prefix}b`];
+    this.#model = new Map();
+    this.#restarts = this.#currentRestarts;
+  }
+
+  #newCall(): Call {
+    const { random, load } = this.#side;
+    this.#count += 1;
+    const [a, b] = chance(random, 0.75) ? this.#keys : [this.#keys[1], this.#keys[0]];
+    const value = String(this.#count * 1000);
+    if (load.cluster.settings.memoryBytesMax > 0 || !chance(random, 0.01)) return pick(random, callsWith(a, b, value));
+    return callsWith(a, b, value.padEnd(LARGE_BYTES, 'x')).find(({ name }) => name === 'put') as Call;
+  }
+}
+
+function describe(result: unknown): string {
+  return typeof result === 'bigint' ? String(result) : formatValue(result);
+}
