@@ -3,6 +3,7 @@ import test from 'ava';
 import { codes } from '../../../src/errors.ts';
 import { DoneOutcome } from '../../../src/protocol/client-codec.ts';
 import * as op from '../../../src/protocol/opcode.ts';
+import { operations } from '../../../src/protocol/operations.ts';
 import { WRITE_FLAGS, WRITE_LOWEST_UNANSWERED, WriteFlag } from '../../../src/protocol/write.ts';
 import { number } from '../../../tools/fuzz/world/frames.ts';
 import { A, type Asked, ClientWorld, NOTHING_THERE, TIMEOUT_MS } from '../support/world.ts';
@@ -129,4 +130,12 @@ test('the writes that wait only for reads are sent when the process exits', asyn
   for (const value of ['1', '2']) ignore(world.client.put('key', value));
   world.client.dispatcher.order.flushWrites();
   t.deepEqual(opcodesOf(await sent(world)), ['GETK', 'PUTK', 'PUTK']);
+});
+
+test('every request that writes a key by name allows the flag that names its predecessor', (t) => {
+  const writes = operations.filter(
+    ({ writesKey, payload, name }) => writesKey !== 'never' && payload !== null && name !== 'PUTS',
+  );
+  t.true(writes.length > 5);
+  for (const { name, flags } of writes) t.not(flags & WriteFlag.follows, 0, name);
 });
