@@ -24,6 +24,8 @@ export interface Issuer {
 }
 
 const DAY_MS = 86_400_000;
+/** A certificate is valid from this long before it is issued, so that a machine whose clock is behind accepts it. */
+const BACKDATE_MS = 3_600_000;
 const TRUE = encode(Tag.boolean, Uint8Array.of(0xff));
 const FieldTag = { version: 0xa0, extensions: 0xa3, keyIdentifier: 0x80, dnsName: 0x82, ipAddress: 0x87 } as const;
 const Oid = {
@@ -51,7 +53,8 @@ const ALGORITHMS: Readonly<Record<string, { readonly id: Buffer; readonly digest
 };
 
 /**
- * Returns a PEM certificate for the public half of `subjectKey`, valid from now. It is self-signed if `issuer` is null.
+ * Returns a PEM certificate for the public half of `subjectKey`, which expires `request.days` from now. It is
+ * self-signed if `issuer` is null.
  * @throws KeyvalError KV_USAGE if the signing key has an unsupported type
  */
 export function createCertificate(request: CertificateRequest, subjectKey: KeyObject, issuer: Issuer | null): string {
@@ -73,7 +76,7 @@ export function createCertificate(request: CertificateRequest, subjectKey: KeyOb
     encode(Tag.integer, Uint8Array.of(1), randomBytes(16)),
     algorithm.id,
     signer.name,
-    sequence(time(new Date(nowMs)), time(new Date(nowMs + request.days * DAY_MS))),
+    sequence(time(new Date(nowMs - BACKDATE_MS)), time(new Date(nowMs + request.days * DAY_MS))),
     subject,
     publicKey,
     encode(FieldTag.extensions, sequence(...buildExtensions(request, publicKey, signer.keyId))),

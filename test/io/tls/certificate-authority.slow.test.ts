@@ -38,11 +38,11 @@ test('a node certificate lists DNS names and all forms of IP addresses', (t) => 
   t.is(node.checkIP('fd00::1'), undefined);
 });
 
-test('the validity has the requested length, also beyond the year 2049', (t) => {
+test('a certificate is valid for one hour plus the requested days, also beyond the year 2049', (t) => {
   const authority = CertificateAuthority.create(folderFor(t));
   for (const days of [1, 730, 20_000]) {
     const { validFromDate, validToDate } = parse(authority.client('ann', days));
-    t.is(validToDate.getTime() - validFromDate.getTime(), days * DAY_MS);
+    t.is(validToDate.getTime() - validFromDate.getTime(), 3_600_000 + days * DAY_MS);
   }
 });
 

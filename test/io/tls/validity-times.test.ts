@@ -16,3 +16,16 @@ test('they are the start and end of the certificate and its authority, and a dam
   t.deepEqual(validityTimes([cert, 'key', ca]), expected);
   t.deepEqual(validityTimes([cert.slice(0, 100), 'key', ca]), []);
 });
+
+test('new certificates and their authority are valid on a clock that is an hour behind', (t) => {
+  const beforeMs = Date.now();
+  using certificates = new Certificates();
+  const { authority } = certificates;
+  const [node, client] = [authority.node(['localhost'], 1), authority.client('ann', 1)];
+  for (const { cert } of [authority, node, client]) {
+    const { validFromDate, validToDate } = new X509Certificate(readFileSync(cert));
+    t.true(validFromDate.getTime() <= Date.now() - 3_600_000, cert);
+    // Certificates store their times in full seconds.
+    t.true(validToDate.getTime() > beforeMs + 86_400_000 - 1000, cert);
+  }
+});
