@@ -7,6 +7,7 @@ import { ImportProgressFile, importProgressPathOf } from '../bulk/import-progres
 import { checkChunk, ImportRun } from '../bulk/import-run.ts';
 import { Interruption } from '../bulk/interruption.ts';
 import { type LineChunk, lineChunks } from '../bulk/line-chunks.ts';
+import { quoteLiteralValues } from '../bulk/literal-values.ts';
 import { OrderedBatchLoader } from '../bulk/ordered-batch-loader.ts';
 import { countText, Progress, type ProgressCounters, summaryText } from '../bulk/progress.ts';
 import { RateLimiter } from '../bulk/rate-limiter.ts';
@@ -44,18 +45,21 @@ const TRUNCATED_ARRAY_ERROR = {
 const OTHER_FORMAT_FIELD = /^there is no member '(flags|header|kvs|create_revision|mod_revision|revision)'/i;
 const OTHER_FORMAT_HINT =
   'this row seems to be in another format, whose values may be base64; import it with --format consul, etcd or listing';
+/** A flat object that has a member named `key` or `value` is detected as a row, and fails on its other members. */
+const UNKNOWN_FIELD = /^there is no member /;
+const FLAT_OBJECT_HINT = 'if the input is one object whose members are the keys, import it with --format json';
 
 export const importCommand: Command = {
   name: 'import',
   operands: ['FILE'],
-  summary: 'load keys from NDJSON, CSV, .env, Consul or etcd files',
+  summary: 'load keys from NDJSON, JSON, CSV, .env, Consul or etcd files',
   details: `Pass - as FILE to read standard input. The format is detected automatically unless you pass --format. Existing keys are overwritten.
 
 
-The format ndjson has one key per line, {"key":"seat-1","value":"ada","ttlMs":60000}, or a JSON array of such rows; key64 and value64 hold base64. An invalid line is reported on standard error, and the other lines are stored. If a key appears twice, either line may win; with --concurrency 1 the last one does.
+The format ndjson has one key per line, {"key":"seat-1","value":"ada","ttlMs":60000}, or a JSON array of such rows; key64 and value64 hold base64. A value may also be a number or a boolean, which is stored as it is written. An invalid line is reported on standard error, and the other lines are stored. If a key appears twice, either line may win; with --concurrency 1 the last one does.
 
 
-The other formats are listing (keyval scan --output json or ndjson, and GET /kv/?values), consul (consul kv export), etcd (etcdctl get -w json), csv and tsv (the columns key and value, and optionally ttlMs), and env (NAME=VALUE lines).
+The other formats are json (one flat object, {"host":"db1","port":5432}), listing (keyval scan --output json or ndjson, and GET /kv/?values), consul (consul kv export), etcd (etcdctl get -w json), csv and tsv (the columns key and value, and optionally ttlMs), and env (NAME=VALUE lines).
 
 Every format except ndjson is limited to ${CONVERTED_BYTES_MAX / 1024 / 1024} MiB and validated first: if it is malformed or ambiguous, nothing is stored. Standard error lists any input that was skipped.
 
@@ -134,7 +138,16 @@ async function run(path: string, values: Values): Promise<number> {
     source,
   );
   const runImport = (load: (chunk: LineChunk) => Promise<ChunkOutcome>): Promise<boolean> =>
-    new ImportRun({ chunks, load, reportFailure, notes, pace, concurrency, figures, interruption }).run();
+    new ImportRun({
+      chunks,
+      load: (chunk) => load(quoteLiteralValues(chunk)),
+      reportFailure,
+      notes,
+      pace,
+      concurrency,
+      figures,
+      interruption,
+    }).run();
   let isComplete = false;
   let cannotResume = false;
   try {
@@ -191,7 +204,7 @@ class LineErrors {
     if (!this.#hasHinted && OTHER_FORMAT_FIELD.test(message)) {
       this.#hasHinted = true;
       this.#progress.note(`keyval: ${OTHER_FORMAT_HINT}`);
-    }
+    } else if (line === 1 && UNKNOWN_FIELD.test(message)) this.#progress.note(`keyval: ${FLAT_OBJECT_HINT}`);
     if (this.#reported <= this.#max) return true;
     this.#progress.note(`keyval: aborted after more than ${this.#max} invalid lines; raise --max-errors to allow more`);
     return false;

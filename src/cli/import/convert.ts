@@ -6,6 +6,7 @@ import { KeyvalError } from '../../errors.ts';
 import { readConsul } from './consul.ts';
 import { readEnv } from './env.ts';
 import { readEtcd } from './etcd.ts';
+import { readFlatJson } from './flat-json.ts';
 import { InputError } from './input-error.ts';
 import { readListing } from './listing.ts';
 import type { InputFormat, InputOptions } from './options.ts';
@@ -22,6 +23,7 @@ export interface Conversion {
 }
 
 export const formatNames: Readonly<Record<ConvertedFormat, string>> = {
+  json: 'a flat JSON object',
   listing: 'a keyval listing',
   consul: 'a Consul export',
   etcd: 'etcd JSON',
@@ -42,6 +44,7 @@ export async function convert(bytes: Uint8Array, format: ConvertedFormat, option
   try {
     const text = decodeText(bytes, encoding);
     if (format === 'listing') readListing(text, rows);
+    else if (format === 'json') readFlatJson(text, rows);
     else if (format === 'consul') readConsul(text, rows, options.format === undefined);
     else if (format === 'etcd') readEtcd(text, rows);
     else if (format === 'env') readEnv(text, rows);

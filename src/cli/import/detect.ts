@@ -5,7 +5,7 @@
 import { basename } from 'node:path';
 import { isAssignment } from './env.ts';
 import { InputError } from './input-error.ts';
-import { JsonCursor } from './json-cursor.ts';
+import { JsonCursor, normalizeName } from './json-cursor.ts';
 import type { InputFormat } from './options.ts';
 import { hasSeparator, isHeader, SEPARATOR_LINE } from './table-layout.ts';
 
@@ -13,6 +13,8 @@ import { hasSeparator, isHeader, SEPARATOR_LINE } from './table-layout.ts';
 export const SAMPLE_LENGTH = 65_536;
 
 const JSON_START = /\s*(?:\[\s*)?\{\s*"|\s*\[\s*["\]]/y;
+/** Matches the normalised names that mark an object as a row, and so not as a flat object of keys and values. */
+const ROW_MEMBER = /^(key|value)(64|base64)?$/;
 const FORMAT_BY_MEMBER: ReadonlyMap<string, InputFormat> = new Map([
   ['flags', 'consul'],
   ['modifyindex', 'consul'],
@@ -70,7 +72,9 @@ function findJsonBelowTitle(sample: string): number {
 
 function detectJson(text: string, start: number, isFinal: boolean): InputFormat | null {
   const json = new JsonCursor(text, start);
+  const isObject = json.peek() === '{';
   const names: string[] = [];
+  const mayBeFlat = (): boolean => isObject && !names.some((name) => ROW_MEMBER.test(name));
   let hasStrings = false;
   try {
     for (const _ of json.entries()) {
@@ -79,18 +83,23 @@ function detectJson(text: string, start: number, isFinal: boolean): InputFormat 
         json.skip();
         continue;
       }
-      for (const name of json.names()) {
-        if (name === 'kvs') return 'etcd';
+      for (const exactName of json.exactNames()) {
+        const name = normalizeName(exactName);
+        if (name === 'kvs' && /[[n]/.test(json.peek())) return 'etcd';
         const valueStart = json.skip();
         if (name === 'header' && /^\{\s*"cluster_id"/.test(text.slice(valueStart, valueStart + 64))) return 'etcd';
         names.push(name);
       }
+      // If more text follows an object that is not a row, the object is an invalid line of NDJSON.
+      if (mayBeFlat() && json.peek() === '') return isFinal ? 'json' : null;
       return formatOfEntry(names);
     }
     if (!isFinal) return null;
   } catch (error) {
     if (!(error instanceof InputError)) throw error;
     if (!isFinal && json.peek() === '') return null;
+    // The reader of flat objects can name the line of a syntax error in an indented object.
+    if (mayBeFlat() && /^\s*\{[ \t]*[\r\n]/.test(text.slice(start))) return 'json';
   }
   // An HTTP listing without `?values` is an array of strings.
   return hasStrings && names.length === 0 ? 'listing' : formatOfEntry(names);

@@ -1,7 +1,7 @@
 /**
  * Reads `.env` files. Shells, Docker Compose and the dotenv libraries disagree on the details. This reader follows
- * Compose for quotes and comments, but never expands a variable or runs a command. `util.parseEnv` is not used because
- * it skips invalid lines.
+ * Compose for quotes and comments and dotenv for backticks, but never expands a variable or runs a command. It reports
+ * every value that these programs read differently. `util.parseEnv` is not used because it skips invalid lines.
  */
 import { InputError, quoted } from './input-error.ts';
 import type { RowSet } from './row-set.ts';
@@ -60,11 +60,22 @@ function readValue(text: string, start: number, assignment: Assignment): { value
   const rest = text.slice(start, text.indexOf('\n', start));
   const open = start + rest.length - rest.trimStart().length;
   const quote = text[open];
+  const backtick = quote === '`' ? text.indexOf('`', open + 1) : -1;
+  if (backtick >= 0 && endsValue(text, backtick)) {
+    const problem = 'a value is in backticks, which dotenv reads as quotes and a shell runs as a command';
+    rows.suspect(
+      line,
+      problem,
+      'write the final value in single or double quotes',
+      'store the text between the backticks',
+    );
+    return { value: text.slice(open + 1, backtick), end: backtick };
+  }
   if (quote !== '"' && quote !== "'") return { value: readUnquoted(rest, assignment), end: start };
   let close = open + 1;
   while (close < text.length && text[close] !== quote) close += quote === '"' && text[close] === '\\' ? 2 : 1;
   if (close >= text.length) throw new InputError(line, `the value of ${quoted(key)} has no closing ${quote}`);
-  if (!/^\s*(#|$)/.test(text.slice(close + 1, text.indexOf('\n', close)))) {
+  if (!endsValue(text, close)) {
     throw new InputError(line, `text follows the closing ${quote} of ${quoted(key)}; check the quotes of this value`);
   }
   const content = text.slice(open + 1, close);
@@ -74,7 +85,15 @@ function readValue(text: string, start: number, assignment: Assignment): { value
     const problem = `the Windows path in ${quoted(key)} contains \\n, \\r or \\t, which double quotes turn into a control character`;
     throw new InputError(line, `${problem}; write the path in single quotes`);
   }
-  return { value: content.replace(/\\(.)/gs, (whole, letter: string) => ESCAPES[letter] ?? whole), end: close };
+  const value = content.replace(/\\(.)/gs, (whole, letter: string) => ESCAPES[letter] ?? whole);
+  if (value !== content.replaceAll('\\n', '\n'))
+    rows.remark(line, 'escapes such as \\t and \\" in double quotes are decoded, although Node.js decodes only \\n');
+  return { value, end: close };
+}
+
+/** Returns true if nothing but a comment follows the quote at `close` on its line. */
+function endsValue(text: string, close: number): boolean {
+  return /^\s*(#|$)/.test(text.slice(close + 1, text.indexOf('\n', close)));
 }
 
 function readUnquoted(rest: string, { line, rows, isExport }: Assignment): string {

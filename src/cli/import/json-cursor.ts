@@ -49,20 +49,28 @@ export class JsonCursor {
     this.#expect(']', "',' or ']'");
   }
 
-  /** Yields the normalised name of each member of an object. The caller must read the member's value. */
-  *names(): Generator<string> {
+  /** Yields the name of each member of an object as it is written. The caller must read the member's value. */
+  *exactNames(): Generator<string> {
     this.#expect('{');
     if (this.#take('}')) return;
-    const seen = new Set<string>();
     do {
       if (this.peek() !== '"') throw this.#unexpected('a member name in double quotes');
-      const name = normalizeName(this.value() as string);
-      if (seen.has(name)) throw new InputError(this.line, `the member ${quoted(name)} appears twice in one object`);
-      seen.add(name);
+      const name = this.value() as string;
       this.#expect(':');
       yield name;
     } while (this.#take(','));
     this.#expect('}', "',' or '}'");
+  }
+
+  /** Does the same as `exactNames`, but normalises the names and rejects a repeated one. */
+  *names(): Generator<string> {
+    const seen = new Set<string>();
+    for (const exact of this.exactNames()) {
+      const name = normalizeName(exact);
+      if (seen.has(name)) throw new InputError(this.line, `the member ${quoted(name)} appears twice in one object`);
+      seen.add(name);
+      yield name;
+    }
   }
 
   /**
@@ -75,12 +83,17 @@ export class JsonCursor {
     }
   }
 
-  /** Reads an object, and returns it with the line on which it starts. */
-  object(): { readonly line: number; readonly members: Members } {
+  /**
+   * Reads an object, and returns it with the line on which it starts. A number or a boolean in the member `textMember`
+   * is returned as text.
+   */
+  object(textMember?: string): { readonly line: number; readonly members: Members } {
     this.peek();
     const { line } = this;
     const members = new Map<string, unknown>();
-    for (const name of this.names()) members.set(name, this.value());
+    for (const name of this.names()) {
+      members.set(name, name === textMember && this.isAtScalar() ? this.text() : this.value());
+    }
     return { line, members };
   }
 
@@ -104,6 +117,19 @@ export class JsonCursor {
     }
     if (typeof value !== 'string' || value.isWellFormed()) return value;
     throw new InputError(this.line, 'a string contains half of a surrogate pair');
+  }
+
+  /** Returns true unless the next value is an object, an array or null. */
+  isAtScalar(): boolean {
+    return !/[{[n]/.test(this.peek());
+  }
+
+  /** Reads a value, and returns the content of a string or the source of anything else, so that numbers keep all digits. */
+  text(): string {
+    this.peek();
+    const start = this.#at;
+    const value = this.value();
+    return typeof value === 'string' ? value : this.#text.slice(start, this.#at);
   }
 
   #endOfString(start: number): number {

@@ -19,7 +19,7 @@ export function readListing(text: string, rows: RowSet): void {
   const base64 = new Base64Evidence();
   for (const _ of json.entries()) {
     if (json.peek() === '"') throw new InputError(json.line, `the listing has keys but no values; ${NO_VALUES}`);
-    const { line, members } = json.object();
+    const { line, members } = json.object('value');
     const unknown = [...members.keys()].find((name) => !MEMBERS.has(name));
     if (unknown !== undefined) throw new InputError(line, `a listing has no member ${quoted(unknown)}`);
     const key = readBytes(line, members, 'key');

@@ -2,14 +2,18 @@
 import { flag, type OptionTable, valueOption } from '../shared/command-line.ts';
 import { usage, type Values } from '../shared/values.ts';
 
-export const inputFormats = ['ndjson', 'listing', 'consul', 'etcd', 'csv', 'tsv', 'env'] as const;
+export const inputFormats = ['ndjson', 'json', 'listing', 'consul', 'etcd', 'csv', 'tsv', 'env'] as const;
 export type InputFormat = (typeof inputFormats)[number];
+
+const QUOTING = ['on', 'off'] as const;
 
 export interface InputOptions {
   readonly format?: InputFormat | undefined;
   /** A label that `TextDecoder` accepts. */
   readonly encoding?: string | undefined;
   readonly separator?: string | undefined;
+  /** Whether double quotes enclose the fields of a table (`on`) or are ordinary characters (`off`). */
+  readonly quoting?: 'on' | 'off' | undefined;
   /** The column names of a table that has no header row. */
   readonly columns?: readonly string[] | undefined;
   readonly keyColumn?: string | undefined;
@@ -22,6 +26,7 @@ export const inputOptionTable: OptionTable = {
   format: valueOption(`format of the input: ${inputFormats.join(', ')}`, 'detected', inputFormats),
   encoding: valueOption('character encoding of the input', 'UTF-8 or UTF-16', ['utf-8', 'utf-16le', 'windows-1252']),
   separator: valueOption('CSV: the character between fields, or tab', 'detected'),
+  quoting: valueOption('CSV: on if double quotes enclose fields, off if they are part of the data', 'on', QUOTING),
   'key-column': valueOption('CSV: header of the column with the keys', 'key'),
   'value-column': valueOption('CSV: header of the column with the values', 'value'),
   columns: valueOption('CSV without a header row: the column names, such as key,value'),
@@ -37,6 +42,7 @@ export function readInputOptions(values: Values): InputOptions {
     format: values.oneOf('format', inputFormats),
     encoding: parseEncoding(values.text('encoding')),
     separator: parseSeparator(values.text('separator')),
+    quoting: values.oneOf('quoting', QUOTING),
     columns: values.list('columns'),
     keyColumn: values.text('key-column'),
     valueColumn: values.text('value-column'),
@@ -44,8 +50,8 @@ export function readInputOptions(values: Values): InputOptions {
   };
 }
 
-export function hasTableOptions({ separator, columns, keyColumn, valueColumn }: InputOptions): boolean {
-  return (separator ?? columns ?? keyColumn ?? valueColumn) !== undefined;
+export function hasTableOptions({ separator, quoting, columns, keyColumn, valueColumn }: InputOptions): boolean {
+  return (separator ?? quoting ?? columns ?? keyColumn ?? valueColumn) !== undefined;
 }
 
 function parseEncoding(label: string | undefined): string | undefined {

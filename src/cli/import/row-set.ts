@@ -69,11 +69,11 @@ export class RowSet {
   }
 
   /**
-   * Reports well-formed input that is probably not what the user wants to store.
+   * Reports well-formed input that is probably not what the user wants to store. `forced` says what `--force` does.
    * @throws InputError unless `force` is set.
    */
-  suspect(line: number, problem: string, fix: string): void {
-    if (!this.#force) throw new InputError(line, `${problem}; ${fix}, or pass --force to store the input as it is`);
+  suspect(line: number, problem: string, fix: string, forced = 'store the input as it is'): void {
+    if (!this.#force) throw new InputError(line, `${problem}; ${fix}, or pass --force to ${forced}`);
     this.remark(line, `accepted with --force: ${problem}`);
   }
 

@@ -108,7 +108,9 @@ export class ImportSource {
     const options = this.#options;
     const format = options.format ?? (hasTableOptions(options) ? 'csv' : await this.#detect());
     if (hasTableOptions(options) && format !== 'csv' && format !== 'tsv') {
-      throw usage(`--separator, --columns, --key-column and --value-column apply to CSV and TSV, not to ${format}`);
+      throw usage(
+        `--separator, --quoting, --columns, --key-column and --value-column apply to CSV and TSV, not to ${format}`,
+      );
     }
     if (format === 'ndjson') {
       if (options.encoding === undefined || options.encoding.startsWith('utf-')) return;

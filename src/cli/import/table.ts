@@ -15,6 +15,10 @@ const RULE = /^\s*:?[-=]{3,}:?\s*$/;
  * Matches the backslash escapes that PostgreSQL, MySQL and `keyval scan` write in TSV. They are not decoded on import.
  */
 const BACKSLASH_ESCAPE = /\\[\\nNrtx]/;
+/** The separators with which database clients write fields unquoted, whereas spreadsheets quote them as in CSV. */
+const SEPARATORS_OF_DATABASES = ['\t', '|'];
+const QUOTES_REMOVED =
+  'left out: the double quotes around fields; pass --quoting off if they are part of the data, as in the output of sqlite3, mysql or psql, or --quoting on to avoid this warning';
 
 /**
  * Adds the records of a CSV or TSV text to `rows` and returns the separator.
@@ -36,7 +40,13 @@ export function readTable(text: string, rows: RowSet, options: InputOptions): st
   const trim = options.columns === undefined && firstLine.split(layout.separator).some((cell) => cell !== cell.trim());
   if (trim) rows.remark(layout.line, 'left out: spaces around unquoted fields, because the header has them too');
   let table = options.columns === undefined ? null : new Table(options.columns, layout.line, rows, options);
-  parseRecords(body, layout, trim, (record, line) => {
+  // Only a quoted header proves that the writer quotes fields. Otherwise "a" may be a JSON string with its quotes.
+  const isQuotingUncertain =
+    options.quoting === undefined &&
+    SEPARATORS_OF_DATABASES.includes(layout.separator) &&
+    (options.columns !== undefined || !firstLine.includes('"'));
+  parseRecords(body, layout, { trim, quoting: options.quoting }, (record, line, hasQuotes) => {
+    if (hasQuotes && isQuotingUncertain) rows.remark(line, QUOTES_REMOVED);
     if (table === null) table = new Table(record, line, rows, options);
     else if (record.some((field) => field.trim() !== '')) table.add(record, line);
   });
@@ -47,8 +57,8 @@ export function readTable(text: string, rows: RowSet, options: InputOptions): st
 function parseRecords(
   body: string,
   { separator, line: firstLine }: TableLayout,
-  trim: boolean,
-  onRecord: (record: string[], line: number) => void,
+  { trim, quoting }: Pick<InputOptions, 'quoting'> & { readonly trim: boolean },
+  onRecord: (record: string[], line: number, hasQuotes: boolean) => void,
 ): void {
   const bytes = Buffer.from(body);
   // Count lines here, because csv-parse reports the line on which a record ends and counts a quoted CRLF twice.
@@ -59,20 +69,21 @@ function parseRecords(
     return firstLine - 1 + lines.lineAt(start);
   };
   // If no field starts with a quote, the writer did not use quoting, as is common in TSV, and quotes are data.
-  const hasQuoting = new RegExp(
+  const quotedField = new RegExp(
     `(?:^|\\u{${separator.charCodeAt(0).toString(16)}})${trim ? '[ \\t]{0,256}' : ''}"`,
     'mu',
   );
+  const hasQuoting = quoting !== 'off' && quotedField.test(body);
   try {
     parse(bytes, {
       delimiter: separator,
       record_delimiter: ['\r\n', '\n', '\r'],
-      quote: hasQuoting.test(body) ? '"' : false,
+      quote: hasQuoting ? '"' : false,
       relax_column_count: true,
       skip_empty_lines: true,
       trim,
       on_record: (record: string[], { bytes: end }) => {
-        onRecord(record, currentLine());
+        onRecord(record, currentLine(), hasQuoting && bytes.subarray(start, end).includes('"'));
         start = end;
         return null;
       },
@@ -81,7 +92,8 @@ function parseRecords(
     if (!(error instanceof CsvError)) throw error;
     const problem =
       error.code === 'CSV_QUOTE_NOT_CLOSED' ? 'a quoted field has no closing quote' : 'a field has a stray quote';
-    throw new InputError(currentLine(), `${problem}; enclose the field in quotes and double each quote inside it`);
+    const fix = 'enclose the field in quotes and double each quote inside it, or pass --quoting off if quotes are data';
+    throw new InputError(currentLine(), `${problem}; ${fix}`);
   }
 }
 

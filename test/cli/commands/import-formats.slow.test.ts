@@ -94,3 +94,16 @@ test.serial('a foreign row in NDJSON is reported with a hint', async (t) => {
   t.regex(stderr, /^line 2: KV_BAD_REQUEST: there is no member 'flags'.*\nkeyval: .* --format consul/);
   t.is(code, 1);
 });
+
+test.serial('numbers are stored with all their digits, from NDJSON rows and from a flat object', async (t) => {
+  for (const concurrency of ['1', '6']) {
+    const input = `{"key":"price${concurrency}","value":1.50}\n`;
+    t.like(await run(t, ['-', '--concurrency', concurrency], { input }), { code: 0, stderr: '' });
+    t.is(await storedAt(`price${concurrency}`), '1.50');
+  }
+  t.is((await run(t, ['-'], { input: '{"flat/id":12345678901234567890}' })).code, 0);
+  t.is(await storedAt('flat/id'), '12345678901234567890');
+  const ambiguous = await run(t, ['-'], { input: '{"key":"secret","port":80}' });
+  t.is(ambiguous.code, 1);
+  t.regex(ambiguous.stderr, /import it with --format json\n$/);
+});

@@ -99,7 +99,7 @@ test.serial(
     t.is(saved.stderr, '');
     t.regex(saved.stdout, /^imported 3,000 rows .* 0 failed\n$/);
     t.is(await storedAt('wide-2999'), '2999');
-    const cut = array('cut').replace('"2"', '2').trimEnd().slice(0, -1);
+    const cut = array('cut').replace('"2"', '[2]').trimEnd().slice(0, -1);
     const { code, stderr, stdout } = await run(t, ['-'], { input: cut });
     t.is(code, 1);
     t.regex(stdout, /^imported 2,999 rows .* 2 failed\n$/);

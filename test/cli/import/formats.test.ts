@@ -1,4 +1,5 @@
 /** Every input format yields the right rows however the file was saved, or an error that names the line and the cause. */
+import { parseEnv } from 'node:util';
 import test from 'ava';
 import fc from '../../helpers/fast-check.ts';
 import { type ReadOptions, read, type StoredRow } from './support.ts';
@@ -54,6 +55,8 @@ const samples: readonly (readonly [name: string, format: string, text: string])[
   ['etcdctl, indented', 'etcd', JSON.stringify({ count: 3, kvs }, null, 2)],
   ['etcdctl in pages', 'etcd', response({ kvs: kvs.slice(0, 2), more: true }) + response({ kvs: kvs.slice(2) })],
   ['the kvs of etcdctl', 'etcd', JSON.stringify(kvs)],
+  ['a flat object', 'json', JSON.stringify(Object.fromEntries(ROWS))],
+  ['an indented flat object', 'json', JSON.stringify({ ...Object.fromEntries(ROWS), pool: 25 }, null, 2)],
   ['scan as JSON', 'listing', JSON.stringify(listed, null, 2)],
   ['scan as NDJSON', 'listing', listed.map((row) => `${JSON.stringify(row)}\n`).join('')],
   ['HTTP pages', 'listing', JSON.stringify(listed.slice(0, 1)) + JSON.stringify(listed.slice(1))],
@@ -118,11 +121,22 @@ const accepted: readonly Accepted[] = [
   ['other headers', 'SKU;Price\na;1\n', [['a', '1']], /1 key$/, { keyColumn: 'sku', valueColumn: 'price' }],
   ['no header', '1\ta\n', [['a', '1']], /^detected TSV/, { columns: ['value', 'key'] }],
   ['identical repeated rows', 'key,value\na,1\na,1\n', [['a', '1']], /repeated keys \(line 3\)/],
-  ['.env quoting', `A="x\\ny \\"z\\" \\$B \\d"\nB='$A\\n\n{"key":"k","value":"v"}'\n`, [['A', 'x\ny "z" $B \\d'], ['B', '$A\\n\n{"key":"k","value":"v"}']], /2 keys$/],
+  ['.env quoting', `A="x\\ny \\"z\\" \\$B \\d"\nB='$A\\n\n{"key":"k","value":"v"}'\n`, [['A', 'x\ny "z" $B \\d'], ['B', '$A\\n\n{"key":"k","value":"v"}']], /2 keys\nescapes .* are decoded.*\(line 1\)$/],
   ['.env comments', 'A=1 # one\nB=x#y\nC=MjU=\n', [['A', '1'], ['B', 'x#y'], ['C', 'MjU=']], /comments after.*line 1.*\n.*part of the value \(line 2\)/],
-  ['.env Windows paths', `A=C:\\temp\\\nB='C:\\new'\nC="C:\\\\new"\n`, [['A', 'C:\\temp\\'], ['B', 'C:\\new'], ['C', 'C:\\new']], /3 keys$/],
+  ['.env Windows paths', `A=C:\\temp\\\nB='C:\\new'\nC="C:\\\\new"\n`, [['A', 'C:\\temp\\'], ['B', 'C:\\new'], ['C', 'C:\\new']], /3 keys\nescapes .* \(line 3\)$/],
   ['.env connection strings', 'A=host=db port=1\nB=a=1;b=2\nexport C="a=1; b=2"\n', [['A', 'host=db port=1'], ['B', 'a=1;b=2'], ['C', 'a=1; b=2']], /3 keys$/],
   ['dashes and apostrophes as data', "key,value\na,---\n'tis,'x'\n", [['a', '---'], ["'tis", "'x'"]], /2 keys$/],
+  ['.env backticks', 'A=`it\'s\n"x"` # why\nB=`pwd`/bin\n', [['A', 'it\'s\n"x"'], ['B', '`pwd`/bin']], /in backticks.*line 1.*\n.*a command.*line 3/, { force: true }],
+  ['TSV whose quotes may be data', 'key\tvalue\na\t1\nb\t"2"\n', [['a', '1'], ['b', '2']], /the double quotes .*--quoting off.* \(line 3\)$/],
+  ['bars whose quotes may be data', 'b|"2"\n', [['b', '2']], /--quoting off/, { columns: ['key', 'value'] }],
+  ['TSV with --quoting off', 'key\tvalue\na\t"2"\nb\t"x\n', [['a', '"2"'], ['b', '"x']], /2 keys$/, { quoting: 'off' }],
+  ['TSV with --quoting on', 'key\tvalue\na\t"2"\n', [['a', '2']], /1 key$/, { quoting: 'on' }],
+  ['TSV with a quoted header', '"key"\t"value"\n"a"\t"2"\n', [['a', '2']], /1 key$/],
+  ['literals in a flat object', '{"a":1.50,"b":12345678901234567890,"c":false}', [['a', '1.50'], ['b', '12345678901234567890'], ['c', 'false']], /^detected a flat JSON object .* 3 keys$/],
+  ['flat names that resemble other formats', '{"keymap":"us","flags":"-v","kvs":3,"Flags":"x"}', [['keymap', 'us'], ['flags', '-v'], ['kvs', '3'], ['Flags', 'x']], /4 keys$/],
+  ['a flat object with a member named key', '{"key":"a","value":"b"}', [['key', 'a'], ['value', 'b']], /2 keys$/, { format: 'json' }],
+  ['nested values in a flat object', '{"a":{"b": 1.0},"c":null}', [['a', '{"b": 1.0}'], ['c', 'null']], /accepted with --force: .* \(2 times/, { force: true }],
+  ['a number in a listing', '{"key":"a","value":1.50,"revision":"1"}', [['a', '1.50']], /^detected a keyval listing/],
   ['.env overrides', 'A=1\nA=2\n', [['A', '2']], /repeated keys/],
   ['.env variables', 'A=$HOME/x\n', [['A', '$HOME/x']], /accepted with --force/, { force: true }],
 ];
@@ -198,7 +212,16 @@ const rejected: readonly (readonly [input: string | Buffer, message: RegExp, opt
   ['export A=1 B=2\n', /line 1: an exported value contains a semicolon or another assignment/],
   ['A=1\nexport B=2;\n', /line 2: an exported value contains a semicolon/],
   ['A="C:\\new\\table"\n', /line 1: the Windows path in 'A' .* single quotes/],
-  ['A=`date`\n', /line 1: a value refers to a variable or a command/],
+  ['A=`date`\n', /line 1: a value is in backticks.* --force to store the text between the backticks/],
+  ['A=`pwd`/bin\n', /line 1: a value refers to a variable or a command/],
+  ['key\tvalue\na\t"5" disk\n', /line 2: a field has a stray quote.* --quoting off/],
+  ['{"a":1,\n"db":{"host":"x"}}', /flat JSON.* line 2: a value is an object.* 'db'/],
+  ['{"a":1,\n"a":2}', /line 2: the key 'a' has another value/],
+  ['{\n"a":1,\n}', /flat JSON.* line 3: expected a member name/],
+  ['{\n"a":007}', /line 2: a value is not valid JSON/],
+  ['{"":1}', /a key must have 1 to/],
+  ['[{"a":1}]', /got an array; pass --format ndjson/, { format: 'json' }],
+  ['{"a":1}\n{"b":2}', /line 2: text follows the object/, { format: 'json' }],
   [Buffer.from('1f8b0800', 'hex'), /compressed with gzip/],
   [Buffer.from('504b0304', 'hex'), /save the sheet as CSV/],
 ];
@@ -218,4 +241,18 @@ test('any value survives quoted CSV', async (t) => {
     t.deepEqual((await read(`key${separator}value\r\n${lines.join('')}`)).rows, rows);
   });
   await fc.assert(property, { numRuns: 300, seed: 8 });
+});
+
+test('a .env value is stored as Node.js reads it, or else the import reports it', async (t) => {
+  const unit = fc.constantFrom('a', 'n', 't', ' ', '#', '\\', '"', "'", '`', '=');
+  const property = fc.asyncProperty(
+    fc.constantFrom('', '"', "'", '`'),
+    fc.string({ unit, maxLength: 5 }),
+    async (quote, text) => {
+      const input = `A=${quote}${text}${quote}\n`;
+      const result = await read(input, { format: 'env' }).catch(() => null);
+      if (result?.report.length === 1) t.is(result.rows[0]?.[1], parseEnv(input).A, input);
+    },
+  );
+  await fc.assert(property, { numRuns: 1000 });
 });

@@ -1,0 +1,37 @@
+/** Numbers and booleans as the values of NDJSON rows. */
+import test from 'ava';
+import { quoteLiteralValues } from '../../../src/cli/bulk/literal-values.ts';
+import { LOAD_BYTES_MAX } from '../../../src/protocol/limits.ts';
+import fc from '../../helpers/fast-check.ts';
+
+const chunkOf = (text: string) => ({ text: Buffer.from(text), firstLine: 3, lines: 1, end: 99, long: false });
+const quoted = (text: string): string => Buffer.from(quoteLiteralValues(chunkOf(text)).text).toString();
+
+test('a literal value is put in quotes exactly as it is written', (t) => {
+  for (const literal of ['0', '-1.50', '1E+400', '12345678901234567890', 'true', 'false']) {
+    const row = (value: string): string => `{"key":"é", "value" : ${value} ,"ttlMs":5}\n{"key":"b","value":${value}}`;
+    t.is(quoted(row(literal)), row(`"${literal}"`));
+  }
+});
+
+test('invalid numbers and other types are left for the row parser to reject', (t) => {
+  for (const value of ['007', '1.', '1 000', 'NaN', 'null', '[1]']) {
+    const row = `{"key":"a","value":${value}}`;
+    t.is(quoted(row), row);
+  }
+});
+
+test('strings that contain JSON are never changed', (t) => {
+  const text = fc.string({ unit: fc.constantFrom('"value":1}', '"', '\\', 'value', ':1,', '{') });
+  fc.assert(
+    fc.property(text, text, (key, value) => {
+      const row = JSON.stringify({ key, value });
+      t.is(quoted(row), row);
+    }),
+  );
+});
+
+test('a line that the quotes make too long for one request is marked as long, and retains its position', (t) => {
+  const row = '{"key":"a","value":1}'.padEnd(LOAD_BYTES_MAX);
+  t.like(quoteLiteralValues(chunkOf(row)), { long: true, firstLine: 3, end: 99 });
+});
