@@ -1,14 +1,16 @@
 /**
- * Groups the keys of a listing into folders, for `?delimiter`. After the first key of a folder, the listing seeks to the
- * folder's end in the ordered index, so the cost of a page depends on its rows and not on the keys inside its folders.
+ * Groups the keys of a listing into folders, for `?delimiter` and `?delimiters`. After the first key of a folder, the
+ * listing seeks to the folder's end in the ordered index, so the cost of a page depends on its rows and not on the keys
+ * inside its folders.
  *
- * A folder is represented by its prefix, which ends with the delimiter. No listed key can look the same, because a key
+ * A folder is represented by its prefix, which ends with a delimiter. No listed key can look the same, because a key
  * with a delimiter after the listing's prefix belongs to a folder.
  */
 import { writePrefixEnd } from '../base/byte-order.ts';
 import { type KeySpan, spanAfter } from '../client/requests/key-span.ts';
 import { type Call, yieldTurn } from './call.ts';
 import { intersect, type Page, PageBuilder, type ReadPage } from './paging.ts';
+import type { Parameters } from './parameters.ts';
 import { usage } from './responses.ts';
 
 const DELIMITER_BYTES_MAX = 16;
@@ -17,25 +19,39 @@ const FIRST_READ_KEYS = 16;
 /** A page ends early after this long. Nodes before protocol version 5 cannot seek, and scan all keys for each read. */
 const PAGE_MS_MAX = 3000;
 
+/**
+ * Returns the delimiters of a listing: all of `?delimiter`, each byte of `?delimiters`, or none.
+ * @throws KeyvalError KV_USAGE if both are given, or if the parameter is empty or too long.
+ */
+export function delimitersOf(query: Parameters): Buffer[] {
+  const [one, several] = [query.bytes('delimiter'), query.bytes('delimiters')];
+  if (one && several) throw usage('specify delimiter or delimiters, not both');
+  const bytes = one ?? several;
+  if (bytes === undefined) return [];
+  if (bytes.length === 0 || bytes.length > DELIMITER_BYTES_MAX)
+    throw usage(`${one ? 'delimiter' : 'delimiters'} must have 1 to ${DELIMITER_BYTES_MAX} bytes, got ${bytes.length}`);
+  return one ? [one] : Array.from(bytes, (byte) => Buffer.of(byte));
+}
+
 export class Folders {
   readonly #call: Call;
-  readonly #delimiter: Buffer;
+  readonly #delimiters: readonly Buffer[];
 
-  /** @throws KeyvalError KV_USAGE if the delimiter is empty or too long. */
-  constructor(call: Call, delimiter: Buffer) {
-    if (delimiter.length === 0 || delimiter.length > DELIMITER_BYTES_MAX)
-      throw usage(`delimiter must have 1 to ${DELIMITER_BYTES_MAX} bytes, got ${delimiter.length}`);
+  constructor(call: Call, delimiters: readonly Buffer[]) {
     this.#call = call;
-    this.#delimiter = delimiter;
+    this.#delimiters = delimiters;
   }
 
   /** Returns the prefix of the folder that contains `key`, or null if the key is listed itself. */
   folderOf(key: Buffer): Buffer | null {
     const prefix = this.#call.key;
-    const at = key.indexOf(this.#delimiter, prefix.length);
-    return at >= 0 && prefix.equals(key.subarray(0, prefix.length))
-      ? key.subarray(0, at + this.#delimiter.length)
-      : null;
+    if (!prefix.equals(key.subarray(0, prefix.length))) return null;
+    let folder: Buffer | null = null;
+    for (const delimiter of this.#delimiters) {
+      const at: number = (folder ?? key).indexOf(delimiter, prefix.length);
+      if (at >= 0) folder = key.subarray(0, at + delimiter.length);
+    }
+    return folder;
   }
 
   /** Returns the part of a span that follows a key and its entire folder, or null if that part is empty. */

@@ -109,7 +109,7 @@ export async function findPage(call: Call, walk: (sink: KeySink) => Promise<void
 export function linkNextPage(call: Call, lastKey: Buffer): void {
   const { query, exchange } = call;
   const parameters = [
-    ...['prefix', 'from', 'to', 'delimiter'].flatMap((name) => {
+    ...['prefix', 'from', 'to', 'delimiter', 'delimiters'].flatMap((name) => {
       const bytes = query.bytes(name);
       return bytes === undefined ? [] : [`${name}=${percentEncoded(bytes)}`];
     }),

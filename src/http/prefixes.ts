@@ -6,7 +6,7 @@ import { bytesField } from '../json/documents/bytes-field.ts';
 import { AGE_UNKNOWN, LISTING_FLAG, OmitFlag } from '../protocol/client-codec.ts';
 import { type Call, requirePermission, yieldTurn } from './call.ts';
 import { type Found, readOutline, readWithValue } from './entries.ts';
-import { Folders } from './folders.ts';
+import { delimitersOf, Folders } from './folders.ts';
 import { readAll, readDetails } from './key-details.ts';
 import { readLocalPage } from './local-keys.ts';
 import { linkNextPage, PageBuilder, type ReadPage, readPage } from './paging.ts';
@@ -28,10 +28,10 @@ const CONDITIONS = ['if-match', 'if-none-match', 'fencing-token', 'fencing-key']
 export function listPrefix(call: Call): Promise<void> {
   const { exchange, query, clients } = call;
   const [isLocal, withValues, withDetails] = [query.flag('local'), query.flag('values'), query.flag('details')];
-  const delimiter = query.bytes('delimiter');
-  if (withValues && (withDetails || delimiter !== undefined))
+  const delimiters = delimitersOf(query);
+  if (withValues && (withDetails || delimiters.length > 0))
     throw usage('a listing with values supports neither details nor delimiter; omit values');
-  const folders = delimiter && new Folders(call, delimiter);
+  const folders = delimiters.length > 0 ? new Folders(call, delimiters) : null;
   const toRow = (key: Buffer): Promise<object | null> | object | string => {
     if (folders?.folderOf(key)) return bytesField('prefix', key);
     return withDetails ? readDetails(call, key) : keyToJson(key);

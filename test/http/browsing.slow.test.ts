@@ -48,7 +48,7 @@ async function listAll(ask: Ask, query: string): Promise<string[]> {
   });
 }
 
-test('the pages of a listing with a delimiter equal a model, for any bytes and in both directions', async (t) => {
+test('the pages of a listing with delimiters equal a model, for any bytes and in both directions', async (t) => {
   const { root, client } = await start(t);
   const unit = fc.constantFrom('a', '/', '0', '\0', '\xff');
   const name = fc.oneof(
@@ -58,12 +58,12 @@ test('the pages of a listing with a delimiter equal a model, for any bytes and i
   const cases = fc.record({
     names: fc.uniqueArray(name, { maxLength: 40, size: 'max' }),
     start: fc.string({ unit, maxLength: 1 }),
-    delimiter: fc.constantFrom('/', '/', '\xff', '//'),
+    delimiters: fc.constantFrom<string[]>(['/'], ['\xff'], ['//'], ['/', '0'], ['\xff', '\0', '/']),
     limit: fc.integer({ min: 1, max: 8 }),
     flags: fc.subarray(['reverse', 'details', 'local']),
   });
   let run = 0;
-  const property = fc.asyncProperty(cases, async ({ names, start, delimiter, limit, flags }) => {
+  const property = fc.asyncProperty(cases, async ({ names, start, delimiters, limit, flags }) => {
     run += 1;
     const keys = names.map((one) => `${run}/${one}`).sort();
     await Promise.all(keys.map((key) => client.put(bytesOf(key), 'v')));
@@ -71,11 +71,12 @@ test('the pages of a listing with a delimiter equal a model, for any bytes and i
     const rows = keys
       .filter((key) => key.startsWith(prefix))
       .map((key) => {
-        const at = key.indexOf(delimiter, prefix.length);
-        return at < 0 ? `key ${key}` : `prefix ${key.slice(0, at + delimiter.length)}`;
+        const folder = new RegExp(`^.*?(${delimiters.join('|')})`, 's').exec(key.slice(prefix.length))?.[0];
+        return folder === undefined ? `key ${key}` : `prefix ${prefix}${folder}`;
       });
     const expected = [...new Set(flags.includes('reverse') ? rows.reverse() : rows)];
-    const query = `prefix=${percentEncoded(bytesOf(prefix))}&delimiter=${percentEncoded(bytesOf(delimiter))}`;
+    const parameter = delimiters.length === 1 ? 'delimiter' : 'delimiters';
+    const query = `prefix=${percentEncoded(bytesOf(prefix))}&${parameter}=${percentEncoded(bytesOf(delimiters.join('')))}`;
     t.deepEqual(await listAll(root, [query, `limit=${limit}`, ...flags].join('&')), expected);
   });
   await fc.assert(property, { numRuns: 40 });
@@ -97,7 +98,7 @@ test('a page reads a few keys of each folder, and ends early if the reads are sl
   const ports = { clock: { monotonicMs: () => nowMs }, timers: { atTurnEnd: queueMicrotask } };
   const exchange = { connection: new AbortController() };
   const none = Buffer.alloc(0);
-  const folders = new Folders({ key: none, node: { context: { ports } }, exchange } as unknown as Call, bytesOf('/'));
+  const folders = new Folders({ key: none, node: { context: { ports } }, exchange } as unknown as Call, [bytesOf('/')]);
   const all = { prefix: none, from: none, to: none, reverse: false };
   t.like(await folders.read(all, 50, readKeys), { keys: { length: 20 }, hasMore: false });
   t.true(read <= 100, `${read} keys were read`);
@@ -124,6 +125,8 @@ test('details have the size, revision and TTL, and a value only if it is request
   t.is((await root('GET /kv/d/small?details', '', { 'if-match': '"7"' })).status, 412);
   const invalid = [
     '?delimiter',
+    '?delimiters',
+    '?delimiter=/&delimiters=:',
     `?delimiter=${'x'.repeat(17)}`,
     '?values&details',
     '?values&delimiter=/',

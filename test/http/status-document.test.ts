@@ -169,3 +169,10 @@ test('hot keys and the keys that the store rejects are not revealed', (t) => {
   t.is(status.warnings[0]?.code, 'store-rejects-rows');
   t.false(JSON.stringify(status).includes('payroll'));
 });
+
+test('a report counts the keys of backups too, or has null if an older node does not count them', (t) => {
+  const heldKeysOf = (facts: Partial<UpNode>): unknown => statusOf({ facts }).nodes[2]?.report?.heldKeys;
+  t.is(heldKeysOf({ keys: 0, heldKeys: 137 }), 137);
+  t.is(heldKeysOf({ keys: 5 }), null);
+  t.is(heldKeysOf({ keys: 5, partitions: { total: 3, primary: 3, backup: 0, serving: 3 } }), 5);
+});

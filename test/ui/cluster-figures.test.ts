@@ -23,6 +23,7 @@ function node(
       uptimeMs,
       memory,
       store: null,
+      heldKeys: 0,
       keys: 0,
       locks: 3,
       waiters: 0,

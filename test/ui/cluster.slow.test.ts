@@ -34,7 +34,7 @@ needs('chromium')('the page shows a failover, a lost majority, and the death and
     .waitFor();
   await page.getByRole('img', { name: /^Chart of requests per second\. Highest values: Reads/ }).waitFor();
 
-  await page.getByText('A node without primaries shows 0 keys').waitFor();
+  await page.getByText('It is normal for a node to hold only backups').waitFor();
 
   await nodes.kill(victim);
   await row('Partition map', victim).getByRole('img', { name: 'missing, changed recently' }).first().waitFor();

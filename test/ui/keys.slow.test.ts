@@ -53,11 +53,12 @@ needs('chromium')('users browse, create, edit and delete keys', async (t) => {
   const client = await connect();
   const ask = httpOf(nodes.addresses[0] as string, { auth: `:${SECRET}` });
   const page = await openPage(t, `${url}#/keys`, {
-    failedRequests: /401|404|412/,
+    failedRequests: /400|401|404|412/,
     viewport: { width: 375, height: 800 },
   });
   const scene = { t, page, client, ask };
   await logIn(page, 'ops', PASSWORD);
+  await browseColons(scene);
   await browse(scene);
   await createAndEdit(scene);
   await deleteKeys(scene);
@@ -67,6 +68,22 @@ needs('chromium')('users browse, create, edit and delete keys', async (t) => {
   await actAsShop(scene, await connect({ nearCache: true }));
   await createWithoutReading(scene);
 });
+
+async function browseColons({ t, page, client }: Scene): Promise<void> {
+  await client.put('user:7/cart:open', 'v');
+  for (const folder of ['user:', '7/', 'cart:']) await link(page, folder).click();
+  await link(page, 'open').waitFor();
+  await link(page, 'user:').click();
+  await link(page, '7/').and(page.locator('.folder')).waitFor();
+  t.deepEqual(await names(page), ['7/']);
+
+  // A node of an older release rejects the parameter for several delimiters.
+  await page.route(/delimiters=/, (route) => route.fulfill({ status: 400, json: { code: 'KV_USAGE', message: '' } }));
+  await link(page, 'All keys').click();
+  await link(page, 'user:7/').waitFor();
+  await page.unrouteAll();
+  await client.delete('user:7/cart:open');
+}
 
 async function browse(scene: Scene): Promise<void> {
   const { t, page, client } = scene;

@@ -41,7 +41,9 @@ needs('chromium')(
     await Promise.all([alice.lock('left'), hostile.lock('right')]);
     await Promise.all([queueFor(alice, 'right'), queueFor(hostile, 'left')]);
     await page.getByText('4 locks.').waitFor();
-    await table('Held locks').getByText(HOSTILE_SHOWN).first().waitFor();
+    const holder = table('Held locks').getByText(HOSTILE_SHOWN).first();
+    await holder.waitFor();
+    t.true(await fitsScreen(holder));
     await checkPage();
 
     // This lock would now move to the top of the table, but its link keeps the focus. Only an incomplete listing, which
@@ -70,6 +72,7 @@ needs('chromium')(
     await page.getByText('Possible deadlock').waitFor();
     await table('Waits').getByText('Cycle 1').first().waitFor();
     await page.locator('svg .box.cycle .name').getByText('<img src=x…(1)>\\u202e').waitFor();
+    for (const box of await page.locator('.box.cycle > rect').all()) t.true(await fitsScreen(box));
     await checkPage();
     await lockBox('shop/order').click();
     await table('Queue').getByText('bob').waitFor();

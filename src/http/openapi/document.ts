@@ -52,6 +52,7 @@ const parameters: Fields = {
   },
   afterHash: { schema: text, description: 'Identifies a long key that the Link header has shortened in after.' },
   delimiter: { schema: text, description: 'Groups keys that have these bytes after the prefix into folders.' },
+  delimiters: { schema: text, description: 'Like delimiter, but each of these bytes ends a folder, as in /:' },
   details: { schema: flag, description: 'Returns the size, revision and TTL of each key as JSON.' },
   values: {
     schema: flag,

@@ -18,6 +18,7 @@ const report = object({
     eviction: { enum: [...EVICTION_POLICIES] },
   }),
   store: nullable(object({ mode: { enum: ['behind', 'through', 'off'] }, lagMs: number, failure: nullable(text) })),
+  heldKeys: nullable(count),
   keys: count,
   locks: count,
   waiters: count,

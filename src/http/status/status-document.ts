@@ -1,6 +1,6 @@
 /** Builds the response to `GET /status` from a survey of the cluster. It copies no field that can contain a key. */
 import { counted } from '../../base/counted.ts';
-import { canLoseText, type UpNode } from '../../client/admin/health.ts';
+import { canLoseText, heldKeysOf, type UpNode } from '../../client/admin/health.ts';
 import type {
   HealthDocument,
   NodeDocument,
@@ -153,6 +153,7 @@ function reportOf(facts: UpNode): NodeReport {
       eviction: memory.eviction ?? 'none',
     },
     store: store === undefined ? null : { mode: store.mode, lagMs: store.lagMs, failure: store.failure },
+    heldKeys: heldKeysOf(facts),
     keys,
     locks,
     waiters,

@@ -58,6 +58,8 @@ export interface NodeReport {
     readonly eviction: string;
   };
   readonly store: Pick<StoreFacts, 'mode' | 'lagMs' | 'failure'> | null;
+  /** All keys that the node holds, as a primary or a backup. Null on a node of an older release that has backups. */
+  readonly heldKeys: number | null;
   /** The keys, locks and waiters in the partitions of which the node is the primary. */
   readonly keys: number;
   readonly locks: number;

@@ -8,12 +8,12 @@ import { StateBadge } from './badges.tsx';
 
 const NONE = '–';
 const TEXT_COLUMNS = ['Node', 'State', 'Role', 'Zone', 'Version', 'Memory'];
-const NUMBER_COLUMNS = ['Store lag', 'Primaries', 'Keys', 'Locks', 'Uptime'];
+const NUMBER_COLUMNS = ['Store lag', 'Primaries', 'Keys', 'As primary', 'Locks', 'Uptime'];
 
 export function NodeTable({ status }: { readonly status: StatusDocument }): VNode {
   const hasBackupOnlyNode = status.nodes.some(({ partitions }) => partitions.primary === 0 && partitions.inSync > 0);
   return (
-    <Card title="Nodes" actions={<span class="hint">Keys and locks are counted at their primary.</span>}>
+    <Card title="Nodes" actions={<span class="hint">Keys include backups. Locks are counted at their primary.</span>}>
       <Table label="Nodes">
         <thead>
           <tr>
@@ -32,9 +32,8 @@ export function NodeTable({ status }: { readonly status: StatusDocument }): VNod
       </Table>
       {hasBackupOnlyNode && (
         <p class="hint">
-          A node without primaries shows 0 keys although it stores replicas. This is normal: by default, one node is the
-          primary for all partitions of its group. To distribute them, run{' '}
-          <code>keyval cluster settings primaries=spread</code>.
+          It is normal for a node to hold only backups: by default, one node is the primary for all partitions of its
+          group. To distribute the primaries, run <code>keyval cluster settings primaries=spread</code>.
         </p>
       )}
     </Card>
@@ -57,6 +56,7 @@ function NodeRow({ node, isServing }: { readonly node: NodeDocument; readonly is
       <td>{report ? <Memory {...report.memory} /> : NONE}</td>
       <td class="number">{report?.store ? <StoreLag {...report.store} /> : NONE}</td>
       <td class="number">{formatCount(partitions.primary)}</td>
+      <td class="number">{typeof report?.heldKeys === 'number' ? formatCount(report.heldKeys) : NONE}</td>
       <td class="number">{report ? formatCount(report.keys) : NONE}</td>
       <td class="number">{report ? formatCount(report.locks) : NONE}</td>
       <td class="number">{report ? formatDuration(report.uptimeMs - (report.uptimeMs % 1000)) : NONE}</td>

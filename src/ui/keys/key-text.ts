@@ -1,8 +1,11 @@
 /** Explains the escape sequences in a typed key, and shortens and splits keys for display. */
+import { largestOf } from '../../base/arrays.ts';
 import { ESCAPE, escapeDigits } from '../../base/raw-text.ts';
 import { percentEncode } from '../shared/bytes.ts';
 
-export const DELIMITER = '/';
+/** Each of these characters ends the name of a folder. */
+export const DELIMITERS = '/:';
+const AFTER_DELIMITER = new RegExp(`(?<=[${DELIMITERS}])`);
 /** A node accepts 16 KiB of request line and headers. This leaves space for a cursor and the browser's headers. */
 const ENCODED_LENGTH_MAX = 11_000;
 const SHOWN_LENGTH_MAX = 200;
@@ -34,7 +37,12 @@ export function shortenKey(key: string): string {
   return `${characters.slice(0, SHOWN_LENGTH_MAX / 2).join('')}…${characters.slice(-SHOWN_LENGTH_MAX / 4).join('')}`;
 }
 
-/** @example folderOf('a/b/c') === 'a/b/' */
+/** @example folderOf('a/b:c') === 'a/b:' */
 export function folderOf(key: string): string {
-  return key.slice(0, key.lastIndexOf(DELIMITER) + 1);
+  return key.slice(0, largestOf([...DELIMITERS].map((delimiter) => key.lastIndexOf(delimiter) + 1)));
+}
+
+/** Returns the names of the folders that contain a key, from the outermost, such as `a/` and `b:` for `a/b:c`. */
+export function folderNamesOf(key: string): string[] {
+  return folderOf(key).split(AFTER_DELIMITER).filter(Boolean);
 }

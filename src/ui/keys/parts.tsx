@@ -4,7 +4,7 @@ import type { ApiError } from '../shared/api.ts';
 import { formatDuration } from '../shared/format.ts';
 import { ErrorNotice, Notice, type Tone, UserText } from '../shared/page.tsx';
 import { linkTo } from '../shared/route.ts';
-import { DELIMITER, describeEscapes, shortenKey } from './key-text.ts';
+import { describeEscapes, folderNamesOf, folderOf, shortenKey } from './key-text.ts';
 
 /** A deeper path shows only its last folders. */
 const CRUMBS_MAX = 12;
@@ -37,19 +37,19 @@ export function KeysTabs({ current }: { readonly current: 'browse' | 'hot' }): V
 
 /** Shows a key or prefix as a path in which each folder is a link. */
 export function Breadcrumbs({ path, flat = false }: { readonly path: string; readonly flat?: boolean }): VNode {
-  const names = path.split(DELIMITER);
-  const last = names.pop() as string;
+  const names = folderNamesOf(path);
+  const last = path.slice(folderOf(path).length);
   const hidden = Math.max(0, names.length - CRUMBS_MAX);
   return (
     <nav class="breadcrumbs" aria-label="Breadcrumbs">
       <a href={linkToPrefix('', flat)}>All keys</a>
       {hidden > 0 && <span>…</span>}
       {names.slice(hidden).map((name, index) => {
-        const prefix = names.slice(0, hidden + index + 1).join(DELIMITER) + DELIMITER;
+        const prefix = names.slice(0, hidden + index + 1).join('');
         return (
           <span key={prefix}>
             <a href={linkToPrefix(prefix, flat)}>
-              <UserText text={shortenKey(name + DELIMITER)} />
+              <UserText text={shortenKey(name)} />
             </a>
           </span>
         );

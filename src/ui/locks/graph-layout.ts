@@ -1,14 +1,19 @@
 /**
  * Lays out a directed graph on a grid, from left to right. Each connected component gets its own rows. Edges run only
  * through the gaps between columns and rows, so they never cross a box.
+ *
+ * If the grid is too wide for the window, it is transposed: its columns run down the page, and its first row, which has
+ * the leading cycle, is at the left edge.
  */
-import { largestOf, smallestOf } from '../../base/arrays.ts';
+import { smallestOf } from '../../base/arrays.ts';
 
 export const BOX_WIDTH = 184;
 export const BOX_HEIGHT = 46;
-const COLUMN_GAP = 88;
+const COLUMN_GAP = 52;
 const ROW_GAP = 22;
 const MARGIN = 28;
+/** A picture is shrunk by at most this factor, so that its text stays readable. */
+const SCALE_MIN = 0.8;
 /** How far an edge that does not lead to the next column runs straight out of and into its boxes. */
 const STUB = 18;
 
@@ -27,6 +32,8 @@ export interface Layout {
   readonly boxes: ReadonlyMap<string, Point>;
   readonly width: number;
   readonly height: number;
+  /** True if the edges lead down instead of to the right. */
+  readonly isTransposed: boolean;
 }
 
 interface Vertex {
@@ -38,31 +45,52 @@ interface Vertex {
   column: number;
 }
 
-/** Places the vertices of `links`. Vertices of earlier links are placed higher, so a leading cycle forms one row. */
-export function layOut(links: readonly Link[]): Layout {
-  const boxes: Map<string, Point> = new Map();
-  let top = MARGIN;
-  let width = 0;
-  for (const component of componentsOf(verticesOf(links))) {
+/**
+ * Places the vertices of `links` for a window that is `widthMax` pixels wide. Vertices of earlier links come first, so a
+ * leading cycle forms one line. `scale` is the factor by which to shrink the picture.
+ */
+export function layOut(links: readonly Link[], widthMax: number): Layout & { readonly scale: number } {
+  const components = componentsOf(verticesOf(links)).map((component) => {
     assignColumns(component);
-    const rows = assignRows(component);
-    for (const [{ id, column }, row] of rows) {
-      const x = MARGIN + column * (BOX_WIDTH + COLUMN_GAP);
-      boxes.set(id, { x, y: top + row * (BOX_HEIGHT + ROW_GAP) });
-      width = Math.max(width, x + BOX_WIDTH + MARGIN);
-    }
-    top += (largestOf(rows.values()) + 1) * (BOX_HEIGHT + ROW_GAP) + ROW_GAP;
-  }
-  return { boxes, width, height: top - ROW_GAP };
+    return assignRows(component);
+  });
+  const across = place(components, false);
+  const layout = across.width * SCALE_MIN <= widthMax ? across : place(components, true);
+  const scale = widthMax / layout.width;
+  return { ...layout, scale: scale >= SCALE_MIN ? Math.min(1, scale) : 1 };
 }
 
-/** Returns the SVG path from the right side of the box at `from` to the left side of the box at `to`. */
-export function pathBetween(from: Point, to: Point): string {
-  const [startX, startY, endY] = [from.x + BOX_WIDTH, from.y + BOX_HEIGHT / 2, to.y + BOX_HEIGHT / 2];
-  if (to.x - startX !== COLUMN_GAP)
-    return `M${startX} ${startY}h${STUB}V${to.y - ROW_GAP / 2}H${to.x - STUB}V${endY}H${to.x}`;
-  const middle = startX + (COLUMN_GAP - STUB) / 2;
-  return `M${startX} ${startY}C${middle} ${startY} ${middle} ${endY} ${to.x - STUB} ${endY}H${to.x}`;
+/** Converts rows and columns to pixels. Components are stacked from top to bottom in either direction. */
+function place(components: readonly ReadonlyMap<Vertex, number>[], isTransposed: boolean): Layout {
+  const boxes: Map<string, Point> = new Map();
+  let [width, height] = [0, 0];
+  for (const rows of components) {
+    const top = height + MARGIN;
+    for (const [{ id, column }, row] of rows) {
+      const x = MARGIN + (isTransposed ? row * (BOX_WIDTH + ROW_GAP) : column * (BOX_WIDTH + COLUMN_GAP));
+      const y = top + (isTransposed ? column * (BOX_HEIGHT + COLUMN_GAP) : row * (BOX_HEIGHT + ROW_GAP));
+      boxes.set(id, { x, y });
+      width = Math.max(width, x + BOX_WIDTH + MARGIN);
+      height = Math.max(height, y + BOX_HEIGHT + MARGIN);
+    }
+  }
+  return { boxes, width, height, isTransposed };
+}
+
+/** Returns the SVG path from the box at `from` to the box at `to`. */
+export function pathBetween(from: Point, to: Point, isTransposed: boolean): string {
+  // The path is computed from left to right, and each of its points is transposed back if necessary.
+  const [start, end] = [from, to].map(({ x, y }) => (isTransposed ? { x: y, y: x } : { x, y })) as [Point, Point];
+  const [length, breadth] = isTransposed ? [BOX_HEIGHT, BOX_WIDTH] : [BOX_WIDTH, BOX_HEIGHT];
+  const at = (x: number, y: number): string => (isTransposed ? `${y} ${x}` : `${x} ${y}`);
+  const [startX, startY, endY, stubX] = [start.x + length, start.y + breadth / 2, end.y + breadth / 2, end.x - STUB];
+  const [first, last] = [`M${at(startX, startY)}`, `${at(stubX, endY)}L${at(end.x, endY)}`];
+  if (end.x - startX !== COLUMN_GAP) {
+    const laneY = end.y - ROW_GAP / 2;
+    return `${first}L${at(startX + STUB, startY)} ${at(startX + STUB, laneY)} ${at(stubX, laneY)} ${last}`;
+  }
+  const middle = (startX + stubX) / 2;
+  return `${first}C${at(middle, startY)} ${at(middle, endY)} ${last}`;
 }
 
 function verticesOf(links: readonly Link[]): Vertex[] {

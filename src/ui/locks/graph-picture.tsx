@@ -1,5 +1,6 @@
 /** Draws the wait-for graph as SVG. Arrows lead from a client to the lock that it waits for, and on to the holders. */
 import type { VNode } from 'preact';
+import { useLayoutEffect, useRef, useState } from 'preact/hooks';
 import type { OwnerDocument, WaitDocument } from '../../json/documents/lock-json.ts';
 import { keyOf } from '../shared/bytes.ts';
 import { escapeText } from '../shared/escape.ts';
@@ -9,6 +10,8 @@ import { lockHref } from './parts.tsx';
 
 /** The number of monospace characters that fit into a box. */
 const TITLE_LENGTH_MAX = 21;
+/** The space that is left for a scrollbar, which may appear when the picture grows. */
+const SCROLLBAR_WIDTH = 18;
 
 interface Box {
   readonly kind: 'client' | 'lock';
@@ -24,18 +27,29 @@ interface Arrow extends Link {
 
 export function GraphPicture({ waits }: { readonly waits: readonly WaitDocument[] }): VNode {
   const { boxes, arrows } = shapesOf(waits);
-  const layout = layOut(arrows);
+  const region = useRef<HTMLElement>(null);
+  const [widthMax, setWidthMax] = useState(Number.POSITIVE_INFINITY);
+  useLayoutEffect(() => {
+    const element = region.current as HTMLElement;
+    const measure = (): void => setWidthMax(element.offsetWidth - SCROLLBAR_WIDTH);
+    measure();
+    addEventListener('resize', measure);
+    return () => removeEventListener('resize', measure);
+  }, []);
+  const layout = layOut(arrows, widthMax);
+  const { width, height, scale, isTransposed } = layout;
   const cornerOf = (id: string): Point => layout.boxes.get(id) as Point;
   const inCycle = new Set(arrows.flatMap(({ from, isInCycle }) => (isInCycle ? [from] : [])));
   return (
     <section
-      class="scroll lock-graph"
+      ref={region}
+      class={`scroll lock-graph ${isTransposed ? 'down' : ''}`}
       aria-label="Picture of the wait-for graph; the table below has the same data"
       // biome-ignore lint/a11y/noNoninteractiveTabindex: keyboard users must be able to focus a region to scroll it
       tabIndex={0}
     >
       {/* biome-ignore lint/a11y/noSvgWithoutTitle: the enclosing region has the label, and a title would be a tooltip */}
-      <svg width={layout.width} height={layout.height}>
+      <svg width={width * scale} height={height * scale} viewBox={`0 0 ${width} ${height}`}>
         <defs>
           {['plain', 'cycle'].map((name) => (
             <marker
@@ -59,7 +73,7 @@ export function GraphPicture({ waits }: { readonly waits: readonly WaitDocument[
             <path
               key={`${from} ${to}`}
               class={`arrow ${kind} ${isInCycle ? 'cycle' : ''}`}
-              d={pathBetween(cornerOf(from), cornerOf(to))}
+              d={pathBetween(cornerOf(from), cornerOf(to), isTransposed)}
               marker-end={`url(#arrow-${isInCycle ? 'cycle' : 'plain'})`}
             />
           ))}

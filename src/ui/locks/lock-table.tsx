@@ -120,9 +120,11 @@ function Rows({ locks }: { readonly locks: readonly LockDocument[] }): VNode {
     <Table label="Held locks">
       <thead>
         <tr>
-          <th>Key</th>
+          <th>
+            Key<span class="lock-holders-below"> and holders</span>
+          </th>
           <th class="number">Waiters</th>
-          <th>Holders</th>
+          <th class="lock-holders">Holders</th>
           <th class="number">Held for</th>
           <th>Kind</th>
           <th>Lease left</th>
@@ -141,10 +143,17 @@ function Rows({ locks }: { readonly locks: readonly LockDocument[] }): VNode {
 function Row({ lock }: { readonly lock: LockDocument }): VNode {
   const { holders, holderCount, waiterCount } = lock;
   const [first] = holders;
+  const holderNames = (): VNode => (
+    <>
+      {first && <HolderName holder={first} />}
+      {holderCount > 1 && <span class="hint"> and {formatCount(holderCount - 1)} more</span>}
+    </>
+  );
   return (
     <tr>
       <th scope="row">
         <LockLink lock={lock} />
+        <div class="lock-holders-below">{holderNames()}</div>
       </th>
       <td class="number">
         {waiterCount > 0 ? (
@@ -153,10 +162,7 @@ function Row({ lock }: { readonly lock: LockDocument }): VNode {
           <span class="hint">0</span>
         )}
       </td>
-      <td>
-        {first && <HolderName holder={first} />}
-        {holderCount > 1 && <span class="hint"> and {formatCount(holderCount - 1)} more</span>}
-      </td>
+      <td class="lock-holders">{holderNames()}</td>
       <td class="number">{first && formatDuration(first.heldMs)}</td>
       <td>
         <Kind lock={lock} />

@@ -1,7 +1,7 @@
 /** The dashboard's conversions of keys and values to text must not alter a byte. */
 import test from 'ava';
 import { resolveEscapes } from '../../../src/base/raw-text.ts';
-import { describeEscapes } from '../../../src/ui/keys/key-text.ts';
+import { describeEscapes, folderNamesOf, folderOf } from '../../../src/ui/keys/key-text.ts';
 import { draftToBytes, formatJson, hexDraft, hexDump, textDraft } from '../../../src/ui/keys/value-text.ts';
 import { bytesToText } from '../../../src/ui/shared/bytes.ts';
 import { escapeText } from '../../../src/ui/shared/escape.ts';
@@ -70,4 +70,9 @@ test('JSON is indented with its numbers, escapes and repeated names unchanged', 
 
 test('a hex dump has offsets, bytes and ASCII characters', (t) => {
   t.regex(hexDump(Buffer.from(`${'a'.repeat(16)}\0b`)), /^00000000 {2}(61 ){16} a{16}\n00000010 {2}00 62 +\.b$/);
+});
+
+test('both a slash and a colon end the name of a folder', (t) => {
+  t.deepEqual(['a/b:c', 'a:b/c', 'a:', 'a'].map(folderOf), ['a/b:', 'a:b/', 'a:', '']);
+  t.deepEqual(['a/b::c', '/a:', 'a', ''].map(folderNamesOf), [['a/', 'b:', ':'], ['/', 'a:'], [], []]);
 });
