@@ -65,10 +65,9 @@ needs('linux', 'script').serial('on a terminal put says that it is done, and tab
   const node = await readyNode(t);
   t.regex(await onTerminal(node.address, 'put', 'k', 'v'), /^OK, revision \d+\n$/);
   const status = await onTerminal(node.address, 'status');
-  const table = status.split('\n').filter((line) => /^(NODE|127)\b/.test(line) && !line.includes('threads'));
-  t.is(table.length, 2, status);
-  for (const line of table) t.true(line.length <= 80, line);
-  t.regex(status, /too narrow for /);
+  t.notRegex(status, /.{81}/);
+  t.regex(status, /CONNECTIONS.*VERSION/s);
+  t.is(await onTerminal(node.address, 'ttl', 'k'), 'never expires\n');
 });
 
 const names = commandNames.join(', ');

@@ -47,8 +47,9 @@ test('a different session key is reported by both nodes, and status shows it onc
     { secret: NEW },
   );
   t.is(
-    statusText(await client.status()).match(/^--session-key-file of \S+ differs from that of \S+: users lose/gm)
-      ?.length,
+    statusText(await client.status(), null, Number.POSITIVE_INFINITY).match(
+      /^--session-key-file of \S+ differs from that of \S+: users lose/gm,
+    )?.length,
     1,
   );
   const [mismatch = {}] = nodes[0].status().mismatches as object[];

@@ -53,7 +53,10 @@ test('keys of every shape outlive a stop, and a deleted one stays away', async (
   await run(async (kv, node) => {
     for (const [key, value] of kept) t.true((await kv.get(key)) === value);
     t.falsy(await kv.get('deleted'));
-    t.regex((await keyval(t, node.address, ['status'])).stdout, /store sqlite:.*keys\.db, write-behind, lag \d+ ms/);
+    t.regex(
+      (await keyval(t, node.address, ['status'])).stdout,
+      /store\s+sqlite:.*keys\.db,\s+write-behind,\s+lag\s+\d+\s+ms/,
+    );
   });
 });
 

@@ -91,6 +91,11 @@ for (const commit of [RELEASED, RELEASED_VERSION_4]) {
           others.map(({ code }) => code),
           [0, 0, 0],
         );
+        const input = '{"key":"n/1","value":1.50,"ttlMs":3600000}';
+        t.is((await keyval(t, `keyval://:${SECRET}@${peers.join()}`, ['import', '-'], { input })).code, 0);
+        t.is(await kv.get('n/1'), '1.50');
+        t.regex((await run('ttl', 'n/1')).stdout, /^\d+ms\n$/);
+        t.is((await run('del', '--prefix', 'n/')).stdout, 'deleted 1 key\n');
         const naming = JSON.parse(ping.stdout).nodes.filter((node: object) => 'commander' in node);
         t.deepEqual(
           naming.map(({ node }: { node: string }) => node),

@@ -8,6 +8,7 @@ import { fenceOf, fenceOptions } from '../shared/fence.ts';
 import { keyField, keyOf, keyOptions, quoted } from '../shared/key.ts';
 import { documentText, formatOf, printResult } from '../shared/output.ts';
 import { print } from '../shared/streams.ts';
+import { ttlOption } from '../shared/ttl.ts';
 import { valueBytes, valueDetails } from '../shared/value-operand.ts';
 import { revisionOf } from '../shared/values.ts';
 
@@ -18,7 +19,7 @@ export const cas: Command = {
   details: `${valueDetails} REVISION 0 means that the key must not exist. Prints the new revision. If the revision does not match, the exit code is 4, and the error message and --output json report the current revision.`,
   options: {
     ...keyOptions,
-    ttl: valueOption('time to live: milliseconds, or 90s, 10m, 1h', 'no expiry'),
+    ttl: valueOption('time to live, such as 500ms, 90s, 10m or 1h', 'no expiry'),
     ...fenceOptions,
   },
   examples: [
@@ -29,9 +30,8 @@ export const cas: Command = {
     const format = formatOf(values);
     const key = keyOf(operand, values);
     const expected = revisionOf('REVISION', revisionText);
-    const ttlMs = values.durationMs('ttl');
+    const options = { ...ttlOption(values), ...fenceOf(key, values) };
     const value = await valueBytes(text);
-    const options = { ...(ttlMs === undefined ? {} : { ttlMs }), ...fenceOf(key, values) };
     const result = await withClient(values, (client) => client.cas(key, expected, value, options));
     const document = { ...keyField(key), ok: result.ok, revision: `${result.revision}` };
     if (!result.ok && format !== 'table') await print(`${documentText(format, document)}\n`);

@@ -1,4 +1,5 @@
-/** `keyval del KEY…` deletes one or more keys. */
+/** `keyval del KEY…` deletes one or more keys, and `keyval del --prefix P` all keys with a prefix. */
+import { counted } from '../../base/counted.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
 import type { DeleteOptions } from '../../client/input/request-options.ts';
 import { throwIfAnyFailed } from '../../client/requests/many-keys.ts';
@@ -7,22 +8,27 @@ import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { type BytesClient, withClient } from '../shared/connection.ts';
 import { fenceOf, fenceOptions } from '../shared/fence.ts';
-import { keyField, keyOf, keyOptions, quoted } from '../shared/key.ts';
-import { bytesField, type Document, documentText, type Format, formatOf } from '../shared/output.ts';
-import { print } from '../shared/streams.ts';
-import { usage } from '../shared/values.ts';
+import { keyField, keyOf, keyOptions, prefixInsteadOf, quoted } from '../shared/key.ts';
+import { bytesField, type Document, documentText, type Format, formatOf, printResult } from '../shared/output.ts';
+import { note, print } from '../shared/streams.ts';
+import { usage, type Values } from '../shared/values.ts';
 
 const LINE_END = Buffer.from('\n');
+const OPTIONS_FOR_NAMED_KEYS = ['print', 'if-revision', ...Object.keys(fenceOptions)];
 
 export const del: Command = {
   name: 'del',
   operands: ['KEY'],
+  optionalOperands: 1,
   takesMore: true,
-  summary: 'delete one or more keys',
-  details:
+  summary: 'delete one or more keys, or all keys with a prefix',
+  details: [
     'Each key is deleted separately, not atomically. With --print, only one of several concurrent callers receives the value. The exit code is 3 if a key did not exist (the others are still deleted), 4 if --if-revision does not match, and 6 if the --fence token is no longer valid.',
+    '--prefix skips ephemeral keys, prints the number of deleted keys, and exits with 0 even if there were none. The prefix is not a pattern and must not be empty. To see the keys first, run keyval scan --prefix P --keys-only.',
+  ].join('\n\n'),
   options: {
     ...keyOptions,
+    prefix: valueOption('delete all keys that start with this prefix, instead of KEY'),
     print: flag('print the deleted value'),
     'if-revision': valueOption('delete only if the key has this revision'),
     ...fenceOptions,
@@ -30,10 +36,13 @@ export const del: Command = {
   examples: [
     ['keyval del greeting', 'delete a key'],
     ['keyval del seat-1 seat-2 seat-3', 'delete several keys'],
+    ['keyval del --prefix cache/', 'delete all keys that start with cache/'],
     ['keyval del code --print', 'read and delete a one-time code atomically'],
   ],
   async run({ operands, values }) {
     const format = formatOf(values);
+    const prefix = prefixInsteadOf('del', 'KEY', operands[0], values);
+    if (prefix !== null) return deletePrefix(prefix, format, values);
     const isSingle = operands.length === 1;
     const ifRevision = values.revision('if-revision');
     const prints = values.flag('print');
@@ -61,6 +70,22 @@ export const del: Command = {
     throw new KeyvalError('KV_NOT_FOUND', `key not found: ${absent.map(({ operand }) => quoted(operand)).join(', ')}`);
   },
 };
+
+async function deletePrefix(prefix: string, format: Format, values: Values): Promise<number> {
+  if (prefix === '') throw usage('--prefix must not be empty, because that would delete every key');
+  const option = OPTIONS_FOR_NAMED_KEYS.find((name) => values.isGiven(name));
+  if (option !== undefined) throw usage(`--${option} cannot be combined with --prefix; name the keys instead`);
+  const deleted = await withClient(values, (client) =>
+    client.deletePrefix(prefix).catch((cause: unknown) => {
+      if (!(cause instanceof KeyvalError)) throw cause;
+      const state = `some keys with the prefix ${quoted(prefix)} may have been deleted, and it is safe to repeat the command`;
+      throw new KeyvalError(cause.code, `${cause.message}; ${state}`, { cause });
+    }),
+  );
+  if (deleted === 0 && prefix.endsWith('*')) note('--prefix is not a pattern, so its * matches only a literal *');
+  await printResult(format, { prefix, deleted }, `deleted ${counted(deleted, 'key')}`);
+  return ExitCode.ok;
+}
 
 interface Target {
   readonly operand: string;

@@ -1,6 +1,5 @@
 /** `keyval expire KEY TTL` sets or removes the TTL of a key. */
 
-import { parseDurationMs } from '../../base/quantities.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { valueOption } from '../shared/command-line.ts';
@@ -8,16 +7,14 @@ import { withClient } from '../shared/connection.ts';
 import { fenceOf, fenceOptions } from '../shared/fence.ts';
 import { keyField, keyOf, keyOptions, quoted } from '../shared/key.ts';
 import { formatOf, printResult } from '../shared/output.ts';
-import { usage } from '../shared/values.ts';
-
-const NEVER = 'never';
+import { NEVER, parseTtlOperand, withUnit } from '../shared/ttl.ts';
 
 export const expire: Command = {
   name: 'expire',
   operands: ['KEY', 'TTL'],
   summary: 'set or remove the time to live (TTL) of a key',
   details:
-    'TTL is a number of milliseconds, a duration such as 90s, 10m or 1h, or "never" to remove the expiry. The value and its revision do not change. The exit code is 3 if the key does not exist, 4 if --if-revision does not match, and 6 if the --fence token is no longer valid.',
+    'TTL is a duration such as 500ms, 90s, 10m or 1h, or "never" to remove the expiry. A number without a unit means milliseconds and prints a warning. The value and its revision do not change. The exit code is 3 if the key does not exist, 4 if --if-revision does not match, and 6 if the --fence token is no longer valid.',
   options: {
     ...keyOptions,
     'if-revision': valueOption('change the TTL only if the key has this revision'),
@@ -30,15 +27,13 @@ export const expire: Command = {
   async run({ operands: [operand = '', span = ''], values }) {
     const format = formatOf(values);
     const key = keyOf(operand, values);
-    const ttlMs = span === NEVER ? Number.POSITIVE_INFINITY : (parseDurationMs(span) ?? 0);
-    if (ttlMs === 0)
-      throw usage(`TTL must be a positive duration (such as 250ms, 90s, 10m or 1h) or never, got '${span}'`);
+    const ttlMs = parseTtlOperand(span);
     const ifRevision = values.revision('if-revision');
     const options = { ...(ifRevision === undefined ? {} : { ifRevision }), ...fenceOf(key, values) };
     const exists = await withClient(values, (client) => client.expire(key, ttlMs, options));
     if (!exists) throw new KeyvalError('KV_NOT_FOUND', `key not found: ${quoted(operand)}`);
     const document = { ...keyField(key), ttlMs: span === NEVER ? null : ttlMs };
-    await printResult(format, document, span === NEVER ? 'never expires' : `expires in ${span}`);
+    await printResult(format, document, span === NEVER ? 'never expires' : `expires in ${withUnit(span)}`);
     return ExitCode.ok;
   },
 };

@@ -6,6 +6,7 @@ import { withClient } from '../shared/connection.ts';
 import { fenceOf, fenceOptions } from '../shared/fence.ts';
 import { keyField, keyOf, keyOptions, quoted } from '../shared/key.ts';
 import { formatOf, printResult } from '../shared/output.ts';
+import { ttlOption } from '../shared/ttl.ts';
 import { usage, type Values } from '../shared/values.ts';
 
 export const incr: Command = {
@@ -19,7 +20,7 @@ export const incr: Command = {
     ...keyOptions,
     by: valueOption('amount to add; may be negative', '1'),
     ttl: valueOption(
-      'time to live if the key is created: milliseconds, or 90s, 10m, 1h; an existing key keeps its TTL',
+      'time to live if the key is created, such as 500ms, 90s, 10m or 1h; an existing key keeps its TTL',
       'no expiry',
     ),
     ...fenceOptions,
@@ -33,8 +34,7 @@ export const incr: Command = {
     const format = formatOf(values);
     const key = keyOf(operand, values);
     const by = amountOf(amount, values);
-    const ttlMs = values.durationMs('ttl');
-    const options = { ...(ttlMs === undefined ? {} : { ttlMs }), ...fenceOf(key, values) };
+    const options = { ...ttlOption(values), ...fenceOf(key, values) };
     const sum = await withClient(values, (client) => client.incr(key, by, options));
     await printResult(format, { ...keyField(key), value: `${sum}` }, `${sum}`);
     return ExitCode.ok;

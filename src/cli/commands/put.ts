@@ -6,7 +6,8 @@ import { flag, valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { fenceOf, fenceOptions } from '../shared/fence.ts';
 import { keyField, keyOf, keyOptions } from '../shared/key.ts';
-import { formatOf, printResult } from '../shared/output.ts';
+import { formatOf, printResult, revisionText } from '../shared/output.ts';
+import { ttlOption } from '../shared/ttl.ts';
 import { valueBytes, valueDetails } from '../shared/value-operand.ts';
 import { usage, type Values } from '../shared/values.ts';
 
@@ -17,7 +18,7 @@ export const put: Command = {
   details: `${valueDetails} The exit code is 4 if --if-absent or --if-revision is not satisfied, and 6 if the --fence token is no longer valid.`,
   options: {
     ...keyOptions,
-    ttl: valueOption('time to live: milliseconds, or 90s, 10m, 1h', 'no expiry'),
+    ttl: valueOption('time to live, such as 500ms, 90s, 10m or 1h', 'no expiry'),
     'if-absent': flag('write only if the key does not exist'),
     'if-revision': valueOption('write only if the key has this revision; 0 means that it must not exist'),
     ...fenceOptions,
@@ -39,23 +40,17 @@ export const put: Command = {
     const options = { ...conditionsOf(values), ...fenceOf(key, values) };
     const value = await valueBytes(text);
     const revision = await withClient(values, (client) => client.put(key, value, options));
-    await printResult(format, { ...keyField(key), revision: `${revision}` }, textOf(revision));
+    await printResult(format, { ...keyField(key), revision: `${revision}` }, revisionText(revision));
     return ExitCode.ok;
   },
 };
 
-/** Formats the new revision: with a confirmation on a terminal, and as a bare number for scripts. */
-function textOf(revision: bigint): string {
-  return process.stdout.isTTY ? `OK, revision ${revision}` : `${revision}`;
-}
-
 function conditionsOf(values: Values): PutOptions {
-  const ttlMs = values.durationMs('ttl');
   const ifRevision = values.revision('if-revision');
   const ifAbsent = values.flag('if-absent');
   if (ifAbsent && ifRevision !== undefined) throw usage('--if-absent cannot be combined with --if-revision');
   return {
-    ...(ttlMs === undefined ? {} : { ttlMs }),
+    ...ttlOption(values),
     ...(ifRevision === undefined ? {} : { ifRevision }),
     ...(ifAbsent ? { ifAbsent } : {}),
   };

@@ -3,6 +3,7 @@ import type { ClusterStatus, NodeFacts, NodeStatus } from '../../client/admin/cl
 import {
   canLoseText,
   countPartitions,
+  heldKeysOf,
   memoryProblems,
   NO_COMMANDER,
   NO_STORE_WARNING,
@@ -21,7 +22,7 @@ import type { Command } from '../shared/command.ts';
 import { flag } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { type Document, formatOf, printResults } from '../shared/output.ts';
-import { bytesText, durationText, fittedTable } from '../shared/table.ts';
+import { bytesText, durationText, reportWidth, splitTable, wrapLines } from '../shared/table.ts';
 
 export const status: Command = {
   name: 'status',
@@ -46,7 +47,11 @@ export const status: Command = {
       const hot = hotGroups(found)
         .flat()
         .map((row) => ({ ...row }));
-      const text = [hotText(hot), ...found.nodes.flatMap((node) => problemOf(node) ?? [])].join('\n');
+      const width = reportWidth();
+      const text = wrapLines(
+        [hotText(hot, width), ...found.nodes.flatMap((node) => problemOf(node) ?? [])].join('\n'),
+        width,
+      );
       await printResults(format, { document: { cluster: found.cluster, hot }, lines: hot, text });
     } else {
       const text = statusText(found, best);
@@ -74,7 +79,12 @@ function faultToleranceText(best: StatusAnswer | null): string {
   return `\ncommander ${node.commander}; ${canLoseText(cluster)}`;
 }
 
-export function statusText(found: ClusterStatus, best: StatusAnswer | null = null): string {
+/** Formats the output of `keyval status` in lines of at most `width` characters. */
+export function statusText(
+  found: ClusterStatus,
+  best: StatusAnswer | null = null,
+  width: number = reportWidth(),
+): string {
   const { total, serving } = countPartitions(found);
   const up = upNodes(found).length;
   const count = `${found.nodes.length} ${found.nodes.length === 1 ? 'node' : 'nodes'}`;
@@ -82,7 +92,7 @@ export function statusText(found: ClusterStatus, best: StatusAnswer | null = nul
   const headline = `${first}${faultToleranceText(best)}`;
   const problems = found.nodes.map(problemOf).filter((line) => line !== null);
   const workers = upNodes(found).map(workersOf);
-  const nodes = fittedTable([HEADINGS, ...found.nodes.map(rowOf)], OPTIONAL_COLUMNS);
+  const nodes = splitTable([HEADINGS, ...found.nodes.map(rowOf)], width);
   const paragraphs = [
     headline,
     nodes,
@@ -98,7 +108,7 @@ export function statusText(found: ClusterStatus, best: StatusAnswer | null = nul
       .join('\n'),
     upNodes(found).flatMap(storeOf).join('\n') || NO_STORE_WARNING,
   ];
-  return paragraphs.filter((paragraph) => paragraph !== '').join('\n\n');
+  return wrapLines(paragraphs.filter((paragraph) => paragraph !== '').join('\n\n'), width);
 }
 
 const HEADINGS = [
@@ -117,24 +127,11 @@ const HEADINGS = [
   'UPTIME',
   'VERSION',
 ];
-/** The columns to drop, in this order, if the terminal is too narrow. */
-const OPTIONAL_COLUMNS = [
-  'CONNECTIONS',
-  'SESSIONS',
-  'VERSION',
-  'WAITERS',
-  'UPTIME',
-  'BACKUP OF',
-  'CLIENTS',
-  'AS PRIMARY',
-  'LOCKS',
-];
 
 function rowOf(node: NodeStatus): string[] {
   if (node.state === 'down') return [node.endpoint, 'down', ...HEADINGS.slice(2).map(() => '-')];
   const { primary, backup, serving } = node.partitions;
-  // An older node counts only the keys of the partitions for which it is the primary.
-  const held = node.heldKeys ?? (backup === 0 ? node.keys : '-');
+  const held = heldKeysOf(node) ?? '-';
   return [
     node.endpoint,
     'up',

@@ -1,12 +1,10 @@
 /** `keyval watch` prints the existing keys of a key or prefix, and then their changes. */
 import type { WatchEvent, WatchOptions, WatchUpdate } from '../../client/watch/updates.ts';
-import { ExitCode } from '../../errors.ts';
 import { watchUpdateToJson } from '../../json/documents/watch-json.ts';
-import { Interruption } from '../bulk/interruption.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
-import { openClient } from '../shared/connection.ts';
-import { keyOf, keyOptions } from '../shared/key.ts';
+import { followUntilSignal } from '../shared/follow.ts';
+import { keyOf, keyOptions, prefixInsteadOf } from '../shared/key.ts';
 import { documentText, type Format, formatOf, oneLine } from '../shared/output.ts';
 import { print } from '../shared/streams.ts';
 import { usage, type Values } from '../shared/values.ts';
@@ -37,31 +35,19 @@ export const watch: Command = {
     ['keyval watch deploy/state --exit-after 1', 'wait for the next change'],
     ['keyval watch --prefix cfg/ --after "$CURSOR" --once --output ndjson', 'print the changes since an earlier run'],
   ],
-  async run({ operands: [operand], values }) {
+  run({ operands: [operand], values }) {
     const format = formatOf(values);
     const options = { ...rangeOf(operand, values), after: values.text('after'), values: !values.flag('keys-only') };
     const changesMax = changesMaxOf(values);
-    const interruption = new Interruption();
-    const { signal } = interruption;
-    const interrupted = new Promise((resolve) => signal.addEventListener('abort', resolve, { once: true }));
-    try {
-      await using client = await openClient(values, { signal });
-      // The race lets a signal end the command while it waits for a reader that has stopped reading.
-      await Promise.race([printUpdates(client.watch({ ...options, signal }), format, changesMax), interrupted]);
-    } catch (error) {
-      if (interruption.exitCode === null) throw error;
-    }
-    return interruption.exitCode ?? ExitCode.ok;
+    return followUntilSignal(values, (client, signal) =>
+      printUpdates(client.watch({ ...options, signal }), format, changesMax),
+    );
   },
 };
 
 function rangeOf(operand: string | undefined, values: Values): WatchOptions {
-  const prefix = values.text('prefix');
-  if (operand !== undefined && prefix !== undefined) throw usage('KEY cannot be combined with --prefix');
-  if (operand !== undefined) return { key: keyOf(operand, values) };
-  if (prefix === undefined) throw usage('missing KEY or --prefix; usage: keyval watch KEY, or keyval watch --prefix P');
-  if (values.flag('base64-key')) throw usage('--base64-key applies to KEY and cannot be combined with --prefix');
-  return { prefix };
+  const prefix = prefixInsteadOf('watch', 'KEY', operand, values);
+  return prefix === null ? { key: keyOf(operand as string, values) } : { prefix };
 }
 
 /** Returns the number of changes after which the command exits: 0 for `--once`, and Infinity by default. */

@@ -5,6 +5,8 @@ import { requireUtf8 } from './argument-bytes.ts';
 import type { OptionTable } from './command-line.ts';
 import { usage, type Values } from './values.ts';
 
+const BINARY_OPERANDS: readonly string[] = ['KEY', 'VALUE', 'CHANNEL', 'MESSAGE'];
+
 export interface Command {
   readonly name: string;
   /** The names of the positional arguments, such as `KEY` and `VALUE`. */
@@ -73,12 +75,12 @@ export function invocationOf(
 
 /**
  * Rejects arguments that are not valid UTF-8, because Node.js can only pass UTF-8 to the file system and to other
- * programs. Keys and values may contain any bytes.
+ * programs. Keys, values, channels and messages may contain any bytes.
  */
 function checkEncoding({ operands: names, takesCommand }: Command, { operands, command }: Invocation): void {
   for (const [at, operand] of operands.entries()) {
     const name = names[Math.min(at, names.length - 1)] as string;
-    if (name !== 'KEY' && name !== 'VALUE') requireUtf8(name, operand);
+    if (!BINARY_OPERANDS.includes(name)) requireUtf8(name, operand);
     // `keyval lock` passes the key to the child process in an environment variable, so the key must be UTF-8 too.
     else if (takesCommand) requireUtf8(name, operand, 'pass it with --base64-key');
   }

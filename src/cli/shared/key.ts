@@ -1,12 +1,13 @@
-/** Parses and prints the KEY operand, which is text or, with `--base64-key`, a base64-encoded binary key. */
+/** Parses and prints the KEY and CHANNEL operands, which are text or, with `--base64-key`, base64-encoded bytes. */
 import { printable } from '../../base/printable.ts';
-import { emptyKeyError, type Key } from '../../client/input/key-buffer.ts';
+import { emptyKeyError, type Key, requireChannel } from '../../client/input/key-buffer.ts';
 import { flag, type OptionTable } from './command-line.ts';
 import { bytesField, type Document } from './output.ts';
 import { encodeLosslessly } from './raw-bytes.ts';
 import { usage, type Values } from './values.ts';
 
 export const keyOptions: OptionTable = { 'base64-key': flag('decode KEY from base64, for binary keys') };
+export const channelOptions: OptionTable = { 'base64-key': flag('decode CHANNEL from base64, for binary names') };
 
 /**
  * Converts the KEY operand to a key, decoding it if `--base64-key` is set.
@@ -14,10 +15,40 @@ export const keyOptions: OptionTable = { 'base64-key': flag('decode KEY from bas
  */
 export function keyOf(operand: string, values: Values): Key {
   if (operand === '') throw emptyKeyError();
+  return decodeOperand('KEY', operand, values);
+}
+
+/** Does the same as `keyOf` for the CHANNEL operand. */
+export function channelOf(operand: string, values: Values): Key {
+  const channel = decodeOperand('CHANNEL', operand, values);
+  requireChannel(channel);
+  return channel;
+}
+
+/**
+ * Returns `--prefix` for a command that takes either that option or the operand `name`, or null if it got the operand.
+ * @throws KeyvalError KV_USAGE if it got both or neither, or if `--base64-key` accompanies `--prefix`.
+ */
+export function prefixInsteadOf(
+  command: string,
+  name: string,
+  operand: string | undefined,
+  values: Values,
+): string | null {
+  const prefix = values.text('prefix');
+  if (operand !== undefined && prefix !== undefined) throw usage(`${name} cannot be combined with --prefix`);
+  if (operand !== undefined) return null;
+  if (prefix === undefined)
+    throw usage(`missing ${name} or --prefix; usage: keyval ${command} ${name}, or keyval ${command} --prefix P`);
+  if (values.flag('base64-key')) throw usage(`--base64-key applies to ${name} and cannot be combined with --prefix`);
+  return prefix;
+}
+
+function decodeOperand(name: string, operand: string, values: Values): Key {
   if (!values.flag('base64-key')) return literalKey(operand);
   const bytes = Buffer.from(operand, 'base64');
   if (bytes.toString('base64').replace(/=+$/, '') === operand.replace(/=+$/, '')) return new Uint8Array(bytes);
-  throw usage(`KEY is not valid base64: '${operand}'`);
+  throw usage(`${name} is not valid base64: '${operand}'`);
 }
 
 /**
@@ -28,9 +59,9 @@ export function literalKey(argument: string): Key {
   return argument.isWellFormed() ? argument : encodeLosslessly(argument);
 }
 
-/** Returns the key as a field for JSON output: `key`, or `keyBase64` if the key is not valid UTF-8. */
-export function keyField(key: Key): Document {
-  return typeof key === 'string' ? { key } : bytesField('key', key);
+/** Returns the key as a field for JSON output: `name`, with the suffix `Base64` if the key is not valid UTF-8. */
+export function keyField(key: Key, name = 'key'): Document {
+  return typeof key === 'string' ? { [name]: key } : bytesField(name, key);
 }
 
 const SHOWN_LENGTH_MAX = 100;

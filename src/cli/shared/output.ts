@@ -47,6 +47,11 @@ export function printResults(
   return print(lines.map((line) => `${JSON.stringify(line)}\n`).join(''));
 }
 
+/** Formats the revision of a write: with a confirmation on a terminal, and as a bare number for scripts. */
+export function revisionText(revision: bigint): string {
+  return process.stdout.isTTY ? `OK, revision ${revision}` : `${revision}`;
+}
+
 export function documentText(format: Format, document: Document): string {
   return format === 'ndjson' ? JSON.stringify(document) : JSON.stringify(document, null, 2);
 }

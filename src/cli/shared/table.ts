@@ -2,6 +2,18 @@
 import { printable } from '../../base/printable.ts';
 import { terminalWidth } from './streams.ts';
 
+/** The largest part of a line that the first column of a split table may take. */
+const NAME_SHARE_MAX = 0.6;
+const INDENT = '  ';
+const PIPED_WIDTH = 100;
+const WIDTH_MIN = 20;
+
+/** Returns the width for `splitTable` and `wrapLines`: that of the terminal, or 100 columns for a pipe or a file. */
+export function reportWidth(): number {
+  const width = terminalWidth();
+  return Number.isFinite(width) ? Math.max(WIDTH_MIN, width) : PIPED_WIDTH;
+}
+
 /**
  * Formats rows as left-aligned columns separated by two spaces. The last column is not padded. Control characters in
  * cells are escaped.
@@ -39,6 +51,47 @@ export function fittedTable(
   return dropped.length === 0
     ? text
     : `${text}\n(terminal too narrow for ${dropped.join(', ')}; see \`--output json\`)`;
+}
+
+/**
+ * Formats a table that fits `width` without dropping a column. The columns that do not fit continue in further tables,
+ * each of which repeats the first column. The first row holds the headings.
+ */
+export function splitTable(cells: readonly (readonly string[])[], width: number): string {
+  const whole = table(cells);
+  if (widthOf(whole) <= width) return whole;
+  const names = cells.map(([name = '']) => printable(name));
+  // Names that would leave little space for the other columns get lines of their own.
+  const hasNameLines = names.some((name) => name.length > NAME_SHARE_MAX * width);
+  const partOf = (from: number, to: number): string =>
+    table(cells.map((row, at) => [hasNameLines ? '' : (names[at] as string), ...row.slice(from, to)]));
+  const columns = cells[0]?.length ?? 0;
+  const parts: string[] = [];
+  for (let from = 1, to = 2; from < columns; from = to, to += 1) {
+    while (to < columns && widthOf(partOf(from, to + 1)) <= width) to += 1;
+    const lines = partOf(from, to).split('\n');
+    parts.push(lines.map((line, at) => (hasNameLines ? `${names[at]}\n${line}` : line)).join('\n'));
+  }
+  return parts.join('\n\n');
+}
+
+/**
+ * Breaks the lines that are longer than `width` at spaces, and indents their continuations. A word is split only if it
+ * is longer than a line.
+ */
+export function wrapLines(text: string, width: number): string {
+  const lines: string[] = [];
+  for (const line of printable(text, 'lines').split('\n')) {
+    let rest = [...line];
+    while (rest.length > width) {
+      const space = rest.lastIndexOf(' ', width);
+      const end = space > INDENT.length ? space : width;
+      lines.push(rest.slice(0, end).join('').trimEnd());
+      rest = [...INDENT, ...rest.slice(end).join('').trimStart()];
+    }
+    lines.push(rest.join(''));
+  }
+  return lines.join('\n');
 }
 
 function widthOf(text: string): number {

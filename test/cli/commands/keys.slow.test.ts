@@ -263,3 +263,54 @@ test.serial('del deletes several keys and reports the absent ones', async (t) =>
   t.like(await run(t, ['del', 'd2', 'k'.repeat(70_000), 'd1', '--print']), { code: 2, stdout: 'd2!\nd1!\n' });
   t.deepEqual(await client.getMany(['d1', 'd2']), [null, null]);
 });
+
+test.serial('a TTL without a unit means milliseconds in every command, with a warning', async (t) => {
+  await client.put('bare/expire', Buffer.from('v'));
+  const ended = await Promise.all([
+    run(t, ['expire', 'bare/expire', '600000']),
+    run(t, ['put', 'bare/put', 'v', '--ttl', '600000']),
+    run(t, ['cas', 'bare/cas', '0', 'v', '--ttl', '600000']),
+    run(t, ['incr', 'bare/incr', '--ttl', '600000']),
+  ]);
+  t.is(ended[0].stdout, 'expires in 600000ms\n');
+  for (const { code, stderr } of ended) {
+    t.is(code, 0);
+    t.regex(
+      stderr,
+      /^keyval: warning: (--ttl|TTL) 600000 has no unit and means 600000 milliseconds; write 600000s .*\n$/,
+    );
+  }
+  const entries = await Array.fromAsync(client.scan({ prefix: 'bare/' }));
+  t.is(entries.filter(({ ttlMs }) => ttlMs !== null && ttlMs <= 600_000).length, 4);
+});
+
+test.serial('ttl prints the remaining TTL or never, and exits with 3 for a missing key', async (t) => {
+  await client.put('ttl/timed', Buffer.alloc(2 * 1024 * 1024), { ttlMs: 3_600_000 });
+  await client.put(Buffer.of(0xfe), Buffer.from('v'));
+  const [timed, endless, json, missing] = await Promise.all([
+    run(t, ['ttl', 'ttl/timed']),
+    run(t, ['ttl', '/g==', '--base64-key']),
+    run(t, ['ttl', '/g==', '--base64-key', '--output', 'ndjson']),
+    run(t, ['ttl', 'ttl/none']),
+  ]);
+  t.regex(timed.stdout, /^3\d{6}ms\n$/);
+  t.deepEqual(endless, ok('never\n'));
+  t.deepEqual(json, ok('{"keyBase64":"/g==","ttlMs":null}\n'));
+  t.deepEqual(missing, failure(3, "KV_NOT_FOUND: key not found: 'ttl/none'"));
+});
+
+test.serial(
+  'del --prefix deletes only the persistent keys with the prefix, and rejects unsafe arguments',
+  async (t) => {
+    for (const key of ['old/a', 'old/b/c', 'older']) await client.put(key, Buffer.from('v'));
+    await using _registration = await client.register('old/ephemeral', Buffer.from('v'));
+    const unsafe = [[], ['--prefix', ''], ['--prefix', 'old/', 'older'], ['--prefix', 'old/', '--fence', '1']];
+    for (const args of unsafe) t.like(await run(t, ['del', ...args]), { code: 2, stdout: '' }, args.join(' '));
+    t.deepEqual(await run(t, ['del', '--prefix', 'old/']), ok('deleted 2 keys\n'));
+    const again = await run(t, ['del', '--prefix', 'old*', '--output', 'ndjson']);
+    t.like(again, { code: 0, stdout: '{"prefix":"old*","deleted":0}\n' });
+    t.regex(again.stderr, /not a pattern/);
+    const left = await Array.fromAsync(client.range({ prefix: 'old' }), ({ key }) => key);
+    t.deepEqual(left, ['old/ephemeral', 'older']);
+  },
+);

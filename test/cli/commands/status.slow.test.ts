@@ -7,22 +7,20 @@ import { type Ended, keyval } from '../../helpers/processes.ts';
 const present = '127.0.0.1:21300';
 const missing = '127.0.0.2:21300';
 
-test('all is well: 0', async (t) => {
+/** Joins the lines that the command has wrapped. */
+const unwrapped = (text: string): string => text.replaceAll('\n  ', ' ');
+
+test('the status of a healthy node has all columns in lines of 100 characters, and exits with 0', async (t) => {
   const node = await readyNode(t, { maxMemoryBytes: 100 * 1024 * 1024 });
   const { code, stdout, stderr } = await keyval(t, node.address, ['status']);
   t.is(stderr, '');
   t.is(code, 0);
   t.regex(stdout, /^cluster keyval: 1 node, 1 up; 32 of 32 partitions accept writes\n/);
-  t.regex(
-    stdout,
-    /NODE +STATE +KEYS +AS PRIMARY +LOCKS +WAITERS +SESSIONS +CLIENTS +CONNECTIONS +MEMORY +PARTITIONS +BACKUP OF +UPTIME +VERSION\n/,
-  );
-  t.regex(
-    stdout,
-    new RegExp(
-      `\n${node.address} +up +0 +0 +0 +0 +0 +1 +1 +[\\d.]+ KiB of 100\\.0 MiB +32 of 32 serving +0 +\\w+ +[\\d.]+\n`,
-    ),
-  );
+  t.regex(stdout, /\nNODE +STATE +KEYS +AS PRIMARY +LOCKS +WAITERS +SESSIONS +CLIENTS +CONNECTIONS\n/);
+  t.regex(stdout, new RegExp(`\n${node.address} +up +0 +0 +0 +0 +0 +1 +1\n`));
+  t.regex(stdout, /\nNODE +MEMORY +PARTITIONS +BACKUP OF +UPTIME +VERSION\n/);
+  t.regex(stdout, new RegExp(`\n${node.address} +[\\d.]+ KiB of 100\\.0 MiB +32 of 32 serving +0 +\\w+ +[\\d.]+\n`));
+  t.notRegex(stdout, /.{101}/);
   t.regex(stdout, /\nNo durable store is configured \(--store\), so stopping all nodes loses the keys\.\n$/);
 });
 
@@ -36,8 +34,8 @@ test.serial('a full node is named with its rejections, and the exit code is 5', 
   const { code, stdout } = await keyval(t, node.address, ['status']);
   t.is(code, 5);
   t.regex(stdout, /0 of 1 partitions accept writes/);
-  t.regex(stdout, /uses \d+ % of --max-memory and is full/);
-  t.regex(stdout, /requests rejected for lack of memory since its start: 1\n/);
+  t.regex(unwrapped(stdout), /uses \d+ % of --max-memory and is full/);
+  t.regex(unwrapped(stdout), /requests rejected for lack of memory since its start: 1\n/);
   const cluster = await keyval(t, node.address, ['cluster']);
   t.is(cluster.code, 5);
   t.regex(cluster.stdout, /\n1 partition: 0 accept writes; 1 fully replicated /);
@@ -58,7 +56,7 @@ test('what the worker threads have done: a line a node', async (t) => {
   ]);
   const spread = '[\\d.]+ ms \\(p99 [\\d.]+, max [\\d.]+\\)';
   const counts = '[01] of 2 worker threads up; 1 tasks, 1 on the main thread; 0 queued';
-  t.regex(shown.stdout, new RegExp(`\n${node.address}: ${counts}; waited ${spread}; ran ${spread}\n`));
+  t.regex(unwrapped(shown.stdout), new RegExp(`\n${node.address}: ${counts}; waited ${spread}; ran ${spread}\n`));
   t.regex(without.stdout, new RegExp(`\n${none.address}: no worker threads; 0 bulk tasks on the main thread\n`));
 });
 
@@ -87,7 +85,10 @@ test('a node is missing: it is shown with its error, and what it keeps from work
   t.regex(table.stdout, /^cluster keyval: 2 nodes, 1 up; 0 of 16 partitions accept writes\n/);
   t.regex(table.stdout, /\n127\.0\.0\.2:21300 +down +-/);
   t.regex(table.stdout, /\n127\.0\.0\.2:21300 is down: KV_\w+: /);
-  t.regex(table.stdout, /\n127\.0\.0\.1:21300 rejects some writes: waiting for 127\.0\.0\.2:21300 to connect/);
+  t.regex(
+    unwrapped(table.stdout),
+    /\n127\.0\.0\.1:21300 rejects some writes: waiting for 127\.0\.0\.2:21300 to connect/,
+  );
   t.is(json.code, 5);
   const { nodes } = JSON.parse(json.stdout);
   t.is(nodes.find(({ endpoint }: { endpoint: string }) => endpoint === missing).state, 'down');

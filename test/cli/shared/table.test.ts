@@ -1,6 +1,14 @@
 /** Columns and numbers for people. */
 import test from 'ava';
-import { bytesText, durationText, fittedTable, shortened, table } from '../../../src/cli/shared/table.ts';
+import {
+  bytesText,
+  durationText,
+  fittedTable,
+  shortened,
+  splitTable,
+  table,
+  wrapLines,
+} from '../../../src/cli/shared/table.ts';
 
 test('columns are as wide as their widest cell, the last one is not filled up', (t) => {
   t.is(
@@ -28,6 +36,22 @@ test('on a narrow terminal columns go, one after the other, and are named', (t) 
     fittedTable(rows, ['KEYS', 'AGE'], 5),
     /^NODE {12}STATE\n127\.0\.0\.1:6234 {2}up\n\(terminal too narrow for KEYS, AGE;/,
   );
+});
+
+test('a split table repeats the first column, and puts long names on their own lines', (t) => {
+  const rows = (name: string): string[][] => [
+    ['NODE', 'KEYS', 'AGE', 'STATE'],
+    [name, '7', '14s', 'up'],
+  ];
+  t.is(splitTable(rows('a:1'), 22), table(rows('a:1')));
+  t.is(splitTable(rows('a:1'), 21), 'NODE  KEYS  AGE\na:1   7     14s\n\nNODE  STATE\na:1   up');
+  t.is(splitTable(rows('db.example.com:1'), 21), 'NODE\n  KEYS  AGE  STATE\ndb.example.com:1\n  7     14s  up');
+});
+
+test('wrapping breaks lines at spaces, splits only overlong words, and counts escapes', (t) => {
+  t.is(wrapLines('one two three\n\nfour', 7), 'one two\n  three\n\nfour');
+  t.is(wrapLines('a 0123456789', 6), 'a 0123\n  4567\n  89');
+  t.is(wrapLines('abc \x1b', 7), 'abc\n  \\x1b');
 });
 
 test('a long cell is cut to 64 columns', (t) => {

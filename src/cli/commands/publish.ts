@@ -1,0 +1,30 @@
+/** `keyval publish CHANNEL MESSAGE` sends a message to the current subscribers of a channel. */
+import { ExitCode } from '../../errors.ts';
+import type { Command } from '../shared/command.ts';
+import { withClient } from '../shared/connection.ts';
+import { fenceOf, fenceOptions } from '../shared/fence.ts';
+import { channelOf, channelOptions, keyField } from '../shared/key.ts';
+import { formatOf, printResult, revisionText } from '../shared/output.ts';
+import { valueBytes } from '../shared/value-operand.ts';
+
+export const publish: Command = {
+  name: 'publish',
+  operands: ['CHANNEL', 'MESSAGE'],
+  summary: 'send a message to the subscribers of a channel',
+  details:
+    'MESSAGE is sent byte for byte and may have up to 64 KiB. Pass - to read it from standard input. Prints the revision of the message once it is replicated, whether or not the channel has subscribers. The exit code is 6 if the --fence token is no longer valid.',
+  options: { ...channelOptions, ...fenceOptions },
+  examples: [
+    ['keyval publish deploys started', 'send text'],
+    [`keyval publish orders/7 '{"state":"paid"}'`, 'send a message to subscribers that use the JSON codec'],
+  ],
+  async run({ operands: [operand = '', text = ''], values }) {
+    const format = formatOf(values);
+    const channel = channelOf(operand, values);
+    const options = fenceOf(channel, values);
+    const message = await valueBytes(text);
+    const revision = await withClient(values, (client) => client.publish(channel, message, options));
+    await printResult(format, { ...keyField(channel, 'channel'), revision: `${revision}` }, revisionText(revision));
+    return ExitCode.ok;
+  },
+};

@@ -1,0 +1,52 @@
+/** `keyval ttl KEY` prints the remaining TTL of a key. */
+import { type Outline, Shape } from '../../client/connection/reply-decoders.ts';
+import type { Key } from '../../client/input/key-buffer.ts';
+import { Operation, type Settle } from '../../client/requests/operation.ts';
+import { ExitCode, KeyvalError } from '../../errors.ts';
+import { LISTING_FLAG, OmitFlag } from '../../protocol/client-codec.ts';
+import { GETK } from '../../protocol/opcode.ts';
+import type { Command } from '../shared/command.ts';
+import { type BytesClient, withClient } from '../shared/connection.ts';
+import { keyField, keyOf, keyOptions, quoted } from '../shared/key.ts';
+import { formatOf, printResult } from '../shared/output.ts';
+import { durationText } from '../shared/table.ts';
+import { NEVER } from '../shared/ttl.ts';
+
+export const ttl: Command = {
+  name: 'ttl',
+  operands: ['KEY'],
+  summary: 'print the remaining time to live (TTL) of a key',
+  details:
+    'A pipe or a file receives milliseconds with their unit, such as 59987ms, or "never" if the key does not expire. keyval expire accepts both. The exit code is 3 if the key does not exist.',
+  options: keyOptions,
+  examples: [
+    ['keyval ttl seat-7', 'show when a key expires'],
+    ['keyval ttl seat-7 --output json', 'print ttlMs as a number, or null if the key does not expire'],
+  ],
+  async run({ operands: [operand = ''], values }) {
+    const format = formatOf(values);
+    const key = keyOf(operand, values);
+    const entry = await withClient(values, (client) => readOutline(client, key));
+    if (entry === null) throw new KeyvalError('KV_NOT_FOUND', `key not found: ${quoted(operand)}`);
+    await printResult(format, { ...keyField(key), ttlMs: entry.ttlMs }, textOf(entry.ttlMs));
+    return ExitCode.ok;
+  },
+};
+
+/** Reads a key without its value, which may be large. The read does not protect the key from eviction (C37). */
+function readOutline({ dispatcher, timeoutMs }: BytesClient, key: Key): Promise<Outline<Uint8Array> | null> {
+  const deadlineMs = dispatcher.ports.clock.monotonicMs() + timeoutMs;
+  return new Promise((resolve, reject) => {
+    const operation = new Operation(GETK, key, null, deadlineMs, resolve as Settle, reject);
+    operation.shape = Shape.outline;
+    operation.flags = OmitFlag.any | LISTING_FLAG;
+    dispatcher.submit(operation);
+  });
+}
+
+/** Formats a TTL as a rounded phrase on a terminal, and as an exact duration for scripts. */
+function textOf(ttlMs: number | null): string {
+  if (!process.stdout.isTTY) return ttlMs === null ? NEVER : `${ttlMs}ms`;
+  if (ttlMs === null) return 'never expires';
+  return `expires in ${ttlMs < 1000 ? `${ttlMs}ms` : durationText(ttlMs)}`;
+}

@@ -1,0 +1,41 @@
+/** The layout of `keyval status` for long addresses and narrow terminals. */
+import test from 'ava';
+import { statusText } from '../../../src/cli/commands/status.ts';
+import type { NodeStatus } from '../../../src/client/admin/cluster-status.ts';
+import { KeyvalError } from '../../../src/errors.ts';
+import { readyNode } from '../../helpers/node.ts';
+
+const ADDRESSES = [
+  '10.0.0.1',
+  'keyval-0.keyval.production.svc.cluster.local',
+  '[2001:db8:85a3:1234:5678:8a2e:370:7334%enp0s31f6]',
+  `${'rack-17.'.repeat(9)}example.com`,
+  `${'rack-17.'.repeat(30)}example.com`,
+];
+
+test('the status fits the width and retains every figure, address and message', async (t) => {
+  await using client = await (await readyNode(t)).client({ timeoutMs: 60_000 });
+  const real = await client.status();
+  const figures = { heldKeys: 123_456_789, keys: 98_765_432, locks: 54_321, waiters: 4321, connections: 19_876 };
+  const wordsOf = (text: string): string[] => text.split(/\s+/);
+  for (const address of ADDRESSES) {
+    const error = new KeyvalError('KV_UNREACHABLE', `cannot connect to ${address}:2; check that the node is running`);
+    const nodes = [
+      { ...real.nodes[0], ...figures, endpoint: `${address}:1` },
+      { endpoint: `${address}:2`, state: 'down', error },
+    ] as NodeStatus[];
+    const unlimited = statusText({ ...real, nodes }, null, Number.POSITIVE_INFINITY);
+    for (const width of [100, 80, 40]) {
+      const text = statusText({ ...real, nodes }, null, width);
+      t.notRegex(text, new RegExp(`.{${width + 1}}`));
+      // A word may be split only if it is longer than a line.
+      const isShown = (word: string): boolean =>
+        word.length > width - 2 ? wordsOf(text).join('').includes(word) : wordsOf(text).includes(word);
+      t.deepEqual(
+        wordsOf(unlimited).filter((word) => !isShown(word)),
+        [],
+        text,
+      );
+    }
+  }
+});
