@@ -6,6 +6,7 @@ import * as codec from '../../protocol/client-codec.ts';
 import { isCopy } from '../../protocol/copy-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import * as op from '../../protocol/opcode.ts';
+import { WriteFlag } from '../../protocol/write.ts';
 import type { Operation } from '../requests/operation.ts';
 import { Shape } from './reply-decoders.ts';
 
@@ -44,8 +45,14 @@ function isAsFreshAsAsked(operation: Operation, frame: FrameDecoder, bytes: numb
   return !isStale || (operation.isStale && bytes >= codec.GOT_STALE_VALUE);
 }
 
+/** Returns true if a write reply (DONE) reports that the write has overtaken the predecessor that it named (R29). */
+export function isEarlyWrite({ flags }: Operation, { buffer, bodyStart }: FrameDecoder): boolean {
+  return (flags & WriteFlag.follows) !== 0 && buffer[bodyStart + codec.DONE_OUTCOME] === codec.DoneOutcome.early;
+}
+
 /** Returns the minimum length of a write reply (DONE). A successful increment has the new value after the revision. */
 function doneBytes(operation: Operation, frame: FrameDecoder): number {
+  if (isEarlyWrite(operation, frame)) return codec.DONE_PAYLOAD;
   if (operation.opcode === op.ATOM || operation.opcode === op.RATE) return operation.row.replyBytesMin;
   const applied = frame.buffer[frame.bodyStart + codec.DONE_OUTCOME] === codec.DoneOutcome.applied;
   return operation.shape === Shape.sum && applied ? codec.DONE_PAYLOAD + SUM_BYTES : codec.DONE_PAYLOAD;

@@ -1,13 +1,13 @@
 /** Handles the replies from nodes. Depending on the reply, a request is resolved, rejected, retried or left waiting. */
 import type { KeyvalError } from '../../errors.ts';
-import { DONE_OUTCOME, DoneOutcome, ReadsFlag } from '../../protocol/client-codec.ts';
+import { ReadsFlag } from '../../protocol/client-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import { decodeFail } from '../../protocol/login.ts';
 import * as op from '../../protocol/opcode.ts';
-import { WriteFlag } from '../../protocol/write.ts';
 import type { CachedReads } from '../cache/cached-reads.ts';
 import type { FragmentedReplies } from '../connection/fragmented-replies.ts';
 import type { NodeLink } from '../connection/node-link.ts';
+import { isEarlyWrite } from '../connection/reply-check.ts';
 import * as answers from '../connection/reply-decoders.ts';
 import type { Router } from '../connection/router.ts';
 import { type Codec, decodeError } from '../input/codecs.ts';
@@ -136,9 +136,7 @@ export class Replies {
   }
 
   #onWriteReply(link: NodeLink, operation: Operation, frame: FrameDecoder): void {
-    const follows = (operation.flags & WriteFlag.follows) !== 0;
-    if (follows && frame.buffer[frame.bodyStart + DONE_OUTCOME] === DoneOutcome.early)
-      return this.#onEarly(link, operation);
+    if (isEarlyWrite(operation, frame)) return this.#onEarly(link, operation);
     try {
       this.#resolve(link, operation, answers.readDone(frame, operation.shape));
     } catch (error) {

@@ -52,7 +52,7 @@ scenario('pipelined increments return consecutive sums although the primary reje
   const heal = c.cutOff(c.primary);
   const sums: Promise<bigint>[] = [];
   for (let call = 0; call < 300; call += 1) {
-    sums.push(c.client.incr('n'));
+    sums.push(call % 2 === 0 ? c.client.incr('n') : c.client.atomic([{ incr: 'n' }]).then(({ sum }) => sum as bigint));
     await c.sleep(10);
   }
   heal();

@@ -67,14 +67,17 @@ test('a read waits for a write of its key, but stale reads and reads of other ke
 
 test('a write that overtook its predecessor is sent again behind the retry of that predecessor', async (t) => {
   const world = await attached();
-  const puts = ['1', '2'].map((value) => world.client.put('key', value));
+  const commit = (): Promise<bigint> =>
+    world.client.atomic([{ put: 'key', value: '2' }]).then(({ revision }) => revision);
+  const puts = [world.client.put('key', '1'), commit()];
   const [first, second] = (await sent(world)) as [Asked, Asked];
   await world.end(A).fail(first, codes.KV_OVERLOADED.wire);
   await world.end(A).say(op.DONE, second.messageId, DoneOutcome.early, number(8, 0n));
   t.deepEqual(await sent(world), []);
   const again = await sent(world, 200);
   t.deepEqual(again.map(distanceOf), [0, 1]);
-  for (const [index, write] of again.entries()) await world.end(A).done(write, BigInt(index + 1));
+  for (const [index, { messageId }] of again.entries())
+    await world.end(A).say(op.DONE, messageId, DoneOutcome.applied, number(8, BigInt(index + 1)), number(8, 0n));
   t.deepEqual(await Promise.all(puts), [1n, 2n]);
 });
 
