@@ -29,6 +29,8 @@ function checkReply({ opcode, body }: PlainFrame): void {
       return mustHold((body.length === 9 || body.length === 17) && (body[0] as number) <= 1, 'DONE has its layout');
     case op.LKDK:
       return mustHold(isLocked(body), 'LKDK has its layout');
+    case op.LMTS:
+      return mustHold(body.length === 6, 'LMTS has its layout');
     case op.WAIT:
     case op.STGD:
     case op.DROP:

@@ -100,10 +100,10 @@ function batchOfRows(): Uint8Array {
   return bytes(IDENTIFY, frame(op.PUTS, 1, write({ attachment, sequence: 1, key: '{k}1', payload })));
 }
 
-/** Returns requests that take all permits of a semaphore, wait for two more, and then steal its lock. */
+/** Returns requests that take all permits of a semaphore, wait with another limit, and then steal its lock. */
 function stolenSemaphore(): Uint8Array {
   const attachment = (BigInt(FIRST_EPOCH) << 32n) + 2n;
-  const requests = [permitsOf(3, 3), permitsOf(2, 3, { label: 'job' }), lockOf(0x45)].map((payload, index) =>
+  const requests = [permitsOf(3, 3), permitsOf(2, 4, { label: 'job' }), lockOf(0x45)].map((payload, index) =>
     frame(op.LCKK, index + 1, write({ attachment, sequence: index + 1, key: '{k}s', span: 100, payload })),
   );
   return bytes(IDENTIFY, ...requests);
@@ -191,7 +191,7 @@ function complaint(asked: readonly PlainFrame[], answers: readonly PlainFrame[],
   const due: Map<number, Due> = new Map();
   for (const one of asked) expect(due, one);
   for (const { opcode, messageId } of answers) {
-    if (opcode >>> 0 === op.FRAG) continue;
+    if (opcode >>> 0 === op.FRAG || opcode >>> 0 === op.LMTS) continue;
     // Under this number the node says why it closes the connection.
     if (messageId === 0 && opcode >>> 0 === op.FAIL && closed) continue;
     const found = due.get(messageId);
