@@ -4,7 +4,7 @@
  * written as `.d.ts` for ES modules and as `.d.cts` for CommonJS.
  */
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { type Complaints, run } from './run.ts';
 
 /** By the name of the file: its module. */
@@ -63,8 +63,41 @@ export async function rollUpTypes(
     ],
     complaints,
   );
-  if (exitCode === 0) for (const name of readdirSync(target)) finish(join(target, name));
-  return exitCode;
+  if (exitCode !== 0) return exitCode;
+  for (const [name, module] of present)
+    markTypeExports(join(target, `${name}.d.ts`), typeExportsOf(join(declarations, `${module}.d.ts`)));
+  for (const name of readdirSync(target)) finish(join(target, name));
+  return 0;
+}
+
+const EXPORT_LIST = /^export (type )?\{([^}]*)\}/gm;
+
+/** Returns the names that a declaration file exports only as types, also through `export *`. */
+function typeExportsOf(file: string): string[] {
+  const text = readFileSync(file, 'utf8');
+  const own = [...text.matchAll(EXPORT_LIST)].flatMap(([, isTypeList, list = '']) =>
+    list.split(',').flatMap((entry) => (isTypeList || /^\s*type /.test(entry) ? [exportedName(entry)] : [])),
+  );
+  const inherited = [...text.matchAll(/^export \* from '(.*)\.[jt]s'/gm)].flatMap(([, module]) =>
+    typeExportsOf(join(dirname(file), `${module}.d.ts`)),
+  );
+  return [...own, ...inherited];
+}
+
+/**
+ * Restores the `type` modifiers that the bundler drops. Without them, a class that is exported only as a type appears to
+ * be a value, and a program that imports it compiles but does not load.
+ */
+function markTypeExports(file: string, types: readonly string[]): void {
+  const mark = (entry: string): string => (types.includes(exportedName(entry)) ? ` type ${entry.trim()}` : entry);
+  const text = readFileSync(file, 'utf8').replaceAll(EXPORT_LIST, (statement, isTypeList, list: string) =>
+    isTypeList ? statement : `export {${list.split(',').map(mark).join(',')}}`,
+  );
+  writeFileSync(file, text);
+}
+
+function exportedName(entry: string): string {
+  return entry.trim().split(' ').at(-1) as string;
 }
 
 /** Classes with private state are declared abstract, because only keyval creates them. The adapters' stores are exempt. */
