@@ -3,6 +3,7 @@
  * wrapped only if the channel has subscribers when the client is created, so untraced clients have no overhead.
  */
 import { tracingChannel } from 'node:diagnostics_channel';
+import type { NamespaceHost } from './namespaces/host.ts';
 
 const calls = tracingChannel('keyval:call');
 
@@ -30,10 +31,13 @@ const SEMAPHORE_METHODS = ['acquire', 'tryAcquire', 'withPermit'];
 
 type Method = (...args: unknown[]) => unknown;
 
-export function publishCalls(client: object, cluster: string): void {
+export function publishCalls(client: { readonly namespaceHost: NamespaceHost }, cluster: string): void {
   if (!calls.hasSubscribers) return;
-  for (const name of KEYED_METHODS) publishMethod(client, name, cluster, (args) => args[0]);
-  for (const name of UNKEYED_METHODS) publishMethod(client, name, cluster, () => null);
+  // Namespaces send their reads and writes through a view, which has only some of the client's methods.
+  for (const target of [client, client.namespaceHost.bytes]) {
+    for (const name of KEYED_METHODS) if (name in target) publishMethod(target, name, cluster, (args) => args[0]);
+    for (const name of UNKEYED_METHODS) if (name in target) publishMethod(target, name, cluster, () => null);
+  }
   const create = Reflect.get(client, 'semaphore') as Method;
   replaceMethod(client, 'semaphore', (...args) => {
     const semaphore = create.apply(client, args) as object;

@@ -9,6 +9,7 @@ import { ClusterAdmin } from './admin/cluster-admin.ts';
 import { Lock } from './locks/lock.ts';
 import { LockGroup } from './locks/lock-group.ts';
 import { Permit } from './locks/permit.ts';
+import { Namespace } from './namespaces/namespace.ts';
 import { Barrier } from './recipes/barrier.ts';
 import { Latch } from './recipes/latch.ts';
 import { RateLimiter } from './recipes/rate-limiter.ts';
@@ -99,6 +100,7 @@ function hasMethods(result: unknown): result is object {
   if (result instanceof Lock || result instanceof LockGroup || result instanceof ClusterAdmin) return true;
   if (result instanceof Semaphore || result instanceof Permit || result instanceof WebLockManager) return true;
   if (result instanceof Barrier || result instanceof Latch || result instanceof RateLimiter) return true;
+  if (result instanceof Namespace) return true;
   // The methods of a watch or subscription are internal, so their call sites would not be the application's.
   if (result instanceof FeedStream) return false;
   return typeof result === 'object' && result !== null && Symbol.asyncIterator in result;

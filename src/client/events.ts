@@ -29,8 +29,8 @@ export interface ClientEvents {
   status: [StatusEvent];
   /**
    * Emitted once if the worker thread that renews locks fails. The client then renews locks from the main thread only.
-   * Also emitted for the error of a mirror or registration that has no `error` listener, and when an outage makes `lead`
-   * campaign again.
+   * Also emitted for the error of a mirror or registration that has no `error` listener, for an invalid value in a
+   * mirror that has no `invalid` listener, and when an outage makes `lead` campaign again.
    */
   warning: [KeyvalError];
 }

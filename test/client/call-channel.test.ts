@@ -38,3 +38,17 @@ test.serial('the calls of a semaphore are published once each, with its name as 
     { name: 'acquire', key: 'gpu', error: { code: 'KV_USAGE' } },
   ]);
 });
+
+test.serial('the calls of a namespace are published once each, with the full key', async (t) => {
+  const { address } = await readyNode(t);
+  const ended: unknown[] = [];
+  tracingChannel('keyval:call').asyncEnd.subscribe((call) => ended.push(call));
+  await using kv = await connect(address, { timeoutMs: 60_000 });
+  const view = kv.namespace('p/');
+  await view.withLock('lock', () => view.put('key', 'text'));
+  t.is(ended.length, 2);
+  t.like(ended, [
+    { name: 'put', key: 'p/key' },
+    { name: 'withLock', key: 'p/lock' },
+  ]);
+});

@@ -39,7 +39,7 @@ export class NearCache {
   }
 
   /** Settles a read from the cache and returns true. Returns false if the key is not cached or its copy has expired. */
-  answer(name: string, { key, shape, resolve, reject }: Operation): boolean {
+  answer(name: string, { key, shape, codec, resolve, reject }: Operation): boolean {
     const copy = this.#copies.get(name);
     if (copy === undefined) return false;
     const nowMs = this.#clock.monotonicMs();
@@ -47,7 +47,11 @@ export class NearCache {
     if (ageMs < 0) return false;
     try {
       const { body } = copy;
-      this.#pacer.settle(resolve, readCopy(body, 0, body.length, shape, this.#codec, ageMs, copy.ttlMs(nowMs)), nowMs);
+      this.#pacer.settle(
+        resolve,
+        readCopy(body, 0, body.length, shape, codec ?? this.#codec, ageMs, copy.ttlMs(nowMs)),
+        nowMs,
+      );
     } catch (error) {
       this.#copies.delete(name);
       reject(withKeyInMessage(decodeError(error), key));

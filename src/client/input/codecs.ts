@@ -21,6 +21,12 @@ export interface Codec<V> {
   decode(bytes: Uint8Array, start: number, end: number): V;
 }
 
+/**
+ * The type `T`, in a position from which the compiler does not infer it. The type argument of a read must be written
+ * out, because nothing checks it. TypeScript's own `NoInfer` would require version 5.4.
+ */
+export type Stated<T> = [T][T extends unknown ? 0 : never];
+
 const encoder = new TextEncoder();
 
 /**

@@ -30,7 +30,8 @@ export function applyFence(operation: Operation, fence: Fence | undefined): void
   if (fence === undefined) return;
   const fault = fenceProblem(fence);
   if (fault !== null) throw new KeyvalError('KV_USAGE', fault);
-  operation.fence = fence;
+  // The key of a namespace's lock is relative.
+  operation.fence = (fence as { readonly unscoped?: Fence }).unscoped ?? fence;
   operation.flags |= WriteFlag.fenced;
 }
 

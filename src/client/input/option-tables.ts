@@ -40,6 +40,7 @@ function requestTable(method: string): OptionTable<RequestOptions> {
 
 export const batch: OptionTable<RequestOptions> = requestTable('batch');
 export const deletePrefix: OptionTable<RequestOptions> = requestTable('deletePrefix');
+export const clear: OptionTable<RequestOptions> = requestTable('clear');
 export const load: OptionTable<RequestOptions> = requestTable('load');
 export const digest: OptionTable<RequestOptions> = requestTable('digest');
 export const locate: OptionTable<RequestOptions> = requestTable('locate');

@@ -140,7 +140,7 @@ export interface ConnectOptions<V = string> {
   readonly signal?: AbortSignal;
 }
 
-const codec: Kind = {
+export const codecKind: Kind = {
   words: 'string, buffer, json, or an object with encode() and decode()',
   accepts: (value) => typeof value === 'string' || isCodec(value),
 };
@@ -173,7 +173,7 @@ export const connectionKinds: Kinds<ConnectionOptions> = {
 };
 
 const connectTable: OptionTable<ConnectOptions<never>> = new OptionTable('connect', {
-  codec,
+  codec: codecKind,
   ...connectionKinds,
   reads: text,
   nearCache: anything,
@@ -258,7 +258,8 @@ export function clientSettings<V>(
   };
 }
 
-function codecOf<V>(codec: ConnectOptions<V>['codec']): Codec<V> {
+/** @throws KeyvalError KV_USAGE if no codec has this name. */
+export function codecOf<V>(codec: ConnectOptions<V>['codec']): Codec<V> {
   if (typeof codec === 'object') return codec;
   const named = { string: stringCodec, buffer: bufferCodec, json: jsonCodec };
   const name = codec ?? 'string';

@@ -29,9 +29,9 @@ const releaseTable: OptionTable<GroupReleaseOptions> = new OptionTable('release 
  * for (const lock of group.locks) await lock.put('done'); // lock.put is a fenced write
  * ```
  */
-export class LockGroup<V = string> implements AsyncDisposable {
+export class LockGroup<V = string, Input = V> implements AsyncDisposable {
   /** The individual locks, in the order in which their keys were given. */
-  readonly locks: readonly Lock<V>[];
+  readonly locks: readonly Lock<V, Input>[];
   /**
    * Aborts when any lock is lost. `AbortSignal.any` is avoided because it would visit all of its sources on each read
    * of `aborted`.
@@ -40,19 +40,19 @@ export class LockGroup<V = string> implements AsyncDisposable {
   /**
    * The sessions that hold the locks. There are several if the flow already held some of the locks under other leases.
    */
-  readonly #hosts: ReadonlySet<LockHost<V>>;
+  readonly #hosts: ReadonlySet<LockHost<V, Input>>;
   /** The locks, indexed by `keyText`. The map is built when a nested call first tries to re-enter a lock. */
-  #byKey: Map<string, Lock<V>> | null = null;
+  #byKey: Map<string, Lock<V, Input>> | null = null;
   #isPartlyReleased = false;
 
   /** @internal Applications get lock groups by passing several keys to `Client.lock`. */
-  constructor(locks: readonly Lock<V>[]) {
+  constructor(locks: readonly Lock<V, Input>[]) {
     this.locks = locks;
     this.#hosts = new Set(locks.map(({ host }) => host));
     for (const lock of locks) this.#observe(lock);
   }
 
-  #observe(lock: Lock<V>): void {
+  #observe(lock: Lock<V, Input>): void {
     const { signal } = lock;
     if (signal.aborted) this.#loss.abort(signal.reason);
     const unsubscribe = onAbort(signal, () => this.#loss.abort(signal.reason));

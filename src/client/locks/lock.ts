@@ -27,7 +27,7 @@ import type { HeldLock, LockWanted } from './held-lock.ts';
 import type { LockLoss } from './lock-loss.ts';
 
 /** The operations that a `Lock` handle delegates to the session that holds the lock. */
-export interface LockHost<V> {
+export interface LockHost<V, Input = V> {
   /** Returns true while the lock's lease has not expired. */
   leaseHolds(held: HeldLock): boolean;
   /** Checks the leases of all locks in the session, and marks the expired locks as lost. */
@@ -36,7 +36,8 @@ export interface LockHost<V> {
    * Releases the lock. Returns undefined if the release is already queued for sending and there is nothing to wait for.
    */
   release(held: HeldLock, options: { readonly confirm?: boolean }): Promise<void> | undefined;
-  store(held: HeldLock, value: V, ttlMs: number | undefined): Promise<void>;
+  store(held: HeldLock, value: Input, ttlMs: number | undefined): Promise<void>;
+  storeBytes(held: HeldLock, bytes: Uint8Array, ttlMs: number | undefined): Promise<void>;
   decode(bytes: Uint8Array): V;
   /**
    * Changes the lock's mode and returns the key's value and revision. Returns null if no value was fetched, an error if
@@ -51,10 +52,16 @@ export interface LockHost<V> {
   /** Subscribes to `wanted` notifications for the lock. It is called when the first listener is added. */
   watch(held: HeldLock): void;
   get(key: Key, options?: ReadOptions): Promise<V | null>;
-  put(key: Key, value: V, options?: PutOptions): Promise<bigint>;
-  putEphemeral(key: Key, value: V, options: PutOptions): Promise<bigint>;
+  put(key: Key, value: Input, options?: PutOptions): Promise<bigint>;
+  putEphemeral(key: Key, value: Input, options: PutOptions): Promise<bigint>;
   delete(key: Key, options?: DeleteOptions): Promise<boolean>;
 }
+
+/** The operations of a `Lock` handle that involve its key or value. A namespace has its own. */
+export type LockValues<V, Input> = Pick<
+  LockHost<V, Input>,
+  'get' | 'put' | 'putEphemeral' | 'delete' | 'store' | 'decode' | 'convert'
+>;
 
 /** A shared resolved promise, which saves an allocation for each release that does not wait for confirmation. */
 const SENT: Promise<void> = Promise.resolve();
@@ -92,8 +99,10 @@ const releaseTable: OptionTable<ReleaseOptions<unknown>> = new OptionTable('rele
  * await kv.put('{report}.data', await response.text(), { fence: lock });
  * ```
  */
-export class Lock<V = string> implements AsyncDisposable {
-  readonly #host: LockHost<V>;
+export class Lock<V = string, Input = V> implements AsyncDisposable {
+  readonly #host: LockHost<V, Input>;
+  /** The relative key and the operations of the namespace through which the lock was acquired, if there is one. */
+  #scoped: (LockValues<V, Input> & { readonly key: Key }) | null = null;
   readonly #held: HeldLock;
   #released = false;
   /**
@@ -110,7 +119,7 @@ export class Lock<V = string> implements AsyncDisposable {
   #content: Content | KeyvalError | null;
 
   /** @internal Applications get locks from `Client.lock`. */
-  constructor(host: LockHost<V>, held: HeldLock, content: Content | KeyvalError | null) {
+  constructor(host: LockHost<V, Input>, held: HeldLock, content: Content | KeyvalError | null) {
     this.#host = host;
     this.#held = held;
     this.#content = content;
@@ -127,8 +136,23 @@ export class Lock<V = string> implements AsyncDisposable {
   }
 
   /** @internal The session that holds the lock. */
-  get host(): LockHost<V> {
+  get host(): LockHost<V, Input> {
     return this.#host;
+  }
+
+  /** @internal Makes this new handle use a namespace's key and values, and returns the content that it has fetched. */
+  enterNamespace(scoped: LockValues<V, Input> & { readonly key: Key }): Content | KeyvalError | null {
+    this.#scoped = scoped;
+    return this.#content;
+  }
+
+  /** @internal A handle of this lock whose `key` is the full key, for use as a fence. */
+  get unscoped(): Lock<V, Input> {
+    return this.#scoped === null ? this : new Lock(this.#host, this.#held, null);
+  }
+
+  get #values(): LockValues<V, Input> {
+    return this.#scoped ?? this.#host;
   }
 
   /**
@@ -139,9 +163,9 @@ export class Lock<V = string> implements AsyncDisposable {
     this.#onRelease = listener;
   }
 
-  /** The key that is locked. */
+  /** The key that is locked. For a lock of a namespace, it is relative to the prefix. */
   get key(): Key {
-    return this.#held.key;
+    return this.#scoped?.key ?? this.#held.key;
   }
 
   /**
@@ -174,13 +198,13 @@ export class Lock<V = string> implements AsyncDisposable {
 
   /**
    * The value of the lock's key when the lock was granted or shortly after, or null if the key did not exist. It does
-   * not reflect later writes. Each access decodes the value again and propagates any error from the codec.
+   * not reflect later writes. If the codec or schema rejects the value, each access throws that error.
    * @throws KeyvalError KV_USAGE if the lock was acquired with `fetch: false` or the value could not be read; the read
    *   error, usually KV_NO_QUORUM, if an unavailable write-through store lacks the key's last change.
    */
   get value(): V | null {
     const { bytes } = this.#fetched;
-    return bytes === null ? null : this.#host.decode(bytes);
+    return bytes === null ? null : this.#values.decode(bytes);
   }
 
   /**
@@ -244,7 +268,7 @@ export class Lock<V = string> implements AsyncDisposable {
   async get(options?: ReadOptions): Promise<V | null> {
     validateOptions(tables.lockGet, options);
     this.assertHeld();
-    const value = await this.#host.get(this.key, options);
+    const value = await this.#values.get(this.key, options);
     this.assertHeld();
     return value;
   }
@@ -261,16 +285,16 @@ export class Lock<V = string> implements AsyncDisposable {
    * await lock.put('running', { ttlMs: 60_000 });
    * ```
    */
-  async put(value: V, options?: LockPutOptions): Promise<bigint> {
+  async put(value: Input, options?: LockPutOptions): Promise<bigint> {
     validateOptions(tables.lockPut, options);
     this.#assertWritable('put');
     const { ephemeral = false, ...rest } = options ?? {};
-    if (!ephemeral) return this.#host.put(this.key, value, { ...rest, fence: this });
+    if (!ephemeral) return this.#values.put(this.key, value, { ...rest, fence: this });
     if (this.#held.mode !== LockMode.exclusive) {
       const text = `put: an ephemeral key requires an exclusive lock, but ${this.#held.name} is held in mode ${this.mode}; convert it first`;
       throw new KeyvalError('KV_USAGE', text);
     }
-    return this.#host.putEphemeral(this.key, value, { ...rest, fence: this });
+    return this.#values.putEphemeral(this.key, value, { ...rest, fence: this });
   }
 
   /**
@@ -285,7 +309,7 @@ export class Lock<V = string> implements AsyncDisposable {
   async delete(options?: Omit<DeleteOptions, 'fence'>): Promise<boolean> {
     validateOptions(tables.lockRemove, options);
     this.#assertWritable('delete');
-    return this.#host.delete(this.key, { ...options, fence: this });
+    return this.#values.delete(this.key, { ...options, fence: this });
   }
 
   #assertWritable(what: string): void {
@@ -325,7 +349,7 @@ export class Lock<V = string> implements AsyncDisposable {
   async convert(mode: LockModeName, options: ConvertOptions = {}): Promise<void> {
     validateOptions(convertTable, options);
     this.assertHeld();
-    const content = await this.#host.convert(this.#held, mode, options);
+    const content = await this.#values.convert(this.#held, mode, options);
     if (content !== null) this.#content = content ?? null;
   }
 
@@ -413,7 +437,7 @@ export class Lock<V = string> implements AsyncDisposable {
    * await lock.release({ value: String(Number(lock.value ?? 0) + 10) });
    * ```
    */
-  release(options: ReleaseOptions<V> = NO_OPTIONS): Promise<void> {
+  release(options: ReleaseOptions<Input> = NO_OPTIONS): Promise<void> {
     try {
       return this.#release(options) ?? SENT;
     } catch (error) {
@@ -421,7 +445,7 @@ export class Lock<V = string> implements AsyncDisposable {
     }
   }
 
-  #release(options: ReleaseOptions<V>): Promise<void> | undefined {
+  #release(options: ReleaseOptions<Input>): Promise<void> | undefined {
     if (options !== NO_OPTIONS) validateOptions(releaseTable, options);
     const held = this.#held;
     if (!this.held) {
@@ -429,14 +453,14 @@ export class Lock<V = string> implements AsyncDisposable {
       throw new KeyvalError('KV_NOT_HELD', `the lock on ${held.name} is no longer held (state: ${how})`);
     }
     if ('value' in options) {
-      this.#storing = this.#store(options.value as V, options.ttlMs);
+      this.#storing = this.#store(options.value as Input, options.ttlMs);
       return this.#storing;
     }
     if (options.ttlMs !== undefined) throw new KeyvalError('KV_USAGE', 'release: ttlMs needs a value');
     return this.#releaseHandle(options);
   }
 
-  #releaseHandle(options: ReleaseOptions<V>): Promise<void> | undefined {
+  #releaseHandle(options: ReleaseOptions<Input>): Promise<void> | undefined {
     const held = this.#held;
     this.#onRelease?.(true);
     this.#released = true;
@@ -447,7 +471,7 @@ export class Lock<V = string> implements AsyncDisposable {
     return this.#host.release(held, options);
   }
 
-  async #store(value: V, ttlMs: number | undefined): Promise<void> {
+  async #store(value: Input, ttlMs: number | undefined): Promise<void> {
     const held = this.#held;
     this.#assertWritable('release');
     if (held.handles > 1) {
@@ -457,7 +481,7 @@ export class Lock<V = string> implements AsyncDisposable {
     this.#onRelease?.(false);
     held.state = 'storing';
     try {
-      await this.#host.store(held, value, ttlMs);
+      await this.#values.store(held, value, ttlMs);
       held.state = 'released';
       this.#released = true;
     } catch (error) {

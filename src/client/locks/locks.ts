@@ -437,8 +437,12 @@ export class Locks<V> implements LockHost<V> {
    * If the write is rejected, the lock stays held. If the outcome is unknown, the lock is released anyway.
    * @throws KeyvalError KV_NOT_HELD, KV_AMBIGUOUS or KV_OUT_OF_MEMORY, among others.
    */
-  async store(held: HeldLock, value: V, ttlMs: number | undefined): Promise<void> {
-    const bytes = encodeValue(this.#codec, value, held.key);
+  store(held: HeldLock, value: V, ttlMs: number | undefined): Promise<void> {
+    return this.storeBytes(held, encodeValue(this.#codec, value, held.key), ttlMs);
+  }
+
+  /** Like `store`, for a value that is already encoded. */
+  async storeBytes(held: HeldLock, bytes: Uint8Array, ttlMs: number | undefined): Promise<void> {
     const span = encodeTtl(ttlMs);
     if (held.endConversion !== null) await held.endConversion();
     const stored = new Promise<void>((resolve, reject) =>

@@ -8,9 +8,10 @@ import type { LockOptions } from '../input/lock-options.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
 import type { Lock } from '../locks/lock.ts';
 import { isOutage, isUnavailable, keyvalErrorsIn, limitWarnings } from '../requests/outages.ts';
+import { withoutValue } from '../requests/scan-entries.ts';
 import { valueStep } from '../transactions/operations.ts';
 import type { ListingRequests } from '../watch/listing-requests.ts';
-import type { MirrorOptions } from '../watch/updates.ts';
+import type { MirrorOptions, WatchEvent } from '../watch/updates.ts';
 import type { Watch } from '../watch/watch.ts';
 import { CallScope, unavailableError, unwrapAbort } from './call-scope.ts';
 import { requireBody, requireName } from './names.ts';
@@ -50,8 +51,13 @@ export interface Leadership<V = string> {
 
 /** The current leader of an election, as `leaders` reports it. */
 export interface Leader<V = string> {
-  /** The value that the leader has published. */
+  /**
+   * The value that the leader has published.
+   * @throws KeyvalError `error` on access, if that is set.
+   */
   readonly value: V;
+  /** Set if the codec cannot decode the value. */
+  readonly error?: KeyvalError;
   /** The revision of that value. It grows with each new leader and each update. */
   readonly revision: bigint;
 }
@@ -238,6 +244,13 @@ export function leaders<V>(
   return { [Symbol.asyncIterator]: () => followLeaders(client.watch({ ...options, key: name })) };
 }
 
+function leaderOf<V>(event: WatchEvent<V>): Leader<V> {
+  const { revision, error } = event;
+  return error === undefined
+    ? { value: event.value as V, revision }
+    : withoutValue({ value: null as V, revision }, error);
+}
+
 function followLeaders<V>(watch: Watch<V>): AsyncIterator<Leader<V> | null, void, undefined> {
   const states = statesOf(watch);
   let reported: bigint | null = null;
@@ -247,7 +260,7 @@ function followLeaders<V>(watch: Watch<V>): AsyncIterator<Leader<V> | null, void
         const [event] = step.value.values();
         if (reported === (event?.revision ?? 0n)) continue;
         reported = event?.revision ?? 0n;
-        return { value: event === undefined ? null : { value: event.value as V, revision: event.revision } };
+        return { value: event === undefined ? null : leaderOf(event) };
       }
       return { done: true, value: undefined };
     },

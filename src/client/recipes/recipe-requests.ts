@@ -2,29 +2,36 @@
 import { AtomicKind } from '../../protocol/atomic-codec.ts';
 import { LOCK_SKIPS_GRACE } from '../../protocol/write.ts';
 import type { ClientCore } from '../client-core.ts';
+import { bufferCodec, type Codec, type Stated } from '../input/codecs.ts';
 import { rejectExtraArgument } from '../input/extra-arguments.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { validateOptions } from '../input/request-options.ts';
 import { type RegisterOptions, Registration, type RegistrationHost, registerTable } from '../locks/registration.ts';
+import type { NamespaceHost } from '../namespaces/host.ts';
+import { Namespace } from '../namespaces/namespace.ts';
+import type { Schema } from '../namespaces/schema.ts';
+import { type NamespaceOptions, Scope } from '../namespaces/scope.ts';
 import { valueStep } from '../transactions/operations.ts';
 import { ListingRequests } from '../watch/listing-requests.ts';
 import type { MirrorOptions } from '../watch/updates.ts';
 import { WebLockManager } from '../web-locks/web-lock-manager.ts';
 import { Barrier } from './barrier.ts';
 import { CallScope } from './call-scope.ts';
+import { ClientView } from './client-view.ts';
 import { type Leader, type Leadership, type LeadOptions, lead, leaders } from './election.ts';
 import { Latch, type LatchOptions } from './latch.ts';
 import { type OncePerOptions, oncePer, type PeriodRun } from './once-per.ts';
 import { RateLimiter, type RateLimiterOptions } from './rate-limiter.ts';
 import { LimitWarnings, Semaphore } from './semaphore.ts';
-import { TextView } from './text-view.ts';
+import { createTextView, type TextView } from './text-view.ts';
 
-/** The registrations and recipes of a {@link Client}. */
+/** The namespaces, registrations and recipes of a {@link Client}. */
 export abstract class RecipeRequests<V> extends ListingRequests<V> {
   /** The keys that this client has registered. */
   readonly #registeredKeys: Set<string> = new Set();
   #text: TextView | null = null;
+  #namespaceHost: NamespaceHost | null = null;
   #webLocks: WebLockManager | null = null;
   #limitWarnings: LimitWarnings | null = null;
 
@@ -33,7 +40,7 @@ export abstract class RecipeRequests<V> extends ListingRequests<V> {
 
   /** @internal The same keys and session with string values and fresh reads, for recipes. */
   get text(): TextView {
-    this.#text ??= new TextView(this.core);
+    this.#text ??= createTextView(this.core);
     return this.#text;
   }
 
@@ -44,7 +51,54 @@ export abstract class RecipeRequests<V> extends ListingRequests<V> {
     if (failFast) core.dispatcher.availability.monitor();
     // unstorage does not start a watch again after it has failed, so an adapter's watch waits for the cluster.
     const startOffline = core.settings.startOffline || failFast;
-    return new TextView({ ...core, settings: { ...core.settings, failFast, startOffline } });
+    return createTextView({ ...core, settings: { ...core.settings, failFast, startOffline } });
+  }
+
+  /** @internal What the client's namespaces share. */
+  get namespaceHost(): NamespaceHost {
+    const { core } = this;
+    this.#namespaceHost ??= {
+      // `Client` is the only subclass, and adds the lock methods.
+      client: this as unknown as NamespaceHost['client'],
+      core,
+      bytes: new ClientView(core, { ...core.settings, codec: bufferCodec }),
+      unsent: new Map(),
+    };
+    return this.#namespaceHost;
+  }
+
+  /**
+   * Returns a view of the keys that start with `prefix`, in which keys are relative to the prefix. The schema gives the
+   * type of the values, and checks them when they are written and read. The view shares the client's connections and
+   * needs no closing. The call sends no request.
+   * @throws KeyvalError KV_USAGE if an option is invalid; KV_BAD_KEY if the prefix is too long or is not valid Unicode.
+   * @example
+   * ```ts
+   * const users = kv.namespace('user/', { codec: 'json', schema: z.object({ name: z.string() }) });
+   * await users.put('1', { name: 'Ada' }); // writes the key user/1
+   * console.log((await users.get('1'))?.name);
+   * ```
+   */
+  namespace<T, Input = T>(
+    prefix: Key,
+    options: Pick<NamespaceOptions, 'codec'> & { readonly schema: Schema<Input, T> },
+  ): Namespace<T, Input>;
+  /** Returns a view of the keys that start with `prefix`, whose values are strings. */
+  namespace<T extends string = string>(prefix: Key, options: { readonly codec: 'string' }): Namespace<Stated<T>>;
+  /** Returns a view of the keys that start with `prefix`, whose values are bytes. */
+  namespace(prefix: Key, options: { readonly codec: 'buffer' }): Namespace<Uint8Array>;
+  /**
+   * Returns a view of the keys that start with `prefix`, whose values have the type `T`. Nothing checks that type.
+   * @example
+   * ```ts
+   * const carts = kv.namespace<string[]>('cart/', { codec: 'json' });
+   * ```
+   */
+  namespace<T = unknown>(prefix: Key, options: { readonly codec: 'json' | Codec<T> }): Namespace<T>;
+  /** Returns a view of the keys that start with `prefix`, with the client's codec. */
+  namespace<T = V>(prefix: Key, options?: NamespaceOptions<T>): Namespace<Stated<T>>;
+  namespace(prefix: Key, options?: NamespaceOptions): Namespace<unknown, never> {
+    return new Namespace(this.namespaceHost, new Scope('', this.core.settings.codec, null).within(prefix, options));
   }
 
   /**
@@ -142,7 +196,7 @@ export abstract class RecipeRequests<V> extends ListingRequests<V> {
    * for await (const leader of kv.leaders('{indexer}')) console.log(leader?.value ?? 'no leader');
    * ```
    */
-  leaders(name: string, options?: MirrorOptions): AsyncIterable<Leader<V> | null>;
+  leaders<T extends V = V>(name: string, options?: MirrorOptions): AsyncIterable<Leader<Stated<T>> | null>;
   leaders(name: string, options: MirrorOptions = {}, extra?: unknown): AsyncIterable<Leader<V> | null> {
     rejectExtraArgument('leaders(name, options)', extra, "write for await (const leader of kv.leaders('name'))");
     return leaders(this, name, options);

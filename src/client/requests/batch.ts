@@ -87,9 +87,14 @@ export type BatchResult<V> =
   | { readonly ok: true; readonly value?: V | bigint | null; readonly revision?: bigint; readonly found?: boolean }
   | { readonly ok: false; readonly error: KeyvalError };
 
-export function runBatch<V>(
-  client: KeyRequests<V>,
-  operations: readonly BatchOperation<V>[],
+/** A client or namespace, which reads values of type `V` and writes values of type `Input`. */
+type BatchTarget<V, Input> = Pick<KeyRequests<Input>, 'put' | 'delete' | 'incr' | 'expire'> & {
+  get(key: Key, options?: RequestOptions): Promise<V | null>;
+};
+
+export function runBatch<V, Input>(
+  client: BatchTarget<V, Input>,
+  operations: readonly BatchOperation<Input>[],
   options: RequestOptions | undefined,
 ): Promise<BatchResult<V>[]> {
   if (!Array.isArray(operations))
@@ -120,9 +125,9 @@ function failed(error: unknown): BatchResult<never> {
  * Starts one operation of a batch and returns a promise of its result.
  * @throws KeyvalError KV_USAGE if the operation is malformed.
  */
-function start<V>(
-  client: KeyRequests<V>,
-  operation: BatchOperation<V>,
+function start<V, Input>(
+  client: BatchTarget<V, Input>,
+  operation: BatchOperation<Input>,
   options: RequestOptions | undefined,
 ): Promise<BatchResult<V>> {
   if (typeof operation !== 'object' || operation === null)

@@ -18,6 +18,8 @@ export interface TakenKey<V> {
    * token.
    */
   readonly isFenced: boolean;
+  /** Rejects if the value is invalid, so that it is not deleted. */
+  readonly accept: ((value: V) => Promise<void>) | undefined;
   get(options: RequestOptions): Promise<Entry<V> | null>;
   /**
    * Deletes the key.
@@ -32,6 +34,7 @@ export async function getAndDelete<V>(taken: TakenKey<V>): Promise<V | null> {
   for (let leftMs = taken.timeLeftMs(); leftMs > 0; leftMs = taken.timeLeftMs()) {
     const entry = await taken.get({ timeoutMs: leftMs });
     if (entry === null && !taken.isFenced) return null;
+    if (entry !== null && taken.accept !== undefined) await taken.accept(entry.value);
     if (await deleteIfUnchanged(taken, entry?.revision ?? 0n)) return entry?.value ?? null;
   }
   const text =

@@ -9,7 +9,7 @@ import * as op from '../../protocol/opcode.ts';
 import { TTL_UNCHANGED } from '../../protocol/write.ts';
 import { type Content, type Entry, Shape, type SwapResult } from '../connection/reply-decoders.ts';
 import type { ClientEvents } from '../events.ts';
-import type { Codec } from '../input/codecs.ts';
+import type { Codec, Stated } from '../input/codecs.ts';
 import { requireRevision } from '../input/conditions.ts';
 import { applyFence } from '../input/fence.ts';
 import type { Key } from '../input/key-buffer.ts';
@@ -94,14 +94,15 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
   }
 
   /**
-   * Returns the value of a key, or null if the key does not exist.
+   * Returns the value of a key, or null if the key does not exist. As on the other reads, a type argument narrows the
+   * client's value type without checking the value. A `namespace` with a schema checks it.
    * @throws KeyvalError KV_BAD_KEY if the key is invalid, or KV_USAGE if the codec cannot decode the value.
    * @example
    * ```ts
    * const name = await kv.get('user:1:name');
    * ```
    */
-  get(key: Key, options?: ReadOptions): Promise<V | null> {
+  get<T extends V = V>(key: Key, options?: ReadOptions): Promise<Stated<T> | null> {
     return this.#read(key, Shape.value, options, tables.get);
   }
 
@@ -114,7 +115,7 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
    * if (entry !== null) console.log(entry.value, entry.revision, entry.ttlMs);
    * ```
    */
-  getEntry(key: Key, options?: ReadOptions): Promise<Entry<V> | null> {
+  getEntry<T extends V = V>(key: Key, options?: ReadOptions): Promise<Entry<Stated<T>> | null> {
     return this.#read(key, Shape.entry, options, tables.getEntry);
   }
 
@@ -128,19 +129,19 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
    * const [host, port] = await kv.getMany(['db:host', 'db:port']);
    * ```
    */
-  async getMany(keys: readonly Key[], options?: ReadOptions): Promise<(V | null)[]> {
+  async getMany<T extends V = V>(keys: readonly Key[], options?: ReadOptions): Promise<(Stated<T> | null)[]> {
     validateOptions(tables.getMany, options);
     validateKeys('getMany', keys);
     // When tracing is on, `get` is wrapped on the instance. Call it for each key, so that each read is traced.
-    if (Object.hasOwn(this, 'get')) return Promise.all(keys.map((key: Key) => this.get(key, options)));
+    if (Object.hasOwn(this, 'get')) return Promise.all(keys.map((key: Key) => this.get<T>(key, options)));
     // All keys share one promise, because a promise per key would add garbage collection work.
-    const values = new Array<V | null>(keys.length).fill(null);
-    const { promise, resolve, reject } = Promise.withResolvers<(V | null)[]>();
+    const values = new Array<T | null>(keys.length).fill(null);
+    const { promise, resolve, reject } = Promise.withResolvers<(T | null)[]>();
     const [deadlineMs, flags] = [this.deadline(options), this.readFlags(options)];
     let left = keys.length;
     keys.forEach((key, index) => {
       const onValue = (value: unknown): void => {
-        values[index] = value as V | null;
+        values[index] = value as T | null;
         left -= 1;
         if (left === 0) resolve(values);
       };
@@ -311,7 +312,10 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
    * const userId = await kv.getAndDelete('login-token:3f9a');
    * ```
    */
-  async getAndDelete(key: Key, options?: WriteOptions): Promise<V | null> {
+  getAndDelete<T extends V = V>(key: Key, options?: WriteOptions): Promise<Stated<T> | null>;
+  /** @internal The key is deleted only if `accept` resolves for its value. */
+  getAndDelete(key: Key, options: WriteOptions | undefined, accept: (value: V) => Promise<void>): Promise<V | null>;
+  async getAndDelete(key: Key, options?: WriteOptions, accept?: (value: V) => Promise<void>): Promise<V | null> {
     validateOptions(tables.getAndDelete, options);
     const deadlineMs = this.deadline(options) - this.pausedMs();
     const { fence, ...readOptions } = options ?? {};
@@ -320,6 +324,7 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
       return await getAndDelete({
         key,
         isFenced: fence !== undefined,
+        accept,
         get: (bounds) => run(() => this.getEntry(key, { ...this.#freshReadOptions, ...readOptions, ...bounds })),
         delete: (condition) => run(() => this.delete(key, { ...options, ...condition })),
         timeLeftMs: () => deadlineMs + this.pausedMs() - this.#clock.monotonicMs(),
@@ -438,9 +443,12 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
    * for (const result of results) if (!result.ok) console.error(result.error.code);
    * ```
    */
-  async batch(operations: readonly BatchOperation<V>[], options?: RequestOptions): Promise<BatchResult<V>[]> {
+  async batch<T extends V = V>(
+    operations: readonly BatchOperation<V>[],
+    options?: RequestOptions,
+  ): Promise<BatchResult<Stated<T>>[]> {
     validateOptions(tables.batch, options);
-    return runBatch(this, operations, options);
+    return runBatch<V, V>(this, operations, options) as Promise<BatchResult<T>[]>;
   }
 }
 

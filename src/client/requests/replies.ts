@@ -102,7 +102,11 @@ export class Replies {
       return this.#retryOnOtherNode(operation);
     }
     try {
-      this.#resolve(link, operation, answers.readCopy(buffer, bodyStart, bodyEnd, shape, this.#decode));
+      this.#resolve(
+        link,
+        operation,
+        answers.readCopy(buffer, bodyStart, bodyEnd, shape, operation.codec ?? this.#decode),
+      );
     } catch (error) {
       this.#reject(link, operation, decodeError(error));
     }

@@ -13,9 +13,11 @@ export interface ScannedEntry<V> {
   readonly keyBytes: Uint8Array;
   /**
    * The value, or null if the scan was started with `values: false`.
-   * @throws KeyvalError KV_USAGE on access if the codec cannot decode the value. The scan itself continues.
+   * @throws KeyvalError `error` on access, if that is set. The scan itself continues.
    */
   readonly value: V | null;
+  /** Set if the codec or schema rejects the value. Check it before you read `value`, to skip such an entry. */
+  readonly error?: KeyvalError;
   /** The revision of the write that set the value. */
   readonly revision: bigint;
   /** The remaining time to live in milliseconds, or null if the key does not expire. */
@@ -83,12 +85,12 @@ export function readEntries<V>(
   return entries;
 }
 
-/** Makes `entry.value` throw `error` on access, so that one undecodable value does not fail the whole scan. */
+/** Sets `entry.error` and makes `entry.value` throw it on access, so that one invalid value does not end a listing. */
 export function withoutValue<T extends object>(entry: T, error: unknown): T {
   const value = (): never => {
     throw error;
   };
-  return Object.defineProperty(entry, 'value', { get: value, enumerable: true });
+  return Object.defineProperty(Object.assign(entry, { error }), 'value', { get: value, enumerable: true });
 }
 
 export function malformedPage(reason: string): KeyvalError {

@@ -209,9 +209,7 @@ export function stepsOf<V>(operations: readonly AtomicOperation<V>[], codec: Cod
       steps.push(step);
     }
   } catch (error) {
-    if (!(error instanceof KeyvalError)) throw error;
-    const index = steps.length;
-    throw new KeyvalError(error.code, `operation ${index}: ${error.message}`, { index, cause: error.cause });
+    throw withIndex(error, steps.length);
   }
   return steps;
 }
@@ -373,6 +371,12 @@ function explain(failure: number, { kind, argument }: Step, revision: bigint): [
         `failed its check because it has ${kind === AtomicKind.checkValue ? 'another value' : `revision ${revision}`}`,
       ];
   }
+}
+
+/** Returns an error that names the operation at `index` as its cause. */
+export function withIndex(error: unknown, index: number): unknown {
+  if (!(error instanceof KeyvalError)) return error;
+  return new KeyvalError(error.code, `operation ${index}: ${error.message}`, { index, cause: error.cause });
 }
 
 /** Returns an error without its reference to an operation, for a caller that did not pass a list of operations. */

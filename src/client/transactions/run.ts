@@ -38,9 +38,13 @@ export interface TransactionParts<V> extends TransactionLink, ContentionParts {
   readonly reserved: { succeededAtMs: number };
 }
 
+/** Rejects if a value that `atomic` has read is invalid. */
+export type AcceptValues<V> = (values: readonly (V | null)[]) => Promise<void>;
+
 export async function runAtomic<V>(
   parts: TransactionParts<V>,
   operations: readonly AtomicOperation<V>[],
+  accept?: AcceptValues<V>,
 ): Promise<AtomicResult<V>> {
   const all = stepsOf(operations, parts.codec);
   const gets = all.filter(({ kind }) => kind === AtomicKind.get).map(({ key }) => key);
@@ -51,6 +55,7 @@ export async function runAtomic<V>(
   const run = async (attempt: Attempt): Promise<AtomicResult<V>> => {
     if (gets.length > 0) await (needsCommit ? attempt.read(gets) : attempt.read(gets, steps, indexes));
     const values = gets.map((key) => decodeValue(parts.codec, key, attempt.valueOf(key)));
+    if (gets.length > 0 && accept !== undefined) await accept(values);
     if (!needsCommit) return { revision: attempt.revision, sum: null, values };
     const { revision, sum } = await attempt.commit(steps, indexes);
     return { revision, sum: hasSum ? sum : null, values };
@@ -106,7 +111,8 @@ export async function runTransaction<V, T>(
       tx.end();
       throw error;
     }
-    const writes = tx.finish();
+    const { writes, validations } = tx.finish();
+    if (validations.length > 0) await unlessAborted(() => Promise.all(validations), parts.signal);
     // The callback may have caught the conflict.
     if (attempt.conflict !== null) throw attempt.conflict;
     if (writes.length > 0 || (parts.isFenced && attempt.hasRead)) await attempt.commit(writes, []);

@@ -5,7 +5,7 @@ import { ATOM, MGET } from '../../protocol/opcode.ts';
 import { TurnFlag } from '../../protocol/turn-codec.ts';
 import type { ClientPorts } from '../connection/node-link.ts';
 import { Shape } from '../connection/reply-decoders.ts';
-import type { Codec } from '../input/codecs.ts';
+import type { Codec, Stated } from '../input/codecs.ts';
 import { applyFence } from '../input/fence.ts';
 import type { Key } from '../input/key-buffer.ts';
 import type { ClientSettings } from '../input/options.ts';
@@ -15,7 +15,7 @@ import { Operation } from '../requests/operation.ts';
 import type { RequestTurn } from './attempt.ts';
 import type { LocalTurn } from './contention.ts';
 import { type AtomicOperation, keyBytesOf, type Step, withoutIndex } from './operations.ts';
-import { type AtomicResult, runAtomic, runTransaction, type TransactionParts } from './run.ts';
+import { type AcceptValues, type AtomicResult, runAtomic, runTransaction, type TransactionParts } from './run.ts';
 import type { Transaction } from './transaction.ts';
 
 const kinds: Kinds<WriteOptions> = { ...requestKinds, fence: anything };
@@ -60,9 +60,23 @@ export abstract class TransactionRequests<V> extends KeyRequests<V> {
    * ]);
    * ```
    */
-  async atomic(operations: readonly AtomicOperation<V>[], options?: WriteOptions): Promise<AtomicResult<V>> {
+  atomic<T extends V = V>(
+    operations: readonly AtomicOperation<V>[],
+    options?: WriteOptions,
+  ): Promise<AtomicResult<Stated<T>>>;
+  /** @internal The writes are applied only if `accept` resolves for the results of the gets. */
+  atomic(
+    operations: readonly AtomicOperation<V>[],
+    options: WriteOptions | undefined,
+    accept: AcceptValues<V>,
+  ): Promise<AtomicResult<V>>;
+  async atomic(
+    operations: readonly AtomicOperation<V>[],
+    options?: WriteOptions,
+    accept?: AcceptValues<V>,
+  ): Promise<AtomicResult<V>> {
     validateOptions(atomicTable, options);
-    return runAtomic(this.#parts(options), operations);
+    return runAtomic(this.#parts(options), operations, accept);
   }
 
   /**

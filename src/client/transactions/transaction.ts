@@ -2,11 +2,13 @@
 import { describeValue, number, OptionTable } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { ATOMIC_OPERATIONS_MAX, AtomicKind } from '../../protocol/atomic-codec.ts';
-import { type Codec, decodeError } from '../input/codecs.ts';
+import { bufferCodec, type Codec, decodeError, type Stated } from '../input/codecs.ts';
 import { rejectExtraArgument } from '../input/extra-arguments.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { withKeyInMessage } from '../input/key-in-errors.ts';
 import { validateOptions } from '../input/request-options.ts';
+import type { Namespace } from '../namespaces/namespace.ts';
+import type { Scope } from '../namespaces/scope.ts';
 import type { Attempt } from './attempt.ts';
 import { keyBytesOf, plainStep, type Step, stepKey, tooManyError, valueStep } from './operations.ts';
 
@@ -20,9 +22,23 @@ const putTable = new OptionTable<TransactionPutOptions>('tx.put', { ttlMs: numbe
 const READ_ADVICE = 'pass timeoutMs and signal to kv.transaction';
 const DELETE_ADVICE = 'for a conditional delete, read the key with tx.get first, or use a check in kv.atomic';
 
+/** The state that all handles of one run of the callback share. */
+class RunState {
+  readonly writes: Map<string, Step> = new Map();
+  readonly messages: Step[] = [];
+  /** The asynchronous validations of the written values, which must succeed before the commit. */
+  readonly validations: Promise<unknown>[] = [];
+  /** Resolves when all reads so far have ended. Reads are sent one at a time (C3). */
+  reading: Promise<unknown> | null = null;
+  pendingReads = 0;
+  hasEnded = false;
+}
+
 /**
  * The reads and writes of one run of a transaction's callback. All reads come from one state of the keys. The writes
  * are buffered, and commit together after the callback has returned.
+ * @typeParam V - The type of the values that are read.
+ * @typeParam Input - The type of the values that are written. It differs only if a schema transforms them.
  * @example
  * ```ts
  * await kv.transaction(async (tx) => {
@@ -33,20 +49,40 @@ const DELETE_ADVICE = 'for a conditional delete, read the key with tx.get first,
  * });
  * ```
  */
-export class Transaction<V = string> {
+export class Transaction<V = string, Input = V> {
   readonly #attempt: Attempt;
-  readonly #codec: Codec<V>;
-  readonly #writes: Map<string, Step> = new Map();
-  readonly #messages: Step[] = [];
-  /** Resolves when all reads so far have ended. Reads are sent one at a time (C3). */
-  #reading: Promise<unknown> | null = null;
-  #pendingReads = 0;
-  #hasEnded = false;
+  readonly #codec: Codec<unknown>;
+  /** The namespace that keys are relative to, or null for full keys and the client's codec. */
+  readonly #scope: Scope<V> | null;
+  readonly #state: RunState;
 
   /** @internal Applications get a transaction from `Client.transaction`. */
-  constructor(attempt: Attempt, codec: Codec<V>) {
+  constructor(attempt: Attempt, codec: Codec<V>, scope: Scope<V> | null = null, state: RunState = new RunState()) {
     this.#attempt = attempt;
     this.#codec = codec;
+    this.#scope = scope;
+    this.#state = state;
+  }
+
+  /**
+   * Returns this same transaction with the keys, codec and schema of a namespace of the same client, so that one
+   * transaction can span values of several types. The full keys must still share a `{tag}`.
+   * @throws KeyvalError KV_USAGE if the argument is not a namespace.
+   * @example
+   * ```ts
+   * const stock = kv.namespace<number>('{shop}/stock/', { codec: 'json' });
+   * const orders = kv.namespace<{ item: string }>('{shop}/orders/', { codec: 'json' });
+   * await stock.transaction(async (tx) => {
+   *   tx.put('tea', ((await tx.get('tea')) ?? 0) - 1);
+   *   tx.in(orders).put('7', { item: 'tea' });
+   * });
+   * ```
+   */
+  in<T, TInput>(namespace: Namespace<T, TInput>): Transaction<T, TInput> {
+    const scope = namespace?.scope;
+    if (typeof scope?.keyOf !== 'function')
+      throw new KeyvalError('KV_USAGE', `tx.in requires a result of kv.namespace, got ${describeValue(namespace)}`);
+    return new Transaction(this.#attempt, scope.codec as Codec<T>, scope, this.#state);
   }
 
   /**
@@ -59,7 +95,7 @@ export class Transaction<V = string> {
    * const name = await kv.transaction((tx) => tx.get('{user:1}/name'));
    * ```
    */
-  get(key: Key): Promise<V | null>;
+  get<T extends V = V>(key: Key): Promise<Stated<T> | null>;
   get(key: Key, extra?: unknown): Promise<V | null> {
     return this.#track(this.#read([key], 'tx.get(key)', extra).then(([value]) => value as V | null));
   }
@@ -72,7 +108,7 @@ export class Transaction<V = string> {
    * const [a, b] = await kv.transaction((tx) => tx.getMany(['{bank}/a', '{bank}/b']));
    * ```
    */
-  getMany(keys: readonly Key[]): Promise<(V | null)[]>;
+  getMany<T extends V = V>(keys: readonly Key[]): Promise<(Stated<T> | null)[]>;
   getMany(keys: readonly Key[], extra?: unknown): Promise<(V | null)[]> {
     return this.#track(this.#read(keys, 'tx.getMany(keys)', extra));
   }
@@ -83,9 +119,9 @@ export class Transaction<V = string> {
    */
   #track<T>(read: Promise<T>): Promise<T> {
     const onSettled = (): void => {
-      this.#pendingReads -= 1;
+      this.#state.pendingReads -= 1;
     };
-    this.#pendingReads += 1;
+    this.#state.pendingReads += 1;
     read.then(onSettled, onSettled);
     return read;
   }
@@ -96,17 +132,20 @@ export class Transaction<V = string> {
     if (!Array.isArray(keys))
       throw new KeyvalError('KV_USAGE', `tx.getMany requires a list of keys, got ${describeValue(keys)}`);
     if (keys.length > ATOMIC_OPERATIONS_MAX) throw tooManyError(`${keys.length} reads`);
-    const names = keys.map(stepKey);
-    const writes = names.map((name) => this.#writes.get(name));
+    const fullKeys = this.#scope?.keysOf(keys) ?? keys;
+    const names = fullKeys.map(stepKey);
+    const writes = names.map((name) => this.#state.writes.get(name));
     const unwritten = names.filter((_, index) => writes[index] === undefined);
-    const reading = this.#reading?.then(() => this.#attempt.read(unwritten)) ?? this.#attempt.read(unwritten);
-    this.#reading = reading.catch(ignore);
+    const reading = this.#state.reading?.then(() => this.#attempt.read(unwritten)) ?? this.#attempt.read(unwritten);
+    this.#state.reading = reading.catch(ignore);
     await reading;
-    return names.map((name, index) => {
+    const values = names.map((name, index) => {
       const write = writes[index];
-      if (write === undefined) return decodeValue(this.#codec, name, this.#attempt.valueOf(name));
-      return write.kind === AtomicKind.remove ? null : decodeValue(this.#codec, name, write.argument);
+      if (write === undefined) return this.#attempt.valueOf(name);
+      return write.kind === AtomicKind.remove ? null : write.argument;
     });
+    if (this.#scope !== null) return this.#scope.decodeAll(fullKeys, values);
+    return values.map((bytes, index) => decodeValue(this.#codec, names[index] as string, bytes) as V | null);
   }
 
   /**
@@ -121,10 +160,10 @@ export class Transaction<V = string> {
    * });
    * ```
    */
-  put(key: Key, value: V, options?: TransactionPutOptions): void {
+  put(key: Key, value: Input, options?: TransactionPutOptions): void {
     this.#assertOpen();
     validateOptions(putTable, options);
-    this.#write(valueStep(AtomicKind.put, key, value, options?.ttlMs, this.#codec));
+    this.#writeValue(AtomicKind.put, key, value, options?.ttlMs);
   }
 
   /**
@@ -142,7 +181,7 @@ export class Transaction<V = string> {
   delete(key: Key, extra?: unknown): void {
     this.#assertOpen();
     rejectExtraArgument('tx.delete(key)', extra, DELETE_ADVICE);
-    this.#write(plainStep(AtomicKind.remove, stepKey(key)));
+    this.#write(plainStep(AtomicKind.remove, stepKey(this.#scope?.keyOf(key) ?? key)));
   }
 
   /**
@@ -158,44 +197,55 @@ export class Transaction<V = string> {
    * });
    * ```
    */
-  publish(channel: Key, value: V): void;
-  publish(channel: Key, value: V, extra?: unknown): void {
+  publish(channel: Key, value: Input): void;
+  publish(channel: Key, value: Input, extra?: unknown): void {
     this.#assertOpen();
     rejectExtraArgument('tx.publish(channel, value)', extra, 'pass timeoutMs, signal and fence to kv.transaction');
-    this.#write(valueStep(AtomicKind.publish, channel, value, undefined, this.#codec));
+    this.#writeValue(AtomicKind.publish, channel, value, undefined);
+  }
+
+  #writeValue(kind: number, key: Key, value: Input, ttlMs: number | undefined): void {
+    if (this.#scope === null) return this.#write(valueStep(kind, key, value, ttlMs, this.#codec));
+    const fullKey = this.#scope.keyOf(key);
+    const { bytes, validated } = this.#scope.encode(fullKey, value);
+    const step = valueStep(kind, fullKey, bytes, ttlMs, bufferCodec);
+    if (validated !== null) this.#state.validations.push(validated);
+    this.#write(step);
   }
 
   #write(step: Step): void {
     // The write is recorded first, so that the commit fails too if the callback catches the error.
-    if (step.kind === AtomicKind.publish) this.#messages.push(step);
-    else this.#writes.set(step.key, step);
-    const count = this.#writes.size + this.#messages.length;
+    if (step.kind === AtomicKind.publish) this.#state.messages.push(step);
+    else this.#state.writes.set(step.key, step);
+    const count = this.#state.writes.size + this.#state.messages.length;
     if (count > ATOMIC_OPERATIONS_MAX) throw tooManyError(`${count} writes`);
   }
 
   #assertOpen(): void {
-    if (this.#hasEnded)
+    if (this.#state.hasEnded)
       throw new KeyvalError('KV_USAGE', 'the transaction has ended; await every use of tx before its callback returns');
   }
 
   /** @internal Rejects further calls. */
   end(): void {
-    this.#hasEnded = true;
+    this.#state.hasEnded = true;
   }
 
   /**
-   * @internal Ends the transaction after its callback has returned, and returns the buffered writes and messages.
+   * @internal Ends the transaction after its callback has returned, and returns the buffered writes and messages. They
+   *   may be committed only once the validations have succeeded.
    * @throws KeyvalError KV_USAGE if a read is pending. The transaction then stays open but never commits, because an
    *   error in the code that waits for the read would be an unhandled rejection.
    */
-  finish(): Step[] {
-    if (this.#pendingReads > 0) {
+  finish(): { readonly writes: Step[]; readonly validations: readonly Promise<unknown>[] } {
+    if (this.#state.pendingReads > 0) {
       const text =
         "the transaction's callback returned while a read was pending, so nothing was written; await every tx.get, and use for...of or Promise.all instead of forEach";
       throw new KeyvalError('KV_USAGE', text);
     }
     this.end();
-    return [...this.#writes.values(), ...this.#messages];
+    const { writes, messages, validations } = this.#state;
+    return { writes: [...writes.values(), ...messages], validations };
   }
 }
 

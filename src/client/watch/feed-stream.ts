@@ -74,6 +74,7 @@ export abstract class FeedStream<V, Update> implements AsyncIterable<Update>, As
   #reader: object | null = null;
   #pendingReads = 0;
   #unlisten: (() => void) | null = null;
+  #convert: ((update: never) => Promise<Update>) | null = null;
 
   /** @internal */
   constructor(parts: StreamParts<V> & PollerParts<V>, options: MirrorOptions) {
@@ -116,13 +117,21 @@ export abstract class FeedStream<V, Update> implements AsyncIterable<Update>, As
     return iterator;
   }
 
+  /** @internal Passes each further update through `convert`, which must not reject. It may change the type of the values. */
+  convertWith(convert: (update: never) => Promise<Update>): void {
+    this.#convert = convert;
+  }
+
   /** A loop that was busy when a second one started cannot be told from an abandoned iterator, so it fails here. */
   async #next(reader: object): Promise<IteratorResult<Update, void>> {
     if (reader !== this.#reader) throw this.#secondLoopError();
     this.#pendingReads += 1;
     const stopClock = this.hasStarted || this.#startBudgetMs > TIMER_MS_MAX ? null : this.#startClock();
     try {
-      return await this.#updates.next();
+      const next = await this.#updates.next();
+      return next.done || this.#convert === null
+        ? next
+        : { done: false, value: await this.#convert(next.value as never) };
     } finally {
       this.#pendingReads -= 1;
       stopClock?.();

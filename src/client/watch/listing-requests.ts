@@ -1,6 +1,7 @@
 /** The methods of a client that list keys and follow their changes. */
 import { NO_USER } from '../../base/shares.ts';
 import type { ClientCore } from '../client-core.ts';
+import type { Stated } from '../input/codecs.ts';
 import { rejectExtraArgument } from '../input/extra-arguments.ts';
 import type { Key } from '../input/key-buffer.ts';
 import * as tables from '../input/option-tables.ts';
@@ -32,8 +33,8 @@ export abstract class ListingRequests<V> extends TransactionRequests<V> {
    * for await (const { key, value } of kv.scan({ prefix: 'user:' })) console.log(key, value);
    * ```
    */
-  scan(options: ScanOptions = {}): AsyncIterable<ScannedEntry<V>> {
-    return listEntries('scan', this.#scanParts(options), options);
+  scan<T extends V = V>(options: ScanOptions = {}): AsyncIterable<ScannedEntry<Stated<T>>> {
+    return listEntries('scan', this.#scanParts(options), options) as AsyncIterable<ScannedEntry<T>>;
   }
 
   /**
@@ -48,8 +49,8 @@ export abstract class ListingRequests<V> extends TransactionRequests<V> {
    * for await (const { key } of kv.range({ prefix: 'event:', reverse: true, limit: 10 })) console.log(key);
    * ```
    */
-  range(options: RangeOptions = {}): AsyncIterable<ScannedEntry<V>> {
-    return listEntries('range', this.#scanParts(options), options);
+  range<T extends V = V>(options: RangeOptions = {}): AsyncIterable<ScannedEntry<Stated<T>>> {
+    return listEntries('range', this.#scanParts(options), options) as AsyncIterable<ScannedEntry<T>>;
   }
 
   /**
@@ -86,11 +87,11 @@ export abstract class ListingRequests<V> extends TransactionRequests<V> {
    * ```ts
    * for await (const update of kv.watch({ prefix: 'cfg/' })) {
    *   if (update.type === 'reset') console.log('starting over');
-   *   if (update.type === 'changes') for (const { type, key, value } of update.events) console.log(type, key, value);
+   *   if (update.type === 'changes') for (const event of update.events) console.log(event.key, event.error ?? event.value);
    * }
    * ```
    */
-  watch(options: WatchOptions): Watch<V>;
+  watch<T extends V = V>(options: WatchOptions): Watch<Stated<T>>;
   watch(options: WatchOptions, extra?: unknown): Watch<V> {
     rejectExtraArgument('watch(options)', extra, "write for await (const update of kv.watch({ prefix: 'cfg/' }))");
     return new Watch(this.#streamParts(), options);
@@ -117,7 +118,7 @@ export abstract class ListingRequests<V> extends TransactionRequests<V> {
    * }
    * ```
    */
-  subscribe(options: SubscribeOptions): Promise<Subscription<V>>;
+  subscribe<T extends V = V>(options: SubscribeOptions): Promise<Subscription<Stated<T>>>;
   async subscribe(options: SubscribeOptions, extra?: unknown): Promise<Subscription<V>> {
     const advice = "write for await (const update of await kv.subscribe({ channel: 'news' }))";
     rejectExtraArgument('subscribe(options)', extra, advice);
@@ -153,9 +154,13 @@ export abstract class ListingRequests<V> extends TransactionRequests<V> {
    * console.log([...services.values()]);
    * ```
    */
-  async mirror(prefix: Key, options: MirrorOptions = {}): Promise<Mirror<V>> {
+  async mirror<T extends V = V>(prefix: Key, options: MirrorOptions = {}): Promise<Mirror<Stated<T>>> {
+    return this.mirrorOf(this.watch<T>(mirrorWatchOptions(prefix, options)));
+  }
+
+  /** @internal Opens the mirror that follows `watch`. */
+  mirrorOf<T>(watch: Watch<T>): Promise<Mirror<T>> {
     const { dispatcher, warn } = this.core;
-    const host = { timers: dispatcher.ports.timers, timeoutMs: this.timeoutMs, warn };
-    return Mirror.open(this.watch(mirrorWatchOptions(prefix, options)), host);
+    return Mirror.open(watch, { timers: dispatcher.ports.timers, timeoutMs: this.timeoutMs, warn });
   }
 }

@@ -1,5 +1,4 @@
 /** Implements `mirror`, a local copy of the keys with one prefix that a watch keeps up to date (C17). */
-import { isUtf8 } from 'node:buffer';
 import { EventEmitter } from 'node:events';
 import { OptionTable } from '../../base/option-table.ts';
 import type { Timers } from '../../base/ports.ts';
@@ -8,9 +7,10 @@ import { rejectCloseOptions } from '../input/extra-arguments.ts';
 import { defineInspect } from '../input/inspect.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
-import { emitSafely } from '../locks/listeners.ts';
+import { emitSafely, notifyAll } from '../locks/listeners.ts';
 import { throwIfAborted } from '../requests/aborts.ts';
 import { within } from '../requests/within.ts';
+import { type MirrorChanges, MirrorContents, mapKeyOf, spellingOf } from './mirror-contents.ts';
 import type { WatchEvent, WatchUpdate } from './updates.ts';
 import type { Watch } from './watch.ts';
 
@@ -18,6 +18,11 @@ import type { Watch } from './watch.ts';
 export interface MirrorEvents<V> {
   /** Keys have changed. The mirror already contains all of the changes. */
   change: [events: readonly WatchEvent<V>[]];
+  /**
+   * The codec or schema has rejected the new value of a key, so the mirror keeps the last valid one or omits the key.
+   * Without a listener, and for the values that exist when the mirror opens, the client emits `warning`.
+   */
+  invalid: [error: KeyvalError, key: string];
   /** The mirror may be outdated from now on. */
   stale: [];
   /** The mirror is live again after it was stale. */
@@ -43,7 +48,8 @@ const syncTable = new OptionTable<RequestOptions>('mirror.sync', requestKinds);
  * A read-only `Map` of the keys with one prefix, which follows their changes. It never shows a part of a transaction.
  * While the cluster is unavailable, it keeps its last contents and `stale` is true.
  *
- * A value above 64 KiB appears as null. Reading a value that the codec cannot decode throws KV_USAGE.
+ * If the codec or schema rejects a value, the mirror keeps the key's last valid value or omits the key, and reports it
+ * in `invalid`. A value above 64 KiB appears as null.
  * @example
  * ```ts
  * await using config = await kv.mirror('cfg/');
@@ -57,9 +63,9 @@ export class Mirror<V = string>
 {
   readonly #watch: Watch<V>;
   readonly #host: MirrorHost;
-  #entries: Map<string, WatchEvent<V>> = new Map();
+  #contents: MirrorContents<V> = new MirrorContents();
   /** The keys that are being listed after a reset, or null if there is no reset. */
-  #listed: Map<string, WatchEvent<V>> | null = null;
+  #listed: MirrorContents<V> | null = null;
   #isStale = true;
   #hasStarted = false;
   /** Settles with the next `synced` update. */
@@ -89,6 +95,11 @@ export class Mirror<V = string>
     return this.#isStale;
   }
 
+  /** The keys whose stored value the codec or schema rejects at present, each with the reason. */
+  get invalid(): ReadonlyMap<string, KeyvalError> {
+    return new Map(Array.from(this.#contents.rejected, ([key, { error }]) => [key, error as KeyvalError]));
+  }
+
   /** Adds a listener for one of the {@link MirrorEvents}. */
   override on<E extends keyof MirrorEvents<V>>(event: E, listener: (...args: MirrorEvents<V>[E]) => void): this;
   override on(event: string, listener: (...args: never[]) => void): this {
@@ -97,7 +108,7 @@ export class Mirror<V = string>
 
   /** The number of keys. */
   get size(): number {
-    return this.#entries.size;
+    return this.#contents.entries.size;
   }
 
   /** Returns the value of a key, which includes the prefix, or undefined if the key does not exist. */
@@ -107,7 +118,7 @@ export class Mirror<V = string>
 
   /** Returns the event that set a key, which has its value, size and revision, or undefined if the key does not exist. */
   getEntry(key: Key): WatchEvent<V> | undefined {
-    return this.#entries.get(key instanceof Uint8Array ? spellingOf(key) : key);
+    return this.#contents.entries.get(key instanceof Uint8Array ? spellingOf(key) : key);
   }
 
   /** Returns whether a key exists. */
@@ -120,17 +131,17 @@ export class Mirror<V = string>
    * character U+DC00 plus that byte.
    */
   keys(): IteratorOfMap<string> {
-    return this.#entries.keys();
+    return this.#contents.entries.keys();
   }
 
   /** Iterates over the values. */
   *values(): IteratorOfMap<V | null> {
-    for (const { value } of this.#entries.values()) yield value;
+    for (const { value } of this.#contents.entries.values()) yield value;
   }
 
   /** Iterates over the keys and their values. */
   *entries(): IteratorOfMap<[string, V | null]> {
-    for (const [key, { value }] of this.#entries) yield [key, value];
+    for (const [key, { value }] of this.#contents.entries) yield [key, value];
   }
 
   /** Iterates over the keys and their values. */
@@ -140,7 +151,7 @@ export class Mirror<V = string>
 
   /** Calls `callback` for each value and key. */
   forEach(callback: (value: V | null, key: string, mirror: this) => void, thisArg?: unknown): void {
-    for (const [key, { value }] of this.#entries) callback.call(thisArg, value, key, this);
+    for (const [key, { value }] of this.#contents.entries) callback.call(thisArg, value, key, this);
   }
 
   /**
@@ -226,19 +237,19 @@ export class Mirror<V = string>
 
   #apply(update: WatchUpdate<V>): void {
     if (update.type === 'changes') {
-      applyEvents(this.#listed ?? this.#entries, update.events);
-      if (this.#listed === null) emitSafely(this, 'change', update.events);
+      const changes = (this.#listed ?? this.#contents).apply(update.events);
+      if (this.#listed === null) this.#emitChanges(changes);
     } else if (update.type === 'synced') this.#onSynced();
     else {
-      if (update.type === 'reset') this.#listed = new Map();
+      if (update.type === 'reset') this.#listed = new MirrorContents(this.#contents);
       this.#setStale(true);
     }
   }
 
   #onSynced(): void {
-    const listed = this.#listed;
-    const events = listed !== null && this.#hasStarted ? differenceOf(this.#entries, listed) : [];
-    this.#entries = listed ?? this.#entries;
+    const changes = this.#listed?.finishListing();
+    const isFirst = !this.#hasStarted;
+    this.#contents = this.#listed ?? this.#contents;
     this.#listed = null;
     this.#hasStarted = true;
     // A call of `sync` may have come after the watch yielded this update.
@@ -246,43 +257,28 @@ export class Mirror<V = string>
       this.#syncing?.resolve();
       this.#startSync();
     }
-    this.#setStale(false, events);
+    this.#setStale(false, changes && isFirst ? { ...changes, applied: [] } : changes);
   }
 
-  /** Emits `events`, if there are any, and then the change of state. */
-  #setStale(isStale: boolean, events: readonly WatchEvent<V>[] = []): void {
+  /** Emits `changes`, if there are any, and then the change of state. */
+  #setStale(isStale: boolean, changes?: MirrorChanges<V>): void {
     const hasChanged = isStale !== this.#isStale;
     this.#isStale = isStale;
-    if (events.length > 0) emitSafely(this, 'change', events);
+    if (changes !== undefined) this.#emitChanges(changes);
     if (hasChanged) emitSafely(this, isStale ? 'stale' : 'synced');
+  }
+
+  #emitChanges({ applied, rejected }: MirrorChanges<V>): void {
+    if (applied.length > 0) emitSafely(this, 'change', applied);
+    const unreported = rejected.filter((event) => !emitSafely(this, 'invalid', event.error, mapKeyOf(event)));
+    const cause = unreported[0]?.error;
+    if (cause === undefined) return;
+    const count =
+      unreported.length === 1 ? 'an invalid value' : `${unreported.length} invalid values, such as this one`;
+    const text = `a mirror ignores ${count}: ${cause.message}; correct or delete the keys in mirror.invalid`;
+    // An exception from a listener of the warning must not stop the mirror.
+    notifyAll([this.#host.warn], new KeyvalError(cause.code, text, { cause }));
   }
 }
 
 defineInspect(Mirror, ({ size, stale }) => ({ size, stale }));
-
-function applyEvents<V>(entries: Map<string, WatchEvent<V>>, events: readonly WatchEvent<V>[]): void {
-  for (const event of events) {
-    if (event.type === 'put') entries.set(mapKeyOf(event), event);
-    else entries.delete(mapKeyOf(event));
-  }
-}
-
-function mapKeyOf({ key, keyBytes }: WatchEvent<unknown>): string {
-  return key.includes('\ufffd') ? spellingOf(keyBytes) : key;
-}
-
-/** A key that is not valid UTF-8 gets a lone surrogate for each byte above 127, so that it collides with no other key. */
-function spellingOf(keyBytes: Uint8Array): string {
-  if (isUtf8(keyBytes)) return Buffer.from(keyBytes).toString();
-  return Array.from(keyBytes, (byte) => String.fromCharCode(byte < 0x80 ? byte : 0xdc00 + byte)).join('');
-}
-
-/** Returns the events that turn `before` into `after`. */
-function differenceOf<V>(before: Map<string, WatchEvent<V>>, after: Map<string, WatchEvent<V>>): WatchEvent<V>[] {
-  const events: WatchEvent<V>[] = [];
-  for (const [name, { key, keyBytes }] of before)
-    if (!after.has(name))
-      events.push({ type: 'delete', key, keyBytes, value: null, size: null, revision: 0n, cause: 'reset' });
-  for (const [name, event] of after) if (before.get(name)?.revision !== event.revision) events.push(event);
-  return events;
-}

@@ -44,9 +44,11 @@ export interface ChannelMessage<V> {
   readonly channelBytes: Uint8Array;
   /**
    * The value that was published.
-   * @throws KeyvalError KV_USAGE on access if the codec cannot decode the value. The subscription itself continues.
+   * @throws KeyvalError `error` on access, if that is set. The subscription itself continues.
    */
   readonly value: V;
+  /** Set if the codec or schema rejects the value. Check it before you read `value`, to skip such a message. */
+  readonly error?: KeyvalError;
   /** The revision that `publish` returned. The messages and writes of one transaction share a revision. */
   readonly revision: bigint;
   /** Pass this as `after` to resume with the next message. */
@@ -176,15 +178,15 @@ export class Subscription<V = string> extends FeedStream<V, SubscriptionUpdate<V
   }
 }
 
-function messageOf<V>(event: WatchEvent<V>, cursor: string): ChannelMessage<V> {
-  const { key: channel, keyBytes: channelBytes, revision } = event;
-  const message = { type: 'message' as const, channel, channelBytes, value: null as V, revision, cursor };
-  try {
-    message.value = event.value as V;
-    return message;
-  } catch (error) {
-    return withoutValue(message, error);
-  }
+/** @internal */
+export function messageOf<V>(
+  event: Pick<WatchEvent<V>, 'key' | 'keyBytes' | 'value' | 'revision' | 'error'>,
+  cursor: string,
+): ChannelMessage<V> {
+  const { key: channel, keyBytes: channelBytes, revision, error } = event;
+  const value = (error === undefined ? event.value : null) as V;
+  const message = { type: 'message' as const, channel, channelBytes, value, revision, cursor };
+  return error === undefined ? message : withoutValue(message, error);
 }
 
 /** @throws KeyvalError KV_USAGE or KV_BAD_KEY if the options are invalid. */

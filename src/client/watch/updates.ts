@@ -1,4 +1,5 @@
 /** The options of a watch, and the updates that it yields. */
+import type { KeyvalError } from '../../errors.ts';
 import type { Key } from '../input/key-buffer.ts';
 
 /** The options of `mirror`. They also apply to `watch`. */
@@ -57,9 +58,11 @@ export interface WatchEvent<V> {
   /**
    * The new value. It is null for a delete, with `values: false`, and for a value above 64 KiB, which you can read with
    * `get`.
-   * @throws KeyvalError KV_USAGE on access if the codec cannot decode the value. The watch itself continues.
+   * @throws KeyvalError `error` on access, if that is set. The watch itself continues.
    */
   readonly value: V | null;
+  /** Set if the codec or schema rejects the value. Check it before you read `value`, to skip such an event. */
+  readonly error?: KeyvalError;
   /** The size of the new value in bytes. It is null for a delete and with `values: false`. */
   readonly size: number | null;
   /** The revision of the change. The changes of one transaction share a revision. */

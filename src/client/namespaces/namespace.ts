@@ -1,0 +1,308 @@
+/**
+ * The `Namespace` class. Each method translates keys and values, and leaves everything else to the client. It submits
+ * its request before it returns, so the client's order of operations on a key also holds across namespaces.
+ */
+import type { Entry, SwapResult } from '../connection/reply-decoders.ts';
+import type { Codec, Stated } from '../input/codecs.ts';
+import { rejectExtraArgument } from '../input/extra-arguments.ts';
+import { defineInspect } from '../input/inspect.ts';
+import type { Key } from '../input/key-buffer.ts';
+import type { LockOptions } from '../input/lock-options.ts';
+import * as tables from '../input/option-tables.ts';
+import { validatePutOptions } from '../input/put-options.ts';
+import {
+  type DeleteOptions,
+  type ExpireOptions,
+  type IncrementOptions,
+  type PutOptions,
+  type ReadOptions,
+  type RequestOptions,
+  type SwapOptions,
+  validateOptions,
+  type WriteOptions,
+} from '../input/request-options.ts';
+import type { Lock } from '../locks/lock.ts';
+import type { LockGroup } from '../locks/lock-group.ts';
+import { type BatchOperation, type BatchResult, runBatch } from '../requests/batch.ts';
+import { requireDeletablePrefix } from '../requests/delete-prefix.ts';
+import type { RangeOptions, ScanOptions } from '../requests/scan.ts';
+import type { ScannedEntry } from '../requests/scan-entries.ts';
+import type { AtomicOperation } from '../transactions/operations.ts';
+import type { AtomicResult } from '../transactions/run.ts';
+import type { Transaction } from '../transactions/transaction.ts';
+import type { Mirror } from '../watch/mirror.ts';
+import type { SubscribeOptions, Subscription } from '../watch/subscription.ts';
+import type { MirrorOptions, WatchOptions } from '../watch/updates.ts';
+import { mirrorWatchOptions, type Watch } from '../watch/watch.ts';
+import { runScopedAtomic } from './atomic.ts';
+import { limitValidation, type NamespaceHost, writeValue } from './host.ts';
+import { scopeEntries, scopeSubscription, scopeWatch } from './listings.ts';
+import { scopeLocks } from './locks.ts';
+import type { Schema } from './schema.ts';
+import type { NamespaceOptions, Scope } from './scope.ts';
+
+type Body<L, T> = (lock: L) => Promise<T> | T;
+type Acquired = Lock<unknown> | LockGroup<unknown>;
+
+/**
+ * A view of the keys with one prefix, as returned by `Client.namespace`. Its methods work like those of the client, but
+ * all keys, channels, bounds and prefixes are relative, and values pass through its own codec and schema.
+ *
+ * A write of a value that the schema rejects fails with KV_USAGE, and so does a read of one.
+ * @typeParam V - The type of the values that are read.
+ * @typeParam Input - The type of the values that are written. It differs only if the schema transforms them.
+ * @example
+ * ```ts
+ * const carts = kv.namespace<string[]>('cart/', { codec: 'json' });
+ * await carts.put('ada', ['tea']);
+ * for await (const { key, value } of carts.range()) console.log(key, value); // ada [ 'tea' ]
+ * ```
+ */
+export class Namespace<V = string, Input = V> {
+  readonly #host: NamespaceHost;
+  readonly #scope: Scope<V>;
+
+  /** @internal Applications get namespaces from `Client.namespace`. */
+  constructor(host: NamespaceHost, scope: Scope<V>) {
+    this.#host = host;
+    this.#scope = scope;
+  }
+
+  /** @internal */
+  get scope(): Scope<V> {
+    return this.#scope;
+  }
+
+  /** The full prefix, which includes that of any enclosing namespace. */
+  get prefix(): Key {
+    return this.#scope.prefix;
+  }
+
+  /** Returns a namespace inside this one, with its own schema. See `Client.namespace`. */
+  namespace<T, TInput = T>(
+    prefix: Key,
+    options: Pick<NamespaceOptions, 'codec'> & { readonly schema: Schema<TInput, T> },
+  ): Namespace<T, TInput>;
+  /** Returns a namespace inside this one, whose values are strings. It has no schema. */
+  namespace<T extends string = string>(prefix: Key, options: { readonly codec: 'string' }): Namespace<Stated<T>>;
+  /** Returns a namespace inside this one, whose values are bytes. It has no schema. */
+  namespace(prefix: Key, options: { readonly codec: 'buffer' }): Namespace<Uint8Array>;
+  /** Returns a namespace inside this one, whose values have the type `T`. It has no schema. */
+  namespace<T = unknown>(prefix: Key, options: { readonly codec: 'json' | Codec<T> }): Namespace<T>;
+  /** Returns a namespace inside this one, with the same codec and schema. */
+  namespace(prefix: Key): Namespace<V, Input>;
+  /** Returns a namespace inside this one, whose values have the type `T`. */
+  namespace<T = V>(prefix: Key, options?: NamespaceOptions<T>): Namespace<Stated<T>>;
+  namespace(prefix: Key, options?: NamespaceOptions): Namespace<unknown, never> {
+    return new Namespace(this.#host, this.#scope.within(prefix, options));
+  }
+
+  /** Returns the value of a key, or null if the key does not exist. */
+  async get(key: Key, options?: ReadOptions): Promise<V | null> {
+    const fullKey = this.#scope.keyOf(key);
+    return this.#decode(fullKey, await this.#host.bytes.get(fullKey, options), options);
+  }
+
+  /** Returns the value of a key with its revision and remaining TTL, or null if the key does not exist. */
+  async getEntry(key: Key, options?: ReadOptions): Promise<Entry<V> | null> {
+    const fullKey = this.#scope.keyOf(key);
+    const entry = await this.#host.bytes.getEntry(fullKey, options);
+    return entry && { ...entry, value: (await this.#decode(fullKey, entry.value, options)) as V };
+  }
+
+  /** Returns the values of several keys in their order, with null for each key that does not exist. */
+  async getMany(keys: readonly Key[], options?: ReadOptions): Promise<(V | null)[]> {
+    const fullKeys = this.#scope.keysOf(keys);
+    const values = this.#scope.decodeAll(fullKeys, await this.#host.bytes.getMany(fullKeys, options));
+    return limitValidation(this.#host, fullKeys[0], values, options);
+  }
+
+  #decode(fullKey: Key, bytes: Uint8Array | null, options: RequestOptions | undefined): V | null | Promise<V | null> {
+    return limitValidation<V | null>(this.#host, fullKey, this.#scope.decode(fullKey, bytes), options);
+  }
+
+  /** Sets the value of a key and returns the key's new revision. */
+  put(key: Key, value: Input, options?: PutOptions): Promise<bigint> {
+    return writeValue(this.#host, this.#scope, key, value, options, (fullKey, bytes) =>
+      this.#host.bytes.put(fullKey, bytes, this.#scope.withFence(options)),
+    );
+  }
+
+  /** An alias of `put`. */
+  set(key: Key, value: Input, options?: PutOptions): Promise<bigint>;
+  async set(key: Key, value: Input, options?: PutOptions, ...surplus: unknown[]): Promise<bigint> {
+    validatePutOptions('set', tables.set, options, surplus);
+    return this.put(key, value, options);
+  }
+
+  /** Writes `value` only if the key's current revision is `revision`, where `0n` means that it does not exist. */
+  cas(key: Key, revision: bigint, value: Input, options?: SwapOptions): Promise<SwapResult> {
+    return writeValue(this.#host, this.#scope, key, value, options, (fullKey, bytes) =>
+      this.#host.bytes.cas(fullKey, revision, bytes, this.#scope.withFence(options)),
+    );
+  }
+
+  /**
+   * Atomically adds `by` (default 1) to a counter, and returns the new value.
+   * @throws KeyvalError KV_USAGE if the namespace has a schema, which could not check the new value.
+   */
+  async incr(key: Key, by?: bigint | number, options?: IncrementOptions): Promise<bigint> {
+    const fullKey = this.#scope.keyOf(key);
+    this.#scope.requireIncrementable(fullKey);
+    return this.#host.bytes.incr(fullKey, by, this.#scope.withFence(options));
+  }
+
+  /** Sets a key to expire `ttlMs` milliseconds from now, or never with Infinity. Returns true if the key exists. */
+  async expire(key: Key, ttlMs: number, options?: ExpireOptions): Promise<boolean> {
+    return this.#host.bytes.expire(this.#scope.keyOf(key), ttlMs, this.#scope.withFence(options));
+  }
+
+  /** Returns true if the key exists, without changing its value or TTL. */
+  async touch(key: Key, options?: ExpireOptions): Promise<boolean> {
+    return this.#host.bytes.touch(this.#scope.keyOf(key), this.#scope.withFence(options));
+  }
+
+  /** Deletes a key, even if its value is invalid. Returns true if the key existed. */
+  async delete(key: Key, options?: DeleteOptions): Promise<boolean> {
+    return this.#host.bytes.delete(this.#scope.keyOf(key), this.#scope.withFence(options));
+  }
+
+  /** Deletes several keys, not atomically, and returns whether each of them existed. */
+  async deleteMany(keys: readonly Key[], options?: WriteOptions): Promise<boolean[]> {
+    return this.#host.bytes.deleteMany(this.#scope.keysOf(keys), this.#scope.withFence(options));
+  }
+
+  /** Deletes a key and returns its value, or null if the key does not exist. An invalid value is not deleted. */
+  async getAndDelete(key: Key, options?: WriteOptions): Promise<V | null> {
+    const fullKey = this.#scope.keyOf(key);
+    let value: V | null = null;
+    const bytes = await this.#host.bytes.getAndDelete(fullKey, this.#scope.withFence(options), async (read) => {
+      value = await this.#decode(fullKey, read, options);
+    });
+    return bytes === null ? null : value;
+  }
+
+  /**
+   * Deletes the keys that start with `prefix`, except for ephemeral keys, and returns their number. It is not atomic.
+   * @throws KeyvalError KV_USAGE if `prefix` is empty.
+   */
+  async deletePrefix(prefix: Key, options?: RequestOptions): Promise<number> {
+    requireDeletablePrefix('deletePrefix', prefix);
+    return this.#host.bytes.deletePrefix(this.#scope.keyOf(prefix), options);
+  }
+
+  /**
+   * Deletes all keys of the namespace, including those of nested namespaces, as `Client.deletePrefix` does.
+   * @throws KeyvalError KV_USAGE if the namespace's prefix is empty.
+   * @example
+   * ```ts
+   * const count = await kv.namespace('cache/').clear();
+   * ```
+   */
+  async clear(options?: RequestOptions): Promise<number> {
+    requireDeletablePrefix('clear', this.prefix);
+    validateOptions(tables.clear, options);
+    return this.#host.bytes.deletePrefix(this.#scope.keyOf(''), options);
+  }
+
+  /** Pipelines several operations, not atomically, and returns their results in the same order. */
+  async batch(operations: readonly BatchOperation<Input>[], options?: RequestOptions): Promise<BatchResult<V>[]> {
+    validateOptions(tables.batch, options);
+    return runBatch<V, Input>(this, operations, options);
+  }
+
+  /** Evaluates checks and gets and applies writes, all or none. The full keys must share a `{tag}`. */
+  atomic(operations: readonly AtomicOperation<Input>[], options?: WriteOptions): Promise<AtomicResult<V>> {
+    return runScopedAtomic(this.#host, this.#scope, operations, options);
+  }
+
+  /**
+   * Runs `body` as a transaction, and returns its result. The full keys must share a `{tag}`. Use
+   * {@link Transaction.in} to include the keys of other namespaces.
+   */
+  async transaction<T>(body: (tx: Transaction<V, Input>) => Promise<T> | T, options?: WriteOptions): Promise<T> {
+    const scoped = typeof body === 'function' ? (tx: Transaction<unknown>) => body(tx.in(this)) : body;
+    return this.#host.client.transaction(scoped, this.#scope.withFence(options));
+  }
+
+  /** Iterates over the keys, in no particular order. An entry with an invalid value has `error` set. */
+  scan(options: ScanOptions = {}): AsyncIterable<ScannedEntry<V>> {
+    return scopeEntries(this.#scope, this.#host.bytes.scan(this.#scope.withRange(options, null)));
+  }
+
+  /** Iterates over the keys in byte order. An entry with an invalid value has `error` set. */
+  range(options: RangeOptions = {}): AsyncIterable<ScannedEntry<V>> {
+    return scopeEntries(this.#scope, this.#host.bytes.range(this.#scope.withRange(options, null)));
+  }
+
+  /** Watches a key, a prefix, or by default the entire namespace. An event with an invalid value has `error` set. */
+  watch(options?: Partial<WatchOptions>): Watch<V>;
+  watch(options: Partial<WatchOptions> = {}, extra?: unknown): Watch<V> {
+    rejectExtraArgument('watch(options)', extra, 'write for await (const update of namespace.watch())');
+    return scopeWatch(this.#scope, this.#host.bytes.watch(this.#scope.withRange(options, 'key') as WatchOptions));
+  }
+
+  /** Returns a read-only `Map` that follows the keys with `prefix`, by default all, and holds only valid values. */
+  async mirror(prefix: Key = '', options: MirrorOptions = {}): Promise<Mirror<V>> {
+    return this.#host.bytes.mirrorOf(this.watch(mirrorWatchOptions(prefix, options)));
+  }
+
+  /** Sends a message to the current subscribers of a channel, and returns its revision. */
+  publish(channel: Key, value: Input, options?: WriteOptions): Promise<bigint> {
+    return writeValue(this.#host, this.#scope, channel, value, options, (fullChannel, bytes) =>
+      this.#host.bytes.publish(fullChannel, bytes, this.#scope.withFence(options)),
+    );
+  }
+
+  /** Subscribes to a channel, a prefix, or by default all channels. A message with an invalid value has `error` set. */
+  subscribe(options?: Partial<SubscribeOptions>): Promise<Subscription<V>>;
+  async subscribe(options: Partial<SubscribeOptions> = {}, extra?: unknown): Promise<Subscription<V>> {
+    rejectExtraArgument('subscribe(options)', extra, 'write for await (const update of await namespace.subscribe())');
+    const full = this.#scope.withRange(options, 'channel') as SubscribeOptions;
+    return scopeSubscription(this.#scope, await this.#host.bytes.subscribe(full));
+  }
+
+  /** Acquires the lock on a key. It is the same lock as that of the full key, and can fence writes of any view. */
+  lock(key: Key, options?: LockOptions): Promise<Lock<V, Input>>;
+  /** Acquires the locks on several keys, either all or none. */
+  lock(keys: readonly Key[], options?: LockOptions): Promise<LockGroup<V, Input>>;
+  async lock(wanted: Key | readonly Key[], options?: LockOptions): Promise<Acquired> {
+    const [full, adopt] = this.#prepareLocks(wanted);
+    return adopt(await this.#host.client.lock(full, options));
+  }
+
+  /** Acquires the lock on a key without waiting. Returns null if the lock is busy. */
+  tryLock(key: Key, options?: Omit<LockOptions, 'waitMs'>): Promise<Lock<V, Input> | null>;
+  /** Acquires the locks on several keys without waiting. Returns null if any of them is busy. */
+  tryLock(keys: readonly Key[], options?: Omit<LockOptions, 'waitMs'>): Promise<LockGroup<V, Input> | null>;
+  async tryLock(wanted: Key | readonly Key[], options?: Omit<LockOptions, 'waitMs'>): Promise<Acquired | null> {
+    const [full, adopt] = this.#prepareLocks(wanted);
+    const acquired = await this.#host.client.tryLock(full as Key, options);
+    return acquired && adopt(acquired);
+  }
+
+  /** Runs `body` while holding the lock on a key, and returns its result. */
+  withLock<T>(key: Key, body: Body<Lock<V, Input>, T>): Promise<T>;
+  /** Runs `body` while holding the lock on a key, which is acquired with the given options. */
+  withLock<T>(key: Key, options: LockOptions, body: Body<Lock<V, Input>, T>): Promise<T>;
+  /** Runs `body` while holding the locks on several keys, and returns its result. */
+  withLock<T>(keys: readonly Key[], body: Body<LockGroup<V, Input>, T>): Promise<T>;
+  /** Runs `body` while holding the locks on several keys, which are acquired with the given options. */
+  withLock<T>(keys: readonly Key[], options: LockOptions, body: Body<LockGroup<V, Input>, T>): Promise<T>;
+  async withLock<T>(wanted: Key | readonly Key[], ...rest: unknown[]): Promise<T> {
+    const [full, adopt] = this.#prepareLocks(wanted);
+    const [second, third] = rest.map((given) =>
+      typeof given === 'function' ? async (acquired: Acquired) => given(await adopt(acquired)) : given,
+    );
+    return this.#host.client.withLock(full as Key, second as LockOptions, third as Body<Acquired, T>);
+  }
+
+  /** Returns the full keys of a lock request, and a function that gives its result this namespace's keys and values. */
+  #prepareLocks(given: Key | readonly Key[]): [Key | readonly Key[], (acquired: Acquired) => Promise<Acquired>] {
+    const wanted = Array.isArray(given) ? [...given] : (given as Key);
+    const full = Array.isArray(wanted) ? this.#scope.keysOf(wanted) : this.#scope.keyOf(wanted);
+    return [full, (acquired) => scopeLocks(this.#host, this.#scope, wanted, acquired).then(() => acquired)];
+  }
+}
+
+defineInspect(Namespace, ({ prefix }) => ({ prefix }));

@@ -1,0 +1,74 @@
+/** Runs validators that implement Standard Schema (standardschema.dev), such as those of zod and valibot. */
+import type { Kind } from '../../base/option-table.ts';
+import { printable } from '../../base/printable.ts';
+import { KeyvalError } from '../../errors.ts';
+
+/**
+ * A validator that implements version 1 of Standard Schema, such as a schema of zod, valibot or ArkType.
+ * @typeParam Input - The type of the values that the validator accepts.
+ * @typeParam Output - The type of the values that it returns, after any defaults and transformations.
+ */
+export interface Schema<Input = unknown, Output = Input> {
+  /** The properties that the standard defines. */
+  readonly '~standard': {
+    /** The version of the standard. */
+    readonly version: 1;
+    /** Returns the output for a valid value, or the issues of an invalid one. */
+    readonly validate: (value: unknown) => SchemaResult<Output> | Promise<SchemaResult<Output>>;
+    /** The types of the schema, which exist only at compile time. */
+    readonly types?: { readonly input: Input; readonly output: Output } | undefined;
+  };
+}
+
+type SchemaResult<Output> =
+  | { readonly value: Output; readonly issues?: undefined }
+  | { readonly issues: readonly SchemaIssue[] };
+
+interface SchemaIssue {
+  readonly message: string;
+  readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
+}
+
+/** @internal */
+export const schemaKind: Kind = {
+  words: 'a Standard Schema validator, such as a schema of zod 3.24 or valibot 1.0 or newer',
+  accepts: (value) => typeof (value as Partial<Schema> | null)?.['~standard']?.validate === 'function',
+};
+
+const ISSUES_SHOWN_MAX = 3;
+/** A validator may quote the value or its field names, which can have any length. */
+const ISSUE_LENGTH_MAX = 300;
+
+/**
+ * @internal Returns the schema's output for `value`, as a promise only if the schema is asynchronous.
+ * @throws KeyvalError KV_USAGE if the value is invalid or the validator throws. Its message starts with `subject()`.
+ */
+export function validate<V>(schema: Schema<unknown, V>, value: unknown, subject: () => string): V | Promise<V> {
+  const fail = (reason: string, cause: unknown): never => {
+    throw new KeyvalError('KV_USAGE', `${subject()} does not match the schema: ${reason}`, { cause });
+  };
+  const onThrown = (cause: unknown): never =>
+    fail(`the validator threw ${shorten(cause instanceof Error ? String(cause) : 'an exception')}`, cause);
+  const outputOf = (result: SchemaResult<V>): V =>
+    result.issues ? fail(describeIssues(result.issues), { issues: result.issues }) : result.value;
+  let result: SchemaResult<V> | Promise<SchemaResult<V>>;
+  try {
+    result = schema['~standard'].validate(value);
+  } catch (error) {
+    return onThrown(error);
+  }
+  return 'then' in result ? Promise.resolve(result).then(outputOf, onThrown) : outputOf(result);
+}
+
+function describeIssues(issues: readonly SchemaIssue[]): string {
+  const shown = issues.slice(0, ISSUES_SHOWN_MAX).map(({ message, path = [] }) => {
+    const field = Array.from(path, (segment) => String(typeof segment === 'object' ? segment.key : segment)).join('.');
+    return shorten(field === '' ? message : `${field}: ${message}`);
+  });
+  if (issues.length > shown.length) shown.push(`and ${issues.length - shown.length} more`);
+  return shown.join('; ');
+}
+
+function shorten(text: string): string {
+  return printable(text.length > ISSUE_LENGTH_MAX ? `${text.slice(0, ISSUE_LENGTH_MAX)}…` : text);
+}

@@ -1,0 +1,205 @@
+/** Converts between a namespace's keys and values and the full keys and bytes that the cluster stores. */
+import { isDeepStrictEqual } from 'node:util';
+import { describeValue, bytes as keyKind, OptionTable } from '../../base/option-table.ts';
+import { KeyvalError } from '../../errors.ts';
+import { type Codec, decodeError } from '../input/codecs.ts';
+import type { Fence } from '../input/fence.ts';
+import { type Key, keyTypeError, requireWellFormed } from '../input/key-buffer.ts';
+import { formatKey, withKeyInMessage } from '../input/key-in-errors.ts';
+import { codecKind, codecOf } from '../input/options.ts';
+import { validateOptions, type WriteOptions } from '../input/request-options.ts';
+import { encodeValue } from '../input/values.ts';
+import { bytesOfPrefix } from '../requests/key-span.ts';
+import { withoutValue } from '../requests/scan-entries.ts';
+import { type Schema, schemaKind, validate } from './schema.ts';
+
+/** The options of `namespace`. */
+export interface NamespaceOptions<V = unknown> {
+  /** How values are converted to and from bytes. The default is the codec of the client or enclosing namespace. */
+  readonly codec?: 'string' | 'buffer' | 'json' | Codec<V>;
+  /**
+   * Checks each value that is written or read. A nested namespace without a codec of its own defaults to the schema of
+   * the enclosing one.
+   */
+  readonly schema?: Schema<unknown, V>;
+}
+
+const table = new OptionTable<NamespaceOptions>('namespace', { codec: codecKind, schema: schemaKind });
+
+/** @internal A value that is about to be written. */
+export interface Encoded {
+  readonly bytes: Uint8Array;
+  /** Settles when an asynchronous schema has accepted or rejected the value. Null if the value is already accepted. */
+  readonly validated: Promise<unknown> | null;
+}
+
+/** An entry of a scan or an event of a watch. */
+interface Listed<V> {
+  readonly key: string;
+  readonly keyBytes: Uint8Array;
+  readonly value: V | null;
+}
+
+const utf8 = new TextDecoder('utf-8', { ignoreBOM: true });
+
+/** @internal Errors name the full key, because that is the one that an operator can look up. */
+export class Scope<V> {
+  readonly prefix: Key;
+  readonly codec: Codec<unknown>;
+  readonly schema: Schema<unknown, V> | null;
+  readonly #prefixBytes: Uint8Array;
+
+  /** @throws KeyvalError KV_BAD_KEY if the prefix is too long or is not valid Unicode; KV_USAGE if it is not a key. */
+  constructor(prefix: Key, codec: Codec<unknown>, schema: Schema<unknown, V> | null) {
+    this.#prefixBytes = bytesOfPrefix(prefix);
+    this.prefix = typeof prefix === 'string' ? prefix : this.#prefixBytes.slice();
+    this.codec = codec;
+    this.schema = schema;
+  }
+
+  /**
+   * Returns the scope of a namespace inside this one.
+   * @throws KeyvalError KV_USAGE or KV_BAD_KEY if an argument is invalid.
+   */
+  within(prefix: Key, options: NamespaceOptions | undefined): Scope<unknown> {
+    if (!keyKind.accepts(prefix))
+      throw new KeyvalError(
+        'KV_USAGE',
+        `namespace requires a prefix, as in namespace('user/'), got ${describeValue(prefix)}`,
+      );
+    if (schemaKind.accepts(options))
+      throw new KeyvalError('KV_USAGE', "namespace: pass the schema as an option, as in { codec: 'json', schema }");
+    validateOptions(table, options);
+    const { codec, schema = codec === undefined ? this.schema : null } = options ?? {};
+    return new Scope(this.keyOf(prefix), codec === undefined ? this.codec : codecOf(codec), schema);
+  }
+
+  /** Returns the full key. No character of `key` has a special meaning, so the result always has the prefix. */
+  keyOf(key: Key): Key {
+    if (key instanceof Uint8Array) return Buffer.concat([this.#prefixBytes, key]);
+    if (typeof key !== 'string') throw keyTypeError(key);
+    if (typeof this.prefix === 'string') return this.prefix + key;
+    requireWellFormed(key);
+    return this.keyOf(Buffer.from(key));
+  }
+
+  /** Returns the full keys. Anything but an array is returned unchanged, for the client to reject. */
+  keysOf(keys: readonly Key[]): readonly Key[] {
+    return Array.isArray(keys) ? Array.from(keys, (key) => this.keyOf(key)) : keys;
+  }
+
+  /** Returns a copy of `object` with full keys in these fields. Invalid input is left for the client to reject. */
+  withKeys<T>(object: T, fields: readonly string[]): T {
+    if (typeof object !== 'object' || object === null || keyKind.accepts(object)) return object;
+    const copy: Record<string, unknown> = {};
+    for (const name in object) copy[name] = object[name];
+    for (const name of fields) if (keyKind.accepts(copy[name])) copy[name] = this.keyOf(copy[name] as Key);
+    return copy as T;
+  }
+
+  /** Like `withKeys` for the options of a listing, which covers the entire namespace if it has no `single` or prefix. */
+  withRange<T extends object>(options: T, single: 'key' | 'channel' | null): T {
+    const full = this.withKeys(options, ['prefix', 'from', 'to', 'key', 'channel']);
+    if (full === options) return options;
+    const given = full as Record<string, unknown>;
+    if (given.prefix === undefined && (single === null || given[single] === undefined)) given.prefix = this.prefix;
+    return full;
+  }
+
+  /**
+   * Returns the options with the full key in a fence of the form `{ key, token }`. A lock, permit, leadership or run,
+   * each of which has a signal, identifies its lock by itself.
+   */
+  withFence<T extends WriteOptions | undefined>(options: T): T {
+    const fence: Fence | undefined = options?.fence;
+    if (!keyKind.accepts(fence?.key) || 'signal' in (fence as Fence)) return options;
+    return { ...options, fence: { key: this.keyOf((fence as Fence).key), token: fence?.token } };
+  }
+
+  /**
+   * Encodes a value for the full key `key`, and validates it. The bytes hold the value as it was given, and not the
+   * schema's output, because every read applies the schema's transformations.
+   * @throws KeyvalError KV_USAGE if the codec or a synchronous schema rejects the value; KV_TOO_LARGE.
+   */
+  encode(key: Key, value: unknown): Encoded {
+    const { schema, codec } = this;
+    if (schema === null) return { bytes: encodeValue(codec, value, key), validated: null };
+    const subject = (): string => `the value for ${formatKey(key)}`;
+    const check = (given: unknown, name: () => string): Promise<unknown>[] => {
+      const result = validate(schema, given, name);
+      return result instanceof Promise ? [whenAll([result]) as Promise<unknown>] : [];
+    };
+    let bytes: Uint8Array;
+    try {
+      bytes = encodeValue(codec, value, key);
+    } catch (error) {
+      check(value, subject); // The schema's message is the more useful one.
+      throw error;
+    }
+    // The decoded copy is what readers will see, and the caller cannot change it during an asynchronous validation.
+    const stored = this.#decode(key, bytes);
+    if (isDeepStrictEqual(stored, value)) return { bytes, validated: whenAll(check(stored, subject)) };
+    // A codec can change a value, as JSON does with a Date or NaN, so that no reader would accept it.
+    const changed = (): string => `${subject()} is changed by the codec, and then`;
+    return { bytes, validated: whenAll([...check(value, subject), ...check(stored, changed)]) };
+  }
+
+  /**
+   * Decodes and validates the value of the full key `key`. The result is a promise only if the schema is asynchronous.
+   * @throws KeyvalError KV_USAGE if the codec or the schema rejects the value.
+   */
+  decode(key: Key, bytes: Uint8Array | null): V | null | Promise<V> {
+    if (bytes === null) return null;
+    const value = this.#decode(key, bytes);
+    if (this.schema === null) return value as V;
+    return validate(this.schema, value, () => `the stored value of ${formatKey(key)}`);
+  }
+
+  /** Like `decode`, for the values of several full keys. */
+  decodeAll(keys: readonly Key[], values: readonly (Uint8Array | null)[]): (V | null)[] | Promise<(V | null)[]> {
+    const results = values.map((bytes, index) => {
+      const result = this.decode(keys[index] as Key, bytes);
+      // A later value may throw before anything waits for this one.
+      if (result instanceof Promise) result.catch(() => undefined);
+      return result;
+    });
+    return results.some((result) => result instanceof Promise) ? Promise.all(results) : (results as (V | null)[]);
+  }
+
+  #decode(key: Key, bytes: Uint8Array): unknown {
+    try {
+      return this.codec.decode(bytes, 0, bytes.length);
+    } catch (error) {
+      throw withKeyInMessage(decodeError(error), key);
+    }
+  }
+
+  /** Returns an entry or event with the relative key and the decoded value, or with an `error` if that is invalid. */
+  async present<T extends Listed<Uint8Array>>(listed: T): Promise<Omit<T, 'value'> & Listed<V>> {
+    const keyBytes = listed.keyBytes.subarray(this.#prefixBytes.length);
+    const relative = { ...listed, key: utf8.decode(keyBytes), keyBytes, value: null } as Omit<T, 'value'> & Listed<V>;
+    try {
+      return Object.assign(relative, { value: await this.decode(listed.keyBytes, listed.value) });
+    } catch (error) {
+      return withoutValue(relative, error);
+    }
+  }
+
+  /** @throws KeyvalError KV_USAGE if there is a schema, because the sum is computed where the schema cannot check it. */
+  requireIncrementable(key: Key): void {
+    if (this.schema === null) return;
+    const text = `incr cannot check the new value of ${formatKey(key)} against the schema; use a transaction, or a namespace without a schema`;
+    throw new KeyvalError('KV_USAGE', text);
+  }
+}
+
+/**
+ * @internal Returns a promise for all validations, or null if there are none. Its rejection counts as handled, because
+ * the write may fail for another reason before it waits for them.
+ */
+export function whenAll(validations: readonly Promise<unknown>[]): Promise<unknown> | null {
+  if (validations.length === 0) return null;
+  const all = Promise.all(validations);
+  all.catch(() => undefined);
+  return all;
+}

@@ -1,0 +1,70 @@
+/** Tests that a value which the codec rejects stops no mirror, watch, subscription or observer of an election. */
+import type { Client } from '../../../src/index.ts';
+import { LOCAL_THROUGH, type StoredCluster, scenario } from '../../node/support/stored-cluster.ts';
+
+function jsonClient(cluster: StoredCluster): { kv: Client<unknown>; warnings: string[] } {
+  const kv = cluster.sim.addClient({ codec: 'json' as never, timeoutMs: 60_000 }).client;
+  const warnings: string[] = [];
+  kv.on('warning', ({ message }) => warnings.push(message));
+  return { kv, warnings };
+}
+
+scenario('a mirror keeps the last valid value or omits the key, and reports it', {}, async (t, cluster) => {
+  const { kv, warnings } = jsonClient(cluster);
+  const operator = cluster.client;
+  await operator.batch(
+    Object.entries({ 'c/a': '1', 'c/b': 'bad', 'c/c': 'bad' }).map(([put, value]) => ({ put, value })),
+  );
+  await using mirror = await kv.mirror('c/');
+  t.deepEqual([[...mirror], [...mirror.invalid.keys()]], [[['c/a', 1]], ['c/b', 'c/c']]);
+  t.regex(warnings.join('\n'), /^a mirror ignores 2 invalid values, .*'c\/b'.*$/);
+
+  const seen: unknown[] = [];
+  mirror.on('change', (events) => seen.push(events.map(({ key, value }) => [key, value])));
+  mirror.on('invalid', ({ code }, key) => seen.push(`${code} ${key}`));
+  await operator.put('c/a', 'bad');
+  await operator.delete('c/c');
+  await mirror.sync();
+  t.deepEqual([[...mirror], mirror.stale, seen.splice(0)], [[['c/a', 1]], false, ['KV_USAGE c/a']]);
+  await operator.atomic([{ delete: 'c/a' }, { put: 'c/b', value: '2' }]);
+  await mirror.sync();
+  t.deepEqual([[...mirror], mirror.invalid.size, seen.length, warnings.length], [[['c/b', 2]], 0, 1, 1]);
+});
+
+scenario('a mirror keeps the last valid value through a reset', { stores: [LOCAL_THROUGH] }, async (t, cluster) => {
+  const { kv, warnings } = jsonClient(cluster);
+  await kv.put('c/a', 1);
+  await using mirror = await kv.mirror('c/');
+  await cluster.client.put('c/a', 'bad');
+  await cluster.client.put('c/b', '2');
+  await mirror.sync();
+  await cluster.killAndStart();
+  await mirror.sync();
+  t.is(mirror.getEntry('c/b')?.cause, 'list');
+  t.deepEqual([mirror.get('c/a'), [...mirror.invalid.keys()], warnings.length], [1, ['c/a'], 1]);
+});
+
+scenario('events, messages and leaders with an invalid value have an error', {}, async (t, cluster) => {
+  const { kv } = jsonClient(cluster);
+  await cluster.client.register('a', 'bad');
+  await kv.put('b', 1);
+  for await (const update of kv.watch({ prefix: '' })) {
+    if (update.type !== 'changes') continue;
+    t.deepEqual(
+      update.events.map((event) => event.error?.code ?? event.value),
+      ['KV_USAGE', 1],
+    );
+    break;
+  }
+  for await (const leader of kv.leaders('a')) {
+    t.is(leader?.error?.code, 'KV_USAGE');
+    break;
+  }
+  const subscription = await kv.subscribe({ channel: 'news' });
+  for (const text of ['bad', '2']) await cluster.client.publish('news', text);
+  for await (const update of subscription) {
+    if (update.type !== 'message' || update.error) continue;
+    t.is(update.value, 2);
+    break;
+  }
+});
