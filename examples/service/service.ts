@@ -1,7 +1,7 @@
 /**
  * A small shop that keeps running while its keyval cluster fails and restarts. See docs/guide/service.md.
  * Needs Node.js 22.20 or newer. Run it in a clone, or copy this folder into a project that depends on keyval, express,
- * express-session, express-rate-limit and keyv.
+ * express-session, express-rate-limit, keyv and zod.
  *
  *     SESSION_SECRET=change-me node examples/service/service.ts
  */
@@ -17,6 +17,7 @@ import { connect, KeyvalError, type Leadership } from 'keyval';
 import { KeyvalRateLimitStore } from 'keyval/express-rate-limit';
 import { KeyvalSessionStore } from 'keyval/express-session';
 import { KeyvalStore } from 'keyval/keyv';
+import { z } from 'zod';
 
 declare module 'express-session' {
   interface SessionData {
@@ -24,7 +25,7 @@ declare module 'express-session' {
   }
 }
 
-const { HOST = '127.0.0.1', PORT = '3000', SHOP = 'shop', SESSION_SECRET } = process.env;
+const { HOST = '127.0.0.1', PORT = '3000', SHOP = 'shop', CONCURRENT_REPORTS = '2', SESSION_SECRET } = process.env;
 const { KEYVAL_ENDPOINTS, EVENTS_ORIGIN = 'http://127.0.0.1:6234' } = process.env;
 if (!SESSION_SECRET) throw new Error('set SESSION_SECRET to the same random string in every copy of the service');
 /** Unique to this process, so that it never waits for the registration of a crashed predecessor. */
@@ -33,6 +34,14 @@ const instance = `${hostname()}-${process.pid}-${Date.now()}`;
 const kv = await connect(KEYVAL_ENDPOINTS, { startOffline: true });
 kv.on('connected', () => console.log('connected to keyval'));
 kv.on('disconnected', () => console.log('disconnected from keyval'));
+kv.on('warning', ({ message }) => console.warn(message));
+
+const shop = kv.namespace(`${SHOP}/`);
+const storedSettings = shop.namespace('settings/', { schema: z.string().max(200) });
+const sold = shop.namespace('sold/', { codec: 'json', schema: z.int().nonnegative() });
+const orders = shop.namespace('orders/', { codec: 'json', schema: z.object({ product: z.string() }) });
+const instances = shop.namespace('{instances}/');
+const reportSlots = kv.semaphore(`${SHOP}/{reports}`, Number(CONCURRENT_REPORTS));
 
 let settings: ReadonlyMap<string, string | null> = new Map();
 let leadership: Leadership | undefined;
@@ -74,7 +83,7 @@ app.get('/products/:id', limiter, async (request: Request<{ id: string }>, respo
     product = { id: request.params.id, loadedAt: Date.now() }; // Query your database here.
     await cache.set(request.params.id, product, 60_000);
   }
-  response.json({ product, banner: settings.get(`${SHOP}/settings/banner`) ?? 'Welcome' });
+  response.json({ product, banner: settings.get('banner') ?? 'Welcome' });
 });
 
 // These pages need the cluster, and respond with 503 while it is unavailable.
@@ -88,27 +97,27 @@ app.post('/cart/:id', (request, response, next) => {
 
 app.post('/orders/:id', async (request, response) => {
   const { id } = request.params;
-  const sold = await kv.transaction(async (tx) => {
-    const count = Number(await tx.get(`${SHOP}/sold/{${id}}`)) + 1;
-    tx.put(`${SHOP}/sold/{${id}}`, String(count));
-    tx.publish(`${SHOP}/orders/{${id}}`, id);
-    return count;
+  const count = await sold.transaction(async (tx) => {
+    const total = ((await tx.get(`{${id}}`)) ?? 0) + 1;
+    tx.put(`{${id}}`, total);
+    tx.in(orders).publish(`{${id}}`, { product: id });
+    return total;
   });
-  response.json({ sold });
+  response.json({ sold: count });
 });
 
 app.post('/reports', async (_request, response) => {
-  const report = await kv.semaphore(`${SHOP}/{reports}`, 2).withPermit({ waitMs: 10_000 }, async (permit) => {
+  const report = await reportSlots.withPermit({ waitMs: 10_000 }, async (permit) => {
     const text = `report of ${new Date().toISOString()}`; // Do the expensive work here.
-    await kv.put(`${SHOP}/{reports}/latest`, text, { fence: permit });
+    await shop.put('{reports}/latest', text, { fence: permit });
     return text;
   });
   response.json({ report });
 });
 
 app.get('/cluster', async (_request, response) => {
-  const instances = await Array.fromAsync(kv.scan({ prefix: `${SHOP}/{instances}/` }), ({ key }) => key);
-  response.json({ instances, sweptAt: await kv.get(`${SHOP}/{sweeper}/swept-at`) });
+  const names = await Array.fromAsync(instances.scan(), ({ key }) => key);
+  response.json({ instances: names, sweptAt: await shop.get('{sweeper}/swept-at') });
 });
 
 app.use((error: Error, _request: Request, response: Response, next: NextFunction) => {
@@ -121,20 +130,22 @@ app.use((error: Error, _request: Request, response: Response, next: NextFunction
 // These tasks wait for the cluster, outlast its outages, and reject only if they cannot continue.
 
 async function followSettings(): Promise<void> {
-  const mirror = await kv.mirror(`${SHOP}/settings/`);
+  const mirror = await storedSettings.mirror(); // It ignores invalid values, and the client warns about them.
   settings = mirror;
   const [error] = await once(mirror, 'error');
   throw error;
 }
 
 async function followOrders(): Promise<void> {
-  for await (const update of await kv.subscribe({ prefix: `${SHOP}/orders/` })) {
-    if (update.type === 'message') lastOrder = update.value;
+  for await (const update of await orders.subscribe()) {
+    if (update.type !== 'message') continue;
+    if (update.error) console.warn(update.error.message);
+    else lastOrder = update.value.product;
   }
 }
 
 async function stayRegistered(): Promise<void> {
-  const registration = await kv.register(`${SHOP}/{instances}/${instance}`, `http://${HOST}:${PORT}`);
+  const registration = await kv.register(`${instances.prefix}${instance}`, `http://${HOST}:${PORT}`);
   const [error] = await once(registration, 'error');
   throw error;
 }
@@ -144,7 +155,7 @@ async function sweepWhileLeading(): Promise<void> {
     leadership = term;
     for (;;) {
       // Do the work that only one copy may do here.
-      await kv.put(`${SHOP}/{sweeper}/swept-at`, new Date().toISOString(), { fence: term });
+      await shop.put('{sweeper}/swept-at', new Date().toISOString(), { fence: term });
       await sleep(1000, undefined, { signal: term.signal });
     }
   });

@@ -83,6 +83,32 @@ test.serial('the service writes no report while the semaphore is busy, and respo
   t.regex(String(await kv.get(`${REPORTS}/latest`)), /^report of /);
 });
 
+test.serial('the service writes a report while an older copy holds a permit under another limit', async (t) => {
+  const { kv, service } = await setUp(t);
+  kv.on('warning', () => undefined);
+  await kv.semaphore(REPORTS, 2).acquire({ permits: 2 });
+  service.concurrentReports = 3;
+  await service.start();
+  t.is((await fetch(`${service.url}/reports`, { method: 'POST' })).status, 200);
+});
+
+test.serial('the service ignores an invalid setting and an invalid order', async (t) => {
+  const { kv, service } = await setUp(t);
+  const read = async (path: string): Promise<string> => (await fetch(service.url + path)).text();
+  await kv.put('shop/settings/banner', 'Sale');
+  await service.start();
+  await until(async () => (await read('/products/1')).includes('Sale'));
+  await kv.put('shop/settings/banner', 'long'.repeat(100));
+  await until(async () => {
+    await kv.publish('shop/orders/{tea}', 'not JSON');
+    await fetch(`${service.url}/orders/tea`, { method: 'POST' });
+    const log = readFileSync(join(service.options.folder, 'service-1.log'), 'utf8');
+    return log.includes('shop/settings/banner') && log.includes('shop/orders/{tea}');
+  });
+  await until(async () => (await read('/status')).includes('"lastOrder":"tea"'));
+  t.regex(await read('/products/1'), /"banner":"Sale"/);
+});
+
 test.serial('the service exits with the error of a task that cannot continue', async (t) => {
   const { kv, service } = await setUp(t);
   await kv.put(SWEEPER, 'a persistent value prevents the election');

@@ -1,6 +1,6 @@
 /** The published types in the projects that people have: each way to find modules, no @types/node, nothing passed over. */
 import { execFile } from 'node:child_process';
-import { readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { copyFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import test from 'ava';
@@ -73,6 +73,27 @@ export async function coordination(client: Client<number>): Promise<void> {
   mirror.set('a', 1);
   await (await client.register('a', 1)).on('lost', ({ code }) => void code).update(2);
   void [sum, read, map];
+}
+
+export async function typedReads(json: Client<unknown>, text: Client): Promise<void> {
+  const name: string | undefined = (await json.get<{ name: string }>('a'))?.name;
+  const numbers: (number | null | undefined)[] = await json.getMany<number>(['a']);
+  numbers.push((await json.getEntry<number>('a'))?.value, await json.getAndDelete<number>('a'));
+  numbers.push((await json.mirror<number>('a')).get('a'), await json.transaction((tx) => tx.get<number>('a')));
+  for await (const { value } of json.range<number>()) numbers.push(value);
+  for await (const update of await json.subscribe<number>({ channel: 'a' }))
+    if (update.type === 'message' && !update.error) numbers.push(update.value);
+  // @ts-expect-error: a type argument is never inferred
+  numbers.push(await json.get('a'));
+  // @ts-expect-error: this client's values are strings
+  await text.get<number>('a');
+  const counts = text.namespace<number>('n/', { codec: 'json' });
+  numbers.push(await counts.namespace('m/').get('a'), await counts.withLock('a', (lock) => lock.value));
+  // @ts-expect-error: the values are numbers
+  await counts.put('a', 'text');
+  const bytes: Uint8Array | null = await json.namespace('b/', { codec: 'buffer' }).get('a');
+  const general: Client<unknown> = text;
+  void [name, bytes, general];
 }
 
 export async function program(): Promise<void> {
@@ -168,4 +189,61 @@ test('the adapters fit the types of their libraries, in ES modules and CommonJS'
   const compiler = join(root, 'node_modules', compilers.new);
   const { stdout } = await run(process.execPath, [compiler, '-p', app]).catch((error) => error);
   t.is(stdout, '');
+});
+
+const schemaProgram = `
+import type { Client, Namespace } from 'keyval';
+import { z } from 'zod';
+
+export async function program(kv: Client): Promise<void> {
+  const schema = z.object({ name: z.string(), age: z.string().transform(Number) });
+  const users = kv.namespace('user/', { codec: 'json', schema });
+  await users.put('1', { name: 'Ada', age: '36' });
+  const age: number | undefined = (await users.get('1'))?.age;
+  // @ts-expect-error: a write takes the schema's input
+  await users.put('1', { name: 'Ada', age: 36 });
+  // @ts-expect-error: so does that of a lock
+  await users.withLock('1', (lock) => lock.put({ name: 'Ada' }));
+  // @ts-expect-error: and that of a transaction
+  await kv.transaction((tx) => tx.in(users).put('1', 'Ada'));
+  const stated: Namespace<Date> = kv.namespace<Date>('date/', { codec: 'json', schema: z.coerce.date() });
+  // @ts-expect-error: the schema has another type
+  kv.namespace<number>('n/', { codec: 'json', schema: z.string() });
+  void [age, stated];
+}
+`;
+
+test('a schema gives a namespace its types, and the example service compiles under strict without a cast', async (t) => {
+  const app = installed(t, files);
+  addAdapterLibraries(app);
+  writeFileSync(join(app, 'schemas.mts'), schemaProgram);
+  copyFileSync(join(root, 'examples', 'service', 'service.ts'), join(app, 'service.mts'));
+  const compilerOptions = {
+    strict: true,
+    noEmit: true,
+    skipLibCheck: true,
+    module: 'nodenext',
+    target: 'esnext',
+    types: ['node'],
+  };
+  writeFileSync(join(app, 'tsconfig.json'), JSON.stringify({ compilerOptions, files: ['schemas.mts', 'service.mts'] }));
+  const compiler = join(root, 'node_modules', compilers.new);
+  t.is((await run(process.execPath, [compiler, '-p', app]).catch((error) => error)).stdout, '');
+  const code = readFileSync(join(app, 'service.mts'), 'utf8').replaceAll(/^import .*|\/\*.*?\*\/|\/\/ [^@].*/gm, '');
+  t.is(code.match(/\bas \S+|\bany\b|[\w)\]]!(?!=)|@ts-/g), null);
+});
+
+test('every name that the declarations export as a value exists at run time', async (t) => {
+  const app = installed(t, files);
+  const entries = ['keyval', 'keyval/client', 'keyval/testing', 'keyval/vine'];
+  const sources = entries.map(async (entry, index) => {
+    const script = `console.log(JSON.stringify(Object.keys(await import('${entry}'))))`;
+    const { stdout } = await run(process.execPath, ['--input-type=module', '-e', script], { cwd: app });
+    return `export const names${index}: (${stdout.trim()})[number][] = [] as (keyof typeof import('${entry}'))[];`;
+  });
+  writeFileSync(join(app, 'names.mts'), (await Promise.all(sources)).join('\n'));
+  const compilerOptions = { strict: true, noEmit: true, module: 'nodenext', types: [] };
+  writeFileSync(join(app, 'tsconfig.json'), JSON.stringify({ compilerOptions, files: ['names.mts'] }));
+  const compiler = join(root, 'node_modules', compilers.new);
+  t.is((await run(process.execPath, [compiler, '-p', app]).catch((error) => error)).stdout, '');
 });

@@ -15,6 +15,7 @@ const ROUNDS: readonly Round[] = (
   [
     { fault: 'kill-node', outageMs: 2000 },
     { fault: 'rolling-restart', outageMs: 0 },
+    { fault: 'deployment', outageMs: 0 },
     { fault: 'kill-all', outageMs: 6000, service: { action: 'starts', isLeader: false, afterMs: 1000 } },
     { fault: 'store-outage', outageMs: 2000 },
     { fault: 'black-hole-leader', outageMs: 14_000 },

@@ -91,9 +91,9 @@ test('a run fails if it has seen no leader, or no request during a failover', (t
   t.regex(problemsOf({ rounds: [{ ...round('kill-node'), visits: [] }] }), /^failure: .* no request was sent$/);
 });
 
-test('a request may fail in a full outage, but not when one node fails or the nodes restart in turn', (t) => {
+test('a request may fail in a full outage, but not when one node fails or the nodes or services restart in turn', (t) => {
   const failed = [visit('/orders', 5000, 5, '503')];
-  for (const fault of ['kill-node', 'rolling-restart'] as const) {
+  for (const fault of ['kill-node', 'rolling-restart', 'deployment'] as const) {
     t.regex(problemsOf({ rounds: [round(fault, failed)] }), /^failure: .* 1 request failed, such as \/orders of a/);
   }
   t.is(problemsOf({ rounds: [round('kill-all', failed)] }), '');

@@ -6,13 +6,14 @@ import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Prng } from '../../../src/base/prng.ts';
+import { connect } from '../../../src/index.ts';
 import type { ChaosNode } from '../nodes.ts';
 import type { Outcome } from '../report.ts';
 import type { Course } from '../scene.ts';
 import type { Copy } from '../service/copy.ts';
 import { judgeService, type Verdict } from '../service/judge.ts';
 import { type Claim, FEATURES, type RoundRecord, resumedMs } from '../service/observations.ts';
-import { describeRound, planRounds, type Round } from '../service/plan.ts';
+import { describeRound, isRolling, planRounds, type Round } from '../service/plan.ts';
 import { LOCAL_HOST, Site } from '../service/site.ts';
 import { FRESH_MS, Users } from '../service/users.ts';
 import { count } from '../table.ts';
@@ -24,6 +25,8 @@ const STEADY_MS = FRESH_MS + 500;
 const RECOVERY_MS_MAX = 90_000;
 const USE_INTERVAL_MS = 250;
 const POLL_MS = 250;
+/** How long a copy gets no new requests before a deployment stops it, as behind a load balancer. */
+const DRAIN_MS = 1500;
 
 export async function runService(course: Course): Promise<Outcome> {
   const { options } = course;
@@ -95,7 +98,7 @@ async function playFault(
 
   const faultMs = performance.now();
   const repair = await inject(site, round, leaders);
-  const outage = delay(round.fault === 'rolling-restart' ? 0 : round.outageMs);
+  const outage = delay(isRolling(round.fault) ? 0 : round.outageMs);
   await delay(service?.afterMs ?? 0);
   if (service?.action === 'starts') await start();
   const stopped = service?.action === 'stops' ? stop() : null;
@@ -141,6 +144,9 @@ async function inject(site: Site, round: Round, leaders: readonly Copy[]): Promi
         await untilReady(node);
       }
       return async () => undefined;
+    case 'deployment':
+      await deploy(site);
+      return async () => undefined;
     case 'store-outage':
       await site.postgres.stop('crash');
       return () => site.postgres.start();
@@ -151,6 +157,29 @@ async function inject(site: Site, round: Round, leaders: readonly Copy[]): Promi
     case 'black-hole-all':
       return cutOff([...hostsOf(site.copies), LOCAL_HOST, ...nodeHosts]);
   }
+}
+
+/**
+ * Restarts the copies in turn with another limit for their semaphore, alternately a higher and a lower one. A long report
+ * holds a permit under the old limit throughout, so the semaphore is never idle.
+ */
+async function deploy({ copies, nodes }: Site): Promise<void> {
+  const oldLimit = (copies[0] as Copy).concurrentReports;
+  await using kv = await connect(nodes.all.map(({ hosts }) => hosts.address));
+  kv.on('warning', () => undefined); // The limits differ on purpose.
+  const shops = new Set(copies.map(({ options }) => options.shop));
+  const permits = await Promise.all(
+    Array.from(shops, (shop) => kv.semaphore(`${shop}/{reports}`, oldLimit).acquire({ waitMs: RECOVERY_MS_MAX })),
+  );
+  for (const copy of copies) {
+    copy.isListening = false;
+    await delay(DRAIN_MS);
+    await copy.stop();
+    copy.concurrentReports = oldLimit === 2 ? 4 : 2;
+    await copy.start();
+  }
+  await delay(DRAIN_MS); // The last copy also has to serve some reports beside the old permit.
+  for (const permit of permits) permit.assertHeld();
 }
 
 /** Waits until the node's `/readyz` returns 200, as an operator would. Throws if it ends or takes too long. */

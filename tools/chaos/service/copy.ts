@@ -30,6 +30,8 @@ export class Copy implements AsyncDisposable {
   /** True while a load balancer would send requests to it. */
   isListening = false;
   listeningMs = 0;
+  /** The limit of the semaphore with which the next process starts. */
+  concurrentReports = 2;
   #process: NodeProcess | null = null;
   #signalledMs: number | null = null;
 
@@ -46,6 +48,7 @@ export class Copy implements AsyncDisposable {
       HOST: host,
       PORT: `${port}`,
       SHOP: shop,
+      CONCURRENT_REPORTS: `${this.concurrentReports}`,
       SESSION_SECRET: 'chaos',
       KEYVAL_ENDPOINTS: endpoints,
       EVENTS_ORIGIN: eventsOrigin,

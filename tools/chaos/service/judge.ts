@@ -30,7 +30,7 @@ const OLD_LEASE_MS = 12_000;
 const STOP_MS_MAX = 6000;
 
 const INDEPENDENT_PAGES: readonly string[] = ['/', '/status', '/products'];
-const INVISIBLE_FAULTS: readonly Fault[] = ['kill-node', 'rolling-restart'];
+const INVISIBLE_FAULTS: readonly Fault[] = ['kill-node', 'rolling-restart', 'deployment'];
 
 export function judgeService(observations: Observations): Verdict {
   const { rounds, claims, exits } = observations;
@@ -89,7 +89,7 @@ function judgeRequests(rounds: readonly RoundRecord[]): Verdict {
     if (visits.length === 0) failures.push(`${nameOf(rounds, index)}: no request was sent`);
     if (failed.length > 0) failures.push(`${nameOf(rounds, index)}: ${describeFailed(failed)}`);
   }
-  const text = `Failed requests when one node fails or the nodes restart in turn: ${totals.failed} of ${totals.all}.`;
+  const text = `Failed requests when one node fails, or the nodes or services restart in turn: ${totals.failed} of ${totals.all}.`;
   return { text, failures, delays: [] };
 }
 

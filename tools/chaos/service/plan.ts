@@ -10,12 +10,13 @@ export const FAULTS = [
   'black-hole-all',
   'black-hole-clients',
   'black-hole-leader',
+  'deployment',
 ] as const;
 export type Fault = (typeof FAULTS)[number];
 
 export interface Round {
   readonly fault: Fault;
-  /** How long the fault lasts. A rolling restart ignores it, and continues as soon as each node is ready. */
+  /** How long the fault lasts. A rolling restart or deployment ignores it, and continues as soon as each step is done. */
   readonly outageMs: number;
   /** The node that `kill-node` kills, or with which a rolling restart starts. */
   readonly node: number;
@@ -42,6 +43,7 @@ const CYCLE: readonly (readonly [Fault, ('starts' | 'stops')?])[] = [
   ['kill-all'],
   ['black-hole-leader'],
   ['store-outage'],
+  ['deployment'],
   ['kill-all', 'starts'],
   ['stop-all', 'stops'],
   ['black-hole-all'],
@@ -52,6 +54,7 @@ const CYCLE: readonly (readonly [Fault, ('starts' | 'stops')?])[] = [
   ['kill-all'],
   ['black-hole-leader'],
   ['store-outage'],
+  ['deployment'],
   ['stop-all', 'starts'],
   ['kill-all', 'stops'],
   ['black-hole-all', 'starts'],
@@ -85,7 +88,12 @@ export function planRounds({ rounds, faults, longestOutage }: PlanOptions, rando
     .map(({ round }) => round);
 }
 
+/** Returns true if the fault restarts nodes or copies of the service in turn, and so has no length of its own. */
+export function isRolling(fault: Fault): boolean {
+  return fault === 'rolling-restart' || fault === 'deployment';
+}
+
 export function describeRound({ fault, outageMs, service }: Round): string {
-  const length = fault === 'rolling-restart' ? '' : ` for ${(outageMs / 1000).toFixed(1)} s`;
+  const length = isRolling(fault) ? '' : ` for ${(outageMs / 1000).toFixed(1)} s`;
   return `${fault}${length}${service === undefined ? '' : `, a service ${service.action}`}`;
 }

@@ -104,7 +104,7 @@ export class Users {
     this.#record(copy, sentMs, this.#freshness(copy, 'subscription', Number.parseInt(lastOrder, 10)));
     const { instances = [], sweptAt } = JSON.parse((await this.#request(copy, 'GET', '/cluster'))?.text ?? '{}');
     return {
-      registration: instances.includes(`${shop}/{instances}/${instance}`),
+      registration: instances.includes(instance),
       ...this.#freshness(copy, 'leader', Date.parse(sweptAt)),
     };
   }
