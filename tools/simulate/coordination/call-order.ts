@@ -100,7 +100,8 @@ export class CallOrderCheck {
     const side = this.#side;
     const { random, client, load } = side;
     if (this.#restarts !== this.#currentRestarts) this.#useNewKeys();
-    const calls = Array.from({ length: 2 + random.below(CALLS_MAX - 1) }, () => this.#newCall());
+    const hasLarge = load.cluster.settings.memoryBytesMax === 0 && chance(random, 0.02);
+    const calls = Array.from({ length: 2 + random.below(CALLS_MAX - 1) }, () => this.#newCall(hasLarge));
     const pending: Promise<unknown>[] = [];
     for (const call of calls) {
       pending.push(side.attempt('ordered', call.start(client)));
@@ -109,7 +110,10 @@ export class CallOrderCheck {
     const results = await Promise.all(pending);
     // A write with an unknown outcome is not ordered, and may still take effect.
     if (results.some((result) => result instanceof KeyvalError && result.outcome !== 'not-done')) this.#restarts = -1;
-    if (this.#restarts !== this.#currentRestarts) return;
+    const isKnown = this.#restarts === this.#currentRestarts;
+    // Transactions cannot read large values, so the next burst uses new keys.
+    if (hasLarge) this.#restarts = -1;
+    if (!isKnown) return;
     for (const [index, call] of calls.entries()) {
       if (results[index] instanceof KeyvalError) continue;
       const [expected, actual] = [call.apply(this.#model), results[index]].map(describe);
@@ -128,13 +132,17 @@ export class CallOrderCheck {
     this.#restarts = this.#currentRestarts;
   }
 
-  #newCall(): Call {
-    const { random, load } = this.#side;
+  #newCall(mayBeLarge: boolean): Call {
+    const { random } = this.#side;
     this.#count += 1;
     const [a, b] = chance(random, 0.75) ? this.#keys : [this.#keys[1], this.#keys[0]];
     const value = String(this.#count * 1000);
-    if (load.cluster.settings.memoryBytesMax > 0 || !chance(random, 0.01)) return pick(random, callsWith(a, b, value));
-    return callsWith(a, b, value.padEnd(LARGE_BYTES, 'x')).find(({ name }) => name === 'put') as Call;
+    if (!mayBeLarge) return pick(random, callsWith(a, b, value));
+    const calls = callsWith(a, b, value.padEnd(pick(random, [0, LARGE_BYTES]), 'x'));
+    return pick(
+      random,
+      calls.filter(({ name }) => name === 'get' || name === 'put'),
+    );
   }
 }
 
