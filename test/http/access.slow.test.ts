@@ -53,6 +53,8 @@ needs('curl').serial(
       '{"revision":"R"}',
       'hello["app/greeting"]',
       '{"revision":"R"}',
+      'paid{"deleted":1}',
+      '{"revision":"R"}',
       '[{"prefix":"app/flags/"},"app/greeting"]',
       '[{"key":"app/flags/beta","bytes":2,"revision":"R"}]',
       '{"revision":"R","sum":"1","values":[]}',
