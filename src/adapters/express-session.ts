@@ -1,4 +1,5 @@
 /** The entry point `keyval/express-session`: a session store for express-session. */
+import type { ServerResponse } from 'node:http';
 import { type Session, type SessionData, Store } from 'express-session';
 import { OptionTable, text } from '../base/option-table.ts';
 import { type ConnectionOptions, connectionKinds } from '../client/input/options.ts';
@@ -65,11 +66,11 @@ export class KeyvalSessionStore extends Store {
     return deliver(this.#records.get(id), callback);
   }
 
-  /** Stores the session, or deletes it if its cookie has expired. */
+  /** Stores the session, or deletes it if its cookie has expired. The session's response waits until that is done. */
   override set(id: string, session: SessionData): Promise<void>;
   override set(id: string, session: SessionData, callback?: Callback): void;
   override set(id: string, session: SessionData, callback?: Callback): unknown {
-    return deliver(this.#records.set(id, session), callback);
+    return deliver(holdResponse(session, this.#records.set(id, session)), callback);
   }
 
   /** Changes only the session's cookie and TTL, so it neither undoes a concurrent change nor restores a session. */
@@ -167,4 +168,15 @@ export class KeyvalSessionStore extends Store {
   close(): Promise<void> {
     return this.#connection.close();
   }
+}
+
+/**
+ * Buffers the response of a session's request until `saving` has ended, and returns its outcome. express-session sends
+ * the headers while it is still saving, so a redirect could otherwise reach another process before the session does.
+ */
+function holdResponse(session: SessionData, saving: Promise<void>): Promise<void> {
+  const response = (session as { req?: { res?: ServerResponse } } | null)?.req?.res;
+  if (typeof response?.cork !== 'function' || response.writableEnded) return saving;
+  response.cork();
+  return saving.finally(() => response.writableEnded || response.uncork());
 }

@@ -1,9 +1,11 @@
 /** A browser follows a redirect as soon as it has the headers, while express-session is still saving the session. */
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
-import express from 'express';
-import session from 'express-session';
+import type { ExecutionContext } from 'ava';
+import express, { type RequestHandler } from 'express';
+import session, { type SessionData, type Store } from 'express-session';
 import { KeyvalSessionStore } from '../../src/adapters/express-session.ts';
+import type { Client } from '../../src/client/client.ts';
 import { reservePort } from '../../tools/reserve-port.ts';
 import { until } from '../helpers/http.ts';
 import { needs } from '../helpers/needs.ts';
@@ -22,13 +24,29 @@ const LOG_IN_REPEATEDLY = `(async () => {
   return loggedIn;
 })()`;
 
-needs('chromium')(`in Chromium, all of ${LOGINS} logins are visible on the page after the redirect`, async (t) => {
+/** Hides the request from the store, which therefore cannot hold back the response. */
+class HastyStore extends KeyvalSessionStore {
+  override set(id: string, data: SessionData, callback?: (error?: unknown) => void): Promise<void> {
+    return super.set(id, { ...data }, callback) as never;
+  }
+}
+
+/** Logs in repeatedly, and returns how often the next page shows the user. `storesOf` returns the stores of both pages. */
+async function countLogins(
+  t: ExecutionContext,
+  storesOf: (one: Client, other: Client) => [Store, Store],
+): Promise<unknown> {
   const cluster = await servingCluster(t, await reservePort());
   await using kv = await cluster.client();
+  await using other = await cluster.client();
   await until(async () => (await kv.admin().partitions()).every(({ inSync }) => inSync.length === 3));
   const app = express();
   app.get(['/', '/favicon.ico'], (_, response) => response.send('<title>Log in</title>'));
-  app.use(session({ store: new KeyvalSessionStore(kv), secret: 'test', resave: false, saveUninitialized: false }));
+  const sessions = (store: Store): RequestHandler =>
+    session({ store, secret: 'test', resave: false, saveUninitialized: false });
+  const [loginStore, accountStore] = storesOf(kv, other);
+  app.use('/login', sessions(loginStore));
+  app.use('/account', sessions(accountStore));
   app.post('/login/:user', (request, response, next) => {
     request.session.regenerate((error) => {
       if (error) return next(error);
@@ -42,5 +60,19 @@ needs('chromium')(`in Chromium, all of ${LOGINS} logins are visible on the page 
   await once(server, 'listening');
 
   const page = await openPage(t, `http://127.0.0.1:${(server.address() as AddressInfo).port}/`);
-  t.is(await page.evaluate(LOG_IN_REPEATEDLY), LOGINS);
-});
+  return await page.evaluate(LOG_IN_REPEATEDLY);
+}
+
+needs('chromium')(
+  `in Chromium, all of ${LOGINS} logins are visible after the redirect, because a client reads its own writes`,
+  async (t) => {
+    t.is(await countLogins(t, (kv) => [new HastyStore(kv), new HastyStore(kv)]), LOGINS);
+  },
+);
+
+needs('chromium')(
+  `in Chromium, all of ${LOGINS} logins are visible after a redirect to a page with another client`,
+  async (t) => {
+    t.is(await countLogins(t, (kv, other) => [new KeyvalSessionStore(kv), new KeyvalSessionStore(other)]), LOGINS);
+  },
+);
