@@ -34,6 +34,8 @@ export class CallOrder {
   readonly #clock: Clock;
   readonly #lists: KeyLists = new KeyLists();
   readonly #blocked: BlockedRequests;
+  /** A promise for each call of `inOrder` that has not submitted its requests yet. */
+  readonly #unsubmitted: Set<Promise<void>> = new Set();
   /** The uses of the reservation whose `run` is in progress, by the hash of their key. */
   #reserved: ReadonlyMap<number, KeyUse> | null = null;
 
@@ -165,12 +167,16 @@ export class CallOrder {
   /** Implements `ClientCore.inOrder`. */
   async inOrder<T, R>(keys: readonly Key[], ready: PromiseLike<T>, action: (value: T) => Promise<R>): Promise<R> {
     const reservation = this.reserve(keys);
+    const submitted = Promise.withResolvers<void>();
+    this.#unsubmitted.add(submitted.promise);
     let result: Promise<R>;
     try {
       const value = await ready;
       result = reservation.run(() => action(value));
     } finally {
       reservation.release();
+      this.#unsubmitted.delete(submitted.promise);
+      submitted.resolve();
     }
     return result;
   }
@@ -236,9 +242,10 @@ export class CallOrder {
       operation.lastError = use.previous?.operation?.lastError ?? operation.lastError;
   }
 
-  /** Returns a promise that resolves when the requests that are blocked now have been sent, or null if there are none. */
+  /** Returns a promise that resolves when the calls so far have sent their requests, or null if none of them waits. */
   allUnblocked(): Promise<void> | null {
-    return this.#blocked.size === 0 ? null : this.#blocked.allUnblocked();
+    if (this.#blocked.size === 0 && this.#unsubmitted.size === 0) return null;
+    return Promise.all(this.#unsubmitted).then(() => this.#blocked.allUnblocked());
   }
 
   /** Sends the writes that only wait for reads, because the process is exiting and will receive no reply. */

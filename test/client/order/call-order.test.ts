@@ -144,3 +144,34 @@ scenario('a fence that works only by chance succeeds, with one warning', { parti
   t.is(warnings.length, 1);
   t.regex(warnings[0]?.message as string, /happen to share a partition.*'\{job\}state:\d+'/);
 });
+
+scenario('close sends a write whose schema is still checking the value', {}, async (t, c) => {
+  const { client } = c.sim.addClient();
+  await client.put('app/key', 'old');
+  const validate = (value: unknown): Promise<{ value: string }> => c.sleep(50).then(() => ({ value: String(value) }));
+  const app = client.namespace('app/', { schema: { '~standard': { version: 1, vendor: 'test', validate } } });
+  const put = app.put('key', 'new').catch(() => undefined);
+  await client.close();
+  await put;
+  await c.sleep(10);
+  t.is(await c.client.get('app/key'), 'new');
+});
+
+scenario('a transaction commits although its own client keeps writing the key', {}, async (t, c) => {
+  let isWriting = true;
+  const write = async (): Promise<void> => {
+    while (isWriting) await Promise.all([c.client.incr('{t}read'), c.client.incr('{t}written')]);
+  };
+  const writers = Array.from({ length: 4 }, write);
+  let runs = 0;
+  await c.client.transaction(async (tx) => {
+    runs += 1;
+    await tx.get('{t}read');
+    await c.sleep(20);
+    await tx.get('{t}other');
+    tx.put('{t}written', '0');
+  });
+  isWriting = false;
+  await Promise.all(writers);
+  t.true(runs > 1 && runs < 6, `${runs} runs`);
+});
