@@ -10,7 +10,7 @@ import { describeValue } from '../base/option-table.ts';
 import { rejectOversizedKey, requireWellFormed } from '../client/input/key-buffer.ts';
 import { TTL_MS_MAX } from '../client/input/values.ts';
 import type { TextView } from '../client/recipes/text-view.ts';
-import { awaitAllWrites } from '../client/requests/many-keys.ts';
+import { forEachInBatches, skipEphemeralKey } from '../client/requests/delete-prefix.ts';
 import { KeyvalError } from '../errors.ts';
 import { KEY_BYTES_MAX } from '../protocol/limits.ts';
 import { decodeValue, encodeValue } from './stored-values.ts';
@@ -26,8 +26,6 @@ const DIGEST_MARK = '%#';
 const SHORTENED_NAME = /^[^/]*%#[0-9a-f]{64}$/;
 /** The number of characters of a long name that its key retains, so that a listing by prefix finds it. */
 const HEAD_LENGTH = 256;
-/** The number of keys for which `forEachInBatches` has requests in flight. */
-const KEYS_PER_BATCH = 1000;
 
 /**
  * Converts a key that a library passes on unchecked, such as a numeric user ID, to a string. An object becomes JSON,
@@ -167,28 +165,10 @@ export class KeySpace {
       async ({ key }) => {
         // A counter cannot store its name, so a shortened key must not need one to be deleted.
         const name = start === '' && this.isShortened(key) ? '' : await this.findName(kv, key);
-        if (name?.startsWith(start)) await kv.delete(key).catch(ignoreEphemeralKey);
+        if (name?.startsWith(start)) await kv.delete(key).catch(skipEphemeralKey);
       },
     );
   }
-}
-
-/** Calls `visit` for all items, many at a time. After a failure, it waits for the calls in flight and rejects. */
-export async function forEachInBatches<T>(
-  items: AsyncIterable<T>,
-  visit: (item: T) => Promise<unknown>,
-): Promise<void> {
-  const batch: T[] = [];
-  const visitBatch = (): Promise<unknown> => awaitAllWrites(batch.splice(0).map(visit));
-  for await (const item of items) {
-    if (batch.push(item) === KEYS_PER_BATCH) await visitBatch();
-  }
-  await visitBatch();
-}
-
-/** Adapters write no ephemeral keys, so such a key belongs to another client. Deleting it fails with KV_FENCED. */
-export function ignoreEphemeralKey(error: KeyvalError): void {
-  if (error.code !== 'KV_FENCED') throw error;
 }
 
 /** Shortens a finite TTL to the longest that the cluster accepts. Unlike a key without a TTL, its key can be evicted. */

@@ -6,11 +6,12 @@
  */
 import type { SessionData } from 'express-session';
 import type { TextView } from '../client/recipes/text-view.ts';
+import { forEachInBatches, skipEphemeralKey } from '../client/requests/delete-prefix.ts';
 import type { AtomicOperation } from '../client/transactions/operations.ts';
 import { KeyvalError } from '../errors.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../protocol/limits.ts';
 import type { Connection } from './connection.ts';
-import { forEachInBatches, ignoreEphemeralKey, KeySpace, limitTtl } from './key-space.ts';
+import { KeySpace, limitTtl } from './key-space.ts';
 import { cookieSettingsOf, parseSession, serializeSession } from './session-json.ts';
 import { decodeValue } from './stored-values.ts';
 import { toUserId, type UserIndex } from './user-index.ts';
@@ -115,7 +116,7 @@ export class SessionRecords {
   async clear(): Promise<void> {
     const kv = await this.#connection.open();
     if (this.#index === null) return this.#keys.clear(kv);
-    await forEachInBatches(this.#keys.names(kv), (id) => this.destroy(id).catch(ignoreEphemeralKey));
+    await forEachInBatches(this.#keys.names(kv), (id) => this.destroy(id).catch(skipEphemeralKey));
   }
 
   async sessionsOf(user: unknown): Promise<Record<string, SessionData>> {

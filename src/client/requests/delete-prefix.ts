@@ -4,8 +4,8 @@ import { KeyvalError } from '../../errors.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { awaitAllWrites } from './many-keys.ts';
 
-/** The number of deletes that are in flight at a time. */
-const DELETES_PER_BATCH = 1000;
+/** The number of keys for which `forEachInBatches` has requests in flight. */
+const KEYS_PER_BATCH = 1000;
 
 /** @throws KeyvalError KV_USAGE unless `prefix` is a string or bytes, and is not empty. */
 export function requireDeletablePrefix(method: string, prefix: Key): void {
@@ -22,18 +22,26 @@ export async function deleteListed(
   listed: AsyncIterable<{ readonly keyBytes: Uint8Array }>,
   remove: (key: Key) => Promise<boolean>,
 ): Promise<number> {
-  const batch: Key[] = [];
-  const deleteBatch = async (): Promise<number> => {
-    const existed = await awaitAllWrites(batch.splice(0).map((key) => remove(key).catch(skipEphemeralKey)));
-    return existed.filter(Boolean).length;
-  };
   let count = 0;
-  for await (const { keyBytes } of listed) if (batch.push(keyBytes) === DELETES_PER_BATCH) count += await deleteBatch();
-  return count + (await deleteBatch());
+  await forEachInBatches(listed, async ({ keyBytes }) => {
+    if (await remove(keyBytes).catch(skipEphemeralKey)) count += 1;
+  });
+  return count;
+}
+
+/** Calls `visit` for all items, many at a time. After a failure, it waits for the calls in flight and rejects. */
+export async function forEachInBatches<T>(
+  items: AsyncIterable<T>,
+  visit: (item: T) => Promise<unknown>,
+): Promise<void> {
+  const batch: T[] = [];
+  const visitBatch = (): Promise<unknown> => awaitAllWrites(batch.splice(0).map(visit));
+  for await (const item of items) if (batch.push(item) === KEYS_PER_BATCH) await visitBatch();
+  await visitBatch();
 }
 
 /** Only the holder of an ephemeral key's lock may delete it. Any other delete fails with KV_FENCED. */
-function skipEphemeralKey(error: KeyvalError): false {
+export function skipEphemeralKey(error: KeyvalError): false {
   if (error.code !== 'KV_FENCED') throw error;
   return false;
 }
