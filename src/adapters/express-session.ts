@@ -125,6 +125,15 @@ export class KeyvalSessionStore extends Store {
     return session;
   }
 
+  /** @internal express-session calls this to replace a request's session with one that has a new ID. */
+  override regenerate(...[request, callback]: Parameters<Store['regenerate']>): void {
+    const trackSuccessor = this.#records.prepareRegeneration(request.sessionID, request.session);
+    super.regenerate(request, (error) => {
+      trackSuccessor(request.session);
+      callback(error);
+    });
+  }
+
   /**
    * Returns the sessions of one user, in an object whose keys are their IDs. It reads no other sessions.
    * @throws KeyvalError KV_USAGE if the store has no `userOf` option, or if `user` is not a string or a number.
@@ -139,7 +148,7 @@ export class KeyvalSessionStore extends Store {
 
   /**
    * Ends the sessions of one user, apart from the one with the ID `except`, and returns their number. Requests that are
-   * in flight cannot store them again. If the call fails, some sessions may remain, and it is safe to repeat it.
+   * in flight cannot store them again, even under a new ID. If the call fails, some may remain, and you can repeat it.
    * @throws KeyvalError KV_USAGE if the store has no `userOf` option, or if `user` is not a string or a number.
    * @example
    * ```ts

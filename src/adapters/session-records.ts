@@ -38,6 +38,14 @@ interface Change {
   readonly cookie: string | null;
 }
 
+/** The session of a logged-in user that `regenerate` has replaced with a new one. */
+interface Origin {
+  readonly id: string;
+  readonly user: string;
+  /** The revision of the user's revocation if the session still existed after it, and otherwise 0. */
+  readonly outlived: Promise<bigint>;
+}
+
 const DELETION: Change = { json: '', ttlMs: 0, user: null, cookie: null };
 /** An attempt fails only if another process has changed the session, so this limit is rarely approached. */
 const ATTEMPTS_MAX = 100;
@@ -49,6 +57,8 @@ export class SessionRecords {
   readonly #index: UserIndex | null;
   /** The version from which a session object comes. It is also recorded for the cookie, which shallow copies share. */
   readonly #versions: WeakMap<object, Version> = new WeakMap();
+  /** The origin of each regenerated session, until it has been saved with the same user. */
+  readonly #origins: WeakMap<object, Origin> = new WeakMap();
   /** For each key, the last call that later calls must wait for. */
   readonly #pending: Map<string, Promise<unknown>> = new Map();
 
@@ -74,8 +84,38 @@ export class SessionRecords {
       const written =
         (await this.#write(kv, id, change, expected).catch(ignoreConflict)) ??
         (await this.#update(kv, id, (stored) => (loaded && wouldRestore(change, loaded, stored) ? null : change)));
-      if (written !== null) this.#track(session, written);
+      if (written === null) return;
+      this.#track(session, written);
+      const origin = this.#origins.get(session);
+      if (origin?.user !== change.user) return;
+      if (await this.#isRevoked(kv, origin)) await this.#update(kv, id, deleteIfOf(origin.user));
+      this.#origins.delete(session);
     });
+  }
+
+  /** Call it before `regenerate` destroys a session, and pass the new session to the function that it returns. */
+  prepareRegeneration(id: string, session: SessionData | undefined): (successor: SessionData) => void {
+    const origin = session && (this.#origins.get(session) ?? this.#originOf(id, session));
+    return (successor) => void (origin && this.#origins.set(successor, origin));
+  }
+
+  #originOf(id: string, session: SessionData): Origin | null {
+    const user = this.#versionOf(id, session)?.user ?? null;
+    if (user === null) return null;
+    const outlived = this.#inOrder(id, true, async (kv) => {
+      const revocation = await this.#index?.readRevocation(kv, user, id);
+      return revocation && (await this.#read(kv, id)).user === user ? revocation.revision : 0n;
+    });
+    return { id, user, outlived: outlived.catch(() => 0n) };
+  }
+
+  /**
+   * Returns true if `destroySessionsOf` has ended a session before its regeneration, or has overlapped with that. The
+   * successor must already be stored, so that any later call finds it in the index.
+   */
+  async #isRevoked(kv: TextView, { id, user, outlived }: Origin): Promise<boolean> {
+    const revocation = await this.#index?.readRevocation(kv, user, id);
+    return revocation ? !revocation.isDone || revocation.revision !== (await outlived) : false;
   }
 
   /** Renews the TTL. It rewrites the session only if the cookie has other settings, or if the index needs repair. */
@@ -119,22 +159,29 @@ export class SessionRecords {
     await forEachInBatches(this.#keys.names(kv), (id) => this.destroy(id).catch(skipEphemeralKey));
   }
 
+  /** A store without `userOf` may have given an indexed session to another user, so each session is checked. */
   async sessionsOf(user: unknown): Promise<Record<string, SessionData>> {
+    const userId = toUserId(user, 'the argument of sessionsOf');
+    const index = this.#requireIndex('sessionsOf');
     const found: [string, SessionData][] = [];
-    await this.#forEachEntry('sessionsOf', user, async (id, userId) => {
+    await forEachInBatches(index.entriesOf(userId).names(await this.#connection.open()), async (id) => {
       const session = await this.get(id);
-      if (session !== null && this.#index?.userOf(session) === userId) found.push([id, session]);
+      if (session !== null && index.userOf(session) === userId) found.push([id, session]);
     });
     return Object.fromEntries(found);
   }
 
   async destroySessionsOf(user: unknown, except: string | undefined): Promise<number> {
+    const userId = toUserId(user, 'the argument of destroySessionsOf');
+    const index = this.#requireIndex('destroySessionsOf');
+    const entries = index.entriesOf(userId);
+    const kv = await this.#connection.open();
     let count = 0;
-    await this.#forEachEntry('destroySessionsOf', user, async (id, userId) => {
-      if (id === except) return;
-      const decide = (stored: Stored): Change | null => (stored.user === userId ? DELETION : null);
-      if (await this.#inOrder(id, true, (kv) => this.#update(kv, id, decide))) count += 1;
+    await index.writeRevocation(kv, userId, 'started', except);
+    await forEachInBatches(entries.names(kv), async (id) => {
+      if (id !== except && (await this.#inOrder(id, true, () => this.#update(kv, id, deleteIfOf(userId))))) count += 1;
     });
+    await index.writeRevocation(kv, userId, 'done', except);
     return count;
   }
 
@@ -169,17 +216,6 @@ export class SessionRecords {
     if (this.#index !== null) return this.#index;
     const example = 'new KeyvalSessionStore(kv, { userOf: (session) => session.userId })';
     throw new KeyvalError('KV_USAGE', `${method} requires the store's userOf option, as in ${example}`);
-  }
-
-  /** Visits the IDs in a user's index. A store without `userOf` may since have given such a session to another user. */
-  async #forEachEntry(
-    method: string,
-    user: unknown,
-    visit: (id: string, userId: string) => Promise<void>,
-  ): Promise<void> {
-    const userId = toUserId(user, `the argument of ${method}`);
-    const entries = this.#requireIndex(method).entriesOf(userId);
-    await forEachInBatches(entries.names(await this.#connection.open()), (id) => visit(id, userId));
   }
 
   /**
@@ -289,6 +325,10 @@ function wouldRestore(change: Change, loaded: Version, stored: Stored): boolean 
   return (
     stored.session === null || (change.user !== null && change.user === loaded.user && change.user !== stored.user)
   );
+}
+
+function deleteIfOf(user: string): (stored: Stored) => Change | null {
+  return (stored) => (stored.user === user ? DELETION : null);
 }
 
 function ignoreConflict(error: KeyvalError): null {

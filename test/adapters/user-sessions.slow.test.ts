@@ -37,9 +37,10 @@ test("listing and ending a user's sessions affects no other user", async (t) => 
     t.deepEqual(await idsOf(store, user), [`b ${user}`]);
   }
   await store.destroy('b ada');
-  t.is((await keysUnder(kv, 'users/')).length, 2 * (users.length - 1));
+  const revocations = await keysUnder(kv, 'users/.revoked/');
+  t.is((await keysUnder(kv, 'users/')).length - revocations.length, 2 * (users.length - 1));
   await store.clear();
-  t.deepEqual(await keysUnder(kv, 'users/'), []);
+  t.deepEqual(await keysUnder(kv, 'users/'), revocations);
 });
 
 test('invalid users, options and prefixes are rejected', async (t) => {
@@ -94,7 +95,7 @@ test('the index follows a change of user, which a request in flight cannot undo'
   t.deepEqual(await idsOf(store, 'bob'), ['a']);
   await store.set('a', Object.assign(await load(store, 'a'), { user: undefined }));
   await store.set('a', stale);
-  t.deepEqual(await keysUnder(kv, 'change/'), ['change/a']);
+  t.deepEqual(await keysUnder(kv, 'change/'), ['change/.revoked/ada/.keep', 'change/a']);
 });
 
 test('sessions of a store without userOf are indexed by their next request or by reindex', async (t) => {
@@ -132,7 +133,56 @@ test('an Express request that is in flight does not undo the end of its session'
   await login.text();
   const cookie = login.headers.getSetCookie()[0]?.split(';')[0] ?? '';
   t.is(await (await fetch(`${url}/slow`, { headers: { cookie } })).text(), 'ada');
-  t.deepEqual(await keysUnder(kv, 'express/'), []);
+  t.deepEqual(await keysUnder(kv, 'express/'), ['express/.revoked/ada/.keep']);
+});
+
+/** Loads a session as a request does, and returns the steps with which the request moves its user to a new ID. */
+async function startRotation(store: KeyvalSessionStore, id: string) {
+  const request = { sessionID: id, sessionStore: store } as unknown as express.Request;
+  // The middleware gives the store its function for generating sessions.
+  if (!('generate' in store)) session({ store, secret: 'test', resave: false, saveUninitialized: false });
+  store.createSession(request, await load(store, id));
+  return {
+    regenerate: () => new Promise((resolve) => request.session.regenerate(resolve)),
+    save: (user = 'ada') => store.set(request.sessionID, Object.assign(request.session, { user })),
+  };
+}
+
+test('a request that regenerates its session does not undo destroySessionsOf', async (t) => {
+  const [store, other] = [indexed(await server.client(), 'rotate'), indexed(await server.client(), 'rotate')];
+  for (const position of [0, 1, 2, 3]) {
+    await store.set('a', sessionOf('ada'));
+    const { regenerate, save } = await startRotation(store, 'a');
+    const steps = [regenerate, regenerate, save, save].toSpliced(position, 0, () => other.destroySessionsOf('ada'));
+    for (const step of steps) await step();
+    t.deepEqual(await store.all(), {}, `destroySessionsOf is step ${position}`);
+  }
+});
+
+test('destroySessionsOf spares the regeneration of an excepted or later session, and a change of user', async (t) => {
+  const store = indexed(await server.client(), 'spare');
+  for (const id of ['own', 'shared']) await store.set(id, sessionOf('ada'));
+  const [own, shared] = [await startRotation(store, 'own'), await startRotation(store, 'shared')];
+  await store.destroySessionsOf('ada', { except: 'own' });
+  await store.set('later', sessionOf('ada'));
+  const later = await startRotation(store, 'later');
+  for (const { regenerate } of [own, shared, later]) await regenerate();
+  await Promise.all([own.save(), shared.save('bob'), later.save()]);
+  t.deepEqual([(await idsOf(store, 'ada')).length, (await idsOf(store, 'bob')).length], [2, 1]);
+});
+
+scenario('no regeneration survives a concurrent destroySessionsOf', { partitions: 4 }, async (t, cluster) => {
+  const store = indexed(cluster.client, 'session');
+  const other = indexed(cluster.sim.addClient({ timeoutMs: 20_000 }).client, 'session');
+  for (let leadMs = -4; leadMs <= 4; leadMs += 0.2) {
+    await store.set('a', sessionOf('ada'));
+    const { regenerate, save } = await startRotation(store, 'a');
+    await Promise.all([
+      cluster.sleep(4).then(() => other.destroySessionsOf('ada')),
+      cluster.sleep(4 + leadMs).then(() => regenerate().then(() => save())),
+    ]);
+    t.deepEqual(await store.all(), {}, `the regeneration starts ${leadMs} ms after destroySessionsOf`);
+  }
 });
 
 scenario(
@@ -178,7 +228,7 @@ scenario(
     cluster.kill([cluster.primary]);
     t.is(await ending, ids.length);
     await Promise.all(requests);
-    t.deepEqual(await cluster.content(), {});
+    t.deepEqual(Object.keys(await cluster.content()), ['session/.revoked/ada/.keep']);
   },
 );
 
