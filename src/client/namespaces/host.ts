@@ -75,6 +75,17 @@ export function sendValidated<T>(
   return sending.finally(ended.resolve);
 }
 
+/** @internal Decodes and validates the value of `fullKey` within the call's timeout. */
+export async function readValue<V>(
+  host: NamespaceHost,
+  scope: Scope<V>,
+  fullKey: Key,
+  bytes: Uint8Array | null,
+  options: RequestOptions | undefined,
+): Promise<V | null> {
+  return limitValidation<V | null>(host, fullKey, scope.decode(fullKey, bytes), options);
+}
+
 /** @internal Encodes and validates the value for the relative `key`, and then passes the full key and the bytes to `send`. */
 export async function writeValue<T>(
   host: NamespaceHost,

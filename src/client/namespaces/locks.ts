@@ -4,7 +4,7 @@ import type { Content } from '../connection/reply-decoders.ts';
 import type { Key } from '../input/key-buffer.ts';
 import type { Lock } from '../locks/lock.ts';
 import { LockGroup } from '../locks/lock-group.ts';
-import { type NamespaceHost, writeValue } from './host.ts';
+import { type NamespaceHost, readValue, writeValue } from './host.ts';
 import type { Scope } from './scope.ts';
 
 /** @internal Converts a newly acquired lock or group in place. `wanted` has the relative keys. It never rejects. */
@@ -28,7 +28,7 @@ function scopeLock(host: NamespaceHost, scope: Scope<unknown>, key: Key, lock: L
   let decoded: PromiseSettledResult<unknown> = { status: 'fulfilled', value: null };
   const decodeFetched = async (content: Content | KeyvalError | null | undefined): Promise<void> => {
     if (content && !(content instanceof KeyvalError))
-      [decoded] = await Promise.allSettled([(async () => scope.decode(fullKey, content.bytes))()]);
+      [decoded] = await Promise.allSettled([readValue(host, scope, fullKey, content.bytes, undefined)]);
   };
   const content = lock.enterNamespace({
     key,
@@ -41,7 +41,7 @@ function scopeLock(host: NamespaceHost, scope: Scope<unknown>, key: Key, lock: L
       await decodeFetched(fetched);
       return fetched;
     },
-    get: async (_, options) => scope.decode(fullKey, await view.getFresh(fullKey, options)),
+    get: async (_, options) => readValue(host, scope, fullKey, await view.getFresh(fullKey, options), options),
     delete: (_, options) => view.delete(fullKey, options),
     put: (_, value, options) =>
       writeValue(host, scope, key, value, options, (full, bytes) => view.put(full, bytes, options)),

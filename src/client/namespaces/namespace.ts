@@ -35,7 +35,7 @@ import type { SubscribeOptions, Subscription } from '../watch/subscription.ts';
 import type { MirrorOptions, WatchOptions } from '../watch/updates.ts';
 import { mirrorWatchOptions, type Watch } from '../watch/watch.ts';
 import { runScopedAtomic } from './atomic.ts';
-import { limitValidation, type NamespaceHost, writeValue } from './host.ts';
+import { limitValidation, type NamespaceHost, readValue, writeValue } from './host.ts';
 import { scopeEntries, scopeSubscription, scopeWatch } from './listings.ts';
 import { scopeLocks } from './locks.ts';
 import type { Schema } from './schema.ts';
@@ -100,14 +100,14 @@ export class Namespace<V = string, Input = V> {
   /** Returns the value of a key, or null if the key does not exist. */
   async get(key: Key, options?: ReadOptions): Promise<V | null> {
     const fullKey = this.#scope.keyOf(key);
-    return this.#decode(fullKey, await this.#host.bytes.get(fullKey, options), options);
+    return readValue(this.#host, this.#scope, fullKey, await this.#host.bytes.get(fullKey, options), options);
   }
 
   /** Returns the value of a key with its revision and remaining TTL, or null if the key does not exist. */
   async getEntry(key: Key, options?: ReadOptions): Promise<Entry<V> | null> {
     const fullKey = this.#scope.keyOf(key);
     const entry = await this.#host.bytes.getEntry(fullKey, options);
-    return entry && { ...entry, value: (await this.#decode(fullKey, entry.value, options)) as V };
+    return entry && { ...entry, value: (await readValue(this.#host, this.#scope, fullKey, entry.value, options)) as V };
   }
 
   /** Returns the values of several keys in their order, with null for each key that does not exist. */
@@ -115,10 +115,6 @@ export class Namespace<V = string, Input = V> {
     const fullKeys = this.#scope.keysOf(keys);
     const values = this.#scope.decodeAll(fullKeys, await this.#host.bytes.getMany(fullKeys, options));
     return limitValidation(this.#host, fullKeys[0], values, options);
-  }
-
-  #decode(fullKey: Key, bytes: Uint8Array | null, options: RequestOptions | undefined): V | null | Promise<V | null> {
-    return limitValidation<V | null>(this.#host, fullKey, this.#scope.decode(fullKey, bytes), options);
   }
 
   /** Sets the value of a key and returns the key's new revision. */
@@ -177,7 +173,7 @@ export class Namespace<V = string, Input = V> {
     const fullKey = this.#scope.keyOf(key);
     let value: V | null = null;
     const bytes = await this.#host.bytes.getAndDelete(fullKey, this.#scope.withFence(options), async (read) => {
-      value = await this.#decode(fullKey, read, options);
+      value = await readValue(this.#host, this.#scope, fullKey, read, options);
     });
     return bytes === null ? null : value;
   }

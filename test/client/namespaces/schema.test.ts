@@ -122,6 +122,20 @@ scenario('the timeout and the signal end the wait for a validator', {}, async (t
   t.deepEqual(await items.get('a'), { n: 500 });
 });
 
+scenario('a validator that never returns does not stall the holder of a lock', {}, async (t, cluster) => {
+  const { client } = cluster.sim.addClient({ timeoutMs: 2000 });
+  const schema = v.pipeAsync(
+    v.string(),
+    v.checkAsync(() => new Promise<boolean>(() => undefined)),
+  );
+  await client.put('p/a', 'value');
+  await client.namespace('p/', { schema }).withLock('a', async (lock) => {
+    t.throws(() => lock.value, { code: 'KV_DEADLINE' });
+    await t.throwsAsync(lock.get({ timeoutMs: 100 }), { code: 'KV_DEADLINE', message: /100 ms/ });
+  });
+  t.not(await client.tryLock('p/a'), null);
+});
+
 scenario('a transformation applies once, and a value must survive its codec', {}, async (t, cluster) => {
   const kv = cluster.client;
   const doubled = kv.namespace('p/', { codec: 'json', schema: z.number().transform((n) => 2 * n) });
