@@ -1,5 +1,6 @@
 /** C27: rate limiters on a simulated cluster, with failovers, a store, a full node, users and old members. */
 import { RECOVERY_VERSION, VERSION_6 } from '../../../src/base/versions.ts';
+import { bucketKey } from '../../../src/client/recipes/names.ts';
 import type { Client, RateLimiter } from '../../../src/client.ts';
 import { formatHash } from '../../../src/node/access/hash-text.ts';
 import { defaultSettings } from '../../../src/node/settings.ts';
@@ -127,6 +128,37 @@ scenario('a call whose reply is lost in a failover counts once, and a denial ret
   t.deepEqual(allowed, { allowed: true, remaining: 2, retryAfterMs: 0 });
   t.true(denied.retryAfterMs > yearMs - 50 && denied.retryAfterMs <= yearMs, `${denied.retryAfterMs}`);
   t.like(await limiter.peek('a'), { remaining: 2 });
+});
+
+for (const [fault, disturb] of Object.entries(FAILOVERS)) {
+  scenario(`the pipelined calls of one client keep their order when the primary ${fault}`, {}, async (t, c) => {
+    const limiter = hourly(c.sim.addClient({ timeoutMs: 60_000 }).client);
+    await limiter.reset('a');
+    const runRound = async (): Promise<string> => {
+      const takes = [limiter.consume('a'), limiter.consume('a'), limiter.peek('a')];
+      const blocked = [limiter.block('a', HOUR_MS), limiter.consume('a'), limiter.reset('a')];
+      const results = await Promise.all([...takes, ...blocked]);
+      return results.flatMap((result) => (result ? `${result.allowed} ${result.remaining}` : [])).join(', ');
+    };
+    const rounds = Promise.all(Array.from({ length: 20 }, runRound));
+    await c.sleep(3);
+    await disturb(c);
+    t.deepEqual(await rounds, Array(20).fill('true 2, true 1, true 1, false 0'));
+  });
+}
+
+scenario('RATE notifies watches, invalidates cached copies and leaves ephemeral keys alone', {}, async (t, c) => {
+  const { client } = c.sim.addClient({ nearCache: true });
+  const [limiter, key] = [hourly(client), bucketKey('own/rate', 'a')];
+  await using mirror = await c.client.mirror('own/');
+  await limiter.consume('a');
+  for (let read = 0; read < 6; read += 1) await client.get(key);
+  await limiter.block('a', 2 * HOUR_MS);
+  await mirror.sync();
+  const stored = await c.client.get(key);
+  t.deepEqual([await client.get(key), mirror.get(key)], [stored, stored]);
+  await using _ = await c.client.register(bucketKey('own/rate', 'b'), '0 0 0');
+  await t.throwsAsync(limiter.consume('b'), { code: 'KV_FENCED' });
 });
 
 const RESTARTS = [
