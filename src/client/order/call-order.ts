@@ -49,7 +49,7 @@ export class CallOrder {
   /** Adds a new request to the lists of its keys. `waiting` is where it is parked if it is blocked. */
   enter(operation: Operation, waiting: Waiting): void {
     const { opcode } = operation;
-    if (!this.isEnabled) return;
+    if (!this.isEnabled || operation.isUnordered) return;
     if (operation.body !== null) {
       if (operation.key !== '') this.#enterKey(operation, Access.check);
     } else if (opcode === GETK) {

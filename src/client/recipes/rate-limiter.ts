@@ -124,7 +124,8 @@ export class RateLimiter {
       if ((error as KeyvalError).code !== 'KV_CONFLICT') throw withoutIndex(error);
     }
     // The window may have ended since the denial.
-    const { remaining, retryAfterMs } = this.#evaluateCounter(key, await this.#view.getEntry(key, request), cost);
+    const counter = await this.#view.getEntryUnordered(key, request);
+    const { remaining, retryAfterMs } = this.#evaluateCounter(key, counter, cost);
     return { allowed: false, remaining, retryAfterMs: Math.max(1, retryAfterMs) };
   }
 

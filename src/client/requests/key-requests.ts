@@ -171,6 +171,18 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
   }
 
   /**
+   * Like `getEntry`, but outside the order of the client's operations (R29). A rate limiter reads its counter's TTL
+   * after a write, and an ordered read would cost every later write of a busy counter a round trip.
+   * @internal
+   */
+  getEntryUnordered(key: Key, options?: RequestOptions): Promise<Entry<V> | null> {
+    return this.#request(op.GETK, key, null, Shape.entry, options, (operation) => {
+      operation.flags = this.freshReadFlags;
+      operation.isUnordered = true;
+    });
+  }
+
+  /**
    * Reads a key on behalf of a lock holder. If the client defaults to `stale` or `cached` reads, this read defaults to
    * `strict` instead, so that it sees the previous holder's writes.
    * @internal

@@ -97,6 +97,8 @@ export class Operation {
   /** A streamed value that is sent instead of `payload`. */
   source: ValueSource | null = null;
   ordering: Ordering | null = null;
+  /** True for a read that neither waits for the client's other operations on its key nor delays them (R29). */
+  isUnordered = false;
 
   // The remaining fields track the request across attempts.
   /** The request's position among the client's operations on its first key, or null if it is not ordered (R29). */
