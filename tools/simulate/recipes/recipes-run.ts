@@ -18,6 +18,7 @@ import { Periods } from './periods.ts';
 import { RateLimits } from './rate-limits.ts';
 import type { Recipe } from './recipe.ts';
 import { Semaphores } from './semaphores.ts';
+import { TokenBuckets } from './token-buckets.ts';
 import { WebLocks } from './web-locks.ts';
 
 const CLIENTS = 2;
@@ -46,11 +47,11 @@ export class RecipesRun {
       () => new Elections(load, ledger),
       () => new Barriers(load, ledger),
       () => new Latches(ledger),
-      () => new RateLimits(load, ledger),
+      () => [new RateLimits(load, ledger), new TokenBuckets(load, ledger)],
       () => new Periods(load, ledger),
       () => new WebLocks(load, ledger),
     ].filter(() => chance(this.#random, RECIPE_SHARE));
-    this.#recipes = [new Semaphores(load, ledger), ...others.map((create) => create())];
+    this.#recipes = [new Semaphores(load, ledger), ...others.flatMap<Recipe>((create) => create())];
   }
 
   start(): void {

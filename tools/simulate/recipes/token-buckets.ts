@@ -1,0 +1,115 @@
+/**
+ * Clients share one token bucket, and pipeline their calls (C27, R29). A model follows the committed entries in log
+ * time. Every call has a different cost, which identifies its entry.
+ */
+import { readU48 } from '../../../src/base/bytes.ts';
+import { VERSION_6 } from '../../../src/base/versions.ts';
+import { bucketKey } from '../../../src/client/recipes/names.ts';
+import type { RateLimiter, RateLimitResult } from '../../../src/client/recipes/rate-limiter.ts';
+import { KeyvalError } from '../../../src/errors.ts';
+import { ApplyStatus, type PartitionState } from '../../../src/node/partition/partition-state.ts';
+import { RATE_ACTION, RATE_COST, RateAction } from '../../../src/protocol/token-bucket.ts';
+import { chance } from '../../../src/testing/cluster/swarm.ts';
+import { newestMapOf } from '../../../src/testing/observers/newest-state.ts';
+import type { SideClient } from '../combined/side-client.ts';
+import { formatValue, type Ledger } from '../coordination/ledger.ts';
+import type { Workload } from '../scenario/workload.ts';
+import { followPartition, valueIn, writtenBy } from './entries.ts';
+import { PREFIX, type Recipe } from './recipe.ts';
+
+const NAME = `${PREFIX}{bucket}`;
+const ID = 'user';
+const KEY_BYTES = Buffer.from(bucketKey(NAME, ID));
+const TOKENS_PER_MS = 700;
+const CAPACITY = 4_500_000;
+const FIRST_COST = 1_000_000;
+const BURST_MAX = 4;
+const BLOCK_MS_MAX = 3000;
+
+/** The committed outcome of a call of `consume`. */
+interface Outcome {
+  readonly position: number;
+  readonly allowed: boolean;
+}
+
+export class TokenBuckets implements Recipe {
+  readonly name = 'token bucket';
+  readonly loops = 1;
+  readonly remainder = null;
+  readonly #load: Workload;
+  /** The outcomes by cost. */
+  readonly #outcomes: Map<number, Outcome> = new Map();
+  #nextCost: number = FIRST_COST;
+  #tokens: number = CAPACITY;
+  #timeMs = 0;
+  #blockedUntilMs = 0;
+  /** False from a restart until the key expires. Meanwhile, the model may allow more than the bucket does. */
+  #isExact = true;
+
+  constructor(load: Workload, ledger: Ledger) {
+    this.#load = load;
+    followPartition(ledger, load.names.partitionOf(NAME), (state, _, isRestart) => this.#onEntry(state, isRestart));
+  }
+
+  #onEntry(state: PartitionState, isRestart: boolean): void {
+    const { data, keyStart, keyEnd, timeMs } = state.entry;
+    this.#tokens = isRestart ? CAPACITY : Math.min(CAPACITY, this.#tokens + (timeMs - this.#timeMs) * TOKENS_PER_MS);
+    this.#timeMs = timeMs;
+    this.#isExact = valueIn(state, KEY_BYTES) === null || (this.#isExact && !isRestart);
+    if (isRestart) this.#blockedUntilMs = 0;
+    else if (writtenBy(state, KEY_BYTES) === null) {
+      if (state.status === ApplyStatus.refused && KEY_BYTES.equals(data.subarray(keyStart, keyEnd)))
+        this.#onConsume(readU48(data, keyEnd + RATE_COST), false);
+    } else if (data[keyEnd + RATE_ACTION] === RateAction.take) this.#onConsume(readU48(data, keyEnd + RATE_COST), true);
+    else this.#blockedUntilMs = Math.max(this.#blockedUntilMs, timeMs + state.entry.span);
+  }
+
+  #onConsume(cost: number, allowed: boolean): void {
+    const blockedMs = Math.max(0, this.#blockedUntilMs - this.#timeMs);
+    const fits = blockedMs === 0 && cost <= this.#tokens;
+    const text = `a call with the cost ${cost} found ${this.#tokens} tokens and a block of ${blockedMs} ms`;
+    if (allowed && !fits) this.#fail('bucket exceeded', text);
+    if (!allowed && fits && this.#isExact) this.#fail('denied despite enough tokens', text);
+    if (this.#outcomes.has(cost)) this.#fail('call applied twice', text);
+    this.#outcomes.set(cost, { position: this.#outcomes.size, allowed });
+    if (allowed) this.#tokens -= cost;
+  }
+
+  async step(side: SideClient): Promise<void> {
+    if (!this.#isSupported) return;
+    const durationMs = 1 + side.random.below(BLOCK_MS_MAX);
+    const block = chance(side.random, 0.15) ? side.attempt('bucket', limiterOf(side).block(ID, durationMs)) : null;
+    const burst = Array.from({ length: 1 + side.random.below(BURST_MAX) }, () => this.#consume(side));
+    const positions = (await Promise.all(burst)).filter((position) => typeof position === 'number');
+    await block;
+    if (positions.some((position, index) => position < (positions[index - 1] ?? 0)))
+      this.#fail('calls out of order', `the pipelined calls of ${side.name} have the positions ${positions}`);
+  }
+
+  async probe(sides: readonly SideClient[]): Promise<unknown> {
+    return this.#isSupported ? this.#consume(sides[0] as SideClient) : null;
+  }
+
+  get #isSupported(): boolean {
+    return (newestMapOf(this.#load.cluster)?.settings.clusterVersion ?? 0) >= VERSION_6;
+  }
+
+  /** Returns the position of the call among the committed ones, or its error. */
+  async #consume(side: SideClient): Promise<number | KeyvalError> {
+    const cost = this.#nextCost++;
+    const result = await side.attempt<RateLimitResult>('bucket', limiterOf(side).consume(ID, { cost }));
+    if (result instanceof KeyvalError) return result;
+    const outcome = this.#outcomes.get(cost);
+    if (outcome?.allowed !== result.allowed)
+      this.#fail('wrong reply', `the reply is ${formatValue(result)}, but the log has ${formatValue(outcome ?? null)}`);
+    return outcome?.position ?? 0;
+  }
+
+  #fail(rule: string, text: string): void {
+    this.#load.cluster.world.fail(`C27: ${rule}`, `in a bucket of ${CAPACITY} tokens, ${text}`);
+  }
+}
+
+function limiterOf({ client }: SideClient): RateLimiter {
+  return client.rateLimiter(NAME, { algorithm: 'token-bucket', limit: TOKENS_PER_MS, windowMs: 1, capacity: CAPACITY });
+}
