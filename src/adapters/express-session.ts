@@ -1,5 +1,4 @@
 /** The entry point `keyval/express-session`: a session store for express-session. */
-import type { ServerResponse } from 'node:http';
 import { type Session, type SessionData, Store } from 'express-session';
 import { OptionTable, text } from '../base/option-table.ts';
 import { type ConnectionOptions, connectionKinds } from '../client/input/options.ts';
@@ -127,9 +126,9 @@ export class KeyvalSessionStore extends Store {
 
   /** @internal express-session calls this to replace a request's session with one that has a new ID. */
   override regenerate(...[request, callback]: Parameters<Store['regenerate']>): void {
-    const trackSuccessor = this.#records.prepareRegeneration(request.sessionID, request.session);
+    const trackSuccessor = this.#records.prepareRegeneration(request.sessionID, request.session as SessionData);
     super.regenerate(request, (error) => {
-      trackSuccessor(request.session);
+      trackSuccessor(request.session as SessionData);
       callback(error);
     });
   }
@@ -184,7 +183,7 @@ export class KeyvalSessionStore extends Store {
  * the headers while it is still saving, so a redirect could otherwise reach another process before the session does.
  */
 function holdResponse(session: SessionData, saving: Promise<void>): Promise<void> {
-  const response = (session as { req?: { res?: ServerResponse } } | null)?.req?.res;
+  const response = (session as { req?: Parameters<Store['regenerate']>[0] } | null)?.req?.res;
   if (typeof response?.cork !== 'function' || response.writableEnded) return saving;
   response.cork();
   return saving.finally(() => response.writableEnded || response.uncork());

@@ -13,6 +13,8 @@ export interface Schema<Input = unknown, Output = Input> {
   readonly '~standard': {
     /** The version of the standard. */
     readonly version: 1;
+    /** The name of the validator's library. */
+    readonly vendor?: string;
     /** Returns the output for a valid value, or the issues of an invalid one. */
     readonly validate: (value: unknown) => SchemaResult<Output> | Promise<SchemaResult<Output>>;
     /** The types of the schema, which exist only at compile time. */
