@@ -1,34 +1,51 @@
 /** The configuration of knip, which finds unused files, exports and dependencies. */
 import { readFileSync } from 'node:fs';
 
-const { scripts } = JSON.parse(readFileSync(new URL('package.json', import.meta.url), 'utf8'));
+const manifest = (path: string) => JSON.parse(readFileSync(new URL(path, import.meta.url), 'utf8'));
+const { scripts } = manifest('package.json');
+/** These packages of tools/dev are run as programs, loaded through createRequire, or found by the compiler. */
+const NOT_IMPORTED = /^(@biomejs\/biome|knip|js-yaml|redlock|typedoc-plugin-missing-exports|@types\/(?!express-session).*)$/;
+/**
+ * The root package's files import the packages of tools/dev, which knip would report as unlisted. If one of them is no
+ * longer imported, knip's hint to remove it from `ignoreDependencies` fails the run.
+ */
+const devPackages = Object.keys(manifest('tools/dev/package.json').devDependencies).filter((name) => !NOT_IMPORTED.test(name));
 /** knip does not understand `exec node FILE`, so the programs of the scripts are listed for it. */
 const programs = Object.values(scripts).join(' ').match(/(?:tools|native-free-bench)\/\S+\.ts/g) ?? [];
 
-export default {
+const root = {
   entry: [
-    ...programs.filter((path) => path !== 'tools/build.ts'),
+    ...programs,
+    'tools/build/strip-types.mjs',
     'src/{index,client,vine}.ts',
     'src/testing/index.ts',
     'src/adapters/{express-rate-limit,express-session,keyv,unstorage}.ts',
     'src/cli/{keyval,keyval-node}.ts',
     'src/ui/app.{tsx,css}',
     'src/{entry,cli/bin}/*.js',
+    'test/**/*.test.ts',
     'examples/**/*.{ts,js,mjs}',
     // Threads and child processes that are started by a computed path.
     'src/cli/lock/end-job.ts',
     'test/adapters/support/{express-app,keyv-suite}.ts',
+    'test/{http/support/off-loopback,io/store/support/small-disk,raft/support/run-seeds}.ts',
     'src/io/{store,threads}/worker.ts',
     'tools/bench/store/store-bench.ts',
     'tools/bench/coordination/{coordination-bench,watchers}.ts',
-    'tools/bench/{bench,dashboard,echo,eviction,keyval,peers,loop-probe}.ts',
+    'tools/bench/{bench,dashboard,echo,eviction,install,keyval,peers,loop-probe}.ts',
     'tools/{ci,smoke,ci/missing-packages,mutants/seeds,package/wait-ready,upgrade/program}.ts',
     'tools/transports/*.ts',
   ],
-  project: ['{src,test,tools,examples,native-free-bench}/**/*.{ts,tsx,js,mjs}'],
+  project: ['{src,test,tools,examples,native-free-bench}/**/*.{ts,tsx,js,mjs}', '!test/tools/package/apps/**'],
+  // The first three are loaded through a path in node_modules.
+  ignoreDependencies: ['@typescript/typescript6', 'rollup-plugin-dts', 'rollup', ...devPackages],
+};
+
+export default {
+  workspaces: { '.': root },
+  ignoreWorkspaces: ['tools/dev', 'tools/node'],
+  treatConfigHintsAsErrors: true,
   ignoreExportsUsedInFile: true,
   // Tests run optional system programs, and some constants deliberately have two names.
   exclude: ['binaries', 'duplicates'],
-  // These are loaded through createRequire or a path in node_modules.
-  ignoreDependencies: ['@typescript/typescript6', 'js-yaml', 'redlock', 'rollup-plugin-dts', 'typedoc-plugin-missing-exports'],
 };

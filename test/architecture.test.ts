@@ -9,14 +9,14 @@ import { covers, layers } from '../tools/architecture/layers.ts';
 import { readTree } from '../tools/architecture/source-tree.ts';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
-const { dependencies, peerDependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
+const { dependencies, peerDependenciesMeta } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
 const tree = readTree(root);
 
 test('the source was found', (t) => {
   t.true(tree.has('errors.ts'));
 });
 
-for (const [title, rule] of rules(Object.keys({ ...dependencies, ...peerDependencies }))) {
+for (const [title, rule] of rules(Object.keys({ ...dependencies, ...peerDependenciesMeta }))) {
   test(title, (t) => {
     t.deepEqual(rule(tree), []);
   });

@@ -1,6 +1,12 @@
 /**
- * Installs the dependencies from package-lock.json unless they are already installed. Runs before `npm start` and `npm
- * test`.
+ * Installs the packages of package-lock.json that are missing. Runs before `npm start`, `npm test` and other scripts.
+ *
+ * The root package lists only what is needed to build keyval. The workspace tools/node adds the project's Node.js, and
+ * tools/dev adds everything else. npm skips both unless it gets `--workspaces` (see .npmrc). By default, this script
+ * installs all three.
+ *
+ *     --without-dev  skips tools/dev
+ *     --prepare      is npm's `prepare` script, which builds keyval after an installation and before packing
  *
  * This file is plain JavaScript, because it may run on the system's Node.js before the project's own version is
  * installed. npm writes node_modules/.package-lock.json after a complete installation. If that file matches
@@ -8,26 +14,65 @@
  */
 import { spawnSync } from 'node:child_process';
 import { existsSync, readFileSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { delimiter, dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
 const root = join(dirname(fileURLToPath(import.meta.url)), '..');
 const lockFile = join(root, 'package-lock.json');
+const projectNode = join(root, 'node_modules', 'node', 'bin', process.platform === 'win32' ? 'node.exe' : 'node');
+const wanted = readPackages(lockFile);
+const installed = readPackages(join(root, 'node_modules', '.package-lock.json'));
+const mode = process.argv[2];
 
-if (!isInstalled()) {
-  install();
-  if (!hasNode()) {
-    fail(
-      'The package "node", which provides the Node.js version that keyval uses, is incomplete: npm did not run its ' +
-        'install script. Check `npm config get ignore-scripts`, then try again.',
-    );
-  }
+if (mode === '--prepare') {
+  prepare();
+} else if (!canStart()) {
+  installNode(existsSync(lockFile) ? 'ci' : 'install');
+  installPackages();
+} else if (mode !== '--without-dev' && !isComplete()) {
+  installPackages();
 }
 
-function isInstalled() {
-  const installed = readPackages(join(root, 'node_modules', '.package-lock.json'));
-  const wanted = readPackages(lockFile);
-  return installed !== null && wanted !== null && hasNode() && agree(wanted, installed);
+/** Builds keyval. An installation that the user started first gets the workspaces, so that it is complete. */
+function prepare() {
+  if (process.env.KEYVAL_SKIP_BUILD) return;
+  if (isInstallByUser() && !(canStart() && isComplete())) {
+    if (!hasNode()) installNode('install');
+    installPackages();
+  }
+  const args = ['--import', './tools/build/strip-types.mjs', 'tools/build.ts'];
+  const { status } = spawnSync(hasNode() ? projectNode : process.execPath, args, { cwd: root, stdio: 'inherit' });
+  process.exitCode = status ?? 1;
+}
+
+/**
+ * Returns true if the user ran `npm ci` or `npm install` in this checkout. npm also runs `prepare` to pack keyval for
+ * another project. It passes `--no-save` to the installation in a temporary clone, and so does this script.
+ */
+function isInstallByUser() {
+  const { npm_command: command, npm_config_local_prefix: project = '', npm_config_save: save } = process.env;
+  return ['ci', 'install'].includes(command) && resolve(project) === root && !['', 'false'].includes(save);
+}
+
+/** Returns true if Node.js and the root package's dependencies are installed, and nothing differs from the lock file. */
+function canStart() {
+  if (wanted === null || installed === null || !hasNode()) return false;
+  const direct = Object.keys({ ...wanted[''].dependencies, ...wanted[''].devDependencies });
+  // The package "node" installs the executable as a package inside its own directory, which the lock file does not list.
+  const present = Object.keys(installed).filter((path) => !path.startsWith('node_modules/node/'));
+  return [...direct.map((name) => `node_modules/${name}`), ...present].every(isCurrent);
+}
+
+/** An optional package may be missing, because most of them are for other platforms. A workspace has no version. */
+function isComplete() {
+  if (wanted === null || installed === null) return false;
+  const required = Object.keys(wanted).filter((path) => path !== '' && wanted[path].version && !wanted[path].optional);
+  return required.every(isCurrent);
+}
+
+function isCurrent(path) {
+  const [want, have] = [wanted[path], installed[path]];
+  return want !== undefined && have !== undefined && want.version === have.version && want.integrity === have.integrity;
 }
 
 /** The packages of a lock file by their path, or null when there is no such file or npm did not finish it. */
@@ -40,35 +85,41 @@ function readPackages(file) {
   }
 }
 
-/** An optional package may be missing: most of them are for other platforms. */
-function agree(wanted, installed) {
-  const paths = new Set([...Object.keys(wanted), ...Object.keys(installed)]);
-  paths.delete('');
-  return [...paths].every((path) => {
-    const [want, have] = [wanted[path], installed[path]];
-    if (have === undefined) return want.optional === true;
-    return want !== undefined && want.version === have.version && want.integrity === have.integrity;
-  });
-}
-
 function hasNode() {
-  return existsSync(join(root, 'node_modules', 'node', 'bin', process.platform === 'win32' ? 'node.exe' : 'node'));
+  return existsSync(projectNode);
 }
 
-function install() {
+/** Node.js comes first, because npm on an old Node.js silently skips native packages that require a newer one. */
+function installNode(command) {
+  console.log('Installing Node.js from package-lock.json …');
+  // The variable turns off the `prepare` script, which cannot build yet.
+  npm(process.execPath, [command, '--workspaces', '--workspace=tools/node'], { KEYVAL_SKIP_BUILD: '1' });
+  if (!hasNode()) {
+    fail(
+      'The package "node", which provides the Node.js version that keyval uses, is incomplete: npm did not run its ' +
+        'install script. Check `npm config get ignore-scripts`, then try again.',
+    );
+  }
+}
+
+/** Unlike `npm ci`, this leaves the installed files in place, which a running `npm start` may still load. */
+function installPackages() {
   console.log('Installing dependencies from package-lock.json …');
-  const command = existsSync(lockFile) ? 'ci' : 'install';
-  const { status, signal, error } = npm([command, '--include=dev', '--loglevel=error']);
-  if (error) fail(`Cannot run npm: ${error.message}`);
-  if (status !== 0) fail(`npm ${command} failed (${signal ?? `exit code ${status}`}).`, status ?? 1);
+  const dev = mode === '--without-dev' ? [] : ['--workspaces', '--workspace=tools/dev', '--include-workspace-root'];
+  npm(projectNode, ['install', ...dev]);
 }
 
-/** The npm that runs this script, otherwise the one on the path. */
-function npm(args) {
-  const options = { cwd: root, stdio: 'inherit' };
+/** Runs npm on the executable `node`. It is the npm that runs this script, or else the one on the path. */
+function npm(node, args, variables = {}) {
+  const all = [...args, '--include=dev', '--no-save', '--loglevel=error'];
+  const env = { ...process.env, ...variables, PATH: [dirname(node), process.env.PATH].join(delimiter) };
+  const options = { cwd: root, env, stdio: 'inherit' };
   const running = process.env.npm_execpath ?? '';
-  if (running.endsWith('npm-cli.js')) return spawnSync(process.execPath, [running, ...args], options);
-  return spawnSync('npm', args, { ...options, shell: process.platform === 'win32' });
+  const { status, signal, error } = running.endsWith('npm-cli.js')
+    ? spawnSync(node, [running, ...all], options)
+    : spawnSync('npm', all, { ...options, shell: process.platform === 'win32' });
+  if (error) fail(`Cannot run npm: ${error.message}`);
+  if (status !== 0) fail(`npm ${args[0]} failed (${signal ?? `exit code ${status}`}).`, status ?? 1);
 }
 
 function fail(message, exitCode = 1) {

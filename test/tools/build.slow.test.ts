@@ -67,10 +67,10 @@ test('leaves nothing of a source that is gone', async (t) => {
   t.false(existsSync(join(folder, '.dist', 'base', 'worker.js')));
 });
 
-test('keeps the last good build when the sources have an error', async (t) => {
+test('keeps the last good build when the sources have a syntax error', async (t) => {
   const folder = makeCheckout(t);
   await buildIfChanged(folder);
-  write(folder, 'base/one.ts', `export const one: number = 'one';\n`);
+  write(folder, 'base/one.ts', `export const one: number = ;\n`);
   const { built, exitCode } = await buildIfChanged(folder, 'hidden');
   t.false(built);
   t.not(exitCode, 0);

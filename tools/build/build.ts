@@ -2,12 +2,15 @@
  * Compiles and bundles src/ into .dist/ if any build input has changed since the last build. The output is written to a
  * temporary directory that replaces .dist/ when it is complete, so readers never see a partial build. Each build has
  * its own temporary directory, because test files can build concurrently from threads of one process.
+ *
+ * The build does not check types, so an installation needs no type packages. `npm run typecheck` and `npm test` do.
  */
 import { createHash, randomUUID } from 'node:crypto';
-import { existsSync, globSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { bundle } from './bundle.ts';
 import { embedFiles } from './embed.ts';
+import { listFiles } from './files.ts';
 import { type Complaints, run } from './run.ts';
 import { rollUpTypes } from './types.ts';
 
@@ -39,14 +42,10 @@ export async function buildIfChanged(root: string, complaints: Complaints = 'sho
 /** A hash over the sources, the build, the compiler and its settings. */
 function fingerprint(root: string): string {
   const hash = createHash('sha256');
-  const sources = globSync('src/**/*.{js,ts,tsx,css,html,svg,json}', { cwd: root }).sort();
-  for (const file of [
-    ...sources,
-    ...globSync('tools/build/**/*.{ts,json}', { cwd: root }).sort(),
-    'package.json',
-    'tsconfig.json',
-    'node_modules/typescript/package.json',
-  ]) {
+  const sources = ['src', 'tools/build'].flatMap((folder) =>
+    listFiles(join(root, folder), /\.(m?js|tsx?|css|html|svg|json)$/).map((file) => `${folder}/${file}`),
+  );
+  for (const file of [...sources, 'package.json', 'tsconfig.json', 'node_modules/typescript/package.json']) {
     hash
       .update(`${file}\0`)
       .update(readFileSync(join(root, file)))
@@ -57,19 +56,20 @@ function fingerprint(root: string): string {
 
 /** Gives an exit code. */
 async function makeDist(root: string, dist: string, complaints: Complaints): Promise<number> {
-  const compiled = `${dist}-compiled`;
-  const declarations = `${dist}-types`;
+  const scratch = `${dist}-scratch`;
+  // A chunk can be named after this directory, so its name must be the same in every build.
+  const compiled = join(scratch, 'keyval');
+  const declarations = join(scratch, 'types');
   try {
     const args = ['-p', 'tools/build/tsconfig.json', '--outDir', compiled, '--declarationDir', declarations];
     const exitCode = await run(root, 'typescript/bin/tsc', args, complaints);
     if (exitCode !== 0) return exitCode;
-    embedFiles(root, compiled);
+    await embedFiles(root, compiled);
     const types = rollUpTypes(root, declarations, join(dist, 'types'), complaints);
     await bundle(compiled, dist).finally(() => types);
     return await types;
   } finally {
-    rmSync(compiled, { recursive: true, force: true });
-    rmSync(declarations, { recursive: true, force: true });
+    rmSync(scratch, { recursive: true, force: true });
   }
 }
 

@@ -1,22 +1,21 @@
 /**
- * Merges the compiled modules into a few chunks with Rollup, so that a program loads tens of files instead of hundreds.
+ * Merges the compiled modules into a few chunks with Rolldown, so that a program loads tens of files instead of hundreds.
  * Each module is in exactly one chunk, so all entry points share their classes. Nothing is minified, and packages stay
  * external.
  */
-import { globSync, readFileSync } from 'node:fs';
-import { isAbsolute, join, relative, sep } from 'node:path';
-import type { Plugin } from 'rollup';
+import { readFileSync } from 'node:fs';
+import { join, relative, sep } from 'node:path';
+import type { Plugin } from 'rolldown';
 import { bindConstants } from './constants.ts';
 import { checksNodeFirst, makeCallable } from './entries.ts';
+import { listFiles } from './files.ts';
 
 /** The package's entry points, its executables, and the scripts of its child processes and worker threads. */
-const ENTRIES: readonly string[] = [
-  '{index,client,vine}.js',
-  'testing/index.js',
-  'adapters/{express-rate-limit,express-session,keyv,unstorage}.js',
-  'cli/{keyval,keyval-node}.js',
-  'cli/lock/end-job.js',
-  '**/*worker.js',
+const ENTRIES: readonly RegExp[] = [
+  /^(index|client|vine|testing\/index)\.js$/,
+  /^adapters\/(express-rate-limit|express-session|keyv|unstorage)\.js$/,
+  /^cli\/(keyval|keyval-node|lock\/end-job)\.js$/,
+  /worker\.js$/,
 ];
 
 /**
@@ -26,39 +25,56 @@ const ENTRIES: readonly string[] = [
 const SEPARATE = 'server/running-node.js';
 
 /** The renewal thread's script is embedded in the client (embed.ts). */
-const EMBEDDED: readonly string[] = ['client/renewal/worker.js'];
+const EMBEDDED = 'client/renewal/worker.js';
 
 /** Bundles the modules in the directory `compiled` into `dist`. Entry files keep their relative paths. */
 export async function bundle(compiled: string, dist: string): Promise<void> {
-  const { rollup } = await import('rollup');
+  const { rolldown } = await import('rolldown');
   makeCallable(compiled);
-  const entries = globSync([...ENTRIES], { cwd: compiled, exclude: EMBEDDED });
-  const located = globSync('**/*.js', { cwd: compiled, exclude: entries }).filter(
-    (file) => file === join(SEPARATE) || usesOwnUrl(join(compiled, file)),
+  const files = listFiles(compiled, /\.js$/).filter((file) => file !== EMBEDDED);
+  const entries = files.filter((file) => ENTRIES.some((pattern) => pattern.test(file)));
+  const located = files.filter(
+    (file) => !entries.includes(file) && (file === SEPARATE || usesOwnUrl(join(compiled, file))),
   );
-  const build = await rollup({
-    input: Object.fromEntries(entries.sort().map((file) => [file.replace(/\.js$/, ''), join(compiled, file)])),
-    external: (id) => !id.startsWith('.') && !isAbsolute(id),
+  const locatedAmong: LocatedAmong = (moduleIds) =>
+    moduleIds.map((id) => relative(compiled, id).replaceAll(sep, '/')).filter((file) => located.includes(file));
+  const build = await rolldown({
+    input: Object.fromEntries(entries.map((file) => [file.replace(/\.js$/, ''), join(compiled, file)])),
+    // Every specifier that is not a relative or absolute path.
+    external: /^(?![./]|[A-Za-z]:[\\/])/,
+    // For 'node', Rolldown adds a use of `import.meta.url`, which fails in an application's CommonJS bundle.
+    platform: 'neutral',
+    tsconfig: false,
     // Nearly all code is reachable from some entry, so tree shaking would only slow the build down.
     treeshake: false,
-    plugins: [constants, checksNodeFirst, keepsLocation(compiled, located.sort())],
+    optimization: { inlineConst: false },
+    preserveEntrySignatures: 'strict',
+    experimental: { attachDebugInfo: 'none' },
+    checks: { pluginTimings: false },
+    plugins: [constants, checksNodeFirst, keepsLocation(compiled, located, locatedAmong)],
     onwarn: (warning) => {
-      // The helpers that TypeScript emits for `using` test a top-level `this`, which is harmless.
-      if (warning.code !== 'THIS_IS_UNDEFINED') throw new Error(`cannot bundle the build: ${warning.message}`);
+      throw new Error(`cannot bundle the build: ${warning.message}`);
     },
   });
-  await build.write({
-    dir: dist,
-    chunkFileNames: 'chunks/[name].js',
-    generatedCode: 'es2015',
-    hoistTransitiveImports: false,
-    minifyInternalExports: false,
-  });
+  try {
+    await build.write({
+      dir: dist,
+      chunkFileNames: ({ moduleIds }) => locatedAmong(moduleIds)[0] ?? 'chunks/[name].js',
+      minify: false,
+      minifyInternalExports: false,
+    });
+  } finally {
+    await build.close();
+  }
 }
+
+/** Returns the relative paths of those modules that must keep their path. */
+type LocatedAmong = (moduleIds: readonly string[]) => string[];
 
 /** Returns true if the module's code, as opposed to a comment, refers to `import.meta`. */
 function usesOwnUrl(file: string): boolean {
-  return /^(?!\s*(?:\/\/|\/?\*)).*\bimport\.meta\b/m.test(readFileSync(file, 'utf8'));
+  const code = readFileSync(file, 'utf8');
+  return code.includes('import.meta') && /^(?!\s*(?:\/\/|\/?\*)).*\bimport\.meta\b/m.test(code);
 }
 
 const constants: Plugin = {
@@ -69,24 +85,19 @@ const constants: Plugin = {
 };
 
 /**
- * Leaves each of the `located` modules at its path, because it may find other files relative to its own URL. Fails the
- * build if Rollup moves one.
+ * Gives each of the `located` modules a chunk at its own path, because it may find other files relative to its URL.
+ * Fails the build if one ends up elsewhere.
  */
-function keepsLocation(compiled: string, located: readonly string[]): Plugin {
+function keepsLocation(compiled: string, located: readonly string[], locatedAmong: LocatedAmong): Plugin {
   return {
     name: 'keeps-location',
     buildStart() {
-      for (const file of located) {
-        const fileName = file.replaceAll(sep, '/');
-        this.emitFile({ type: 'chunk', id: join(compiled, file), fileName, preserveSignature: 'allow-extension' });
-      }
+      for (const file of located) this.emitFile({ type: 'chunk', id: join(compiled, file) });
     },
     renderChunk(_code, { fileName, moduleIds }) {
-      for (const id of moduleIds) {
-        const file = relative(compiled, id);
-        if (located.includes(file) && join(fileName) !== file) {
+      for (const file of locatedAmong(moduleIds)) {
+        if (fileName !== file)
           this.error(`${file} must keep its path but was bundled into ${fileName}; check its use of import.meta`);
-        }
       }
       return null;
     },

@@ -8,15 +8,16 @@
  * Copying an import is equivalent to using it as long as no chunk exports a mutable variable, which is checked here,
  * and there are no import cycles, which test/architecture.test.ts checks.
  */
-import type { ProgramNode } from 'rollup';
+import type { parseAst } from 'rolldown/parseAst';
 
+type ProgramNode = ReturnType<typeof parseAst>;
 type Statement = ProgramNode['body'][number];
 type Import = Extract<Statement, { type: 'ImportDeclaration' }>;
 type Export = Extract<Statement, { type: 'ExportNamedDeclaration' }>;
 type Name = Export['specifiers'][number]['local'];
 
 /**
- * Returns the rewritten code of a chunk from Rollup, whose syntax tree is `program`.
+ * Returns the rewritten code of a chunk from Rolldown, whose syntax tree is `program`.
  * @throws Error if the chunk exports a `let` or `var`.
  */
 export function bindConstants(code: string, program: ProgramNode, fileName: string): string {
@@ -27,7 +28,7 @@ export function bindConstants(code: string, program: ProgramNode, fileName: stri
   const mutable = mutableNames(program);
   let previousEnd = 0;
   for (const statement of program.body) {
-    const { start, end } = statement as Statement & { start: number; end: number };
+    const { start, end } = statement;
     const comments = code.slice(previousEnd, start);
     const text = code.slice(start, end);
     previousEnd = end;
@@ -35,9 +36,9 @@ export function bindConstants(code: string, program: ProgramNode, fileName: stri
       imports.push(comments, bindImport(statement) ?? text);
     } else if (statement.type === 'FunctionDeclaration' || statement.type === 'ClassDeclaration') {
       const section = statement.type === 'FunctionDeclaration' ? functions : others;
-      section.push(comments, `const ${statement.id.name} = ${text};`);
-    } else if (isRenamedClass(statement)) {
-      others.push(comments, text.replace('let', 'const'));
+      section.push(comments, `const ${statement.id?.name} = ${text};`);
+    } else if (isGeneratedConstant(statement)) {
+      others.push(comments, bindGenerated(text));
     } else if (statement.type === 'ExportNamedDeclaration' && !statement.source) {
       others.push(comments, bindExport(statement, mutable, fileName));
     } else {
@@ -68,16 +69,25 @@ function bindExport({ specifiers }: Export, mutable: ReadonlySet<string>, fileNa
   return `${copies.join('')}export { ${list.join(', ')} };`;
 }
 
-/** Rollup writes `let Name$1 = class Name {}` if two modules of a chunk declare the same name. */
-function isRenamedClass(statement: Statement): boolean {
-  if (statement.type !== 'VariableDeclaration' || statement.kind !== 'let') return false;
-  return statement.declarations.every(({ init }) => init?.type === 'ClassExpression' && Boolean(init.id));
+/** Rolldown uses `var` for classes, for its helper functions and for module namespace objects. None is ever reassigned. */
+function isGeneratedConstant(statement: Statement): boolean {
+  if (statement.type !== 'VariableDeclaration' || statement.kind !== 'var') return false;
+  return statement.declarations.every(
+    ({ id, init }) => init?.type === 'ClassExpression' || (id.type === 'Identifier' && /^__|_exports$/.test(id.name)),
+  );
+}
+
+/** Rolldown renames a class to `Name$1` if two modules of a chunk declare `Name`. The property restores its `name`. */
+function bindGenerated(text: string): string {
+  const [, variable, name, definition] = /^var ((\w+)\$\d+) = (class .*);$/s.exec(text) ?? [];
+  return name === undefined ? text.replace('var', 'const') : `const ${variable} = { ${name}: ${definition} }.${name};`;
 }
 
 function mutableNames(program: ProgramNode): Set<string> {
   const names = new Set<string>();
   for (const statement of program.body) {
-    if (statement.type !== 'VariableDeclaration' || statement.kind === 'const' || isRenamedClass(statement)) continue;
+    if (statement.type !== 'VariableDeclaration' || statement.kind === 'const' || isGeneratedConstant(statement))
+      continue;
     for (const { id } of statement.declarations) if (id.type === 'Identifier') names.add(id.name);
   }
   return names;

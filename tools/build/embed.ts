@@ -13,14 +13,13 @@ interface Bundler {
 const require = createRequire(import.meta.url);
 
 /** `dist`: the compiled sources. */
-export function embedFiles(root: string, dist: string): void {
+export async function embedFiles(root: string, dist: string): Promise<void> {
   const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { readonly version?: string };
   rewrite(dist, 'version', () => ({ version }));
   embedWs(join(dist, 'io/net/web-socket/embedded-ws.js'));
   embedJsonc(join(dist, 'json/jsonc.js'));
-  rewrite(dist, 'io/http/ui-files', () => ({
-    uiFiles: (require('./ui.ts') as typeof import('./ui.ts')).bundleUi(root),
-  }));
+  const { bundleUi } = await import('./ui.ts');
+  rewrite(dist, 'io/http/ui-files', () => ({ uiFiles: bundleUi(root) }));
   rewrite(dist, 'client/renewal/program', () => ({ program: programOf(join(dist, 'client/renewal/worker.js')) }));
 }
 

@@ -5,7 +5,7 @@
  */
 import { existsSync, renameSync, writeFileSync } from 'node:fs';
 import { basename, join, posix } from 'node:path';
-import type { Plugin } from 'rollup';
+import type { Plugin } from 'rolldown';
 
 /** The entry points whose default export is a function that CommonJS programs call as `require(name)(…)`. */
 const CALLABLE: readonly string[] = ['vine.js', 'adapters/unstorage.js'];

@@ -7,7 +7,9 @@ export type Complaints = 'shown' | 'hidden';
 /** `file` is below node_modules/. Gives the exit code. */
 export function run(root: string, file: string, args: readonly string[], complaints: Complaints): Promise<number> {
   const stdio = complaints === 'shown' ? 'inherit' : 'ignore';
-  const child = spawn(process.execPath, [join(root, 'node_modules', file), ...args], { cwd: root, stdio });
+  // The compiler is a short-lived Go program, which otherwise spends a third of its CPU time collecting garbage.
+  const env = { ...process.env, GOGC: '800' };
+  const child = spawn(process.execPath, [join(root, 'node_modules', file), ...args], { cwd: root, env, stdio });
   return new Promise((resolve, reject) => {
     child.once('error', reject);
     child.once('exit', (code) => resolve(code ?? 1));

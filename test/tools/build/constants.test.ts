@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'ava';
-import { parseAst } from 'rollup/parseAst';
+import { parseAst } from 'rolldown/parseAst';
 import { bindConstants } from '../../../tools/build/constants.ts';
 
 function rewrite(code: string): string {
@@ -19,14 +19,15 @@ test('a rewritten chunk declares only constants and has the same behaviour, name
     const early = double(base); // Größe: non-ASCII text must not shift the offsets.
     function double(value) { return 2 * value; }
     class Box { static size = early; }
-    let Box$1 = class Box {};
+    var Box$1 = class {};
+    var Plain = class {};
     let calls = 0;
     async function* count() { yield ++calls; }
     export { two } from './other.mjs';
     export { Box, Box$1 as Other, count, double as default, double, sep };`);
   writeFileSync(join(folder, 'other.mjs'), rewrite('const two = 2;\nexport { two };'));
   writeFileSync(join(folder, 'chunk.mjs'), chunk);
-  t.notRegex(chunk, /^\s*(?:function|async function|class|let Box)/m);
+  t.notRegex(chunk, /^\s*(?:function|async function|class|var )/m);
   t.regex(chunk, /const base = /);
   t.regex(chunk, /double\$export as double/);
 

@@ -43,7 +43,8 @@ test('each entry point resolves to one file under all export conditions', (t) =>
     if (typeof target !== 'string') t.deepEqual(Object.keys(target), ['types', 'default'], path);
 });
 
-test('peer dependencies are optional and accept every version, so they never block an installation', (t) => {
-  for (const [name, range] of Object.entries(manifest.peerDependencies))
-    t.deepEqual([range, manifest.peerDependenciesMeta[name]], ['*', { optional: true }], name);
+// pnpm and Yarn treat a name in peerDependenciesMeta as an optional peer of any version, and npm ignores it.
+test('peer dependencies are optional and have no version range, so they never block an installation', (t) => {
+  t.is(manifest.peerDependencies, undefined);
+  for (const [name, meta] of Object.entries(manifest.peerDependenciesMeta)) t.deepEqual(meta, { optional: true }, name);
 });
