@@ -5,7 +5,9 @@
  * build). This is a function because `import.meta.url` is undefined in a CommonJS bundle.
  */
 export function workerFileUrl(name: string): string {
-  return new URL(`${name}.${import.meta.url.endsWith('.ts') ? 'ts' : 'js'}`, import.meta.url).href;
+  // Bundlers treat `new URL(path, import.meta.url)` as an import, and Next.js fails the build if the path is computed.
+  const { url } = import.meta;
+  return new URL(`${url}/../${name}.${url.endsWith('.ts') ? 'ts' : 'js'}`).href;
 }
 
 /**
