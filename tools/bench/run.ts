@@ -24,6 +24,7 @@ const SUITES: Readonly<Record<string, readonly [program: string, about: string]>
   relay: ['./relay.ts', 'throughput behind a TCP load balancer'],
   growth: ['./growth/growth.ts', 'how costs grow with ten times the input'],
   crossover: ['./crossover/crossover.ts', 'the input size from which a worker thread pays off'],
+  install: ['./install.ts', 'the CPU time and size of a first npm start and of an installation from git'],
   'native-free': ['../../native-free-bench/native-free-bench.ts', 'the effect of native add-ons'],
 };
 
