@@ -18,7 +18,7 @@ import { codeBlocks } from '../../helpers/manual.ts';
 import { needs } from '../../helpers/needs.ts';
 
 const TIMEOUT_MS = 600_000;
-/** About 65 are needed. The packages for tests and linters would add more than 400. */
+/** About 70 are needed. The packages for tests and linters would add more than 400. */
 const START_PACKAGES_MAX = 80;
 
 const inClone = needs('git-history').serial;
