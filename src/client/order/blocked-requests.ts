@@ -1,8 +1,8 @@
 /**
  * Tracks the requests that wait for an earlier request of the same client, and resumes them.
  *
- * A lock request or release stays behind the blocked writes with its hash tag, as it stays behind writes that have been
- * sent. Otherwise a release could overtake a write that its lock fences.
+ * A lock request, a release or a message stays behind the blocked writes with its hash tag, as it stays behind writes that
+ * have been sent. Otherwise a release could overtake a write that its lock fences, and a message the write that it announces.
  */
 import { hashSlot } from '../../base/hash-slot.ts';
 import type { Timers } from '../../base/ports.ts';
@@ -10,17 +10,32 @@ import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
 import type { Operation } from '../requests/operation.ts';
 import type { Waiting } from '../requests/waiting.ts';
 
-/** A lock request waits for blocked writes for at most this time, because locks must work while writes are stalled. */
-const LOCK_DELAY_MS_MAX = 250;
-const NO_SLOT = -1;
+/**
+ * A delay ends after this many deadline checks (250 ms) without progress, because locks must work while writes are stalled.
+ * Unlike a time, this count does not advance while the process is paused.
+ */
+const IDLE_CHECKS_MAX = 5;
+
+/** The blocked writes and lock requests of one hash slot, linked in the order in which they were blocked. */
+interface Slot {
+  readonly id: number;
+  last: Blocked | null;
+  /** The number of writes in the slot that have succeeded. */
+  progress: number;
+}
 
 interface Blocked {
+  readonly operation: Operation;
   /** The place where the request is parked. The sessions of a client have one each. */
   readonly waiting: Waiting;
-  /** The hash slot of a write or lock request, and NO_SLOT for a read. */
-  readonly slot: number;
-  /** The monotonic time until which a lock request waits for the earlier writes in its slot, or null if it does not. */
-  delayedUntilMs: number | null;
+  /** Null for a read. */
+  readonly slot: Slot | null;
+  previous: Blocked | null;
+  next: Blocked | null;
+  /** The number of further deadline checks for which the request stays behind the earlier ones in its slot. */
+  checksLeft: number;
+  /** The slot's `progress` at the last deadline check. */
+  progress: number;
   /** Called when the request is no longer blocked. */
   onUnblocked: (() => void) | null;
 }
@@ -30,8 +45,7 @@ export class BlockedRequests {
   size = 0;
   readonly #timers: Timers;
   readonly #requests: Map<Operation, Blocked> = new Map();
-  /** The blocked writes and lock requests of each hash slot, in the order in which they were blocked. */
-  readonly #slots: Map<number, Set<Operation>> = new Map();
+  readonly #slots: Map<number, Slot> = new Map();
   readonly #woken: Set<Operation> = new Set();
 
   constructor(timers: Timers) {
@@ -43,32 +57,59 @@ export class BlockedRequests {
   }
 
   /** Records that a request is blocked. The caller must park it in `waiting`. */
-  add(operation: Operation, waiting: Waiting, delayedUntilMs: number | null = null): void {
+  add(operation: Operation, waiting: Waiting, checksLeft = 0): void {
     if (this.#requests.has(operation)) return;
-    const slot = operation.row.mutates ? slotOf(operation) : NO_SLOT;
-    this.#requests.set(operation, { waiting, slot, delayedUntilMs, onUnblocked: null });
+    operation.copyInput();
+    const slot = operation.row.mutates ? this.#slotWith(slotIdOf(operation)) : null;
+    const previous = slot?.last ?? null;
+    const progress = slot?.progress ?? 0;
+    const blocked: Blocked = {
+      operation,
+      waiting,
+      slot,
+      previous,
+      next: null,
+      checksLeft,
+      progress,
+      onUnblocked: null,
+    };
+    if (previous !== null) previous.next = blocked;
+    if (slot !== null) slot.last = blocked;
+    this.#requests.set(operation, blocked);
     this.size += 1;
-    if (slot !== NO_SLOT) this.#slots.set(slot, (this.#slots.get(slot) ?? new Set<Operation>()).add(operation));
   }
 
-  /** Delays a new lock request or release if a write with its hash tag is blocked. */
-  delayLockRequest(operation: Operation, waiting: Waiting, nowMs: number): void {
-    if (this.#slots.has(slotOf(operation))) this.add(operation, waiting, nowMs + LOCK_DELAY_MS_MAX);
+  #slotWith(id: number): Slot {
+    const slot = this.#slots.get(id) ?? { id, last: null, progress: 0 };
+    this.#slots.set(id, slot);
+    return slot;
   }
 
-  /** Returns true for a lock request or release that still waits for the earlier writes with its hash tag. */
+  /** Delays a new request if a write with its hash tag is blocked. */
+  delay(operation: Operation, waiting: Waiting): void {
+    if (this.#slots.size > 0 && this.#slots.has(slotIdOf(operation))) this.add(operation, waiting, IDLE_CHECKS_MAX);
+  }
+
+  /** Returns true for a request that still waits for the earlier writes with its hash tag. */
   isDelayed(operation: Operation): boolean {
     const blocked = this.#requests.get(operation);
-    if (blocked === undefined || blocked.delayedUntilMs === null) return false;
-    return firstOf(this.#slots.get(blocked.slot) as Set<Operation>) !== operation;
+    return blocked !== undefined && blocked.checksLeft > 0 && blocked.previous !== null;
   }
 
-  /** Resumes a lock request or release that has waited for long enough. */
-  endOverdueDelay(operation: Operation, nowMs: number): void {
+  /** Counts a deadline check, and resumes a delayed request if the writes before it have stopped making progress. */
+  checkDelay(operation: Operation): void {
     const blocked = this.#requests.get(operation);
-    if (blocked === undefined || blocked.delayedUntilMs === null || nowMs < blocked.delayedUntilMs) return;
-    blocked.delayedUntilMs = null;
-    this.wake(operation);
+    if (blocked === undefined || blocked.checksLeft === 0) return;
+    const { progress } = blocked.slot as Slot;
+    blocked.checksLeft = progress === blocked.progress ? blocked.checksLeft - 1 : IDLE_CHECKS_MAX;
+    blocked.progress = progress;
+    if (blocked.checksLeft === 0) this.wake(operation);
+  }
+
+  /** Records that a write has succeeded, so that the delays behind the remaining writes with its hash tag continue. */
+  onProgress(write: Operation): void {
+    const slot = this.#slots.size === 0 ? undefined : this.#slots.get(slotIdOf(write));
+    if (slot !== undefined) slot.progress += 1;
   }
 
   delete(operation: Operation): void {
@@ -77,28 +118,34 @@ export class BlockedRequests {
     this.#requests.delete(operation);
     this.size -= 1;
     blocked.onUnblocked?.();
-    const others = this.#slots.get(blocked.slot);
-    if (others === undefined) return;
-    others.delete(operation);
-    if (others.size === 0) return void this.#slots.delete(blocked.slot);
-    const first = firstOf(others);
-    if (this.#requests.get(first)?.delayedUntilMs !== null) this.wake(first);
+    const { slot, previous, next } = blocked;
+    if (slot === null) return;
+    if (previous !== null) previous.next = next;
+    if (next !== null) next.previous = previous;
+    else slot.last = previous;
+    if (slot.last === null) this.#slots.delete(slot.id);
+    else if (previous === null && next !== null && next.checksLeft > 0) this.wake(next.operation);
   }
 
   /** Attempts a blocked request again after the current event, when no list of requests is being traversed. */
   wake(operation: Operation | null): void {
     if (operation === null || this.size === 0 || !this.#requests.has(operation)) return;
-    if (this.#woken.size === 0) this.#timers.soon(() => this.resumeWoken());
+    if (this.#woken.size === 0) this.#timers.soon(() => this.#resumeWoken());
     this.#woken.add(operation);
   }
 
   /** Attempts the woken requests, and those that they wake in turn. */
-  resumeWoken(): void {
+  #resumeWoken(): void {
     const woken = this.#woken;
     for (const operation of woken) {
       this.#requests.get(operation)?.waiting.wake([operation]);
       woken.delete(operation);
     }
+  }
+
+  /** Returns the blocked requests, in the order in which they were blocked. */
+  all(): Pick<Blocked, 'operation' | 'waiting'>[] {
+    return [...this.#requests.values()];
   }
 
   /** Resolves when each request that is blocked now has been sent or has ended. */
@@ -113,14 +160,10 @@ export class BlockedRequests {
   }
 }
 
-function firstOf(operations: Set<Operation>): Operation {
-  return operations.values().next().value as Operation;
-}
-
-/** Returns the hash slot of a request's key, or of its lock if it is fenced. */
-function slotOf(operation: Operation): number {
+/** Returns the hash slot of a request's key, or of its lock if it is fenced. An invalid key is rejected later. */
+function slotIdOf(operation: Operation): number {
   const key = operation.fence?.key ?? operation.key;
-  if ((typeof key !== 'string' && !(key instanceof Uint8Array)) || key.length > KEY_BYTES_MAX) return NO_SLOT;
+  if ((typeof key !== 'string' && !(key instanceof Uint8Array)) || key.length > KEY_BYTES_MAX) return -1;
   const bytes = typeof key === 'string' ? Buffer.from(key) : key;
   return hashSlot(bytes, 0, bytes.length);
 }

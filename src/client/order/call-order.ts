@@ -5,7 +5,7 @@
  * kind are pipelined on a connection. A pipelined write names its predecessor, and the primary appends it only after that
  * one. A pipelined read is repeated if an earlier read may have been served after it.
  */
-import type { Clock, Timers } from '../../base/ports.ts';
+import type { Timers } from '../../base/ports.ts';
 import { VERSION_6 } from '../../base/versions.ts';
 import { AtomicKind, operationsIn } from '../../protocol/atomic-codec.ts';
 import { ReadsFlag } from '../../protocol/client-codec.ts';
@@ -31,7 +31,6 @@ export interface Reservation {
 export class CallOrder {
   /** False for a client that serves unrelated callers, whose requests must not wait for each other. */
   isEnabled = true;
-  readonly #clock: Clock;
   readonly #lists: KeyLists = new KeyLists();
   readonly #blocked: BlockedRequests;
   /** A promise for each call of `inOrder` that has not submitted its requests yet. */
@@ -39,8 +38,7 @@ export class CallOrder {
   /** The uses of the reservation whose `run` is in progress, by the hash of their key. */
   #reserved: ReadonlyMap<number, KeyUse> | null = null;
 
-  constructor({ clock, timers }: { readonly clock: Clock; readonly timers: Timers }) {
-    this.#clock = clock;
+  constructor({ timers }: { readonly timers: Timers }) {
     this.#blocked = new BlockedRequests(timers);
   }
 
@@ -55,7 +53,7 @@ export class CallOrder {
     } else if (opcode === GETK) {
       if (!operation.isStale) this.#enterKey(operation, operation.cached === null ? Access.read : Access.check);
     } else if (opcode === LCKK || opcode === ULKK) this.#enterLockRequest(operation, waiting);
-    else if (opcode === ATOM || opcode === MGET) this.#enterTransaction(operation);
+    else if (opcode === ATOM || opcode === MGET) this.#enterTransaction(operation, waiting);
     else if (operation.row.writesKey === 'always' && opcode !== PUTS) this.#enterKey(operation, Access.write);
   }
 
@@ -74,12 +72,11 @@ export class CallOrder {
   #enterLockRequest(operation: Operation, waiting: Waiting): void {
     const flags = operation.opcode === ULKK ? operation.flags : 0;
     // The release of a lost lock must overtake the writes that it fences.
-    if (this.#blocked.size > 0 && (flags & WriteFlag.givenBack) === 0)
-      this.#blocked.delayLockRequest(operation, waiting, this.#clock.monotonicMs());
+    if ((flags & WriteFlag.givenBack) === 0) this.#blocked.delay(operation, waiting);
     if ((flags & WriteFlag.store) !== 0) this.#enterKey(operation, Access.write);
   }
 
-  #enterTransaction(operation: Operation): void {
+  #enterTransaction(operation: Operation, waiting: Waiting): void {
     const { opcode, flags, ordering } = operation;
     if (opcode === MGET && (flags & TurnFlag.ends) !== 0) return;
     const payload = operation.payload as Uint8Array;
@@ -87,13 +84,17 @@ export class CallOrder {
     const readAccess = opcode === MGET && !isInTurn ? Access.read : Access.check;
     const accesses = new Map<number, number>();
     const overtaken = new Set<number>();
+    let publishes = false;
     for (const step = operationsIn(payload, 0, payload.length - (isInTurn ? TURN_BYTES : 0)); step.next(); ) {
+      publishes ||= step.kind === AtomicKind.publish;
       if (step.kind === AtomicKind.publish) continue;
       const hash = hashOfBytes(payload, step.keyStart, step.keyEnd);
       if (ordering?.overtakes?.has(hash)) overtaken.add(hash);
       if (step.isWrite) accesses.set(hash, Access.write);
       else if (!accesses.has(hash) && !overtaken.has(hash)) accesses.set(hash, readAccess);
     }
+    // The blocked writes may be waiting for a commit that has a reserved position or a turn.
+    if (publishes && this.#reserved === null && operation.operation === 0) this.#blocked.delay(operation, waiting);
     operation.keyUse = this.#linkAll(accesses, operation);
     for (let use = operation.keyUse; use !== null; use = use.sibling) use.overtakes = overtaken.has(use.hash);
   }
@@ -113,8 +114,11 @@ export class CallOrder {
   }
 
   /** Removes a request that has ended, and resumes the requests that waited for it. */
-  leave(operation: Operation): void {
-    if (this.#blocked.size > 0) this.#blocked.delete(operation);
+  leave(operation: Operation, hasSucceeded = false): void {
+    if (this.#blocked.size > 0) {
+      this.#blocked.delete(operation);
+      if (hasSucceeded && operation.row.mutates && operation.keyUse !== null) this.#blocked.onProgress(operation);
+    }
     const first = operation.keyUse;
     if (first === null) return;
     operation.keyUse = null;
@@ -197,8 +201,12 @@ export class CallOrder {
     const blocked = this.#blocked;
     if (blocked.size === 0 && (use === null || (use.previous === null && use.sibling === null))) return true;
     const isAdmitted = !blocked.isDelayed(operation) && maySend(operation, link, session);
-    if (isAdmitted) blocked.delete(operation);
-    else blocked.add(operation, waiting);
+    if (!isAdmitted) blocked.add(operation, waiting);
+    else if (blocked.has(operation)) {
+      blocked.delete(operation);
+      // This error belongs to an earlier request; see `review`.
+      if (operation.attempts === 0) operation.lastError = null;
+    }
     return isAdmitted;
   }
 
@@ -232,14 +240,16 @@ export class CallOrder {
   }
 
   /** Updates a parked request before its deadline is checked. Call it in the order in which requests were parked. */
-  review(operation: Operation, nowMs: number): void {
+  review(operation: Operation): void {
     if (!this.isBlocked(operation)) return;
-    this.#blocked.endOverdueDelay(operation, nowMs);
+    this.#blocked.checkDelay(operation);
     if (operation.ordering !== null)
       operation.deadlineMs = Math.max(operation.deadlineMs, operation.ordering.waitsUntilMs());
-    // If the request times out, it reports why the earlier one makes no progress.
+    if (operation.attempts > 0) return;
+    // If the request times out, it reports why an earlier one makes no progress.
+    operation.lastError = null;
     for (let use = operation.keyUse; use !== null; use = use.sibling)
-      operation.lastError = use.previous?.operation?.lastError ?? operation.lastError;
+      operation.lastError ??= use.previous?.operation?.lastError ?? null;
   }
 
   /** Returns a promise that resolves when the calls so far have sent their requests, or null if none of them waits. */
@@ -248,12 +258,14 @@ export class CallOrder {
     return Promise.all(this.#unsubmitted).then(() => this.#blocked.allUnblocked());
   }
 
-  /** Sends the writes that only wait for reads, because the process is exiting and will receive no reply. */
+  /** Sends all blocked writes without waiting any longer, because the process is exiting and will receive no reply. */
   flushWrites(): void {
-    for (const last of this.#lists.lasts())
-      for (let use: KeyUse | null = last; use !== null; use = use.previous)
-        if (use.operation?.row.mutates === false) this.leave(use.operation);
-    this.#blocked.resumeWoken();
+    for (const { operation, waiting } of this.#blocked.all()) {
+      if (!operation.row.mutates) continue;
+      if (operation.keyUse !== null) operation.flags &= ~WriteFlag.follows;
+      this.leave(operation);
+      waiting.wake([operation]);
+    }
   }
 }
 
@@ -300,6 +312,8 @@ function mayFollow(write: Operation, previous: KeyUse, link: NodeLink | null, se
     return false;
   if (link === null || link.version < VERSION_6 || !isInFlight(earlier, link) || write.isLarge || earlier.isLarge)
     return false;
+  // The primary may reject it without a log entry. Then `write` would be repeated, behind a later release or close.
+  if ((earlier.flags & WriteFlag.onlyAttempt) !== 0) return false;
   const attachment = session.at(write.partition);
   const isInSession =
     earlier.partition === write.partition && attachment.is(earlier.attachEpoch, earlier.attachOperation);

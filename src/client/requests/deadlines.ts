@@ -120,7 +120,7 @@ export class Deadlines {
     if (this.#stopped) return;
     const { links, waiting, endings, order } = this.#parts;
     this.#extendAfterPause();
-    for (const operation of waiting.all()) order.review(operation, now);
+    for (const operation of waiting.all()) order.review(operation);
     for (const operation of waiting.all()) {
       this.#queryMissingPrimary(operation);
       if (operation.deadlineMs <= now) this.#expire(operation);

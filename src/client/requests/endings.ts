@@ -34,7 +34,7 @@ export class Endings {
   }
 
   resolve(operation: Operation, result: unknown): void {
-    this.forget(operation);
+    this.forget(operation, true);
     if (operation.done) return;
     operation.done = true;
     operation.resolve(result);
@@ -67,14 +67,14 @@ export class Endings {
   }
 
   /** Releases the state held for a request, such as its abort listener, partial reply and sequence number. */
-  forget(operation: Operation): void {
+  forget(operation: Operation, hasSucceeded = false): void {
     this.#waiting.delete(operation);
     this.#fragments.forget(operation);
     if (!operation.released) {
       operation.released = true;
       this.active -= 1;
       this.#cache?.ended(operation);
-      this.#order.leave(operation);
+      this.#order.leave(operation, hasSucceeded);
     }
     operation.unlisten?.();
     operation.unlisten = null;

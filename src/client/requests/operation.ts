@@ -11,7 +11,7 @@ import type { KeyvalError } from '../../errors.ts';
 import { isCachedRead, ReadsFlag } from '../../protocol/client-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
-import { ATOM, GETK, LCKK } from '../../protocol/opcode.ts';
+import { ATOM, GETK, LCKK, MGET } from '../../protocol/opcode.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { operationOf } from '../../protocol/operations.ts';
 import { lockFlagsOf } from '../../protocol/write.ts';
@@ -57,9 +57,9 @@ export class Operation {
   readonly opcode: number;
   /** The request's row in the operation table. */
   readonly row: OperationRow;
-  readonly key: Key;
+  key: Key;
   /** The encoded value or operand, or null if the request has none. */
-  readonly payload: Uint8Array | null;
+  payload: Uint8Array | null;
   resolve: Settle;
   reject: Fail;
   /** The deadline on the monotonic clock, in milliseconds. Infinity if there is no deadline. */
@@ -200,6 +200,14 @@ export class Operation {
   /** True for a `cached` read, which may be served from a cached copy of a hot key (P1). */
   get isCached(): boolean {
     return this.opcode === GETK && isCachedRead(this.flags);
+  }
+
+  /** Copies the caller's key and value before the request waits, because the caller may reuse their buffers. */
+  copyInput(): void {
+    const { opcode, key, payload } = this;
+    if (opcode === ATOM || opcode === MGET || opcode === LCKK) return;
+    if (key instanceof Uint8Array) this.key = new Uint8Array(key);
+    if (payload !== null && !this.isLarge) this.payload = new Uint8Array(payload);
   }
 
   /** Cancels the scheduled retry, if there is one. */

@@ -79,6 +79,63 @@ scenario('a release does not overtake a fenced write that waits for a read', {},
   t.not(again, null);
 });
 
+scenario('a release does not overtake a blocked write although the process pauses', {}, async (t, c) => {
+  const { client, process } = c.sim.addClient();
+  const lock = await client.lock('{t}');
+  const calls = [client.get('{t}a'), client.put('{t}a', 'value', { fence: lock }), lock.release()];
+  process.pause();
+  await c.sleep(400);
+  process.resume(true);
+  await t.notThrowsAsync(Promise.all(calls));
+});
+
+scenario('neither a release nor close overtakes a write that follows a failed condition', {}, async (t, c) => {
+  const { client } = c.sim.addClient();
+  const lock = await client.lock('{t}');
+  await client.put('{t}a', '1');
+  await c.sleep(100);
+  const fenced = [client.cas('{t}a', 0n, '0'), client.incr('{t}a', 1, { fence: lock }), lock.release()];
+  await t.notThrowsAsync(Promise.all(fenced));
+  await c.sleep(100);
+  const last = Promise.allSettled([client.cas('{t}a', 0n, '0'), client.incr('{t}a')]);
+  await client.close();
+  await last;
+  t.is(await c.client.get('{t}a'), '3');
+});
+
+scenario('a message does not overtake a blocked write or message with its tag', {}, async (t, c) => {
+  const { client } = c;
+  await client.put('{t}state', 'new');
+  const read = client.get('{t}state');
+  const revisions = await Promise.all([
+    client.put('{t}state', 'placed'),
+    client.publish('{t}events', 'placed'),
+    client
+      .atomic([
+        { put: '{t}state', value: 'paid' },
+        { publish: '{t}events', value: 'paid' },
+      ])
+      .then(({ revision }) => revision),
+    client.publish('{t}events', 'sent'),
+  ]);
+  t.is(await read, 'new');
+  t.deepEqual(
+    revisions,
+    revisions.toSorted((one, other) => Number(one - other)),
+  );
+});
+
+scenario('a blocked request is not affected when the caller reuses its key and value buffers', {}, async (t, c) => {
+  const client = c.sim.addClient({ codec: 'buffer' as never }).client as unknown as Client<Uint8Array>;
+  const [key, value] = [Buffer.from('a'), Buffer.from('1')];
+  await client.put('other', value);
+  const calls = [client.get(key), client.put(key, value), client.get(key)];
+  key.write('b');
+  value.write('2');
+  t.is(String((await Promise.all(calls))[2]), '1');
+  t.deepEqual(await c.client.getMany(['a', 'b']), ['1', null]);
+});
+
 scenario('a read sees the value of a release in a session with another lease', {}, async (t, c) => {
   const lock = await c.client.lock('key', { leaseMs: 2000 });
   const released = lock.release({ value: 'stored' });
@@ -118,18 +175,6 @@ scenario(
     const errors = await Promise.all(calls.map((call) => call.catch((error) => error)));
     t.deepEqual(new Set(errors.map(({ code }) => code)), new Set(['KV_NO_QUORUM']));
     t.true(lock.held);
-  },
-);
-
-scenario(
-  'queued atomic calls with gets outlast the default timeout while they make progress',
-  { stores: [LOCAL_THROUGH] },
-  async (t, c) => {
-    const { client } = c.sim.addClient();
-    const startMs = c.sim.world.nowMs;
-    const calls = Array.from({ length: 4000 }, () => client.atomic([{ get: 'n' }, { incr: 'n' }]));
-    t.true((await Promise.all(calls)).every(({ values }, index) => Number(values[0]) === index));
-    t.true(c.sim.world.nowMs - startMs > client.timeoutMs);
   },
 );
 

@@ -1,6 +1,9 @@
 /** Which requests a client sends, holds back or repeats to preserve the order of its calls, seen from scripted nodes. */
 import test from 'ava';
+import type { Client } from '../../../src/client/client.ts';
 import { codes } from '../../../src/errors.ts';
+import { Clients } from '../../../src/http/clients.ts';
+import type { NodeContext } from '../../../src/node/context.ts';
 import { DoneOutcome } from '../../../src/protocol/client-codec.ts';
 import * as op from '../../../src/protocol/opcode.ts';
 import { operations } from '../../../src/protocol/operations.ts';
@@ -127,12 +130,58 @@ test('a lock request stays behind a blocked write with its tag, but for less tha
   t.true(opcodesOf(await sent(world, 450)).includes('LCKK'));
 });
 
-test('the writes that wait only for reads are sent when the process exits', async (t) => {
-  const world = await attached();
-  ignore(world.client.get('key'));
+test('a release stays behind blocked writes for as long as writes with its tag succeed', async (t) => {
+  const world = await attached(5);
+  const locking = world.client.lock('{tag}', { fetch: false });
+  await world.end(A).say(op.LKDK, ((await sent(world))[0] as Asked).messageId, number(8, 9n), NOTHING_THERE);
+  const lock = await locking;
+  for (let write = 0; write < 10; write += 1) ignore(world.client.put('{tag}a', 'value', { fence: lock }));
+  ignore(lock.release());
+  for (let write = 0; write < 9; write += 1) {
+    await world.pass(50);
+    const requests = await sent(world, 50);
+    t.deepEqual(opcodesOf(requests), ['PUTK']);
+    await world.end(A).done(requests[0] as Asked, 1n);
+  }
+  t.deepEqual(opcodesOf(await sent(world)), ['PUTK', 'ULKK']);
+});
+
+test('a blocked request does not report an error from which its predecessor has recovered', async (t) => {
+  const world = await attached(5);
   for (const value of ['1', '2']) ignore(world.client.put('key', value));
-  world.client.dispatcher.order.flushWrites();
-  t.deepEqual(opcodesOf(await sent(world)), ['GETK', 'PUTK', 'PUTK']);
+  const last = t.throwsAsync(world.client.put('key', '3', { timeoutMs: 1000 }), { code: 'KV_DEADLINE' });
+  await world.end(A).fail((await sent(world))[0] as Asked, codes.KV_OVERLOADED.wire);
+  await world.end(A).done((await sent(world, 200))[0] as Asked, 1n);
+  for (let step = 0; step < 20; step += 1) await world.pass(50);
+  await last;
+});
+
+for (const version of [5, 6])
+  test(`all blocked writes are sent in order to a node of version ${version} when the process exits`, async (t) => {
+    const world = await attached(version);
+    ignore(world.client.getAndDelete('key'));
+    ignore(world.client.put('key', 'first'));
+    ignore(world.client.get('key'));
+    ignore(world.client.put('key', 'second'));
+    ignore(world.client.delete('key'));
+    world.client.dispatcher.order.flushWrites();
+    const requests = await sent(world);
+    t.deepEqual(opcodesOf(requests), ['GETK', 'PUTK', 'PUTK', 'DELK']);
+    t.true(requests[1]?.body.includes('first'));
+  });
+
+test('the client that serves HTTP callers sends their requests for one key without waiting', async (t) => {
+  const world = await attached();
+  const context = { settings: { address: A }, clusterMap: {}, ports: { timers: world.time } } as unknown as NodeContext;
+  const { keys } = new Clients(context, () => world.client as unknown as Client<Buffer>);
+  ignore(keys.getAndDelete('key'));
+  ignore(keys.incr('key'));
+  ignore(keys.get('key'));
+  ignore(keys.atomic([{ get: 'key' }, { delete: 'key' }]));
+  ignore(keys.delete('key'));
+  const requests = await sent(world);
+  t.deepEqual(opcodesOf(requests), ['GETK', 'INCR', 'GETK', 'MGET', 'DELK']);
+  t.is(distanceOf(requests[4] as Asked), 0);
 });
 
 test('every request that writes a key by name allows the flag that names its predecessor', (t) => {
