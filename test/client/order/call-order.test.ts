@@ -82,7 +82,8 @@ scenario('a release does not overtake a fenced write that waits for a read', {},
 scenario('a release does not overtake a blocked write although the process pauses', {}, async (t, c) => {
   const { client, process } = c.sim.addClient();
   const lock = await client.lock('{t}');
-  const calls = [client.get('{t}a'), client.put('{t}a', 'value', { fence: lock }), lock.release()];
+  const readAndWrite = (): Promise<unknown>[] => [client.get('{t}a'), client.put('{t}a', 'value', { fence: lock })];
+  const calls = [...readAndWrite(), ...readAndWrite(), lock.release()];
   process.pause();
   await c.sleep(400);
   process.resume(true);
