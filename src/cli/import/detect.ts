@@ -13,6 +13,8 @@ import { hasSeparator, isHeader, SEPARATOR_LINE } from './table-layout.ts';
 export const SAMPLE_LENGTH = 65_536;
 
 const JSON_START = /\s*(?:\[\s*)?\{\s*"|\s*\[\s*["\]]/y;
+/** Matches an empty object, or one that starts with a comment. Neither can be a row. */
+const EMPTY_OR_COMMENTED_OBJECT = /^\s*\{\s*(?:\}\s*$|\/[/*])/;
 /** Matches the normalised names that mark an object as a row, and so not as a flat object of keys and values. */
 const ROW_MEMBER = /^(key|value)(64|base64)?$/;
 const FORMAT_BY_MEMBER: ReadonlyMap<string, InputFormat> = new Map([
@@ -40,6 +42,7 @@ export function detectFormat(head: string, path: string, isFinal: boolean): Inpu
   const first = lines.find((line) => !line.trimStart().startsWith('#')) ?? '';
   if (SEPARATOR_LINE.test(first) && !isAssignment(lines[lines.indexOf(first) + 1] ?? first)) return 'csv';
   if (named !== null) return named;
+  if (EMPTY_OR_COMMENTED_OBJECT.test(sample)) return 'json';
   if (isAssignment(first)) return 'env';
   if (lines.some(isHeader)) return 'csv';
   if (/^\s*[[{]/.test(first)) return 'ndjson';
