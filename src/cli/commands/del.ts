@@ -10,7 +10,7 @@ import { type BytesClient, withClient } from '../shared/connection.ts';
 import { fenceOf, fenceOptions } from '../shared/fence.ts';
 import { keyField, keyOf, keyOptions, prefixInsteadOf, quoted } from '../shared/key.ts';
 import { bytesField, type Document, documentText, type Format, formatOf, printResult } from '../shared/output.ts';
-import { note, print } from '../shared/streams.ts';
+import { print } from '../shared/streams.ts';
 import { usage, type Values } from '../shared/values.ts';
 
 const LINE_END = Buffer.from('\n');
@@ -73,6 +73,7 @@ export const del: Command = {
 
 async function deletePrefix(prefix: string, format: Format, values: Values): Promise<number> {
   if (prefix === '') throw usage('--prefix must not be empty, because that would delete every key');
+  values.rejectRepeated('prefix', 'run the command once for each prefix');
   const option = OPTIONS_FOR_NAMED_KEYS.find((name) => values.isGiven(name));
   if (option !== undefined) throw usage(`--${option} cannot be combined with --prefix; name the keys instead`);
   const deleted = await withClient(values, (client) =>
@@ -82,7 +83,6 @@ async function deletePrefix(prefix: string, format: Format, values: Values): Pro
       throw new KeyvalError(cause.code, `${cause.message}; ${state}`, { cause });
     }),
   );
-  if (deleted === 0 && prefix.endsWith('*')) note('--prefix is not a pattern, so its * matches only a literal *');
   await printResult(format, { prefix, deleted }, `deleted ${counted(deleted, 'key')}`);
   return ExitCode.ok;
 }

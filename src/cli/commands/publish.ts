@@ -2,7 +2,7 @@
 import { ExitCode } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { withClient } from '../shared/connection.ts';
-import { fenceOf, fenceOptions } from '../shared/fence.ts';
+import { fenceOf, fenceOptions, lockKeyOption } from '../shared/fence.ts';
 import { channelOf, channelOptions, keyField } from '../shared/key.ts';
 import { formatOf, printResult, revisionText } from '../shared/output.ts';
 import { valueBytes } from '../shared/value-operand.ts';
@@ -13,7 +13,7 @@ export const publish: Command = {
   summary: 'send a message to the subscribers of a channel',
   details:
     'MESSAGE is sent byte for byte and may have up to 64 KiB. Pass - to read it from standard input. Prints the revision of the message once it is replicated, whether or not the channel has subscribers. The exit code is 6 if the --fence token is no longer valid.',
-  options: { ...channelOptions, ...fenceOptions },
+  options: { ...channelOptions, ...fenceOptions, 'lock-key': lockKeyOption('CHANNEL') },
   examples: [
     ['keyval publish deploys started', 'send text'],
     [`keyval publish orders/7 '{"state":"paid"}'`, 'send a message to subscribers that use the JSON codec'],

@@ -4,6 +4,7 @@ import { ExitCode } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
+import { prefixOf } from '../shared/key.ts';
 import { LISTING_DETAILS, printEntries } from '../shared/listing.ts';
 import { formatOf } from '../shared/output.ts';
 
@@ -33,7 +34,7 @@ export const range: Command = {
     const limit = values.wholeNumber('limit', 1) ?? Number.POSITIVE_INFINITY;
     const to = values.text('to');
     const options = {
-      prefix: values.text('prefix') ?? '',
+      prefix: prefixOf(values) ?? '',
       from: values.text('from') ?? '',
       ...(to === undefined ? {} : { to }),
       reverse: values.flag('reverse'),

@@ -3,6 +3,7 @@ import { ExitCode } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
+import { prefixOf } from '../shared/key.ts';
 import { LISTING_DETAILS, printEntries } from '../shared/listing.ts';
 import { formatOf } from '../shared/output.ts';
 
@@ -26,7 +27,7 @@ export const scan: Command = {
   ],
   async run({ values }) {
     const format = formatOf(values);
-    const prefix = values.text('prefix') ?? '';
+    const prefix = prefixOf(values) ?? '';
     const limit = values.wholeNumber('limit', 1) ?? Number.POSITIVE_INFINITY;
     const options = { prefix, values: !values.flag('keys-only'), pageSize: Math.min(limit, PAGE_SIZE) };
     await withClient(values, (client) => printEntries(client.scan(options), format, limit));

@@ -34,6 +34,7 @@ export const subscribe: Command = {
   ],
   run({ operands: [operand], values }) {
     const format = formatOf(values);
+    values.rejectRepeated('prefix', 'subscribe to a common prefix, or run one command for each');
     const prefix = prefixInsteadOf('subscribe', 'CHANNEL', operand, values);
     const range: SubscribeOptions = prefix === null ? { channel: channelOf(operand as string, values) } : { prefix };
     const messagesMax = values.wholeNumber('exit-after', 1) ?? Number.POSITIVE_INFINITY;

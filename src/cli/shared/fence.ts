@@ -5,7 +5,7 @@
 
 import type { Fence } from '../../client/input/fence.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
-import { type OptionTable, valueOption } from './command-line.ts';
+import { type CommandOption, type OptionTable, valueOption } from './command-line.ts';
 import { literalKey } from './key.ts';
 import { usage, type Values } from './values.ts';
 
@@ -13,8 +13,13 @@ export const fenceOptions: OptionTable = {
   fence: valueOption(
     'write only while the lock is held with this fencing token, which keyval lock provides in KEYVAL_FENCE',
   ),
-  'lock-key': valueOption('key of the lock that --fence refers to', 'KEY'),
+  'lock-key': lockKeyOption('KEY'),
 };
+
+/** Defines `--lock-key` for a command in which it defaults to `operand`. */
+export function lockKeyOption(operand: string): CommandOption {
+  return valueOption('key of the lock that --fence refers to', operand);
+}
 
 /**
  * Returns the `fence` option for a write to `key`, or an empty object if `--fence` was not passed.

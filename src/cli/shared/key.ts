@@ -4,6 +4,7 @@ import { emptyKeyError, type Key, requireChannel } from '../../client/input/key-
 import { flag, type OptionTable } from './command-line.ts';
 import { bytesField, type Document } from './output.ts';
 import { encodeLosslessly } from './raw-bytes.ts';
+import { note } from './streams.ts';
 import { usage, type Values } from './values.ts';
 
 export const keyOptions: OptionTable = { 'base64-key': flag('decode KEY from base64, for binary keys') };
@@ -25,6 +26,13 @@ export function channelOf(operand: string, values: Values): Key {
   return channel;
 }
 
+/** Returns `--prefix`, and prints a note if it looks like a Redis pattern. */
+export function prefixOf(values: Values): string | undefined {
+  const prefix = values.text('prefix');
+  if (prefix?.endsWith('*')) note('--prefix is not a pattern, so its * matches only a literal *');
+  return prefix;
+}
+
 /**
  * Returns `--prefix` for a command that takes either that option or the operand `name`, or null if it got the operand.
  * @throws KeyvalError KV_USAGE if it got both or neither, or if `--base64-key` accompanies `--prefix`.
@@ -35,7 +43,7 @@ export function prefixInsteadOf(
   operand: string | undefined,
   values: Values,
 ): string | null {
-  const prefix = values.text('prefix');
+  const prefix = prefixOf(values);
   if (operand !== undefined && prefix !== undefined) throw usage(`${name} cannot be combined with --prefix`);
   if (operand !== undefined) return null;
   if (prefix === undefined)

@@ -31,6 +31,11 @@ export class Values {
     return this.#raw[name] !== undefined;
   }
 
+  /** Throws KV_USAGE if the option was repeated. Use it where ignoring all but the last value would mislead. */
+  rejectRepeated(name: string, advice: string): void {
+    if (Array.isArray(this.#raw[name])) throw usage(`--${name} can be given only once; ${advice}`);
+  }
+
   flag(name: string): boolean {
     return this.#last(name) === true;
   }

@@ -306,6 +306,10 @@ test.serial(
     await using _registration = await client.register('old/ephemeral', Buffer.from('v'));
     const unsafe = [[], ['--prefix', ''], ['--prefix', 'old/', 'older'], ['--prefix', 'old/', '--fence', '1']];
     for (const args of unsafe) t.like(await run(t, ['del', ...args]), { code: 2, stdout: '' }, args.join(' '));
+    t.deepEqual(
+      await run(t, ['del', '--prefix', 'older', '--prefix', 'old/']),
+      failure(2, 'KV_USAGE: --prefix can be given only once; run the command once for each prefix'),
+    );
     t.deepEqual(await run(t, ['del', '--prefix', 'old/']), ok('deleted 2 keys\n'));
     const again = await run(t, ['del', '--prefix', 'old*', '--output', 'ndjson']);
     t.like(again, { code: 0, stdout: '{"prefix":"old*","deleted":0}\n' });

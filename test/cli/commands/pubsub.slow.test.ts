@@ -31,6 +31,21 @@ test.serial('subscribe prints what publish sends, resumes from a cursor and ends
   t.is((await keyval(t, address, ['publish', 'news/b', 'v', '--fence', '1'])).code, 6);
 });
 
+test.serial('a prefix that looks like a pattern gets a note, and subscribe rejects a second prefix', async (t) => {
+  const { address } = await readyNode(t);
+  const stderr = 'keyval: --prefix is not a pattern, so its * matches only a literal *\n';
+  for (const command of [['scan'], ['range'], ['watch', '--once']])
+    t.like(await keyval(t, address, [...command, '--prefix', 'news/*']), { code: 0, stderr }, command[0]);
+  const subscriber = startKeyval(t, address, ['subscribe', '--prefix', 'news/*', '--exit-after', '1']);
+  await subscriber.printed(/^live\n/);
+  await keyval(t, address, ['publish', 'news/*', 'literal']);
+  t.like(await subscriber.ended, { code: 0, stdout: 'live\nmessage\tnews/*\tliteral\n', stderr });
+
+  const repeated = await keyval(t, address, ['subscribe', '--prefix', 'a/', '--prefix', 'b/']);
+  t.like(repeated, { code: 2, stdout: '' });
+  t.regex(repeated.stderr, /--prefix can be given only once/);
+});
+
 test.serial('publish, subscribe, ttl and del --prefix enforce the permissions of a user', async (t) => {
   const users = join(folderFor(t), 'users.json');
   writeFileSync(users, usersText([{ name: 'anna', read: ['a/'], write: ['a/'] }]));
