@@ -111,6 +111,15 @@ needs('chromium')(
     await page.locator('main:focus').waitFor();
     t.is((await alice.admin().lock('shop/order')).lock?.holders[0]?.name, HOSTILE);
 
+    // Each holder of a semaphore is shown with its own limit.
+    bob.on('warning', () => undefined);
+    await alice.semaphore('gpu', 2).acquire();
+    await bob.semaphore('gpu', 4).acquire({ permits: 2 });
+    await page.goto(`${url}#/locks/show?key=gpu`);
+    await table('Holders').getByText('1 of 2 permits').waitFor();
+    await table('Holders').getByText('2 of 4 permits').waitFor();
+    await page.goBack();
+
     await queueFor(bob, 'shop/order');
     await page.getByRole('button', { name: 'Log out' }).click();
     await logIn(page, 'shop', PASSWORD);

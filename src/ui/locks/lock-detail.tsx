@@ -234,6 +234,8 @@ function More({ shown, total, noun }: { shown: number; total: number; noun: stri
   return <p class="hint">{`Showing the first ${formatCount(shown)} of ${counted(total, noun)}.`}</p>;
 }
 
-function modeText({ mode, permits }: HolderDocument | WaiterDocument): string {
-  return permits === undefined ? mode : counted(permits, 'permit');
+/** The requests for a semaphore can have different limits, which explains why one waits although permits seem free. */
+function modeText({ mode, permits, limit }: HolderDocument | WaiterDocument): string {
+  if (permits === undefined) return mode;
+  return limit === undefined ? counted(permits, 'permit') : `${formatCount(permits)} of ${counted(limit, 'permit')}`;
 }
