@@ -93,6 +93,7 @@ const happenings = {
   transactions: 'transactions committed',
   transactionConflicts: 'transactions rejected by a check or range',
   transactionReruns: 'transaction callbacks run again',
+  rejectedForOrder: 'writes rejected to disturb the order of calls',
   orderedBursts: 'bursts of calls whose order was checked',
   bankCopiesChecked: 'stored copies checked for whole transactions',
   watchEvents: 'watch events delivered',

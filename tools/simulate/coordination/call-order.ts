@@ -102,6 +102,7 @@ export class CallOrderCheck {
     if (this.#restarts !== this.#currentRestarts) this.#useNewKeys();
     const hasLarge = load.cluster.settings.memoryBytesMax === 0 && chance(random, 0.02);
     const calls = Array.from({ length: 2 + random.below(CALLS_MAX - 1) }, () => this.#newCall(hasLarge));
+    if (chance(random, 0.3)) this.#rejectNextWrite();
     const pending: Promise<unknown>[] = [];
     for (const call of calls) {
       pending.push(side.attempt('ordered', call.start(client)));
@@ -122,6 +123,21 @@ export class CallOrderCheck {
       return load.cluster.world.fail('R29: call order', `${side.name}, ${this.#keys[0]}: ${text}`);
     }
     load.counters.count('orderedBursts');
+  }
+
+  /** Makes the primary reject one write with an error that clients retry. Faults rarely reject only a part of a burst. */
+  #rejectNextWrite(): void {
+    const { cluster, counters } = this.#side.load;
+    for (const { node } of cluster.seats) {
+      const primary = node?.context.primaries[this.#partition];
+      if (!primary) continue;
+      const { write } = primary;
+      primary.write = (_kind, to, messageId): boolean => {
+        primary.write = write;
+        counters.count('rejectedForOrder');
+        return primary.refuseNow(to, messageId);
+      };
+    }
   }
 
   #useNewKeys(): void {
