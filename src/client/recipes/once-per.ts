@@ -102,8 +102,8 @@ export async function oncePer(
     call.endOn(lock.signal);
     if (await marker.isDone({ timeoutMs, signal })) return false;
     await marker.start(lock, { timeoutMs }).catch(throwAsLoss);
-    lock.throwIfLost();
     signal.throwIfAborted();
+    lock.throwIfLost();
     await body({
       key: name,
       token: lock.token,
@@ -114,8 +114,8 @@ export async function oncePer(
       },
     });
     // A body may return early when its signal aborts, so that run does not count as a success.
-    lock.throwIfLost();
     signal.throwIfAborted();
+    lock.throwIfLost();
     await marker.finish(lock, { timeoutMs }).catch(throwAsLoss);
     return true;
   } catch (error) {
