@@ -31,6 +31,7 @@ test('the kinds of entries have their numbers for ever', (t) => {
       ['atomic', 14],
       ['feed', 15],
       ['evictKey', 16],
+      ['rate', 17],
     ],
   );
 });

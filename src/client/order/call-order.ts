@@ -93,6 +93,9 @@ export class CallOrder {
       if (step.isWrite) accesses.set(hash, Access.write);
       else if (!accesses.has(hash) && !overtaken.has(hash)) accesses.set(hash, readAccess);
     }
+    // Later reads of the other keys must not wait for the write that blocks this read.
+    if (accesses.size > 1 && readAccess === Access.read && [...accesses.keys()].some((hash) => this.#isWritten(hash)))
+      for (const hash of accesses.keys()) accesses.set(hash, Access.check);
     // The blocked writes may be waiting for a commit that has a reserved position or a turn.
     if (publishes && this.#reserved === null && operation.operation === 0) this.#blocked.delay(operation, waiting);
     operation.keyUse = this.#linkAll(accesses, operation);
@@ -187,7 +190,11 @@ export class CallOrder {
 
   /** Returns true if a write of the key has been called and has not ended. */
   hasWrite(key: Key): boolean {
-    return this.#lists.size > 0 && this.#lists.lastOf(hashOfKey(key))?.isReadable === false;
+    return this.#lists.size > 0 && this.#isWritten(hashOfKey(key));
+  }
+
+  #isWritten(hash: number): boolean {
+    return this.#lists.lastOf(hash)?.isReadable === false;
   }
 
   // ---- attempts

@@ -85,7 +85,8 @@ for (const [what, other] of [
     const watch = await synced(c, { key: '{t}/owner' });
     const messages = (await client.subscribe({ channel: '{t}/news' }))[Symbol.asyncIterator]();
     const mend = c.suffer('stalled');
-    const writing = client.put('{t}/data', 'changed');
+    // The same client's transaction would wait for this write before it is sent.
+    const writing = c.sim.addClient({ timeoutMs: 20_000 }).client.put('{t}/data', 'changed');
     await c.until(() => slotOf(c.primary, '{t}/data') >= 0);
     const committing = client.atomic(
       [{ put: '{t}/owner', value: 'me', ephemeral: true }, other, { publish: '{t}/news', value: 'done' }],

@@ -112,8 +112,8 @@ for (const [what, operations] of Object.entries(malformed)) {
   });
 }
 
-test('a transaction accepts no flag except fenced', (t) => {
-  for (const flags of [1, 2, 8, 16, 32, 64, 128]) t.is(atomic([put('{k}x')], { flags }).kind, 'KV_BAD_REQUEST');
+test('a transaction accepts no flag except fenced and follows', (t) => {
+  for (const flags of [1, 2, 16, 32, 64, 128]) t.is(atomic([put('{k}x')], { flags }).kind, 'KV_BAD_REQUEST');
 });
 
 test('a key in another partition is rejected without effect', (t) => {
