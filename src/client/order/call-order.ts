@@ -306,6 +306,7 @@ function maySend(operation: Operation, link: NodeLink | null, session: Session):
 }
 
 function mayRead(operation: Operation, use: KeyUse, link: NodeLink | null): boolean {
+  if (!use.isReadable && isBehindOwnGuard(operation, use.previous as KeyUse, link)) return true;
   if (!use.isReadable) return isTurnRead(operation) && isTurnCommitInFlight(use.previous as KeyUse, link);
   const earlier = use.access === Access.read ? (use.previousRead()?.operation ?? null) : null;
   // The replies to reads with different consistency levels would overtake each other.
@@ -338,4 +339,13 @@ function isTurnRead({ opcode, flags }: Operation): boolean {
 /** Returns true if the only earlier use is the commit of a turn, which the primary orders before the next turn (C40). */
 function isTurnCommitInFlight({ operation, previous }: KeyUse, link: NodeLink | null): boolean {
   return previous === null && operation?.opcode === ATOM && operation.operation !== 0 && isInFlight(operation, link);
+}
+
+/**
+ * Returns true for a later read of a guarded turn whose earlier write is in flight. The primary serves the read after
+ * that write, unless the turn's own guard delays the write, in which case waiting would outlast the guard (C42).
+ */
+function isBehindOwnGuard(read: Operation, { operation, access }: KeyUse, link: NodeLink | null): boolean {
+  if (!isTurnRead(read) || (read.ordering?.overtakes ?? null) === null) return false;
+  return operation !== null && access === Access.write && !operation.isLarge && isInFlight(operation, link);
 }
