@@ -94,15 +94,16 @@ for (const opcode of ['PUTK', 'CASK', 'DELK', 'INCR', 'TTLK', 'LCKK', 'ULKK', 'C
 for (const opcode of ['PUTK', 'CASK', 'DELK', 'INCR', 'TTLK', 'LCKK', 'ULKK', 'CNCL']) {
   test(`${opcode} with flags that mean nothing to it is KV_BAD_REQUEST`, (t) => {
     const { IF_REVISION, UPLOADED, FENCED, FETCH, STORE, GIVEN_BACK, ONLY_ATTEMPT } = bodies;
-    const put = IF_REVISION | UPLOADED | FENCED | ONLY_ATTEMPT;
+    const FOLLOWS = FETCH; // The writes of keys use this bit to name their predecessor.
+    const put = IF_REVISION | UPLOADED | FENCED | FOLLOWS | ONLY_ATTEMPT;
     const meant: Record<string, number> = {
       PUTK: put,
       CASK: put,
-      DELK: IF_REVISION | FENCED | ONLY_ATTEMPT,
-      INCR: FENCED,
-      TTLK: IF_REVISION | FENCED | ONLY_ATTEMPT,
+      DELK: IF_REVISION | FENCED | FOLLOWS | ONLY_ATTEMPT,
+      INCR: FENCED | FOLLOWS,
+      TTLK: IF_REVISION | FENCED | FOLLOWS | ONLY_ATTEMPT,
       LCKK: FETCH | ONLY_ATTEMPT,
-      ULKK: STORE | GIVEN_BACK,
+      ULKK: STORE | FOLLOWS | GIVEN_BACK,
     };
     const known = meant[opcode] ?? 0;
     const payloads: Record<string, Buffer> = { INCR: bodies.i64(0n), CNCL: bodies.u32(1) };
