@@ -1,6 +1,6 @@
 /**
  * Stores, for each key, the list of a client's unfinished uses of that key in the order of the calls. Keys are identified
- * by a 30-bit hash, because a collision only causes a needless wait. A `Map` would add a tenth to the cost of a request.
+ * by a 30-bit hash, because a collision only causes a needless wait.
  */
 import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
 import type { Key } from '../input/key-buffer.ts';
