@@ -196,3 +196,9 @@ function writeValue(frames: FrameWriter, keys: KeyTable, slot: number, ttlMs: nu
   if (valueLength > 0) keys.copyValue(slot, buffer, at + codec.GOT_VALUE);
   frames.length = at + codec.GOT_VALUE + valueLength;
 }
+
+/** Replies that a write must be sent again after its predecessor (R29), and returns false because it had no effect. */
+export function replyEarly(to: ReplyTarget, messageId: number): false {
+  replyDone(to, messageId, codec.DoneOutcome.early, 0, 0);
+  return false;
+}

@@ -33,7 +33,7 @@ import type { Follower } from '../../replication/follower.ts';
 import { isBeyondWindow } from '../../replication/outcomes.ts';
 import { Primary } from '../../replication/primary.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
-import { type ReplyTarget, replyFail, replyMoved } from '../connection/reply.ts';
+import { type ReplyTarget, replyEarly, replyFail, replyMoved } from '../connection/reply.ts';
 import { attachmentIn, rejectIfForeignAttachment } from '../connection/session-ownership.ts';
 import { memoryText, NO_COMMANDER_TEXT, NO_SESSION_TEXT, refusalText, sessionsText } from '../connection/texts.ts';
 import type { NodeContext } from '../context.ts';
@@ -58,7 +58,7 @@ import type { PartitionReplica } from './partition-replica.ts';
 import { PartitionSessions } from './partition-sessions.ts';
 import { ApplyStatus, type PartitionState } from './partition-state.ts';
 import type { PrimaryHost } from './primary-host.ts';
-import { Retries, replyEarly } from './retries.ts';
+import { Retries } from './retries.ts';
 import { SessionEnds } from './session-ends.ts';
 
 export interface PrimaryEpoch {

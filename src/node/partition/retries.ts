@@ -5,13 +5,13 @@
 
 import { readU48 } from '../../base/bytes.ts';
 import { NO_MEMBER } from '../../cluster/cluster-map.ts';
-import { DoneOutcome, MovedFlag } from '../../protocol/client-codec.ts';
+import { MovedFlag } from '../../protocol/client-codec.ts';
 import { WriteKind } from '../../protocol/operations.ts';
 import { hasFlag, keyEndOf, takePredecessor, WRITE_KEY, WRITE_SPAN, WriteFlag } from '../../protocol/write.ts';
 import { type Outcomes, RecordStatus } from '../../replication/outcomes.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
 import { unitsOfRequests } from '../connection/fair-share.ts';
-import { type ReplyTarget, replyDone, replyFail, replyMoved, replyQueued } from '../connection/reply.ts';
+import { type ReplyTarget, replyFail, replyMoved, replyQueued } from '../connection/reply.ts';
 import { BUSY_TEXT, FORGOTTEN_TEXT } from '../connection/texts.ts';
 import type { GrantReplies } from '../locks/grant-replies.ts';
 import type { LockWaits } from '../locks/lock-waits.ts';
@@ -137,12 +137,6 @@ export class Retries {
     const { locks } = this.#partition.state;
     return locks.find(bytes, start + WRITE_KEY, keyEndOf(bytes, start)) === locks.requests.lock(request);
   }
-}
-
-/** Replies that a write has overtaken its predecessor, and returns false to indicate that no entry was appended. */
-export function replyEarly(to: ReplyTarget, messageId: number): false {
-  replyDone(to, messageId, DoneOutcome.early, 0, 0);
-  return false;
 }
 
 function replyRecord(

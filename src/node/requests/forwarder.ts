@@ -14,11 +14,11 @@ import { FAIL_CODE, FAIL_TEXT, MOVED_FLAGS, MovedFlag } from '../../protocol/cli
 import { writeHex } from '../../protocol/control-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
-import { FAIL, MGET, MOVD, OWNR, WAIT } from '../../protocol/opcode.ts';
+import { FAIL, LCKK, MGET, MOVD, OWNR, WAIT } from '../../protocol/opcode.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { operationOf } from '../../protocol/operations.ts';
 import { removeTurn } from '../../protocol/turn-codec.ts';
-import { clearOnlyAttempt, WriteFlag } from '../../protocol/write.ts';
+import { clearOnlyAttempt, hasFlag, WriteFlag } from '../../protocol/write.ts';
 import { NO_OWNER } from '../connection/connection.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
 
@@ -138,7 +138,10 @@ export class Forwarder {
   }
 }
 
-/** Removes from the request in `bytes[start, end)` the optional parts that `version` lacks, and returns its new end. */
+/**
+ * Removes from the request in `bytes[start, end)` the optional parts that `version` lacks, and returns its new end.
+ * Returns −1 for a write that names a predecessor, which it could overtake if the flag were removed (R29).
+ */
 export function downgradeRequest(
   row: OperationRow,
   version: number,
@@ -146,8 +149,11 @@ export function downgradeRequest(
   start: number,
   end: number,
 ): number {
+  if (version >= VERSION_6) return end;
+  // In a lock request, the same bit is `wantsValue`.
+  if (row.payload !== null && row.opcode !== LCKK && hasFlag(bytes, start, WriteFlag.follows)) return -1;
   if (version < RECOVERY_VERSION && (row.flags & WriteFlag.onlyAttempt) !== 0) clearOnlyAttempt(bytes, start);
-  return version < VERSION_6 && row.opcode === MGET ? removeTurn(bytes, start, end) : end;
+  return row.opcode === MGET ? removeTurn(bytes, start, end) : end;
 }
 
 /** Writes the OWNR frame, which identifies the client that sent the next request on the link. */

@@ -36,7 +36,7 @@ import {
   rejectIfOlder,
   unknownOpcode,
 } from '../connection/refusals.ts';
-import { type ReplyTarget, replyFail, replyMoved } from '../connection/reply.ts';
+import { type ReplyTarget, replyEarly, replyFail, replyMoved } from '../connection/reply.ts';
 import { attachmentIn, rejectIfForeignAttachment } from '../connection/session-ownership.ts';
 import type { NodeContext } from '../context.ts';
 import type { DataPlane } from '../data-plane.ts';
@@ -434,6 +434,7 @@ export class RequestHandler implements FrameHandler {
       return replyFail(from, messageId, 'KV_NO_QUORUM', text);
     }
     const sentEnd = downgradeRequest(row, peer.protocolVersion, bytes, start, end);
+    if (sentEnd < 0) return void replyEarly(from, messageId);
     const { forwarder } = this.#host;
     if (!forwarder.forward(from, messageId, peer.index, peer.control.frames, opcode, bytes, start, sentEnd)) {
       replyFail(from, messageId, 'KV_OVERLOADED', 'too many forwarded requests are in flight; retry later');
