@@ -141,11 +141,16 @@ export function setPredecessor(bytes: Uint8Array, start: number, predecessor: nu
   writeU16(bytes, at, sequence - predecessor);
 }
 
+/** Returns the sequence number that `setPredecessor` has stored. */
+export function predecessorIn(bytes: Uint8Array, start: number): number {
+  return (readI32(bytes, start + WRITE_SEQUENCE) - readU16(bytes, start + WRITE_LOWEST_UNANSWERED)) | 0;
+}
+
 /** Undoes `setPredecessor`, clears the flag, and returns the sequence number of the predecessor. */
 export function takePredecessor(bytes: Uint8Array, start: number): number {
   const sequence = readI32(bytes, start + WRITE_SEQUENCE);
   const at = start + WRITE_LOWEST_UNANSWERED;
-  const predecessor = (sequence - readU16(bytes, at)) | 0;
+  const predecessor = predecessorIn(bytes, start);
   writeU32(bytes, at, (sequence - readU16(bytes, at + 2)) | 0);
   bytes[start + WRITE_FLAGS] = (bytes[start + WRITE_FLAGS] as number) & ~WriteFlag.follows;
   return predecessor;

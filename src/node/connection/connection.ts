@@ -17,6 +17,7 @@ import { LOGIN_FRAME_LENGTH_MAX } from '../../protocol/limits.ts';
 import { WriterQueue } from '../../protocol/writer-queue.ts';
 import type { User } from '../access/user.ts';
 import { type FairShare, type Sharer, unitsOf } from './fair-share.ts';
+import type { ForbiddenWrites } from './forbidden-writes.ts';
 import { NO_AGE, sendLargeValue } from './large-values.ts';
 import type { LentValues, StoredValue } from './lent-values.ts';
 import { replyFail } from './reply.ts';
@@ -62,6 +63,8 @@ export class Connection implements ChannelHandler, Sharer {
   routes = false;
   /** The protocol version that both sides agreed on at the login. */
   version = 0;
+  /** Null until the user's permissions have rejected a write. */
+  forbiddenWrites: ForbiddenWrites | null = null;
   /** The index of the peer if this connection is a link to another node, otherwise −1. */
   peer = -1;
   /** The name shown in connection listings. */

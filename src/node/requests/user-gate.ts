@@ -24,11 +24,13 @@ import {
   Payload,
   uploadIn,
   WRITE_FLAGS,
+  WRITE_KEY,
   WriteFlag,
 } from '../../protocol/write.ts';
 import { forbiddenText, type Right, type User } from '../access/user.ts';
 import type { ClientUploads } from '../connection/client-uploads.ts';
 import type { Connection, FrameHandler } from '../connection/connection.ts';
+import { ForbiddenWrites } from '../connection/forbidden-writes.ts';
 import { malformed, unknownOpcode } from '../connection/refusals.ts';
 import { replyFail } from '../connection/reply.ts';
 import type { RequestStats } from '../metrics/request-stats.ts';
@@ -47,7 +49,9 @@ export class UserGate implements FrameHandler {
   frame(connection: Connection): void {
     const { opcode, messageId } = connection.decoder;
     const row = operationOf(opcode);
-    if (row !== null && this.#admits(connection, row)) return this.#requests.frame(connection);
+    const isAdmitted = row !== null && this.#admits(connection, row);
+    if (row !== null && (!isAdmitted || connection.forbiddenWrites !== null)) trackOrder(connection, row, isAdmitted);
+    if (isAdmitted) return this.#requests.frame(connection);
     if (row === null) unknownOpcode(connection, messageId, opcode);
     this.#stats.began(connection, row, messageId);
   }
@@ -103,6 +107,16 @@ export class UserGate implements FrameHandler {
     if (namesUpload) this.#uploads.drop(from, uploadIn(buffer, bodyStart));
     return false;
   }
+}
+
+/** Records a forbidden write, or lets an admitted one bypass a forbidden predecessor (R29). */
+function trackOrder(from: Connection, row: OperationRow, isAdmitted: boolean): void {
+  const { buffer, bodyStart, bodyEnd } = from.decoder;
+  if (row.writesKey === 'never' || (row.flags & WriteFlag.follows) === 0) return;
+  if (bodyEnd - bodyStart < WRITE_KEY || keyEndOf(buffer, bodyStart) > bodyEnd) return;
+  from.forbiddenWrites ??= new ForbiddenWrites();
+  if (isAdmitted) from.forbiddenWrites.bypass(buffer, bodyStart);
+  else from.forbiddenWrites.add(buffer, bodyStart);
 }
 
 /**
