@@ -1,8 +1,10 @@
 /** The internals of a client on which its listings, watches and recipes are built. */
 import type { KeyvalError } from '../errors.ts';
+import type { Fence } from './input/fence.ts';
 import type { Key } from './input/key-buffer.ts';
 import type { LockOptions, LockSettings } from './input/lock-options.ts';
 import type { ClientSettings } from './input/options.ts';
+import type { HeldLock } from './locks/held-lock.ts';
 import type { Lock } from './locks/lock.ts';
 import type { ClosingTime } from './requests/closing-time.ts';
 import type { Dispatcher } from './requests/dispatcher.ts';
@@ -17,12 +19,8 @@ export interface ClientCore<V> {
   readonly closingTime: ClosingTime;
   watchRoutes(): WatchRoutes;
   submit(operation: Operation, signal: AbortSignal | undefined): void;
-  /**
-   * Calls `action` when `ready` has resolved, and returns its result. The requests on `keys` that `action` submits
-   * synchronously are ordered as if they were submitted now, so later operations on these keys wait for them (R29).
-   * `keys` are complete keys, as in the requests.
-   */
-  inOrder<T, R>(keys: readonly Key[], ready: PromiseLike<T>, action: (value: T) => Promise<R>): Promise<R>;
+  /** Returns the lock of this client that a fence refers to, or null if there is none. */
+  heldUnder(fence: Fence): HeldLock | null;
   pausedMs(): number;
   /**
    * Acquires a lock outside any flow, so that it is neither reentrant nor part of a deadlock search. It throws

@@ -351,7 +351,7 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
       closingTime: this.#closingTime,
       watchRoutes: () => this.#routesOfWatches(),
       submit: (operation, signal) => this.submit(operation, signal),
-      inOrder: (keys, ready, action) => this.#dispatcher.order.inOrder(keys, ready, action),
+      heldUnder: (fence) => heldUnder(fence, [this, ...this.#sessions]),
       pausedMs: () => this.pausedMs(),
       lock: (key, options, special) => {
         const settings = { ...lockSettings(options, this.#settings), ...special };

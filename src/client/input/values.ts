@@ -1,8 +1,8 @@
-/** Validates and encodes the values, TTLs and increments of write requests. */
+/** Validates and encodes the values, TTLs and increments of write requests, and decodes values. */
 import { describeValue } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
-import type { Codec } from './codecs.ts';
+import { type Codec, decodeError } from './codecs.ts';
 import type { Key } from './key-buffer.ts';
 import { withKeyInMessage } from './key-in-errors.ts';
 
@@ -24,6 +24,18 @@ function encoded<V>(codec: Codec<V>, value: V, key: Key): Uint8Array {
     return codec.encode(value);
   } catch (error) {
     throw error instanceof KeyvalError ? withKeyInMessage(error, key) : error;
+  }
+}
+
+/**
+ * Decodes the value of `key`, or returns null if `bytes` is null.
+ * @throws KeyvalError KV_USAGE if the codec cannot decode the value.
+ */
+export function decodeValue<V>(codec: Codec<V>, bytes: Uint8Array | null, key: Key): V | null {
+  try {
+    return bytes === null ? null : codec.decode(bytes, 0, bytes.length);
+  } catch (error) {
+    throw withKeyInMessage(decodeError(error), key);
   }
 }
 

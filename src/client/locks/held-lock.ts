@@ -47,6 +47,7 @@ export class HeldLock<O extends LockOwner = LockOwner> {
   delayMs = 0;
   /** The slots that were granted, if the lock is used as a semaphore (C24). */
   slots: readonly number[] | undefined = undefined;
+  /** The state is `storing` while a release stores a value or waits for `unsentWrites`. */
   state: 'held' | 'storing' | 'released' | 'lost' = 'held';
   /** True if an operator may have broken the lock while a release that stores a value was in flight. */
   mayBeBroken = false;
@@ -68,6 +69,8 @@ export class HeldLock<O extends LockOwner = LockOwner> {
    * Resolves when the node finishes a conversion whose caller has stopped waiting. Null if there is no such conversion.
    */
   unsettled: Promise<void> | null = null;
+  /** Resolves when the fenced writes that wait for a schema have been sent or have failed. Null if there are none. */
+  unsentWrites: Promise<void> | null = null;
   loss: LockLoss | null = null;
   /** The lock's index in the `Bag` of its partition's held locks, or -1 if it is not in the bag. */
   place = -1;
@@ -124,6 +127,15 @@ export class HeldLock<O extends LockOwner = LockOwner> {
 
   get name(): string {
     return typeof this.key === 'string' ? `'${this.key}'` : 'the key';
+  }
+
+  /** Adds a fenced write to `unsentWrites` until it settles, unless the release has already been called. */
+  addUnsentWrite(write: Promise<unknown>): void {
+    if (this.state !== 'held') return;
+    const all = Promise.allSettled([this.unsentWrites, write]).then(() => {
+      if (this.unsentWrites === all) this.unsentWrites = null;
+    });
+    this.unsentWrites = all;
   }
 
   lose(cause: LossCause, reason: string): void {

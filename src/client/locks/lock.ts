@@ -23,11 +23,14 @@ import {
   type ReadOptions,
   validateOptions,
 } from '../input/request-options.ts';
+import type { ClientView } from '../recipes/client-view.ts';
 import type { HeldLock, LockWanted } from './held-lock.ts';
 import type { LockLoss } from './lock-loss.ts';
 
 /** The operations that a `Lock` handle delegates to the session that holds the lock. */
 export interface LockHost<V, Input = V> {
+  /** @internal Reads and writes bytes on the session's connections, where a release cannot overtake a write. */
+  readonly bytes: ClientView<Uint8Array>;
   /** Returns true while the lock's lease has not expired. */
   leaseHolds(held: HeldLock): boolean;
   /** Checks the leases of all locks in the session, and marks the expired locks as lost. */
@@ -348,6 +351,7 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
    */
   async convert(mode: LockModeName, options: ConvertOptions = {}): Promise<void> {
     validateOptions(convertTable, options);
+    if (this.#held.unsentWrites !== null) await this.#held.unsentWrites;
     this.assertHeld();
     const content = await this.#values.convert(this.#held, mode, options);
     if (content !== null) this.#content = content ?? null;
@@ -467,8 +471,20 @@ export class Lock<V = string, Input = V> implements AsyncDisposable {
     held.handles -= 1;
     if (held.handles > 0) return undefined;
     this.#isLast = true;
+    if (held.unsentWrites !== null) return this.#releaseAfterWrites(options);
     held.state = 'released';
     return this.#host.release(held, options);
+  }
+
+  async #releaseAfterWrites(options: ReleaseOptions<Input>): Promise<void> {
+    const held = this.#held;
+    held.state = 'storing';
+    await held.unsentWrites;
+    if (held.loss === null) {
+      held.state = 'released';
+      return this.#host.release(held, options);
+    }
+    if (options.confirm) throw new KeyvalError('KV_NOT_HELD', held.loss.error.message, { cause: held.loss.error });
   }
 
   async #store(value: Input, ttlMs: number | undefined): Promise<void> {

@@ -34,6 +34,8 @@ const CLOSED_TEXT = 'the client was closed';
 
 /** The client's key-value operations that locks use to access their keys. */
 interface Keys<V> extends Pick<LockHost<V>, 'put' | 'putEphemeral' | 'delete'> {
+  /** @internal */
+  readonly namespaceHost: Pick<LockHost<V>, 'bytes'>;
   /** The default request timeout, in milliseconds. */
   readonly timeoutMs: number;
   /**
@@ -82,6 +84,11 @@ export class Locks<V> implements LockHost<V> {
 
   get(key: Key, options?: ReadOptions): Promise<V | null> {
     return this.#keys.getFresh(key, options);
+  }
+
+  /** @internal */
+  get bytes(): LockHost<V>['bytes'] {
+    return this.#keys.namespaceHost.bytes;
   }
 
   put(key: Key, value: V, options?: PutOptions): Promise<bigint> {
@@ -445,9 +452,12 @@ export class Locks<V> implements LockHost<V> {
   async storeBytes(held: HeldLock, bytes: Uint8Array, ttlMs: number | undefined): Promise<void> {
     const span = encodeTtl(ttlMs);
     if (held.endConversion !== null) await held.endConversion();
-    const stored = new Promise<void>((resolve, reject) =>
-      this.#requests.release(held, bytes, span, WriteFlag.store, resolve, reject, this.#keys.timeoutMs),
-    );
+    const send = (): Promise<void> =>
+      new Promise((resolve, reject) =>
+        this.#requests.release(held, bytes, span, WriteFlag.store, resolve, reject, this.#keys.timeoutMs),
+      );
+    const { unsentWrites } = held;
+    const stored = unsentWrites === null ? send() : this.#dispatcher.order.inOrder([held.key], unsentWrites, send);
     try {
       await this.#within(Math.max(this.#dispatcher.session.leaseMs, this.#keys.timeoutMs), stored);
       this.#drop(held);

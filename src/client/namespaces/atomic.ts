@@ -4,9 +4,10 @@ import type { Key } from '../input/key-buffer.ts';
 import type { WriteOptions } from '../input/request-options.ts';
 import { encodeValue } from '../input/values.ts';
 import { type AtomicOperation, withIndex } from '../transactions/operations.ts';
-import type { AtomicResult } from '../transactions/run.ts';
-import { limitValidation, type NamespaceHost, sendValidated } from './host.ts';
+import type { AcceptValues, AtomicResult } from '../transactions/run.ts';
+import { delayRelease, limitValidation, type NamespaceHost, sendValidated } from './host.ts';
 import { type Scope, whenAll } from './scope.ts';
+import { evaluateCheck, requireComparable, type ValueCheck } from './value-check.ts';
 
 const KEY_FIELDS = ['check', 'get', 'put', 'delete', 'incr', 'publish'] as const;
 type Fields = { [Field in (typeof KEY_FIELDS)[number]]?: Key } & { value?: unknown };
@@ -19,16 +20,22 @@ export async function runScopedAtomic<V>(
   options: WriteOptions | undefined,
 ): Promise<AtomicResult<V>> {
   const keys: Key[] = [];
-  const gets: Key[] = [];
+  /** The keys of the gets, and the checks that are sent as gets, in the order of the operations. */
+  const reads: (Key | ValueCheck)[] = [];
   const validations: Promise<unknown>[] = [];
   const translate = (given: unknown, index: number): unknown => {
     const operation = scope.withKeys(given, KEY_FIELDS) as Fields | null | undefined;
-    const field = KEY_FIELDS.find((name) => keyKind.accepts(operation?.[name]));
+    const field = KEY_FIELDS.find((name) => isKey(operation?.[name]));
     if (field === undefined || !operation) return operation;
     const key = operation[field] as Key;
     keys.push(key);
-    if (field === 'get') gets.push(key);
+    if (field === 'get') reads.push(key);
     if (field === 'incr') scope.requireIncrementable(key);
+    if (scope.schema !== null && isValueCheck(operation)) {
+      requireComparable(key, operation.value);
+      reads.push({ key, expected: operation.value, index });
+      return { get: key };
+    }
     if (field === 'check' && operation.value !== undefined)
       operation.value = encodeValue(scope.codec, operation.value, key);
     if (field !== 'put' && field !== 'publish') return operation;
@@ -46,11 +53,31 @@ export async function runScopedAtomic<V>(
   };
   const full = Array.isArray(operations) ? Array.from(operations, translateOrThrow) : operations;
   let values: (V | null)[] = [];
-  const accept = async (read: readonly (Uint8Array | null)[]): Promise<void> => {
-    values = await limitValidation(host, gets[0], scope.decodeAll(gets, read), options);
+  const evaluate = async (stored: readonly (Uint8Array | null)[], revisions: readonly bigint[]): Promise<void> => {
+    for (const [at, read] of reads.entries())
+      if (!isKey(read)) await evaluateCheck(scope, read, stored[at] ?? null, revisions[at] as bigint);
+    values = await scope.decodeAll(
+      reads.filter(isKey),
+      stored.filter((_, at) => isKey(reads[at])),
+    );
   };
-  const result = await sendValidated(host, keys, whenAll(validations), options, () =>
-    host.bytes.atomic(full as AtomicOperation<Uint8Array>[], scope.withFence(options), accept),
+  const accept: AcceptValues<Uint8Array> = async (stored, revisions) => {
+    const first = reads[0] as Key | ValueCheck;
+    return limitValidation(host, isKey(first) ? first : first.key, evaluate(stored, revisions), options);
+  };
+  const fenced = scope.withFence(options);
+  const running = sendValidated(host, keys, whenAll(validations), fenced, () =>
+    host.bytes.atomic(full as AtomicOperation<Uint8Array>[], fenced, accept),
   );
-  return { ...result, values };
+  // Without a schema, the checks and writes would be one request, which a release cannot overtake.
+  if (!reads.every(isKey)) delayRelease(host, fenced, running);
+  return { ...(await running), values };
+}
+
+function isKey(value: unknown): value is Key {
+  return keyKind.accepts(value);
+}
+
+function isValueCheck({ check, value, ...others }: Fields): boolean {
+  return isKey(check) && value !== undefined && Object.values(others).every((other) => other === undefined);
 }

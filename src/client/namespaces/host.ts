@@ -1,16 +1,15 @@
 /** The parts of a client that its namespaces use, and the ordering of writes whose validation is asynchronous. */
+import { bytes as keyKind } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { Client } from '../client.ts';
 import type { ClientCore } from '../client-core.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
-import type { RequestOptions } from '../input/request-options.ts';
+import type { RequestOptions, WriteOptions } from '../input/request-options.ts';
 import type { ClientView } from '../recipes/client-view.ts';
 import { throwIfAborted } from '../requests/aborts.ts';
 import { within } from '../requests/within.ts';
 import type { Scope } from './scope.ts';
-
-const TIMER_MS_MAX: number = 2 ** 31 - 1;
 
 /** @internal All of these take full keys. */
 export interface NamespaceHost {
@@ -41,20 +40,20 @@ export function limitValidation<T>(
     return new KeyvalError('KV_DEADLINE', text);
   };
   // The request itself rejects a timeout that is not a positive number.
-  const ms = timeoutMs > 0 ? Math.min(timeoutMs, TIMER_MS_MAX) : TIMER_MS_MAX;
+  const ms = timeoutMs > 0 ? timeoutMs : core.settings.timeoutMs;
   return within(result, { timers: core.dispatcher.ports.timers, ms, late, signal });
 }
 
 /**
  * @internal Calls `send` when the validation has succeeded, which is immediately if `validated` is null. The client's
  * later operations on `keys` wait until then (R29). That order does not cover channels, so a write also waits here for
- * the earlier ones with the same key or channel.
+ * the earlier ones with the same key or channel. The fence in `options` must have a full key.
  */
 export function sendValidated<T>(
   host: NamespaceHost,
   keys: readonly Key[],
   validated: Promise<unknown> | null,
-  options: RequestOptions | undefined,
+  options: WriteOptions | undefined,
   send: () => Promise<T>,
 ): Promise<T> {
   const { core, unsent } = host;
@@ -68,11 +67,24 @@ export function sendValidated<T>(
     for (const name of names) if (unsent.get(name) === sent) unsent.delete(name);
   });
   for (const name of names) unsent.set(name, sent);
-  const sending = core.inOrder(keys, Promise.resolve(ready), () => {
+  delayRelease(host, options, ended.promise);
+  const sending = core.dispatcher.order.inOrder(keys, Promise.resolve(ready), () => {
     ended.resolve();
     return send();
   });
   return sending.finally(ended.resolve);
+}
+
+/** @internal Makes a release or conversion of the lock in `options.fence` wait until `write` has settled. */
+export function delayRelease(
+  { core }: NamespaceHost,
+  options: WriteOptions | undefined,
+  write: Promise<unknown>,
+): void {
+  const fence = options?.fence;
+  // The request rejects an invalid fence.
+  if (fence && keyKind.accepts(fence.key) && typeof fence.token === 'bigint')
+    core.heldUnder(fence)?.addUnsentWrite(write);
 }
 
 /** @internal Decodes and validates the value of `fullKey` within the call's timeout. */
@@ -92,10 +104,10 @@ export async function writeValue<T>(
   scope: Scope<unknown>,
   key: Key,
   value: unknown,
-  options: RequestOptions | undefined,
+  options: WriteOptions | undefined,
   send: (fullKey: Key, bytes: Uint8Array) => Promise<T>,
 ): Promise<T> {
   const fullKey = scope.keyOf(key);
   const { bytes, validated } = scope.encode(fullKey, value);
-  return sendValidated(host, [fullKey], validated, options, () => send(fullKey, bytes));
+  return sendValidated(host, [fullKey], validated, scope.withFence(options), () => send(fullKey, bytes));
 }

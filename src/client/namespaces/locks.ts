@@ -23,8 +23,8 @@ export async function scopeLocks(
  * property, so that the holder can replace the value.
  */
 function scopeLock(host: NamespaceHost, scope: Scope<unknown>, key: Key, lock: Lock<unknown>): Promise<void> {
-  const { bytes: view } = host;
   const { key: fullKey, host: session } = lock;
+  const { bytes: view } = session;
   let decoded: PromiseSettledResult<unknown> = { status: 'fulfilled', value: null };
   const decodeFetched = async (content: Content | KeyvalError | null | undefined): Promise<void> => {
     if (content && !(content instanceof KeyvalError))

@@ -23,6 +23,7 @@ import {
 } from '../input/request-options.ts';
 import type { Lock } from '../locks/lock.ts';
 import type { LockGroup } from '../locks/lock-group.ts';
+import type { CallOrder } from '../order/call-order.ts';
 import { type BatchOperation, type BatchResult, runBatch } from '../requests/batch.ts';
 import { requireDeletablePrefix } from '../requests/delete-prefix.ts';
 import type { RangeOptions, ScanOptions } from '../requests/scan.ts';
@@ -71,6 +72,11 @@ export class Namespace<V = string, Input = V> {
   /** @internal */
   get scope(): Scope<V> {
     return this.#scope;
+  }
+
+  /** @internal */
+  get order(): CallOrder {
+    return this.#host.core.dispatcher.order;
   }
 
   /** The full prefix, which includes that of any enclosing namespace. */
@@ -207,8 +213,12 @@ export class Namespace<V = string, Input = V> {
     return runBatch<V, Input>(this, operations, options);
   }
 
-  /** Evaluates checks and gets and applies writes, all or none. The full keys must share a `{tag}`. */
-  atomic(operations: readonly AtomicOperation<Input>[], options?: WriteOptions): Promise<AtomicResult<V>> {
+  /**
+   * Evaluates checks and gets and applies writes, all or none. The full keys must share a `{tag}`. With a schema, a
+   * `value` check reads the key, and passes if the result is deeply equal to the value.
+   * @throws KeyvalError KV_USAGE if a checked value is an instance of a class, or the schema's output varies.
+   */
+  atomic(operations: readonly AtomicOperation<Input, V>[], options?: WriteOptions): Promise<AtomicResult<V>> {
     return runScopedAtomic(this.#host, this.#scope, operations, options);
   }
 

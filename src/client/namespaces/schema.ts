@@ -43,11 +43,19 @@ const ISSUE_LENGTH_MAX = 300;
 
 /**
  * @internal Returns the schema's output for `value`, as a promise only if the schema is asynchronous.
- * @throws KeyvalError KV_USAGE if the value is invalid or the validator throws. Its message starts with `subject()`.
+ * @throws KeyvalError KV_USAGE if the value is invalid or the validator throws. Its message starts with `subject()`
+ *   and ends with `advice()`.
  */
-export function validate<V>(schema: Schema<unknown, V>, value: unknown, subject: () => string): V | Promise<V> {
+export function validate<V>(
+  schema: Schema<unknown, V>,
+  value: unknown,
+  subject: () => string,
+  advice?: () => string,
+): V | Promise<V> {
   const fail = (reason: string, cause: unknown): never => {
-    throw new KeyvalError('KV_USAGE', `${subject()} does not match the schema: ${reason}`, { cause });
+    throw new KeyvalError('KV_USAGE', `${subject()} does not match the schema: ${reason}${advice?.() ?? ''}`, {
+      cause,
+    });
   };
   const onThrown = (cause: unknown): never =>
     fail(`the validator threw ${shorten(cause instanceof Error ? String(cause) : 'an exception')}`, cause);

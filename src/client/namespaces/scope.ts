@@ -2,13 +2,13 @@
 import { isDeepStrictEqual } from 'node:util';
 import { describeValue, bytes as keyKind, OptionTable } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
-import { type Codec, decodeError } from '../input/codecs.ts';
+import { type Codec, stringCodec } from '../input/codecs.ts';
 import type { Fence } from '../input/fence.ts';
 import { type Key, keyTypeError, requireWellFormed } from '../input/key-buffer.ts';
-import { formatKey, withKeyInMessage } from '../input/key-in-errors.ts';
+import { formatKey } from '../input/key-in-errors.ts';
 import { codecKind, codecOf } from '../input/options.ts';
 import { validateOptions, type WriteOptions } from '../input/request-options.ts';
-import { encodeValue } from '../input/values.ts';
+import { decodeValue, encodeValue } from '../input/values.ts';
 import { bytesOfPrefix } from '../requests/key-span.ts';
 import { withoutValue } from '../requests/scan-entries.ts';
 import { type Schema, schemaKind, validate } from './schema.ts';
@@ -40,6 +40,7 @@ interface Listed<V> {
   readonly value: V | null;
 }
 
+const JSON_ADVICE = "; the namespace reads values as strings, so use codec 'json' if the schema expects another type";
 const utf8 = new TextDecoder('utf-8', { ignoreBOM: true });
 
 /** @internal Errors name the full key, because that is the one that an operator can look up. */
@@ -137,7 +138,7 @@ export class Scope<V> {
       throw error;
     }
     // The decoded copy is what readers will see, and the caller cannot change it during an asynchronous validation.
-    const stored = this.#decode(key, bytes);
+    const stored = decodeValue(this.codec, bytes, key);
     if (isDeepStrictEqual(stored, value)) return { bytes, validated: whenAll(check(stored, subject)) };
     // A codec can change a value, as JSON does with a Date or NaN, so that no reader would accept it.
     const changed = (): string => `${subject()} is changed by the codec, and then`;
@@ -150,9 +151,10 @@ export class Scope<V> {
    */
   decode(key: Key, bytes: Uint8Array | null): V | null | Promise<V> {
     if (bytes === null) return null;
-    const value = this.#decode(key, bytes);
+    const value = decodeValue(this.codec, bytes, key);
     if (this.schema === null) return value as V;
-    return validate(this.schema, value, () => `the stored value of ${formatKey(key)}`);
+    const advice = (): string => (this.codec === stringCodec && isJson(value as string) ? JSON_ADVICE : '');
+    return validate(this.schema, value, () => `the stored value of ${formatKey(key)}`, advice);
   }
 
   /** Like `decode`, for the values of several full keys. */
@@ -164,14 +166,6 @@ export class Scope<V> {
       return result;
     });
     return results.some((result) => result instanceof Promise) ? Promise.all(results) : (results as (V | null)[]);
-  }
-
-  #decode(key: Key, bytes: Uint8Array): unknown {
-    try {
-      return this.codec.decode(bytes, 0, bytes.length);
-    } catch (error) {
-      throw withKeyInMessage(decodeError(error), key);
-    }
   }
 
   /** Returns an entry or event with the relative key and the decoded value, or with an `error` if that is invalid. */
@@ -190,6 +184,15 @@ export class Scope<V> {
     if (this.schema === null) return;
     const text = `incr cannot check the new value of ${formatKey(key)} against the schema; use a transaction, or a namespace without a schema`;
     throw new KeyvalError('KV_USAGE', text);
+  }
+}
+
+function isJson(text: string): boolean {
+  try {
+    JSON.parse(text);
+    return true;
+  } catch {
+    return false;
   }
 }
 

@@ -171,7 +171,7 @@ export class CallOrder {
     };
   }
 
-  /** Implements `ClientCore.inOrder`. */
+  /** Calls `action` when `ready` has resolved. The requests on `keys` that it submits synchronously are ordered as of now. */
   async inOrder<T, R>(keys: readonly Key[], ready: PromiseLike<T>, action: (value: T) => Promise<R>): Promise<R> {
     const reservation = this.reserve(keys);
     const submitted = Promise.withResolvers<void>();

@@ -54,7 +54,7 @@ export class Attempt {
   readonly #link: TransactionLink;
   /** What earlier attempts have revealed, or null if this is the first. The first attempt takes no turn. */
   readonly #contention: Contention | null;
-  readonly #values: Map<string, Uint8Array | null> = new Map();
+  readonly #values: Map<string, Entry> = new Map();
   readonly #checks: Step[] = [];
   /** The keys that the last reply contained although the callback has not asked for them yet (C41). */
   #readAhead: Map<string, Entry> | null = null;
@@ -78,7 +78,12 @@ export class Attempt {
 
   /** Returns the value of a key that has been read, or null if the key does not exist. */
   valueOf(key: string): Uint8Array | null {
-    return this.#values.get(key) ?? null;
+    return this.revisionOf(key) === 0n ? null : (this.#values.get(key) as Entry).value;
+  }
+
+  /** Returns the revision of a key that has been read, or 0n if the key does not exist. */
+  revisionOf(key: string): bigint {
+    return this.#values.get(key)?.revision ?? 0n;
   }
 
   /**
@@ -136,9 +141,9 @@ export class Attempt {
     } while (at < reply.length);
   }
 
-  #record(key: string, { revision, value }: Entry): void {
-    this.#values.set(key, revision === 0n ? null : value);
-    this.#checks.push(revisionCheck(key, revision));
+  #record(key: string, entry: Entry): void {
+    this.#values.set(key, entry);
+    this.#checks.push(revisionCheck(key, entry.revision));
   }
 
   /**

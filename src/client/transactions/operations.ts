@@ -28,7 +28,7 @@ interface RevisionCheck extends Only<'check'> {
 /** Requires a value of the key `check`. */
 interface ValueCheck<V> extends Only<'check'> {
   readonly check: Key;
-  /** The value that the key must have. Its encoded bytes are compared. */
+  /** The value that the key must have. Its encoded bytes are compared, or with a schema the result of a read. */
   readonly value: V;
   readonly revision?: never;
   readonly exists?: never;
@@ -90,10 +90,14 @@ interface Publish<V> extends Only<'publish'> {
   readonly value: V;
 }
 
-/** One operation of an `atomic` call: a check, get, put, delete, incr or publish. */
-export type AtomicOperation<V> =
+/**
+ * One operation of an `atomic` call: a check, get, put, delete, incr or publish.
+ * @typeParam V - The type of the values that are written.
+ * @typeParam Output - The type of the values that are checked. It differs only if a schema transforms them.
+ */
+export type AtomicOperation<V, Output = V> =
   | RevisionCheck
-  | ValueCheck<V>
+  | ValueCheck<Output>
   | ExistenceCheck
   | Get
   | Put<V>
@@ -335,7 +339,16 @@ export function failedIndex(reply: Uint8Array): number {
 export function failureError(reply: Uint8Array, step: Step | undefined, index: number | undefined): KeyvalError {
   if (step === undefined) return new KeyvalError('KV_BAD_FRAME', 'malformed transaction reply: it names no operation');
   const revision = readBigU64(reply, DONE_EPOCH);
-  const [code, why] = explain(readU32(reply, wire.FAILED_REASON), step, revision);
+  return stepError(explain(readU32(reply, wire.FAILED_REASON), step, revision), step, revision, index);
+}
+
+/** Creates the error for a value check that the client has evaluated, when the key had `revision`. */
+export function otherValueError(key: Key, revision: bigint, index: number): KeyvalError {
+  const step = plainStep(AtomicKind.checkValue, stepKey(key));
+  return stepError(explainCheck(step.kind, revision), step, revision, index);
+}
+
+function stepError([code, why]: [Code, string], step: Step, revision: bigint, index: number | undefined): KeyvalError {
   const text = `${index === undefined ? '' : `operation ${index}: `}the key ${nameOf(step)} ${why}; nothing was written`;
   return new KeyvalError(code, text, code === 'KV_CONFLICT' ? { index, revision } : { index });
 }
@@ -365,12 +378,14 @@ function explain(failure: number, { kind, argument }: Step, revision: bigint): [
     case AtomicFailure.isPersistent:
       return ['KV_CONFLICT', 'is persistent and cannot become ephemeral; delete it first'];
     default:
-      if (revision === 0n) return ['KV_CONFLICT', 'failed its check because it does not exist'];
-      return [
-        'KV_CONFLICT',
-        `failed its check because it has ${kind === AtomicKind.checkValue ? 'another value' : `revision ${revision}`}`,
-      ];
+      return explainCheck(kind, revision);
   }
+}
+
+function explainCheck(kind: number, revision: bigint): [Code, string] {
+  if (revision === 0n) return ['KV_CONFLICT', 'failed its check because it does not exist'];
+  const found = kind === AtomicKind.checkValue ? 'another value' : `revision ${revision}`;
+  return ['KV_CONFLICT', `failed its check because it has ${found}`];
 }
 
 /** Returns an error that names the operation at `index` as its cause. */

@@ -4,6 +4,7 @@ import { describeValue } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { AtomicKind } from '../../protocol/atomic-codec.ts';
 import type { Codec } from '../input/codecs.ts';
+import { decodeValue } from '../input/values.ts';
 import type { CallOrder } from '../order/call-order.ts';
 import { onAbort } from '../requests/abort-listeners.ts';
 import { throwIfAborted } from '../requests/aborts.ts';
@@ -11,7 +12,7 @@ import { Attempt, type TransactionLink } from './attempt.ts';
 import { Contention, type ContentionParts } from './contention.ts';
 import { type AtomicOperation, encodeSteps, isWrite, keyBytesOf, type Step, stepsOf } from './operations.ts';
 import { requireSharedTag } from './shared-tag.ts';
-import { decodeValue, Transaction } from './transaction.ts';
+import { RunState, Transaction } from './transaction.ts';
 
 /** A transaction that still fails after a plain and a guarded turn also backs off, as it must with older nodes. */
 const BACKOFF_FROM_ATTEMPT = 3;
@@ -39,7 +40,7 @@ export interface TransactionParts<V> extends TransactionLink, ContentionParts {
 }
 
 /** Rejects if a value that `atomic` has read is invalid. */
-export type AcceptValues<V> = (values: readonly (V | null)[]) => Promise<void>;
+export type AcceptValues<V> = (values: readonly (V | null)[], revisions: readonly bigint[]) => Promise<void>;
 
 export async function runAtomic<V>(
   parts: TransactionParts<V>,
@@ -54,8 +55,12 @@ export async function runAtomic<V>(
   const hasSum = steps.some(({ kind }) => kind === AtomicKind.increment);
   const run = async (attempt: Attempt): Promise<AtomicResult<V>> => {
     if (gets.length > 0) await (needsCommit ? attempt.read(gets) : attempt.read(gets, steps, indexes));
-    const values = gets.map((key) => decodeValue(parts.codec, key, attempt.valueOf(key)));
-    if (gets.length > 0 && accept !== undefined) await accept(values);
+    const values = gets.map((key) => decodeValue(parts.codec, attempt.valueOf(key), keyBytesOf({ key })));
+    if (gets.length > 0 && accept !== undefined)
+      await accept(
+        values,
+        gets.map((key) => attempt.revisionOf(key)),
+      );
     if (!needsCommit) return { revision: attempt.revision, sum: null, values };
     const { revision, sum } = await attempt.commit(steps, indexes);
     return { revision, sum: hasSum ? sum : null, values };
@@ -103,7 +108,7 @@ export async function runTransaction<V, T>(
       `transaction requires a function as its first argument, got ${describeValue(body)}`,
     );
   return repeat(parts, TRANSACTION_ADVICE, async (attempt) => {
-    const tx = new Transaction(attempt, parts.codec);
+    const tx = new Transaction(new RunState(attempt, parts.order), parts.codec, null);
     let result: T;
     try {
       result = await unlessAborted(() => body(tx), parts.signal);

@@ -2,15 +2,17 @@
 import { describeValue, number, OptionTable } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { ATOMIC_OPERATIONS_MAX, AtomicKind } from '../../protocol/atomic-codec.ts';
-import { bufferCodec, type Codec, decodeError, type Stated } from '../input/codecs.ts';
+import { bufferCodec, type Codec, type Stated } from '../input/codecs.ts';
 import { rejectExtraArgument } from '../input/extra-arguments.ts';
 import type { Key } from '../input/key-buffer.ts';
-import { withKeyInMessage } from '../input/key-in-errors.ts';
+import { formatKey } from '../input/key-in-errors.ts';
 import { validateOptions } from '../input/request-options.ts';
+import { decodeValue } from '../input/values.ts';
 import type { Namespace } from '../namespaces/namespace.ts';
 import type { Scope } from '../namespaces/scope.ts';
+import type { CallOrder } from '../order/call-order.ts';
 import type { Attempt } from './attempt.ts';
-import { keyBytesOf, plainStep, type Step, stepKey, tooManyError, valueStep } from './operations.ts';
+import { plainStep, type Step, stepKey, tooManyError, valueStep } from './operations.ts';
 
 /** The options of {@link Transaction.put}. */
 export interface TransactionPutOptions {
@@ -22,8 +24,11 @@ const putTable = new OptionTable<TransactionPutOptions>('tx.put', { ttlMs: numbe
 const READ_ADVICE = 'pass timeoutMs and signal to kv.transaction';
 const DELETE_ADVICE = 'for a conditional delete, read the key with tx.get first, or use a check in kv.atomic';
 
-/** The state that all handles of one run of the callback share. */
-class RunState {
+/** @internal The state that all handles of one run of the callback share. */
+export class RunState {
+  readonly attempt: Attempt;
+  /** Identifies the client, each of which has one order. */
+  readonly order: CallOrder;
   readonly writes: Map<string, Step> = new Map();
   readonly messages: Step[] = [];
   /** The asynchronous validations of the written values, which must succeed before the commit. */
@@ -32,6 +37,11 @@ class RunState {
   reading: Promise<unknown> | null = null;
   pendingReads = 0;
   hasEnded = false;
+
+  constructor(attempt: Attempt, order: CallOrder) {
+    this.attempt = attempt;
+    this.order = order;
+  }
 }
 
 /**
@@ -50,15 +60,13 @@ class RunState {
  * ```
  */
 export class Transaction<V = string, Input = V> {
-  readonly #attempt: Attempt;
   readonly #codec: Codec<unknown>;
   /** The namespace that keys are relative to, or null for full keys and the client's codec. */
   readonly #scope: Scope<V> | null;
   readonly #state: RunState;
 
   /** @internal Applications get a transaction from `Client.transaction`. */
-  constructor(attempt: Attempt, codec: Codec<V>, scope: Scope<V> | null = null, state: RunState = new RunState()) {
-    this.#attempt = attempt;
+  constructor(state: RunState, codec: Codec<V>, scope: Scope<V> | null) {
     this.#codec = codec;
     this.#scope = scope;
     this.#state = state;
@@ -67,7 +75,7 @@ export class Transaction<V = string, Input = V> {
   /**
    * Returns this same transaction with the keys, codec and schema of a namespace of the same client, so that one
    * transaction can span values of several types. The full keys must still share a `{tag}`.
-   * @throws KeyvalError KV_USAGE if the argument is not a namespace.
+   * @throws KeyvalError KV_USAGE if the argument is not a namespace of this client.
    * @example
    * ```ts
    * const stock = kv.namespace<number>('{shop}/stock/', { codec: 'json' });
@@ -82,7 +90,11 @@ export class Transaction<V = string, Input = V> {
     const scope = namespace?.scope;
     if (typeof scope?.keyOf !== 'function')
       throw new KeyvalError('KV_USAGE', `tx.in requires a result of kv.namespace, got ${describeValue(namespace)}`);
-    return new Transaction(this.#attempt, scope.codec as Codec<T>, scope, this.#state);
+    if (namespace.order !== this.#state.order) {
+      const text = `tx.in: the namespace ${formatKey(scope.prefix)} belongs to another client; create it with the client that runs the transaction`;
+      throw new KeyvalError('KV_USAGE', text);
+    }
+    return new Transaction(this.#state, scope.codec as Codec<T>, scope);
   }
 
   /**
@@ -136,16 +148,17 @@ export class Transaction<V = string, Input = V> {
     const names = fullKeys.map(stepKey);
     const writes = names.map((name) => this.#state.writes.get(name));
     const unwritten = names.filter((_, index) => writes[index] === undefined);
-    const reading = this.#state.reading?.then(() => this.#attempt.read(unwritten)) ?? this.#attempt.read(unwritten);
+    const reading =
+      this.#state.reading?.then(() => this.#state.attempt.read(unwritten)) ?? this.#state.attempt.read(unwritten);
     this.#state.reading = reading.catch(ignore);
     await reading;
     const values = names.map((name, index) => {
       const write = writes[index];
-      if (write === undefined) return this.#attempt.valueOf(name);
+      if (write === undefined) return this.#state.attempt.valueOf(name);
       return write.kind === AtomicKind.remove ? null : write.argument;
     });
     if (this.#scope !== null) return this.#scope.decodeAll(fullKeys, values);
-    return values.map((bytes, index) => decodeValue(this.#codec, names[index] as string, bytes) as V | null);
+    return values.map((bytes, index) => decodeValue(this.#codec, bytes, keys[index] as Key) as V | null);
   }
 
   /**
@@ -246,15 +259,6 @@ export class Transaction<V = string, Input = V> {
     this.end();
     const { writes, messages, validations } = this.#state;
     return { writes: [...writes.values(), ...messages], validations };
-  }
-}
-
-/** @throws KeyvalError KV_USAGE if the codec cannot decode the value. */
-export function decodeValue<V>(codec: Codec<V>, key: string, bytes: Uint8Array | null): V | null {
-  try {
-    return bytes === null ? null : codec.decode(bytes, 0, bytes.length);
-  } catch (error) {
-    throw withKeyInMessage(decodeError(error), keyBytesOf({ key }));
   }
 }
 

@@ -155,3 +155,24 @@ scenario('cached reads use the codec of the view that reads', {}, async (t, clus
   await view.put('a', [2]);
   t.is(await kv.get('p/a'), '[2]');
 });
+
+scenario('tx.in rejects a namespace of another client, and nothing is written', {}, async (t, cluster) => {
+  const foreign = cluster.sim.addClient().client.namespace('other/');
+  const running = cluster.client.namespace('own/').transaction((tx) => {
+    tx.put('a', '1');
+    tx.in(foreign).put('a', '1');
+  });
+  await t.throwsAsync(running, {
+    code: 'KV_USAGE',
+    message: /^tx.in: the namespace 'other\/' belongs to another client/,
+  });
+  t.deepEqual(await cluster.content(), {});
+});
+
+scenario('a namespace writes through the session of a lock that has its own lease', {}, async (t, cluster) => {
+  const { client } = cluster.sim.addClient();
+  // The main session is not attached yet, so a write through it would arrive after the release.
+  const [writing] = await client.namespace('p/').withLock('a', { leaseMs: 3000 }, (lock) => [lock.put('value')]);
+  await writing;
+  t.is(await client.get('p/a'), 'value');
+});

@@ -1,7 +1,7 @@
 /** Tests the validation of a namespace's values with synchronous and asynchronous schemas. */
 import * as v from 'valibot';
 import { z } from 'zod';
-import type { KeyvalError, Schema } from '../../../src/index.ts';
+import type { AtomicResult, Client, KeyvalError, Namespace, Schema } from '../../../src/index.ts';
 import { type StoredCluster, scenario } from '../../node/support/stored-cluster.ts';
 
 type Item = { n: number };
@@ -159,4 +159,141 @@ scenario('an exception from a validator counts as a rejection of the value', {},
     message: /'p\/a'.*validator threw.*Invalid URL/,
   });
   t.throws(() => cluster.client.namespace('p/', schema as never), { message: /pass the schema as an option/ });
+});
+
+for (const isAsync of [false, true]) {
+  const kind = isAsync ? 'an asynchronous' : 'a synchronous';
+  scenario(`a value check compares with the output of ${kind} schema`, {}, async (t, cluster) => {
+    const plain = z.object({ n: z.number().transform((n) => 2 * n), at: z.coerce.date().default(new Date(0)) });
+    const schema = isAsync ? plain.refine(() => cluster.sleep(5).then(() => true)) : plain;
+    const items = cluster.client.namespace('p/', { codec: 'json', schema });
+    await items.put('a', { n: 1 });
+    await items.put('b', { n: 5 });
+    const value = (await items.get('a')) as z.output<typeof plain>;
+    const swap = (key: string): Promise<AtomicResult<unknown>> =>
+      items.atomic([{ delete: 'c' }, { check: key, value }, { get: 'b' }, { put: key, value: { n: 2 } }]);
+    const { values, revision } = await swap('a');
+    t.deepEqual(values, [{ n: 10, at: new Date(0) }]);
+    // The stored value now looks like the expected one, but a read returns n: 4.
+    const message = /^operation 1: the key 'p\/a' failed its check because it has another value/;
+    t.like(await t.throwsAsync(swap('a'), { code: 'KV_CONFLICT', message }), { index: 1, revision });
+    await t.throwsAsync(swap('absent'), { code: 'KV_CONFLICT', message: /does not exist/ });
+    await t.throwsAsync(items.atomic([{ check: 'a', value, exists: true } as never]), { message: /exactly one of/ });
+    t.deepEqual(await cluster.content(), { 'p/a': '{"n":2}', 'p/b': '{"n":5}' });
+  });
+}
+
+scenario('concurrent compare-and-set loops through a schema with defaults lose no update', {}, async (t, cluster) => {
+  const schema = z.object({ n: z.number(), label: z.string().default('none') });
+  await cluster.client.put('p/a', '{"n":0}');
+  const increment = async (): Promise<void> => {
+    const items = cluster.sim.addClient().client.namespace('p/', { codec: 'json', schema });
+    for (let attempt = 0; attempt < 20; attempt += 1) {
+      const value = (await items.get('a')) as z.output<typeof schema>;
+      const swapping = items.atomic([
+        { check: 'a', value },
+        { put: 'a', value: { n: value.n + 1 } },
+      ]);
+      if (await swapping.catch((error) => void t.is(error.code, 'KV_CONFLICT'))) return;
+    }
+  };
+  await Promise.all(Array.from({ length: 8 }, increment));
+  t.is(await cluster.client.get('p/a'), '{"n":8}');
+});
+
+scenario('a value check is rejected if the output of the schema cannot be compared', {}, async (t, cluster) => {
+  class Secret {
+    readonly #text: string;
+    constructor(text: string) {
+      this.#text = text;
+    }
+    toString(): string {
+      return this.#text;
+    }
+  }
+  let reads = 0;
+  const outputs: [(text: string) => unknown, RegExp][] = [
+    [
+      (text) => ({ list: new Set([new Secret(text)]) }),
+      /^operation 0: .*'p\/a'.*instance of Secret; check the revision/,
+    ],
+    [(text) => `${text} ${reads++}`, /^operation 0: .*'p\/a'.*another value on each read; check the revision/],
+  ];
+  await cluster.client.put('p/a', 'text');
+  for (const [transform, message] of outputs) {
+    const items = cluster.client.namespace('p/', { schema: z.string().transform(transform) });
+    const operations = [{ check: 'a', value: await items.get('a') }, { delete: 'a' }];
+    await t.throwsAsync(items.atomic(operations), { code: 'KV_USAGE', message });
+  }
+  t.is(await cluster.client.get('p/a'), 'text');
+});
+
+scenario("a read of JSON that fails the schema as a string suggests codec 'json'", {}, async (t, cluster) => {
+  const kv = cluster.client;
+  await Promise.all([kv.put('p/object', '{"n":-1}'), kv.put('p/text', 'text')]);
+  for (const schema of Object.values(schemas).map((schemaOf) => schemaOf(cluster))) {
+    await t.throwsAsync(kv.namespace('p/', { schema }).get('object'), { message: /'p\/object'.*use codec 'json'/ });
+    const reads = [
+      kv.namespace('p/', { schema }).get('text'),
+      kv.namespace('p/', { schema, codec: 'json' }).get('object'),
+    ];
+    for (const error of await Promise.all(reads.map((read) => t.throwsAsync(read)))) t.notRegex(error.message, /codec/);
+  }
+});
+
+type Items = Namespace<Item>;
+const SLOW: Item = { n: 600 };
+/** Each program starts a fenced write of `{t}a`, gives up the lock without awaiting it, and then returns its promise. */
+const unawaited: Readonly<Record<string, (items: Items, kv: Client) => Promise<Promise<unknown>[]>>> = {
+  'lock.put': (items) => items.withLock('{t}a', (lock) => [lock.put(SLOW)]),
+  'a lock with its own lease': (items) => items.withLock('{t}a', { leaseMs: 3000 }, (lock) => [lock.put(SLOW)]),
+  'a lock of the client': (items, kv) => kv.withLock('{t}', (fence) => [items.put('{t}a', SLOW, { fence })]),
+  'a key and token': (items) =>
+    items.withLock('{t}', ({ key, token }) => [items.cas('{t}a', 0n, SLOW, { fence: { key, token } })]),
+  'a permit': (items, kv) => kv.semaphore('{t}', 2).withPermit((fence) => [items.put('{t}a', SLOW, { fence })]),
+  'a leadership': (items, kv) => kv.lead('{t}', { value: 'me' }, (fence) => [items.put('{t}a', SLOW, { fence })]),
+  'a value check': async (items) => {
+    await items.put('{t}a', { n: 1 });
+    const operations = [
+      { check: '{t}a', value: { n: 1 } },
+      { put: '{t}a', value: SLOW },
+    ];
+    return items.withLock('{t}', (fence) => [items.atomic(operations, { fence })]);
+  },
+  'a release with a value': (items, kv) =>
+    kv.withLock('{t}', async (fence) => {
+      const calls = [items.put('{t}a', SLOW, { fence }), fence.release({ value: 'done' })];
+      if ((await kv.get('{t}')) !== 'done') throw new Error('the read overtook the release');
+      return calls;
+    }),
+  'a downgrade': (items) =>
+    items.withLock('{t}a', async (lock) => {
+      const writing = lock.put(SLOW);
+      await lock.convert('read');
+      return [writing];
+    }),
+};
+
+for (const [name, schemaOf] of Object.entries(schemas))
+  scenario(`a release does not overtake a fenced write that was not awaited (${name})`, {}, async (t, cluster) => {
+    const kv = cluster.client;
+    const items = kv.namespace('p/', { codec: 'json', schema: schemaOf(cluster) });
+    for (const [title, program] of Object.entries(unawaited)) {
+      await t.notThrowsAsync(Promise.all(await program(items, kv)), title);
+      t.deepEqual(await items.getAndDelete('{t}a'), SLOW, title);
+      await kv.delete('{t}');
+      await kv.withLock(['{t}', 'p/{t}', 'p/{t}a'], { waitMs: 100 }, () => undefined);
+    }
+    const [rejected] = await items.withLock('a', (lock) => [t.throwsAsync(lock.put(BAD), { code: 'KV_USAGE' })]);
+    await rejected;
+    t.not(await items.tryLock('a'), null);
+  });
+
+scenario('a lock that expires while its release waits for a schema is reported as lost', {}, async (t, cluster) => {
+  const items = cluster.client.namespace('p/', { codec: 'json', schema: slowSchema(cluster) });
+  const lock = await items.lock('a', { renew: false, leaseMs: 1000 });
+  const writing = t.throwsAsync(lock.put({ n: 3000 }), { code: 'KV_FENCED' });
+  await t.throwsAsync(lock.release({ confirm: true }), { code: 'KV_NOT_HELD', message: /is lost/ });
+  await writing;
+  t.is(await items.get('a'), null);
 });
