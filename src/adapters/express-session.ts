@@ -5,6 +5,7 @@ import { type ConnectionOptions, connectionKinds } from '../client/input/options
 import { validateOptions } from '../client/input/request-options.ts';
 import { type Callback, deliver } from './callbacks.ts';
 import { type AnyClient, type ClusterUrl, Connection } from './connection.ts';
+import { holdResponse, OpenResponses } from './held-responses.ts';
 import { normalizePrefix } from './key-space.ts';
 import { SessionRecords } from './session-records.ts';
 import { UserIndex } from './user-index.ts';
@@ -44,6 +45,7 @@ const destroyTable = new OptionTable<{ except?: string }>('destroySessionsOf', {
 export class KeyvalSessionStore extends Store {
   readonly #connection: Connection;
   readonly #records: SessionRecords;
+  readonly #responses: OpenResponses = new OpenResponses();
 
   /**
    * @param target A client, or the URL of a cluster to which the store connects on first use.
@@ -69,7 +71,8 @@ export class KeyvalSessionStore extends Store {
   override set(id: string, session: SessionData): Promise<void>;
   override set(id: string, session: SessionData, callback?: Callback): void;
   override set(id: string, session: SessionData, callback?: Callback): unknown {
-    return deliver(holdResponse(session, this.#records.set(id, session)), callback);
+    const release = holdResponse((session as { req?: Parameters<Store['regenerate']>[0] } | null)?.req?.res);
+    return deliver(this.#records.set(id, session).finally(release), callback);
   }
 
   /** Changes only the session's cookie and TTL, so it neither undoes a concurrent change nor restores a session. */
@@ -79,11 +82,11 @@ export class KeyvalSessionStore extends Store {
     return deliver(this.#records.touch(id, session), callback);
   }
 
-  /** Deletes the session. */
+  /** Deletes the session. The responses to its requests wait until that is done. */
   override destroy(id: string): Promise<void>;
   override destroy(id: string, callback?: Callback): void;
   override destroy(id: string, callback?: Callback): unknown {
-    return deliver(this.#records.destroy(id), callback);
+    return deliver(this.#records.destroy(id).finally(this.#responses.hold(id)), callback);
   }
 
   /** Returns all sessions, in an object whose keys are their IDs. */
@@ -121,15 +124,19 @@ export class KeyvalSessionStore extends Store {
   override createSession(...[request, loaded]: Parameters<Store['createSession']>): Session & SessionData {
     const session = super.createSession(request, loaded);
     this.#records.trackCopy(loaded, session);
+    this.#responses.add(request.sessionID, request.res);
     return session;
   }
 
   /** @internal express-session calls this to replace a request's session with one that has a new ID. */
   override regenerate(...[request, callback]: Parameters<Store['regenerate']>): void {
     const trackSuccessor = this.#records.prepareRegeneration(request.sessionID, request.session as SessionData);
+    // A response that ended before the replacement could save the previous session again.
+    const release = holdResponse(request.res);
     super.regenerate(request, (error) => {
       trackSuccessor(request.session as SessionData);
-      callback(error);
+      release();
+      callback?.(error);
     });
   }
 
@@ -176,15 +183,4 @@ export class KeyvalSessionStore extends Store {
   close(): Promise<void> {
     return this.#connection.close();
   }
-}
-
-/**
- * Buffers the response of a session's request until `saving` has ended, and returns its outcome. express-session sends
- * the headers while it is still saving, so a redirect could otherwise reach another process before the session does.
- */
-function holdResponse(session: SessionData, saving: Promise<void>): Promise<void> {
-  const response = (session as { req?: Parameters<Store['regenerate']>[0] } | null)?.req?.res;
-  if (typeof response?.cork !== 'function' || response.writableEnded) return saving;
-  response.cork();
-  return saving.finally(() => response.writableEnded || response.uncork());
 }
