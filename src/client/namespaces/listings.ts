@@ -1,5 +1,6 @@
 /** Gives the scans, watches and subscriptions of a namespace relative keys and validated values. */
 import type { ScannedEntry } from '../requests/scan-entries.ts';
+import { validationOf } from '../watch/large-value-check.ts';
 import { messageOf, type Subscription, type SubscriptionUpdate } from '../watch/subscription.ts';
 import type { WatchUpdate } from '../watch/updates.ts';
 import type { Watch } from '../watch/watch.ts';
@@ -15,6 +16,7 @@ export async function* scopeEntries<V>(
 
 /** @internal Converts a watch of bytes in place, before it is read. */
 export function scopeWatch<V>(scope: Scope<V>, watch: Watch<unknown>): Watch<V> {
+  watch.validate = scope.schema === null ? validationOf(scope.codec) : (key, value) => scope.decode(key, value);
   watch.convertWith(async (update: WatchUpdate<Uint8Array>) => {
     if (update.type !== 'changes') return update;
     return { ...update, events: await Promise.all(update.events.map((event) => scope.present(event))) };

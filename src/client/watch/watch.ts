@@ -9,6 +9,7 @@ import { validateOptions } from '../input/request-options.ts';
 import { bytesOfPrefix } from '../requests/key-span.ts';
 import { Cursor, type WatchRange } from './cursor.ts';
 import { cursorKind, FeedStream, type StreamParts, startKinds } from './feed-stream.ts';
+import { hasLargeValue, LargeValueCheck, type Validate, validationOf } from './large-value-check.ts';
 import { Listing } from './listing.ts';
 import { type Interruption, type Poller, UNAVAILABLE } from './poller.ts';
 import type { MirrorOptions, ResetReason, WatchEvent, WatchOptions, WatchUpdate } from './updates.ts';
@@ -52,10 +53,13 @@ type Updates<V, Result = void> = AsyncGenerator<WatchUpdate<V>, Result, undefine
  * ```
  */
 export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
+  /** @internal What makes a value invalid, or null if nothing does. A namespace replaces it. */
+  validate: Validate | null = validationOf(this.parts.codec);
   readonly #requestTimeoutMs: number;
   readonly #after: Cursor | null;
   readonly #warn: (error: KeyvalError) => void;
   #listing: Listing<V> | null = null;
+  #largeValues: LargeValueCheck<V> | null = null;
   /** The error of the last page, or null if it succeeded. */
   #pageError: KeyvalError | null = null;
   /** The number of attempts since the last `synced` update that lagged before they got there. */
@@ -90,10 +94,16 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
     this.wake();
   }
 
+  /** @internal Makes the watch of a mirror download large values to check them. Call it before the first read. */
+  checkLargeValues(): void {
+    this.#largeValues = this.validate && new LargeValueCheck(this.parts, this.#requestTimeoutMs, this.validate);
+  }
+
   /** @internal */
   protected override fail(error: KeyvalError): void {
     super.fail(error);
     this.#listing?.abort();
+    this.#largeValues?.abort();
   }
 
   get #cursor(): string {
@@ -101,7 +111,40 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
   }
 
   /** @internal */
-  protected override async *produce(): Updates<V, never> {
+  protected override produce(): Updates<V, never> {
+    return this.#largeValues === null ? this.#updates() : this.#checkedUpdates(this.#largeValues);
+  }
+
+  async *#checkedUpdates(largeValues: LargeValueCheck<V>): Updates<V, never> {
+    for (const updates = this.#updates(); ; ) {
+      const { value: update } = await updates.next();
+      if (update.type !== 'changes' || !update.events.some(hasLargeValue)) {
+        yield update;
+        continue;
+      }
+      const events: WatchEvent<V>[] = [];
+      for (const event of update.events) {
+        const checked = hasLargeValue(event) ? yield* this.#check(largeValues, event) : event;
+        if (checked !== null) events.push(checked);
+        // The event is omitted, so the watch is not synced until it has the change that replaced the value.
+        else this.resync();
+      }
+      yield { ...update, events };
+    }
+  }
+
+  async *#check(largeValues: LargeValueCheck<V>, event: WatchEvent<V>): Updates<V, WatchEvent<V> | null> {
+    for (const sinceMs = this.nowMs; ; ) {
+      this.throwIfFailed();
+      try {
+        return await largeValues.check(event);
+      } catch (error) {
+        yield* this.#onReadFailed(error as KeyvalError, sinceMs);
+      }
+    }
+  }
+
+  async *#updates(): Updates<V, never> {
     const after = this.#after;
     let reason = after === null || after.count === 0 ? 'start' : yield* this.#follow(this.newPoller(after));
     for (const startedAtMs = this.nowMs; ; ) {
@@ -164,7 +207,7 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
         // The feeds deliver every key that is newer than the heads, before or after this page.
         const events = page.filter(({ keyBytes, revision }) => revision <= heads.revision(poller.indexFor(keyBytes)));
         if (events.length > 0) yield { type: 'changes', events, cursor: this.#cursor };
-      } else yield* this.#onPageFailed(page, failingSinceMs);
+      } else yield* this.#onReadFailed(page, failingSinceMs);
       if (listing.isDone) return null;
       if (this.nowMs - polledAtMs >= POLL_AFTER_MS) {
         poller.confirmAgain();
@@ -176,7 +219,7 @@ export class Watch<V = string> extends FeedStream<V, WatchUpdate<V>> {
     }
   }
 
-  async *#onPageFailed(error: KeyvalError, sinceMs: number): Updates<V> {
+  async *#onReadFailed(error: KeyvalError, sinceMs: number): Updates<V> {
     if (!error.retryable) throw error;
     this.throwIfStartIsLate(error, sinceMs);
     if (this.status !== 'stale') yield* this.report('stale');

@@ -68,3 +68,69 @@ scenario('events, messages and leaders with an invalid value have an error', {},
     break;
   }
 });
+
+const LARGE = 'x'.repeat(65_537);
+
+scenario('a mirror treats a large invalid value like a small one', {}, async (t, cluster) => {
+  const { kv, warnings } = jsonClient(cluster);
+  await kv.put('c/a', 1);
+  await kv.put('c/valid', LARGE);
+  await cluster.client.put('c/b', LARGE);
+  await using mirror = await kv.mirror('c/');
+  t.regex(warnings.join('\n'), /^a mirror ignores an invalid value: .*'c\/b'/);
+  const seen: string[] = [];
+  mirror.on('change', () => seen.push('change'));
+  mirror.on('invalid', ({ code }, key) => seen.push(`${code} ${key}`));
+  await cluster.client.put('c/a', LARGE);
+  await mirror.sync();
+  t.deepEqual(Object.fromEntries(mirror), { 'c/a': 1, 'c/valid': null });
+  t.deepEqual([[...mirror.invalid.keys()], seen], [['c/b', 'c/a'], ['KV_USAGE c/a']]);
+});
+
+scenario('a mirror checks a large value against its schema, and skips one that is gone', {}, async (t, cluster) => {
+  let whileChecking = async (): Promise<unknown> => undefined;
+  const validate = async (value: unknown): Promise<{ value: unknown } | { issues: { message: string }[] }> => {
+    await whileChecking();
+    return value === LARGE ? { issues: [{ message: 'too long' }] } : { value };
+  };
+  const kv = cluster.client;
+  await kv.put('c/a', 'first');
+  const schema = { '~standard': { version: 1, vendor: 'test', validate } } as const;
+  await using mirror = await kv.namespace('c/', { schema }).mirror();
+  const seen: unknown[] = [];
+  mirror.on('change', (events) => seen.push(...events.map(({ value }) => value)));
+  mirror.on('invalid', (_, key) => seen.push(`invalid ${key}`));
+  // The slow check of the first key lets the second one change twice.
+  whileChecking = () => cluster.sleep(1000);
+  await kv.put('c/b', LARGE);
+  await kv.put('c/a', LARGE);
+  await kv.put('c/a', 'second');
+  await mirror.sync();
+  t.deepEqual([[...mirror], seen], [[['a', 'second']], ['invalid b', 'second']]);
+  t.regex(mirror.invalid.get('b')?.message ?? '', /too long/);
+});
+
+scenario('a mirror finishes checking large values after an outage', { stores: [LOCAL_THROUGH] }, async (t, cluster) => {
+  const { kv } = jsonClient(cluster);
+  let outage: Promise<unknown> | null = null;
+  const validate = (value: unknown): { value: unknown } => {
+    outage ??= cluster.killAndStart();
+    return { value };
+  };
+  await kv.put('c/a', LARGE);
+  await cluster.client.put('c/b', LARGE);
+  const schema = { '~standard': { version: 1, vendor: 'test', validate } } as const;
+  await using mirror = await kv.namespace('c/', { schema }).mirror();
+  await outage;
+  t.deepEqual([[...mirror], [...mirror.invalid.keys()]], [[['a', null]], ['b']]);
+});
+
+scenario('the largest message is checked, and a larger one cannot be published', {}, async (t, cluster) => {
+  const subscription = await jsonClient(cluster).kv.subscribe({ channel: 'news' });
+  await t.throwsAsync(cluster.client.publish('news', LARGE), { code: 'KV_TOO_LARGE' });
+  await cluster.client.publish('news', LARGE.slice(1));
+  for await (const update of subscription) {
+    t.like(update, { error: { code: 'KV_USAGE' } });
+    break;
+  }
+});
