@@ -158,16 +158,38 @@ export class KeySpace {
     }
   }
 
-  /** Deletes the keys whose names start with `start`, except for ephemeral keys. It is not atomic. */
-  clear(kv: TextView, start = ''): Promise<void> {
-    return forEachInBatches(
-      kv.scan({ prefix: this.prefix + escapeName(headOf(start)), values: false }),
-      async ({ key }) => {
-        // A counter cannot store its name, so a shortened key must not need one to be deleted.
-        const name = start === '' && this.isShortened(key) ? '' : await this.findName(kv, key);
-        if (name?.startsWith(start)) await kv.delete(key).catch(skipEphemeralKey);
-      },
-    );
+  /**
+   * Deletes the keys whose names start with `start`, except for ephemeral keys. Like `deletePrefix`, it is ordered among
+   * the client's calls, but is not atomic.
+   */
+  async clear(kv: TextView, start = ''): Promise<void> {
+    const head = headOf(start);
+    const prefix = this.prefix + escapeName(head);
+    const remove = async (key: string): Promise<boolean> => {
+      if (!this.isShortened(key)) return this.nameOf(key)?.startsWith(start) ? kv.delete(key) : false;
+      // A counter cannot store its name, so the value is read only if the key has too little of the name.
+      return head === start ? kv.delete(key) : deleteIfNameStarts(kv, key, start);
+    };
+    if (typeof kv.sweep === 'function') return void (await kv.sweep(prefix, (key) => remove(key.toString())));
+    // A client of release 0.1.0 orders no calls, and its `getAndDelete` cannot spare a key.
+    await forEachInBatches(kv.scan({ prefix, values: false }), async ({ key }) => {
+      if (head === start || (await this.findName(kv, key))?.startsWith(start))
+        await remove(key).catch(skipEphemeralKey);
+    });
+  }
+}
+
+/** Deletes a shortened key if the name in its value starts with `start`. Later calls on the key wait for both steps. */
+async function deleteIfNameStarts(kv: TextView, key: string, start: string): Promise<boolean> {
+  const mismatch = new Error('the key has another name');
+  const accept = async (stored: string): Promise<void> => {
+    if (!decodeValue(stored).name?.startsWith(start)) throw mismatch;
+  };
+  try {
+    return (await kv.getAndDelete(key, undefined, accept)) !== null;
+  } catch (error) {
+    if (error !== mismatch) throw error;
+    return false;
   }
 }
 

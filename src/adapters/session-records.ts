@@ -5,13 +5,15 @@
  * request that loaded a session notices that the session has ended in the meantime.
  */
 import type { SessionData } from 'express-session';
+import { Sweeps } from '../client/order/sweeps.ts';
 import type { TextView } from '../client/recipes/text-view.ts';
 import { forEachInBatches, skipEphemeralKey } from '../client/requests/delete-prefix.ts';
+import { awaitAllWrites } from '../client/requests/many-keys.ts';
 import type { AtomicOperation } from '../client/transactions/operations.ts';
 import { KeyvalError } from '../errors.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../protocol/limits.ts';
 import type { Connection } from './connection.ts';
-import { KeySpace, limitTtl } from './key-space.ts';
+import { KeySpace, limitTtl, toName } from './key-space.ts';
 import { cookieSettingsOf, parseSession, serializeSession } from './session-json.ts';
 import { decodeValue } from './stored-values.ts';
 import { toUserId, type UserIndex } from './user-index.ts';
@@ -59,8 +61,9 @@ export class SessionRecords {
   readonly #versions: WeakMap<object, Version> = new WeakMap();
   /** The origin of each regenerated session, until it has been saved with the same user. */
   readonly #origins: WeakMap<object, Origin> = new WeakMap();
-  /** For each key, the last call that later calls must wait for. */
+  /** For each session ID, the last call that later calls must wait for. */
   readonly #pending: Map<string, Promise<unknown>> = new Map();
+  readonly #sweeps: Sweeps = new Sweeps();
 
   constructor(connection: Connection, prefix: string, defaultTtlMs: number, index: UserIndex | null) {
     this.#connection = connection;
@@ -153,10 +156,20 @@ export class SessionRecords {
     return count;
   }
 
+  /** The client can order the deletions only among single requests, so those that take several steps are ordered here. */
   async clear(): Promise<void> {
-    const kv = await this.#connection.open();
-    if (this.#index === null) return this.#keys.clear(kv);
-    await forEachInBatches(this.#keys.names(kv), (id) => this.destroy(id).catch(skipEphemeralKey));
+    const unfinished = [...this.#pending.keys()];
+    const remove = (id: string): Promise<boolean> => this.destroy(id).then(() => true, skipEphemeralKey);
+    if (this.#index === null) await awaitAllWrites<unknown>([this.#clearKeys(), ...unfinished.map(remove)]);
+    else await this.#sweeps.run({ unfinished, listed: this.#ids(), includes: () => true, remove });
+  }
+
+  async #clearKeys(): Promise<void> {
+    await this.#keys.clear(await this.#connection.open());
+  }
+
+  async *#ids(): AsyncGenerator<string, void> {
+    yield* this.#keys.names(await this.#connection.open());
   }
 
   /** A store without `userOf` may have given an indexed session to another user, so each session is checked. */
@@ -189,9 +202,7 @@ export class SessionRecords {
     this.#requireIndex('reindex');
     const rewrite = ({ session, user, ttlMs }: Stored): Change | null =>
       session === null || user === null ? null : this.#changeTo(session, ttlMs);
-    await forEachInBatches(this.#keys.names(await this.#connection.open()), (id) =>
-      this.#inOrder(id, true, (kv) => this.#update(kv, id, rewrite)),
-    );
+    await forEachInBatches(this.#ids(), (id) => this.#inOrder(id, true, (kv) => this.#update(kv, id, rewrite)));
   }
 
   /** Records that `copy` comes from the same version as `session`. */
@@ -223,14 +234,15 @@ export class SessionRecords {
    * that may take several steps makes later calls wait.
    */
   #inOrder<T>(id: string, hasSteps: boolean, work: (kv: TextView) => Promise<T>): Promise<T> {
-    const key = this.#keys.keyOf(id);
-    const previous = this.#pending.get(key);
+    const name = toName(id);
+    if (this.#sweeps.isActive) this.#sweeps.beforeUse(name);
+    const previous = this.#pending.get(name);
     const start = async (): Promise<T> => work(await this.#connection.open());
     const result = previous === undefined ? start() : previous.then(start);
     if (hasSteps || previous !== undefined) {
-      const onSettled = (): unknown => this.#pending.get(key) === settled && this.#pending.delete(key);
+      const onSettled = (): unknown => this.#pending.get(name) === settled && this.#pending.delete(name);
       const settled: Promise<unknown> = result.then(onSettled, onSettled);
-      this.#pending.set(key, settled);
+      this.#pending.set(name, settled);
     }
     return result;
   }

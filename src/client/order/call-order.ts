@@ -19,6 +19,7 @@ import type { Session } from '../requests/session.ts';
 import type { Waiting } from '../requests/waiting.ts';
 import { BlockedRequests } from './blocked-requests.ts';
 import { Access, hashOfBytes, hashOfKey, KeyLists, KeyUse } from './key-lists.ts';
+import { PrefixSweeps } from './prefix-sweeps.ts';
 
 /** A position among the operations on some keys, reserved for a call that submits its requests later. */
 export interface Reservation {
@@ -32,6 +33,7 @@ export class CallOrder {
   /** False for a client that serves unrelated callers, whose requests must not wait for each other. */
   isEnabled = true;
   readonly #lists: KeyLists = new KeyLists();
+  readonly sweeps: PrefixSweeps = new PrefixSweeps(this.#lists);
   readonly #blocked: BlockedRequests;
   /** A promise for each call of `inOrder` that has not submitted its requests yet. */
   readonly #unsubmitted: Set<Promise<void>> = new Set();
@@ -58,6 +60,7 @@ export class CallOrder {
   }
 
   #enterKey(operation: Operation, access: number): void {
+    if (this.sweeps.isActive) this.sweeps.beforeUseOfKey(operation.key);
     const use = new KeyUse(hashOfKey(operation.key), access, operation, null);
     operation.keyUse = use;
     this.#link(use);
@@ -88,6 +91,7 @@ export class CallOrder {
     for (const step = operationsIn(payload, 0, payload.length - (isInTurn ? TURN_BYTES : 0)); step.next(); ) {
       publishes ||= step.kind === AtomicKind.publish;
       if (step.kind === AtomicKind.publish) continue;
+      if (this.sweeps.isActive) this.sweeps.beforeUseOfKey(payload.subarray(step.keyStart, step.keyEnd));
       const hash = hashOfBytes(payload, step.keyStart, step.keyEnd);
       if (ordering?.overtakes?.has(hash)) overtaken.add(hash);
       if (step.isWrite) accesses.set(hash, Access.write);
@@ -151,6 +155,7 @@ export class CallOrder {
 
   /** Reserves the next position on keys for a call that will write `written` and read `read`. */
   reserve(written: readonly Key[], read: readonly Key[] = []): Reservation {
+    const onReleased = this.sweeps.beforeReservation([...written, ...read]);
     const accesses = new Map<number, number>();
     for (const key of read) accesses.set(hashOfKey(key), Access.check);
     for (const key of written) accesses.set(hashOfKey(key), Access.write);
@@ -167,7 +172,10 @@ export class CallOrder {
           this.#reserved = outer;
         }
       },
-      release: () => this.#unlinkAll(first),
+      release: () => {
+        onReleased();
+        this.#unlinkAll(first);
+      },
     };
   }
 
@@ -190,7 +198,7 @@ export class CallOrder {
 
   /** Returns true if a write of the key has been called and has not ended. */
   hasWrite(key: Key): boolean {
-    return this.#lists.size > 0 && this.#isWritten(hashOfKey(key));
+    return (this.#lists.size > 0 && this.#isWritten(hashOfKey(key))) || this.sweeps.includesKey(key);
   }
 
   #isWritten(hash: number): boolean {

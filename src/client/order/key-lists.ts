@@ -109,7 +109,7 @@ export class KeyLists {
   }
 
   /** Returns the latest use of every key. */
-  #lasts(): KeyUse[] {
+  lasts(): KeyUse[] {
     const lasts: KeyUse[] = [];
     for (const first of this.#buckets) for (let last = first; last !== null; last = last.nextInBucket) lasts.push(last);
     return lasts;
@@ -135,7 +135,7 @@ export class KeyLists {
   }
 
   #grow(): void {
-    const lasts = this.#lasts();
+    const lasts = this.lasts();
     this.#buckets = emptyBuckets(this.#buckets.length * 4);
     this.size = 0;
     for (const last of lasts) this.#addToBucket(last);

@@ -1,4 +1,4 @@
-/** Implements `deletePrefix`, which lists the keys with a prefix and deletes them in batches. */
+/** The argument check and the batches of `deletePrefix`, which the adapters also use. */
 import { bytes, describeValue } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { Key } from '../input/key-buffer.ts';
@@ -15,18 +15,6 @@ export function requireDeletablePrefix(method: string, prefix: Key): void {
     const text = `${method}: the prefix must not be empty, because that would delete every key; use a prefix such as 'cache/'`;
     throw new KeyvalError('KV_USAGE', text);
   }
-}
-
-/** Deletes the listed keys, except for ephemeral ones, and returns how many of them existed. */
-export async function deleteListed(
-  listed: AsyncIterable<{ readonly keyBytes: Uint8Array }>,
-  remove: (key: Key) => Promise<boolean>,
-): Promise<number> {
-  let count = 0;
-  await forEachInBatches(listed, async ({ keyBytes }) => {
-    if (await remove(keyBytes).catch(skipEphemeralKey)) count += 1;
-  });
-  return count;
 }
 
 /** Calls `visit` for all items, many at a time. After a failure, it waits for the calls in flight and rejects. */

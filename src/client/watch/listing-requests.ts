@@ -6,7 +6,8 @@ import { rejectExtraArgument } from '../input/extra-arguments.ts';
 import type { Key } from '../input/key-buffer.ts';
 import * as tables from '../input/option-tables.ts';
 import { type RequestOptions, validateOptions } from '../input/request-options.ts';
-import { deleteListed, requireDeletablePrefix } from '../requests/delete-prefix.ts';
+import { requireDeletablePrefix, skipEphemeralKey } from '../requests/delete-prefix.ts';
+import { bytesOfPrefix } from '../requests/key-span.ts';
 import { listEntries, type RangeOptions, type ScanOptions, type ScanParts } from '../requests/scan.ts';
 import type { ScannedEntry } from '../requests/scan-entries.ts';
 import { TransactionRequests } from '../transactions/transaction-requests.ts';
@@ -54,8 +55,9 @@ export abstract class ListingRequests<V> extends TransactionRequests<V> {
   }
 
   /**
-   * Deletes all keys that start with `prefix`, except for ephemeral keys, and returns their number. The call is not
-   * atomic: a key that is written while it runs may remain. `timeoutMs` applies to each request.
+   * Deletes all keys that start with `prefix`, except for ephemeral keys, and returns their number. It takes effect
+   * after this client's earlier operations on those keys, and before its later ones. It is not atomic: a key that another
+   * client writes while it runs may remain. `timeoutMs` applies to each request.
    * @throws KeyvalError KV_USAGE if the prefix is empty; the errors of `scan` and `delete`, after which some keys may
    *   have been deleted. It is safe to repeat the call.
    * @example
@@ -66,9 +68,14 @@ export abstract class ListingRequests<V> extends TransactionRequests<V> {
   async deletePrefix(prefix: Key, options?: RequestOptions): Promise<number> {
     requireDeletablePrefix('deletePrefix', prefix);
     validateOptions(tables.deletePrefix, options);
-    const listing = { ...options, prefix, values: false };
-    const parts = { ...this.#scanParts(listing), readFlags: this.freshReadFlags };
-    return deleteListed(listEntries('scan', parts, listing), (key) => this.delete(key, options));
+    return this.sweep(prefix, (key) => this.delete(key, options), options);
+  }
+
+  /** @internal Like `deletePrefix`, but `remove` deletes or spares each key. See `SweptKeys.remove`. */
+  sweep(prefix: Key, remove: (key: Buffer) => Promise<boolean>, options?: RequestOptions): Promise<number> {
+    const listing = { ...options, prefix: bytesOfPrefix(prefix), values: false };
+    const listed = listEntries('scan', { ...this.#scanParts(listing), readFlags: this.freshReadFlags }, listing);
+    return this.order.sweeps.deletePrefix(listing.prefix, listed, (key) => remove(key).catch(skipEphemeralKey));
   }
 
   #scanParts(options: ScanOptions): ScanParts<V> {

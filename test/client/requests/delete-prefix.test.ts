@@ -29,3 +29,66 @@ scenario('deletePrefix counts each key once across batches and a failover', {}, 
   t.is(await deleting, 1100);
   t.deepEqual(await cluster.content(), {});
 });
+
+scenario('deletePrefix takes effect between the earlier and the later calls', { partitions: 4 }, async (t, cluster) => {
+  const kv = cluster.client;
+  for (const name of ['read', 'taken', 'counter', 'rewritten', 'cached', 'moved', 'idle'])
+    await kv.put(`a/{t}${name}`, '5');
+  await kv.get('a/{t}cached', { reads: 'cached' });
+  const writes = [
+    kv.put('a/large', 'v'.repeat(300_000)),
+    kv.atomic([
+      { put: '{t}other', value: 'v' },
+      { put: 'a/{t}new', value: 'v' },
+    ]),
+    kv.atomic([{ get: 'a/{t}read' }, { put: 'a/{t}reserved', value: 'v' }]),
+  ];
+  const results = [
+    kv.get('a/{t}read'),
+    kv.deletePrefix('a/'),
+    kv.get('a/{t}read'),
+    kv.get('a/{t}cached', { reads: 'cached' }),
+    kv.getAndDelete('a/{t}taken'),
+    kv.incr('a/{t}counter'),
+    kv.put('a/{t}rewritten', 'later', { ifAbsent: true }).then(() => 'stored'),
+    kv.transaction((tx) => tx.get('a/{t}moved')),
+    kv.get('a/\ud800').catch(({ code }) => code),
+  ];
+  await Promise.all(writes);
+  t.deepEqual(await Promise.all(results), ['5', 10, null, null, null, 1n, 'stored', null, 'KV_BAD_KEY']);
+  t.deepEqual(await cluster.content(), { '{t}other': 'v', 'a/{t}counter': '1', 'a/{t}rewritten': 'later' });
+});
+
+scenario('overlapping prefix deletions and writes keep their order through a failover', {}, async (t, cluster) => {
+  const kv = cluster.client;
+  const inner = kv.namespace('a/b/');
+  await kv.batch(['a/1', 'a/b/1', 'a/b/2'].map((put) => ({ put, value: 'old' })));
+  const calls = [
+    kv.deletePrefix('a/'),
+    kv.put('a/1', 'new'),
+    inner.put('1', 'new'),
+    inner.clear(),
+    inner.put('2', 'new'),
+  ];
+  await cluster.sleep(1);
+  cluster.kill([cluster.primary]);
+  await Promise.all(calls);
+  t.deepEqual(await cluster.content(), { 'a/1': 'new', 'a/b/2': 'new' });
+});
+
+scenario('clear deletes an earlier write whose validation is slow, and spares a later one', {}, async (t, cluster) => {
+  const validate = (value: unknown): Promise<{ value: unknown }> => cluster.sleep(100).then(() => ({ value }));
+  const slow = cluster.client.namespace('a/', { schema: { '~standard': { version: 1, vendor: 'test', validate } } });
+  await Promise.all([slow.put('earlier', 'v'), slow.clear(), slow.put('later', 'v')]);
+  t.deepEqual(await cluster.content(), { 'a/later': 'v' });
+});
+
+scenario('locks and close do not wait for a running deletePrefix', {}, async (t, cluster) => {
+  const { client: kv } = cluster.sim.addClient();
+  await kv.batch(Array.from({ length: 3000 }, (_, index) => ({ put: `a/${index}`, value: 'v' })));
+  const deleting = kv.deletePrefix('a/').catch(({ code }) => code);
+  await kv.withLock('a/999', (lock) => lock.put('later'));
+  await kv.close();
+  t.regex(String(await deleting), /^KV_(CLOSED|AMBIGUOUS)$/);
+  t.is(await cluster.client.get('a/999'), 'later');
+});
