@@ -2,7 +2,9 @@
  * Holds back HTTP responses while their session is being written. A redirect could otherwise reach another process
  * before the login or logout does.
  */
-import type { ServerResponse } from 'node:http';
+import type { Store } from 'express-session';
+
+type ServerResponse = NonNullable<Parameters<Store['regenerate']>[0]['res']>;
 
 interface Hold {
   /** The number of writes for which the response waits. */

@@ -7,7 +7,7 @@
 import type { SessionData } from 'express-session';
 import { Sweeps } from '../client/order/sweeps.ts';
 import type { TextView } from '../client/recipes/text-view.ts';
-import { forEachInBatches, skipEphemeralKey } from '../client/requests/delete-prefix.ts';
+import { deleteListed, forEachInBatches, skipEphemeralKey } from '../client/requests/delete-prefix.ts';
 import { awaitAllWrites } from '../client/requests/many-keys.ts';
 import type { AtomicOperation } from '../client/transactions/operations.ts';
 import { KeyvalError } from '../errors.ts';
@@ -161,7 +161,7 @@ export class SessionRecords {
     const unfinished = [...this.#pending.keys()];
     const remove = (id: string): Promise<boolean> => this.destroy(id).then(() => true, skipEphemeralKey);
     if (this.#index === null) await awaitAllWrites<unknown>([this.#clearKeys(), ...unfinished.map(remove)]);
-    else await this.#sweeps.run({ unfinished, listed: this.#ids(), includes: () => true, remove });
+    else await deleteListed(this.#sweeps.start({ unfinished, includes: () => true, remove }), this.#ids(), toName);
   }
 
   async #clearKeys(): Promise<void> {

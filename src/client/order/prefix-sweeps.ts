@@ -5,7 +5,7 @@ import { ATOM } from '../../protocol/opcode.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';
 import type { Operation } from '../requests/operation.ts';
 import { Access, type KeyLists, type KeyUse } from './key-lists.ts';
-import { Sweeps } from './sweeps.ts';
+import { type RunningSweep, Sweeps } from './sweeps.ts';
 
 export class PrefixSweeps extends Sweeps {
   readonly #lists: KeyLists;
@@ -17,16 +17,11 @@ export class PrefixSweeps extends Sweeps {
     this.#lists = lists;
   }
 
-  /** Calls `remove` for the listed keys, and for those with `prefix` that the client's other calls use meanwhile. */
-  deletePrefix(
-    prefix: Uint8Array,
-    listed: AsyncIterable<{ readonly keyBytes: Uint8Array }>,
-    remove: (key: Buffer) => Promise<boolean>,
-  ): Promise<number> {
+  /** Starts a sweep of the keys with `prefix`. */
+  startForPrefix(prefix: Uint8Array, remove: (key: Buffer) => Promise<boolean>): RunningSweep {
     const start = keyText(prefix);
-    return this.run({
+    return this.start({
       unfinished: Array.from(this.#unfinishedKeys(), nameOf),
-      listed: namesOf(listed),
       includes: (name) => name.startsWith(start),
       remove: (name) => remove(Buffer.from(name, 'latin1')),
     });
@@ -67,8 +62,4 @@ function nameOf(key: Key): string {
   const isKey = typeof key === 'string' || key instanceof Uint8Array;
   if (!isKey || key.length > KEY_BYTES_MAX || Buffer.byteLength(key) > KEY_BYTES_MAX) return '';
   return typeof key === 'string' && !key.isWellFormed() ? '' : keyText(key);
-}
-
-async function* namesOf(listed: AsyncIterable<{ readonly keyBytes: Uint8Array }>): AsyncGenerator<string> {
-  for await (const { keyBytes } of listed) yield keyText(keyBytes);
 }

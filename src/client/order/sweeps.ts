@@ -4,17 +4,21 @@
  * No call waits for a sweep to end. Instead, a key that is in use when the sweep starts, or that a later call is about to
  * use, is deleted at that moment and skipped in the listing. The order of the operations on that key does the rest.
  */
-import { forEachInBatches } from '../requests/delete-prefix.ts';
-import { awaitAllWrites } from '../requests/many-keys.ts';
 
 /** The keys of a sweep, each of which is identified by a string. */
 export interface SweptKeys {
   /** The keys that earlier calls may still write. */
   readonly unfinished: Iterable<string>;
-  readonly listed: AsyncIterable<string>;
   includes(name: string): boolean;
   /** Deletes a key and returns true if it existed. It must take its position in the key's order synchronously. */
   remove(name: string): Promise<boolean>;
+}
+
+export interface RunningSweep {
+  /** Deletes a listed key, unless it was deleted early. Returns true if this call has deleted it. */
+  removeListed(name: string): Promise<boolean>;
+  /** Ends the sweep, and returns the results of the early deletions. It must be called exactly once. */
+  end(): Promise<boolean>[];
 }
 
 interface Sweep {
@@ -29,21 +33,20 @@ export class Sweeps {
   readonly #running: Set<Sweep> = new Set();
   #isRemoving = false;
 
-  /** Deletes the keys, and returns how many of them existed. After a failure, it waits for the deletions in flight. */
-  async run(keys: SweptKeys): Promise<number> {
+  /** Starts a sweep at the current position in the order of the calls. */
+  start(keys: SweptKeys): RunningSweep {
     const sweep: Sweep = { keys, early: new Map() };
     for (const name of [...keys.unfinished]) this.#removeEarly(sweep, name);
     this.#running.add(sweep);
     this.isActive = true;
-    let count = 0;
-    const listing = forEachInBatches(keys.listed, async (name) => {
-      if (!sweep.early.has(name) && (await this.#remove(sweep, name))) count += 1;
-    });
-    await listing.catch(() => undefined);
-    this.#running.delete(sweep);
-    this.isActive = this.#running.size > 0;
-    const existed = await awaitAllWrites<unknown>([listing, ...sweep.early.values()]);
-    return count + existed.filter(Boolean).length;
+    return {
+      removeListed: async (name) => !sweep.early.has(name) && this.#remove(sweep, name),
+      end: () => {
+        this.#running.delete(sweep);
+        this.isActive = this.#running.size > 0;
+        return [...sweep.early.values()];
+      },
+    };
   }
 
   /** Returns true if a running sweep includes the key. */
@@ -59,7 +62,7 @@ export class Sweeps {
   #removeEarly(sweep: Sweep, name: string): void {
     if (!sweep.keys.includes(name) || sweep.early.has(name)) return;
     const removing = this.#remove(sweep, name);
-    removing.catch(() => undefined); // `run` reports the failure.
+    removing.catch(() => undefined); // The caller of `end` reports the failure.
     sweep.early.set(name, removing);
   }
 

@@ -1,7 +1,8 @@
-/** The argument check and the batches of `deletePrefix`, which the adapters also use. */
+/** Implements `deletePrefix`, which lists the keys with a prefix and deletes them in batches. */
 import { bytes, describeValue } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { Key } from '../input/key-buffer.ts';
+import type { RunningSweep } from '../order/sweeps.ts';
 import { awaitAllWrites } from './many-keys.ts';
 
 /** The number of keys for which `forEachInBatches` has requests in flight. */
@@ -15,6 +16,21 @@ export function requireDeletablePrefix(method: string, prefix: Key): void {
     const text = `${method}: the prefix must not be empty, because that would delete every key; use a prefix such as 'cache/'`;
     throw new KeyvalError('KV_USAGE', text);
   }
+}
+
+/** Deletes the listed keys and ends the sweep. Returns how many keys it has deleted, once no deletion is in flight. */
+export async function deleteListed<T>(
+  sweep: RunningSweep,
+  listed: AsyncIterable<T>,
+  nameOf: (item: T) => string,
+): Promise<number> {
+  let count = 0;
+  const listing = forEachInBatches(listed, async (item) => {
+    if (await sweep.removeListed(nameOf(item))) count += 1;
+  });
+  await listing.catch(() => undefined);
+  const existed = await awaitAllWrites<unknown>([listing, ...sweep.end()]);
+  return count + existed.filter(Boolean).length;
 }
 
 /** Calls `visit` for all items, many at a time. After a failure, it waits for the calls in flight and rejects. */

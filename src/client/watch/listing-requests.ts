@@ -3,10 +3,10 @@ import { NO_USER } from '../../base/shares.ts';
 import type { ClientCore } from '../client-core.ts';
 import type { Stated } from '../input/codecs.ts';
 import { rejectExtraArgument } from '../input/extra-arguments.ts';
-import type { Key } from '../input/key-buffer.ts';
+import { type Key, keyText } from '../input/key-buffer.ts';
 import * as tables from '../input/option-tables.ts';
 import { type RequestOptions, validateOptions } from '../input/request-options.ts';
-import { requireDeletablePrefix, skipEphemeralKey } from '../requests/delete-prefix.ts';
+import { deleteListed, requireDeletablePrefix, skipEphemeralKey } from '../requests/delete-prefix.ts';
 import { bytesOfPrefix } from '../requests/key-span.ts';
 import { listEntries, type RangeOptions, type ScanOptions, type ScanParts } from '../requests/scan.ts';
 import type { ScannedEntry } from '../requests/scan-entries.ts';
@@ -75,7 +75,8 @@ export abstract class ListingRequests<V> extends TransactionRequests<V> {
   sweep(prefix: Key, remove: (key: Buffer) => Promise<boolean>, options?: RequestOptions): Promise<number> {
     const listing = { ...options, prefix: bytesOfPrefix(prefix), values: false };
     const listed = listEntries('scan', { ...this.#scanParts(listing), readFlags: this.freshReadFlags }, listing);
-    return this.order.sweeps.deletePrefix(listing.prefix, listed, (key) => remove(key).catch(skipEphemeralKey));
+    const sweep = this.order.sweeps.startForPrefix(listing.prefix, (key) => remove(key).catch(skipEphemeralKey));
+    return deleteListed(sweep, listed, ({ keyBytes }) => keyText(keyBytes));
   }
 
   #scanParts(options: ScanOptions): ScanParts<V> {
