@@ -1,13 +1,13 @@
 /** Looks up keys for the HTTP API: directly in this node's memory if possible, otherwise through an internal client. */
 import { hashSlot, partitionOfSlot } from '../base/hash-slot.ts';
 import { type Entry, type Outline, Shape } from '../client/connection/reply-decoders.ts';
-import { Operation, type Settle } from '../client/requests/operation.ts';
+import { sendCustomRead } from '../client/requests/custom-read.ts';
+import type { Operation } from '../client/requests/operation.ts';
 import { KeyvalError } from '../errors.ts';
 import type { Node } from '../node/node.ts';
 import { NOT_NOW } from '../node/partition/partition-reads.ts';
 import { ReadsFlag } from '../protocol/client-codec.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../protocol/limits.ts';
-import { GETK } from '../protocol/opcode.ts';
 import type { Call } from './call.ts';
 
 /** The result of a key lookup, or null if the key does not exist. */
@@ -86,16 +86,14 @@ export async function readWithValue(
 
 /** Sends a read through the internal client. With `?local`, the read goes to this node's replica and may be stale. */
 function read<T>({ clients, node, query }: Call, key: Uint8Array, fill: (operation: Operation) => void): Promise<T> {
-  const { dispatcher, timeoutMs } = clients.keys;
-  const deadlineMs = dispatcher.ports.clock.monotonicMs() + timeoutMs;
-  return new Promise((resolve, reject) => {
-    const operation = new Operation(GETK, key, null, deadlineMs, resolve as Settle, reject);
+  const client = clients.keys;
+  return sendCustomRead(client, key, (operation) => {
     if (query.flag('local')) {
       operation.flags = ReadsFlag.stale;
-      operation.link = dispatcher.links.find(({ endpoint }) => endpoint === node.context.settings.address) ?? null;
+      operation.link =
+        client.dispatcher.links.find(({ endpoint }) => endpoint === node.context.settings.address) ?? null;
       if (operation.link === null) throw new KeyvalError('KV_MOVED', 'this node is not a member of the cluster');
     }
     fill(operation);
-    dispatcher.submit(operation);
   });
 }

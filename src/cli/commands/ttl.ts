@@ -1,10 +1,9 @@
 /** `keyval ttl KEY` prints the remaining TTL of a key. */
 import { type Outline, Shape } from '../../client/connection/reply-decoders.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
-import { Operation, type Settle } from '../../client/requests/operation.ts';
+import { sendCustomRead } from '../../client/requests/custom-read.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import { LISTING_FLAG, OmitFlag } from '../../protocol/client-codec.ts';
-import { GETK } from '../../protocol/opcode.ts';
 import type { Command } from '../shared/command.ts';
 import { type BytesClient, withClient } from '../shared/connection.ts';
 import { keyField, keyOf, keyOptions, quoted } from '../shared/key.ts';
@@ -34,13 +33,10 @@ export const ttl: Command = {
 };
 
 /** Reads a key without its value, which may be large. The read does not protect the key from eviction (C37). */
-function readOutline({ dispatcher, timeoutMs }: BytesClient, key: Key): Promise<Outline<Uint8Array> | null> {
-  const deadlineMs = dispatcher.ports.clock.monotonicMs() + timeoutMs;
-  return new Promise((resolve, reject) => {
-    const operation = new Operation(GETK, key, null, deadlineMs, resolve as Settle, reject);
+function readOutline(client: BytesClient, key: Key): Promise<Outline<Uint8Array> | null> {
+  return sendCustomRead(client, key, (operation) => {
     operation.shape = Shape.outline;
     operation.flags = OmitFlag.any | LISTING_FLAG;
-    dispatcher.submit(operation);
   });
 }
 
