@@ -3,7 +3,9 @@
  * buffered in memory, because its log position and integrity are known only after it has been read completely (S25,
  * S26).
  */
+
 import { bytesEqual, copyBytes } from '../../base/bytes.ts';
+import { counted } from '../../base/counted.ts';
 import { WireRowWriter } from '../../base/wire-rows.ts';
 import type { BackupWriter } from '../../durable/backup-writer.ts';
 import { type StoredCopy, StoreError, type StorePort, type Watermark } from '../../durable/store-port.ts';
@@ -47,7 +49,7 @@ export async function backUpStore(store: ReadableStore, job: StoreJob): Promise<
     throw new KeyvalError('KV_STORE', 'the store contains no intact partition, so there is nothing to back up');
   if (figures.done < store.partitions) {
     note(
-      `the store holds only ${figures.done} of ${store.partitions} partitions; back up the stores of the other nodes, too`,
+      `the store holds only ${figures.done} of ${counted(store.partitions, 'partition')}; back up the stores of the other nodes, too`,
     );
   }
   writer.finish();
@@ -77,7 +79,8 @@ async function readCopy(store: ReadableStore, partition: number, job: StoreJob):
 
 async function writeCopy(writer: BackupWriter, { partition, mark, pages }: IntactCopy, job: StoreJob): Promise<void> {
   const prefix = new TextEncoder().encode(job.prefix);
-  if (mark.refused > 0) job.note(`partition ${partition} is missing ${mark.refused} keys that the store rejected`);
+  if (mark.refused > 0)
+    job.note(`partition ${partition} is missing ${counted(mark.refused, 'key')} that the store rejected`);
   writer.partition(partition, mark, mark.unixMs);
   for (const page of pages) {
     job.figures.rows += writeRows(writer, page, prefix, mark.logMs);

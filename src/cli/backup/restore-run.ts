@@ -133,7 +133,7 @@ function rejectWrongClock(problem: string | null): void {
 
 function withRestoredCount(error: unknown, restored: number): unknown {
   if (!(error instanceof KeyvalError) || restored === 0) return error;
-  const text = `${error.message} (${countText(restored)} keys were already restored and remain; run the restore again to add the rest)`;
+  const text = `${error.message} (the cluster retains the ${countText(restored, 'key')} already restored; run the restore again to add the rest)`;
   return new KeyvalError(error.code, text, { cause: error });
 }
 

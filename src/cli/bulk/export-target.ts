@@ -5,6 +5,7 @@
  * progress file `FILE.progress` is replaced atomically. It records the number of completed partitions, the output
  * length at that point and the incarnations of the nodes. `--resume` truncates the output to that length and continues.
  */
+import { counted } from '../../base/counted.ts';
 import {
   fileInfo,
   GrowingFile,
@@ -125,7 +126,7 @@ export class FileTarget implements ExportTarget {
       throw usage(`${path} already exists; use --resume --force to overwrite it`);
     if (note.partitionsTotal !== fresh.partitionsTotal || note.prefix !== fresh.prefix) {
       throw usage(
-        `the export to ${path} was started with --prefix '${note.prefix}' and ${note.partitionsTotal} partitions, not '${fresh.prefix}' and ${fresh.partitionsTotal}; ${startOver}`,
+        `the export to ${path} was started with --prefix '${note.prefix}' and ${counted(note.partitionsTotal, 'partition')}, not '${fresh.prefix}' and ${fresh.partitionsTotal}; ${startOver}`,
       );
     }
     checkNoRestart(note.life, fresh.life, `${path} would contain inconsistent data; ${startOver}`);

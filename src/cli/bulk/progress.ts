@@ -3,6 +3,7 @@
  * printed above it. If standard error is not a terminal, only the warnings are printed.
  */
 
+import { counted } from '../../base/counted.ts';
 import type { TimerHandle } from '../../base/ports.ts';
 import { printable } from '../../base/printable.ts';
 import { systemClock, systemTimers } from '../../io/process/clock.ts';
@@ -90,7 +91,7 @@ export function progressText(
   const share = total === 0 ? 0 : Math.min(1, done / total);
   const parts = total === 0 ? [verb] : [`${verb} ${barText(share)} ${Math.floor(share * 100)} %`];
   if (unit === 'bytes') parts.push(total === 0 ? bytesText(done) : `${bytesText(done)} of ${bytesText(total)}`);
-  parts.push(`${countText(rows)} rows`, `${countText(Math.round(rowsPerSecond))} rows/s`);
+  parts.push(countText(rows, 'row'), `${countText(Math.round(rowsPerSecond), 'row')}/s`);
   if (failed > 0) parts.push(`${countText(failed)} failed`);
   if (leftMs !== null) parts.push(`${durationText(leftMs)} left`);
   return parts.join('  ');
@@ -101,13 +102,15 @@ function barText(share: number): string {
   return `[${'#'.repeat(full)}${'.'.repeat(BAR_LENGTH - full)}]`;
 }
 
-export function countText(count: number): string {
-  return count.toLocaleString('en');
+/** Formats a count with thousands separators, and with a noun if one is given, such as `1 row` or `1,200 rows`. */
+export function countText(count: number, noun?: string): string {
+  const digits = count.toLocaleString('en');
+  return noun === undefined ? digits : counted(count, noun).replace(`${count}`, digits);
 }
 
 /** Formats a summary such as `300,000 rows in 2.4 s (125,000 rows/s)`. */
 export function summaryText(rows: number, elapsedMs: number): string {
   const seconds = elapsedMs / 1000;
   const rate = Math.round(rows / Math.max(0.001, seconds));
-  return `${countText(rows)} rows in ${seconds.toFixed(1)} s (${countText(rate)} rows/s)`;
+  return `${countText(rows, 'row')} in ${seconds.toFixed(1)} s (${countText(rate, 'row')}/s)`;
 }

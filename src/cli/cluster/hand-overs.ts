@@ -2,12 +2,12 @@
  * Transfers the primary role of partitions for `keyval cluster transfer`. The transfers are started one at a time and
  * then awaited together.
  */
+import { counted } from '../../base/counted.ts';
 import type { ClusterAdmin } from '../../client/admin/cluster-admin.ts';
 import { KeyvalError } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
 import type { TransferAnswer } from '../../protocol/cluster-facts.ts';
 import { pause } from '../bulk/rate-limiter.ts';
-import { counted } from './text.ts';
 import { planTransfers } from './transfer-plan.ts';
 
 const POLL_INTERVAL_MS = 50;

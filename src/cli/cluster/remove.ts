@@ -2,6 +2,7 @@
  * `keyval cluster remove` and `keyval cluster replace` move a node's replicas to other nodes and then remove the node
  * from the cluster.
  */
+import { counted } from '../../base/counted.ts';
 import type { ClusterAdmin, RemovalOptions } from '../../client/admin/cluster-admin.ts';
 import { ExitCode } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
@@ -12,7 +13,6 @@ import { usage, type Values } from '../shared/values.ts';
 import type { Action, ActionContext } from './action.ts';
 import { toMemberAddress } from './member-address.ts';
 import { warnOfShortages } from './removal-memory.ts';
-import { counted } from './text.ts';
 
 const POLL_INTERVAL_MS = 200;
 
@@ -57,7 +57,7 @@ async function remove({ client, values, format, operand }: ActionContext, option
   if (options.stays) return await end(true, `${address} stays in the cluster`, 0);
   const left = await waitForRemoval(admin, address, values.durationMs('timeout') ?? Number.POSITIVE_INFINITY);
   if (left === 0) return await end(true, `${address} was removed and can be stopped`, 0);
-  const rest = `${counted(left, 'partition')} still ${left === 1 ? 'has' : 'have'} to be copied`;
+  const rest = `${counted(left, 'partition still has', 'partitions still have')} to be copied`;
   return await end(false, `${address} is being removed in the background: ${rest}`, left);
 
   async function end(isDone: boolean, text: string, partitions: number): Promise<number> {

@@ -2,6 +2,7 @@
  * `keyval cluster status` shows the commander (Raft leader), the health of members and partitions, and how many node
  * failures the cluster tolerates.
  */
+import { counted } from '../../base/counted.ts';
 import { evictsKeys } from '../../base/eviction-policy.ts';
 import type { ClusterView } from '../../client/admin/cluster-admin.ts';
 import type { ClusterStatus } from '../../client/admin/cluster-status.ts';
@@ -20,7 +21,7 @@ import type { StatusAnswer } from '../../protocol/cluster-facts.ts';
 import { printResults } from '../shared/output.ts';
 import { fittedTable } from '../shared/table.ts';
 import type { Action } from './action.ts';
-import { counted, nonZero, orDash, timestampText } from './text.ts';
+import { nonZero, orDash, timestampText } from './text.ts';
 
 export const statusAction: Action = {
   name: 'status',
@@ -116,7 +117,7 @@ function headline(best: StatusAnswer | null, serving: number | null): string {
     node.commander === '' ? NO_COMMANDER_ADVICE : `commander ${node.commander}`,
     `voters ${voters.join(', ')}`,
     `${counted(members.total, 'member')}: ${members.up} up${others === '' ? '' : `, ${others}`}`,
-    `${counted(partitions.total, 'partition')}: ${healthy}${unhealthy === '' ? '' : `, ${unhealthy}`} (${settings.replicas} copies, min ${settings.min})`,
+    `${counted(partitions.total, 'partition')}: ${healthy}${unhealthy === '' ? '' : `, ${unhealthy}`} (${counted(settings.replicas, 'copy', 'copies')}, min ${settings.min})`,
   ];
   if (partitions.copying) lines.push(`${counted(partitions.copying, 'copy', 'copies')} in progress`);
   if (settings.ttlDowntime === 'pause') lines.push('TTLs are paused while the cluster is down (ttl-downtime=pause)');

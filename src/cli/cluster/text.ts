@@ -1,7 +1,5 @@
 /** Text formatting helpers that the `keyval cluster` actions share. */
 
-export { counted } from '../../base/counted.ts';
-
 /** Returns `text`, or `-` if it is empty, so that no table cell is blank. */
 export function orDash(text: string): string {
   return text === '' ? '-' : text;

@@ -1,4 +1,5 @@
 /** `keyval backup` writes the keys of a running cluster, or of its durable store, to one checksummed file. */
+import { counted } from '../../base/counted.ts';
 import { StoreError } from '../../durable/store-port.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import { backUpCluster } from '../backup/from-cluster.ts';
@@ -70,7 +71,7 @@ async function run(path: string, values: Values): Promise<number> {
   progress[Symbol.dispose]();
   const { rows: keys, done: partitions, total: partitionsTotal } = figures;
   const seconds = progress.elapsedMs / 1000;
-  const text = `backed up ${countText(keys)} keys from ${partitions} partitions in ${seconds.toFixed(1)} s`;
+  const text = `backed up ${countText(keys, 'key')} from ${counted(partitions, 'partition')} in ${seconds.toFixed(1)} s`;
   if (path === '-') progress.note(text);
   else await unlessReaderGone(printResult(format, { file: path, keys, partitions, partitionsTotal, seconds }, text));
   return ExitCode.ok;

@@ -1,4 +1,5 @@
 /** `keyval check` verifies that all replicas of each partition hold the same data. */
+import { counted } from '../../base/counted.ts';
 import type { PartitionCheck } from '../../client/bulk/check.ts';
 import { ExitCode } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
@@ -48,7 +49,7 @@ export function checkText(checks: readonly PartitionCheck[]): string {
   const keys = same.reduce((sum, { replicas }) => sum + (replicas[0]?.keys ?? 0), 0);
   const differ = checks.filter(({ verdict }) => verdict === 'differs');
   const unknown = checks.filter(({ verdict }) => verdict === 'unknown');
-  const headline = `${checks.length} partitions: ${same.length} identical on ${replicaText(same)} with ${keys} keys, ${count(checks, 'differs')} differ, ${count(checks, 'unknown')} could not be compared`;
+  const headline = `${counted(checks.length, 'partition')}: ${same.length} identical on ${replicaText(same)} with ${counted(keys, 'key')}, ${count(checks, 'differs')} differ, ${count(checks, 'unknown')} could not be compared`;
   const tables: string[] = [];
   if (differ.length > 0) tables.push(table([HEADINGS, ...differ.flatMap(rowsOf)]));
   if (unknown.length > 0) tables.push(table([REASON_HEADINGS, ...reasonRowsOf(unknown)]));
@@ -95,9 +96,5 @@ function reasonRowsOf(checks: readonly PartitionCheck[]): string[][] {
     if (group === undefined) groups.set(key, { text: clauses.join('; '), example: partition, count: 1 });
     else group.count += 1;
   }
-  return [...groups.values()].map(({ text, example, count }) => [
-    `${count} ${count === 1 ? 'partition' : 'partitions'}`,
-    `${example}`,
-    text,
-  ]);
+  return [...groups.values()].map(({ text, example, count }) => [counted(count, 'partition'), `${example}`, text]);
 }

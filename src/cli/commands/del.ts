@@ -113,7 +113,7 @@ function outputOf(
   if (format !== 'table') return results.map((result) => `${documentText(format, documentOf(result))}\n`).join('');
   if (prints) return Buffer.concat(results.flatMap(({ value }) => (value === null ? [] : [value, LINE_END])));
   const count = results.filter(({ deleted }) => deleted).length;
-  return isSingle ? 'deleted\n' : `deleted ${count} ${count === 1 ? 'key' : 'keys'}\n`;
+  return isSingle ? 'deleted\n' : `deleted ${counted(count, 'key')}\n`;
 }
 
 function documentOf({ key, deleted, value }: Result): Document {

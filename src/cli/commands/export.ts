@@ -1,4 +1,5 @@
 /** `keyval export` writes all keys and values of the cluster as NDJSON. */
+import { counted } from '../../base/counted.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import { followLink } from '../../io/fs/long-files.ts';
 import { ExportRun } from '../bulk/export-run.ts';
@@ -85,7 +86,9 @@ async function run(client: BytesClient, file: string | null, values: Values): Pr
   } catch (error) {
     wasRestarted = error instanceof KeyvalError && error.code === 'KV_RESTARTED';
     if (!(error instanceof ReaderGone)) throw error;
-    note(`standard output was closed; ${figures.done} of ${figures.total} partitions were written`);
+    note(
+      `standard output was closed; ${figures.done} of ${counted(figures.total, 'partition was', 'partitions were')} written`,
+    );
   } finally {
     progress[Symbol.dispose]();
     await target.close(isComplete);
@@ -97,7 +100,7 @@ async function run(client: BytesClient, file: string | null, values: Values): Pr
 }
 
 function resumeHint(file: string, { done, total }: ProgressCounters): string {
-  return `${done} of ${total} partitions are in ${partialOf(file)} (progress saved in ${progressPathOf(file)}); continue with: keyval export --resume ${file}`;
+  return `${done} of ${counted(total, 'partition is', 'partitions are')} in ${partialOf(file)} (progress saved in ${progressPathOf(file)}); continue with: keyval export --resume ${file}`;
 }
 
 async function printSummary(
@@ -108,7 +111,7 @@ async function printSummary(
   progress: Progress,
 ): Promise<void> {
   const { elapsedMs } = progress;
-  const text = `exported ${summaryText(rows - rowsBefore, elapsedMs)} from ${total} partitions`;
+  const text = `exported ${summaryText(rows - rowsBefore, elapsedMs)} from ${counted(total, 'partition')}`;
   if (file === null) return progress.note(text);
   const document = { file, rows, partitions: total, seconds: elapsedMs / 1000 };
   await printResult(format, document, rowsBefore === 0 ? text : `${text}, ${rows} in ${file}`);

@@ -1,4 +1,5 @@
 /** `keyval import` loads keys from a file or from standard input into the cluster. */
+import { counted } from '../../base/counted.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import { fileInfo, readChunks } from '../../io/fs/long-files.ts';
 import type { LoadFailure } from '../../protocol/load-codec.ts';
@@ -48,6 +49,8 @@ const OTHER_FORMAT_HINT =
 /** A flat object that has a member named `key` or `value` is detected as a row, and fails on its other members. */
 const UNKNOWN_FIELD = /^there is no member /;
 const FLAT_OBJECT_HINT = 'if the input is one object whose members are the keys, import it with --format json';
+/** The row parser accepts only strings, but the command also accepts the values that `quoteLiteralValues` converts. */
+const VALUE_TYPE_ERROR = /^'value' must be a string$/;
 
 export const importCommand: Command = {
   name: 'import',
@@ -200,13 +203,16 @@ class LineErrors {
   readonly reportFailure = ({ line, code, message }: LoadFailure): boolean => {
     this.#reported += 1;
     this.#figures.failed += 1;
-    this.#progress.note(`${this.#source.locate(line)}: ${code}: ${message}`);
+    const problem = message.replace(VALUE_TYPE_ERROR, '$&, a number or a boolean');
+    this.#progress.note(`${this.#source.locate(line)}: ${code}: ${problem}`);
     if (!this.#hasHinted && OTHER_FORMAT_FIELD.test(message)) {
       this.#hasHinted = true;
       this.#progress.note(`keyval: ${OTHER_FORMAT_HINT}`);
     } else if (line === 1 && UNKNOWN_FIELD.test(message)) this.#progress.note(`keyval: ${FLAT_OBJECT_HINT}`);
     if (this.#reported <= this.#max) return true;
-    this.#progress.note(`keyval: aborted after more than ${this.#max} invalid lines; raise --max-errors to allow more`);
+    this.#progress.note(
+      `keyval: aborted after more than ${counted(this.#max, 'invalid line')}; raise --max-errors to allow more`,
+    );
     return false;
   };
 }
@@ -214,8 +220,8 @@ class LineErrors {
 function resumeHint(path: string, { note: { lines, conversion } }: ImportProgressFile, values: Values): string {
   const given = Object.keys(inputOptionTable).filter((name) => values.isGiven(name));
   const repeat = given.length === 0 ? '' : `, with the same --${given.join(', --')}`;
-  const done = `${countText(lines)} ${conversion === undefined ? 'lines' : 'rows'}`;
-  return `keyval: ${done} of ${path} are done (progress saved in ${importProgressPathOf(path)}); continue with: keyval import --resume ${path}${repeat}`;
+  const done = countText(lines, conversion === undefined ? 'line' : 'row');
+  return `keyval: ${done} of ${path} ${lines === 1 ? 'is' : 'are'} done (progress saved in ${importProgressPathOf(path)}); continue with: keyval import --resume ${path}${repeat}`;
 }
 
 async function printSummary(

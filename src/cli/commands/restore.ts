@@ -1,4 +1,5 @@
 /** `keyval restore` writes the keys of a backup file to a cluster. */
+import { counted } from '../../base/counted.ts';
 import type { BackupContents } from '../../durable/backup-reader.ts';
 import { ExitCode } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
@@ -60,7 +61,7 @@ value are reported, and the exit code is then 4. The time since the backup count
     const { partitions, head } = contents;
     if (job.expiry.warning !== null) note(job.expiry.warning);
     if (partitions < head.partitions)
-      note(`${source.name} holds only ${partitions} of the ${head.partitions} partitions of its cluster`);
+      note(`${source.name} holds only ${partitions} of the ${counted(head.partitions, 'partition')} of its cluster`);
     await unlessReaderGone(printResult(format, { ...document, partitions, partitionsTotal: head.partitions }, text));
     return exitCode;
   },
@@ -79,7 +80,7 @@ async function check(job: RestoreJob): Promise<Result> {
   if (clockProblem !== null) note(clockProblem);
   const { cluster, prefix, begunMs, version } = contents.head;
   const begun = new Date(begunMs).toISOString();
-  const held = `${countText(keys)} keys${prefix === '' ? '' : ` with prefix ${quoted(prefix)}`} in ${partitions} partitions`;
+  const held = `${countText(keys, 'key')}${prefix === '' ? '' : ` with prefix ${quoted(prefix)}`} in ${counted(partitions, 'partition')}`;
   const text = `${job.source.name} is valid: ${held}, from cluster ${cluster} at ${begun}${expired === 0 ? '' : `; ${countText(expired)} of them expired since`}`;
   return { contents, document: { cluster, begun, version, prefix, keys, expired }, text, exitCode: ExitCode.ok };
 }
@@ -99,11 +100,11 @@ async function write(job: RestoreJob, values: Values): Promise<Result> {
   const { restored, same, different, expired, keptExpired } = restorer.counts;
   const skipped = contents.keys - restored - same - different - expired;
   const seconds = progress.elapsedMs / 1000;
-  const parts = [`restored ${countText(restored)} keys in ${seconds.toFixed(1)} s`];
+  const parts = [`restored ${countText(restored, 'key')} in ${seconds.toFixed(1)} s`];
   if (same > 0) parts.push(`${countText(same)} already present`);
   if (different > 0) parts.push(`${countText(different)} present with a different value`);
   if (expired > 0) parts.push(`${countText(expired)} expired and skipped (--keep-expired restores them)`);
-  if (keptExpired > 0) parts.push(`${countText(keptExpired)} had expired and were kept`);
+  if (keptExpired > 0) parts.push(`${countText(keptExpired)} kept despite having expired`);
   if (skipped > 0) parts.push(`${countText(skipped)} excluded by --prefix`);
   const exitCode = different === 0 ? ExitCode.ok : ExitCode.conflict;
   const document = { restored, same, different, expired, keptExpired, skipped, seconds };

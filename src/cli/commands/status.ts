@@ -1,4 +1,5 @@
 /** `keyval status` shows the state and statistics that each node reports about itself. */
+import { counted } from '../../base/counted.ts';
 import type { ClusterStatus, NodeFacts, NodeStatus } from '../../client/admin/cluster-status.ts';
 import {
   canLoseText,
@@ -87,8 +88,8 @@ export function statusText(
 ): string {
   const { total, serving } = countPartitions(found);
   const up = upNodes(found).length;
-  const count = `${found.nodes.length} ${found.nodes.length === 1 ? 'node' : 'nodes'}`;
-  const first = `cluster ${found.cluster}: ${count}, ${up} up; ${serving} of ${total} partitions accept writes`;
+  const count = counted(found.nodes.length, 'node');
+  const first = `cluster ${found.cluster}: ${count}, ${up} up; ${serving} of ${counted(total, 'partition accepts', 'partitions accept')} writes`;
   const headline = `${first}${faultToleranceText(best)}`;
   const problems = found.nodes.map(problemOf).filter((line) => line !== null);
   const workers = upNodes(found).map(workersOf);
@@ -156,12 +157,12 @@ function memoryText({ memory }: NodeFacts): string {
 function workersOf({ endpoint, workers }: UpNode): string {
   if (workers === undefined) return `${endpoint}: runs an older version without worker threads`;
   const { threads, threadsMax, tasks, failed, refused, inline, queued, queueMs, runMs } = workers;
-  if (threadsMax === 0) return `${endpoint}: no worker threads; ${inline} bulk tasks on the main thread`;
+  if (threadsMax === 0) return `${endpoint}: no worker threads; ${counted(inline, 'bulk task')} on the main thread`;
   const failures = [failed > 0 ? `, ${failed} failed` : '', refused > 0 ? `, ${refused} rejected` : ''].join('');
   if (tasks === 0 && failures === '') {
-    return `${endpoint}: worker threads idle, at most ${threadsMax}; ${inline} bulk tasks on the main thread`;
+    return `${endpoint}: worker threads idle, at most ${threadsMax}; ${counted(inline, 'bulk task')} on the main thread`;
   }
-  const counts = `${threads} of ${threadsMax} worker threads up; ${tasks} tasks${failures}, ${inline} on the main thread`;
+  const counts = `${threads} of ${counted(threadsMax, 'worker thread')} up; ${counted(tasks, 'task')}${failures}, ${inline} on the main thread`;
   if (tasks === 0) return `${endpoint}: ${counts}`;
   return `${endpoint}: ${counts}; ${queued} queued; waited ${spreadText(queueMs)}; ran ${spreadText(runMs)}`;
 }
@@ -181,7 +182,7 @@ function storeOf({ endpoint, store }: UpNode): string[] {
     mode === 'off' ? ', not in use' : `, write-${mode}, lag ${lagMs} ms`,
     backupLagMs > 0 ? ` (${backupLagMs} ms for its backup replicas)` : '',
     reading === undefined ? '' : `; ${readingText(reading)}`,
-    loading > 0 ? `; ${loading} partitions to load` : '',
+    loading > 0 ? `; ${counted(loading, 'partition')} to load` : '',
     refusedRows > 0 ? `; rows rejected: ${refusedRows} (${refusedKeys.join(', ')})` : '',
     failure === null ? '' : `; ${failure}`,
   ];
@@ -189,7 +190,7 @@ function storeOf({ endpoint, store }: UpNode): string[] {
 }
 
 function readingText({ keysRead, keys, partitionsRead, partitions }: ReadProgress): string {
-  return `reading: ${keysRead} of ${keys} keys, ${partitionsRead} of ${partitions} partitions`;
+  return `reading: ${keysRead} of ${counted(keys, 'key')}, ${partitionsRead} of ${counted(partitions, 'partition')}`;
 }
 
 function spreadText({ p50, p99, max }: SpreadMs): string {

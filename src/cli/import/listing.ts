@@ -47,7 +47,8 @@ function readBytes(line: number, members: Members, name: string): string | Buffe
   const content = members.get(spelling);
   if (spelling !== name) return decodeBase64(content, `'${spelling}'`, line);
   if (typeof content === 'string') return content;
-  throw new InputError(line, `'${name}' must be a string, got ${content === null ? 'null' : typeof content}`);
+  const expected = name === 'value' ? 'a string, a number or a boolean' : 'a string';
+  throw new InputError(line, `'${name}' must be ${expected}, got ${content === null ? 'null' : typeof content}`);
 }
 
 function readTtl(line: number, members: Members): number | undefined {

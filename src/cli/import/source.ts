@@ -118,7 +118,7 @@ export class ImportSource {
     }
     this.#conversion = await convert(await this.#readAll(format), format, options);
     const { description, rows } = this.#conversion;
-    const keys = `${countText(rows.size)} ${rows.size === 1 ? 'key' : 'keys'}`;
+    const keys = countText(rows.size, 'key');
     this.#report(`${options.format === undefined ? 'detected' : 'read'} ${description} with ${keys}`);
     for (const remark of rows.remarks) this.#report(remark);
   }

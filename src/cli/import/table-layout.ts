@@ -1,4 +1,5 @@
 /** Finds the separator and the header row of a CSV or TSV file, and the meaning of its columns. */
+import { counted } from '../../base/counted.ts';
 import { InputError, quoted } from './input-error.ts';
 import { normalizeName } from './json-cursor.ts';
 import type { InputOptions } from './options.ts';
@@ -83,7 +84,7 @@ export function findLayout(text: string, options: InputOptions): TableLayout {
       throw new InputError(line, `the separator may be '${separator}' or '${other}'; specify it with --separator`);
     }
     if (columns !== undefined) {
-      const problem = `the first row does not have the ${columns.length} fields of --columns`;
+      const problem = `the first row does not have the ${counted(columns.length, 'field')} of --columns`;
       throw new InputError(line, `${problem}; remove a title, or specify --separator`);
     }
   }

@@ -1,5 +1,7 @@
 /** Reads CSV and TSV. `convert` loads this module, and with it csv-parse, on first use. */
+
 import { CsvError, parse } from 'csv-parse/sync';
+import { counted } from '../../base/counted.ts';
 import { Base64Evidence, decodeBase64 } from './base64-text.ts';
 import { InputError, quoted } from './input-error.ts';
 import { normalizeName } from './json-cursor.ts';
@@ -160,7 +162,7 @@ class Table {
     const expected = this.#header.length;
     if (record.length !== expected) {
       const fix = record.length > expected ? 'quote fields that contain the separator' : 'complete or remove the row';
-      throw new InputError(line, `expected ${expected} fields, got ${record.length}; ${fix}`);
+      throw new InputError(line, `expected ${counted(expected, 'field')}, got ${record.length}; ${fix}`);
     }
     for (const index of this.#unnamed) {
       if (record[index] === '') continue;

@@ -10,6 +10,7 @@
  * - Its environment contains the job's ID (Linux only).
  * - It holds the marker socket that the command inherited (Linux only).
  */
+import { counted } from '../../base/counted.ts';
 import { systemClock, systemTimers } from '../../io/process/clock.ts';
 import { descriptorsOf, environmentOf, listProcesses, type ProcessInfo } from '../../io/process/process-table.ts';
 
@@ -143,6 +144,6 @@ export function sleep(ms: number): Promise<void> {
 export function describeProcesses(processes: readonly ProcessInfo[]): string {
   const shownMax = 10;
   const pids = processes.slice(0, shownMax).map(({ pid }) => pid);
-  const count = processes.length === 1 ? '1 process' : `${processes.length} processes`;
+  const count = counted(processes.length, 'process', 'processes');
   return `${count} (pid ${pids.join(', ')}${processes.length > shownMax ? ', …' : ''})`;
 }

@@ -1,5 +1,6 @@
 /** `keyval locks graph` prints the wait-for graph of all locks, as a table, as JSON or for Graphviz. */
 
+import { counted } from '../../base/counted.ts';
 import type { LockList } from '../../client/admin/lock-admin.ts';
 import { isTruncated } from '../../client/admin/lock-pages.ts';
 import type { Owner, Wait } from '../../client/admin/waits/listed-lock.ts';
@@ -13,7 +14,6 @@ import {
 import { ExitCode } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
 import type { Action } from '../cluster/action.ts';
-import { counted } from '../cluster/text.ts';
 import { type Document, type Format, formatOf, printResults } from '../shared/output.ts';
 import { note, print } from '../shared/streams.ts';
 import { fittedTable, shortened } from '../shared/table.ts';

@@ -1,5 +1,6 @@
 /** Text and JSON formatting helpers that the `keyval locks` actions share. */
 
+import { counted } from '../../base/counted.ts';
 import type { LockHolder, LockInfo, LockList, LockWaiter, PastLoss } from '../../client/admin/lock-admin.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
 import {
@@ -8,7 +9,7 @@ import {
   lossDocument as plainLossDocument,
   waiterDocument,
 } from '../../json/documents/lock-json.ts';
-import { counted, orDash } from '../cluster/text.ts';
+import { orDash } from '../cluster/text.ts';
 import { keyField } from '../shared/key.ts';
 import { type Document, oneLine } from '../shared/output.ts';
 import { durationText } from '../shared/table.ts';

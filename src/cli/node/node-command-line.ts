@@ -1,5 +1,7 @@
 /** Parses the command line of `keyval-node` and handles the flags that print something instead of starting a node. */
+
 import { DEFAULT_PORT } from '../../base/address.ts';
+import { counted } from '../../base/counted.ts';
 import { redactCredentials } from '../../base/secret.ts';
 import { ExitCode } from '../../errors.ts';
 import type { NodeOptions } from '../../index.ts';
@@ -103,5 +105,5 @@ function reportCheckResult({ problems, warnings, summary }: NodeConfiguration): 
 
 function firstProblemWithCount([first = '', ...more]: readonly string[]): string {
   if (more.length === 0) return first;
-  return `${first} (and ${more.length} more ${more.length === 1 ? 'error' : 'errors'}; --check-config lists them all)`;
+  return `${first} (and ${counted(more.length, 'more error')}; --check-config lists them all)`;
 }

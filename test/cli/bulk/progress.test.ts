@@ -18,6 +18,13 @@ test('the line', (t) => {
   t.is(summaryText(300_000, 2400), '300,000 rows in 2.4 s (125,000 rows/s)');
 });
 
+test('the progress line and the summary use the singular for one row', (t) => {
+  const figures = { rows: 1, failed: 0, done: 9, total: 0, unit: 'bytes' as const };
+  t.is(progressText('import', figures, 1, null), 'import  9 B  1 row  1 row/s');
+  t.is(summaryText(1, 1000), '1 row in 1.0 s (1 row/s)');
+  t.is(summaryText(1001, 1000), '1,001 rows in 1.0 s (1,001 rows/s)');
+});
+
 test('on a terminal notes stand above the line; elsewhere there is none', (t) => {
   const figures = { rows: 0, failed: 0, done: 0, total: 0, unit: 'bytes' as const };
   for (const isTTY of [true, false]) {

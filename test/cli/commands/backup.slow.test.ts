@@ -58,7 +58,7 @@ test.serial('all kinds of keys come back, in another number of partitions, and a
   t.is(entry?.value.length, 0);
   t.is(Math.ceil((entry?.ttlMs ?? 0) / 3_600_000), 1);
   await source.delete('key-7');
-  t.regex((await keyval(t, from.address, ['restore', file])).stdout, /^restored 1 keys in .*, 1,001 already present\n/);
+  t.regex((await keyval(t, from.address, ['restore', file])).stdout, /^restored 1 key in .*, 1,001 already present\n/);
 });
 
 test.serial('a prefix goes to standard output; a reader that goes is a failure', async (t) => {
@@ -153,7 +153,7 @@ test.serial('S26: a backup of a stopped store does not rewind TTLs, however long
   const file = join(folder, 'all.kvb');
   const { address } = await nodeFor(t);
   t.is((await keyval(t, address, ['backup', '--store', `sqlite:${path}`, file])).code, 0);
-  t.regex((await keyval(t, address, ['restore', '--under', 'x', file])).stdout, /^restored 1 keys .* 1 expired/);
+  t.regex((await keyval(t, address, ['restore', '--under', 'x', file])).stdout, /^restored 1 key .* 1 expired/);
   await using client = await clientOf(address);
   t.is(Math.round(Number((await client.getEntry('xsession'))?.ttlMs) / 3_600_000), 7);
 });

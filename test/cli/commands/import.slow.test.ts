@@ -41,7 +41,7 @@ test.serial('rows of a file are stored: text, base64, times to live', async (t) 
   );
   const { code, stdout, stderr } = await run(t, [file]);
   t.is(stderr, '');
-  t.regex(stdout, /^imported 4 rows in [\d.]+ s \([\d,]+ rows\/s\), 0 failed\n$/);
+  t.regex(stdout, /^imported 4 rows in [\d.]+ s \([\d,]+ rows?\/s\), 0 failed\n$/);
   t.is(code, 0);
   t.is(await storedAt('a'), 'grüße\n');
   t.deepEqual([...((await client.get(new Uint8Array([0xff, 0]))) ?? [])], [0x80]);
@@ -103,7 +103,10 @@ test.serial(
     const { code, stderr, stdout } = await run(t, ['-'], { input: cut });
     t.is(code, 1);
     t.regex(stdout, /^imported 2,999 rows .* 2 failed\n$/);
-    t.regex(stderr, /^row 3: KV_BAD_REQUEST: 'value' must be a string\nrow 3001: .* the array has no closing ]/);
+    t.regex(
+      stderr,
+      /^row 3: KV_BAD_REQUEST: 'value' must be a string, a number or a boolean\nrow 3001: .* the array has no closing ]/,
+    );
     t.is(await storedAt('cut-2999'), '2999');
   },
 );

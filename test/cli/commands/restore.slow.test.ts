@@ -48,7 +48,7 @@ test.serial('S26: nothing of a cut file is written; of a pipe what came before',
   t.is(await client.get('cut'), null);
   const { code, stderr } = await keyval(t, node.address, ['restore', '-'], { input });
   t.is(code, 1);
-  t.regex(stderr, /KV_STORE: standard input is truncated .*1 keys were already restored/);
+  t.regex(stderr, /KV_STORE: standard input is truncated .*retains the 1 key already restored/);
   t.is(await client.get('cut'), 'v');
 });
 
@@ -101,7 +101,7 @@ test.serial('S26: the age of a backup counts against its TTLs, and expired keys 
 
 test.serial('S26: --keep-expired, and a backup of an older program, resume the TTLs', async (t) => {
   const { stdout } = await restore(t, agedBackup(3 * HOUR_MS), '--under', 'kept/', '--keep-expired');
-  t.regex(stdout, /^restored 3 keys in .*, 1 had expired and were kept\n$/);
+  t.regex(stdout, /^restored 3 keys in .*, 1 kept despite having expired\n$/);
   t.deepEqual(await hoursLeft('kept/'), [0, 1, 10]);
   await restore(t, agedBackup(3 * HOUR_MS, false), '--under', 'old/');
   t.deepEqual(await hoursLeft('old/'), [0, 1, 10]);

@@ -33,7 +33,7 @@ test.serial('a full node is named with its rejections, and the exit code is 5', 
   await t.throwsAsync(fill, { code: 'KV_OUT_OF_MEMORY' });
   const { code, stdout } = await keyval(t, node.address, ['status']);
   t.is(code, 5);
-  t.regex(stdout, /0 of 1 partitions accept writes/);
+  t.regex(stdout, /0 of 1 partition accepts writes/);
   t.regex(unwrapped(stdout), /uses \d+ % of --max-memory and is full/);
   t.regex(unwrapped(stdout), /requests rejected for lack of memory since its start: 1\n/);
   const cluster = await keyval(t, node.address, ['cluster']);
@@ -55,7 +55,7 @@ test('what the worker threads have done: a line a node', async (t) => {
     keyval(t, none.address, ['status']),
   ]);
   const spread = '[\\d.]+ ms \\(p99 [\\d.]+, max [\\d.]+\\)';
-  const counts = '[01] of 2 worker threads up; 1 tasks, 1 on the main thread; 0 queued';
+  const counts = '[01] of 2 worker threads up; 1 task, 1 on the main thread; 0 queued';
   t.regex(unwrapped(shown.stdout), new RegExp(`\n${node.address}: ${counts}; waited ${spread}; ran ${spread}\n`));
   t.regex(without.stdout, new RegExp(`\n${none.address}: no worker threads; 0 bulk tasks on the main thread\n`));
 });

@@ -172,6 +172,7 @@ const rejected: readonly (readonly [input: string | Buffer, message: RegExp, opt
   ['[{"key":"a","bytes":2000000}]', /omit values above 1 MiB/],
   ['{"key":"a","value":"MjU=","revision":4}', /every value looks like base64/],
   ['{"key":"a","value":"1","revision":"1","encoding":"hex"}', /no member 'encoding'/],
+  ['{"key":"a","value":null,"revision":"1"}', /'value' must be a string, a number or a boolean, got null/],
   ['{"key":"a","value":"\\ud800","revision":"1"}', /surrogate pair/],
   ['{"key":"a","value":"1","revision":"1","ttlMs":1.5}', /a TTL must be an integer/],
   ['pool,25\nsize,3\n', /CSV.* line 1: no header row .* --columns key,value/],
