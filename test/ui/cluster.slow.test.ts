@@ -4,7 +4,7 @@ import { needs } from '../helpers/needs.ts';
 import { keepingCluster } from '../helpers/process-cluster.ts';
 import { secretFile } from '../helpers/secret-file.ts';
 import { accessibilityProblems, logIn, openPage, scrollsSideways } from './support/browser.ts';
-import { PATIENT, SECRET } from './support/cluster.ts';
+import { dashboardCluster, PATIENT, SECRET } from './support/cluster.ts';
 
 const PORT = 24_630;
 
@@ -71,4 +71,32 @@ needs('chromium')('the page shows a failover, a lost majority, and the death and
   for (const index of [serving, other]) nodes.launch(index);
   await page.getByText('2 of 3', { exact: true }).waitFor();
   await banner('The data below').waitFor({ state: 'detached' });
+});
+
+/** Resolves with the smallest distance from a canvas's right edge to a time label that is centred on the plot's edge. */
+const TIME_LABEL_MARGIN = `new Promise((resolve) => {
+  const { fillText } = CanvasRenderingContext2D.prototype;
+  const margins = [];
+  CanvasRenderingContext2D.prototype.fillText = function (text, ...position) {
+    fillText.call(this, text, ...position);
+    if (this.textAlign !== 'center') return;
+    const plot = this.canvas.parentElement.querySelector('.u-over').getBoundingClientRect();
+    margins.push(this.canvas.getBoundingClientRect().right - plot.right - this.measureText(text).width / 2);
+    setTimeout(() => resolve(Math.min(...margins)));
+  };
+})`;
+
+needs('chromium')('the node table and the time labels of the charts fit a window of 1200 px', async (t) => {
+  const { url } = await dashboardCluster(t, PORT + 1, '--max-memory', '512M', '--zone', 'eu-central-1a');
+  // Canadian French writes a time with its units, which makes the labels much wider.
+  for (const locale of ['en-GB', 'fr-CA']) {
+    const page = await openPage(t, url, { viewport: { width: 1200, height: 800 }, locale });
+    await logIn(page, '', SECRET);
+    const table = page.locator('.scroll[aria-label="Nodes"]');
+    await table.getByText('of 512 MiB').nth(2).waitFor();
+    t.is(await table.evaluate((element) => element.scrollWidth - element.clientWidth), 0);
+    await page.getByRole('img', { name: /^Chart of requests per second\. Highest values/ }).waitFor();
+    const margin = await page.evaluate<number>(TIME_LABEL_MARGIN);
+    t.true(margin >= 0, `a label in ${locale} is clipped by ${-margin} px`);
+  }
 });

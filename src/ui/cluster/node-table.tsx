@@ -44,13 +44,13 @@ function NodeRow({ node, isServing }: { readonly node: NodeDocument; readonly is
   const { address, state, role, isCommander, isVoter, zone, partitions, report } = node;
   return (
     <tr>
-      <th scope="row">
+      <th scope="row" class="wraps">
         <UserText text={address} /> {isServing && <span class="hint">this node</span>}
       </th>
       <td>
         <StateBadge state={state} />
       </td>
-      <td>{isCommander ? `${role}, commander` : isVoter ? `${role}, voter` : role}</td>
+      <td class="wraps">{isCommander ? `${role}, commander` : isVoter ? `${role}, voter` : role}</td>
       <td>{zone === '' ? NONE : <UserText text={zone} />}</td>
       <td>{report ? printable(report.version) : NONE}</td>
       <td>{report ? <Memory {...report.memory} /> : NONE}</td>
@@ -69,11 +69,11 @@ function Memory({ usedBytes, maxBytes, state, eviction }: NodeReport['memory']):
   const tone = state === 'full' ? 'danger' : state === 'high' ? 'warning' : 'info';
   return (
     <>
-      <svg class={`memory-bar ${tone}`} viewBox="0 0 48 6" aria-hidden="true">
-        <rect width={48 * Math.min(1, usedBytes / maxBytes)} height="6" />
-      </svg>
       {formatBytes(usedBytes)} <span class="hint">of {formatBytes(maxBytes)}</span>
-      {eviction !== 'none' && <span class="hint">, eviction={eviction}</span>}
+      <svg class={`memory-bar ${tone}`} viewBox="0 0 96 4" aria-hidden="true">
+        <rect width={96 * Math.min(1, usedBytes / maxBytes)} height="4" />
+      </svg>
+      {eviction !== 'none' && <span class="hint">eviction={eviction}</span>}
     </>
   );
 }

@@ -7,6 +7,7 @@ export const HEIGHT = 160;
 /** The time axis starts with this span, and grows with the history. */
 const SPAN_MIN_MS = 60_000;
 const FONT = '12px system-ui, "Liberation Sans", sans-serif';
+const LABEL_GAP = 32;
 /** The colour and dash pattern of each series. The classes `line-N` of the legend repeat them. */
 const LINES = [
   ['--accent', []],
@@ -39,11 +40,13 @@ export function createPlot(spec: ChartSpec, parent: HTMLElement, onPoint: (index
     const points = { show: isDuration, size: 3, width: 0, fill: colour(name) };
     return { stroke: colour(name), width: 1.5, dash: dash.map((length) => length * devicePixelRatio), points };
   });
+  const labelWidth = measureTimeLabel();
   const options: uPlot.Options = {
     width: parent.clientWidth,
     height: HEIGHT,
     ms: 1,
-    padding: [8, 24, 0, 0],
+    // A time label is centred on its tick, which can lie on the right edge.
+    padding: [8, labelWidth / 2, 0, 0],
     legend: { show: false },
     cursor: { y: false, drag: { x: false, y: false }, points: { show: false } },
     scales: {
@@ -55,7 +58,7 @@ export function createPlot(spec: ChartSpec, parent: HTMLElement, onPoint: (index
         ...axis,
         size: 28,
         gap: 10,
-        space: 90,
+        space: labelWidth + LABEL_GAP,
         grid: { show: false },
         values: (_, times) => times.map(formatTime),
       },
@@ -70,6 +73,14 @@ export function createPlot(spec: ChartSpec, parent: HTMLElement, onPoint: (index
     hooks: { setCursor: [({ cursor }) => onPoint(cursor.idx ?? null)] },
   };
   return new uPlot(options, plotData(spec, []), parent);
+}
+
+/** Returns an even number of pixels that fits a label of the time axis, whose width depends on the font and the locale. */
+function measureTimeLabel(): number {
+  const context = document.createElement('canvas').getContext('2d') as CanvasRenderingContext2D;
+  context.font = FONT;
+  const { width } = context.measureText(formatTime(new Date().setHours(20, 48, 48)));
+  return 2 * Math.ceil(width / 2 + 1);
 }
 
 function timeRange(times: ArrayLike<number>): [number, number] {
