@@ -21,9 +21,9 @@ const FLAGS: Readonly<Record<string, number>> = {
   // Keys are stored outside the JavaScript heap, so letting the heap double costs little memory.
   '--heap-growing-percent': 100,
   // A request passes through hundreds of small functions, and by default V8 stops inlining after 920 bytes of bytecode.
-  '--max-inlined-bytecode-size': 1000,
-  '--max-inlined-bytecode-size-cumulative': 4000,
-  '--max-inlined-bytecode-size-absolute': 20_000,
+  '--max-inlined-bytecode-size': 2000,
+  '--max-inlined-bytecode-size-cumulative': 16_000,
+  '--max-inlined-bytecode-size-absolute': 60_000,
 };
 
 /**

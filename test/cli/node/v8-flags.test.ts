@@ -8,8 +8,8 @@ test('other versions of V8, and flags that Node.js was given, are left alone', (
   for (const version of ['12.4.254.21', '13.60.1', '14.1.146.11']) t.deepEqual(v8Flags(version, []), []);
   t.deepEqual(v8Flags('13.6.233.17', ['--heap_growing_percent=0', '--max-inlined-bytecode-size-absolute=9']), [
     '--scavenger-max-new-space-capacity-mb=4',
-    '--max-inlined-bytecode-size=1000',
-    '--max-inlined-bytecode-size-cumulative=4000',
+    '--max-inlined-bytecode-size=2000',
+    '--max-inlined-bytecode-size-cumulative=16000',
   ]);
 });
 
