@@ -21,6 +21,10 @@ const CLOSING_BRACE = 0x7d;
 
 /** `CRC_OF_BYTE[b]` is the checksum of the single byte `b`. */
 const CRC_OF_BYTE: Uint16Array = Uint16Array.from({ length: 256 }, (_, byte) => crcOfByte(byte));
+/** These have the checksums of a byte followed by one, two and three zeros, so that `crc16` can take four bytes at a time. */
+const CRC_BEFORE_1: Uint16Array = CRC_OF_BYTE.map(appendZero);
+const CRC_BEFORE_2: Uint16Array = CRC_BEFORE_1.map(appendZero);
+const CRC_BEFORE_3: Uint16Array = CRC_BEFORE_2.map(appendZero);
 
 /** Returns the hash slot (0 to 16383) of the key `key[start, end)`. Does not allocate. */
 export function hashSlot(key: Uint8Array, start: number, end: number): number {
@@ -42,10 +46,21 @@ export function slotOfPrefix(prefix: Uint8Array): number {
 /** Returns the CRC16/XMODEM checksum of `bytes[start, end)`. For example, `123456789` yields 0x31C3. */
 export function crc16(bytes: Uint8Array, start: number, end: number): number {
   let crc = 0;
-  for (let i = start; i < end; i++) {
-    crc = ((crc << 8) & 0xffff) ^ (CRC_OF_BYTE[(crc >>> 8) ^ (bytes[i] as number)] as number);
+  let i = start;
+  for (; i + 4 <= end; i += 4) {
+    crc =
+      (CRC_BEFORE_3[(crc >>> 8) ^ (bytes[i] as number)] as number) ^
+      (CRC_BEFORE_2[(crc & 0xff) ^ (bytes[i + 1] as number)] as number) ^
+      (CRC_BEFORE_1[bytes[i + 2] as number] as number) ^
+      (CRC_OF_BYTE[bytes[i + 3] as number] as number);
   }
+  for (; i < end; i++) crc = appendZero(crc ^ ((bytes[i] as number) << 8));
   return crc;
+}
+
+/** Returns the checksum of the input of `crc` followed by a zero byte. */
+function appendZero(crc: number): number {
+  return ((crc << 8) & 0xffff) ^ (CRC_OF_BYTE[crc >>> 8] as number);
 }
 
 /** Returns the partition that owns a hash slot. `partitions` must be a power of two from 1 to 16384. */
