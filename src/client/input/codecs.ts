@@ -81,7 +81,7 @@ export class TextReader {
       this.#chunk = bytes;
       this.#view = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
     }
-    return this.#view.toString('utf8', start, end);
+    return this.#view.toString(undefined, start, end); // UTF-8 is the default, and naming it would cost a lookup.
   }
 }
 

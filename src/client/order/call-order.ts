@@ -7,13 +7,13 @@
  */
 import type { Timers } from '../../base/ports.ts';
 import { VERSION_6 } from '../../base/versions.ts';
-import { AtomicKind, operationsIn } from '../../protocol/atomic-codec.ts';
+import { AtomicKind, type AtomicReader, operationsIn } from '../../protocol/atomic-codec.ts';
 import { ReadsFlag } from '../../protocol/client-codec.ts';
 import { ATOM, GETK, LCKK, MGET, PUTS, ULKK } from '../../protocol/opcode.ts';
 import { TURN_BYTES, TurnFlag } from '../../protocol/turn-codec.ts';
 import { WriteFlag } from '../../protocol/write.ts';
 import type { NodeLink } from '../connection/node-link.ts';
-import type { Key } from '../input/key-buffer.ts';
+import type { Key, KeyBuffer } from '../input/key-buffer.ts';
 import type { Operation } from '../requests/operation.ts';
 import type { Session } from '../requests/session.ts';
 import type { Waiting } from '../requests/waiting.ts';
@@ -46,37 +46,44 @@ export class CallOrder {
 
   // ---- the start and end of a request
 
-  /** Adds a new request to the lists of its keys. `waiting` is where it is parked if it is blocked. */
-  enter(operation: Operation, waiting: Waiting): void {
-    const { opcode } = operation;
+  /**
+   * Lets the running sweeps delete the keys of a new request first. This submits other requests, so it must precede the
+   * encoding of the request's key.
+   */
+  sweepKeysOf(operation: Operation): void {
+    const { opcode, flags, payload } = operation;
     if (!this.isEnabled || operation.isUnordered) return;
-    if (operation.body !== null) {
-      if (operation.key !== '') this.#enterKey(operation, Access.check);
-    } else if (opcode === GETK) {
-      if (!operation.isStale) this.#enterKey(operation, operation.cached === null ? Access.read : Access.check);
-    } else if (opcode === LCKK || opcode === ULKK) this.#enterLockRequest(operation, waiting);
-    else if (opcode === ATOM || opcode === MGET) this.#enterTransaction(operation, waiting);
-    else if (operation.row.writesKey === 'always' && opcode !== PUTS) this.#enterKey(operation, Access.write);
+    if (opcode !== ATOM && opcode !== MGET) {
+      if (accessOf(operation) !== null) this.sweeps.beforeUseOfKey(operation.key);
+    } else if (opcode === ATOM || (flags & TurnFlag.ends) === 0) {
+      for (const step = stepsOf(operation); step.next(); )
+        if (step.kind !== AtomicKind.publish)
+          this.sweeps.beforeUseOfKey((payload as Uint8Array).subarray(step.keyStart, step.keyEnd));
+    }
   }
 
-  #enterKey(operation: Operation, access: number): void {
-    if (this.sweeps.isActive) this.sweeps.beforeUseOfKey(operation.key);
-    const use = new KeyUse(hashOfKey(operation.key), access, operation, null);
+  /**
+   * Adds a new request to the lists of its keys. `key` has its first key if that is already encoded. `waiting` is where
+   * the request is parked if it is blocked.
+   */
+  enter(operation: Operation, key: KeyBuffer | null, waiting: Waiting): void {
+    if (!this.isEnabled || operation.isUnordered) return;
+    const { opcode } = operation;
+    if (opcode === ATOM || opcode === MGET) return this.#enterTransaction(operation, waiting);
+    if (this.#blocked.size > 0 && isLockRequestInOrder(operation)) this.#blocked.delay(operation, waiting);
+    const access = accessOf(operation);
+    if (access === null) return;
+    const hash = key === null ? hashOfKey(operation.key) : hashOfBytes(key.bytes, 0, key.length);
+    const use = new KeyUse(hash, access, operation, null);
     operation.keyUse = use;
-    this.#link(use);
+    if (this.#reserved === null) this.#lists.append(use);
+    else this.#link(use);
   }
 
   #link(use: KeyUse): void {
     const reserved = this.#reserved?.get(use.hash);
     if (reserved === undefined) this.#lists.append(use);
     else this.#lists.insertBefore(use, reserved);
-  }
-
-  #enterLockRequest(operation: Operation, waiting: Waiting): void {
-    const flags = operation.opcode === ULKK ? operation.flags : 0;
-    // The release of a lost lock must overtake the writes that it fences.
-    if ((flags & WriteFlag.givenBack) === 0) this.#blocked.delay(operation, waiting);
-    if ((flags & WriteFlag.store) !== 0) this.#enterKey(operation, Access.write);
   }
 
   #enterTransaction(operation: Operation, waiting: Waiting): void {
@@ -88,10 +95,9 @@ export class CallOrder {
     const accesses = new Map<number, number>();
     const overtaken = new Set<number>();
     let publishes = false;
-    for (const step = operationsIn(payload, 0, payload.length - (isInTurn ? TURN_BYTES : 0)); step.next(); ) {
+    for (const step = stepsOf(operation); step.next(); ) {
       publishes ||= step.kind === AtomicKind.publish;
       if (step.kind === AtomicKind.publish) continue;
-      if (this.sweeps.isActive) this.sweeps.beforeUseOfKey(payload.subarray(step.keyStart, step.keyEnd));
       const hash = hashOfBytes(payload, step.keyStart, step.keyEnd);
       if (ordering?.overtakes?.has(hash)) overtaken.add(hash);
       if (step.isWrite) accesses.set(hash, Access.write);
@@ -122,14 +128,17 @@ export class CallOrder {
 
   /** Removes a request that has ended, and resumes the requests that waited for it. */
   leave(operation: Operation, hasSucceeded = false): void {
-    if (this.#blocked.size > 0) {
-      this.#blocked.delete(operation);
-      if (hasSucceeded && operation.row.mutates && operation.keyUse !== null) this.#blocked.onProgress(operation);
-    }
+    if (this.#blocked.size > 0) this.#leaveBlocked(operation, hasSucceeded);
     const first = operation.keyUse;
     if (first === null) return;
     operation.keyUse = null;
-    this.#unlinkAll(first);
+    if (first.isAlone) this.#lists.remove(first);
+    else this.#unlinkAll(first);
+  }
+
+  #leaveBlocked(operation: Operation, hasSucceeded: boolean): void {
+    this.#blocked.delete(operation);
+    if (hasSucceeded && operation.row.mutates && operation.keyUse !== null) this.#blocked.onProgress(operation);
   }
 
   #unlinkAll(first: KeyUse | null): void {
@@ -213,8 +222,12 @@ export class CallOrder {
    */
   admits(operation: Operation, link: NodeLink | null, session: Session, waiting: Waiting): boolean {
     const use = operation.keyUse;
+    if (this.#blocked.size === 0 && (use === null || use.isAlone)) return true;
+    return this.#admitsAmongOthers(operation, link, session, waiting);
+  }
+
+  #admitsAmongOthers(operation: Operation, link: NodeLink | null, session: Session, waiting: Waiting): boolean {
     const blocked = this.#blocked;
-    if (blocked.size === 0 && (use === null || (use.previous === null && use.sibling === null))) return true;
     const isAdmitted = !blocked.isDelayed(operation) && maySend(operation, link, session);
     if (!isAdmitted) blocked.add(operation, waiting);
     else if (blocked.has(operation)) {
@@ -230,7 +243,11 @@ export class CallOrder {
     const first = operation.keyUse as KeyUse;
     first.isAhead = false;
     // This read may wait for the commit of a later request (C40), so nothing must wait for it.
-    if (isTurnRead(operation)) return this.leave(operation);
+    if (isTurnRead(operation)) this.leave(operation);
+    else if (!first.isAlone) this.#wakePipelined(first);
+  }
+
+  #wakePipelined(first: KeyUse): void {
     for (let use: KeyUse | null = first; use !== null; use = use.sibling) {
       if (use.next === null || use.access === Access.check) continue;
       this.#wake(use.access === Access.read ? use.nextRead() : use.next, true);
@@ -284,6 +301,29 @@ export class CallOrder {
   }
 }
 
+/** Returns a cursor over the steps of an ATOM or MGET. */
+function stepsOf(operation: Operation): AtomicReader {
+  const payload = operation.payload as Uint8Array;
+  return operationsIn(payload, 0, payload.length - (isTurnRead(operation) ? TURN_BYTES : 0));
+}
+
+/** Returns how a request with one key uses that key, or null if the request is not ordered. */
+function accessOf(operation: Operation): number | null {
+  const { opcode } = operation;
+  if (operation.body !== null) return operation.key === '' ? null : Access.check;
+  if (opcode === GETK) return operation.isStale ? null : operation.cached === null ? Access.read : Access.check;
+  if (opcode === ULKK) return (operation.flags & WriteFlag.store) === 0 ? null : Access.write;
+  return operation.row.writesKey === 'always' && opcode !== PUTS ? Access.write : null;
+}
+
+/**
+ * Returns true for a lock request or release that must wait for the client's blocked writes. The release of a lost lock
+ * must overtake the writes that it fences.
+ */
+function isLockRequestInOrder({ opcode, body, flags }: Operation): boolean {
+  return body === null && (opcode === LCKK || (opcode === ULKK && (flags & WriteFlag.givenBack) === 0));
+}
+
 /** Returns the unfinished write that a write must name as its predecessor, or null if there is none. */
 export function predecessorOf(write: Operation): Operation | null {
   for (let use = write.keyUse; use !== null; use = use.sibling)
@@ -294,7 +334,7 @@ export function predecessorOf(write: Operation): Operation | null {
 /** Returns true if the reply to a read must be discarded, because an earlier read of its key may return a newer value. */
 export function isEarlyRead(operation: Operation): boolean {
   const use = operation.keyUse;
-  return use !== null && use.access === Access.read && (use.isAhead || followsRead(operation));
+  return use !== null && use.access === Access.read && (use.isAhead || (!use.isAlone && followsRead(operation)));
 }
 
 function followsRead(operation: Operation): boolean {

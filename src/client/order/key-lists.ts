@@ -2,8 +2,8 @@
  * Stores, for each key, the list of a client's unfinished uses of that key in the order of the calls. Keys are identified
  * by a 30-bit hash, because a collision only causes a needless wait.
  */
-import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
-import type { Key } from '../input/key-buffer.ts';
+import { hashBytes } from '../../base/bytes.ts';
+import { type Key, KeyBuffer } from '../input/key-buffer.ts';
 import type { Operation } from '../requests/operation.ts';
 
 export const Access = {
@@ -16,18 +16,18 @@ export const Access = {
 
 /** One request's use of one key. */
 export class KeyUse {
-  readonly hash: number;
-  readonly access: number;
+  declare readonly hash: number;
+  declare readonly access: number;
   /** The request, or null if this use reserves a position for requests that are submitted later. */
-  readonly operation: Operation | null;
+  declare readonly operation: Operation | null;
   /** The same request's use of its next key. */
-  readonly sibling: KeyUse | null;
+  declare readonly sibling: KeyUse | null;
   previous: KeyUse | null = null;
   next: KeyUse | null = null;
   /** For the last use of a key, the last use of the next key in the same bucket. */
   nextInBucket: KeyUse | null = null;
   /** True if neither this use nor an earlier one is a write. */
-  isReadable = false;
+  declare isReadable: boolean;
   /** True for a write that does not wait for earlier writes (C42). */
   overtakes = false;
   /** In a request's first use, true if a request that it follows was sent again after it. */
@@ -38,6 +38,12 @@ export class KeyUse {
     this.access = access;
     this.operation = operation;
     this.sibling = sibling;
+    this.isReadable = access !== Access.write;
+  }
+
+  /** True if the request has no other key, and the key has no other use. Most requests take shortcuts for this case. */
+  get isAlone(): boolean {
+    return this.previous === null && this.next === null && this.sibling === null;
   }
 
   /** Returns the nearest earlier use with `read` access, unless a write is nearer. */
@@ -79,12 +85,15 @@ export class KeyLists {
 
   append(use: KeyUse): void {
     const last = this.lastOf(use.hash);
-    if (last !== null) {
-      this.#removeFromBucket(last);
-      use.previous = last;
-      last.next = use;
-    } else if (this.size * 2 >= this.#buckets.length) this.#grow();
+    if (last !== null) this.#appendAfter(use, last);
+    else if (this.size * 2 >= this.#buckets.length) this.#grow();
     this.#addToBucket(use);
+  }
+
+  #appendAfter(use: KeyUse, last: KeyUse): void {
+    this.#removeFromBucket(last);
+    use.previous = last;
+    last.next = use;
     use.updateReadable();
   }
 
@@ -146,32 +155,19 @@ function emptyBuckets(count: number): (KeyUse | null)[] {
   return new Array<KeyUse | null>(count).fill(null);
 }
 
-// These are the parameters of the FNV-1a hash.
-const OFFSET_BASIS: number = 0x811c9dc5 | 0;
-const PRIME = 0x01000193;
-
-/** Returns the hash of a key, which is the same for a string and its UTF-8 bytes. An invalid key is rejected later. */
-export function hashOfKey(key: Key): number {
-  if (typeof key !== 'string')
-    return key instanceof Uint8Array && key.length <= KEY_BYTES_MAX ? hashOfBytes(key, 0, key.length) : 0;
-  const { length } = key;
-  if (length > KEY_BYTES_MAX) return 0;
-  let state = OFFSET_BASIS;
-  for (let at = 0; at < length; at += 1) {
-    const code = key.charCodeAt(at);
-    if (code > 127) return hashOfKey(Buffer.from(key));
-    state = Math.imul(state ^ code, PRIME);
-  }
-  return fold(state);
-}
-
-/** Returns the hash of the key in `bytes[start, end)`. */
+/** Returns the hash of the key in `bytes[start, end)`. It has 30 bits, so that V8 stores it without an allocation. */
 export function hashOfBytes(bytes: Uint8Array, start: number, end: number): number {
-  let state = OFFSET_BASIS;
-  for (let at = start; at < end; at += 1) state = Math.imul(state ^ (bytes[at] as number), PRIME);
-  return fold(state);
+  return hashBytes(bytes, start, end) >>> 2;
 }
 
-function fold(state: number): number {
-  return (state ^ (state >>> 15)) & 0x3fffffff;
+const encoded: KeyBuffer = new KeyBuffer();
+
+/** Returns the hash of a key that is not encoded yet. It returns 0 for an invalid key, whose request is rejected later. */
+export function hashOfKey(key: Key): number {
+  try {
+    encoded.set(key);
+  } catch {
+    return 0;
+  }
+  return hashOfBytes(encoded.bytes, 0, encoded.length);
 }

@@ -211,8 +211,8 @@ export class Dispatcher implements LinkOwner {
     if (this.closed) return this.#endings.abandon(operation);
     if (this.failsFast && mayFailFast(operation)) operation.failsFast = true;
     this.#deadlines.watch();
-    this.order.enter(operation, this.#waiting);
-    this.#sender.attempt(operation);
+    if (this.order.sweeps.isActive) this.order.sweepKeysOf(operation);
+    this.#sender.attempt(operation, true);
   }
 
   /** Sends a request that does not count as active, so it has no deadline and does not keep the process alive. */

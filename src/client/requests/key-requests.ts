@@ -69,10 +69,10 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
    * @throws KeyvalError KV_USAGE if `timeoutMs` is not positive.
    * @internal
    */
-  protected deadline(options: RequestOptions | undefined): number {
+  protected deadline(options: RequestOptions | undefined, nowMs: number = this.#clock.monotonicMs()): number {
     const timeoutMs = options?.timeoutMs ?? this.#timeoutMs;
     if (!(timeoutMs > 0)) throw new KeyvalError('KV_USAGE', `timeoutMs must be greater than 0, got ${timeoutMs}`);
-    return this.#clock.monotonicMs() + timeoutMs;
+    return nowMs + timeoutMs;
   }
 
   /** Builds and submits a request using a single promise. An exception from `encode` or `fill` rejects that promise. */
@@ -86,7 +86,9 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
   ): Promise<T> {
     return new Promise<unknown>((resolve, reject) => {
       const payload = encode === null ? null : encode();
-      const operation = new Operation(opcode, key, payload, this.deadline(options), resolve, reject);
+      const nowMs = this.#clock.monotonicMs();
+      const operation = new Operation(opcode, key, payload, this.deadline(options, nowMs), resolve, reject);
+      operation.sentAtMs = nowMs;
       operation.shape = shape;
       fill(operation);
       this.submit(operation, options?.signal);
@@ -154,10 +156,16 @@ export abstract class KeyRequests<V> extends EventEmitter<ClientEvents> {
   }
 
   #read<T>(key: Key, shape: number, options: ReadOptions | undefined, table: OptionTable<ReadOptions>): Promise<T> {
-    return this.#request(op.GETK, key, null, shape, options, (operation) => {
+    // This does the work of `#request` without its callback, which the most frequent request would have to allocate.
+    return new Promise<unknown>((resolve, reject) => {
+      const nowMs = this.#clock.monotonicMs();
+      const operation = new Operation(op.GETK, key, null, this.deadline(options, nowMs), resolve, reject);
       validateOptions(table, options);
-      operation.flags = this.readFlags(options);
-    });
+      operation.sentAtMs = nowMs;
+      operation.shape = shape;
+      operation.flags = options === undefined ? this.#defaultReadFlags : this.readFlags(options);
+      this.submit(operation, options?.signal);
+    }) as Promise<T>;
   }
 
   /**

@@ -54,16 +54,17 @@ export interface Ordering {
 }
 
 export class Operation {
-  readonly opcode: number;
+  // The constructor assigns the fields with `declare`, which would otherwise be set to undefined first.
+  declare readonly opcode: number;
   /** The request's row in the operation table. */
-  readonly row: OperationRow;
-  key: Key;
+  declare readonly row: OperationRow;
+  declare key: Key;
   /** The encoded value or operand, or null if the request has none. */
-  payload: Uint8Array | null;
-  resolve: Settle;
-  reject: Fail;
+  declare payload: Uint8Array | null;
+  declare resolve: Settle;
+  declare reject: Fail;
   /** The deadline on the monotonic clock, in milliseconds. Infinity if there is no deadline. */
-  deadlineMs: number;
+  declare deadlineMs: number;
   flags = 0;
   /** The span field of the frame, such as the TTL of a write or the wait time of a lock request in milliseconds. */
   span = 0;
@@ -129,7 +130,10 @@ export class Operation {
   timeoutMs = 0;
   /** The monotonic deadline that applies once a lock request is in the lock's wait queue. */
   queuedUntilMs: number = Number.POSITIVE_INFINITY;
-  /** The monotonic time at which the latest attempt was sent. */
+  /**
+   * The monotonic time at which the latest attempt was sent. A caller that has just read the clock may set it before
+   * submitting the request, which saves the first attempt a reading.
+   */
   sentAtMs = 0;
   /**
    * The total time for which the process had been paused when this request's deadlines were last extended. It is -1

@@ -53,9 +53,8 @@ export class PauseDetector {
     this.#listeners.push(listener);
   }
 
-  /** Records that the process is running, and returns the monotonic time. */
-  observe(clock: Clock): number {
-    const nowMs = clock.monotonicMs();
+  /** Records that the process is running, and returns the monotonic time. Pass `nowMs` if it has just been read. */
+  observe(clock: Clock, nowMs: number = clock.monotonicMs()): number {
     if (nowMs - this.#observedAtMs >= WALL_CLOCK_EVERY_MS) this.#measureGap(nowMs, clock.unixMs());
     return nowMs;
   }

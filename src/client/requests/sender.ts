@@ -126,29 +126,36 @@ export class Sender {
    * Reads the clock once for an attempt. Detecting a process pause can start other attempts, so call this before using
    * the shared encoder.
    */
-  #startAttempt(operation: Operation): void {
+  #startAttempt(operation: Operation, isNew = false): void {
     const { pauses } = this.#session;
-    this.#encoder.nowMs = pauses.observe(this.#clock);
+    const nowMs = isNew && operation.sentAtMs > 0 ? operation.sentAtMs : this.#clock.monotonicMs();
+    this.#encoder.nowMs = pauses.observe(this.#clock, nowMs);
     pauses.extendDeadlines(operation);
   }
 
-  attempt(operation: Operation): void {
+  /** Sends or parks a request. A request that `isNew` first takes its position in the order of calls. */
+  attempt(operation: Operation, isNew = false): void {
     if (operation.done) return;
-    this.#startAttempt(operation);
+    this.#startAttempt(operation, isNew);
     if (operation.retry !== null) operation.cancelRetry();
     if (operation.source?.isUsed) return this.#retries.cannotRepeat(operation);
     const isRoutable = this.#router.known;
-    const hasKey = operation.body === null || operation.key !== '';
-    if (isRoutable && hasKey && !this.#assignPartition(operation)) return;
+    const isKeyed = isRoutable && (operation.body === null || operation.key !== '');
+    if (isKeyed && !this.#assignPartition(operation)) return;
+    if (isNew) this.#order.enter(operation, isKeyed ? this.#encoder.key : null, this.#waiting);
     if (operation.failsFast && this.#availability.isBlocked(operation)) return this.#failSoon(operation);
     if (!isRoutable) return this.#waiting.add(operation);
     const link = operation.link ?? this.#linkFor(operation);
     const isInOrder = this.#order.admits(operation, link, this.#session, this.#waiting);
     if (link === null || !isInOrder) return this.#waiting.add(operation);
+    if (operation.opcode === op.GETK && link.up && operation.body === null) this.#sendGet(operation, link);
+    else this.#send(operation, link);
+  }
+
+  #send(operation: Operation, link: NodeLink): void {
     if (!link.up) return this.#waitFor(operation, link);
     if (link.version < operation.version) return this.#retries.failed(operation, tooOld(link));
     if (operation.body !== null) return this.#sendBody(operation, link);
-    if (operation.opcode === op.GETK) return this.#sendGet(operation, link);
     if (operation.opcode === op.MGET) return this.#sendMultiGet(operation, link);
     // This field of an ATOM has the ID of its turn.
     if (operation.opcode === op.ATOM && link.version < VERSION_6) operation.operation = 0;
