@@ -1,5 +1,7 @@
 /** Handles HTTP requests that list (GET) or delete (DELETE) all keys with a given prefix. */
+
 import { isUtf8 } from 'node:buffer';
+import { counted } from '../base/counted.ts';
 import type { KeySpan } from '../client/requests/key-span.ts';
 import { KeyvalError } from '../errors.ts';
 import { bytesField } from '../json/documents/bytes-field.ts';
@@ -157,7 +159,7 @@ async function deleteAll(call: Call): Promise<{ deleted: number; ephemeral: numb
     return { deleted, ephemeral };
   } catch (cause) {
     if (deleted === 0) throw cause;
-    const text = `${deleted} keys were deleted, but others may remain; repeat the request: ${(cause as Error).message}`;
+    const text = `${counted(deleted, 'key was', 'keys were')} deleted, but others may remain; repeat the request: ${(cause as Error).message}`;
     throw new KeyvalError('KV_AMBIGUOUS', text, { cause });
   }
 }

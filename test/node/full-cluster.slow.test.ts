@@ -129,7 +129,7 @@ scenario(
     await c.until(() => lacking() !== undefined);
     await c.sleep(120_000);
     const node = nodeOf(lacking() as Seat);
-    t.regex(node.obstacles().join(), /partitions do not fit into this node's memory/);
+    t.regex(node.obstacles().join(), /partitions? do(es)? not fit into this node's memory/);
     t.regex(metricsText(node), /^keyval_partitions_without_memory [1-9]/m);
     const attempts = new Set<string>();
     for (let tick = 0; tick < 600; tick += 1) {

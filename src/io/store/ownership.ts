@@ -2,6 +2,7 @@
  * Creates missing tables, and checks that a store belongs to this cluster or may be adopted by it (S9, S25). All
  * functions expect an open transaction.
  */
+import { counted } from '../../base/counted.ts';
 import { StoreError, type StoreIdentity } from '../../durable/store-port.ts';
 import { haveSameOrigin, recoveriesOf } from '../../protocol/cluster-id.ts';
 import type { Database, MayOwn } from './database.ts';
@@ -69,7 +70,7 @@ function checkOwner({ cluster, partitions }: Owner, user: StoreIdentity, adopt: 
   if (partitions === user.partitions) return;
   throw new StoreError(
     'unfit',
-    `the store has ${partitions} partitions, but this cluster has ${user.partitions}; bootstrap the cluster with --partitions ${partitions}, or move the keys with keyval backup --store and keyval restore`,
+    `the store has ${counted(partitions, 'partition')}, but this cluster has ${user.partitions}; bootstrap the cluster with --partitions ${partitions}, or move the keys with keyval backup --store and keyval restore`,
   );
 }
 

@@ -1,4 +1,5 @@
 /** Reports a node's memory state to operators through `keyval status`, `/readyz` and log warnings. */
+import { counted } from '../../base/counted.ts';
 import { RECOVERY_VERSION } from '../../base/versions.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { FULL_REPLICA_OBSTACLE, type MemoryState } from '../../protocol/node-facts.ts';
@@ -76,7 +77,7 @@ export class MemoryReport {
     const count = this.#catchUp.partitionsWithoutMemory;
     if (count > 0)
       reasons.push(
-        `${count} partitions do not fit into this node's memory; raise --max-memory, add a node or delete keys`,
+        `${counted(count, 'partition does', 'partitions do')} not fit into this node's memory; raise --max-memory, add a node or delete keys`,
       );
     if (this.#isStarved) {
       reasons.push(

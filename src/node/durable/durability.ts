@@ -10,6 +10,7 @@
  */
 
 import { largestOf } from '../../base/arrays.ts';
+import { counted } from '../../base/counted.ts';
 import { RECOVERY_VERSION, STORE_VERSION } from '../../base/versions.ts';
 import { FIRST_VERSION } from '../../cluster/bootstrap-map.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
@@ -503,7 +504,7 @@ export class Durability implements OwnStoreHost {
     const own = this.#activeStore;
     if (!this.isThrough || own?.session.store.kind !== 'local' || own.session.failure !== null) return null;
     const count = this.kept.filter((partition) => own.writer.awaitsFirstComparison(partition)).length;
-    return count === 0 ? null : `the store of this node is not up to date yet for ${count} partitions`;
+    return count === 0 ? null : `the store of this node is not up to date yet for ${counted(count, 'partition')}`;
   }
 
   /**

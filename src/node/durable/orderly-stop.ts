@@ -2,7 +2,9 @@
  * Handles the durable store during a graceful shutdown: it waits for pending writes, saves unstored writes to a rescue
  * file, and records what the node held (S30, S31, S33). After a restart it reports this information to the commander.
  */
+
 import { hexOf } from '../../base/bytes.ts';
+import { counted } from '../../base/counted.ts';
 import { compareRevisions } from '../../base/revision.ts';
 import { RECOVERY_VERSION } from '../../base/versions.ts';
 import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
@@ -100,7 +102,7 @@ export class OrderlyStop {
       rescueFile === null
         ? `No rescue file was written: ${saved}. The writes are lost unless another replica has them`
         : `They are saved in ${rescueFile}. Keep this file and start the node again: it is applied automatically if it is needed`;
-    const message = `writes to ${unstored.length} of ${context.partitionCount} partitions are not in the store (${cause}). ${outcome}`;
+    const message = `writes to ${unstored.length} of ${counted(context.partitionCount, 'partition')} are not in the store (${cause}). ${outcome}`;
     const fields = { partitions: unstored.length, ...facts, rescueFile, message };
     context.log.write('error', 'stopped before everything was stored', fields);
     return new KeyvalError('KV_STORE', message);

@@ -44,7 +44,7 @@ test('nor does one whose copies are away', (t) => {
 
 test('what it is to keep and does not hold yet, what it is to serve and does not, nobody who commands: not ready', (t) => {
   const behind = withPartition(founded, 2, { primary: 1, isr: [0, 1] });
-  t.regex(readiness(memberOf(behind)).join(), /^1 partitions .* not in sync yet$/);
+  t.regex(readiness(memberOf(behind)).join(), /^1 partition assigned to this node is not in sync yet$/);
   t.regex(
     readiness(memberOf(founded, { primaries: [] })).join(),
     /^partition \d: this node has not taken over as primary yet$/,

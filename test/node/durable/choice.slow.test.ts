@@ -103,7 +103,7 @@ scenario(
     await c.until(() => other.seats[0]?.node === null);
     t.true(
       c.sim.world.trace.lines.some((line) =>
-        line.includes('exits: --store simulated:shared: the store has 1 partitions'),
+        line.includes('exits: --store simulated:shared: the store has 1 partition'),
       ),
     );
   },
