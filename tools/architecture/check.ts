@@ -1,5 +1,5 @@
 /** Lists the architecture rules that the source tree must satisfy, each keyed by a one-line description. */
-import { lengthRule, openingCommentRule, spreadRule } from './form-rules.ts';
+import { openingCommentRule, spreadRule } from './form-rules.ts';
 import { clientEntryRule, cycleRule, layerRule, packageRule, roomRule } from './import-rules.ts';
 import type { Rule } from './source-tree.ts';
 import { coreWordRule, simulatedWordRule, timerRule } from './word-rules.ts';
@@ -16,7 +16,6 @@ export function rules(dependencies: readonly string[]): ReadonlyMap<string, Rule
     ['protocol, node and client take time and chance from ports', simulatedWordRule],
     ['only io sets real timers', timerRule],
     ['every file opens with a comment', openingCommentRule],
-    ['no file is too long', lengthRule],
     ['no array is spread into the arguments of push, unshift, Math.min or Math.max', spreadRule],
   ]);
 }

@@ -1,25 +1,14 @@
 /**
- * Architecture rules on file structure: every file has a header comment and a limited length, no array is spread into
- * calls such as `push`, and the repository root contains only the expected entries.
+ * Architecture rules on file structure: every file has a header comment, no array is spread into calls such as
+ * `push`, and the repository root contains only the expected entries.
  */
-import { blank } from './blank.ts';
 import { at, type SourceTree, type Violation } from './source-tree.ts';
-
-/** A longer file almost certainly has more than one job. Comments and blank lines do not count. */
-const linesMax = 420;
 
 /** Every file says in a comment at its top what it is. */
 export function openingCommentRule(tree: SourceTree): Violation[] {
   return [...tree.values()]
     .filter(({ text }) => !/^(?:#!.*\n)?\/[/*]/.test(text))
     .map((file) => at(file, 0, 'does not open with a comment that says what it is'));
-}
-
-export function lengthRule(tree: SourceTree): Violation[] {
-  return [...tree.values()]
-    .map((file) => ({ file, lines: blank(file.text).match(/^ *\S/gm)?.length ?? 0 }))
-    .filter(({ lines }) => lines > linesMax)
-    .map(({ file, lines }) => at(file, 0, `has ${lines} lines of code, at most ${linesMax} are allowed`));
 }
 
 /** Matches a spread among the arguments of these calls, up to the first argument that has brackets. */

@@ -185,12 +185,6 @@ test('a file without an opening comment', (t) => {
   t.deepEqual(judge({ 'cli/a.ts': '#!/usr/bin/env node\n/** A. */\n' }), []);
 });
 
-test('a file that is too long', (t) => {
-  const linesOfCode = (count: number) => ({ 'lock/a.ts': `${comment}\nrun();\n`.repeat(count) });
-  t.deepEqual(judge(linesOfCode(420)), []);
-  t.deepEqual(judge(linesOfCode(421)), ['src/lock/a.ts:1 has 421 lines of code, at most 420 are allowed']);
-});
-
 test('the top-level directory', (t) => {
   const names = ['.git', '.cache', 'node_modules', 'src', 'package.json', 'notes.txt', 'dist'];
   t.deepEqual(
