@@ -1,7 +1,7 @@
 /** Handles `POST /atomic`, which runs the transaction in its JSON body. */
 import type { AtomicOperation } from '../client/transactions/operations.ts';
+import { ATOMIC_JSON_BYTES_MAX, atomicResultToJson, parseAtomicJson } from '../documents/atomic-json.ts';
 import { KeyvalError } from '../errors.ts';
-import { ATOMIC_JSON_BYTES_MAX, atomicResultToJson, parseAtomicJson } from '../json/documents/atomic-json.ts';
 import { forbiddenText, type Right, type User } from '../node/access/user.ts';
 import { ATOMIC_OPERATIONS_MAX, ATOMIC_VALUE_BYTES_MAX } from '../protocol/atomic-codec.ts';
 import type { Call } from './call.ts';

@@ -1,7 +1,7 @@
 /** Reports the size, revision and TTL of keys, for `?details`. No value is transferred to find them. */
 import type { Outline } from '../client/connection/reply-decoders.ts';
-import { bytesField } from '../json/documents/bytes-field.ts';
-import type { KeyDetails } from '../json/documents/key-json.ts';
+import { bytesField } from '../documents/bytes-field.ts';
+import type { KeyDetails } from '../documents/key-json.ts';
 import { OmitFlag } from '../protocol/client-codec.ts';
 import { type Call, yieldTurn } from './call.ts';
 import { readOutline } from './entries.ts';

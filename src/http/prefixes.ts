@@ -3,8 +3,8 @@
 import { isUtf8 } from 'node:buffer';
 import { counted } from '../base/counted.ts';
 import type { KeySpan } from '../client/requests/key-span.ts';
+import { bytesField } from '../documents/bytes-field.ts';
 import { KeyvalError } from '../errors.ts';
-import { bytesField } from '../json/documents/bytes-field.ts';
 import { AGE_UNKNOWN, LISTING_FLAG, OmitFlag } from '../protocol/client-codec.ts';
 import { type Call, requirePermission, yieldTurn } from './call.ts';
 import { type Found, readOutline, readWithValue } from './entries.ts';

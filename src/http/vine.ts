@@ -4,12 +4,12 @@
  */
 import { isUtf8 } from 'node:buffer';
 import { formatKey } from '../client/input/key-in-errors.ts';
+import { bytesField } from '../documents/bytes-field.ts';
 import { KeyvalError } from '../errors.ts';
 import { VALUE_BYTES_MAX } from '../gossip/core/limits.ts';
 import { checkedKey, isReserved } from '../gossip/vine/keys.ts';
 import type { Member } from '../gossip/vine/member/member-map.ts';
 import { joinValue, splitValue, type ValueType } from '../gossip/vine/values.ts';
-import { bytesField } from '../json/documents/bytes-field.ts';
 import { type Call, requirePermission, yieldTurn } from './call.ts';
 import { findPage, type KeySink, linkNextPage } from './paging.ts';
 import { VALUES_BYTES_MAX } from './prefixes.ts';

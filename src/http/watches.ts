@@ -1,9 +1,9 @@
 /** Handles `GET /kv/KEY?watch` and `GET /kv/PREFIX/?watch`, which send a watch as server-sent events (C18). */
 import { Cursor, type WatchRange } from '../client/watch/cursor.ts';
 import type { WatchUpdate } from '../client/watch/updates.ts';
+import { watchUpdateToJson } from '../documents/watch-json.ts';
 import { KeyvalError } from '../errors.ts';
 import type { HttpExchange } from '../io/http/http-exchange.ts';
-import { watchUpdateToJson } from '../json/documents/watch-json.ts';
 import { POLL_REPLY_BYTES } from '../node/watch/poll-replies.ts';
 import { type Call, requirePermission } from './call.ts';
 import type { EventStream } from './event-streams.ts';

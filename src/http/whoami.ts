@@ -1,7 +1,8 @@
 /** Serves `GET /whoami`, which tells a caller whether it must log in and which permissions it has. */
+
+import type { UserDocument, WhoamiDocument } from '../documents/user-json.ts';
 import type { KeyvalError } from '../errors.ts';
 import type { HttpExchange } from '../io/http/http-exchange.ts';
-import type { UserDocument, WhoamiDocument } from '../json/documents/user-json.ts';
 import { SUPERUSER } from '../node/access/access.ts';
 import { RIGHTS, type User } from '../node/access/user.ts';
 import type { Node } from '../node/node.ts';

@@ -1,6 +1,6 @@
 /** Transactions and ephemeral keys over HTTP. */
 import test, { type ExecutionContext } from 'ava';
-import { ATOMIC_JSON_BYTES_MAX } from '../../src/json/documents/atomic-json.ts';
+import { ATOMIC_JSON_BYTES_MAX } from '../../src/documents/atomic-json.ts';
 import { httpOf, RawHttp, until } from '../helpers/http.ts';
 import { readyNode } from '../helpers/node.ts';
 

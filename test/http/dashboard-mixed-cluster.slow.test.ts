@@ -1,6 +1,7 @@
 /** The dashboard's routes on a current node, in a cluster whose other members run release 7b741ec. */
+
+import type { StatusDocument } from '../../src/documents/status-json.ts';
 import { connect, startNode } from '../../src/index.ts';
-import type { StatusDocument } from '../../src/json/documents/status-json.ts';
 import { library, RELEASED_VERSION_4, released } from '../../tools/upgrade/versions.ts';
 import { httpOf, jsonWhen, until } from '../helpers/http.ts';
 import { needs } from '../helpers/needs.ts';

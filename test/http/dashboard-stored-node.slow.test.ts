@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import { Agent } from 'node:https';
 import { join } from 'node:path';
 import test from 'ava';
-import type { StatusDocument } from '../../src/json/documents/status-json.ts';
+import type { StatusDocument } from '../../src/documents/status-json.ts';
 import { Certificates } from '../../tools/certificates.ts';
 import { httpOf, jsonWhen, until } from '../helpers/http.ts';
 import { readyNode } from '../helpers/node.ts';

@@ -1,9 +1,9 @@
 /** The health and the warnings of `GET /status`, for states that are expensive to produce on real nodes. */
 import test from 'ava';
 import type { UpNode } from '../../src/client/admin/health.ts';
+import type { StatusDocument } from '../../src/documents/status-json.ts';
 import { statusDocument } from '../../src/http/status/status-document.ts';
 import type { SurveyedMember } from '../../src/http/status/survey.ts';
-import type { StatusDocument } from '../../src/json/documents/status-json.ts';
 import type { ClusterSummary } from '../../src/protocol/cluster-facts.ts';
 import type { StoreFacts } from '../../src/protocol/node-facts.ts';
 import { description, fits } from '../helpers/http.ts';

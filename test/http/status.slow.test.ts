@@ -1,7 +1,7 @@
 /** `GET /status` and `GET /partitions` on real nodes that are healthy, frozen, dead or not part of a cluster yet. */
 import assert from 'node:assert/strict';
 import test from 'ava';
-import type { PartitionsDocument, StatusDocument } from '../../src/json/documents/status-json.ts';
+import type { PartitionsDocument, StatusDocument } from '../../src/documents/status-json.ts';
 import type { CounterFacts } from '../../src/protocol/node-facts.ts';
 import { type Ask, httpOf, until } from '../helpers/http.ts';
 import { ProcessCluster } from '../helpers/process-cluster.ts';

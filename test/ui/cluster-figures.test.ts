@@ -1,6 +1,6 @@
 /** The calculations behind the charts and the partition map. */
 import test from 'ava';
-import type { NodeDocument, PartitionDocument } from '../../src/json/documents/status-json.ts';
+import type { NodeDocument, PartitionDocument } from '../../src/documents/status-json.ts';
 import { extendHistory, HISTORY_MS, NO_HISTORY, type Sample } from '../../src/ui/cluster/history.ts';
 import { trackPlacements } from '../../src/ui/cluster/replica-roles.ts';
 

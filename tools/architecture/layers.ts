@@ -66,8 +66,8 @@ export const layers: readonly Layer[] = [
   },
   // The JSON forms of requests and results, which the HTTP API and the command line share.
   {
-    files: 'json/documents/',
-    may: ['json/', 'base/', 'protocol/', 'errors.ts'],
+    files: 'documents/',
+    may: ['documents/', 'json/', 'base/', 'protocol/', 'errors.ts'],
     mayTypes: ['client/'],
     builtins: 'pure',
     packages: false,
@@ -105,6 +105,7 @@ export const layers: readonly Layer[] = [
   {
     files: 'node/',
     may: ['node/', ...coreFolders, 'base/', 'bulk/', 'durable/', 'json/', 'protocol/', 'errors.ts'],
+    mayTypes: ['documents/'],
     builtins: 'pure',
     packages: true,
   },
@@ -198,7 +199,7 @@ export const layers: readonly Layer[] = [
     files: 'http/',
     may: [
       'http/',
-      'json/documents/',
+      'documents/',
       'node/',
       'client/',
       'base/',
@@ -221,7 +222,7 @@ export const layers: readonly Layer[] = [
   {
     files: 'ui/',
     may: ['ui/', 'base/printable.ts', 'base/raw-text.ts', 'base/arrays.ts'],
-    mayTypes: ['json/documents/', 'protocol/'],
+    mayTypes: ['documents/', 'protocol/'],
     builtins: 'none',
     packages: true,
   },
@@ -332,6 +333,7 @@ export const layers: readonly Layer[] = [
     files: 'cli/',
     may: [
       'cli/',
+      'documents/',
       'json/',
       'server/gossip-options.ts',
       'server/tls-options.ts',

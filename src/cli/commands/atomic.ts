@@ -2,10 +2,10 @@
 import type { Fence } from '../../client/input/fence.ts';
 import type { AtomicOperation } from '../../client/transactions/operations.ts';
 import type { AtomicResult } from '../../client/transactions/run.ts';
+import { ATOMIC_JSON_BYTES_MAX, atomicResultToJson, parseAtomicJson } from '../../documents/atomic-json.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import { readSmallFile } from '../../io/fs/files.ts';
 import { encodingOfJson } from '../../io/fs/text-encoding.ts';
-import { ATOMIC_JSON_BYTES_MAX, atomicResultToJson, parseAtomicJson } from '../../json/documents/atomic-json.ts';
 import type { Command } from '../shared/command.ts';
 import { valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';

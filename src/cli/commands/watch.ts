@@ -1,6 +1,6 @@
 /** `keyval watch` prints the existing keys of a key or prefix, and then their changes. */
 import type { WatchEvent, WatchOptions, WatchUpdate } from '../../client/watch/updates.ts';
-import { watchUpdateToJson } from '../../json/documents/watch-json.ts';
+import { watchUpdateToJson } from '../../documents/watch-json.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { followUntilSignal } from '../shared/follow.ts';

@@ -8,7 +8,7 @@ import {
   missingNodes,
   lossDocument as plainLossDocument,
   waiterDocument,
-} from '../../json/documents/lock-json.ts';
+} from '../../documents/lock-json.ts';
 import { orDash } from '../cluster/text.ts';
 import { keyField } from '../shared/key.ts';
 import { type Document, oneLine } from '../shared/output.ts';

@@ -15,7 +15,7 @@ import {
   type WaitDocument,
   type WaitGraphDocument,
   waiterDocument,
-} from '../../json/documents/lock-json.ts';
+} from '../../documents/lock-json.ts';
 import { keyNameOf } from '../../node/locks/lock-facts.ts';
 import { KEY_LISTED_BYTES_MAX } from '../../protocol/lock-facts.ts';
 

@@ -1,7 +1,7 @@
 /** Serves the routes under `/locks`, which list, inspect and break locks as `keyval locks` does (L14). */
 import type { ClusterAdmin } from '../../client/admin/cluster-admin.ts';
 import { formatKey } from '../../client/input/key-in-errors.ts';
-import { type BrokenLockDocument, type LockStateDocument, lossDocument } from '../../json/documents/lock-json.ts';
+import { type BrokenLockDocument, type LockStateDocument, lossDocument } from '../../documents/lock-json.ts';
 import { keyNameOf } from '../../node/locks/lock-facts.ts';
 import { LOCKS_LISTED_MAX } from '../../protocol/lock-facts.ts';
 import { type Call, requirePermission } from '../call.ts';

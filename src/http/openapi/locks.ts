@@ -1,4 +1,4 @@
-/** The schemas of the responses of the routes under `/locks`. Their types are in json/documents/lock-json.ts. */
+/** The schemas of the responses of the routes under `/locks`. Their types are in documents/lock-json.ts. */
 import { array, base64, count, digits, flag, nullable, object, text } from './schema.ts';
 
 const ms = { type: 'number', minimum: 0 };

@@ -1,6 +1,6 @@
 /** The schemas and parameters of `GET /status` and `GET /partitions`. */
 import { EVICTION_POLICIES } from '../../base/eviction-policy.ts';
-import { WARNING_SEVERITIES } from '../../json/documents/status-json.ts';
+import { WARNING_SEVERITIES } from '../../documents/status-json.ts';
 import { array, count, flag, nullable, object, text } from './schema.ts';
 
 const number = { type: 'number' };

@@ -9,7 +9,7 @@ import type {
   Severity,
   StatusDocument,
   WarningDocument,
-} from '../../json/documents/status-json.ts';
+} from '../../documents/status-json.ts';
 import type { ClusterSummary } from '../../protocol/cluster-facts.ts';
 import type { Survey, SurveyedMember } from './survey.ts';
 import { toSentence, warningsOf } from './warnings.ts';

@@ -4,8 +4,8 @@
  */
 import { type NodeFacts, nodeStatus as queryStatus } from '../../client/admin/cluster-status.ts';
 import type { UpNode } from '../../client/admin/health.ts';
+import type { NodeDocument } from '../../documents/status-json.ts';
 import { KeyvalError } from '../../errors.ts';
-import type { NodeDocument } from '../../json/documents/status-json.ts';
 import { clusterSummary, memberFacts } from '../../node/admin/cluster-facts.ts';
 import { nodeStatus } from '../../node/admin/status.ts';
 import type { ControlStatus } from '../../node/control/host.ts';

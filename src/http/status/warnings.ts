@@ -17,7 +17,7 @@ import {
   WARNING_SEVERITIES,
   type WarningCode,
   type WarningDocument,
-} from '../../json/documents/status-json.ts';
+} from '../../documents/status-json.ts';
 import type { ClusterSummary } from '../../protocol/cluster-facts.ts';
 import { FULL_REPLICA_OBSTACLE } from '../../protocol/node-facts.ts';
 import type { Survey, SurveyedMember } from './survey.ts';

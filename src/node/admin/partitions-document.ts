@@ -1,7 +1,7 @@
 /** Builds the response to `GET /partitions` from a cluster map. */
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { learnersOf } from '../../cluster/electorate.ts';
-import type { PartitionDocument, PartitionsDocument } from '../../json/documents/status-json.ts';
+import type { PartitionDocument, PartitionsDocument } from '../../documents/status-json.ts';
 import type { ControlStatus } from '../control/host.ts';
 import { addressOf, partitionFacts, stateOf } from './cluster-facts.ts';
 

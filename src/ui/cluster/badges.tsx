@@ -1,6 +1,6 @@
 /** The badges for the health of the cluster and for the state of a node. */
 import type { VNode } from 'preact';
-import type { HealthDocument, NodeDocument } from '../../json/documents/status-json.ts';
+import type { HealthDocument, NodeDocument } from '../../documents/status-json.ts';
 import { Badge, type Tone } from '../shared/page.tsx';
 
 const LEVELS: Readonly<Record<HealthDocument['level'], readonly [Tone, string]>> = {

@@ -2,7 +2,7 @@
 import type { VNode } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
 import type uPlot from 'uplot';
-import type { NodeDocument } from '../../json/documents/status-json.ts';
+import type { NodeDocument } from '../../documents/status-json.ts';
 import { counted, formatCount, formatDuration, formatTime } from '../shared/format.ts';
 import { Card } from '../shared/page.tsx';
 import type { Sample } from './history.ts';

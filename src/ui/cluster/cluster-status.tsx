@@ -1,7 +1,7 @@
 /** Polls `GET /status` once for the header and all views, and retains the charts' history while views change. */
 import { type ComponentChildren, type Context, createContext, type VNode } from 'preact';
 import { useContext, useRef } from 'preact/hooks';
-import type { StatusDocument } from '../../json/documents/status-json.ts';
+import type { StatusDocument } from '../../documents/status-json.ts';
 import { type Polled, usePoll } from '../shared/poll.ts';
 import { useSession } from '../shared/session.ts';
 import { extendHistory, NO_HISTORY, type Sample } from './history.ts';

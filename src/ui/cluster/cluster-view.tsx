@@ -1,7 +1,7 @@
 /** The Cluster view: the health, the warnings, the nodes, the partition map and the charts. */
 import type { VNode } from 'preact';
 import { printable } from '../../base/printable.ts';
-import type { NodeReport, Severity, WarningDocument } from '../../json/documents/status-json.ts';
+import type { NodeReport, Severity, WarningDocument } from '../../documents/status-json.ts';
 import { formatCount } from '../shared/format.ts';
 import { Badge, Card, Empty, ErrorNotice, Page, type Tone } from '../shared/page.tsx';
 import type { Route } from '../shared/route.ts';

@@ -1,5 +1,5 @@
 /** Turns the nodes' cumulative counters into the rates and percentiles that the charts show. */
-import type { NodeReport, StatusDocument } from '../../json/documents/status-json.ts';
+import type { NodeReport, StatusDocument } from '../../documents/status-json.ts';
 import type { CounterFacts, HistogramFacts } from '../../protocol/node-facts.ts';
 
 export const HISTORY_MS: number = 5 * 60_000;

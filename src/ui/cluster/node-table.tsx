@@ -1,7 +1,7 @@
 /** The table of the cluster's members. */
 import type { VNode } from 'preact';
 import { printable } from '../../base/printable.ts';
-import type { NodeDocument, NodeReport, StatusDocument } from '../../json/documents/status-json.ts';
+import type { NodeDocument, NodeReport, StatusDocument } from '../../documents/status-json.ts';
 import { formatBytes, formatCount, formatDuration } from '../shared/format.ts';
 import { Badge, Card, Table, UserText } from '../shared/page.tsx';
 import { StateBadge } from './badges.tsx';

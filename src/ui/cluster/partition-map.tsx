@@ -7,7 +7,7 @@ import type {
   PartitionDocument,
   PartitionsDocument,
   StatusDocument,
-} from '../../json/documents/status-json.ts';
+} from '../../documents/status-json.ts';
 import { formatCount } from '../shared/format.ts';
 import { Badge, Card, Empty, ErrorNotice, Table, UserText } from '../shared/page.tsx';
 import { usePoll } from '../shared/poll.ts';

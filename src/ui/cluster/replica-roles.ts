@@ -1,5 +1,5 @@
 /** Determines the role of a node for a partition, and remembers which roles have changed recently. */
-import type { PartitionDocument } from '../../json/documents/status-json.ts';
+import type { PartitionDocument } from '../../documents/status-json.ts';
 
 export const ROLE_LABELS = {
   primary: 'primary',

@@ -1,6 +1,6 @@
 /** The live table of the most frequently read keys. */
 import type { VNode } from 'preact';
-import type { HotKey, HotKeysDocument } from '../../json/documents/key-json.ts';
+import type { HotKey, HotKeysDocument } from '../../documents/key-json.ts';
 import { keyOf } from '../shared/bytes.ts';
 import { formatCount } from '../shared/format.ts';
 import { Empty, Live, Notice, Page, Table, UserText } from '../shared/page.tsx';

@@ -1,7 +1,7 @@
 /** The live view of one key, from which it can be downloaded, edited and deleted. */
 import type { VNode } from 'preact';
 import { useMemo, useState } from 'preact/hooks';
-import type { LockStateDocument } from '../../json/documents/lock-json.ts';
+import type { LockStateDocument } from '../../documents/lock-json.ts';
 import type { ApiError } from '../shared/api.ts';
 import { Confirm } from '../shared/confirm.tsx';
 import { Card, Empty, Live, Notice, Page, UserText } from '../shared/page.tsx';

@@ -1,5 +1,5 @@
 /** Loads one page of the key browser, and the cursors of the pages before and after it. */
-import type { FolderRow, KeyDetails } from '../../json/documents/key-json.ts';
+import type { FolderRow, KeyDetails } from '../../documents/key-json.ts';
 import { type Api, ApiError } from '../shared/api.ts';
 import { bytesToText, keyOf, textToBytes } from '../shared/bytes.ts';
 import { parseQuery, type Query, withQuery } from '../shared/query.ts';

@@ -1,5 +1,5 @@
 /** Reads, writes and deletes single keys. Every change is conditional on the revision that the user has seen. */
-import type { KeyDetails } from '../../json/documents/key-json.ts';
+import type { KeyDetails } from '../../documents/key-json.ts';
 import { type Api, ApiError } from '../shared/api.ts';
 import { decodeBase64, textToBytes } from '../shared/bytes.ts';
 import { withQuery } from '../shared/query.ts';

@@ -1,6 +1,6 @@
 /** Asks for confirmation, and then breaks a lock for the holders of one fencing token. */
 import type { VNode } from 'preact';
-import type { BrokenLockDocument, HolderDocument, LockDocument } from '../../json/documents/lock-json.ts';
+import type { BrokenLockDocument, HolderDocument, LockDocument } from '../../documents/lock-json.ts';
 import { Confirm } from '../shared/confirm.tsx';
 import { counted } from '../shared/format.ts';
 import { Notice, UserText } from '../shared/page.tsx';

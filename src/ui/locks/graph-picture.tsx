@@ -1,7 +1,7 @@
 /** Draws the wait-for graph as SVG. Arrows lead from a client to the lock that it waits for, and on to the holders. */
 import type { VNode } from 'preact';
 import { useLayoutEffect, useRef, useState } from 'preact/hooks';
-import type { OwnerDocument, WaitDocument } from '../../json/documents/lock-json.ts';
+import type { OwnerDocument, WaitDocument } from '../../documents/lock-json.ts';
 import { keyOf } from '../shared/bytes.ts';
 import { escapeText } from '../shared/escape.ts';
 import { formatDuration } from '../shared/format.ts';

@@ -1,6 +1,6 @@
 /** The wait-for graph: its cycles in words, a picture, and a table with the same edges. */
 import type { VNode } from 'preact';
-import type { OwnerDocument, WaitDocument, WaitGraphDocument } from '../../json/documents/lock-json.ts';
+import type { OwnerDocument, WaitDocument, WaitGraphDocument } from '../../documents/lock-json.ts';
 import { keyOf } from '../shared/bytes.ts';
 import { counted, formatCount, formatDuration } from '../shared/format.ts';
 import { Badge, Card, Empty, Live, Notice, Table, UserText } from '../shared/page.tsx';

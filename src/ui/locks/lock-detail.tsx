@@ -7,7 +7,7 @@ import type {
   LockStateDocument,
   LossDocument,
   WaiterDocument,
-} from '../../json/documents/lock-json.ts';
+} from '../../documents/lock-json.ts';
 import { counted, formatCount, formatDuration } from '../shared/format.ts';
 import { Badge, Card, Live, Notice, Page, Table, UserText } from '../shared/page.tsx';
 import { usePoll } from '../shared/poll.ts';

@@ -1,7 +1,7 @@
 /** The searchable live table of the held locks. */
 import type { VNode } from 'preact';
 import { useEffect, useRef, useState } from 'preact/hooks';
-import type { LockDocument, LockListDocument } from '../../json/documents/lock-json.ts';
+import type { LockDocument, LockListDocument } from '../../documents/lock-json.ts';
 import { keyOf } from '../shared/bytes.ts';
 import { counted, formatCount, formatDuration } from '../shared/format.ts';
 import { Badge, Empty, Live, Notice, Table, UserText } from '../shared/page.tsx';

@@ -1,13 +1,7 @@
 /** The small components that several Locks views share. */
 import type { VNode } from 'preact';
 import { printable } from '../../base/printable.ts';
-import type {
-  HolderDocument,
-  ListedKey,
-  LockDocument,
-  LockKind,
-  MissingDocument,
-} from '../../json/documents/lock-json.ts';
+import type { HolderDocument, ListedKey, LockDocument, LockKind, MissingDocument } from '../../documents/lock-json.ts';
 import { keyOf } from '../shared/bytes.ts';
 import { escapeText } from '../shared/escape.ts';
 import { counted, formatCount, formatDuration } from '../shared/format.ts';

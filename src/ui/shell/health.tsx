@@ -1,7 +1,7 @@
 /** What every view shows of the cluster's health: a badge in the header, and a banner if the data is stale. */
 import type { ComponentChildren, VNode } from 'preact';
 import { printable } from '../../base/printable.ts';
-import type { NodeDocument, StatusDocument } from '../../json/documents/status-json.ts';
+import type { NodeDocument, StatusDocument } from '../../documents/status-json.ts';
 import { HealthBadge } from '../cluster/badges.tsx';
 import { useClusterStatus } from '../cluster/cluster-status.tsx';
 import { formatTime } from '../shared/format.ts';

@@ -1,8 +1,8 @@
 /** Tests `publish` and `subscribe` against a real node (C31). */
 import test from 'ava';
 import type { Subscription, SubscriptionUpdate } from '../../../src/client/watch/subscription.ts';
+import { parseAtomicJson } from '../../../src/documents/atomic-json.ts';
 import { type Client, connect } from '../../../src/index.ts';
-import { parseAtomicJson } from '../../../src/json/documents/atomic-json.ts';
 import { FileNode } from '../../helpers/node.ts';
 import { lineOf, WatchReader } from './reader.ts';
 

@@ -2,12 +2,12 @@
  * The JSON form of a transaction and its result, which `POST /atomic` and `keyval atomic` share. It has the fields of
  * `Client.atomic`. A key or value is text, or base64 under the field's name with the suffix `64`.
  */
-import { describeValue } from '../../base/option-table.ts';
-import type { AtomicOperation } from '../../client/transactions/operations.ts';
-import type { AtomicResult } from '../../client/transactions/run.ts';
-import { KeyvalError } from '../../errors.ts';
-import { ATOMIC_BYTES_MAX, ATOMIC_OPERATIONS_MAX } from '../../protocol/atomic-codec.ts';
-import { JsonSizeError, JsonSyntaxError, parseExactJson } from '../json-text.ts';
+import { describeValue } from '../base/option-table.ts';
+import type { AtomicOperation } from '../client/transactions/operations.ts';
+import type { AtomicResult } from '../client/transactions/run.ts';
+import { KeyvalError } from '../errors.ts';
+import { ATOMIC_BYTES_MAX, ATOMIC_OPERATIONS_MAX } from '../protocol/atomic-codec.ts';
+import { JsonSizeError, JsonSyntaxError, parseExactJson } from '../json/json-text.ts';
 import { bytesField } from './bytes-field.ts';
 
 /** The maximum size of a document. It exceeds that of a transaction to allow for base64 and escape sequences. */

@@ -1,6 +1,6 @@
 /** The responses to `GET /status` and `GET /partitions`. */
-import type { MemberFacts, PartitionFacts } from '../../protocol/cluster-facts.ts';
-import type { CounterFacts, MemoryState, StoreFacts } from '../../protocol/node-facts.ts';
+import type { MemberFacts, PartitionFacts } from '../protocol/cluster-facts.ts';
+import type { CounterFacts, MemoryState, StoreFacts } from '../protocol/node-facts.ts';
 
 export type Severity = 'critical' | 'warning' | 'info';
 

@@ -1,5 +1,5 @@
 /** The JSON form of a watch's updates, which server-sent events and `keyval watch` share. */
-import type { WatchEvent, WatchUpdate } from '../../client/watch/updates.ts';
+import type { WatchEvent, WatchUpdate } from '../client/watch/updates.ts';
 import { bytesField } from './bytes-field.ts';
 
 /**

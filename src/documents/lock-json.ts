@@ -1,6 +1,6 @@
 /** The JSON documents of the routes under `/locks`. Times are durations in milliseconds, and tokens are decimal strings. */
-import type { LockHolder, LockInfo, LockList, LockWaiter, PastLoss } from '../../client/admin/lock-admin.ts';
-import type { KeyName } from '../../protocol/lock-facts.ts';
+import type { LockHolder, LockInfo, LockList, LockWaiter, PastLoss } from '../client/admin/lock-admin.ts';
+import type { KeyName } from '../protocol/lock-facts.ts';
 
 export type HolderDocument = Omit<LockHolder, 'token'> & { readonly token: string };
 export type WaiterDocument = Omit<LockWaiter, 'holds'> & { readonly holds: string | null };
