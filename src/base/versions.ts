@@ -25,7 +25,7 @@ export const GOSSIP_VERSION = 4;
  * Adds the handling of restored disks, orderly shutdowns, downtime and nodes without a durable store, so that the
  * cluster's guarantees hold across restarts.
  */
-export const RECOVERY_VERSION = 5;
+export const VERSION_5 = 5;
 /**
  * Adds the comparison of the options that must agree on all nodes (OPTS), unstored changes in snapshots (S37),
  * semaphores whose requests have different limits (C24), and token buckets (C27).

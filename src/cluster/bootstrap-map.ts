@@ -5,7 +5,7 @@
  */
 
 import { assert } from '../base/assert.ts';
-import { HEALING_VERSION, RECOVERY_VERSION, SETTINGS_VERSION } from '../base/versions.ts';
+import { HEALING_VERSION, SETTINGS_VERSION, VERSION_5 } from '../base/versions.ts';
 import { KeyvalError } from '../errors.ts';
 import { NEVER_ABSENT } from './absence.ts';
 import {
@@ -77,7 +77,7 @@ function settingsFrom(bootstrap: Bootstrap): MapSettings {
   const primaries = clusterVersion < HEALING_VERSION ? 'spread' : (bootstrap.primaries ?? DEFAULT_PRIMARIES);
   const numbers = { partitions, replicas, min, maxLeaseMs, replaceAfterMs: 0 };
   const settings = { clusterId, clusterName, foundedAtSeconds, ...numbers, onLoss, clusterVersion, primaries };
-  return clusterVersion < RECOVERY_VERSION ? settings : { ...settings, countsDowntime: true };
+  return clusterVersion < VERSION_5 ? settings : { ...settings, countsDowntime: true };
 }
 
 function memberFrom({ id, incarnation, address, zone, role, protocolVersion }: Founder, slot: number): MapMember {

@@ -8,7 +8,7 @@
  */
 
 import { EVICTION_POLICIES } from '../base/eviction-policy.ts';
-import { HEALING_VERSION, RECOVERY_VERSION, STORE_VERSION } from '../base/versions.ts';
+import { HEALING_VERSION, STORE_VERSION, VERSION_5 } from '../base/versions.ts';
 import {
   type ClusterMap,
   type LostPartition,
@@ -46,7 +46,7 @@ import { itemsOfStore, readStore } from './store-codec.ts';
 export { decodeCommand, encodeCommand } from './command-codec.ts';
 
 const FORMAT_OLDEST = 1;
-const FORMAT: number = RECOVERY_VERSION;
+const FORMAT: number = VERSION_5;
 const LIST_MAX: number = SLOT_MAX;
 
 export function encodeMap(clusterMap: ClusterMap): Uint8Array {
@@ -56,7 +56,7 @@ export function encodeMap(clusterMap: ClusterMap): Uint8Array {
   const items = [format, clusterMap.version, itemsOfSettings(clusterMap.settings, format), members, partitions];
   if (format < HEALING_VERSION) return bytesOfJson(items);
   const store = format < STORE_VERSION ? [] : itemsOfStore(clusterMap.store);
-  const leases = format < RECOVERY_VERSION ? [] : [itemOfLeaseBounds(clusterMap.leases)];
+  const leases = format < VERSION_5 ? [] : [itemOfLeaseBounds(clusterMap.leases)];
   return bytesOfJson([...items, clusterMap.unplacedSince, clusterMap.removed, ...store, ...leases]);
 }
 
@@ -71,7 +71,7 @@ export function decodeMap(bytes: Uint8Array): ClusterMap | null {
   const unplacedSince = format < HEALING_VERSION ? 0 : fields.integer(version);
   const removed = format < HEALING_VERSION ? [] : fields.integers(NODE_ID_MAX, REMOVED_MAX);
   const store = format < STORE_VERSION ? null : readStore(fields);
-  const leases = format < RECOVERY_VERSION ? null : readLeaseBounds(fields, version);
+  const leases = format < VERSION_5 ? null : readLeaseBounds(fields, version);
   if (!fields.isComplete || settings === null) return null;
   const members = rows.map((row) => row.member);
   const clusterMap: ClusterMap = {
@@ -93,7 +93,7 @@ function itemsOfSettings(settings: MapSettings, format: number): readonly unknow
   if (format === 1) return items;
   if (format < HEALING_VERSION) return [...items, settings.clusterVersion];
   const withHealing = [...items, settings.clusterVersion, settings.primaries, settings.replaceAfterMs];
-  if (format < RECOVERY_VERSION) return withHealing;
+  if (format < VERSION_5) return withHealing;
   return [...withHealing, settings.countsDowntime ? 1 : 0, ...(settings.eviction ? [settings.eviction] : [])];
 }
 
@@ -111,8 +111,8 @@ function readSettings(value: unknown, format: number): MapSettings | null {
     clusterVersion: format === 1 ? 1 : fields.integer(VERSION_MAX, format),
     primaries: format < HEALING_VERSION ? 'spread' : fields.choice(PRIMARY_CHOICES),
     replaceAfterMs: format < HEALING_VERSION ? 0 : fields.integer(WAIT_MS_MAX),
-    ...(format >= RECOVERY_VERSION && fields.flag() ? { countsDowntime: true } : {}),
-    ...(format < RECOVERY_VERSION || fields.isAtEnd ? {} : { eviction: fields.choice(EVICTION_POLICIES) }),
+    ...(format >= VERSION_5 && fields.flag() ? { countsDowntime: true } : {}),
+    ...(format < VERSION_5 || fields.isAtEnd ? {} : { eviction: fields.choice(EVICTION_POLICIES) }),
   };
   return fields.isComplete ? settings : null;
 }
@@ -139,7 +139,7 @@ function readRow(value: unknown, slot: number, format: number): { readonly membe
     former: fields.text(FORMER),
     address: fields.text(ADDRESS),
     zone: fields.text(ZONE),
-    role: fields.choice(format < RECOVERY_VERSION ? ROLES : MEMBER_ROLES),
+    role: fields.choice(format < VERSION_5 ? ROLES : MEMBER_ROLES),
     joinedAt: fields.integer(),
     health: fields.choice(HEALTHS),
     failuresMs: fields.integers(UNIX_MS_MAX, LIST_MAX),

@@ -5,7 +5,7 @@
  */
 
 import { type EvictionPolicy, versionOfEviction } from '../base/eviction-policy.ts';
-import { HEALING_VERSION, RECOVERY_VERSION, SETTINGS_VERSION, STORE_VERSION, VERSION_6 } from '../base/versions.ts';
+import { HEALING_VERSION, SETTINGS_VERSION, STORE_VERSION, VERSION_5, VERSION_6 } from '../base/versions.ts';
 import type { MapSettings, NodeId } from './cluster-map.ts';
 import type { LeaseBoundsCommand } from './lease-bounds.ts';
 import { isStoreCommand, type StoreCommand } from './map-store.ts';
@@ -232,14 +232,14 @@ export function versionNeededBy(command: Command): number {
     case 'admit':
     case 'raise-epochs':
     case 'lease-bounds':
-      return RECOVERY_VERSION;
+      return VERSION_5;
     case 'place':
     case 'drain':
     case 'drop':
       return HEALING_VERSION;
     case 'settings':
       if (command.eviction !== undefined) return versionOfEviction(command.eviction);
-      if (command.countsDowntime !== undefined) return RECOVERY_VERSION;
+      if (command.countsDowntime !== undefined) return VERSION_5;
       return (command.primaries ?? command.replaceAfterMs ?? command.replicas ?? null) === null
         ? SETTINGS_VERSION
         : HEALING_VERSION;

@@ -6,7 +6,7 @@
  * A member that restarts retains its assignments regardless of its store, because a rolling restart is how the store is
  * changed or removed.
  */
-import { RECOVERY_VERSION } from '../base/versions.ts';
+import { VERSION_5 } from '../base/versions.ts';
 import type { ClusterMap, MapMember } from './cluster-map.ts';
 import type { JoinCommand } from './commands.ts';
 import { electorateOf, memberAt, memberOf } from './electorate.ts';
@@ -17,8 +17,7 @@ import type { StoreChoice } from './map-store.ts';
  * member.
  */
 export function roleAtJoin(clusterMap: ClusterMap, { id, address, role }: JoinCommand): MapMember['role'] {
-  if (role !== 'data' || clusterMap.store === undefined || clusterMap.settings.clusterVersion < RECOVERY_VERSION)
-    return role;
+  if (role !== 'data' || clusterMap.store === undefined || clusterMap.settings.clusterVersion < VERSION_5) return role;
   const previous = memberOf(clusterMap, id) ?? memberAt(clusterMap, address);
   return previous?.role === 'data' && hasData(clusterMap, previous) ? 'data' : 'standby';
 }

@@ -26,7 +26,7 @@
  */
 
 import { readU16, readU32, readU48 } from '../base/bytes.ts';
-import { RECOVERY_VERSION } from '../base/versions.ts';
+import { VERSION_5 } from '../base/versions.ts';
 import { KeyvalError } from '../errors.ts';
 import type { FrameWriter } from './frame-writer.ts';
 import { NAME_BYTES_MAX } from './limits.ts';
@@ -191,7 +191,7 @@ export function decodeHello(bytes: Uint8Array): Hello {
   const owner = peer !== null || reader.isAtEnd ? null : reader.bytes(OWNER_BYTES);
   const hello = { versionOldest, version, role, flags, nonce, cluster, name, owner, peer };
   // Callers older than version 5 were allowed to set flags that were undefined then, so those flags are ignored.
-  const known = owner === null ? 0 : flags & (version >= RECOVERY_VERSION ? 0xff : HelloFlag.user);
+  const known = owner === null ? 0 : flags & (version >= VERSION_5 ? 0xff : HelloFlag.user);
   const texts = OPTIONAL_TEXTS.flatMap(([field, flag]) => ((known & flag) === 0 ? [] : [[field, reader.text()]]));
   return { ...hello, ...Object.fromEntries(texts) };
 }
@@ -253,7 +253,7 @@ export function encodeWelcome(writer: FrameWriter, welcome: Welcome): void {
     writer.u32(welcome.maxLeaseMs ?? 0);
     return writeText(writer, welcome.relayedBy);
   }
-  if (welcome.version < RECOVERY_VERSION || welcome.commander === undefined) return;
+  if (welcome.version < VERSION_5 || welcome.commander === undefined) return;
   writeText(writer, welcome.commander);
   if (welcome.maxLeaseMs !== undefined) writer.u32(welcome.maxLeaseMs);
 }
@@ -273,7 +273,7 @@ export function decodeWelcome(bytes: Uint8Array, mayBeRelayed = false): Welcome 
     clusterId: reader.isAtEnd ? '' : reader.text(),
     address: reader.isAtEnd ? '' : reader.text(),
   };
-  const isOld = welcome.version < RECOVERY_VERSION;
+  const isOld = welcome.version < VERSION_5;
   if ((isOld && !mayBeRelayed) || reader.isAtEnd) return welcome;
   const commander = reader.text();
   const additions = reader.isAtEnd ? { commander } : { commander, maxLeaseMs: reader.u32() };

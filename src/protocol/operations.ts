@@ -5,7 +5,7 @@
  * Every field is required, and an opcode in request-opcodes.ts without a row fails the type check. See
  * docs/design/adding-an-operation.md.
  */
-import { EXPIRE_VERSION, GOSSIP_VERSION, RECOVERY_VERSION, VERSION_6 } from '../base/versions.ts';
+import { EXPIRE_VERSION, GOSSIP_VERSION, VERSION_5, VERSION_6 } from '../base/versions.ts';
 import { FAILED_BYTES, FAILED_REASON } from './atomic-codec.ts';
 import * as codec from './client-codec.ts';
 import { EXPORT_PREFIX, EXPORTED_TEXT, HASH_KEY, HASHED_DIGEST } from './export-codec.ts';
@@ -65,7 +65,7 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
   // The permission, the memory check and the wait for the store apply to every row.
   PUTS: {
     feature: 'writing a batch of rows', entryKind: WriteKind.putRows, payload: Payload.rows, flags: 0,
-    keyOffset: WRITE_KEY, permission: 'write', minVersion: RECOVERY_VERSION, minVersionWithSpan: RECOVERY_VERSION,
+    keyOffset: WRITE_KEY, permission: 'write', minVersion: VERSION_5, minVersionWithSpan: VERSION_5,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD + PUT_COUNTS_BYTES, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
   },
@@ -96,26 +96,26 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
   },
   ATOM: {
     feature: 'a transaction', entryKind: WriteKind.atomic, payload: Payload.operations, flags: fenced | follows,
-    keyOffset: WRITE_KEY, permission: 'per-operation', minVersion: RECOVERY_VERSION, minVersionWithSpan: RECOVERY_VERSION,
+    keyOffset: WRITE_KEY, permission: 'per-operation', minVersion: VERSION_5, minVersionWithSpan: VERSION_5,
     reply: op.DONE, replyBytesMin: FAILED_BYTES, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
   },
   MGET: {
     feature: 'a transaction', entryKind: null, payload: null, flags: 0,
-    keyOffset: codec.READ_KEY, permission: 'per-operation', minVersion: RECOVERY_VERSION, minVersionWithSpan: RECOVERY_VERSION,
+    keyOffset: codec.READ_KEY, permission: 'per-operation', minVersion: VERSION_5, minVersionWithSpan: VERSION_5,
     reply: op.MGOT, replyBytesMin: FAILED_REASON, metric: 'read', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'read', resend: 'if-routed',
   },
   POLL: {
     feature: 'watch', entryKind: null, payload: null, flags: 0,
-    keyOffset: POLL_RANGE, permission: 'read', minVersion: RECOVERY_VERSION, minVersionWithSpan: RECOVERY_VERSION,
+    keyOffset: POLL_RANGE, permission: 'read', minVersion: VERSION_5, minVersionWithSpan: VERSION_5,
     reply: op.PLLD, replyBytesMin: POLLED_SECTIONS, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'always',
   },
   // UNPL refers only to a poll on the same connection.
   UNPL: {
     feature: 'closing a watch', entryKind: null, payload: null, flags: 0,
-    keyOffset: null, permission: 'none', minVersion: RECOVERY_VERSION, minVersionWithSpan: RECOVERY_VERSION,
+    keyOffset: null, permission: 'none', minVersion: VERSION_5, minVersionWithSpan: VERSION_5,
     reply: null, replyBytesMin: 0, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
   },
@@ -171,7 +171,7 @@ const specs: Readonly<Record<RequestName, OperationSpec>> = {
   },
   RNGE: {
     feature: 'range', entryKind: null, payload: null, flags: 0,
-    keyOffset: RANGE_PREFIX, permission: 'read', minVersion: RECOVERY_VERSION, minVersionWithSpan: RECOVERY_VERSION,
+    keyOffset: RANGE_PREFIX, permission: 'read', minVersion: VERSION_5, minVersionWithSpan: VERSION_5,
     reply: op.RNGD, replyBytesMin: RANGED_SKIPPED, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
   },

@@ -1,5 +1,5 @@
 /** Transactions, watches, ephemeral keys and messages on a simulated cluster with an old member or a restricted user. */
-import { RECOVERY_VERSION } from '../../src/base/versions.ts';
+import { VERSION_5 } from '../../src/base/versions.ts';
 import type { Client } from '../../src/client/client.ts';
 import { formatHash } from '../../src/node/access/hash-text.ts';
 import { hashPassword } from '../../src/protocol/password-proofs.ts';
@@ -31,7 +31,7 @@ for (const role of ['the primary', 'a backup']) {
     t.is(c.primary === old, role === 'the primary');
     t.deepEqual(await c.content(), {});
     await c.roll(null, [old]);
-    await c.until(() => c.map.settings.clusterVersion >= RECOVERY_VERSION);
+    await c.until(() => c.map.settings.clusterVersion >= VERSION_5);
     await c.sleep(1000);
     for (const call of Object.values(CALLS)) await call(client);
     t.deepEqual(await c.content(), { atomic: '1', transaction: '1', register: '1' });

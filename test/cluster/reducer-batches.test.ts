@@ -1,6 +1,6 @@
 /** H26: the command `batch`, and the queue in which the commander builds it. */
 import test from 'ava';
-import { RECOVERY_VERSION, VERSION_6 } from '../../src/base/versions.ts';
+import { VERSION_5, VERSION_6 } from '../../src/base/versions.ts';
 import type { ClusterMap, MapPartition } from '../../src/cluster/cluster-map.ts';
 import { decodeCommand, encodeCommand } from '../../src/cluster/command-codec.ts';
 import type { Command, PartitionCommand } from '../../src/cluster/commands.ts';
@@ -45,7 +45,7 @@ test('a batch has the effects of its commands, including the rejected and stale 
 });
 
 test('a batch is rejected below cluster version 6', (t) => {
-  const before = mapAt(RECOVERY_VERSION);
+  const before = mapAt(VERSION_5);
   t.is(applyCommand(before, { kind: 'batch', commands: [handOverOf(before, 0)] }).clusterMap, before);
 });
 

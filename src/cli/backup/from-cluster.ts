@@ -3,7 +3,7 @@
  * whose export fails is exported again (S26).
  */
 import { highU32, lowU32 } from '../../base/bytes.ts';
-import { RECOVERY_VERSION } from '../../base/versions.ts';
+import { VERSION_5 } from '../../base/versions.ts';
 import { WireRowReader, WireRowWriter } from '../../base/wire-rows.ts';
 import { parseRows } from '../../bulk/ndjson-rows.ts';
 import { RowReader } from '../../bulk/rows.ts';
@@ -31,7 +31,7 @@ export async function backUpCluster(job: BackupJob & Omit<ExportJob, 'target'>):
   using lossWatch = new DataLossWatch(client, limits, cluster);
   const writer = await beginBackup(job, cluster.id, client.partitions);
   const pagesOf = (partition: number, options: ExportOptions): AsyncIterable<ExportedPage> =>
-    cluster.clusterVersion >= RECOVERY_VERSION
+    cluster.clusterVersion >= VERSION_5
       ? exportPartition(client.dispatcher, partition, options, deadlineOf, ExportFlag.packed)
       : packed(client.exportPartition(partition, options));
   if (!(await new ExportRun({ ...job, pagesOf, target: new BackupTarget(writer, output) }).run())) return false;

@@ -6,7 +6,7 @@
  */
 
 import type { TimerHandle } from '../../base/ports.ts';
-import { RECOVERY_VERSION } from '../../base/versions.ts';
+import { VERSION_5 } from '../../base/versions.ts';
 import type { KeyvalError } from '../../errors.ts';
 import { isCachedRead, ReadsFlag } from '../../protocol/client-codec.ts';
 import type { FrameDecoder } from '../../protocol/frame-decoder.ts';
@@ -184,7 +184,7 @@ export class Operation {
   /** The oldest protocol version of a node that understands this request. */
   get version(): number {
     if (this.opcode === LCKK && this.payload !== null && lockFlagsOf(this.payload, 0, this.payload.length) > 0)
-      return RECOVERY_VERSION;
+      return VERSION_5;
     return this.span > 0 ? this.row.minVersionWithSpan : this.row.minVersion;
   }
 

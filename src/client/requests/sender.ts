@@ -6,7 +6,7 @@
 
 import { hashSlot } from '../../base/hash-slot.ts';
 import type { Clock, Random } from '../../base/ports.ts';
-import { COPIES_VERSION, RECOVERY_VERSION, VERSION_6 } from '../../base/versions.ts';
+import { COPIES_VERSION, VERSION_5, VERSION_6 } from '../../base/versions.ts';
 import { KeyvalError } from '../../errors.ts';
 import { ReadsFlag } from '../../protocol/client-codec.ts';
 import * as op from '../../protocol/opcode.ts';
@@ -422,7 +422,7 @@ export class Sender {
  */
 function allowsFastRejection({ opcode, flags, span, unknown, keyUse }: Operation, link: NodeLink): boolean {
   const isConditional = opcode === op.LCKK ? span === 0 : (flags & WriteFlag.ifRevision) !== 0;
-  if (!isConditional || unknown || link.version < RECOVERY_VERSION) return false;
+  if (!isConditional || unknown || link.version < VERSION_5) return false;
   return keyUse === null || (keyUse.previous === null && keyUse.next === null);
 }
 

@@ -1,6 +1,6 @@
 /** Reports a node's memory state to operators through `keyval status`, `/readyz` and log warnings. */
 import { counted } from '../../base/counted.ts';
-import { RECOVERY_VERSION } from '../../base/versions.ts';
+import { VERSION_5 } from '../../base/versions.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { FULL_REPLICA_OBSTACLE, type MemoryState } from '../../protocol/node-facts.ts';
 import type { NodeContext } from '../context.ts';
@@ -152,11 +152,11 @@ export class MemoryReport {
    */
   #findOlderPrimary(): string {
     const { clusterMap, members, backups } = this.#context;
-    if (clusterMap === null || clusterMap.settings.clusterVersion >= RECOVERY_VERSION) return '';
+    if (clusterMap === null || clusterMap.settings.clusterVersion >= VERSION_5) return '';
     for (const backup of backups) {
       if (backup === null || !backup.kept.replica.isEmpty) continue;
       const peer = members.peerOf(backup.primaryMember);
-      if (peer?.healthy && peer.protocolVersion < RECOVERY_VERSION) return peer.name;
+      if (peer?.healthy && peer.protocolVersion < VERSION_5) return peer.name;
     }
     return '';
   }

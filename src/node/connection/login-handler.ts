@@ -8,7 +8,7 @@
 import { assert } from '../../base/assert.ts';
 import { hexOf } from '../../base/bytes.ts';
 import { IN_PROCESS } from '../../base/ports.ts';
-import { RECOVERY_VERSION } from '../../base/versions.ts';
+import { VERSION_5 } from '../../base/versions.ts';
 import { type Code, codes, KeyvalError } from '../../errors.ts';
 import { writeFail } from '../../protocol/client-codec.ts';
 import { decodeHello, type Hello, HelloFlag, Role, type Welcome } from '../../protocol/hello-codec.ts';
@@ -194,9 +194,7 @@ export class LoginHandler implements FrameHandler {
   /** Returns whether the client asks to be relayed to another member. A relayed connection is never relayed again. */
   #wantsRelay({ target, onBehalfOf }: Hello): boolean {
     const { address, own } = this.#context.settings;
-    return (
-      target !== undefined && target !== address && onBehalfOf === undefined && own.protocolVersion >= RECOVERY_VERSION
-    );
+    return target !== undefined && target !== address && onBehalfOf === undefined && own.protocolVersion >= VERSION_5;
   }
 
   #relay(client: Connection, callee: Callee | UserCallee, hello: Hello, user: User | null): void {

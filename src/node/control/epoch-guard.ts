@@ -2,7 +2,7 @@
  * Watches for epochs that are ahead of this node's wall clock, which can then no longer keep fencing tokens increasing
  * across a restore (L2). It logs that state, and skips epochs if this node's state directory may have been restored.
  */
-import { RECOVERY_VERSION } from '../../base/versions.ts';
+import { VERSION_5 } from '../../base/versions.ts';
 import { clockProblem, epochAfterRestore } from '../../cluster/clock-epochs.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import { lossPolicyOf } from '../../cluster/electorate.ts';
@@ -55,7 +55,7 @@ export class EpochGuard {
   #skipBeforeEmptyRestart(clusterMap: ClusterMap): void {
     const { partitions, settings, store } = clusterMap;
     const restartsEmpty = store === undefined || lossPolicyOf(clusterMap) === 'empty';
-    if (!restartsEmpty || settings.clusterVersion < RECOVERY_VERSION) return;
+    if (!restartsEmpty || settings.clusterVersion < VERSION_5) return;
     if (!partitions.some(({ lost, epoch }) => lost !== null && epoch < this.skippedEpoch(clusterMap))) return;
     this.#context.control.propose({ kind: 'raise-epochs', epoch: this.skippedEpoch(clusterMap) });
   }

@@ -4,7 +4,7 @@
  * copy can be deleted (S19).
  */
 import { compareRevisions, NO_REVISION, type Revision, revisionText } from '../../base/revision.ts';
-import { RECOVERY_VERSION } from '../../base/versions.ts';
+import { VERSION_5 } from '../../base/versions.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { electorateOf } from '../../cluster/electorate.ts';
 import type { StoredPartition } from '../../cluster/map-store.ts';
@@ -285,7 +285,7 @@ export class CopyWriter {
     const reserve = isOversized ? Number.POSITIVE_INFINITY : memory.limits.storeReserve;
     const { store, settings } = this.#clusterMap;
     // Below this cluster version, the node could be downgraded to a release that cannot read a journal (S34).
-    const mayJournal = store?.mode === 'through' && settings.clusterVersion >= RECOVERY_VERSION;
+    const mayJournal = store?.mode === 'through' && settings.clusterVersion >= VERSION_5;
     const batch = new TableBatch((bytes) => memory.reserveForCopy(bytes, reserve), mayJournal);
     const stillRefused = partitions.map((partition) => this.#add(batch, partition));
     this.#isWriting = true;

@@ -11,7 +11,7 @@
 
 import { largestOf } from '../../base/arrays.ts';
 import { counted } from '../../base/counted.ts';
-import { RECOVERY_VERSION, STORE_VERSION } from '../../base/versions.ts';
+import { STORE_VERSION, VERSION_5 } from '../../base/versions.ts';
 import { FIRST_VERSION } from '../../cluster/bootstrap-map.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { isUpDataMember, memberAt } from '../../cluster/electorate.ts';
@@ -131,7 +131,7 @@ export class Durability implements OwnStoreHost {
    */
   get #awaitsStoreChange(): boolean {
     const { clusterMap } = this.#context;
-    if (clusterMap === null || clusterMap.settings.clusterVersion < RECOVERY_VERSION) return false;
+    if (clusterMap === null || clusterMap.settings.clusterVersion < VERSION_5) return false;
     if (this.#isOfferDeferred || this.#own?.session.failure !== null) return false;
     return !isSameChoice(this.#configuredStore, clusterMap.store);
   }

@@ -6,7 +6,7 @@
 import { hexOf } from '../../base/bytes.ts';
 import { counted } from '../../base/counted.ts';
 import { compareRevisions } from '../../base/revision.ts';
-import { RECOVERY_VERSION } from '../../base/versions.ts';
+import { VERSION_5 } from '../../base/versions.ts';
 import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { isAdopting } from '../../cluster/map-store.ts';
 import { EPOCH_MAX } from '../../cluster/record-fields.ts';
@@ -72,7 +72,7 @@ export class OrderlyStop {
       }
     }
     this.#replicator.closeBatches();
-    if ((this.#context.clusterMap?.settings.clusterVersion ?? 0) < RECOVERY_VERSION) return;
+    if ((this.#context.clusterMap?.settings.clusterVersion ?? 0) < VERSION_5) return;
     for (const [slot, some] of rows) this.#send(slot, { kind: 'final-commits', rows: some });
   }
 
@@ -135,7 +135,7 @@ export class OrderlyStop {
    */
   reports({ members, partitions, settings, store }: ClusterMap): StopReport[] | null {
     const own = this.#own;
-    if (store === undefined || settings.clusterVersion < RECOVERY_VERSION) return null;
+    if (store === undefined || settings.clusterVersion < VERSION_5) return null;
     if (partitions.every(({ primary }) => primary !== NO_MEMBER)) return null;
     if (own === null) return [];
     const { rescues } = own;

@@ -2,7 +2,7 @@
  * The commander's tasks for the durable store. It activates a store once all data members are configured with it (S25),
  * and chooses which member loads a partition that has no primary (S15).
  */
-import { RECOVERY_VERSION } from '../../base/versions.ts';
+import { VERSION_5 } from '../../base/versions.ts';
 import { type AdoptionEvidence, adoptionEvidence, type ReportedRoster } from '../../cluster/adoption.ts';
 import { type ClusterMap, type MapMember, type MapSettings, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { dataMembers } from '../../cluster/electorate.ts';
@@ -100,7 +100,7 @@ export class StoreDuties {
    * new commander first waits long enough to have received all offers.
    */
   #deferOffers({ members, settings }: ClusterMap): void {
-    if (settings.clusterVersion < RECOVERY_VERSION || this.#context.nowMs - this.#startedMs <= REPORT_TTL_MS) return;
+    if (settings.clusterVersion < VERSION_5 || this.#context.nowMs - this.#startedMs <= REPORT_TTL_MS) return;
     for (const member of members) {
       if (member !== null && this.#offers.has(member.incarnation)) this.#send(member.slot, { kind: 'offer-deferred' });
     }
@@ -185,7 +185,7 @@ export class StoreDuties {
    * these reports.
    */
   #stopsBySlot(clusterMap: ClusterMap): Map<number, StopReports> | null {
-    if (clusterMap.settings.clusterVersion < RECOVERY_VERSION) return null;
+    if (clusterMap.settings.clusterVersion < VERSION_5) return null;
     const stops = new Map<number, StopReports>();
     for (const { slot, incarnation } of dataMembers(clusterMap)) {
       const entries = this.#stops.get(incarnation);

@@ -7,7 +7,7 @@
 import { readU32 } from '../../base/bytes.ts';
 import { LOCK_MODE_NAMES } from '../../base/lock-mode.ts';
 import type { OwnerFilter } from '../../base/owner-filter.ts';
-import { RECOVERY_VERSION, VERSION_6 } from '../../base/versions.ts';
+import { VERSION_5, VERSION_6 } from '../../base/versions.ts';
 import type { DeadlockStep } from '../../errors.ts';
 import type { Deadlock } from '../../lock/deadlock.ts';
 import type { ReportPage } from '../../lock/messages.ts';
@@ -93,7 +93,7 @@ export class Deadlocks implements Inquiry {
   request(slot: number, round: number, afterMs: number, owners: OwnerFilter | null): void {
     const peer = this.#context.members.peerOf(slot);
     if (!peer?.control) return;
-    if (peer.protocolVersion >= RECOVERY_VERSION) {
+    if (peer.protocolVersion >= VERSION_5) {
       const kind = owners === null ? pages.SearchKind.holders : pages.SearchKind.waits;
       return sendSearch(peer.control, round, { kind, afterMs, owners });
     }
@@ -106,7 +106,7 @@ export class Deadlocks implements Inquiry {
 
   requestNextPage(slot: number, round: number): void {
     const peer = this.#context.members.peerOf(slot);
-    if (peer?.control && peer.protocolVersion >= RECOVERY_VERSION) sendSearch(peer.control, round, NEXT_PAGE);
+    if (peer?.control && peer.protocolVersion >= VERSION_5) sendSearch(peer.control, round, NEXT_PAGE);
   }
 
   condemn(deadlock: Deadlock, by: number | null, round: number): void {

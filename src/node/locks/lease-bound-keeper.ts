@@ -10,7 +10,7 @@
  *     lose its majority when that member exits, and the cluster restarts without a wait only if the bounds are 0.
  */
 import { readU32 } from '../../base/bytes.ts';
-import { RECOVERY_VERSION } from '../../base/versions.ts';
+import { VERSION_5 } from '../../base/versions.ts';
 import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { type LeaseBoundChange, leaseBoundOf } from '../../cluster/lease-bounds.ts';
 import { CHANGES_MAX } from '../../cluster/map-store.ts';
@@ -132,7 +132,7 @@ export class LeaseBoundKeeper {
 
   #canChange({ settings }: ClusterMap): boolean {
     const { control, nowMs } = this.#context;
-    return settings.clusterVersion >= RECOVERY_VERSION && nowMs - control.commanderHeardMs < COMMANDER_SILENT_MS;
+    return settings.clusterVersion >= VERSION_5 && nowMs - control.commanderHeardMs < COMMANDER_SILENT_MS;
   }
 
   #propose(): void {

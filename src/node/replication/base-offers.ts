@@ -4,7 +4,7 @@
  * the digest of its copy if it has one.
  */
 import { readU16, readU32 } from '../../base/bytes.ts';
-import { RECOVERY_VERSION } from '../../base/versions.ts';
+import { VERSION_5 } from '../../base/versions.ts';
 import { BucketDigest } from '../../keyspace/bucket-digest.ts';
 import { SNAP, SNPD } from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/peer-codec.ts';
@@ -50,7 +50,7 @@ export class BaseQuestions {
    */
   takeOffer(partition: PartitionPrimary, follower: Follower, link: Connection): BaseOffer | null | undefined {
     const { clusterMap, nowMs } = this.#context;
-    if (clusterMap?.store?.kind !== 'local' || clusterMap.settings.clusterVersion < RECOVERY_VERSION) return null;
+    if (clusterMap?.store?.kind !== 'local' || clusterMap.settings.clusterVersion < VERSION_5) return null;
     const known = this.#questions.get(follower);
     if (known?.link === link && known.offer !== undefined) {
       this.#questions.delete(follower);

@@ -5,7 +5,7 @@
  */
 
 import { readU16, readU32 } from '../../base/bytes.ts';
-import { RECOVERY_VERSION } from '../../base/versions.ts';
+import { VERSION_5 } from '../../base/versions.ts';
 import { scaledLimit } from '../../cluster/cluster-map.ts';
 import { KeyvalError } from '../../errors.ts';
 import { SNPD } from '../../protocol/opcode.ts';
@@ -186,7 +186,7 @@ export class SnapshotReceiver {
     this.#withoutMemory.add(loading.backup.id);
     this.#abort(loading);
     memory.remeasure();
-    const isUnderstood = (clusterMap?.settings.clusterVersion ?? 0) >= RECOVERY_VERSION;
+    const isUnderstood = (clusterMap?.settings.clusterVersion ?? 0) >= VERSION_5;
     return isUnderstood ? codec.SnapStatus.noMemory : codec.SnapStatus.again;
   }
 

@@ -8,7 +8,7 @@
 
 import { readU16 } from '../../base/bytes.ts';
 import { Shares } from '../../base/shares.ts';
-import { RECOVERY_VERSION, VERSION_6 } from '../../base/versions.ts';
+import { VERSION_5, VERSION_6 } from '../../base/versions.ts';
 import { codeOfWire } from '../../errors.ts';
 import { FAIL_CODE, FAIL_TEXT, MOVED_FLAGS, MovedFlag } from '../../protocol/client-codec.ts';
 import { writeHex } from '../../protocol/control-codec.ts';
@@ -152,7 +152,7 @@ export function downgradeRequest(
   if (version >= VERSION_6) return end;
   // In a lock request, the same bit is `wantsValue`.
   if (row.payload !== null && row.opcode !== LCKK && hasFlag(bytes, start, WriteFlag.follows)) return -1;
-  if (version < RECOVERY_VERSION && (row.flags & WriteFlag.onlyAttempt) !== 0) clearOnlyAttempt(bytes, start);
+  if (version < VERSION_5 && (row.flags & WriteFlag.onlyAttempt) !== 0) clearOnlyAttempt(bytes, start);
   return row.opcode === MGET ? removeTurn(bytes, start, end) : end;
 }
 

@@ -5,7 +5,7 @@
 
 import { readU16, readU32 } from '../../base/bytes.ts';
 import { hashSlot, partitionShift } from '../../base/hash-slot.ts';
-import { RECOVERY_VERSION } from '../../base/versions.ts';
+import { VERSION_5 } from '../../base/versions.ts';
 import { NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { codes, KeyvalError } from '../../errors.ts';
 import { areValidOperations } from '../../protocol/atomic-codec.ts';
@@ -188,7 +188,7 @@ export class RequestHandler implements FrameHandler {
   }
 
   #rejectIfOlder(from: ReplyTarget, messageId: number, feature: string): boolean {
-    return rejectIfOlder(this.#context.clusterMap, from, messageId, feature, RECOVERY_VERSION);
+    return rejectIfOlder(this.#context.clusterMap, from, messageId, feature, VERSION_5);
   }
 
   #get(from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {

@@ -1,7 +1,7 @@
 /** Validates the requests that have the common write layout, before they are routed to a partition. */
 
 import { hashSlot } from '../../base/hash-slot.ts';
-import { RECOVERY_VERSION, VERSION_6 } from '../../base/versions.ts';
+import { VERSION_5, VERSION_6 } from '../../base/versions.ts';
 import { codes } from '../../errors.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
@@ -57,7 +57,7 @@ export function checkWrite(
   }
   if (payload === Payload.lock && rejectIfDelayTooLong(from, messageId, bytes, start, keyEnd, end)) return REFUSED;
   const lockFlags = payload === Payload.lock ? lockFlagsOf(bytes, keyEnd, end) : 0;
-  if (lockFlags !== 0 && rejectIfOlder(context.clusterMap, from, messageId, featureOf(lockFlags), RECOVERY_VERSION))
+  if (lockFlags !== 0 && rejectIfOlder(context.clusterMap, from, messageId, featureOf(lockFlags), VERSION_5))
     return REFUSED;
   if (lockFlags === LOCK_TAKES_PERMITS)
     setMixesLimits(bytes, keyEnd, (context.clusterMap?.settings.clusterVersion ?? 0) >= VERSION_6);

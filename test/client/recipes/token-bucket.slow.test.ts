@@ -1,5 +1,5 @@
 /** C27: rate limiters on a simulated cluster, with failovers, a store, a full node, users and old members. */
-import { RECOVERY_VERSION, VERSION_6 } from '../../../src/base/versions.ts';
+import { VERSION_5, VERSION_6 } from '../../../src/base/versions.ts';
 import { bucketKey } from '../../../src/client/recipes/names.ts';
 import type { Client, RateLimiter } from '../../../src/client.ts';
 import { formatHash } from '../../../src/node/access/hash-text.ts';
@@ -230,7 +230,7 @@ scenario('peek needs only read, and the other calls also write', { secret: Buffe
   await t.throwsAsync(clientOf('writer').rateLimiter('other', BUCKET).consume('a'), forbidden);
 });
 
-const own = { ...defaultSettings.own, protocolVersion: RECOVERY_VERSION };
+const own = { ...defaultSettings.own, protocolVersion: VERSION_5 };
 const VERSION_5_NODES = { clusterMap: { ...defaultSettings, maxLeaseMs: 10_000, own } };
 
 scenario('buckets, blocks and a second semaphore limit wait for the last upgrade', VERSION_5_NODES, async (t, c) => {

@@ -1,6 +1,6 @@
 /** R24: the client reports "not done" only when no earlier attempt can still take effect. */
 import test from 'ava';
-import { RECOVERY_VERSION } from '../../../src/base/versions.ts';
+import { VERSION_5 } from '../../../src/base/versions.ts';
 import type { Client } from '../../../src/client/client.ts';
 import { leavesWriteInDoubt } from '../../../src/client/requests/error-classification.ts';
 import { Operation } from '../../../src/client/requests/operation.ts';
@@ -11,7 +11,7 @@ import { A, type Asked, ClientWorld } from '../support/world.ts';
 
 const table = { version: 1, primaries: [0], members: [A] };
 
-async function attachedWorld(version = RECOVERY_VERSION): Promise<ClientWorld> {
+async function attachedWorld(version = VERSION_5): Promise<ClientWorld> {
   const world = new ClientWorld([A]);
   await world.rest();
   await world.end(A).welcome(table, 'c1', version);
@@ -33,7 +33,7 @@ async function nextWrite(world: ClientWorld): Promise<Asked> {
 async function reconnect(world: ClientWorld): Promise<void> {
   await world.end(A).break();
   await world.pass(500);
-  await world.end(A).welcome(table, 'c1', RECOVERY_VERSION);
+  await world.end(A).welcome(table, 'c1', VERSION_5);
 }
 
 function isOnlyAttempt({ body }: Asked): boolean {
@@ -62,7 +62,7 @@ for (const [name, call] of Object.entries(conditionalCalls)) {
   });
 
   test(`${name} is not marked for a node that does not know the flag`, async (t) => {
-    const world = await attachedWorld(RECOVERY_VERSION - 1);
+    const world = await attachedWorld(VERSION_5 - 1);
     call(world.client).catch(() => undefined);
     t.false(isOnlyAttempt(await nextWrite(world)));
   });

@@ -1,5 +1,5 @@
 // S18: TTLs of keys that are loaded from the store.
-import { RECOVERY_VERSION } from '../../../src/base/versions.ts';
+import { VERSION_5 } from '../../../src/base/versions.ts';
 import type { Call } from '../../../src/http/call.ts';
 import { readLocalPage } from '../../../src/http/local-keys.ts';
 import { PageBuilder } from '../../../src/http/paging.ts';
@@ -144,7 +144,7 @@ scenario(
     await c.roll(null, c.seats.slice(0, 2));
     await t.throwsAsync(c.client.admin().changeSettings({ ttlDowntime: 'count' }), { code: 'KV_VERSION' });
     await c.roll(LOCAL_BEHIND);
-    await c.until(() => c.map.settings.clusterVersion >= RECOVERY_VERSION && c.map.store !== undefined);
+    await c.until(() => c.map.settings.clusterVersion >= VERSION_5 && c.map.store !== undefined);
     const excessMs = await putLongKey(c);
     c.kill();
     await c.sleep(100_000);

@@ -1,6 +1,6 @@
 // L15: a primary admits only leases that the cluster map covers, whatever happens to its proposals.
 import test from 'ava';
-import { RECOVERY_VERSION, STORE_VERSION } from '../../../src/base/versions.ts';
+import { STORE_VERSION, VERSION_5 } from '../../../src/base/versions.ts';
 import type { ClusterMap } from '../../../src/cluster/cluster-map.ts';
 import { decodeCommand, decodeMap, encodeCommand, encodeMap } from '../../../src/cluster/cluster-map-codec.ts';
 import type { Command } from '../../../src/cluster/commands.ts';
@@ -21,7 +21,7 @@ class Scene {
   readonly context: NodeContext;
   readonly keeper: LeaseBoundKeeper;
 
-  constructor(clusterVersion: number = RECOVERY_VERSION) {
+  constructor(clusterVersion: number = VERSION_5) {
     const { leases: _, ...first } = mapOf({ addresses: ['a:1'], partitions: PARTITION + 1, replicas: 1, min: 1 });
     const settings = { ...first.settings, clusterVersion, maxLeaseMs: 60_000 };
     const bounded = { ...first, settings, ...firstLeaseBounds(clusterVersion, PARTITION + 1) };

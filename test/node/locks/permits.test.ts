@@ -1,6 +1,6 @@
 /** C24: semaphores on a simulated cluster, with failing clients and nodes, a store, a full node, users and an old member. */
 import test from 'ava';
-import { RECOVERY_VERSION, VERSION_6 } from '../../../src/base/versions.ts';
+import { VERSION_5, VERSION_6 } from '../../../src/base/versions.ts';
 import type { Client, Permit, Semaphore } from '../../../src/client.ts';
 import { formatHash } from '../../../src/node/access/hash-text.ts';
 import { defaultSettings } from '../../../src/node/settings.ts';
@@ -179,7 +179,7 @@ scenario('the warning about different limits repeats once a minute, and ends whe
   t.deepEqual(counts, [1, 1, 2, 2, 2]);
 });
 
-for (const version of [RECOVERY_VERSION, VERSION_6]) {
+for (const version of [VERSION_5, VERSION_6]) {
   for (const mixesLimits of [false, true]) {
     test(`cluster version ${version} decides whether limits may differ (flag in the request: ${mixesLimits})`, (t) => {
       const own = { ...defaultSettings.own, protocolVersion: version };
@@ -235,7 +235,7 @@ for (const role of ['the primary', 'a backup']) {
     await c.sleep(1000);
     await t.throwsAsync(gpus(caller).acquire(), { code: 'KV_VERSION' });
     await c.roll(null, [old]);
-    await c.until(() => c.map.settings.clusterVersion >= RECOVERY_VERSION);
+    await c.until(() => c.map.settings.clusterVersion >= VERSION_5);
     await c.sleep(1000);
     t.deepEqual(indexesOf(await gpus(caller).acquire()), [0]);
   });

@@ -1,5 +1,5 @@
 /** A node forwards the requests of a client that does not route to a primary of an older protocol version. */
-import { RECOVERY_VERSION, VERSION_6 } from '../../../src/base/versions.ts';
+import { VERSION_5, VERSION_6 } from '../../../src/base/versions.ts';
 import { DoneOutcome } from '../../../src/protocol/client-codec.ts';
 import { setPredecessor, WriteFlag } from '../../../src/protocol/write.ts';
 import * as bodies from '../../helpers/bodies.ts';
@@ -8,7 +8,7 @@ import { ScriptedConnection } from '../../helpers/scripted-node.ts';
 import { nodeOf } from '../support/coordination.ts';
 import { scenario } from '../support/stored-cluster.ts';
 
-for (const version of [RECOVERY_VERSION, VERSION_6]) {
+for (const version of [VERSION_5, VERSION_6]) {
   const isOlder = version < VERSION_6;
   const title = `a write with a predecessor is ${isOlder ? 'not ' : ''}forwarded to a primary of version ${version}`;
   scenario(title, {}, async (t, c) => {

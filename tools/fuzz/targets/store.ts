@@ -5,7 +5,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import { crc32 } from 'node:zlib';
 import { Turn } from '../../../src/base/turn.ts';
-import { RECOVERY_VERSION } from '../../../src/base/versions.ts';
+import { VERSION_5 } from '../../../src/base/versions.ts';
 import { WireRowWriter } from '../../../src/base/wire-rows.ts';
 import type { RescueFolder } from '../../../src/durable/rescue-port.ts';
 import { type BatchPart, StoreError } from '../../../src/durable/store-port.ts';
@@ -65,7 +65,7 @@ const frames = new FrameWriter(new Turn(() => undefined), { flush: () => undefin
 
 function encodeMessage(message: StoreMessage): Uint8Array {
   frames.length = 0;
-  sendMessage({ control: { frames } } as Peer, message, RECOVERY_VERSION);
+  sendMessage({ control: { frames } } as Peer, message, VERSION_5);
   return (readStream(frames.buffer.subarray(0, frames.length), 2 ** 24).frames[0] as PlainFrame).body;
 }
 

@@ -3,7 +3,7 @@
  * the faults, it checks that they all catch up and that the nodes free their memory.
  */
 import type { Prng } from '../../../src/base/prng.ts';
-import { RECOVERY_VERSION } from '../../../src/base/versions.ts';
+import { VERSION_5 } from '../../../src/base/versions.ts';
 import type { Node } from '../../../src/node/node.ts';
 import { IDLE_SECONDS } from '../../../src/node/watch/feed-keeper.ts';
 import { POLL_WAIT_MS_MAX } from '../../../src/protocol/poll-codec.ts';
@@ -134,7 +134,7 @@ export class CoordinationRun {
   }
 
   get #isSupported(): boolean {
-    return (newestMapOf(this.#load.cluster)?.settings.clusterVersion ?? 0) >= RECOVERY_VERSION;
+    return (newestMapOf(this.#load.cluster)?.settings.clusterVersion ?? 0) >= VERSION_5;
   }
 
   /** Checks that coordination makes progress under pressure, which writes further keys. Returns false if it cannot. */

@@ -3,7 +3,7 @@
  * it checks that every wait ends, that nothing has leaked, and that each recipe works again.
  */
 import type { Prng } from '../../../src/base/prng.ts';
-import { RECOVERY_VERSION } from '../../../src/base/versions.ts';
+import { VERSION_5 } from '../../../src/base/versions.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import { chance, pick, spread } from '../../../src/testing/cluster/swarm.ts';
 import { newestMapOf } from '../../../src/testing/observers/newest-state.ts';
@@ -108,7 +108,7 @@ export class RecipesRun {
   async finish(): Promise<void> {
     await this.#until('recipe hangs', () => this.#pendingStep);
     await this.#until('recipe unfinished', () => this.#recipes.find(({ remainder }) => remainder)?.remainder ?? null);
-    if ((newestMapOf(this.#load.cluster)?.settings.clusterVersion ?? 0) >= RECOVERY_VERSION) {
+    if ((newestMapOf(this.#load.cluster)?.settings.clusterVersion ?? 0) >= VERSION_5) {
       const problems = new Map<Recipe, string>();
       for (const recipe of this.#recipes) void this.#probe(recipe, problems);
       await this.#until('recipe makes no progress', () => [...problems.values()].join('; ') || null);
