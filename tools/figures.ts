@@ -1,7 +1,4 @@
-/**
- * Statistics and formatting shared by the benchmarks: medians with their range, Markdown tables, and a description of
- * the machine.
- */
+/** Statistics, number formats and tables for the reports of all tools, and a description of the machine. */
 import { cpus, loadavg, release, totalmem, type } from 'node:os';
 
 export interface Spread {
@@ -10,33 +7,78 @@ export interface Spread {
   readonly max: number;
 }
 
-/** Of at least one value. */
+/** Returns the median and the range. Throws if there are no values. */
 export function spreadOf(values: readonly number[]): Spread {
   const sorted = values.toSorted((a, b) => a - b);
   const [min, max] = [sorted[0], sorted.at(-1)];
-  if (min === undefined || max === undefined) throw new RangeError('the spread of nothing');
+  if (min === undefined || max === undefined) throw new RangeError('a median needs at least one value, got none');
   const [lower, upper] = [sorted[(sorted.length - 1) >> 1], sorted[sorted.length >> 1]] as [number, number];
   return { median: (lower + upper) / 2, min, max };
 }
 
-/** What so large a share of the values does not exceed; 0 where there are none. */
-export function quantile(values: readonly number[], share: number): number {
-  const sorted = values.toSorted((a, b) => a - b);
-  return sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * share))] ?? 0;
+export function medianOf(values: readonly number[]): number {
+  return spreadOf(values).median;
 }
 
-/** `1.20 (1.06–1.33)`: the median, the least and the greatest. */
+/** Returns the smallest value that `percent` per cent of the values do not exceed (nearest rank), or NaN if there are none. */
+export function percentile(values: readonly number[], percent: number): number {
+  const sorted = values.toSorted((a, b) => a - b);
+  return sorted[Math.max(0, Math.ceil((percent / 100) * sorted.length) - 1)] ?? Number.NaN;
+}
+
+export interface Percentiles {
+  readonly count: number;
+  readonly p50: number;
+  readonly p99: number;
+  readonly max: number;
+}
+
+export function percentilesOf(values: readonly number[]): Percentiles {
+  const [p50, p99, max] = [percentile(values, 50), percentile(values, 99), percentile(values, 100)];
+  return { count: values.length, p50, p99, max };
+}
+
+/** Formats the median, minimum and maximum, as in `1.20 (1.06–1.33)`. */
 export function spreadText({ median, min, max }: Spread, text: (value: number) => string = digits): string {
   return `${text(median)} (${text(min)}–${text(max)})`;
 }
 
-/** Three digits that count, and all before the point: 0.123, 4.56, 78.9, 1,234. */
+/** Formats three significant digits, but never drops a digit before the decimal point: 0.123, 4.56, 78.9, 1,234. */
 export function digits(value: number): string {
   const after = value < 1 ? 3 : value < 10 ? 2 : value < 100 ? 1 : 0;
   return value.toLocaleString('en', { minimumFractionDigits: after, maximumFractionDigits: after });
 }
 
-/** In Markdown, columns as wide as their widest cell: text to the left, numbers to the right. Nothing without rows. */
+/** Formats the nearest integer with thousands separators. */
+export function rounded(value: number): string {
+  return Math.round(value).toLocaleString('en');
+}
+
+/** Formats a duration as an integer. Infinity means that the event never happened, and NaN that nothing was measured. */
+export function milliseconds(ms: number): string {
+  if (Number.isNaN(ms)) return '–';
+  return ms === Number.POSITIVE_INFINITY ? 'never' : rounded(ms);
+}
+
+export function percent(part: number, all: number): string {
+  return all === 0 ? '–' : `${((part / all) * 100).toFixed(2)} %`;
+}
+
+/** Formats a number with its noun in the singular or plural. */
+export function count(number: number, noun: string): string {
+  return `${rounded(number)} ${noun}${number === 1 ? '' : 's'}`;
+}
+
+/** Formats a plain-text table for the terminal. The first column is left-aligned, and the others are right-aligned. */
+export function tableText(heads: readonly string[], rows: readonly (readonly string[])[]): string {
+  const all = [heads, ...rows];
+  const widths = heads.map((_, column) => Math.max(...all.map((row) => (row[column] ?? '').length)));
+  const cell = (text: string, column: number): string =>
+    column === 0 ? text.padEnd(widths[column] ?? 0) : text.padStart(widths[column] ?? 0);
+  return all.map((row) => row.map(cell).join('   ').trimEnd()).join('\n');
+}
+
+/** Formats a Markdown table with text left-aligned and numbers right-aligned. Returns '' if there are no rows. */
 export function table(columns: readonly string[], rows: readonly (readonly string[])[]): string {
   if (rows.length === 0) return '';
   const widths = columns.map((column, at) => Math.max(3, column.length, ...rows.map((row) => row[at]?.length ?? 0)));
@@ -57,7 +99,7 @@ export interface Machine {
   readonly memoryBytes: number;
   readonly system: string;
   readonly node: string;
-  /** Average number of processes that wanted to run in the last minute. */
+  /** The load average of the last minute. */
   readonly load: number;
 }
 

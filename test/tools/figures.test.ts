@@ -1,13 +1,13 @@
 /** Medians, spreads and tables. */
 import test from 'ava';
-import { digits, quantile, spreadOf, spreadText, table } from '../../tools/figures.ts';
+import { digits, percentile, spreadOf, spreadText, table } from '../../tools/figures.ts';
 
 test('the median lies between the two in the middle, and nothing has none', (t) => {
   t.deepEqual(spreadOf([3, 1, 2]), { median: 2, min: 1, max: 3 });
   t.deepEqual(spreadOf([4, 1, 10, 2]), { median: 3, min: 1, max: 10 });
   t.throws(() => spreadOf([]), { instanceOf: RangeError });
   t.deepEqual(
-    [0.5, 0.99, 1].map((share) => quantile([5, 1, 3, 4, 2], share)),
+    [50, 99, 100].map((percent) => percentile([5, 1, 3, 4, 2], percent)),
     [3, 5, 5],
   );
 });

@@ -5,7 +5,7 @@
 import { cpus } from 'node:os';
 import { performance } from 'node:perf_hooks';
 import { connect } from '../../src/index.ts';
-import { digits, quantile } from '../figures.ts';
+import { digits, percentile } from '../figures.ts';
 import { machineTime } from '../machine-time.ts';
 import { decimal, runTool, whole } from '../options.ts';
 import { ServingCluster } from '../start/serving-cluster.ts';
@@ -71,6 +71,6 @@ the host took ${(stolen * 100).toFixed(1)} % of the processors
 );
 
 function waitsText(waits: readonly number[]): string {
-  const [p50, p99] = [quantile(waits, 0.5), quantile(waits, 0.99)];
+  const [p50, p99] = [percentile(waits, 50), percentile(waits, 99)];
   return `p50 ${digits(p50)}, p99 ${digits(p99)}, ratio ${(p99 / p50).toFixed(2)}`;
 }

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, connect } from '../../src/client.ts';
 import { judgeHistory } from '../../src/testing/checkers/index.ts';
 import { Child } from '../child.ts';
-import { digits, machineFacts, machineText, quantile, table } from '../figures.ts';
+import { digits, machineFacts, machineText, percentile, table } from '../figures.ts';
 import { decimal, runTool, whole } from '../options.ts';
 import { ServingCluster } from '../start/serving-cluster.ts';
 import type { Counted, Reading } from './hot-reader.ts';
@@ -138,7 +138,7 @@ await runTool(
         ...[reads, atPrimary, Math.max(0, ...counts.map(({ oldestMs }) => oldestMs))].map((count) =>
           Math.round(count).toLocaleString('en'),
         ),
-        ...[0.5, 0.99].map((share) => digits(quantile(witnesses.putsMs, share))),
+        ...[50, 99].map((percent) => digits(percentile(witnesses.putsMs, percent))),
         `${witnesses.history.length / 2}: ${verdict}`,
       ]);
     }

@@ -1,7 +1,7 @@
 /**
  * Represents the result of one pass/fail check in a chaos or upgrade test, and formats a list of results as a table.
  */
-import { tableText } from './table.ts';
+import { tableText } from '../figures.ts';
 
 export interface Check {
   readonly what: string;

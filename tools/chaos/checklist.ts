@@ -1,5 +1,5 @@
 /** Collects the results of a scenario's checks. A run fails unless each named check was made at least once. */
-import { tableText, whole } from './table.ts';
+import { rounded, tableText } from '../figures.ts';
 
 /** One bug can fail thousands of checks. */
 const FAILURES_MAX = 1000;
@@ -21,8 +21,8 @@ export class Checklist<Name extends string> {
   }
 
   get text(): string {
-    const checks = this.#names.map((name) => [name, whole(this.#checked.get(name) ?? 0)]);
-    const counts = [...this.#counted].map(([name, count]) => [name, whole(count)]).sort();
+    const checks = this.#names.map((name) => [name, rounded(this.#checked.get(name) ?? 0)]);
+    const counts = [...this.#counted].map(([name, count]) => [name, rounded(count)]).sort();
     return `${tableText(['check', 'times'], checks)}\n\n${tableText(['observed', 'times'], counts)}`;
   }
 

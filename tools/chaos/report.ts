@@ -1,10 +1,11 @@
 /** Builds the report of a chaos run: statistics, tables per fault type, and the failed checks. */
+
+import { count, milliseconds, percent, percentilesOf, rounded, tableText } from '../figures.ts';
 import { faultKinds } from './faults.ts';
 import type { Incident } from './injector.ts';
 import type { Judgement } from './judging.ts';
 import type { LoadEnd } from './load.ts';
 import type { Recorded } from './load-thread.ts';
-import { count, milliseconds, percent, spreadOf, tableText, whole } from './table.ts';
 
 /** Of all requests, at most this part may end without anybody knowing. */
 export const UNKNOWN_SHARE_MAX = 0.05;
@@ -66,15 +67,15 @@ function kindTable(incidents: readonly Incident[]): string {
   const rows = faultKinds.flatMap((kind) => {
     const those = incidents.filter((incident) => incident.kind === kind);
     if (those.length === 0) return [];
-    const number = (counts: (incident: Incident) => boolean): string => whole(those.filter(counts).length);
-    const gaps = spreadOf(those.map(({ longestGapMs }) => longestGapMs));
+    const number = (counts: (incident: Incident) => boolean): string => rounded(those.filter(counts).length);
+    const gaps = percentilesOf(those.map(({ longestGapMs }) => longestGapMs));
     const cells = [
-      whole(those.length),
+      rounded(those.length),
       number(({ primaryOf }) => primaryOf > 0),
       number(({ hitCommander }) => hitCommander),
       milliseconds(gaps.p50),
       milliseconds(gaps.max),
-      whole(those.reduce((sum, { unknown }) => sum + unknown, 0)),
+      rounded(those.reduce((sum, { unknown }) => sum + unknown, 0)),
       number(({ obstacle }) => obstacle !== null),
     ];
     return [[kind, ...cells]];
@@ -87,11 +88,11 @@ function failoverTable(incidents: readonly Incident[]): string {
   const heads = ['killed', 'kills', 'failovers', 'p50 ms', 'p99 ms', 'slowest: p50', 'p99', 'max'];
   const rows = [false, true].map((commander) => {
     const kills = incidents.filter((one) => one.failoversMs.length > 0 && one.hitCommander === commander);
-    const all = spreadOf(kills.flatMap(({ failoversMs }) => failoversMs));
-    const slowest = spreadOf(kills.map(({ failoversMs }) => Math.max(...failoversMs)));
+    const all = percentilesOf(kills.flatMap(({ failoversMs }) => failoversMs));
+    const slowest = percentilesOf(kills.map(({ failoversMs }) => Math.max(...failoversMs)));
     const times = [all.p50, all.p99, slowest.p50, slowest.p99, slowest.max];
     const what = commander ? 'a primary that is the commander' : 'a primary, not the commander';
-    return [what, whole(kills.length), whole(all.count), ...times.map(milliseconds)];
+    return [what, rounded(kills.length), rounded(all.count), ...times.map(milliseconds)];
   });
   const note =
     'failover: from the kill to the first success of a request sent after it, each partition; slowest: of each kill';
@@ -102,11 +103,11 @@ export function requestLines(end: LoadEnd): string {
   const { totals, seconds, errors } = end;
   const all = requestsOf(end);
   return [
-    `requests: ${whole(all)} in ${seconds.toFixed(0)} s, ${whole(all / seconds)} a second; ${whole(totals.succeeded)} answered`,
-    `unknown outcome: ${whole(totals.unknown)} (${percent(totals.unknown, all)}); certainly not done: ${whole(totals.refused)}`,
+    `requests: ${rounded(all)} in ${seconds.toFixed(0)} s, ${rounded(all / seconds)} a second; ${rounded(totals.succeeded)} answered`,
+    `unknown outcome: ${rounded(totals.unknown)} (${percent(totals.unknown, all)}); certainly not done: ${rounded(totals.refused)}`,
     ...errors.map(
       ({ code, count: times, unknown, message }) =>
-        `  ${whole(times)} × ${code}${unknown > 0 ? ` (${whole(unknown)} unknown)` : ''}, first: ${message}`,
+        `  ${rounded(times)} × ${code}${unknown > 0 ? ` (${rounded(unknown)} unknown)` : ''}, first: ${message}`,
     ),
   ].join('\n');
 }

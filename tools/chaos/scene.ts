@@ -5,6 +5,7 @@
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Client } from '../../src/index.ts';
+import { percent, rounded } from '../figures.ts';
 import { startThread, type Thread } from '../thread.ts';
 import { balancerOfRun, connectFrom, type Login } from './client.ts';
 import { type Hosts, hostsOf } from './hosts.ts';
@@ -12,7 +13,6 @@ import { Load } from './load.ts';
 import { ChaosNodes, type ChaosNodesOptions } from './nodes.ts';
 import type { ChaosOptions } from './options.ts';
 import type { RelayNetwork } from './relay.ts';
-import { percent, whole } from './table.ts';
 import { obstacleIn, viewsOf, type WhoIsWho, whoIsWho } from './who-is-who.ts';
 
 /** Few enough that the load visits each several times in the time that a failover takes. */
@@ -161,7 +161,7 @@ export class Scene implements AsyncDisposable {
       const seconds = Math.round((performance.now() - startMs) / 1000);
       const rate = ((all - before) / TELL_MS) * 1000;
       before = all;
-      const requests = `${whole(rate)} requests/s, ${whole(refused)} refused, ${percent(unknown, all)} unknown`;
+      const requests = `${rounded(rate)} requests/s, ${rounded(refused)} refused, ${percent(unknown, all)} unknown`;
       say(`${seconds} s: ${doing()}; ${requests}; ${this.nodes.up.length} of ${this.nodes.all.length} nodes up`);
     }, TELL_MS);
     return { [Symbol.dispose]: () => clearInterval(timer) };

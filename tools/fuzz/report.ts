@@ -1,5 +1,5 @@
 /** Formats the progress, statistics and findings of a fuzzing run for the terminal. */
-import { count, percent, tableText, whole } from '../chaos/table.ts';
+import { count, percent, rounded, tableText } from '../figures.ts';
 import type { Finding } from './engine/finding.ts';
 import type { TargetFigures } from './engine/worker.ts';
 import type { FuzzReport } from './supervisor.ts';
@@ -11,7 +11,7 @@ export function reportText(report: FuzzReport): string {
   const sum = (of: 'covered' | 'blocks'): number => files.reduce((total, file) => total + file[of], 0);
   const rows = targets.map((one) => {
     const perSecond = (one.tried / Math.max(1, one.ranMs)) * 1000;
-    return [one.target, whole(one.tried), whole(perSecond), whole(one.corpus), share(one.covered, one.blocks)];
+    return [one.target, rounded(one.tried), rounded(perSecond), rounded(one.corpus), share(one.covered, one.blocks)];
   });
   return [
     tableText(['target', 'inputs', 'inputs/s', 'corpus', 'blocks covered'], rows),
@@ -19,7 +19,7 @@ export function reportText(report: FuzzReport): string {
       ['file', 'blocks covered'],
       files.map(({ path, covered, blocks }) => [path, share(covered, blocks)]),
     ),
-    `${whole(tried)} inputs in ${seconds.toFixed(0)} s (${whole(tried / seconds)} a second, ${count(workers, 'thread')}, seed ${seed}), ` +
+    `${rounded(tried)} inputs in ${seconds.toFixed(0)} s (${rounded(tried / seconds)} a second, ${count(workers, 'thread')}, seed ${seed}), ` +
       `${share(sum('covered'), sum('blocks'))} blocks, ${findings.length} findings`,
   ].join('\n\n');
 }
@@ -39,5 +39,5 @@ export function findingText(file: string, finding: Finding): string {
 
 export function liveLine(targets: readonly TargetFigures[]): string {
   const tried = targets.reduce((total, one) => total + one.tried, 0);
-  return `${whole(tried)} inputs, blocks covered: ${targets.map((one) => `${one.target} ${one.covered}`).join(', ')}`;
+  return `${rounded(tried)} inputs, blocks covered: ${targets.map((one) => `${one.target} ${one.covered}`).join(', ')}`;
 }

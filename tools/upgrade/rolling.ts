@@ -13,7 +13,7 @@ import { Programs } from '../chaos/locks/programs.ts';
 import type { ChaosNode } from '../chaos/nodes.ts';
 import { loadFailures, requestsOf } from '../chaos/report.ts';
 import { PARTITIONS, type Say, Scene } from '../chaos/scene.ts';
-import { whole } from '../chaos/table.ts';
+import { rounded } from '../figures.ts';
 import { untilUpgraded, versionIn } from './cluster-version.ts';
 import { Keepsakes } from './keepsakes.ts';
 import { answeredOtherwise } from './new-calls.ts';
@@ -184,11 +184,11 @@ async function judged({ ends, locks, checks }: Seen, { say }: RollingOptions): P
   const failed = ends.flatMap(({ errors }) =>
     errors.map(({ code, count, message }) => `${count} × ${code}: ${message}`),
   );
-  const requests = ends.map((end) => whole(requestsOf(end)));
+  const requests = ends.map((end) => rounded(requestsOf(end)));
   return [
     ...checks,
     nothing(`${requests.join(' and ')} requests of released and present clients: none failed for good`, failed),
     nothing('all histories are linearizable, and nothing acknowledged is lost', loadFailures({ unread }, judgements)),
-    nothing(`${whole(granted)} locks were granted, none twice`, lockFailures(locks)),
+    nothing(`${rounded(granted)} locks were granted, none twice`, lockFailures(locks)),
   ];
 }

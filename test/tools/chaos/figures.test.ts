@@ -7,13 +7,13 @@ import type { Incident } from '../../../tools/chaos/injector.ts';
 import type { LoadEnd } from '../../../tools/chaos/load.ts';
 import { type FaultsReport, faultsOutcome } from '../../../tools/chaos/report.ts';
 import { Sightings } from '../../../tools/chaos/sightings.ts';
-import { percentile, spreadOf, tableText } from '../../../tools/chaos/table.ts';
 import { partitionOfKey } from '../../../tools/chaos/watch.ts';
+import { percentile, percentilesOf, tableText } from '../../../tools/figures.ts';
 import { dataKey } from '../../../tools/loadgen/keys.ts';
 
 test('percentiles by nearest rank; what never came is the longest', (t) => {
   const numbers = Array.from({ length: 100 }, (_, index) => 100 - index);
-  t.deepEqual(spreadOf(numbers), { count: 100, p50: 50, p99: 99, max: 100 });
+  t.deepEqual(percentilesOf(numbers), { count: 100, p50: 50, p99: 99, max: 100 });
   t.is(percentile([7], 1), 7);
   t.is(percentile([3, Number.POSITIVE_INFINITY, 1], 50), 3);
   t.is(percentile([3, Number.POSITIVE_INFINITY, 1], 99), Number.POSITIVE_INFINITY);

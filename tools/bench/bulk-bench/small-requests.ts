@@ -5,7 +5,7 @@
 import { performance } from 'node:perf_hooks';
 import { connect } from '../../../src/index.ts';
 import { answerQuestions } from '../../child.ts';
-import { quantile } from '../../figures.ts';
+import { percentile } from '../../figures.ts';
 
 /** Where the nodes are; or: what came since the last question. */
 export type SmallQuestion = { readonly endpoints: readonly string[] } | 'times';
@@ -27,7 +27,7 @@ let failed = 0;
 
 answerQuestions(async (question: SmallQuestion): Promise<SmallAnswer> => {
   if (question !== 'times') await begin(question.endpoints);
-  const answer = { failed, p50: quantile(times, 0.5), p99: quantile(times, 0.99), max: quantile(times, 1) };
+  const answer = { failed, p50: percentile(times, 50), p99: percentile(times, 99), max: percentile(times, 100) };
   times = [];
   failed = 0;
   return answer;

@@ -5,7 +5,7 @@
 import { EventEmitter, once } from 'node:events';
 import { Etcd3 } from 'etcd3';
 import { EtcdCluster } from '../../etcd.ts';
-import { quantile } from '../../figures.ts';
+import { percentile } from '../../figures.ts';
 import { alternateAfterWarmUp, type Comparison, latencies } from '../store/comparison.ts';
 import { untilIdle } from '../store/cpu-time.ts';
 import { KeyvalCluster } from '../store/systems.ts';
@@ -57,11 +57,11 @@ export async function compareEventLatency(settings: Settings): Promise<Compariso
   // With one put in flight, V8 takes about 15,000 events to optimize the code, and its compiler threads delay some.
   const first = await alternateAfterWarmUp(rounds, measurements);
   const later = await alternateAfterWarmUp(rounds, measurements);
-  const compare = (delays: typeof first, percentile: number, when: string): Comparison => ({
-    measure: `put to event${when}: p${percentile}, ms`,
-    keyval: delays.keyval.map((all) => quantile(all, percentile / 100)),
+  const compare = (delays: typeof first, percent: number, when: string): Comparison => ({
+    measure: `put to event${when}: p${percent}, ms`,
+    keyval: delays.keyval.map((all) => percentile(all, percent)),
     reference: 'etcd',
-    referenceFigures: delays.etcd.map((all) => quantile(all, percentile / 100)),
+    referenceFigures: delays.etcd.map((all) => percentile(all, percent)),
   });
   return [compare(later, 50, ''), compare(later, 99, ''), compare(first, 99, ' in a new cluster')];
 }

@@ -5,7 +5,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Client } from '../../../src/client.ts';
 import { Child } from '../../child.ts';
-import { quantile } from '../../figures.ts';
+import { percentile } from '../../figures.ts';
 import type { NodeProcess } from '../../start/node-process.ts';
 import { settlingArgs, type Usage } from '../micro/memory/gc-watch.ts';
 import { latencies, secondsFor } from '../store/comparison.ts';
@@ -79,8 +79,8 @@ async function measureFailover({ folder, port, watchers: count, roundMs }: Setti
     // Watchers that resume quickly report nothing, but they cannot have been live before their partitions.
     'SIGKILL until all watchers are live: s': (Math.max(lastSyncedMs, availableMs) - killedMs) / 1000,
     'watchers that reported stale and then synced': resynced,
-    'other gets afterwards: p99, ms': quantile(gets, 0.99),
-    'other puts afterwards: p99, ms': quantile(puts, 0.99),
+    'other gets afterwards: p99, ms': percentile(gets, 99),
+    'other puts afterwards: p99, ms': percentile(puts, 99),
   };
   for (const kind of ['accounted', 'heap and buffers', 'resident'] as const) {
     for (const [index, memory] of after.entries()) {

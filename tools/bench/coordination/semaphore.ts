@@ -6,7 +6,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 import { Semaphore as RedisSemaphore } from 'redis-semaphore';
-import { quantile } from '../../figures.ts';
+import { percentile } from '../../figures.ts';
 import { RedisServer } from '../../redis.ts';
 import { alternate, type Comparison } from '../store/comparison.ts';
 import { untilIdle } from '../store/cpu-time.ts';
@@ -64,8 +64,8 @@ async function compareOnNodes(nodes: number, settings: Settings): Promise<Compar
   });
   return [
     compare('grants per second', ({ grantsPerSecond }) => grantsPerSecond),
-    compare('p99 wait, ms', ({ waitsMs }) => quantile(waitsMs, 0.99)),
-    compare('longest wait, ms', ({ waitsMs }) => quantile(waitsMs, 1)),
+    compare('p99 wait, ms', ({ waitsMs }) => percentile(waitsMs, 99)),
+    compare('longest wait, ms', ({ waitsMs }) => percentile(waitsMs, 100)),
     compare('max/min share', ({ grantsByCaller }) => Math.max(...grantsByCaller) / Math.min(...grantsByCaller)),
   ];
 }

@@ -1,6 +1,6 @@
 /** Measures how the cost of starting a watch on 10 keys depends on the number of keys in the cluster. */
 import type { Client } from '../../../src/client.ts';
-import { quantile } from '../../figures.ts';
+import { percentile } from '../../figures.ts';
 import { alternateAfterWarmUp, type Comparison, secondsFor } from '../store/comparison.ts';
 import { threadsCpuMs } from '../store/cpu-time.ts';
 import { DataSet, keyAt } from '../store/data-set.ts';
@@ -38,7 +38,7 @@ export async function compareWatchStart({ data, folder, port, rounds }: Settings
         const prefix = keyAt(stride * used++).slice(0, -1);
         seconds.push(await secondsFor(() => startWatch(client, prefix)));
       }
-      return { medianMs: 1000 * quantile(seconds, 0.5), cpuMs: (threadsCpuMs(pids) - cpuBeforeMs) / starts };
+      return { medianMs: 1000 * percentile(seconds, 50), cpuMs: (threadsCpuMs(pids) - cpuBeforeMs) / starts };
     };
   };
   const costs = await alternateAfterWarmUp(rounds, {

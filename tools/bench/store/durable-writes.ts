@@ -3,7 +3,7 @@ import { mkdtempSync } from 'node:fs';
 import { join } from 'node:path';
 import { Prng } from '../../../src/base/prng.ts';
 import { EtcdCluster } from '../../etcd.ts';
-import { quantile } from '../../figures.ts';
+import { percentile } from '../../figures.ts';
 import { RedisServer } from '../../redis.ts';
 import { alternateAfterWarmUp, type Comparison, latencies, type Settings } from './comparison.ts';
 import { untilIdle } from './cpu-time.ts';
@@ -35,7 +35,7 @@ export async function compareDurableWrites({ data, folder, port, rounds, roundMs
     await untilIdle([...etcd.pids, redis.pid, ...cluster.pids]);
     const startMs = performance.now();
     const all = await latencies(loops, roundMs, () => put(pick(keys), pick(values)));
-    return { perSecond: (1000 * all.length) / (performance.now() - startMs), medianMs: quantile(all, 0.5) };
+    return { perSecond: (1000 * all.length) / (performance.now() - startMs), medianMs: percentile(all, 50) };
   };
   const putKeyval: Put = (key, value) => client.put(key, value);
   const putEtcd: Put = (key, value) => etcd.client.put(key).value(value).exec();

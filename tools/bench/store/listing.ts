@@ -2,7 +2,7 @@
 import { Prng } from '../../../src/base/prng.ts';
 import type { Client } from '../../../src/client.ts';
 import { EtcdCluster } from '../../etcd.ts';
-import { quantile } from '../../figures.ts';
+import { percentile } from '../../figures.ts';
 import { alternateAfterWarmUp, type Comparison, latencies, type Settings } from './comparison.ts';
 import { threadsCpuMs } from './cpu-time.ts';
 import { DataSet, keyAt } from './data-set.ts';
@@ -23,7 +23,7 @@ export async function comparePrefixListing({ data, folder, port, rounds, roundMs
       const prefix = keyAt(random.below(Math.floor(data.size / PREFIX_KEYS)) * PREFIX_KEYS).slice(0, -1);
       expectCount(await list(prefix), PREFIX_KEYS);
     };
-    return quantile(await latencies(1, roundMs, request), 0.5);
+    return percentile(await latencies(1, roundMs, request), 0.5);
   };
   const results = await alternateAfterWarmUp(rounds, {
     range: medianMs((prefix) => countOf(client.range({ prefix }))),

@@ -4,7 +4,7 @@
  */
 import { setTimeout } from 'node:timers/promises';
 import { type Client, connect } from '../../../src/index.ts';
-import { quantile } from '../../figures.ts';
+import { percentile } from '../../figures.ts';
 import { fill, keyOf, untilStored, valueFor } from './filling.ts';
 import { type Setup, StoredCluster } from './stored-cluster.ts';
 
@@ -43,7 +43,7 @@ export async function rates(setups: readonly Setup[], options: RateOptions): Pro
       const latencies = await paced(put, options);
       const perSecond = await flatOut(put, options.seconds);
       await untilStored(kv);
-      turns[index]?.push({ perSecond, p50Ms: quantile(latencies, 0.5), p99Ms: quantile(latencies, 0.99) });
+      turns[index]?.push({ perSecond, p50Ms: percentile(latencies, 50), p99Ms: percentile(latencies, 99) });
     }
   }
   return turns;

@@ -3,7 +3,7 @@
  * time to take over from a killed holder.
  */
 import type { Operation } from '../../../src/testing/checkers/index.ts';
-import { type Spread, spreadOf } from '../table.ts';
+import { type Percentiles, percentilesOf } from '../../figures.ts';
 import { LOST, WOKEN } from './claim.ts';
 import { type Grants, type LockGrant, lifeOf, loopOf } from './grants.ts';
 import type { Harmed } from './harms.ts';
@@ -23,7 +23,7 @@ export interface LockFigures {
   /** Of these: somebody else held the lock when it was asked for. */
   readonly afterWait: number;
   /** Of the waits of programs to which nothing was done meanwhile; two locks at once: until both were granted. */
-  readonly waitsMs: Spread;
+  readonly waitsMs: Percentiles;
   /** Of these: nobody had let go of it before, its lease was over or believed to be. */
   readonly afterExpiry: number;
   /** Pauses of programs that held a lock. */
@@ -31,9 +31,9 @@ export interface LockFigures {
   readonly longestPauseLeases: number;
   readonly late: LateWrites;
   /** From the kill of a holder to the grant to who was waiting already. */
-  readonly afterKillMs: Spread;
+  readonly afterKillMs: Percentiles;
   /** The same in leases of the one killed. */
-  readonly afterKillLeases: Spread;
+  readonly afterKillLeases: Percentiles;
   readonly perLoop: { readonly loops: number; readonly min: number; readonly max: number };
 }
 
@@ -58,12 +58,12 @@ export function lockFigures({ operations, grants, harmed, loops }: FiguresInput)
     grants: [...grants.values()].reduce((sum, { length }) => sum + length, 0),
     afterWait: waits.length,
     afterExpiry,
-    waitsMs: spreadOf(undisturbed(waits, harmed).map(({ call, ret }) => (ret - call) / NS_PER_MS)),
+    waitsMs: percentilesOf(undisturbed(waits, harmed).map(({ call, ret }) => (ret - call) / NS_PER_MS)),
     holdersPaused: pauses.length,
     longestPauseLeases: Math.max(0, ...pauses.map((pause) => lengthMs(pause) / pause.leaseMs)),
     late: lateWrites(operations, harmed),
-    afterKillMs: spreadOf(handOvers.map(({ ms }) => ms)),
-    afterKillLeases: spreadOf(handOvers.map(({ ms, leaseMs }) => ms / leaseMs)),
+    afterKillMs: percentilesOf(handOvers.map(({ ms }) => ms)),
+    afterKillLeases: percentilesOf(handOvers.map(({ ms, leaseMs }) => ms / leaseMs)),
     perLoop: perLoop(grants, loops),
   };
 }

@@ -1,7 +1,8 @@
 /** Builds the report of the chaos lock scenario, with its statistics and failed checks. */
+
+import { count, milliseconds, type Percentiles, percent, rounded, tableText } from '../../figures.ts';
 import type { Incident } from '../injector.ts';
 import { incidentFailures, type Outcome } from '../report.ts';
-import { count, milliseconds, percent, type Spread, tableText, whole } from '../table.ts';
 import type { LockFigures } from './figures.ts';
 import { type Harmed, harmKinds } from './harms.ts';
 import type { JournalNote } from './journal.ts';
@@ -38,8 +39,8 @@ function harmTable({ harmed, incidents }: LocksReport): string {
     const ms = Math.max(0, ...lengths.map((length) => length.ms));
     const leases = Math.max(0, ...lengths.map((length) => length.ms / length.leaseMs));
     return kind === 'kill'
-      ? [kind, whole(those.length), '', '']
-      : [kind, whole(those.length), whole(ms), leases.toFixed(1)];
+      ? [kind, rounded(those.length), '', '']
+      : [kind, rounded(those.length), rounded(ms), leases.toFixed(1)];
   });
   const kinds = [...new Set(incidents.map(({ kind }) => kind))].sort();
   const counts = kinds.map((kind) => `${kind} ${incidents.filter((incident) => incident.kind === kind).length}`);
@@ -49,12 +50,12 @@ function harmTable({ harmed, incidents }: LocksReport): string {
 function grantLines({ grants, afterWait, afterExpiry, waitsMs, perLoop, ...rest }: LockFigures): string {
   const { afterKillMs, afterKillLeases } = rest;
   return [
-    `grants: ${whole(grants)}; after waiting for another holder: ${whole(afterWait)} (${percent(afterWait, grants)}); ` +
-      `after the lease of the holder before: ${whole(afterExpiry)}`,
-    `waits of programs left alone meanwhile: ${spreadText(waitsMs)} (${whole(waitsMs.count)})`,
-    `after kill −9 of a holder, until who waited was granted its lock: ${spreadText(afterKillMs)} (${whole(afterKillMs.count)}); ` +
+    `grants: ${rounded(grants)}; after waiting for another holder: ${rounded(afterWait)} (${percent(afterWait, grants)}); ` +
+      `after the lease of the holder before: ${rounded(afterExpiry)}`,
+    `waits of programs left alone meanwhile: ${spreadText(waitsMs)} (${rounded(waitsMs.count)})`,
+    `after kill −9 of a holder, until who waited was granted its lock: ${spreadText(afterKillMs)} (${rounded(afterKillMs.count)}); ` +
       `in leases of the holder p50 ${inLeases(afterKillLeases.p50)}, p99 ${inLeases(afterKillLeases.p99)}`,
-    `grants of a loop: ${whole(perLoop.min)} to ${whole(perLoop.max)}, of ${count(perLoop.loops, 'loop')}`,
+    `grants of a loop: ${rounded(perLoop.min)} to ${rounded(perLoop.max)}, of ${count(perLoop.loops, 'loop')}`,
   ].join('\n');
 }
 
@@ -62,7 +63,7 @@ function inLeases(leases: number): string {
   return Number.isNaN(leases) ? '–' : leases.toFixed(2);
 }
 
-function spreadText({ p50, p99, max }: Spread): string {
+function spreadText({ p50, p99, max }: Percentiles): string {
   return `p50 ${milliseconds(p50)} ms, p99 ${milliseconds(p99)} ms, longest ${milliseconds(max)} ms`;
 }
 
@@ -70,7 +71,7 @@ function lossLines(notes: readonly JournalNote[]): string {
   const byCode = (what: JournalNote['what']): string => {
     const those = notes.filter((note) => note.what === what);
     const codes = [...new Set(those.map(({ code }) => code))].sort();
-    const counts = codes.map((code) => `${code} ${whole(those.filter((note) => note.code === code).length)}`);
+    const counts = codes.map((code) => `${code} ${rounded(those.filter((note) => note.code === code).length)}`);
     return counts.join(', ') || 'none';
   };
   return `locks lost, by cause: ${byCode('lost')}\nwaits told that they were over before their time: ${byCode('early')}\nrequests that failed: ${byCode('error')}`;
@@ -78,8 +79,8 @@ function lossLines(notes: readonly JournalNote[]): string {
 
 function lateLines({ holdersPaused, longestPauseLeases, late }: LockFigures): string {
   return (
-    `holders paused: ${whole(holdersPaused)}, the longest for ${longestPauseLeases.toFixed(1)} leases; a paused holder's late write is ` +
-    `refused: ${whole(late.refused)}, accepted for the lock was its own still: ${whole(late.accepted)}, not answered: ${whole(late.unanswered)}`
+    `holders paused: ${rounded(holdersPaused)}, the longest for ${longestPauseLeases.toFixed(1)} leases; a paused holder's late write is ` +
+    `refused: ${rounded(late.refused)}, accepted for the lock was its own still: ${rounded(late.accepted)}, not answered: ${rounded(late.unanswered)}`
   );
 }
 
@@ -87,7 +88,7 @@ function proof({ judgement, letThrough, miscounted, tokensBack, sections }: Lock
   const { verdict, violations } = judgement;
   const broken = (...rules: string[]): number =>
     violations.filter((text) => rules.some((rule) => text.endsWith(`: ${rule}`))).length;
-  const sum = (of: 'acknowledged' | 'unknown'): string => whole(sections.reduce((all, one) => all + one[of], 0));
+  const sum = (of: 'acknowledged' | 'unknown'): string => rounded(sections.reduce((all, one) => all + one[of], 0));
   return [
     `locks granted twice: ${broken('two-holders', 'renew-not-held')}; tokens that went back: ` +
       `${broken('token-back', 'token-reused') + tokensBack.length}; fenced writes let through: ${broken('fence-broken') + letThrough.length}`,

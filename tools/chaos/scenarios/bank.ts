@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Prng } from '../../../src/base/prng.ts';
 import type { Client, KeyvalError } from '../../../src/index.ts';
+import { rounded } from '../../figures.ts';
 import { Audit } from '../bank/audit.ts';
 import { takeBackup } from '../bank/commands.ts';
 import { BANKS, ROOT, tellerOf } from '../bank/keys.ts';
@@ -18,7 +19,6 @@ import { planFaults } from '../faults.ts';
 import type { Incident } from '../injector.ts';
 import { incidentFailures, type Outcome } from '../report.ts';
 import type { Course, Scene } from '../scene.ts';
-import { whole } from '../table.ts';
 import { injectAll } from './faults.ts';
 
 const CLIENTS = 4;
@@ -71,7 +71,7 @@ class BankRun {
     }
     const plan = planFaults(options, new Prng(options.seed).fork('plan'));
     const progress = (): string =>
-      `${incidents.length} of ${plan.length} faults, ${whole(this.#transfers)} transfers, ${audit.resets.length} resets`;
+      `${incidents.length} of ${plan.length} faults, ${rounded(this.#transfers)} transfers, ${audit.resets.length} resets`;
     started.adopt(
       setInterval(() => say(progress()), PROGRESS_MS),
       clearInterval,

@@ -4,12 +4,12 @@
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { Prng } from '../../../src/base/prng.ts';
+import { milliseconds } from '../../figures.ts';
 import { type Fault, planFaults } from '../faults.ts';
 import { type Incident, Injector } from '../injector.ts';
 import { judgeHistories } from '../judging.ts';
 import { faultsOutcome, type Outcome } from '../report.ts';
 import { type Course, type Scene, type SceneOptions, withScene } from '../scene.ts';
-import { milliseconds } from '../table.ts';
 
 /** The sessions are there and the engines have compiled what they run. */
 export const WARM_UP_MS = 3000;
@@ -55,7 +55,7 @@ export async function injectAll(
   const passedMs = (): number => performance.now() - startMs;
   const endMs = options.seconds * 1000;
   for (const [index, fault] of plan.entries()) {
-    // Spread over the time there is; one that comes late comes at once.
+    // Percentiles over the time there is; one that comes late comes at once.
     await rest((index * endMs) / plan.length - passedMs(), stop);
     if (stop.aborted) break;
     if (passedMs() > endMs * STRETCH) {

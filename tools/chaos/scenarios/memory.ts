@@ -6,13 +6,13 @@
 import { KeyvalError } from '../../../src/errors.ts';
 import type { Client } from '../../../src/index.ts';
 import { buildIfChanged } from '../../build/build.ts';
+import { rounded, tableText } from '../../figures.ts';
 import { root } from '../../start/serving-cluster.ts';
 import { connectFrom } from '../client.ts';
 import { judgeHistories } from '../judging.ts';
 import { builtEntry, type ChaosNode } from '../nodes.ts';
 import { loadFailures, type Outcome, requestLines } from '../report.ts';
 import { type Course, type Scene, withScene } from '../scene.ts';
-import { tableText, whole } from '../table.ts';
 
 const MIB = 1024 * 1024;
 const VALUE_BYTES = [100, 4000, 40_000, 300_000, 1_500_000, 8 * MIB] as const;
@@ -67,8 +67,8 @@ export async function runMemory(course: Course): Promise<Outcome> {
   const rows = results.map(({ fault, isCache, writtenBytes, peakBytes }) => [
     fault,
     isCache ? 'ttl' : 'none',
-    whole(writtenBytes / MIB),
-    whole(peakBytes / MIB),
+    rounded(writtenBytes / MIB),
+    rounded(peakBytes / MIB),
   ]);
   return {
     title: `values of 100 bytes to 8 MiB with a failing backup, --max-memory ${options.maxMemory}M`,

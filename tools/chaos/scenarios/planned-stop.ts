@@ -3,12 +3,12 @@
  * partitions before it exits, so clients must see no errors.
  */
 import { setTimeout as delay } from 'node:timers/promises';
+import { milliseconds, type Percentiles, percentilesOf, rounded, tableText } from '../../figures.ts';
 import { DEADLINE_MS } from '../client.ts';
 import { judgeHistories } from '../judging.ts';
 import type { ChaosNode } from '../nodes.ts';
 import { loadFailures, type Outcome, requestLines } from '../report.ts';
 import { type Course, type Scene, withScene } from '../scene.ts';
-import { milliseconds, type Spread, spreadOf, tableText, whole } from '../table.ts';
 import { partitionsOf } from '../who-is-who.ts';
 import { WARM_UP_MS } from './faults.ts';
 
@@ -22,7 +22,7 @@ interface Stop {
   readonly wasCommander: boolean;
   readonly primaryOf: number;
   /** Of each partition that it was primary of: the longest time without an answer. */
-  readonly gapsMs: Spread;
+  readonly gapsMs: Percentiles;
   readonly tookMs: number;
   readonly exitCode: number | null;
   /** Requests that failed, from the signal until the node was back and all was whole. */
@@ -62,7 +62,7 @@ async function stopAndStart(scene: Scene, node: ChaosNode): Promise<Stop> {
   const tookMs = performance.now() - startMs;
   await delay(SETTLE_MS);
   const now = load.nowNs();
-  const gapsMs = spreadOf(led.map((partition) => load.sightings.longestGapNs(partition, now) / NS_PER_MS));
+  const gapsMs = percentilesOf(led.map((partition) => load.sightings.longestGapNs(partition, now) / NS_PER_MS));
   await node.start();
   const obstacle = (await node.untilReady()) ?? (await scene.untilWhole(WHOLE_MS_MAX));
   const after = load.sightings.totals;
@@ -80,7 +80,7 @@ async function stopAndStart(scene: Scene, node: ChaosNode): Promise<Stop> {
 
 function failuresOf({ node, errors, exitCode, obstacle }: Stop): string[] {
   return [
-    ...(errors > 0 ? [`${node}: ${whole(errors)} requests failed around its stop`] : []),
+    ...(errors > 0 ? [`${node}: ${rounded(errors)} requests failed around its stop`] : []),
     ...(exitCode === 0 ? [] : [`${node}: ended with ${exitCode ?? 'a signal'} instead of 0`]),
     ...(obstacle === null ? [] : [`${node}: not whole in time after its stop: ${obstacle}`]),
   ];
@@ -90,13 +90,13 @@ function stopTable(stops: readonly Stop[]): string {
   const heads = ['stopped', 'primary of', 'commander', 'took ms', 'gap p50 ms', 'p99 ms', 'max ms', 'errors'];
   const rows = stops.map(({ node, wasCommander, primaryOf, gapsMs, tookMs, errors }) => [
     node,
-    whole(primaryOf),
+    rounded(primaryOf),
     wasCommander ? 'yes' : 'no',
     milliseconds(tookMs),
     milliseconds(gapsMs.p50),
     milliseconds(gapsMs.p99),
     milliseconds(gapsMs.max),
-    whole(errors),
+    rounded(errors),
   ]);
   return `${tableText(heads, rows)}\ngap: longest time without an answer, each partition that the node was primary of`;
 }

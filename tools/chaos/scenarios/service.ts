@@ -7,6 +7,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Prng } from '../../../src/base/prng.ts';
 import { connect } from '../../../src/index.ts';
+import { count } from '../../figures.ts';
 import type { ChaosNode } from '../nodes.ts';
 import type { Outcome } from '../report.ts';
 import type { Course } from '../scene.ts';
@@ -16,7 +17,6 @@ import { type Claim, FEATURES, type RoundRecord, resumedMs } from '../service/ob
 import { describeRound, isRolling, planRounds, type Round } from '../service/plan.ts';
 import { LOCAL_HOST, Site } from '../service/site.ts';
 import { FRESH_MS, Users } from '../service/users.ts';
-import { count } from '../table.ts';
 
 /** The time before each fault in which the usual response times are measured. */
 const HEALTHY_MS = 1000;

@@ -5,11 +5,11 @@
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { Prng } from '../../../src/base/prng.ts';
+import { count, rounded, tableText } from '../../figures.ts';
 import { CountingWrites, DirectReader, isStale, type Read, readModes } from '../direct-reads.ts';
 import { type ChaosNode, pauseProcess } from '../nodes.ts';
 import type { Outcome } from '../report.ts';
 import { type Course, PARTITIONS, type Scene, withScene } from '../scene.ts';
-import { count, tableText, whole } from '../table.ts';
 import { partitionOfKey } from '../watch.ts';
 import { partitionsOf } from '../who-is-who.ts';
 
@@ -40,7 +40,7 @@ export async function runStaleReads(course: Course): Promise<Outcome> {
     const done: Round[] = [];
     while (done.length < options.pauses && !stop.aborted && (done.at(-1)?.obstacle ?? null) === null) {
       done.push(await oneRound(scene, writes, random));
-      say(`pause ${done.length} of ${options.pauses}: ${whole(done.at(-1)?.taken ?? 0)} partitions taken over`);
+      say(`pause ${done.length} of ${options.pauses}: ${rounded(done.at(-1)?.taken ?? 0)} partitions taken over`);
     }
     await writes.stop();
     return { rounds: done, complaints: scene.nodes.complaints };
@@ -84,9 +84,9 @@ function outcomeOf(rounds: readonly Round[], planned: number, complaints: readon
     const acrossPause = current.filter(({ isAcrossPause }) => isAcrossPause);
     const others = Map.groupBy(those, ({ answer }) => (typeof answer === 'string' ? answer : ''));
     others.delete('');
-    const list = [...others].map(([code, { length }]) => `${whole(length)} ${code}`).join(', ') || 'none';
+    const list = [...others].map(([code, { length }]) => `${rounded(length)} ${code}`).join(', ') || 'none';
     const past = those.filter(isStale);
-    return [mode, ...[those, current, acrossPause, past].map(({ length }) => whole(length)), list];
+    return [mode, ...[those, current, acrossPause, past].map(({ length }) => rounded(length)), list];
   });
   const failures = [
     ...stale.map(

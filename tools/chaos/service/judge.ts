@@ -1,6 +1,5 @@
 /** Checks the observations of the service scenario against what docs/guide/service.md promises. */
-import { table } from '../../figures.ts';
-import { count, milliseconds, percentile } from '../table.ts';
+import { count, milliseconds, percentile, table } from '../../figures.ts';
 import {
   type Claim,
   type Exit,

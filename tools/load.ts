@@ -1,0 +1,84 @@
+/** Runs a step in concurrent loops. Benchmarks, chaos scenarios and tests generate their load with it. */
+
+/** Each loop ends as soon as one of the limits is reached. Steps that are in flight at that time still complete. */
+export interface LoadLimits {
+  /** The number of concurrent loops, which is the number of steps in flight. */
+  readonly loops: number;
+  /** The total number of steps in all loops. */
+  readonly count?: number;
+  readonly durationMs?: number;
+  /** Is called before every step, and returns true to end the loop. */
+  readonly until?: () => boolean;
+}
+
+/** `index` numbers the steps of all loops in the order of their start, and `loop` numbers the loops. Both start at 0. */
+export type Step = (index: number, loop: number) => Promise<unknown>;
+
+/**
+ * Repeats `step` in concurrent loops, and returns the number of steps. If a step fails, the returned promise rejects
+ * immediately and no further step starts.
+ *
+ * @example
+ * await runLoops({ loops: 64, count: 10_000 }, (index) => client.put(`key${index}`, 'value'));
+ */
+export async function runLoops(
+  { loops, count = Infinity, durationMs, until }: LoadLimits,
+  step: Step,
+): Promise<number> {
+  const endMs = durationMs === undefined ? null : performance.now() + durationMs;
+  let started = 0;
+  let hasFailed = false;
+  const repeat = async (_: unknown, loop: number): Promise<void> => {
+    try {
+      while (!hasFailed && started < count && (endMs === null || performance.now() < endMs) && !until?.()) {
+        await step(started++, loop);
+      }
+    } catch (error) {
+      hasFailed = true;
+      throw error;
+    }
+  };
+  await Promise.all(Array.from({ length: loops }, repeat));
+  return started;
+}
+
+/** Calls `visit` once for each item, with at most `loops` calls in flight. */
+export async function forEachItem<T>(
+  items: readonly T[],
+  loops: number,
+  visit: (item: T) => Promise<unknown>,
+): Promise<void> {
+  await runLoops({ loops, count: items.length }, (index) => visit(items[index] as T));
+}
+
+export interface RunningLoops {
+  /** Rejects as soon as a step fails, and otherwise resolves after `stop`. */
+  readonly done: Promise<number>;
+  /** Waits for the steps in flight, and returns the number of steps. Rejects if a step has failed. */
+  stop(): Promise<number>;
+}
+
+/** Repeats `step` in concurrent loops in the background, until the caller stops them. */
+export function startLoops(loops: number, step: Step): RunningLoops {
+  let isStopped = false;
+  const done = runLoops({ loops, until: () => isStopped }, step);
+  done.catch(() => undefined); // The caller receives the error from `done` or `stop`.
+  return {
+    done,
+    stop: () => {
+      isStopped = true;
+      return done;
+    },
+  };
+}
+
+/** Runs the same loops as `runLoops`, and returns the latency of every step in milliseconds. */
+export async function measureLatencies(limits: LoadLimits, step: Step): Promise<number[]> {
+  const latencies: number[] = [];
+  await runLoops(limits, async (index, loop) => {
+    const startMs = performance.now();
+    await step(index, loop);
+    latencies.push(performance.now() - startMs);
+  });
+  return latencies;
+}
