@@ -23,7 +23,7 @@ export async function comparePrefixListing({ data, folder, port, rounds, roundMs
       const prefix = keyAt(random.below(Math.floor(data.size / PREFIX_KEYS)) * PREFIX_KEYS).slice(0, -1);
       expectCount(await list(prefix), PREFIX_KEYS);
     };
-    return percentile(await latencies(1, roundMs, request), 0.5);
+    return percentile(await latencies(1, roundMs, request), 50);
   };
   const results = await alternateAfterWarmUp(rounds, {
     range: medianMs((prefix) => countOf(client.range({ prefix }))),
