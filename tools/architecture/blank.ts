@@ -16,7 +16,7 @@ class Blanker {
   readonly #text: string;
   #result = '';
   #position = 0;
-  /** For each template that is open: how many braces are open in its current `${}`. */
+  /** The number of open braces in the current `${}` of each open template. */
   readonly #braces: number[] = [];
 
   constructor(text: string) {
@@ -35,7 +35,7 @@ class Blanker {
     else if (char === '/' && next === '*') this.#hideUntil(this.#indexOr('*/', this.#position + 2) + 2);
     else if (char === "'" || char === '"') this.#quoted(char);
     else if (char === '`') this.#template();
-    else if (char === '/' && this.#regexMayBegin()) this.#regex();
+    else if (char === '/' && this.#canStartRegex()) this.#regex();
     else if (char === '}' && this.#braces.at(-1) === 0) this.#endOfExpression();
     else this.#code(char);
   }
@@ -53,7 +53,7 @@ class Blanker {
     this.#show();
   }
 
-  /** From a template's backtick, or from the end of an expression in it, to its end or its next expression. */
+  /** Blanks a template from its backtick, or from the end of an expression, up to its end or its next expression. */
   #template(): void {
     this.#show();
     while (this.#position < this.#text.length && !this.#at('`') && !this.#at('${')) this.#hideOne();
@@ -80,7 +80,7 @@ class Blanker {
     this.#show();
   }
 
-  #regexMayBegin(): boolean {
+  #canStartRegex(): boolean {
     const before = this.#result.trimEnd();
     const word = /[\w$]+$/.exec(before)?.[0];
     if (word !== undefined) return wordsBeforeRegex.has(word);
@@ -100,7 +100,7 @@ class Blanker {
     this.#result += this.#text.charAt(this.#position++);
   }
 
-  /** Hides a character, or a backslash and the character that it takes its meaning from. */
+  /** Blanks one character, or a backslash together with the character that it escapes. */
   #hideOne(): void {
     this.#hideUntil(this.#position + (this.#at('\\') ? 2 : 1));
   }

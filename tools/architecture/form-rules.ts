@@ -4,11 +4,11 @@
  */
 import { at, type SourceTree, type Violation } from './source-tree.ts';
 
-/** Every file says in a comment at its top what it is. */
-export function openingCommentRule(tree: SourceTree): Violation[] {
+/** Reports the files that do not start with a header comment. */
+export function headerCommentRule(tree: SourceTree): Violation[] {
   return [...tree.values()]
     .filter(({ text }) => !/^(?:#!.*\n)?\/[/*]/.test(text))
-    .map((file) => at(file, 0, 'does not open with a comment that says what it is'));
+    .map((file) => at(file, 0, 'does not start with a header comment'));
 }
 
 /** Matches a spread among the arguments of these calls, up to the first argument that has brackets. */
@@ -39,12 +39,12 @@ const topLevel = new Set([
   'LICENSE',
 ]);
 
-/** Made by running things, and ignored by git. */
-const made = new Set(['node_modules', 'keyval-data']);
+/** Directories that npm and keyval generate, and that git ignores. */
+const generated = new Set(['node_modules', 'keyval-data']);
 
-/** `names`: what stands in the top-level directory; dot-files are settings and allowed. */
+/** Reports unexpected entries among `names`, the contents of the repository root. Dotfiles are allowed. */
 export function topLevelRule(names: readonly string[]): Violation[] {
   return names
-    .filter((name) => !name.startsWith('.') && !topLevel.has(name) && !made.has(name))
+    .filter((name) => !name.startsWith('.') && !topLevel.has(name) && !generated.has(name))
     .map((name) => ({ where: name, what: 'does not belong in the top-level directory' }));
 }

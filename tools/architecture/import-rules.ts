@@ -7,30 +7,30 @@ import type { Import } from './imports.ts';
 import { clientEdges, covers, ioModules, type Layer, layerOf } from './layers.ts';
 import { at, type SourceFile, type SourceTree, type Violation } from './source-tree.ts';
 
-/** Every import is one that the table of layers grants. */
+/** Reports the imports that the layer table does not allow. */
 export function layerRule(tree: SourceTree): Violation[] {
   return [...tree.values()].flatMap((file) => {
     const layer = layerOf(file.path);
     if (layer === undefined) return [at(file, 0, 'is in no layer of tools/architecture/layers.ts')];
     return file.imports.flatMap((found) => {
-      const problem = found.isRelative ? judgeRelative(tree, layer, found) : judgeModule(layer, found);
+      const problem = found.isRelative ? checkRelativeImport(tree, layer, found) : checkModuleImport(layer, found);
       return problem === null ? [] : [at(file, found.position, problem)];
     });
   });
 }
 
-function judgeRelative(tree: SourceTree, layer: Layer, { target, isTypeOnly }: Import): string | null {
+function checkRelativeImport(tree: SourceTree, layer: Layer, { target, isTypeOnly }: Import): string | null {
   if (layer.may.some((entry) => covers(entry, target))) {
     return tree.has(target) || target.startsWith('../') ? null : `names ${target}, which does not exist`;
   }
   const mayTypes = layer.mayTypes?.some((entry) => covers(entry, target)) ?? false;
   if (mayTypes) return isTypeOnly ? null : `may import ${target} with \`import type\` only`;
-  // package.json stands beside src/ and tells the version.
+  // package.json is outside src/, and is imported for the version number.
   if (target === '../package.json' && layer.builtins !== 'none') return null;
   return `${layer.files} may not import ${target}`;
 }
 
-function judgeModule(layer: Layer, { target, isTypeOnly }: Import): string | null {
+function checkModuleImport(layer: Layer, { target, isTypeOnly }: Import): string | null {
   if (isTypeOnly && layer.mayTypes?.includes(target)) return null;
   if (!isBuiltin(target)) return layer.packages ? null : `${layer.files} may not use packages: ${target}`;
   if (!target.startsWith('node:')) return `write node:${target}`;
@@ -42,7 +42,7 @@ function judgeModule(layer: Layer, { target, isTypeOnly }: Import): string | nul
 /** The build bundles these development packages into the dashboard. */
 const bundledInUi = ['preact', 'uplot'];
 
-/** Packages are those of `dependencies`: what is installed for development is missing where keyval is installed. */
+/** Reports imports of packages outside `dependencies`, because a user's installation has no development packages. */
 export function packageRule(dependencies: readonly string[]): (tree: SourceTree) => Violation[] {
   return (tree) =>
     [...tree.values()].flatMap((file) =>
@@ -69,7 +69,7 @@ const clientMayLoad = [
   ...clientEdges,
 ];
 
-/** What the client's entry point loads, step by step, is no server code and no package. */
+/** Reports any server code or package that the client's entry point loads, directly or indirectly. */
 export function clientEntryRule(tree: SourceTree): Violation[] {
   return reachable(tree, clientEntries).flatMap((file) =>
     file.imports
@@ -79,22 +79,21 @@ export function clientEntryRule(tree: SourceTree): Violation[] {
   );
 }
 
-/** The files that loading `entries` loads. */
+/** Returns the files that `entries` load, directly or indirectly, including the entries themselves. */
 function reachable(tree: SourceTree, entries: readonly string[]): SourceFile[] {
   const seen = new Set(entries);
   for (const path of seen) for (const target of loadedBy(tree.get(path))) seen.add(target);
   return [...seen].flatMap((path) => tree.get(path) ?? []);
 }
 
-/** No file loads itself by way of others: it would see them half loaded. Types are erased and may go in circles. */
+/** Reports import cycles, in which a file would see a partly loaded module. Type-only imports may form cycles. */
 export function cycleRule(tree: SourceTree): Violation[] {
   const done = new Set<string>();
   const found: Violation[] = [];
   const visit = (path: string, trail: readonly string[]): void => {
     const start = trail.indexOf(path);
     const file = tree.get(path);
-    if (start >= 0 && file)
-      found.push(at(file, 0, `imports in a circle: ${[...trail.slice(start), path].join(' → ')}`));
+    if (start >= 0 && file) found.push(at(file, 0, `import cycle: ${[...trail.slice(start), path].join(' → ')}`));
     if (start >= 0 || done.has(path)) return;
     for (const target of loadedBy(file)) visit(target, [...trail, path]);
     done.add(path);
@@ -103,37 +102,37 @@ export function cycleRule(tree: SourceTree): Violation[] {
   return found;
 }
 
-/** Folders with rooms: their subfolders, and the files beside these. */
-const housed = ['client', 'node'];
+/** The folders whose subfolders must not form cycles. The files directly in such a folder count as one subfolder. */
+const layeredFolders = ['client', 'node'];
 
-/** Rooms of one folder import each other one way, so that each can be read after those that it rests on. */
-export function roomRule(tree: SourceTree): Violation[] {
-  const rests = new Map<string, Set<string>>();
-  const steps = [...tree.values()].flatMap((file) =>
+/** Reports import cycles between sibling subfolders, so that each can be read after those that it depends on. */
+export function subfolderCycleRule(tree: SourceTree): Violation[] {
+  const dependencies = new Map<string, Set<string>>();
+  const edges = [...tree.values()].flatMap((file) =>
     loadedBy(file)
-      .map((target) => ({ file, from: roomOf(file.path), to: roomOf(target) }))
-      .filter(({ from, to }) => from !== null && to !== null && from !== to && houseOf(from) === houseOf(to)),
+      .map((target) => ({ file, from: subfolderOf(file.path), to: subfolderOf(target) }))
+      .filter(({ from, to }) => from !== null && to !== null && from !== to && parentOf(from) === parentOf(to)),
   ) as { file: SourceFile; from: string; to: string }[];
-  for (const { from, to } of steps) rests.set(from, (rests.get(from) ?? new Set()).add(to));
-  return steps
-    .filter(({ from, to }) => allBelow(rests, to).has(from))
-    .map(({ file, from, to }) => at(file, 0, `the rooms ${from}/ and ${to}/ import each other`));
+  for (const { from, to } of edges) dependencies.set(from, (dependencies.get(from) ?? new Set()).add(to));
+  return edges
+    .filter(({ from, to }) => reachableFrom(dependencies, to).has(from))
+    .map(({ file, from, to }) => at(file, 0, `the folders ${from}/ and ${to}/ import each other`));
 }
 
-function houseOf(room: string): string {
-  return room.split('/')[0] as string;
+function parentOf(subfolder: string): string {
+  return subfolder.split('/')[0] as string;
 }
 
-/** `node/locks`, or `node/.` for what stands beside the rooms; null: its folder has none. */
-function roomOf(path: string): string | null {
-  const [house = '', room = '', ...rest] = path.split('/');
-  if (!housed.includes(house)) return null;
-  return rest.length === 0 ? `${house}/.` : `${house}/${room}`;
+/** Returns the subfolder of `path`, such as `node/locks` or `node/.`, or null if its folder is not checked. */
+function subfolderOf(path: string): string | null {
+  const [parent = '', subfolder = '', ...rest] = path.split('/');
+  if (!layeredFolders.includes(parent)) return null;
+  return rest.length === 0 ? `${parent}/.` : `${parent}/${subfolder}`;
 }
 
-function allBelow(rests: ReadonlyMap<string, ReadonlySet<string>>, room: string): Set<string> {
-  const found = new Set([room]);
-  for (const one of found) for (const below of rests.get(one) ?? []) found.add(below);
+function reachableFrom(dependencies: ReadonlyMap<string, ReadonlySet<string>>, subfolder: string): Set<string> {
+  const found = new Set([subfolder]);
+  for (const one of found) for (const below of dependencies.get(one) ?? []) found.add(below);
   return found;
 }
 

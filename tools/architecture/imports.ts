@@ -6,10 +6,10 @@
 import { posix } from 'node:path';
 
 export interface Import {
-  /** A path below src/ for relative ones, otherwise the module's name. */
+  /** The path relative to src/ for a relative import, and otherwise the name of the module. */
   readonly target: string;
   readonly isRelative: boolean;
-  /** `import type` or `export type`: erased, loads nothing. */
+  /** True for `import type` and `export type`, which load nothing at run time. */
   readonly isTypeOnly: boolean;
   readonly position: number;
 }
@@ -21,7 +21,10 @@ const patterns: readonly RegExp[] = [
   /\bnew\s+URL\(\s*(?<quote>['"])(?<name>\s*)\k<quote>\s*,\s*import\.meta\.url/dg,
 ];
 
-/** `path` is that of the file below src/, `code` its text blanked. */
+/**
+ * Returns the imports of a file. `path` is relative to src/, and `code` is `text` with its comments and strings
+ * blanked.
+ */
 export function importsOf(path: string, text: string, code: string): Import[] {
   return patterns
     .flatMap((pattern) => [...code.matchAll(pattern)].map((match) => toImport(path, text, match)))

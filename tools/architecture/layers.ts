@@ -4,20 +4,20 @@
  */
 export interface Layer {
   readonly files: string;
-  /** What it may import. */
+  /** The files and folders that the layer may import. */
   readonly may: readonly string[];
-  /** The paths and packages that it may import with `import type` only. */
+  /** The paths and packages that the layer may import with `import type` only. */
   readonly mayTypes?: readonly string[];
-  /** Which modules of Node.js: none, all but the ones of `ioModules`, or all. */
+  /** The Node.js modules that the layer may import: none, all except `ioModules`, or all. */
   readonly builtins: 'none' | 'pure' | 'all';
-  /** Whether it may use the packages of `dependencies`. */
+  /** Whether the layer may import the packages in `dependencies`. */
   readonly packages: boolean;
 }
 
-/** Pure and synchronous: the simulator runs them by seed. */
+/** The cores are synchronous and deterministic, so that the simulator can replay them from a seed. */
 export const cores = ['keyspace', 'lock', 'replication', 'cluster', 'raft'] as const;
 
-/** The edges a client runs on: real sockets, clocks and randomness. They are all of io/ that its entry point loads. */
+/** The client's real sockets, clocks and random numbers. Its entry point loads no other files of io/. */
 export const clientEdges: readonly string[] = [
   'io/net/tcp-transport.ts',
   'io/net/after-read.ts',
@@ -87,7 +87,7 @@ export const layers: readonly Layer[] = [
     builtins: 'none',
     packages: false,
   },
-  // Clients load these: no core and no socket.
+  // Clients load these files, so they must not import the gossip core or sockets.
   {
     files: 'gossip/vine/',
     may: ['gossip/vine/', 'gossip/core/limits.ts', 'base/', 'errors.ts'],
@@ -158,7 +158,7 @@ export const layers: readonly Layer[] = [
     builtins: 'pure',
     packages: false,
   },
-  // The client's other thread: an entry point as well.
+  // The client's renewal thread is an entry point too.
   {
     files: 'client/renewal/worker.ts',
     may: ['client/', 'base/', 'protocol/', 'errors.ts', ...clientEdges],
@@ -179,7 +179,7 @@ export const layers: readonly Layer[] = [
     builtins: 'none',
     packages: false,
   },
-  // V1: node/ imports nothing of gossip, and gossip runs nothing of node/ but replies.
+  // node/ does not import gossip, and gossip uses only the reply code of node/ at run time (V1).
   {
     files: 'gossip/node/',
     may: [
@@ -356,7 +356,7 @@ export const layers: readonly Layer[] = [
   },
 ];
 
-/** Modules that reach the world or the clock; at home in io/ only. */
+/** The Node.js modules that perform I/O or use the clock. Only layers with `builtins: 'all'` may import them. */
 export const ioModules: readonly string[] = [
   'net',
   'tls',
@@ -374,7 +374,7 @@ export function layerOf(path: string): Layer | undefined {
   return layers.find((layer) => covers(layer.files, path));
 }
 
-/** Whether `path` is the file `entry`, or in the folder `entry`. */
+/** Returns whether `path` is the file `entry` or lies in the folder `entry`. */
 export function covers(entry: string, path: string): boolean {
   return entry.endsWith('/') ? path.startsWith(entry) : path === entry;
 }

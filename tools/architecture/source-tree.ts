@@ -8,17 +8,17 @@ import { blank } from './blank.ts';
 import { type Import, importsOf } from './imports.ts';
 
 export interface SourceFile {
-  /** Below src/, with slashes: `lock/lock-table.ts`. */
+  /** The path relative to src/, such as `lock/lock-table.ts`. */
   readonly path: string;
   readonly text: string;
-  /** The text with comments and strings blanked, same positions. */
+  /** The text with its comments and strings blanked. Offsets are the same as in `text`. */
   readonly code: string;
   readonly imports: readonly Import[];
 }
 
 export type SourceTree = ReadonlyMap<string, SourceFile>;
 
-/** What a rule finds: `where` is `path:line`. */
+/** A violation of a rule. `where` has the form `path:line`. */
 export interface Violation {
   readonly where: string;
   readonly what: string;
@@ -26,7 +26,7 @@ export interface Violation {
 
 export type Rule = (tree: SourceTree) => Violation[];
 
-/** `files`: text by path below src/. */
+/** Builds a source tree from file contents, which are keyed by their path relative to src/. */
 export function treeOf(files: Readonly<Record<string, string>>): SourceTree {
   const entries = Object.entries(files).map(([path, text]): [string, SourceFile] => {
     const code = blank(text);
@@ -35,14 +35,14 @@ export function treeOf(files: Readonly<Record<string, string>>): SourceTree {
   return new Map(entries);
 }
 
-/** Reads src/ of the checkout `root`; folders that do not exist yet are no error. */
+/** Reads all source files of the checkout at `root`. */
 export function readTree(root: string): SourceTree {
   const src = join(root, 'src');
   const paths = globSync('**/*.{ts,tsx}', { cwd: src }).sort();
   return treeOf(Object.fromEntries(paths.map((path) => [path, readFileSync(join(src, path), 'utf8')])));
 }
 
-/** A violation at a position in a file. */
+/** Creates a violation at an offset in a file. */
 export function at(file: SourceFile, position: number, what: string): Violation {
   const line = file.text.slice(0, position).split('\n').length;
   return { where: `src/${file.path}:${line}`, what };

@@ -8,10 +8,10 @@ import { at, type SourceFile, type SourceTree, type Violation } from './source-t
 
 const timers = ['setTimeout', 'setInterval', 'setImmediate', 'clearTimeout', 'clearInterval', 'clearImmediate'];
 
-/** Time and chance: come through the ports of base/. */
+/** Simulated code must get the time and random numbers through base/ports.ts instead of these globals. */
 const clockWords = ['Date', 'performance', 'Math.random'];
 
-/** Results differ between processors or versions of the engine. */
+/** The results of these functions differ between processors and between versions of V8. */
 const inexactMath =
   'exp expm1 pow log log1p log2 log10 sin cos tan asin acos atan atan2 sinh cosh tanh asinh acosh atanh cbrt hypot'.split(
     ' ',
@@ -36,10 +36,10 @@ const coreWords: readonly string[] = [
   'FinalizationRegistry',
 ];
 
-/** Only declares the ports; connecting is a promise for those who drive the cores. */
+/** This file may mention `Promise`, because it only declares interfaces for the code that drives the cores. */
 const portsFile = 'base/ports.ts';
 
-/** The cores and base/ are synchronous and know no clock, no chance, no process. */
+/** Reports asynchronous code, clocks, random numbers and process state in the cores and in base/. */
 export function coreWordRule(tree: SourceTree): Violation[] {
   const others = new Map([...tree].filter(([path]) => path !== portsFile));
   const ports = new Map([...tree].filter(([path]) => path === portsFile));
@@ -47,12 +47,12 @@ export function coreWordRule(tree: SourceTree): Violation[] {
   return [...banned(others, ['base', ...cores], coreWords), ...banned(ports, ['base'], wordsForPorts)];
 }
 
-/** The simulator runs nodes and clients too: their time and chance come through ports. */
+/** Reports real clocks and random numbers in nodes and clients, which the simulator also runs. */
 export function simulatedWordRule(tree: SourceTree): Violation[] {
   return banned(tree, ['protocol', 'node', 'client'], clockWords);
 }
 
-/** Only io/ sets real timers. */
+/** Reports real timers outside io/. */
 export function timerRule(tree: SourceTree): Violation[] {
   const folders = new Set([...tree.keys()].map(folderOf));
   folders.delete('io');
@@ -71,7 +71,7 @@ function find(file: SourceFile, pattern: RegExp, what: string): Violation[] {
   return [...file.code.matchAll(pattern)].map((match) => at(file, match.index, `${what} ${match[0]}`));
 }
 
-/** `Math.random` also finds `Math . random`. */
+/** Returns a pattern that allows whitespace around the dot, so that `Math.random` also matches `Math . random`. */
 function spaced(word: string): string {
   return word.replace('.', '\\s*\\.\\s*');
 }

@@ -6,36 +6,40 @@ import { spawn } from 'node:child_process';
 import { join } from 'node:path';
 import type { Scratch } from './scratch.ts';
 
-/** A line that seeds.ts prints. */
+/** A line of output from seeds.ts. */
 export interface SeedEvent {
   readonly seed: number;
-  readonly noticed: string | null;
+  readonly detectedBy: string | null;
 }
 
 export interface Attempt {
-  /** What noticed: a rule, an assertion, a test. Null: nothing did. */
-  readonly noticed: string | null;
-  /** The seed that noticed; 0 where there are none. */
+  /** The rule, assertion or test that failed, or null if nothing failed. */
+  readonly detectedBy: string | null;
+  /** The last seed that ran, or 0 for a test file. */
   readonly seed: number;
 }
 
 export interface SeedRange {
   readonly first: number;
   readonly count: number;
-  /** Virtual seconds of each. */
+  /** The simulated seconds per seed. */
   readonly seconds: number;
 }
 
 const AVA = 'node_modules/ava/entrypoints/cli.js';
-/** A seed, or a test file, that takes longer turns in a circle. */
+/** A seed or test file that prints nothing for this long is assumed to be in an endless loop. */
 const SILENT_MS_MAX = 180_000;
 
-/** Of source that does not even load everything would seem to notice. */
+/** A patch that prevents the source from loading fails every test, which must not count as a detection. */
 const DOES_NOT_LOAD = /ERR_MODULE_NOT_FOUND|ERR_INVALID_TYPESCRIPT_SYNTAX|SyntaxError/;
 
-export async function trySeeds(scratch: Scratch, way: string, { first, count, seconds }: SeedRange): Promise<Attempt> {
+export async function trySeeds(
+  scratch: Scratch,
+  simulation: string,
+  { first, count, seconds }: SeedRange,
+): Promise<Attempt> {
   const program = join(scratch.directory, 'tools/mutants/seeds.ts');
-  const args = [program, way, first, count, seconds].map(String);
+  const args = [program, simulation, first, count, seconds].map(String);
   const { output, errors, code, isStuck } = await run(scratch, ['--no-warnings', ...args]);
   const events = output
     .split('\n')
@@ -43,35 +47,35 @@ export async function trySeeds(scratch: Scratch, way: string, { first, count, se
     .map((line) => JSON.parse(line) as SeedEvent);
   const last = events.at(-1);
   if (last === undefined) throw new Error(`no seed was run: ${errors || output}`);
-  if (last.noticed !== null) return last;
-  if (isStuck) return { seed: last.seed, noticed: 'it does not end' };
-  if (code === 0) return { seed: last.seed, noticed: null };
+  if (last.detectedBy !== null) return last;
+  if (isStuck) return { seed: last.seed, detectedBy: 'it does not terminate' };
+  if (code === 0) return { seed: last.seed, detectedBy: null };
   if (DOES_NOT_LOAD.test(errors)) throw new Error(`the changed source does not load: ${errors}`);
-  return { seed: last.seed, noticed: `the process ended: ${firstError(errors)}` };
+  return { seed: last.seed, detectedBy: `the process exited: ${firstError(errors)}` };
 }
 
 export async function tryTest(scratch: Scratch, file: string): Promise<Attempt> {
   const { output, errors, code, isStuck } = await run(scratch, [AVA, file]);
-  if (code === 0) return { seed: 0, noticed: null };
-  if (isStuck) return { seed: 0, noticed: 'it does not end' };
+  if (code === 0) return { seed: 0, detectedBy: null };
+  if (isStuck) return { seed: 0, detectedBy: 'it does not terminate' };
   if (DOES_NOT_LOAD.test(output + errors)) throw new Error(`the changed source does not load: ${output}${errors}`);
   const failed = /✘ \[fail\]: (.*)/.exec(output)?.[1];
-  return { seed: 0, noticed: failed ?? firstError(output + errors) };
+  return { seed: 0, detectedBy: failed ?? firstError(output + errors) };
 }
 
 function firstError(text: string): string {
-  return text.split('\n').find((line) => line.includes('Error')) ?? 'without a word';
+  return text.split('\n').find((line) => line.includes('Error')) ?? 'no error message';
 }
 
-interface Ended {
+interface ProcessResult {
   readonly code: number | null;
   readonly output: string;
   readonly errors: string;
-  /** It said nothing for too long, and was killed. */
+  /** True if the process was killed because it printed nothing for too long. */
   readonly isStuck: boolean;
 }
 
-function run({ directory }: Scratch, args: readonly string[]): Promise<Ended> {
+function run({ directory }: Scratch, args: readonly string[]): Promise<ProcessResult> {
   const child = spawn(process.execPath, args, { cwd: directory, stdio: ['ignore', 'pipe', 'pipe'] });
   let output = '';
   let errors = '';

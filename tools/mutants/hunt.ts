@@ -9,33 +9,33 @@ import type { Mutant } from './mutant.ts';
 import type { Scratch } from './scratch.ts';
 
 export interface HuntOptions {
-  /** Instead of what the mutants say. */
+  /** Overrides each mutant's own limit on the number of seeds. */
   readonly seedsMax: number | undefined;
-  /** Virtual seconds of a seed, where they are not as usual. */
+  /** Overrides the simulated seconds per seed. */
   readonly seconds: number | undefined;
 }
 
-/** Virtual seconds of a seed. */
-const USUAL_SECONDS: Readonly<Record<string, number>> = {
+/** The default simulated seconds per seed, by simulation. */
+const DEFAULT_SECONDS: Readonly<Record<string, number>> = {
   simulate: 30,
   campaign: DEFAULT_MIX.seconds,
   coordination: DEFAULT_MIX.seconds,
   raft: 20,
 };
-/** Seeds that must pass before anything is broken; of the others only those that notice something are run again. */
-const SEEDS_FIRST = 5;
+/** This many seeds must pass on the unmodified source first. A later seed is verified only when it detects a mutant. */
+const BASELINE_SEEDS = 5;
 
 export interface Hunted {
   readonly mutant: Mutant;
-  /** What noticed; null: nothing did. */
-  readonly noticed: string | null;
-  /** Seeds needed, the one that noticed included; 0 where it was a test. */
+  /** The rule, assertion or test that detected the mutant, or null if it survived. */
+  readonly detectedBy: string | null;
+  /** The number of seeds that ran, including the one that detected the mutant. It is 0 for a test file. */
   readonly seeds: number;
   readonly seconds: number;
 }
 
-/** The source as it is, and what passes on it. */
-export class Unbroken {
+/** Runs tests and seeds on the unmodified source, and remembers which seeds pass. */
+export class Baseline {
   readonly #scratch: Scratch;
   readonly #seconds: number | undefined;
   readonly #known: Map<string, Promise<boolean>> = new Map();
@@ -45,65 +45,69 @@ export class Unbroken {
     this.#seconds = seconds;
   }
 
-  /** The test, or the first seeds. @throws KeyvalError KV_USAGE when they do not pass */
-  async mustPass(how: string): Promise<void> {
-    const { noticed, seed } = isTest(how)
-      ? await tryTest(this.#scratch, how)
-      : await trySeeds(this.#scratch, how, { first: 1, count: SEEDS_FIRST, seconds: secondsOf(how, this.#seconds) });
-    if (noticed === null) return;
-    const what = isTest(how) ? how : `${how}, seed ${seed},`;
-    throw new KeyvalError('KV_USAGE', `${what} fails without any mutant (${noticed}); mend that first`);
+  /** Runs the test file or the first seeds. @throws KeyvalError KV_USAGE if they fail */
+  async mustPass(detector: string): Promise<void> {
+    const { detectedBy, seed } = isTest(detector)
+      ? await tryTest(this.#scratch, detector)
+      : await trySeeds(this.#scratch, detector, {
+          first: 1,
+          count: BASELINE_SEEDS,
+          seconds: secondsOf(detector, this.#seconds),
+        });
+    if (detectedBy === null) return;
+    const what = isTest(detector) ? detector : `${detector}, seed ${seed},`;
+    throw new KeyvalError('KV_USAGE', `${what} fails without any mutant (${detectedBy}); fix that first`);
   }
 
-  passes(how: string, seed: number): Promise<boolean> {
-    const name = `${how} ${seed}`;
+  passes(detector: string, seed: number): Promise<boolean> {
+    const name = `${detector} ${seed}`;
     let known = this.#known.get(name);
     if (known === undefined) {
-      const range = { first: seed, count: 1, seconds: secondsOf(how, this.#seconds) };
-      known = trySeeds(this.#scratch, how, range).then(({ noticed }) => noticed === null);
+      const range = { first: seed, count: 1, seconds: secondsOf(detector, this.#seconds) };
+      known = trySeeds(this.#scratch, detector, range).then(({ detectedBy }) => detectedBy === null);
       this.#known.set(name, known);
     }
     return known;
   }
 }
 
-function secondsOf(how: string, seconds: number | undefined): number {
-  return seconds ?? (USUAL_SECONDS[how] as number);
+function secondsOf(detector: string, seconds: number | undefined): number {
+  return seconds ?? (DEFAULT_SECONDS[detector] as number);
 }
 
-function isTest(how: string): boolean {
-  return how.endsWith('.test.ts');
+function isTest(detector: string): boolean {
+  return detector.endsWith('.test.ts');
 }
 
 export async function hunt(
   scratch: Scratch,
-  unbroken: Unbroken,
+  baseline: Baseline,
   mutant: Mutant,
   { seedsMax = mutant.seedsMax, seconds }: HuntOptions,
 ): Promise<Hunted> {
-  const beganMs = performance.now();
+  const startMs = performance.now();
   scratch.apply(mutant);
   try {
-    const { noticed, seed } = isTest(mutant.how)
-      ? await tryTest(scratch, mutant.how)
-      : await firstThatCounts(scratch, unbroken, mutant.how, seedsMax, secondsOf(mutant.how, seconds));
-    return { mutant, noticed, seeds: seed, seconds: (performance.now() - beganMs) / 1000 };
+    const { detectedBy, seed } = isTest(mutant.detector)
+      ? await tryTest(scratch, mutant.detector)
+      : await findDetectingSeed(scratch, baseline, mutant.detector, seedsMax, secondsOf(mutant.detector, seconds));
+    return { mutant, detectedBy, seeds: seed, seconds: (performance.now() - startMs) / 1000 };
   } finally {
     scratch.restore();
   }
 }
 
-async function firstThatCounts(
+async function findDetectingSeed(
   scratch: Scratch,
-  unbroken: Unbroken,
-  how: string,
+  baseline: Baseline,
+  detector: string,
   seedsMax: number,
   seconds: number,
 ): Promise<Attempt> {
   for (let first = 1; first <= seedsMax; ) {
-    const attempt = await trySeeds(scratch, how, { first, count: seedsMax - first + 1, seconds });
-    if (attempt.noticed === null || (await unbroken.passes(how, attempt.seed))) return attempt;
+    const attempt = await trySeeds(scratch, detector, { first, count: seedsMax - first + 1, seconds });
+    if (attempt.detectedBy === null || (await baseline.passes(detector, attempt.seed))) return attempt;
     first = attempt.seed + 1;
   }
-  return { noticed: null, seed: seedsMax };
+  return { detectedBy: null, seed: seedsMax };
 }

@@ -22,7 +22,7 @@ export const ROOT: string = fileURLToPath(new URL('../..', import.meta.url));
 const FOLDER = join(ROOT, 'tools/mutants/patches');
 
 interface Edit {
-  /** Below the root of the checkout. */
+  /** The path relative to the root of the checkout. */
   readonly file: string;
   readonly find: string;
   readonly replace: string;
@@ -31,59 +31,61 @@ interface Edit {
 export interface Mutant {
   readonly rule: string;
   readonly breaks: string;
-  /** `simulate`, `campaign`, `coordination`, `raft`, or the path of a test file. */
-  readonly how: string;
-  /** Must be noticed within so many seeds. */
+  /** The simulation (`simulate`, `campaign`, `coordination` or `raft`) or test file that must detect the mutant. */
+  readonly detector: string;
+  /** The simulation must detect the mutant within this many seeds. */
   readonly seedsMax: number;
   readonly edits: readonly Edit[];
 }
 
-/** @throws KeyvalError KV_USAGE when one of the files does not have its layout */
+/** Reads all patch files. @throws KeyvalError KV_USAGE if a mutant is malformed */
 export function readMutants(): Mutant[] {
   return readdirSync(FOLDER).flatMap((file) => parseMutants(readFileSync(join(FOLDER, file), 'utf8')));
 }
 
-/** @throws KeyvalError KV_USAGE naming the mutant that does not have its layout */
+/** Parses one patch file. @throws KeyvalError KV_USAGE if a mutant is malformed */
 export function parseMutants(text: string): Mutant[] {
   return text.split(/^## /m).slice(1).map(parseMutant);
 }
 
-const LAYOUT =
-  /^(?<rule>.+?): (?<breaks>.+)\n(?<how>\S+)(?: (?<seeds>[1-9]\d*))?\n(?<edits>(?:[^-+\s].*\n(?:- .*\n)+(?:\+ .*\n)*)+)\n*$/;
+const FORMAT =
+  /^(?<rule>.+?): (?<breaks>.+)\n(?<detector>\S+)(?: (?<seeds>[1-9]\d*))?\n(?<edits>(?:[^-+\s].*\n(?:- .*\n)+(?:\+ .*\n)*)+)\n*$/;
 const EDIT = /^([^-+\s].*)\n((?:- .*\n)+)((?:\+ .*\n)*)/gm;
 
 function parseMutant(text: string): Mutant {
-  const { rule = '', breaks = '', how = '', seeds = '1', edits = '' } = LAYOUT.exec(text)?.groups ?? {};
-  if (edits === '') throw unusable(text.split('\n')[0] as string, 'it does not have the layout of a mutant');
+  const { rule = '', breaks = '', detector = '', seeds = '1', edits = '' } = FORMAT.exec(text)?.groups ?? {};
+  if (edits === '')
+    throw invalidMutant(text.split('\n')[0] as string, 'it is malformed; tools/mutants/mutant.ts describes the format');
   const lines = (marked: string): string => marked.replaceAll(/^. /gm, '').trimEnd();
   const found = [...edits.matchAll(EDIT)].map(([, file = '', find = '', replace = '']) => {
     return { file, find: lines(find), replace: lines(replace) };
   });
-  return { rule, breaks, how, seedsMax: Number(seeds), edits: found };
+  return { rule, breaks, detector, seedsMax: Number(seeds), edits: found };
 }
 
 /**
- * The files that a mutant changes, changed.
- * @param read the text of a file of the checkout; null: there is no such file
- * @throws KeyvalError KV_USAGE when it no longer fits
+ * Returns the patched text of each file that the mutant changes.
+ * @param read returns the text of a file in the checkout, or null if the file does not exist
+ * @throws KeyvalError KV_USAGE if the patch no longer applies
  */
 export function changed({ breaks, edits }: Mutant, read: (file: string) => string | null): Map<string, string> {
   const files = new Map<string, string>();
   for (const { file, find, replace } of edits) {
     const text = files.get(file) ?? read(file);
-    if (text === null) throw unusable(breaks, `it no longer fits: there is no ${file}; adapt it`);
-    const places = [...text.matchAll(anyLayoutOf(find))].length;
-    if (places !== 1) throw unusable(breaks, `it no longer fits: ${file} has its text ${places} times instead of once`);
+    if (text === null) throw invalidMutant(breaks, `${file} does not exist; update the patch`);
+    const matches = [...text.matchAll(patternFor(find))].length;
+    if (matches !== 1)
+      throw invalidMutant(breaks, `${file} contains its - lines ${matches} times instead of once; update the patch`);
     files.set(
       file,
-      text.replace(anyLayoutOf(find), () => replace),
+      text.replace(patternFor(find), () => replace),
     );
   }
   return files;
 }
 
-/** The same code, however a formatter breaks its lines. */
-function anyLayoutOf(code: string): RegExp {
+/** Returns a pattern that matches `code` regardless of whitespace and trailing commas. */
+function patternFor(code: string): RegExp {
   const tokens = (code.match(/\w+|[^\w\s]/g) ?? []).map((token) => {
     if (/\w/.test(token)) return token;
     return /[)\]}]/.test(token) ? `,?\\s*\\${token}` : `\\${token}`;
@@ -91,7 +93,7 @@ function anyLayoutOf(code: string): RegExp {
   return new RegExp(tokens.join('\\s*'), 'g');
 }
 
-/** Why mutants no longer fit the source of this checkout. */
+/** Returns one message for each mutant whose patch no longer applies or whose test file is missing. */
 export function unfit(mutants: readonly Mutant[]): string[] {
   return mutants.flatMap((mutant) => {
     try {
@@ -99,9 +101,10 @@ export function unfit(mutants: readonly Mutant[]): string[] {
     } catch (error) {
       return [(error as Error).message];
     }
-    const isThere =
-      ['simulate', 'campaign', 'coordination', 'raft'].includes(mutant.how) || existsSync(join(ROOT, mutant.how));
-    return isThere ? [] : [`the mutant '${mutant.breaks}': there is no ${mutant.how}`];
+    const exists =
+      ['simulate', 'campaign', 'coordination', 'raft'].includes(mutant.detector) ||
+      existsSync(join(ROOT, mutant.detector));
+    return exists ? [] : [`the mutant '${mutant.breaks}': there is no ${mutant.detector}`];
   });
 }
 
@@ -109,6 +112,6 @@ export function readSource(file: string): string | null {
   return existsSync(join(ROOT, file)) ? readFileSync(join(ROOT, file), 'utf8') : null;
 }
 
-function unusable(breaks: string, why: string): KeyvalError {
+function invalidMutant(breaks: string, why: string): KeyvalError {
   return new KeyvalError('KV_USAGE', `the mutant '${breaks}': ${why}`);
 }

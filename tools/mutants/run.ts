@@ -6,12 +6,12 @@
  * or a seed that fails on the unmodified source.
  */
 import { decimal, flag, runTool, text, usage, whole } from '../options.ts';
-import { type Hunted, hunt, Unbroken } from './hunt.ts';
+import { Baseline, type Hunted, hunt } from './hunt.ts';
 import { type Mutant, readMutants, unfit } from './mutant.ts';
 import { Scratch } from './scratch.ts';
 
-/** Of what noticed, in the table. */
-const NOTICED_CHARACTERS_MAX = 70;
+/** The maximum width of the table column that says what detected a mutant. */
+const DETECTOR_WIDTH_MAX = 70;
 
 interface Options {
   readonly seeds: number | null;
@@ -25,12 +25,12 @@ function print(line: string): void {
 
 function choose(mutants: readonly Mutant[], only: string | null): readonly Mutant[] {
   const chosen = mutants.filter(
-    ({ breaks, rule, how }) =>
+    ({ breaks, rule, detector }) =>
       only === null ||
       breaks.includes(only) ||
       rule === only ||
-      how === only ||
-      (only.includes('/') && how.startsWith(only)),
+      detector === only ||
+      (only.includes('/') && detector.startsWith(only)),
   );
   if (chosen.length === 0) throw usage(`--only: no mutant or rule matches '${only}'`);
   return chosen;
@@ -41,32 +41,32 @@ function mustFit(mutants: readonly Mutant[]): void {
   if (reasons.length > 0) throw usage(reasons.join('\n  '));
 }
 
-/** True when all were noticed. */
+/** Tests the chosen mutants, and returns true if all were detected. */
 async function huntAll(chosen: readonly Mutant[], options: Options): Promise<boolean> {
   using copy = new Scratch();
   const limits = { seedsMax: options.seeds ?? undefined, seconds: options.seconds ?? undefined };
-  const unbroken = new Unbroken(copy, limits);
-  for (const how of new Set(chosen.map((mutant) => mutant.how))) await unbroken.mustPass(how);
-  print('| mutant | rule | noticed as | seeds | seconds |');
+  const baseline = new Baseline(copy, limits);
+  for (const detector of new Set(chosen.map((mutant) => mutant.detector))) await baseline.mustPass(detector);
+  print('| mutant | rule | detected by | seeds | seconds |');
   print('|---|---|---|--:|--:|');
   const queue = [...chosen];
-  let unnoticed = 0;
+  let survivors = 0;
   const worker = async (): Promise<void> => {
     using scratch = new Scratch();
     for (let next = queue.shift(); next !== undefined; next = queue.shift()) {
-      const hunted = await hunt(scratch, unbroken, next, limits);
-      if (hunted.noticed === null) unnoticed += 1;
+      const hunted = await hunt(scratch, baseline, next, limits);
+      if (hunted.detectedBy === null) survivors += 1;
       print(row(hunted));
     }
   };
   await Promise.all(Array.from({ length: Math.min(options.jobs, chosen.length) }, worker));
-  print(`\n${chosen.length - unnoticed} of ${chosen.length} mutants noticed`);
-  return unnoticed === 0;
+  print(`\n${chosen.length - survivors} of ${chosen.length} mutants detected`);
+  return survivors === 0;
 }
 
-function row({ mutant, noticed, seeds, seconds }: Hunted): string {
-  const what = noticed?.replace(/^(?:Violation|AssertionError): /, '').replaceAll('|', '/');
-  const short = what === undefined ? '**nothing**' : what.slice(0, NOTICED_CHARACTERS_MAX);
+function row({ mutant, detectedBy, seeds, seconds }: Hunted): string {
+  const what = detectedBy?.replace(/^(?:Violation|AssertionError): /, '').replaceAll('|', '/');
+  const short = what === undefined ? '**nothing**' : what.slice(0, DETECTOR_WIDTH_MAX);
   return `| ${mutant.breaks} | ${mutant.rule} | ${short} | ${seeds === 0 ? '' : seeds} | ${seconds.toFixed(1)} |`;
 }
 
@@ -93,7 +93,7 @@ await runTool(
   async ({ only, fit, ...options }) => {
     const chosen = choose(readMutants(), only);
     mustFit(chosen);
-    if (fit) print(`all ${chosen.length} mutants fit the source`);
+    if (fit) print(`all ${chosen.length} mutants apply to the source`);
     return fit || (await huntAll(chosen, options)) ? 0 : 1;
   },
 );

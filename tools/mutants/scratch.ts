@@ -11,26 +11,26 @@ const COPIED = ['src', 'tools', 'test', 'docs', 'package.json', 'tsconfig.json']
 
 export class Scratch implements Disposable {
   readonly directory: string = mkdtempSync(join(tmpdir(), 'keyval-mutant-'));
-  /** Files as they were before the present mutant. */
-  readonly #former: Map<string, string> = new Map();
+  /** The original text of the files that the current mutant has changed. */
+  readonly #originals: Map<string, string> = new Map();
 
   constructor() {
     for (const path of COPIED) cpSync(join(ROOT, path), join(this.directory, path), { recursive: true });
     symlinkSync(join(ROOT, 'node_modules'), join(this.directory, 'node_modules'));
   }
 
-  /** Makes its changes. @throws KeyvalError KV_USAGE when one no longer fits the source */
+  /** Applies the mutant's patch. @throws KeyvalError KV_USAGE if the patch no longer applies */
   apply(mutant: Mutant): void {
     for (const [file, text] of changed(mutant, readSource)) {
-      this.#former.set(file, readSource(file) as string);
+      this.#originals.set(file, readSource(file) as string);
       writeFileSync(join(this.directory, file), text);
     }
   }
 
-  /** Takes them back. */
+  /** Reverts the current mutant's patch. */
   restore(): void {
-    for (const [file, text] of this.#former) writeFileSync(join(this.directory, file), text);
-    this.#former.clear();
+    for (const [file, text] of this.#originals) writeFileSync(join(this.directory, file), text);
+    this.#originals.clear();
   }
 
   [Symbol.dispose](): void {

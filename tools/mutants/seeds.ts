@@ -15,7 +15,7 @@ async function mixOf(coordination: 'all' | 'none'): Promise<Run> {
     (await runScenario(runOptions(seed, { ...DEFAULT_MIX, seconds, coordination }))).breach?.rule ?? null;
 }
 
-const ways: Readonly<Record<string, () => Promise<Run>>> = {
+const simulations: Readonly<Record<string, () => Promise<Run>>> = {
   simulate: async () => {
     const { runScenario } = await import('../simulate/scenario/scenario.ts');
     return async (seed, seconds) => (await runScenario({ seed, seconds })).breach?.rule ?? null;
@@ -35,26 +35,26 @@ const ways: Readonly<Record<string, () => Promise<Run>>> = {
   },
 };
 
-Error.stackTraceLimit = 0; // most errors are foreseen, and what notices is told by its first line
+Error.stackTraceLimit = 0; // Most errors are expected, and only the first line of a failure is reported.
 
-const [way = '', ...numbers] = process.argv.slice(2);
+const [simulation = '', ...numbers] = process.argv.slice(2);
 const [first, count, seconds] = numbers.map(Number) as [number, number, number];
 
 let seed = first;
 process.on('unhandledRejection', (error) => {
-  tell({ seed, noticed: `crash: ${error instanceof Error ? error.message : String(error)}` });
+  report({ seed, detectedBy: `crash: ${error instanceof Error ? error.message : String(error)}` });
   process.exit(0);
 });
 
-function tell(event: SeedEvent): void {
+function report(event: SeedEvent): void {
   process.stdout.write(`${JSON.stringify(event)}\n`);
 }
 
-const run = await (ways[way] as () => Promise<Run>)();
+const run = await (simulations[simulation] as () => Promise<Run>)();
 for (; seed < first + count; seed += 1) {
-  tell({ seed, noticed: null });
-  const noticed = await run(seed, seconds);
-  if (noticed === null) continue;
-  tell({ seed, noticed });
+  report({ seed, detectedBy: null });
+  const detectedBy = await run(seed, seconds);
+  if (detectedBy === null) continue;
+  report({ seed, detectedBy });
   break;
 }

@@ -160,8 +160,8 @@ test('rooms that import each other are found, in files that do not', (t) => {
     'node/locks/d.ts': `${comment}export const d = 1;\n`,
   });
   t.deepEqual(judge(rooms('import')), [
-    'src/node/locks/a.ts:1 the rooms node/locks/ and node/partition/ import each other',
-    'src/node/partition/c.ts:1 the rooms node/partition/ and node/locks/ import each other',
+    'src/node/locks/a.ts:1 the folders node/locks/ and node/partition/ import each other',
+    'src/node/partition/c.ts:1 the folders node/partition/ and node/locks/ import each other',
   ]);
   t.deepEqual(judge(rooms('import type')), []);
 });
@@ -172,16 +172,12 @@ test('circles are found, those of types are not meant', (t) => {
     'lock/b.ts': `${comment}import { c } from './c.ts';`,
     'lock/c.ts': `${comment}import { a } from './a.ts';`,
   });
-  t.deepEqual(judge(circle('import')), [
-    'src/lock/a.ts:1 imports in a circle: lock/a.ts → lock/b.ts → lock/c.ts → lock/a.ts',
-  ]);
+  t.deepEqual(judge(circle('import')), ['src/lock/a.ts:1 import cycle: lock/a.ts → lock/b.ts → lock/c.ts → lock/a.ts']);
   t.deepEqual(judge(circle('import type')), []);
 });
 
 test('a file without an opening comment', (t) => {
-  t.deepEqual(judge({ 'lock/a.ts': 'const a = 1;' }), [
-    'src/lock/a.ts:1 does not open with a comment that says what it is',
-  ]);
+  t.deepEqual(judge({ 'lock/a.ts': 'const a = 1;' }), ['src/lock/a.ts:1 does not start with a header comment']);
   t.deepEqual(judge({ 'cli/a.ts': '#!/usr/bin/env node\n/** A. */\n' }), []);
 });
 

@@ -22,7 +22,7 @@ src/b.ts
 const [mutant] = parseMutants(TEXT) as [Mutant];
 
 test('a mutant is read and changes its files, however those are laid out', (t) => {
-  t.like(mutant, { rule: 'R5', breaks: 'something: the second', how: 'simulate', seedsMax: 60 });
+  t.like(mutant, { rule: 'R5', breaks: 'something: the second', detector: 'simulate', seedsMax: 60 });
   const texts: Record<string, string> = {
     'src/a.ts': '{\n  const one = two(\n    3,\n    4,\n  );\n  return one;\n}\n',
     'src/b.ts': 'if (x) three();\n',
@@ -34,11 +34,14 @@ test('a mutant is read and changes its files, however those are laid out', (t) =
 test('a mutant that no longer fits is told', (t) => {
   const message = (text: string | null): string | undefined =>
     t.throws(() => changed(mutant, () => text), { code: 'KV_USAGE' })?.message;
-  t.is(message(null), "the mutant 'something: the second': it no longer fits: there is no src/a.ts; adapt it");
-  t.regex(message('') ?? '', /src\/a\.ts has its text 0 times instead of once/);
+  t.is(message(null), "the mutant 'something: the second': src/a.ts does not exist; update the patch");
+  t.regex(message('') ?? '', /src\/a\.ts contains its - lines 0 times instead of once/);
   const twice = 'const one = two(3, 4); return one;'.repeat(2);
-  t.regex(message(twice) ?? '', /src\/a\.ts has its text 2 times instead of once/);
-  t.regex(unfit([{ ...mutant, how: 'test/gone.test.ts', edits: [] }])[0] ?? '', /there is no test\/gone\.test\.ts/);
+  t.regex(message(twice) ?? '', /src\/a\.ts contains its - lines 2 times instead of once/);
+  t.regex(
+    unfit([{ ...mutant, detector: 'test/gone.test.ts', edits: [] }])[0] ?? '',
+    /there is no test\/gone\.test\.ts/,
+  );
 });
 
 test('what is no mutant is told', (t) => {
@@ -49,5 +52,5 @@ test('what is no mutant is told', (t) => {
     TEXT.replace('- three();', '+ four();'),
     TEXT.replace('- three();', ' three();'),
   ])
-    t.throws(() => parseMutants(text), { code: 'KV_USAGE', message: /does not have the layout of a mutant/ });
+    t.throws(() => parseMutants(text), { code: 'KV_USAGE', message: /is malformed/ });
 });
