@@ -6,7 +6,7 @@ import type { TimerHandle, Timers } from '../base/ports.ts';
 import { onAbort } from '../client/requests/abort-listeners.ts';
 import { KeyvalError } from '../errors.ts';
 import type { HttpExchange } from '../io/http/http-exchange.ts';
-import { WatchShares } from '../node/watch/watch-shares.ts';
+import { WatchShares } from '../state/feeds/watch-shares.ts';
 
 const STREAMS_MAX = 2048;
 /** The interval between checks. Times are counted in checks, so that a stall of the node is not blamed on readers. */

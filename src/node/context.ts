@@ -8,9 +8,11 @@ import { Arena } from '../base/arena.ts';
 import type { Log, Random } from '../base/ports.ts';
 import type { ClusterMap } from '../cluster/cluster-map.ts';
 import { NO_MEMBER, type RoutingTable } from '../protocol/hello-codec.ts';
+import { FeedBudget, feedBytesFor } from '../state/feeds/feed-budget.ts';
 import { AcceptedSecretLog } from './access/accepted-secret-log.ts';
 import { Access } from './access/access.ts';
 import type { PeerIdentity } from './connection/peer-hello.ts';
+import { tableOf } from './connection/routing-table.ts';
 import type { ControlPlane } from './control/control-plane.ts';
 import { EpochGuard } from './control/epoch-guard.ts';
 import { identityOf } from './identity.ts';
@@ -26,9 +28,7 @@ import { KnownMembers } from './peers/known-members.ts';
 import { OptionAgreement } from './peers/option-agreement.ts';
 import type { Peer } from './peers/peer.ts';
 import type { NodePorts } from './ports.ts';
-import { tableOf } from './requests/routing-table.ts';
 import type { NodeSettings } from './settings.ts';
-import { FeedBudget, feedBytesFor } from './watch/feed-budget.ts';
 
 /** If the periodic tick (every HEARTBEAT_MS) has not run for this long, the process is assumed to have been paused. */
 const PAUSE_THRESHOLD_MS = 1000;

@@ -3,7 +3,7 @@ import type { JoinSource } from '../base/join-source.ts';
 import type { LossPolicy } from '../cluster/cluster-map.ts';
 import type { OwnOptions } from '../cluster/failure-detector.ts';
 import { LEASE_MS_MAX, PROTOCOL_VERSION } from '../protocol/limits.ts';
-import { defaultHotSettings, type HotOptions } from './popular/hot-options.ts';
+import { defaultHotSettings, type HotOptions } from './hot-keys/hot-options.ts';
 
 /**
  * The policy for a partition whose replicas are all lost: wait for an operator (`stop`) or restart it without keys

@@ -16,8 +16,8 @@ import { normalizeSecret, redactCredentials } from '../base/secret.ts';
 import { INVALID_STORE_URL_TEXT, parseStoreUrl, type StoreLocation } from '../durable/store-url.ts';
 import { KeyvalError } from '../errors.ts';
 import { type HttpOptions, type HttpSettings, httpKinds, httpSettingsOf } from '../http/http-options.ts';
+import { type HotOptions, hotKinds, hotSettingsOf } from '../node/hot-keys/hot-options.ts';
 import { addressOf, type NodeAddresses, resolveAddresses } from '../node/own-address.ts';
-import { type HotOptions, hotKinds, hotSettingsOf } from '../node/popular/hot-options.ts';
 import {
   DEADLOCK_MS_MAX,
   DEFAULT_CLUSTER,

@@ -2,7 +2,6 @@
 
 import test from 'ava';
 import { codes } from '../../src/errors.ts';
-import { Part } from '../../src/node/snapshot/layout.ts';
 import * as atomic from '../../src/protocol/atomic-codec.ts';
 import * as client from '../../src/protocol/client-codec.ts';
 import * as exporting from '../../src/protocol/export-codec.ts';
@@ -28,6 +27,7 @@ import {
   WRITE_SPAN,
 } from '../../src/protocol/write.ts';
 import { EntryKind } from '../../src/replication/entry-kind.ts';
+import { Part } from '../../src/state/snapshot/layout.ts';
 import { decodeOne } from '../helpers/decode.ts';
 import {
   errorPageCodes,

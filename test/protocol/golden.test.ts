@@ -10,10 +10,10 @@ import { decodeCommand, decodeMap } from '../../src/cluster/cluster-map-codec.ts
 import { codes } from '../../src/errors.ts';
 import { PartitionBackup } from '../../src/node/partition/partition-backup.ts';
 import { PartitionReplica } from '../../src/node/partition/partition-replica.ts';
-import { PartitionState } from '../../src/node/partition/partition-state.ts';
 import { PROTOCOL_VERSION_OLDEST } from '../../src/protocol/limits.ts';
 import * as opcodes from '../../src/protocol/opcode.ts';
 import { PEER_RECORDS } from '../../src/protocol/peer-codec.ts';
+import { PartitionState } from '../../src/state/partition-state.ts';
 import { type DecodedFrame, decodeChunks, decodeOne } from '../helpers/decode.ts';
 import { encoded } from '../helpers/encode.ts';
 import { ScriptedNode } from '../helpers/scripted-node.ts';

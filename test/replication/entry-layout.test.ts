@@ -1,5 +1,4 @@
 import test from 'ava';
-import { ApplyStatus } from '../../src/node/partition/partition-state.ts';
 import { WriteKind } from '../../src/protocol/operations.ts';
 import { AckStatus, RECORD_BODY, RECORD_KIND } from '../../src/protocol/peer-codec.ts';
 import { keyEndOf, WRITE_KEY, WRITE_SEQUENCE } from '../../src/protocol/write.ts';
@@ -8,6 +7,7 @@ import { EntryKind } from '../../src/replication/entry-kind.ts';
 import { requestStart } from '../../src/replication/entry-layout.ts';
 import { RecordStatus } from '../../src/replication/outcomes.ts';
 import { ENTRY_HEAD_BYTES, ReplicationLog } from '../../src/replication/replication-log.ts';
+import { ApplyStatus } from '../../src/state/partition-state.ts';
 import * as bodies from '../helpers/bodies.ts';
 
 test('the kinds of entries have their numbers for ever', (t) => {

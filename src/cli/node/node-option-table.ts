@@ -7,7 +7,7 @@ import { DEFAULT_PORT } from '../../base/address.ts';
 import { EVICTION_POLICIES } from '../../base/eviction-policy.ts';
 import { SLOTS } from '../../base/hash-slot.ts';
 import type { NodeOptions } from '../../index.ts';
-import { defaultHotSettings, HOT_READS_MAX } from '../../node/popular/hot-options.ts';
+import { defaultHotSettings, HOT_READS_MAX } from '../../node/hot-keys/hot-options.ts';
 import {
   DEFAULT_CLUSTER,
   DEFAULT_CONNECTIONS_MAX,

@@ -16,7 +16,7 @@ import {
   type WaitGraphDocument,
   waiterDocument,
 } from '../../documents/lock-json.ts';
-import { keyNameOf } from '../../node/locks/lock-facts.ts';
+import { keyNameOf } from '../../node/admin/lock-facts.ts';
 import { KEY_LISTED_BYTES_MAX } from '../../protocol/lock-facts.ts';
 
 /** Every lock gets this many edges before any lock gets more, so that one long queue does not hide the other locks. */

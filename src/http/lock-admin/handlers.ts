@@ -2,7 +2,7 @@
 import type { ClusterAdmin } from '../../client/admin/cluster-admin.ts';
 import { formatKey } from '../../client/input/key-in-errors.ts';
 import { type BrokenLockDocument, type LockStateDocument, lossDocument } from '../../documents/lock-json.ts';
-import { keyNameOf } from '../../node/locks/lock-facts.ts';
+import { keyNameOf } from '../../node/admin/lock-facts.ts';
 import { LOCKS_LISTED_MAX } from '../../protocol/lock-facts.ts';
 import { type Call, requirePermission } from '../call.ts';
 import { parseRevision } from '../parameters.ts';

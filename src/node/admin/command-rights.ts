@@ -6,7 +6,7 @@ import { KeyvalError } from '../../errors.ts';
 import type { ClusterRequest } from '../../protocol/cluster-facts.ts';
 import type { LockRequest } from '../../protocol/lock-facts.ts';
 import { ALL_KEYS, forbiddenText, type User } from '../access/user.ts';
-import { keyBytesOf } from '../locks/lock-facts.ts';
+import { keyBytesOf } from './lock-facts.ts';
 
 /**
  * Returns the request if the user may execute it. A caller without a user account is unrestricted.

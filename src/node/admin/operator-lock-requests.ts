@@ -20,10 +20,10 @@ import { type ReplyTarget, replyFail, replyMoved } from '../connection/reply.ts'
 import { replyDocument } from '../connection/reply-document.ts';
 import { refusalText } from '../connection/texts.ts';
 import type { NodeContext } from '../context.ts';
-import { keyBytesOf, keyNameOf, lockFacts, lossFacts, tokenText, WHOLE } from '../locks/lock-facts.ts';
-import { lockPage } from '../locks/lock-pages.ts';
-import { hasAuthoritativeLocks, surveyLocks } from '../locks/lock-survey.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
+import { keyBytesOf, keyNameOf, lockFacts, lossFacts, tokenText, WHOLE } from './lock-facts.ts';
+import { lockPage } from './lock-pages.ts';
+import { hasAuthoritativeLocks, surveyLocks } from './lock-survey.ts';
 
 /** The connection that sent a request, with the client's name if it has one. */
 export interface Asker extends ReplyTarget {

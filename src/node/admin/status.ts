@@ -1,8 +1,8 @@
 /** Builds the JSON document with which a node replies to a status request (STAT). */
 import { hexOf } from '../../base/bytes.ts';
 import { ALL_KEYS, type User } from '../access/user.ts';
+import { hotFacts } from '../hot-keys/hot-facts.ts';
 import type { Node } from '../node.ts';
-import { hotFacts } from '../popular/hot-facts.ts';
 import { partitionWithoutPrimary, waitsForLostBackup } from './readiness.ts';
 
 /** Returns the node's status. If `user` is given, key names are included only if that user may read them. */

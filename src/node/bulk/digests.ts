@@ -14,12 +14,12 @@ import { SnapshotState, TableSnapshot } from '../../keyspace/table-snapshot.ts';
 import * as codec from '../../protocol/export-codec.ts';
 import { DIGESTS_MAX } from '../../protocol/limits.ts';
 import { HSHD } from '../../protocol/opcode.ts';
+import type { PartitionState } from '../../state/partition-state.ts';
 import type { Connection } from '../connection/connection.ts';
 import { unitsOfBulk } from '../connection/fair-share.ts';
 import { replyFail } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
-import type { PartitionState } from '../partition/partition-state.ts';
 import type { BulkWork } from './bulk-work.ts';
 
 interface Waiting {

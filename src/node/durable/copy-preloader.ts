@@ -10,8 +10,8 @@ import { memberOf } from '../../cluster/electorate.ts';
 import type { Watermark } from '../../durable/store-port.ts';
 import type { BucketDigest } from '../../keyspace/bucket-digest.ts';
 import { bytesNeeded, type KeyTable } from '../../keyspace/key-table.ts';
+import { type BaseCopies, BaseCopy } from '../../state/snapshot/base-copy.ts';
 import type { NodeContext } from '../context.ts';
-import { type BaseCopies, BaseCopy } from '../snapshot/base-copy.ts';
 import type { LoadProgress } from './load-progress.ts';
 import type { StoreSession } from './store-session.ts';
 

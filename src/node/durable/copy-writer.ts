@@ -16,8 +16,8 @@ import {
   type Watermark,
 } from '../../durable/store-port.ts';
 import { haveSameOrigin } from '../../protocol/cluster-id.ts';
+import type { StoredDifference } from '../../state/snapshot/base-copy.ts';
 import type { NodeContext } from '../context.ts';
-import type { StoredDifference } from '../snapshot/base-copy.ts';
 import { BatchPlanner } from './batch-planner.ts';
 import { isSameCopy } from './copy-preloader.ts';
 import { type DurablePartition, keyText } from './durable-partition.ts';

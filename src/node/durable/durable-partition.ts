@@ -14,13 +14,13 @@ import { AGE_UNKNOWN } from '../../protocol/client-codec.ts';
 import { toDisplayText } from '../../protocol/deadlock-cycle.ts';
 import { WriteKind } from '../../protocol/operations.ts';
 import { keyEndOf, WRITE_KEY } from '../../protocol/write.ts';
+import { selfContainedKey } from '../../state/operations/ephemeral.ts';
+import type { UnsettledChanges } from '../../state/snapshot/change-parts.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
-import { selfContainedKey } from '../operations/ephemeral.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { PartitionReplica } from '../partition/partition-replica.ts';
 import type { StaleReads } from '../partition/stale-reads.ts';
-import type { UnsettledChanges } from '../snapshot/change-parts.ts';
 import { ChangeTimes } from './change-times.ts';
 import { HeldReplies, keyHashOf, READ, writtenHashesOf } from './held-replies.ts';
 

@@ -8,7 +8,7 @@ import { RowWriter } from '../../durable/stored-rows.ts';
 import { type ChangeTracker, NO_REMOVALS, REMOVAL_KEY, removalEnd } from '../../keyspace/change-tracker.ts';
 import type { KeyTable } from '../../keyspace/key-table.ts';
 import { emitSlot, SnapshotState, TableSnapshot } from '../../keyspace/table-snapshot.ts';
-import type { StoredDifference } from '../snapshot/base-copy.ts';
+import type { StoredDifference } from '../../state/snapshot/base-copy.ts';
 
 /** A difference is copied immediately if it fits these limits, because that costs less than a snapshot. */
 const SMALL_SLOTS: Int32Array = new Int32Array(256);

@@ -12,9 +12,9 @@ import { LKDK } from '../../protocol/opcode.ts';
 import { hasFlag, keyEndOf, LOCK_TAKES_PERMITS, lockFlagsOf, WRITE_KEY, WriteFlag } from '../../protocol/write.ts';
 import { requestStart } from '../../replication/entry-layout.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
+import type { PartitionState } from '../../state/partition-state.ts';
 import { type ReplyTarget, replyLocked, replyLockedApart, replyLockedWith } from '../connection/reply.ts';
 import type { PartitionReplica } from '../partition/partition-replica.ts';
-import type { PartitionState } from '../partition/partition-state.ts';
 
 /**
  * If more than this many bytes are queued for a client, grant replies omit values and the client reads them separately.

@@ -13,8 +13,8 @@ import { LOST } from '../../protocol/opcode.ts';
 import type { Attachment } from '../../replication/attachment.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
 import * as layout from '../../replication/entry-layout.ts';
+import { tokenText } from '../admin/lock-facts.ts';
 import { Connection } from '../connection/connection.ts';
-import { tokenText } from './lock-facts.ts';
 import type { LockingPartition } from './primary-locks.ts';
 
 /** The maximum length of the operator's name, in bytes. */

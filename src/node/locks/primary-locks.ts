@@ -22,6 +22,7 @@ import * as layout from '../../replication/entry-layout.ts';
 import { RECORDS_MAX, RecordStatus } from '../../replication/outcomes.ts';
 import type { Primary } from '../../replication/primary.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
+import type { PartitionState } from '../../state/partition-state.ts';
 import { Connection } from '../connection/connection.ts';
 import { unitsOfRequests } from '../connection/fair-share.ts';
 import { type ReplyTarget, replyDone, replyFail } from '../connection/reply.ts';
@@ -29,7 +30,6 @@ import { attachmentIn, rejectIfForeignAttachment } from '../connection/session-o
 import { NO_SESSION_TEXT, NOT_HELD_TEXT, refusalText } from '../connection/texts.ts';
 import type { LockWaitStats } from '../metrics/lock-wait-stats.ts';
 import type { PartitionReplica } from '../partition/partition-replica.ts';
-import type { PartitionState } from '../partition/partition-state.ts';
 import { fetchesAt, GrantReplies } from './grant-replies.ts';
 import { LockBreaks } from './lock-breaks.ts';
 import { LockDelays } from './lock-delays.ts';

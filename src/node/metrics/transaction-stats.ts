@@ -1,5 +1,5 @@
 /** Counts the outcomes of the transactions that a node applies as a primary. */
-import { ApplyStatus, type PartitionState } from '../partition/partition-state.ts';
+import { ApplyStatus, type PartitionState } from '../../state/partition-state.ts';
 
 export class TransactionStats {
   committed = 0;

@@ -21,8 +21,8 @@ import {
   WRITE_SPAN,
 } from '../../protocol/write.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
-import { selfContainedKey } from '../operations/ephemeral.ts';
-import type { PartitionState } from './partition-state.ts';
+import { selfContainedKey } from '../../state/operations/ephemeral.ts';
+import type { PartitionState } from '../../state/partition-state.ts';
 import type { SessionShares } from './session-shares.ts';
 
 /** The maximum number of uncommitted log entries per partition. Further writes are rejected with KV_OVERLOADED. */

@@ -22,10 +22,10 @@ import {
   WRITE_SPAN,
   WriteFlag,
 } from '../../protocol/write.ts';
+import type { PartitionState } from '../../state/partition-state.ts';
 import { type ReplyTarget, replyDone, replyFail } from '../connection/reply.ts';
 import { BUSY_TEXT } from '../connection/texts.ts';
 import type { EpochLease } from './epoch-lease.ts';
-import type { PartitionState } from './partition-state.ts';
 
 /** The flags of writes that cannot use the fast path, because their outcome depends on more than the key's revision. */
 const MORE_THAN_REVISION: number = WriteFlag.uploaded | WriteFlag.fenced;

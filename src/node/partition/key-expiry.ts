@@ -12,7 +12,7 @@ import { EntryKind } from '../../replication/entry-kind.ts';
 import { EXPIRE_KEY, EXPIRE_KEY_LENGTH } from '../../replication/entry-layout.ts';
 import type { Primary } from '../../replication/primary.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
-import { EVICT_DEADLINE_BYTES, writeEvictDeadline } from '../operations/evict.ts';
+import { EVICT_DEADLINE_BYTES, writeEvictDeadline } from '../../state/operations/evict.ts';
 
 /**
  * The maximum number of uncommitted background expiries per partition. Expiries that a request triggers may exceed it.

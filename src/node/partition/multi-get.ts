@@ -5,10 +5,10 @@ import { ATOMIC_VALUE_BYTES_MAX, AtomicFailure, AtomicKind, AtomicReader } from 
 import { DoneOutcome, READ_KEY, READ_KEY_LENGTH } from '../../protocol/client-codec.ts';
 import { SCAN_PAGE_BYTES_MAX } from '../../protocol/limits.ts';
 import { MGOT } from '../../protocol/opcode.ts';
+import { passesCheck } from '../../state/operations/atomic.ts';
+import type { PartitionState } from '../../state/partition-state.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
 import { keyText } from '../durable/durable-partition.ts';
-import { passesCheck } from '../operations/atomic.ts';
-import type { PartitionState } from './partition-state.ts';
 
 const cursor = new AtomicReader();
 

@@ -4,6 +4,7 @@
 
 import { DoneOutcome } from '../../protocol/client-codec.ts';
 import { WriteKind } from '../../protocol/operations.ts';
+import { ApplyStatus } from '../../state/partition-state.ts';
 import {
   type ReplyTarget,
   replyDone,
@@ -24,7 +25,6 @@ import {
   NOT_INTEGER_TEXT,
   otherLimitText,
 } from '../connection/texts.ts';
-import { ApplyStatus } from './partition-state.ts';
 
 export function replyOutcome(
   kind: number,

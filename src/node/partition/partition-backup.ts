@@ -6,8 +6,8 @@ import { readI32, readU32, readU48 } from '../../base/bytes.ts';
 import * as codec from '../../protocol/peer-codec.ts';
 import { AcceptStatus, Backup } from '../../replication/backup.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
+import { uploadOfEntry } from '../../state/entry-check.ts';
 import type { Uploads } from '../connection/uploads.ts';
-import { uploadOfEntry } from './entry-check.ts';
 import type { PartitionReplica } from './partition-replica.ts';
 
 export class PartitionBackup {

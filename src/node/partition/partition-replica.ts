@@ -9,9 +9,9 @@
 import { assert } from '../../base/assert.ts';
 import { Replica } from '../../replication/replica.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
+import { uploadOfEntry } from '../../state/entry-check.ts';
+import type { PartitionState } from '../../state/partition-state.ts';
 import type { DurablePartition } from '../durable/durable-partition.ts';
-import { uploadOfEntry } from './entry-check.ts';
-import type { PartitionState } from './partition-state.ts';
 
 export type TakeUpload = (upload: number) => Uint8Array;
 

@@ -8,13 +8,13 @@ import type { TimerHandle } from '../../base/ports.ts';
 import { epochWaitMs } from '../../cluster/clock-epochs.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { electorateOf, minOf, wantedMin } from '../../cluster/electorate.ts';
+import { PartitionState } from '../../state/partition-state.ts';
 import type { NodeContext } from '../context.ts';
 import { RestartWaits } from '../locks/restart-waits.ts';
 import type { Replicator } from '../replication/replicator.ts';
 import { PartitionBackup } from './partition-backup.ts';
 import { PartitionPrimary } from './partition-primary.ts';
 import { PartitionReplica, type TakeUpload } from './partition-replica.ts';
-import { PartitionState } from './partition-state.ts';
 import { PreviousLeases } from './previous-leases.ts';
 import type { PrimaryHost } from './primary-host.ts';
 

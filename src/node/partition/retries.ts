@@ -10,13 +10,13 @@ import { WriteKind } from '../../protocol/operations.ts';
 import { hasFlag, keyEndOf, takePredecessor, WRITE_KEY, WRITE_SPAN, WriteFlag } from '../../protocol/write.ts';
 import { type Outcomes, RecordStatus } from '../../replication/outcomes.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
+import type { PartitionState } from '../../state/partition-state.ts';
 import { unitsOfRequests } from '../connection/fair-share.ts';
 import { type ReplyTarget, replyFail, replyMoved, replyQueued } from '../connection/reply.ts';
 import { BUSY_TEXT, FORGOTTEN_TEXT } from '../connection/texts.ts';
 import type { GrantReplies } from '../locks/grant-replies.ts';
 import type { LockWaits } from '../locks/lock-waits.ts';
 import { replyOutcome } from './outcome.ts';
-import type { PartitionState } from './partition-state.ts';
 
 export interface RetriedPartition {
   readonly id: number;

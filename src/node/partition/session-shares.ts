@@ -9,9 +9,9 @@
 import { isWithinShare, NO_USER, SHARE_MAX, Shares } from '../../base/shares.ts';
 import { bytesNeeded } from '../../keyspace/key-table.ts';
 import { ATTACHMENTS_MAX } from '../../replication/attachments.ts';
+import type { PartitionState } from '../../state/partition-state.ts';
 import type { NodeContext } from '../context.ts';
 import { WAITS_MAX } from './admission.ts';
-import type { PartitionState } from './partition-state.ts';
 
 const NONE = -1;
 /** A count is reused for one millisecond per this many steps that it took, which bounds its share of the CPU time. */

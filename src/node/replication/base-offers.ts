@@ -9,12 +9,12 @@ import { BucketDigest } from '../../keyspace/bucket-digest.ts';
 import { SNAP, SNPD } from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/peer-codec.ts';
 import { type Follower, FollowerState } from '../../replication/follower.ts';
+import type { BaseOffer } from '../../state/snapshot/base-comparison.ts';
+import type { BaseCopies } from '../../state/snapshot/base-copy.ts';
 import type { Connection } from '../connection/connection.ts';
 import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { Peer } from '../peers/peer.ts';
-import type { BaseOffer } from '../snapshot/base-comparison.ts';
-import type { BaseCopies } from '../snapshot/base-copy.ts';
 
 const ASK_AGAIN_MS = 1000;
 /** The transfer number in a question and its reply. No transfer has this number. */

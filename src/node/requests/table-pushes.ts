@@ -9,8 +9,8 @@
 import { encodeTable, type RoutingTable } from '../../protocol/hello-codec.ts';
 import { TABL } from '../../protocol/opcode.ts';
 import type { Connection } from '../connection/connection.ts';
+import { haveSameRoutes } from '../connection/routing-table.ts';
 import type { NodeContext } from '../context.ts';
-import { haveSameRoutes } from './routing-table.ts';
 
 /** The number of clients that receive the routing table in one batch. A batch takes 1–2 ms, mostly in system calls. */
 export const TABLES_AT_A_TIME = 64;

@@ -6,12 +6,12 @@ import { writeU32 } from '../../base/bytes.ts';
 import { NO_USER } from '../../base/shares.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
 import { FEED_HAS_OWNER, FEED_KIND, FEED_RANGE, FeedAction, feedOwnerBytes } from '../../replication/entry-layout.ts';
+import type { Feed } from '../../state/feeds/feed.ts';
+import { FEED_BYTES } from '../../state/feeds/feed-table.ts';
+import { kindOfId } from '../../state/feeds/range-map.ts';
+import { WatchShares } from '../../state/feeds/watch-shares.ts';
 import type { Refusal } from '../connection/refusals.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
-import type { Feed } from './feed.ts';
-import { FEED_BYTES } from './feed-table.ts';
-import { kindOfId } from './range-map.ts';
-import { WatchShares } from './watch-shares.ts';
 
 export const FEEDS_MAX = 16_384;
 /** A snapshot copies all ranges in one step. */

@@ -9,6 +9,7 @@ import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { PLLD } from '../../protocol/opcode.ts';
 import * as codec from '../../protocol/poll-codec.ts';
 import { POSITION_BYTES, PollFlag, PollStatus } from '../../protocol/poll-codec.ts';
+import { type Feed, FeedReader, isLater } from '../../state/feeds/feed.ts';
 import { TURN_UNITS, unitsOfBulk } from '../connection/fair-share.ts';
 import type { Refusal } from '../connection/refusals.ts';
 import { replyFail } from '../connection/reply.ts';
@@ -16,7 +17,6 @@ import type { NodeContext } from '../context.ts';
 import type { LeasedAnswers } from '../partition/leased-replies.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { StrictReads } from '../partition/strict-reads.ts';
-import { type Feed, FeedReader, isLater } from './feed.ts';
 import { type FeedKeeper, secondsOf, type WatchedRange } from './feed-keeper.ts';
 import type { Poll } from './poll.ts';
 

@@ -6,6 +6,9 @@
 import { readU16 } from '../../base/bytes.ts';
 import { SHARE_MAX } from '../../base/shares.ts';
 import * as codec from '../../protocol/poll-codec.ts';
+import { FEED_BYTES, type FeedListener } from '../../state/feeds/feed-table.ts';
+import { RangeMap } from '../../state/feeds/range-map.ts';
+import { isFairShare, WatchShares } from '../../state/feeds/watch-shares.ts';
 import type { Connection } from '../connection/connection.ts';
 import { TURN_UNITS, unitsOf, unitsOfSlots } from '../connection/fair-share.ts';
 import { replyFail } from '../connection/reply.ts';
@@ -14,12 +17,9 @@ import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { StrictReads } from '../partition/strict-reads.ts';
 import type { Followers } from '../replication/followers.ts';
 import { FeedKeeper, type KeeperHost } from './feed-keeper.ts';
-import { FEED_BYTES, type FeedListener } from './feed-table.ts';
 import { bytesOfPoll, ownerOfPoll, Poll, type PollGroup, Watcher } from './poll.ts';
 import { PollQueue } from './poll-queue.ts';
 import { isReadable, PollReplies, PollResult, type ReplyHost } from './poll-replies.ts';
-import { RangeMap } from './range-map.ts';
-import { isFairShare, WatchShares } from './watch-shares.ts';
 
 export const POLLS_PER_CONNECTION_MAX = 16_384;
 export const POLLS_MAX = 500_000;

@@ -10,7 +10,7 @@
 import type { Prng } from '../../base/prng.ts';
 import type { NearCacheSettings } from '../../client/input/near-cache-options.ts';
 import type { StoreChoice } from '../../cluster/map-store.ts';
-import type { HotOptions } from '../../node/popular/hot-options.ts';
+import type { HotOptions } from '../../node/hot-keys/hot-options.ts';
 import type { NodeSettings } from '../../node/settings.ts';
 import { PROTOCOL_VERSION } from '../../protocol/limits.ts';
 import type { NetworkOptions } from '../world/sim-network.ts';

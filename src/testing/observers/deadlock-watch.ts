@@ -10,7 +10,7 @@
 import { isCompatible } from '../../base/lock-mode.ts';
 import type { Node } from '../../node/node.ts';
 import type { PartitionPrimary } from '../../node/partition/partition-primary.ts';
-import type { PartitionState } from '../../node/partition/partition-state.ts';
+import type { PartitionState } from '../../state/partition-state.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
 import type { Counters } from '../world/counters.ts';
 import { newestStateOf } from './newest-state.ts';

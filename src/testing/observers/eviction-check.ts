@@ -5,10 +5,10 @@ import { evictsKeys } from '../../base/eviction-policy.ts';
 import { ELECTION_PREFIX, KEEP_SUFFIX } from '../../base/protected-keys.ts';
 import { UseOrder } from '../../node/eviction/use-order.ts';
 import type { PartitionPrimary } from '../../node/partition/partition-primary.ts';
-import type { PartitionState } from '../../node/partition/partition-state.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
 import { EXPIRE_KEY, EXPIRE_KEY_LENGTH } from '../../replication/entry-layout.ts';
 import { ENTRY_HEAD_BYTES, type ReplicationLog } from '../../replication/replication-log.ts';
+import type { PartitionState } from '../../state/partition-state.ts';
 
 const decoder = new TextDecoder();
 

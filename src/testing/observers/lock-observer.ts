@@ -3,7 +3,7 @@
  * a session (L3), concurrent holders have compatible modes (L7), and ephemeral keys have an exclusive holder (C19).
  */
 import { isCompatible } from '../../base/lock-mode.ts';
-import type { PartitionState } from '../../node/partition/partition-state.ts';
+import type { PartitionState } from '../../state/partition-state.ts';
 
 const NAME = new TextDecoder();
 

@@ -1,7 +1,7 @@
 /** Finds the most recent partition state and cluster map among all nodes of a simulated cluster. */
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import type { PartitionReplica } from '../../node/partition/partition-replica.ts';
-import type { PartitionState } from '../../node/partition/partition-state.ts';
+import type { PartitionState } from '../../state/partition-state.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
 
 /**

@@ -1,8 +1,8 @@
 /** Hashes the state of a partition's replica, so that the simulator can compare replicas cheaply. */
 import { pushAll } from '../../base/arrays.ts';
 import { absorb, finish } from '../../base/mix.ts';
-import type { PartitionState } from '../../node/partition/partition-state.ts';
-import { kindOfId } from '../../node/watch/range-map.ts';
+import { kindOfId } from '../../state/feeds/range-map.ts';
+import type { PartitionState } from '../../state/partition-state.ts';
 
 /**
  * Returns a hash of a replica's keys, locks, records of lost locks, sessions and feeds. The hash does not depend on the

@@ -2,9 +2,9 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
 import { type Client, connect, startNode } from '../../../src/index.ts';
+import { keyBytesOf, keyNameOf } from '../../../src/node/admin/lock-facts.ts';
+import { PAGE_VISITS_MAX } from '../../../src/node/admin/lock-survey.ts';
 import { parseLockRequest } from '../../../src/node/admin/operator-lock-requests.ts';
-import { keyBytesOf, keyNameOf } from '../../../src/node/locks/lock-facts.ts';
-import { PAGE_VISITS_MAX } from '../../../src/node/locks/lock-survey.ts';
 import type { LockAnswer, LockFacts, LockPage, LocksAnswer } from '../../../src/protocol/lock-facts.ts';
 import { RawClient } from '../../helpers/raw-client.ts';
 import { codeIn, nextMessageId, RawSession } from '../../helpers/raw-session.ts';

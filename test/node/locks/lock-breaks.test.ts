@@ -3,10 +3,10 @@
 import test, { type ExecutionContext } from 'ava';
 import { ByteWriter } from '../../../src/base/byte-writer.ts';
 import { type Loss, LossCause, Losses } from '../../../src/lock/losses.ts';
-import { isEntry } from '../../../src/node/partition/entry-check.ts';
-import { Part } from '../../../src/node/snapshot/layout.ts';
-import { LossLoader, writeLosses } from '../../../src/node/snapshot/loss-parts.ts';
 import { lockPayload, WriteFlag } from '../../../src/protocol/write.ts';
+import { isEntry } from '../../../src/state/entry-check.ts';
+import { Part } from '../../../src/state/snapshot/layout.ts';
+import { LossLoader, writeLosses } from '../../../src/state/snapshot/loss-parts.ts';
 import { revisionOf } from '../support/caller.ts';
 import { PartitionWorld } from '../support/partition.ts';
 import { sessions, TestSession } from '../support/session.ts';

@@ -6,10 +6,10 @@ import { Uploads } from '../../../src/node/connection/uploads.ts';
 import type { DurablePartition } from '../../../src/node/durable/durable-partition.ts';
 import { PartitionBackup } from '../../../src/node/partition/partition-backup.ts';
 import { GROUP_BYTES, GROUP_ENTRIES, PartitionReplica } from '../../../src/node/partition/partition-replica.ts';
-import { PartitionState } from '../../../src/node/partition/partition-state.ts';
 import { WriteKind } from '../../../src/protocol/operations.ts';
 import { AckStatus } from '../../../src/protocol/peer-codec.ts';
 import { EntryKind } from '../../../src/replication/entry-kind.ts';
+import { PartitionState } from '../../../src/state/partition-state.ts';
 import { attach, u16, u32, u48, write } from '../../helpers/bodies.ts';
 
 const ATTACHMENT = (5n << 32n) | 2n;

@@ -5,8 +5,8 @@ import { LockMode } from '../../../src/base/lock-mode.ts';
 import type { NodeContext } from '../../../src/node/context.ts';
 import { WAITS_MAX } from '../../../src/node/partition/admission.ts';
 import type { PartitionReplica } from '../../../src/node/partition/partition-replica.ts';
-import { PartitionState } from '../../../src/node/partition/partition-state.ts';
 import { ATTACHMENTS_MAX } from '../../../src/replication/attachments.ts';
+import { PartitionState } from '../../../src/state/partition-state.ts';
 import { contextOf } from '../support/context.ts';
 
 const KEY = Buffer.from('key');

@@ -2,9 +2,9 @@
 import type { Client } from '../../../src/client/client.ts';
 import type { WatchOptions, WatchUpdate } from '../../../src/client/watch/updates.ts';
 import type { Node } from '../../../src/node/node.ts';
-import type { PartitionState } from '../../../src/node/partition/partition-state.ts';
-import type { Feed } from '../../../src/node/watch/feed.ts';
 import { RangeKind } from '../../../src/protocol/poll-codec.ts';
+import type { Feed } from '../../../src/state/feeds/feed.ts';
+import type { PartitionState } from '../../../src/state/partition-state.ts';
 import type { Seat, SimClient } from '../../../src/testing/cluster/sim-cluster.ts';
 import { lineOf } from '../../client/watch/reader.ts';
 import type { StoredCluster } from './stored-cluster.ts';

@@ -10,13 +10,13 @@ import { CLEARED_PER_TURN } from '../../../src/node/partition/clearance.ts';
 import { PartitionBackup } from '../../../src/node/partition/partition-backup.ts';
 import { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';
 import { PartitionReplica } from '../../../src/node/partition/partition-replica.ts';
-import { PartitionState } from '../../../src/node/partition/partition-state.ts';
 import { type PrimaryHost, Until } from '../../../src/node/partition/primary-host.ts';
 import { HEARTBEAT_MS } from '../../../src/node/peers/peer.ts';
 import * as op from '../../../src/protocol/opcode.ts';
 import * as codec from '../../../src/protocol/peer-codec.ts';
 import { AcceptStatus } from '../../../src/replication/backup.ts';
 import { type Follower, FollowerState } from '../../../src/replication/follower.ts';
+import { PartitionState } from '../../../src/state/partition-state.ts';
 import { contextOf } from './context.ts';
 
 export const PARTITION = 7;

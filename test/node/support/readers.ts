@@ -1,7 +1,7 @@
 /** Clients of a simulated cluster that make cached reads. */
 import type { Client } from '../../../src/client/client.ts';
 import type { ConnectOptions } from '../../../src/client/input/options.ts';
-import type { PopularKeys } from '../../../src/node/popular/popular-keys.ts';
+import type { PopularKeys } from '../../../src/node/hot-keys/hot-keys.ts';
 import type { Seat, SimClient } from '../../../src/testing/cluster/sim-cluster.ts';
 import type { StoredCluster } from './stored-cluster.ts';
 

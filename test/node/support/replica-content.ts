@@ -1,8 +1,8 @@
 /** What a replica of a partition holds, in a form that two of them can be compared by. */
 
 import { contentDigest } from '../../../src/keyspace/content-digest.ts';
-import type { PartitionState } from '../../../src/node/partition/partition-state.ts';
 import { RecordStatus } from '../../../src/replication/outcomes.ts';
+import type { PartitionState } from '../../../src/state/partition-state.ts';
 
 export interface ReplicaContent {
   readonly keys: number;

@@ -4,13 +4,13 @@
  * exclusive lock (C19).
  */
 import { Arena } from '../../../src/base/arena.ts';
-import { isEntry } from '../../../src/node/partition/entry-check.ts';
-import { PartitionState } from '../../../src/node/partition/partition-state.ts';
 import { FRAME_LENGTH_MAX } from '../../../src/protocol/limits.ts';
 import { APND } from '../../../src/protocol/opcode.ts';
 import { WriteKind } from '../../../src/protocol/operations.ts';
 import { EntryKind } from '../../../src/replication/entry-kind.ts';
 import { ReplicationLog } from '../../../src/replication/replication-log.ts';
+import { isEntry } from '../../../src/state/entry-check.ts';
+import { PartitionState } from '../../../src/state/partition-state.ts';
 import * as bodies from '../../../test/helpers/bodies.ts';
 import { mustHold, type Target } from '../target.ts';
 import { bytes, frame, number, readStream } from '../world/frames.ts';
@@ -26,7 +26,7 @@ export function entriesTarget(): Target {
   let arena = new Arena({ low: 1, high: 2 });
   return {
     name: 'entries',
-    files: ['src/node/operations/', 'src/node/watch/', 'src/node/partition/', 'src/node/locks/', 'src/protocol/'],
+    files: ['src/state/operations/', 'src/node/watch/', 'src/node/partition/', 'src/node/locks/', 'src/protocol/'],
     framesFrom: 0,
     inputBytesMax: 2048,
     inputsPerLife: 1000,

@@ -12,15 +12,15 @@ import { KeyvalError } from '../../../src/errors.ts';
 import { BucketDigest } from '../../../src/keyspace/bucket-digest.ts';
 import { contentDigest } from '../../../src/keyspace/content-digest.ts';
 import { EPHEMERAL } from '../../../src/keyspace/key-table.ts';
-import { PartitionState } from '../../../src/node/partition/partition-state.ts';
-import type { BaseOffer } from '../../../src/node/snapshot/base-comparison.ts';
-import { BaseCopy } from '../../../src/node/snapshot/base-copy.ts';
-import { SLICE_HEAD_BYTES } from '../../../src/node/snapshot/layout.ts';
-import { StateLoader } from '../../../src/node/snapshot/state-loader.ts';
-import { StateSnapshot } from '../../../src/node/snapshot/state-snapshot.ts';
 import { WriteKind } from '../../../src/protocol/operations.ts';
 import { EntryKind } from '../../../src/replication/entry-kind.ts';
 import { ReplicationLog } from '../../../src/replication/replication-log.ts';
+import { PartitionState } from '../../../src/state/partition-state.ts';
+import type { BaseOffer } from '../../../src/state/snapshot/base-comparison.ts';
+import { BaseCopy } from '../../../src/state/snapshot/base-copy.ts';
+import { SLICE_HEAD_BYTES } from '../../../src/state/snapshot/layout.ts';
+import { StateLoader } from '../../../src/state/snapshot/state-loader.ts';
+import { StateSnapshot } from '../../../src/state/snapshot/state-snapshot.ts';
 import { attach, permitsOf, write } from '../../../test/helpers/bodies.ts';
 import { mustHold, type Target } from '../target.ts';
 import { bytes, number } from '../world/frames.ts';
@@ -39,7 +39,7 @@ export function snapshotTarget(): Target {
     bytes(...slicesOf(state, base).map((slice) => slice.subarray(SLICE_HEAD_BYTES)));
   return {
     name: 'snapshot',
-    files: ['src/node/snapshot/', 'src/keyspace/bucket-digest.ts'],
+    files: ['src/state/snapshot/', 'src/keyspace/bucket-digest.ts'],
     framesFrom: null,
     inputBytesMax: 1024,
     inputsPerLife: 1000,

@@ -7,8 +7,8 @@ import { Values } from '../../../src/cli/shared/values.ts';
 import { parseEndpoints } from '../../../src/client/input/endpoints.ts';
 import { Cursor } from '../../../src/client/watch/cursor.ts';
 import { KeyvalError } from '../../../src/errors.ts';
-import { isInt64, parseDecimal, writeDecimal } from '../../../src/node/operations/decimal.ts';
 import { checkNodeOptions } from '../../../src/server/node-options.ts';
+import { isInt64, parseDecimal, writeDecimal } from '../../../src/state/operations/decimal.ts';
 import { mustHold, type Target } from '../target.ts';
 import { bytes } from '../world/frames.ts';
 
@@ -36,7 +36,7 @@ export function textsTarget(): Target {
       'src/client/input/endpoints.ts',
       'src/client/watch/cursor.ts',
       'src/server/node-options.ts',
-      'src/node/operations/decimal.ts',
+      'src/state/operations/decimal.ts',
     ],
     framesFrom: null,
     inputBytesMax: 200,

@@ -3,7 +3,7 @@
  * client happens to read it; this one sees every value that a replica stores.
  */
 import type { Node } from '../../../src/node/node.ts';
-import type { PartitionState } from '../../../src/node/partition/partition-state.ts';
+import type { PartitionState } from '../../../src/state/partition-state.ts';
 import type { Counters } from '../../../src/testing/world/counters.ts';
 import type { World } from '../../../src/testing/world/world.ts';
 

@@ -1,6 +1,6 @@
 /** Checks the memory of feeds and polls on the nodes, and records the events that entitle a watch to reset (C9, C10). */
 import type { Node } from '../../../src/node/node.ts';
-import type { PartitionState } from '../../../src/node/partition/partition-state.ts';
+import type { PartitionState } from '../../../src/state/partition-state.ts';
 import type { SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 import type { Counters } from '../../../src/testing/world/counters.ts';
 import { type Ledger, revisionOf } from './ledger.ts';

@@ -4,7 +4,7 @@
  */
 import type { Lock } from '../../../src/client/locks/lock.ts';
 import { KeyvalError } from '../../../src/errors.ts';
-import type { PartitionState } from '../../../src/node/partition/partition-state.ts';
+import type { PartitionState } from '../../../src/state/partition-state.ts';
 import { chance, spread } from '../../../src/testing/cluster/swarm.ts';
 import type { World } from '../../../src/testing/world/world.ts';
 import type { SideClient } from '../combined/side-client.ts';

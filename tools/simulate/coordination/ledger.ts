@@ -3,8 +3,8 @@
  * after each log entry, so it does not depend on the feeds or key listeners that the checks are testing.
  */
 import type { Node } from '../../../src/node/node.ts';
-import type { PartitionState } from '../../../src/node/partition/partition-state.ts';
 import { EntryKind } from '../../../src/replication/entry-kind.ts';
+import type { PartitionState } from '../../../src/state/partition-state.ts';
 import type { KeyNames } from '../scenario/key-names.ts';
 import { ALL_KEYS } from './keys.ts';
 

@@ -1,8 +1,8 @@
 /** Records the committed messages of each partition from the log entries, independently of the feeds (C31). */
 import type { Node } from '../../../src/node/node.ts';
-import { ApplyStatus, type PartitionState } from '../../../src/node/partition/partition-state.ts';
 import { AtomicKind, AtomicReader } from '../../../src/protocol/atomic-codec.ts';
 import { WriteKind } from '../../../src/protocol/operations.ts';
+import { ApplyStatus, type PartitionState } from '../../../src/state/partition-state.ts';
 import type { World } from '../../../src/testing/world/world.ts';
 import { formatRevision, type Ledger, type PartitionLedger, revisionOf } from './ledger.ts';
 

@@ -1,5 +1,5 @@
 /** Lets the checks of recipes follow the committed entries of a partition and read its keys. */
-import type { PartitionState } from '../../../src/node/partition/partition-state.ts';
+import type { PartitionState } from '../../../src/state/partition-state.ts';
 import type { Ledger, PartitionLedger } from '../coordination/ledger.ts';
 import type { KeyNames } from '../scenario/key-names.ts';
 

@@ -3,7 +3,7 @@
  * ends with a slash and the limit that its caller passed.
  */
 import type { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';
-import type { PartitionState } from '../../../src/node/partition/partition-state.ts';
+import type { PartitionState } from '../../../src/state/partition-state.ts';
 import { slotsOf } from '../../../src/testing/observers/replica-digest.ts';
 import { formatRevision, formatValue, type Ledger, revisionOf } from '../coordination/ledger.ts';
 import type { Workload } from '../scenario/workload.ts';

@@ -4,7 +4,7 @@
  */
 import { counterKey } from '../../../src/client/recipes/names.ts';
 import { KeyvalError } from '../../../src/errors.ts';
-import type { PartitionState } from '../../../src/node/partition/partition-state.ts';
+import type { PartitionState } from '../../../src/state/partition-state.ts';
 import { chance } from '../../../src/testing/cluster/swarm.ts';
 import type { SideClient } from '../combined/side-client.ts';
 import { formatValue, type Ledger } from '../coordination/ledger.ts';

@@ -1,4 +1,4 @@
-// Whole seeds with popular keys; the rules one by one are in test/node/popular/ and test/client/cache/.
+// Whole seeds with popular keys; the rules one by one are in test/node/hot-keys/ and test/client/cache/.
 import test from 'ava';
 import { runSeed } from '../../../../tools/simulate/scenario/campaign.ts';
 

@@ -1,0 +1,75 @@
+/**
+ * A reusable view of the log entry that a partition is applying, with accessors for the fields that entry kinds share.
+ */
+import { readI32, readU32, readU48 } from '../base/bytes.ts';
+import * as write from '../protocol/write.ts';
+import { ENTRY_REQUEST } from '../replication/entry-layout.ts';
+import { ENTRY_HEAD_BYTES, type ReplicationLog } from '../replication/replication-log.ts';
+
+export class EntryView {
+  data: Uint8Array = new Uint8Array(0);
+  /** The offset in `data` at which the entry's body starts. */
+  body = 0;
+  /** The offset in `data` at which the entry ends. It moves back as trailing fields, such as a fence, are consumed. */
+  end = 0;
+  epoch = 0;
+  operation = 0;
+  timeMs = 0;
+
+  read(log: ReplicationLog, position: number): void {
+    this.data = log.data;
+    this.body = log.offset(position) + ENTRY_HEAD_BYTES;
+    this.end = log.offset(position) + log.length(position);
+    this.epoch = log.epoch(position);
+    this.operation = log.operation(position);
+    this.timeMs = log.timeMs(position);
+  }
+
+  // ---- fields of a client write
+
+  /** The base offset in `data` for reading the fields of the client's request (see entry-layout.ts). */
+  get request(): number {
+    return this.body - ENTRY_HEAD_BYTES + ENTRY_REQUEST;
+  }
+
+  hasFlag(flag: number): boolean {
+    return write.hasFlag(this.data, this.request, flag);
+  }
+
+  get attachEpoch(): number {
+    return readU32(this.data, this.request + write.WRITE_ATTACH_EPOCH);
+  }
+
+  get attachOperation(): number {
+    return readI32(this.data, this.request + write.WRITE_ATTACH_OPERATION);
+  }
+
+  get sequence(): number {
+    return readI32(this.data, this.request + write.WRITE_SEQUENCE);
+  }
+
+  get lowestUnanswered(): number {
+    return readI32(this.data, this.request + write.WRITE_LOWEST_UNANSWERED);
+  }
+
+  get span(): number {
+    return readU48(this.data, this.request + write.WRITE_SPAN);
+  }
+
+  /** The epoch part of the request's expected revision or fencing token. */
+  get namedEpoch(): number {
+    return readU32(this.data, this.request + write.WRITE_EPOCH);
+  }
+
+  get namedOperation(): number {
+    return readI32(this.data, this.request + write.WRITE_OPERATION);
+  }
+
+  get keyStart(): number {
+    return this.request + write.WRITE_KEY;
+  }
+
+  get keyEnd(): number {
+    return write.keyEndOf(this.data, this.request);
+  }
+}

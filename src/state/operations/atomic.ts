@@ -1,0 +1,131 @@
+/**
+ * Applies ATOM, a transaction. It first evaluates every operation against the state before the entry, and then applies
+ * all writes or none (C1). No key is written twice, so the writes are independent of each other.
+ */
+import { bytesEqual, readU32, readU48 } from '../../base/bytes.ts';
+import type { ChangeTracker } from '../../keyspace/change-tracker.ts';
+import { EPHEMERAL, type KeyTable } from '../../keyspace/key-table.ts';
+import * as codec from '../../protocol/atomic-codec.ts';
+import { AtomicFailure, AtomicKind, AtomicReader } from '../../protocol/atomic-codec.ts';
+import { RecordStatus } from '../../replication/outcomes.ts';
+import type { PartitionState } from '../partition-state.ts';
+import { isFencedByOwnLock, noteDependentChange, selfContainedKey } from './ephemeral.ts';
+import { readI64, setSum, sumOf, writeSum } from './increment.ts';
+import { KeyChange } from './key-listeners.ts';
+
+const PASSED = 0;
+const cursor = new AtomicReader();
+
+export function applyAtomic(state: PartitionState): void {
+  const { keys } = state;
+  const { data, keyEnd: payload, end } = state.entry;
+  for (const operation = cursor.reset(data, payload, end); operation.next(); ) {
+    if (operation.kind === AtomicKind.publish) continue;
+    // Only an ephemeral key can prevent a plain put or a delete.
+    const isPlain = operation.kind === AtomicKind.put || operation.kind === AtomicKind.remove;
+    if (isPlain && keys.ephemeralCount === 0) continue;
+    const slot = keys.access(data, operation.keyStart, operation.keyEnd);
+    const failure = failureOf(state, operation, slot);
+    if (failure === PASSED) continue;
+    state.refuse(RecordStatus.refused, slot < 0 ? 0 : keys.epoch(slot), slot < 0 ? 0 : keys.operation(slot));
+    state.payloadHigh = failure;
+    state.payloadLow = operation.index;
+    return;
+  }
+  let firstSum: bigint | null = null;
+  for (const operation = cursor.reset(data, payload, end); operation.next(); ) {
+    const sum = operation.changesKey ? write(state, operation) : null;
+    firstSum ??= sum;
+  }
+  if (state.feeds.hasChannels) publishMessages(state);
+  state.applied();
+  if (firstSum !== null) setSum(state, firstSum);
+}
+
+/**
+ * Adds the entry's messages to the feeds of their channels. It must run after the writes, so that in `through` mode the
+ * messages wait until the store has the keys that the transaction names (C31).
+ */
+function publishMessages({ entry, feeds, keys }: PartitionState): void {
+  const position = keys.notes === null ? 0 : revealedPosition(keys, keys.notes, entry);
+  for (const operation = cursor.reset(entry.data, entry.keyEnd, entry.end); operation.next(); )
+    if (operation.kind === AtomicKind.publish)
+      feeds.publish(entry.data, operation.keyStart, operation.keyEnd, operation.end, position);
+}
+
+/** Returns the log position of the last change that the success of the applied transaction may reveal. */
+function revealedPosition(
+  keys: KeyTable,
+  notes: ChangeTracker,
+  { data, keyEnd, end }: PartitionState['entry'],
+): number {
+  const key = selfContainedKey(data, keyEnd, end);
+  if (key === null) return notes.lastChange;
+  if (key.start === key.end) return 0;
+  const slot = keys.find(data, key.start, key.end);
+  const isPersistent = slot >= 0 && !keys.isEphemeral(slot);
+  return isPersistent ? notes.lastChange : notes.lastRemovalOf(data, key.start, key.end);
+}
+
+/** Returns whether the key in `slot`, or a missing key if that is -1, passes a check. A get always passes. */
+export function passesCheck(keys: KeyTable, { bytes, kind, keyEnd, end }: AtomicReader, slot: number): boolean {
+  if (kind === AtomicKind.get) return true;
+  if (kind === AtomicKind.checkRevision) {
+    const epoch = slot < 0 ? 0 : keys.epoch(slot);
+    const operation = slot < 0 ? 0 : keys.operation(slot);
+    return epoch === readU32(bytes, keyEnd) && operation === readU32(bytes, keyEnd + 4);
+  }
+  if (slot < 0 || kind === AtomicKind.checkExists) return slot >= 0;
+  const length = keys.valueLength(slot);
+  return length === end - keyEnd && bytesEqual(bytes, keyEnd, keys.valueChunk(slot), keys.valueOffset(slot), length);
+}
+
+/** Returns the `AtomicFailure` with which the operation prevents the commit, or PASSED. */
+function failureOf(state: PartitionState, operation: AtomicReader, slot: number): number {
+  const { keys } = state;
+  const { bytes, kind, keyStart, keyEnd } = operation;
+  if (!operation.isWrite) return passesCheck(keys, operation, slot) ? PASSED : AtomicFailure.check;
+  const isEphemeral = slot >= 0 && keys.isEphemeral(slot);
+  const needsLock = isEphemeral || kind === AtomicKind.putEphemeral;
+  if (needsLock && !isFencedByOwnLock(state, bytes, keyStart, keyEnd)) return AtomicFailure.notHolder;
+  if (kind === AtomicKind.remove) return PASSED;
+  if (kind === AtomicKind.putEphemeral) return slot < 0 || isEphemeral ? PASSED : AtomicFailure.isPersistent;
+  if (isEphemeral) return AtomicFailure.isEphemeral;
+  return kind === AtomicKind.increment ? incrementFailureOf(keys, operation, slot) : PASSED;
+}
+
+function incrementFailureOf(keys: KeyTable, { bytes, keyEnd }: AtomicReader, slot: number): number {
+  const sum = sumOf(keys, slot, readI64(bytes, keyEnd + codec.INCREMENT_AMOUNT));
+  if (sum === null) return AtomicFailure.notInteger;
+  const isInRange =
+    sum >= readI64(bytes, keyEnd + codec.INCREMENT_MIN) && sum <= readI64(bytes, keyEnd + codec.INCREMENT_MAX);
+  return isInRange ? PASSED : AtomicFailure.outOfRange;
+}
+
+/** Applies a write that has passed its evaluation. Returns the sum of an increment, and null for any other write. */
+function write(state: PartitionState, { bytes, kind, keyStart, keyEnd, end }: AtomicReader): bigint | null {
+  const { keys, entry, keyListeners } = state;
+  if (kind === AtomicKind.remove) {
+    const slot = keys.find(bytes, keyStart, keyEnd);
+    if (slot < 0) return null;
+    if (keys.isEphemeral(slot)) noteDependentChange(state, bytes, keyStart, keyEnd);
+    keys.remove(slot);
+    keyListeners.notify(KeyChange.removed, bytes, keyStart, keyEnd);
+    return null;
+  }
+  const isEphemeral = kind === AtomicKind.putEphemeral;
+  const ttlMs = isEphemeral ? 0 : readU48(bytes, keyEnd);
+  const deadlineMs = ttlMs === 0 ? 0 : entry.timeMs + ttlMs;
+  if (kind === AtomicKind.increment) {
+    const slot = keys.find(bytes, keyStart, keyEnd);
+    const sum = sumOf(keys, slot, readI64(bytes, keyEnd + codec.INCREMENT_AMOUNT)) as bigint;
+    writeSum(state, keyStart, keyEnd, sum, slot < 0 ? deadlineMs : keys.deadlineMs(slot));
+    return sum;
+  }
+  const valueStart = isEphemeral ? keyEnd : keyEnd + codec.TTL_BYTES;
+  const lifetime = isEphemeral ? EPHEMERAL : deadlineMs;
+  if (isEphemeral) noteDependentChange(state, bytes, keyStart, keyEnd);
+  keys.put(bytes, keyStart, keyEnd, bytes, valueStart, end, entry.epoch, entry.operation, lifetime);
+  keyListeners.notify(KeyChange.written, bytes, keyStart, keyEnd);
+  return null;
+}

@@ -1,0 +1,41 @@
+/** The steps that several apply functions share. A slot of -1 means that the key does not exist. */
+import { WriteFlag } from '../../protocol/write.ts';
+import { RecordStatus } from '../../replication/outcomes.ts';
+import type { PartitionState } from '../partition-state.ts';
+import { KeyChange } from './key-listeners.ts';
+
+/**
+ * Returns true, and records the conflict as the outcome, if the entry requires a revision that the key in `slot` does
+ * not have.
+ */
+export function rejectIfConflict(state: PartitionState, slot: number): boolean {
+  const { entry, keys } = state;
+  if (!entry.hasFlag(WriteFlag.ifRevision)) return false;
+  const epoch = slot < 0 ? 0 : keys.epoch(slot);
+  const operation = slot < 0 ? 0 : keys.operation(slot);
+  if (epoch === entry.namedEpoch && operation === entry.namedOperation) return false;
+  state.refuse(RecordStatus.refused, epoch, operation);
+  return true;
+}
+
+/** Records a success with revision 0, which tells the client that the key did not exist. */
+export function succeedWithoutKey(state: PartitionState): void {
+  state.applied();
+  state.epoch = 0;
+  state.operation = 0;
+}
+
+/** Returns the log time at which the entry's TTL ends, or 0 if the entry has no TTL. */
+export function deadlineOf({ span, timeMs }: PartitionState['entry']): number {
+  return span === 0 ? 0 : timeMs + span;
+}
+
+/** Writes the entry's inline or uploaded value to its key. */
+export function writeValue(state: PartitionState): void {
+  const { data, keyStart, keyEnd, end, epoch, operation } = state.entry;
+  const large = state.takeUpload();
+  const deadline = deadlineOf(state.entry);
+  if (large === null) state.keys.put(data, keyStart, keyEnd, data, keyEnd, end, epoch, operation, deadline);
+  else state.keys.putLarge(data, keyStart, keyEnd, large, epoch, operation, deadline);
+  state.keyListeners.notify(KeyChange.written, data, keyStart, keyEnd);
+}

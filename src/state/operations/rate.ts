@@ -1,0 +1,66 @@
+/** Applies RATE, which takes tokens from a bucket or blocks an ID of a rate limiter, at the entry's log time (C27). */
+import { readU48 } from '../../base/bytes.ts';
+import * as rate from '../../protocol/token-bucket.ts';
+import { RecordStatus } from '../../replication/outcomes.ts';
+import type { PartitionState } from '../partition-state.ts';
+import { deadlineOf } from './common.ts';
+import { sumOf, writeSum } from './increment.ts';
+import { KeyChange } from './key-listeners.ts';
+
+/** No limit is above this count, so clients of every version deny the calls of a counter that has it. */
+const BLOCKED_COUNT: bigint = BigInt(Number.MAX_SAFE_INTEGER);
+const U32_RANGE = 2 ** 32;
+
+const bucket = new rate.TokenBucket();
+const value: Uint8Array = new Uint8Array(rate.BUCKET_BYTES_MAX);
+
+export function applyRate(state: PartitionState): void {
+  const { entry, keys } = state;
+  const { data, keyStart, keyEnd, epoch, operation, timeMs } = entry;
+  const slot = keys.access(data, keyStart, keyEnd);
+  const action = data[keyEnd + rate.RATE_ACTION];
+  if (action === rate.RateAction.blockWindow) return blockWindow(state, slot);
+  if (!loadBucket(state, slot)) return state.refuse(RecordStatus.notInteger, 0, 0);
+  if (action === rate.RateAction.blockBucket) bucket.block(entry.span);
+  else {
+    const cost = readU48(data, keyEnd + rate.RATE_COST);
+    const waitMs = bucket.waitMs(cost);
+    if (waitMs > 0) {
+      state.refuse(RecordStatus.refused, Math.floor(waitMs / U32_RANGE), waitMs | 0);
+      return setRemaining(state);
+    }
+    bucket.take(cost);
+  }
+  keys.put(data, keyStart, keyEnd, value, 0, bucket.write(value), epoch, operation, timeMs + bucket.ttlMs);
+  state.keyListeners.notify(KeyChange.written, data, keyStart, keyEnd);
+  state.applied();
+  setRemaining(state);
+}
+
+/** Loads the entry's bucket from the key in `slot`. Returns false if the key holds something else. */
+function loadBucket({ entry: { data, keyEnd, timeMs }, keys }: PartitionState, slot: number): boolean {
+  const capacity = readU48(data, keyEnd + rate.RATE_CAPACITY);
+  bucket.reset(capacity, readU48(data, keyEnd + rate.RATE_REFILL), readU48(data, keyEnd + rate.RATE_PERIOD));
+  if (slot < 0) return true;
+  const length = keys.valueLength(slot);
+  if (length > rate.BUCKET_BYTES_MAX) return false;
+  const start = keys.valueOffset(slot);
+  return bucket.read(keys.valueChunk(slot), start, start + length, keys.deadlineMs(slot) - timeMs);
+}
+
+function setRemaining(state: PartitionState): void {
+  const { remaining } = bucket;
+  state.payloadHigh = Math.floor(remaining / U32_RANGE);
+  state.payloadLow = remaining | 0;
+}
+
+/** Replaces the counter in `slot` with a block. A counter that already denies every call does not expire earlier. */
+function blockWindow(state: PartitionState, slot: number): void {
+  const { entry, keys } = state;
+  const count = sumOf(keys, slot, 0n);
+  if (count === null) return state.refuse(RecordStatus.notInteger, 0, 0);
+  const isUsedUp = count >= readU48(entry.data, entry.keyEnd + rate.RATE_CAPACITY);
+  const deadlineMs = Math.max(deadlineOf(entry), isUsedUp ? keys.deadlineMs(slot) : 0);
+  writeSum(state, entry.keyStart, entry.keyEnd, BLOCKED_COUNT, deadlineMs);
+  state.applied();
+}

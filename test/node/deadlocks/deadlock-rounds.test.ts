@@ -1,0 +1,227 @@
+// L10: two rounds, the second begun after the first has ended; what one of them has not seen is no deadlock.
+import test from 'ava';
+import { LockMode } from '../../../src/base/lock-mode.ts';
+import type { Deadlock } from '../../../src/lock/deadlock.ts';
+import type { ReportedLock, ReportPage } from '../../../src/lock/messages.ts';
+import type { NodeContext } from '../../../src/node/context.ts';
+import { DeadlockRounds, type Inquiry } from '../../../src/node/deadlocks/deadlock-rounds.ts';
+import { SearchGaps } from '../../../src/node/deadlocks/search-gaps.ts';
+import type { Report } from '../../../src/node/deadlocks/wait-reports.ts';
+import { contextOf } from '../support/context.ts';
+
+/** Flow `holder` holds the lock under `operation`, `waiter` waits for it. */
+function held(partition: number, holder: number, waiter: number, waitsMs: number, operation = 1): ReportedLock {
+  const mode = LockMode.exclusive;
+  const session = 'ab'.repeat(16);
+  const wait = {
+    epoch: 1,
+    operation: waiter,
+    sequence: waiter,
+    mode,
+    converts: null,
+    session,
+    flow: waiter,
+    name: 'c',
+    waitsMs,
+  };
+  return { partition, key: 'key', grants: [{ epoch: 1, operation, mode, session, flow: holder }], waits: [wait] };
+}
+
+function pageOf(locks: readonly ReportedLock[], isLast = true): ReportPage {
+  return { isLast, isPartial: false, continuesLock: false, holders: null, locks };
+}
+
+class Scene implements Inquiry {
+  isLeader = true;
+  isConfirmed = true;
+  readonly context: NodeContext;
+  own: ReportedLock[] = [];
+  members: number[] = [1];
+  readonly asked: number[] = [];
+  readonly condemned: { deadlock: Deadlock; by: number | null; round: number }[] = [];
+  readonly rounds: DeadlockRounds;
+  readonly logged: string[] = [];
+  readonly gaps: SearchGaps = new SearchGaps({
+    write: (_, event, fields) => void this.logged.push(`${event} ${fields?.reason ?? ''}`.trim()),
+  });
+  nextPages = 0;
+
+  constructor() {
+    const scene = this;
+    const control = {
+      get isCommander() {
+        return scene.isLeader && scene.isConfirmed;
+      },
+      get isLeader() {
+        return scene.isLeader;
+      },
+    };
+    this.context = contextOf({
+      nowMs: 10_000,
+      control,
+      settings: { deadlockPeriodMs: 1000, deadlockAfterMs: 500 },
+    });
+    this.rounds = new DeadlockRounds(this.context, this, this.gaps);
+  }
+
+  *report(): Report {
+    yield pageOf(this.own);
+  }
+
+  reachable(): number[] {
+    return this.members;
+  }
+
+  request(_: number, round: number): void {
+    if (this.asked.at(-1) !== round) this.asked.push(round);
+  }
+
+  requestNextPage(): void {
+    this.nextPages += 1;
+  }
+
+  condemn(deadlock: Deadlock, by: number | null, round: number): void {
+    this.condemned.push({ deadlock, by, round });
+  }
+
+  after(ms: number): this {
+    this.context.nowMs += ms;
+    this.rounds.tick();
+    return this;
+  }
+
+  /** The answer of the member in slot 1 to the last round. */
+  answer(...locks: ReportedLock[]): void {
+    this.rounds.onPage(1, this.asked.at(-1) as number, pageOf(locks));
+  }
+
+  /** Starts a search and replies to its round of holders. */
+  start(...locks: ReportedLock[]): this {
+    this.after(1000).answer(...locks);
+    return this;
+  }
+}
+
+const mine = held(1, 1, 2, 900);
+const theirs = held(2, 2, 1, 600);
+
+test('a circle counts when a second round reports it, too; whoever reported the youngest wait is told', (t) => {
+  const scene = new Scene();
+  scene.own = [mine];
+  scene.start(theirs).answer(theirs);
+  t.deepEqual(scene.asked, [1, 2, 3], 'the confirmation starts immediately');
+  t.deepEqual(scene.condemned, []);
+  scene.answer(theirs);
+  t.is(scene.condemned.length, 1);
+  t.like(scene.condemned[0], { by: 1, round: 3 });
+  t.is(scene.condemned[0]?.deadlock[0]?.wait.flow, 1);
+  t.deepEqual([scene.rounds.found, scene.rounds.dropped], [1, 0]);
+});
+
+test('a wait that has ended by the second round', (t) => {
+  const scene = new Scene();
+  scene.own = [mine];
+  scene.start(theirs).answer(theirs);
+  scene.answer();
+  t.deepEqual(scene.condemned, []);
+  t.is(scene.rounds.dropped, 1);
+});
+
+test('a lock that is held under another token by the second round', (t) => {
+  const scene = new Scene();
+  scene.own = [mine];
+  scene.start(theirs);
+  scene.own = [held(1, 1, 2, 900, 7)];
+  scene.answer(theirs);
+  scene.answer(theirs);
+  t.deepEqual(scene.condemned, []);
+});
+
+test('nothing to find: one round a period', (t) => {
+  const scene = new Scene();
+  for (let ticks = 0; ticks < 21; ticks += 1) {
+    scene.after(100);
+    scene.answer();
+  }
+  t.deepEqual(scene.asked, [1, 2, 3]);
+});
+
+test('a silent member delays a search once, and late pages are ignored', (t) => {
+  const scene = new Scene();
+  scene.members = [1, 2];
+  scene.own = [mine];
+  scene.start(theirs).after(900);
+  t.deepEqual(scene.asked, [1]);
+  scene.after(100);
+  t.deepEqual(scene.asked, [1, 2]);
+  scene.rounds.onPage(2, 2, pageOf([]));
+  scene.rounds.onPage(1, 1, pageOf([]));
+  scene.answer(theirs);
+  t.deepEqual(scene.condemned, []);
+  scene.answer(theirs);
+  t.like(scene.condemned, [{ by: 1 }]);
+});
+
+test('a round lasts as long as pages keep arriving', (t) => {
+  const scene = new Scene();
+  scene.own = [mine];
+  scene.start(theirs);
+  for (let page = 0; page < 5; page += 1) scene.after(800).rounds.onPage(1, 2, pageOf([], false));
+  t.deepEqual([scene.asked, scene.nextPages], [[1, 2], 5]);
+  scene.answer(theirs);
+  scene.answer(theirs);
+  t.is(scene.condemned.length, 1);
+});
+
+test('every incomplete search is counted, and a lasting gap is logged once', (t) => {
+  const scene = new Scene();
+  const search = (isPartial: boolean): void =>
+    scene.after(1000).rounds.onPage(1, scene.asked.at(-1) as number, { ...pageOf([]), isPartial });
+  for (const isPartial of [true, true, false]) search(isPartial);
+  t.deepEqual([scene.gaps.total, scene.logged], [2, []]);
+  for (const isPartial of [true, true, true, true, false, false]) search(isPartial);
+  t.is(scene.gaps.total, 6);
+  t.deepEqual(scene.logged, ['deadlock detection is incomplete unavailable', 'deadlock detection is complete again']);
+});
+
+test('a cluster of one finds its own in one tick', (t) => {
+  const scene = new Scene();
+  scene.members = [];
+  scene.own = [mine, theirs];
+  scene.after(0);
+  t.is(scene.condemned.length, 1);
+});
+
+test('after a pause, the commander continues its search only when a majority has confirmed it again', (t) => {
+  for (const remainsLeader of [true, false]) {
+    const scene = new Scene();
+    scene.own = [mine];
+    scene.start(theirs).answer(theirs);
+    scene.isConfirmed = false;
+    scene.after(300).answer(theirs);
+    t.deepEqual(scene.after(100).condemned, []);
+    scene.isLeader = remainsLeader;
+    scene.after(100);
+    scene.isLeader = true;
+    scene.isConfirmed = true;
+    t.is(scene.after(100).condemned.length, remainsLeader ? 1 : 0);
+  }
+});
+
+test('a node that is not the commander, or has detection turned off, starts no search and drops its current one', (t) => {
+  const scene = new Scene();
+  scene.own = [mine];
+  scene.after(100);
+  scene.isLeader = false;
+  scene.after(100).answer(theirs);
+  t.deepEqual(scene.asked, [1]);
+  scene.isLeader = true;
+  scene.start(theirs).answer(theirs);
+  scene.isLeader = false;
+  scene.answer(theirs);
+  t.deepEqual([scene.asked, scene.condemned], [[1, 2, 3, 4], []]);
+  const off = new Scene();
+  Object.assign(off.context.settings, { deadlockPeriodMs: 0 });
+  off.after(5000);
+  t.deepEqual(off.asked, []);
+});
