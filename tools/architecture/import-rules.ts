@@ -31,7 +31,7 @@ function checkRelativeImport(tree: SourceTree, layer: Layer, { target, isTypeOnl
 }
 
 function checkModuleImport(layer: Layer, { target, isTypeOnly }: Import): string | null {
-  if (isTypeOnly && layer.mayTypes?.includes(target)) return null;
+  if (layer.may.includes(target) || (isTypeOnly && layer.mayTypes?.includes(target))) return null;
   if (!isBuiltin(target)) return layer.packages ? null : `${layer.files} may not use packages: ${target}`;
   if (!target.startsWith('node:')) return `write node:${target}`;
   const isIo = ioModules.includes(target.slice('node:'.length));

@@ -102,9 +102,16 @@ export const layers: readonly Layer[] = [
     builtins: 'pure',
     packages: false,
   },
+  // The replicated state machine reads log entries in their wire layout, and uses zlib for the checksum of a snapshot.
+  {
+    files: 'state/',
+    may: ['state/', 'keyspace/', 'lock/', 'replication/', 'base/', 'protocol/', 'errors.ts', 'node:zlib'],
+    builtins: 'none',
+    packages: false,
+  },
   {
     files: 'node/',
-    may: ['node/', ...coreFolders, 'base/', 'bulk/', 'durable/', 'json/', 'protocol/', 'errors.ts'],
+    may: ['node/', 'state/', ...coreFolders, 'base/', 'bulk/', 'durable/', 'json/', 'protocol/', 'errors.ts'],
     mayTypes: ['documents/'],
     builtins: 'pure',
     packages: true,
@@ -199,6 +206,7 @@ export const layers: readonly Layer[] = [
     files: 'http/',
     may: [
       'http/',
+      'state/feeds/watch-shares.ts',
       'documents/',
       'node/',
       'client/',
@@ -236,6 +244,7 @@ export const layers: readonly Layer[] = [
     files: 'testing/',
     may: [
       'testing/',
+      'state/',
       'cluster/',
       'node/',
       'client/',

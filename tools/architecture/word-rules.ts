@@ -39,12 +39,12 @@ const coreWords: readonly string[] = [
 /** This file may mention `Promise`, because it only declares interfaces for the code that drives the cores. */
 const portsFile = 'base/ports.ts';
 
-/** Reports asynchronous code, clocks, random numbers and process state in the cores and in base/. */
+/** Reports asynchronous code, clocks, random numbers and process state in the cores, state/ and base/. */
 export function coreWordRule(tree: SourceTree): Violation[] {
   const others = new Map([...tree].filter(([path]) => path !== portsFile));
   const ports = new Map([...tree].filter(([path]) => path === portsFile));
   const wordsForPorts = coreWords.filter((word) => word !== 'Promise');
-  return [...banned(others, ['base', ...cores], coreWords), ...banned(ports, ['base'], wordsForPorts)];
+  return [...banned(others, ['base', 'state', ...cores], coreWords), ...banned(ports, ['base'], wordsForPorts)];
 }
 
 /** Reports real clocks and random numbers in nodes and clients, which the simulator also runs. */
