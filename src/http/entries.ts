@@ -29,7 +29,7 @@ export function tryReadSync(node: Node, key: Uint8Array): Found | undefined {
   const slot = primary.reads.slotNow(key);
   if (slot === NOT_NOW) return undefined;
   node.requestStats.countSyncRead();
-  node.dataPlane.popularKeys.counts.read(key, 0, key.length, false);
+  node.dataPlane.hotKeys.counts.read(key, 0, key.length, false);
   if (slot < 0) return null;
   const { keys } = primary.state;
   const size = keys.valueLength(slot);

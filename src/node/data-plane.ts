@@ -13,7 +13,7 @@ import { Deadlocks } from './deadlocks/deadlocks.ts';
 import { Durability, type Transfer } from './durable/durability.ts';
 import { Compactor } from './eviction/compactor.ts';
 import { Evictor } from './eviction/evictor.ts';
-import { PopularKeys } from './hot-keys/hot-keys.ts';
+import { HotKeys } from './hot-keys/hot-keys.ts';
 import { LeaseBoundKeeper } from './locks/lease-bound-keeper.ts';
 import { LockLosses } from './locks/lock-losses.ts';
 import { Clearance } from './partition/clearance.ts';
@@ -64,7 +64,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
   readonly leasedAnswers: LeasedAnswers;
   readonly strictReads: StrictReads;
   readonly staleReads: StaleReads;
-  readonly popularKeys: PopularKeys;
+  readonly hotKeys: HotKeys;
   readonly parked: ParkedRequests;
   readonly polls: Polls;
   readonly turns: Turns;
@@ -100,7 +100,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.catchUp = new CatchUp(context, this.replicator, this.durability.baseCopies);
     this.handOvers = new HandOvers(context, this.#inSync, this.durability, this.replicator);
     this.leasedAnswers = new LeasedAnswers(context, this.leases);
-    this.popularKeys = new PopularKeys(context, this.leasedAnswers);
+    this.hotKeys = new HotKeys(context, this.leasedAnswers);
     this.strictReads = new StrictReads(context, host.handleAgain);
     this.parked = new ParkedRequests(context, host.handleAgain);
     this.turns = new Turns(context, this.parked, host.handleAgain);
@@ -248,7 +248,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
   /** The memory held by in-flight requests, uploads, snapshots, store batches, hot-key copies and watches, in bytes. */
   get inFlightBytes(): number {
     const bytes = this.transferBytes + this.parked.bytes + this.strictReads.bytes + this.turns.bytes;
-    return bytes + this.durability.bytes + this.popularKeys.bytes + this.polls.bytes + this.#context.feedBudget.bytes;
+    return bytes + this.durability.bytes + this.hotKeys.bytes + this.polls.bytes + this.#context.feedBudget.bytes;
   }
 
   /** The part of `inFlightBytes` that large values and snapshots use on their way between nodes. */
@@ -300,7 +300,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.polls.tick();
     this.turns.tick();
     this.#context.feedBudget.ticks += 1;
-    this.popularKeys.tick();
+    this.hotKeys.tick();
     this.deadlocks.tick();
     if (isMaintenanceDue && idle.sweepFrom === 0) this.leaseBounds.tick();
     this.durability.tick();

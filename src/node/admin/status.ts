@@ -19,7 +19,7 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
   const stalled = primaries.flatMap(({ kept }) => kept.gate?.stall ?? []);
   const stuck = primaries.find((partition) => !partition.writable);
   const withoutMemory = primaries.flatMap((partition) => memoryReport.writeObstacle(partition) ?? []);
-  const hot = hotFacts(node.dataPlane.popularKeys, user);
+  const hot = hotFacts(node.dataPlane.hotKeys, user);
   const mismatches = context.agreement.mismatches();
   return {
     cluster: settings.cluster,

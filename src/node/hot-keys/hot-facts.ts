@@ -5,7 +5,7 @@
 import { isCompleteDisplayText, toDisplayText } from '../../protocol/deadlock-cycle.ts';
 import type { HotKeyFacts } from '../../protocol/node-facts.ts';
 import type { User } from '../access/user.ts';
-import type { PopularKeys } from './hot-keys.ts';
+import type { HotKeys } from './hot-keys.ts';
 import type { Loan } from './loan.ts';
 
 const KEYS_MAX = 100;
@@ -17,10 +17,10 @@ const utf8 = new TextDecoder('utf-8', { ignoreBOM: true });
 type Row = Omit<HotKeyFacts, 'key'> & { readonly key: Uint8Array };
 
 /** Returns up to 100 of the node's hot keys. If `user` is set, only keys that the user may read are included. */
-export function hotFacts({ popular, lender, borrower }: PopularKeys, user: User | null): HotKeyFacts[] {
-  const counted = new Set(popular.map(({ key }) => lender.loans.get(key)));
+export function hotFacts({ mostRead, lender, borrower }: HotKeys, user: User | null): HotKeyFacts[] {
+  const counted = new Set(mostRead.map(({ key }) => lender.loans.get(key)));
   const rows: Row[] = [
-    ...popular.map(({ key, reads }) => ofPrimary(key, reads, lender.loans.get(key))),
+    ...mostRead.map(({ key, reads }) => ofPrimary(key, reads, lender.loans.get(key))),
     ...lender.mostLent.filter((loan) => !counted.has(loan)).map((loan) => ofPrimary(loan.key, 0, loan)),
     ...borrower.borrowed
       .values()

@@ -23,13 +23,13 @@ import { type CountedKey, ReadCounts } from './read-counts.ts';
 
 const COUNT_MS = 1000;
 
-export class PopularKeys {
+export class HotKeys {
   /** Counts the reads of keys of which this node is the primary. */
   readonly counts: ReadCounts;
   readonly lender: Lender;
   readonly borrower: Borrower;
   /** The keys from the last counting interval that exceeded --hot-reads or have cached copies. */
-  popular: readonly CountedKey[] = [];
+  mostRead: readonly CountedKey[] = [];
   readonly #context: NodeContext;
   #countedAtMs: number;
 
@@ -91,10 +91,10 @@ export class PopularKeys {
     this.#countedAtMs = nowMs;
     this.lender.sweep();
     this.borrower.count(seconds);
-    this.popular = this.counts
+    this.mostRead = this.counts
       .take(seconds)
       .filter(({ key, reads }) => reads > settings.hotReads || this.lender.loans.get(key) !== null);
-    for (const { key, movableReads } of this.popular)
+    for (const { key, movableReads } of this.mostRead)
       if (movableReads > settings.hotReads && settings.hotCopyMs > 0) this.#spread(key);
   }
 

@@ -339,8 +339,8 @@ function writeStoreMetrics(out: Exposition, { dataPlane }: Node): void {
 }
 
 function writeHotKeyMetrics(out: Exposition, node: Node): void {
-  const { popular, lender, borrower, bytes } = node.dataPlane.popularKeys;
-  const hot = popular.filter(({ reads }) => reads > node.context.settings.hotReads);
+  const { mostRead, lender, borrower, bytes } = node.dataPlane.hotKeys;
+  const hot = mostRead.filter(({ reads }) => reads > node.context.settings.hotReads);
   out.gauge(
     'keyval_hot_keys',
     'Keys for which this node, as primary, serves more than --hot-reads reads per second.',

@@ -99,7 +99,7 @@ export class PeerHandler implements FrameHandler {
       case op.LEND:
       case op.BORW:
       case op.COPY:
-        return this.#check(dataPlane.popularKeys.frame(peer, connection), connection);
+        return this.#check(dataPlane.hotKeys.frame(peer, connection), connection);
       case op.CONF:
       case op.CNFD:
       case op.LRLS:

@@ -202,12 +202,12 @@ export class RequestHandler implements FrameHandler {
     const flags = bytes[start + codec.READ_FLAGS] as number;
     const isStale = (flags & codec.ReadsFlag.mask) === codec.ReadsFlag.stale;
     if (isStale && this.#host.dataPlane.staleReads.get(partition, from, messageId, bytes, start)) return;
-    const { popularKeys } = this.#host.dataPlane;
+    const { hotKeys } = this.#host.dataPlane;
     const isCached = codec.isCachedRead(flags) && from.peer < 0;
-    if (isCached && popularKeys.get(partition, from, messageId, bytes, start, end)) return;
+    if (isCached && hotKeys.get(partition, from, messageId, bytes, start, end)) return;
     const primary = this.#context.primaries[partition] ?? null;
     if (primary === null) return this.#forwardOrRedirect(partition, op.GETK, from, messageId, bytes, start, end);
-    if (!isCached) popularKeys.counts.read(bytes, keyStart, end, false);
+    if (!isCached) hotKeys.counts.read(bytes, keyStart, end, false);
     if (!primary.serving && primary.starting)
       return this.#parkUntilServing(partition, op.GETK, from, messageId, bytes, start, end);
     primary.reads.get(from, messageId, bytes, start, op.GETK);

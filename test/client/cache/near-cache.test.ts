@@ -3,7 +3,7 @@ import test from 'ava';
 import type { Client } from '../../../src/client/client.ts';
 import { clientSettings } from '../../../src/client/input/options.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
-import { nearClient, popularAt, readsAt } from '../../node/support/readers.ts';
+import { hotKeysAt, nearClient, readsAt } from '../../node/support/readers.ts';
 import { LOCAL_THROUGH, scenario } from '../../node/support/stored-cluster.ts';
 
 scenario('P4, P6: the third read brings a copy, and the least recently read one goes', {}, async (t, c) => {
@@ -59,7 +59,7 @@ scenario('P2: a copy ends before its key expires', {}, async (t, c) => {
 
 scenario('P3: a primary that has lost its lease lends nothing', {}, async (t, c) => {
   const { client } = await nearClient(c);
-  const { lender } = popularAt(c.primary);
+  const { lender } = hotKeysAt(c.primary);
   for (const { process } of c.backups) process?.pause();
   await c.sleep(1000);
   t.true(await c.waits(client.get('a')));
@@ -115,7 +115,7 @@ scenario('P1: a client reads its own writes of every kind', {}, async (t, c) => 
     ['6', () => client.load(`${JSON.stringify({ key, value: '6' })}\n`)],
     [null, () => client.getAndDelete(key)],
   ];
-  popularAt(c.primary).lender.newValues.add = (): void => undefined;
+  hotKeysAt(c.primary).lender.newValues.add = (): void => undefined;
   for (const [value, write] of writes) {
     await write();
     t.is(await client.get(key), value);
@@ -124,7 +124,7 @@ scenario('P1: a client reads its own writes of every kind', {}, async (t, c) => 
 
 scenario('P1: a copy that was asked for before an own write had ended is not kept', {}, async (t, c) => {
   const { client } = await nearClient(c);
-  popularAt(c.primary).lender.newValues.add = (): void => undefined;
+  hotKeysAt(c.primary).lender.newValues.add = (): void => undefined;
   await client.put('a', '1');
   const aborted = new AbortController();
   const write = client.put('a', '2', { signal: aborted.signal });
@@ -152,8 +152,8 @@ scenario('P1: cached reads under a lock lose no update', {}, async (t, c) => {
 
 scenario('P1: a copy that was asked for before a grant is not kept', { partitions: 8, replicas: 1 }, async (t, c) => {
   const { client, process } = await nearClient(c);
-  const lender = c.seats.find((seat) => popularAt(seat).lender.lent.client > 0) as Seat;
-  popularAt(lender).lender.newValues.add = (): void => undefined;
+  const lender = c.seats.find((seat) => hotKeysAt(seat).lender.lent.client > 0) as Seat;
+  hotKeysAt(lender).lender.newValues.add = (): void => undefined;
   await client.put('a', 'old');
   c.sim.network.cut(lender.host, process.host);
   const late = client.get('a');

@@ -4,7 +4,7 @@ import { User } from '../../../src/node/access/user.ts';
 import { metricsText } from '../../../src/node/metrics/metrics-text.ts';
 import type { Node } from '../../../src/node/node.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
-import { holdersIn, nearClient, popularAt, readFor, readsAt } from '../support/readers.ts';
+import { holdersIn, hotKeysAt, nearClient, readFor, readsAt } from '../support/readers.ts';
 import { type StoredCluster, scenario } from '../support/stored-cluster.ts';
 
 const HOT = { hot: { hotReads: 40 } };
@@ -48,14 +48,14 @@ scenario(
     await c.sleep(8000);
     t.is(holdersIn(c).length, 5);
     await c.sleep(8000);
-    for (const seat of c.seats) t.is(popularAt(seat).bytes, 0);
+    for (const seat of c.seats) t.is(hotKeysAt(seat).bytes, 0);
   },
 );
 
 scenario('P4: a key that is read less than --hot-reads stays at its primary', {}, async (t, c) => {
   await spread(c);
   t.is(holdersIn(c).length, 0);
-  t.deepEqual(popularAt(c.primary).popular, []);
+  t.deepEqual(hotKeysAt(c.primary).mostRead, []);
 });
 
 scenario('P1, P2: a holder that hears nothing holds up no write, and its copy ends', APART, async (t, c) => {
@@ -108,11 +108,11 @@ scenario('P3: after a failover holders borrow from the new primary', HOT, async 
   c.kill([c.primary]);
   await c.client.put('a', 'new');
   await c.sleep(1000);
-  const { borrower } = popularAt(c.backups[0]);
+  const { borrower } = hotKeysAt(c.backups[0]);
   const { served } = borrower;
   for (let round = 0; round < 2; round += 1) t.deepEqual(await valuesOf(client), ['new']);
   t.true(borrower.served > served);
-  t.is(popularAt(c.primary).borrower.bytes, 0);
+  t.is(hotKeysAt(c.primary).borrower.bytes, 0);
 });
 
 scenario('P6: a node that is short of memory takes no copy', { ...APART, memoryBytesMax: 2 ** 24 }, async (t, c) => {
@@ -121,14 +121,14 @@ scenario('P6: a node that is short of memory takes no copy', { ...APART, memoryB
   memory.measure([], 0.95 * 2 ** 24 + arena.usedBytes);
   memory.isDue = (): boolean => false;
   t.deepEqual(await valuesOf(await spread(c)), ['old']);
-  t.is(popularAt(short).bytes, 0);
-  t.true(popularAt(other).bytes > 0);
+  t.is(hotKeysAt(short).bytes, 0);
+  t.true(hotKeysAt(other).bytes > 0);
 });
 
 scenario('with --hot-copy 0 nothing is lent', { hot: { hotReads: 40, hotCopyMs: 0 } }, async (t, c) => {
   await spread(c);
   await nearClient(c);
-  t.deepEqual(popularAt(c.primary).lender.lent, { node: 0, client: 0 });
+  t.deepEqual(hotKeysAt(c.primary).lender.lent, { node: 0, client: 0 });
 });
 
 scenario(

@@ -1,19 +1,19 @@
 /** Clients of a simulated cluster that make cached reads. */
 import type { Client } from '../../../src/client/client.ts';
 import type { ConnectOptions } from '../../../src/client/input/options.ts';
-import type { PopularKeys } from '../../../src/node/hot-keys/hot-keys.ts';
+import type { HotKeys } from '../../../src/node/hot-keys/hot-keys.ts';
 import type { Seat, SimClient } from '../../../src/testing/cluster/sim-cluster.ts';
 import type { StoredCluster } from './stored-cluster.ts';
 
-export function popularAt({ node }: Seat): PopularKeys {
-  return node?.dataPlane.popularKeys as PopularKeys;
+export function hotKeysAt({ node }: Seat): HotKeys {
+  return node?.dataPlane.hotKeys as HotKeys;
 }
 
 export function holdersIn(c: StoredCluster): Seat[] {
   return c.seats.filter(
     (seat) =>
       seat.node &&
-      popularAt(seat)
+      hotKeysAt(seat)
         .borrower.borrowed.values()
         .some(({ copy }) => copy),
   );
