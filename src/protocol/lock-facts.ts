@@ -235,3 +235,8 @@ export interface BrokenAnswer {
   /** The state of the lock after it was broken, or null if it is no longer held. */
   readonly lock: LockFacts | null;
 }
+
+/** Formats a 64-bit fencing token as a decimal string. */
+export function tokenText(epoch: number, operation: number): string {
+  return `${(BigInt(epoch) << 32n) | BigInt(operation >>> 0)}`;
+}

@@ -105,7 +105,7 @@ export const layers: readonly Layer[] = [
   // The replicated state machine reads log entries in their wire layout, and uses zlib for the checksum of a snapshot.
   {
     files: 'state/',
-    may: ['state/', 'keyspace/', 'lock/', 'replication/', 'base/', 'protocol/', 'errors.ts', 'node:zlib'],
+    may: ['state/', 'keyspace/', 'lock/', 'replication/', 'base/', 'durable/', 'protocol/', 'errors.ts', 'node:zlib'],
     builtins: 'none',
     packages: false,
   },

@@ -12,6 +12,7 @@ import {
   type LossFactsCause,
   NAMED_PER_LOCK_MAX,
   SESSION_SHOWN_DIGITS,
+  tokenText,
 } from '../../protocol/lock-facts.ts';
 import { Connection } from '../connection/connection.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
@@ -48,11 +49,6 @@ export function keyBytesOf(name: unknown): Uint8Array | null {
   if (typeof key64 !== 'string' || key !== undefined) return null;
   const bytes = Buffer.from(key64, 'base64');
   return bytes.toString('base64') === key64 ? new Uint8Array(bytes) : null;
-}
-
-/** Formats a 64-bit fencing token as a decimal string. */
-export function tokenText(epoch: number, operation: number): string {
-  return `${(BigInt(epoch) << 32n) | BigInt(operation >>> 0)}`;
 }
 
 /** Limits on how many holders, waiters and key bytes a lock description includes. */

@@ -14,6 +14,7 @@ import {
   type LockAnswer,
   type LockFacts,
   type LockRequest,
+  tokenText,
 } from '../../protocol/lock-facts.ts';
 import { LockSearch, SEARCH_LENGTH_MAX } from '../../protocol/lock-search.ts';
 import { type ReplyTarget, replyFail, replyMoved } from '../connection/reply.ts';
@@ -21,7 +22,7 @@ import { replyDocument } from '../connection/reply-document.ts';
 import { refusalText } from '../connection/texts.ts';
 import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
-import { keyBytesOf, keyNameOf, lockFacts, lossFacts, tokenText, WHOLE } from './lock-facts.ts';
+import { keyBytesOf, keyNameOf, lockFacts, lossFacts, WHOLE } from './lock-facts.ts';
 import { lockPage } from './lock-pages.ts';
 import { hasAuthoritativeLocks, surveyLocks } from './lock-survey.ts';
 

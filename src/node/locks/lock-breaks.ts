@@ -9,11 +9,11 @@ import { writeU16, writeU32 } from '../../base/bytes.ts';
 import type { Conversion } from '../../lock/conversions.ts';
 import { type Loss, LossCause } from '../../lock/losses.ts';
 import { LostCause } from '../../protocol/client-codec.ts';
+import { tokenText } from '../../protocol/lock-facts.ts';
 import { LOST } from '../../protocol/opcode.ts';
 import type { Attachment } from '../../replication/attachment.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
 import * as layout from '../../replication/entry-layout.ts';
-import { tokenText } from '../admin/lock-facts.ts';
 import { Connection } from '../connection/connection.ts';
 import type { LockingPartition } from './primary-locks.ts';
 
