@@ -3,7 +3,6 @@ import type { JoinSource } from '../base/join-source.ts';
 import type { LossPolicy } from '../cluster/cluster-map.ts';
 import type { OwnOptions } from '../cluster/failure-detector.ts';
 import { LEASE_MS_MAX, PROTOCOL_VERSION } from '../protocol/limits.ts';
-import { defaultHotSettings, type HotOptions } from './hot-keys/hot-options.ts';
 
 /**
  * The policy for a partition whose replicas are all lost: wait for an operator (`stop`) or restart it without keys
@@ -24,7 +23,14 @@ export interface RotationSettings {
   readonly sessionKey?: Uint8Array;
 }
 
-export interface NodeSettings extends Required<HotOptions>, RotationSettings {
+export interface HotSettings {
+  /** The number of reads per second above which a key is hot, or 0 to disable the detection of hot keys. */
+  readonly hotReads: number;
+  /** The maximum age of a cached copy of a key, or 0 to disable copies. */
+  readonly hotCopyMs: number;
+}
+
+export interface NodeSettings extends HotSettings, RotationSettings {
   readonly cluster: string;
   /** This node's advertised address, as `host:port`. */
   readonly address: string;
@@ -99,10 +105,7 @@ export const DEFAULT_REPLICAS = 3;
 export const DEFAULT_CONNECTIONS_MAX = 10_000;
 export const DEFAULT_CLUSTER = 'keyval';
 export const DEFAULT_MIN_IN_SYNC = 2;
-export const DEFAULT_MAX_LEASE_MS: number = LEASE_MS_MAX;
 export const DEFAULT_DEADLOCK_PERIOD_MS = 1000;
-export const DEFAULT_DEADLOCK_AFTER_MS = 500;
-export const DEADLOCK_MS_MAX = 3_600_000;
 export const MAX_LEASE_MS_MIN = 1000;
 export const MAX_LEASE_MS_MAX: number = LEASE_MS_MAX;
 
@@ -133,18 +136,19 @@ export const defaultSettings: Pick<
   | 'maxLeaseMs'
   | 'deadlockPeriodMs'
   | 'deadlockAfterMs'
-  | keyof HotOptions
+  | keyof HotSettings
   | 'own'
 > = {
-  ...defaultHotSettings,
+  hotReads: 1000,
+  hotCopyMs: 1000,
   minInSync: DEFAULT_MIN_IN_SYNC,
   isNew: true,
   onLoss: 'stop',
   reads: 'lease',
   zone: '',
   isWitness: false,
-  maxLeaseMs: DEFAULT_MAX_LEASE_MS,
+  maxLeaseMs: LEASE_MS_MAX,
   deadlockPeriodMs: DEFAULT_DEADLOCK_PERIOD_MS,
-  deadlockAfterMs: DEFAULT_DEADLOCK_AFTER_MS,
+  deadlockAfterMs: 500,
   own: { protocolVersion: PROTOCOL_VERSION, min: null, onLoss: null },
 };

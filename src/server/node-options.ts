@@ -1,46 +1,41 @@
 /**
- * Defines the options of `startNode` and `keyval-node`, validates them and fills in the defaults. An invalid option
- * causes a KV_USAGE error that names the option.
+ * Declares the options of `startNode` and `keyval-node`. The type and range checks, the defaults, the flags, the
+ * environment variables, the schema of the configuration file and the help text are all derived from one table. To add
+ * an option, document it in `NodeOptions`, add its row, and read it in check-options.ts.
  */
-
-import { availableParallelism } from 'node:os';
-import { DEFAULT_PORT, formatAddress, isLoopback, parseAddress } from '../base/address.ts';
+import { DEFAULT_PORT } from '../base/address.ts';
 import { CLUSTER_NAME_PATTERN, CLUSTER_NAME_RULE } from '../base/cluster-name.ts';
 import { EVICTION_POLICIES } from '../base/eviction-policy.ts';
 import { isPartitionCount } from '../base/hash-slot.ts';
-import { JOIN_RULE, type JoinSource, parseJoinSource } from '../base/join-source.ts';
-import { anything, bytes, flag, OptionTable, text, texts } from '../base/option-table.ts';
-import type { Address, LogLevel } from '../base/ports.ts';
-import { REPLICAS_MAX } from '../base/replicas.ts';
-import { normalizeSecret, redactCredentials } from '../base/secret.ts';
-import { INVALID_STORE_URL_TEXT, parseStoreUrl, type StoreLocation } from '../durable/store-url.ts';
-import { KeyvalError } from '../errors.ts';
-import { type HttpOptions, type HttpSettings, httpKinds, httpSettingsOf } from '../http/http-options.ts';
-import { type HotOptions, hotKinds, hotSettingsOf } from '../node/hot-keys/hot-options.ts';
-import { addressOf, type NodeAddresses, resolveAddresses } from '../node/own-address.ts';
 import {
-  DEADLOCK_MS_MAX,
+  anything,
+  bytes,
+  describeValue,
+  flag,
+  type Kind,
+  type Kinds,
+  number,
+  OptionTable,
+  text,
+  texts,
+} from '../base/option-table.ts';
+import type { LogLevel } from '../base/ports.ts';
+import { REPLICAS_MAX } from '../base/replicas.ts';
+import { redactCredentials } from '../base/secret.ts';
+import { KeyvalError } from '../errors.ts';
+import {
   DEFAULT_CLUSTER,
   DEFAULT_CONNECTIONS_MAX,
-  DEFAULT_DEADLOCK_AFTER_MS,
-  DEFAULT_DEADLOCK_PERIOD_MS,
-  DEFAULT_MAX_LEASE_MS,
-  DEFAULT_MIN_IN_SYNC,
   DEFAULT_REPLICAS,
-  defaultPartitionCount,
   defaultSettings,
   MAX_LEASE_MS_MAX,
   MAX_LEASE_MS_MIN,
-  type NodeSettings,
   type OnLoss,
   type Reads,
 } from '../node/settings.ts';
-import { type GossipMode, type GossipOptions, gossipModeOf } from './gossip-options.ts';
-import { type RotationOptions, rotationKinds, rotationSettingsOf } from './rotation-options.ts';
-import { type NodeTlsOptions, tlsFilesOf, tlsKinds } from './tls-options.ts';
 
 /** The options of `startNode`. Most of them correspond to a `keyval-node` flag of the same name. */
-export interface NodeOptions extends RotationOptions, NodeTlsOptions, HttpOptions, HotOptions, GossipOptions {
+export interface NodeOptions {
   /**
    * The addresses of all initial members of the cluster, including this node. Each is `host`, `host:port` or
    * `[v6]:port`. Default: none, which starts a single-node cluster unless `join` is set.
@@ -203,401 +198,481 @@ export interface NodeOptions extends RotationOptions, NodeTlsOptions, HttpOption
   readonly workerThreads?: number;
   /** The lowest severity that is logged. `silent` disables logging. Default: `info`. */
   readonly logLevel?: LogLevel | 'silent';
+  /**
+   * A second secret that the node accepts from clients and other nodes while the secret is being rotated. The node
+   * itself always logs in with `secret`. Default: only `secret` is accepted.
+   */
+  readonly acceptSecret?: string | Uint8Array;
+  /**
+   * The key from which the session IDs of users are derived. It must be the same on all nodes, and users lose their
+   * locks if it changes. Default: `secret`. It is not accepted for logins.
+   */
+  readonly sessionKey?: string | Uint8Array;
+  /**
+   * The path of a PEM file with the node's certificate, followed by any intermediate CA certificates. Setting it
+   * enables TLS and requires `tlsKey`. The node reloads the certificate, key and CA files when they change. Default: no
+   * TLS.
+   */
+  readonly tlsCert?: string;
+  /** The path of a PEM file with the private key for `tlsCert`. Default: none. */
+  readonly tlsKey?: string;
+  /**
+   * The path of a PEM file with the CA certificates that are trusted to sign the certificates of nodes and clients.
+   * Default: nodes are verified against the root CAs of Node.js, and no CA is trusted for client certificates.
+   */
+  readonly tlsCa?: string;
+  /**
+   * Whether TLS is mandatory. `require` rejects plaintext connections. `allow` also accepts them, which lets a running
+   * cluster migrate to TLS. Default: `require` if `tlsCert` is set.
+   */
+  readonly tls?: 'require' | 'allow';
+  /** Host names accepted in plain HTTP requests, in addition to IP addresses, `localhost` and the node's own name. */
+  readonly httpHosts?: readonly string[];
+  /** Origins that may call the HTTP API from a browser, such as `https://app.example.com`. Default: none. */
+  readonly httpOrigins?: readonly string[];
+  /**
+   * With `path`, the default, `DELETE /kv/PREFIX/` deletes a prefix. With `explicit`, the request must have the
+   * parameter `all` or `prefix`, so that a proxy that rewrites paths cannot turn the deletion of a key into that of a
+   * prefix.
+   */
+  readonly httpPrefixDelete?: 'path' | 'explicit';
+  /** Whether the node serves the dashboard at `/ui/`. Default: `on`. */
+  readonly ui?: 'on' | 'off';
+  /**
+   * The number of reads per second above which a key counts as hot, so that its primary offers copies of it to other
+   * nodes. 0 disables hot-key detection. Default: 1,000.
+   */
+  readonly hotReads?: number;
+  /**
+   * The maximum age of a cached copy of a key on other nodes and in clients' near caches, in milliseconds (50 to
+   * 60,000). 0 disables copies. Default: 1,000.
+   */
+  readonly hotCopyMs?: number;
+  /**
+   * Controls the gossip protocol that backs `node.vine` and `kv.vine`. `on` uses UDP and TCP, `tcp` uses TCP only, and
+   * `off` disables gossip on this node. Default: `on`.
+   */
+  readonly gossip?: 'on' | 'tcp' | 'off';
 }
 
-/**
- * The expected type of each option. Numeric options accept anything here, because `checkNodeOptions` validates them
- * together with their ranges.
- */
-const startNodeTable: OptionTable<NodeOptions> = new OptionTable('startNode', {
-  peers: texts,
-  join: texts,
-  expect: anything,
-  dnsServers: texts,
-  listen: text,
-  advertise: text,
-  port: anything,
-  cluster: text,
-  secret: bytes,
-  users: text,
-  insecure: flag,
-  ...rotationKinds,
-  ...tlsKinds,
-  ...httpKinds,
-  gossip: text,
-  replicas: anything,
-  min: anything,
-  partitions: anything,
-  data: text,
-  store: text,
-  storeMode: text,
-  storeAdopt: text,
-  new: flag,
-  onLoss: text,
-  replaceAfterMs: anything,
-  eviction: text,
-  reads: text,
-  zone: text,
-  witness: flag,
-  maxLeaseMs: anything,
-  deadlockPeriodMs: anything,
-  deadlockAfterMs: anything,
-  ...hotKinds,
-  maxMemoryBytes: anything,
-  maxConnections: anything,
-  workerThreads: anything,
-  logLevel: text,
-});
+/** How a value is written on the command line, in the environment and in the configuration file. */
+export type Syntax =
+  | { readonly syntax: 'address' | 'addresses' | 'joinSources' | 'path' | 'secretFile' | 'directory' | 'storeUrl' }
+  | { readonly syntax: 'onOff' | 'size' | 'partitionCount' }
+  | { readonly syntax: 'integer' | 'duration'; readonly min: number; readonly max: number }
+  | { readonly syntax: 'choice'; readonly choices: readonly string[] }
+  | { readonly syntax: 'pattern'; readonly rule: string; readonly pattern: RegExp }
+  | { readonly syntax: 'list'; readonly rule: string };
 
-export interface CheckedNodeOptions {
-  readonly settings: NodeSettings;
-  readonly listen: Address;
-  readonly http: HttpSettings;
-  readonly gossip: GossipMode;
-  readonly tls: ReturnType<typeof tlsFilesOf>;
-  /** The path of the state directory, or null if the node has none. */
-  readonly data: string | null;
-  readonly store: { readonly place: StoreLocation; readonly adopt: string | null } | null;
-  /** The DNS servers to use for discovery. Empty if the system's servers are used. */
-  readonly dnsServers: readonly string[];
-  readonly workerThreads: number;
-  readonly users?: string | undefined;
-  readonly logLevel: LogLevel | 'silent';
+type ValueType<T> = Syntax & {
+  /** The type that `startNode` accepts. Most numeric options accept anything, because `check` also checks the type. */
+  readonly jsType: Kind;
+  /** Returns null for a valid value. Otherwise returns the part of the error message that follows "must be". */
+  readonly check?: (value: T) => string | null;
+};
+
+interface NodeOption<T> {
+  /** The flag without its dashes, which is also the option's name in the configuration file. */
+  readonly name: string;
+  /** The environment variable. Default: `KEYVAL_` followed by the name in upper case, with underscores. */
+  readonly environment?: string;
+  readonly type: ValueType<T>;
+  /** Absent if the option has no default, or if the default depends on other options or on the machine. */
+  readonly defaultValue?: Exclude<T, Uint8Array>;
+  /** A description of the default for the help text, if the value alone does not explain it. */
+  readonly defaultText?: string;
+  /** A one-line description for the help text and the manual. */
+  readonly describe: string;
 }
+
+type Values = Required<NodeOptions>;
+type NodeOptionTable = { readonly [Field in keyof Values]: NodeOption<Values[Field]> };
 
 export const MEMBERS_MAX = 100;
-/** The lowest value of `--expect`. With 1, every node would bootstrap a cluster of its own. */
-export const EXPECT_MIN = 2;
-/**
- * The maximum total length of the `--peers` addresses, in characters. Nodes exchange the list during login, in a frame
- * of at most 4 KiB.
- */
-const MEMBERS_TEXT_MAX = 3400;
-
-export { REPLICAS_MAX };
-export const CONNECTIONS_MAX = 1_000_000;
-/** `--replace-after` ranges from one second, which is already too short for a restart, to 30 days. */
-const REPLACE_AFTER_MS_MIN = 1_000;
-const REPLACE_AFTER_MS_MAX: number = 30 * 86_400_000;
-export const PORT_MAX = 65_535;
-export const WORKER_THREADS_MAX = 64;
 /** The value of `--data` that disables the state directory. */
 export const NO_DATA = 'none';
-export const lossPolicies: readonly (OnLoss | 'load')[] = ['stop', 'empty', 'load'];
-export const storeModes: readonly ('behind' | 'through')[] = ['behind', 'through'];
-export const logLevels: readonly (LogLevel | 'silent')[] = ['silent', 'fatal', 'error', 'warn', 'info', 'debug'];
-export const readModes: readonly Reads[] = ['strict', 'lease'];
+export const DEFAULT_STORE_MODE = 'behind';
+/** The lowest value of `--expect`. With 1, every node would bootstrap a cluster of its own. */
+const EXPECT_MIN = 2;
+const HOT_COPY_MS_MIN = 50;
+const HOT_COPY_MS_MAX = 60_000;
+const HOUR_MS = 3_600_000;
+const DAY_MS = 24 * HOUR_MS;
 
-/**
- * Returns the default number of worker threads, which leaves one CPU for the main thread.
- *
- * With two CPUs, a worker thread does more harm than good. With three nodes on two CPUs, it raised the p99 latency of
- * small requests during an import from 9 ms to 20 ms (`npm run bulk-bench`).
- */
-export function defaultWorkerThreads(processors: number = availableParallelism()): number {
-  return processors <= 2 ? 0 : Math.min(4, processors - 1);
+const address: ValueType<string> = { syntax: 'address', jsType: text };
+const addresses: ValueType<readonly string[]> = { syntax: 'addresses', jsType: texts };
+const path: ValueType<string> = { syntax: 'path', jsType: text };
+const onOff: ValueType<boolean> = { syntax: 'onOff', jsType: flag };
+/** `startNode` takes the secret itself, and `keyval-node` takes the path of a file that contains it. */
+const secretFile: ValueType<string | Uint8Array> = { syntax: 'secretFile', jsType: bytes };
+const size: ValueType<number> = { ...integer(0, Number.MAX_SAFE_INTEGER), syntax: 'size' };
+const identifier = matching(CLUSTER_NAME_RULE, CLUSTER_NAME_PATTERN);
+const clusterId = matching('the id of a cluster', /^[0-9a-f]+(~[0-9]+-[0-9a-f]+)?$/, redactCredentials);
+
+const partitionCount: ValueType<number> = {
+  syntax: 'partitionCount',
+  jsType: anything,
+  check: (count) => (isPartitionCount(count) ? null : `a power of two from 1 to 16,384, got ${count}`),
+};
+
+const leaseDuration: ValueType<number> = {
+  ...duration(MAX_LEASE_MS_MIN, MAX_LEASE_MS_MAX),
+  check: (ms) =>
+    isWithin(ms, MAX_LEASE_MS_MIN, MAX_LEASE_MS_MAX)
+      ? null
+      : `from ${MAX_LEASE_MS_MIN / 1000}s to ${MAX_LEASE_MS_MAX / 1000}s, got ${ms}ms`,
+};
+
+const copyDuration: ValueType<number> = {
+  ...duration(0, HOT_COPY_MS_MAX),
+  jsType: number,
+  check: (ms) =>
+    ms === 0 || isWithin(ms, HOT_COPY_MS_MIN, HOT_COPY_MS_MAX)
+      ? null
+      : `from ${HOT_COPY_MS_MIN}ms to ${HOT_COPY_MS_MAX / 1000}s, or 0 to disable copies, got ${ms}ms`,
+};
+
+function isWithin(value: number, min: number, max: number): boolean {
+  return Number.isInteger(value) && value >= min && value <= max;
 }
 
-export { CLUSTER_NAME_PATTERN, CLUSTER_NAME_RULE };
-export const CLUSTER_ID_FORM: RegExp = /^[0-9a-f]+(~[0-9]+-[0-9a-f]+)?$/;
-export const CLUSTER_ID_RULE = 'the id of a cluster';
-export const ZONE_FORM: RegExp = CLUSTER_NAME_PATTERN;
-export const ZONE_RULE: string = CLUSTER_NAME_RULE;
+function integer(min: number, max: number, syntax: 'integer' | 'duration' = 'integer'): ValueType<number> {
+  const check = (value: number): string | null =>
+    isWithin(value, min, max) ? null : `an integer from ${min} to ${max}, got ${value}`;
+  return { syntax, min, max, jsType: anything, check };
+}
 
-/** Returns the default state directory for a node address: `./keyval-data/HOST-PORT`. */
-export function defaultDataDirectory(address: string): string {
-  return `./keyval-data/${address
-    .replaceAll(/[[\]]/g, '')
-    .replace(/:(?=\d+$)/, '-')
-    .replaceAll(/[^A-Za-z0-9._-]/g, '_')}`;
+function duration(minMs: number, maxMs: number): ValueType<number> {
+  return integer(minMs, maxMs, 'duration');
+}
+
+function choice<T extends string>(choices: readonly T[]): ValueType<T> {
+  const check = (value: T): string | null =>
+    choices.includes(value) ? null : `one of ${choices.join(', ')}, got '${value}'`;
+  return { syntax: 'choice', choices, jsType: text, check };
+}
+
+function either<T extends string>(first: T, second: T): ValueType<T> {
+  const check = (value: T): string | null =>
+    value === first || value === second ? null : `${first} or ${second}, got ${describeValue(value)}`;
+  return { ...choice([first, second]), check };
+}
+
+function matching(rule: string, pattern: RegExp, show: (value: string) => string = String): ValueType<string> {
+  const check = (value: string): string | null => (pattern.test(value) ? null : `${rule}, got '${show(value)}'`);
+  return { syntax: 'pattern', rule, pattern, jsType: text, check };
+}
+
+function list(rule: string): ValueType<readonly string[]> {
+  return { syntax: 'list', rule, jsType: texts };
+}
+
+const addressOptions = {
+  peers: {
+    name: 'peers',
+    type: addresses,
+    defaultValue: [],
+    defaultText: 'a single-node cluster',
+    describe: 'addresses of all nodes in the cluster, including this one',
+  },
+  join: {
+    name: 'join',
+    type: { syntax: 'joinSources', jsType: texts },
+    defaultValue: [],
+    defaultText: 'no discovery',
+    describe: 'where to discover a cluster to join and to find missing members',
+  },
+  expect: {
+    name: 'expect',
+    type: integer(EXPECT_MIN, MEMBERS_MAX),
+    defaultText: 'only join an existing cluster',
+    describe:
+      'bootstrap a cluster once this many nodes have discovered each other through --join and found no existing cluster',
+  },
+  dnsServers: {
+    name: 'dns-servers',
+    type: addresses,
+    defaultValue: [],
+    defaultText: 'the system resolver',
+    describe: 'IP addresses of the DNS servers that resolve the names in --join',
+  },
+  listen: {
+    name: 'listen',
+    type: address,
+    defaultText: "this machine's entry in --peers; with only --join, the machine's address; otherwise 127.0.0.1",
+    describe: 'address to listen on',
+  },
+  advertise: {
+    name: 'advertise',
+    type: address,
+    defaultText: 'same as --listen',
+    describe: 'address that other nodes use to reach this node',
+  },
+  port: {
+    name: 'port',
+    environment: 'KEYVAL_PORT_NUMBER',
+    type: integer(0, 65_535),
+    defaultValue: DEFAULT_PORT,
+    describe: 'default port for addresses that do not specify one',
+  },
+} satisfies Partial<NodeOptionTable>;
+
+const protocolOptions = {
+  tlsCert: { name: 'tls-cert', type: path, describe: "PEM file with this node's certificate; enables TLS" },
+  tlsKey: { name: 'tls-key', type: path, describe: 'PEM file with the private key for --tls-cert' },
+  tlsCa: {
+    name: 'tls-ca',
+    type: path,
+    defaultText: 'the public CAs for nodes, none for clients',
+    describe: 'PEM file with the CA certificates for verifying nodes and clients',
+  },
+  tls: {
+    name: 'tls',
+    type: choice(['require', 'allow']),
+    defaultText: 'require if --tls-cert is set',
+    describe: 'whether clients and other nodes must use TLS',
+  },
+  httpHosts: {
+    name: 'http-hosts',
+    type: list('comma-separated host names'),
+    describe: 'additional names to accept in the Host header of plain HTTP requests',
+  },
+  httpOrigins: {
+    name: 'http-origins',
+    type: list('comma-separated, such as https://app.example.com'),
+    describe: 'origins whose web pages may access the node from a browser',
+  },
+  httpPrefixDelete: {
+    name: 'http-prefix-delete',
+    type: either('path', 'explicit'),
+    defaultValue: 'path',
+    describe:
+      'whether an HTTP DELETE with a trailing slash deletes a prefix (path) or also needs ?all or ?prefix= (explicit)',
+  },
+  ui: { name: 'ui', type: either('on', 'off'), defaultValue: 'on', describe: 'whether to serve the dashboard at /ui/' },
+  gossip: {
+    name: 'gossip',
+    type: choice(['on', 'tcp', 'off']),
+    defaultValue: 'on',
+    describe: 'gossip transport for kv.vine, either UDP and TCP (on) or TCP only (tcp)',
+  },
+} satisfies Partial<NodeOptionTable>;
+
+/** Every option by its field in `NodeOptions`, in the order of the help text. */
+export const nodeOptions: NodeOptionTable = {
+  ...addressOptions,
+  replicas: {
+    name: 'replicas',
+    type: integer(1, REPLICAS_MAX),
+    defaultValue: DEFAULT_REPLICAS,
+    describe: 'number of copies of each key, at most one per node',
+  },
+  min: {
+    name: 'min',
+    type: integer(1, REPLICAS_MAX),
+    defaultText: '2 with three or more data nodes, otherwise 1',
+    describe: 'minimum number of in-sync replicas that must hold a write',
+  },
+  partitions: {
+    name: 'partitions',
+    type: partitionCount,
+    defaultText: '32 with up to four peers, 64 with up to eight, and so on',
+    describe: 'number of partitions (shards), which cannot be changed after the cluster is created',
+  },
+  data: {
+    name: 'data',
+    type: { syntax: 'directory', jsType: text },
+    defaultText: './keyval-data/HOST-PORT, or none with --port 0',
+    describe: "state directory for the node's identity and Raft state; keys are persisted only with --store",
+  },
+  store: {
+    name: 'store',
+    type: { syntax: 'storeUrl', jsType: text },
+    describe: 'durable store that preserves the keys when all nodes stop',
+  },
+  storeMode: {
+    name: 'store-mode',
+    type: choice(['behind', 'through']),
+    defaultText: DEFAULT_STORE_MODE,
+    describe: 'whether a write reaches the store after it is acknowledged (behind) or before (through)',
+  },
+  storeAdopt: {
+    name: 'store-adopt',
+    type: clusterId,
+    describe: 'take over the store and the keys of a cluster that no longer exists',
+  },
+  new: {
+    name: 'new',
+    type: onOff,
+    defaultText: 'off; on for a single node without a state directory',
+    describe: 'declare that this cluster has never run before, so that it bootstraps and grants locks without waiting',
+  },
+  onLoss: {
+    name: 'on-loss',
+    type: choice(['stop', 'empty', 'load']),
+    defaultText: 'load with --store; otherwise stop, or empty for a single node',
+    describe:
+      'what to do when a partition loses all replicas (wait for an operator, restart it empty, or load it from the store)',
+  },
+  replaceAfterMs: {
+    name: 'replace-after',
+    type: duration(1000, 30 * DAY_MS),
+    defaultText: '1m',
+    describe: 'how long a node may be down before its replicas are rebuilt on other nodes, at least 1s',
+  },
+  eviction: {
+    name: 'eviction',
+    type: choice(EVICTION_POLICIES),
+    defaultText: 'none',
+    describe:
+      'what to do near --max-memory (reject writes, or evict keys with a TTL by last use or by expiry; use lru for a cache)',
+  },
+  reads: {
+    name: 'reads',
+    type: choice(['strict', 'lease']),
+    defaultValue: defaultSettings.reads,
+    describe:
+      'default read mode, in which the primary confirms each read with its backups (strict) or relies on its lease (lease)',
+  },
+  zone: {
+    name: 'zone',
+    type: identifier,
+    describe: 'availability zone of this node, used to spread the replicas of a key across zones',
+  },
+  witness: {
+    name: 'witness',
+    type: onOff,
+    defaultValue: false,
+    describe: 'run as a witness, which votes in elections but stores no keys',
+  },
+  maxLeaseMs: {
+    name: 'max-lease',
+    type: leaseDuration,
+    defaultValue: defaultSettings.maxLeaseMs,
+    defaultText: '60s',
+    describe: 'longest lock lease that a client may request, 1s to 60s',
+  },
+  deadlockPeriodMs: {
+    name: 'deadlock-period',
+    type: duration(0, HOUR_MS),
+    defaultValue: defaultSettings.deadlockPeriodMs,
+    defaultText: '1s',
+    describe: 'interval between deadlock checks, or 0 to disable them',
+  },
+  deadlockAfterMs: {
+    name: 'deadlock-after',
+    type: duration(0, HOUR_MS),
+    defaultValue: defaultSettings.deadlockAfterMs,
+    defaultText: '500ms',
+    describe: 'how long a lock request must have waited before deadlock detection considers it',
+  },
+  hotReads: {
+    name: 'hot-reads',
+    type: { ...integer(0, 1_000_000_000), jsType: number },
+    defaultValue: defaultSettings.hotReads,
+    describe: 'reads per second above which a key is hot and is cached on other nodes, or 0 to disable',
+  },
+  hotCopyMs: {
+    name: 'hot-copy',
+    type: copyDuration,
+    defaultValue: defaultSettings.hotCopyMs,
+    defaultText: '1s',
+    describe: 'maximum age of a cached copy of a hot key, 50ms to 60s, or 0 to disable caching',
+  },
+  maxMemoryBytes: {
+    name: 'max-memory',
+    type: size,
+    defaultText: "half of the machine's or container's memory",
+    describe: 'memory limit for keys, values and their overhead, at least 16M, or 0 for no limit',
+  },
+  maxConnections: {
+    name: 'max-connections',
+    type: integer(1, 1_000_000),
+    defaultValue: DEFAULT_CONNECTIONS_MAX,
+    describe: 'maximum number of clients, each of which may open two connections',
+  },
+  workerThreads: {
+    name: 'worker-threads',
+    type: integer(0, 64),
+    defaultText: '0 with one or two CPUs, otherwise the CPU count minus 1, at most 4',
+    describe: 'number of worker threads for imports, exports and digests',
+  },
+  cluster: { name: 'cluster', type: identifier, defaultValue: DEFAULT_CLUSTER, describe: 'name of the cluster' },
+  ...protocolOptions,
+  secret: { name: 'secret-file', type: secretFile, describe: 'file with the secret that nodes and clients share' },
+  acceptSecret: {
+    name: 'accept-secret-file',
+    type: secretFile,
+    describe: 'file with a second secret to accept during a rotation',
+  },
+  sessionKey: {
+    name: 'session-key-file',
+    type: secretFile,
+    defaultText: 'the secret',
+    describe: "file with the key from which users' session IDs are derived",
+  },
+  users: {
+    name: 'users',
+    type: path,
+    describe: 'file with users and their permissions, reloaded when it changes; requires a secret',
+  },
+  insecure: {
+    name: 'insecure',
+    type: onOff,
+    defaultValue: false,
+    describe: 'allow listening on a non-loopback address without a secret',
+  },
+  logLevel: {
+    name: 'log-level',
+    type: choice(['silent', 'fatal', 'error', 'warn', 'info', 'debug']),
+    defaultValue: 'info',
+    describe: 'minimum severity to log',
+  },
+};
+
+const startNodeTable = new OptionTable<NodeOptions>('startNode', jsTypes());
+
+/** Returns the type of each option, in the order in which the error for an unknown option lists them. */
+function jsTypes(): Kinds<NodeOptions> {
+  const { cluster, secret, users, insecure, acceptSecret, sessionKey } = nodeOptions;
+  const first = { ...addressOptions, cluster, secret, users, insecure, acceptSecret, sessionKey, ...protocolOptions };
+  const types = Object.entries({ ...first, ...nodeOptions }).map(([field, { type }]) => [field, type.jsType]);
+  return Object.fromEntries(types);
+}
+
+/** Throws KV_USAGE if an option is unknown or has the wrong JavaScript type. */
+export function checkOptionTypes(options: NodeOptions): void {
+  const problem = startNodeTable.validate(options);
+  if (problem !== null) throw usage(problem);
 }
 
 /**
- * Applies the default of `keyval-node` for `data`. Unlike an embedded node, a standalone process gets a state directory
- * even in a single-node cluster. The exception is port 0: the address changes with every start, so the directory would
- * never be used again.
+ * Returns the value of an option, or its default. The caller passes `fallback` if the table has no default.
+ * @throws KeyvalError KV_USAGE if the value is invalid.
  */
-export function withProcessDefaults(options: NodeOptions): NodeOptions {
-  if (options.data !== undefined) return options;
-  checkNodeOptions(options, '');
-  const { configured } = addressesOf(options);
-  return { ...options, data: configured.endsWith(':0') ? NO_DATA : defaultDataDirectory(configured) };
-}
-
-/**
- * Parses the address options. In the result, `peerCount` is the length of `--peers`, whether or not the list includes
- * this node.
- */
-function addressesOf(
+export function valueOrDefault<F extends keyof Values>(
   options: NodeOptions,
-): NodeAddresses & { readonly joins: JoinSource[]; readonly peerCount: number } {
-  const port = checkInteger('port', options.port ?? DEFAULT_PORT, 0, PORT_MAX);
-  const members = membersOf(options.peers ?? [], port);
-  const joins = joinsOf(options.join ?? [], port);
-  return { ...resolveAddresses({ ...options, members, joins, port }), joins, peerCount: members.length };
+  field: F,
+  fallback?: Values[F],
+): Values[F] {
+  return checkValue(field, (options[field] ?? fallback ?? nodeOptions[field].defaultValue) as Values[F]);
 }
 
 /**
- * Validates the options of a node and returns them with all defaults filled in.
- * @throws KeyvalError KV_USAGE if an option is invalid or conflicts with another option.
+ * Returns the value of an option, or undefined if it is not set.
+ * @throws KeyvalError KV_USAGE if the value is invalid.
  */
-export function checkNodeOptions(options: NodeOptions, version: string): CheckedNodeOptions {
-  const fault = startNodeTable.validate(options);
-  if (fault !== null) throw usage(fault);
-  const { listen, address, configured, members, joins, peerCount } = addressesOf(options);
-  const secret = secretOf(options.secret);
-  const { users } = options;
-  if (users !== undefined && secret === null)
-    throw usage('--users needs --secret-file FILE, because without a secret any client could log in as a node');
-  if (!isLoopback(listen.host) && secret === null && options.insecure !== true) {
-    throw usage(
-      `listening on the non-loopback address ${formatAddress(listen)} needs --secret-file FILE (with the same secret on all nodes and clients), or --insecure on a trusted network`,
-    );
-  }
-  const isAlone = members.length <= 1 && joins.length === 0;
-  const store = storeOf(options);
-  const data = dataOf(options, isAlone, configured);
-  const onLoss = explicitOnLoss(options);
-  const replicas = checkInteger('replicas', options.replicas ?? DEFAULT_REPLICAS, 1, REPLICAS_MAX);
-  const isWitness = options.witness ?? false;
-  const isNew = options.new ?? (isAlone && data === null);
-  checkCanStart({ isAlone, isNew, isWitness, data });
-  const expect = expectOf(options.expect, { peerCount, joins, data });
-  if (isNew && expect === 0 && members.length === 0 && joins.length > 0) {
-    throw usage('--new cannot be used with only --join, because the node joins an existing cluster; remove --new');
-  }
-  const settings: NodeSettings = {
-    cluster: checkClusterName(options.cluster ?? DEFAULT_CLUSTER),
-    address,
-    members: members.length === 0 && joins.length === 0 ? [address] : members,
-    joins,
-    expect,
-    partitions: checkPartitionCount(options.partitions ?? defaultPartitionCount(Math.max(peerCount, expect))),
-    replicas,
-    minInSync: minOf(options.min, replicas),
-    isNew,
-    onLoss: onLoss ?? (isAlone ? 'empty' : 'stop'),
-    ...(store === null ? {} : { storeMode: checkChoice('store-mode', options.storeMode ?? 'behind', storeModes) }),
-    reads: checkChoice('reads', options.reads ?? 'lease', readModes),
-    zone: zoneOf(options.zone),
-    isWitness,
-    maxLeaseMs: maxLeaseOf(options.maxLeaseMs ?? DEFAULT_MAX_LEASE_MS),
-    deadlockPeriodMs: checkInteger(
-      'deadlock-period',
-      options.deadlockPeriodMs ?? DEFAULT_DEADLOCK_PERIOD_MS,
-      0,
-      DEADLOCK_MS_MAX,
-    ),
-    deadlockAfterMs: checkInteger(
-      'deadlock-after',
-      options.deadlockAfterMs ?? DEFAULT_DEADLOCK_AFTER_MS,
-      0,
-      DEADLOCK_MS_MAX,
-    ),
-    ...hotSettingsOf(options),
-    secret,
-    ...rotationSettingsOf(options, secret),
-    memoryBytesMax: checkInteger('max-memory', options.maxMemoryBytes ?? 0, 0, Number.MAX_SAFE_INTEGER),
-    connectionsMax: checkInteger(
-      'max-connections',
-      options.maxConnections ?? DEFAULT_CONNECTIONS_MAX,
-      1,
-      CONNECTIONS_MAX,
-    ),
-    own: {
-      ...defaultSettings.own,
-      min: options.min ?? null,
-      onLoss,
-      replaceAfterMs: replaceAfterOf(options.replaceAfterMs),
-      ...(options.eviction === undefined
-        ? {}
-        : { eviction: checkChoice('eviction', options.eviction, EVICTION_POLICIES) }),
-    },
-    version,
-  };
-  const workerThreads = checkInteger(
-    'worker-threads',
-    options.workerThreads ?? defaultWorkerThreads(),
-    0,
-    WORKER_THREADS_MAX,
-  );
-  const dnsServers = dnsServersOf(options.dnsServers ?? []);
-  const logLevel = checkChoice('log-level', options.logLevel ?? 'info', logLevels);
-  const protocols = { tls: tlsFilesOf(options), http: httpSettingsOf(options), gossip: gossipModeOf(options) };
-  return { settings, listen, ...protocols, data, store, dnsServers, workerThreads, users, logLevel };
+export function explicitValue<F extends keyof Values>(options: NodeOptions, field: F): Values[F] | undefined {
+  return options[field] === undefined ? undefined : checkValue(field, options[field] as Values[F]);
 }
 
-function usage(message: string): KeyvalError {
+function checkValue<F extends keyof Values>(field: F, value: Values[F]): Values[F] {
+  const { name, type }: NodeOption<Values[F]> = nodeOptions[field];
+  const problem = type.check?.(value) ?? null;
+  if (problem !== null) throw usage(`--${name} must be ${problem}`);
+  return value;
+}
+
+export function usage(message: string): KeyvalError {
   return new KeyvalError('KV_USAGE', message);
-}
-
-function replaceAfterOf(ms: number | undefined): number | null {
-  return ms === undefined ? null : checkInteger('replace-after', ms, REPLACE_AFTER_MS_MIN, REPLACE_AFTER_MS_MAX);
-}
-
-function checkInteger(name: string, value: number, minimum: number, maximum: number): number {
-  if (Number.isInteger(value) && value >= minimum && value <= maximum) return value;
-  throw usage(`--${name} must be an integer from ${minimum} to ${maximum}, got ${value}`);
-}
-
-function checkPartitionCount(partitions: number): number {
-  if (isPartitionCount(partitions)) return partitions;
-  throw usage(`--partitions must be a power of two from 1 to 16,384, got ${partitions}`);
-}
-
-function checkClusterName(name: string): string {
-  if (CLUSTER_NAME_PATTERN.test(name)) return name;
-  throw usage(`--cluster must be ${CLUSTER_NAME_RULE}, got '${name}'`);
-}
-
-function checkChoice<T extends string>(name: string, value: T, choices: readonly T[]): T {
-  if (choices.includes(value)) return value;
-  throw usage(`--${name} must be one of ${choices.join(', ')}, got '${value}'`);
-}
-
-/**
- * Returns the minimum size of the in-sync set. An explicit `--min` above `--replicas` is an error, because no write
- * could succeed. The default is capped at `replicas` instead.
- */
-function minOf(min: number | undefined, replicas: number): number {
-  if (min === undefined) return Math.min(DEFAULT_MIN_IN_SYNC, replicas);
-  checkInteger('min', min, 1, REPLICAS_MAX);
-  if (min <= replicas) return min;
-  throw usage(
-    `--min ${min} exceeds --replicas ${replicas}, so no write could succeed; lower --min or raise --replicas`,
-  );
-}
-
-function maxLeaseOf(ms: number): number {
-  if (Number.isInteger(ms) && ms >= MAX_LEASE_MS_MIN && ms <= MAX_LEASE_MS_MAX) return ms;
-  throw usage(`--max-lease must be from ${MAX_LEASE_MS_MIN / 1000}s to ${MAX_LEASE_MS_MAX / 1000}s, got ${ms}ms`);
-}
-
-function zoneOf(zone: string | undefined): string {
-  if (zone === undefined || ZONE_FORM.test(zone)) return zone ?? '';
-  throw usage(`--zone must be ${ZONE_RULE}, got '${zone}'`);
-}
-
-function storeOf({ store, storeMode, storeAdopt, onLoss, witness }: NodeOptions): CheckedNodeOptions['store'] {
-  if (store === undefined) {
-    const needs = (what: string): KeyvalError => usage(`${what} needs a store; specify one with --store`);
-    if (storeMode !== undefined) throw needs('--store-mode');
-    if (storeAdopt !== undefined) throw needs('--store-adopt');
-    if (onLoss === 'load') throw needs('--on-loss load');
-    return null;
-  }
-  const place = parseStoreUrl(store);
-  if (place === null) throw usage(`--store${INVALID_STORE_URL_TEXT}`);
-  if (witness)
-    throw usage('--witness cannot be combined with --store, because a witness holds no keys; remove --store');
-  if (storeAdopt === undefined || CLUSTER_ID_FORM.test(storeAdopt)) return { place, adopt: storeAdopt ?? null };
-  throw usage(`--store-adopt must be ${CLUSTER_ID_RULE}, got '${redactCredentials(storeAdopt)}'`);
-}
-
-/**
- * Returns the explicit `--on-loss` policy. Returns null if the option is unset or `load`, because loading is what a
- * cluster with a store does by default.
- */
-function explicitOnLoss({ onLoss }: NodeOptions): OnLoss | null {
-  const policy = checkChoice('on-loss', onLoss ?? 'load', lossPolicies);
-  return policy === 'load' ? null : policy;
-}
-
-function dataOf({ data, store }: NodeOptions, isAlone: boolean, address: string): string | null {
-  if (data === '') throw usage(`--data must be a directory path or ${NO_DATA}, got ''`);
-  if (data === undefined && store !== undefined && address.endsWith(':0'))
-    throw usage(
-      '--store cannot be used with port 0, because each start would create a new cluster that the store rejects; specify a fixed --port',
-    );
-  if (data === undefined) return isAlone && store === undefined ? null : defaultDataDirectory(address);
-  return data === NO_DATA ? null : data;
-}
-
-interface StartupOptions {
-  readonly isAlone: boolean;
-  readonly isNew: boolean;
-  readonly isWitness: boolean;
-  readonly data: string | null;
-}
-
-/** Throws KV_USAGE for combinations of options with which the node could never start serving. */
-function checkCanStart({ isAlone, isNew, isWitness, data }: StartupOptions): void {
-  if (isWitness && isAlone) {
-    throw usage('--witness needs other nodes to hold the keys; list all nodes, including this one, in --peers');
-  }
-  if (data !== null || isNew) return;
-  if (isAlone) {
-    throw usage(
-      `--data ${NO_DATA} needs --new or --peers, because a node without a state directory otherwise has no cluster to bootstrap or join`,
-    );
-  }
-  if (isWitness) {
-    throw usage(
-      `--witness cannot be combined with --data ${NO_DATA}, because a witness must persist its votes; specify a state directory`,
-    );
-  }
-}
-
-function secretOf(secret: string | Uint8Array | undefined): Uint8Array | null {
-  if (secret === undefined) return null;
-  const bytes = typeof secret === 'string' ? new TextEncoder().encode(secret) : secret;
-  if (normalizeSecret(bytes).length === 0) throw usage('the secret is empty');
-  return bytes;
-}
-
-function joinsOf(texts: readonly string[], port: number): JoinSource[] {
-  return texts.map((text) => {
-    const source = parseJoinSource(text, port);
-    if (source === null) throw usage(`--join: '${redactCredentials(text)}' is not ${JOIN_RULE}`);
-    return source;
-  });
-}
-
-function expectOf(
-  expect: number | undefined,
-  {
-    peerCount,
-    joins,
-    data,
-  }: { readonly peerCount: number; readonly joins: readonly JoinSource[]; readonly data: string | null },
-): number {
-  if (expect === undefined) return 0;
-  checkInteger('expect', expect, EXPECT_MIN, MEMBERS_MAX);
-  if (peerCount > 0)
-    throw usage(
-      '--expect cannot be combined with --peers, which already lists the initial members; remove one of them',
-    );
-  if (joins.length === 0) throw usage('--expect needs --join to specify where the other nodes can be discovered');
-  if (data !== null) return expect;
-  throw usage(
-    `--expect cannot be combined with --data ${NO_DATA}, because a restarted node could bootstrap a second cluster; specify a state directory`,
-  );
-}
-
-function dnsServersOf(texts: readonly string[]): readonly string[] {
-  const wrong = texts.find((text) => !isIp(parseAddress(text)?.host ?? ''));
-  if (wrong === undefined) return texts;
-  throw usage(`--dns-servers: '${redactCredentials(wrong)}' is not an IP address; expected ip, ip:port or [v6]:port`);
-}
-
-function isIp(host: string): boolean {
-  return host.includes(':') || /^[\d.]+$/.test(host);
-}
-
-/** Validates and normalizes the `--peers` addresses. The result is sorted so that all nodes have the same list. */
-function membersOf(peers: readonly string[], port: number): string[] {
-  const members = peers.map((text) => formatAddress(addressOf('peers', text, port)));
-  const duplicate = members.find((member, index) => members.indexOf(member) !== index);
-  if (duplicate !== undefined) throw usage(`--peers lists ${duplicate} twice`);
-  if (members.length > MEMBERS_MAX)
-    throw usage(`--peers lists ${members.length} nodes, but the maximum is ${MEMBERS_MAX}`);
-  if (members.join(' ').length > MEMBERS_TEXT_MAX) {
-    throw usage(
-      `--peers is too long: ${members.join(' ').length} characters, but the maximum is ${MEMBERS_TEXT_MAX}; use shorter addresses`,
-    );
-  }
-  const portless = members.find((member) => member.endsWith(':0'));
-  if (portless !== undefined)
-    throw usage(`--peers: ${portless} needs a fixed port, because other nodes cannot connect to port 0`);
-  return members.sort();
 }

@@ -8,7 +8,7 @@ import { SystemGossipIo } from '../gossip/node/system-gossip-io.ts';
 import { MemberMap } from '../gossip/vine/member/member-map.ts';
 import { SharedVine } from '../gossip/vine/shared-vine.ts';
 import type { Node } from '../node/node.ts';
-import type { CheckedNodeOptions } from './node-options.ts';
+import type { CheckedNodeOptions } from './check-options.ts';
 
 /**
  * The minimum time allowed for passing the last gossip writes to other members during shutdown. The transfer may also

@@ -6,9 +6,9 @@ import {
   type CheckedNodeOptions,
   checkNodeOptions,
   defaultWorkerThreads,
-  type NodeOptions,
   withProcessDefaults,
-} from '../../src/server/node-options.ts';
+} from '../../src/server/check-options.ts';
+import type { NodeOptions } from '../../src/server/node-options.ts';
 
 function check(options: NodeOptions = {}): CheckedNodeOptions {
   return checkNodeOptions(options, '1.2.3');

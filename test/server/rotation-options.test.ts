@@ -1,7 +1,8 @@
 /** The options for rotating the secret. */
 import test from 'ava';
 import { nodeConfiguration } from '../../src/cli/node/node-configuration.ts';
-import { checkNodeOptions, type NodeOptions } from '../../src/server/node-options.ts';
+import { checkNodeOptions } from '../../src/server/check-options.ts';
+import type { NodeOptions } from '../../src/server/node-options.ts';
 import { secretFile } from '../helpers/secret-file.ts';
 
 test('keyval-node reads each secret from its own file', async (t) => {

@@ -11,7 +11,7 @@ import { connect, type GossipFacts, type NodeOptions, type RunningNode, type Sha
 import { listen } from '../../src/io/net/acceptor.ts';
 import { tcpTransportOf } from '../../src/io/net/tcp-transport.ts';
 import { NodeTls } from '../../src/io/tls/node-tls.ts';
-import { checkNodeOptions } from '../../src/server/node-options.ts';
+import { checkNodeOptions } from '../../src/server/check-options.ts';
 import { Certificates } from '../../tools/certificates.ts';
 import { codeIn } from '../../tools/hostile/wire.ts';
 import { reservePort } from '../../tools/reserve-port.ts';

@@ -4,7 +4,5 @@
  */
 import { tlsFilesOf as asGiven } from '../../src/server/tls-options.ts';
 
-export { tlsKinds, tlsModes } from '../../src/server/tls-options.ts';
-
 export const tlsFilesOf: typeof asGiven = (options) =>
   asGiven(options) ?? asGiven(JSON.parse(process.env.TEST_TLS_OPTIONS as string));

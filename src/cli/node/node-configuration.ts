@@ -10,17 +10,19 @@ import { storeName } from '../../durable/store-url.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { NodeOptions } from '../../index.ts';
 import { readSecretFile } from '../../io/fs/files.ts';
+import { readNamedFile } from '../../io/fs/watched-file.ts';
 import { isOwnAddress } from '../../io/net/acceptor.ts';
 import { withOwnPeer } from '../../io/net/own-peer.ts';
-import { type CheckedNodeOptions, checkNodeOptions, NO_DATA, withProcessDefaults } from '../../server/node-options.ts';
+import { resolveSettings } from '../../io/store/libpq/settings.ts';
+import { namedFilesOf, nodeCertificate } from '../../io/tls/node-certificate.ts';
+import { parseUsers } from '../../node/access/users-document.ts';
+import { type CheckedNodeOptions, checkNodeOptions, withProcessDefaults } from '../../server/check-options.ts';
+import { NO_DATA } from '../../server/node-options.ts';
 import { version } from '../../version.ts';
 import { configurationOf, optionLabel, type ResolvedOption, sourceText } from '../config/configuration.ts';
 import type { Setting } from '../config/kinds.ts';
 import type { RawValues } from '../shared/values.ts';
 import { NODE_FILE_VARIABLE, nodeOptionTable } from './node-option-table.ts';
-import { checkStoreSettings } from './store-option.ts';
-import { tlsProblems } from './tls-option-table.ts';
-import { usersProblems } from './users-option.ts';
 
 export interface NodeConfiguration {
   /** The options for `startNode`. They are valid only if `problems` is empty. */
@@ -98,9 +100,9 @@ function withoutInheritedStore(found: FoundByName): FoundByName {
 
 /** Returns the options that the user set explicitly. `checkNodeOptions` applies the defaults later. */
 function optionsOf(found: FoundByName): NodeOptions {
-  const given = nodeOptionTable.flatMap(({ name, field }) => {
+  const given = nodeOptionTable.flatMap(({ name, field, isSecretFile }) => {
     const one = found.get(name);
-    return field === null || one === undefined || one.source.from === 'default' ? [] : [[field, one.value]];
+    return isSecretFile || one === undefined || one.source.from === 'default' ? [] : [[field, one.value]];
   });
   return Object.fromEntries(given) as NodeOptions;
 }
@@ -108,13 +110,10 @@ function optionsOf(found: FoundByName): NodeOptions {
 /** A placeholder for a secret whose file cannot be read. It prevents a second error about a missing secret. */
 const UNREADABLE_SECRET = Uint8Array.of(0);
 
-/** Maps each secret field of NodeOptions to the option that names the file with that secret. */
-const SECRET_FILES = { secret: 'secret-file', acceptSecret: 'accept-secret-file', sessionKey: 'session-key-file' };
-
 async function readSecrets(found: FoundByName): Promise<{ options: NodeOptions; problems: readonly string[] }> {
   const options: Record<string, Uint8Array> = {};
   const problems: string[] = [];
-  for (const [field, name] of Object.entries(SECRET_FILES)) {
+  for (const { field, name } of nodeOptionTable.filter(({ isSecretFile }) => isSecretFile)) {
     const file = found.get(name);
     if (file === undefined || file.value === null) continue;
     try {
@@ -138,6 +137,40 @@ function checkMemoryLimit(found: FoundByName): readonly string[] {
   const bytes = one?.value;
   if (one === undefined || typeof bytes !== 'number' || bytes === 0 || bytes >= MEMORY_BYTES_MIN) return [];
   return [`${optionLabel(one)} must be at least 16M, or 0 for no limit, got ${bytes}`];
+}
+
+function usersProblems(file: string | undefined): readonly string[] {
+  try {
+    if (file !== undefined) parseUsers(readNamedFile({ option: '--users', path: file }), file);
+    return [];
+  } catch (error) {
+    return [messageOf(error)];
+  }
+}
+
+async function tlsProblems(checked: CheckedNodeOptions | null): Promise<readonly string[]> {
+  if (checked === null || checked.tls === null) return [];
+  try {
+    await nodeCertificate(checked.tls, namedFilesOf(checked.tls).map(readNamedFile), checked.settings);
+    return [];
+  } catch (error) {
+    return [messageOf(error)];
+  }
+}
+
+/** Validates the connection settings of `--store` without connecting, so that `--check-config` can report them. */
+function checkStoreSettings(
+  checked: CheckedNodeOptions | null,
+  environment: NodeJS.ProcessEnv,
+): { readonly problems: readonly string[]; readonly warnings: readonly string[] } {
+  const place = checked?.store?.place;
+  if (place?.kind !== 'shared') return { problems: [], warnings: [] };
+  try {
+    const { warnings } = resolveSettings(place.url, environment);
+    return { problems: [], warnings: warnings.map((warning) => `--store: ${warning}`) };
+  } catch (cause) {
+    return { problems: [`--store ${storeName(place)}: ${(cause as Error).message}`], warnings: [] };
+  }
 }
 
 interface CombinedCheck {

@@ -9,7 +9,8 @@ import { withOwnPeer } from '../../io/net/own-peer.ts';
 import { machineMemoryBytes } from '../../io/process/machine-memory.ts';
 import { SystemMemory } from '../../io/process/process-memory.ts';
 import { processBytesFor } from '../../node/memory-limits.ts';
-import { withProcessDefaults } from '../../server/node-options.ts';
+import { withProcessDefaults } from '../../server/check-options.ts';
+import { DEFAULT_STORE_MODE } from '../../server/node-options.ts';
 import type { Launcher } from './launcher.ts';
 import { StopRequest } from './stop-request.ts';
 import { limitYoungGeneration, tuneV8During } from './v8-flags.ts';
@@ -59,7 +60,7 @@ function logStart(node: RunningNode, options: NodeOptions): void {
     partitions: partitions.total,
     runtime: process.version,
   });
-  const { store, storeMode: mode = 'behind' } = options;
+  const { store, storeMode: mode = DEFAULT_STORE_MODE } = options;
   if (store === undefined)
     log.write('info', 'keys live in memory: stopping all nodes loses them', { keptIn: 'memory' });
   else log.write('info', 'keys live in memory and are written to a store', { keptIn: redactStoreUrl(store), mode });

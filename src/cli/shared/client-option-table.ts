@@ -1,8 +1,8 @@
 /** The options that all `keyval` commands share. They can also be set in the client's configuration file. */
 
 import { DEFAULT_ENDPOINT } from '../../base/address.ts';
+import { CLUSTER_NAME_PATTERN, CLUSTER_NAME_RULE } from '../../base/cluster-name.ts';
 import { DEFAULT_CLUSTER } from '../../node/settings.ts';
-import { CLUSTER_NAME_PATTERN, CLUSTER_NAME_RULE } from '../../server/node-options.ts';
 import { choice, list, path, text, time } from '../config/kinds.ts';
 import type { ConfigOption } from '../config/option.ts';
 import { clientTlsOptions } from './client-tls.ts';

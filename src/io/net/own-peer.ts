@@ -1,7 +1,7 @@
 /**
  * Determines which entry of `--peers` is this node when the entries are host names. It prefers the entry that matches
  * the machine's host name, then one that resolves to a local address. Entries that are IP addresses are matched in
- * node-options.ts.
+ * node/own-address.ts.
  */
 import { lookup } from 'node:dns/promises';
 import { hostname, networkInterfaces } from 'node:os';

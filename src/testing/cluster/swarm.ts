@@ -10,8 +10,7 @@
 import type { Prng } from '../../base/prng.ts';
 import type { NearCacheSettings } from '../../client/input/near-cache-options.ts';
 import type { StoreChoice } from '../../cluster/map-store.ts';
-import type { HotOptions } from '../../node/hot-keys/hot-options.ts';
-import type { NodeSettings } from '../../node/settings.ts';
+import type { HotSettings, NodeSettings } from '../../node/settings.ts';
 import { PROTOCOL_VERSION } from '../../protocol/limits.ts';
 import type { NetworkOptions } from '../world/sim-network.ts';
 
@@ -58,7 +57,7 @@ export interface ClusterSettings {
   /** The time that the durable store takes to compare one row. Defaults to 0. */
   readonly comparedRowMs?: number;
   /** The nodes' settings for caching hot keys. If omitted, the defaults apply. */
-  readonly hot?: HotOptions | undefined;
+  readonly hot?: Partial<HotSettings> | undefined;
   /** The settings that the nodes bootstrap the cluster map with. */
   readonly clusterMap: Pick<
     NodeSettings,
@@ -91,7 +90,7 @@ export interface LoadSettings {
    * The nodes' settings for caching hot keys. If set, each client also makes cached reads, and every second client uses
    * a near cache.
    */
-  readonly hot?: Required<HotOptions>;
+  readonly hot?: HotSettings;
   readonly nearCache?: NearCacheSettings;
 }
 

@@ -7,7 +7,8 @@ import { nodeConfiguration } from '../../../src/cli/node/node-configuration.ts';
 import { StateDirectory } from '../../../src/io/fs/state-directory.ts';
 import { DiskProgressFile } from '../../../src/io/store/progress-file.ts';
 import { readIdentity } from '../../../src/raft/identity.ts';
-import { checkNodeOptions, type NodeOptions } from '../../../src/server/node-options.ts';
+import { checkNodeOptions } from '../../../src/server/check-options.ts';
+import type { NodeOptions } from '../../../src/server/node-options.ts';
 import { startNode } from '../../../src/server/start-node.ts';
 import { folderOf } from './support/stores.ts';
 

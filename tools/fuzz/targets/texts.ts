@@ -7,7 +7,7 @@ import { Values } from '../../../src/cli/shared/values.ts';
 import { parseEndpoints } from '../../../src/client/input/endpoints.ts';
 import { Cursor } from '../../../src/client/watch/cursor.ts';
 import { KeyvalError } from '../../../src/errors.ts';
-import { checkNodeOptions } from '../../../src/server/node-options.ts';
+import { checkNodeOptions } from '../../../src/server/check-options.ts';
 import { isInt64, parseDecimal, writeDecimal } from '../../../src/state/operations/decimal.ts';
 import { mustHold, type Target } from '../target.ts';
 import { bytes } from '../world/frames.ts';
@@ -35,6 +35,7 @@ export function textsTarget(): Target {
       'src/cli/shared/values.ts',
       'src/client/input/endpoints.ts',
       'src/client/watch/cursor.ts',
+      'src/server/check-options.ts',
       'src/server/node-options.ts',
       'src/state/operations/decimal.ts',
     ],
