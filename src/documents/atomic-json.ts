@@ -6,8 +6,8 @@ import { describeValue } from '../base/option-table.ts';
 import type { AtomicOperation } from '../client/transactions/operations.ts';
 import type { AtomicResult } from '../client/transactions/run.ts';
 import { KeyvalError } from '../errors.ts';
-import { ATOMIC_BYTES_MAX, ATOMIC_OPERATIONS_MAX } from '../protocol/atomic-codec.ts';
 import { JsonSizeError, JsonSyntaxError, parseExactJson } from '../json/json-text.ts';
+import { ATOMIC_BYTES_MAX, ATOMIC_OPERATIONS_MAX } from '../protocol/atomic-codec.ts';
 import { bytesField } from './bytes-field.ts';
 
 /** The maximum size of a document. It exceeds that of a transaction to allow for base64 and escape sequences. */

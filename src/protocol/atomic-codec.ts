@@ -12,8 +12,10 @@
  *   MGOT   1 u8 | applied revision u64 | (revision u64 | valueLength u32 | value) for one or more of the gets, in order
  *   both   0 u8 | revision of the key u64 | `AtomicFailure` u32 | index of the operation u32
  */
+
 import { bytesEqual, hashBytes, readU16, readU32, readU48 } from '../base/bytes.ts';
 import { INLINE_VALUE_BYTES_MAX } from './limits.ts';
+import { changesKey, type KeyCursor, type KeyList, NO_VALUE } from './request-keys.ts';
 
 /** The kinds of operations, with the layout of their argument. */
 export const AtomicKind = {
@@ -73,7 +75,8 @@ export const FAILED_BYTES = 17;
 const TTL_MS_LIMIT = 2 ** 47 + 1;
 
 /** A cursor over encoded operations. It stops at the first operation that is truncated. */
-export class AtomicReader {
+export class AtomicReader implements KeyCursor {
+  readonly checksEphemeral = true;
   bytes: Uint8Array = new Uint8Array(0);
   /** The position of the current operation in the list. */
   index = -1;
@@ -120,8 +123,17 @@ export class AtomicReader {
     return this.kind > AtomicKind.get;
   }
 
-  get changesKey(): boolean {
-    return this.isWrite && this.kind !== AtomicKind.publish;
+  /** An increment counts as a read, because its outcome reveals the value. */
+  get isRead(): boolean {
+    return !this.isWrite || this.kind === AtomicKind.increment;
+  }
+
+  get isChannel(): boolean {
+    return this.kind === AtomicKind.publish;
+  }
+
+  get valueBytes(): number {
+    return changesKey(this) && this.kind !== AtomicKind.remove ? this.end - this.keyEnd : NO_VALUE;
   }
 }
 
@@ -134,6 +146,16 @@ const reader = new AtomicReader();
 export function operationsIn(bytes: Uint8Array, start: number, limit: number): AtomicReader {
   return reader.reset(bytes, start, limit);
 }
+
+export const transactionKeys: KeyList = {
+  keysIn: operationsIn,
+  isValid: (bytes, start, end) => areValidOperations(bytes, start, end, false),
+};
+
+export const multiGetKeys: KeyList = {
+  keysIn: operationsIn,
+  isValid: (bytes, start, end) => areValidOperations(bytes, start, end, true),
+};
 
 /** The hash, start and length of each key that the request being validated writes. */
 const writtenKeys: Int32Array = new Int32Array(3 * ATOMIC_OPERATIONS_MAX);
@@ -148,7 +170,7 @@ export function areValidOperations(bytes: Uint8Array, start: number, end: number
     if (operation.keyStart === operation.keyEnd || !hasValidArgument(operation)) return false;
     if (isRead ? operation.isWrite : operation.kind === AtomicKind.get) return false;
     if (operation.isWrite && writes++ === ATOMIC_OPERATIONS_MAX) return false;
-    if (operation.changesKey && !recordWrite(operation, changedKeys++)) return false;
+    if (changesKey(operation) && !recordWrite(operation, changedKeys++)) return false;
     if (operation.index + 1 - writes > ATOMIC_OPERATIONS_MAX) return false;
   }
   return operation.isAtEnd;

@@ -1,4 +1,5 @@
 /** The columns of the operation table in operations.ts. */
+import type { KeyList } from './request-keys.ts';
 
 /**
  * The permission that a user needs to send a request. Clients that log in with the cluster secret have all permissions.
@@ -14,8 +15,8 @@ export type Permission =
   | 'write-if-storing'
   /** Requires `write` for at least one key. The request has no single key, so its handler checks the keys later. */
   | 'write-any-key'
-  /** Requires `read` for each key that a transaction checks or reads, and `write` for each key that it writes. */
-  | 'per-operation'
+  /** Requires only the permissions for the request's `keys`, and none for the key in its header. */
+  | 'per-key'
   /** Requires no permission, but the session id at `keyOffset` must belong to the connection. */
   | 'own-session'
   /** Requires `write` to set a gossiped key and `read` for any other gossip command that names a key. */
@@ -43,6 +44,11 @@ export interface OperationSpec {
    * The offset in the body of the key, prefix or session id to which `permission` applies, or null if there is none.
    */
   readonly keyOffset: number | null;
+  /**
+   * The keys in the payload after the key at `keyOffset`, or null if the request has no other key. Each of them requires
+   * its own permission, in addition to `permission`.
+   */
+  readonly keys: KeyList | null;
   readonly permission: Permission;
   /**
    * The oldest protocol version that understands the request. The client requires it of the node that it sends to. For

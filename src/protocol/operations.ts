@@ -5,14 +5,16 @@
  * Every field is required, and an opcode in request-opcodes.ts without a row fails the type check. See
  * docs/design/adding-an-operation.md.
  */
+
 import { EXPIRE_VERSION, GOSSIP_VERSION, VERSION_5, VERSION_6 } from '../base/versions.ts';
-import { FAILED_BYTES, FAILED_REASON } from './atomic-codec.ts';
+import { FAILED_BYTES, FAILED_REASON, multiGetKeys, transactionKeys } from './atomic-codec.ts';
 import * as codec from './client-codec.ts';
 import { EXPORT_PREFIX, EXPORTED_TEXT, HASH_KEY, HASHED_DIGEST } from './export-codec.ts';
 import { LOADED_FAILURES } from './load-codec.ts';
 import * as op from './opcode.ts';
 import type { OperationRow, OperationSpec } from './operation-row.ts';
 import { POLL_RANGE, POLLED_SECTIONS } from './poll-codec.ts';
+import { rowKeys } from './put-rows-codec.ts';
 import { RANGE_PREFIX, RANGED_SKIPPED } from './range-codec.ts';
 import * as requestOpcodes from './request-opcodes.ts';
 import { VINE_KEY } from './vine-codec.ts';
@@ -46,203 +48,202 @@ const REMAINING_BYTES = 8;
 const specs: Readonly<Record<RequestName, OperationSpec>> = {
   GETK: {
     feature: 'get', entryKind: null, payload: null, flags: 0,
-    keyOffset: codec.READ_KEY, permission: 'read', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: codec.READ_KEY, keys: null, permission: 'read', minVersion: 1, minVersionWithSpan: 1,
     reply: op.GOTK, replyBytesMin: codec.GOT_VALUE, metric: 'read', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'read', resend: 'if-routed',
   },
   PUTK: {
     feature: 'put', entryKind: WriteKind.put, payload: Payload.value, flags: ifRevision | uploaded | fenced | follows | onlyAttempt,
-    keyOffset: WRITE_KEY, permission: 'write', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: WRITE_KEY, keys: null, permission: 'write', minVersion: 1, minVersionWithSpan: 1,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
   },
   CASK: {
     feature: 'cas', entryKind: WriteKind.put, payload: Payload.value, flags: ifRevision | uploaded | fenced | follows | onlyAttempt,
-    keyOffset: WRITE_KEY, permission: 'write', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: WRITE_KEY, keys: null, permission: 'write', minVersion: 1, minVersionWithSpan: 1,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
   },
-  // The permission, the memory check and the wait for the store apply to every row.
   PUTS: {
-    feature: 'writing a batch of rows', entryKind: WriteKind.putRows, payload: Payload.rows, flags: 0,
-    keyOffset: WRITE_KEY, permission: 'write', minVersion: VERSION_5, minVersionWithSpan: VERSION_5,
+    feature: 'writing a batch of rows', entryKind: WriteKind.putRows, payload: Payload.keys, flags: 0,
+    keyOffset: WRITE_KEY, keys: rowKeys, permission: 'write', minVersion: VERSION_5, minVersionWithSpan: VERSION_5,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD + PUT_COUNTS_BYTES, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
   },
   DELK: {
     feature: 'delete', entryKind: WriteKind.remove, payload: Payload.none, flags: ifRevision | fenced | follows | onlyAttempt,
-    keyOffset: WRITE_KEY, permission: 'write', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: WRITE_KEY, keys: null, permission: 'write', minVersion: 1, minVersionWithSpan: 1,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'none', forwarding: 'write', resend: 'if-routed',
   },
   // The reply contains the new value, so the user must also be allowed to read the key.
   INCR: {
     feature: 'incr', entryKind: WriteKind.increment, payload: Payload.summand, flags: fenced | follows,
-    keyOffset: WRITE_KEY, permission: 'read-write', minVersion: 1, minVersionWithSpan: EXPIRE_VERSION,
+    keyOffset: WRITE_KEY, keys: null, permission: 'read-write', minVersion: 1, minVersionWithSpan: EXPIRE_VERSION,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
   },
   TTLK: {
     feature: 'expire', entryKind: WriteKind.timeToLive, payload: Payload.none, flags: ifRevision | fenced | follows | onlyAttempt,
-    keyOffset: WRITE_KEY, permission: 'write', minVersion: EXPIRE_VERSION, minVersionWithSpan: EXPIRE_VERSION,
+    keyOffset: WRITE_KEY, keys: null, permission: 'write', minVersion: EXPIRE_VERSION, minVersionWithSpan: EXPIRE_VERSION,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'deadline', forwarding: 'write', resend: 'if-routed',
   },
   RATE: {
     feature: 'a token bucket or a block of a rate limiter', entryKind: WriteKind.rate, payload: Payload.rate, flags: follows,
-    keyOffset: WRITE_KEY, permission: 'read-write', minVersion: VERSION_6, minVersionWithSpan: VERSION_6,
+    keyOffset: WRITE_KEY, keys: null, permission: 'read-write', minVersion: VERSION_6, minVersionWithSpan: VERSION_6,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD + REMAINING_BYTES, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
   },
   ATOM: {
-    feature: 'a transaction', entryKind: WriteKind.atomic, payload: Payload.operations, flags: fenced | follows,
-    keyOffset: WRITE_KEY, permission: 'per-operation', minVersion: VERSION_5, minVersionWithSpan: VERSION_5,
+    feature: 'a transaction', entryKind: WriteKind.atomic, payload: Payload.keys, flags: fenced | follows,
+    keyOffset: WRITE_KEY, keys: transactionKeys, permission: 'per-key', minVersion: VERSION_5, minVersionWithSpan: VERSION_5,
     reply: op.DONE, replyBytesMin: FAILED_BYTES, metric: 'write', mutates: true,
     writesKey: 'always', memory: 'key', forwarding: 'write', resend: 'if-routed',
   },
   MGET: {
     feature: 'a transaction', entryKind: null, payload: null, flags: 0,
-    keyOffset: codec.READ_KEY, permission: 'per-operation', minVersion: VERSION_5, minVersionWithSpan: VERSION_5,
+    keyOffset: codec.READ_KEY, keys: multiGetKeys, permission: 'per-key', minVersion: VERSION_5, minVersionWithSpan: VERSION_5,
     reply: op.MGOT, replyBytesMin: FAILED_REASON, metric: 'read', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'read', resend: 'if-routed',
   },
   POLL: {
     feature: 'watch', entryKind: null, payload: null, flags: 0,
-    keyOffset: POLL_RANGE, permission: 'read', minVersion: VERSION_5, minVersionWithSpan: VERSION_5,
+    keyOffset: POLL_RANGE, keys: null, permission: 'read', minVersion: VERSION_5, minVersionWithSpan: VERSION_5,
     reply: op.PLLD, replyBytesMin: POLLED_SECTIONS, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'always',
   },
   // UNPL refers only to a poll on the same connection.
   UNPL: {
     feature: 'closing a watch', entryKind: null, payload: null, flags: 0,
-    keyOffset: null, permission: 'none', minVersion: VERSION_5, minVersionWithSpan: VERSION_5,
+    keyOffset: null, keys: null, permission: 'none', minVersion: VERSION_5, minVersionWithSpan: VERSION_5,
     reply: null, replyBytesMin: 0, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
   },
   LCKK: {
     feature: 'lock', entryKind: WriteKind.acquire, payload: Payload.lock, flags: wantsValue | onlyAttempt,
-    keyOffset: WRITE_KEY, permission: 'lock', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: WRITE_KEY, keys: null, permission: 'lock', minVersion: 1, minVersionWithSpan: 1,
     reply: op.LKDK, replyBytesMin: TOKEN_BYTES, metric: 'lock', mutates: true,
     writesKey: 'never', memory: 'lock', forwarding: 'write', resend: 'if-routed',
   },
   // A holder may always release its lock, even after it has lost the permission to lock the key.
   ULKK: {
     feature: 'unlock', entryKind: WriteKind.release, payload: Payload.release, flags: store | uploaded | follows | namesGrant | givenBack,
-    keyOffset: WRITE_KEY, permission: 'write-if-storing', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: WRITE_KEY, keys: null, permission: 'write-if-storing', minVersion: 1, minVersionWithSpan: 1,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'release', mutates: true,
     writesKey: 'if-storing', memory: 'key', forwarding: 'write', resend: 'if-routed',
   },
   // CNCL and WANT refer only to the session's own waits and locks, so they need no permission.
   CNCL: {
     feature: 'cancelling a wait', entryKind: null, payload: Payload.sequence, flags: 0,
-    keyOffset: WRITE_KEY, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: WRITE_KEY, keys: null, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'release', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'write', resend: 'if-routed',
   },
   WANT: {
     feature: 'watching a lock', entryKind: null, payload: Payload.sequence, flags: 0,
-    keyOffset: WRITE_KEY, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: WRITE_KEY, keys: null, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'write', resend: 'if-routed',
   },
   ATCH: {
     feature: 'attaching a session', entryKind: null, payload: null, flags: 0,
-    keyOffset: codec.ATTACH_SESSION, permission: 'own-session', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: codec.ATTACH_SESSION, keys: null, permission: 'own-session', minVersion: 1, minVersionWithSpan: 1,
     reply: op.DONE, replyBytesMin: codec.DONE_PAYLOAD, metric: 'session', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'write', resend: 'if-routed',
   },
   KEEP: {
     feature: 'renewing a session', entryKind: null, payload: null, flags: 0,
-    keyOffset: codec.KEEP_SESSION, permission: 'own-session', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: codec.KEEP_SESSION, keys: null, permission: 'own-session', minVersion: 1, minVersionWithSpan: 1,
     reply: op.KEPT, replyBytesMin: COUNT_BYTES, metric: 'session', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'always',
   },
   CLOS: {
     feature: 'closing a session', entryKind: null, payload: null, flags: 0,
-    keyOffset: codec.KEEP_SESSION, permission: 'own-session', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: codec.KEEP_SESSION, keys: null, permission: 'own-session', minVersion: 1, minVersionWithSpan: 1,
     reply: op.KEPT, replyBytesMin: COUNT_BYTES, metric: 'session', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
   },
   SCAN: {
     feature: 'scan', entryKind: null, payload: null, flags: 0,
-    keyOffset: codec.SCAN_PREFIX, permission: 'read', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: codec.SCAN_PREFIX, keys: null, permission: 'read', minVersion: 1, minVersionWithSpan: 1,
     reply: op.SCND, replyBytesMin: codec.SCANNED_ENTRIES, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'read', resend: 'if-routed',
   },
   RNGE: {
     feature: 'range', entryKind: null, payload: null, flags: 0,
-    keyOffset: RANGE_PREFIX, permission: 'read', minVersion: VERSION_5, minVersionWithSpan: VERSION_5,
+    keyOffset: RANGE_PREFIX, keys: null, permission: 'read', minVersion: VERSION_5, minVersionWithSpan: VERSION_5,
     reply: op.RNGD, replyBytesMin: RANGED_SKIPPED, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
   },
   XPRT: {
     feature: 'export', entryKind: null, payload: null, flags: 0,
-    keyOffset: EXPORT_PREFIX, permission: 'read', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: EXPORT_PREFIX, keys: null, permission: 'read', minVersion: 1, minVersionWithSpan: 1,
     reply: op.XPRD, replyBytesMin: EXPORTED_TEXT, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
   },
   // A request for the digest of a partition has an empty key, which needs the permission to read all keys.
   HASH: {
     feature: 'digest', entryKind: null, payload: null, flags: 0,
-    keyOffset: HASH_KEY, permission: 'read', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: HASH_KEY, keys: null, permission: 'read', minVersion: 1, minVersionWithSpan: 1,
     reply: op.HSHD, replyBytesMin: HASHED_DIGEST, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'always',
   },
   // The key is checked when a write refers to the upload.
   STGE: {
     feature: 'uploading a value', entryKind: null, payload: null, flags: 0,
-    keyOffset: null, permission: 'write-any-key', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: null, keys: null, permission: 'write-any-key', minVersion: 1, minVersionWithSpan: 1,
     reply: op.STGD, replyBytesMin: 0, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'never',
   },
   DROP: {
     feature: 'dropping an upload', entryKind: null, payload: null, flags: 0,
-    keyOffset: null, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: null, keys: null, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
     reply: null, replyBytesMin: 0, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
   },
   // The node turns the rows into writes, which are checked, admitted and gated like any other.
   LOAD: {
     feature: 'import', entryKind: null, payload: null, flags: 0,
-    keyOffset: null, permission: 'write-any-key', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: null, keys: null, permission: 'write-any-key', minVersion: 1, minVersionWithSpan: 1,
     reply: op.LODD, replyBytesMin: LOADED_FAILURES, metric: 'other', mutates: true,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'never',
   },
   // Each frame in the batch is checked separately.
   BTCH: {
     feature: 'batching', entryKind: null, payload: null, flags: 0,
-    keyOffset: null, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: null, keys: null, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
     reply: null, replyBytesMin: 0, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
   },
   PING: {
     feature: 'ping', entryKind: null, payload: null, flags: 0,
-    keyOffset: null, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: null, keys: null, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
     reply: op.PONG, replyBytesMin: 0, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'always',
   },
   STAT: {
     feature: 'status', entryKind: null, payload: null, flags: 0,
-    keyOffset: null, permission: 'status', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: null, keys: null, permission: 'status', minVersion: 1, minVersionWithSpan: 1,
     reply: op.STAD, replyBytesMin: 0, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'always',
   },
   TABL: {
     feature: 'fetching the routing table', entryKind: null, payload: null, flags: 0,
-    keyOffset: null, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: null, keys: null, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
     reply: op.TABL, replyBytesMin: 0, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
   },
   VINE: {
     feature: 'vine', entryKind: null, payload: null, flags: 0,
-    keyOffset: VINE_KEY, permission: 'gossip', minVersion: GOSSIP_VERSION, minVersionWithSpan: GOSSIP_VERSION,
+    keyOffset: VINE_KEY, keys: null, permission: 'gossip', minVersion: GOSSIP_VERSION, minVersionWithSpan: GOSSIP_VERSION,
     reply: op.VIND, replyBytesMin: 0, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-gossip-read',
   },
   // node/admin/command-rights.ts checks the permission for each command.
   CLUS: {
     feature: 'cluster administration', entryKind: null, payload: null, flags: 0,
-    keyOffset: null, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
+    keyOffset: null, keys: null, permission: 'none', minVersion: 1, minVersionWithSpan: 1,
     reply: op.CLUD, replyBytesMin: 0, metric: 'other', mutates: false,
     writesKey: 'never', memory: 'none', forwarding: 'never', resend: 'if-routed',
   },

@@ -7,9 +7,11 @@
  *
  *   written u32 | same u32
  */
+
 import { highU32, lowU32 } from '../base/bytes.ts';
 import { WireRowReader } from '../base/wire-rows.ts';
 import { INLINE_VALUE_BYTES_MAX } from './limits.ts';
+import type { KeyCursor, KeyList } from './request-keys.ts';
 
 export const PutMode = {
   overwrite: 0,
@@ -30,15 +32,29 @@ export interface PutCounts {
   readonly same: number;
 }
 
-const reader = new WireRowReader();
+class RowCursor extends WireRowReader implements KeyCursor {
+  readonly isWrite = true;
+  /** True in the mode `ifAbsent`, which compares the values of existing keys. */
+  isRead = false;
 
-/**
- * Returns a cursor over the rows of the payload in `bytes[start, end)`. All callers share one cursor, so it is valid
- * only until the next call.
- */
-export function rowsIn(bytes: Uint8Array, start: number, end: number): WireRowReader {
-  return reader.reset(bytes, start + PUT_ROWS, end);
+  get checksEphemeral(): boolean {
+    return this.isRead; // That mode never changes an existing key.
+  }
+
+  get valueBytes(): number {
+    return this.valueEnd - this.keyEnd;
+  }
 }
+
+const cursor = new RowCursor();
+
+/** Returns the shared cursor over the rows of the payload in `bytes[start, end)`. */
+export function rowsIn(bytes: Uint8Array, start: number, end: number): RowCursor {
+  cursor.isRead = bytes[start] === PutMode.ifAbsent;
+  return cursor.reset(bytes, start + PUT_ROWS, end);
+}
+
+export const rowKeys: KeyList = { keysIn: rowsIn, isValid: isRowsPayload, checksExpiry: true };
 
 /** Returns whether `bytes[start, end)` is a valid payload. */
 export function isRowsPayload(bytes: Uint8Array, start: number, end: number): boolean {

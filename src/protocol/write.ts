@@ -21,6 +21,7 @@
  * `timeLeftMs` (replication/entry-layout.ts). `start` is always the offset of `timeLeftMs`, or of where that field
  * would be in a log entry.
  */
+
 import {
   copyBytes,
   highU32,
@@ -34,9 +35,8 @@ import {
   writeU48,
 } from '../base/bytes.ts';
 import { LOCK_MODES, LockMode } from '../base/lock-mode.ts';
-import { areValidOperations } from './atomic-codec.ts';
 import type { FrameWriter } from './frame-writer.ts';
-import { isRowsPayload } from './put-rows-codec.ts';
+import type { OperationRow } from './operation-row.ts';
 import { isRatePayload } from './token-bucket.ts';
 
 export const WRITE_ATTACH_EPOCH = 4;
@@ -172,12 +172,10 @@ export const Payload = {
   release: 4,
   /** The u32 sequence number of the wait to cancel (CNCL) or of the grant to watch (WANT). */
   sequence: 5,
-  /** A batch of rows, as described in put-rows-codec.ts (PUTS). */
-  rows: 6,
-  /** The operations of a transaction, as described in atomic-codec.ts (ATOM). */
-  operations: 7,
+  /** Several keys, in the layout that the `keys` of the request's row describe (PUTS, ATOM). */
+  keys: 6,
   /** An action on a rate limiter's key, as described in token-bucket.ts (RATE). */
-  rate: 8,
+  rate: 7,
 } as const;
 
 /** The fixed size of each kind of `Payload`, excluding any value. */
@@ -212,17 +210,16 @@ export function hasValue(payload: number, bytes: Uint8Array, start: number): boo
  * number of payload bytes beyond the required ones. For a write with an inline value, that is the value's length. Other
  * writes must have no extra bytes when they come from a client, but replicated entries may have some.
  */
-export function payloadExcess(payload: number, bytes: Uint8Array, start: number, end: number): number {
+export function payloadExcess({ payload, keys }: OperationRow, bytes: Uint8Array, start: number, end: number): number {
   if (end - start < WRITE_KEY) return -1;
   const keyEnd = keyEndOf(bytes, start);
   const fence = hasFlag(bytes, start, WriteFlag.fenced) ? fenceLength(bytes, keyEnd, end) : 0;
   if (keyEnd === start + WRITE_KEY || keyEnd > end || fence < 0) return -1;
   if (payload === Payload.lock) return isLockPayload(bytes, keyEnd, end, converts(bytes, start)) ? 0 : -1;
-  if (payload === Payload.rows) return isRowsPayload(bytes, keyEnd, end) ? 0 : -1;
-  if (payload === Payload.operations) return areValidOperations(bytes, keyEnd, end - fence, false) ? 0 : -1;
+  if (keys !== null) return keys.isValid(bytes, keyEnd, end - fence) ? 0 : -1;
   if (payload === Payload.rate)
     return isRatePayload(bytes, keyEnd, end - fence, readU48(bytes, start + WRITE_SPAN)) ? 0 : -1;
-  const needed = bytesNeeded(payload, bytes[start + WRITE_FLAGS] as number);
+  const needed = bytesNeeded(payload as number, bytes[start + WRITE_FLAGS] as number);
   return Math.max(-1, end - keyEnd - fence - needed);
 }
 

@@ -52,8 +52,8 @@ export function isEntry(bytes: Uint8Array, start: number, end: number): boolean 
  * newer version may have accepted fields that this node does not know.
  */
 function isWrite(bytes: Uint8Array, start: number, end: number): boolean {
-  const payload = operationOfEntry(bytes[start] as number)?.payload ?? null;
-  return payload !== null && payloadExcess(payload, bytes, start + layout.ENTRY_REQUEST, end) >= 0;
+  const row = operationOfEntry(bytes[start] as number);
+  return row !== null && payloadExcess(row, bytes, start + layout.ENTRY_REQUEST, end) >= 0;
 }
 
 function isAttach(bytes: Uint8Array, start: number, end: number): boolean {

@@ -1,6 +1,6 @@
 import test from 'ava';
-import type { KeyvalError } from '../../src/errors.ts';
 import { ATOMIC_JSON_BYTES_MAX, atomicResultToJson, parseAtomicJson } from '../../src/documents/atomic-json.ts';
+import type { KeyvalError } from '../../src/errors.ts';
 
 const bytes = (text: string): Buffer => Buffer.from(text, 'latin1');
 

@@ -164,8 +164,8 @@ test('entry kinds are distinct, and requests that share one have the same layout
   const kinds = [...Object.values(WriteKind), ...Object.values(EntryKind)];
   t.is(new Set(kinds).size, kinds.length);
   for (const kind of Object.values(WriteKind)) t.not(operationOfEntry(kind), null);
-  for (const { entryKind, payload, flags, writesKey, memory } of operations) {
-    if (entryKind !== null) t.like(operationOfEntry(entryKind), { payload, flags, writesKey, memory });
+  for (const { entryKind, payload, keys, flags, writesKey, memory } of operations) {
+    if (entryKind !== null) t.like(operationOfEntry(entryKind), { payload, keys, flags, writesKey, memory });
   }
 });
 

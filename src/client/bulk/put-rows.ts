@@ -1,6 +1,6 @@
 /**
  * Writes a batch of rows with one PUTS request, which is retried like any other write (R22, R26). Imports and restores
- * use it. It does not update the client's cache of hot keys, so it is not part of the public API.
+ * use it. It is not ordered with the client's other calls (R29), so it is not part of the public API.
  */
 import { WireRowReader } from '../../base/wire-rows.ts';
 import { KeyvalError } from '../../errors.ts';

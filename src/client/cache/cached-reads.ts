@@ -9,12 +9,11 @@
  */
 import { readU16 } from '../../base/bytes.ts';
 import { absorbText, finish } from '../../base/mix.ts';
-import { AtomicKind, operationsIn } from '../../protocol/atomic-codec.ts';
 import { CacheFlag, GOT_FLAGS, GotFlag } from '../../protocol/client-codec.ts';
 import { COPY_COUNT, COPY_MEMBERS, copyKeyStart, copyValueStart, isStampedBefore } from '../../protocol/copy-codec.ts';
 import type { Asked } from '../../protocol/lent-copy.ts';
 import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
-import { ATOM, LOAD } from '../../protocol/opcode.ts';
+import { LOAD } from '../../protocol/opcode.ts';
 import type { ClientPorts } from '../connection/node-link.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';
 import type { ClientSettings } from '../input/options.ts';
@@ -128,13 +127,12 @@ export class CachedReads {
     if (operation.row.mutates) this.#invalidate(operation, this.#written);
   }
 
-  #invalidate({ opcode, key, payload }: Operation, written: Float64Array): void {
+  #invalidate({ opcode, row, key, payload }: Operation, written: Float64Array): void {
     if (opcode === LOAD) return this.clear();
     this.#writes += 1;
-    if (opcode !== ATOM || payload === null) return this.#invalidateKey(key, written);
-    for (const named = operationsIn(payload, 0, payload.length); named.next(); )
-      if (named.kind !== AtomicKind.publish)
-        this.#invalidateKey(payload.subarray(named.keyStart, named.keyEnd), written);
+    if (row.keys === null || payload === null) return this.#invalidateKey(key, written);
+    for (const named = row.keys.keysIn(payload, 0, payload.length); named.next(); )
+      if (!named.isChannel) this.#invalidateKey(payload.subarray(named.keyStart, named.keyEnd), written);
   }
 
   #invalidateKey(key: Key, written: Float64Array): void {

@@ -5,12 +5,13 @@
  * kind are pipelined on a connection. A pipelined write names its predecessor, and the primary appends it only after that
  * one. A pipelined read is repeated if an earlier read may have been served after it.
  */
+
 import type { Timers } from '../../base/ports.ts';
 import { VERSION_6 } from '../../base/versions.ts';
-import { AtomicKind, type AtomicReader, operationsIn } from '../../protocol/atomic-codec.ts';
 import { ReadsFlag } from '../../protocol/client-codec.ts';
 import { ATOM, GETK, LCKK, MGET, PUTS, ULKK } from '../../protocol/opcode.ts';
-import { TURN_BYTES, TurnFlag } from '../../protocol/turn-codec.ts';
+import type { KeyCursor, KeyList } from '../../protocol/request-keys.ts';
+import { TurnFlag } from '../../protocol/turn-codec.ts';
 import { WriteFlag } from '../../protocol/write.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Key, KeyBuffer } from '../input/key-buffer.ts';
@@ -51,14 +52,13 @@ export class CallOrder {
    * encoding of the request's key.
    */
   sweepKeysOf(operation: Operation): void {
-    const { opcode, flags, payload } = operation;
+    const { payload } = operation;
     if (!this.isEnabled || operation.isUnordered) return;
-    if (opcode !== ATOM && opcode !== MGET) {
+    if (operation.row.keys === null) {
       if (accessOf(operation) !== null) this.sweeps.beforeUseOfKey(operation.key);
-    } else if (opcode === ATOM || (flags & TurnFlag.ends) === 0) {
-      for (const step = stepsOf(operation); step.next(); )
-        if (step.kind !== AtomicKind.publish)
-          this.sweeps.beforeUseOfKey((payload as Uint8Array).subarray(step.keyStart, step.keyEnd));
+    } else if (hasOrderedKeys(operation)) {
+      for (const step = keysOf(operation); step.next(); )
+        if (!step.isChannel) this.sweeps.beforeUseOfKey((payload as Uint8Array).subarray(step.keyStart, step.keyEnd));
     }
   }
 
@@ -68,8 +68,7 @@ export class CallOrder {
    */
   enter(operation: Operation, key: KeyBuffer | null, waiting: Waiting): void {
     if (!this.isEnabled || operation.isUnordered) return;
-    const { opcode } = operation;
-    if (opcode === ATOM || opcode === MGET) return this.#enterTransaction(operation, waiting);
+    if (operation.row.keys !== null) return this.#enterKeys(operation, waiting);
     if (this.#blocked.size > 0 && isLockRequestInOrder(operation)) this.#blocked.delay(operation, waiting);
     const access = accessOf(operation);
     if (access === null) return;
@@ -86,18 +85,18 @@ export class CallOrder {
     else this.#lists.insertBefore(use, reserved);
   }
 
-  #enterTransaction(operation: Operation, waiting: Waiting): void {
-    const { opcode, flags, ordering } = operation;
-    if (opcode === MGET && (flags & TurnFlag.ends) !== 0) return;
+  #enterKeys(operation: Operation, waiting: Waiting): void {
+    if (!hasOrderedKeys(operation)) return;
+    const { row, ordering } = operation;
     const payload = operation.payload as Uint8Array;
     const isInTurn = isTurnRead(operation);
-    const readAccess = opcode === MGET && !isInTurn ? Access.read : Access.check;
+    const readAccess = !row.mutates && !isInTurn ? Access.read : Access.check;
     const accesses = new Map<number, number>();
     const overtaken = new Set<number>();
     let publishes = false;
-    for (const step = stepsOf(operation); step.next(); ) {
-      publishes ||= step.kind === AtomicKind.publish;
-      if (step.kind === AtomicKind.publish) continue;
+    for (const step = keysOf(operation); step.next(); ) {
+      publishes ||= step.isChannel === true;
+      if (step.isChannel) continue;
       const hash = hashOfBytes(payload, step.keyStart, step.keyEnd);
       if (ordering?.overtakes?.has(hash)) overtaken.add(hash);
       if (step.isWrite) accesses.set(hash, Access.write);
@@ -301,10 +300,13 @@ export class CallOrder {
   }
 }
 
-/** Returns a cursor over the steps of an ATOM or MGET. */
-function stepsOf(operation: Operation): AtomicReader {
-  const payload = operation.payload as Uint8Array;
-  return operationsIn(payload, 0, payload.length - (isTurnRead(operation) ? TURN_BYTES : 0));
+/** Returns false for the multi-key requests that are not ordered: a batch of rows, and the read that ends a turn. */
+function hasOrderedKeys({ opcode, flags }: Operation): boolean {
+  return opcode !== PUTS && (opcode !== MGET || (flags & TurnFlag.ends) === 0);
+}
+
+function keysOf({ row, payload }: Operation): KeyCursor {
+  return (row.keys as KeyList).keysIn(payload as Uint8Array, 0, (payload as Uint8Array).length);
 }
 
 /** Returns how a request with one key uses that key, or null if the request is not ordered. */
@@ -313,7 +315,7 @@ function accessOf(operation: Operation): number | null {
   if (operation.body !== null) return operation.key === '' ? null : Access.check;
   if (opcode === GETK) return operation.isStale ? null : operation.cached === null ? Access.read : Access.check;
   if (opcode === ULKK) return (operation.flags & WriteFlag.store) === 0 ? null : Access.write;
-  return operation.row.writesKey === 'always' && opcode !== PUTS ? Access.write : null;
+  return operation.row.writesKey === 'always' ? Access.write : null;
 }
 
 /**

@@ -1,7 +1,5 @@
 /** Applies {@link Sweeps} to the keys of a client's requests, for `deletePrefix`. A key's name is its `keyText`. */
-import { operationsIn } from '../../protocol/atomic-codec.ts';
 import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
-import { ATOM } from '../../protocol/opcode.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';
 import type { Operation } from '../requests/operation.ts';
 import { Access, type KeyLists, type KeyUse } from './key-lists.ts';
@@ -48,10 +46,10 @@ export class PrefixSweeps extends Sweeps {
     for (const last of this.#lists.lasts())
       for (let use: KeyUse | null = last; use !== null; use = use.previous)
         if (use.access === Access.write && use.operation !== null) writes.add(use.operation);
-    for (const { opcode, key, payload } of writes) {
-      if (opcode !== ATOM || payload === null) yield key;
+    for (const { row, key, payload } of writes) {
+      if (row.keys === null || payload === null) yield key;
       else
-        for (const step = operationsIn(payload, 0, payload.length); step.next(); )
+        for (const step = row.keys.keysIn(payload, 0, payload.length); step.next(); )
           yield payload.subarray(step.keyStart, step.keyEnd);
     }
   }

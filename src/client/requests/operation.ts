@@ -14,7 +14,7 @@ import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { ATOM, GETK, LCKK, MGET } from '../../protocol/opcode.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { operationOf } from '../../protocol/operations.ts';
-import { lockFlagsOf } from '../../protocol/write.ts';
+import { lockFlagsOf, Payload } from '../../protocol/write.ts';
 import type { CachedRead } from '../cache/cached-reads.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Outline } from '../connection/reply-decoders.ts';
@@ -192,7 +192,8 @@ export class Operation {
   get isLarge(): boolean {
     const { payload } = this;
     return (
-      this.source !== null || (payload !== null && payload.length > INLINE_VALUE_BYTES_MAX && this.opcode !== ATOM)
+      this.source !== null ||
+      (payload !== null && payload.length > INLINE_VALUE_BYTES_MAX && this.row.payload !== Payload.keys)
     );
   }
 

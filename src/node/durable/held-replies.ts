@@ -6,13 +6,14 @@
  * the log position at which the reply was made. A constantly changing key can therefore still be read, and no object is
  * allocated per reply.
  */
+
 import { copyBytes, hashBytes, readU32 } from '../../base/bytes.ts';
 import { FixedQueue } from '../../base/fixed-queue.ts';
-import { operationsIn } from '../../protocol/atomic-codec.ts';
 import { MovedFlag } from '../../protocol/client-codec.ts';
 import { FRAME_HEADER_BYTES } from '../../protocol/limits.ts';
-import { WriteKind } from '../../protocol/operations.ts';
-import { rowsIn } from '../../protocol/put-rows-codec.ts';
+import type { OperationRow } from '../../protocol/operation-row.ts';
+import { operationOfEntry } from '../../protocol/operations.ts';
+import { changesKey } from '../../protocol/request-keys.ts';
 import { keyEndOf, WRITE_KEY } from '../../protocol/write.ts';
 import { type ReplyTarget, replyFail, replyMoved } from '../connection/reply.ts';
 
@@ -30,15 +31,15 @@ export function keyHashOf(key: Uint8Array, start: number, end: number): number {
 /** Returns the hashes of the keys that the request `bytes[start, end)`, of the given `WriteKind`, writes. */
 export function writtenHashesOf(kind: number, bytes: Uint8Array, start: number, end: number): KeyHashes {
   const keyEnd = keyEndOf(bytes, start);
-  if (kind !== WriteKind.putRows && kind !== WriteKind.atomic) return keyHashOf(bytes, start + WRITE_KEY, keyEnd);
+  const { keys } = operationOfEntry(kind) as OperationRow;
+  if (keys === null) return keyHashOf(bytes, start + WRITE_KEY, keyEnd);
   const hashes: number[] = [];
-  const row = kind === WriteKind.putRows ? rowsIn(bytes, keyEnd, end) : operationsIn(bytes, keyEnd, end);
-  while (row.next())
-    if (!('changesKey' in row) || row.changesKey) hashes.push(keyHashOf(bytes, row.keyStart, row.keyEnd));
+  for (const key = keys.keysIn(bytes, keyEnd, end); key.next(); )
+    if (changesKey(key)) hashes.push(keyHashOf(bytes, key.keyStart, key.keyEnd));
   return hashes;
 }
 
-/** The hash of a write's key, the hashes of all keys of a batch of rows or a transaction, or `READ`. */
+/** The hash of a write's key, the hashes of all keys that a multi-key write changes, or `READ`. */
 type KeyHashes = number | readonly number[];
 
 /** Returns the reason why the database rejected one of the keys, or undefined if it rejected none. */

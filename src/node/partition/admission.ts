@@ -6,14 +6,12 @@ import { readU16, readU48 } from '../../base/bytes.ts';
 import { bytesNeeded, type KeyTable } from '../../keyspace/key-table.ts';
 import type { LockTable } from '../../lock/lock-table.ts';
 import { LOCK_BYTES } from '../../lock/lock-view.ts';
-import { AtomicKind, operationsIn } from '../../protocol/atomic-codec.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
-import { WriteKind, writesKey } from '../../protocol/operations.ts';
-import { rowsIn } from '../../protocol/put-rows-codec.ts';
+import { operationOfEntry, WriteKind, writesKey } from '../../protocol/operations.ts';
+import { NO_VALUE } from '../../protocol/request-keys.ts';
 import {
   keyEndOf,
-  Payload,
   requestedDelay,
   TTL_UNCHANGED,
   WRITE_KEY,
@@ -52,7 +50,8 @@ export function isBackedUp(log: ReplicationLog, applied: number): boolean {
 
 /** Returns whether a write of many keys, whose request has `bytes`, must wait for the uncommitted entries. */
 export function exceedsBatchBacklog(kind: number, bytes: number, log: ReplicationLog, applied: number): boolean {
-  const isBatch = kind === WriteKind.putRows || (kind === WriteKind.atomic && bytes > INLINE_VALUE_BYTES_MAX);
+  const isBatch =
+    kind === WriteKind.putRows || (bytes > INLINE_VALUE_BYTES_MAX && operationOfEntry(kind)?.keys !== null);
   return isBatch && log.bytesFrom(applied) > PENDING_ROWS_BYTES_MAX;
 }
 
@@ -109,37 +108,19 @@ export function hasDelay(bytes: Uint8Array, start: number, end: number): boolean
 export function bytesAddedBy(row: OperationRow, bytes: Uint8Array, start: number, end: number): number {
   if (row.memory === 'lock') return LOCK_BYTES + end - start;
   if (row.memory !== 'key' || !writesKey(row, bytes, start)) return 0;
-  if (row.payload === Payload.rows) return bytesOfRows(bytes, keyEndOf(bytes, start), end);
-  if (row.payload === Payload.operations) return bytesOfOperations(bytes, keyEndOf(bytes, start), end);
-  return bytesNeeded(readU16(bytes, start + WRITE_KEY_LENGTH), end - start);
-}
-
-function bytesOfRows(bytes: Uint8Array, start: number, end: number): number {
+  if (row.keys === null) return bytesNeeded(readU16(bytes, start + WRITE_KEY_LENGTH), end - start);
   let needed = 0;
-  for (const row = rowsIn(bytes, start, end); row.next(); )
-    needed += bytesNeeded(row.keyEnd - row.keyStart, row.valueEnd - row.keyEnd);
+  for (const key = row.keys.keysIn(bytes, keyEndOf(bytes, start), end); key.next(); )
+    if (key.valueBytes !== NO_VALUE) needed += bytesNeeded(key.keyEnd - key.keyStart, key.valueBytes);
   return needed;
-}
-
-function bytesOfOperations(bytes: Uint8Array, start: number, end: number): number {
-  let needed = 0;
-  for (const operation = operationsIn(bytes, start, end); operation.next(); ) {
-    const { kind, keyStart, keyEnd } = operation;
-    if (operation.changesKey && kind !== AtomicKind.remove)
-      needed += bytesNeeded(keyEnd - keyStart, operation.end - keyEnd);
-  }
-  return needed;
-}
-
-/** Returns whether the memory that the write in `bytes[start, end)` adds belongs to one ephemeral key. */
-function addsOnlyEphemeralKey(row: OperationRow, bytes: Uint8Array, start: number, end: number): boolean {
-  return row.payload === Payload.operations && selfContainedKey(bytes, keyEndOf(bytes, start), end) !== null;
 }
 
 /** Returns the name of the memory reserve that the write in `bytes[start, end)` may use on a full node, or null (H9). */
 export function reserveOf(row: OperationRow, bytes: Uint8Array, start: number, end: number): string | null {
   if (row.memory === 'lock') return 'locks';
-  return addsOnlyEphemeralKey(row, bytes, start, end) ? 'ephemeral keys' : null;
+  const isOneEphemeralKey =
+    row.entryKind === WriteKind.atomic && selfContainedKey(bytes, keyEndOf(bytes, start), end) !== null;
+  return isOneEphemeralKey ? 'ephemeral keys' : null;
 }
 
 /** Returns whether the TTLK request at `start` gives a TTL to a key that has none, which takes memory. */

@@ -9,7 +9,6 @@
 
 import { readI32 } from '../../base/bytes.ts';
 import type { Code } from '../../errors.ts';
-import { AtomicReader } from '../../protocol/atomic-codec.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { operationOfEntry, WriteKind, writesKey } from '../../protocol/operations.ts';
@@ -68,8 +67,6 @@ export interface PrimaryEpoch {
   /** Overrides the maximum number of operations in an epoch, for tests. */
   readonly operationsMax?: number;
 }
-
-const namedKeys = new AtomicReader();
 
 export class PartitionPrimary {
   readonly id: number;
@@ -395,10 +392,11 @@ export class PartitionPrimary {
   #expireDueKeys(kind: number, bytes: Uint8Array, start: number, end: number): boolean {
     if (this.state.keys.earliestDeadlineMs() > this.logTimeMs()) return true;
     const keyEnd = keyEndOf(bytes, start);
-    if (kind !== WriteKind.atomic) this.#expireIfDue(bytes, start + WRITE_KEY, keyEnd);
+    const { keys } = operationOfEntry(kind) as OperationRow;
+    if (keys === null || keys.checksExpiry) this.#expireIfDue(bytes, start + WRITE_KEY, keyEnd);
     else
-      for (const named = namedKeys.reset(bytes, keyEnd, end); named.next(); )
-        this.#expireIfDue(bytes, named.keyStart, named.keyEnd);
+      for (const key = keys.keysIn(bytes, keyEnd, end); key.next(); )
+        this.#expireIfDue(bytes, key.keyStart, key.keyEnd);
     return this.writable;
   }
 

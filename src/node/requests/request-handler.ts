@@ -8,7 +8,6 @@ import { hashSlot, partitionShift } from '../../base/hash-slot.ts';
 import { VERSION_5 } from '../../base/versions.ts';
 import { NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { codes, KeyvalError } from '../../errors.ts';
-import { areValidOperations } from '../../protocol/atomic-codec.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import { encodeTable } from '../../protocol/hello-codec.ts';
 import { leaseRejectionText } from '../../protocol/lease-limit.ts';
@@ -19,7 +18,7 @@ import { operationOf, WriteKind } from '../../protocol/operations.ts';
 import { isPoll } from '../../protocol/poll-codec.ts';
 import { checkRange } from '../../protocol/range-codec.ts';
 import { operationsEndOf } from '../../protocol/turn-codec.ts';
-import { hasFlag, keyEndOf, Payload, uploadIn, WRITE_FLAGS, WRITE_KEY, WriteFlag } from '../../protocol/write.ts';
+import { hasFlag, keyEndOf, uploadIn, WRITE_FLAGS, WRITE_KEY, WriteFlag } from '../../protocol/write.ts';
 import { answerClusterFrame, type ClusterHost } from '../admin/cluster-requests.ts';
 import { OperatorLockRequests } from '../admin/operator-lock-requests.ts';
 import { BulkRequests } from '../bulk/bulk-requests.ts';
@@ -49,9 +48,8 @@ import type { Turns } from '../turns/turns.ts';
 import { echo, enterBatch } from './connection-requests.ts';
 import { downgradeRequest, type Forwarder } from './forwarder.ts';
 import { answerVine, type GossipHost } from './gossip-service.ts';
-import { rejectIfKeysElsewhere } from './row-routing.ts';
 import { keepAlive, leave, rejectIfSessionDenied, withUser } from './session-requests.ts';
-import { checkFencePartition, checkWrite } from './write-check.ts';
+import { checkWrite, rejectIfKeysElsewhere } from './write-check.ts';
 
 export interface RequestHost extends ClusterHost, GossipHost {
   readonly context: NodeContext;
@@ -123,17 +121,18 @@ export class RequestHandler implements FrameHandler {
   ): void {
     if (row.payload !== null) this.#write(row, from, messageId, bytes, start, end);
     else if (row.opcode === op.GETK) this.#get(from, messageId, bytes, start, end);
-    else this.#dispatchOther(row.opcode, from, messageId, bytes, start, end);
+    else this.#dispatchOther(row, from, messageId, bytes, start, end);
   }
 
   #dispatchOther(
-    opcode: number,
+    row: OperationRow,
     from: Connection,
     messageId: number,
     bytes: Uint8Array,
     start: number,
     end: number,
   ): void {
+    const { opcode } = row;
     switch (opcode) {
       case op.ATCH:
         return this.#attach(from, messageId, bytes, start, end);
@@ -145,7 +144,7 @@ export class RequestHandler implements FrameHandler {
       case op.RNGE:
         return this.#scan(opcode, from, messageId, bytes, start, end);
       case op.MGET:
-        return this.#multiGet(from, messageId, bytes, start, end);
+        return this.#multiGet(row, from, messageId, bytes, start, end);
       case op.POLL:
         return this.#poll(from, messageId, bytes, start, end);
       case op.UNPL:
@@ -218,18 +217,13 @@ export class RequestHandler implements FrameHandler {
     const { opcode, entryKind } = row;
     const keyEnd = checkWrite(this.#context, row, from, messageId, bytes, start, end);
     if (end - start > WRITE_FLAGS && hasFlag(bytes, start, WriteFlag.uploaded))
-      return this.#writeUploaded(entryKind as number, from, messageId, bytes, start, keyEnd, end);
+      return this.#writeUploaded(row, from, messageId, bytes, start, keyEnd, end);
     if (keyEnd < 0) return;
     from.units += WRITE_UNITS;
     const partition = this.#partitionOf(bytes, start + WRITE_KEY, keyEnd);
     if (
-      hasFlag(bytes, start, WriteFlag.fenced) &&
-      !checkFencePartition(partition, this.#shift, from, messageId, bytes, keyEnd, end)
-    )
-      return;
-    if (
-      (row.payload === Payload.rows || row.payload === Payload.operations) &&
-      rejectIfKeysElsewhere(from, messageId, row.payload, partition, this.#shift, bytes, keyEnd, end)
+      (row.keys !== null || hasFlag(bytes, start, WriteFlag.fenced)) &&
+      rejectIfKeysElsewhere(row, from, messageId, this.#shift, partition, bytes, start, keyEnd, end)
     )
       return;
     const primary = this.#context.primaries[partition] ?? null;
@@ -249,7 +243,7 @@ export class RequestHandler implements FrameHandler {
    * has already been rejected.
    */
   #writeUploaded(
-    kind: number,
+    row: OperationRow,
     from: Connection,
     messageId: number,
     bytes: Uint8Array,
@@ -261,11 +255,7 @@ export class RequestHandler implements FrameHandler {
     const value = keyEndOf(bytes, start) + 8 > end ? null : this.#uploads.take(from, uploadIn(bytes, start));
     if (keyEnd < 0) return;
     const partition = this.#partitionOf(bytes, start + WRITE_KEY, keyEnd);
-    if (
-      hasFlag(bytes, start, WriteFlag.fenced) &&
-      !checkFencePartition(partition, this.#shift, from, messageId, bytes, keyEnd, end)
-    )
-      return;
+    if (rejectIfKeysElsewhere(row, from, messageId, this.#shift, partition, bytes, start, keyEnd, end)) return;
     const primary = this.#context.primaries[partition] ?? null;
     if (primary === null) return this.#redirect(partition, from, messageId);
     const { attachments } = primary.state;
@@ -280,6 +270,7 @@ export class RequestHandler implements FrameHandler {
     }
     if (this.#host.dataPlane.evictor.rejectIfBackupFull(primary, from, messageId, value.length)) return;
     if (this.#turns.isActive) this.#turns.releaseWritesOf(partition, from);
+    const kind = row.entryKind as number;
     this.#host.dataPlane.largeWrites.begin(primary, kind, from, messageId, bytes.slice(start, end), value);
   }
 
@@ -354,16 +345,23 @@ export class RequestHandler implements FrameHandler {
     primary?.reads.scan(from, messageId, bytes, start, end, opcode);
   }
 
-  #multiGet(from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {
+  #multiGet(
+    row: OperationRow,
+    from: Connection,
+    messageId: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+  ): void {
     const keyStart = start + codec.READ_KEY;
     const keyEnd = keyStart > end ? keyStart : multiGetOperationsAt(bytes, start);
     const operationsEnd = operationsEndOf(bytes, start, end);
-    if (keyEnd === keyStart || !areValidOperations(bytes, keyEnd, operationsEnd, true))
+    if (keyEnd === keyStart || !row.keys?.isValid(bytes, keyEnd, operationsEnd))
       return void malformed(from, messageId, 'MGET');
     if (this.#rejectIfOlder(from, messageId, 'a transaction') || this.#rejectIfLate(from, messageId, bytes, start))
       return;
     const partition = this.#partitionOf(bytes, keyStart, keyEnd);
-    if (rejectIfKeysElsewhere(from, messageId, Payload.operations, partition, this.#shift, bytes, keyEnd, end)) return;
+    if (rejectIfKeysElsewhere(row, from, messageId, this.#shift, partition, bytes, start, keyEnd, end)) return;
     const primary = this.#primaryForRead(partition, op.MGET, from, messageId, bytes, start, end);
     const hasTurn = operationsEnd < end && primary?.serving;
     if (hasTurn && this.#turns.deferRead(primary, from, messageId, bytes, start, end)) return;

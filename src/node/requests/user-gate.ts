@@ -5,13 +5,12 @@
  */
 
 import { hexOf, readU16 } from '../../base/bytes.ts';
-import { AtomicKind, operationsIn } from '../../protocol/atomic-codec.ts';
+import { operationsIn } from '../../protocol/atomic-codec.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import { OWNER_BYTES } from '../../protocol/hello-codec.ts';
 import * as op from '../../protocol/opcode.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { operationOf, writesKey } from '../../protocol/operations.ts';
-import { PutMode, rowsIn } from '../../protocol/put-rows-codec.ts';
 import { isQueued, TURN_BYTES, TurnFlag } from '../../protocol/turn-codec.ts';
 import { VINE_COMMAND, VineCommand, vineKeyEnd } from '../../protocol/vine-codec.ts';
 import {
@@ -74,13 +73,9 @@ export class UserGate implements FrameHandler {
       case 'read-write':
       case 'lock':
       case 'write-if-storing':
+      case 'per-key':
         if (keyStart > bodyEnd) return rejectTruncated(from);
-        if (row.opcode === op.RNGE || row.opcode === op.POLL) return admitsRange(from, keyStart);
-        // In the other requests without the write layout, the key or prefix is the rest of the body. The request
-        // handler checks its length field.
-        return row.payload === null ? admitsKey(from, row, keyStart, bodyEnd) : this.#admitsWrite(from, row, keyStart);
-      case 'per-operation':
-        return keyStart > bodyEnd ? rejectTruncated(from) : admitsOperations(from, row, keyStart);
+        return row.payload === null ? admitsRead(from, row, keyStart) : this.#admitsWrite(from, row, keyStart);
       case 'write-any-key':
         return (from.user as User).mayAnywhere('write') || rejectReadOnlyUser(from);
       case 'own-session':
@@ -100,8 +95,7 @@ export class UserGate implements FrameHandler {
     if (keyEnd > bodyEnd) return rejectTruncated(from);
     const steals = row.payload === Payload.lock && (lockFlagsOf(buffer, keyEnd, bodyEnd) & LOCK_STEALS) !== 0;
     if (steals && !requireRight(from, 'admin', keyStart, keyEnd)) return false;
-    if (admitsKey(from, row, keyStart, keyEnd) && admitsFence(from, keyStart, keyEnd))
-      return row.payload !== Payload.rows || admitsRows(from, keyEnd);
+    if (admitsKeys(from, row, keyStart, keyEnd) && admitsFence(from, keyStart, keyEnd)) return true;
     // A write consumes its uploaded value even if it is rejected.
     const namesUpload = hasFlag(buffer, bodyStart, WriteFlag.uploaded) && keyEnd + 4 <= bodyEnd;
     if (namesUpload) this.#uploads.drop(from, uploadIn(buffer, bodyStart));
@@ -131,28 +125,29 @@ function admitsGossip(from: Connection, start: number): boolean {
   return end === start || requireRight(from, right, start, end);
 }
 
-/** Checks the permission for the prefix of a range or poll. The fields that follow it must not count as a part of it. */
-function admitsRange(from: Connection, prefixStart: number): boolean {
+/** Checks the permissions for a request that does not have the write layout. */
+function admitsRead(from: Connection, row: OperationRow, keyStart: number): boolean {
   const { buffer, bodyEnd } = from.decoder;
-  const prefixEnd = prefixStart + readU16(buffer, prefixStart - 2);
-  return prefixEnd > bodyEnd ? rejectTruncated(from) : requireRight(from, 'read', prefixStart, prefixEnd);
+  // If no fields follow the key or prefix, it is the rest of the body, and the request handler checks its length field.
+  const hasMoreFields = row.keys !== null || row.opcode === op.RNGE || row.opcode === op.POLL;
+  const keyEnd = hasMoreFields ? keyStart + readU16(buffer, keyStart - 2) : bodyEnd;
+  if (keyEnd > bodyEnd) return rejectTruncated(from);
+  if (!admitsKeys(from, row, keyStart, keyEnd)) return false;
+  if (row.opcode === op.MGET) rationTurn(from, keyEnd);
+  return true;
 }
 
 /**
- * Checks the permissions for every operation of a transaction (C6). An increment reveals the value, so it also requires
- * `read`. The request handler rejects malformed operations.
+ * Checks the permissions for the key in the header and for every key in the payload (C6). The request handler rejects a
+ * malformed payload.
  */
-function admitsOperations(from: Connection, row: OperationRow, keyStart: number): boolean {
-  const { buffer, bodyEnd } = from.decoder;
-  const keyEnd = keyStart + readU16(buffer, keyStart - 2);
-  if (keyEnd > bodyEnd) return rejectTruncated(from);
-  for (const operation = operationsIn(buffer, keyEnd, bodyEnd); operation.next(); ) {
-    const { isWrite, kind, keyStart: start, keyEnd: end } = operation;
-    if (isWrite && !requireRight(from, 'write', start, end)) return false;
-    if ((!isWrite || kind === AtomicKind.increment) && !requireRight(from, 'read', start, end)) return false;
+function admitsKeys(from: Connection, row: OperationRow, keyStart: number, keyEnd: number): boolean {
+  if (row.permission !== 'per-key' && !admitsKey(from, row, keyStart, keyEnd)) return false;
+  if (row.keys === null) return true;
+  for (const key = row.keys.keysIn(from.decoder.buffer, keyEnd, from.decoder.bodyEnd); key.next(); ) {
+    if (key.isWrite && !requireRight(from, 'write', key.keyStart, key.keyEnd)) return false;
+    if (key.isRead && !requireRight(from, 'read', key.keyStart, key.keyEnd)) return false;
   }
-  if (row.payload !== null) return admitsFence(from, keyStart, keyEnd);
-  rationTurn(from, keyEnd);
   return true;
 }
 
@@ -180,19 +175,6 @@ function admitsKey(from: Connection, row: OperationRow, start: number, end: numb
     buffer[bodyStart + WRITE_FLAGS] = (buffer[bodyStart + WRITE_FLAGS] as number) & ~WriteFlag.wantsValue;
   }
   return permission !== 'read-write' || requireRight(from, 'read', start, end);
-}
-
-/**
- * Checks that the user may write every key in the PUTS payload that starts at `start`. The conditional mode
- * compares values, so it also requires the permission to read them. The request handler rejects malformed rows.
- */
-function admitsRows(from: Connection, start: number): boolean {
-  const { buffer, bodyEnd } = from.decoder;
-  for (const row = rowsIn(buffer, start, bodyEnd); row.next(); ) {
-    if (!requireRight(from, 'write', row.keyStart, row.keyEnd)) return false;
-    if (buffer[start] === PutMode.ifAbsent && !requireRight(from, 'read', row.keyStart, row.keyEnd)) return false;
-  }
-  return true;
 }
 
 /**

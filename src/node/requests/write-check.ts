@@ -4,6 +4,7 @@ import { hashSlot } from '../../base/hash-slot.ts';
 import { VERSION_5, VERSION_6 } from '../../base/versions.ts';
 import { codes } from '../../errors.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
+import { PUTS } from '../../protocol/opcode.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import {
   fenceLength,
@@ -18,6 +19,7 @@ import {
   payloadExcess,
   setMixesLimits,
   WRITE_KEY,
+  WriteFlag,
 } from '../../protocol/write.ts';
 import type { Connection } from '../connection/connection.ts';
 import {
@@ -46,7 +48,7 @@ export function checkWrite(
   if (end - start < WRITE_KEY) return malformed(from, messageId, row.name);
   const keyEnd = keyEndOf(bytes, start);
   if (keyEnd === start + WRITE_KEY) return emptyKey(from, messageId);
-  const excess = payloadExcess(payload, bytes, start, end);
+  const excess = payloadExcess(row, bytes, start, end);
   const isValue = hasValue(payload, bytes, start);
   const isMalformed = excess < 0 || (excess > 0 && !isValue);
   if (isMalformed || hasFlag(bytes, start, ~row.flags)) return malformed(from, messageId, row.name);
@@ -71,21 +73,39 @@ function featureOf(lockFlags: number): string {
 }
 
 /**
- * Checks that a fenced write's lock is in the same partition as its key, which replicas need in order to verify the
- * fence (L9). Otherwise it replies with an error and returns false.
+ * Rejects a valid request and returns true if its fence (L9) or one of its `keys` (R26, C5) is not in `partition`, because
+ * replicas could not apply it. `shift` maps hash slots to partitions. Each key
+ * is charged to the connection's share of the event loop.
  */
-export function checkFencePartition(
-  partition: number,
-  shift: number,
+export function rejectIfKeysElsewhere(
+  row: OperationRow,
   from: Connection,
   messageId: number,
+  shift: number,
+  partition: number,
   bytes: Uint8Array,
+  start: number,
   keyEnd: number,
   end: number,
 ): boolean {
-  const lockStart = end - fenceLength(bytes, keyEnd, end);
-  const lockEnd = lockKeyEnd(end);
-  if (lockStart === lockEnd || hashSlot(bytes, lockStart, lockEnd) >>> shift === partition) return true;
-  replyFail(from, messageId, 'KV_FENCE_PARTITION', codes.KV_FENCE_PARTITION.meaning);
+  if (row.payload !== null && hasFlag(bytes, start, WriteFlag.fenced)) {
+    const lockStart = end - fenceLength(bytes, keyEnd, end);
+    const lockEnd = lockKeyEnd(end);
+    if (lockStart < lockEnd && hashSlot(bytes, lockStart, lockEnd) >>> shift !== partition) {
+      replyFail(from, messageId, 'KV_FENCE_PARTITION', codes.KV_FENCE_PARTITION.meaning);
+      return true;
+    }
+  }
+  if (row.keys === null) return false;
+  for (const key = row.keys.keysIn(bytes, keyEnd, end); key.next(); ) {
+    from.units += 1;
+    const other = hashSlot(bytes, key.keyStart, key.keyEnd) >>> shift;
+    if (other === partition) continue;
+    const isRows = row.opcode === PUTS;
+    const text = `the request is for partition ${partition}, but one of its ${isRows ? 'rows' : 'keys'} belongs to partition ${other}`;
+    if (isRows) replyFail(from, messageId, 'KV_BAD_REQUEST', `${text}; send one PUTS request per partition`);
+    else replyFail(from, messageId, 'KV_CROSS_PARTITION', `${text}; give all keys the same {tag}`);
+    return true;
+  }
   return false;
 }

@@ -2,11 +2,13 @@
  * Applies ATOM, a transaction. It first evaluates every operation against the state before the entry, and then applies
  * all writes or none (C1). No key is written twice, so the writes are independent of each other.
  */
+
 import { bytesEqual, readU32, readU48 } from '../../base/bytes.ts';
 import type { ChangeTracker } from '../../keyspace/change-tracker.ts';
 import { EPHEMERAL, type KeyTable } from '../../keyspace/key-table.ts';
 import * as codec from '../../protocol/atomic-codec.ts';
 import { AtomicFailure, AtomicKind, AtomicReader } from '../../protocol/atomic-codec.ts';
+import { changesKey } from '../../protocol/request-keys.ts';
 import { RecordStatus } from '../../replication/outcomes.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { isFencedByOwnLock, noteDependentChange, selfContainedKey } from './ephemeral.ts';
@@ -34,7 +36,7 @@ export function applyAtomic(state: PartitionState): void {
   }
   let firstSum: bigint | null = null;
   for (const operation = cursor.reset(data, payload, end); operation.next(); ) {
-    const sum = operation.changesKey ? write(state, operation) : null;
+    const sum = changesKey(operation) ? write(state, operation) : null;
     firstSum ??= sum;
   }
   if (state.feeds.hasChannels) publishMessages(state);

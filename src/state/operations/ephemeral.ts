@@ -1,9 +1,11 @@
 /** Ties an ephemeral key to the exclusive lock on the same key (C19), and protects it from other writes (C20). */
+
 import { bytesEqual } from '../../base/bytes.ts';
 import { AtomicKind, AtomicReader } from '../../protocol/atomic-codec.ts';
 import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
-import { WriteKind } from '../../protocol/operations.ts';
-import { PutMode, rowsIn } from '../../protocol/put-rows-codec.ts';
+import type { OperationRow } from '../../protocol/operation-row.ts';
+import { operationOfEntry, WriteKind } from '../../protocol/operations.ts';
+import { changesKey, type KeyList } from '../../protocol/request-keys.ts';
 import { TTL_UNCHANGED } from '../../protocol/write.ts';
 import { RecordStatus } from '../../replication/outcomes.ts';
 import type { PartitionState } from '../partition-state.ts';
@@ -69,10 +71,11 @@ export function removeEphemeral({ keys, locks, keyListeners }: PartitionState, l
 
 /**
  * Returns true, and records the rejection as the outcome, if the current entry would change an ephemeral key in a way
- * that is not allowed. A transaction checks its keys itself, and a release always comes from a holder.
+ * that is not allowed. A release always comes from a holder.
  */
 export function rejectIfEphemeral(state: PartitionState, kind: number): boolean {
-  const status = kind === WriteKind.putRows ? rejectionOfRows(state) : rejectionOfKey(state, kind);
+  const { keys } = operationOfEntry(kind) as OperationRow;
+  const status = keys === null ? rejectionOfKey(state, kind) : rejectionOfKeys(state, keys);
   if (status === null) return false;
   // A failed condition takes precedence, as it does when the primary rejects a write without a log entry.
   const { data, keyStart, keyEnd } = state.entry;
@@ -82,18 +85,19 @@ export function rejectIfEphemeral(state: PartitionState, kind: number): boolean 
 
 function rejectionOfKey(state: PartitionState, kind: number): number | null {
   const { data, keyStart, keyEnd, span } = state.entry;
-  if (kind === WriteKind.atomic || kind === WriteKind.acquire || kind === WriteKind.release) return null;
+  if (kind === WriteKind.acquire || kind === WriteKind.release) return null;
   if (kind === WriteKind.timeToLive && span === TTL_UNCHANGED) return null;
   if (!isEphemeral(state, keyStart, keyEnd)) return null;
   if (!isFencedByOwnLock(state, data, keyStart, keyEnd)) return RecordStatus.notHolder;
   return kind === WriteKind.remove ? null : RecordStatus.isEphemeral;
 }
 
-function rejectionOfRows(state: PartitionState): number | null {
+function rejectionOfKeys(state: PartitionState, keys: KeyList): number | null {
   const { data, keyEnd: payload, end } = state.entry;
-  if (data[payload] === PutMode.ifAbsent) return null;
-  for (const row = rowsIn(data, payload, end); row.next(); )
-    if (isEphemeral(state, row.keyStart, row.keyEnd)) return RecordStatus.notHolder;
+  for (const key = keys.keysIn(data, payload, end); key.next(); ) {
+    if (key.checksEphemeral || !changesKey(key) || !isEphemeral(state, key.keyStart, key.keyEnd)) continue;
+    return isFencedByOwnLock(state, data, key.keyStart, key.keyEnd) ? RecordStatus.isEphemeral : RecordStatus.notHolder;
+  }
   return null;
 }
 
