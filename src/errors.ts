@@ -391,3 +391,45 @@ export class KeyvalError extends Error {
     };
   }
 }
+
+/** @internal The specific cause of an error, for the places in keyval that need to know more than its code. */
+export type ErrorReason =
+  /** The partition grants no locks for another `forMs`, because it has restarted or lost data (R9). */
+  | { readonly kind: 'too-early'; readonly forMs: number }
+  /** The session's lease is outside the cluster's limits, and `limitMs` is the longest that it allows. */
+  | { readonly kind: 'lease-limit'; readonly limitMs: number }
+  /** With `--store-mode through`, the request would have to wait for a stalled store (S12). */
+  | { readonly kind: 'store-stall' }
+  /** The partition rejects writes because its nodes have restarted, so retrying does not help. */
+  | { readonly kind: 'restarted' }
+  /** A replica has reached `--max-memory`. `problem` is the message without its advice. */
+  | { readonly kind: 'full-replica'; readonly problem: string }
+  /** An imported line has a JSON field that is not part of a row. */
+  | { readonly kind: 'unknown-field'; readonly name: string }
+  /** The `value` of an imported line is not a JSON string. */
+  | { readonly kind: 'value-not-string' }
+  /** One operation of a transaction has failed. `problem` is the message without the operation's index. */
+  | { readonly kind: 'operation'; readonly problem: string }
+  /** The endpoint is an HTTP server, or accepted a connection but did not complete the WebSocket handshake. */
+  | { readonly kind: 'http-server' }
+  /** An operator has removed this node from the cluster (H12). */
+  | { readonly kind: 'removed' };
+
+/** Reasons are stored beside their errors, so that they do not appear when an application logs or compares an error. */
+const reasons = new WeakMap<object, ErrorReason>();
+
+/** @internal Attaches `reason` to `error`, unless it is undefined, and returns the error. */
+export function withReason<E extends Error>(error: E, reason: ErrorReason | undefined): E {
+  if (reason !== undefined) reasons.set(error, reason);
+  return error;
+}
+
+/** @internal Returns the reason of any thrown value, or undefined if it has none. */
+export function reasonOf(error: unknown): ErrorReason | undefined {
+  return reasons.get(error as object);
+}
+
+/** @internal Returns true if a thrown value has a reason of this kind. */
+export function hasReason(error: unknown, kind: ErrorReason['kind']): boolean {
+  return reasonOf(error)?.kind === kind;
+}

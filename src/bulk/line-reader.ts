@@ -3,9 +3,11 @@
  * The parser records the offsets of the strings instead of copying them. It reports errors in its `code` and `message`
  * fields rather than by throwing, because every line of a chunk may be invalid.
  */
+
 import { isUtf8 } from 'node:buffer';
 import { bytesEqual } from '../base/bytes.ts';
 import type { Code } from '../errors.ts';
+import { notStringText, unknownFieldText } from '../protocol/error-texts.ts';
 import { hexUnit, JsonString, UNESCAPED } from './member.ts';
 import { TTL_MS_LIMIT } from './rows.ts';
 
@@ -112,8 +114,7 @@ export class LineReader {
     if (nameEquals(name, TTL)) return this.#parseTtl();
     if (nameEquals(name, KEY_64)) return this.#parseTextField(this.key, 'key', true);
     if (nameEquals(name, VALUE_64)) return this.#parseTextField(this.value, 'value', true);
-    // `keyval import` matches the start of this message to recognize the exports of other stores.
-    return this.fail(`there is no member '${truncatedName(name)}'; expected key, key64, value, value64 or ttlMs`);
+    return this.fail(unknownFieldText(truncatedName(name)));
   }
 
   #parseTextField(member: JsonString, name: string, base64: boolean): boolean {
@@ -122,7 +123,7 @@ export class LineReader {
       const both = member.base64 === base64 ? `'${own}' is given twice` : `'${name}' and '${name}64' are both given`;
       return this.fail(`${both}; specify only one`);
     }
-    if (this.#at < this.#end && this.#bytes[this.#at] !== QUOTE) return this.fail(`'${own}' must be a string`);
+    if (this.#at < this.#end && this.#bytes[this.#at] !== QUOTE) return this.fail(notStringText(own));
     if (!this.#parseString(member, `a string for '${own}'`)) return false;
     member.isPresent = true;
     member.base64 = base64;

@@ -4,7 +4,7 @@
  * stack up front.
  */
 import { EventEmitter } from 'node:events';
-import { KeyvalError } from '../errors.ts';
+import { KeyvalError, reasonOf, withReason } from '../errors.ts';
 import { ClusterAdmin } from './admin/cluster-admin.ts';
 import { Lock } from './locks/lock.ts';
 import { LockGroup } from './locks/lock-group.ts';
@@ -116,5 +116,5 @@ function withCallSite(error: unknown, { stack }: CallSite): unknown {
   const frames = [stack, error.stack ?? ''].map((text) => text.slice(text.search(/\n +at /)));
   copy.stack = `${error.name}: ${error.message}${frames.join('')}`;
   annotatedErrors.add(copy);
-  return copy;
+  return withReason(copy, reasonOf(error));
 }

@@ -54,7 +54,7 @@ export async function waitForFirstConnection<V>(
     let check = startOffline ? timers.after(CHECK_MS, onCheck) : null;
     const timer = isOptional
       ? timers.after(Math.min(connectTimeoutMs, OUTAGE_MS), () => settle(null))
-      : timers.after(connectTimeoutMs, () => settle(dispatcher.unreachableError(adviceFor)));
+      : timers.after(connectTimeoutMs, () => settle(dispatcher.unreachableError('. Start one with: keyval-node')));
     client.on('status', onStatus);
     signal?.addEventListener('abort', onAbort);
     if (signal?.aborted) onAbort();
@@ -62,9 +62,4 @@ export async function waitForFirstConnection<V>(
   if (error === null) return;
   await client.close();
   throw error;
-}
-
-/** If an HTTP server has replied, its error message already contains the appropriate advice. */
-function adviceFor(reasons: string): string {
-  return /HTTP server|WebSocket/.test(reasons) ? '' : '. Start one with: keyval-node';
 }

@@ -11,11 +11,10 @@
 import { CLOCK_DRIFT } from '../base/clock-drift.ts';
 import { formatKey } from '../client/input/key-in-errors.ts';
 import { type DetachedGrant, DetachedLock } from '../client/locks/detached-lock.ts';
-import { KeyvalError } from '../errors.ts';
+import { hasReason, KeyvalError } from '../errors.ts';
 import { httpNameOf } from '../node/access/access.ts';
 import { SESSION_BYTES } from '../protocol/client-codec.ts';
 import { LEASE_MS_MAX, LEASE_MS_MIN } from '../protocol/limits.ts';
-import { tooEarlyMs } from '../protocol/too-early.ts';
 import { type Call, requirePermission } from './call.ts';
 import { LOCK_OWNER } from './clients.ts';
 import { answerJson, usage } from './responses.ts';
@@ -47,7 +46,7 @@ export async function acquireLock(call: Call): Promise<void> {
     } catch (error) {
       // A partition that restarted without its lock state grants no locks until the old leases have expired (R9).
       // Keep waiting as if the lock were held.
-      if (!(error instanceof KeyvalError) || tooEarlyMs(error) === null || leftMs() === 0) throw error;
+      if (!hasReason(error, 'too-early') || leftMs() === 0) throw error;
       await node.context.pause(Math.min(TOO_EARLY_PAUSE_MS, leftMs()));
     }
   }

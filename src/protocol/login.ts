@@ -10,6 +10,7 @@ import { secretVariants } from '../base/secret.ts';
 import { codeOfWire, KeyvalError } from '../errors.ts';
 import { FAIL_CODE, FAIL_TEXT } from './client-codec.ts';
 import { splitFailText } from './deadlock-cycle.ts';
+import { receivedError } from './error-texts.ts';
 import type { FrameDecoder } from './frame-decoder.ts';
 import type { FrameWriter } from './frame-writer.ts';
 import {
@@ -261,7 +262,7 @@ export function decodeFail(body: Uint8Array): KeyvalError {
   if (body.length < FAIL_TEXT) return new KeyvalError('KV_BAD_FRAME', 'malformed FAIL reply: the body is truncated');
   const code = codeOfWire(readU16(body, FAIL_CODE));
   const text = utf8.decode(body.subarray(FAIL_TEXT));
-  if (code !== 'KV_DEADLOCK') return new KeyvalError(code, text);
+  if (code !== 'KV_DEADLOCK') return receivedError(code, text);
   const { message, cycle } = splitFailText(text);
   return new KeyvalError(code, message, { cycle });
 }

@@ -38,9 +38,6 @@ export interface WorkerFacts {
  */
 export type MemoryState = 'ok' | 'high' | 'full';
 
-/** Ends the `obstacle` of a primary that rejects writes because a replica is full. Other nodes recognize it by this text. */
-export const FULL_REPLICA_OBSTACLE = 'has reached --max-memory; delete keys or raise the limit';
-
 /** The memory usage of a node. Nodes of older releases send only the first three fields. */
 export interface MemoryFacts {
   /** The memory that counts against --max-memory. */

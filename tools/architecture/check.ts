@@ -2,7 +2,7 @@
 import { headerCommentRule, spreadRule } from './form-rules.ts';
 import { clientEntryRule, cycleRule, layerRule, packageRule, subfolderCycleRule } from './import-rules.ts';
 import type { Rule } from './source-tree.ts';
-import { coreWordRule, simulatedWordRule, timerRule } from './word-rules.ts';
+import { coreWordRule, messageRule, simulatedWordRule, timerRule } from './word-rules.ts';
 
 /** Returns the rules by title. `dependencies` lists the packages that the source may use at run time. */
 export function rules(dependencies: readonly string[]): ReadonlyMap<string, Rule> {
@@ -15,6 +15,7 @@ export function rules(dependencies: readonly string[]): ReadonlyMap<string, Rule
     ['cores are synchronous and use no clock, random numbers or process state', coreWordRule],
     ['protocol/, node/ and client/ get time and random numbers only through ports', simulatedWordRule],
     ['only io/ sets real timers', timerRule],
+    ['only protocol parses or edits the text of an error', messageRule],
     ['every file starts with a header comment', headerCommentRule],
     ['no array is spread into the arguments of push, unshift, Math.min or Math.max', spreadRule],
   ]);

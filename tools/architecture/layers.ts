@@ -53,7 +53,7 @@ export const layers: readonly Layer[] = [
   ),
   {
     files: 'bulk/',
-    may: ['bulk/', 'base/', 'errors.ts', 'protocol/limits.ts'],
+    may: ['bulk/', 'base/', 'errors.ts', 'protocol/error-texts.ts', 'protocol/limits.ts'],
     mayTypes: ['protocol/node-facts.ts'],
     builtins: 'pure',
     packages: false,

@@ -60,6 +60,35 @@ export function timerRule(tree: SourceTree): Violation[] {
   return banned(tree, [...folders], timers);
 }
 
+const STRING_SEARCH = 'includes|startsWith|endsWith|indexOf|lastIndexOf|match|matchAll|search|replace|replaceAll|split';
+/** The names under which the source passes the text of an error. */
+const MESSAGE = String.raw`\b(?:\w*[mM]essage|obstacle|problem|reasons?)\b`;
+const messageSearch = new RegExp(
+  [
+    String.raw`${MESSAGE}(?: \?\? [^()]*\))?\s*\??\.(?:${STRING_SEARCH})\(`,
+    String.raw`\.(?:test|exec)\([\w.?]*${MESSAGE}\)`,
+    String.raw`(?<!typeof [\w.?]*)\.message [!=]== (?!null|undefined)`,
+  ].join('|'),
+  'g',
+);
+
+/** These files read the messages of other software, which has no codes for the errors that they need to recognize. */
+const foreignMessageReaders: readonly string[] = [
+  'cli/shared/command-line.ts', // yargs
+  'cli/config/configuration.ts', // valibot, whose issues carry message templates
+  'cli/config/config-file.ts', // valibot, whose issues carry message templates
+  'io/store/libpq/connect.ts', // pg
+  'io/tls/tls-client.ts', // OpenSSL
+  'io/tls/tls-context.ts', // OpenSSL
+];
+
+/** Reports code outside protocol/ that searches, edits or compares the text of an error. */
+export function messageRule(tree: SourceTree): Violation[] {
+  return [...tree.values()]
+    .filter(({ path }) => folderOf(path) !== 'protocol' && !foreignMessageReaders.includes(path))
+    .flatMap((file) => find(file, messageSearch, 'only protocol/ may parse a message; use reasonOf instead of'));
+}
+
 function banned(tree: SourceTree, folders: readonly string[], words: readonly string[]): Violation[] {
   const pattern = new RegExp(`(?<![.\\w$#])(?:${words.map(spaced).join('|')})(?![\\w$])`, 'g');
   return [...tree.values()]

@@ -2,7 +2,7 @@
  * The retry loop of imports, backups and restores. Transient errors are retried until `--retry-for` has elapsed without
  * progress.
  */
-import { type Code, KeyvalError } from '../../errors.ts';
+import { KeyvalError } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
 import { pause } from './rate-limiter.ts';
 import { isTransient, RetryBudget, reportsRestart } from './retry-policy.ts';
@@ -12,11 +12,6 @@ export interface LoaderOptions {
   readonly timeoutMs: number;
   readonly retryForMs: number;
   readonly signal: AbortSignal;
-}
-
-interface RetryCause {
-  readonly code: Code;
-  readonly message: string;
 }
 
 export class Attempts {
@@ -64,7 +59,7 @@ export class Attempts {
    * Sleeps for the backoff delay before the next attempt. `why` is the error of the previous attempt.
    * @throws KeyvalError if the retry period has ended, the error reports a restart, or the signal is aborted.
    */
-  async wait(lines: string, why: RetryCause): Promise<void> {
+  async wait(lines: string, why: KeyvalError): Promise<void> {
     if (reportsRestart(why)) throw new KeyvalError('KV_RESTARTED', why.message);
     if (this.#budget.isExhausted) {
       const unsure =

@@ -2,10 +2,12 @@
  * Imports one chunk of NDJSON lines into the cluster. Lines that fail with a transient error are retried, which is safe
  * because storing a row is idempotent. Invalid lines are reported with their line number in the file.
  */
+
 import { pushAll } from '../../base/arrays.ts';
 import { parseRows } from '../../bulk/ndjson-rows.ts';
 import { RowReader } from '../../bulk/rows.ts';
 import { KeyvalError } from '../../errors.ts';
+import { receivedError } from '../../protocol/error-texts.ts';
 import { LOAD_FAILURES_MAX } from '../../protocol/limits.ts';
 import type { LoadFailure, LoadResult } from '../../protocol/load-codec.ts';
 import type { BytesClient } from '../shared/connection.ts';
@@ -49,12 +51,12 @@ export class ChunkLoader {
     const attempts = new Attempts(this.#options);
     const first = await this.#loadText(attempts, textOf(chunk), chunk.text);
     if (first.failed === 0) return { rows: first.rows, failures: [] };
-    const restarted = first.failures.find(reportsRestart);
+    const restarted = first.failures.map(errorOf).find(reportsRestart);
     if (restarted !== undefined) await attempts.wait(textOf(chunk), restarted);
     const known = allFailures(chunk, first);
     const rejected = known.filter(({ code }) => !isTransient(code));
     if (rejected.length < first.failed) {
-      const why = reasonOf(first.failures);
+      const why = retryCauseOf(first.failures);
       pushAll(rejected, await this.#retryLines(attempts, linesToRetry(chunk, first, known), why));
     }
     rejected.sort((a, b) => a.line - b.line);
@@ -66,7 +68,7 @@ export class ChunkLoader {
    * batches small enough for the node to list every failure. Later rounds therefore resend only failed lines, and every
    * stored row counts as progress.
    */
-  async #retryLines(attempts: Attempts, lines: readonly Line[], why: LoadFailure | undefined): Promise<LoadFailure[]> {
+  async #retryLines(attempts: Attempts, lines: readonly Line[], why: KeyvalError | undefined): Promise<LoadFailure[]> {
     const rejected: LoadFailure[] = [];
     let left = lines;
     for (let failure = why; left.length > 0; ) {
@@ -80,7 +82,7 @@ export class ChunkLoader {
           if (isTransient(found.code)) failed.push(line);
           else rejected.push({ ...found, line: line.number });
         }
-        failure = reasonOf(failures) ?? failure;
+        failure = retryCauseOf(failures) ?? failure;
         if (failed.length > 0 && failure !== undefined && attempts.isExhausted)
           await attempts.wait(numbersOf(left), failure);
       }
@@ -131,9 +133,14 @@ function numbersOf(lines: readonly Line[]): string {
 }
 
 /** Picks the transient failure to report as the reason for a retry, preferring any error over a plain timeout. */
-function reasonOf(failures: readonly LoadFailure[]): LoadFailure | undefined {
+function retryCauseOf(failures: readonly LoadFailure[]): KeyvalError | undefined {
   const transient = failures.filter(({ code }) => isTransient(code));
-  return transient.find(({ code }) => code !== 'KV_DEADLINE') ?? transient[0];
+  const failure = transient.find(({ code }) => code !== 'KV_DEADLINE') ?? transient[0];
+  return failure && errorOf(failure);
+}
+
+function errorOf({ code, message }: LoadFailure): KeyvalError {
+  return receivedError(code, message);
 }
 
 /**

@@ -5,10 +5,12 @@
  * restarted or stopped. A restarted node has a new incarnation (a per-process ID), which it reports at login, so the
  * client sees a restart before it receives any reply from the new process.
  */
+
 import { smallestOf } from '../../base/arrays.ts';
 import type { ClusterStatus } from '../../client/admin/cluster-status.ts';
 import { KeyvalError } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
+import { parseObstacle } from '../../protocol/error-texts.ts';
 import type { BytesClient } from '../shared/connection.ts';
 import { usage } from '../shared/values.ts';
 import type { Interruption } from './interruption.ts';
@@ -148,7 +150,8 @@ export class RestartDetector {
 
 function findRestartMessage({ nodes }: ClusterStatus): string | null {
   for (const node of nodes) {
-    if (node.state === 'up' && node.obstacle?.includes('KV_RESTARTED')) return `${node.endpoint}: ${node.obstacle}`;
+    if (node.state === 'up' && parseObstacle(node.obstacle)?.kind === 'restarted')
+      return `${node.endpoint}: ${node.obstacle}`;
   }
   return null;
 }

@@ -1,6 +1,5 @@
 /** The retry policy of the bulk commands: which errors are transient, and exponential backoff within `--retry-for`. */
-import type { Code } from '../../errors.ts';
-import { codes } from '../../errors.ts';
+import { type Code, codes, hasReason, type KeyvalError } from '../../errors.ts';
 
 export const DEFAULT_RETRY_FOR_MS = 60_000;
 
@@ -19,8 +18,8 @@ export function isTransient(code: Code): boolean {
 /**
  * Returns true if the error says that a partition rejects writes because its nodes restarted. Retrying does not help.
  */
-export function reportsRestart({ code, message }: { readonly code: Code; readonly message: string }): boolean {
-  return code === 'KV_RESTARTED' || (code === 'KV_NO_QUORUM' && message.includes('KV_RESTARTED'));
+export function reportsRestart(error: KeyvalError): boolean {
+  return error.code === 'KV_RESTARTED' || hasReason(error, 'restarted');
 }
 
 /** Tracks the time since the last progress and computes the backoff delay before the next retry. */

@@ -1,7 +1,9 @@
 /** `keyval check` verifies that all replicas of each partition hold the same data. */
+
 import { counted } from '../../base/counted.ts';
 import type { PartitionCheck } from '../../client/bulk/check.ts';
 import { ExitCode } from '../../errors.ts';
+import { splitCheckReason } from '../../protocol/error-texts.ts';
 import type { Command } from '../shared/command.ts';
 import { withClient } from '../shared/connection.ts';
 import { type Document, formatOf, printResults } from '../shared/output.ts';
@@ -76,9 +78,6 @@ function rowsOf({ partition, verdict, replicas }: PartitionCheck): string[][] {
 
 const REASON_HEADINGS = ['NOT COMPARED', 'FOR EXAMPLE', 'REASON'];
 
-/** Matches an error code that appears twice because the error message itself starts with the code. */
-const REPEATED_ERROR_CODE: RegExp = /KV_RESTARTED: (?=KV_RESTARTED: )/g;
-
 /**
  * Returns one table row per distinct reason why partitions could not be compared. Grouping is needed because one failed
  * node produces the same reason for hundreds of partitions.
@@ -86,10 +85,7 @@ const REPEATED_ERROR_CODE: RegExp = /KV_RESTARTED: (?=KV_RESTARTED: )/g;
 function reasonRowsOf(checks: readonly PartitionCheck[]): string[][] {
   const groups = new Map<string, { readonly text: string; readonly example: number; count: number }>();
   for (const { partition, replicas, reason } of checks) {
-    const clauses = (reason ?? '')
-      .replaceAll(`partition ${partition}: `, '')
-      .replaceAll(REPEATED_ERROR_CODE, '')
-      .split('; ');
+    const clauses = splitCheckReason(reason ?? '', partition);
     if (replicas.length > 1) clauses.push(`the other ${replicas.length} replicas are identical`);
     const key = [...clauses].sort().join(); // Each primary lists its backups in a different order.
     const group = groups.get(key);

@@ -1,7 +1,9 @@
 /** `keyval import` loads keys from a file or from standard input into the cluster. */
+
 import { counted } from '../../base/counted.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import { fileInfo, readChunks } from '../../io/fs/long-files.ts';
+import { parseReason } from '../../protocol/error-texts.ts';
 import type { LoadFailure } from '../../protocol/load-codec.ts';
 import { ChunkLoader, type ChunkOutcome } from '../bulk/chunk-loader.ts';
 import { ImportProgressFile, importProgressPathOf } from '../bulk/import-progress.ts';
@@ -40,17 +42,14 @@ const TRUNCATED_ARRAY_ERROR = {
 } as const;
 
 /**
- * Matches errors about JSON fields that are typical of Consul, etcd or `keyval scan` output. Such an error gets a hint
+ * Matches the JSON fields that are typical of Consul, etcd or `keyval scan` output. An error about one gets a hint
  * about `--format`, because users would otherwise delete the field and import values that are still base64-encoded.
  */
-const OTHER_FORMAT_FIELD = /^there is no member '(flags|header|kvs|create_revision|mod_revision|revision)'/i;
+const OTHER_FORMAT_FIELD = /^(flags|header|kvs|create_revision|mod_revision|revision)$/i;
 const OTHER_FORMAT_HINT =
   'this row seems to be in another format, whose values may be base64; import it with --format consul, etcd or listing';
 /** A flat object that has a member named `key` or `value` is detected as a row, and fails on its other members. */
-const UNKNOWN_FIELD = /^there is no member /;
 const FLAT_OBJECT_HINT = 'if the input is one object whose members are the keys, import it with --format json';
-/** The row parser accepts only strings, but the command also accepts the values that `quoteLiteralValues` converts. */
-const VALUE_TYPE_ERROR = /^'value' must be a string$/;
 
 export const importCommand: Command = {
   name: 'import',
@@ -203,12 +202,15 @@ class LineErrors {
   readonly reportFailure = ({ line, code, message }: LoadFailure): boolean => {
     this.#reported += 1;
     this.#figures.failed += 1;
-    const problem = message.replace(VALUE_TYPE_ERROR, '$&, a number or a boolean');
+    const reason = parseReason(code, message);
+    const field = reason?.kind === 'unknown-field' ? reason.name : null;
+    // The row parser accepts only strings, but the command also accepts the values that `quoteLiteralValues` converts.
+    const problem = reason?.kind === 'value-not-string' ? `${message}, a number or a boolean` : message;
     this.#progress.note(`${this.#source.locate(line)}: ${code}: ${problem}`);
-    if (!this.#hasHinted && OTHER_FORMAT_FIELD.test(message)) {
+    if (!this.#hasHinted && field !== null && OTHER_FORMAT_FIELD.test(field)) {
       this.#hasHinted = true;
       this.#progress.note(`keyval: ${OTHER_FORMAT_HINT}`);
-    } else if (line === 1 && UNKNOWN_FIELD.test(message)) this.#progress.note(`keyval: ${FLAT_OBJECT_HINT}`);
+    } else if (line === 1 && field !== null) this.#progress.note(`keyval: ${FLAT_OBJECT_HINT}`);
     if (this.#reported <= this.#max) return true;
     this.#progress.note(
       `keyval: aborted after more than ${counted(this.#max, 'invalid line')}; raise --max-errors to allow more`,

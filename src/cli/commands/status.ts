@@ -105,7 +105,7 @@ export function statusText(
       .join('\n'),
     upNodes(found)
       .flatMap(memoryProblems)
-      .map(({ text }) => text)
+      .map(({ code, text }) => (code === 'memory-full' ? `${text}; delete keys or raise the limit` : text))
       .join('\n'),
     upNodes(found).flatMap(storeOf).join('\n') || NO_STORE_WARNING,
   ];

@@ -1,9 +1,8 @@
 /** Lets the wait of `keyval lock` for a busy lock continue across outages of the cluster. */
 import { Backoff, isOutage } from '../../client/requests/outages.ts';
-import { codes, ExitCode, type KeyvalError } from '../../errors.ts';
+import { codes, ExitCode, hasReason, type KeyvalError } from '../../errors.ts';
 import { systemClock, systemTimers } from '../../io/process/clock.ts';
 import { systemRandom } from '../../io/process/random.ts';
-import { tooEarlyMs } from '../../protocol/too-early.ts';
 import { note } from '../shared/streams.ts';
 
 /**
@@ -21,7 +20,7 @@ export async function waitAcrossOutages<T>(
   try {
     return await acquire(0);
   } catch (error) {
-    const isBusy = (error as KeyvalError).code === 'KV_LOCK_BUSY' || tooEarlyMs(error as KeyvalError) !== null;
+    const isBusy = (error as KeyvalError).code === 'KV_LOCK_BUSY' || hasReason(error, 'too-early');
     if (!isBusy || waitMs === 0) throw error;
   }
   const backoff = new Backoff({ timers: systemTimers, random: systemRandom }, signal);

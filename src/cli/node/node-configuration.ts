@@ -3,6 +3,7 @@
  * option, the files that options refer to, the combination of options, and whether the listen address belongs to this
  * machine.
  */
+
 import { resolve } from 'node:path';
 import { formatAddress } from '../../base/address.ts';
 import type { Address } from '../../base/ports.ts';
@@ -16,6 +17,7 @@ import { withOwnPeer } from '../../io/net/own-peer.ts';
 import { resolveSettings } from '../../io/store/libpq/settings.ts';
 import { namedFilesOf, nodeCertificate } from '../../io/tls/node-certificate.ts';
 import { parseUsers } from '../../node/access/users-document.ts';
+import { optionsNamedIn } from '../../protocol/error-texts.ts';
 import { type CheckedNodeOptions, checkNodeOptions, withProcessDefaults } from '../../server/check-options.ts';
 import { NO_DATA } from '../../server/node-options.ts';
 import { version } from '../../version.ts';
@@ -209,8 +211,7 @@ async function tryCheckOptions(options: NodeOptions): Promise<CheckedNodeOptions
  * the configuration file.
  */
 function withOrigins(problem: string, found: FoundByName): string {
-  const names = new Set(problem.match(/(?<=--)[a-z-]+/g));
-  const origins = [...names].flatMap((name) => {
+  const origins = optionsNamedIn(problem).flatMap((name) => {
     const one = found.get(name);
     if (one === undefined || one.source.from === 'flag' || one.source.from === 'default') return [];
     return `--${name} is from ${sourceText(one)}`;

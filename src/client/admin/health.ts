@@ -38,13 +38,8 @@ export function countPartitions(found: ClusterStatus): { total: number; serving:
   return { total, serving: up.reduce((sum, { partitions }) => sum + partitions.serving, 0) };
 }
 
-/** Removes the advice that ends the description of a full node, for callers that show their own. */
-export function withoutMemoryAdvice(text: string): string {
-  return text.replace('; delete keys or raise the limit', '');
-}
-
 /** Returns why a node rejects some writes, or null if it accepts all. */
-export function obstacleText({ endpoint, obstacle }: UpNode): string | null {
+export function obstacleText({ endpoint, obstacle }: Pick<UpNode, 'endpoint' | 'obstacle'>): string | null {
   return obstacle === null ? null : `${endpoint} rejects some writes: ${obstacle}`;
 }
 
@@ -95,7 +90,7 @@ export function memoryProblems({ endpoint, memory, protocol }: UpNode): MemoryPr
   const problems: MemoryProblem[] = [];
   const add = (code: MemoryProblem['code'], text: string): void => void problems.push({ code, text });
   if (state === 'high') add('memory-high', `${uses}; writes are rejected at the limit`);
-  if (state === 'full') add('memory-full', `${uses} and is full; delete keys or raise the limit`);
+  if (state === 'full') add('memory-full', `${uses} and is full`);
   if (protocol < VERSION_5 && share > LEGACY_SNAPSHOT_MEMORY_FRACTION)
     add(
       'memory-blocks-upgrade',

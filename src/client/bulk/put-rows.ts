@@ -3,12 +3,10 @@
  * use it. It is not ordered with the client's other calls (R29), so it is not part of the public API.
  */
 import { WireRowReader } from '../../base/wire-rows.ts';
-import { KeyvalError } from '../../errors.ts';
 import { returnBuffer, takeBuffer } from '../../protocol/buffer-pool.ts';
 import { PUTS } from '../../protocol/opcode.ts';
 import { decodePutCounts, encodeRowsPayload, PUT_ROWS, type PutCounts } from '../../protocol/put-rows-codec.ts';
 import { Shape } from '../connection/reply-decoders.ts';
-import { formatKey } from '../input/key-in-errors.ts';
 import { listen } from '../requests/aborts.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import { Operation } from '../requests/operation.ts';
@@ -28,9 +26,8 @@ export async function putRows(
   first.next();
   const { promise, resolve, reject } = Promise.withResolvers<unknown>();
   const deadlineMs = dispatcher.ports.clock.monotonicMs() + timeoutMs;
-  const fail = (error: KeyvalError): void => reject(withoutKey(error, first.key));
   const buffer = takeBuffer(PUT_ROWS + rows.length);
-  const operation = new Operation(PUTS, first.key, encodeRowsPayload(mode, rows, buffer), deadlineMs, resolve, fail);
+  const operation = new Operation(PUTS, first.key, encodeRowsPayload(mode, rows, buffer), deadlineMs, resolve, reject);
   // The counts take the place of an increment's sum in the reply.
   operation.shape = Shape.sum;
   if (signal === undefined || listen(dispatcher, operation, signal)) dispatcher.submit(operation);
@@ -39,11 +36,4 @@ export async function putRows(
   } finally {
     returnBuffer(buffer);
   }
-}
-
-/** Removes the key by which the request was routed from an error message, because the error concerns all rows. */
-function withoutKey(error: KeyvalError, key: Uint8Array): KeyvalError {
-  const { code, message, outcome, cause } = error;
-  const suffix = ` (key ${formatKey(key)})`;
-  return message.endsWith(suffix) ? new KeyvalError(code, message.slice(0, -suffix.length), { outcome, cause }) : error;
 }

@@ -5,7 +5,7 @@
 
 import type { Random } from '../../base/ports.ts';
 import { VERSION_5 } from '../../base/versions.ts';
-import { KeyvalError } from '../../errors.ts';
+import { hasReason, KeyvalError } from '../../errors.ts';
 import type { Operation } from '../requests/operation.ts';
 import type { NodeLink } from './node-link.ts';
 
@@ -36,10 +36,14 @@ export class LinkSet {
     return link;
   }
 
-  /** Returns an error that lists why each node is unreachable. */
-  unreachableError(advice: (reasons: string) => string = () => ''): KeyvalError {
+  /**
+   * Returns an error that lists why each node is unreachable, followed by `advice`. The advice is omitted if an HTTP
+   * server has replied, because that error has its own.
+   */
+  unreachableError(advice = ''): KeyvalError {
     const reasons = [...this].map((link) => link.lastError?.message ?? `${link.endpoint}: no reply`).join('; ');
-    return new KeyvalError('KV_UNREACHABLE', `no node is reachable: ${reasons}${advice(reasons)}`);
+    const hasAdvice = [...this].some((link) => hasReason(link.lastError, 'http-server'));
+    return new KeyvalError('KV_UNREACHABLE', `no node is reachable: ${reasons}${hasAdvice ? '' : advice}`);
   }
 
   openGiven(): void {

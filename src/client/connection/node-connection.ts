@@ -3,7 +3,7 @@
  */
 import { parseEndpoint } from '../../base/endpoint.ts';
 import type { Channel, ChannelHandler, TimerHandle } from '../../base/ports.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, reasonOf, withReason } from '../../errors.ts';
 import { DecodeStatus, FrameDecoder } from '../../protocol/frame-decoder.ts';
 import { BY_CERTIFICATE, HelloFlag, Role, type Welcome } from '../../protocol/hello-codec.ts';
 import { Caller } from '../../protocol/login.ts';
@@ -107,7 +107,7 @@ export class NodeConnection implements ChannelHandler {
       const text = cause instanceof Error ? cause.message : String(cause);
       const isRefused = cause instanceof KeyvalError && (cause.code === 'KV_TLS' || cause.code === 'KV_FORBIDDEN');
       const error = new KeyvalError(isRefused ? cause.code : 'KV_UNREACHABLE', `${endpoint}: ${text}`, { cause });
-      this.#fail({ error, kind: isRefused ? 'refused' : 'unreachable' });
+      this.#fail({ error: withReason(error, reasonOf(cause)), kind: isRefused ? 'refused' : 'unreachable' });
     }
   }
 
@@ -156,6 +156,7 @@ export class NodeConnection implements ChannelHandler {
         ? 'is an HTTP server; to connect through an HTTP proxy, use a ws:// or wss:// URL'
         : `sent an invalid frame length of ${length} bytes`;
     const error = new KeyvalError('KV_BAD_FRAME', `${this.route.endpoint} ${what}`);
+    if (length === HTTP_AS_LENGTH) withReason(error, { kind: 'http-server' });
     this.#fail({ error, kind: 'dropped' });
   }
 

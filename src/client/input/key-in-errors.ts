@@ -1,8 +1,10 @@
 /**
  * Adds the key to error messages, so that a caller with many requests in flight can identify the request that failed.
  */
+
 import { printable } from '../../base/printable.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, reasonOf, withReason } from '../../errors.ts';
+import { appendKey } from '../../protocol/error-texts.ts';
 import type { Key } from './key-buffer.ts';
 
 /** The maximum number of characters of a key that an error message shows. */
@@ -15,14 +17,12 @@ const utf8 = new TextDecoder('utf-8', { fatal: true });
  */
 export function withKeyInMessage(error: KeyvalError, key: Key): KeyvalError {
   const name = formatKey(key);
-  if (name === '' || error.message.includes(name)) return error;
+  const message = name === '' ? null : appendKey(error.message, name);
+  if (message === null) return error;
   const { outcome, revision, cycle, index, cause } = error;
   const shared = { outcome, cycle, index, cause };
-  return new KeyvalError(
-    error.code,
-    `${error.message} (key ${name})`,
-    revision === undefined ? shared : { ...shared, revision },
-  );
+  const copy = new KeyvalError(error.code, message, revision === undefined ? shared : { ...shared, revision });
+  return withReason(copy, reasonOf(error));
 }
 
 /**

@@ -11,8 +11,7 @@
  * mode or a stronger one, and the client starts no other conversion of that lock.
  */
 import { isDownward, LockMode } from '../../base/lock-mode.ts';
-import { type Code, KeyvalError } from '../../errors.ts';
-import { isStoreStall } from '../../protocol/store-stall.ts';
+import { type Code, hasReason, KeyvalError } from '../../errors.ts';
 import type { Content } from '../connection/reply-decoders.ts';
 import type { Key } from '../input/key-buffer.ts';
 import {
@@ -41,7 +40,9 @@ export const UNREAD: Content = { bytes: null, revision: 0n };
  */
 export function isUnstored(error: unknown, awaitsStore: boolean): error is KeyvalError {
   if (!(error instanceof KeyvalError)) return false;
-  return isStoreStall(error) || (awaitsStore && (error.code === 'KV_DEADLINE' || error.code === 'KV_OVERLOADED'));
+  return (
+    hasReason(error, 'store-stall') || (awaitsStore && (error.code === 'KV_DEADLINE' || error.code === 'KV_OVERLOADED'))
+  );
 }
 
 interface Keys {

@@ -7,9 +7,8 @@ import { Bag } from '../../base/bag.ts';
 import { highU32, lowU32, writeU32 } from '../../base/bytes.ts';
 import { nextDelayMs } from '../../base/jitter.ts';
 import { LockMode } from '../../base/lock-mode.ts';
-import { KeyvalError } from '../../errors.ts';
+import { hasReason, KeyvalError, reasonOf } from '../../errors.ts';
 import * as op from '../../protocol/opcode.ts';
-import { tooEarlyMs } from '../../protocol/too-early.ts';
 import {
   conversionPayload,
   lockPayload,
@@ -119,13 +118,13 @@ export class LockRequests {
     ask: (waitMs: number) => void,
     reject: Fail,
   ): void {
-    const forMs = tooEarlyMs(error);
+    const reason = reasonOf(error);
     const leftMs = untilMs - this.#nowMs;
-    if (forMs === null || leftMs <= 0) return reject(error);
+    if (reason?.kind !== 'too-early' || leftMs <= 0) return reject(error);
     const { random } = this.#dispatcher.ports;
     const jitterMs = nextDelayMs(PAUSE_MS, PAUSE_MS, PAUSE_MS_MAX, () => random.u32() / 2 ** 32);
     // The node rounds the remaining time up to whole seconds, so retry up to a second early.
-    const pauseMs = Math.max(forMs - 1000, 0) + jitterMs;
+    const pauseMs = Math.max(reason.forMs - 1000, 0) + jitterMs;
     this.#pauses.begin(Math.min(pauseMs, leftMs), signal, (ended) => {
       if (ended === null) ask(Math.max(0, untilMs - this.#nowMs));
       else reject(ended);
@@ -268,7 +267,7 @@ function payloadOf({ mode, flags, permits, delayMs, label }: LockSettings, flow:
  * Returns true if the node rejected the lock request and retains no state for it, so that no cancellation is needed.
  */
 function isDefiniteRejection(error: KeyvalError): boolean {
-  return error.code === 'KV_LOCK_BUSY' || error.code === 'KV_DEADLOCK' || tooEarlyMs(error) !== null;
+  return error.code === 'KV_LOCK_BUSY' || error.code === 'KV_DEADLOCK' || hasReason(error, 'too-early');
 }
 
 /** Encodes the sequence number by which cancel (CNCL) and watch (WANT) requests refer to an earlier lock request. */

@@ -4,9 +4,8 @@
  */
 import { writeU16, writeU32 } from '../../base/bytes.ts';
 import type { Clock } from '../../base/ports.ts';
-import { KeyvalError } from '../../errors.ts';
+import { KeyvalError, reasonOf } from '../../errors.ts';
 import * as codec from '../../protocol/client-codec.ts';
-import { leaseLimitIn } from '../../protocol/lease-limit.ts';
 import { NAME_BYTES_MAX } from '../../protocol/limits.ts';
 import { ATCH, CLOS } from '../../protocol/opcode.ts';
 import type { NodeLink } from '../connection/node-link.ts';
@@ -62,8 +61,9 @@ export class Attacher {
     };
     const failed = (error: KeyvalError): void => {
       attachment.attaching = false;
-      const limitMs = leaseLimitIn(error);
-      if (limitMs === null || limitMs >= leaseMs) return listener.failed(error);
+      const reason = reasonOf(error);
+      if (reason?.kind !== 'lease-limit' || reason.limitMs >= leaseMs) return listener.failed(error);
+      const { limitMs } = reason;
       if (!this.#session.isLeaseFlexible) return listener.failed(leaseAboveLimit(leaseMs, limitMs));
       this.#session.leaseMs = Math.min(this.#session.leaseMs, limitMs);
       listener.leaseLowered();

@@ -193,7 +193,7 @@ export class Dispatcher implements LinkOwner {
   }
 
   /** Returns an error that lists why each node is unreachable, followed by `advice` for those reasons. */
-  unreachableError(advice: (reasons: string) => string): KeyvalError {
+  unreachableError(advice: string): KeyvalError {
     return this.#links.unreachableError(advice);
   }
 

@@ -1,6 +1,6 @@
 /** Completes requests. Each request is resolved or rejected exactly once, and all client state for it is released. */
 import { KeyvalError } from '../../errors.ts';
-import { ATOM, MGET } from '../../protocol/opcode.ts';
+import { ATOM, MGET, PUTS } from '../../protocol/opcode.ts';
 import type { CachedReads } from '../cache/cached-reads.ts';
 import type { FragmentedReplies } from '../connection/fragmented-replies.ts';
 import { withKeyInMessage } from '../input/key-in-errors.ts';
@@ -48,7 +48,9 @@ export class Endings {
     const error = leavesWriteInDoubt(operation, reason) ? ambiguous(operation, reason.message) : reason;
     // The node names the forbidden key of a transaction, which need not be the key that routes the request.
     const namesKey = error.code === 'KV_FORBIDDEN' && (operation.opcode === ATOM || operation.opcode === MGET);
-    operation.reject(operation.body === null && !namesKey ? withKeyInMessage(error, operation.key) : error);
+    // The error of a batch of rows concerns all of its keys.
+    const addsKey = operation.body === null && !namesKey && operation.opcode !== PUTS;
+    operation.reject(addsKey ? withKeyInMessage(error, operation.key) : error);
   }
 
   rejectUnknown(operation: Operation, why: string): void {

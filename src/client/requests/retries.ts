@@ -9,10 +9,8 @@
  * redirect (MOVD) instead.
  */
 import type { Clock } from '../../base/ports.ts';
-import { KeyvalError } from '../../errors.ts';
+import { hasReason, KeyvalError } from '../../errors.ts';
 import * as op from '../../protocol/opcode.ts';
-import { isStoreStall } from '../../protocol/store-stall.ts';
-import { tooEarlyMs } from '../../protocol/too-early.ts';
 import type { FragmentedReplies } from '../connection/fragmented-replies.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { CallOrder } from '../order/call-order.ts';
@@ -47,7 +45,7 @@ export class Retries {
     const certain = error.outcome === 'not-done' && error.code !== 'KV_NO_SESSION';
     if (error.outcome === 'unknown') operation.unknown = true;
     // The code that acquires the lock retries it later.
-    if (tooEarlyMs(error) !== null) return endings.reject(operation, error);
+    if (hasReason(error, 'too-early')) return endings.reject(operation, error);
     // A watch repeats its polls itself, because their partitions may have to be grouped differently.
     if (operation.opcode === op.POLL) return endings.reject(operation, error);
     // The gossip client treats a timeout as the loss of its node, so report an overload instead of retrying until the
@@ -55,7 +53,7 @@ export class Retries {
     if (operation.opcode === op.VINE && error.code === 'KV_OVERLOADED') return endings.reject(operation, error);
     // A node reports a stalled store only after it has waited longer than a failover takes.
     const storeWaitUntilMs = operation.failsFast ? -Infinity : (operation.storeWaitUntilMs ?? Infinity);
-    if (isStoreStall(error) && this.#parts.clock.monotonicMs() >= storeWaitUntilMs)
+    if (hasReason(error, 'store-stall') && this.#parts.clock.monotonicMs() >= storeWaitUntilMs)
       return endings.reject(operation, error);
     if (retried(error.code) && !(operation.once && error.code === 'KV_NO_QUORUM')) return this.#retryLater(operation);
     if (operation.unknown && certain && !isFinalOutcome(error.code))

@@ -3,11 +3,10 @@
  * come from one state, and its writes commit only in that state (C3).
  */
 import { readBigU64, readU32 } from '../../base/bytes.ts';
-import { KeyvalError } from '../../errors.ts';
+import { hasReason, KeyvalError } from '../../errors.ts';
 import { ATOMIC_OPERATIONS_MAX, AtomicKind, FAILED_REASON } from '../../protocol/atomic-codec.ts';
 import { DONE_EPOCH, DONE_OUTCOME, DONE_PAYLOAD, DoneOutcome } from '../../protocol/client-codec.ts';
 import { ATOM, MGET } from '../../protocol/opcode.ts';
-import { isStoreStall } from '../../protocol/store-stall.ts';
 import { TurnFlag, withTurn } from '../../protocol/turn-codec.ts';
 import type { Conflict, Contention } from './contention.ts';
 import { encodeSteps, failedIndex, failureError, isWrite, plainStep, revisionCheck, type Step } from './operations.ts';
@@ -105,7 +104,7 @@ export class Attempt {
       } catch (error) {
         // A key that the callback may not need any more must not fail the transaction.
         const { code } = error as KeyvalError;
-        const concernsOneKey = code === 'KV_TOO_LARGE' || code === 'KV_FORBIDDEN' || isStoreStall(error as KeyvalError);
+        const concernsOneKey = code === 'KV_TOO_LARGE' || code === 'KV_FORBIDDEN' || hasReason(error, 'store-stall');
         if (extra.length === 0 || !concernsOneKey) throw error;
         (this.#contention as Contention).readKeys = [];
       }

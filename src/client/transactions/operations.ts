@@ -1,7 +1,7 @@
 /** Validates and encodes the operations of a transaction, and explains why one of them failed. */
 import { readBigU64, readU32, writeU16, writeU32, writeU48 } from '../../base/bytes.ts';
 import { anything, bigint, describeValue, flag, number, OptionTable } from '../../base/option-table.ts';
-import { type Code, KeyvalError } from '../../errors.ts';
+import { type Code, KeyvalError, type KeyvalErrorOptions, reasonOf, withReason } from '../../errors.ts';
 import * as wire from '../../protocol/atomic-codec.ts';
 import { AtomicFailure, AtomicKind } from '../../protocol/atomic-codec.ts';
 import { DONE_EPOCH } from '../../protocol/client-codec.ts';
@@ -349,8 +349,15 @@ export function otherValueError(key: Key, revision: bigint, index: number): Keyv
 }
 
 function stepError([code, why]: [Code, string], step: Step, revision: bigint, index: number | undefined): KeyvalError {
-  const text = `${index === undefined ? '' : `operation ${index}: `}the key ${nameOf(step)} ${why}; nothing was written`;
-  return new KeyvalError(code, text, code === 'KV_CONFLICT' ? { index, revision } : { index });
+  const problem = `the key ${nameOf(step)} ${why}; nothing was written`;
+  return operationError(code, problem, code === 'KV_CONFLICT' ? { index, revision } : { index });
+}
+
+/** Creates an error whose message starts with the index of the failed operation, if `options` has one. */
+function operationError(code: Code, problem: string, options: KeyvalErrorOptions): KeyvalError {
+  if (options.index === undefined) return new KeyvalError(code, problem, options);
+  const error = new KeyvalError(code, `operation ${options.index}: ${problem}`, options);
+  return withReason(error, { kind: 'operation', problem });
 }
 
 function describeRange(argument: Uint8Array): string {
@@ -391,15 +398,13 @@ function explainCheck(kind: number, revision: bigint): [Code, string] {
 /** Returns an error that names the operation at `index` as its cause. */
 export function withIndex(error: unknown, index: number): unknown {
   if (!(error instanceof KeyvalError)) return error;
-  return new KeyvalError(error.code, `operation ${index}: ${error.message}`, { index, cause: error.cause });
+  return operationError(error.code, error.message, { index, cause: error.cause });
 }
 
 /** Returns an error without its reference to an operation, for a caller that did not pass a list of operations. */
 export function withoutIndex(error: unknown): unknown {
-  if (!(error instanceof KeyvalError) || error.index === undefined) return error;
-  const { code, message, cause, revision } = error;
-  return new KeyvalError(code, message.replace(/^operation \d+: /, ''), {
-    cause,
-    ...(revision !== undefined && { revision }),
-  });
+  const reason = reasonOf(error);
+  if (reason?.kind !== 'operation') return error;
+  const { code, cause, revision } = error as KeyvalError;
+  return new KeyvalError(code, reason.problem, { cause, ...(revision !== undefined && { revision }) });
 }

@@ -1,6 +1,5 @@
 /** Runs one call of `request`: queues for the lock, calls the callback, and releases the lock (C29, C30). */
-import { KeyvalError } from '../../errors.ts';
-import { tooEarlyMs } from '../../protocol/too-early.ts';
+import { hasReason, KeyvalError } from '../../errors.ts';
 import { LOCK_STEALS } from '../../protocol/write.ts';
 import type { ClientCore } from '../client-core.ts';
 import { formatKey } from '../input/key-in-errors.ts';
@@ -106,7 +105,7 @@ export class WebLockRequest {
   /** Returns null if the error only means that there is no lock to hold. Otherwise throws the error for the caller. */
   #onRejected(error: KeyvalError): null {
     const isBusy = error.code === 'KV_LOCK_BUSY';
-    if (this.#hasFailed || (this.#arguments.ifAvailable && (isBusy || tooEarlyMs(error) !== null))) return null;
+    if (this.#hasFailed || (this.#arguments.ifAvailable && (isBusy || hasReason(error, 'too-early')))) return null;
     // A request without a time limit is reported as busy if its lock was stolen before a retry could fetch the grant.
     if (isBusy) throw this.#abortError('was stolen before its grant arrived', error);
     throw error.code === 'KV_LOCK_LOST' ? this.#lostError(error) : error;

@@ -1,4 +1,5 @@
 /** Derives the warnings of `GET /status` from a survey of the cluster. Each says what is wrong and what to do. */
+
 import { counted } from '../../base/counted.ts';
 import {
   acceptsWrites,
@@ -10,7 +11,6 @@ import {
   optionProblems,
   type UpNode,
   upgradeLines,
-  withoutMemoryAdvice,
 } from '../../client/admin/health.ts';
 import {
   type Severity,
@@ -19,7 +19,7 @@ import {
   type WarningDocument,
 } from '../../documents/status-json.ts';
 import type { ClusterSummary } from '../../protocol/cluster-facts.ts';
-import { FULL_REPLICA_OBSTACLE } from '../../protocol/node-facts.ts';
+import { parseObstacle } from '../../protocol/error-texts.ts';
 import type { Survey, SurveyedMember } from './survey.ts';
 
 /** A store whose oldest unwritten change is older than this is reported as lagging. */
@@ -139,9 +139,7 @@ function nodeWarnings({ address, state, facts }: SurveyedMember, survey: Survey)
   }
   return [
     ...writeWarnings(facts, survey),
-    ...memoryProblems(facts).map(({ code, text }) =>
-      warning(code, address, `${withoutMemoryAdvice(text)}.`, MEMORY_ACTIONS[code]),
-    ),
+    ...memoryProblems(facts).map(({ code, text }) => warning(code, address, `${text}.`, MEMORY_ACTIONS[code])),
     ...storeWarnings(facts),
     ...certificateWarnings(facts, survey.unixMs),
   ];
@@ -152,12 +150,14 @@ function writeWarnings(facts: UpNode, { summary, control, members }: Survey): Wa
   const { endpoint, partitions, obstacle } = facts;
   if (partitions.serving >= partitions.primary || control.leader === '' || !(summary && acceptsWrites(summary)))
     return [];
-  const message = `${withoutMemoryAdvice(obstacleText(facts) ?? `${endpoint} rejects some writes`)}.`;
+  const reason = parseObstacle(obstacle);
   // A node names memory only if it has no other reason. The full replica normally has its own warning.
-  if (obstacle?.endsWith(FULL_REPLICA_OBSTACLE)) {
+  if (reason?.kind === 'full-replica') {
+    const message = `${obstacleText({ endpoint, obstacle: reason.problem })}.`;
     const isReported = members.some((member) => member.facts?.memory.state === 'full');
     return isReported ? [] : [warning('memory-full', endpoint, message, FREE_MEMORY)];
   }
+  const message = `${obstacleText(facts) ?? `${endpoint} rejects some writes`}.`;
   const action =
     "This is normal for a moment during a failover. If it persists, resolve the other warnings and read the node's log.";
   return [warning('writes-rejected', endpoint, message, action)];

@@ -1,6 +1,8 @@
 /** Opens outgoing connections over TCP or WebSocket, with or without TLS, and wraps them as channels. */
+
 import { connect as connectSocket } from 'node:net';
 import type { Address, Channel, ChannelHandler, TlsSettings, Transport } from '../../base/ports.ts';
+import { withReason } from '../../errors.ts';
 import { systemTimers } from '../process/clock.ts';
 import { connectTls, handshakeError, PeerHasNoTlsError } from '../tls/tls-client.ts';
 import { readingFor, SocketChannel } from './socket-channel.ts';
@@ -59,15 +61,15 @@ function dial(
     const { webSocketUrl, ...target } = address;
     const reading = webSocketUrl === undefined ? { onread: readingFor(reader) } : {};
     const options = { ...target, noDelay: true, ...reading, ...from };
-    let handshake = 'TLS handshake';
+    let handshake: 'TLS' | 'WebSocket' = 'TLS';
     const socket = tls === null ? connectSocket(options) : connectTls(options, tls);
     const fail = (error: Error): void => {
       timer.cancel();
-      reject(error);
+      reject(handshake === 'WebSocket' ? withReason(error, { kind: 'http-server' }) : error);
       socket.destroy();
     };
     const timer = systemTimers.after(timeoutMs, () =>
-      fail(new Error(`no ${socket.connecting ? 'connection' : handshake} within ${timeoutMs} ms`)),
+      fail(new Error(`no ${socket.connecting ? 'connection' : `${handshake} handshake`} within ${timeoutMs} ms`)),
     );
     signal?.addEventListener('abort', () => fail(new Error('the connection attempt was cancelled')));
     if (!keepsProcess) {
@@ -86,7 +88,7 @@ function dial(
     };
     socket.once(tls === null ? 'connect' : 'secureConnect', () => {
       if (webSocketUrl === undefined) return void resolve(new SocketChannel(socket, onOpen));
-      handshake = 'WebSocket handshake';
+      handshake = 'WebSocket';
       upgradeToWebSocket(socket, webSocketUrl, onOpen).then(resolve, fail);
     });
   });

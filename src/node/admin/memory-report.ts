@@ -1,8 +1,10 @@
 /** Reports a node's memory state to operators through `keyval status`, `/readyz` and log warnings. */
+
 import { counted } from '../../base/counted.ts';
 import { VERSION_5 } from '../../base/versions.ts';
+import { fullReplicaText } from '../../protocol/error-texts.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
-import { FULL_REPLICA_OBSTACLE, type MemoryState } from '../../protocol/node-facts.ts';
+import type { MemoryState } from '../../protocol/node-facts.ts';
 import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { CatchUp } from '../replication/catch-up.ts';
@@ -68,7 +70,7 @@ export class MemoryReport {
     const isEvicting = follower !== null && Number.isFinite(follower.capacityBytes) && follower.capacityBytes > 0;
     if (!isFull && (follower === null || isEvicting)) return null;
     const who = isFull ? 'this node' : `replica ${follower?.name}`;
-    return `partition ${partition.id}: ${who} ${FULL_REPLICA_OBSTACLE}`;
+    return fullReplicaText(partition.id, who);
   }
 
   /** Returns the memory-related reasons why this node is not receiving partitions that are assigned to it. */

@@ -26,7 +26,7 @@ import { Leadership } from './leadership.ts';
 import type { LinkedPeers } from './linked-peers.ts';
 import { nextChange } from './membership.ts';
 import { type DriverHost, RaftDriver } from './raft-driver.ts';
-import { RemovalNotices, removalText } from './removal-notices.ts';
+import { RemovalNotices, removalError, removalText } from './removal-notices.ts';
 import { type Opened, type StateKeeper, stateError } from './state-keeper.ts';
 import type { Waiting } from './waiting.ts';
 
@@ -219,8 +219,7 @@ export class ClusterMember implements DriverHost {
    * removal fails with KV_STATE. One that was running at the time stops serving.
    */
   onRemoved(clusterMap: ClusterMap): void {
-    if (!this.#joining.wasEvicted(clusterMap))
-      return this.#host.failed(new KeyvalError('KV_STATE', removalText(this.#host.keeper.path)));
+    if (!this.#joining.wasEvicted(clusterMap)) return this.#host.failed(removalError(this.#host.keeper.path));
     this.#hasLeft = true;
     this.#driver.stop();
     if (clusterMap.version > (this.clusterMap?.version ?? 0)) this.#onMapChanged(clusterMap, this.clusterMap);

@@ -28,7 +28,7 @@ import { ClusterMember } from './cluster-member.ts';
 import { nextClusterId, obstacleToRecovery, readyOf, recoveredMap, recoveredState } from './forced-recovery.ts';
 import type { ControlHost, ControlIdentity, ControlPorts, ControlStatus, PeerFacts } from './host.ts';
 import { LinkedPeers } from './linked-peers.ts';
-import { removalText } from './removal-notices.ts';
+import { removalError } from './removal-notices.ts';
 import { type Opened, StateKeeper, stateError } from './state-keeper.ts';
 import { controlStatus } from './status.ts';
 import { Waiting } from './waiting.ts';
@@ -250,8 +250,7 @@ export class ControlPlane implements BootstrapHost {
   #onRemoved(address: string, clusterMap: ClusterMap): void {
     const { clusterId, partitions } = clusterMap.settings;
     if (!clusterMap.removed.includes(this.nodeId) || this.peers.at(address)?.clusterId !== clusterId) return;
-    if (clusterId === this.#joiningClusterId)
-      return this.failed(new KeyvalError('KV_STATE', removalText(this.keeper.path)));
+    if (clusterId === this.#joiningClusterId) return this.failed(removalError(this.keeper.path));
     const fits = clusterId === this.clusterId && partitions === (this.clusterMap?.settings.partitions ?? partitions);
     if (fits) this.#member?.onRemoved(clusterMap);
   }

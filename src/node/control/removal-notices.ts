@@ -3,7 +3,9 @@
  * its removal. Every connected member therefore sends it the cluster map in a GONE frame, and later versions too, so
  * that the node can redirect its clients to the cluster.
  */
+
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
+import { KeyvalError, withReason } from '../../errors.ts';
 import { isMember } from '../../raft/configuration.ts';
 import type { Configuration } from '../../raft/messages.ts';
 import type { LinkedPeer, LinkedPeers } from './linked-peers.ts';
@@ -43,4 +45,9 @@ export function removalText(directory: string): string {
   const way =
     directory === '' ? 'start it again' : `move its state directory ${directory} away (--data) and start it again`;
   return `an operator has removed this node from the cluster; to rejoin as a new node, ${way}`;
+}
+
+/** Returns the fatal error with which a removed node stops. */
+export function removalError(directory: string): KeyvalError {
+  return withReason(new KeyvalError('KV_STATE', removalText(directory)), { kind: 'removed' });
 }

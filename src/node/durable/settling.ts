@@ -5,7 +5,7 @@
  */
 import type { ClusterMap, MapMember } from '../../cluster/cluster-map.ts';
 import { CHANGES_MAX } from '../../cluster/map-store.ts';
-import { storeStallText } from '../../protocol/store-stall.ts';
+import { storeStallText } from '../../protocol/error-texts.ts';
 import type { NodeContext } from '../context.ts';
 import type { DurablePartition } from './durable-partition.ts';
 import { EpochWatermarks } from './epoch-marks.ts';

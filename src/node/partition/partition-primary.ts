@@ -10,9 +10,9 @@
 import { readI32 } from '../../base/bytes.ts';
 import type { Code } from '../../errors.ts';
 import * as codec from '../../protocol/client-codec.ts';
+import { tooEarlyText } from '../../protocol/error-texts.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { operationOfEntry, WriteKind, writesKey } from '../../protocol/operations.ts';
-import { tooEarlyText } from '../../protocol/too-early.ts';
 import {
   converts,
   hasFlag,

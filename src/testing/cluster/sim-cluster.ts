@@ -9,9 +9,8 @@ import type { Prng } from '../../base/prng.ts';
 import { Turn } from '../../base/turn.ts';
 import { Client } from '../../client/client.ts';
 import { type ConnectOptions, clientSettings } from '../../client/input/options.ts';
-import { KeyvalError } from '../../errors.ts';
+import { hasReason, KeyvalError } from '../../errors.ts';
 import { partitionWithoutPrimary } from '../../node/admin/readiness.ts';
-import { removalText } from '../../node/control/removal-notices.ts';
 import type { Node } from '../../node/node.ts';
 import { defaultSettings } from '../../node/settings.ts';
 import { PROTOCOL_VERSION_OLDEST } from '../../protocol/limits.ts';
@@ -293,7 +292,7 @@ export class SimCluster {
     this.world.trace.line(incarnation.process.name, `exits: ${error.message}`);
     this.world.schedule(null, 0, () => {
       if (seat.incarnation !== incarnation) return;
-      if (error.message === removalText(seat.disk.path)) return this.replaceDisk(seat);
+      if (hasReason(error, 'removed')) return this.replaceDisk(seat);
       this.crashNode(seat, false);
       this.world.schedule(null, RESTART_MS, () => {
         if (seat.incarnation === null) this.startNode(seat);

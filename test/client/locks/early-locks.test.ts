@@ -2,8 +2,8 @@
 
 import test from 'ava';
 import { codes } from '../../../src/errors.ts';
+import { tooEarlyText } from '../../../src/protocol/error-texts.ts';
 import * as op from '../../../src/protocol/opcode.ts';
-import { tooEarlyMs, tooEarlyText } from '../../../src/protocol/too-early.ts';
 import { WRITE_SPAN } from '../../../src/protocol/write.ts';
 import { number } from '../../../tools/fuzz/world/frames.ts';
 import { A, type Asked, ATTACHMENT, ClientWorld, NOTHING_THERE, writeIn } from '../support/world.ts';
@@ -101,18 +101,4 @@ test('the wait ends with its signal, and with the client', async (t) => {
   await closed;
   await node.pass(70_000);
   t.is(node.locks.length, 2);
-});
-
-test('released nodes say it in these words, and no key does', (t) => {
-  const message =
-    'no lock is granted for another 60 s (at most --max-lease): holders of a former incarnation may still …';
-  const error = { code: 'KV_NO_QUORUM', message } as never;
-  t.is(tooEarlyMs(error), 60_000);
-  t.is(
-    tooEarlyMs({ code: 'KV_NO_QUORUM', message: message.replace('60', '9'.repeat(400)) } as never),
-    60_000,
-    'nor is that believed',
-  );
-  t.is(tooEarlyMs({ code: 'KV_OVERLOADED', message } as never), null);
-  t.is(tooEarlyMs({ code: 'KV_NO_QUORUM', message: `partition 1 has no primary (key '${message}')` } as never), null);
 });

@@ -7,7 +7,7 @@ import { LeaseBoard } from '../../../src/client/renewal/lease-board.ts';
 import { Pulse } from '../../../src/client/renewal/pulse.ts';
 import type { RenewalEnd, RenewalHost, RenewalWork } from '../../../src/client/renewal/work.ts';
 import { KeyvalError } from '../../../src/errors.ts';
-import { leaseRejectionText } from '../../../src/protocol/lease-limit.ts';
+import { leaseRejectionText } from '../../../src/protocol/error-texts.ts';
 import * as op from '../../../src/protocol/opcode.ts';
 import { number } from '../../../tools/fuzz/world/frames.ts';
 import { A, ATTACHMENT, B, C, ClientWorld, NOTHING_THERE, type NodeEnd } from '../support/world.ts';

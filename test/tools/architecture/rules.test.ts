@@ -109,6 +109,12 @@ const violations: readonly [path: string, line: string, said: string][] = [
   ['client/router.ts', 'const a = Math.random();', 'client/ may not use Math.random'],
   ['node/node.ts', 'setInterval(() => {}, 1);', 'node/ may not use setInterval'],
   ['cli/keyval.ts', 'setTimeout(() => {}, 1);', 'cli/ may not use setTimeout'],
+  ['client/router.ts', "const a = error.message.includes('behind');", 'only protocol/ may parse a message'],
+  ['client/router.ts', "const a = message.replace(/^a/, '');", 'only protocol/ may parse a message'],
+  ['cli/keyval.ts', "const a = (reason ?? '')\n  .split(';');", 'only protocol/ may parse a message'],
+  ['cli/keyval.ts', 'const a = PATTERN.test(error.message);', 'only protocol/ may parse a message'],
+  ['http/resp.ts', 'const a = node.obstacle?.endsWith(FULL);', 'only protocol/ may parse a message'],
+  ['node/node.ts', 'const a = error.message === removalText();', 'only protocol/ may parse a message'],
 ];
 
 for (const [path, line, said] of violations) {
@@ -123,6 +129,8 @@ for (const [path, line, said] of violations) {
 
 /** The other side of the rules: what they must let pass. */
 const granted: readonly [path: string, line: string][] = [
+  ['protocol/opcode.ts', "const a = error.message.includes('behind');"],
+  ['client/router.ts', "const a = `${error.message}; retry`;\nconst b = typeof error.message === 'string';"],
   ['keyspace/table.ts', `import { a } from '../base/prng.ts';\nimport { b } from '../errors.ts';`],
   ['keyspace/table.ts', `// Date.now() and await\nconst a = 'process';\nconst b = entry.process + Math.sqrt(2);`],
   ['keyspace/table.ts', 'const updateDate = 1;\nconst asynchronous = 2;'],

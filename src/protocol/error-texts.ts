@@ -1,0 +1,102 @@
+/**
+ * Formats and parses the error messages that carry more information than their code. Nodes send only a code and a
+ * text, so the wording that the patterns below match is part of the protocol. No other folder inspects keyval's
+ * messages; it reads the reason that `receivedError` attaches to an error (errors.ts).
+ */
+import { type Code, type ErrorReason, KeyvalError, withReason } from '../errors.ts';
+import { LEASE_MS_MAX, LEASE_MS_MIN } from './limits.ts';
+
+const TOO_EARLY = /^no lock is granted for another (\d+) s/;
+const LEASE_LIMIT = /^a lease of \d+ ms; \d+ to (\d+) are allowed/;
+const STORE_STALL = ' s behind (--store-mode through): ';
+const RESTARTED = 'KV_RESTARTED';
+/** Matches an error code that appears twice because the error message itself starts with the code. */
+const REPEATED_CODE = /KV_RESTARTED: (?=KV_RESTARTED: )/g;
+const UNKNOWN_FIELD = /^there is no member '(.*)'/s;
+const MEMORY_ADVICE = '; delete keys or raise the limit';
+const FULL_REPLICA = `has reached --max-memory${MEMORY_ADVICE}`;
+
+/** Returns the message for a lock request that arrives before all leases from before a restart have expired (R9). */
+export function tooEarlyText(ms: number): string {
+  return `no lock is granted for another ${Math.ceil(ms / 1000)} s (at most 1.2 times --max-lease): clients may still hold locks that were granted before the cluster restarted or lost data; there is no wait after a graceful shutdown with no lock held, or in a cluster bootstrapped with --new or with empty state directories`;
+}
+
+/** Returns the message for a session lease that is outside the cluster's limits. */
+export function leaseRejectionText(leaseMs: number, limitMs: number): string {
+  return `a lease of ${leaseMs} ms; ${LEASE_MS_MIN} to ${limitMs} are allowed (--max-lease)`;
+}
+
+/**
+ * Returns the message for a stalled durable store (S12). If each node has its own store, `lacking` lists the addresses
+ * of the members whose stores are behind.
+ */
+export function storeStallText(partition: number, lacking: readonly string[], ageMs: number, why: string): string {
+  const whose = lacking.length === 0 ? '' : ` of ${lacking.join(', ')}`;
+  return `partition ${partition}: the store${whose} is ${Math.round(ageMs / 1000)}${STORE_STALL}${why}`;
+}
+
+/** Returns the `obstacle` of a primary that rejects writes because `replica` is full. */
+export function fullReplicaText(partition: number, replica: string): string {
+  return `partition ${partition}: ${replica} ${FULL_REPLICA}`;
+}
+
+/** Returns the message for an imported line that has the unknown JSON field `name`. */
+export function unknownFieldText(name: string): string {
+  return `there is no member '${name}'; expected key, key64, value, value64 or ttlMs`;
+}
+
+/** Returns the message for an imported line whose JSON field `name` is not a string. */
+export function notStringText(name: string): string {
+  return `'${name}' must be a string`;
+}
+
+/** Creates the error for a code and a message that a node has sent, with the reason that the message states. */
+export function receivedError(code: Code, message: string): KeyvalError {
+  return withReason(new KeyvalError(code, message), parseReason(code, message));
+}
+
+/** @internal Returns the reason that a node's message states, or undefined if its code is all that is known. */
+export function parseReason(code: Code, message: string): ErrorReason | undefined {
+  if (code === 'KV_NO_QUORUM') return parseNoQuorum(message);
+  return code === 'KV_BAD_REQUEST' ? parseBadRequest(message) : undefined;
+}
+
+/** @internal Returns the reason in the `obstacle` of a node's status, which is the message of its rejected writes. */
+export function parseObstacle(obstacle: string | null): ErrorReason | undefined {
+  return obstacle === null ? undefined : parseNoQuorum(obstacle);
+}
+
+function parseNoQuorum(message: string): ErrorReason | undefined {
+  const seconds = TOO_EARLY.exec(message)?.[1];
+  if (seconds !== undefined) return { kind: 'too-early', forMs: Math.min(Number(seconds) * 1000, LEASE_MS_MAX) };
+  if (message.includes(STORE_STALL)) return { kind: 'store-stall' };
+  if (message.includes(RESTARTED)) return { kind: 'restarted' };
+  if (!message.endsWith(FULL_REPLICA)) return undefined;
+  return { kind: 'full-replica', problem: message.slice(0, -MEMORY_ADVICE.length) };
+}
+
+function parseBadRequest(message: string): ErrorReason | undefined {
+  const limitMs = Number(LEASE_LIMIT.exec(message)?.[1]);
+  if (limitMs >= LEASE_MS_MIN) return { kind: 'lease-limit', limitMs };
+  const name = UNKNOWN_FIELD.exec(message)?.[1];
+  if (name !== undefined) return { kind: 'unknown-field', name };
+  return message === notStringText('value') ? { kind: 'value-not-string' } : undefined;
+}
+
+/** Returns the message with a formatted key appended, or null if the message already names the key. */
+export function appendKey(message: string, key: string): string | null {
+  return message.includes(key) ? null : `${message} (key ${key})`;
+}
+
+/** Returns the names of the command-line options that a message mentions, without their dashes. */
+export function optionsNamedIn(message: string): string[] {
+  return [...new Set(message.match(/(?<=--)[a-z-]+/g))];
+}
+
+/**
+ * Splits a primary's explanation of why it could not compare the replicas of `partition` into its clauses. They omit
+ * the partition's number, so that the explanations of different partitions can be grouped.
+ */
+export function splitCheckReason(message: string, partition: number): string[] {
+  return message.replaceAll(`partition ${partition}: `, '').replaceAll(REPEATED_CODE, '').split('; ');
+}
