@@ -3,7 +3,7 @@
  */
 
 import type { Right } from '../node/access/user.ts';
-import { metricsText } from '../node/metrics/metrics-text.ts';
+import { metricsText } from '../node/admin/metrics-text.ts';
 import { postAtomic } from './atomic.ts';
 import type { Call } from './call.ts';
 import { getHotKeys } from './hot-keys.ts';

@@ -1,8 +1,8 @@
 /** Simulated clusters at their memory limit: they recover, they still lock, and they report their state (H6, H9). */
 import type { ExecutionContext } from 'ava';
 import { KeyvalError } from '../../src/errors.ts';
+import { metricsText } from '../../src/node/admin/metrics-text.ts';
 import { nodeStatus } from '../../src/node/admin/status.ts';
-import { metricsText } from '../../src/node/metrics/metrics-text.ts';
 import type { Node } from '../../src/node/node.ts';
 import type { Seat } from '../../src/testing/cluster/sim-cluster.ts';
 import { BEHIND, LOCAL_BEHIND, type StoredCluster, scenario } from './support/stored-cluster.ts';

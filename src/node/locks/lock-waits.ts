@@ -8,8 +8,8 @@ import { MovedFlag } from '../../protocol/client-codec.ts';
 import { WAIT_FOREVER } from '../../protocol/write.ts';
 import { type ReplyTarget, replyFail, replyMoved } from '../connection/reply.ts';
 import { BUSY_TEXT, NO_SESSION_TEXT } from '../connection/texts.ts';
-import type { LockWaitStats } from '../metrics/lock-wait-stats.ts';
 import type { GrantReplies } from './grant-replies.ts';
+import type { LockWaitStats } from './lock-wait-stats.ts';
 
 /** The number of stale timeout entries that are tolerated before the heap is rebuilt. */
 const STALE_MAX = 1024;

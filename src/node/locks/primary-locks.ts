@@ -28,13 +28,13 @@ import { unitsOfRequests } from '../connection/fair-share.ts';
 import { type ReplyTarget, replyDone, replyFail } from '../connection/reply.ts';
 import { attachmentIn, rejectIfForeignAttachment } from '../connection/session-ownership.ts';
 import { NO_SESSION_TEXT, NOT_HELD_TEXT, refusalText } from '../connection/texts.ts';
-import type { LockWaitStats } from '../metrics/lock-wait-stats.ts';
 import type { PartitionReplica } from '../partition/partition-replica.ts';
 import { fetchesAt, GrantReplies } from './grant-replies.ts';
 import { LockBreaks } from './lock-breaks.ts';
 import { LockDelays } from './lock-delays.ts';
 import type { LockLosses } from './lock-losses.ts';
 import { LockNotices } from './lock-notices.ts';
+import type { LockWaitStats } from './lock-wait-stats.ts';
 import { LockWaits } from './lock-waits.ts';
 import { PermitGrants } from './permit-grants.ts';
 

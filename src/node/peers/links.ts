@@ -17,9 +17,9 @@ import { checkClusters } from '../connection/peer-hello.ts';
 import { Uploads } from '../connection/uploads.ts';
 import type { NodeContext } from '../context.ts';
 import type { DataPlane } from '../data-plane.ts';
-import type { Forwarder } from '../requests/forwarder.ts';
 import { Dialer, type DialerHost } from './dialer.ts';
 import { Discovery } from './discovery.ts';
+import type { Forwarder } from './forwarder.ts';
 import { LivenessLinks } from './liveness-links.ts';
 import { HEARTBEAT_MS, Peer, type PeerState, SILENCE_MS } from './peer.ts';
 

@@ -36,17 +36,17 @@ import {
   unknownOpcode,
 } from '../connection/refusals.ts';
 import { type ReplyTarget, replyEarly, replyFail, replyMoved } from '../connection/reply.ts';
+import type { RequestStats } from '../connection/request-stats.ts';
 import { attachmentIn, rejectIfForeignAttachment } from '../connection/session-ownership.ts';
 import type { NodeContext } from '../context.ts';
 import type { DataPlane } from '../data-plane.ts';
-import type { RequestStats } from '../metrics/request-stats.ts';
 import { multiGetOperationsAt } from '../partition/multi-get.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import { Until } from '../partition/primary-host.ts';
 import { checkScan } from '../partition/scan-page.ts';
+import { downgradeRequest, type Forwarder } from '../peers/forwarder.ts';
 import type { Turns } from '../turns/turns.ts';
 import { echo, enterBatch } from './connection-requests.ts';
-import { downgradeRequest, type Forwarder } from './forwarder.ts';
 import { answerVine, type GossipHost } from './gossip-service.ts';
 import { keepAlive, leave, rejectIfSessionDenied, withUser } from './session-requests.ts';
 import { checkWrite, rejectIfKeysElsewhere } from './write-check.ts';

@@ -32,7 +32,7 @@ import type { Connection, FrameHandler } from '../connection/connection.ts';
 import { ForbiddenWrites } from '../connection/forbidden-writes.ts';
 import { malformed, unknownOpcode } from '../connection/refusals.ts';
 import { replyFail } from '../connection/reply.ts';
-import type { RequestStats } from '../metrics/request-stats.ts';
+import type { RequestStats } from '../connection/request-stats.ts';
 
 export class UserGate implements FrameHandler {
   readonly #requests: FrameHandler;

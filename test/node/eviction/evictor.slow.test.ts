@@ -1,9 +1,9 @@
 /** Tests which keys a simulated cluster evicts, and how it treats writers at the limit (C33 to C36). */
 
 import { hashSlot, partitionShift } from '../../../src/base/hash-slot.ts';
+import { metricsText } from '../../../src/node/admin/metrics-text.ts';
 import { nodeStatus } from '../../../src/node/admin/status.ts';
 import { UseOrder } from '../../../src/node/eviction/use-order.ts';
-import { metricsText } from '../../../src/node/metrics/metrics-text.ts';
 import { nodeOf, stateOf } from '../support/coordination.ts';
 import { scenario } from '../support/stored-cluster.ts';
 import { cacheScenario, cacheWith, evictedKeys, flood, fullest, HOUR_MS, keysOf, LIMIT, MIB } from './support.ts';

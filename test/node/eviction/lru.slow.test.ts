@@ -2,7 +2,7 @@
 
 import { hashSlot, partitionShift } from '../../../src/base/hash-slot.ts';
 import type { Client } from '../../../src/client/client.ts';
-import { metricsText } from '../../../src/node/metrics/metrics-text.ts';
+import { metricsText } from '../../../src/node/admin/metrics-text.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { nodeOf, stateOf } from '../support/coordination.ts';
 import { LOCAL_BEHIND, type StoredCluster, scenario } from '../support/stored-cluster.ts';

@@ -1,7 +1,7 @@
 // Copies on nodes, in a simulated cluster.
 import type { Client } from '../../../src/client/client.ts';
 import { User } from '../../../src/node/access/user.ts';
-import { metricsText } from '../../../src/node/metrics/metrics-text.ts';
+import { metricsText } from '../../../src/node/admin/metrics-text.ts';
 import type { Node } from '../../../src/node/node.ts';
 import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { holdersIn, hotKeysAt, nearClient, readFor, readsAt } from '../support/readers.ts';

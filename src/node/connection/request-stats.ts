@@ -9,7 +9,7 @@ import type { Clock } from '../../base/ports.ts';
 import { FRAME_HEADER_BYTES } from '../../protocol/limits.ts';
 import * as op from '../../protocol/opcode.ts';
 import { METRIC_KINDS, type OperationRow } from '../../protocol/operation-row.ts';
-import type { Connection } from '../connection/connection.ts';
+import type { Connection } from './connection.ts';
 
 /** The number of leading entries of `METRIC_KINDS` (read, write and lock) whose latency is measured. */
 export const TIMED_KINDS = 3;

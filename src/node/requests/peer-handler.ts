@@ -19,8 +19,8 @@ import { type Connection, type FrameHandler, NO_OWNER } from '../connection/conn
 import type { NodeContext } from '../context.ts';
 import type { DataPlane } from '../data-plane.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
-import type { Forwarder } from '../requests/forwarder.ts';
-import type { Peer } from './peer.ts';
+import type { Forwarder } from '../peers/forwarder.ts';
+import type { Peer } from '../peers/peer.ts';
 
 /** The handlers for peer messages that do not belong to replication. */
 export interface PeerHost {

@@ -2,7 +2,7 @@
 import test from 'ava';
 import { SILENT_MS } from '../../../src/cluster/failure-detector.ts';
 import type { Uploads } from '../../../src/node/connection/uploads.ts';
-import { CommanderDuties } from '../../../src/node/control/commander-duties.ts';
+import { CommanderDuties } from '../../../src/node/duties/commander-duties.ts';
 import { Peer } from '../../../src/node/peers/peer.ts';
 import type { HandOvers } from '../../../src/node/replication/hand-overs.ts';
 import { mapOf, withMember } from '../../helpers/cluster-maps.ts';

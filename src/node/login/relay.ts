@@ -16,10 +16,10 @@ import { type Hello, HelloFlag, Role, type Welcome } from '../../protocol/hello-
 import { CLIENT_FRAME_LENGTH_MAX, FRAME_LENGTH_MAX } from '../../protocol/limits.ts';
 import { Caller } from '../../protocol/login.ts';
 import { FAIL } from '../../protocol/opcode.ts';
+import { Connection, type FrameHandler } from '../connection/connection.ts';
+import type { Connections } from '../connection/connections.ts';
 import type { NodeContext } from '../context.ts';
 import type { Peer } from '../peers/peer.ts';
-import { Connection, type FrameHandler } from './connection.ts';
-import type { Connections } from './connections.ts';
 
 /**
  * The timeout for connecting and logging in to the relay's target. It is shorter than the client's own login timeout.

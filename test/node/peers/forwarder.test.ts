@@ -4,7 +4,7 @@ import {
   FORWARDS_MAX,
   FORWARDS_PER_CALLER_MAX,
   Forwarder,
-} from '../../../src/node/requests/forwarder.ts';
+} from '../../../src/node/peers/forwarder.ts';
 import { DecodeStatus, FrameDecoder } from '../../../src/protocol/frame-decoder.ts';
 import type { FrameWriter } from '../../../src/protocol/frame-writer.ts';
 import * as op from '../../../src/protocol/opcode.ts';

@@ -1,8 +1,8 @@
 /** Summarizes a node's request and lock wait statistics for its status reply. */
 import type { CounterFacts } from '../../protocol/node-facts.ts';
 import { METRIC_KINDS, type OperationRow } from '../../protocol/operation-row.ts';
-import { type LockWaitStats, WAIT_BUCKETS_MS } from './lock-wait-stats.ts';
-import { BUCKETS_MS, type RequestStats } from './request-stats.ts';
+import { BUCKETS_MS, type RequestStats } from '../connection/request-stats.ts';
+import { type LockWaitStats, WAIT_BUCKETS_MS } from '../locks/lock-wait-stats.ts';
 
 export function counterFacts({ requests, errors, buckets }: RequestStats, lockWaits: LockWaitStats): CounterFacts {
   const ofKind = (kind: OperationRow['metric']): number => requests[METRIC_KINDS.indexOf(kind)] as number;

@@ -2,11 +2,11 @@
 
 import { type Code, codes } from '../../errors.ts';
 import { METRIC_KINDS } from '../../protocol/operation-row.ts';
-import { clusterSummary } from '../admin/cluster-facts.ts';
+import { BUCKETS_MS } from '../connection/request-stats.ts';
 import type { Node } from '../node.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
+import { clusterSummary } from './cluster-facts.ts';
 import { Exposition } from './exposition.ts';
-import { BUCKETS_MS } from './request-stats.ts';
 
 /** The error codes that have their own series. All other codes are counted as `other`. */
 const CODES: readonly Code[] = [
