@@ -4,7 +4,7 @@
  * and values may contain such bytes, and all other arguments are rejected if they do.
  */
 import { redactCredentials } from '../../base/secret.ts';
-import { processStrings } from '../../io/process/process-strings.ts';
+import { processStrings } from '../../io/process/proc-files.ts';
 import { decodeLosslessly } from './raw-bytes.ts';
 import { type RawValues, usage } from './values.ts';
 

@@ -9,8 +9,8 @@ import type { ProgressFile, Store } from '../../durable/store-port.ts';
 import { DiskRescueFolder } from './disk-rescue-folder.ts';
 import { JournaledStore } from './journaled-store.ts';
 import { defaultLimits, type StoreSettings, type WarningHandler } from './messages.ts';
-import { validateLocation } from './place-check.ts';
 import { DiskProgressFile } from './progress-file.ts';
+import { validateLocation } from './store-location.ts';
 import { StoreProxy } from './store-proxy.ts';
 
 export interface NodeStore {

@@ -6,7 +6,7 @@ import type { StorePort } from '../../durable/store-port.ts';
 import { INVALID_STORE_URL_TEXT, parseStoreUrl } from '../../durable/store-url.ts';
 import { KeyvalError } from '../../errors.ts';
 import { defaultLimits, type StoreContents } from './messages.ts';
-import { validateLocation } from './place-check.ts';
+import { validateLocation } from './store-location.ts';
 import { StoreProxy } from './store-proxy.ts';
 
 export interface StoreReader extends StoreContents {
