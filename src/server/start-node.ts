@@ -212,9 +212,9 @@ function logStartup({ settings }: CheckedNodeOptions, directory: StateDirectory 
   if (settings.acceptSecret !== undefined)
     log.write('warn', 'a second secret is accepted: remove --accept-secret-file when the rotation is complete', {});
   if (directory !== null) log.write('info', 'state directory', { path: directory.path });
-  if (directory !== null && directory.weakness !== '') {
+  if (directory !== null && directory.lockUnsupportedReason !== '') {
     const text = 'the state directory cannot be locked: a node in another container would not be refused';
-    log.write('warn', text, { path: directory.path, why: directory.weakness });
+    log.write('warn', text, { path: directory.path, why: directory.lockUnsupportedReason });
   }
   if (isNew) return;
   if (directory === null) {

@@ -8,11 +8,13 @@
  * If the kernel lock is free, the only possible live holder is one that does not use kernel locks. A `lock` file whose
  * process has died, or whose process ID has been reused, is stale and is taken over.
  */
+
 import { linkSync, readFileSync, realpathSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
 import type { DatabaseSync } from 'node:sqlite';
 import { KeyvalError } from '../../errors.ts';
+import { attempt, processExists, STAT, statFieldsOf, textOf } from '../process/proc-files.ts';
 import { takeKernelLock } from './kernel-lock.ts';
 
 const LOCK_FILE = 'lock';
@@ -46,9 +48,9 @@ export class HeldElsewhere extends Error {
   /** How long the caller should keep retrying, because the holder may be about to exit. */
   readonly retryForMs: number;
 
-  constructor(patienceMs: number) {
+  constructor(retryForMs: number) {
     super('held by another process');
-    this.retryForMs = patienceMs;
+    this.retryForMs = retryForMs;
   }
 }
 
@@ -57,17 +59,17 @@ export class DirectoryLock {
    * The reason why the kernel lock is unavailable, or '' if it is held. Without the kernel lock, only processes in the
    * same PID namespace are kept out.
    */
-  readonly weakness: string;
+  readonly unsupportedReason: string;
   readonly #directory: string;
   readonly #kernelLock: DatabaseSync | null;
   readonly #text: string;
   #isHeld = true;
 
-  private constructor(directory: string, text: string, kernelLock: DatabaseSync | null, weakness: string) {
+  private constructor(directory: string, text: string, kernelLock: DatabaseSync | null, unsupportedReason: string) {
     this.#directory = directory;
     this.#text = text;
     this.#kernelLock = kernelLock;
-    this.weakness = weakness;
+    this.unsupportedReason = unsupportedReason;
   }
 
   /**
@@ -132,7 +134,7 @@ function takeFile({ path, ownFile, lock, hasKernelLock }: LockAttempt): void {
     // it back if it is no longer the stale file that was checked.
     const dead = `${ownFile}-dead`;
     tryRename(lock, dead);
-    const moved = textOf(dead);
+    const moved = attempt(() => readFileSync(dead, 'utf8'));
     if (moved !== null && moved !== text) tryLink(dead, lock);
     rmSync(dead, { force: true });
   }
@@ -164,8 +166,8 @@ function heldByOtherProcess(path: string, text: string | null): KeyvalError {
   if (!/^\d+$/.test(pid)) return held(path, 'another process', new HeldElsewhere(UNKNOWN_WAIT_MS));
   const isHere = host === '' || (host === hostname() && Number(pid) !== process.pid);
   const where = host === hostname() ? 'another container' : host;
-  const patienceMs = isHere && !isRunning(Number(pid)) ? EXITING_WAIT_MS : UNKNOWN_WAIT_MS;
-  return held(path, `process ${pid}${isHere ? '' : ` of ${where}`}`, new HeldElsewhere(patienceMs));
+  const retryForMs = isHere && !isRunning(Number(pid)) ? EXITING_WAIT_MS : UNKNOWN_WAIT_MS;
+  return held(path, `process ${pid}${isHere ? '' : ` of ${where}`}`, new HeldElsewhere(retryForMs));
 }
 
 function held(path: string, holder: string, cause?: HeldElsewhere): KeyvalError {
@@ -174,30 +176,20 @@ function held(path: string, holder: string, cause?: HeldElsewhere): KeyvalError 
 }
 
 function isAlive(pid: number): boolean {
-  try {
-    process.kill(pid, 0);
-  } catch (cause) {
-    if ((cause as NodeJS.ErrnoException).code === 'ESRCH') return false;
-  }
-  return startTimeOf(pid) !== 'dead';
+  return processExists(pid) && startTimeOf(pid) !== 'dead';
 }
 
 /** Returns true if the process exists and is neither exiting nor has a pending SIGKILL. */
 function isRunning(pid: number): boolean {
-  const stat = textOf(`/proc/${pid}/stat`);
-  if (stat === null) return isAlive(pid);
-  const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
-  return isAlive(pid) && (Number(fields[6]) & EXITING) === 0 && (Number(fields[28]) & KILL_PENDING) === 0;
+  const fields = statFieldsOf(pid) ?? [];
+  const isEnding = Number(fields[STAT.flags]) & EXITING || Number(fields[STAT.pendingSignals]) & KILL_PENDING;
+  return isAlive(pid) && !isEnding;
 }
 
 /** Returns the start time of a process in clock ticks since boot, 'dead' for a zombie, or null if it is unknown. */
 function startTimeOf(pid: number): string | null {
-  const stat = textOf(`/proc/${pid}/stat`);
-  if (stat === null) return null;
-  // The command name in parentheses may contain any character. After it, the state is field 1 and the start time field
-  // 20.
-  const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
-  return fields[0] === 'Z' || fields[0] === 'X' ? 'dead' : (fields[19] ?? null);
+  const fields = statFieldsOf(pid) ?? [];
+  return fields[STAT.state] === 'Z' || fields[STAT.state] === 'X' ? 'dead' : (fields[STAT.started] ?? null);
 }
 
 /**
@@ -210,14 +202,6 @@ function holderIn(lock: string): string | null {
   } catch (cause) {
     if ((cause as NodeJS.ErrnoException).code === 'ENOENT') return null;
     throw cause;
-  }
-}
-
-function textOf(path: string): string | null {
-  try {
-    return readFileSync(path, 'utf8');
-  } catch {
-    return null;
   }
 }
 

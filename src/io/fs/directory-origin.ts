@@ -3,21 +3,12 @@
  * node creates the file `lock-origin` and writes that file's own inode number and creation time into it. In a copy they
  * do not match. A snapshot of a block device or of a file system preserves both, and is not detected.
  */
-import {
-  closeSync,
-  fstatSync,
-  fsyncSync,
-  openSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  statSync,
-  writeSync,
-} from 'node:fs';
+
+import { fstatSync, readFileSync, renameSync, rmSync, statSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
+import { syncFileNow } from './sync-file.ts';
 
 const FILE = 'lock-origin';
-const PRIVATE_FILE = 0o600;
 /**
  * The allowed difference in creation time. If a file system does not record it, Node.js reports the last change time
  * instead, which shifts slightly when the file is written and renamed.
@@ -40,13 +31,9 @@ export function isCopy(directory: string): boolean {
 export function markOrigin(directory: string): void {
   const part = join(directory, `${FILE}.part`);
   rmSync(part, { force: true });
-  const descriptor = openSync(part, 'wx', PRIVATE_FILE);
-  try {
+  syncFileNow(part, 'wx', (descriptor) => {
     const { ino, birthtimeMs } = fstatSync(descriptor, { bigint: true });
     writeSync(descriptor, `${ino} ${birthtimeMs}\n`);
-    fsyncSync(descriptor);
-  } finally {
-    closeSync(descriptor);
-  }
+  });
   renameSync(part, join(directory, FILE));
 }

@@ -3,8 +3,10 @@
  * mount stays attached to one inode. When the file is replaced by a rename outside the container, the node keeps
  * reading the old one.
  */
-import { readFileSync, realpathSync } from 'node:fs';
+
+import { realpathSync } from 'node:fs';
 import type { Log } from '../../base/ports.ts';
+import { attempt, textOf } from '../process/proc-files.ts';
 
 const MOUNT_POINT_FIELD = 4;
 
@@ -15,9 +17,13 @@ const MOUNT_POINT_FIELD = 4;
 export function warnOfFileMounts(paths: readonly (string | undefined)[], log: Log): void {
   const given = new Set(paths.filter((path) => path !== undefined));
   if (given.size === 0) return;
-  const mountPoints = readMountPoints();
+  const mounts = textOf('/proc/self/mountinfo').split('\n');
+  const mountPoints = new Set(
+    mounts.filter(Boolean).map((line) => unescapePath(line.split(' ')[MOUNT_POINT_FIELD] ?? '')),
+  );
   for (const path of given) {
-    if (!mountPoints.has(resolveLinks(path))) continue;
+    // If the file is not accessible, the code that reads it reports why.
+    if (!mountPoints.has(attempt(() => realpathSync(path)) ?? path)) continue;
     log.write('warn', 'file is mounted on its own: the node will not see it being replaced', {
       path,
       fix: 'mount the directory that contains the file, or restart the container after every change',
@@ -25,25 +31,7 @@ export function warnOfFileMounts(paths: readonly (string | undefined)[], log: Lo
   }
 }
 
-function readMountPoints(): ReadonlySet<string> {
-  try {
-    const lines = readFileSync('/proc/self/mountinfo', 'utf8').trimEnd().split('\n');
-    return new Set(lines.map((line) => unescapePath(line.split(' ')[MOUNT_POINT_FIELD] ?? '')));
-  } catch {
-    return new Set();
-  }
-}
-
 /** Decodes a path from /proc/self/mountinfo, where spaces, tabs, newlines and backslashes are octal escapes. */
 function unescapePath(field: string): string {
   return field.replaceAll(/\\([0-7]{3})/g, (_, octal: string) => String.fromCharCode(Number.parseInt(octal, 8)));
-}
-
-function resolveLinks(path: string): string {
-  try {
-    return realpathSync(path);
-  } catch {
-    // The code that reads the file reports why it is not accessible.
-    return path;
-  }
 }

@@ -2,11 +2,9 @@
  * Implements the `Disk` interface on a node's state directory (`--data`). Every change is made durable with fsync, and
  * new files appear atomically. This module does not interpret the files' contents.
  */
+
 import {
-  closeSync,
-  fsyncSync,
   mkdirSync,
-  openSync,
   readdirSync,
   readFileSync,
   realpathSync,
@@ -22,6 +20,7 @@ import { type Code, KeyvalError } from '../../errors.ts';
 import { LEASE_MS_MAX } from '../../protocol/limits.ts';
 import { DirectoryLock } from './directory-lock.ts';
 import { isCopy, markOrigin } from './directory-origin.ts';
+import { PRIVATE_FILE, syncFile, syncFileNow } from './sync-file.ts';
 
 /** The error code for a disk that is full, read-only or failing, which requires operator action. */
 const UNUSABLE: Code = 'KV_STATE';
@@ -30,7 +29,6 @@ const UNUSABLE: Code = 'KV_STATE';
 const COPY_MS = 1.25 * LEASE_MS_MAX;
 
 const PRIVATE_DIRECTORY = 0o700;
-const PRIVATE_FILE = 0o600;
 
 export class StateDirectory implements Disk {
   readonly path: string;
@@ -80,8 +78,8 @@ export class StateDirectory implements Disk {
   }
 
   /** The reason why the directory lock cannot exclude nodes in other containers, or '' if it can. */
-  get weakness(): string {
-    return this.#lock.weakness;
+  get lockUnsupportedReason(): string {
+    return this.#lock.unsupportedReason;
   }
 
   list(): string[] {
@@ -103,8 +101,8 @@ export class StateDirectory implements Disk {
 
   sync(names: readonly string[]): void {
     try {
-      for (const name of names) syncNow(join(this.path, name), 'r+');
-      syncNow(this.path, 'r');
+      for (const name of names) syncFileNow(join(this.path, name), 'r+');
+      syncFileNow(this.path, 'r');
     } catch (cause) {
       throw unusable(this.path, cause);
     }
@@ -137,10 +135,15 @@ export class StateDirectory implements Disk {
   async #change(step: Exclude<DiskStep, { kind: 'append' }>): Promise<void> {
     const path = join(this.path, step.name);
     if (this.#appending?.name === step.name) await this.#closeAppending();
-    if (step.kind === 'cut') return truncateAndSync(path, step.length);
-    if (step.kind === 'create') await create(path, step.bytes);
-    else await rm(path, { force: true });
-    await syncDirectory(this.path);
+    if (step.kind === 'cut') {
+      await truncate(path, step.length);
+      return syncFile(path, 'r+');
+    }
+    if (step.kind === 'create') {
+      await syncFile(`${path}.part`, 'w', (file) => writeAll(file, step.bytes));
+      await rename(`${path}.part`, path);
+    } else await rm(path, { force: true });
+    await syncFile(this.path, 'r');
   }
 
   async #closeAppending(): Promise<void> {
@@ -170,48 +173,8 @@ function makeDirectory(path: string, mayLackParent = true): void {
   }
 }
 
-async function create(path: string, bytes: Uint8Array): Promise<void> {
-  const part = `${path}.part`;
-  const handle = await open(part, 'w', PRIVATE_FILE);
-  try {
-    await writeAll(handle, bytes);
-    await handle.sync();
-  } finally {
-    await handle.close();
-  }
-  await rename(part, path);
-}
-
-async function truncateAndSync(path: string, length: number): Promise<void> {
-  await truncate(path, length);
-  const handle = await open(path, 'r+');
-  try {
-    await handle.sync();
-  } finally {
-    await handle.close();
-  }
-}
-
 async function writeAll(handle: FileHandle, bytes: Uint8Array): Promise<void> {
   for (let at = 0; at < bytes.length; ) at += (await handle.write(bytes, at, bytes.length - at)).bytesWritten;
-}
-
-async function syncDirectory(path: string): Promise<void> {
-  const handle = await open(path, 'r');
-  try {
-    await handle.sync();
-  } finally {
-    await handle.close();
-  }
-}
-
-function syncNow(path: string, flags: 'r' | 'r+'): void {
-  const descriptor = openSync(path, flags);
-  try {
-    fsyncSync(descriptor);
-  } finally {
-    closeSync(descriptor);
-  }
 }
 
 /**
@@ -222,7 +185,7 @@ function syncParents(path: string): void {
   const parent = dirname(path);
   if (parent === path || statSync(parent).dev !== statSync(path).dev) return;
   try {
-    syncNow(parent, 'r');
+    syncFileNow(parent, 'r');
   } catch (cause) {
     // Ignore other errors: a directory that this process cannot read was not created by it.
     if ((cause as NodeJS.ErrnoException).code === 'EIO') throw cause;
@@ -237,13 +200,7 @@ function syncParents(path: string): void {
 function probe(path: string): void {
   const file = join(path, 'lock-probe');
   try {
-    const descriptor = openSync(`${file}.part`, 'w', PRIVATE_FILE);
-    try {
-      writeFileSync(descriptor, 'probe');
-      fsyncSync(descriptor);
-    } finally {
-      closeSync(descriptor);
-    }
+    syncFileNow(`${file}.part`, 'w', (descriptor) => writeFileSync(descriptor, 'probe'));
     renameSync(`${file}.part`, file);
   } finally {
     rmSync(`${file}.part`, { force: true });

@@ -38,7 +38,7 @@ export function listen(
   address: Address,
   accept: (channel: Channel) => ChannelHandler,
   onHttp: OnHttp | null = null,
-  crowd: ConnectionLimit | null = null,
+  limit: ConnectionLimit | null = null,
   tls: TlsServer | null = null,
   onGossip: OnGossip | null = null,
 ): Promise<Acceptor> {
@@ -48,21 +48,21 @@ export function listen(
     );
     // Keep this listener after startup: a failed accept also emits 'error', which must not crash the process.
     server.on('error', (error: NodeJS.ErrnoException) => reject(toListenError(error, address)));
-    if (crowd !== null && Number.isFinite(crowd.connectionsMax)) bound(server, crowd);
+    if (limit !== null && Number.isFinite(limit.connectionsMax)) enforceLimit(server, limit);
     server.listen({ host: address.host, port: address.port, backlog: BACKLOG }, () =>
       resolve(toAcceptor(server, address)),
     );
   });
 }
 
-function bound(server: Server, crowd: ConnectionLimit): void {
-  server.maxConnections = crowd.connectionsMax;
-  server.on('drop', (dropped) => crowd.onRejected(`${dropped?.remoteAddress ?? '?'}:${dropped?.remotePort ?? 0}`));
-  const counted = (_: unknown, count: number): void => {
-    const from = count >= crowd.connectionsMax ? crowd.evictOne() : null;
-    if (from !== null) crowd.onRejected(from);
+function enforceLimit(server: Server, limit: ConnectionLimit): void {
+  server.maxConnections = limit.connectionsMax;
+  server.on('drop', (dropped) => limit.onRejected(`${dropped?.remoteAddress ?? '?'}:${dropped?.remotePort ?? 0}`));
+  const onCount = (_: unknown, count: number): void => {
+    const from = count >= limit.connectionsMax ? limit.evictOne() : null;
+    if (from !== null) limit.onRejected(from);
   };
-  server.on('connection', () => server.getConnections(counted));
+  server.on('connection', () => server.getConnections(onCount));
 }
 
 /** Returns true if `host` is an address of this machine. The check briefly listens on a random port of that address. */
@@ -80,25 +80,15 @@ function toAcceptor(server: Server, requested: Address): Acceptor {
   return { address: { host: requested.host, port }, close: () => void server.close() };
 }
 
-function toListenError(error: NodeJS.ErrnoException, address: Address): KeyvalError {
+function toListenError(cause: NodeJS.ErrnoException, address: Address): KeyvalError {
   const text = formatAddress(address);
-  if (error.code === 'EADDRINUSE') {
-    return new KeyvalError(
-      'KV_ADDRESS_IN_USE',
-      `${text} is in use by another process; stop it or choose another --port`,
-      {
-        cause: error,
-      },
-    );
+  if (cause.code === 'EADDRINUSE') {
+    const message = `${text} is in use by another process; stop it or choose another --port`;
+    return new KeyvalError('KV_ADDRESS_IN_USE', message, { cause });
   }
-  if (error.code === 'EADDRNOTAVAIL' || error.code === 'ENOTFOUND') {
-    return new KeyvalError(
-      'KV_USAGE',
-      `${text} is not an address of this machine; specify a local address with --listen`,
-      {
-        cause: error,
-      },
-    );
-  }
-  return new KeyvalError('KV_USAGE', `cannot listen on ${text}: ${error.message}`, { cause: error });
+  const message =
+    cause.code === 'EADDRNOTAVAIL' || cause.code === 'ENOTFOUND'
+      ? `${text} is not an address of this machine; specify a local address with --listen`
+      : `cannot listen on ${text}: ${cause.message}`;
+  return new KeyvalError('KV_USAGE', message, { cause });
 }

@@ -2,7 +2,9 @@
  * Finds the descriptors above 2 that this process inherited. Node.js marks them close-on-exec when it starts, so a
  * child process only gets them if they are passed explicitly.
  */
+
 import { constants, fstatSync, lstatSync, readdirSync } from 'node:fs';
+import { attempt } from './proc-files.ts';
 import { descriptorsOf } from './process-table.ts';
 
 const STANDARD_ERROR = 2;
@@ -44,18 +46,10 @@ function isWritable(fd: number): boolean {
  * are included.
  */
 function fromDevFd(): number[] {
-  try {
-    return readdirSync('/dev/fd').map(Number).filter(isFileOrStream);
-  } catch {
-    return [];
-  }
+  return attempt(() => readdirSync('/dev/fd').map(Number).filter(isFileOrStream)) ?? [];
 }
 
 function isFileOrStream(fd: number): boolean {
-  try {
-    const stats = fstatSync(fd);
-    return stats.isFile() || stats.isFIFO() || stats.isSocket() || stats.isCharacterDevice();
-  } catch {
-    return false;
-  }
+  const stats = attempt(() => fstatSync(fd));
+  return stats !== null && (stats.isFile() || stats.isFIFO() || stats.isSocket() || stats.isCharacterDevice());
 }

@@ -2,9 +2,9 @@
  * Determines how much memory is available to this process: the machine's total, or a lower cgroup limit (Linux, cgroup
  * v1 and v2). The limit may be set on any ancestor of the process's cgroup.
  */
-import { readFileSync } from 'node:fs';
 import { totalmem } from 'node:os';
 import { join } from 'node:path';
+import { textOf } from './proc-files.ts';
 
 /** The mount points and memory limit file names of one cgroup version. */
 interface Hierarchy {
@@ -49,13 +49,4 @@ function leastLimit(root: string, { mounts, limits }: Hierarchy, path: string): 
 /** Parses a cgroup limit. Returns Infinity for `max` or any other text that is not a positive number. */
 function limitIn(text: string): number {
   return /^\d+\s*$/.test(text) && Number(text) > 0 ? Number(text) : Number.POSITIVE_INFINITY;
-}
-
-/** Reads a text file. Returns '' if it is missing or unreadable. */
-function textOf(path: string): string {
-  try {
-    return readFileSync(path, 'utf8');
-  } catch {
-    return '';
-  }
 }

@@ -3,7 +3,7 @@
  * startup, so only indirect evidence is left: the shell's record of the command that it ran (`_`), the standard input
  * and output that `nohup` sets up in a terminal, and a parent that ignores the signal itself.
  */
-import { readFileSync, readlinkSync } from 'node:fs';
+import { linkOf, textOf } from './proc-files.ts';
 
 const HANGUP_BIT = 1n;
 /** Matches the fdinfo of a descriptor opened with O_WRONLY, which is the last octal digit of the flags. */
@@ -16,7 +16,7 @@ const NOHUP_COMMAND = /(?:^|\/)nohup$/;
  */
 export function outlivesHangUp(parents: readonly number[]): boolean {
   if (NOHUP_COMMAND.test(process.env._ ?? '') || isInputUnreadable()) return true;
-  if (linkOf('/proc/self/fd/1').endsWith('/nohup.out')) return true;
+  if (linkOf('/proc/self/fd/1')?.endsWith('/nohup.out')) return true;
   const above = [process.ppid, ...parents];
   return above.some(isIgnoringHangUp) || parents.some(isNohupCommand);
 }
@@ -36,21 +36,4 @@ function isNohupCommand(pid: number): boolean {
     .split('\0')
     .find((variable) => variable.startsWith('_='));
   return NOHUP_COMMAND.test(command ?? '');
-}
-
-/** Reads a file in /proc. Returns '' outside Linux or if the file belongs to another user's process. */
-function textOf(path: string): string {
-  try {
-    return readFileSync(path, 'utf8');
-  } catch {
-    return '';
-  }
-}
-
-function linkOf(path: string): string {
-  try {
-    return readlinkSync(path);
-  } catch {
-    return '';
-  }
 }

@@ -6,6 +6,7 @@
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { basename } from 'node:path';
+import { attempt, processExists, STAT, statFieldsOf } from './proc-files.ts';
 
 /**
  * The polling interval. It is short because the ports of `npm start` should be free within two seconds of npm exiting,
@@ -63,22 +64,13 @@ export function watchParents(parents: readonly number[], ended: () => void): () 
   if (nearest === undefined) return () => undefined;
   const poll = (): void => {
     // When the direct parent exits, this process is reparented and `ppid` changes.
-    if (process.ppid === nearest && others.every(isAlive)) return;
+    if (process.ppid === nearest && others.every(processExists)) return;
     clearInterval(timer);
     ended();
   };
   const timer = setInterval(poll, POLL_MS).unref();
   poll();
   return () => clearInterval(timer);
-}
-
-function isAlive(pid: number): boolean {
-  try {
-    process.kill(pid, 0);
-    return true;
-  } catch (cause) {
-    return (cause as NodeJS.ErrnoException).code !== 'ESRCH';
-  }
 }
 
 interface ProcessSummary {
@@ -88,18 +80,13 @@ interface ProcessSummary {
 
 /** Returns the parent and command line of a process, or null if it has exited or cannot be inspected. */
 function processAt(pid: number): ProcessSummary | null {
-  try {
-    return process.platform === 'linux' ? fromProc(pid) : fromPs(pid);
-  } catch {
-    return null;
-  }
+  return attempt(() => (process.platform === 'linux' ? fromProc(pid) : fromPs(pid)));
 }
 
-function fromProc(pid: number): ProcessSummary {
-  const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
-  // The command name in parentheses may contain any character. The state and the parent ID follow it.
-  const [, parent] = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
-  return { parent: Number(parent), command: readFileSync(`/proc/${pid}/cmdline`, 'utf8').replaceAll('\0', ' ') };
+function fromProc(pid: number): ProcessSummary | null {
+  const fields = statFieldsOf(pid);
+  const command = readFileSync(`/proc/${pid}/cmdline`, 'utf8').replaceAll('\0', ' ');
+  return fields && { parent: Number(fields[STAT.parent]), command };
 }
 
 function fromPs(pid: number): ProcessSummary {

@@ -1,6 +1,7 @@
 /** Lists the processes of this machine: from /proc on Linux, and from `ps` on other Unix systems. */
 import { execFileSync } from 'node:child_process';
-import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
+import { readdirSync } from 'node:fs';
+import { attempt, linkOf, STAT, statFieldsOf, textOf } from './proc-files.ts';
 
 export interface ProcessInfo {
   readonly pid: number;
@@ -17,9 +18,6 @@ export interface ProcessInfo {
   readonly ignoredSignals: number;
 }
 
-/** Offsets into the fields that follow the command name in /proc/PID/stat (see proc(5)). */
-const STAT = { state: 0, parent: 1, group: 2, session: 3, threads: 17, started: 19, ignoredSignals: 30 } as const;
-
 /** Returns all live processes that this user can see, excluding zombies. Returns an empty array on Windows. */
 export function listProcesses(): ProcessInfo[] {
   if (process.platform !== 'linux') return listProcessesWithPs();
@@ -29,7 +27,7 @@ export function listProcesses(): ProcessInfo[] {
 
 /** True in a PID namespace that still has the /proc of an outer namespace, as after `unshare --pid --fork`. */
 function isProcForeign(): boolean {
-  const self = attempt(() => readlinkSync('/proc/self'));
+  const self = linkOf('/proc/self');
   return self !== null && self !== `${process.pid}`;
 }
 
@@ -38,9 +36,9 @@ let outerPids: ReadonlyMap<number, number> = new Map();
 
 /** Keeps the processes of this PID namespace and translates their IDs. An ID outside the namespace becomes 0. */
 function inOwnNamespace(all: readonly ProcessInfo[]): ProcessInfo[] {
-  const namespaceOf = (name: number | string): string | null => attempt(() => readlinkSync(`/proc/${name}/ns/pid`));
+  const namespaceOf = (name: number | string): string | null => linkOf(`/proc/${name}/ns/pid`);
   const innermost = (outerPid: number, field: string): number => {
-    const status = attempt(() => readFileSync(`/proc/${outerPid}/status`, 'latin1')) ?? '';
+    const status = textOf(`/proc/${outerPid}/status`, 'latin1');
     return Number(new RegExp(`^${field}:.*\\s(\\d+)$`, 'm').exec(status)?.[1] ?? 0);
   };
   const own = namespaceOf('self');
@@ -91,10 +89,8 @@ export function listProcessesWithPs(): ProcessInfo[] {
 }
 
 function readProcess(pid: number): ProcessInfo | null {
-  const stat = attempt(() => readFileSync(`/proc/${pid}/stat`, 'latin1'));
-  if (!stat) return null;
-  // The command name is in parentheses and may itself contain spaces and parentheses.
-  const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
+  const fields = statFieldsOf(pid);
+  if (fields === null) return null;
   const state = fields[STAT.state];
   // A process whose main thread has exited appears as a zombie while its other threads still run.
   if (state === 'X' || (state === 'Z' && Number(fields[STAT.threads]) <= 1)) return null;
@@ -113,7 +109,7 @@ function readProcess(pid: number): ProcessInfo | null {
  * Returns the `NAME=value` entries that a process was started with, decoded as latin1. Empty if they are unreadable.
  */
 export function environmentOf(pid: number): string[] {
-  const text = attempt(() => readFileSync(`${directoryOf(pid)}/environ`, 'latin1')) ?? '';
+  const text = textOf(`${directoryOf(pid)}/environ`, 'latin1');
   return text.split('\0').filter((entry) => entry !== '');
 }
 
@@ -122,7 +118,7 @@ export function descriptorsOf(pid: number): Map<number, string> {
   const targets = new Map<number, string>();
   const directory = `${directoryOf(pid)}/fd`;
   for (const name of entriesOf(directory)) {
-    const target = attempt(() => readlinkSync(`${directory}/${name}`));
+    const target = linkOf(`${directory}/${name}`);
     if (target !== null) targets.set(Number(name), target);
   }
   return targets;
@@ -130,13 +126,4 @@ export function descriptorsOf(pid: number): Map<number, string> {
 
 function entriesOf(directory: string): string[] {
   return attempt(() => readdirSync(directory)) ?? [];
-}
-
-/** Returns null if the read fails: the process has exited, it belongs to another user, or there is no /proc. */
-function attempt<T>(read: () => T): T | null {
-  try {
-    return read();
-  } catch {
-    return null;
-  }
 }

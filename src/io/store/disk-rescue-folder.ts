@@ -2,13 +2,13 @@
  * Implements `RescueFolder` on a directory of the file system. A stopping node saves writes there that did not reach
  * the durable store.
  */
-import { type FileHandle, open, readdir, rm, writeFile } from 'node:fs/promises';
+
+import { open, readdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { RESCUE_SUFFIX, type RescueFolder } from '../../durable/rescue-port.ts';
 import { StoreError } from '../../durable/store-port.ts';
 import { describeFileError } from '../fs/file-errors.ts';
-
-const PRIVATE_FILE = 0o600;
+import { syncFile } from '../fs/sync-file.ts';
 
 export class DiskRescueFolder implements RescueFolder {
   readonly #path: string;
@@ -26,8 +26,10 @@ export class DiskRescueFolder implements RescueFolder {
     return names.filter((name) => name.endsWith(RESCUE_SUFFIX));
   }
 
-  read(name: string, offset: number, length: number): Promise<Uint8Array> {
-    return withFile(this.pathOf(name), 'r', async (file) => {
+  async read(name: string, offset: number, length: number): Promise<Uint8Array> {
+    const path = this.pathOf(name);
+    try {
+      await using file = await open(path, 'r');
       const bytes = new Uint8Array(length);
       let filled = 0;
       while (filled < length) {
@@ -36,35 +38,25 @@ export class DiskRescueFolder implements RescueFolder {
         filled += bytesRead;
       }
       return bytes.subarray(0, filled);
-    });
+    } catch (cause) {
+      return fail(path, cause);
+    }
   }
 
   async write(name: string, chunks: Iterable<Uint8Array> | AsyncIterable<Uint8Array>): Promise<void> {
     const path = this.pathOf(name);
     try {
-      await withFile(path, 'w', async (file) => {
-        await writeFile(file, chunks);
-        await file.sync();
-      });
-    } catch (error) {
+      await syncFile(path, 'w', (file) => writeFile(file, chunks));
+    } catch (cause) {
       await rm(path, { force: true }).catch(() => undefined);
-      throw error;
+      fail(path, cause);
     }
-    await withFile(this.#path, 'r', (directory) => directory.sync());
+    await syncFile(this.#path, 'r').catch((cause) => fail(this.#path, cause));
   }
 
   remove(name: string): Promise<void> {
     const path = this.pathOf(name);
     return rm(path, { force: true }).catch((cause) => fail(path, cause));
-  }
-}
-
-async function withFile<T>(path: string, flags: 'r' | 'w', use: (file: FileHandle) => Promise<T>): Promise<T> {
-  try {
-    const file = await open(path, flags, PRIVATE_FILE);
-    return await use(file).finally(() => file.close());
-  } catch (cause) {
-    return fail(path, cause);
   }
 }
 

@@ -2,10 +2,12 @@
  * Stores a node's replication progress in the file `progress` of its state directory (S21). The file is overwritten in
  * place and never synced or truncated, so its reader must ignore trailing bytes.
  */
+
 import { constants, readFileSync } from 'node:fs';
 import { type FileHandle, open } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { ProgressFile } from '../../durable/store-port.ts';
+import { attempt } from '../process/proc-files.ts';
 
 export class DiskProgressFile implements ProgressFile {
   readonly #path: string;
@@ -19,11 +21,7 @@ export class DiskProgressFile implements ProgressFile {
   }
 
   read(): Uint8Array | null {
-    try {
-      return new Uint8Array(readFileSync(this.#path));
-    } catch {
-      return null;
-    }
+    return attempt(() => new Uint8Array(readFileSync(this.#path)));
   }
 
   /**

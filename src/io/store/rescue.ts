@@ -2,13 +2,15 @@
  * Saves stored rows that are newer than a given revision to a backup file before the store overwrites or deletes them
  * (S19). The file is synced before the rows are touched.
  */
-import { appendFileSync, closeSync, fsyncSync, openSync, renameSync, rmSync } from 'node:fs';
+
+import { appendFileSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { compareRevisions, type Revision } from '../../base/revision.ts';
 import { BackupWriter } from '../../durable/backup-writer.ts';
 import { type Rescue, type StoredCopy, StoreError } from '../../durable/store-port.ts';
 import { RowReader } from '../../durable/stored-rows.ts';
 import { describeFileError } from '../fs/file-errors.ts';
+import { syncFileNow } from '../fs/sync-file.ts';
 import { CopyScan } from './copy-scan.ts';
 import type { Database } from './database.ts';
 
@@ -51,9 +53,9 @@ export async function rescue(
     if (rows === 0) return [];
     writer.endPartition();
     writer.finish();
-    sync(part, 'r+');
+    syncFileNow(part, 'r+');
     renameSync(part, file);
-    sync(folder, 'r');
+    syncFileNow(folder, 'r');
     return [{ partition, rows, file }];
   } catch (cause) {
     if ((cause as NodeJS.ErrnoException).syscall === undefined) throw cause;
@@ -63,14 +65,5 @@ export async function rescue(
     );
   } finally {
     rmSync(part, { force: true });
-  }
-}
-
-function sync(path: string, flags: 'r' | 'r+'): void {
-  const descriptor = openSync(path, flags);
-  try {
-    fsyncSync(descriptor);
-  } finally {
-    closeSync(descriptor);
   }
 }

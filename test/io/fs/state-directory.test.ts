@@ -119,7 +119,7 @@ test('a second process is refused, with the number of the first; one that was ki
   });
   await kill();
   const disk = StateDirectory.open(path);
-  t.is(disk.weakness, '');
+  t.is(disk.lockUnsupportedReason, '');
   t.regex(readFileSync(join(path, 'lock'), 'utf8'), new RegExp(`^${process.pid} \\d* ${hostname()}\n$`));
   await disk.close();
 });
@@ -183,7 +183,7 @@ test('where the kernel keeps no lock the number of the process counts, and it is
   t.throws(() => StateDirectory.open(path), { code: 'KV_USAGE', message: new RegExp(`held by process ${pid};`) });
   await kill();
   const disk = StateDirectory.open(path);
-  t.not(disk.weakness, '');
+  t.not(disk.lockUnsupportedReason, '');
   t.deepEqual(disk.list().sort(), ['lock', 'lock-origin']);
   await disk.close();
 });
