@@ -1,6 +1,6 @@
 /**
  * Long computations that can be paused. Such a computation is a generator that yields after each small amount of work.
- * `finish` runs it without a pause; `inSlices` (io/threads/slices.ts) lets the event loop run in between.
+ * `finish` runs it without a pause; `inSlices` (io/threads/threads.ts) lets the event loop run in between.
  */
 export type Steps<T> = Generator<void, T, void>;
 

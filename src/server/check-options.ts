@@ -37,7 +37,7 @@ export interface CheckedNodeOptions {
   readonly tls: NodeTlsFiles | null;
   /** The path of the state directory, or null if the node has none. */
   readonly data: string | null;
-  readonly store: { readonly place: StoreLocation; readonly adopt: string | null } | null;
+  readonly store: { readonly location: StoreLocation; readonly adopt: string | null } | null;
   /** The DNS servers to use for discovery. Empty if the system's servers are used. */
   readonly dnsServers: readonly string[];
   readonly workerThreads: number;
@@ -181,11 +181,11 @@ function storeOf(options: NodeOptions): CheckedNodeOptions['store'] {
     if (onLoss === 'load') throw needs('--on-loss load');
     return null;
   }
-  const place = parseStoreUrl(store);
-  if (place === null) throw usage(`--store${INVALID_STORE_URL_TEXT}`);
+  const location = parseStoreUrl(store);
+  if (location === null) throw usage(`--store${INVALID_STORE_URL_TEXT}`);
   if (witness)
     throw usage('--witness cannot be combined with --store, because a witness holds no keys; remove --store');
-  return { place, adopt: explicitValue(options, 'storeAdopt') ?? null };
+  return { location, adopt: explicitValue(options, 'storeAdopt') ?? null };
 }
 
 function dataOf({ data, store }: NodeOptions, isAlone: boolean, address: string): string | null {

@@ -33,13 +33,13 @@ export function startHttp(
   // HTTP gets at most a quarter of the file descriptors, so that most remain for native clients and other nodes.
   const files = node.context.settings.connectionsFit ?? Number.POSITIVE_INFINITY;
   const connectionsMax = Math.min(defaultHttpLimits.connectionsMax, Math.ceil(files / 4));
-  const strangersMax = Math.min(defaultHttpLimits.strangersMax, Math.ceil(files / 8));
+  const unauthenticatedMax = Math.min(defaultHttpLimits.unauthenticatedMax, Math.ceil(files / 8));
   const gateway = new Gateway(node, settings, openClient, gossipMap, loadUiFiles);
   const server = new HttpServer(
     {
       ...defaultHttpLimits,
       connectionsMax,
-      strangersMax,
+      unauthenticatedMax,
       get bodyBytesMax(): number {
         return Math.min(defaultHttpLimits.bodyBytesMax, Math.max(BODY_BYTES_MIN, node.context.memory.bufferBytesMax));
       },

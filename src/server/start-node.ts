@@ -22,7 +22,7 @@ import { systemClock, systemTimers } from '../io/process/clock.ts';
 import { createLog } from '../io/process/log.ts';
 import { machineMemoryBytes } from '../io/process/machine-memory.ts';
 import { type OpenFiles, openFiles } from '../io/process/open-files.ts';
-import { processFacts } from '../io/process/process-facts.ts';
+import { processFacts } from '../io/process/process-memory.ts';
 import { systemCrypto, systemRandom } from '../io/process/random.ts';
 import { nodeStore } from '../io/store/node-store.ts';
 import { LivenessThread } from '../io/threads/liveness-thread.ts';

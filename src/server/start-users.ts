@@ -2,7 +2,7 @@
 import { resolve } from 'node:path';
 import type { Log } from '../base/ports.ts';
 import { WatchedFiles } from '../io/fs/watched-file.ts';
-import { inSlices } from '../io/threads/slices.ts';
+import { inSlices } from '../io/threads/threads.ts';
 import type { Access } from '../node/access/access.ts';
 import { parseUsers, parseUsersInSteps, type UsersDocument } from '../node/access/users-document.ts';
 

@@ -1,10 +1,10 @@
 /** What threads run in tests of the pool: the first byte of the input says how the task ends. */
 import { sha256 } from '../../src/bulk/digest.ts';
-import type { WorkerAnswer, WorkerJob } from '../../src/io/threads/worker.ts';
+import type { WorkerJob, WorkerResult } from '../../src/io/threads/worker.ts';
 
 export const Ending = { answer: 0, exit: 1, memory: 2, error: 3, wait: 4 } as const;
 
-export default function work({ input }: WorkerJob): WorkerAnswer {
+export default function work({ input }: WorkerJob): WorkerResult {
   switch (input[0]) {
     case Ending.exit:
       process.exit(3);

@@ -165,13 +165,13 @@ function checkStoreSettings(
   checked: CheckedNodeOptions | null,
   environment: NodeJS.ProcessEnv,
 ): { readonly problems: readonly string[]; readonly warnings: readonly string[] } {
-  const place = checked?.store?.place;
-  if (place?.kind !== 'shared') return { problems: [], warnings: [] };
+  const location = checked?.store?.location;
+  if (location?.kind !== 'shared') return { problems: [], warnings: [] };
   try {
-    const { warnings } = resolveSettings(place.url, environment);
+    const { warnings } = resolveSettings(location.url, environment);
     return { problems: [], warnings: warnings.map((warning) => `--store: ${warning}`) };
   } catch (cause) {
-    return { problems: [`--store ${storeName(place)}: ${(cause as Error).message}`], warnings: [] };
+    return { problems: [`--store ${storeName(location)}: ${(cause as Error).message}`], warnings: [] };
   }
 }
 
@@ -251,7 +251,7 @@ function summaryOf({ settings, listen, store }: CheckedNodeOptions, found: Found
   const named = members.length === 1 ? 'one node' : `${members.length} nodes`;
   const count = members.length === 0 ? 'nodes discovered through --join' : named;
   const secretText = secret === null ? 'no secret' : `secret from ${found.get('secret-file')?.value}`;
-  const stored = store === null ? '' : `, store ${storeName(store.place)} (${settings.storeMode})`;
+  const stored = store === null ? '' : `, store ${storeName(store.location)} (${settings.storeMode})`;
   return `cluster ${cluster}, ${count}, this node listens on ${formatAddress(listen)}, ${secretText}${stored}`;
 }
 

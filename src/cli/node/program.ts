@@ -1,13 +1,13 @@
 /** The main function of `keyval-node`: parses the command line, runs the node and reports failures. */
 
-import { KeyvalError } from '../../errors.ts';
+import { ExitCode, KeyvalError } from '../../errors.ts';
+import { createLog } from '../../io/process/log.ts';
 import { exactArguments } from '../shared/argument-bytes.ts';
 import { reportFailure, toInternalError } from '../shared/failure.ts';
 import { surviveClosedPipes } from '../shared/streams.ts';
 import { Launcher } from './launcher.ts';
 import { nodeCommandLine } from './node-command-line.ts';
 import { serve } from './serve.ts';
-import { exitOnUncaughtError } from './uncaught.ts';
 
 /** Runs `keyval-node` with the given arguments and returns the exit code. */
 export async function program(argv: readonly string[]): Promise<number> {
@@ -22,4 +22,21 @@ export async function program(argv: readonly string[]): Promise<number> {
     await launcher.failed(failure instanceof KeyvalError ? failure : toInternalError(failure));
     return exitCode;
   }
+}
+
+/**
+ * Installs the handler for uncaught errors. The state of the process is unknown after such an error, so the node logs
+ * one line, regardless of `--log-level`, and exits with code 70.
+ */
+function exitOnUncaughtError(launcher: Launcher): void {
+  process.on('uncaughtException', (cause, origin) => {
+    const error = toInternalError(cause);
+    try {
+      const stack = cause instanceof Error ? cause.stack : undefined;
+      createLog('fatal').write('fatal', 'uncaught error', { code: error.code, origin, error: error.message, stack });
+      void launcher.failed(error);
+    } finally {
+      process.exit(ExitCode.software);
+    }
+  });
 }

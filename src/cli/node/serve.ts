@@ -2,6 +2,7 @@
  * The lifecycle of a `keyval-node` process: starts the node, reports readiness to the log and the parent process, and
  * shuts the node down on request.
  */
+
 import { redactStoreUrl } from '../../durable/store-url.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import { type NodeOptions, type RunningNode, startNode, version } from '../../index.ts';
@@ -11,8 +12,9 @@ import { SystemMemory } from '../../io/process/process-memory.ts';
 import { processBytesFor } from '../../node/memory-limits.ts';
 import { withProcessDefaults } from '../../server/check-options.ts';
 import { DEFAULT_STORE_MODE } from '../../server/node-options.ts';
+import { signalsToHandle } from '../shared/parent-process.ts';
+import { signalExitCode } from '../shared/signal-exit-code.ts';
 import type { Launcher } from './launcher.ts';
-import { StopRequest } from './stop-request.ts';
 import { limitYoungGeneration, tuneV8During } from './v8-flags.ts';
 
 /**
@@ -20,9 +22,9 @@ import { limitYoungGeneration, tuneV8During } from './v8-flags.ts';
  * @throws KeyvalError KV_USAGE or KV_ADDRESS_IN_USE if the node cannot start.
  */
 export async function serve(options: NodeOptions, launcher: Launcher): Promise<number> {
-  const stop = new StopRequest();
-  stop.listen();
-  launcher.onGone(() => stop.request('the launcher is gone'));
+  const stop = Promise.withResolvers<string>();
+  onStopSignal(stop.resolve);
+  launcher.onGone(() => stop.resolve('the launcher is gone'));
   const node = await startNode(withProcessDefaults(await withOwnPeer(options)));
   logStart(node, options);
   tuneV8During(node.ready());
@@ -33,7 +35,7 @@ export async function serve(options: NodeOptions, launcher: Launcher): Promise<n
     () => launcher.ready(node.address),
     () => undefined, // `node.failed` reports the same error below.
   );
-  const reason = await Promise.race([stop.requested, node.failed]);
+  const reason = await Promise.race([stop.promise, node.failed]);
   const failure = reason instanceof KeyvalError ? reason : null;
   node.log.write('info', 'stopping', { reason: failure?.message ?? reason, address: node.address });
   await node.close();
@@ -83,4 +85,19 @@ function logStart(node: RunningNode, options: NodeOptions): void {
   }
   const absent = peers.filter(({ state }) => state !== 'up').map((peer) => peer.address);
   log.write('info', 'waiting', { for: absent.length > 0 ? absent : 'the cluster' });
+}
+
+/**
+ * Calls `stop` on the first SIGTERM, SIGINT or SIGHUP, to request a graceful shutdown. A second signal exits
+ * immediately with 128 plus the signal number.
+ */
+function onStopSignal(stop: (signal: string) => void): void {
+  let isStopping = false;
+  for (const signal of signalsToHandle(['SIGTERM', 'SIGINT', 'SIGHUP'])) {
+    process.on(signal, () => {
+      if (isStopping) process.exit(signalExitCode(signal));
+      isStopping = true;
+      stop(signal);
+    });
+  }
 }

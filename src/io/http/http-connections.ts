@@ -10,7 +10,7 @@ export interface HttpLimits {
   /** The maximum number of authenticated connections. */
   readonly connectionsMax: number;
   /** The maximum number of connections that have not authenticated yet. */
-  readonly strangersMax: number;
+  readonly unauthenticatedMax: number;
   /** Above this number of authenticated connections, a new connection is closed after its first response. */
   readonly keptAliveMax: number;
   /** The memory budget, in bytes, shared by all large request and response bodies that are buffered. */
@@ -23,7 +23,7 @@ type Phase = 'head' | 'body' | 'work' | 'answer' | 'idle' | 'closing';
 
 export const defaultHttpLimits: HttpLimits = {
   connectionsMax: 4096,
-  strangersMax: 1024,
+  unauthenticatedMax: 1024,
   keptAliveMax: 1024,
   bodyBytesMax: 256 * 1024 * 1024,
   // The idle timeout is longer than that of common load balancers, so that the load balancer closes first.
@@ -177,7 +177,7 @@ export class HttpConnections {
     this.#unauthenticated.add(connection);
     socket.once('close', () => this.#drop(connection));
     const [oldest] = this.#unauthenticated;
-    if (oldest !== undefined && this.#unauthenticated.size > this.limits.strangersMax) this.#drop(oldest);
+    if (oldest !== undefined && this.#unauthenticated.size > this.limits.unauthenticatedMax) this.#drop(oldest);
     return connection;
   }
 

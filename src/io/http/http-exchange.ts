@@ -6,7 +6,7 @@
 import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from 'node:http';
 import { NO_USER } from '../../base/shares.ts';
 import { KeyvalError } from '../../errors.ts';
-import { BodyReader, bodyAbortedError } from './http-body.ts';
+import { FRAGMENT_BYTES } from '../../protocol/limits.ts';
 import type { HttpConnection } from './http-connections.ts';
 
 /** Bodies up to this size do not count against the memory budget, so large transfers cannot starve small requests. */
@@ -228,12 +228,12 @@ export class HttpExchange {
   }
 
   /** Writes one chunk of the response body, then yields to the event loop. */
-  #write(piece: Uint8Array): Promise<void> {
+  #write(chunk: Uint8Array): Promise<void> {
     return new Promise((resolve, reject) => {
       if (this.connection.isClosed) throw bodyAbortedError();
-      this.#response.once('close', reject).write(piece, () => {
+      this.#response.once('close', reject).write(chunk, () => {
         this.#response.off('close', reject);
-        this.connection.onTransferred(piece.length);
+        this.connection.onTransferred(chunk.length);
         setImmediate(resolve);
       });
     });
@@ -244,6 +244,71 @@ export class HttpExchange {
     this.connection.all.bodyBytes.add(this.#reservedFor, -this.#reservedBytes);
     this.#reservedBytes = 0;
   }
+}
+
+/**
+ * Reads an HTTP request body of known length in fixed-size chunks. The socket is read only on demand, which applies
+ * backpressure to the sender.
+ */
+export class BodyReader {
+  readonly #connection: HttpConnection;
+  readonly #request: IncomingMessage;
+  readonly #chunk: Uint8Array = new Uint8Array(FRAGMENT_BYTES);
+  /** Received bytes that have not been copied into a chunk yet. */
+  #rest: Buffer = Buffer.alloc(0);
+  #leftBytes: number;
+  #wake: (() => void) | null = null;
+
+  constructor(connection: HttpConnection, request: IncomingMessage, length: number) {
+    this.#connection = connection;
+    this.#request = request;
+    this.#leftBytes = length;
+    request.on('data', (chunk: Buffer) => {
+      request.pause();
+      connection.onTransferred(chunk.length);
+      this.#rest = chunk;
+      this.#wake?.();
+    });
+    for (const event of ['end', 'close']) request.on(event, () => this.#wake?.());
+  }
+
+  /**
+   * Returns the next chunk, which is valid until the next call. The last chunk is returned only after the request has
+   * ended without an error.
+   * @throws KeyvalError KV_ABORTED if the connection closes first.
+   */
+  async next(): Promise<Uint8Array> {
+    const chunk = this.#chunk.subarray(0, this.#leftBytes);
+    for (let filled = 0; filled < chunk.length; ) {
+      while (this.#rest.length === 0) await this.#waitForData();
+      const copied = this.#rest.copy(chunk, filled);
+      this.#rest = this.#rest.subarray(copied);
+      filled += copied;
+    }
+    this.#leftBytes -= chunk.length;
+    if (this.#leftBytes > 0) return chunk;
+    while (!this.#request.readableEnded) await this.#waitForData();
+    if (this.#connection.phase !== 'body') throw bodyAbortedError();
+    this.#connection.enter('work');
+    return chunk;
+  }
+
+  #waitForData(): Promise<void> {
+    if (this.#request.destroyed || this.#connection.phase !== 'body') throw bodyAbortedError();
+    this.#request.resume();
+    return new Promise((resolve) => {
+      this.#wake = resolve;
+    });
+  }
+
+  /** Reads and discards the rest of the body, so that the client can finish sending and read the response. */
+  discard(): void {
+    this.#request.removeAllListeners('data').resume();
+  }
+}
+
+function bodyAbortedError(): KeyvalError {
+  return new KeyvalError('KV_ABORTED', 'the connection closed before the body was complete');
 }
 
 function tooLarge(bytesMax: number): KeyvalError {

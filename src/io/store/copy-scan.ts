@@ -2,7 +2,7 @@
 import { crc32 } from 'node:zlib';
 import { RowWriter } from '../../durable/stored-rows.ts';
 import type { Database } from './database.ts';
-import { indexKey, type KeyRow, PIECE_BYTES } from './key-rows.ts';
+import { indexKey, type KeyRow, PIECE_BYTES } from './tables.ts';
 
 type TakePage = (rows: Uint8Array) => void | Promise<void>;
 
@@ -51,10 +51,10 @@ export class CopyScan {
    * Adds a row to the page, or returns false if the row is corrupt. Column types are checked too, because a corrupt
    * SQLite file can return any type.
    */
-  #add([key, wholeKey, epoch, operation, deadlineMs, checksum, length]: KeyRow, value: Uint8Array): boolean {
-    const fullKey = wholeKey ?? key;
+  #add([key, longKey, epoch, operation, deadlineMs, checksum, length]: KeyRow, value: Uint8Array): boolean {
+    const fullKey = longKey ?? key;
     if (!(key instanceof Uint8Array && fullKey instanceof Uint8Array && value instanceof Uint8Array)) return false;
-    if (value.length !== length || (wholeKey !== null && Buffer.compare(indexKey(fullKey), key) !== 0)) return false;
+    if (value.length !== length || (longKey !== null && Buffer.compare(indexKey(fullKey), key) !== 0)) return false;
     this.#page.entry(fullKey, 0, fullKey.length, value, 0, length, epoch, operation, deadlineMs);
     if (crc32(this.#page.last) === checksum) return true;
     this.#page.dropLast();

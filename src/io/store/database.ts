@@ -3,9 +3,8 @@
  * runs one transaction at a time.
  */
 import type { RejectedRow, StoredCopy, StoreError, StoreKind } from '../../durable/store-port.ts';
-import type { Changes, KeyRow } from './key-rows.ts';
 import type { VerifiedPage } from './packed-rows.ts';
-import type { Dialect, Owner } from './tables.ts';
+import type { Changes, Dialect, KeyRow, Owner } from './tables.ts';
 
 export type Value = string | number | Uint8Array | null;
 export type Row = readonly Value[];

@@ -6,7 +6,7 @@ import { compareRevisions } from '../../base/revision.ts';
 import type { StoredCopy, Watermark } from '../../durable/store-port.ts';
 import { RowReader } from '../../durable/stored-rows.ts';
 import type { JournalRecord } from './journal-format.ts';
-import { type Changes, indexKey, putOf } from './key-rows.ts';
+import { type Changes, indexKey, putOf } from './tables.ts';
 
 interface PartitionChanges {
   mark: Watermark;

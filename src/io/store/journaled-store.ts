@@ -17,8 +17,8 @@ import type { StartedJournal } from './journal-file.ts';
 import { HALF_BYTES } from './journal-format.ts';
 import { JournalWriter } from './journal-writer.ts';
 import type { Call, StoreLimits, StoreSettings, WarningHandler } from './messages.ts';
+import type { FlowHandler } from './store-proxy.ts';
 import { StoreProxy } from './store-proxy.ts';
-import type { FlowHandler } from './store-thread.ts';
 
 /** A batch with more pages is written to the tables, where its fixed cost no longer matters. */
 const PAGES_MAX = 4;
@@ -148,7 +148,7 @@ export class JournaledStore extends StoreProxy {
     this.#stopWriter();
     if (needsEnd) {
       const { promise: timedOut, resolve } = Promise.withResolvers<void>();
-      const timer = setTimeout(resolve, this.#limits.answerMs);
+      const timer = setTimeout(resolve, this.#limits.replyMs);
       await Promise.race([Promise.allSettled([this.call({ kind: 'endJournal' })]), timedOut]);
       clearTimeout(timer);
     }

@@ -25,7 +25,7 @@ export const ALIVE_MS = 1000;
 
 export interface StoreLimits {
   /** The timeout for operations that cost the database almost no work: connecting, BEGIN and closing. */
-  readonly answerMs: number;
+  readonly replyMs: number;
   /** The timeout for one SQL statement. `idleMs` limits the pause between two statements of a transaction (S7). */
   readonly statementMs: number;
   readonly idleMs: number;
@@ -38,7 +38,7 @@ export interface StoreLimits {
 }
 
 export const defaultLimits: StoreLimits = {
-  answerMs: 5000,
+  replyMs: 5000,
   statementMs: 30_000,
   idleMs: 5000,
   holderMs: 5000,
@@ -47,7 +47,7 @@ export const defaultLimits: StoreLimits = {
 };
 
 export interface StoreSettings {
-  readonly place: StoreLocation;
+  readonly location: StoreLocation;
   /** The ID of another cluster whose store this node may take over (`--store-adopt`), or null (S9). */
   readonly adopt: string | null;
   /**

@@ -24,15 +24,15 @@ export interface NodeStore {
  * @throws KeyvalError KV_USAGE if the path or URL cannot be used.
  */
 export function nodeStore(
-  options: Pick<StoreSettings, 'place' | 'adopt' | 'version'>,
+  options: Pick<StoreSettings, 'location' | 'adopt' | 'version'>,
   directory: string | null,
   log: Log,
 ): NodeStore {
   const warn: WarningHandler = (message, event) => log.write('warn', event, { message });
-  const place = validateLocation(options.place, 'write', warn);
-  const rescueFolder = directory ?? (place.kind === 'local' ? dirname(place.path) : resolve());
-  const settings = { ...options, place, rescueFolder, isReadOnly: false, limits: defaultLimits };
-  const store = place.kind === 'local' ? new JournaledStore(settings, warn) : new StoreProxy(settings, warn);
+  const location = validateLocation(options.location, 'write', warn);
+  const rescueFolder = directory ?? (location.kind === 'local' ? dirname(location.path) : resolve());
+  const settings = { ...options, location, rescueFolder, isReadOnly: false, limits: defaultLimits };
+  const store = location.kind === 'local' ? new JournaledStore(settings, warn) : new StoreProxy(settings, warn);
   const progressFile = directory === null ? null : new DiskProgressFile(directory);
   return {
     ports: { store, rescueFolder: new DiskRescueFolder(rescueFolder), ...(progressFile && { progressFile }) },

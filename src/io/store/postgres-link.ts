@@ -41,7 +41,7 @@ export class PostgresLink {
 
   async #connect(): Promise<void> {
     this.#connecting = new AbortController();
-    const client = await connect(this.#connectionSettings(), this.#limits.answerMs, this.#connecting.signal);
+    const client = await connect(this.#connectionSettings(), this.#limits.replyMs, this.#connecting.signal);
     client.on('error', (error) => this.#client === client && this.#disconnect(error));
     this.#client = client;
     const wanted: Record<string, string | number> = {
@@ -80,18 +80,18 @@ export class PostgresLink {
   async send(statements: readonly Statement[]): Promise<Row[][]> {
     const client = this.#client;
     if (client === null) throw this.#disconnectReason;
-    const { answerMs, statementMs } = this.#limits;
+    const { replyMs, statementMs } = this.#limits;
     const errors: unknown[] = [];
     client.connection.stream.cork();
     const replies = statements.map(([text, ...values]) => ({
-      limitMs: text.startsWith('BEGIN') ? answerMs : statementMs + answerMs,
-      answer: client
+      limitMs: text.startsWith('BEGIN') ? replyMs : statementMs + replyMs,
+      reply: client
         .query({ text: values.length === 0 ? text : numberPlaceholders(text), values, rowMode: 'array' })
         .catch((error) => void errors.push(error)),
     }));
     client.connection.stream.uncork();
     const rows: Row[][] = [];
-    for (const { answer: reply, limitMs } of replies) {
+    for (const { reply, limitMs } of replies) {
       const timer = setTimeout(() => this.#disconnect(new Error(`no reply within ${limitMs} ms`)), limitMs);
       const result = (await reply) as pg.QueryArrayResult | pg.QueryArrayResult[] | undefined;
       rows.push(Array.isArray(result) ? result.flatMap((one) => one.rows) : (result?.rows ?? []));

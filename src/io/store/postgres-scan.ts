@@ -3,8 +3,8 @@
  * (packed-rows.ts), and reads a range row by row only if it cannot be unpacked.
  */
 import type { Database, Row, ScanChunk } from './database.ts';
-import type { KeyRow } from './key-rows.ts';
 import { nextRowCount, PACKED_NUMBERS, type PackedColumns, unpackRows } from './packed-rows.ts';
+import type { KeyRow } from './tables.ts';
 import { KEY_COLUMNS } from './tables.ts';
 
 const ROWS_MAX = 4000;

@@ -5,21 +5,24 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { HeartbeatRow, RejectedRow, StoreError, StoreIdentity } from '../../durable/store-port.ts';
 import type { Database, Locked, MayOwn, Row, ScanChunk, Value } from './database.ts';
-import { type Changes, PIECE_BYTES, type Put, piecesOf, type RowKey } from './key-rows.ts';
 import { stateOf } from './libpq/failures.ts';
 import { type ConnectionSettings, resolveSettings } from './libpq/settings.ts';
 import type { StoreLimits } from './messages.ts';
-import { bytesArray, numberArray } from './postgres-arrays.ts';
 import { PostgresLink, type Statement } from './postgres-link.ts';
 import { scanPostgres } from './postgres-scan.ts';
 import { PostgresTables } from './postgres-tables.ts';
 import {
+  type Changes,
   copyOf,
   type Dialect,
   INSERT_PIECE,
   KEY_COLUMNS,
   MARK_COLUMNS,
   ownerOf,
+  PIECE_BYTES,
+  type Put,
+  piecesOf,
+  type RowKey,
   SELECT_COPIES,
   SELECT_OWNER,
   upsertSql,
@@ -47,6 +50,8 @@ const MARK = upsertSql(
 const MARK_AND_PUT = `WITH marks AS (${MARK}) ${PUT}`;
 /** The number of columns of `SELECT_OWNER`, which distinguishes its row from those of `SELECT_COPIES`. */
 const OWNER_COLUMNS = 4;
+/** The OID of the type `bytea`. */
+const BYTEA = 17;
 const NOW_MS = '(extract(epoch FROM now()) * 1000)::int8';
 const BEAT = `INSERT INTO keyval_nodes (incarnation, address, beats, unix_ms) VALUES (?, ?, 1, ${NOW_MS})
   ON CONFLICT (incarnation) DO UPDATE SET beats = keyval_nodes.beats + 1, unix_ms = excluded.unix_ms`;
@@ -82,7 +87,7 @@ export class Postgres implements Database {
     const settings = (): ConnectionSettings =>
       (resolved ??= { ...resolveSettings(url, process.env), prefersWritable: !isReadOnly });
     this.#link = new PostgresLink(settings, limits);
-    this.#heartbeatLink = new PostgresLink(settings, { ...limits, statementMs: limits.answerMs });
+    this.#heartbeatLink = new PostgresLink(settings, { ...limits, statementMs: limits.replyMs });
     this.#tables = new PostgresTables(isReadOnly, warn);
   }
 
@@ -136,8 +141,8 @@ export class Postgres implements Database {
       return this.#put(puts.slice(puts.length >> 1), refused);
     }
     await this.#link.send(this.#removeStatements(puts));
-    const { partition, key, wholeKey, epoch, operation } = puts[0] as Put;
-    refused.push({ partition, key: Uint8Array.from(wholeKey ?? key), epoch, operation, reason });
+    const { partition, key, longKey, epoch, operation } = puts[0] as Put;
+    refused.push({ partition, key: Uint8Array.from(longKey ?? key), epoch, operation, reason });
   }
 
   /**
@@ -245,7 +250,7 @@ function putColumns(puts: readonly Put[]): Value[] {
   return [
     numberArray(puts, (put) => put.partition),
     bytesArray(puts, (put) => put.key),
-    bytesArray(puts, (put) => put.wholeKey),
+    bytesArray(puts, (put) => put.longKey),
     numberArray(puts, (put) => put.epoch),
     numberArray(puts, (put) => put.operation),
     numberArray(puts, (put) => put.deadlineMs),
@@ -262,4 +267,30 @@ function isInPieces({ value }: Put): boolean {
 function deleteStatement(table: string, keys: readonly RowKey[]): Statement {
   const text = `DELETE FROM ${table} WHERE (partition, key) IN (${unnest('int8, bytea')})`;
   return [text, numberArray(keys, (row) => row.partition), bytesArray(keys, (row) => row.key)];
+}
+
+/** Encodes one column of many rows as an array parameter, so that a single statement can write all the rows. */
+function numberArray<T>(rows: readonly T[], column: (row: T) => number): string {
+  return `{${rows.map(column).join()}}`;
+}
+
+/**
+ * Encodes a column as a `bytea[]` in PostgreSQL's binary format. The text format would be twice as long and be parsed
+ * twice.
+ */
+function bytesArray<T>(rows: readonly T[], column: (row: T) => Uint8Array | null): Uint8Array {
+  const items = rows.map(column);
+  // The array header holds the number of dimensions, a has-nulls flag, the element type, the length and the lower
+  // bound.
+  const head = [1, Number(items.includes(null)), BYTEA, items.length, 1];
+  const array = Buffer.allocUnsafe(items.reduce((sum, item) => sum + 4 + (item?.length ?? 0), 4 * head.length));
+  let at = 0;
+  for (const field of head) at = array.writeInt32BE(field, at);
+  for (const item of items) {
+    at = array.writeInt32BE(item?.length ?? -1, at);
+    if (item === null) continue;
+    array.set(item, at);
+    at += item.length;
+  }
+  return array;
 }

@@ -2,6 +2,7 @@
  * Implements the operations of the durable store as SQL transactions, for both SQLite and PostgreSQL. It runs in the
  * store's worker thread.
  */
+import * as v from 'valibot';
 import { pushAll } from '../../base/arrays.ts';
 import { type Revision, revisionText } from '../../base/revision.ts';
 import {
@@ -24,7 +25,6 @@ import type { JournalFile } from './journal-file.ts';
 import type { StoreContents, StoreSettings } from './messages.ts';
 import { checkFormat, isOwnedBy, takeOwnership } from './ownership.ts';
 import { rescue } from './rescue.ts';
-import { readRosters, writeRosters } from './roster-table.ts';
 import { copyOf, type Owner, ownerOf, SELECT_COPIES, SELECT_OWNER } from './tables.ts';
 
 /**
@@ -37,6 +37,17 @@ const CLAIM = `INSERT INTO keyval_partitions (partition, writer_epoch, writer)
   SELECT partition, epoch, ?::text FROM unnest(?::bigint[], ?::bigint[]) AS claims (partition, epoch)
   ON CONFLICT (partition) DO UPDATE SET writer_epoch = excluded.writer_epoch, writer = excluded.writer
   WHERE keyval_partitions.writer_epoch < excluded.writer_epoch`;
+
+/** The SQLite table that lists the members that hold a cluster's data (S29). Older versions of keyval ignore it. */
+const ROSTERS = 'keyval_rosters';
+const CREATE_ROSTERS = `CREATE TABLE IF NOT EXISTS ${ROSTERS} (cluster text NOT NULL, roster text NOT NULL, PRIMARY KEY (cluster)) STRICT`;
+
+const id = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
+const rosterJson = v.pipe(
+  v.string(),
+  v.parseJson(),
+  v.object({ mapVersion: id, node: id, members: v.array(v.object({ id, address: v.string() })) }),
+);
 
 export class SqlStore {
   readonly #database: Database;
@@ -227,19 +238,28 @@ export class SqlStore {
     });
   }
 
+  /** Returns the stored rosters, leaving out malformed rows. */
   readRosters(): Promise<Roster[]> {
     return this.#call(async (database) => {
       await database.begin('read');
-      const rosters = await readRosters(database);
+      const hasTable = (await database.tables()).includes(ROSTERS);
+      const rows = hasTable ? await database.query(`SELECT cluster, roster FROM ${ROSTERS} ORDER BY cluster`) : [];
       await database.query('COMMIT');
-      return rosters;
+      return rows.flatMap(([cluster, json]) => {
+        const parsed = v.safeParse(rosterJson, json);
+        return parsed.success ? [{ cluster: cluster as string, ...parsed.output }] : [];
+      });
     });
   }
 
+  /** Replaces the stored rosters, and creates their table if it is missing. */
   writeRosters(rosters: readonly Roster[]): Promise<void> {
     return this.#call(async (database) => {
       await this.#lock([]);
-      await writeRosters(database, rosters);
+      await database.query(CREATE_ROSTERS);
+      await database.query(`DELETE FROM ${ROSTERS}`);
+      for (const { cluster, ...roster } of rosters)
+        await database.query(`INSERT INTO ${ROSTERS} (cluster, roster) VALUES (?, ?)`, cluster, JSON.stringify(roster));
       await database.query('COMMIT');
     });
   }

@@ -4,8 +4,7 @@
  */
 import type { StatementSync } from 'node:sqlite';
 import type { Value } from './database.ts';
-import { type Changes, type Put, piecesOf, type RowKey } from './key-rows.ts';
-import { INSERT_PIECE, KEY_COLUMNS, upsertSql } from './tables.ts';
+import { type Changes, INSERT_PIECE, KEY_COLUMNS, type Put, piecesOf, type RowKey, upsertSql } from './tables.ts';
 
 /**
  * Larger values are stored in `keyval_pieces`, because a lookup in a WITHOUT ROWID table reads every row that it
@@ -49,7 +48,7 @@ function putGroups(statement: StatementSync, size: number, puts: readonly Put[],
       const put = puts[next] as Put;
       values[at++] = put.partition;
       values[at++] = put.key;
-      values[at++] = put.wholeKey;
+      values[at++] = put.longKey;
       values[at++] = put.epoch;
       values[at++] = put.operation;
       values[at++] = put.deadlineMs;

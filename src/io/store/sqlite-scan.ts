@@ -6,8 +6,8 @@ import type { StatementSync } from 'node:sqlite';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { PAGE_BYTES } from '../../durable/stored-rows.ts';
 import type { ScanChunk, Value } from './database.ts';
-import type { KeyRow } from './key-rows.ts';
 import { nextRowCount, PACKED_NUMBERS, type PackedColumns, unpackRows, type VerifiedPage } from './packed-rows.ts';
+import type { KeyRow } from './tables.ts';
 
 const FIRST_ROWS = 256;
 const SINGLE_ROWS = 512;

@@ -6,11 +6,11 @@ import { DatabaseSync, type StatementSync } from 'node:sqlite';
 import { type RejectedRow, StoreError } from '../../durable/store-port.ts';
 import { describeFileError } from '../fs/file-errors.ts';
 import type { Database, Locked, Row, ScanChunk, Value } from './database.ts';
-import type { Changes } from './key-rows.ts';
 import type { SqliteFile } from './sqlite-file.ts';
+import { SqliteSnapshot } from './sqlite-file.ts';
 import { writeRows } from './sqlite-rows.ts';
 import { scanSqlite } from './sqlite-scan.ts';
-import { SqliteSnapshot } from './sqlite-snapshot.ts';
+import type { Changes } from './tables.ts';
 import { copyOf, type Dialect, MARK_COLUMNS, ownerOf, SELECT_COPIES, SELECT_OWNER, upsertSql } from './tables.ts';
 
 const CHECKPOINT_BYTES = 64 * 1024 * 1024;

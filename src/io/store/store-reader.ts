@@ -31,9 +31,12 @@ const IDLE_MS = 600_000;
 export async function openStoreReader(url: string, warn: (message: string) => void = () => {}): Promise<StoreReader> {
   const requested = parseStoreUrl(url);
   if (requested === null) throw new KeyvalError('KV_USAGE', `--store${INVALID_STORE_URL_TEXT}`);
-  const place = validateLocation(requested, 'read', warn);
+  const location = validateLocation(requested, 'read', warn);
   const limits = { ...defaultLimits, idleMs: IDLE_MS };
-  const store = new StoreProxy({ place, limits, isReadOnly: true, adopt: null, rescueFolder: '', version: '' }, warn);
+  const store = new StoreProxy(
+    { location, limits, isReadOnly: true, adopt: null, rescueFolder: '', version: '' },
+    warn,
+  );
   try {
     return {
       ...(await store.contents()),

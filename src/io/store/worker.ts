@@ -1,5 +1,5 @@
 /**
- * The entry point of the durable store's worker thread. It executes the calls that store-thread.ts sends, and imports
+ * The entry point of the durable store's worker thread. It executes the calls that store-proxy.ts sends, and imports
  * only the database driver that is needed.
  */
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
@@ -67,14 +67,14 @@ class PageChannel {
 }
 
 async function loadDatabase(): Promise<[Sqlite | Postgres, JournalFile | null]> {
-  const { place, limits, isReadOnly } = settings;
-  if (place.kind === 'shared') {
+  const { location, limits, isReadOnly } = settings;
+  if (location.kind === 'shared') {
     const { Postgres } = await import('./postgres.ts');
     const warn = (message: string): void => post({ kind: 'warning', event: 'store settings need attention', message });
-    return [new Postgres(place.url, limits, isReadOnly, warn), null];
+    return [new Postgres(location.url, limits, isReadOnly, warn), null];
   }
   const { Sqlite } = await import('./sqlite.ts');
-  const file = new SqliteFile(place.path, limits.holderMs);
+  const file = new SqliteFile(location.path, limits.holderMs);
   const sqlite = new Sqlite(file, isReadOnly, (message) =>
     post({ kind: 'warning', event: 'store is held up', message }),
   );

@@ -1,5 +1,6 @@
-/** Helpers for starting a node's worker threads. */
+/** Helpers for starting a node's worker threads, and for keeping its main thread responsive. */
 
+import { setImmediate } from 'node:timers/promises';
 /**
  * Returns the URL of a worker's entry file, with the same extension as this file (.ts in the sources, .js in the
  * build). This is a function because `import.meta.url` is undefined in a CommonJS bundle.
@@ -15,4 +16,21 @@ export function workerFileUrl(name: string): string {
  */
 export function isolatedWorkerOptions(): { readonly execArgv: string[]; readonly env: NodeJS.ProcessEnv } {
   return { execArgv: [], env: { ...process.env, NODE_OPTIONS: '' } };
+}
+
+const SLICE_MS = 4;
+
+/**
+ * Runs the iterator `steps` to completion and returns its result. It yields to the event loop every few milliseconds, so
+ * that a long computation does not delay heartbeats, lease renewals and requests.
+ */
+export async function inSlices<T>(steps: Iterator<void, T, void>): Promise<T> {
+  for (;;) {
+    const endMs = performance.now() + SLICE_MS;
+    do {
+      const step = steps.next();
+      if (step.done) return step.value;
+    } while (performance.now() < endMs);
+    await setImmediate();
+  }
 }

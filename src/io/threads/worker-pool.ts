@@ -3,15 +3,14 @@
  * large task arrives. This class has its own queue and submits one task per thread, so a crashed thread fails only the
  * task that it was running.
  */
-import { performance } from 'node:perf_hooks';
+import { createHistogram, performance, type RecordableHistogram } from 'node:perf_hooks';
 import type { Piscina } from 'piscina';
 import { runTask, type TaskKind, type TaskOutputs, WORKER_BYTES_MIN } from '../../bulk/tasks.ts';
 import type { WorkerPool } from '../../bulk/worker-pool.ts';
 import { KeyvalError } from '../../errors.ts';
-import type { WorkerFacts } from '../../protocol/node-facts.ts';
-import { Durations } from '../process/durations.ts';
+import type { SpreadMs, WorkerFacts } from '../../protocol/node-facts.ts';
 import { isolatedWorkerOptions, workerFileUrl } from './threads.ts';
-import type { WorkerAnswer, WorkerJob } from './worker.ts';
+import type { WorkerJob, WorkerResult } from './worker.ts';
 
 export interface WorkerPoolOptions {
   /** The maximum number of threads. With 0, every task runs on the calling thread. */
@@ -26,7 +25,7 @@ export interface WorkerPoolOptions {
 
 interface Task {
   readonly job: WorkerJob;
-  readonly askedAtMs: number;
+  readonly queuedAtMs: number;
   readonly resolve: (output: TaskOutputs[TaskKind]) => void;
   readonly reject: (error: KeyvalError) => void;
 }
@@ -57,7 +56,7 @@ export class ThreadPool implements WorkerPool {
   #tasks = 0;
   #failed = 0;
   #inline = 0;
-  #refused = 0;
+  #rejected = 0;
   #closed = false;
 
   constructor(options: WorkerPoolOptions) {
@@ -79,10 +78,10 @@ export class ThreadPool implements WorkerPool {
         this.countInline();
         return resolve(runTask(kind, input));
       }
-      const refusal = this.#rejectionFor(input.length);
-      if (refusal !== null) return reject(refusal);
+      const rejection = this.#rejectionFor(input.length);
+      if (rejection !== null) return reject(rejection);
       const settle = resolve as (output: TaskOutputs[TaskKind]) => void;
-      this.#queue.push({ job: { kind, input }, askedAtMs: performance.now(), resolve: settle, reject });
+      this.#queue.push({ job: { kind, input }, queuedAtMs: performance.now(), resolve: settle, reject });
       this.#queuedBytes += input.length;
       this.#next();
     });
@@ -91,7 +90,7 @@ export class ThreadPool implements WorkerPool {
   #rejectionFor(bytes: number): KeyvalError | null {
     if (this.#closed) return new KeyvalError('KV_STOPPING', 'this node is stopping');
     if (this.#queue.length < QUEUE_TASKS_MAX && this.#queuedBytes + bytes <= QUEUE_BYTES_MAX) return null;
-    this.#refused += 1;
+    this.#rejected += 1;
     const text = `the worker queue is full (${this.#queue.length} tasks, ${this.#queuedBytes} bytes); try again`;
     return new KeyvalError('KV_OVERLOADED', text);
   }
@@ -110,10 +109,10 @@ export class ThreadPool implements WorkerPool {
       this.#threads ??= this.#start();
       const threads = await this.#threads;
       const { buffer } = task.job.input;
-      const answer = (await threads.run(task.job, { transferList: [buffer as ArrayBuffer] })) as WorkerAnswer;
-      this.#runTimes.record(answer.runMs);
-      this.#queueTimes.record(performance.now() - task.askedAtMs - answer.runMs);
-      task.resolve(answer.output);
+      const result = (await threads.run(task.job, { transferList: [buffer as ArrayBuffer] })) as WorkerResult;
+      this.#runTimes.record(result.runMs);
+      this.#queueTimes.record(performance.now() - task.queuedAtMs - result.runMs);
+      task.resolve(result.output);
     } catch (error) {
       this.#failed += 1;
       task.reject(this.#failure(task.job.kind, error));
@@ -165,7 +164,7 @@ export class ThreadPool implements WorkerPool {
       failed: this.#failed,
       inline: this.#inline,
       queued: this.#queue.length,
-      refused: this.#refused,
+      refused: this.#rejected,
       queueMs: this.#queueTimes.spread,
       runMs: this.#runTimes.spread,
     };
@@ -177,5 +176,26 @@ export class ThreadPool implements WorkerPool {
     this.#queuedBytes = 0;
     const threads = await this.#threads;
     await threads?.destroy();
+  }
+}
+
+const MICROS_PER_MS = 1000;
+
+/** Records durations in a histogram with microsecond resolution and reports their percentiles. */
+class Durations {
+  readonly #histogram: RecordableHistogram = createHistogram();
+
+  record(ms: number): void {
+    this.#histogram.record(Math.max(1, Math.round(ms * MICROS_PER_MS)));
+  }
+
+  get spread(): SpreadMs {
+    const histogram = this.#histogram;
+    if (histogram.count === 0) return { p50: 0, p99: 0, max: 0 };
+    return {
+      p50: histogram.percentile(50) / MICROS_PER_MS,
+      p99: histogram.percentile(99) / MICROS_PER_MS,
+      max: histogram.max / MICROS_PER_MS,
+    };
   }
 }

@@ -16,14 +16,14 @@ export interface WorkerJob {
   readonly input: Uint8Array;
 }
 
-export interface WorkerAnswer {
+export interface WorkerResult {
   readonly output: TaskOutputs[TaskKind];
   readonly runMs: number;
 }
 
 export default function work({ kind, input }: WorkerJob): unknown {
-  const began = performance.now();
+  const startedMs = performance.now();
   const output = runTask(kind, input);
-  const answer: WorkerAnswer = { output, runMs: performance.now() - began };
-  return move({ [valueSymbol]: answer, [transferableSymbol]: [bufferOf(output)] } as never);
+  const result: WorkerResult = { output, runMs: performance.now() - startedMs };
+  return move({ [valueSymbol]: result, [transferableSymbol]: [bufferOf(output)] } as never);
 }

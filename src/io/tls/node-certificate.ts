@@ -1,14 +1,22 @@
 /**
  * Validates a node's TLS certificate before it is used, applying the checks that clients and other nodes will apply.
  */
+
 import { X509Certificate } from 'node:crypto';
-import { getCACertificates } from 'node:tls';
+import { duplexPair } from 'node:stream';
+import { connect, createSecureContext, getCACertificates, TLSSocket } from 'node:tls';
 import { parseAddress } from '../../base/address.ts';
 import type { NodeTlsFiles, TlsTexts } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { NamedFile } from '../fs/watched-file.ts';
-import { certificatesIn, checkedContext, nameFault } from './tls-context.ts';
-import { verifyChain } from './verify-chain.ts';
+import {
+  certificateFault,
+  certificatesIn,
+  checkedContext,
+  contextOptions,
+  nameFault,
+  reasonOf,
+} from './tls-context.ts';
 
 const SERVER_AUTH = '1.3.6.1.5.5.7.3.1';
 
@@ -54,7 +62,7 @@ function hasNoPeers({ members, joins = [] }: NodeAddresses): boolean {
 export async function nodeCertificate(
   files: NodeTlsFiles,
   [cert = '', key, ca]: readonly string[],
-  place: NodeAddresses,
+  addresses: NodeAddresses,
 ): Promise<NodeCertificate> {
   const names = { cert: `--tls-cert ${files.cert}`, key: `--tls-key ${files.key}`, ca: `--tls-ca ${files.ca}` };
   const texts = { cert, key, ca };
@@ -66,12 +74,12 @@ export async function nodeCertificate(
   if (invalid !== null) throw new KeyvalError('KV_USAGE', invalid);
   const trust = await verifyChain(texts, ca, '--tls-ca');
   const faults = {
-    name: named(nameFault(certificate, parseAddress(place.address)?.host ?? '')),
+    name: named(nameFault(certificate, parseAddress(addresses.address)?.host ?? '')),
     trust: named(trust),
     chain: named(trust && (await verifyChain(texts, `${chain.at(-1)}`, 'the same file'))),
   };
   const rejectionReason = faults.name ?? faults.trust;
-  if (rejectionReason !== null && !hasNoPeers(place)) throw new KeyvalError('KV_USAGE', rejectionReason);
+  if (rejectionReason !== null && !hasNoPeers(addresses)) throw new KeyvalError('KV_USAGE', rejectionReason);
   return { texts, certificate, rejectionReason, faults };
 }
 
@@ -115,4 +123,41 @@ let cachedAuthorities: readonly X509Certificate[] | null = null;
 function defaultAuthorities(): readonly X509Certificate[] {
   cachedAuthorities ??= getCACertificates().map((text) => new X509Certificate(text));
   return cachedAuthorities;
+}
+
+/**
+ * Returns the reason why a client would reject a server that uses `served`, or null if it would accept the server. Host
+ * names are not checked.
+ *
+ * Node.js exposes OpenSSL's path validation only as part of a handshake, so this function runs one in memory. The result
+ * is the one a real client gets: it covers signatures, dates, CA flags, path lengths, name constraints and key usages,
+ * and it uses whichever trust store Node.js was started with.
+ * @param served The server's certificate and key, already validated by `checkedContext`.
+ * @param trusted The client's trusted CAs in PEM format, or undefined for the Node.js defaults.
+ * @param trustedName The name by which the message refers to these CAs.
+ */
+function verifyChain(served: TlsTexts, trusted: string | undefined, trustedName: string): Promise<string | null> {
+  const [serverEnd, clientEnd] = duplexPair();
+  const secureContext = createSecureContext(contextOptions(served));
+  const server = new TLSSocket(serverEnd, { isServer: true, secureContext });
+  const client = connect({
+    socket: clientEnd,
+    secureContext: createSecureContext(contextOptions({ ca: trusted })),
+    rejectUnauthorized: true,
+    checkServerIdentity: () => undefined,
+  });
+  return new Promise<string | null>((resolve) => {
+    const onError = (error: NodeJS.ErrnoException): void =>
+      resolve(
+        client.authorizationError
+          ? certificateFault(error.code ?? '', trustedName)
+          : `cannot be used in a TLS handshake: ${reasonOf(error)}`,
+      );
+    server.on('error', onError);
+    client.on('error', onError);
+    client.once('secureConnect', () => resolve(null));
+  }).finally(() => {
+    client.destroy();
+    server.destroy();
+  });
 }

@@ -35,14 +35,14 @@ export class NodeTls {
    * Reads and validates the TLS files, and starts watching them for changes.
    * @throws KeyvalError KV_USAGE if the files cannot be used.
    */
-  static async open(files: NodeTlsFiles, place: NodeAddresses, log: Log): Promise<NodeTls> {
+  static async open(files: NodeTlsFiles, addresses: NodeAddresses, log: Log): Promise<NodeTls> {
     const texts = namedFilesOf(files).map(readNamedFile);
-    return new NodeTls(files, place, log, texts, await nodeCertificate(files, texts, place));
+    return new NodeTls(files, addresses, log, texts, await nodeCertificate(files, texts, addresses));
   }
 
   private constructor(
     files: NodeTlsFiles,
-    place: NodeAddresses,
+    addresses: NodeAddresses,
     log: Log,
     firstTexts: string[],
     first: NodeCertificate,
@@ -54,7 +54,7 @@ export class NodeTls {
       firstTexts,
       parse: () => first,
       parseAsync: async (texts) => {
-        const next = await nodeCertificate(files, texts, place);
+        const next = await nodeCertificate(files, texts, addresses);
         checkRenewal(this.#watched.current, next);
         return next;
       },

@@ -79,7 +79,7 @@ test('large bodies share a budget, which a broken one gives back; small ones nee
 });
 
 test('strangers push out strangers, new callers idle ones, and nobody a busy one', async (t) => {
-  const { send, seen } = await echo(t, { connectionsMax: 1, strangersMax: 1 });
+  const { send, seen } = await echo(t, { connectionsMax: 1, unauthenticatedMax: 1 });
   const idle = send(GET);
   await until(() => idle.heard !== '');
   const busy = send(put(2, 1));

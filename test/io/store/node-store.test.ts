@@ -19,7 +19,7 @@ const configured = (environment: Record<string, string>) =>
 test('a lone node with a store has a state directory, and load asks for nothing', (t) => {
   t.like(checkNodeOptions({ store, onLoss: 'load' }, ''), {
     data: './keyval-data/127.0.0.1-6234',
-    store: { place: { kind: 'local', path: 'keys.db' }, adopt: null },
+    store: { location: { kind: 'local', path: 'keys.db' }, adopt: null },
     settings: { storeMode: 'behind', isNew: false, own: { onLoss: null } },
   });
   t.like(checkNodeOptions({ store, storeMode: 'through', storeAdopt: '0e~1-4f', onLoss: 'stop' }, ''), {

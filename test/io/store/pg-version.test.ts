@@ -1,7 +1,7 @@
 /** Which versions of `pg` a PostgreSQL store accepts. */
 import test from 'ava';
 import { resolveSettings } from '../../../src/io/store/libpq/settings.ts';
-import { findPgVersionProblem, installedPgVersion } from '../../../src/io/store/pg-version.ts';
+import { findPgVersionProblem, installedPgVersion } from '../../../src/io/store/store-location.ts';
 
 function problemOf(version: string, query: string): string | null {
   return findPgVersionProblem(version, resolveSettings(`postgres://app@127.0.0.1/keys?sslmode=require&${query}`, {}));

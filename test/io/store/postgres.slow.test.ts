@@ -293,7 +293,7 @@ test('S7: calls to a database that hangs end, and so does closing', async (t) =>
   await once(relay, 'listening');
   const relayed = { ...site, url: site.url.replace(`:${server.port}/`, `:${(relay.address() as AddressInfo).port}/`) };
   const patient = await opened(t, relayed);
-  const hasty = storeOf(t, relayed, { limits: { answerMs: 700 } });
+  const hasty = storeOf(t, relayed, { limits: { replyMs: 700 } });
   // On a busy machine it may time out before anything hangs.
   while (await hasty.open(USER).catch(() => true));
   hangs = true;

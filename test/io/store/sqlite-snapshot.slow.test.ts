@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { promisify } from 'node:util';
 import ava, { type ExecutionContext } from 'ava';
-import { SqliteSnapshot } from '../../../src/io/store/sqlite-snapshot.ts';
+import { SqliteSnapshot } from '../../../src/io/store/sqlite-file.ts';
 import { needs } from '../../helpers/needs.ts';
 import { A, B } from './support/compliance.ts';
 import { batchOf, folderOf, opened, step } from './support/stores.ts';

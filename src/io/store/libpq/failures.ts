@@ -25,8 +25,8 @@ export function describeFailure(cause: unknown): StoreError {
   if (cause instanceof StoreError) return cause;
   const { message, code } = (cause instanceof AggregateError ? cause.errors[0] : cause) as NodeJS.ErrnoException;
   const state = stateOf(cause);
-  const trouble = state === READ_ONLY ? 'read-only' : 'transient';
-  if (state !== '') return new StoreError(trouble, `${message} (SQLSTATE ${state})${ADVICE_BY_STATE[state] ?? ''}`);
+  const category = state === READ_ONLY ? 'read-only' : 'transient';
+  if (state !== '') return new StoreError(category, `${message} (SQLSTATE ${state})${ADVICE_BY_STATE[state] ?? ''}`);
   const advice = UNKNOWN_AUTHORITY.test(code ?? '') ? "; set sslrootcert to the server's CA certificate" : '';
   return new StoreError('transient', `the database cannot be reached: ${message}${advice}`);
 }

@@ -90,7 +90,7 @@ test('no name, warning or error contains a password, even if the URL is mistyped
 test('a node logs the warnings and rejects invalid settings before it connects', async (t) => {
   const lines: string[] = [];
   const create = (query: string) =>
-    nodeStore({ place: { kind: 'shared', url: BASE + query }, adopt: null, version: '1' }, null, {
+    nodeStore({ location: { kind: 'shared', url: BASE + query }, adopt: null, version: '1' }, null, {
       write: (level, event, fields) => void lines.push(`${level} ${event}: ${fields?.message}`),
     });
   await create('sslmode=prefer').close();

@@ -45,10 +45,10 @@ export function folderOf(t: ExecutionContext): string {
 
 /** Its limits are for a busy machine. */
 export function proxyOf(url: string, rescueFolder: string, asked: Asked = {}): StoreProxy {
-  const limits = { ...defaultLimits, answerMs: 50_000, idleMs: 50_000, ...asked.limits };
-  const place = parseStoreUrl(url) as StoreLocation;
-  return new (place.kind === 'local' ? JournaledStore : StoreProxy)(
-    { place, limits, rescueFolder, adopt: asked.adopt ?? null, version: '1', isReadOnly: false },
+  const limits = { ...defaultLimits, replyMs: 50_000, idleMs: 50_000, ...asked.limits };
+  const location = parseStoreUrl(url) as StoreLocation;
+  return new (location.kind === 'local' ? JournaledStore : StoreProxy)(
+    { location, limits, rescueFolder, adopt: asked.adopt ?? null, version: '1', isReadOnly: false },
     () => {},
   );
 }
