@@ -17,7 +17,7 @@ import { HotKeys } from './hot-keys/hot-keys.ts';
 import { LeaseBoundKeeper } from './locks/lease-bound-keeper.ts';
 import { LockLosses } from './locks/lock-losses.ts';
 import { Clearance } from './partition/clearance.ts';
-import { LeasedAnswers } from './partition/leased-replies.ts';
+import { LeasedReplies } from './partition/leased-replies.ts';
 import { type HandleAgain, ParkedRequests } from './partition/parked-requests.ts';
 import type { PartitionPrimary } from './partition/partition-primary.ts';
 import { Partitions, type PartitionsHost } from './partition/partitions.ts';
@@ -61,7 +61,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
   readonly catchUp: CatchUp;
   readonly followers: Followers;
   /** Read handling, and requests that must wait before they can be served. */
-  readonly leasedAnswers: LeasedAnswers;
+  readonly leasedReplies: LeasedReplies;
   readonly strictReads: StrictReads;
   readonly staleReads: StaleReads;
   readonly hotKeys: HotKeys;
@@ -99,8 +99,8 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     this.durability = new Durability(context, this.partitions, this.replicator, this.staleReads, host.transfer);
     this.catchUp = new CatchUp(context, this.replicator, this.durability.baseCopies);
     this.handOvers = new HandOvers(context, this.#inSync, this.durability, this.replicator);
-    this.leasedAnswers = new LeasedAnswers(context, this.leases);
-    this.hotKeys = new HotKeys(context, this.leasedAnswers);
+    this.leasedReplies = new LeasedReplies(context, this.leases);
+    this.hotKeys = new HotKeys(context, this.leasedReplies);
     this.strictReads = new StrictReads(context, host.handleAgain);
     this.parked = new ParkedRequests(context, host.handleAgain);
     this.turns = new Turns(context, this.parked, host.handleAgain);
@@ -230,7 +230,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     const { clusterMap, members, replicas } = this.#context;
     const entry = clusterMap?.partitions[partition];
     if (entry === undefined || entry.epoch > epoch || !peer.isNamed || members.self === NO_MEMBER) return;
-    if ((replicas[partition]?.replica.promised ?? 0) > epoch) return;
+    if ((replicas[partition]?.core.promised ?? 0) > epoch) return;
     connection.frames.begin(CNFD, round);
     connection.frames.u16(partition);
     connection.frames.u32(epoch);
@@ -239,7 +239,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
 
   /** Invalidates all leases that were granted to this node, because the local clock has proved unreliable. */
   #invalidateLeases(): void {
-    this.leasedAnswers.void();
+    this.leasedReplies.void();
     this.staleReads.void();
     for (const peer of this.#context.peers) peer.lease.void();
     for (const partition of this.#context.primaries) partition?.lease.void();
@@ -275,7 +275,7 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
     if (this.evictor.isOn) this.#compactor.check();
     this.replicator.endOfTurn();
     this.durability.endOfTurn();
-    this.leasedAnswers.endOfTurn();
+    this.leasedReplies.endOfTurn();
   }
 
   tick(): void {

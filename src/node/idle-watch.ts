@@ -69,7 +69,7 @@ export class IdleWatch {
     for (let id = 0; id < replicas.length; id += 1) {
       const replica = replicas[id] ?? null;
       if (replica === null) continue;
-      if (replica.applied < replica.replica.log.next) return false;
+      if (replica.applied < replica.core.log.next) return false;
       positions += replica.applied;
     }
     const isSame = positions === this.#positions;

@@ -106,7 +106,7 @@ export class NodeMemory {
    * Returns whether `bytes` more fit below --max-memory, as of the last measurement. Unlike `admit`, it does not
    * reserve the bytes.
    */
-  hasRoom(bytes: number): boolean {
+  hasMemory(bytes: number): boolean {
     return this.chargedBytes + bytes <= this.limits.writes;
   }
 
@@ -151,7 +151,7 @@ export class NodeMemory {
    * True if the memory reserve for sessions is not exhausted. A new client needs a session before it can lock or delete
    * keys.
    */
-  get hasRoomForSession(): boolean {
+  get hasMemoryForSession(): boolean {
     return this.#sessionBytes < this.limits.sessionReserve;
   }
 
@@ -163,7 +163,7 @@ export class NodeMemory {
   }
 
   /** Returns whether a snapshot, export or digest may use `bytes` more, either from spare memory or from `reserve`. */
-  hasRoomForCopy(bytes: number, reserve: number = this.limits.copyReserve): boolean {
+  hasMemoryForCopy(bytes: number, reserve: number = this.limits.copyReserve): boolean {
     return this.#isSpare(bytes) || this.#copyBytes + bytes <= reserve;
   }
 
@@ -174,10 +174,10 @@ export class NodeMemory {
 
   /** Reserves `bytes` for a snapshot, export or digest. Returns false if there is not enough memory. */
   reserveForCopy(bytes: number, reserve: number = this.limits.copyReserve): boolean {
-    if (!this.hasRoomForCopy(bytes, reserve)) {
+    if (!this.hasMemoryForCopy(bytes, reserve)) {
       // Snapshots and exports free memory as they progress, which only a new measurement detects.
       this.remeasure();
-      if (!this.hasRoomForCopy(bytes, reserve)) return false;
+      if (!this.hasMemoryForCopy(bytes, reserve)) return false;
     }
     this.#otherBytes += bytes;
     this.#copyBytes += bytes;

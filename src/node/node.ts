@@ -238,7 +238,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
   }
 
   get refusedLogins(): number {
-    return this.#login.refusals;
+    return this.#login.rejections;
   }
 
   request(connection: Connection): void {

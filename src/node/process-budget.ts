@@ -39,8 +39,8 @@ const MARGIN_BYTES = 12 * MIB;
 const CACHE_RAMP_SHARE = 1 / 4;
 const RAMP_BYTES = 24 * MIB;
 /** The part of the limit that is never withheld. `malloc` cannot retain much more than was once in use. */
-const KEPT_SHARE = 1 / 4;
-const KEPT_BYTES_MIN = 16 * MIB;
+const HEADROOM_SHARE = 1 / 4;
+const HEADROOM_BYTES_MIN = 16 * MIB;
 
 /** What the budget needs to know about the memory that the node counts itself. */
 export interface CountedMemory {
@@ -124,8 +124,8 @@ export class ProcessBudget {
         ? rampShare(residentBytes, availableBytes - MARGIN_BYTES, RAMP_BYTES)
         : rampShare(residentBytes, sizeBytes, cacheRampBytes);
     const unevictableBytes = pinnedBytes === null ? 0 : Math.max(0, pinnedBytes - this.withheldBytes);
-    const mostBytes = limit - unevictableBytes - Math.max(KEPT_BYTES_MIN, limit * KEPT_SHARE);
-    this.withheldBytes = Math.floor(share * Math.max(0, mostBytes));
+    const bytesMax = limit - unevictableBytes - Math.max(HEADROOM_BYTES_MIN, limit * HEADROOM_SHARE);
+    this.withheldBytes = Math.floor(share * Math.max(0, bytesMax));
   }
 
   #collect(uncountedBytes: number): void {

@@ -60,7 +60,7 @@ export class FrameDecoder {
 
   /**
    * Supplies the next chunk of input. The caller must first consume the previous chunk with `next`, or save its
-   * remainder with `keepRest`.
+   * remainder with `retainRest`.
    */
   push(chunk: Uint8Array): void {
     if (this.#ownsChunk && this.#at < this.#chunk.length) return this.#append(chunk);
@@ -82,7 +82,7 @@ export class FrameDecoder {
    * Copies the unread part of the current chunk, so that the caller can reuse the chunk's memory and resume decoding
    * later.
    */
-  keepRest(): void {
+  retainRest(): void {
     if (this.#ownsChunk) return;
     this.#chunk = this.#chunk.slice(this.#at);
     this.#at = 0;

@@ -76,9 +76,9 @@ export function writeLoaded(writer: FrameWriter, opcode: number, messageId: numb
 }
 
 /** Returns the length of the longest prefix of UTF-8 `text` that fits in `most` bytes without splitting a character. */
-function truncatedLength(text: Uint8Array, most: number): number {
-  if (text.length <= most) return text.length;
-  let length = most;
+function truncatedLength(text: Uint8Array, limit: number): number {
+  if (text.length <= limit) return text.length;
+  let length = limit;
   while (length > 0 && ((text[length] as number) & 0xc0) === 0x80) length -= 1;
   return length;
 }

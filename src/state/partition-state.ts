@@ -208,10 +208,10 @@ export class PartitionState {
       this.#dropUpload(kind);
       return;
     }
-    this.refuse(RecordStatus.refused, 0, 0);
+    this.setOutcome(RecordStatus.refused, 0, 0);
     if (!this.#fenceHolds()) {
       this.#dropUpload(kind);
-      this.refuse(RecordStatus.fenced, 0, 0);
+      this.setOutcome(RecordStatus.fenced, 0, 0);
     } else if (this.keys.ephemeralCount > 0 && rejectIfEphemeral(this, kind)) this.#dropUpload(kind);
     else applyWrite(kind, this, attachment, sequence);
     const { lowestUnanswered } = this.entry;
@@ -235,13 +235,13 @@ export class PartitionState {
   #restoreIfDuplicate(kind: number, attachment: number, sequence: number): boolean {
     const { outcomes } = this.attachments;
     if (outcomes.isAnswered(attachment, sequence)) {
-      this.refuse(ApplyStatus.forgotten, 0, 0);
+      this.setOutcome(ApplyStatus.forgotten, 0, 0);
       if (kind === WriteKind.acquire) this.lockEntries.reportWaitState(attachment, sequence);
       return true;
     }
     const status = outcomes.status(attachment, sequence);
     if (status <= RecordStatus.pending) return false;
-    this.refuse(status, outcomes.epoch(attachment, sequence), outcomes.operation(attachment, sequence));
+    this.setOutcome(status, outcomes.epoch(attachment, sequence), outcomes.operation(attachment, sequence));
     if (status === RecordStatus.queued) this.lockEntries.reportWaitState(attachment, sequence);
     this.payloadHigh = outcomes.payloadHigh(attachment, sequence);
     this.payloadLow = outcomes.payloadLow(attachment, sequence);
@@ -258,7 +258,7 @@ export class PartitionState {
   /**
    * Sets the outcome of the current entry to an explicit status and revision, typically because the write was rejected.
    */
-  refuse(status: number, epoch: number, operation: number): void {
+  setOutcome(status: number, epoch: number, operation: number): void {
     this.status = status;
     this.epoch = epoch;
     this.operation = operation;

@@ -10,7 +10,7 @@ import { routingOf } from '../../src/cluster/electorate.ts';
 import { applyCommand } from '../../src/cluster/reducer.ts';
 import { listen } from '../../src/io/net/acceptor.ts';
 import { TlsServer } from '../../src/io/tls/tls-server.ts';
-import { answerClusterFrame, type ClusterHost } from '../../src/node/admin/cluster-requests.ts';
+import { type ClusterHost, handleClusterFrame } from '../../src/node/admin/cluster-requests.ts';
 import { NO_OWNER } from '../../src/node/connection/connection.ts';
 import type { ControlStatus } from '../../src/node/control/host.ts';
 import { encodeTable } from '../../src/protocol/hello-codec.ts';
@@ -96,7 +96,7 @@ export class MapNode implements ClusterHost {
     if (opcode === op.STAT) return frame(op.STAD, messageId, JSON.stringify({ ...this.#serving, ...this.facts }));
     if (opcode === op.CLUS && !this.isOld) {
       return encoded((frames) => {
-        answerClusterFrame(
+        handleClusterFrame(
           this,
           {
             frames,

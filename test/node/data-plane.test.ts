@@ -14,7 +14,7 @@ function cluster(count = 3, min = 2): { planes: Planes; session: TestSession } {
 }
 
 function sizes(planes: Planes): (number | undefined)[] {
-  return planes.nodes.map(({ kept }) => kept?.state.keys.size);
+  return planes.nodes.map(({ replica }) => replica?.state.keys.size);
 }
 
 test('a write is committed over the links, and everybody applies it', (t) => {
@@ -152,7 +152,7 @@ test('R21: a snapshot whose sender is lost is given up, and another one is sent'
   planes.link(0, 2);
   planes.beat(8);
   t.is(planes.node(2).dataPlane.catchUp.installed, 1);
-  t.is(planes.node(2).kept?.state.keys.size, 300);
+  t.is(planes.node(2).replica?.state.keys.size, 300);
 });
 
 test('R6, R21: a snapshot that comes after the log has passed it takes back nothing that was acknowledged', (t) => {
@@ -167,10 +167,10 @@ test('R6, R21: a snapshot that comes after the log has passed it takes back noth
   planes.node(2).context.backups[PARTITION]?.announce(planes.nowMs);
   for (let key = 0; key < 5; key += 1) session.put(`key ${key}`, 'v');
   planes.settle();
-  const next = planes.node(2).kept?.log.next;
+  const next = planes.node(2).replica?.log.next;
   planes.holdsBulk = false;
   planes.settle();
-  t.is(planes.node(2).kept?.log.next, next);
+  t.is(planes.node(2).replica?.log.next, next);
   planes.beat(2);
   t.deepEqual(sizes(planes), [5, 5, 5]);
 });
@@ -200,7 +200,7 @@ test('R1: who keeps the partition no longer forgets it', (t) => {
   session.put('k', 'one');
   planes.beat(2);
   planes.change({ isr: [0, 1], target: [0, 1] });
-  t.is(planes.node(2).kept, null);
+  t.is(planes.node(2).replica, null);
   t.deepEqual(sizes(planes), [1, 1, undefined]);
   t.is(planes.primary.primary.follower(2), null);
 });

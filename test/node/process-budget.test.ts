@@ -118,10 +118,10 @@ test('exports cannot use the memory that a cache withholds', (t) => {
   const { memory, budget } = process;
   memory.pinnedBytes = 0;
   process.runAt(300);
-  t.deepEqual([memory.hasRoomForCopy(100 * MIB), budget.isUrgent], [true, false]);
+  t.deepEqual([memory.hasMemoryForCopy(100 * MIB), budget.isUrgent], [true, false]);
   process.runAt(500);
-  t.deepEqual([memory.hasRoomForCopy(100 * MIB), budget.isUrgent], [false, true]);
-  t.true(memory.hasRoomForCopy(memory.limits.copyReserve));
+  t.deepEqual([memory.hasMemoryForCopy(100 * MIB), budget.isUrgent], [false, true]);
+  t.true(memory.hasMemoryForCopy(memory.limits.copyReserve));
 });
 
 test('a process near its size is sampled during a burst of allocations, before any time has passed', (t) => {

@@ -104,7 +104,7 @@ test('what is left of a chunk can be kept for later, though the chunk is reused'
     const chunk = bytes.slice(0, cut);
     decoder.push(chunk);
     const first = decoder.next();
-    decoder.keepRest();
+    decoder.retainRest();
     chunk.fill(0xee);
     const seen = first === DecodeStatus.frame ? 1 : 0;
     const rest = [...taken(decoder), ...decodeChunks([bytes.subarray(cut)], decoder)];

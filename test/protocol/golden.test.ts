@@ -142,7 +142,7 @@ test('a backup takes the entries of APND', (t) => {
     at = end;
   }
   t.is(backup.ackStatus, 0);
-  t.deepEqual(kept.replica.last, { epoch: 1_750_000_001, operation: 2 });
+  t.deepEqual(kept.core.last, { epoch: 1_750_000_001, operation: 2 });
   t.is(kept.applied, 1, 'the barrier is committed, the put is not');
 });
 

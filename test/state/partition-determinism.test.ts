@@ -133,7 +133,7 @@ test('the same entries make the same keys, locks, sessions and records, whatever
     world.settle();
     world.settle();
     const primary = describeReplica(world.primary.state);
-    for (const { kept } of world.backups) t.deepEqual(describeReplica(kept.state), primary, `seed ${seed}`);
+    for (const { replica } of world.backups) t.deepEqual(describeReplica(replica.state), primary, `seed ${seed}`);
     locksSeen += world.primary.state.locks.size;
     epochs += schedule.epochs;
   }
@@ -150,11 +150,11 @@ test('a backup is at every commit point what the primary was there', (t) => {
     const follow = (): void => {
       const { applied, state } = world.primary;
       if (!contents.has(applied)) contents.set(applied, describeReplica(state));
-      for (const { kept } of world.backups) {
-        const known = contents.get(kept.replica.commit);
+      for (const { replica } of world.backups) {
+        const known = contents.get(replica.core.commit);
         if (known === undefined) continue;
         compared += 1;
-        t.deepEqual(describeReplica(kept.state), known, `seed ${seed}, ${kept.replica.commit} entries`);
+        t.deepEqual(describeReplica(replica.state), known, `seed ${seed}, ${replica.core.commit} entries`);
       }
     };
     for (let step = 0; step < STEPS; step += 1) {

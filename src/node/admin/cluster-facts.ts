@@ -146,11 +146,11 @@ export function memberFacts(clusterMap: ClusterMap, { voters, leader }: ControlS
       replicas: clusterMap.partitions.filter(({ isr }) => isr.includes(slot)).length,
       learning: learners.filter((slots) => slots.includes(slot)).length,
       joinedAt,
-      leavesWith: drainTo === null ? null : clusterMap.partitions.filter((one) => keeps(one, slot)).length,
+      leavesWith: drainTo === null ? null : clusterMap.partitions.filter((one) => isReplicaOf(one, slot)).length,
     }));
 }
 
-export function keeps({ isr, eligible, target }: MapPartition, slot: number): boolean {
+export function isReplicaOf({ isr, eligible, target }: MapPartition, slot: number): boolean {
   return isr.includes(slot) || eligible.includes(slot) || target.includes(slot);
 }
 

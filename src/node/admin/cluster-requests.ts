@@ -32,7 +32,7 @@ import type { ControlStatus } from '../control/host.ts';
 import {
   addressOf,
   clusterSummary,
-  keeps,
+  isReplicaOf,
   memberFacts,
   nodeInCluster,
   partitionFacts,
@@ -68,19 +68,19 @@ export interface ClusterHost {
 }
 
 /** The maximum number of partitions in one reply, which keeps it well below the frame size limit. */
-export const PARTITIONS_PER_ANSWER = 1024;
+export const PARTITIONS_PER_REPLY = 1024;
 const REQUEST_BYTES_MAX = 4096;
 /** The maximum size of a lock request, which leaves room for the longest key in base64. */
 const LOCK_REQUEST_BYTES_MAX: number = 96 * 1024;
 /**
  * The fixed cost that each request is charged against the connection's fair share of the event loop (fair-share.ts).
  */
-const ANSWER_UNITS = 128;
+const REPLY_UNITS = 128;
 
 const decoder = new TextDecoder('utf-8', { fatal: true });
 
 /** Handles the body of a CLUS frame and sends the reply. */
-export function answerClusterFrame(
+export function handleClusterFrame(
   host: ClusterHost,
   to: Asker,
   messageId: number,
@@ -89,13 +89,13 @@ export function answerClusterFrame(
   end: number,
   locks: OperatorLockRequests | null = null,
 ): void {
-  to.units += ANSWER_UNITS;
+  to.units += REPLY_UNITS;
   try {
     const document = parsed(bytes.subarray(start, end), LOCK_REQUEST_BYTES_MAX);
     const ofLocks = locks === null || document === null ? null : parseLockRequest(document);
-    if (locks !== null && ofLocks !== null) return locks.answer(authorize(to.user, ofLocks), to, messageId);
+    if (locks !== null && ofLocks !== null) return locks.reply(authorize(to.user, ofLocks), to, messageId);
     const request = authorize(to.user, requestOf(bytes.subarray(start, end)));
-    replyDocument(to, messageId, answerClusterRequest(host, request));
+    replyDocument(to, messageId, handleClusterRequest(host, request));
   } catch (error) {
     if (!(error instanceof KeyvalError)) throw error;
     replyFail(to, messageId, error.code, error.message);
@@ -213,7 +213,7 @@ export type ClusterAnswer =
  * @throws KeyvalError KV_USAGE if an argument is invalid, such as an unknown member or partition.
  * @throws KeyvalError KV_NO_QUORUM if the cluster cannot execute the request at the moment.
  */
-export function answerClusterRequest(host: ClusterHost, request: ClusterRequest): ClusterAnswer {
+export function handleClusterRequest(host: ClusterHost, request: ClusterRequest): ClusterAnswer {
   switch (request.command) {
     case 'status':
       return status(host);
@@ -259,14 +259,14 @@ function mapOf(host: ClusterHost): ClusterMap {
 type PartitionsRequest = Extract<ClusterRequest, { command: 'partitions' }>;
 
 function partitions(clusterMap: ClusterMap, request: PartitionsRequest): PartitionsAnswer {
-  const { from, of, lost = false, limit = PARTITIONS_PER_ANSWER } = request;
-  const most = Math.min(limit, PARTITIONS_PER_ANSWER);
+  const { from, of, lost = false, limit = PARTITIONS_PER_REPLY } = request;
+  const count = Math.min(limit, PARTITIONS_PER_REPLY);
   const slot = of === undefined ? null : slotAt(clusterMap, of);
   const found: number[] = [];
   let at = from;
-  for (; at < clusterMap.partitions.length && found.length < most; at += 1) {
+  for (; at < clusterMap.partitions.length && found.length < count; at += 1) {
     const partition = clusterMap.partitions[at] as MapPartition;
-    if ((slot === null || keeps(partition, slot)) && (!lost || partition.lost !== null)) found.push(at);
+    if ((slot === null || isReplicaOf(partition, slot)) && (!lost || partition.lost !== null)) found.push(at);
   }
   const next = at < clusterMap.partitions.length ? at : null;
   return { bookVersion: clusterMap.version, partitions: found.map((index) => partitionFacts(clusterMap, index)), next };
@@ -281,14 +281,14 @@ function transfer(host: ClusterHost, index: number, address: string | undefined)
   }
   if (partition.primary === NO_MEMBER) throw handOverError(index, 'it currently has no primary');
   const to = address === undefined ? successorOf(clusterMap, partition, index) : slotAt(clusterMap, address);
-  const answer = { partition: index, from: addressOf(clusterMap, partition.primary), to: addressOf(clusterMap, to) };
+  const reply = { partition: index, from: addressOf(clusterMap, partition.primary), to: addressOf(clusterMap, to) };
   if (to === partition.primary)
-    throw new KeyvalError('KV_USAGE', `${answer.to} is already primary of partition ${index}`);
-  if (!partition.isr.includes(to)) throw handOverError(index, `${answer.to} is not in sync`);
-  if (!isUpDataMember(clusterMap, to)) throw handOverError(index, `${answer.to} is not up`);
-  const obstacle = host.requestTransfer(index, to);
-  if (obstacle !== null) throw handOverError(index, obstacle);
-  return answer;
+    throw new KeyvalError('KV_USAGE', `${reply.to} is already primary of partition ${index}`);
+  if (!partition.isr.includes(to)) throw handOverError(index, `${reply.to} is not in sync`);
+  if (!isUpDataMember(clusterMap, to)) throw handOverError(index, `${reply.to} is not up`);
+  const blockingReason = host.requestTransfer(index, to);
+  if (blockingReason !== null) throw handOverError(index, blockingReason);
+  return reply;
 }
 
 /**
@@ -318,7 +318,7 @@ function settings(
   if (onLoss === 'load' && mapOf(host).store === undefined) {
     throw new KeyvalError('KV_USAGE', 'on-loss=load needs a store; start every node with --store');
   }
-  const answer = proposeIfNeeded(host, {
+  const reply = proposeIfNeeded(host, {
     kind: 'settings',
     replicas: replicas ?? null,
     min: min === 'auto' ? 0 : (min ?? null),
@@ -328,7 +328,7 @@ function settings(
     ...(ttlDowntime === undefined ? {} : { countsDowntime: ttlDowntime === 'count' }),
     ...(eviction && { eviction }),
   });
-  return { ...answer, ...(ttlDowntime && { ttlDowntime }), ...(eviction && { eviction }) };
+  return { ...reply, ...(ttlDowntime && { ttlDowntime }), ...(eviction && { eviction }) };
 }
 
 /**
@@ -366,10 +366,11 @@ function recover(host: ClusterHost, isTrial: boolean): RecoveryAnswer {
     );
   }
   const steps = stepsOfRecovery(host.address, clusterMap, host.controlStatus());
-  const obstacle = host.recover(isTrial);
-  if (isTrial) return { steps, obstacle, isBegun: false };
-  if (obstacle !== null) throw new KeyvalError('KV_NO_QUORUM', `the cluster cannot be recovered by force: ${obstacle}`);
-  return { steps, obstacle, isBegun: true };
+  const blockingReason = host.recover(isTrial);
+  if (isTrial) return { steps, obstacle: blockingReason, isBegun: false };
+  if (blockingReason !== null)
+    throw new KeyvalError('KV_NO_QUORUM', `the cluster cannot be recovered by force: ${blockingReason}`);
+  return { steps, obstacle: blockingReason, isBegun: true };
 }
 
 function stepsOfRecovery(address: string, clusterMap: ClusterMap, { voters, commit }: ControlStatus): string[] {

@@ -13,12 +13,12 @@ import { keyBytesOf } from './lock-facts.ts';
  * @throws KeyvalError KV_FORBIDDEN otherwise.
  */
 export function authorize<R extends ClusterRequest | LockRequest>(user: User | null | undefined, request: R): R {
-  const refusal = user ? refusalOf(user, request) : null;
-  if (refusal !== null) throw new KeyvalError('KV_FORBIDDEN', refusal);
+  const rejection = user ? rejectionOf(user, request) : null;
+  if (rejection !== null) throw new KeyvalError('KV_FORBIDDEN', rejection);
   return request;
 }
 
-function refusalOf(user: User, request: ClusterRequest | LockRequest): string | null {
+function rejectionOf(user: User, request: ClusterRequest | LockRequest): string | null {
   const checkView = (key: Uint8Array): string | null =>
     user.maySeeLocks(key) ? null : forbiddenText(user, 'lock', key);
   const checkAdmin = (key: Uint8Array): string | null =>

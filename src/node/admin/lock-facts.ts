@@ -59,7 +59,7 @@ export interface Extent {
 }
 
 export const LISTED: Extent = { holders: HOLDERS_LISTED_MAX, waiters: 0, keyBytes: KEY_LISTED_BYTES_MAX };
-export const WHOLE: Extent = {
+export const FULL_DETAIL: Extent = {
   holders: NAMED_PER_LOCK_MAX,
   waiters: NAMED_PER_LOCK_MAX,
   keyBytes: Number.POSITIVE_INFINITY,

@@ -21,7 +21,7 @@ interface List {
   first(locks: LockTable, slot: number): number;
   after(locks: LockTable, request: number): number;
   contains(locks: LockTable, request: number): boolean;
-  facts(partition: PartitionPrimary, request: number): OwnerFacts;
+  info(partition: PartitionPrimary, request: number): OwnerFacts;
 }
 
 const lists: Readonly<Record<LockPageRequest['list'], List>> = {
@@ -29,7 +29,7 @@ const lists: Readonly<Record<LockPageRequest['list'], List>> = {
     first: (locks, slot) => locks.firstGranted(slot),
     after: (locks, request) => locks.grantedAfter(request),
     contains: ({ requests }, request) => requests.isGranted(request) || requests.isAbandoned(request),
-    facts: holderFacts,
+    info: holderFacts,
   },
   waiters: {
     first: (locks, slot) =>
@@ -40,7 +40,7 @@ const lists: Readonly<Record<LockPageRequest['list'], List>> = {
       return next === NONE ? locks.firstWaiter(locks.requests.lock(request)) : next;
     },
     contains: (locks, request) => locks.isWaiting(request),
-    facts: waiterFacts,
+    info: waiterFacts,
   },
 };
 
@@ -60,9 +60,9 @@ export function lockPage(
   if (isFirst) request = list.first(locks, slot);
   const entries: OwnerFacts[] = [];
   for (let bytes = 0; request !== NONE && bytes < PAGE_BYTES_MAX; request = list.after(locks, request)) {
-    const facts = list.facts(partition, request);
-    entries.push(facts);
-    bytes += ENTRY_BYTES + (facts.name.length + facts.label.length) * CHARACTER_BYTES_MAX;
+    const info = list.info(partition, request);
+    entries.push(info);
+    bytes += ENTRY_BYTES + (info.name.length + info.label.length) * CHARACTER_BYTES_MAX;
   }
   return { entries, isFirst, next: request === NONE ? null : cursorOf(partition, request) };
 }

@@ -6,7 +6,7 @@ import { KeyvalError } from '../../errors.ts';
 import type { LockFacts, LocksAnswer, LocksCursor } from '../../protocol/lock-facts.ts';
 import type { LockSearch } from '../../protocol/lock-search.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
-import { LISTED, lockFacts, WHOLE } from './lock-facts.ts';
+import { FULL_DETAIL, LISTED, lockFacts } from './lock-facts.ts';
 
 /** The maximum number of locks and waiters that are visited for one page. */
 export const PAGE_VISITS_MAX = 10_000;
@@ -59,11 +59,11 @@ export function surveyLocks(primaries: readonly (PartitionPrimary | null)[], sur
     const partition = primaries[index] ?? null;
     if (partition !== null && hasAuthoritativeLocks(partition)) {
       const next = walk.over(partition, slot);
-      if (next !== NONE) return walk.answer({ partition: index, slot: next, epoch: partition.epoch });
+      if (next !== NONE) return walk.toReply({ partition: index, slot: next, epoch: partition.epoch });
     }
     slot = 0;
   }
-  return walk.answer(null);
+  return walk.toReply(null);
 }
 
 function isOfEpoch({ epoch }: LocksCursor, partition: PartitionPrimary | null): boolean {
@@ -73,7 +73,7 @@ function isOfEpoch({ epoch }: LocksCursor, partition: PartitionPrimary | null): 
 class Walk {
   readonly #survey: Survey;
   readonly #seen: Seen[] = [];
-  readonly #whole: LockFacts[] = [];
+  readonly #detailed: LockFacts[] = [];
   readonly #walked: [number, number][] = [];
   #left = PAGE_VISITS_MAX;
   #bytesLeft = BYTES_MAX;
@@ -142,8 +142,8 @@ class Walk {
     const { locks } = partition.state;
     this.#matching += 1;
     if (this.#survey.waited || this.#survey.detailed) {
-      const facts = lockFacts(partition, slot, WHOLE);
-      this.#whole.push(facts);
+      const facts = lockFacts(partition, slot, FULL_DETAIL);
+      this.#detailed.push(facts);
       this.#left -= facts.waiterCount;
       this.#bytesLeft -= (facts.holders.length + facts.waiters.length) * OWNER_BYTES + facts.keyBytes * 2;
       return;
@@ -155,13 +155,13 @@ class Walk {
     this.#seen.push({ partition, slot, waiters, sinceMs: locks.requests.sinceMs(locks.firstGranted(slot)) });
   }
 
-  answer(next: LocksCursor | null): LocksAnswer {
+  toReply(next: LocksCursor | null): LocksAnswer {
     const { limit, search, waited, detailed } = this.#survey;
     const first = this.#seen
       .sort((one, other) => other.waiters - one.waiters || one.sinceMs - other.sinceMs)
       .slice(0, limit);
     const locks =
-      waited || detailed ? this.#whole : first.map(({ partition, slot }) => lockFacts(partition, slot, LISTED));
+      waited || detailed ? this.#detailed : first.map(({ partition, slot }) => lockFacts(partition, slot, LISTED));
     const page = { locks, matching: this.#matching, partitions: this.#partitions, walked: this.#walked, next };
     return search === undefined ? page : { ...page, searched: true };
   }

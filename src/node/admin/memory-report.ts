@@ -156,7 +156,7 @@ export class MemoryReport {
     const { clusterMap, members, backups } = this.#context;
     if (clusterMap === null || clusterMap.settings.clusterVersion >= VERSION_5) return '';
     for (const backup of backups) {
-      if (backup === null || !backup.kept.replica.isEmpty) continue;
+      if (backup === null || !backup.replica.core.isEmpty) continue;
       const peer = members.peerOf(backup.primaryMember);
       if (peer?.healthy && peer.protocolVersion < VERSION_5) return peer.name;
     }

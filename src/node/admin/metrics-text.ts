@@ -211,7 +211,7 @@ function writeReplicationMetrics(out: Exposition, node: Node): void {
   out.gauge(
     'keyval_partitions_unwritable',
     'Partitions for which this node is primary but cannot accept writes.',
-    sum(node, ({ writable, kept }) => !writable || Boolean(kept.gate?.stall)),
+    sum(node, ({ writable, replica }) => !writable || Boolean(replica.gate?.stall)),
   );
   out.gauge(
     'keyval_partitions_without_lease',

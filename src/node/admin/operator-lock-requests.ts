@@ -19,10 +19,10 @@ import {
 import { LockSearch, SEARCH_LENGTH_MAX } from '../../protocol/lock-search.ts';
 import { type ReplyTarget, replyFail, replyMoved } from '../connection/reply.ts';
 import { replyDocument } from '../connection/reply-document.ts';
-import { refusalText } from '../connection/texts.ts';
+import { rejectionText } from '../connection/texts.ts';
 import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
-import { keyBytesOf, keyNameOf, lockFacts, lossFacts, WHOLE } from './lock-facts.ts';
+import { FULL_DETAIL, keyBytesOf, keyNameOf, lockFacts, lossFacts } from './lock-facts.ts';
 import { lockPage } from './lock-pages.ts';
 import { hasAuthoritativeLocks, surveyLocks } from './lock-survey.ts';
 
@@ -112,13 +112,13 @@ export class OperatorLockRequests {
    * Executes a lock request and sends the reply, or redirects the client to the partition's primary.
    * @throws KeyvalError KV_NO_QUORUM, KV_OVERLOADED, KV_NOT_HELD or KV_NOT_FOUND
    */
-  answer(request: LockRequest, to: Asker, messageId: number): void {
+  reply(request: LockRequest, to: Asker, messageId: number): void {
     if (request.command === 'locks') return this.#survey(request, to, messageId);
     const key = keyBytesOf(request.name) as Uint8Array;
     const index = hashSlot(key, 0, key.length) >>> partitionShift(this.#context.partitionCount);
     const partition = this.#context.primaries[index] ?? null;
     if (partition === null) return replyMoved(to, messageId, index, this.#context.primaryOf(index));
-    if (!hasAuthoritativeLocks(partition)) throw new KeyvalError('KV_NO_QUORUM', partition.obstacle());
+    if (!hasAuthoritativeLocks(partition)) throw new KeyvalError('KV_NO_QUORUM', partition.blockingReason());
     if (request.command === 'lock' && request.page !== undefined) {
       to.units += SURVEY_UNITS;
       return replyDocument(to, messageId, { page: lockPage(partition, key, request.page) });
@@ -143,8 +143,8 @@ export class OperatorLockRequests {
     to: Asker,
     messageId: number,
   ): void {
-    if (!partition.writable) throw new KeyvalError('KV_NO_QUORUM', partition.obstacle());
-    if (partition.isBackedUp) throw new KeyvalError('KV_OVERLOADED', refusalText('KV_OVERLOADED'));
+    if (!partition.writable) throw new KeyvalError('KV_NO_QUORUM', partition.blockingReason());
+    if (partition.isBackedUp) throw new KeyvalError('KV_OVERLOADED', rejectionText('KV_OVERLOADED'));
     const by = to.name ?? '';
     const begun = partition.locks.breaks.begin(key, tokens, by, (losses) => {
       if (losses === null)
@@ -182,7 +182,7 @@ function isForced({ cause }: Loss): boolean {
 
 function lockOf(partition: PartitionPrimary, key: Uint8Array): LockFacts | null {
   const slot = partition.state.locks.find(key, 0, key.length);
-  return slot < 0 ? null : lockFacts(partition, slot, WHOLE);
+  return slot < 0 ? null : lockFacts(partition, slot, FULL_DETAIL);
 }
 
 function lockAnswer(partition: PartitionPrimary, key: Uint8Array): LockAnswer {

@@ -34,9 +34,11 @@ function isUnhealthy(clusterMap: ClusterMap, partition: MapPartition): boolean {
 
 function partitionDocument(clusterMap: ClusterMap, index: number): PartitionDocument {
   const entry = clusterMap.partitions[index] as MapPartition;
-  const facts = partitionFacts(clusterMap, index);
+  const summary = partitionFacts(clusterMap, index);
   const learners = entry.primary === NO_MEMBER ? [] : learnersOf(clusterMap, entry);
   const catchingUp = learners.map((slot) => addressOf(clusterMap, slot));
-  const missing = facts.target.filter((address) => !facts.inSync.includes(address) && !catchingUp.includes(address));
-  return { ...facts, catchingUp, missing };
+  const missing = summary.target.filter(
+    (address) => !summary.inSync.includes(address) && !catchingUp.includes(address),
+  );
+  return { ...summary, catchingUp, missing };
 }

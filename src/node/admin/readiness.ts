@@ -7,7 +7,7 @@
 import { counted } from '../../base/counted.ts';
 import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
 import { lossPolicyOf } from '../../cluster/electorate.ts';
-import { noPrimaryText, RESTART_LOST_COMMAND } from '../connection/refusals.ts';
+import { noPrimaryText, RESTART_LOST_COMMAND } from '../connection/rejections.ts';
 import type { NodeContext } from '../context.ts';
 import type { Durability } from '../durable/durability.ts';
 
@@ -71,7 +71,9 @@ export function readiness(context: NodeContext): string[] {
     );
   const stuck = own.find((partition) => primaries[partition]?.writable !== true);
   if (stuck !== undefined) {
-    reasons.push(primaries[stuck]?.obstacle() ?? `partition ${stuck}: this node has not taken over as primary yet`);
+    reasons.push(
+      primaries[stuck]?.blockingReason() ?? `partition ${stuck}: this node has not taken over as primary yet`,
+    );
   }
   return reasons;
 }

@@ -12,11 +12,11 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
   const primaries = context.primaries.filter((partition) => partition !== null);
   const backups = context.backups.filter((partition) => partition !== null);
   const { certificate } = ports;
-  const facts = ports.processFacts();
+  const usage = ports.processFacts();
   const { durability } = node.dataPlane;
   const store = durability.status();
   const gossip = node.gossip?.facts();
-  const stalled = primaries.flatMap(({ kept }) => kept.gate?.stall ?? []);
+  const stalled = primaries.flatMap(({ replica }) => replica.gate?.stall ?? []);
   const stuck = primaries.find((partition) => !partition.writable);
   const withoutMemory = primaries.flatMap((partition) => memoryReport.writeObstacle(partition) ?? []);
   const hot = hotFacts(node.dataPlane.hotKeys, user);
@@ -29,12 +29,12 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
     version: settings.version,
     protocol: settings.own.protocolVersion,
     uptimeMs: Math.round(context.touch() - context.startedAtMs),
-    pid: facts.pid,
-    cpuMicros: facts.cpuMicros,
+    pid: usage.pid,
+    cpuMicros: usage.cpuMicros,
     memory: {
       usedBytes: memory.usedBytes,
       maxBytes: settings.memoryBytesMax,
-      residentBytes: facts.residentBytes,
+      residentBytes: usage.residentBytes,
       state: memoryReport.state,
       rejectedRequests: memoryReport.rejectedRequests,
       eviction: context.clusterMap?.settings.eviction ?? 'none',
@@ -74,12 +74,12 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
         (one) =>
           one.writable &&
           !waitsForLostBackup(context, one.id) &&
-          !one.kept.gate?.stall &&
+          !one.replica.gate?.stall &&
           memoryReport.writeObstacle(one) === null,
       ).length,
     },
     obstacle:
-      stuck?.obstacle() ??
+      stuck?.blockingReason() ??
       stalled[0] ??
       node.obstacles()[0] ??
       partitionWithoutPrimary(context.clusterMap, durability) ??

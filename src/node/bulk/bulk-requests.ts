@@ -21,7 +21,7 @@ import { LODD } from '../../protocol/opcode.ts';
 import { PUT_ROWS_BYTES_MAX } from '../../protocol/put-rows-codec.ts';
 import { forbiddenText } from '../access/user.ts';
 import type { Connection } from '../connection/connection.ts';
-import { lateness, malformedText, type Refusal, STOPPING } from '../connection/refusals.ts';
+import { lateness, malformedText, type Rejection, STOPPING } from '../connection/rejections.ts';
 import { replyFail } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
 import type { Evictor } from '../eviction/evictor.ts';
@@ -91,8 +91,8 @@ export class BulkRequests {
 
   /** Handles a LOAD request whose body is `bytes[start, end)`. */
   load(from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {
-    const refusal = this.#findRejection(from, bytes, start, end);
-    if (refusal !== null) return replyFail(from, messageId, refusal[0], refusal[1]);
+    const rejection = this.#findRejection(from, bytes, start, end);
+    if (rejection !== null) return replyFail(from, messageId, rejection[0], rejection[1]);
     const text = new Uint8Array(end - start - LOAD_LINES);
     text.set(bytes.subarray(start + LOAD_LINES, end));
     const { workers } = this.#context.ports;
@@ -105,7 +105,7 @@ export class BulkRequests {
   }
 
   /** Returns the error with which a LOAD request must be rejected, or null if it is accepted. */
-  #findRejection(from: Connection, bytes: Uint8Array, start: number, end: number): Refusal | null {
+  #findRejection(from: Connection, bytes: Uint8Array, start: number, end: number): Rejection | null {
     if (end - start < LOAD_LINES || bytes[start + LOAD_FLAGS] !== 0) {
       return ['KV_BAD_REQUEST', malformedText('LOAD')];
     }
@@ -227,7 +227,7 @@ export class BulkRequests {
   /**
    * Returns the error that prevents further rows of the LOAD request from being started, or null if it may continue.
    */
-  #stopReason(load: Load, nowMs: number): Refusal | null {
+  #stopReason(load: Load, nowMs: number): Rejection | null {
     if (this.#context.stopping) return STOPPING;
     return nowMs < load.untilMs ? null : ['KV_DEADLINE', 'the deadline passed before the row could be written'];
   }

@@ -59,16 +59,17 @@ export class Digests {
   /** Replies with the SHA-256 of a key's committed value. */
   value(partition: PartitionPrimary, to: Connection, messageId: number, bytes: Uint8Array, start: number): void {
     if (!partition.serving || !partition.lease.holds)
-      return replyFail(to, messageId, 'KV_NO_QUORUM', partition.obstacle());
+      return replyFail(to, messageId, 'KV_NO_QUORUM', partition.blockingReason());
     const { keys } = partition.state;
     const keyStart = start + codec.HASH_KEY;
     const keyEnd = keyStart + readU16(bytes, start + codec.HASH_KEY_LENGTH);
     const slot = keys.find(bytes, keyStart, keyEnd);
-    const isUnsettled = partition.kept.gate?.isKeyUnsettled(slot, bytes, keyStart, keyEnd) === true;
-    const answer = (send: () => void): void => (isUnsettled ? sendWhenSettled(partition, to, messageId, send) : send());
+    const isUnsettled = partition.replica.gate?.isKeyUnsettled(slot, bytes, keyStart, keyEnd) === true;
+    const whenSettled = (send: () => void): void =>
+      isUnsettled ? sendWhenSettled(partition, to, messageId, send) : send();
     const deadlineMs = slot < 0 ? 0 : keys.deadlineMs(slot);
     if (slot < 0 || (deadlineMs !== 0 && deadlineMs <= partition.logTimeMs())) {
-      return answer(() => writeDigest(to, messageId, codec.HashedState.absent, 0, 0, 0, NO_DIGEST));
+      return whenSettled(() => writeDigest(to, messageId, codec.HashedState.absent, 0, 0, 0, NO_DIGEST));
     }
     const epoch = keys.epoch(slot);
     const operation = keys.operation(slot);
@@ -79,7 +80,7 @@ export class Digests {
     }
     const digest = this.#work.sha256(bytesOfValue(partition.state, slot));
     const reply = (sum: Uint8Array): void =>
-      answer(() => writeDigest(to, messageId, codec.HashedState.digest, epoch, operation, length, sum));
+      whenSettled(() => writeDigest(to, messageId, codec.HashedState.digest, epoch, operation, length, sum));
     if (digest instanceof Uint8Array) return reply(digest);
     this.#hashingBytes += length;
     const ended = digest.finally(() => {
@@ -159,12 +160,12 @@ export class Digests {
     if (one.to.closed) one.digest.snapshot.close();
     const state = one.digest.slice();
     if (state === SnapshotState.open) this.#running.push(one);
-    else answer(one, state);
+    else reply(one, state);
     if (this.#running.length > 0) this.#context.ports.timers.atTurnEnd(this.#turn);
   }
 }
 
-function answer({ digest, to, messageId }: Running, state: number): void {
+function reply({ digest, to, messageId }: Running, state: number): void {
   const { epoch, operation } = digest.snapshot;
   if (state === SnapshotState.done) {
     const sum = new Uint8Array(8);
@@ -230,7 +231,7 @@ function writeDigest(
  * event-loop turns, so this also rejects the request if the node is no longer the primary.
  */
 function sendWhenSettled(
-  { id, ended, kept: { gate } }: PartitionPrimary,
+  { id, ended, replica: { gate } }: PartitionPrimary,
   to: Connection,
   messageId: number,
   send: () => void,

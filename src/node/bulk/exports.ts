@@ -101,7 +101,7 @@ export class Exports {
         `this node already has ${this.#open.size} exports in progress; retry later`,
       );
     }
-    const gate = partition.kept.gate?.isUnsettled ? partition.kept.gate : null;
+    const gate = partition.replica.gate?.isUnsettled ? partition.replica.gate : null;
     if (gate?.rejectIfStalled(to, messageId)) return;
     const { state } = partition;
     const { memory } = this.#context;
@@ -184,7 +184,7 @@ export class Exports {
    */
   #mustWait(): boolean {
     const { memory } = this.#context;
-    if (memory.hasRoomForCopy(0) && !memory.budget?.isUrgent) return false;
+    if (memory.hasMemoryForCopy(0) && !memory.budget?.isUrgent) return false;
     for (const { busyBytes } of this.#open.values()) if (busyBytes > EXPORT_FRAME_TEXT_BYTES_MAX) return true;
     return false;
   }
@@ -295,9 +295,9 @@ function writePage(
 ): void {
   if (connection.closed) return;
   const { frames } = connection;
-  const whole = text.length <= EXPORT_FRAME_TEXT_BYTES_MAX;
+  const fitsOneFrame = text.length <= EXPORT_FRAME_TEXT_BYTES_MAX;
   frames.begin(XPRD, messageId);
-  frames.u8((last ? codec.ExportedFlag.last : 0) | (whole ? 0 : codec.ExportedFlag.fragmented));
+  frames.u8((last ? codec.ExportedFlag.last : 0) | (fitsOneFrame ? 0 : codec.ExportedFlag.fragmented));
   frames.u32(snapshot.epoch);
   frames.u32(snapshot.operation);
   frames.u16(partition.id);
@@ -305,6 +305,6 @@ function writePage(
   frames.u32(text.length);
   frames.u32(count);
   frames.bytes(check, 0, codec.CHECK_BYTES);
-  if (whole) frames.bytes(text, 0, text.length);
+  if (fitsOneFrame) frames.bytes(text, 0, text.length);
   frames.end();
 }

@@ -186,7 +186,7 @@ export class Connection implements ChannelHandler, Sharer {
     this.heardAtMs = this.#now();
     this.bytesIn += chunk.length;
     this.decoder.push(chunk);
-    if (this.#paused) return this.decoder.keepRest(); // The chunk arrived before the pause took effect.
+    if (this.#paused) return this.decoder.retainRest(); // The chunk arrived before the pause took effect.
     this.#handleNow();
   }
 
@@ -273,7 +273,7 @@ export class Connection implements ChannelHandler, Sharer {
   }
 
   #pause(): void {
-    this.decoder.keepRest();
+    this.decoder.retainRest();
     if (this.#paused) return;
     this.#paused = true;
     this.channel.pause();

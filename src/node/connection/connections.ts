@@ -177,14 +177,14 @@ export class Connections {
   }
 
   /** Registers an incoming or outgoing connection as a link to another node. */
-  keepLink(connection: Connection): void {
+  markAsPeerLink(connection: Connection): void {
     this.#unauthenticated.delete(connection.id);
     this.#all.set(connection.id, connection);
   }
 
   /** Registers one of the two connections of a relay. */
   addRelayed(connection: Connection): void {
-    this.keepLink(connection);
+    this.markAsPeerLink(connection);
     this.#fileShares.add(connection.userId, 1);
   }
 
@@ -278,18 +278,18 @@ export class Connections {
   /** Returns up to 100 connections, sorted by memory usage with the largest first. */
   list(): ConnectionFacts[] {
     return [...this.#all.values()]
-      .map((connection) => this.#factsOf(connection))
+      .map((connection) => this.#describe(connection))
       .sort((a, b) => b.memoryBytes - a.memoryBytes || a.id - b.id)
       .slice(0, LISTED_MAX);
   }
 
-  #factsOf(connection: Connection): ConnectionFacts {
-    const stranger = this.#unauthenticated.has(connection.id);
+  #describe(connection: Connection): ConnectionFacts {
+    const isUnauthenticated = this.#unauthenticated.has(connection.id);
     return {
       id: connection.id,
       from: connection.channel.remoteAddress,
       name: connection.name,
-      role: connection.peer >= 0 ? 'node' : stranger ? 'stranger' : 'client',
+      role: connection.peer >= 0 ? 'node' : isUnauthenticated ? 'stranger' : 'client',
       ageMs: Math.round(this.#context.nowMs - connection.openedAtMs),
       framesIn: connection.framesIn,
       bytesIn: connection.bytesIn,

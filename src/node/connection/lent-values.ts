@@ -55,14 +55,14 @@ export class LentValues {
   #enforceLimit(): void {
     const bytesMax = Math.min(REPLACED_BYTES_MAX, this.#memory.bufferBytesMax);
     const graceMs = this.#memory.budget?.isCrowded ? CHECK_INTERVAL_MS : GRACE_MS;
-    const kept = new Set<Uint8Array>();
+    const retained = new Set<Uint8Array>();
     let bytes = 0;
     for (const [loan, ageMs] of [...this.#loans].reverse()) {
       this.#loans.set(loan, ageMs + CHECK_INTERVAL_MS);
-      if (kept.has(loan.value) || loan.isStored()) continue;
+      if (retained.has(loan.value) || loan.isStored()) continue;
       bytes += loan.value.length;
       if (bytes > bytesMax && ageMs >= graceMs) loan.cutOff();
-      else kept.add(loan.value);
+      else retained.add(loan.value);
     }
     this.#watch();
   }

@@ -51,8 +51,8 @@ export interface ReplyTarget {
 export function replyFail(to: ReplyTarget, messageId: number, code: Code, text: string): void {
   if (to.closed) return;
   if (code === 'KV_NO_QUORUM') to.turnedAway = true;
-  const told = code === 'KV_DEADLOCK' && to.user ? deadlockTextFor(to.user, text) : text;
-  codec.writeFail(to.frames, FAIL, messageId, codes[code].wire, told);
+  const visibleText = code === 'KV_DEADLOCK' && to.user ? deadlockTextFor(to.user, text) : text;
+  codec.writeFail(to.frames, FAIL, messageId, codes[code].wire, visibleText);
 }
 
 /**

@@ -15,7 +15,7 @@ export const FENCED_TEXT =
 export const NOT_INTEGER_TEXT = 'the stored value is not a 64-bit decimal integer, or the sum would overflow';
 
 /** Returns the error message for a write that was rejected with `code` before it was appended to the log. */
-export function refusalText(code: Code): string {
+export function rejectionText(code: Code): string {
   if (code === 'KV_OUT_OF_MEMORY')
     return 'a replica of the partition has reached --max-memory; delete keys or raise the limit, or set eviction=lru if the keys are a cache';
   return 'this session or partition has too many requests in flight; retry later';
@@ -29,7 +29,7 @@ export function evictionText(code: Code): string {
 
 /** Returns the error message for a write without memory. `reserve` names the reserve that had no room for it either. */
 export function memoryText(code: Code, isEvicting: boolean, reserve: string | null): string {
-  const text = isEvicting ? evictionText(code) : refusalText(code);
+  const text = isEvicting ? evictionText(code) : rejectionText(code);
   if (reserve === null) return text;
   return `${text}; the memory reserve for ${reserve}, or this user's share of it, is used up too, so having fewer ${reserve} also helps`;
 }

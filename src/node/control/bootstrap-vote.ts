@@ -41,10 +41,10 @@ export class BootstrapVote {
     this.#found = found;
   }
 
-  onVote(address: string, told: VoteMessage): void {
+  onVote(address: string, message: VoteMessage): void {
     const peer = this.#host.peers.at(address);
-    if (peer === null || told.self.nodeId !== peer.nodeId || told.self.isVolatile) return;
-    this.#peerVotes.set(address, told);
+    if (peer === null || message.self.nodeId !== peer.nodeId || message.self.isVolatile) return;
+    this.#peerVotes.set(address, message);
   }
 
   unlinked(address: string): void {
@@ -70,9 +70,9 @@ export class BootstrapVote {
     const { keeper, peers, waiting } = this.#host;
     if (keeper.clusterId !== '' || keeper.isBusy) return;
     const others = [...this.#peerVotes.values()].filter(({ self }) => peers.at(self.address)?.clusterId === '');
-    const obstacle = this.#blockingReason(others);
-    if (obstacle === '') this.#step(others);
-    else waiting.for(obstacle);
+    const blockingReason = this.#blockingReason(others);
+    if (blockingReason === '') this.#step(others);
+    else waiting.for(blockingReason);
     this.#broadcast();
   }
 
@@ -97,13 +97,14 @@ export class BootstrapVote {
 
   #step(others: readonly VoteMessage[]): void {
     const { keeper, identity, waiting } = this.#host;
-    const vote = others.reduce((own, told) => mergeVote(own, told.vote), this.#vote);
+    const vote = others.reduce((own, message) => mergeVote(own, message.vote), this.#vote);
     if (vote !== this.#vote) return this.#persist(vote);
     const votes: Votes = new Map([
       [keeper.nodeId, vote],
-      ...others.map((told) => [told.self.nodeId, told.vote] as const),
+      ...others.map((message) => [message.self.nodeId, message.vote] as const),
     ]);
-    const decided = decidedSet(votes, identity.expect) ?? others.find((told) => told.isDecided)?.vote.accepted?.set;
+    const decided =
+      decidedSet(votes, identity.expect) ?? others.find((message) => message.isDecided)?.vote.accepted?.set;
     if (decided !== undefined) return this.#onDecided(decided);
     if (others.length + 1 < identity.expect) return waiting.for(this.#missingText(others));
     if (others.every(({ self }) => self.role === 'witness') && identity.role === 'witness')
@@ -150,7 +151,7 @@ export class BootstrapVote {
   #newSet({ round }: Ballot, nodes: readonly number[], others: readonly VoteMessage[]): BootstrapSet {
     const { keeper, identity, ports } = this.#host;
     const self = founderOf({ identity, nodeId: keeper.nodeId, isVolatile: keeper.isVolatile });
-    const founders = [self, ...others.map((told) => told.self)].filter(({ nodeId }) => nodes.includes(nodeId));
+    const founders = [self, ...others.map((message) => message.self)].filter(({ nodeId }) => nodes.includes(nodeId));
     return {
       clusterId: randomClusterId(ports.random),
       attempt: round,
@@ -179,10 +180,10 @@ export class BootstrapVote {
     const self = founderOf({ identity, nodeId: keeper.nodeId, isVolatile: keeper.isVolatile });
     const settings = settingsOf(identity);
     const isDecided = this.#vote.accepted?.set.clusterId === this.#decidedId;
-    const told = { expected: identity.expect, isDecided, self, settings, vote: this.#vote };
+    const message = { expected: identity.expect, isDecided, self, settings, vote: this.#vote };
     for (const { address, clusterId, protocolVersion } of peers.all) {
       if (clusterId !== '' || protocolVersion < HEALING_VERSION) continue;
-      this.#host.send(address, op.FNDV, (frames) => encodeVoteMessage(frames, told));
+      this.#host.send(address, op.FNDV, (frames) => encodeVoteMessage(frames, message));
     }
   }
 }

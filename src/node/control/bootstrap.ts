@@ -255,8 +255,8 @@ export class Bootstrap {
   }
 
   /** Handles a bootstrap vote from a peer that was started with `--expect`. */
-  onVote(address: string, told: VoteMessage): void {
-    this.#vote?.onVote(address, told);
+  onVote(address: string, message: VoteMessage): void {
+    this.#vote?.onVote(address, message);
     this.consider();
   }
 

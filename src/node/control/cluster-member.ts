@@ -240,7 +240,7 @@ export class ClusterMember implements DriverHost {
     const { progress } = this.#driver.raft;
     const { peers, self } = this.#host;
     const voters = this.configuration.voters.filter((id) => id !== self.nodeId && peers.withNode(id) !== null);
-    const place = (id: NodeId): number => {
+    const rankOf = (id: NodeId): number => {
       const at = this.#seniority.indexOf(id);
       return at < 0 ? this.#seniority.length : at;
     };
@@ -249,7 +249,7 @@ export class ClusterMember implements DriverHost {
       Number(this.clusterMap?.members.find((one) => one?.id === id)?.drainTo != null);
     const [best] = voters
       .filter((id) => this.#isResponsive(id))
-      .sort((a, b) => leaves(a) - leaves(b) || matchOf(b) - matchOf(a) || place(a) - place(b));
+      .sort((a, b) => leaves(a) - leaves(b) || matchOf(b) - matchOf(a) || rankOf(a) - rankOf(b));
     if (best === undefined) return;
     this.ports.log.write('info', 'handing over leadership', { to: this.nameOf(best) });
     this.#driver.transfer(best);
@@ -399,7 +399,7 @@ export class ClusterMember implements DriverHost {
       .filter((member) => member !== null && member.health === 'up')
       .filter((member) => member !== null);
     const ids = up.sort((one, other) => one.joinedAt - other.joinedAt || one.slot - other.slot).map(({ id }) => id);
-    if (ids.length === this.#seniority.length && ids.every((id, place) => id === this.#seniority[place])) return;
+    if (ids.length === this.#seniority.length && ids.every((id, rankOf) => id === this.#seniority[rankOf])) return;
     this.#seniority = ids;
     this.#driver.raft.setSeniority(ids);
   }

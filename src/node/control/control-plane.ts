@@ -131,9 +131,9 @@ export class ControlPlane implements BootstrapHost {
   // ── links ──
 
   /** Handles a new or re-established control connection to `address`. */
-  linked(address: string, facts: PeerFacts): void {
+  linked(address: string, info: PeerFacts): void {
     this.#bootstrap.unlinked(address);
-    const peer = this.peers.add(address, facts);
+    const peer = this.peers.add(address, info);
     const { clusterId } = this.keeper;
     if (peer.nodeId === this.keeper.nodeId) return this.#onDuplicateNodeId(address);
     if (clusterId !== '') this.#announce(address);

@@ -15,7 +15,7 @@ const PROPOSE_AGAIN_MS = 1000;
 /** How long a node's request to become a voter stays valid. The node repeats it every two seconds. */
 const VOTE_REQUEST_MS = 10_000;
 /** The maximum number of replaced incarnations to remember. */
-const FORMER_MAX = 1000;
+const PREVIOUS_MAX = 1000;
 
 export class JoinRequests {
   readonly #clock: Clock;
@@ -28,7 +28,7 @@ export class JoinRequests {
   /**
    * The incarnations that have been replaced or removed. A delayed join request from one of them must not reinstate it.
    */
-  readonly #former = new Set<string>();
+  readonly #previous = new Set<string>();
 
   /** The last logged reason for deferring each node's join, by address. */
   readonly #loggedWhy = new Map<string, string>();
@@ -53,7 +53,7 @@ export class JoinRequests {
   ): void {
     const linked = this.#peers.at(address);
     const isOther = linked !== null && (linked.incarnation !== incarnation || linked.nodeId !== id);
-    if (isOther || this.#former.has(incarnation)) return; // The request is from a previous incarnation.
+    if (isOther || this.#previous.has(incarnation)) return; // The request is from a previous incarnation.
     const nowMs = this.#clock.monotonicMs();
     if (mayVote) this.#voteAskedMs.set(id, nowMs);
     const member = clusterMap?.members.find((one) => one?.id === id);
@@ -92,11 +92,11 @@ export class JoinRequests {
     if (before === null) return;
     for (const [slot, member] of before.members.entries()) {
       if (member === null || clusterMap.members[slot]?.incarnation === member.incarnation) continue;
-      this.#former.add(member.incarnation);
+      this.#previous.add(member.incarnation);
     }
-    for (const incarnation of this.#former) {
-      if (this.#former.size <= FORMER_MAX) break;
-      this.#former.delete(incarnation);
+    for (const incarnation of this.#previous) {
+      if (this.#previous.size <= PREVIOUS_MAX) break;
+      this.#previous.delete(incarnation);
     }
   }
 }

@@ -74,7 +74,7 @@ export class Leadership {
 
   #leaderChanged({ leader, term, leaderHeardMs }: RaftStatus): void {
     const nowMs = this.#clock.monotonicMs();
-    const former = this.#leader;
+    const previous = this.#leader;
     this.#leader = leader;
     if (leader === NO_NODE) {
       // Count the outage from the leader's last message, not from when it was detected.
@@ -83,7 +83,7 @@ export class Leadership {
       return;
     }
     this.#hasLoggedCandidacy = false;
-    const withoutLeaderMs = former === NO_NODE ? nowMs - this.#lostMs : 0;
+    const withoutLeaderMs = previous === NO_NODE ? nowMs - this.#lostMs : 0;
     this.#withoutMs += withoutLeaderMs;
     this.changes += 1;
     const isSelf = leader === this.#self;

@@ -98,12 +98,12 @@ export class StateKeeper {
 
   #persist(identity: Identity, done: () => void): void {
     this.#isFresh = false;
-    const kept = (): void => {
+    const onStored = (): void => {
       this.#identity = identity;
       done();
     };
-    if (this.#disk === null) return kept();
-    this.#disk.write([identityStep(identity)], (error) => (error === null ? kept() : this.#fail(error)));
+    if (this.#disk === null) return onStored();
+    this.#disk.write([identityStep(identity)], (error) => (error === null ? onStored() : this.#fail(error)));
   }
 
   /** Permanently records that this node belongs to the cluster, and creates its Raft log starting at `snapshot`. */

@@ -61,10 +61,10 @@ function smallestSessions(partitions: readonly PartitionPrimary[]): Map<Partitio
     waitsOfUsers.set(user, session.rank);
   }
   const chosen: Map<PartitionPrimary, Set<number>> = new Map();
-  let room = SHORT_SEARCH_WAITS_MAX;
+  let capacity = SHORT_SEARCH_WAITS_MAX;
   for (const { partition, slot, waits } of sessions.sort((one, other) => one.rank - other.rank)) {
-    if (waits > room) continue;
-    room -= waits;
+    if (waits > capacity) continue;
+    capacity -= waits;
     chosen.set(partition, (chosen.get(partition) ?? new Set<number>()).add(slot));
   }
   return chosen;
@@ -151,12 +151,12 @@ export function* holdersReport(primaries: Primaries, afterMs: number, isShort = 
 export function* waitsReport(primaries: Primaries, afterMs: number, owners: OwnerFilter, isShort = false): Report {
   const walk = new Walk(primaries, afterMs, owners, isShort);
   let locks: ReportedLock[] = [];
-  let room = PAGE_ENTRIES_MAX;
+  let capacity = PAGE_ENTRIES_MAX;
   let continuesLock = false;
   const takePage = (nextContinuesLock: boolean): ReportPage => {
     const page = { ...EMPTY, continuesLock, locks };
     locks = [];
-    room = PAGE_ENTRIES_MAX;
+    capacity = PAGE_ENTRIES_MAX;
     continuesLock = nextContinuesLock;
     return page;
   };
@@ -164,11 +164,11 @@ export function* waitsReport(primaries: Primaries, afterMs: number, owners: Owne
     if (step === null) yield takePage(false);
     const lock = step === null ? null : walk.read(step[0], step[1]);
     for (let from = 0; lock !== null && from < entriesOf(lock); ) {
-      if (room === 0) yield takePage(from > 0);
-      const part = partOf(lock, from, from + room);
+      if (capacity === 0) yield takePage(from > 0);
+      const part = partOf(lock, from, from + capacity);
       locks.push(part);
       from += entriesOf(part);
-      room -= entriesOf(part);
+      capacity -= entriesOf(part);
     }
   }
   yield { ...takePage(false), isLast: true, isPartial: walk.isPartial };
@@ -192,14 +192,14 @@ function partOf(lock: ReportedLock, from: number, to: number): ReportedLock {
 export function singleReport(primaries: Primaries, afterMs: number): { locks: ReportedLock[]; isCut: boolean } {
   const walk = new Walk(primaries, afterMs, null);
   const locks: ReportedLock[] = [];
-  let room = SINGLE_REPORT_ENTRIES_MAX;
+  let capacity = SINGLE_REPORT_ENTRIES_MAX;
   let skipped = 0;
   for (const step of walk.locks()) {
     const lock = step === null ? null : walk.read(step[0], step[1]);
     if (lock === null) continue;
-    if (entriesOf(lock) <= room) {
+    if (entriesOf(lock) <= capacity) {
       locks.push(lock);
-      room -= entriesOf(lock);
+      capacity -= entriesOf(lock);
       continue;
     }
     skipped += 1;

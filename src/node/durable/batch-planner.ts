@@ -17,7 +17,7 @@ export interface PlannedPartition {
    */
   readonly writtenAtMs: number;
   readonly comparedAtMs: number;
-  readonly kept: { readonly state: { readonly keys: { readonly size: number; readonly bytes: number } } };
+  readonly replica: { readonly state: { readonly keys: { readonly size: number; readonly bytes: number } } };
 }
 
 export class BatchPlanner {
@@ -58,8 +58,8 @@ export class BatchPlanner {
     let bytes = 0;
     for (const partition of comparisons.toSorted((one, other) => one.comparedAtMs - other.comparedAtMs)) {
       chosen.push(partition);
-      keys += partition.kept.state.keys.size;
-      bytes += partition.kept.state.keys.bytes;
+      keys += partition.replica.state.keys.size;
+      bytes += partition.replica.state.keys.bytes;
       if (keys >= this.#comparedKeysMax || bytes >= this.#comparedBytesMax) break;
     }
     return chosen;

@@ -29,7 +29,7 @@ interface ReadCopy {
   readonly partition: number;
   readonly entry: MapPartition;
   readonly source: Source;
-  readonly kept: PartitionReplica;
+  readonly replica: PartitionReplica;
   readonly state: PartitionState;
   readonly mark: Watermark;
   /** The rescue file that was applied, or null. */
@@ -53,7 +53,7 @@ interface Loaded {
  * null if no load is needed.
  */
 export function awaitedSource({ clusterMap, elected, replicas }: NodeContext, partition: number): Source | null {
-  if (!elected.has(partition) || replicas[partition]?.replica.isEmpty === false) return null;
+  if (!elected.has(partition) || replicas[partition]?.core.isEmpty === false) return null;
   return clusterMap?.store?.partitions[partition]?.source ?? null;
 }
 
@@ -178,13 +178,13 @@ export class CopyLoader {
     const entry = this.#partitions.entry(partition);
     if (!this.#isWanted(partition, entry.epoch)) return null;
     const source = awaitedSource(this.#context, partition) as Source;
-    const kept = this.#partitions.keep(partition);
-    const state = kept.newState();
+    const replica = this.#partitions.ensureReplica(partition);
+    const state = replica.newState();
     this.#loading.add(state);
     const base = this.#preloader?.get(partition) ?? null;
     const { mark, rescueFile } = await this.#read(partition, source, state);
     this.#inMemory.add(partition);
-    const copy = mark && { partition, entry, source, kept, state, mark, rescueFile, base };
+    const copy = mark && { partition, entry, source, replica, state, mark, rescueFile, base };
     if (copy !== null && this.#isClockAccepted(copy)) return copy;
     this.#givenUp.set(partition, entry.epoch);
     return null;
@@ -196,15 +196,15 @@ export class CopyLoader {
   }
 
   #install(copy: ReadCopy): void {
-    const { partition, entry, source, kept, state, mark, rescueFile, base } = copy;
+    const { partition, entry, source, replica, state, mark, rescueFile, base } = copy;
     if (!this.#isWanted(partition, entry.epoch)) return;
     // Check again, because the wall clock or the `ttl-downtime` setting may have changed during the write.
     if (!this.#isClockAccepted(copy)) return void this.#givenUp.set(partition, entry.epoch);
     const logMs = this.clock.resumedLogMs(source, mark);
     this.clock.onLoaded(partition);
     state.restoredAt(entry.firstEpoch, LOADED, logMs);
-    kept.replica.restart(LOADED, [{ epoch: entry.firstEpoch, start: 0 }], logMs, this.#context.touch());
-    kept.switchTo(state, LOADED);
+    replica.core.restart(LOADED, [{ epoch: entry.firstEpoch, start: 0 }], logMs, this.#context.touch());
+    replica.switchTo(state, LOADED);
     this.#loading.delete(state);
     if (base !== null && rescueFile === null) this.#preloader?.onServed(partition, base, LOADED);
     const downtimeMs = Math.max(0, logMs - Math.max(source.logMs, mark.logMs));

@@ -144,7 +144,7 @@ export class CopyPreloader implements BaseCopies {
     const slot = memberOf(clusterMap, control.nodeId)?.slot ?? NO_MEMBER;
     const mayLoad = entry.primary === NO_MEMBER || entry.primary === slot;
     const mayBeBase = clusterMap.settings.clusterVersion >= VERSION_5 && entry.target.includes(slot);
-    return (mayLoad || mayBeBase) && replicas[partition]?.replica.isEmpty !== false;
+    return (mayLoad || mayBeBase) && replicas[partition]?.core.isEmpty !== false;
   }
 
   async #read(partition: number, mark: Watermark): Promise<void> {

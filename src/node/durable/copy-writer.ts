@@ -92,7 +92,7 @@ export class CopyWriter {
    * comparison.
    */
   isWriterOf(partition: DurablePartition): boolean {
-    if (partition.kept.applied === 0) return false;
+    if (partition.replica.applied === 0) return false;
     if (this.#session.store.kind === 'shared') return partition.primary !== null;
     return electorateOf(partition.entry).includes(this.#context.members.self) || !this.needsComparison(partition);
   }
@@ -141,7 +141,7 @@ export class CopyWriter {
    * changed no key.
    */
   isBehind(partition: DurablePartition): boolean {
-    return this.isWriterOf(partition) && (this.markOf(partition)?.position ?? -1) < partition.kept.applied;
+    return this.isWriterOf(partition) && (this.markOf(partition)?.position ?? -1) < partition.replica.applied;
   }
 
   /**
@@ -216,20 +216,20 @@ export class CopyWriter {
    * first has to apply its log up to the stored watermark (S3).
    */
   #mayWrite(partition: DurablePartition): boolean {
-    const { id, entry, kept, settled } = partition;
+    const { id, entry, replica, settled } = partition;
     if (!this.isWriterOf(partition) || !this.#session.hasClaimed(id, entry.epoch)) return false;
     const mark = this.#session.markOf(id);
-    if (mark === null || !this.#isInCurrentHistory(mark, entry)) return kept.applied >= settled;
-    if (!this.#session.suspect.has(id)) return kept.applied >= mark.position;
+    if (mark === null || !this.#isInCurrentHistory(mark, entry)) return replica.applied >= settled;
+    if (!this.#session.suspect.has(id)) return replica.applied >= mark.position;
     // The watermark of a suspect copy may be bogus, or another primary may have repaired the copy in the meantime.
-    return kept.applied >= Math.max(settled, Math.min(mark.position, kept.log.next));
+    return replica.applied >= Math.max(settled, Math.min(mark.position, replica.log.next));
   }
 
   #isDue(partition: DurablePartition, mark: Watermark): boolean {
-    const { kept, notes, primary } = partition;
+    const { replica, notes, primary } = partition;
     const { nowMs, stopping } = this.#context;
-    if (mark.position === kept.applied) return this.#needsClockRefresh(partition);
-    if (mark.epoch < kept.state.appliedEpoch || stopping || this.#hasLeavingReplica(partition)) return true;
+    if (mark.position === replica.applied) return this.#needsClockRefresh(partition);
+    if (mark.epoch < replica.state.appliedEpoch || stopping || this.#hasLeavingReplica(partition)) return true;
     const mode = this.#clusterMap.store?.mode ?? 'behind';
     // Write immediately before a hand-over. Otherwise the next primary's record of changed keys might start after the
     // stored watermark, which would force a full comparison (S5).
@@ -247,8 +247,8 @@ export class CopyWriter {
     );
   }
 
-  #needsClockRefresh({ kept, writtenAtMs }: DurablePartition): boolean {
-    if (kept.state.keys.earliestDeadlineMs() === Number.POSITIVE_INFINITY) return false;
+  #needsClockRefresh({ replica, writtenAtMs }: DurablePartition): boolean {
+    if (replica.state.keys.earliestDeadlineMs() === Number.POSITIVE_INFINITY) return false;
     const { nowMs, stopping } = this.#context;
     if (stopping) return nowMs - writtenAtMs >= CLOCK_MARK_MS.stopping;
     // All idle partitions become due at the same moment and share one transaction.
@@ -312,7 +312,7 @@ export class CopyWriter {
       const partition = partitions[index] as DurablePartition;
       if (result.leftOut.includes(partition.id)) continue;
       this.#written.add(partition.id);
-      partition.kept.state.storedDifference = null;
+      partition.replica.state.storedDifference = null;
       this.#oversized.delete(partition.id);
       if (result.refused.length + partition.refused.length === 0) continue;
       const refused = result.refused.filter((row) => row.partition === partition.id);
@@ -335,8 +335,8 @@ export class CopyWriter {
    * retry (S13).
    */
   #add(batch: TableBatch, partition: DurablePartition): RejectedRow[] {
-    const { id, entry, kept, notes } = partition;
-    const { keys, appliedEpoch: epoch, appliedOperation: operation } = kept.state;
+    const { id, entry, replica, notes } = partition;
+    const { keys, appliedEpoch: epoch, appliedOperation: operation } = replica.state;
     const from = this.#session.markOf(id);
     const position = from?.position ?? 0;
     const known = this.#knownDifference(partition);
@@ -350,7 +350,7 @@ export class CopyWriter {
       cluster: this.#clusterMap.settings.clusterId,
       epoch,
       operation,
-      position: kept.applied,
+      position: replica.applied,
       logMs,
       unixMs,
       keys: keys.persistentSize,
@@ -378,9 +378,9 @@ export class CopyWriter {
    * Returns the keys that a differential snapshot changed in the stored copy, if writing them and the later changes can
    * replace a comparison. Only a comparison repairs an untrusted copy and saves rows to a backup file (S19, S36).
    */
-  #knownDifference({ id, kept, notes }: DurablePartition): StoredDifference | null {
+  #knownDifference({ id, replica, notes }: DurablePartition): StoredDifference | null {
     const session = this.#session;
-    const known = kept.state.storedDifference;
+    const known = replica.state.storedDifference;
     if (known === null || session.suspect.has(id) || notes.since > known.position) return null;
     return isSameCopy(known.mark, session.markOf(id)) && this.#rescueAbove(id) === null ? known : null;
   }
@@ -390,9 +390,9 @@ export class CopyWriter {
    * cluster map from before the recovery.
    */
   onRecovered(partitions: readonly DurablePartition[], before: ClusterMap): void {
-    for (const { id, kept } of partitions) {
+    for (const { id, replica } of partitions) {
       const { epoch } = before.partitions[id] as MapPartition;
-      this.#recoveredAt.set(id, kept.replica.epochs.lastNotAbove(epoch, Number.POSITIVE_INFINITY, kept.log.next));
+      this.#recoveredAt.set(id, replica.core.epochs.lastNotAbove(epoch, Number.POSITIVE_INFINITY, replica.log.next));
     }
   }
 

@@ -95,14 +95,14 @@ export class Durability implements OwnStoreHost {
     this.orderlyStop = new OrderlyStop(context, this.#own, this, replicator, this.#send);
   }
 
-  get kept(): readonly DurablePartition[] {
+  get durablePartitions(): readonly DurablePartition[] {
     this.#sorted ??= [...this.#partitions.values()].sort((one, other) => one.id - other.id);
     return this.#sorted;
   }
 
   get bytes(): number {
     const loadingBytes = (this.#own?.loader.bytes ?? 0) + (this.#own?.preloader?.bytes ?? 0);
-    return this.kept.reduce((sum, { held }) => sum + held.bytes, loadingBytes);
+    return this.durablePartitions.reduce((sum, { held }) => sum + held.bytes, loadingBytes);
   }
 
   /** The copies that this node has read from its local store at startup, or null if it has no local store (S35). */
@@ -152,19 +152,19 @@ export class Durability implements OwnStoreHost {
    */
   clusterMapChanged({ store, partitions, settings }: ClusterMap, before: ClusterMap | null): void {
     if (before !== null && settings.clusterId !== before.settings.clusterId)
-      this.#own?.writer.onRecovered(this.kept, before);
+      this.#own?.writer.onRecovered(this.durablePartitions, before);
     this.isThrough = store?.mode === 'through';
     // A new role can make this node the writer of changes that it has already checked.
-    for (const partition of this.kept) partition.plannedChange = 0;
+    for (const partition of this.durablePartitions) partition.plannedChange = 0;
     if (!isSameChoice(store, before?.store)) {
       this.#context.log.write('info', 'store of the cluster', {
         kind: store?.kind ?? 'none',
         mode: store?.mode ?? null,
       });
-      for (const partition of this.kept) this.#removePartition(partition);
+      for (const partition of this.durablePartitions) this.#removePartition(partition);
       for (const id of partitions.keys()) this.configured(id);
     }
-    if (store !== before?.store) for (const partition of this.kept) this.#settling.settle(partition);
+    if (store !== before?.store) for (const partition of this.durablePartitions) this.#settling.settle(partition);
     const { elected, members, nowMs } = this.#context;
     // A load that was given up has no waiting period, and is retried at the normal pace.
     const isNewlyLost = (entry: MapPartition, id: number): boolean =>
@@ -175,23 +175,23 @@ export class Durability implements OwnStoreHost {
 
   configured(id: number): void {
     const { clusterMap, replicas } = this.#context;
-    const kept = clusterMap?.store === undefined ? null : (replicas[id] ?? null);
+    const replica = clusterMap?.store === undefined ? null : (replicas[id] ?? null);
     const known = this.#partitions.get(id);
-    if (known?.kept === kept && known.firstEpoch === known.entry.firstEpoch) return;
+    if (known?.replica === replica && known.firstEpoch === known.entry.firstEpoch) return;
     if (known !== undefined) this.#removePartition(known);
-    if (kept === null) return;
-    const partition = new DurablePartition(this.#context, kept, this.#ages);
-    kept.durable = partition;
-    kept.gate = clusterMap?.store?.mode === 'through' ? partition : null;
+    if (replica === null) return;
+    const partition = new DurablePartition(this.#context, replica, this.#ages);
+    replica.durable = partition;
+    replica.gate = clusterMap?.store?.mode === 'through' ? partition : null;
     this.#partitions.set(id, partition);
     this.#sorted = null;
   }
 
-  #removePartition({ id, kept }: DurablePartition): void {
+  #removePartition({ id, replica }: DurablePartition): void {
     this.epochEnded(id);
-    kept.durable = null;
-    kept.gate = null;
-    kept.state.keys.notes = null;
+    replica.durable = null;
+    replica.gate = null;
+    replica.state.keys.notes = null;
     this.#partitions.delete(id);
     this.#sorted = null;
   }
@@ -210,7 +210,7 @@ export class Durability implements OwnStoreHost {
    */
   awaitsStore(id: number): boolean {
     const { clusterMap, replicas, agreement } = this.#context;
-    if (replicas[id]?.replica.isEmpty === false) return false;
+    if (replicas[id]?.core.isEmpty === false) return false;
     if (clusterMap?.store !== undefined) return awaitedSource(this.#context, id) !== null;
     return this.#own !== null || agreement.awaitsInitialMembers || agreement.memberWithStore() !== null;
   }
@@ -283,7 +283,7 @@ export class Durability implements OwnStoreHost {
   }
 
   /** Reports the watermarks in this node's store to the primaries of the partitions, which may include this node. */
-  reportWatermarks(partitions: readonly DurablePartition[] = this.kept): void {
+  reportWatermarks(partitions: readonly DurablePartition[] = this.durablePartitions): void {
     const own = this.#activeStore;
     if (own === null) return;
     const rows = new Map<number, MarkRow[]>();
@@ -310,7 +310,7 @@ export class Durability implements OwnStoreHost {
     if (!this.isThrough) return;
     const { clusterMap, primaries } = this.#context;
     if (clusterMap?.store?.kind === 'local') {
-      for (const partition of this.kept) {
+      for (const partition of this.durablePartitions) {
         const primary = primaries[partition.id] ?? null;
         if (primary !== null && primary.commitSent < partition.notes.lastChange)
           this.#replicator.sendCommitPoint(primary);
@@ -328,12 +328,12 @@ export class Durability implements OwnStoreHost {
     if (this.#isIdle && !idle.isMaintenanceDue) return;
     this.#ticks += 1;
     const isRound = this.#isIdle || this.#ticks % TICKS_PER_ROUND === 0 || nowMs < this.#hurriesUntilMs;
-    for (const { times, notes } of this.kept) times.record(notes.lastChange, nowMs);
+    for (const { times, notes } of this.durablePartitions) times.record(notes.lastChange, nowMs);
     this.#own?.tick();
     if (isRound) this.#runRound(clusterMap);
     if (clusterMap.store === undefined) return;
-    this.#settling.tick(this.kept, clusterMap, this.#failure, isRound);
-    if (this.#activeStore === null && !this.isThrough) this.#settling.outdateCopies(this.kept, clusterMap);
+    this.#settling.tick(this.durablePartitions, clusterMap, this.#failure, isRound);
+    if (this.#activeStore === null && !this.isThrough) this.#settling.outdateCopies(this.durablePartitions, clusterMap);
     this.#forgetNotes();
   }
 
@@ -345,14 +345,14 @@ export class Durability implements OwnStoreHost {
     const own = this.#own;
     if (own === null) return store === undefined;
     if (store?.kind !== 'local' || this.#failure !== null) return false;
-    return this.kept.every((one) => !own.writer.isBehind(one) && one.settled >= one.notes.lastChange);
+    return this.durablePartitions.every((one) => !own.writer.isBehind(one) && one.settled >= one.notes.lastChange);
   }
 
   #runRound(clusterMap: ClusterMap): void {
     const { control, nowMs } = this.#context;
-    const facts = this.status();
-    if (facts !== null)
-      this.#log.update(facts, this.#activeStore?.unstoredMs ?? 0, this.#configurationProblem, this.#awaitsFirstStore);
+    const status = this.status();
+    if (status !== null)
+      this.#log.update(status, this.#activeStore?.unstoredMs ?? 0, this.#configurationProblem, this.#awaitsFirstStore);
     if (clusterMap.settings.clusterVersion < STORE_VERSION) return;
     this.#duties = control.isCommander ? (this.#duties ?? new StoreDuties(this.#context, this.#send)) : null;
     if (nowMs - this.#obstaclesAtMs > REPORT_TTL_MS && this.#obstacles.size > 0) this.#obstacles = new Map();
@@ -371,7 +371,7 @@ export class Durability implements OwnStoreHost {
     if (commander === undefined || settings.isWitness) return;
     const hasOffer = this.#isStandby || !isSameChoice(this.#configuredStore, clusterMap.store);
     if (hasOffer && (own === null || own.isInUse || own.session.knowsCopies)) {
-      const isUnused = replicas.every((kept) => kept?.replica.isEmpty !== false);
+      const isUnused = replicas.every((replica) => replica?.core.isEmpty !== false);
       // Announce an adoption even if this node's store is empty, because the previous cluster's keys may all be in
       // other nodes' files (S29).
       const expectsCopies = own?.session.store.mayAdopt === true && clusterMap.store === undefined && isUnused;
@@ -392,12 +392,12 @@ export class Durability implements OwnStoreHost {
   #handOverIfUnreachable(clusterMap: ClusterMap): void {
     const { members, nowMs } = this.#context;
     const own = this.#activeStore;
-    const primaries = own?.isReachable ? new Set(this.kept.map(({ entry }) => entry.primary)) : [];
+    const primaries = own?.isReachable ? new Set(this.durablePartitions.map(({ entry }) => entry.primary)) : [];
     for (const slot of primaries) if (slot !== members.self) this.#send(slot, { kind: 'reachable' });
     if (own !== null && own.unreachableMs < STALL_MS) return;
     const reaches = (slot: number): boolean =>
       nowMs - (this.#reachableMs.get(slot) ?? Number.NEGATIVE_INFINITY) < REPORT_TTL_MS;
-    for (const { id, entry, primary } of this.kept) {
+    for (const { id, entry, primary } of this.durablePartitions) {
       const to = entry.target.find(
         (slot) => entry.isr.includes(slot) && isUpDataMember(clusterMap, slot) && reaches(slot),
       );
@@ -411,19 +411,19 @@ export class Durability implements OwnStoreHost {
    */
   #forgetNotes(): void {
     const own = this.#activeStore;
-    for (const partition of this.kept) {
+    for (const partition of this.durablePartitions) {
       const { notes, settled, times } = partition;
       const stored = own?.session.store.kind === 'local' ? (own.writer.markOf(partition)?.position ?? 0) : settled;
       notes.forget(this.isThrough ? Math.min(stored, settled) : stored);
       times.forget(Math.min(stored, settled));
     }
     const { memory, settings } = this.#context;
-    trimNotes(this.kept, own?.writer ?? null, memory, settings.memoryBytesMax);
+    trimNotes(this.durablePartitions, own?.writer ?? null, memory, settings.memoryBytesMax);
   }
 
   /** True if any client reply is being held back until the store has the data that it depends on. */
   get holdsReplies(): boolean {
-    return this.kept.some(({ held }) => held.size > 0);
+    return this.durablePartitions.some(({ held }) => held.size > 0);
   }
 
   // ---- Status and readiness
@@ -488,7 +488,7 @@ export class Durability implements OwnStoreHost {
     const other = agreement.memberWithStore();
     if (other === null) return null;
     const isInitial = clusterMap.members[members.self]?.joinedAt === FIRST_VERSION;
-    const isUnserved = isInitial && replicas.some((kept) => kept?.replica.isEmpty === true);
+    const isUnserved = isInitial && replicas.some((replica) => replica?.core.isEmpty === true);
     const isWaiting = isUnserved || [...elected].some((id) => this.awaitsStore(id));
     if (!isWaiting) return null;
     return `${other} was started with --store and this node without; restart the nodes with the same --store and --store-mode`;
@@ -503,7 +503,7 @@ export class Durability implements OwnStoreHost {
   #catchUpReason(): string | null {
     const own = this.#activeStore;
     if (!this.isThrough || own?.session.store.kind !== 'local' || own.session.failure !== null) return null;
-    const count = this.kept.filter((partition) => own.writer.awaitsFirstComparison(partition)).length;
+    const count = this.durablePartitions.filter((partition) => own.writer.awaitsFirstComparison(partition)).length;
     return count === 0 ? null : `the store of this node is not up to date yet for ${counted(count, 'partition')}`;
   }
 
@@ -516,7 +516,7 @@ export class Durability implements OwnStoreHost {
     const own = this.#own;
     if (settings.isWitness || (own === null && clusterMap?.store === undefined)) return null;
     const lagOf = (isPrimary: boolean): number => {
-      const some = this.kept.filter(({ primary }) => (primary !== null) === isPrimary);
+      const some = this.durablePartitions.filter(({ primary }) => (primary !== null) === isPrimary);
       return Math.round(
         largestOf(
           some.map((partition) => this.#activeStore?.writer.lagMs(partition) ?? 0),
@@ -525,7 +525,7 @@ export class Durability implements OwnStoreHost {
       );
     };
     const reading = own?.readProgress;
-    const refused = this.kept.flatMap((partition) => partition.refused);
+    const refused = this.durablePartitions.flatMap((partition) => partition.refused);
     return {
       name: own?.session.store.name ?? 'none',
       mode: this.#activeStore === null ? 'off' : (clusterMap?.store?.mode ?? 'off'),

@@ -35,7 +35,7 @@ const utf8 = new TextDecoder();
 
 export class DurablePartition {
   readonly id: number;
-  readonly kept: PartitionReplica;
+  readonly replica: PartitionReplica;
   readonly firstEpoch: number;
   /**
    * The end of the log at the time when the store got its current kind and mode. Earlier entries were written under the
@@ -70,24 +70,24 @@ export class DurablePartition {
   /** The last time at which this replica was known to be up to date, or null if it never was. */
   #upToDateAtMs: number | null = null;
 
-  constructor(context: NodeContext, kept: PartitionReplica, ages: StaleReads) {
+  constructor(context: NodeContext, replica: PartitionReplica, ages: StaleReads) {
     this.#ages = ages;
     this.#context = context;
-    this.id = kept.id;
-    this.kept = kept;
+    this.id = replica.id;
+    this.replica = replica;
     this.firstEpoch = this.entry.firstEpoch;
-    this.inheritedUntil = kept.log.next;
+    this.inheritedUntil = replica.log.next;
     this.times = new ChangeTimes(context.nowMs);
     this.writtenAtMs = context.nowMs;
     this.comparedAtMs = context.nowMs;
     // An older primary waits until the stores of its backups have every change of an ephemeral key (C21).
     const tracksEphemeral = (): boolean => (context.clusterMap?.settings.clusterVersion ?? 0) < VERSION_6;
     const isThrough = context.clusterMap?.store?.mode === 'through';
-    kept.state.keys.notes = new ChangeTracker(kept.applied, isThrough, tracksEphemeral);
+    replica.state.keys.notes = new ChangeTracker(replica.applied, isThrough, tracksEphemeral);
   }
 
   get notes(): ChangeTracker {
-    return this.kept.state.keys.notes as ChangeTracker;
+    return this.replica.state.keys.notes as ChangeTracker;
   }
 
   get entry(): MapPartition {
@@ -108,7 +108,7 @@ export class DurablePartition {
    * elapsed since.
    */
   logTimeMs(): number {
-    return this.primary?.logTimeMs() ?? this.kept.replica.logTimeAt(this.#context.nowMs);
+    return this.primary?.logTimeMs() ?? this.replica.core.logTimeAt(this.#context.nowMs);
   }
 
   /**
@@ -129,7 +129,7 @@ export class DurablePartition {
     const { nowMs } = this.#context;
     if (ageMs !== AGE_UNKNOWN) this.#upToDateAtMs = nowMs - ageMs;
     const agoMs =
-      this.#upToDateAtMs === null ? this.logTimeMs() - this.kept.state.appliedTimeMs : nowMs - this.#upToDateAtMs;
+      this.#upToDateAtMs === null ? this.logTimeMs() - this.replica.state.appliedTimeMs : nowMs - this.#upToDateAtMs;
     return {
       logMs: Math.max(1, Math.floor(this.logTimeMs() - agoMs)),
       unixMs: Math.max(0, Math.floor(this.#context.ports.clock.unixMs() - agoMs)),
@@ -156,7 +156,7 @@ export class DurablePartition {
    * writes are rejected while the store is stalled (S12).
    */
   dropNotes(position: number): void {
-    this.notes.forget(this.kept.gate === null ? position : Math.min(position, this.settled));
+    this.notes.forget(this.replica.gate === null ? position : Math.min(position, this.settled));
     this.notes.forgetRemovedNames(position);
   }
 
@@ -167,8 +167,8 @@ export class DurablePartition {
 
   /** Describes the changes that are not settled, for a snapshot of the applied state (S37). */
   unsettledChanges(): UnsettledChanges {
-    const settled = Math.min(this.settled, this.kept.applied);
-    const summary = this.notes.summarize(settled, this.kept.state.keys);
+    const settled = Math.min(this.settled, this.replica.applied);
+    const summary = this.notes.summarize(settled, this.replica.state.keys);
     return { ...summary, settled, ageMs: Math.floor(this.times.ageMs(settled, this.#context.nowMs)) };
   }
 
@@ -191,12 +191,18 @@ export class DurablePartition {
    */
   isKeyUnsettled(slot: number, key: Uint8Array, start: number, end: number): boolean {
     if (!this.isUnsettled) return false;
-    return this.notes.isChangedAfter(this.settled, this.kept.state.keys.isEphemeral(slot) ? -1 : slot, key, start, end);
+    return this.notes.isChangedAfter(
+      this.settled,
+      this.replica.state.keys.isEphemeral(slot) ? -1 : slot,
+      key,
+      start,
+      end,
+    );
   }
 
   /** Returns true if a key in `range` may have a change that is not durably stored yet. */
   isRangeUnsettled(range: KeyRange): boolean {
-    return this.isUnsettled && this.notes.isRangeChangedAfter(this.settled, range, this.kept.state.keys);
+    return this.isUnsettled && this.notes.isRangeChangedAfter(this.settled, range, this.replica.state.keys);
   }
 
   /**
@@ -213,7 +219,7 @@ export class DurablePartition {
   }
 
   #needsStoreFor(key: Uint8Array, start: number, end: number): boolean {
-    const { keys } = this.kept.state;
+    const { keys } = this.replica.state;
     const slot = keys.find(key, start, end);
     if (slot >= 0 && !keys.isEphemeral(slot)) return true;
     return this.notes.tracksEphemeral() || this.isKeyUnsettled(slot, key, start, end);

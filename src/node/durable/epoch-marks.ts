@@ -121,12 +121,12 @@ export class EpochWatermarks {
    * can then be loaded only by an operator (S28). Returns null otherwise.
    */
   unstoredFloor(clusterMap: ClusterMap, nowMs: number): FloorsCommand['changes'][number] | null {
-    const { id, entry, stored, kept, notes, settled } = this.partition;
+    const { id, entry, stored, replica, notes, settled } = this.partition;
     this.#unstoredDueMs ??= nowMs + (entry.isr.length > 1 ? UNSTORED_MS : 0);
     if (nowMs < this.#unstoredDueMs || notes.lastChange <= settled) return null;
     // A backup with a local store reports its watermarks even while that store is failing.
     if (entry.isr.some((slot) => this.#hasReported(clusterMap.members[slot] as MapMember))) return null;
-    const { appliedEpoch: epoch, appliedOperation: operation } = kept.state;
+    const { appliedEpoch: epoch, appliedOperation: operation } = replica.state;
     if (compareRevisions({ epoch, operation }, stored.floor) <= 0) return null;
     this.#unstoredDueMs = nowMs + UNSTORED_MS;
     return { partition: id, epoch: this.primary.epoch, floor: { epoch, operation, logMs: this.primary.logTimeMs() } };
@@ -142,11 +142,11 @@ export class EpochWatermarks {
    * store it is the latest watermark.
    */
   floorChange(isShared: boolean): FloorsCommand['changes'][number] | null {
-    const { id, stored, kept } = this.partition;
+    const { id, stored, replica } = this.partition;
     const { epoch, operation } = isShared ? this.#highest : this.#highestBefore;
     this.#highestBefore = this.#highest;
     const floor = { epoch, operation, logMs: this.primary.logTimeMs() };
-    const hasDeadlines = kept.state.keys.earliestDeadlineMs() < Number.POSITIVE_INFINITY;
+    const hasDeadlines = replica.state.keys.earliestDeadlineMs() < Number.POSITIVE_INFINITY;
     return hasDeadlines || compareRevisions(floor, stored.floor) > 0
       ? { partition: id, epoch: this.primary.epoch, floor }
       : null;

@@ -76,7 +76,7 @@ export class FinalFlush {
   async wait(): Promise<void> {
     const context = this.#context;
     for (const partition of this.#partitions())
-      this.#starts.set(partition, { applied: partition.kept.applied, lastWrite: this.lastWrite(partition) });
+      this.#starts.set(partition, { applied: partition.replica.applied, lastWrite: this.lastWrite(partition) });
     const startedMs = context.touch();
     let progressMs = startedMs;
     let fewest = Number.POSITIVE_INFINITY;
@@ -151,24 +151,24 @@ export class FinalFlush {
       if (this.#activeStore?.session.hasLost(partition.id)) {
         // The SQLite file was lost, so this node's store no longer has even the loaded state or the writes that were
         // stored before they were acknowledged.
-        if (partition.kept.gate !== null)
+        if (partition.replica.gate !== null)
           required = Math.min(required, Math.max(partition.settled, partition.inheritedUntil));
         return required > this.#storedByOthers(partition);
       }
       // In write-through mode a write is stored before it is acknowledged, so only writes from before the switch to
       // that mode matter.
-      if (partition.kept.gate !== null) required = Math.min(required, partition.inheritedUntil);
+      if (partition.replica.gate !== null) required = Math.min(required, partition.inheritedUntil);
       return required > Math.max(FIRST_ENTRY, this.basePosition(partition), this.#storedByOthers(partition));
     });
   }
 
   /** Returns the position of the last write in this replica's log that may have been acknowledged. */
   lastWrite(partition: DurablePartition): number {
-    const { kept, notes, primary } = partition;
+    const { replica, notes, primary } = partition;
     if (primary?.primary.serving) return notes.lastChange;
     const final = this.#finalCommits.get(partition);
-    const end = final?.epoch === kept.replica.epochs.lastEpoch ? final.commit : kept.log.next;
-    return Math.max(notes.lastChange, lastUnappliedWrite(kept, end));
+    const end = final?.epoch === replica.core.epochs.lastEpoch ? final.commit : replica.log.next;
+    return Math.max(notes.lastChange, lastUnappliedWrite(replica, end));
   }
 
   /** Returns a log position up to which the partition is known to be in this node's store. */

@@ -43,8 +43,8 @@ export function writtenHashesOf(kind: number, bytes: Uint8Array, start: number, 
 type KeyHashes = number | readonly number[];
 
 /** Returns the reason why the database rejected one of the keys, or undefined if it rejected none. */
-function refusalOf(keys: KeyHashes, refusals: ReadonlyMap<number, string>): string | undefined {
-  return refusals.get(typeof keys === 'number' ? keys : (keys.find((hash) => refusals.has(hash)) ?? READ));
+function storeRejectionOf(keys: KeyHashes, rejections: ReadonlyMap<number, string>): string | undefined {
+  return rejections.get(typeof keys === 'number' ? keys : (keys.find((hash) => rejections.has(hash)) ?? READ));
 }
 
 export class HeldReplies {
@@ -99,26 +99,27 @@ export class HeldReplies {
   }
 
   #ensureCapacity(length: number): void {
-    const kept = this.#frames.subarray(this.#start, this.#end);
-    const needed = 2 * (kept.length + length);
+    const pending = this.#frames.subarray(this.#start, this.#end);
+    const needed = 2 * (pending.length + length);
     if (needed > this.#frames.length) this.#frames = new Uint8Array(needed + BUFFER_BYTES);
-    this.#frames.set(kept);
+    this.#frames.set(pending);
     this.#start = 0;
-    this.#end = kept.length;
+    this.#end = pending.length;
   }
 
   /**
    * Sends the held replies up to the log position `settled`. `refusals` maps key hashes to the reason why the database
    * rejected the key's row; a write to such a key gets KV_AMBIGUOUS instead (S13).
    */
-  release(settled: number, refusals: ReadonlyMap<number, string>): void {
+  release(settled: number, rejections: ReadonlyMap<number, string>): void {
     for (; this.size > 0 && (this.#positions.peek() as number) <= settled; this.#dropOldest()) {
       const to = this.#targets.peek() as ReplyTarget;
       if (to.closed) continue;
       const messageId = this.#messageIds.peek() as number;
-      const refusal = refusals.size === 0 ? undefined : refusalOf(this.#keyHashes.peek() as KeyHashes, refusals);
+      const rejection =
+        rejections.size === 0 ? undefined : storeRejectionOf(this.#keyHashes.peek() as KeyHashes, rejections);
       const send = this.#senders.peek();
-      if (refusal !== undefined) replyFail(to, messageId, 'KV_AMBIGUOUS', refusal);
+      if (rejection !== undefined) replyFail(to, messageId, 'KV_AMBIGUOUS', rejection);
       else if (send !== null) send();
       else {
         to.frames.begin(readU32(this.#frames, this.#start + 4), messageId);

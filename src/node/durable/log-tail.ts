@@ -21,7 +21,7 @@ export function lastUnappliedWrite({ log, applied }: PartitionReplica, end: numb
  * then differ from that of the other replicas, so the node must have closed its connections and must not write to its
  * store again.
  */
-export function applyTail(kept: PartitionReplica, end: number): void {
-  kept.state.onApplied = null;
-  for (; kept.applied < end; kept.applied += 1) kept.state.apply(kept.log, kept.applied);
+export function applyTail(replica: PartitionReplica, end: number): void {
+  replica.state.onApplied = null;
+  for (; replica.applied < end; replica.applied += 1) replica.state.apply(replica.log, replica.applied);
 }

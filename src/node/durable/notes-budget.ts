@@ -55,7 +55,7 @@ export function notedBytesOf(partitions: readonly NotedPartition[]): number {
 export function trimNotes<P extends NotedPartition>(
   partitions: readonly P[],
   writer: NotesReader<P> | null,
-  memory: Pick<NodeMemory, 'hasRoom'>,
+  memory: Pick<NodeMemory, 'hasMemory'>,
   memoryBytesMax: number,
 ): void {
   const budget = notesBudgetBytes(memoryBytesMax);
@@ -76,8 +76,8 @@ export function trimNotes<P extends NotedPartition>(
   for (const partition of largestFirst) if (bytes > budget && !writer?.isWriterOf(partition)) drop(partition);
 
   // Require headroom, because the note buffers grow by doubling and must not take the memory that client writes need.
-  const hasRoom = memoryBytesMax === 0 ? bytes <= LIMIT_BYTES_UNLIMITED : memory.hasRoom(bytes + budget);
-  if (writer?.isProgressing && hasRoom) return;
+  const hasMemory = memoryBytesMax === 0 ? bytes <= LIMIT_BYTES_UNLIMITED : memory.hasMemory(bytes + budget);
+  if (writer?.isProgressing && hasMemory) return;
   for (const partition of written) if (bytes > budget && partition.comparingAt === null) drop(partition);
   for (const partition of written) if (bytes > budget) drop(partition);
 }

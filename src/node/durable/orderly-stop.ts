@@ -29,7 +29,7 @@ import { type WrittenRescue, writeRescueFile } from './rescue-writer.ts';
 const AFTER_EVERY_WRITE: LogEnd = { epoch: EPOCH_MAX, operation: 0, firstEpoch: EPOCH_MAX, lastChange: 0 };
 
 export interface OrderlyStopHost {
-  readonly kept: readonly DurablePartition[];
+  readonly durablePartitions: readonly DurablePartition[];
   status(): StoreFacts | null;
 }
 
@@ -50,7 +50,7 @@ export class OrderlyStop {
     this.#host = host;
     this.#replicator = replicator;
     this.#send = send;
-    this.flush = new FinalFlush(context, own, () => host.kept);
+    this.flush = new FinalFlush(context, own, () => host.durablePartitions);
   }
 
   /**
@@ -61,7 +61,7 @@ export class OrderlyStop {
   seal(): void {
     if (this.#own !== null) this.#own.isStopped = true;
     const rows = new Map<number, FinalCommitRow[]>();
-    for (const { id, primary } of this.#host.kept) {
+    for (const { id, primary } of this.#host.durablePartitions) {
       if (primary === null) continue;
       primary.primary.frozen = true;
       if (!primary.primary.serving) continue;
@@ -86,9 +86,9 @@ export class OrderlyStop {
     const context = this.#context;
     this.isFinishing = true;
     const unstored = this.flush.unstored();
-    const facts = this.#host.status();
-    const held = this.#host.kept.flatMap((partition) =>
-      partition.kept.replica.isEmpty ? [] : [[partition.id, this.#logEndOf(partition)] as const],
+    const status = this.#host.status();
+    const held = this.#host.durablePartitions.flatMap((partition) =>
+      partition.replica.core.isEmpty ? [] : [[partition.id, this.#logEndOf(partition)] as const],
     );
     this.#own?.noteProgress();
     const saved = unstored.length === 0 ? null : await this.#save(unstored);
@@ -97,21 +97,21 @@ export class OrderlyStop {
     if (saved === null) return null;
 
     const rescueFile = rescue && (context.ports.rescueFolder?.pathOf(rescue.name) ?? null);
-    const cause = facts?.failure ?? 'no primary stored them in time';
+    const cause = status?.failure ?? 'no primary stored them in time';
     const outcome =
       rescueFile === null
         ? `No rescue file was written: ${saved}. The writes are lost unless another replica has them`
         : `They are saved in ${rescueFile}. Keep this file and start the node again: it is applied automatically if it is needed`;
     const message = `writes to ${unstored.length} of ${counted(context.partitionCount, 'partition')} are not in the store (${cause}). ${outcome}`;
-    const fields = { partitions: unstored.length, ...facts, rescueFile, message };
+    const fields = { partitions: unstored.length, ...status, rescueFile, message };
     context.log.write('error', 'stopped before everything was stored', fields);
     return new KeyvalError('KV_STORE', message);
   }
 
   #logEndOf(partition: DurablePartition): LogEnd {
-    const { firstEpoch, kept } = partition;
+    const { firstEpoch, replica } = partition;
     const lastChange = this.flush.lastWrite(partition);
-    return { ...kept.replica.epochs.lastBefore(Math.max(kept.applied, lastChange)), firstEpoch, lastChange };
+    return { ...replica.core.epochs.lastBefore(Math.max(replica.applied, lastChange)), firstEpoch, lastChange };
   }
 
   /**

@@ -45,7 +45,7 @@ type Job = () => Promise<void>;
 
 export interface OwnStoreHost {
   /** The partitions that this node hosts, in ascending order of ID. */
-  readonly kept: readonly DurablePartition[];
+  readonly durablePartitions: readonly DurablePartition[];
   /** Called after each store job with the partitions whose stored watermarks may have changed. */
   reportWatermarks(partitions: readonly DurablePartition[]): void;
 }
@@ -120,7 +120,7 @@ export class OwnStore {
   storeChanges(): void {
     const { session, writer } = this;
     if (this.isStopped || !session.isFree) return;
-    const due = writer.planChanges(this.#host.kept);
+    const due = writer.planChanges(this.#host.durablePartitions);
     if (due?.length === 0) return;
     if (due === null || this.#mayHaveOtherWork || !session.knowsCopies) return this.startNextJob();
     this.#awaitedBatch = due;
@@ -130,7 +130,7 @@ export class OwnStore {
   #onJobEnded(): void {
     const batch = this.session.failure === null && this.session.knowsCopies ? this.#awaitedBatch : null;
     this.#awaitedBatch = null;
-    if (!this.isStopped) this.#host.reportWatermarks(batch ?? this.#host.kept);
+    if (!this.isStopped) this.#host.reportWatermarks(batch ?? this.#host.durablePartitions);
     if (batch === null || this.#mayHaveOtherWork || !this.#isThrough) this.startNextJob();
     else this.storeChanges();
   }
@@ -218,7 +218,7 @@ export class OwnStore {
     const { clusterMap, control } = this.#context;
     const roster = loading === null ? this.rosters?.updateJob(clusterMap as ClusterMap, control.nodeId) : null;
     if (roster) return roster;
-    const due = loading !== null && this.#hasWritten ? [] : this.writer.planBatch(this.#host.kept);
+    const due = loading !== null && this.#hasWritten ? [] : this.writer.planBatch(this.#host.durablePartitions);
     this.#hasWritten = due.length > 0;
     const job = due.length > 0 ? () => this.writer.write(due) : (loading ?? this.writer.nextDropJob());
     this.#mayHaveOtherWork = loading !== null || this.writer.hasBacklog;
@@ -229,8 +229,8 @@ export class OwnStore {
   /** Writes the progress file and returns the partitions that are being served. */
   noteProgress(): DurablePartition[] {
     const { lacksCommander } = this.#context;
-    const served = this.#host.kept.filter(
-      ({ entry, kept }) => !lacksCommander && entry.primary !== NO_MEMBER && kept.applied > 0,
+    const served = this.#host.durablePartitions.filter(
+      ({ entry, replica }) => !lacksCommander && entry.primary !== NO_MEMBER && replica.applied > 0,
     );
     this.progress.record(served);
     return served;
@@ -312,7 +312,7 @@ export class OwnStore {
     const { failure, failingSinceMs } = this.session;
     if (failure !== null) return this.#context.nowMs - failingSinceMs;
     const lagMs = largestOf(
-      this.#host.kept.map((partition) => this.writer.lagMs(partition)),
+      this.#host.durablePartitions.map((partition) => this.writer.lagMs(partition)),
       0,
     );
     return Math.min(lagMs, this.#watch?.unansweredMs ?? 0);
@@ -325,7 +325,7 @@ export class OwnStore {
   get unstoredMs(): number {
     if (this.session.failure !== null) return Number.POSITIVE_INFINITY;
     return largestOf(
-      this.#host.kept.map((partition) => this.writer.unstoredMs(partition)),
+      this.#host.durablePartitions.map((partition) => this.writer.unstoredMs(partition)),
       0,
     );
   }

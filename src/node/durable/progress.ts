@@ -52,7 +52,7 @@ export class Progress {
   record(partitions: readonly DurablePartition[]): void {
     if (partitions.length === 0) return;
     for (const one of partitions) {
-      const { appliedEpoch: epoch, appliedOperation: operation } = one.kept.state;
+      const { appliedEpoch: epoch, appliedOperation: operation } = one.replica.state;
       this.#reached.set(one.id, {
         epoch,
         operation,

@@ -40,22 +40,30 @@ export async function writeRescueFile(
 }
 
 function preparePart(cluster: string, flush: FinalFlush, partition: DurablePartition): RescuePart {
-  const { id, firstEpoch, kept, notes, primary } = partition;
+  const { id, firstEpoch, replica, notes, primary } = partition;
   const base = flush.basePosition(partition);
   const times = partition.markTimes();
   const lastChange = flush.lastWrite(partition);
-  if (!primary?.primary.serving) applyTail(kept, lastChange);
-  const { keys, appliedEpoch: epoch, appliedOperation: operation } = kept.state;
-  const mark = { cluster, epoch, operation, position: kept.applied, ...times, keys: keys.persistentSize, refused: 0 };
+  if (!primary?.primary.serving) applyTail(replica, lastChange);
+  const { keys, appliedEpoch: epoch, appliedOperation: operation } = replica.state;
+  const mark = {
+    cluster,
+    epoch,
+    operation,
+    position: replica.applied,
+    ...times,
+    keys: keys.persistentSize,
+    refused: 0,
+  };
   const hasDifference = base > 0 && base >= notes.since && partition.refused.length === 0;
   return { partition: id, firstEpoch, since: hasDifference ? base : null, lastChange, mark };
 }
 
-function* pagesOf({ partition, since, mark }: RescuePart, { kept }: DurablePartition): Generator<Uint8Array> {
+function* pagesOf({ partition, since, mark }: RescuePart, { replica }: DurablePartition): Generator<Uint8Array> {
   // The key table no longer changes, so the batch never needs memory to preserve an overwritten entry.
   const batch = new TableBatch(() => true);
   const part = { partition, writerEpoch: 0, from: null, to: mark, isWhole: since === null, rescueAbove: null };
-  batch.add(part, kept.state.keys, since ?? 0);
+  batch.add(part, replica.state.keys, since ?? 0);
   for (let isLast = false; !isLast; ) {
     const page = batch.next();
     assert(page !== null, 'rescue: the key table of a stopped node must not change');

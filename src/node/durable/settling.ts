@@ -67,7 +67,7 @@ export class Settling {
     const isShared = clusterMap.store?.kind === 'shared';
     const epochs = partitions.flatMap((partition) => this.#marksOf(partition) ?? []);
     for (const partition of partitions)
-      if (partition.kept.gate !== null) this.#checkStall(partition, clusterMap, failure);
+      if (partition.replica.gate !== null) this.#checkStall(partition, clusterMap, failure);
     this.#sendSettled(epochs.filter(({ partition, sentPosition }) => resendsAll || sentPosition !== partition.settled));
     const sets = isShared ? [] : epochs.flatMap((marks) => marks.nextSetChange(clusterMap, nowMs) ?? []);
     for (const changes of chunkChanges(sets)) control.propose({ kind: 'durable-sets', changes });

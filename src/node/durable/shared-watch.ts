@@ -98,11 +98,11 @@ export class SharedWatch {
     const members = this.#context.clusterMap?.members.flatMap((one) => (one === null ? [] : [one.incarnation])) ?? [];
     const before = this.#beats;
     this.#beats = new Map(rows.map(({ incarnation, beats }) => [incarnation, beats]));
-    const stranger =
+    const outsider =
       before &&
       rows.find(({ incarnation, beats }) => before.get(incarnation) !== beats && !members.includes(incarnation));
-    if (before === null || stranger) this.#quietSinceMs = this.#context.touch();
+    if (before === null || outsider) this.#quietSinceMs = this.#context.touch();
     this.isAlone = this.#sentAtMs - this.#quietSinceMs >= QUIET_MS;
-    this.foreignNode = this.isAlone ? null : (stranger?.address ?? this.foreignNode);
+    this.foreignNode = this.isAlone ? null : (outsider?.address ?? this.foreignNode);
   }
 }

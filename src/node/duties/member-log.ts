@@ -5,7 +5,7 @@
 import type { Log } from '../../base/ports.ts';
 import type { ClusterMap, MapMember } from '../../cluster/cluster-map.ts';
 import { lossPolicyOf } from '../../cluster/electorate.ts';
-import { RESTART_LOST_COMMAND } from '../connection/refusals.ts';
+import { RESTART_LOST_COMMAND } from '../connection/rejections.ts';
 import type { NodeContext } from '../context.ts';
 
 export function logMembers(log: Log, clusterMap: ClusterMap, before: ClusterMap | null): void {

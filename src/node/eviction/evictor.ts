@@ -198,7 +198,7 @@ export class Evictor {
       if (uses.isOn) {
         const order = uses.orderOf(state.keys);
         sources.push({ partition: id, keys: state.keys, idleMs: primary ? order.oldestIdleMs : order.reportedIdleMs });
-      } else this.#search.add(id, state.keys, primary?.logTimeMs() ?? replica.replica.logTimeAt(nowMs));
+      } else this.#search.add(id, state.keys, primary?.logTimeMs() ?? replica.core.logTimeAt(nowMs));
     }
     const { shares, idleMs } = uses.isOn
       ? planLruEviction(sources, bytes)
@@ -214,7 +214,7 @@ export class Evictor {
     const entry = clusterMap?.partitions[id];
     if (backup === null || entry === undefined || entry.isr.length < entry.min) return null;
     const peer = members.peerOf(backup.primaryMember);
-    return peer?.healthy && peer.control !== null && backup.kept.state.appliedEpoch === backup.epoch ? peer : null;
+    return peer?.healthy && peer.control !== null && backup.replica.state.appliedEpoch === backup.epoch ? peer : null;
   }
 
   #request(id: number, bytes: number, idleMs: number): void {

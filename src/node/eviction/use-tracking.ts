@@ -115,7 +115,7 @@ export class UseTracking {
   onIdleReport(peer: Peer, id: number, epoch: number, idleMs: number): void {
     const backup = this.#context.backups[id] ?? null;
     if (!this.#isOn || backup?.epoch !== epoch || backup.primaryMember !== peer.slot) return;
-    this.orderOf(backup.kept.state.keys).onPrimaryReport(idleMs);
+    this.orderOf(backup.replica.state.keys).onPrimaryReport(idleMs);
   }
 
   // ---- from a backup to its primary

@@ -60,7 +60,7 @@ export class Borrower {
    * Replies to a cached read of the key `bytes[start, end)` from the local copy. Returns false if there is no valid
    * copy.
    */
-  answer(to: ReplyTarget, messageId: number, bytes: Uint8Array, start: number, end: number): boolean {
+  reply(to: ReplyTarget, messageId: number, bytes: Uint8Array, start: number, end: number): boolean {
     const borrowed = this.borrowed.get(bytes, start, end);
     if (borrowed === null) return false;
     this.#renew(borrowed);

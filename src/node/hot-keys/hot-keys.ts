@@ -14,7 +14,7 @@ import { COPY, LEND } from '../../protocol/opcode.ts';
 import type { Connection } from '../connection/connection.ts';
 import type { ReplyTarget } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
-import type { LeasedAnswers } from '../partition/leased-replies.ts';
+import type { LeasedReplies } from '../partition/leased-replies.ts';
 import type { Peer } from '../peers/peer.ts';
 import { Borrower, QUIET_SHARE } from './borrower.ts';
 import { Lender } from './lender.ts';
@@ -33,7 +33,7 @@ export class HotKeys {
   readonly #context: NodeContext;
   #countedAtMs: number;
 
-  constructor(context: NodeContext, leased: Pick<LeasedAnswers, 'may'>) {
+  constructor(context: NodeContext, leased: Pick<LeasedReplies, 'may'>) {
     const { hotReads } = context.settings;
     this.#context = context;
     this.counts = new ReadCounts(
@@ -56,7 +56,7 @@ export class HotKeys {
   get(partition: number, to: ReplyTarget, messageId: number, bytes: Uint8Array, start: number, end: number): boolean {
     const keyStart = start + READ_KEY;
     const primary = this.#context.primaries[partition] ?? null;
-    if (primary === null) return this.borrower.answer(to, messageId, bytes, keyStart, end);
+    if (primary === null) return this.borrower.reply(to, messageId, bytes, keyStart, end);
     const keeps = ((bytes[start + READ_FLAGS] as number) & CacheFlag.keeps) !== 0;
     this.counts.read(bytes, keyStart, end, !keeps);
     return keeps

@@ -8,7 +8,7 @@ import { NO_MEMBER } from '../../cluster/cluster-map.ts';
 import type { KeyListener } from '../../state/operations/key-listeners.ts';
 import type { ReplyTarget } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
-import type { LeasedAnswers } from '../partition/leased-replies.ts';
+import type { LeasedReplies } from '../partition/leased-replies.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import { bytesInMap, KeyMap } from './key-map.ts';
 import { isBackedUp, Loan, UNFIT } from './loan.ts';
@@ -35,9 +35,9 @@ export class Lender {
   /** The partitions with cached keys, each with the function that unregisters this lender's key-change listener. */
   readonly #listeners: Map<PartitionPrimary, () => void> = new Map();
   readonly #context: NodeContext;
-  readonly #leased: Pick<LeasedAnswers, 'may'>;
+  readonly #leased: Pick<LeasedReplies, 'may'>;
 
-  constructor(context: NodeContext, leased: Pick<LeasedAnswers, 'may'>) {
+  constructor(context: NodeContext, leased: Pick<LeasedReplies, 'may'>) {
     this.#context = context;
     this.#leased = leased;
     this.loans = new KeyMap(context.arena);
@@ -65,7 +65,7 @@ export class Lender {
     if (loan?.primary !== primary || loan.nodes.length === 0 || !this.#canLend(primary, to)) return false;
     const slot = loan.find();
     if (slot <= UNFIT) return false;
-    loan.answer(to.frames, messageId, slot, 0, this.#context.members.self);
+    loan.reply(to.frames, messageId, slot, 0, this.#context.members.self);
     return true;
   }
 
@@ -87,7 +87,7 @@ export class Lender {
     const slot = loan.find();
     if (slot <= UNFIT) return false;
     this.#recordHolder(loan, to, settings.hotCopyMs, BYTES_MAX / 2);
-    loan.answer(to.frames, messageId, slot, settings.hotCopyMs, members.self);
+    loan.reply(to.frames, messageId, slot, settings.hotCopyMs, members.self);
     this.lent.client += 1;
     return true;
   }

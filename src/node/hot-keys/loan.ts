@@ -61,7 +61,7 @@ export class Loan {
     const { key, primary } = this;
     const { keys } = primary.state;
     const slot = keys.access(key, 0, key.length);
-    if (primary.kept.gate?.isKeyUnsettled(slot, key, 0, key.length)) return UNSETTLED;
+    if (primary.replica.gate?.isKeyUnsettled(slot, key, 0, key.length)) return UNSETTLED;
     if (slot < 0) return slot;
     const isDue = keys.deadlineMs(slot) !== 0 && keys.deadlineMs(slot) <= primary.logTimeMs();
     return isDue || keys.valueLength(slot) > INLINE_VALUE_BYTES_MAX ? UNFIT : slot;
@@ -71,7 +71,7 @@ export class Loan {
    * Replies to a cached read with a COPY frame. The reply also lists, in rotation, the members that can serve further
    * reads: the holders of a copy and `self`.
    */
-  answer(frames: FrameWriter, messageId: number, slot: number, lentMs: number, self: number): void {
+  reply(frames: FrameWriter, messageId: number, slot: number, lentMs: number, self: number): void {
     const { nodes } = this;
     const count = nodes.length === 0 ? 0 : Math.min(NAMED_MAX, nodes.length + 1);
     this.#begin(frames, messageId, slot, lentMs);

@@ -26,7 +26,7 @@ const KEY: Uint8Array = new Uint8Array(KEY_BYTES_MAX);
 
 export interface GrantingPartition {
   readonly state: PartitionState;
-  readonly kept: Pick<PartitionReplica, 'gate'>;
+  readonly replica: Pick<PartitionReplica, 'gate'>;
   readonly log: ReplicationLog;
   logTimeMs(): number;
 }
@@ -57,7 +57,7 @@ export class GrantReplies {
   }
 
   /** Sends the grant reply for `request`, including the key's value if `fetches` is true. */
-  answer(request: number, to: ReplyTarget, messageId: number, fetches: boolean): void {
+  reply(request: number, to: ReplyTarget, messageId: number, fetches: boolean): void {
     const { requests } = this.#partition.state.locks;
     if (requests.permits(request) > 0) return this.#withSlots(request, to, messageId);
     if (fetches) return this.#withValue(request, to, messageId);
@@ -69,7 +69,7 @@ export class GrantReplies {
     const { locks, attachments, entry, epoch, operation } = this.#partition.state;
     const held = locks.heldFor(attachments.find(entry.attachEpoch, entry.attachOperation), entry.sequence);
     if (held < 0) replyLocked(to, messageId, epoch, operation);
-    else this.answer(held, to, messageId, false);
+    else this.reply(held, to, messageId, false);
   }
 
   #withSlots(request: number, to: ReplyTarget, messageId: number): void {
@@ -115,7 +115,7 @@ export class GrantReplies {
     const ttlMs = deadlineMs === 0 ? 0 : deadlineMs - this.#partition.logTimeMs();
     const isFull = to.frames.queuedBytes > UNSENT_BYTES_MAX;
     const isLarge = slot >= 0 && keys.valueLength(slot) > (isFull ? 0 : INLINE_VALUE_BYTES_MAX);
-    const { gate } = this.#partition.kept;
+    const { gate } = this.#partition.replica;
     // In write-through mode, unpersisted values are not returned (S11).
     const isUnsettled = gate?.isKeyUnsettled(slot, bytes, start, end) === true;
     const isDue = deadlineMs > 0 && ttlMs <= 0;

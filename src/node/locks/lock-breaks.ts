@@ -91,8 +91,8 @@ export class LockBreaks {
     const { locks } = this.#partition.state;
     const isNamed = ({ epoch, operation }: Conversion): boolean => tokens.has(tokenText(epoch, operation));
     const present = locks.grantOf(held);
-    const former = locks.previousGrantOf(held);
-    const grants = former === undefined || former.sequence === present.sequence ? [present] : [present, former];
+    const previous = locks.previousGrantOf(held);
+    const grants = previous === undefined || previous.sequence === present.sequence ? [present] : [present, previous];
     if (!grants.some(isNamed)) return [];
     return isNamed(present) ? grants : grants.reverse();
   }

@@ -51,7 +51,7 @@ export class LockWaits {
     nowMs: number,
     spanMs: number,
   ): void {
-    this.answerTo(waiter, to, messageId, fetches);
+    this.setReplyTarget(waiter, to, messageId, fetches);
     this.#queuedAtMs[waiter] = nowMs;
     const deadline = spanMs >= WAIT_FOREVER ? Number.POSITIVE_INFINITY : nowMs + spanMs;
     this.#deadlines[waiter] = deadline;
@@ -82,7 +82,7 @@ export class LockWaits {
   /**
    * Sets where the waiter's reply is sent. A retried request uses this to take over its existing place in the queue.
    */
-  answerTo(waiter: number, to: ReplyTarget | null, messageId: number, fetches: boolean): void {
+  setReplyTarget(waiter: number, to: ReplyTarget | null, messageId: number, fetches: boolean): void {
     this.#replyTargets[waiter] = to;
     this.#messageIds[waiter] = messageId;
     this.#fetches[waiter] = fetches;
@@ -114,8 +114,7 @@ export class LockWaits {
   /** Sends the grant reply to a waiter that has received the lock. */
   granted(waiter: number): void {
     const to = this.#replyTargets[waiter] ?? null;
-    if (to !== null)
-      this.#grants.answer(waiter, to, this.#messageIds[waiter] as number, this.#fetches[waiter] === true);
+    if (to !== null) this.#grants.reply(waiter, to, this.#messageIds[waiter] as number, this.#fetches[waiter] === true);
     this.#forget(waiter);
   }
 

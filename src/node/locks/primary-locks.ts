@@ -27,7 +27,7 @@ import { Connection } from '../connection/connection.ts';
 import { unitsOfRequests } from '../connection/fair-share.ts';
 import { type ReplyTarget, replyDone, replyFail } from '../connection/reply.ts';
 import { attachmentIn, rejectIfForeignAttachment } from '../connection/session-ownership.ts';
-import { NO_SESSION_TEXT, NOT_HELD_TEXT, refusalText } from '../connection/texts.ts';
+import { NO_SESSION_TEXT, NOT_HELD_TEXT, rejectionText } from '../connection/texts.ts';
 import type { PartitionReplica } from '../partition/partition-replica.ts';
 import { fetchesAt, GrantReplies } from './grant-replies.ts';
 import { LockBreaks } from './lock-breaks.ts';
@@ -44,7 +44,7 @@ const NONE = -1;
 export interface LockingPartition {
   readonly id: number;
   readonly state: PartitionState;
-  readonly kept: Pick<PartitionReplica, 'gate'>;
+  readonly replica: Pick<PartitionReplica, 'gate'>;
   readonly log: ReplicationLog;
   readonly primary: Primary;
   readonly applied: number;
@@ -57,8 +57,8 @@ export interface LockingPartition {
   clearSoon(): void;
   /** Whether too many entries are uncommitted to accept another one. */
   readonly isBackedUp: boolean;
-  hasRoomForRecord(attachment: number, sequence: number, lowestUnanswered: number): boolean;
-  refuseNow(to: ReplyTarget, messageId: number): false;
+  hasMemoryForRecord(attachment: number, sequence: number, lowestUnanswered: number): boolean;
+  rejectAsUnavailable(to: ReplyTarget, messageId: number): false;
   connectionOf(id: number): ReplyTarget | null;
 }
 
@@ -137,7 +137,7 @@ export class PrimaryLocks {
   /** Handles CNCL, which cancels a waiting lock request, or undoes its grant if it has already been granted (L5). */
   cancel(to: ReplyTarget, messageId: number, bytes: Uint8Array, start: number, end: number): void {
     const partition = this.#partition;
-    if (!partition.writable) return void partition.refuseNow(to, messageId);
+    if (!partition.writable) return void partition.rejectAsUnavailable(to, messageId);
     const { attachments, locks } = partition.state;
     const slot = attachmentIn(attachments, bytes, start);
     if (rejectIfForeignAttachment(attachments, slot, to, messageId)) return;
@@ -145,9 +145,9 @@ export class PrimaryLocks {
     if (attachment === null) return replyFail(to, messageId, 'KV_NO_SESSION', NO_SESSION_TEXT);
     to.units += unitsOfRequests(locks.scanCost(slot));
     const sequence = readI32(bytes, end - 4);
-    const firstKept = (sequence - RECORDS_MAX + 1) | 0;
-    if (partition.isBackedUp || !partition.hasRoomForRecord(attachment.slot, sequence, firstKept))
-      return replyFail(to, messageId, 'KV_OVERLOADED', refusalText('KV_OVERLOADED'));
+    const firstRecorded = (sequence - RECORDS_MAX + 1) | 0;
+    if (partition.isBackedUp || !partition.hasMemoryForRecord(attachment.slot, sequence, firstRecorded))
+      return replyFail(to, messageId, 'KV_OVERLOADED', rejectionText('KV_OVERLOADED'));
     const position = this.#appendCancel(attachment, sequence, true);
     partition.log.setOwner(position, to, messageId);
     partition.changed();
@@ -185,7 +185,7 @@ export class PrimaryLocks {
    */
   watch(to: ReplyTarget, messageId: number, bytes: Uint8Array, start: number, end: number): void {
     const { state, serving, lease } = this.#partition;
-    if (!serving || !lease.holds) return void this.#partition.refuseNow(to, messageId);
+    if (!serving || !lease.holds) return void this.#partition.rejectAsUnavailable(to, messageId);
     const { attachments, locks } = state;
     const slot = attachmentIn(attachments, bytes, start);
     if (rejectIfForeignAttachment(attachments, slot, to, messageId)) return;

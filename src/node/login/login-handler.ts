@@ -29,7 +29,7 @@ import { checkCalled, checkPeerHello } from '../connection/peer-hello.ts';
 import type { NodeContext } from '../context.ts';
 import type { Links } from '../peers/links.ts';
 import type { NodeSettings } from '../settings.ts';
-import { RefusalLog } from './refusal-log.ts';
+import { RejectionLog } from './rejection-log.ts';
 import { Relay } from './relay.ts';
 import { UserCallee } from './user-callee.ts';
 
@@ -59,9 +59,9 @@ export class LoginHandler implements FrameHandler {
    * Rejected logins are logged with separate rate limits, so that unauthenticated callers cannot crowd out the messages
    * about authenticated ones.
    */
-  readonly #unauthenticatedLog: RefusalLog;
-  readonly #authenticatedLog: RefusalLog;
-  readonly overHttp: RefusalLog;
+  readonly #unauthenticatedLog: RejectionLog;
+  readonly #authenticatedLog: RejectionLog;
+  readonly overHttp: RejectionLog;
 
   /**
    * After a successful login, client connections are passed to `requests` and connections from other nodes to `links`.
@@ -77,9 +77,9 @@ export class LoginHandler implements FrameHandler {
     this.#requests = requests;
     this.#links = links;
     this.#guesses = new SecretGuesses(context.ports.clock);
-    this.#unauthenticatedLog = new RefusalLog(context.log, context.nowMs);
-    this.#authenticatedLog = new RefusalLog(context.log, context.nowMs);
-    this.overHttp = new RefusalLog(context.log, context.nowMs);
+    this.#unauthenticatedLog = new RejectionLog(context.log, context.nowMs);
+    this.#authenticatedLog = new RejectionLog(context.log, context.nowMs);
+    this.overHttp = new RejectionLog(context.log, context.nowMs);
   }
 
   /** Logs the summaries of rejected logins when they are due. Call it on every tick. */
@@ -270,7 +270,7 @@ export class LoginHandler implements FrameHandler {
     );
   }
 
-  get refusals(): number {
+  get rejections(): number {
     return this.#unauthenticatedLog.total + this.#authenticatedLog.total + this.overHttp.total;
   }
 

@@ -61,12 +61,12 @@ export class KeyExpiry {
    * Appends expiry entries for up to `most` keys that have expired by `dueMs`, earliest first. Returns the number
    * appended.
    */
-  appendDue(dueMs: number, nowMs: number, most: number): number {
+  appendDue(dueMs: number, nowMs: number, limit: number): number {
     if (!this.hasMore(dueMs)) return 0;
-    const count = this.#keys.dueSlots(dueMs, due, this.#pending.size + most);
+    const count = this.#keys.dueSlots(dueMs, due, this.#pending.size + limit);
     let appended = 0;
     let bytes = 0;
-    for (let index = 0; index < count && appended < most && bytes < BATCH_BYTES_MAX; index += 1) {
+    for (let index = 0; index < count && appended < limit && bytes < BATCH_BYTES_MAX; index += 1) {
       const slot = due[index] as number;
       if (this.#primary.exhausted) break;
       if (this.#pending.has(slot)) continue;

@@ -18,7 +18,7 @@ import type { EpochLease } from './epoch-lease.ts';
  */
 const LEASE_LEFT_MS_MIN = 250;
 
-export class LeasedAnswers {
+export class LeasedReplies {
   readonly #context: NodeContext;
   readonly #leases: Pick<Leases, 'checkClocks'>;
   /** The connections with read replies that are waiting for the lease check at the end of this event-loop turn. */

@@ -8,10 +8,10 @@ import type { PrimaryHost } from './primary-host.ts';
 
 /** Drops the log entries that are applied locally and that no follower still needs to catch up from the log. */
 export function dropAcknowledged(partition: PartitionPrimary, host: PrimaryHost): void {
-  const { kept, log } = partition;
+  const { replica, log } = partition;
   if (partition.holders.size > 0) dropLarge(partition, host);
-  const position = Math.min(kept.applied, firstNeeded(partition, host));
-  if (position > log.first) kept.replica.dropBefore(position);
+  const position = Math.min(replica.applied, firstNeeded(partition, host));
+  if (position > log.first) replica.core.dropBefore(position);
 }
 
 /**
@@ -19,15 +19,15 @@ export function dropAcknowledged(partition: PartitionPrimary, host: PrimaryHost)
  * can no longer be resent.
  */
 function dropLarge(partition: PartitionPrimary, host: PrimaryHost): void {
-  const { kept } = partition;
+  const { replica } = partition;
   const from = firstNeeded(partition, host);
   for (const [position, holders] of partition.holders) {
-    if (position >= kept.applied || position >= from) continue;
-    const upload = position >= kept.log.first ? kept.uploadAt(position) : -1;
+    if (position >= replica.applied || position >= from) continue;
+    const upload = position >= replica.log.first ? replica.uploadAt(position) : -1;
     partition.holders.delete(position);
     host.largeWrites.discardUpload(upload, holders);
-    kept.releaseValue(upload);
-    if (position >= kept.log.first) kept.replica.dropBefore(position + 1);
+    replica.releaseValue(upload);
+    if (position >= replica.log.first) replica.core.dropBefore(position + 1);
   }
 }
 

@@ -16,7 +16,7 @@ export class PartitionBackup {
   readonly epoch: number;
   /** The primary's member slot in the cluster map. */
   readonly primaryMember: number;
-  readonly kept: PartitionReplica;
+  readonly replica: PartitionReplica;
   readonly backup: Backup;
   /** The status to acknowledge to the primary at the end of this event-loop turn. */
   ackStatus: number = AcceptStatus.held;
@@ -31,20 +31,20 @@ export class PartitionBackup {
   /** True once this node has taken another role for the partition or follows another primary. */
   ended = false;
 
-  constructor(kept: PartitionReplica, epoch: number, primaryMember: number) {
-    this.id = kept.id;
-    this.kept = kept;
+  constructor(replica: PartitionReplica, epoch: number, primaryMember: number) {
+    this.id = replica.id;
+    this.replica = replica;
     this.epoch = epoch;
     this.primaryMember = primaryMember;
-    this.backup = new Backup(kept.replica);
-    kept.replica.promise(epoch);
+    this.backup = new Backup(replica.core);
+    replica.core.promise(epoch);
   }
 
   /** Prepares an acknowledgement that reports where this backup's log ends, so that the primary resumes from there. */
   announce(nowMs: number): void {
     this.announcedAtMs = nowMs;
     this.heard = false;
-    this.backup.lacking = this.kept.replica.last;
+    this.backup.lacking = this.replica.core.last;
     this.ackStatus = AcceptStatus.mismatch;
   }
 
@@ -58,17 +58,17 @@ export class PartitionBackup {
     const operation = readI32(bytes, at + codec.RECORD_OPERATION);
     const upload = uploadOfEntry(bytes, at + codec.RECORD_KIND);
     if (upload < 0 && this.backup.isNext(epoch, operation)) return true; // This is the common case.
-    this.kept.applyDeferred(); // The checks below depend on how far the log has been trimmed.
-    const place = this.backup.appendPositionOf(epoch, operation, bytes, at + codec.RECORD_KIND);
-    if (this.backup.wouldTruncateCommitted(place)) return false;
-    if (upload < 0 || place < 0) return true;
-    if (this.kept.hasValue(upload)) {
+    this.replica.applyDeferred(); // The checks below depend on how far the log has been trimmed.
+    const position = this.backup.appendPositionOf(epoch, operation, bytes, at + codec.RECORD_KIND);
+    if (this.backup.wouldTruncateCommitted(position)) return false;
+    if (upload < 0 || position < 0) return true;
+    if (this.replica.hasValue(upload)) {
       uploads.drop(upload); // The value is a duplicate.
       return true;
     }
     const value = uploads.take(upload);
     if (value === null) return false;
-    this.kept.addValue(upload, value);
+    this.replica.addValue(upload, value);
     return true;
   }
 
@@ -80,10 +80,10 @@ export class PartitionBackup {
     this.heard = true;
     const epoch = readU32(bytes, at + codec.RECORD_EPOCH);
     const isEntry = bytes[at + codec.RECORD_KIND] !== EntryKind.commitOnly;
-    const { replica } = this.kept;
+    const { core } = this.replica;
     if (isEntry) this.#accept(epoch, bytes, at, end, nowMs);
-    else if (epoch === replica.epochs.lastEpoch) replica.observeTime(readU48(bytes, at + codec.RECORD_KIND + 1), nowMs);
-    if (backup.committed(epoch, readI32(bytes, at + codec.RECORD_COMMIT))) this.kept.onCommitted();
+    else if (epoch === core.epochs.lastEpoch) core.observeTime(readU48(bytes, at + codec.RECORD_KIND + 1), nowMs);
+    if (backup.committed(epoch, readI32(bytes, at + codec.RECORD_COMMIT))) this.replica.onCommitted();
     return isEntry;
   }
 
@@ -92,6 +92,6 @@ export class PartitionBackup {
     const { truncated } = backup;
     const operation = readI32(bytes, at + codec.RECORD_OPERATION);
     this.ackStatus = backup.accept(this.epoch, epoch, operation, bytes, at + codec.RECORD_KIND, end, nowMs);
-    if (backup.truncated !== truncated) this.kept.dropUnreferenced();
+    if (backup.truncated !== truncated) this.replica.dropUnreferenced();
   }
 }

@@ -35,7 +35,7 @@ import type { ReplicationLog } from '../../replication/replication-log.ts';
 import { ApplyStatus, type PartitionState } from '../../state/partition-state.ts';
 import { type ReplyTarget, replyEarly, replyFail, replyMoved } from '../connection/reply.ts';
 import { attachmentIn, rejectIfForeignAttachment } from '../connection/session-ownership.ts';
-import { memoryText, NO_COMMANDER_TEXT, NO_SESSION_TEXT, refusalText, sessionsText } from '../connection/texts.ts';
+import { memoryText, NO_COMMANDER_TEXT, NO_SESSION_TEXT, rejectionText, sessionsText } from '../connection/texts.ts';
 import type { NodeContext } from '../context.ts';
 import type { DurablePartition } from '../durable/durable-partition.ts';
 import { PrimaryLocks } from '../locks/primary-locks.ts';
@@ -70,7 +70,7 @@ export interface PrimaryEpoch {
 
 export class PartitionPrimary {
   readonly id: number;
-  readonly kept: PartitionReplica;
+  readonly replica: PartitionReplica;
   readonly primary: Primary;
   readonly lease: EpochLease;
   readonly reads: PartitionReads;
@@ -110,41 +110,41 @@ export class PartitionPrimary {
   readonly #sessions: PartitionSessions;
 
   /** Starts a new epoch as primary. The caller then adds the followers. */
-  constructor(kept: PartitionReplica, primaryEpoch: PrimaryEpoch, context: NodeContext, host: PrimaryHost) {
-    this.id = kept.id;
-    this.kept = kept;
+  constructor(replica: PartitionReplica, primaryEpoch: PrimaryEpoch, context: NodeContext, host: PrimaryHost) {
+    this.id = replica.id;
+    this.replica = replica;
     this.#context = context;
     this.#host = host;
-    const { replica, state } = kept;
+    const { core, state } = replica;
     this.#initLogTime(primaryEpoch.unixMs);
-    kept.setRetainsApplied(true);
-    for (let position = kept.log.first; position < kept.log.next; position += 1) {
-      if (kept.uploadAt(position) < 0) continue;
-      if (position >= kept.applied) this.holders.set(position, new Set());
-      else replica.dropBefore(position + 1); // The large value was released earlier, so this entry cannot be resent.
+    replica.setRetainsApplied(true);
+    for (let position = replica.log.first; position < replica.log.next; position += 1) {
+      if (replica.uploadAt(position) < 0) continue;
+      if (position >= replica.applied) this.holders.set(position, new Set());
+      else core.dropBefore(position + 1); // The large value was released earlier, so this entry cannot be resent.
     }
-    this.primary = new Primary(replica, primaryEpoch.epoch, this.#epochStartLogMs, primaryEpoch.operationsMax);
+    this.primary = new Primary(core, primaryEpoch.epoch, this.#epochStartLogMs, primaryEpoch.operationsMax);
     this.lease = new EpochLease(context);
     this.reads = new PartitionReads(this, context, host, this.lease);
     this.sessionEnds = new SessionEnds(state.attachments, state.locks, this.primary, this);
     this.#sessions = new PartitionSessions(state.attachments, this.primary, this);
-    this.expiry = new KeyExpiry(state.keys, this.primary, kept.log);
+    this.expiry = new KeyExpiry(state.keys, this.primary, replica.log);
     this.locks = new PrimaryLocks(this, host.losses, this.#context.lockWaits);
     this.#retries = new Retries(this, this.locks.waits, this.locks.grants);
     state.attachments.forgetEpoch();
   }
 
   get state(): PartitionState {
-    return this.kept.state;
+    return this.replica.state;
   }
 
   get log(): ReplicationLog {
-    return this.kept.replica.log;
+    return this.replica.core.log;
   }
 
   /** The log position of the first entry that has not been applied yet. */
   get applied(): number {
-    return this.kept.applied;
+    return this.replica.applied;
   }
 
   get isBackedUp(): boolean {
@@ -162,9 +162,9 @@ export class PartitionPrimary {
    * since that entry was received. The wall clock is used only if the partition has no entries yet (R23).
    */
   #initLogTime(unixMs: number): void {
-    const { replica } = this.kept;
+    const { core } = this.replica;
     this.#epochStartMs = this.#context.nowMs;
-    this.#epochStartLogMs = replica.lastTimeMs === 0 ? Math.floor(unixMs) : replica.logTimeAt(this.#epochStartMs);
+    this.#epochStartLogMs = core.lastTimeMs === 0 ? Math.floor(unixMs) : core.logTimeAt(this.#epochStartMs);
   }
 
   /**
@@ -173,7 +173,7 @@ export class PartitionPrimary {
    */
   logTimeMs(): number {
     const now = Math.floor(this.#epochStartLogMs + this.#context.nowMs - this.#epochStartMs);
-    const { lastTimeMs } = this.kept.replica;
+    const { lastTimeMs } = this.replica.core;
     return now > lastTimeMs ? now : lastTimeMs;
   }
 
@@ -224,12 +224,12 @@ export class PartitionPrimary {
   }
 
   /** Returns an error message that explains why the partition cannot accept writes now. */
-  obstacle(): string {
+  blockingReason(): string {
     if (this.lacksCommander) return `partition ${this.id}: ${NO_COMMANDER_TEXT}`;
     if (this.closedFor !== null) return `partition ${this.id}: ${this.closedFor}`;
     if (this.primary.exhausted) return `partition ${this.id}: the primary is starting a new epoch`;
     const reasons = this.primary.followers
-      .map((follower) => this.#host.followers.obstacle(follower))
+      .map((follower) => this.#host.followers.blockingReason(follower))
       .filter((reason) => reason !== null);
     const what = this.primary.frozen
       ? 'too few replicas are in sync'
@@ -241,9 +241,9 @@ export class PartitionPrimary {
    * Replies with a redirect or KV_NO_QUORUM because the partition is unavailable. Nothing was appended, so the request
    * certainly had no effect (R7).
    */
-  refuseNow(to: ReplyTarget, messageId: number): false {
+  rejectAsUnavailable(to: ReplyTarget, messageId: number): false {
     if (this.ended) replyMoved(to, messageId, this.id, this.#context.primaryOf(this.id));
-    else replyFail(to, messageId, 'KV_NO_QUORUM', this.obstacle());
+    else replyFail(to, messageId, 'KV_NO_QUORUM', this.blockingReason());
     return false;
   }
 
@@ -277,7 +277,7 @@ export class PartitionPrimary {
    * entry, and false if the request was rejected or was a retry.
    */
   write(kind: number, to: ReplyTarget, messageId: number, bytes: Uint8Array, start: number, end: number): boolean {
-    if (!this.writable) return this.refuseNow(to, messageId);
+    if (!this.writable) return this.rejectAsUnavailable(to, messageId);
     const { attachments } = this.state;
     const attachment = attachmentIn(attachments, bytes, start);
     if (rejectIfForeignAttachment(attachments, attachment, to, messageId)) return false;
@@ -293,11 +293,11 @@ export class PartitionPrimary {
     if (gate?.rejectIfStalled(to, messageId)) return false;
     const isEarly = this.#retries.isEarly(kind, attachment, bytes, start);
     const lowestUnanswered = readI32(bytes, start + WRITE_LOWEST_UNANSWERED);
-    const refusal = this.#checkAdmission(kind, attachment, sequence, lowestUnanswered, bytes, start, end);
-    if (refusal === 'KV_OUT_OF_MEMORY') return this.#rejectForMemory(kind, to, messageId, bytes, start, end);
-    if (refusal !== null) return reject(to, messageId, refusal, this.#refusalText(refusal));
+    const rejection = this.#checkAdmission(kind, attachment, sequence, lowestUnanswered, bytes, start, end);
+    if (rejection === 'KV_OUT_OF_MEMORY') return this.#rejectForMemory(kind, to, messageId, bytes, start, end);
+    if (rejection !== null) return reject(to, messageId, rejection, this.#rejectionText(rejection));
     if (isEarly) return replyEarly(to, messageId);
-    if (!this.#expireDueKeys(kind, bytes, start, end)) return this.refuseNow(to, messageId);
+    if (!this.#expireDueKeys(kind, bytes, start, end)) return this.rejectAsUnavailable(to, messageId);
     if (kind === WriteKind.acquire) this.sessionEnds.onLockRequested(bytes, start);
     const isApplied = this.applied === this.log.next && this.#context.settings.reads === 'lease';
     if (isApplied && !gate?.isUnsettled && rejectWithoutEntry(this, kind, to, messageId, bytes, start, end))
@@ -316,7 +316,7 @@ export class PartitionPrimary {
    * not wait (S11).
    */
   #gateFor(kind: number, bytes: Uint8Array, start: number, end: number): DurablePartition | null {
-    const { gate } = this.kept;
+    const { gate } = this.replica;
     if (gate === null || !writesKey(operationOfEntry(kind), bytes, start)) return null;
     return gate.needsStore(kind, bytes, start, end) ? gate : null;
   }
@@ -329,8 +329,8 @@ export class PartitionPrimary {
     return reject(to, id, code, memoryText(code, evictor.isOn, reserveOf(row, bytes, start, end)));
   }
 
-  #refusalText(code: Code): string {
-    return code === 'KV_NO_QUORUM' ? tooEarlyText(this.locksFromMs - this.#context.nowMs) : refusalText(code);
+  #rejectionText(code: Code): string {
+    return code === 'KV_NO_QUORUM' ? tooEarlyText(this.locksFromMs - this.#context.nowMs) : rejectionText(code);
   }
 
   #checkAdmission(
@@ -345,12 +345,12 @@ export class PartitionPrimary {
     if (isBeyondWindow(sequence, lowestUnanswered)) return 'KV_OVERLOADED';
     if (this.isBackedUp) return 'KV_OVERLOADED';
     if (exceedsBatchBacklog(kind, end - start, this.log, this.applied)) return 'KV_OVERLOADED';
-    if (!this.hasRoomForRecord(attachment, sequence, lowestUnanswered)) return 'KV_OUT_OF_MEMORY';
+    if (!this.hasMemoryForRecord(attachment, sequence, lowestUnanswered)) return 'KV_OUT_OF_MEMORY';
     // A conversion changes a lock that is already held.
     if (kind === WriteKind.acquire && converts(bytes, start)) return null;
     if (kind === WriteKind.acquire && this.#mustWaitForGrace(bytes, start, end)) return 'KV_NO_QUORUM';
     if (kind === WriteKind.acquire && !mayWait(this, attachment, this.#context.shares)) return 'KV_OVERLOADED';
-    return this.#hasRoom(operationOfEntry(kind) as OperationRow, attachment, bytes, start, end)
+    return this.#hasMemory(operationOfEntry(kind) as OperationRow, attachment, bytes, start, end)
       ? null
       : 'KV_OUT_OF_MEMORY';
   }
@@ -364,7 +364,7 @@ export class PartitionPrimary {
    * Returns whether there is memory for a write. Locks, ephemeral keys and new TTLs may use a reserve above the limit
    * for keys (H9).
    */
-  #hasRoom(row: OperationRow, attachment: number, bytes: Uint8Array, start: number, end: number): boolean {
+  #hasMemory(row: OperationRow, attachment: number, bytes: Uint8Array, start: number, end: number): boolean {
     const { followers } = this.#host;
     // An uploaded value was admitted before it was sent to the backups, and is already in their memory.
     if (this.#host.evictor.isOn && hasFlag(bytes, start, WriteFlag.uploaded)) return true;
@@ -372,17 +372,17 @@ export class PartitionPrimary {
     const { memory, shares } = this.#context;
     if (row.memory === 'deadline')
       return memory.chargedBytes <= memory.limits.deadlines || !addsDeadline(this.state.keys, bytes, start);
-    if (needed === 0 || followers.hasRoom(needed, this)) return true;
+    if (needed === 0 || followers.hasMemory(needed, this)) return true;
     const user = this.state.attachments.user(attachment);
     if (row.memory === 'lock') return shares.admitLockBytes(user, needed, hasDelay(bytes, start, end));
     return reserveOf(row, bytes, start, end) !== null && shares.admitEphemeralBytes(user, needed);
   }
 
   /** Returns whether there is enough memory to record the outcome of write `sequence` for a session's retries (R22). */
-  hasRoomForRecord(attachment: number, sequence: number, lowestUnanswered: number): boolean {
+  hasMemoryForRecord(attachment: number, sequence: number, lowestUnanswered: number): boolean {
     const needed = this.state.attachments.outcomes.bytesNeeded(attachment, sequence, lowestUnanswered);
-    if (needed === 0 || this.#host.followers.hasRoom(needed, this)) return true;
-    return this.#host.followers.hasRoomForSession(needed, this, this.state.attachments.user(attachment));
+    if (needed === 0 || this.#host.followers.hasMemory(needed, this)) return true;
+    return this.#host.followers.hasMemoryForSession(needed, this, this.state.attachments.user(attachment));
   }
 
   /**
@@ -427,11 +427,11 @@ export class PartitionPrimary {
   }
 
   #applyAll(): void {
-    const { primary, log, state, kept } = this;
+    const { primary, log, state, replica } = this;
     this.#expiriesApplied = false;
-    while (kept.applied < primary.commit) {
-      const position = kept.applied;
-      kept.applied += 1;
+    while (replica.applied < primary.commit) {
+      const position = replica.applied;
+      replica.applied += 1;
       const kind = log.kind(position);
       state.apply(log, position);
       this.#reply(kind, position);
@@ -456,10 +456,10 @@ export class PartitionPrimary {
   }
 
   /** Removes up to about `most` expired keys and locks of ended sessions. Returns the number removed. */
-  clearDue(most: number): number {
+  clearDue(limit: number): number {
     if (!this.writable) return 0;
-    let cleared = this.sessionEnds.clear(most);
-    if (cleared < most) cleared += this.expiry.appendDue(this.#clearedUntilMs, this.logTimeMs(), most - cleared);
+    let cleared = this.sessionEnds.clear(limit);
+    if (cleared < limit) cleared += this.expiry.appendDue(this.#clearedUntilMs, this.logTimeMs(), limit - cleared);
     if (this.locks.permits.hasWork) cleared += this.locks.permits.appendDue(this.logTimeMs());
     if (cleared > 0) this.changed();
     return cleared;
@@ -489,13 +489,13 @@ export class PartitionPrimary {
 
   /** Handles the request in `bytes[start, end)` to attach a session to this partition (ATCH). */
   attach(to: ReplyTarget, messageId: number, bytes: Uint8Array, start: number, end: number): void {
-    if (!this.writable) return void this.refuseNow(to, messageId);
+    if (!this.writable) return void this.rejectAsUnavailable(to, messageId);
     const { size } = this.state.attachments;
     const user = codec.attachUserOf(bytes, start, end);
     const isWithinShare = this.#context.shares.admitSession(user, this.state, this.log.next - this.applied);
     if (size >= ATTACHMENTS_MAX || this.isBackedUp || !isWithinShare)
       return replyFail(to, messageId, 'KV_OVERLOADED', sessionsText(this.id, size));
-    if (!this.#host.followers.hasRoomForSession(ATTACHMENT_BYTES + end - start, this, user))
+    if (!this.#host.followers.hasMemoryForSession(ATTACHMENT_BYTES + end - start, this, user))
       return replyFail(to, messageId, this.#host.evictor.onRejected(0, this), sessionsText(this.id, size));
     // An already attached client counts its lease from when it sent this request, so the session must not expire before
     // the entry is applied (L3).
@@ -543,13 +543,13 @@ export class PartitionPrimary {
    */
   end(): void {
     this.ended = true;
-    this.kept.setRetainsApplied(false);
-    const { log, kept } = this;
+    this.replica.setRetainsApplied(false);
+    const { log, replica } = this;
     // Save the log's clock, so that it continues from here if this node becomes primary again. A primary has no receive
     // time for its own entries (R23).
-    kept.replica.lastTakenAtMs = this.#context.nowMs - (this.logTimeMs() - kept.replica.lastTimeMs);
+    replica.core.lastTakenAtMs = this.#context.nowMs - (this.logTimeMs() - replica.core.lastTimeMs);
     const primary = this.#context.primaryOf(this.id);
-    for (let position = kept.applied; position < log.next; position += 1) {
+    for (let position = replica.applied; position < log.next; position += 1) {
       const to = log.owner(position) as ReplyTarget | null;
       if (to !== null) replyMoved(to, log.tag(position), this.id, primary, codec.MovedFlag.unknown);
       log.setOwner(position, null, 0);

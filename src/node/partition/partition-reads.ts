@@ -25,7 +25,7 @@ export const NOT_NOW = -2;
 export interface ReadingPartition {
   readonly id: number;
   readonly state: PartitionState;
-  readonly kept: Pick<PartitionReplica, 'gate'>;
+  readonly replica: Pick<PartitionReplica, 'gate'>;
   readonly serving: boolean;
   readonly epoch: number;
   readonly commitOperation: number;
@@ -37,7 +37,7 @@ export interface ReadingPartition {
   expire(slot: number): number;
   changed(): void;
   /** Replies with a redirect or an error because the partition is unavailable. */
-  refuseNow(to: ReplyTarget, messageId: number): false;
+  rejectAsUnavailable(to: ReplyTarget, messageId: number): false;
 }
 
 export class PartitionReads {
@@ -71,10 +71,10 @@ export class PartitionReads {
     opcode: number,
     confirmed: boolean,
   ): boolean {
-    if (!this.#partition.serving) return this.#partition.refuseNow(to, messageId);
+    if (!this.#partition.serving) return this.#partition.rejectAsUnavailable(to, messageId);
     if (confirmed) return true;
     const strict = this.isStrict(bytes[start + codec.READ_FLAGS] as number);
-    if (!strict && this.#host.leasedAnswers.may(this.#lease, to)) return true;
+    if (!strict && this.#host.leasedReplies.may(this.#lease, to)) return true;
     const body = this.#copy(bytes, start, end);
     if (strict) this.#host.strictReads.add(this.#partition.id, to, messageId, opcode, body);
     else this.#host.parked.park(this.#partition.id, Until.leased, to, messageId, opcode, body);
@@ -121,7 +121,7 @@ export class PartitionReads {
     const ttlMs = deadline === 0 ? 0 : deadline - this.#partition.logTimeMs();
     if (deadline !== 0 && ttlMs <= 0)
       return this.#awaitExpiry(slot, to, messageId, opcode, bytes.slice(bodyStart, keyEnd));
-    const { gate } = this.#partition.kept;
+    const { gate } = this.#partition.replica;
     const holding = gate?.isKeyUnsettled(slot, bytes, keyStart, keyEnd) ? gate : null;
     replyValue(to, messageId, flags, keys, slot, ttlMs, holding);
   }
@@ -131,19 +131,19 @@ export class PartitionReads {
    * NOT_NOW if `get` would defer or reject the read.
    */
   slotNow(key: Uint8Array): number {
-    const { serving, state, kept } = this.#partition;
+    const { serving, state, replica } = this.#partition;
     if (!serving || this.#context.settings.reads === 'strict') return NOT_NOW;
-    if (!this.#host.leasedAnswers.mayNow(this.#lease)) return NOT_NOW;
+    if (!this.#host.leasedReplies.mayNow(this.#lease)) return NOT_NOW;
     const slot = state.keys.access(key, 0, key.length);
     const dueMs = slot < 0 ? 0 : state.keys.deadlineMs(slot);
     if (dueMs !== 0 && dueMs <= this.#partition.logTimeMs()) return NOT_NOW;
-    return kept.gate?.isKeyUnsettled(slot, key, 0, key.length) ? NOT_NOW : slot;
+    return replica.gate?.isKeyUnsettled(slot, key, 0, key.length) ? NOT_NOW : slot;
   }
 
   /** Defers a read of a key whose TTL has ended until the key's expiry is committed (R23). */
   #awaitExpiry(slot: number, to: ReplyTarget, messageId: number, opcode: number, body: Uint8Array): void {
     const position = this.#partition.expire(slot);
-    if (position < 0) return void this.#partition.refuseNow(to, messageId);
+    if (position < 0) return void this.#partition.rejectAsUnavailable(to, messageId);
     this.#host.parked.park(this.#partition.id, position, to, messageId, opcode, body);
     this.#partition.changed();
   }
@@ -153,9 +153,9 @@ export class PartitionReads {
    * case if `scan` would neither defer nor hold back a request with these flags.
    */
   canListNow(to: ReplyTarget, flags: number, range: KeyRange): boolean {
-    const { serving, state, kept } = this.#partition;
-    if (!serving || this.isStrict(flags) || kept.gate?.isRangeUnsettled(range)) return false;
-    return this.#host.leasedAnswers.may(this.#lease, to) && state.keys.dueSlot(this.#partition.logTimeMs()) < 0;
+    const { serving, state, replica } = this.#partition;
+    if (!serving || this.isStrict(flags) || replica.gate?.isRangeUnsettled(range)) return false;
+    return this.#host.leasedReplies.may(this.#lease, to) && state.keys.dueSlot(this.#partition.logTimeMs()) < 0;
   }
 
   /** Serves a read of any kind, after the other replicas have just confirmed that this node is still the primary. */
@@ -168,21 +168,21 @@ export class PartitionReads {
   /** Serves the reads and checks of a transaction (MGET) from one state (C3). */
   multiGet(to: ReplyTarget, messageId: number, bytes: Uint8Array, start: number, end: number, confirmed = false): void {
     if (!this.#mayServe(to, messageId, bytes, start, end, MGET, confirmed)) return;
-    const { state, kept } = this.#partition;
+    const { state, replica } = this.#partition;
     const arrivedAtMs = this.#arrivedAtMs.get(bytes) ?? this.#partition.logTimeMs();
     let due = -1;
     let isUnsettled = false;
-    if (state.keys.earliestDeadlineMs() <= arrivedAtMs || kept.gate?.isUnsettled) {
+    if (state.keys.earliestDeadlineMs() <= arrivedAtMs || replica.gate?.isUnsettled) {
       for (const named = operationsIn(bytes, multiGetOperationsAt(bytes, start), end); named.next(); ) {
         const slot = state.keys.find(bytes, named.keyStart, named.keyEnd);
         const deadlineMs = slot < 0 ? 0 : state.keys.deadlineMs(slot);
         if (deadlineMs !== 0 && deadlineMs <= arrivedAtMs) due = slot;
-        isUnsettled ||= kept.gate?.isKeyUnsettled(slot, bytes, named.keyStart, named.keyEnd) === true;
+        isUnsettled ||= replica.gate?.isKeyUnsettled(slot, bytes, named.keyStart, named.keyEnd) === true;
       }
     }
     if (due >= 0)
       return this.#awaitExpiry(due, to, messageId, MGET, this.#copyArrivedAt(bytes, start, end, arrivedAtMs));
-    const gate = isUnsettled ? kept.gate : null;
+    const gate = isUnsettled ? replica.gate : null;
     if (gate?.rejectIfStalled(to, messageId)) return;
     const at = to.frames.length;
     replyMultiGet(to, messageId, state, bytes, start, end);
@@ -206,14 +206,14 @@ export class PartitionReads {
     confirmed: boolean = false,
   ): void {
     if (!this.#mayServe(to, messageId, bytes, bodyStart, bodyEnd, opcode, confirmed)) return;
-    const { id, state, kept, epoch, commitOperation: operation } = this.#partition;
+    const { id, state, replica, epoch, commitOperation: operation } = this.#partition;
     const nowMs = this.#partition.logTimeMs();
     const arrivedAtMs = this.#arrivedAtMs.get(bytes) ?? nowMs;
     const due = state.keys.dueSlot(arrivedAtMs);
     if (due >= 0)
       return this.#awaitExpiry(due, to, messageId, opcode, this.#copyArrivedAt(bytes, bodyStart, bodyEnd, arrivedAtMs));
     const rangeOf = opcode === RNGE ? requestedRange : scannedRange;
-    const gate = kept.gate?.isRangeUnsettled(rangeOf(bytes, bodyStart)) ? kept.gate : null;
+    const gate = replica.gate?.isRangeUnsettled(rangeOf(bytes, bodyStart)) ? replica.gate : null;
     if (gate?.rejectIfStalled(to, messageId)) return;
     const at = to.frames.length;
     if (opcode === RNGE) writeRangePage(to, messageId, this.#context.primaries, bytes, bodyStart, bodyEnd);

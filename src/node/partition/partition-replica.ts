@@ -21,7 +21,7 @@ export const GROUP_BYTES: number = 6 * 1024;
 
 export class PartitionReplica {
   readonly id: number;
-  readonly replica: Replica = new Replica();
+  readonly core: Replica = new Replica();
   /** The number of times that the state has been replaced by another one. */
   replacements = 0;
   /**
@@ -72,7 +72,7 @@ export class PartitionReplica {
   }
 
   get log(): ReplicationLog {
-    return this.replica.log;
+    return this.core.log;
   }
 
   /** The applied state. On a backup, a reference that is retained across events may lag until this is read again. */
@@ -97,7 +97,7 @@ export class PartitionReplica {
    * something is waiting for them: a write-through store, a digest or the memory of a large value.
    */
   onCommitted(): void {
-    const { commit, log } = this.replica;
+    const { commit, log } = this.core;
     this.#deferred = commit - this.#applied;
     const isAwaited = this.gate !== null || this.#pendingBytes > 0 || this.#state.onApplied !== null;
     if (isAwaited || this.#deferred >= GROUP_ENTRIES || log.usedBytes >= GROUP_BYTES) this.applyDeferred();
@@ -106,12 +106,12 @@ export class PartitionReplica {
   /** Applies the entries that a backup has deferred, if any, and trims them from the log. */
   applyDeferred(): void {
     if (this.#deferred === 0) return;
-    const { replica } = this;
+    const { core } = this;
     const state = this.#state;
     const end = this.#applied + this.#deferred;
     this.#deferred = 0;
-    for (; this.#applied < end; this.#applied += 1) state.apply(replica.log, this.#applied);
-    replica.dropBefore(end);
+    for (; this.#applied < end; this.#applied += 1) state.apply(core.log, this.#applied);
+    core.dropBefore(end);
   }
 
   // ---- large values
@@ -149,8 +149,8 @@ export class PartitionReplica {
   /**
    * Sets whether large values are retained for followers after they are applied, and releases those retained so far.
    */
-  setRetainsApplied(keeps: boolean): void {
-    this.#retainsApplied = keeps;
+  setRetainsApplied(retains: boolean): void {
+    this.#retainsApplied = retains;
     this.#retainedValues.clear();
     this.#countRetained(-this.retainedBytes);
   }
@@ -175,9 +175,9 @@ export class PartitionReplica {
   /** Releases the large values that no entry refers to after the log has been truncated. */
   dropUnreferenced(): void {
     if (this.#pendingValues.size === 0) return;
-    const kept = new Set<number>();
-    for (let position = this.applied; position < this.log.next; position += 1) kept.add(this.uploadAt(position));
-    for (const upload of [...this.#pendingValues.keys()]) if (!kept.has(upload)) this.removeValue(upload);
+    const retained = new Set<number>();
+    for (let position = this.applied; position < this.log.next; position += 1) retained.add(this.uploadAt(position));
+    for (const upload of [...this.#pendingValues.keys()]) if (!retained.has(upload)) this.removeValue(upload);
   }
 
   /**
@@ -204,7 +204,7 @@ export class PartitionReplica {
 
   /** Discards the partition's log and state, leaving an empty replica (R4, R9). */
   forget(): void {
-    this.replica.forget();
+    this.core.forget();
     this.latestMs = Number.NEGATIVE_INFINITY;
     this.switchTo(this.newState(), 0);
   }

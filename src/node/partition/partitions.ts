@@ -123,27 +123,27 @@ export class Partitions {
 
   /** Discards the local replica if its data predates the partition's latest restart after a total loss (R9). */
   #discardIfOutdated(partition: number, entry: MapPartition): void {
-    const kept = this.#context.replicas[partition] ?? null;
-    if (kept === null || kept.replica.isEmpty || kept.replica.epochs.lastEpoch >= entry.firstEpoch) return;
-    kept.forget();
+    const replica = this.#context.replicas[partition] ?? null;
+    if (replica === null || replica.core.isEmpty || replica.core.epochs.lastEpoch >= entry.firstEpoch) return;
+    replica.forget();
   }
 
   /** Returns this node's replica of a partition, and creates an empty one if there is none. */
-  keep(partition: number): PartitionReplica {
+  ensureReplica(partition: number): PartitionReplica {
     const known = this.#context.replicas[partition] ?? null;
     if (known !== null) return known;
-    const kept = new PartitionReplica(
+    const replica = new PartitionReplica(
       partition,
       (takeUpload) => this.makeState(partition, takeUpload),
       this.#context.memory.retained,
     );
-    this.#context.replicas[partition] = kept;
-    return kept;
+    this.#context.replicas[partition] = replica;
+    return replica;
   }
 
   #follow(partition: number, entry: MapPartition): void {
     if (this.#context.backups[partition] !== null && this.#context.backups[partition] !== undefined) return;
-    const backup = new PartitionBackup(this.keep(partition), entry.epoch, entry.primary);
+    const backup = new PartitionBackup(this.ensureReplica(partition), entry.epoch, entry.primary);
     this.#context.backups[partition] = backup;
     backup.announce(this.#context.nowMs);
     this.#replicator.acknowledge(backup);
@@ -200,7 +200,7 @@ export class Partitions {
     const entry = this.entry(partition);
     const unixMs = this.#context.ports.clock.unixMs();
     const primary = new PartitionPrimary(
-      this.keep(partition),
+      this.ensureReplica(partition),
       { epoch: entry.epoch, unixMs },
       this.#context,
       this.#host,

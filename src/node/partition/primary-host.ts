@@ -6,7 +6,7 @@ import type { Followers } from '../replication/followers.ts';
 import type { LargeWrites } from '../replication/large-writes.ts';
 import type { Replicator } from '../replication/replicator.ts';
 import type { Clearance } from './clearance.ts';
-import type { LeasedAnswers } from './leased-replies.ts';
+import type { LeasedReplies } from './leased-replies.ts';
 import type { ParkedRequests } from './parked-requests.ts';
 import type { StrictReads } from './strict-reads.ts';
 
@@ -26,11 +26,11 @@ export const Until = {
 /** The node-wide services that a partition's primary uses. */
 export interface PrimaryHost {
   readonly replicator: Pick<Replicator, 'replicate'>;
-  readonly followers: Pick<Followers, 'hasRoom' | 'hasRoomForSession' | 'obstacle' | 'shouldRetainLogFor'>;
+  readonly followers: Pick<Followers, 'hasMemory' | 'hasMemoryForSession' | 'blockingReason' | 'shouldRetainLogFor'>;
   readonly evictor: Pick<Evictor, 'isOn' | 'onRejected' | 'onApplied'>;
   readonly largeWrites: Pick<LargeWrites, 'discardUpload'>;
   readonly clearance: Pick<Clearance, 'wait'>;
-  readonly leasedAnswers: Pick<LeasedAnswers, 'may' | 'mayNow'>;
+  readonly leasedReplies: Pick<LeasedReplies, 'may' | 'mayNow'>;
   readonly parked: Pick<ParkedRequests, 'park'>;
   readonly strictReads: Pick<StrictReads, 'add'>;
   readonly losses: Pick<LockLosses, 'add'>;

@@ -119,12 +119,12 @@ export class Retries {
       const spanMs = readU48(bytes, start + WRITE_SPAN);
       if (this.#waits.isKnown(waiter)) {
         this.#displace(...this.#waits.recipientOf(waiter), to);
-        this.#waits.answerTo(waiter, to, messageId, fetches);
+        this.#waits.setReplyTarget(waiter, to, messageId, fetches);
       } else this.#waits.queued(waiter, to, messageId, fetches, this.#partition.logTimeMs(), spanMs);
       return replyQueued(to, messageId);
     }
     const held = locks.heldFor(attachment, sequence);
-    if (held >= 0) return this.#grants.answer(held, to, messageId, this.#wantsValue(held, bytes, start));
+    if (held >= 0) return this.#grants.reply(held, to, messageId, this.#wantsValue(held, bytes, start));
     replyFail(to, messageId, 'KV_LOCK_BUSY', BUSY_TEXT);
   }
 

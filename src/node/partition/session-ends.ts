@@ -85,17 +85,17 @@ export class SessionEnds {
   }
 
   /** Releases up to about `most` locks of ending sessions. Returns the approximate number released. */
-  clear(most: number): number {
+  clear(limit: number): number {
     let spent = 0;
-    while (spent < most && this.isReady && !this.#primary.exhausted)
-      spent += this.#releaseBatch(this.#endings[0] as Ending, most - spent);
+    while (spent < limit && this.isReady && !this.#primary.exhausted)
+      spent += this.#releaseBatch(this.#endings[0] as Ending, limit - spent);
     return spent;
   }
 
-  #releaseBatch(ending: Ending, most: number): number {
+  #releaseBatch(ending: Ending, limit: number): number {
     const { slot } = ending;
     const held = this.#locks.heldCount(slot);
-    const count = Math.min(most, held - LAST_LOCKS);
+    const count = Math.min(limit, held - LAST_LOCKS);
     let appended = 0;
     let request = this.#locks.firstHeld(slot);
     for (let examined = 0; request !== NONE && appended < count && examined < EXAMINED_MAX; examined += 1) {

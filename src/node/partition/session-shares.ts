@@ -45,10 +45,10 @@ class Tally extends Shares {
    * Recounts the usage in `replicas` if the last count is too old, and returns true if it did. No user is counted with
    * more than `most`.
    */
-  refresh(replicas: Replicas, nowMs: number, most: number): boolean {
+  refresh(replicas: Replicas, nowMs: number, limit: number): boolean {
     if (nowMs < this.#validUntilMs) return false;
     this.clear();
-    this.#most = most;
+    this.#most = limit;
     let steps = replicas.length;
     for (const replica of replicas) if (replica !== null) steps += this.#counter(replica.state, this);
     this.#validUntilMs = nowMs + steps / STEPS_PER_MS;
@@ -66,7 +66,7 @@ class Tally extends Shares {
  * counts `amountPerStep` with one step of work.
  */
 function countBySession(
-  measure: (state: PartitionState, slot: number, most: number) => number,
+  measure: (state: PartitionState, slot: number, limit: number) => number,
   amountPerStep: number = Number.POSITIVE_INFINITY,
 ): Counter {
   return (state, tally) => {
@@ -153,7 +153,7 @@ export class SessionShares {
     const { access, memory } = this.#context;
     return access.isShared
       ? this.#admitToReserve(this.#sessionBytes, user, bytes, memory.limits.sessionReserve)
-      : memory.hasRoomForSession;
+      : memory.hasMemoryForSession;
   }
 
   /** Like `admitLockBytes`, but for an ephemeral key and the reserve for keys of its size. */

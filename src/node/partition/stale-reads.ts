@@ -34,15 +34,15 @@ export class StaleReads {
    * the partition.
    */
   get(partition: number, to: ReplyTarget, messageId: number, bytes: Uint8Array, start: number): boolean {
-    const kept = this.readable(partition);
-    if (kept === null) return false;
+    const replica = this.readable(partition);
+    if (replica === null) return false;
     const keyStart = start + codec.READ_KEY;
-    const { keys } = kept.state;
+    const { keys } = replica.state;
     const keyEnd = keyStart + readU16(bytes, start + codec.READ_KEY_LENGTH);
     const found = keys.find(bytes, keyStart, keyEnd);
-    const slot = found >= 0 && this.isLoadedAndExpired(kept, found) ? -1 : found;
-    const ttlMs = slot < 0 ? 0 : this.#ttlMs(partition, kept, keys.deadlineMs(slot));
-    const gate = kept.gate?.isKeyUnsettled(slot, bytes, keyStart, keyEnd) ? kept.gate : null;
+    const slot = found >= 0 && this.isLoadedAndExpired(replica, found) ? -1 : found;
+    const ttlMs = slot < 0 ? 0 : this.#ttlMs(partition, replica, keys.deadlineMs(slot));
+    const gate = replica.gate?.isKeyUnsettled(slot, bytes, keyStart, keyEnd) ? replica.gate : null;
     const flags = bytes[start + codec.READ_FLAGS] as number;
     replyValue(to, messageId, flags, keys, slot, ttlMs, gate, this.ageMs(partition));
     if (slot >= 0 && (flags & codec.LISTING_FLAG) === 0) this.#uses.onStaleRead(partition, keys, slot);
@@ -51,11 +51,11 @@ export class StaleReads {
 
   /** Returns this node's replica of a partition, or null if it has none that may serve stale reads. */
   readable(partition: number): PartitionReplica | null {
-    const kept = this.#context.replicas[partition] ?? null;
-    if (kept === null || !this.#isComplete(partition)) return null;
+    const replica = this.#context.replicas[partition] ?? null;
+    if (replica === null || !this.#isComplete(partition)) return null;
     // The data may not have been loaded yet.
-    if (kept.replica.isEmpty && this.#context.clusterMap?.store !== undefined) return null;
-    return kept;
+    if (replica.core.isEmpty && this.#context.clusterMap?.store !== undefined) return null;
+    return replica;
   }
 
   #isComplete(partition: number): boolean {
@@ -77,10 +77,10 @@ export class StaleReads {
     return state.keys.epoch(slot) < (this.#context.clusterMap?.partitions[id]?.firstEpoch ?? 0);
   }
 
-  #ttlMs(partition: number, kept: PartitionReplica, deadlineMs: number): number {
+  #ttlMs(partition: number, replica: PartitionReplica, deadlineMs: number): number {
     if (deadlineMs === 0) return 0;
     const primary = this.#context.primaries[partition] ?? null;
-    const nowMs = primary?.logTimeMs() ?? kept.replica.logTimeAt(this.#context.touch());
+    const nowMs = primary?.logTimeMs() ?? replica.core.logTimeAt(this.#context.touch());
     return Math.max(DUE_TTL_MS, Math.floor(deadlineMs - nowMs));
   }
 
@@ -112,11 +112,11 @@ export class StaleReads {
    * remains valid after the primary changes.
    */
   #saveFreshness(partition: number): number {
-    const kept = this.#context.replicas[partition] ?? null;
-    if (kept === null) return Number.NEGATIVE_INFINITY;
+    const replica = this.#context.replicas[partition] ?? null;
+    if (replica === null) return Number.NEGATIVE_INFINITY;
     const vouched = this.#vouchedFor(partition);
-    if (vouched !== null && vouched.untilMs > kept.latestMs) kept.latestMs = vouched.untilMs;
-    return kept.latestMs;
+    if (vouched !== null && vouched.untilMs > replica.latestMs) replica.latestMs = vouched.untilMs;
+    return replica.latestMs;
   }
 
   /**
@@ -150,7 +150,7 @@ export class StaleReads {
   void(): void {
     const nowMs = this.#context.touch();
     for (const peer of this.#context.peers) peer.closedTimestamp.void(nowMs);
-    for (const kept of this.#context.replicas) if (kept !== null) kept.latestMs = Number.NEGATIVE_INFINITY;
+    for (const replica of this.#context.replicas) if (replica !== null) replica.latestMs = Number.NEGATIVE_INFINITY;
   }
 
   /**

@@ -16,7 +16,7 @@ import type { NodeContext } from '../context.ts';
 import { CANDIDATES_MAX, type Candidate, Candidates } from './candidates.ts';
 import { MulticastSearch } from './multicast-search.ts';
 import type { Peer } from './peer.ts';
-import { type Answer, probeAddress } from './probe.ts';
+import { type ProbeReply, probeAddress } from './probe.ts';
 
 /** The pause after the first discovery round. It doubles after each round, up to `LAST_PAUSE_MS`. */
 const FIRST_PAUSE_MS = 1000;
@@ -39,7 +39,7 @@ export interface FoundLinks {
   forget(address: string): void;
 }
 
-interface Found extends Answer {
+interface Found extends ProbeReply {
   /** The candidate address at which the node was probed. */
   readonly at: Candidate;
 }
@@ -48,7 +48,7 @@ export class Discovery {
   readonly #context: NodeContext;
   readonly #connections: Connections;
   readonly #links: FoundLinks;
-  readonly #ask: typeof probeAddress;
+  readonly #probeAddress: typeof probeAddress;
   readonly #sources: readonly JoinSource[];
   /** The multicast search for each multicast `--join` source. */
   readonly #groups: ReadonlyMap<JoinSource, MulticastSearch>;
@@ -70,7 +70,7 @@ export class Discovery {
     links: FoundLinks,
     ask: typeof probeAddress = probeAddress,
   ) {
-    this.#ask = ask;
+    this.#probeAddress = ask;
     this.#context = context;
     this.#connections = connections;
     this.#links = links;
@@ -173,18 +173,18 @@ export class Discovery {
 
   async #probe(at: Candidate): Promise<Found | null> {
     try {
-      const answer = await this.#ask(at.address, this.#context, this.#connections);
-      at.name = answer.address;
-      return { ...answer, at };
+      const reply = await this.#probeAddress(at.address, this.#context, this.#connections);
+      at.name = reply.address;
+      return { ...reply, at };
     } catch (error) {
       this.#problems.set(at.text, (error as Error).message);
       return null;
     }
   }
 
-  #handleProbeResults(answers: readonly Found[]): void {
+  #handleProbeResults(replies: readonly Found[]): void {
     const { clusterId: ours } = this.#context.identity;
-    const others = answers.filter((one) => this.#isOther(one));
+    const others = replies.filter((one) => this.#isOther(one));
     const clusters = new Set(others.map(({ clusterId }) => clusterId).filter((id) => id !== ''));
     if (ours === '' && clusters.size > 1) return this.#reportMultipleClusters(others);
     for (const one of others) {
@@ -208,8 +208,8 @@ export class Discovery {
     return false;
   }
 
-  #reportMultipleClusters(answers: readonly Found[]): void {
-    const members = answers.filter(({ clusterId }) => clusterId !== '');
+  #reportMultipleClusters(replies: readonly Found[]): void {
+    const members = replies.filter(({ clusterId }) => clusterId !== '');
     const list = members.map(({ address, clusterId }) => `${address} belongs to ${clusterId}`).join(', ');
     this.#problems.set('', `two clusters were found, and this node joins neither: ${list}; check --join`);
   }
@@ -249,9 +249,9 @@ export class Discovery {
 
   /** Publishes and logs the discovery report if it has changed. */
   #publishReport(): void {
-    const told = [...this.#problems].sort().map(([where, what]) => (where === '' ? what : `${where}: ${what}`));
-    const more = told.length - PROBLEMS_REPORTED_MAX;
-    const report = [...told.slice(0, PROBLEMS_REPORTED_MAX), ...(more > 0 ? [`and ${more} more`] : [])].join('; ');
+    const lines = [...this.#problems].sort().map(([where, what]) => (where === '' ? what : `${where}: ${what}`));
+    const more = lines.length - PROBLEMS_REPORTED_MAX;
+    const report = [...lines.slice(0, PROBLEMS_REPORTED_MAX), ...(more > 0 ? [`and ${more} more`] : [])].join('; ');
     const { control, log } = this.#context;
     if (report === control.searchReport) return;
     control.searchReport = report;

@@ -182,7 +182,7 @@ export class Links {
     }
     checkClusters(peer.name, welcome.clusterId, this.#context.identity.clusterId);
     this.#adopt(peer, connection, welcome, role);
-    this.#connections.keepLink(connection);
+    this.#connections.markAsPeerLink(connection);
   }
 
   /**
@@ -196,7 +196,7 @@ export class Links {
     else if (parseAddress(peer.address) !== null)
       this.#adopt(this.to(peer.address), connection, { ...peer, version }, role);
     else throw new KeyvalError('KV_BAD_REQUEST', `HELO: '${peer.address}' is not a valid address`);
-    this.#connections.keepLink(connection);
+    this.#connections.markAsPeerLink(connection);
   }
 
   #adopt(peer: Peer, connection: Connection, other: OtherNode, role: number): void {

@@ -14,8 +14,8 @@ import {
 import { CANDIDATES_MAX } from './candidates.ts';
 
 /** How long to wait for replies to a query. */
-const ANSWERS_MS = 1000;
-const ANSWERS_PER_SECOND = 10;
+const REPLIES_MS = 1000;
+const REPLIES_PER_SECOND = 10;
 
 /** The context of the searching process, which is either a node or a standalone gossip member (vine). */
 interface Searcher {
@@ -41,7 +41,7 @@ export class MulticastSearch {
   #nonce: Uint8Array = new Uint8Array(MULTICAST_NONCE_BYTES);
   #found: Address[] = [];
   /** The number of queries received in the current second, for rate limiting. */
-  #answers = 0;
+  #replies = 0;
   #secondMs = Number.NEGATIVE_INFINITY;
 
   constructor(context: Searcher, group: Address, option = '--join multicast') {
@@ -82,7 +82,7 @@ export class MulticastSearch {
     this.#found = [];
     const question = encodeDatagram({ nonce, cluster: settings.cluster, address: null }, settings.secret, ports.crypto);
     await group.ask(question);
-    await this.#context.pause(ANSWERS_MS);
+    await this.#context.pause(REPLIES_MS);
     if (this.#found.length > 0) return this.#found;
     const secret = settings.secret === null ? 'without a secret' : "with this node's secret";
     throw new Error(
@@ -120,12 +120,12 @@ export class MulticastSearch {
     const nowMs = ports.clock.monotonicMs();
     if (nowMs - this.#secondMs >= 1000) {
       this.#secondMs = nowMs;
-      this.#answers = 0;
+      this.#replies = 0;
     }
-    this.#answers += 1;
-    if (this.#answers > ANSWERS_PER_SECOND) return;
-    const answer = encodeDatagram({ nonce, cluster, address: settings.address }, settings.secret, ports.crypto);
+    this.#replies += 1;
+    if (this.#replies > REPLIES_PER_SECOND) return;
+    const reply = encodeDatagram({ nonce, cluster, address: settings.address }, settings.secret, ports.crypto);
     const group = await this.#opening;
-    if (!this.#isStopped) group?.answer(answer, to);
+    if (!this.#isStopped) group?.answer(reply, to);
   }
 }

@@ -17,7 +17,7 @@ import type { NodeContext } from '../context.ts';
 const PROBE_MS = 2000;
 
 /** The identity that a probed node reports. */
-export interface Answer {
+export interface ProbeReply {
   readonly address: string;
   readonly nodeId: number;
   /** The ID of the node's cluster, or '' if it has none yet. */
@@ -25,19 +25,23 @@ export interface Answer {
 }
 
 /** Returns the identity of the node at `address`. Rejects if the connection or the login fails. */
-export async function probeAddress(address: Address, context: NodeContext, connections: Connections): Promise<Answer> {
+export async function probeAddress(
+  address: Address,
+  context: NodeContext,
+  connections: Connections,
+): Promise<ProbeReply> {
   const probe = new Probe(formatAddress(address), context, connections);
   await context.ports.transport.connect(address, (channel) => probe.open(channel), PROBE_MS);
-  return probe.answer;
+  return probe.reply;
 }
 
 class Probe implements FrameHandler {
-  readonly answer: Promise<Answer>;
+  readonly reply: Promise<ProbeReply>;
   readonly #context: NodeContext;
   readonly #connections: Connections;
   readonly #caller: Caller;
   readonly #at: string;
-  #resolve: (answer: Answer) => void = () => undefined;
+  #resolve: (reply: ProbeReply) => void = () => undefined;
   #reject: (error: Error) => void = () => undefined;
 
   constructor(at: string, context: NodeContext, connections: Connections) {
@@ -55,11 +59,11 @@ class Probe implements FrameHandler {
     this.#context = context;
     this.#connections = connections;
     this.#caller = new Caller(fields, secret, ports.crypto, ports.random);
-    this.answer = new Promise((resolve, reject) => {
+    this.reply = new Promise((resolve, reject) => {
       this.#resolve = resolve;
       this.#reject = reject;
     });
-    this.answer.catch(() => undefined); // Avoid an unhandled rejection before the promise is awaited.
+    this.reply.catch(() => undefined); // Avoid an unhandled rejection before the promise is awaited.
   }
 
   open(channel: Channel): Connection {

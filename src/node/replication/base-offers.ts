@@ -16,7 +16,7 @@ import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { Peer } from '../peers/peer.ts';
 
-const ASK_AGAIN_MS = 1000;
+const REPEAT_REQUEST_MS = 1000;
 /** The transfer number in a question and its reply. No transfer has this number. */
 export const QUESTION = 0;
 
@@ -56,7 +56,7 @@ export class BaseQuestions {
       this.#questions.delete(follower);
       return known.offer;
     }
-    if (known?.link === link && nowMs - known.askedAtMs < ASK_AGAIN_MS) return undefined;
+    if (known?.link === link && nowMs - known.askedAtMs < REPEAT_REQUEST_MS) return undefined;
     this.#questions.set(follower, { partition, link, askedAtMs: nowMs });
     link.frames.begin(SNAP, 0);
     link.frames.u16(partition.id);

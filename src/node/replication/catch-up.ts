@@ -166,20 +166,20 @@ export class CatchUp {
     if (offer === undefined) return;
     const window = this.#windows.get(peer) ?? new SliceWindow();
     this.#windows.set(peer, window);
-    const { kept, state } = partition;
-    const { epochs } = kept.replica;
+    const { replica, state } = partition;
+    const { epochs } = replica.core;
     const head = {
       partition: partition.id,
       epoch: state.appliedEpoch,
       operation: state.appliedOperation,
-      position: kept.applied,
+      position: replica.applied,
       timeMs: partition.logTimeMs(),
-      epochs: epochs.list.filter(({ start }) => start < kept.applied),
+      epochs: epochs.list.filter(({ start }) => start < replica.applied),
     };
     const base = offer && { ...offer, ownDigest: this.#bases?.digestOf(partition.id, state.keys) ?? null };
     const { clusterMap, memory } = this.#context;
     const isUnderstood = (clusterMap?.settings.clusterVersion ?? 0) >= VERSION_6;
-    const unsettled = isUnderstood ? (kept.durable?.unsettledChanges() ?? null) : null;
+    const unsettled = isUnderstood ? (replica.durable?.unsettledChanges() ?? null) : null;
     const snapshot = new StateSnapshot(state, head, (bytes) => memory.reserveForCopy(bytes), base, unsettled);
     this.#lastNumber = (this.#lastNumber % 0xffff_ffff) + 1;
     const transfer: Transfer = {
@@ -187,7 +187,7 @@ export class CatchUp {
       partition,
       follower,
       peer,
-      position: kept.applied,
+      position: replica.applied,
       isSmall: state.bytes < SLICE_BYTES,
       snapshot,
       window,
@@ -197,7 +197,7 @@ export class CatchUp {
       pause: null,
       sentAll: false,
     };
-    follower.snapshotAt = kept.applied;
+    follower.snapshotAt = replica.applied;
     this.#sending.add(transfer);
     this.#context.log.write('debug', 'snapshot begun', {
       partition: partition.id,

@@ -87,7 +87,7 @@ export class CopyAllowance {
     const { members, replicas } = this.#context;
     let held = 0;
     for (const [id, { target }] of partitions.entries())
-      if (id !== except && target.includes(members.self) && replicas[id]?.replica.isEmpty === false) held += 1;
+      if (id !== except && target.includes(members.self) && replicas[id]?.core.isEmpty === false) held += 1;
     return held;
   }
 }

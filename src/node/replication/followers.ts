@@ -46,7 +46,7 @@ export class Followers {
    * Returns whether the partition may grow by `bytes` on this node and on its in-sync replicas. If so, the bytes are
    * counted against this node's memory limit.
    */
-  hasRoom(bytes: number, partition: PartitionPrimary): boolean {
+  hasMemory(bytes: number, partition: PartitionPrimary): boolean {
     const { memory, members } = this.#context;
     return fullFollowerOf(partition, members) === null && memory.admit(bytes);
   }
@@ -55,15 +55,15 @@ export class Followers {
    * Returns whether there is memory for another session or for more request records of a session. Sessions have their
    * own reserve, so that new clients can still delete keys on a full node.
    */
-  hasRoomForSession(bytes: number, partition: PartitionPrimary, user: number): boolean {
-    return this.hasRoom(0, partition) || this.#context.shares.admitSessionBytes(user, bytes);
+  hasMemoryForSession(bytes: number, partition: PartitionPrimary, user: number): boolean {
+    return this.hasMemory(0, partition) || this.#context.shares.admitSessionBytes(user, bytes);
   }
 
   /**
    * Returns a human-readable reason why a follower that must acknowledge writes is unavailable. Returns null if the
    * follower is available or its acknowledgement is not required.
    */
-  obstacle({ member, mustHold, state }: Follower): string | null {
+  blockingReason({ member, mustHold, state }: Follower): string | null {
     if (!mustHold) return null;
     const peer = this.#context.members.anyPeerOf(member);
     if (peer === null) return `the member in slot ${member} is not connected`;
@@ -77,7 +77,7 @@ export class Followers {
    * limits, while the follower is connected or has only recently disconnected.
    */
   shouldRetainLogFor(follower: Follower, partition: PartitionPrimary): boolean {
-    const { log, kept } = partition;
+    const { log, replica } = partition;
     const peer = this.#context.members.peerOf(follower.member);
     if (peer === null) return false;
     if (peer.control !== null && peer.state !== 'silent') {
@@ -87,7 +87,7 @@ export class Followers {
     // With eviction, writers wait for memory, so a log that no follower is reading must not occupy it (C35).
     const { pinnedBytes, chargedBytes, limits } = this.#context.memory;
     if (pinnedBytes !== null && chargedBytes > limits.spare) return false;
-    const logBytes = log.usedBytes + kept.retainedBytes;
+    const logBytes = log.usedBytes + replica.retainedBytes;
     if (peer.control !== null) return logBytes <= RETAINED_FOR_ABSENT_BYTES;
     return logBytes <= RETAINED_FOR_ABSENT_BYTES && this.#context.nowMs - peer.lostAtMs < EXPECTED_BACK_MS;
   }
@@ -124,7 +124,10 @@ export function fullFollowerOf({ primary }: PartitionPrimary, members: NodeConte
  * Returns whether the partition retains large values for lagging followers beyond its own limit or that of the node.
  * That lasts only while writes are held back for a follower, and further large values must then wait.
  */
-export function retainsTooMuch({ kept: { retainedBytes } }: PartitionPrimary, memory: NodeContext['memory']): boolean {
+export function retainsTooMuch(
+  { replica: { retainedBytes } }: PartitionPrimary,
+  memory: NodeContext['memory'],
+): boolean {
   if (retainedBytes === 0) return false;
   const nodeBytesMax = Math.min(LARGE_PER_NODE_BYTES, memory.limits.buffers, memory.bufferBytesMax);
   return retainedBytes > LARGE_PER_PARTITION_BYTES || memory.retained.bytes > nodeBytesMax;

@@ -90,7 +90,7 @@ export class LargeWrites {
 
   #start(request: LargeRequest): void {
     const { partition, to, messageId, value } = request;
-    if (!partition.writable) return void partition.refuseNow(to, messageId);
+    if (!partition.writable) return void partition.rejectAsUnavailable(to, messageId);
     const members = partition.primary.followers.filter(({ mustHold }) => mustHold).map(({ member }) => member);
     const write: LargeWrite = {
       ...request,
@@ -111,7 +111,7 @@ export class LargeWrites {
   #newUpload(partition: PartitionPrimary): number {
     for (;;) {
       const upload = this.#context.random.u32();
-      if (!this.#writes.has(upload) && !partition.kept.hasValue(upload)) return upload;
+      if (!this.#writes.has(upload) && !partition.replica.hasValue(upload)) return upload;
     }
   }
 
@@ -166,19 +166,19 @@ export class LargeWrites {
     this.#writes.delete(upload);
     this.#bytes -= write.value.length;
     renameUpload(body, 0, upload);
-    partition.kept.addValue(upload, write.value);
+    partition.replica.addValue(upload, write.value);
     const position = partition.log.next;
     const appended = partition.write(write.kind, write.to, write.messageId, body, 0, body.length);
     if (!appended) {
-      partition.kept.removeValue(upload);
+      partition.replica.removeValue(upload);
       return this.#dropAtAllMembers(write);
     }
     for (let at = position; at < partition.log.next; at += 1) {
-      if (at >= partition.applied && partition.kept.uploadAt(at) === upload)
+      if (at >= partition.applied && partition.replica.uploadAt(at) === upload)
         partition.holders.set(at, new Set(members));
     }
     if (partition.applied < partition.log.next) return;
-    partition.kept.releaseValue(upload);
+    partition.replica.releaseValue(upload);
     // The entry is already applied, so these members stopped following during the upload.
     this.discardUpload(upload, new Set(members));
   }
@@ -216,10 +216,10 @@ export class LargeWrites {
   }
 
   #startCatchUpUpload(partition: PartitionPrimary, { member, mustHold }: Follower, position: number): void {
-    const upload = partition.kept.uploadAt(position);
+    const upload = partition.replica.uploadAt(position);
     const peer = this.#context.members.peerOf(member);
     const link = peer?.bulk ?? null;
-    const value = partition.kept.named(upload);
+    const value = partition.replica.named(upload);
     if (peer === null || link === null || value === null) return;
     if (peer.entryDrops.has(upload)) return; // A pending drop notice for this ID would discard the new upload.
     let inFlightBytes = 0;
@@ -294,7 +294,7 @@ export class LargeWrites {
     }
     this.#cancelCatchUpUploads((carried) => carried.partition === partition);
     for (const [position, holders] of partition.holders)
-      if (position >= partition.log.first) this.discardUpload(partition.kept.uploadAt(position), holders);
+      if (position >= partition.log.first) this.discardUpload(partition.replica.uploadAt(position), holders);
   }
 
   /**

@@ -210,8 +210,8 @@ export class Replicator {
     partition.dirty = false;
     const peer = this.#context.members.peerOf(partition.primaryMember);
     if (partition.ended || peer === null || peer.control === null) return;
-    const { backup, ackStatus, kept } = partition;
-    const { epochs, log } = kept.replica;
+    const { backup, ackStatus, replica } = partition;
+    const { epochs, log } = replica.core;
     const lacks = ackStatus === AcceptStatus.mismatch;
     const epoch = lacks ? backup.lacking.epoch : epochs.lastEpoch;
     const operation = lacks ? backup.lacking.operation : epochs.lastOperation(log.next);

@@ -122,7 +122,7 @@ export class SnapshotReceiver {
       this.#abort(loading);
       return codec.SnapStatus.again;
     }
-    if (!this.#hasRoom(loading, slice.length)) return this.#reject(loading);
+    if (!this.#hasMemory(loading, slice.length)) return this.#reject(loading);
     try {
       loading.loader.take(slice);
     } catch (error) {
@@ -153,19 +153,19 @@ export class SnapshotReceiver {
    */
   #hasTooManyTransfers(): boolean {
     const { nowMs, memory } = this.#context;
-    const most = memory.chargedBytes > memory.limits.spare ? 1 : LOADING_MAX;
-    return [...this.#loading.values()].filter(({ heardAtMs }) => nowMs - heardAtMs < IDLE_MS).length > most;
+    const limit = memory.chargedBytes > memory.limits.spare ? 1 : LOADING_MAX;
+    return [...this.#loading.values()].filter(({ heardAtMs }) => nowMs - heardAtMs < IDLE_MS).length > limit;
   }
 
   /**
    * Reserves `bytes` for a snapshot and returns whether they fit. The partition states that incoming snapshots will
    * replace count as free memory.
    */
-  #hasRoom({ limitBytes }: Loading, bytes: number): boolean {
+  #hasMemory({ limitBytes }: Loading, bytes: number): boolean {
     let replacedBytes = 0;
     for (const { backup } of this.#loading.values()) {
       // `admit` already leaves the ordered indexes out of the recovery limits.
-      replacedBytes += backup.kept.state.bytes - backup.kept.state.keys.orderBytes;
+      replacedBytes += backup.replica.state.bytes - backup.replica.state.keys.orderBytes;
     }
     return this.#context.memory.admit(bytes, limitBytes, replacedBytes);
   }
@@ -199,7 +199,7 @@ export class SnapshotReceiver {
     this.#loading.get(backup.id)?.loader.abandon();
     const loader = new StateLoader(
       this.#context.arena,
-      () => backup.kept.newState(),
+      () => backup.replica.newState(),
       () => this.#bases?.take(backup.id) ?? null,
     );
     const limitBytes = this.#allowance.limitFor(backup.id, peer.memoryFull);
@@ -214,16 +214,16 @@ export class SnapshotReceiver {
    */
   #install({ loader, backup }: Loading): boolean {
     const { head } = loader;
-    const { kept } = backup;
-    if (backup.ended || head === null || head.partition !== backup.id || head.position < kept.replica.commit) {
+    const { replica } = backup;
+    if (backup.ended || head === null || head.partition !== backup.id || head.position < replica.core.commit) {
       loader.abandon();
       return false;
     }
-    if (logContainsSnapshot(kept, head)) loader.abandon();
+    if (logContainsSnapshot(replica, head)) loader.abandon();
     else {
-      kept.replica.restart(head.position, head.epochs, head.timeMs, this.#context.nowMs);
-      kept.switchTo(loader.state(), head.position);
-      if (loader.unsettled !== null) kept.durable?.inherit(loader.unsettled);
+      replica.core.restart(head.position, head.epochs, head.timeMs, this.#context.nowMs);
+      replica.switchTo(loader.state(), head.position);
+      if (loader.unsettled !== null) replica.durable?.inherit(loader.unsettled);
       this.installed += 1;
     }
     backup.announce(this.#context.nowMs);
@@ -250,6 +250,6 @@ export class SnapshotReceiver {
  * so the log can catch up during the transfer. Installing the snapshot would then discard entries that were already
  * acknowledged (R6).
  */
-function logContainsSnapshot({ replica }: PartitionReplica, { epoch, operation, position }: SnapshotHead): boolean {
-  return replica.epochs.after(epoch, operation, replica.log.next) === position;
+function logContainsSnapshot({ core }: PartitionReplica, { epoch, operation, position }: SnapshotHead): boolean {
+  return core.epochs.after(epoch, operation, core.log.next) === position;
 }

@@ -3,7 +3,7 @@ import { readU32 } from '../../base/bytes.ts';
 import { BATCH_FRAMES_MAX, FRAME_HEADER_BYTES, FRAME_LENGTH_MIN } from '../../protocol/limits.ts';
 import * as op from '../../protocol/opcode.ts';
 import type { Connection } from '../connection/connection.ts';
-import { malformed } from '../connection/refusals.ts';
+import { malformed } from '../connection/rejections.ts';
 import type { ReplyTarget } from '../connection/reply.ts';
 
 /** Validates a batch of frames, and then lets the decoder deliver them as if they had arrived individually. */

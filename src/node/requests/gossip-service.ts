@@ -20,7 +20,7 @@ export interface GossipHost {
   readonly gossip: GossipService | null;
 }
 
-export function answerVine(
+export function handleVine(
   { address, gossip }: GossipHost,
   from: Connection,
   messageId: number,

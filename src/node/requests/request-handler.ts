@@ -19,11 +19,11 @@ import { isPoll } from '../../protocol/poll-codec.ts';
 import { checkRange } from '../../protocol/range-codec.ts';
 import { operationsEndOf } from '../../protocol/turn-codec.ts';
 import { hasFlag, keyEndOf, uploadIn, WRITE_FLAGS, WRITE_KEY, WriteFlag } from '../../protocol/write.ts';
-import { answerClusterFrame, type ClusterHost } from '../admin/cluster-requests.ts';
+import { type ClusterHost, handleClusterFrame } from '../admin/cluster-requests.ts';
 import { OperatorLockRequests } from '../admin/operator-lock-requests.ts';
 import { BulkRequests } from '../bulk/bulk-requests.ts';
+import { ExportRequests } from '../bulk/export-requests.ts';
 import { poolWork } from '../bulk/pool-work.ts';
-import { WholePartitionRequests } from '../bulk/whole-partition-requests.ts';
 import type { ClientUploads } from '../connection/client-uploads.ts';
 import type { Connection, FrameHandler } from '../connection/connection.ts';
 import type { Connections } from '../connection/connections.ts';
@@ -34,7 +34,7 @@ import {
   rejectIfLate,
   rejectIfOlder,
   unknownOpcode,
-} from '../connection/refusals.ts';
+} from '../connection/rejections.ts';
 import { type ReplyTarget, replyEarly, replyFail, replyMoved } from '../connection/reply.ts';
 import type { RequestStats } from '../connection/request-stats.ts';
 import { attachmentIn, rejectIfForeignAttachment } from '../connection/session-ownership.ts';
@@ -47,7 +47,7 @@ import { checkScan } from '../partition/scan-page.ts';
 import { downgradeRequest, type Forwarder } from '../peers/forwarder.ts';
 import type { Turns } from '../turns/turns.ts';
 import { echo, enterBatch } from './connection-requests.ts';
-import { answerVine, type GossipHost } from './gossip-service.ts';
+import { type GossipHost, handleVine } from './gossip-service.ts';
 import { keepAlive, leave, rejectIfSessionDenied, withUser } from './session-requests.ts';
 import { checkWrite, rejectIfKeysElsewhere } from './write-check.ts';
 
@@ -75,7 +75,7 @@ export class RequestHandler implements FrameHandler {
   #shift: number;
   readonly #uploads: ClientUploads;
   readonly #turns: Turns;
-  readonly #wholePartitions: WholePartitionRequests;
+  readonly #exports: ExportRequests;
   readonly #bulk: BulkRequests;
   readonly #operatorLocks: OperatorLockRequests;
 
@@ -86,7 +86,7 @@ export class RequestHandler implements FrameHandler {
     this.#shift = partitionShift(context.partitionCount);
     this.#uploads = host.uploads;
     this.#turns = host.dataPlane.turns;
-    this.#wholePartitions = new WholePartitionRequests(context, poolWork(context.ports.workers, context.ports.timers));
+    this.#exports = new ExportRequests(context, poolWork(context.ports.workers, context.ports.timers));
     this.#bulk = new BulkRequests(context, host.dataPlane.evictor);
     this.#operatorLocks = new OperatorLockRequests(context);
   }
@@ -94,7 +94,7 @@ export class RequestHandler implements FrameHandler {
   /** Sets the cluster's number of partitions. */
   resize(partitions: number): void {
     this.#shift = partitionShift(partitions);
-    this.#wholePartitions.resize(partitions);
+    this.#exports.resize(partitions);
   }
 
   frame(connection: Connection): void {
@@ -150,9 +150,9 @@ export class RequestHandler implements FrameHandler {
       case op.UNPL:
         return this.#host.dataPlane.polls.cancel(from, messageId);
       case op.XPRT:
-        return this.#wholePartitions.export(from, messageId, bytes, start, end);
+        return this.#exports.export(from, messageId, bytes, start, end);
       case op.HASH:
-        return this.#wholePartitions.hash(from, messageId, bytes, start, end);
+        return this.#exports.hash(from, messageId, bytes, start, end);
       case op.LOAD:
         return this.#bulk.load(from, messageId, bytes, start, end);
       case op.DROP:
@@ -166,9 +166,9 @@ export class RequestHandler implements FrameHandler {
       case op.STAT:
         return this.#status(from, messageId, bytes, start, end);
       case op.CLUS:
-        return answerClusterFrame(this.#host, from, messageId, bytes, start, end, this.#operatorLocks);
+        return handleClusterFrame(this.#host, from, messageId, bytes, start, end, this.#operatorLocks);
       case op.VINE:
-        return answerVine(this.#host, from, messageId, bytes.subarray(start, end));
+        return handleVine(this.#host, from, messageId, bytes.subarray(start, end));
       case op.TABL:
         from.frames.begin(op.TABL, messageId);
         encodeTable(from.frames, this.#context.table);
@@ -289,12 +289,12 @@ export class RequestHandler implements FrameHandler {
 
   /** The memory used by uploads that are not in a log yet, by export pages and by imports. */
   get uploadedBytes(): number {
-    return this.#uploads.bytes + this.#wholePartitions.bytes + this.#bulk.bytes;
+    return this.#uploads.bytes + this.#exports.bytes + this.#bulk.bytes;
   }
 
   /** The part of `uploadedBytes` that export pages use. */
   get exportBytes(): number {
-    return this.#wholePartitions.bytes;
+    return this.#exports.bytes;
   }
 
   /** Stops the imports in progress when the node shuts down. */
@@ -463,7 +463,7 @@ export class RequestHandler implements FrameHandler {
 
   closed(connection: Connection): void {
     this.#uploads.closed(connection);
-    this.#wholePartitions.closed(connection);
+    this.#exports.closed(connection);
     this.#bulk.closed(connection);
     this.#host.dataPlane.polls.closed(connection);
     this.#host.connections.clientClosed(connection);

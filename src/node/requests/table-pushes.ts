@@ -90,8 +90,8 @@ export class TablePushes {
   }
 
   /** Pushes the routing table to up to `most` clients from `due`. Returns the unused part of that budget. */
-  #pushBatch(due: Set<Connection>, most: number): number {
-    let left = most;
+  #pushBatch(due: Set<Connection>, limit: number): number {
+    let left = limit;
     for (const connection of due) {
       if (left === 0) break;
       due.delete(connection);

@@ -30,7 +30,7 @@ import { forbiddenText, type Right, type User } from '../access/user.ts';
 import type { ClientUploads } from '../connection/client-uploads.ts';
 import type { Connection, FrameHandler } from '../connection/connection.ts';
 import { ForbiddenWrites } from '../connection/forbidden-writes.ts';
-import { malformed, unknownOpcode } from '../connection/refusals.ts';
+import { malformed, unknownOpcode } from '../connection/rejections.ts';
 import { replyFail } from '../connection/reply.ts';
 import type { RequestStats } from '../connection/request-stats.ts';
 

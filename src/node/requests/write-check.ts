@@ -25,12 +25,12 @@ import type { Connection } from '../connection/connection.ts';
 import {
   emptyKey,
   malformed,
-  REFUSED,
+  REJECTED,
   rejectIfDelayTooLong,
   rejectIfLate,
   rejectIfOlder,
   rejectIfUnsupported,
-} from '../connection/refusals.ts';
+} from '../connection/rejections.ts';
 import { replyFail } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
 
@@ -55,16 +55,16 @@ export function checkWrite(
   if (isValue && excess > INLINE_VALUE_BYTES_MAX) {
     const text = `a value of ${excess} bytes exceeds the limit of ${INLINE_VALUE_BYTES_MAX} for one frame; upload it in chunks (STGE)`;
     replyFail(from, messageId, 'KV_TOO_LARGE', text);
-    return REFUSED;
+    return REJECTED;
   }
-  if (payload === Payload.lock && rejectIfDelayTooLong(from, messageId, bytes, start, keyEnd, end)) return REFUSED;
+  if (payload === Payload.lock && rejectIfDelayTooLong(from, messageId, bytes, start, keyEnd, end)) return REJECTED;
   const lockFlags = payload === Payload.lock ? lockFlagsOf(bytes, keyEnd, end) : 0;
   if (lockFlags !== 0 && rejectIfOlder(context.clusterMap, from, messageId, featureOf(lockFlags), VERSION_5))
-    return REFUSED;
+    return REJECTED;
   if (lockFlags === LOCK_TAKES_PERMITS)
     setMixesLimits(bytes, keyEnd, (context.clusterMap?.settings.clusterVersion ?? 0) >= VERSION_6);
-  if (rejectIfUnsupported(context.clusterMap, from, messageId, row, bytes, start)) return REFUSED;
-  return rejectIfLate(context.stopping, from, messageId, bytes, start) ? REFUSED : keyEnd;
+  if (rejectIfUnsupported(context.clusterMap, from, messageId, row, bytes, start)) return REJECTED;
+  return rejectIfLate(context.stopping, from, messageId, bytes, start) ? REJECTED : keyEnd;
 }
 
 function featureOf(lockFlags: number): string {

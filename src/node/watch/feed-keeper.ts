@@ -10,7 +10,7 @@ import type { Feed } from '../../state/feeds/feed.ts';
 import { FEED_BYTES } from '../../state/feeds/feed-table.ts';
 import { kindOfId } from '../../state/feeds/range-map.ts';
 import { WatchShares } from '../../state/feeds/watch-shares.ts';
-import type { Refusal } from '../connection/refusals.ts';
+import type { Rejection } from '../connection/rejections.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 
 export const FEEDS_MAX = 16_384;
@@ -78,7 +78,7 @@ export class FeedKeeper {
    * Starts to register a feed that the partition does not have. Returns the reason if a limit prevents that. The caller
    * must try again until the feed exists.
    */
-  register(range: WatchedRange, owner: number): Refusal | null {
+  register(range: WatchedRange, owner: number): Rejection | null {
     const { primary } = this;
     this.#forgetApplied();
     if (this.#pending.has(range.name) || !primary.writable || primary.isBackedUp) return null;
@@ -117,7 +117,7 @@ export class FeedKeeper {
     return null;
   }
 
-  #crowded(owner: number, code: Refusal[0], text: string): Refusal {
+  #crowded(owner: number, code: Rejection[0], text: string): Rejection {
     this.sweepSooner(owner);
     return [code, `partition ${this.primary.id} ${text}`];
   }

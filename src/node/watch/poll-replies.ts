@@ -11,10 +11,10 @@ import * as codec from '../../protocol/poll-codec.ts';
 import { POSITION_BYTES, PollFlag, PollStatus } from '../../protocol/poll-codec.ts';
 import { type Feed, FeedReader, isLater } from '../../state/feeds/feed.ts';
 import { TURN_UNITS, unitsOfBulk } from '../connection/fair-share.ts';
-import type { Refusal } from '../connection/refusals.ts';
+import type { Rejection } from '../connection/rejections.ts';
 import { replyFail } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
-import type { LeasedAnswers } from '../partition/leased-replies.ts';
+import type { LeasedReplies } from '../partition/leased-replies.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { StrictReads } from '../partition/strict-reads.ts';
 import { type FeedKeeper, secondsOf, type WatchedRange } from './feed-keeper.ts';
@@ -48,7 +48,7 @@ export const PollResult = {
 } as const;
 
 export interface ReplyHost {
-  readonly leasedAnswers: Pick<LeasedAnswers, 'may'>;
+  readonly leasedReplies: Pick<LeasedReplies, 'may'>;
   readonly strictReads: Pick<StrictReads, 'confirmedSince'>;
 }
 
@@ -71,7 +71,7 @@ export class PollReplies {
   readonly #states: Uint8Array = new Uint8Array(codec.POLL_PARTITIONS_MAX);
   readonly #feeds: (Feed | null)[] = new Array(codec.POLL_PARTITIONS_MAX).fill(null);
   #range: WatchedRange | null = null;
-  #refusal: Refusal | null = null;
+  #rejection: Rejection | null = null;
   #rotation = 0;
   #clusterId = '';
   #clusterHash = 0;
@@ -83,23 +83,23 @@ export class PollReplies {
   }
 
   /** Answers the poll if it has something to report or its deadline has passed. Returns a `PollResult`. */
-  answer(poll: Poll): number {
+  reply(poll: Poll): number {
     const { nowMs } = this.#context;
     const count = readU16(poll.body, codec.POLL_COUNT);
     let hasNews = false;
     let isWaiting = false;
     let isUnsettled = false;
     this.#range = null;
-    this.#refusal = null;
+    this.#rejection = null;
     this.registrationUnits = 0;
-    for (let index = 0; index < count && this.#refusal === null; index += 1) {
+    for (let index = 0; index < count && this.#rejection === null; index += 1) {
       const state = this.#stateOf(poll, index);
       this.#states[index] = state;
       hasNews ||= state < State.idle;
       isWaiting ||= state === State.waiting;
       isUnsettled ||= state === State.unsettled;
     }
-    if (this.#refusal !== null) return this.#refuse(poll, this.#refusal);
+    if (this.#rejection !== null) return this.#reject(poll, this.#rejection);
     poll.waitingSinceMs = isWaiting ? Math.min(poll.waitingSinceMs, nowMs) : Number.POSITIVE_INFINITY;
     const isLate = nowMs >= poll.untilMs || nowMs - poll.waitingSinceMs >= PATIENCE_MS;
     const isReady = poll.has(PollFlag.confirm) ? !isWaiting : hasNews;
@@ -108,7 +108,7 @@ export class PollReplies {
     return PollResult.answered;
   }
 
-  #refuse({ to, messageId }: Poll, [code, text]: Refusal): number {
+  #reject({ to, messageId }: Poll, [code, text]: Rejection): number {
     replyFail(to, messageId, code, text);
     return PollResult.answered;
   }
@@ -141,7 +141,7 @@ export class PollReplies {
     if (this.registrationUnits >= TURN_UNITS) return State.waiting;
     this.#range ??= poll.describeRange();
     this.registrationUnits += REGISTRATION_UNITS + unitsOfBulk(this.#range.bytes.length);
-    this.#refusal = keeper.register(this.#range, this.#hasFeedOwners ? poll.owner : NO_USER);
+    this.#rejection = keeper.register(this.#range, this.#hasFeedOwners ? poll.owner : NO_USER);
     return State.waiting;
   }
 
@@ -167,7 +167,7 @@ export class PollReplies {
     const settled = settledOf(primary);
     if (settled === Number.POSITIVE_INFINITY || this.#reader.seek(feed, epoch, operation).position <= settled)
       return PollStatus.ok;
-    return primary.kept.gate?.stall ? State.waiting : State.unsettled;
+    return primary.replica.gate?.stall ? State.waiting : State.unsettled;
   }
 
   #write(poll: Poll, count: number): void {
@@ -229,14 +229,14 @@ export class PollReplies {
 
   #statusOf({ to }: Poll, primary: PartitionPrimary | null, state: number): number {
     if (state === PollStatus.moved) return state;
-    if (state === State.waiting || !this.#host.leasedAnswers.may((primary as PartitionPrimary).lease, to))
+    if (state === State.waiting || !this.#host.leasedReplies.may((primary as PartitionPrimary).lease, to))
       return PollStatus.unavailable;
     return state < State.idle ? state : PollStatus.ok;
   }
 }
 
 /** Returns the log position up to which batches may be delivered. In `through` mode, they must be in the store (S11). */
-function settledOf({ kept: { gate } }: PartitionPrimary): number {
+function settledOf({ replica: { gate } }: PartitionPrimary): number {
   return gate?.isUnsettled ? gate.settled : Number.POSITIVE_INFINITY;
 }
 

@@ -34,7 +34,7 @@ const DEADLINE_CHECK_MS = 1000;
 const POLL_UNITS = 3;
 
 export interface PollsHost extends ReplyHost {
-  readonly followers: Pick<Followers, 'hasRoom'>;
+  readonly followers: Pick<Followers, 'hasMemory'>;
   readonly strictReads: Pick<StrictReads, 'confirmedSince' | 'started' | 'rounds'>;
 }
 
@@ -142,7 +142,7 @@ export class Polls implements KeeperHost {
     const bytes = FEED_BYTES + rangeLength;
     const isAdmitted =
       held.admits(owner, bytes, this.#context.memory.limits.writes * FEED_MEMORY_SHARE) &&
-      (this.#host.followers.hasRoom(bytes + rangeLength, primary) || this.#fitsReserve(held, owner, bytes));
+      (this.#host.followers.hasMemory(bytes + rangeLength, primary) || this.#fitsReserve(held, owner, bytes));
     if (isAdmitted) held.add(owner, bytes);
     else this.#rejectedOwners.add(owner);
     return isAdmitted;
@@ -194,7 +194,7 @@ export class Polls implements KeeperHost {
   #try(poll: Poll): number {
     const { to, body } = poll;
     const { length } = to.frames;
-    const result = this.replies.answer(poll);
+    const result = this.replies.reply(poll);
     if (result === PollResult.answered) this.#remove(poll);
     else poll.group.listening.add(poll);
     if (result === PollResult.blocked) this.#blocked.add(poll);
@@ -274,7 +274,7 @@ export class Polls implements KeeperHost {
     this.#progress = this.#host.strictReads.rounds;
     for (const keeper of this.#keepers)
       if (keeper !== null && isReadable(keeper.primary, nowMs))
-        this.#progress += 1 + (keeper.primary.kept.gate?.settled ?? 0);
+        this.#progress += 1 + (keeper.primary.replica.gate?.settled ?? 0);
     return this.#progress !== before;
   }
 

@@ -98,9 +98,9 @@ export class Feed {
 
   /** Adds a chunk with `needed` free bytes. An unfinished batch of `openBytes` moves to it, so that it stays contiguous. */
   #addChunk(openBytes: number, needed: number): Chunk {
-    const usual = Math.min(CHUNK_BYTES_MAX, Math.max(CHUNK_BYTES_MIN, Math.floor(this.bytes * CHUNK_SHARE)));
+    const defaultBytes = Math.min(CHUNK_BYTES_MAX, Math.max(CHUNK_BYTES_MIN, Math.floor(this.bytes * CHUNK_SHARE)));
     const chunk = {
-      bytes: new Uint8Array(Math.max(usual, 2 * openBytes + needed)),
+      bytes: new Uint8Array(Math.max(defaultBytes, 2 * openBytes + needed)),
       length: openBytes,
       lastAt: NONE,
       writtenAt: 0,

@@ -29,7 +29,7 @@ export function applyAtomic(state: PartitionState): void {
     const slot = keys.access(data, operation.keyStart, operation.keyEnd);
     const failure = failureOf(state, operation, slot);
     if (failure === PASSED) continue;
-    state.refuse(RecordStatus.refused, slot < 0 ? 0 : keys.epoch(slot), slot < 0 ? 0 : keys.operation(slot));
+    state.setOutcome(RecordStatus.refused, slot < 0 ? 0 : keys.epoch(slot), slot < 0 ? 0 : keys.operation(slot));
     state.payloadHigh = failure;
     state.payloadLow = operation.index;
     return;

@@ -14,7 +14,7 @@ export function rejectIfConflict(state: PartitionState, slot: number): boolean {
   const epoch = slot < 0 ? 0 : keys.epoch(slot);
   const operation = slot < 0 ? 0 : keys.operation(slot);
   if (epoch === entry.namedEpoch && operation === entry.namedOperation) return false;
-  state.refuse(RecordStatus.refused, epoch, operation);
+  state.setOutcome(RecordStatus.refused, epoch, operation);
   return true;
 }
 

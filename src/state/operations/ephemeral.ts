@@ -79,7 +79,7 @@ export function rejectIfEphemeral(state: PartitionState, kind: number): boolean 
   if (status === null) return false;
   // A failed condition takes precedence, as it does when the primary rejects a write without a log entry.
   const { data, keyStart, keyEnd } = state.entry;
-  if (!rejectIfConflict(state, state.keys.find(data, keyStart, keyEnd))) state.refuse(status, 0, 0);
+  if (!rejectIfConflict(state, state.keys.find(data, keyStart, keyEnd))) state.setOutcome(status, 0, 0);
   return true;
 }
 

@@ -17,7 +17,7 @@ export function applyIncrement(state: PartitionState): void {
   const { data, keyStart, keyEnd } = entry;
   const slot = keys.access(data, keyStart, keyEnd);
   const sum = sumOf(keys, slot, readI64(data, keyEnd));
-  if (sum === null) return state.refuse(RecordStatus.notInteger, 0, 0);
+  if (sum === null) return state.setOutcome(RecordStatus.notInteger, 0, 0);
   const deadline = slot < 0 ? deadlineOf(entry) : keys.deadlineMs(slot);
   writeSum(state, keyStart, keyEnd, sum, deadline);
   state.applied();

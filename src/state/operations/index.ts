@@ -4,7 +4,7 @@
  * Every replica runs these functions on committed entries, so they must be deterministic (R16). The caller has already
  * checked the session and the fence, and has skipped duplicates. Each function reads `state.entry`, changes the state,
  * notifies `state.keyListeners` of each key that it changed, and sets the outcome with `state.applied()` or
- * `state.refuse()`.
+ * `state.setOutcome()`.
  */
 import { WriteKind } from '../../protocol/operations.ts';
 import type { PartitionState } from '../partition-state.ts';

@@ -40,7 +40,7 @@ interface Outcome {
   readonly losses: Losses;
   readonly attachments: Pick<Attachments, 'atSlot'>;
   queuedRequest: number;
-  refuse(status: number, epoch: number, operation: number): void;
+  setOutcome(status: number, epoch: number, operation: number): void;
 }
 
 export class LockEntries {
@@ -106,22 +106,22 @@ export class LockEntries {
   #convert(attachment: number, sequence: number): void {
     const { data, keyEnd, epoch, operation, timeMs, span } = this.#entry;
     const held = this.holding(attachment, readI32(data, keyEnd + LOCK_FLOW));
-    if (held === NONE) return this.#outcome.refuse(RecordStatus.notHeld, 0, 0);
+    if (held === NONE) return this.#outcome.setOutcome(RecordStatus.notHeld, 0, 0);
     const canConvert = this.#locks.conversionOf(held) === undefined && this.#locks.requests.permits(held) === 0;
-    if (!canConvert) return this.#outcome.refuse(RecordStatus.busy, 0, 0);
+    if (!canConvert) return this.#outcome.setOutcome(RecordStatus.busy, 0, 0);
     const mode = data[keyEnd + LOCK_MODE] as number;
     const present = this.#locks.requests.mode(held);
     const isStep = isDownward(present, mode) || isDownward(mode, present);
-    if (!isStep) return this.#outcome.refuse(RecordStatus.busy, epoch, operation);
+    if (!isStep) return this.#outcome.setOutcome(RecordStatus.busy, epoch, operation);
     this.#setOutcome(this.#locks.convert(held, mode, sequence, epoch, operation, timeMs, span > 0), held);
   }
 
   #setOutcome(outcome: number, request: number): void {
     const { epoch, operation } = this.#entry;
     if (outcome === AcquireOutcome.granted) return this.#granted(request);
-    if (outcome === AcquireOutcome.busy) return this.#outcome.refuse(RecordStatus.busy, epoch, operation);
-    if (outcome === AcquireOutcome.deadlock) return this.#outcome.refuse(RecordStatus.deadlock, 0, 0);
-    this.#outcome.refuse(RecordStatus.queued, epoch, operation);
+    if (outcome === AcquireOutcome.busy) return this.#outcome.setOutcome(RecordStatus.busy, epoch, operation);
+    if (outcome === AcquireOutcome.deadlock) return this.#outcome.setOutcome(RecordStatus.deadlock, 0, 0);
+    this.#outcome.setOutcome(RecordStatus.queued, epoch, operation);
     this.#outcome.queuedRequest = request;
   }
 
@@ -137,13 +137,13 @@ export class LockEntries {
     const { data, keyEnd } = this.#entry;
     if (((data[keyEnd + LOCK_MODE] as number) & LOCK_MIXES_LIMITS) !== 0) return false;
     const limit = this.otherLimit();
-    if (limit !== 0) this.#outcome.refuse(RecordStatus.otherLimit, 0, limit);
+    if (limit !== 0) this.#outcome.setOutcome(RecordStatus.otherLimit, 0, limit);
     return limit !== 0;
   }
 
   #granted(request: number): void {
     const { requests } = this.#locks;
-    this.#outcome.refuse(RecordStatus.granted, requests.tokenEpoch(request), requests.tokenOperation(request));
+    this.#outcome.setOutcome(RecordStatus.granted, requests.tokenEpoch(request), requests.tokenOperation(request));
   }
 
   /**
@@ -153,9 +153,9 @@ export class LockEntries {
   reportWaitState(attachment: number, sequence: number): void {
     const waiter = this.#locks.waiterOf(attachment, sequence);
     this.#outcome.queuedRequest = waiter;
-    if (waiter !== NONE) return this.#outcome.refuse(RecordStatus.queued, 0, 0);
+    if (waiter !== NONE) return this.#outcome.setOutcome(RecordStatus.queued, 0, 0);
     const held = this.#locks.heldFor(attachment, sequence);
-    if (held === NONE) this.#outcome.refuse(RecordStatus.busy, 0, 0);
+    if (held === NONE) this.#outcome.setOutcome(RecordStatus.busy, 0, 0);
     else this.#granted(held);
   }
 

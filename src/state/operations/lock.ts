@@ -22,7 +22,7 @@ export function applyRelease(state: PartitionState, attachment: number): void {
   const stores = entry.hasFlag(WriteFlag.store);
   if (held === NONE || (stores && !mayWrite(state.locks.requests.mode(held)))) {
     state.takeUpload(); // A rejected write must still free its uploaded value.
-    return state.refuse(held === NONE ? RecordStatus.notHeld : RecordStatus.fenced, 0, 0);
+    return state.setOutcome(held === NONE ? RecordStatus.notHeld : RecordStatus.fenced, 0, 0);
   }
   if (stores) writeValue(state);
   const isGivenBack = entry.hasFlag(WriteFlag.givenBack);

@@ -20,13 +20,13 @@ export function applyRate(state: PartitionState): void {
   const slot = keys.access(data, keyStart, keyEnd);
   const action = data[keyEnd + rate.RATE_ACTION];
   if (action === rate.RateAction.blockWindow) return blockWindow(state, slot);
-  if (!loadBucket(state, slot)) return state.refuse(RecordStatus.notInteger, 0, 0);
+  if (!loadBucket(state, slot)) return state.setOutcome(RecordStatus.notInteger, 0, 0);
   if (action === rate.RateAction.blockBucket) bucket.block(entry.span);
   else {
     const cost = readU48(data, keyEnd + rate.RATE_COST);
     const waitMs = bucket.waitMs(cost);
     if (waitMs > 0) {
-      state.refuse(RecordStatus.refused, Math.floor(waitMs / U32_RANGE), waitMs | 0);
+      state.setOutcome(RecordStatus.refused, Math.floor(waitMs / U32_RANGE), waitMs | 0);
       return setRemaining(state);
     }
     bucket.take(cost);
@@ -58,7 +58,7 @@ function setRemaining(state: PartitionState): void {
 function blockWindow(state: PartitionState, slot: number): void {
   const { entry, keys } = state;
   const count = sumOf(keys, slot, 0n);
-  if (count === null) return state.refuse(RecordStatus.notInteger, 0, 0);
+  if (count === null) return state.setOutcome(RecordStatus.notInteger, 0, 0);
   const isUsedUp = count >= readU48(entry.data, entry.keyEnd + rate.RATE_CAPACITY);
   const deadlineMs = Math.max(deadlineOf(entry), isUsedUp ? keys.deadlineMs(slot) : 0);
   writeSum(state, entry.keyStart, entry.keyEnd, BLOCKED_COUNT, deadlineMs);

@@ -21,7 +21,7 @@ interface LoadedRequest {
   readonly number: number;
   readonly state: number;
   readonly lock: number;
-  readonly facts: RequestInfo;
+  readonly info: RequestInfo;
   readonly epoch: number;
   readonly operation: number;
   readonly sinceMs: number;
@@ -165,8 +165,8 @@ export class ControlLoader {
       );
       this.#modes.push(mode);
     }
-    const facts = { attachment, sequence, mode, flow };
-    const request = { number, state, lock, facts, epoch, operation, sinceMs, delayMs, untilMs, label };
+    const info = { attachment, sequence, mode, flow };
+    const request = { number, state, lock, info, epoch, operation, sinceMs, delayMs, untilMs, label };
     this.#requests.set(number, request);
     this.#queueOrder.push(request);
   }
@@ -177,8 +177,8 @@ export class ControlLoader {
     const count = reader.u16();
     const slots = Array.from({ length: reader.remaining >>> 1 }, () => reader.u16());
     const request = this.#queueOrder.at(-1);
-    const isOfRequest = request !== undefined && 'facts' in request && !this.#permits.has(request.number);
-    expect(isOfRequest && request.facts.mode === LockMode.concurrentWrite, 'permits do not follow their request');
+    const isOfRequest = request !== undefined && 'info' in request && !this.#permits.has(request.number);
+    expect(isOfRequest && request.info.mode === LockMode.concurrentWrite, 'permits do not follow their request');
     expect(reader.isComplete && count >= 1 && count <= limit && limit <= PERMITS_MAX, 'invalid number of permits');
     expect(slots.length === (request.state === RequestState.waiting ? 0 : count), 'wrong number of permit slots');
     this.#permits.set(request.number, { limit, count, slots });
@@ -187,7 +187,7 @@ export class ControlLoader {
   conversion(bytes: Uint8Array, start: number, end: number): void {
     const reader = new ByteReader(bytes, start, end);
     const number = reader.u32();
-    const isFormer = reader.u8() === 1;
+    const isPrevious = reader.u8() === 1;
     const mode = reader.u8();
     const sequence = reader.u32() | 0;
     const epoch = reader.u32();
@@ -198,13 +198,13 @@ export class ControlLoader {
     const isOfLock = request?.state === RequestState.granted && request.lock === this.#lock;
     expect(isOfLock, 'a lock conversion refers to a request that does not hold the lock');
     expect(!this.#permits.has(number), 'a lock conversion refers to a request for permits');
-    const [weaker, stronger] = isFormer ? [mode, request.facts.mode] : [request.facts.mode, mode];
+    const [weaker, stronger] = isPrevious ? [mode, request.info.mode] : [request.info.mode, mode];
     expect(isDownward(stronger, weaker), 'a lock conversion does not lead to a stronger mode');
-    const conversions = isFormer ? this.#previousModes : this.#conversions;
+    const conversions = isPrevious ? this.#previousModes : this.#conversions;
     expect(!conversions.has(number), 'duplicate lock conversion');
     const loaded = { number, conversion: { mode, sequence, epoch, operation, sinceMs } };
     conversions.set(number, loaded);
-    if (!isFormer) this.#queueOrder.push(loaded);
+    if (!isPrevious) this.#queueOrder.push(loaded);
   }
 
   held(bytes: Uint8Array, start: number, end: number): void {
@@ -245,10 +245,10 @@ export class ControlLoader {
     locks.requests.restoreFreed(this.#freeRequests);
   }
 
-  #restore({ number, lock, facts, state, epoch, operation, sinceMs, delayMs, untilMs, label }: LoadedRequest): void {
+  #restore({ number, lock, info, state, epoch, operation, sinceMs, delayMs, untilMs, label }: LoadedRequest): void {
     const { locks } = this.#state;
     const { requests } = locks;
-    requests.restore(number, lock, facts);
+    requests.restore(number, lock, info);
     requests.setDelay(number, delayMs);
     requests.setLabel(number, label);
     if (state === RequestState.waiting) requests.wait(number, sinceMs);

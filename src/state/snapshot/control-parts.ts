@@ -139,11 +139,11 @@ function stateOf(requests: Requests, request: number): number {
   return requests.isAbandoned(request) ? RequestState.abandoned : RequestState.granted;
 }
 
-function writeConversion(writer: ByteWriter, request: number, one: Conversion | undefined, isFormer: boolean): void {
+function writeConversion(writer: ByteWriter, request: number, one: Conversion | undefined, isPrevious: boolean): void {
   if (one === undefined) return;
   beginPart(writer, Part.conversion, layout.CONVERSION_BYTES);
   writer.u32(request);
-  writer.u8(isFormer ? 1 : 0);
+  writer.u8(isPrevious ? 1 : 0);
   writer.u8(one.mode);
   writer.u32(one.sequence);
   writer.u32(one.epoch);

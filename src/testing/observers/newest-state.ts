@@ -18,7 +18,7 @@ export function newestStateOf(cluster: SimCluster, partition: number): Partition
  * replica.
  */
 export function settledStateOf(cluster: SimCluster, partition: number): PartitionState | null {
-  const newest = furthestOf(cluster, partition, ({ replica: { last } }) => [last.epoch, last.operation]);
+  const newest = furthestOf(cluster, partition, ({ core: { last } }) => [last.epoch, last.operation]);
   return newest === null || newest.applied < newest.log.next ? null : newest.state;
 }
 

@@ -296,7 +296,7 @@ export class Observer {
       // A replica may discard its data once a newer cluster map has removed it from the in-sync set.
       const isAhead = (other.clusterMap?.version ?? 0) > (clusterMap?.version ?? 0);
       if (isAhead && !other.clusterMap?.partitions[partition]?.isr.includes(slot)) continue;
-      const replica = other.context.replicas[partition]?.replica ?? null;
+      const replica = other.context.replicas[partition]?.core ?? null;
       if (replica === null) {
         this.#fail(
           'R5',
@@ -338,19 +338,19 @@ export class Observer {
     this.#clusterMap.stepped(node);
     this.deadlocks.stepped();
     this.#silence.stepped();
-    for (const kept of node.context.replicas) {
-      if (kept === null) continue;
-      // Reading `kept.state` here would apply a backup's deferred entries after every event (R27).
-      const { replacements } = kept;
-      const known = this.#commits.get(kept);
+    for (const replica of node.context.replicas) {
+      if (replica === null) continue;
+      // Reading `replica.state` here would apply a backup's deferred entries after every event (R27).
+      const { replacements } = replica;
+      const known = this.#commits.get(replica);
       const before = known?.replacements === replacements ? known.commit : 0;
-      const { commit } = kept.replica;
+      const { commit } = replica.core;
       if (commit < before && commit > 0)
         this.#fail(
           'R5',
-          `partition ${kept.id}: the commit index of ${node.address} decreased from ${before} to ${commit}`,
+          `partition ${replica.id}: the commit index of ${node.address} decreased from ${before} to ${commit}`,
         );
-      if (commit !== before) this.#commits.set(kept, { commit, replacements });
+      if (commit !== before) this.#commits.set(replica, { commit, replacements });
     }
     const { world } = this.#cluster;
     if (world.nowMs < this.#boundsAtMs) return;
@@ -386,11 +386,11 @@ export class Observer {
   compareStates(): void {
     const digests = new Map<string, { digest: number; by: string }>();
     for (const { node, host } of this.#cluster.seats) {
-      for (const kept of node?.context.replicas ?? []) {
-        if (kept === null || kept.state.appliedEpoch === 0) continue;
-        const { appliedEpoch, appliedOperation } = kept.state;
-        const name = `${kept.id} at ${appliedEpoch}/${appliedOperation}`;
-        const digest = digestOf(kept.state);
+      for (const replica of node?.context.replicas ?? []) {
+        if (replica === null || replica.state.appliedEpoch === 0) continue;
+        const { appliedEpoch, appliedOperation } = replica.state;
+        const name = `${replica.id} at ${appliedEpoch}/${appliedOperation}`;
+        const digest = digestOf(replica.state);
         const first = digests.get(name);
         if (first === undefined) digests.set(name, { digest, by: host });
         else {
@@ -439,7 +439,7 @@ export class Observer {
 
 function uploadedAt(host: string, node: Node): string[] {
   const { largeWrites } = node.dataPlane;
-  const named = node.context.replicas.reduce((sum, kept) => sum + (kept?.namedBytes ?? 0), 0);
+  const named = node.context.replicas.reduce((sum, replica) => sum + (replica?.namedBytes ?? 0), 0);
   const kept = [
     ...node.context.peers.map(({ name, uploads }) => [uploads.bytes, `from ${name}`] as const),
     ...[...node.connections].map(

@@ -5,9 +5,9 @@ import { SETTINGS_VERSION } from '../../../src/base/versions.ts';
 import { type ClusterMap, NO_MEMBER } from '../../../src/cluster/cluster-map.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import {
-  answerClusterRequest,
   type ClusterHost,
-  PARTITIONS_PER_ANSWER,
+  handleClusterRequest,
+  PARTITIONS_PER_REPLY,
   requestOf,
 } from '../../../src/node/admin/cluster-requests.ts';
 import type { ControlStatus } from '../../../src/node/control/host.ts';
@@ -43,7 +43,7 @@ function hostOf(clusterMap: ClusterMap | null, { control = {}, ...rest }: Extras
 }
 
 function ask<T>(clusterMap: ClusterMap | null, request: ClusterRequest, extras?: Extras): T {
-  return answerClusterRequest(hostOf(clusterMap, extras), request) as T;
+  return handleClusterRequest(hostOf(clusterMap, extras), request) as T;
 }
 
 function summaryOf(clusterMap: ClusterMap, extras?: Extras): ClusterSummary {
@@ -170,7 +170,7 @@ test('partitions: all, those of one node, those that are lost', (t) => {
 });
 
 test('many partitions come in several answers, each exactly once', (t) => {
-  const partitions = PARTITIONS_PER_ANSWER * 4;
+  const partitions = PARTITIONS_PER_REPLY * 4;
   const clusterMap = mapOf({ addresses, partitions });
   const seen: number[] = [];
   for (let from: number | null = 0; from !== null; ) {

@@ -58,9 +58,9 @@ scenario('S4: each partition is compared once after an outage, though the notes 
 scenario('S4: no partition starves on a node that has no memory to spare for notes', SETUP, async (t, c) => {
   await fill(c, MEMORY_BYTES / 4);
   const { memory } = (c.primary.node as NonNullable<typeof c.primary.node>).context;
-  const hasRoom = memory.hasRoom.bind(memory);
+  const hasMemory = memory.hasMemory.bind(memory);
   // Single writes still fit, so the load goes on.
-  memory.hasRoom = (bytes): boolean => bytes < MEMORY_BYTES / 32 && hasRoom(bytes);
+  memory.hasMemory = (bytes): boolean => bytes < MEMORY_BYTES / 32 && hasMemory(bytes);
   const end = await outageUnderLoad(c);
   for (let round = 0; round < 2; round += 1) {
     const before = positions(c);

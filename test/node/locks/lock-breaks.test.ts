@@ -39,7 +39,7 @@ function causes(world: PartitionWorld, member: number): string[] {
 
 function isSameEverywhere(t: ExecutionContext, world: PartitionWorld): void {
   world.settle();
-  const [first, ...others] = world.kept.map(({ state }) => [...state.losses.from(0)]);
+  const [first, ...others] = world.replicas.map(({ state }) => [...state.losses.from(0)]);
   for (const other of others) t.deepEqual(other, first);
 }
 
@@ -192,7 +192,7 @@ test('L14: a break is found again under the token that it named, also when that 
   const [, third = ''] = /LKDK (\S+)/.exec(anna.read().join()) ?? [];
   t.is(new Set([token, second, third]).size, 3);
   t.deepEqual(shown(told), [[[token, 3, '']]]);
-  for (const { state } of world.kept)
+  for (const { state } of world.replicas)
     t.deepEqual(shown([state.losses.of(JOB)]), [[[token, 3, '']]], 'where a request that is sent again looks');
   t.is(world.primary.state.locks.size, 0);
 });

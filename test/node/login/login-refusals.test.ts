@@ -3,7 +3,7 @@
 import { createHmac } from 'node:crypto';
 import test from 'ava';
 import { GOODBYE_MS } from '../../../src/node/connection/connection.ts';
-import { LINES_MAX, PERIOD_MS } from '../../../src/node/login/refusal-log.ts';
+import { LINES_MAX, PERIOD_MS } from '../../../src/node/login/rejection-log.ts';
 import { LOGIN_TIMEOUT_MS, PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
 import { frame, hello, type PeerParts, peerHello } from '../../helpers/bodies.ts';
 import { decodeOne } from '../../helpers/decode.ts';

@@ -2,7 +2,7 @@
 import test from 'ava';
 import type { NodeContext } from '../../../src/node/context.ts';
 import { EpochLease } from '../../../src/node/partition/epoch-lease.ts';
-import { LeasedAnswers } from '../../../src/node/partition/leased-replies.ts';
+import { LeasedReplies } from '../../../src/node/partition/leased-replies.ts';
 import { Caller } from '../support/caller.ts';
 import { contextOf } from '../support/context.ts';
 
@@ -18,7 +18,7 @@ class World {
   readonly lease: EpochLease = new EpochLease(
     contextOf({ touch: () => this.clockMs, members: { leaseUntilMs: () => this.untilMs } }),
   );
-  readonly answers: LeasedAnswers = new LeasedAnswers(this.context, this);
+  readonly answers: LeasedReplies = new LeasedReplies(this.context, this);
 
   constructor() {
     this.lease.setGrantors([1]);

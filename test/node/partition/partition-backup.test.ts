@@ -68,8 +68,8 @@ function canTake(
 }
 
 /** It follows member 0 in epoch 5, if no other is named. */
-function newBackup(kept: PartitionReplica = newKept(), epoch = 5): PartitionBackup {
-  return new PartitionBackup(kept, epoch, 0);
+function newBackup(replica: PartitionReplica = newKept(), epoch = 5): PartitionBackup {
+  return new PartitionBackup(replica, epoch, 0);
 }
 
 function newKept(): PartitionReplica {
@@ -83,19 +83,19 @@ test('an entry calls for an acknowledgement, a commit point does not', (t) => {
   t.true(partition.heard);
   t.is(partition.ackStatus, AckStatus.held);
   t.deepEqual(take(partition, [{ operation: 2, commit: 2, kind: EntryKind.commitOnly }]), [false]);
-  t.deepEqual(partition.kept.replica.last, { epoch: 5, operation: 2 });
+  t.deepEqual(partition.replica.core.last, { epoch: 5, operation: 2 });
 });
 
 test('R16: what is committed is applied, and nothing else', (t) => {
   const partition = newBackup();
-  const { kept } = partition;
+  const { replica } = partition;
   take(partition, [barrier(), attached, put(3, 'a'), put(4, 'b')]);
-  t.is(kept.state.keys.size, 0);
+  t.is(replica.state.keys.size, 0);
   take(partition, [{ operation: 4, commit: 3, kind: EntryKind.commitOnly }]);
-  t.is(kept.state.keys.size, 1);
+  t.is(replica.state.keys.size, 1);
   take(partition, [put(5, 'c', 4)]);
-  t.is(kept.state.keys.size, 2);
-  t.deepEqual([kept.applied, kept.log.first, kept.log.next], [4, 4, 5]);
+  t.is(replica.state.keys.size, 2);
+  t.deepEqual([replica.applied, replica.log.first, replica.log.next], [4, 4, 5]);
 });
 
 test('R6: after a gap the acknowledgement says where to go on', (t) => {
@@ -108,15 +108,15 @@ test('R6: after a gap the acknowledgement says where to go on', (t) => {
 });
 
 test('R2: whoever begins to follow promises the epoch', (t) => {
-  const { kept } = newBackup(newKept(), 9);
-  t.is(kept.replica.promised, 9);
-  t.throws(() => newBackup(kept, 8), { name: 'AssertionError', message: /R2/ });
+  const { replica } = newBackup(newKept(), 9);
+  t.is(replica.core.promised, 9);
+  t.throws(() => newBackup(replica, 8), { name: 'AssertionError', message: /R2/ });
 });
 
 test('R15: it tells its new primary where its log ends', (t) => {
   const partition = newBackup();
   take(partition, [barrier(), attached, put(3, 'a')]);
-  const next = newBackup(partition.kept, 8);
+  const next = newBackup(partition.replica, 8);
   next.announce(700);
   t.is(next.ackStatus, AckStatus.mismatch);
   t.deepEqual(next.backup.lacking, { epoch: 5, operation: 3 });
@@ -126,12 +126,12 @@ test('R15: it tells its new primary where its log ends', (t) => {
 test('R16: a log outlives the change of roles, and only what differs is cut off', (t) => {
   const partition = newBackup();
   take(partition, [barrier(), attached, put(3, 'a', 2), put(4, 'b')]);
-  const next = newBackup(partition.kept, 8);
+  const next = newBackup(partition.replica, 8);
   take(next, [barrier(8, 5, 3), { epoch: 8, operation: 1, commit: 1, kind: EntryKind.commitOnly }]);
   t.is(next.ackStatus, AckStatus.held);
   t.is(next.backup.truncated, 1);
-  t.is(next.kept.state.keys.size, 1);
-  t.is(next.kept.log.next, 4);
+  t.is(next.replica.state.keys.size, 1);
+  t.is(next.replica.log.next, 4);
 });
 
 test('R15: a record that would cut off what is committed is not to be taken', (t) => {
@@ -143,9 +143,9 @@ test('R15: a record that would cut off what is committed is not to be taken', (t
 });
 
 test('R23: it knows when the last entry came', (t) => {
-  const { kept } = newBackup();
-  take(newBackup(kept), [barrier()]);
-  t.deepEqual([kept.replica.lastTimeMs, kept.replica.lastTakenAtMs], [1000, NOW_MS]);
+  const { replica } = newBackup();
+  take(newBackup(replica), [barrier()]);
+  t.deepEqual([replica.core.lastTimeMs, replica.core.lastTakenAtMs], [1000, NOW_MS]);
 });
 
 function uploadedPut(operation: number, upload: number): RecordParts {
@@ -163,17 +163,17 @@ function uploaded(number: number): Uploads {
 
 test('a value in pieces is taken over when an entry names it, and stored when the entry is applied', (t) => {
   const partition = newBackup();
-  const { kept } = partition;
+  const { replica } = partition;
   take(partition, [barrier(), attached]);
   const entry = uploadedPut(3, 6);
   const uploads = uploaded(6);
   t.true(canTake(partition, entry, uploads));
-  t.deepEqual([uploads.bytes, kept.namedBytes], [0, 4]);
+  t.deepEqual([uploads.bytes, replica.namedBytes], [0, 4]);
   take(partition, [entry]);
-  t.is(kept.state.keys.size, 0);
+  t.is(replica.state.keys.size, 0);
   take(partition, [{ operation: 3, commit: 3, kind: EntryKind.commitOnly }]);
-  t.is(kept.state.keys.size, 1);
-  t.is(kept.namedBytes, 0);
+  t.is(replica.state.keys.size, 1);
+  t.is(replica.namedBytes, 0);
 });
 
 test('an entry that names a value which is not there is not to be taken, unless it lacks something before', (t) => {
@@ -189,18 +189,18 @@ test('an entry that names a value which is not there is not to be taken, unless 
 
 test('R15: a value is taken over by an entry that cuts off what follows another epoch, too', (t) => {
   const partition = newBackup();
-  const { kept } = partition;
+  const { replica } = partition;
   take(partition, [barrier(), attached, barrier(6, 5, 2)]);
-  const next = newBackup(kept, 8);
+  const next = newBackup(replica, 8);
   const entry = uploadedPut(3, 6);
   t.true(canTake(next, entry, uploaded(6)));
   take(next, [entry, { ...barrier(8, 5, 3) }, { epoch: 8, operation: 1, commit: 1, kind: EntryKind.commitOnly }]);
-  t.is(kept.state.keys.size, 1);
+  t.is(replica.state.keys.size, 1);
 });
 
 test('R15: a value that only a cut off entry named is let go', (t) => {
   const partition = newBackup();
-  const { kept } = partition;
+  const { replica } = partition;
   take(partition, [barrier(), attached]);
   for (const [operation, upload] of [
     [3, 6],
@@ -209,15 +209,15 @@ test('R15: a value that only a cut off entry named is let go', (t) => {
     canTake(partition, uploadedPut(operation, upload), uploaded(upload));
     take(partition, [uploadedPut(operation, upload)]);
   }
-  take(newBackup(kept, 8), [barrier(8, 5, 3)]);
-  t.deepEqual([kept.hasValue(6), kept.hasValue(7), kept.namedBytes], [true, false, 4]);
+  take(newBackup(replica, 8), [barrier(8, 5, 3)]);
+  t.deepEqual([replica.hasValue(6), replica.hasValue(7), replica.namedBytes], [true, false, 4]);
 });
 
 /** Returns a backup with an attached session, and its key table, which can be inspected without applying anything. */
 function attachedBackup() {
   const partition = newBackup();
   take(partition, [barrier(), { ...attached, commit: 2 }]);
-  return { partition, kept: partition.kept, keys: partition.kept.state.keys };
+  return { partition, replica: partition.replica, keys: partition.replica.state.keys };
 }
 
 /** Returns `count` puts of different keys, each of which is committed on arrival. */
@@ -226,13 +226,13 @@ function committedPuts(count: number, prefix = 'key'): RecordParts[] {
 }
 
 test('committed entries are applied and trimmed in groups (R27)', (t) => {
-  const { partition, kept, keys } = attachedBackup();
+  const { partition, replica, keys } = attachedBackup();
   const puts = committedPuts(GROUP_ENTRIES);
   take(partition, puts.slice(0, -1));
   t.is(keys.size, 0);
   take(partition, puts.slice(-1));
   t.is(keys.size, GROUP_ENTRIES);
-  t.is(kept.log.usedBytes, 0);
+  t.is(replica.log.usedBytes, 0);
 });
 
 test('large entries end a group early (R27)', (t) => {
@@ -242,30 +242,30 @@ test('large entries end a group early (R27)', (t) => {
 });
 
 test('reading the state or the applied position applies the committed entries and no others (R27)', (t) => {
-  const { partition, kept, keys } = attachedBackup();
+  const { partition, replica, keys } = attachedBackup();
   take(partition, [put(3, 'a'), put(4, 'b', 3)]);
-  t.is(kept.state.keys.size, 1);
+  t.is(replica.state.keys.size, 1);
   take(partition, [put(5, 'c', 4)]);
-  t.is(kept.applied, 4);
+  t.is(replica.applied, 4);
   t.is(keys.size, 2);
 });
 
 test('nothing is deferred in write-through mode, for a waiting digest or with a large value (R27)', (t) => {
   for (const prepare of [
-    (kept: PartitionReplica) => Object.assign(kept, { gate: {} as DurablePartition }),
-    (kept: PartitionReplica) => Object.assign(kept.state, { onApplied: () => undefined }),
-    (kept: PartitionReplica) => kept.addValue(1, new Uint8Array(1)),
+    (replica: PartitionReplica) => Object.assign(replica, { gate: {} as DurablePartition }),
+    (replica: PartitionReplica) => Object.assign(replica.state, { onApplied: () => undefined }),
+    (replica: PartitionReplica) => replica.addValue(1, new Uint8Array(1)),
   ]) {
-    const { partition, kept, keys } = attachedBackup();
-    prepare(kept);
+    const { partition, replica, keys } = attachedBackup();
+    prepare(replica);
     take(partition, committedPuts(1));
     t.is(keys.size, 1);
   }
 });
 
 test('deferred entries are not applied to a state that replaces theirs (R27)', (t) => {
-  const { partition, kept } = attachedBackup();
+  const { partition, replica } = attachedBackup();
   take(partition, committedPuts(3));
-  kept.forget();
-  t.deepEqual([kept.applied, kept.state.appliedOperation], [0, 0]);
+  replica.forget();
+  t.deepEqual([replica.applied, replica.state.appliedOperation], [0, 0]);
 });

@@ -64,7 +64,7 @@ test('L9: it is decided where the write takes effect, behind all that came befor
   t.deepEqual(anna.put('k', '', under('9.4', 'l', Buffer.from('too late'))), []);
   world.settle();
   t.deepEqual(anna.read(), ['3 DONE applied 9.5', '4 FAIL KV_FENCED']);
-  t.is(world.backups[0]?.kept.state.keys.size, 0, 'on every replica alike');
+  t.is(world.backups[0]?.replica.state.keys.size, 0, 'on every replica alike');
 });
 
 test('L9, R22: a refusal is remembered: sent again, it is refused again', (t) => {

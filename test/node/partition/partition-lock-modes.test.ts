@@ -194,7 +194,7 @@ test('R22, L7: a conversion that waits goes on waiting at the next primary', (t)
   world.settle();
   t.deepEqual(anna.read(), ['4 LKDK 12.2']);
   world.settle();
-  t.deepEqual(describeReplica(world.backups[0]?.kept.state ?? t.fail()), describeReplica(world.primary.state));
+  t.deepEqual(describeReplica(world.backups[0]?.replica.state ?? t.fail()), describeReplica(world.primary.state));
 });
 
 test('L5, L7: CNCL ends the wait for a conversion; the lock is held as before', (t) => {
@@ -306,7 +306,7 @@ test('L5, L7: a conversion from null waits in line, and goes on waiting there at
   carl.unlock('l', '12.2');
   t.deepEqual(settled(), [[], ['4 LKDK 12.3'], ['6 DONE applied 12.3', '5 LKDK 12.3']]);
   world.settle();
-  t.deepEqual(describeReplica(world.backups[0]?.kept.state ?? t.fail()), describeReplica(world.primary.state));
+  t.deepEqual(describeReplica(world.backups[0]?.replica.state ?? t.fail()), describeReplica(world.primary.state));
 });
 
 test('L5, L7: a conversion from null whose time is up leaves the line', (t) => {
@@ -514,7 +514,7 @@ test('L13: the delay goes on where it was at the next primary', (t) => {
   world.pass(300);
   world.elect(1, 12);
   world.settle();
-  t.deepEqual(describeReplica(world.backups[0]?.kept.state ?? t.fail()), describeReplica(world.primary.state));
+  t.deepEqual(describeReplica(world.backups[0]?.replica.state ?? t.fail()), describeReplica(world.primary.state));
   const step = (ms: number): string[] => {
     world.pass(ms);
     world.settle();
@@ -525,7 +525,7 @@ test('L13: the delay goes on where it was at the next primary', (t) => {
   t.deepEqual(step(399), []);
   t.regex(step(1).join(), /^3 LKDK 12\./);
   world.settle();
-  t.deepEqual(describeReplica(world.backups[0]?.kept.state ?? t.fail()), describeReplica(world.primary.state));
+  t.deepEqual(describeReplica(world.backups[0]?.replica.state ?? t.fail()), describeReplica(world.primary.state));
 });
 
 test('L13: the end of a delay that is appended by two primaries has one effect', (t) => {

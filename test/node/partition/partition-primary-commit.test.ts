@@ -108,7 +108,7 @@ test('R7: the reasons of all followers are told', (t) => {
   world.freeze();
   world.obstacles.set(1, 'replica a: the link broke').set(2, 'replica b: not connected yet');
   const text = 'partition 7: too few replicas are in sync; replica a: the link broke; replica b: not connected yet';
-  t.is(world.primary.obstacle(), text);
+  t.is(world.primary.blockingReason(), text);
 });
 
 test('R18: while a member in sync is silent, writes are taken and not answered', (t) => {
@@ -207,7 +207,7 @@ test('R22: records far ahead of the lowest unanswered sequence count as memory, 
   t.regex(session.read().join(), /applied/);
   const grown = world.primary.state.bytes - bytes;
   t.true(grown > (RECORDS_MAX / 4) * 24, `${grown} bytes`);
-  t.is(world.backups[0]?.kept.state.attachments.outcomes.bytes, world.primary.state.attachments.outcomes.bytes);
+  t.is(world.backups[0]?.replica.state.attachments.outcomes.bytes, world.primary.state.attachments.outcomes.bytes);
   world.room = false;
   const far = RECORDS_MAX - 1;
   session.del('k', { sequence: far });
@@ -303,18 +303,18 @@ test('R16: backups apply what is committed, and nothing else', (t) => {
   world.send(0);
   world.send(1);
   t.deepEqual(
-    world.backups.map(({ kept }) => kept.state.keys.size),
+    world.backups.map(({ replica }) => replica.state.keys.size),
     [0, 0],
   );
   world.acknowledge(0);
   world.tellCommit(0);
-  t.is(world.backups[0]?.kept.state.keys.size, 0);
+  t.is(world.backups[0]?.replica.state.keys.size, 0);
   world.acknowledge(1);
   world.tellCommit(0);
   t.deepEqual(
-    world.backups.map(({ kept }) => kept.state.keys.size),
+    world.backups.map(({ replica }) => replica.state.keys.size),
     [1, 0],
   );
   world.tellCommit(1);
-  t.is(world.backups[1]?.kept.state.keys.size, 1);
+  t.is(world.backups[1]?.replica.state.keys.size, 1);
 });

@@ -52,7 +52,7 @@ test('R16: what the former primary alone had appended never takes effect', (t) =
   session.read();
   t.deepEqual(session.get('k'), ["4 GOTK 'one' 9.3"]);
   t.deepEqual(
-    world.kept.map(({ log, state }) => [log.next, state.keys.size]),
+    world.replicas.map(({ log, state }) => [log.next, state.keys.size]),
     [
       [4, 1],
       [4, 1],

@@ -146,7 +146,7 @@ test('R23: an expiry on its way does not remove a key that was given more time b
   world.pass(90);
   world.settle();
   t.deepEqual(session.get('k'), ['8 GOTK nothing']);
-  t.is(world.backups[0]?.kept.state.keys.size, 1);
+  t.is(world.backups[0]?.replica.state.keys.size, 1);
 });
 
 test('R23: a key that is due cannot be given more time', (t) => {
@@ -197,7 +197,7 @@ test('R23: many keys that are due at once all go', (t) => {
   world.pass(10);
   world.settle();
   t.is(world.primary.state.keys.size, 0);
-  t.is(world.backups[0]?.kept.state.keys.size, 0);
+  t.is(world.backups[0]?.replica.state.keys.size, 0);
 });
 
 test('R23: many expiries are under way at once, and no more than the log bears', (t) => {
@@ -279,7 +279,7 @@ test('R23: log time never goes back, and replicas have it from the log', (t) => 
   world.nowMs -= 400;
   session.put('l', 'two', { span: 1000 });
   world.settle();
-  const deadlines = [world.primary.kept, world.backups[0]?.kept].map((replica) =>
+  const deadlines = [world.primary.replica, world.backups[0]?.replica].map((replica) =>
     replica?.state.keys.earliestDeadlineMs(),
   );
   t.deepEqual(deadlines, [UNIX_MS + 1500, UNIX_MS + 1500]);

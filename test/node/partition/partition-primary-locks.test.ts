@@ -32,7 +32,7 @@ test('L1: WAIT is said when every replica has the wait', (t) => {
   t.deepEqual(bert.lock('l', 1000), []);
   world.settle();
   t.deepEqual(bert.read(), ['2 WAIT']);
-  t.is(world.backups[0]?.kept.state.locks.waiting, 1);
+  t.is(world.backups[0]?.replica.state.locks.waiting, 1);
 });
 
 test('L2: tokens of a key only grow, over releases and over its deletion', (t) => {

@@ -72,7 +72,7 @@ test('L8: it is stored on every replica, or on none', (t) => {
   world.settle();
   t.deepEqual(anna.read(), ['3 DONE applied 9.5']);
   world.settle();
-  for (const state of [world.primary.state, world.backups[0]?.kept.state]) {
+  for (const state of [world.primary.state, world.backups[0]?.replica.state]) {
     t.is(state?.keys.size, 1);
     t.is(state?.locks.size, 0);
   }

@@ -49,7 +49,7 @@ test('L3: no entry lets go of many locks, whether the session says good-bye or i
     );
     t.true(Math.max(...counts) <= CLEARED_PER_TURN);
     t.is(world.primary.state.attachments.size, 0);
-    t.is(world.backups[0]?.kept.state.locks.size, 0);
+    t.is(world.backups[0]?.replica.state.locks.size, 0);
     const { losses } = world.primary.state;
     t.is([...losses.from(0)].length, 64);
     t.is(losses.sinceMs, world.primary.state.appliedTimeMs, 'nothing is said of those that went before');

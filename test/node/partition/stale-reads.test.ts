@@ -45,7 +45,7 @@ class Member {
         return sparse(self === world.primaryMember ? world.primary : null);
       },
       get backups() {
-        return sparse(world.backups.find((backup) => backup.kept === kept) ?? null);
+        return sparse(world.backups.find((backup) => backup.replica === kept) ?? null);
       },
       replicas: sparse(kept),
       peers,

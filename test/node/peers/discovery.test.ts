@@ -7,7 +7,7 @@ import type { ClusterMap } from '../../../src/cluster/cluster-map.ts';
 import type { NodeContext } from '../../../src/node/context.ts';
 import { Discovery } from '../../../src/node/peers/discovery.ts';
 import type { Peer } from '../../../src/node/peers/peer.ts';
-import type { Answer } from '../../../src/node/peers/probe.ts';
+import type { ProbeReply } from '../../../src/node/peers/probe.ts';
 import { contextOf } from '../support/context.ts';
 
 const X = '1'.repeat(16);
@@ -23,7 +23,7 @@ class Scene {
   /** By name: addresses. */
   readonly hosts = new Map<string, readonly string[]>();
   /** By address: who answers. */
-  readonly nodes = new Map<string, Answer>();
+  readonly nodes = new Map<string, ProbeReply>();
   /** By name: links there are, or are to come. */
   readonly links = new Map<string, Partial<Peer>>();
   /** When names were asked for. */
@@ -72,7 +72,7 @@ class Scene {
     return found === undefined ? Promise.reject(new Error('there is no such name')) : Promise.resolve(found);
   }
 
-  #probe(address: Address): Promise<Answer> {
+  #probe(address: Address): Promise<ProbeReply> {
     const text = formatAddress(address);
     this.probed.push(text);
     const answer = this.nodes.get(text);

@@ -43,7 +43,7 @@ class Links {
   }
 
   get keys(): number | undefined {
-    return this.planes.node(1).kept?.state.keys.size;
+    return this.planes.node(1).replica?.state.keys.size;
   }
 
   /** The attachment is the entry behind the barrier. */
@@ -109,18 +109,18 @@ test('R15: an entry that would go on otherwise where everything is committed lon
   const { epoch } = links;
   const barrier = bytes(EntryKind.barrier, number(6, 1000), number(4, epoch), number(4, 2));
   t.true(links.record(epoch, epoch + 1, 1, 1, barrier));
-  const next = links.planes.node(1).kept?.log.next;
+  const next = links.planes.node(1).replica?.log.next;
   t.true(links.record(epoch, epoch, 3, 0, bytes(WriteKind.remove, number(6, 1000), links.put())));
-  t.deepEqual([links.planes.node(1).kept?.log.next, links.planes.node(1).kept?.replica.commit], [next, next]);
+  t.deepEqual([links.planes.node(1).replica?.log.next, links.planes.node(1).replica?.core.commit], [next, next]);
 });
 
 test('R2: what belongs to another configuration than the cluster map has is not taken, and harms nobody', (t) => {
   const links = new Links().begin();
   const { epoch } = links;
-  const next = links.planes.node(1).kept?.log.next;
+  const next = links.planes.node(1).replica?.log.next;
   const entry = bytes(WriteKind.put, number(6, 1000), links.put());
   for (const configuration of [0, epoch - 1, epoch + 1]) t.true(links.record(configuration, epoch, 3, 2, entry));
-  t.is(links.planes.node(1).kept?.log.next, next);
+  t.is(links.planes.node(1).replica?.log.next, next);
 });
 
 function acknowledgement(
@@ -161,12 +161,12 @@ for (const [title, kind, sent] of [
 
 test('R21: slices that are no snapshot are given up, and nothing is installed', (t) => {
   const links = new Links().begin();
-  const next = links.planes.node(1).kept?.log.next;
+  const next = links.planes.node(1).replica?.log.next;
   const head = bytes(number(2, PARTITION), number(4, links.epoch), number(4, 77));
   for (const slice of [new Uint8Array(0), new Uint8Array(100), new Uint8Array(100).fill(255)]) {
     t.true(links.send('bulk', 1, frame(op.SNAP, 0, head, slice)));
   }
-  t.is(links.planes.node(1).kept?.log.next, next);
+  t.is(links.planes.node(1).replica?.log.next, next);
   t.true(links.entry(WriteKind.put, links.put()));
 });
 

@@ -32,7 +32,7 @@ class Fill {
   }
 
   get isDone(): boolean {
-    return this.planes.node(2).kept?.state.keys.size === KEYS;
+    return this.planes.node(2).replica?.state.keys.size === KEYS;
   }
 
   get loadedBytes(): number {

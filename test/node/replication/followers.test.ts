@@ -8,7 +8,7 @@ const MIB = 1024 * 1024;
 
 function isKept(logMib: number, peer: object | null, memory: object = { pinnedBytes: null }, largeMib = 0): boolean {
   const context = { nowMs: 60_000, memory, members: { peerOf: () => peer } };
-  const partition = { log: { usedBytes: logMib * MIB }, kept: { retainedBytes: largeMib * MIB } };
+  const partition = { log: { usedBytes: logMib * MIB }, replica: { retainedBytes: largeMib * MIB } };
   return new Followers(context as unknown as NodeContext).shouldRetainLogFor(
     new Follower(1),
     partition as PartitionPrimary,

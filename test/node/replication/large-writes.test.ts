@@ -38,7 +38,7 @@ test('a value that all copies have is put', async (t) => {
   planes.beat();
   t.regex(caller.read().join(), /DONE applied/);
   t.deepEqual(
-    planes.nodes.map(({ kept }) => kept?.state.keys.size),
+    planes.nodes.map(({ replica }) => replica?.state.keys.size),
     [1, 1, 1],
   );
 });
@@ -55,7 +55,7 @@ test('what a copy had before it was restarted does not count: nothing is put', a
   planes.node(2).stopped = false;
   await settle(planes);
   t.regex(caller.read().join(), /FAIL KV_NO_QUORUM/);
-  t.is(planes.primary.kept.state.keys.size, 0);
+  t.is(planes.primary.replica.state.keys.size, 0);
 });
 
 test('the last follower is told to forget a value that was on its way when it left', async (t) => {

@@ -14,9 +14,9 @@ test('R13: a follower whose first acknowledgement comes after the commit point w
   late.stopped = true;
   session.put('key', 'value');
   planes.beat(2);
-  t.is(planes.node(1).kept?.state.keys.size, 1);
+  t.is(planes.node(1).replica?.state.keys.size, 1);
   late.stopped = false;
   planes.beat(3);
-  t.is(late.kept?.log.next, planes.primary.log.next);
-  t.is(late.kept?.state.keys.size, 1);
+  t.is(late.replica?.log.next, planes.primary.log.next);
+  t.is(late.replica?.state.keys.size, 1);
 });

@@ -71,7 +71,7 @@ export class PartitionWorld {
   readonly confirming: WaitingRead[] = [];
   readonly losses: string[] = [];
   readonly uploads: Map<number, Uint8Array> = new Map();
-  readonly kept: readonly PartitionReplica[];
+  readonly replicas: readonly PartitionReplica[];
   primary: PartitionPrimary;
   /** Those of the others, in the order of their members; the primary's followers stand in the same order. */
   backups: readonly PartitionBackup[];
@@ -82,7 +82,7 @@ export class PartitionWorld {
 
   constructor({ backups = 0, opens = true, operationsMax }: PartitionWorldOptions = {}) {
     const takeUpload = (upload: number): Uint8Array => this.#takeUpload(upload);
-    this.kept = Array.from(
+    this.replicas = Array.from(
       { length: backups + 1 },
       () => new PartitionReplica(PARTITION, () => new PartitionState(new Arena(), takeUpload)),
     );
@@ -104,16 +104,16 @@ export class PartitionWorld {
   #begin(epoch: number): [PartitionPrimary, PartitionBackup[]] {
     const { primaryMember, unixMs } = this;
     const limit = this.#operationsMax === undefined ? {} : { operationsMax: this.#operationsMax };
-    const kept = this.kept[primaryMember] as PartitionReplica;
-    const primary = new PartitionPrimary(kept, { epoch, unixMs, ...limit }, this.#context(), this.#host());
-    const others = [...this.kept.keys()].filter((member) => member !== primaryMember);
+    const replica = this.replicas[primaryMember] as PartitionReplica;
+    const primary = new PartitionPrimary(replica, { epoch, unixMs, ...limit }, this.#context(), this.#host());
+    const others = [...this.replicas.keys()].filter((member) => member !== primaryMember);
     for (const member of others) primary.primary.follow(member).inSync = true;
     primary.lease.setGrantors(others);
     return [primary, others.map((member) => new PartitionBackup(this.keptBy(member), epoch, primaryMember))];
   }
 
   keptBy(member: number): PartitionReplica {
-    return this.kept[member] as PartitionReplica;
+    return this.replicas[member] as PartitionReplica;
   }
 
   /** The cluster map names `member`: whoever was primary is told, and the next epoch begins. What was under way is lost. */
@@ -195,8 +195,8 @@ export class PartitionWorld {
 
   /** Tells the primary what a backup holds. */
   acknowledge(backup: number): void {
-    const { backup: core, ackStatus, kept } = this.backups[backup] as PartitionBackup;
-    const { epoch, operation } = ackStatus === AcceptStatus.mismatch ? core.lacking : kept.replica.last;
+    const { backup: core, ackStatus, replica } = this.backups[backup] as PartitionBackup;
+    const { epoch, operation } = ackStatus === AcceptStatus.mismatch ? core.lacking : replica.core.last;
     if (ackStatus === AcceptStatus.held) this.primary.acknowledged(this.follower(backup), epoch, operation);
     else if (ackStatus === AcceptStatus.mismatch) {
       this.primary.primary.onMismatch(this.follower(backup), epoch, operation);
@@ -276,9 +276,9 @@ export class PartitionWorld {
     return {
       replicator: { replicate: () => undefined },
       followers: {
-        hasRoom: () => this.room,
-        hasRoomForSession: () => this.roomForSessions,
-        obstacle: (follower) => this.#obstacle(follower),
+        hasMemory: () => this.room,
+        hasMemoryForSession: () => this.roomForSessions,
+        blockingReason: (follower) => this.#obstacle(follower),
         shouldRetainLogFor: ({ member }) => !this.given.has(member),
       },
       evictor: { isOn: false, onRejected: () => 'KV_OUT_OF_MEMORY', onApplied: () => undefined },
@@ -288,7 +288,7 @@ export class PartitionWorld {
           this.#clears = true;
         },
       },
-      leasedAnswers: { may: (lease) => lease.holds, mayNow: (lease) => lease.holds },
+      leasedReplies: { may: (lease) => lease.holds, mayNow: (lease) => lease.holds },
       parked: {
         park: (_, until, to, messageId, opcode, body) => void this.parked.push({ until, to, messageId, opcode, body }),
       },

@@ -151,7 +151,7 @@ export class PlaneNode {
     return this.context.primaries[PARTITION] ?? null;
   }
 
-  get kept(): PartitionReplica | null {
+  get replica(): PartitionReplica | null {
     return this.context.replicas[PARTITION] ?? null;
   }
 

@@ -45,14 +45,14 @@ class World {
   /** Returns the number of attempts to answer a poll while `run` runs. */
   attemptsDuring(run: () => void): number {
     const { replies } = this.polls;
-    const answer = replies.answer.bind(replies);
+    const answer = replies.reply.bind(replies);
     let attempts = 0;
-    replies.answer = (poll) => {
+    replies.reply = (poll) => {
       attempts += 1;
       return answer(poll);
     };
     run();
-    replies.answer = answer;
+    replies.reply = answer;
     return attempts;
   }
 }

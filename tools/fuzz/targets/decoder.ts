@@ -63,7 +63,7 @@ function check(
       sameFrame(how, decoder, expected.frames[seen]);
       seen += 1;
       if (!pauses) continue;
-      decoder.keepRest();
+      decoder.retainRest();
       chunk.fill(SCRIBBLE);
     }
     chunk.fill(SCRIBBLE);

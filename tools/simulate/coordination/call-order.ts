@@ -135,7 +135,7 @@ export class CallOrderCheck {
       primary.write = (_kind, to, messageId): boolean => {
         primary.write = write;
         counters.count('rejectedForOrder');
-        return primary.refuseNow(to, messageId);
+        return primary.rejectAsUnavailable(to, messageId);
       };
     }
   }

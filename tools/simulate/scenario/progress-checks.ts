@@ -38,7 +38,7 @@ export class ProgressChecks {
     const obstacles = this.#cluster.seats.flatMap(({ host, node }) => {
       if (node === null) return [`${host} is not running`];
       const stuck = node.context.primaries.flatMap((one) =>
-        one === null || one.writable ? [] : [`${one.obstacle()} (${followersText(one)})`],
+        one === null || one.writable ? [] : [`${one.blockingReason()} (${followersText(one)})`],
       );
       const lost = partitionWithoutPrimary(node.clusterMap, node.dataPlane.durability);
       return [...(stuck.length > 0 ? stuck : node.obstacles()), ...(lost === null ? [] : [lost])].map(

@@ -71,7 +71,7 @@ export class StopWatch {
 
 /** Returns the last log entry of each partition. */
 function heldBy({ context }: Node): Revision[] {
-  return Array.from(context.replicas, (kept) => (kept ? { ...kept.replica.last } : NO_REVISION));
+  return Array.from(context.replicas, (kept) => (kept ? { ...kept.core.last } : NO_REVISION));
 }
 
 function latest(one: readonly Revision[], other: readonly Revision[] = []): Revision[] {

@@ -6,14 +6,14 @@ import { readU16, readU32 } from '../../base/bytes.ts';
 import { hashSlot, partitionShift } from '../../base/hash-slot.ts';
 import * as codec from '../../protocol/export-codec.ts';
 import type { Connection } from '../connection/connection.ts';
-import { emptyKey, malformed, rejectIfLate } from '../connection/refusals.ts';
+import { emptyKey, malformed, rejectIfLate } from '../connection/rejections.ts';
 import { replyFail, replyMoved } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
 import type { BulkWork } from './bulk-work.ts';
 import { Digests } from './digests.ts';
 import { Exports } from './exports.ts';
 
-export class WholePartitionRequests {
+export class ExportRequests {
   readonly #context: NodeContext;
   #shift: number;
   readonly #exports: Exports;
@@ -53,7 +53,7 @@ export class WholePartitionRequests {
     const snapshot = readU32(bytes, start + codec.EXPORT_SNAPSHOT);
     const rowsMax = readU32(bytes, start + codec.EXPORT_ROWS_MAX) || Number.POSITIVE_INFINITY;
     if (flags !== 0 && isPacked !== (snapshot === 0)) return void malformed(from, messageId, 'XPRT');
-    if (!primary.serving || !primary.lease.holds) return replyNotServing(from, messageId, primary.obstacle());
+    if (!primary.serving || !primary.lease.holds) return replyNotServing(from, messageId, primary.blockingReason());
     if (snapshot === 0)
       return this.#exports.begin(primary, from, messageId, rowsMax, bytes.slice(prefixStart, end), isPacked);
     this.#exports.next(partition, snapshot, from, messageId, rowsMax, flags);
@@ -76,11 +76,11 @@ export class WholePartitionRequests {
     if (this.#rejectIfLate(from, messageId, bytes, start)) return;
     const partition = ofKey ? hashSlot(bytes, keyStart, end) >>> this.#shift : named;
     const primary = primaries[partition] ?? null;
-    const kept = (primary ?? (ofKey ? null : (backups[partition] ?? null)))?.kept ?? null;
-    if (kept === null) return this.#redirect(from, messageId, partition);
+    const replica = (primary ?? (ofKey ? null : (backups[partition] ?? null)))?.replica ?? null;
+    if (replica === null) return this.#redirect(from, messageId, partition);
     if (!ofKey) {
-      if (primary !== null && !primary.serving) return replyNotServing(from, messageId, primary.obstacle());
-      this.#digests.partition(kept.state, from, messageId, bytes, start);
+      if (primary !== null && !primary.serving) return replyNotServing(from, messageId, primary.blockingReason());
+      this.#digests.partition(replica.state, from, messageId, bytes, start);
     } else if (primary !== null) this.#digests.value(primary, from, messageId, bytes, start);
   }
 

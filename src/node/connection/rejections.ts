@@ -16,26 +16,26 @@ import { type ReplyTarget, replyFail } from './reply.ts';
 const utf8 = new TextDecoder();
 
 /** Returned by a check that has rejected the request and already sent the error reply. */
-export const REFUSED = -1;
+export const REJECTED = -1;
 
 /** The error code and message with which a request is rejected. */
-export type Refusal = readonly [code: Code, text: string];
+export type Rejection = readonly [code: Code, text: string];
 
-export const STOPPING: Refusal = ['KV_STOPPING', 'this node is stopping'];
-const LATE: Refusal = ['KV_DEADLINE', 'the deadline passed before the request was started'];
+export const STOPPING: Rejection = ['KV_STOPPING', 'this node is stopping'];
+const LATE: Rejection = ['KV_DEADLINE', 'the deadline passed before the request was started'];
 
 export function malformedText(what: string): string {
   return `malformed ${what} request`;
 }
 
-export function malformed(to: ReplyTarget, messageId: number, what: string): typeof REFUSED {
+export function malformed(to: ReplyTarget, messageId: number, what: string): typeof REJECTED {
   replyFail(to, messageId, 'KV_BAD_REQUEST', malformedText(what));
-  return REFUSED;
+  return REJECTED;
 }
 
-export function emptyKey(to: ReplyTarget, messageId: number): typeof REFUSED {
+export function emptyKey(to: ReplyTarget, messageId: number): typeof REJECTED {
   replyFail(to, messageId, 'KV_BAD_KEY', 'the key is empty; a key has 1 to 65,535 bytes');
-  return REFUSED;
+  return REJECTED;
 }
 
 /**
@@ -102,7 +102,7 @@ export function rejectIfOlder(
  * Returns the error for a request that must not start because the node is stopping or the deadline has passed,
  * otherwise null. The request body at `start` begins with the remaining time.
  */
-export function lateness(stopping: boolean, bytes: Uint8Array, start: number): Refusal | null {
+export function lateness(stopping: boolean, bytes: Uint8Array, start: number): Rejection | null {
   if (stopping) return STOPPING;
   return readU32(bytes, start) === 0 ? LATE : null;
 }
@@ -115,9 +115,9 @@ export function rejectIfLate(
   bytes: Uint8Array,
   start: number,
 ): boolean {
-  const refusal = lateness(stopping, bytes, start);
-  if (refusal !== null) replyFail(to, messageId, refusal[0], refusal[1]);
-  return refusal !== null;
+  const rejection = lateness(stopping, bytes, start);
+  if (rejection !== null) replyFail(to, messageId, rejection[0], rejection[1]);
+  return rejection !== null;
 }
 
 /** The command that restarts the lost partitions of a cluster without a store (R9). */

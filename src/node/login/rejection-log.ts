@@ -10,7 +10,7 @@ export const LINES_MAX = 10;
 export const PERIOD_MS = 600_000;
 const CAUSES_MAX = 1000;
 
-export class RefusalLog {
+export class RejectionLog {
   /** The number of rejected logins, including those that were not logged. */
   total = 0;
   readonly #log: Log;
