@@ -16,6 +16,7 @@ import type { NodeContext } from '../node/context.ts';
 import { SESSIONS_PER_CONNECTION_MAX } from '../node/requests/session-requests.ts';
 import { OWNER_BYTES } from '../protocol/hello-codec.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../protocol/limits.ts';
+import { delay } from '../waiting.ts';
 import { SharedReads } from './shared-reads.ts';
 
 /** Creates an internal client. `owner` is the prefix of the client's session IDs; pass null for a random prefix. */
@@ -189,7 +190,7 @@ export class Clients {
           dispatcher.links[0]?.lastError ??
           new KeyvalError('KV_UNREACHABLE', 'this node is not ready to serve requests yet')
         );
-      await this.#context.pause(ms);
+      await delay(this.#context.ports.timers, ms);
     }
     return dispatcher;
   }

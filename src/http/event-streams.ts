@@ -2,8 +2,9 @@
  * Supervises a node's streams of server-sent events (C18). It limits their number and the memory of those whose reader
  * is slow, sends heartbeats, and ends a stream whose user has lost the permission.
  */
+
+import { onAbort } from '../base/abort-listeners.ts';
 import type { TimerHandle, Timers } from '../base/ports.ts';
-import { onAbort } from '../client/requests/abort-listeners.ts';
 import { KeyvalError } from '../errors.ts';
 import type { HttpExchange } from '../io/http/http-exchange.ts';
 import { WatchShares } from '../state/feeds/watch-shares.ts';

@@ -2,11 +2,13 @@
  * Lists the keys in this node's own replicas for `?local` listings, which may be stale (R13). The binary protocol has
  * no request for this, so the key tables are read directly.
  */
+
 import { type KeySpan, partitionOfPrefix, spanAfter } from '../client/requests/key-span.ts';
 import { KeyvalError } from '../errors.ts';
 import { visitLocalRange } from '../node/partition/local-range.ts';
 import type { PartitionReplica } from '../node/partition/partition-replica.ts';
 import { AGE_UNKNOWN } from '../protocol/client-codec.ts';
+import { delay } from '../waiting.ts';
 import { type Call, yieldTurn } from './call.ts';
 import type { PageBuilder } from './paging.ts';
 
@@ -68,6 +70,6 @@ async function settled({ node }: Call, { gate, id }: PartitionReplica): Promise<
   for (let ms = 0; gate.settled < position; ms += SETTLE_POLL_MS) {
     if (gate.stall !== null || ms >= SETTLE_MS_MAX)
       throw new KeyvalError('KV_NO_QUORUM', gate.stall ?? `partition ${id} is waiting for the durable store`);
-    await node.context.pause(SETTLE_POLL_MS);
+    await delay(node.context.ports.timers, SETTLE_POLL_MS);
   }
 }

@@ -8,6 +8,7 @@
  * Because of the HMAC, a request with a different user, key or lease refers to a session that does not exist, and the
  * `session` string cannot be derived from the ID shown in a lock listing.
  */
+
 import { CLOCK_DRIFT } from '../base/clock-drift.ts';
 import { formatKey } from '../client/input/key-in-errors.ts';
 import { type DetachedGrant, DetachedLock } from '../client/locks/detached-lock.ts';
@@ -15,6 +16,7 @@ import { hasReason, KeyvalError } from '../errors.ts';
 import { httpNameOf } from '../node/access/access.ts';
 import { SESSION_BYTES } from '../protocol/client-codec.ts';
 import { LEASE_MS_MAX, LEASE_MS_MIN } from '../protocol/limits.ts';
+import { delay } from '../waiting.ts';
 import { type Call, requirePermission } from './call.ts';
 import { LOCK_OWNER } from './clients.ts';
 import { answerJson, usage } from './responses.ts';
@@ -47,7 +49,7 @@ export async function acquireLock(call: Call): Promise<void> {
       // A partition that restarted without its lock state grants no locks until the old leases have expired (R9).
       // Keep waiting as if the lock were held.
       if (!hasReason(error, 'too-early') || leftMs() === 0) throw error;
-      await node.context.pause(Math.min(TOO_EARLY_PAUSE_MS, leftMs()));
+      await delay(node.context.ports.timers, Math.min(TOO_EARLY_PAUSE_MS, leftMs()));
     }
   }
 }

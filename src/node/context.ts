@@ -143,13 +143,6 @@ export class NodeContext {
     return this.nowMs - Math.max(this.control.commanderHeardMs, this.startedAtMs) > NO_COMMANDER_MS;
   }
 
-  /** Returns a promise that resolves after `ms` milliseconds. */
-  pause(ms: number): Promise<void> {
-    return new Promise((resolve) => {
-      this.ports.timers.after(ms, resolve);
-    });
-  }
-
   // ---- the cluster
 
   /** The number of partitions in the cluster map, or the configured number if there is no map yet. */

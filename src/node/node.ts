@@ -13,6 +13,7 @@ import type { FrameWriter } from '../protocol/frame-writer.ts';
 import { INCARNATION_BYTES } from '../protocol/hello-codec.ts';
 import { LOGIN_TIMEOUT_MS } from '../protocol/limits.ts';
 import type { CounterFacts } from '../protocol/node-facts.ts';
+import { delay } from '../waiting.ts';
 import type { User } from './access/user.ts';
 import { counterFacts } from './admin/counter-facts.ts';
 import { MemoryReport } from './admin/memory-report.ts';
@@ -191,7 +192,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     context.stopping = true;
     this.#links.stopDialling();
     await this.#requests.stop();
-    while (this.#hasRequestsInFlight && clock.monotonicMs() < deadline) await context.pause(5);
+    while (this.#hasRequestsInFlight && clock.monotonicMs() < deadline) await delay(context.ports.timers, 5);
     await this.dataPlane.leaseBounds.stop(deadline);
     const { orderlyStop } = this.dataPlane.durability;
     await orderlyStop.flush.wait();
@@ -200,7 +201,7 @@ export class Node implements ControlHost, PeerHost, RequestHost {
     this.#ticker.stop();
     for (const connection of connections) connection.endSoon();
     const drainDeadline = Math.max(deadline, clock.monotonicMs() + Math.min(graceMs, DRAIN_MS));
-    while (connections.size > 0 && clock.monotonicMs() < drainDeadline) await context.pause(5);
+    while (connections.size > 0 && clock.monotonicMs() < drainDeadline) await delay(context.ports.timers, 5);
     for (const connection of [...connections]) connection.destroy();
     this.#links.stop();
     turn.removeHook(this.#turnHook);

@@ -2,6 +2,7 @@
  * Implements `startNode`, which runs a node in this process with real sockets, files and clocks. `keyval-node` is a
  * command-line wrapper around it.
  */
+
 import { resolve } from 'node:path';
 import { formatAddress } from '../base/address.ts';
 import type { Address, Log } from '../base/ports.ts';
@@ -33,6 +34,7 @@ import { Node } from '../node/node.ts';
 import type { BulkWriter } from '../node/ports.ts';
 import type { NodeSettings } from '../node/settings.ts';
 import { version } from '../version.ts';
+import { delay } from '../waiting.ts';
 import { type CheckedNodeOptions, checkNodeOptions } from './check-options.ts';
 import type { NodeOptions } from './node-options.ts';
 import { RunningNode } from './running-node.ts';
@@ -77,7 +79,7 @@ async function startWhenFree(checked: CheckedNodeOptions, log: Log, tls: NodeTls
       if (!hasWarned)
         log.write('warn', 'state directory held: its holder may be ending', { message, forMs: cause.retryForMs });
     }
-    await new Promise<void>((resolve) => systemTimers.after(DIRECTORY_RETRY_MS, resolve));
+    await delay(systemTimers, DIRECTORY_RETRY_MS);
   }
 }
 

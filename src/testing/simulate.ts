@@ -3,11 +3,13 @@
  * partitions, pauses, broken connections and crashes. Time is virtual, so a simulated minute usually takes less than a
  * second. All randomness comes from one seed, so the same seed reproduces the same run.
  */
+
 import type { Client } from '../client/client.ts';
 import { waitForFirstConnection } from '../client/first-connection.ts';
 import type { ConnectOptions } from '../client/input/options.ts';
 import { KeyvalError } from '../errors.ts';
 import { defaultSettings } from '../node/settings.ts';
+import { delay } from '../waiting.ts';
 import { FaultRunner } from './cluster/fault-runner.ts';
 import { type Fault, type FaultKind, faultKinds, planFaults } from './cluster/faults.ts';
 import { SimCluster } from './cluster/sim-cluster.ts';
@@ -243,9 +245,7 @@ class ClusterHandle implements SimulatedCluster {
   }
 
   sleep(ms: number): Promise<void> {
-    return new Promise((resolve) => {
-      this.#process.timers.after(ms, resolve);
-    });
+    return delay(this.#process.timers, ms);
   }
 
   note(text: string): void {

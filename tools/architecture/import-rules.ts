@@ -66,6 +66,7 @@ const clientMayLoad = [
   'base/',
   'protocol/',
   'errors.ts',
+  'waiting.ts',
   ...clientEdges,
 ];
 

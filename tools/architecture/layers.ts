@@ -42,6 +42,7 @@ const coreFolders: readonly string[] = cores.map((core) => `${core}/`);
 
 export const layers: readonly Layer[] = [
   { files: 'errors.ts', may: [], builtins: 'none', packages: false },
+  { files: 'waiting.ts', may: ['base/', 'errors.ts'], builtins: 'none', packages: false },
   { files: 'base/', may: ['base/'], builtins: 'none', packages: false },
   ...cores.map(
     (core): Layer => ({
@@ -111,7 +112,18 @@ export const layers: readonly Layer[] = [
   },
   {
     files: 'node/',
-    may: ['node/', 'state/', ...coreFolders, 'base/', 'bulk/', 'durable/', 'json/', 'protocol/', 'errors.ts'],
+    may: [
+      'node/',
+      'state/',
+      ...coreFolders,
+      'base/',
+      'bulk/',
+      'durable/',
+      'json/',
+      'protocol/',
+      'errors.ts',
+      'waiting.ts',
+    ],
     mayTypes: ['documents/'],
     builtins: 'pure',
     packages: true,
@@ -127,7 +139,12 @@ export const layers: readonly Layer[] = [
   ),
   // The build replaces this module, so only a node that runs from the sources loads the bundler.
   { files: 'io/http/ui-files.ts', may: ['../tools/build/ui.ts'], builtins: 'none', packages: false },
-  { files: 'io/store/', may: ['io/', 'base/', 'durable/', 'protocol/', 'errors.ts'], builtins: 'all', packages: true },
+  {
+    files: 'io/store/',
+    may: ['io/', 'base/', 'durable/', 'protocol/', 'errors.ts', 'waiting.ts'],
+    builtins: 'all',
+    packages: true,
+  },
   {
     files: 'io/',
     may: [
@@ -174,7 +191,15 @@ export const layers: readonly Layer[] = [
   },
   {
     files: 'client/',
-    may: ['client/', 'gossip/vine/shared-vine.ts', 'gossip/vine/values.ts', 'base/', 'protocol/', 'errors.ts'],
+    may: [
+      'client/',
+      'gossip/vine/shared-vine.ts',
+      'gossip/vine/values.ts',
+      'base/',
+      'protocol/',
+      'errors.ts',
+      'waiting.ts',
+    ],
     mayTypes: ['gossip/vine/backend.ts', 'gossip/core/ports.ts'],
     builtins: 'pure',
     packages: false,
@@ -213,6 +238,7 @@ export const layers: readonly Layer[] = [
       'base/',
       'protocol/',
       'errors.ts',
+      'waiting.ts',
       'gossip/core/limits.ts',
       'gossip/vine/keys.ts',
       'gossip/vine/values.ts',
@@ -254,6 +280,7 @@ export const layers: readonly Layer[] = [
       'durable/',
       'base/',
       'errors.ts',
+      'waiting.ts',
     ],
     builtins: 'pure',
     packages: false,
@@ -312,6 +339,7 @@ export const layers: readonly Layer[] = [
       'base/',
       'durable/',
       'errors.ts',
+      'waiting.ts',
     ],
     builtins: 'pure',
     packages: true,
@@ -355,6 +383,7 @@ export const layers: readonly Layer[] = [
       'durable/',
       'protocol/',
       'errors.ts',
+      'waiting.ts',
     ],
     builtins: 'pure',
     packages: true,

@@ -1,11 +1,16 @@
 /**
- * The retry loop of imports, backups and restores. Transient errors are retried until `--retry-for` has elapsed without
+ * The retry loop of imports, exports, backups and restores. Transient errors are retried until `--retry-for` has elapsed without
  * progress.
  */
+
 import { KeyvalError } from '../../errors.ts';
-import { systemClock } from '../../io/process/clock.ts';
-import { pause } from './rate-limiter.ts';
-import { isTransient, RetryBudget, reportsRestart } from './retry-policy.ts';
+import { systemClock, systemTimers } from '../../io/process/clock.ts';
+import { Backoff } from '../../waiting.ts';
+import { isTransient, reportsRestart } from './retry-policy.ts';
+
+const RETRY_BACKOFF = { baseMs: 50, capMs: 2000 };
+/** The minimum timeout of a request, even when the retry period is almost over. */
+const REQUEST_MS_MIN = 1000;
 
 export interface LoaderOptions {
   /** The timeout of a single request. */
@@ -16,21 +21,38 @@ export interface LoaderOptions {
 
 export class Attempts {
   readonly #options: LoaderOptions;
-  readonly #budget: RetryBudget;
+  readonly #backoff: Backoff = new Backoff(RETRY_BACKOFF);
+  #progressAtMs: number = systemClock.monotonicMs();
 
   constructor(options: LoaderOptions) {
     this.#options = options;
-    this.#budget = new RetryBudget(options.retryForMs, () => systemClock.monotonicMs());
+  }
+
+  get #leftMs(): number {
+    return this.#options.retryForMs - (systemClock.monotonicMs() - this.#progressAtMs);
+  }
+
+  /** The timeout for the next request, which is shortened so that it does not far exceed the retry period. */
+  get requestMs(): number {
+    const { retryForMs, timeoutMs } = this.#options;
+    // Without retries, the only attempt gets the full timeout.
+    return retryForMs === 0 ? timeoutMs : Math.min(timeoutMs, Math.max(REQUEST_MS_MIN, this.#leftMs));
   }
 
   /** True if no progress has been made for longer than `--retry-for`, so no further attempt should be made. */
   get isExhausted(): boolean {
-    return this.#budget.isExhausted;
+    return this.#leftMs < 0;
   }
 
   /** Records progress, which restarts the retry period and the backoff. */
   recordProgress(): void {
-    this.#budget.recordProgress();
+    this.#progressAtMs = systemClock.monotonicMs();
+    this.#backoff.reset();
+  }
+
+  /** Waits for a delay that doubles with each call, or until the signal aborts. */
+  backOff(): Promise<void> {
+    return this.#backoff.wait(systemTimers, this.#options.signal);
   }
 
   /**
@@ -42,11 +64,11 @@ export class Attempts {
     lines: string,
     attempt: (options: { timeoutMs: number; signal: AbortSignal }) => Promise<T>,
   ): Promise<T> {
-    const { signal, timeoutMs } = this.#options;
+    const { signal } = this.#options;
     for (;;) {
       this.#checkSignal();
       try {
-        return await attempt({ timeoutMs: this.#budget.requestMs(timeoutMs), signal });
+        return await attempt({ timeoutMs: this.requestMs, signal });
       } catch (error) {
         this.#checkSignal();
         if (!(error instanceof KeyvalError) || !isTransient(error.code)) throw error;
@@ -61,7 +83,7 @@ export class Attempts {
    */
   async wait(lines: string, why: KeyvalError): Promise<void> {
     if (reportsRestart(why)) throw new KeyvalError('KV_RESTARTED', why.message);
-    if (this.#budget.isExhausted) {
+    if (this.isExhausted) {
       const unsure =
         why.code === 'KV_AMBIGUOUS'
           ? '; the rows may or may not have been stored, and it is safe to store them again'
@@ -69,7 +91,7 @@ export class Attempts {
       const gaveUp = `gave up after ${this.#options.retryForMs / 1000} s without progress (--retry-for)`;
       throw new KeyvalError(why.code, `${lines}: ${why.message}; ${gaveUp}${unsure}`);
     }
-    await pause(this.#budget.nextDelayMs(), this.#options.signal);
+    await this.backOff();
     this.#checkSignal();
   }
 

@@ -2,16 +2,17 @@
  * Exports all partitions in order. If the export of a partition fails, for example because its node stopped or dropped
  * the snapshot, the partial output is rolled back and that partition is exported again.
  */
+
 import type { ExportedPage, ExportOptions } from '../../client/bulk/export.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
-import { systemClock } from '../../io/process/clock.ts';
 import type { BytesClient } from '../shared/connection.ts';
 import { Failure } from '../shared/failure.ts';
+import { Attempts } from './attempts.ts';
 import type { ExportTarget } from './export-target.ts';
 import type { Interruption } from './interruption.ts';
 import type { ProgressCounters } from './progress.ts';
-import { pause, type RateLimiter } from './rate-limiter.ts';
-import { isTransient, RetryBudget } from './retry-policy.ts';
+import type { RateLimiter } from './rate-limiter.ts';
+import { isTransient } from './retry-policy.ts';
 
 /** The destination to which an export writes its pages of rows. */
 export interface PageTarget extends Pick<ExportTarget, 'rollBack' | 'partitionDone'> {
@@ -77,21 +78,21 @@ export class ExportRun {
   /** Exports one partition, with retries, and returns its number of rows. */
   async #exportPartition(partition: number): Promise<number> {
     const { figures, target, note, interruption, retryForMs, timeoutMs } = this.#job;
-    const budget = new RetryBudget(retryForMs, () => systemClock.monotonicMs());
+    const attempts = new Attempts({ retryForMs, timeoutMs, signal: interruption.signal });
     const rowsBefore = figures.rows;
     for (;;) {
       try {
-        await this.#writePages(partition, budget.requestMs(timeoutMs));
+        await this.#writePages(partition, attempts.requestMs);
         return figures.rows - rowsBefore;
       } catch (error) {
         if (!(error instanceof KeyvalError) || !canRestart(error) || interruption.signal.aborted) throw error;
-        if (budget.isExhausted) throw error;
+        if (attempts.isExhausted) throw error;
         if (!(await target.rollBack())) throw truncatedOutputError(partition, error);
         figures.rows = rowsBefore;
         // The node's message for a lost export tells the caller to start again, which this loop already does.
         const reason = error.code === 'KV_NOT_FOUND' ? 'the node no longer has this export open' : error.message;
         note(`retrying partition ${partition} from its start after ${error.code}: ${reason}`);
-        await pause(budget.nextDelayMs(), interruption.signal);
+        await attempts.backOff();
       }
     }
   }

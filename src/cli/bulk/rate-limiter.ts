@@ -1,5 +1,7 @@
 /** Implements `--rate`: limits the number of rows per second, in batches of a quarter of a second. */
+
 import { systemClock, systemTimers } from '../../io/process/clock.ts';
+import { delay } from '../../waiting.ts';
 
 const PORTIONS_PER_SECOND = 4;
 
@@ -27,20 +29,6 @@ export class RateLimiter {
     const now = systemClock.monotonicMs();
     const at = Math.max(now, this.#nextAtMs);
     this.#nextAtMs = at + (rows / this.#perSecond) * 1000;
-    await pause(at - now, signal);
+    if (at > now) await delay(systemTimers, at - now, signal);
   }
-}
-
-/** Resolves after `ms` milliseconds, or as soon as the signal is aborted. */
-export function pause(ms: number, signal: AbortSignal): Promise<void> {
-  if (ms <= 0 || signal.aborted) return Promise.resolve();
-  return new Promise((resolve) => {
-    const done = (): void => {
-      timer.cancel();
-      signal.removeEventListener('abort', done);
-      resolve();
-    };
-    const timer = systemTimers.after(ms, done);
-    signal.addEventListener('abort', done, { once: true });
-  });
 }

@@ -9,13 +9,11 @@
 import { smallestOf } from '../../base/arrays.ts';
 import type { ClusterStatus } from '../../client/admin/cluster-status.ts';
 import { KeyvalError } from '../../errors.ts';
-import { systemClock } from '../../io/process/clock.ts';
 import { parseObstacle } from '../../protocol/error-texts.ts';
 import type { BytesClient } from '../shared/connection.ts';
 import { usage } from '../shared/values.ts';
+import { Attempts } from './attempts.ts';
 import type { Interruption } from './interruption.ts';
-import { pause } from './rate-limiter.ts';
-import { RetryBudget } from './retry-policy.ts';
 
 /** Identifies a cluster and its node processes. It is saved in progress files to detect restarts before a resume. */
 export interface ClusterIdentity {
@@ -114,17 +112,17 @@ export class RestartDetector {
 
   /** Pings all known nodes until enough of them reply with an unchanged incarnation to rule out data loss. */
   async #confirm(forMs: number | null, signal: AbortSignal): Promise<void> {
-    const budget = new RetryBudget(forMs ?? 0, () => systemClock.monotonicMs());
+    const attempts = new Attempts({ retryForMs: forMs ?? 0, timeoutMs: Number.POSITIVE_INFINITY, signal });
     for (;;) {
       const unreachable = await this.#unreachableNodes();
       this.#checkIncarnations();
       const isSafe = new Set([...this.#restarted, ...unreachable]).size < this.#copiesMin;
       if (this.restarted || isSafe || forMs === null || signal.aborted) return;
-      if (budget.isExhausted) {
+      if (attempts.isExhausted) {
         const text = `${unreachable.join(', ')} stopped responding, so it is unknown whether the stored rows were lost; check again after recovery`;
         throw new KeyvalError('KV_UNREACHABLE', text);
       }
-      await pause(budget.nextDelayMs(), signal);
+      await attempts.backOff();
     }
   }
 

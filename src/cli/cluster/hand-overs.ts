@@ -2,12 +2,13 @@
  * Transfers the primary role of partitions for `keyval cluster transfer`. The transfers are started one at a time and
  * then awaited together.
  */
+
 import { counted } from '../../base/counted.ts';
 import type { ClusterAdmin } from '../../client/admin/cluster-admin.ts';
 import { KeyvalError } from '../../errors.ts';
-import { systemClock } from '../../io/process/clock.ts';
+import { systemClock, systemTimers } from '../../io/process/clock.ts';
 import type { TransferAnswer } from '../../protocol/cluster-facts.ts';
-import { pause } from '../bulk/rate-limiter.ts';
+import { delay } from '../../waiting.ts';
 import { planTransfers } from './transfer-plan.ts';
 
 const POLL_INTERVAL_MS = 50;
@@ -86,7 +87,7 @@ async function waitForTransfers(
     const primaries = new Map((await admin.partitions()).map(({ partition, primary }) => [partition, primary]));
     waiting = waiting.filter(({ partition, to }) => primaries.get(partition) !== to);
     if (waiting.length === 0 || systemClock.monotonicMs() > untilMs) return waiting;
-    await pause(POLL_INTERVAL_MS, signal);
+    await delay(systemTimers, POLL_INTERVAL_MS, signal);
   }
 }
 

@@ -2,12 +2,13 @@
  * `keyval cluster remove` and `keyval cluster replace` move a node's replicas to other nodes and then remove the node
  * from the cluster.
  */
+
 import { counted } from '../../base/counted.ts';
 import type { ClusterAdmin, RemovalOptions } from '../../client/admin/cluster-admin.ts';
 import { ExitCode } from '../../errors.ts';
-import { systemClock } from '../../io/process/clock.ts';
+import { systemClock, systemTimers } from '../../io/process/clock.ts';
 import type { MemberFacts } from '../../protocol/cluster-facts.ts';
-import { pause } from '../bulk/rate-limiter.ts';
+import { delay } from '../../waiting.ts';
 import { printResult } from '../shared/output.ts';
 import { usage, type Values } from '../shared/values.ts';
 import type { Action, ActionContext } from './action.ts';
@@ -77,6 +78,6 @@ async function waitForRemoval(admin: ClusterAdmin, address: string, waitMs: numb
     const member: MemberFacts | undefined = (await admin.members()).members.find((one) => one.address === address);
     if (member?.leavesWith == null) return 0;
     if (systemClock.monotonicMs() > untilMs) return Math.max(1, member.leavesWith);
-    await pause(POLL_INTERVAL_MS, signal);
+    await delay(systemTimers, POLL_INTERVAL_MS, signal);
   }
 }

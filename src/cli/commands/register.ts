@@ -1,10 +1,12 @@
 /** `keyval register KEY VALUE` maintains an ephemeral key until the process receives a signal. */
+
 import type { Key } from '../../client/input/key-buffer.ts';
 import type { Registration } from '../../client/locks/registration.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
+import { systemTimers } from '../../io/process/clock.ts';
 import { LEASE_MS_MAX, LEASE_MS_MIN } from '../../protocol/limits.ts';
+import { delay } from '../../waiting.ts';
 import { Interruption } from '../bulk/interruption.ts';
-import { pause } from '../bulk/rate-limiter.ts';
 import type { Command } from '../shared/command.ts';
 import { valueOption } from '../shared/command-line.ts';
 import { type BytesClient, openClient } from '../shared/connection.ts';
@@ -49,7 +51,7 @@ export const register: Command = {
       await using registration = await acquire(client, { operand, key, value, waitMs, signal });
       reportEvents(registration, quoted(operand));
       await unlessReaderGone(printResult(format, { ...keyField(key), registered: true }, 'registered'));
-      while (!signal.aborted) await pause(IDLE_MS, signal);
+      while (!signal.aborted) await delay(systemTimers, IDLE_MS, signal);
       return ExitCode.ok;
     } catch (error) {
       if (interruption.exitCode === null) throw error;

@@ -9,12 +9,14 @@
  * Ctrl-C, `kill -- -PGID` or systemd), so the job already has it and keyval must not forward it. Node.js does not
  * report the sender of a signal, so there is no direct way to detect this.
  */
+
 import { type ChildProcessByStdio, spawn } from 'node:child_process';
 import { extname } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Readable, Writable } from 'node:stream';
 import { fileURLToPath } from 'node:url';
 import { systemClock, systemTimers } from '../../io/process/clock.ts';
+import { withTimeout } from '../../waiting.ts';
 import type { JobIdentity } from './job-processes.ts';
 import { SHELL } from './launch.ts';
 import { FORWARDED } from './signals.ts';
@@ -112,9 +114,6 @@ export class Guard {
   }
 
   async #waitFor(event: Promise<void>): Promise<void> {
-    const timeout = Promise.withResolvers<void>();
-    const timer = systemTimers.after(REPLY_MS, timeout.resolve);
-    await Promise.race([event, this.#closed, timeout.promise]);
-    timer.cancel();
+    await withTimeout(Promise.race([event, this.#closed]), { timers: systemTimers, ms: REPLY_MS });
   }
 }

@@ -10,9 +10,11 @@
  * - Its environment contains the job's ID (Linux only).
  * - It holds the marker socket that the command inherited (Linux only).
  */
+
 import { counted } from '../../base/counted.ts';
 import { systemClock, systemTimers } from '../../io/process/clock.ts';
 import { descriptorsOf, environmentOf, listProcesses, type ProcessInfo } from '../../io/process/process-table.ts';
+import { delay } from '../../waiting.ts';
 
 /**
  * The environment variable that lists the IDs of the jobs a process belongs to, separated by spaces. Each nested
@@ -89,7 +91,7 @@ export class JobProcesses {
   async terminate(): Promise<ProcessInfo[]> {
     const killAtMs = systemClock.monotonicMs() + GRACE_MS;
     this.signalAll('SIGTERM');
-    while (systemClock.monotonicMs() < killAtMs && !this.isGone()) await sleep(POLL_MS);
+    while (systemClock.monotonicMs() < killAtMs && !this.isGone()) await delay(systemTimers, POLL_MS);
     return this.kill();
   }
 
@@ -99,7 +101,7 @@ export class JobProcesses {
     while (systemClock.monotonicMs() < giveUpAtMs) {
       if (this.isGone()) return [];
       this.signalAll('SIGKILL');
-      await sleep(POLL_MS);
+      await delay(systemTimers, POLL_MS);
     }
     return this.list();
   }
@@ -134,10 +136,6 @@ function send(pid: number, signal: NodeJS.Signals | 0): boolean {
   } catch {
     return false;
   }
-}
-
-export function sleep(ms: number): Promise<void> {
-  return new Promise((resolve) => systemTimers.after(ms, resolve));
 }
 
 /** Formats processes for a message, such as `2 processes (pid 4711, 4712)`. */

@@ -4,6 +4,7 @@
  * If keyval has a controlling terminal, the job stays in keyval's process group, so that it can use the terminal.
  * Otherwise it gets a session of its own. In both cases each signal reaches each process once.
  */
+
 import type { ChildProcess } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
@@ -13,10 +14,11 @@ import type { TimerHandle } from '../../base/ports.ts';
 import { systemClock, systemTimers } from '../../io/process/clock.ts';
 import { descriptorsOf, findProcess, type ProcessInfo } from '../../io/process/process-table.ts';
 import { hasControllingTerminal } from '../../io/process/terminal.ts';
+import { delay } from '../../waiting.ts';
 import { signalExitCode } from '../shared/signal-exit-code.ts';
 import { note } from '../shared/streams.ts';
 import { Guard } from './guard.ts';
-import { describeProcesses, JOB_VARIABLE, type JobIdentity, JobProcesses, signalEach, sleep } from './job-processes.ts';
+import { describeProcesses, JOB_VARIABLE, type JobIdentity, JobProcesses, signalEach } from './job-processes.ts';
 import { cannotRun, type Launched, launch, SIGNAL_MAX } from './launch.ts';
 import { TERMINATING } from './signals.ts';
 
@@ -122,7 +124,7 @@ export class Job {
     const [code, signal] = (await once(this.#child, 'exit')) as [number | null, NodeJS.Signals | null];
     const exitCode = signal === null ? (code ?? 0) : signalExitCode(signal);
     // After Ctrl-C the command can exit before keyval has handled its own copy of the signal.
-    await sleep(0);
+    await delay(systemTimers, 0);
     const wasKilled = exitCode > SIGNAL_EXIT_BASE && exitCode <= SIGNAL_EXIT_BASE + SIGNAL_MAX;
     if (wasKilled || this.#wasSignalled) await this.#waitForRemainingProcesses();
     const survivors = (await this.#terminated) ?? [];
@@ -147,7 +149,7 @@ export class Job {
     });
     let pollMs = POLL_MS_MIN;
     while (this.#terminated === null && (this.#isMarkerOpen || !this.#processes.isGone())) {
-      await sleep(pollMs);
+      await delay(systemTimers, pollMs);
       pollMs = Math.min(2 * pollMs, POLL_MS_MAX);
     }
     explanation.cancel();
@@ -216,7 +218,7 @@ export class Job {
       await this.#enqueue('SIGTSTP');
       const untilMs = systemClock.monotonicMs() + SUSPEND_GRACE_MS;
       const isRunning = (): boolean => this.#processes.list().some(({ isStopped }) => !isStopped);
-      while (systemClock.monotonicMs() < untilMs && isRunning()) await sleep(POLL_MS_MIN);
+      while (systemClock.monotonicMs() < untilMs && isRunning()) await delay(systemTimers, POLL_MS_MIN);
     }
     // The second round stops the processes that were forked during the first.
     this.#processes.signalAll('SIGSTOP');

@@ -1,8 +1,10 @@
 /** Lets the wait of `keyval lock` for a busy lock continue across outages of the cluster. */
-import { Backoff, isOutage } from '../../client/requests/outages.ts';
+
+import { isOutage, OUTAGE_BACKOFF } from '../../client/requests/outages.ts';
 import { codes, ExitCode, hasReason, type KeyvalError } from '../../errors.ts';
 import { systemClock, systemTimers } from '../../io/process/clock.ts';
 import { systemRandom } from '../../io/process/random.ts';
+import { Backoff } from '../../waiting.ts';
 import { note } from '../shared/streams.ts';
 
 /**
@@ -23,7 +25,7 @@ export async function waitAcrossOutages<T>(
     const isBusy = (error as KeyvalError).code === 'KV_LOCK_BUSY' || hasReason(error, 'too-early');
     if (!isBusy || waitMs === 0) throw error;
   }
-  const backoff = new Backoff({ timers: systemTimers, random: systemRandom }, signal);
+  const backoff = new Backoff(OUTAGE_BACKOFF, systemRandom);
   for (let attempts = 1; ; attempts += 1) {
     try {
       return await acquire(leftMs());
@@ -31,7 +33,7 @@ export async function waitAcrossOutages<T>(
       const { code, message } = error as KeyvalError;
       if (!isOutage(error) || codes[code].exitCode === ExitCode.lock || leftMs() === 0) throw error;
       if (attempts === 1) note(`the cluster is unavailable, and the wait for the lock continues: ${message}`);
-      await backoff.wait();
+      await backoff.wait(systemTimers, signal);
     }
   }
 }

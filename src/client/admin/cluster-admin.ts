@@ -18,6 +18,7 @@ import type {
   StatusAnswer,
   TransferAnswer,
 } from '../../protocol/cluster-facts.ts';
+import { delay } from '../../waiting.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { validateOptions } from '../input/request-options.ts';
@@ -323,7 +324,7 @@ export class ClusterAdmin {
           `${what} proposed, but the cluster did not confirm the change before the deadline`,
         );
       }
-      await new Promise<void>((resolve) => ports.timers.after(POLL_MS, resolve));
+      await delay(ports.timers, POLL_MS);
     }
   }
 

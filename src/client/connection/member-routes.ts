@@ -9,8 +9,9 @@
  * nodes with logins during the failover, so if the advertised address used to work, relaying starts late and only for a
  * member that a request needs.
  */
-import { Backoff } from '../../base/jitter.ts';
+
 import type { Clock } from '../../base/ports.ts';
+import { Backoff } from '../../waiting.ts';
 import type { ClientPorts } from './link-options.ts';
 import type { Route } from './node-connection.ts';
 import type { FailedRoute } from './route-search.ts';
@@ -23,7 +24,7 @@ const RELAY_DELAY_MS = 1500;
 const ATTEMPTS_PER_ROUND = 3;
 const SEED_ATTEMPT_DELAY_MS = 900;
 /** The backoff between attempts to reach a member through a relay while no request needs that member. */
-const IDLE_RELAY_PAUSE = { baseMs: 1000, capMs: 5000 } as const;
+const IDLE_RELAY_BACKOFF = { baseMs: 1000, capMs: 5000, growsFirstDelay: true } as const;
 /**
  * The maximum number of times that a relayed link dials its gateway again, in case the gateway is a load balancer that
  * picks the target member next time.
@@ -47,7 +48,7 @@ export class MemberRoutes {
   readonly #address: string;
   readonly #clock: Clock;
   readonly #context: RouteContext;
-  readonly #idlePauses: Backoff;
+  readonly #idleBackoff: Backoff;
   #relayFromMs: number = Number.NEGATIVE_INFINITY;
   #idleRelayFromMs: number = Number.NEGATIVE_INFINITY;
   #redialsLeft = 0;
@@ -56,7 +57,7 @@ export class MemberRoutes {
     this.#address = address;
     this.#clock = clock;
     this.#context = context;
-    this.#idlePauses = new Backoff({ ...IDLE_RELAY_PAUSE, random: () => random.u32() / 2 ** 32 });
+    this.#idleBackoff = new Backoff(IDLE_RELAY_BACKOFF, random);
   }
 
   onLogin(endpoint: string, isRelayed: boolean): void {
@@ -64,7 +65,7 @@ export class MemberRoutes {
     else if (this.directEndpoint === endpoint) this.directEndpoint = null; // The endpoint is a load balancer.
     this.#relayFromMs = Number.NEGATIVE_INFINITY;
     this.#idleRelayFromMs = Number.NEGATIVE_INFINITY;
-    this.#idlePauses.reset();
+    this.#idleBackoff.reset();
     this.#redialsLeft = isRelayed ? REDIALS_MAX : 0;
   }
 
@@ -159,7 +160,7 @@ export class MemberRoutes {
   #claimRelayRound(): boolean {
     const nowMs = this.#clock.monotonicMs();
     if (nowMs < this.#relayFromMs || (nowMs < this.#idleRelayFromMs && !this.#context.isNeeded())) return false;
-    this.#idleRelayFromMs = Math.max(this.#idleRelayFromMs, nowMs + this.#idlePauses.next());
+    this.#idleRelayFromMs = Math.max(this.#idleRelayFromMs, nowMs + this.#idleBackoff.next());
     return true;
   }
 }

@@ -7,8 +7,8 @@
  * is not a member's address is a seed: it accepts whichever node responds and transfers its connection to that node's
  * link.
  */
+
 import { hexOf, readU16, readU32 } from '../../base/bytes.ts';
-import { Backoff } from '../../base/jitter.ts';
 import type { TimerHandle } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 import { LIMITS_BYTES, LIMITS_OTHER, LIMITS_REQUEST } from '../../protocol/client-codec.ts';
@@ -19,6 +19,7 @@ import { decodeTable, type Welcome } from '../../protocol/hello-codec.ts';
 import { checkTable, decodeFail } from '../../protocol/login.ts';
 import { COPY, FAIL, LMTS, LOST, opcodeName, PING, TABL, WNTD } from '../../protocol/opcode.ts';
 import type { WriterQueue } from '../../protocol/writer-queue.ts';
+import { Backoff, withTimeout } from '../../waiting.ts';
 import type { ClientPorts, LinkOptions } from './link-options.ts';
 import type { LinkOwner } from './link-owner.ts';
 import { MemberRoutes } from './member-routes.ts';
@@ -36,9 +37,9 @@ import { isUploading, SILENCE_MS, SilenceWatch } from './silence-watch.ts';
 
 export type { ClientPorts, LinkOptions } from './link-options.ts';
 
-const RETRY_PAUSE = { baseMs: 20, capMs: 500 } as const;
+const RETRY_BACKOFF = { baseMs: 20, capMs: 500, growsFirstDelay: true } as const;
 /** The backoff between attempts to replace a relayed connection with a direct one. */
-const DIRECT_RETRY_PAUSE = { baseMs: 1000, capMs: 30_000 } as const;
+const DIRECT_RETRY_BACKOFF = { baseMs: 1000, capMs: 30_000, growsFirstDelay: true } as const;
 
 type LinkState = 'idle' | 'dialling' | 'up' | 'closed';
 
@@ -65,8 +66,8 @@ export class NodeLink implements ConnectionReader {
   lastReceivedAtMs = 0;
   readonly #parts: ConnectionParts;
   readonly #owner: LinkOwner;
-  readonly #retryPauses: Backoff;
-  readonly #directPauses: Backoff;
+  readonly #retryBackoff: Backoff;
+  readonly #directBackoff: Backoff;
   readonly #silence: SilenceWatch;
   #connection: NodeConnection | null = null;
   #queue: WriterQueue | null = null;
@@ -81,9 +82,8 @@ export class NodeLink implements ConnectionReader {
     this.endpoint = endpoint;
     this.#parts = { ports, options, refusals: { last: null } };
     this.#owner = owner;
-    const random = (): number => ports.random.u32() / 2 ** 32;
-    this.#retryPauses = new Backoff({ ...RETRY_PAUSE, random });
-    this.#directPauses = new Backoff({ ...DIRECT_RETRY_PAUSE, random });
+    this.#retryBackoff = new Backoff(RETRY_BACKOFF, ports.random);
+    this.#directBackoff = new Backoff(DIRECT_RETRY_BACKOFF, ports.random);
     this.#silence = new SilenceWatch(options.silenceMs);
     this.routes = new MemberRoutes(endpoint, ports, {
       mayDialAdvertised: () => options.directRouting !== false || owner.isGiven(endpoint),
@@ -181,7 +181,7 @@ export class NodeLink implements ConnectionReader {
     connection.abandon();
     if (this.relayedBy === null) return;
     this.routes.directEndpoint = connection.route.endpoint;
-    this.#directPauses.reset();
+    this.#directBackoff.reset();
     this.#tryDirectLater();
   }
 
@@ -201,8 +201,8 @@ export class NodeLink implements ConnectionReader {
     this.commanderAtLogin = welcome.commander;
     this.relayedBy = welcome.relayedBy ?? null;
     this.routes.onLogin(connection.route.endpoint, this.relayedBy !== null);
-    this.#retryPauses.reset();
-    this.#directPauses.reset();
+    this.#retryBackoff.reset();
+    this.#directBackoff.reset();
     this.onData();
     this.#tryDirectLater();
     if (previous !== null) this.#owner.linkReplaced(this, this.pending.drain());
@@ -210,7 +210,7 @@ export class NodeLink implements ConnectionReader {
   }
 
   #onUnreachable(failures: readonly FailedRoute[]): void {
-    this.#after(this.#retryPauses.next(), () => this.#connect());
+    this.#after(this.#retryBackoff.next(), () => this.#connect());
     // Prefer to report a rejected login, because an unreachable address is normal for a node behind a port mapping.
     const failure = failures.find(({ kind }) => kind === 'refused') ?? failures[0];
     if (failure === undefined) return;
@@ -227,7 +227,7 @@ export class NodeLink implements ConnectionReader {
   #tryDirectLater(): void {
     const gateway = this.dialled;
     if (gateway === null || this.relayedBy === null || !this.routes.mayBecomeDirect) return this.#stopSearch();
-    this.#after(this.#directPauses.next(), () =>
+    this.#after(this.#directBackoff.next(), () =>
       this.#startSearch({
         nextRoute: this.routes.directRound(gateway),
         check: (route, welcome) => this.#check(route, welcome),
@@ -345,7 +345,7 @@ export class NodeLink implements ConnectionReader {
     }
   }
 
-  /** Pauses reading from the current connection, which delays all replies on it. */
+  /** Backoff reading from the current connection, which delays all replies on it. */
   stopReading(): void {
     this.#isPaused = true;
     this.#connection?.channel.pause();
@@ -366,7 +366,7 @@ export class NodeLink implements ConnectionReader {
     this.state = 'dialling';
     this.lastError ??= brokenConnection(this.endpoint, cause);
     this.routes.onLost(endpoint, this.relayedBy !== null);
-    this.#after(this.#retryPauses.next(), () => this.#connect());
+    this.#after(this.#retryBackoff.next(), () => this.#connect());
     this.#owner.linkDown(this, this.pending.drain(), this.lastError);
   }
 
@@ -382,10 +382,7 @@ export class NodeLink implements ConnectionReader {
     this.state = 'closed';
     this.#stopSearch();
     if (connection === null) return;
-    const timeout = Promise.withResolvers<void>();
-    const timer = this.#parts.ports.timers.after(flushMs, timeout.resolve);
-    await Promise.race([connection.queue.whenEmpty(), timeout.promise]);
-    timer.cancel();
+    await withTimeout(connection.queue.whenEmpty(), { timers: this.#parts.ports.timers, ms: flushMs });
     connection.channel.end();
     connection.channel.destroy();
   }

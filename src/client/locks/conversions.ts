@@ -10,8 +10,11 @@
  * upgrade, or the downgrade request itself, until the node replies. Until then, the node holds the lock in the client's
  * mode or a stronger one, and the client starts no other conversion of that lock.
  */
+
 import { isDownward, LockMode } from '../../base/lock-mode.ts';
+import type { Timers } from '../../base/ports.ts';
 import { type Code, hasReason, KeyvalError } from '../../errors.ts';
+import { withTimeout } from '../../waiting.ts';
 import type { Content } from '../connection/reply-decoders.ts';
 import type { Key } from '../input/key-buffer.ts';
 import {
@@ -26,7 +29,6 @@ import { throwIfAborted } from '../requests/aborts.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import { ambiguous } from '../requests/error-classification.ts';
 import type { Operation } from '../requests/operation.ts';
-import { type WaitLimit, within } from '../requests/within.ts';
 import type { HeldLock } from './held-lock.ts';
 import type { HeldLocks } from './held-locks.ts';
 import type { Granted, LockRequests } from './lock-requests.ts';
@@ -98,7 +100,7 @@ export class Conversions {
     }
   }
 
-  get #timeouts(): WaitLimit['timers'] {
+  get #timeouts(): Pick<Timers, 'after'> {
     return this.#dispatcher.session.pauses.timeouts(this.#dispatcher.ports);
   }
 
@@ -110,8 +112,8 @@ export class Conversions {
   async #waitForPrevious(held: HeldLock, unsettled: Promise<void>, settings: WaitSettings): Promise<void> {
     const { timeoutMs: ms, signal } = settings;
     const text = `the previous conversion of the lock on ${held.name} has not been acknowledged yet`;
-    const late = (): KeyvalError => new KeyvalError('KV_DEADLINE', text);
-    await within(unsettled, { timers: this.#timeouts, ms, late, signal });
+    const timeoutError = (): KeyvalError => new KeyvalError('KV_DEADLINE', text);
+    await withTimeout(unsettled, { timers: this.#timeouts, ms, timeoutError, signal });
     assertStillHeld(held);
   }
 
@@ -151,9 +153,9 @@ export class Conversions {
       )
       .finally(() => held.signal.removeEventListener('abort', lost));
     try {
-      const late = (): KeyvalError =>
+      const timeoutError = (): KeyvalError =>
         ambiguous(operation, 'no reply arrived before the deadline; the client keeps retrying the downgrade');
-      await within(answered, { timers: this.#timeouts, ms, late, signal });
+      await withTimeout(answered, { timers: this.#timeouts, ms, timeoutError, signal });
     } catch (error) {
       if (!operation.done) this.#settleLater(held, answered);
       throw error;
@@ -231,13 +233,7 @@ export class Conversions {
    */
   #waitAtMostOneLease(cancelled: Promise<void>): Promise<void> {
     const { ports, session } = this.#dispatcher;
-    return new Promise((resolve) => {
-      const late = ports.timers.after(session.leaseMs, resolve);
-      cancelled.then(() => {
-        late.cancel();
-        resolve();
-      });
-    });
+    return withTimeout(cancelled, { timers: ports.timers, ms: session.leaseMs });
   }
 
   /**

@@ -3,11 +3,13 @@
  * renewed only at the holder's request. This process retains no state for the lock: any client with the same owner ID
  * can renew or release it, and closing a client does not release it.
  */
+
 import { writeU16, writeU32, writeU48 } from '../../base/bytes.ts';
 import { hashSlot, partitionOfSlot } from '../../base/hash-slot.ts';
 import { KeyvalError } from '../../errors.ts';
 import * as op from '../../protocol/opcode.ts';
 import * as layout from '../../protocol/write.ts';
+import { Backoff, delay } from '../../waiting.ts';
 import { keepBody, keptIn } from '../connection/keep-codec.ts';
 import { type Grant, Shape } from '../connection/reply-decoders.ts';
 import { withKeyInMessage } from '../input/key-in-errors.ts';
@@ -37,7 +39,7 @@ export interface DetachedWait {
 /** The sequence number of the lock request, which is the only write that the session makes. */
 const SEQUENCE = 1;
 const TIMEOUT_MS = 5000;
-const PAUSE_MS_MAX = 100;
+const RETRY_BACKOFF = { baseMs: 1, capMs: 100 };
 
 export class DetachedLock {
   readonly #dispatcher: Dispatcher;
@@ -189,7 +191,9 @@ export class DetachedLock {
    */
   async #retry<T>(step: (deadlineMs: number) => Promise<T | null>): Promise<T> {
     const deadlineMs = this.#nowMs + TIMEOUT_MS;
-    for (let pauseMs = 1; ; pauseMs = Math.min(2 * pauseMs, PAUSE_MS_MAX)) {
+    const backoff = new Backoff(RETRY_BACKOFF);
+    for (;;) {
+      const pauseMs = backoff.next();
       const isLate = (): boolean => this.#nowMs + pauseMs >= deadlineMs;
       const result = await step(deadlineMs).catch((error: KeyvalError) => {
         if (!retried(error.code) || isLate()) throw error;
@@ -197,7 +201,7 @@ export class DetachedLock {
       });
       if (result !== null) return result;
       if (isLate()) throw new KeyvalError('KV_NO_QUORUM', `partition ${this.#partition} is currently unavailable`);
-      await new Promise<void>((resolve) => this.#dispatcher.ports.timers.after(pauseMs, resolve));
+      await delay(this.#dispatcher.ports.timers, pauseMs);
     }
   }
 }

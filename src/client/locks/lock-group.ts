@@ -2,6 +2,8 @@
  * Acquires and holds several locks together (L11). Every client acquires them one by one in the same order, so two
  * programs that request the same locks cannot deadlock.
  */
+
+import { onAbort } from '../../base/abort-listeners.ts';
 import { hashSlot } from '../../base/hash-slot.ts';
 import { flag, OptionTable } from '../../base/option-table.ts';
 import type { Clock } from '../../base/ports.ts';
@@ -10,7 +12,6 @@ import { defineInspect } from '../input/inspect.ts';
 import { type Key, KeyBuffer } from '../input/key-buffer.ts';
 import type { LockSettings } from '../input/lock-options.ts';
 import { validateOptions } from '../input/request-options.ts';
-import { onAbort } from '../requests/abort-listeners.ts';
 import { throwIfAborted } from '../requests/aborts.ts';
 import type { HeldLock } from './held-lock.ts';
 import type { Lock, LockHost, ReleaseOptions } from './lock.ts';

@@ -3,9 +3,9 @@
  * verify (WANT).
  */
 
+import { onAbort } from '../../base/abort-listeners.ts';
 import { Bag } from '../../base/bag.ts';
 import { highU32, lowU32, writeU32 } from '../../base/bytes.ts';
-import { nextDelayMs } from '../../base/jitter.ts';
 import { LockMode } from '../../base/lock-mode.ts';
 import { hasReason, KeyvalError, reasonOf } from '../../errors.ts';
 import * as op from '../../protocol/opcode.ts';
@@ -17,11 +17,10 @@ import {
   WantSpan,
   WriteFlag,
 } from '../../protocol/write.ts';
+import { afterOrOnAbort, nextDelayMs } from '../../waiting.ts';
 import { type Grant, Shape } from '../connection/reply-decoders.ts';
 import type { Key } from '../input/key-buffer.ts';
 import type { LockSettings, WaitSettings } from '../input/lock-options.ts';
-import { onAbort } from '../requests/abort-listeners.ts';
-import { Pauses } from '../requests/delays.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import { type Fail, Operation } from '../requests/operation.ts';
 import type { HeldLock } from './held-lock.ts';
@@ -66,11 +65,11 @@ const NO_WAIT: WaitSettings = { waitMs: 0, timeoutMs: 0, fetch: false, signal: u
 export class LockRequests {
   readonly #dispatcher: Dispatcher;
   readonly #waiting: Bag<Operation> = new Bag();
-  readonly #pauses: Pauses;
+  /** For each request that waits for a retry, the function that fails it. */
+  readonly #delayed: Set<Fail> = new Set();
 
   constructor(dispatcher: Dispatcher) {
     this.#dispatcher = dispatcher;
-    this.#pauses = new Pauses(dispatcher.ports.timers);
   }
 
   get #nowMs(): number {
@@ -121,14 +120,21 @@ export class LockRequests {
     const reason = reasonOf(error);
     const leftMs = untilMs - this.#nowMs;
     if (reason?.kind !== 'too-early' || leftMs <= 0) return reject(error);
-    const { random } = this.#dispatcher.ports;
-    const jitterMs = nextDelayMs(PAUSE_MS, PAUSE_MS, PAUSE_MS_MAX, () => random.u32() / 2 ** 32);
+    const { random, timers } = this.#dispatcher.ports;
+    const jitterMs = nextDelayMs(PAUSE_MS, PAUSE_MS, PAUSE_MS_MAX, random);
     // The node rounds the remaining time up to whole seconds, so retry up to a second early.
     const pauseMs = Math.max(reason.forMs - 1000, 0) + jitterMs;
-    this.#pauses.begin(Math.min(pauseMs, leftMs), signal, (ended) => {
-      if (ended === null) ask(Math.max(0, untilMs - this.#nowMs));
-      else reject(ended);
+    const fail = (cause: KeyvalError): void => {
+      cancel();
+      this.#delayed.delete(fail);
+      reject(cause);
+    };
+    const cancel = afterOrOnAbort(timers, Math.min(pauseMs, leftMs), signal, (isAborted) => {
+      this.#delayed.delete(fail);
+      if (isAborted) reject(abortedWaitError(signal));
+      else ask(Math.max(0, untilMs - this.#nowMs));
     });
+    this.#delayed.add(fail);
   }
 
   /** Requests an upgrade of a held lock to a stronger mode. */
@@ -161,11 +167,7 @@ export class LockRequests {
   }
 
   #listen(operation: Operation, signal: AbortSignal): void {
-    const aborted = (): void => {
-      const error = new KeyvalError('KV_ABORTED', 'the wait for the lock was aborted', { cause: signal.reason });
-      this.giveUp(operation, error);
-    };
-    operation.unlisten = onAbort(signal, aborted);
+    operation.unlisten = onAbort(signal, () => this.giveUp(operation, abortedWaitError(signal)));
   }
 
   /**
@@ -173,7 +175,7 @@ export class LockRequests {
    */
   giveUpAll(error: KeyvalError): void {
     for (const operation of this.#waiting.all()) this.giveUp(operation, error);
-    this.#pauses.endAll(error);
+    for (const fail of [...this.#delayed]) fail(error);
   }
 
   giveUp(operation: Operation, error: KeyvalError): void {
@@ -280,4 +282,8 @@ function sequenceBytes(sequence: number): Uint8Array {
 function setToken(operation: Operation, token: bigint): void {
   operation.epoch = highU32(token);
   operation.operation = lowU32(token);
+}
+
+function abortedWaitError(signal: AbortSignal | undefined): KeyvalError {
+  return new KeyvalError('KV_ABORTED', 'the wait for the lock was aborted', { cause: signal?.reason });
 }

@@ -7,6 +7,7 @@
 import type { TimerHandle } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 import { WriteFlag } from '../../protocol/write.ts';
+import { withTimeout } from '../../waiting.ts';
 import type { Content } from '../connection/reply-decoders.ts';
 import type { Codec } from '../input/codecs.ts';
 import type { Fence } from '../input/fence.ts';
@@ -18,7 +19,6 @@ import type { Renewal } from '../renewal/renewal.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import type { Operation } from '../requests/operation.ts';
 import { NO_SEQUENCE } from '../requests/session.ts';
-import { within } from '../requests/within.ts';
 import { Conversions, isUnstored, UNREAD } from './conversions.ts';
 import type { Flow, Flows } from './flows.ts';
 import { HeldLock } from './held-lock.ts';
@@ -436,7 +436,7 @@ export class Locks<V> implements LockHost<V> {
 
   async #releaseConfirmed(held: HeldLock): Promise<void> {
     const { done } = await this.#releases.send(held);
-    return this.#within(Math.min(this.#dispatcher.session.leaseMs, this.#keys.timeoutMs), done);
+    return this.#waitForCommit(Math.min(this.#dispatcher.session.leaseMs, this.#keys.timeoutMs), done);
   }
 
   /**
@@ -459,7 +459,7 @@ export class Locks<V> implements LockHost<V> {
     const { unsentWrites } = held;
     const stored = unsentWrites === null ? send() : this.#dispatcher.order.inOrder([held.key], unsentWrites, send);
     try {
-      await this.#within(Math.max(this.#dispatcher.session.leaseMs, this.#keys.timeoutMs), stored);
+      await this.#waitForCommit(Math.max(this.#dispatcher.session.leaseMs, this.#keys.timeoutMs), stored);
       this.#drop(held);
     } catch (error) {
       if (!isHeldAfter(error)) {
@@ -473,10 +473,11 @@ export class Locks<V> implements LockHost<V> {
     }
   }
 
-  #within(ms: number, committed: Promise<void>): Promise<void> {
-    const late = (): KeyvalError => new KeyvalError('KV_AMBIGUOUS', `the release was not acknowledged within ${ms} ms`);
+  #waitForCommit(ms: number, committed: Promise<void>): Promise<void> {
+    const timeoutError = (): KeyvalError =>
+      new KeyvalError('KV_AMBIGUOUS', `the release was not acknowledged within ${ms} ms`);
     const { session, ports } = this.#dispatcher;
-    return within(committed, { timers: session.pauses.timeouts(ports), ms, late });
+    return withTimeout(committed, { timers: session.pauses.timeouts(ports), ms, timeoutError });
   }
 
   /**

@@ -1,7 +1,9 @@
 /** Implements `register`, which holds a key's lock, writes an ephemeral value, and repeats both after a loss (C22). */
+
 import { EventEmitter } from 'node:events';
 import { number, OptionTable } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
+import { Backoff } from '../../waiting.ts';
 import type { ClientPorts } from '../connection/node-link.ts';
 import { rejectCloseOptions } from '../input/extra-arguments.ts';
 import { defineInspect } from '../input/inspect.ts';
@@ -10,7 +12,7 @@ import { formatKey } from '../input/key-in-errors.ts';
 import type { LockOptions } from '../input/lock-options.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
 import type { ClosingTime } from '../requests/closing-time.ts';
-import { Backoff, isOutage } from '../requests/outages.ts';
+import { isOutage, OUTAGE_BACKOFF } from '../requests/outages.ts';
 import { emitSafely } from './listeners.ts';
 import type { Lock } from './lock.ts';
 import type { LockLoss } from './lock-loss.ts';
@@ -231,10 +233,10 @@ export class Registration<V = string> extends EventEmitter<RegistrationEvents> i
 
   async #restore(): Promise<void> {
     const { signal } = this.#closer;
-    const backoff = new Backoff(this.#host.ports, signal);
+    const backoff = new Backoff(OUTAGE_BACKOFF, this.#host.ports.random);
     let reported: string | null = null;
     while (!signal.aborted) {
-      await backoff.wait();
+      await backoff.wait(this.#host.ports.timers, signal);
       const error = await this.#tryRestore(signal).catch((cause: KeyvalError) => cause);
       if (error === undefined || signal.aborted) return;
       // The `lost` event covers an outage or a busy lock. Other failures are reported when they change.

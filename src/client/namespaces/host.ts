@@ -1,6 +1,8 @@
 /** The parts of a client that its namespaces use, and the ordering of writes whose validation is asynchronous. */
+
 import { bytes as keyKind } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
+import { withTimeout } from '../../waiting.ts';
 import type { Client } from '../client.ts';
 import type { ClientCore } from '../client-core.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';
@@ -8,7 +10,6 @@ import { formatKey } from '../input/key-in-errors.ts';
 import type { RequestOptions, WriteOptions } from '../input/request-options.ts';
 import type { ClientView } from '../recipes/client-view.ts';
 import { throwIfAborted } from '../requests/aborts.ts';
-import { within } from '../requests/within.ts';
 import type { Scope } from './scope.ts';
 
 /** @internal All of these take full keys. */
@@ -35,13 +36,13 @@ export function limitValidation<T>(
   result.catch(() => undefined); // The call may end first.
   const { timeoutMs = core.settings.timeoutMs, signal } = options ?? {};
   throwIfAborted(signal);
-  const late = (): KeyvalError => {
+  const timeoutError = (): KeyvalError => {
     const text = `the schema did not finish validating the value of ${formatKey(key ?? '')} within ${timeoutMs} ms; raise timeoutMs, or make the validator faster`;
     return new KeyvalError('KV_DEADLINE', text);
   };
   // The request itself rejects a timeout that is not a positive number.
   const ms = timeoutMs > 0 ? timeoutMs : core.settings.timeoutMs;
-  return within(result, { timers: core.dispatcher.ports.timers, ms, late, signal });
+  return withTimeout(result, { timers: core.dispatcher.ports.timers, ms, timeoutError, signal });
 }
 
 /**

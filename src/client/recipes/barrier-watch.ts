@@ -1,5 +1,5 @@
 /** The one watch with which all of a client's participants follow a barrier, so that each event is decoded only once. */
-import { onAbort } from '../requests/abort-listeners.ts';
+import { onAbort } from '../../base/abort-listeners.ts';
 import { BarrierState } from './barrier-state.ts';
 import type { TextView } from './text-view.ts';
 

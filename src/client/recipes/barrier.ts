@@ -3,6 +3,8 @@
  * *gate* holds the highest ticket that has passed, and the next `count` tickets form a *group*. Each member confirms in
  * its arrival that it has seen the complete group. When all have done so, any of them advances the gate.
  */
+
+import { onAbort } from '../../base/abort-listeners.ts';
 import { number, OptionTable, signal } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { KEEP_SUFFIX } from '../../protocol/limits.ts';
@@ -11,7 +13,6 @@ import { defineInspect } from '../input/inspect.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { validateOptions } from '../input/request-options.ts';
 import type { Lock } from '../locks/lock.ts';
-import { onAbort } from '../requests/abort-listeners.ts';
 import { type BarrierState, gateKeyOf, passedTicket } from './barrier-state.ts';
 import { BarrierWatch } from './barrier-watch.ts';
 import { CallScope, type RecipeCore, unavailableError, unwrapAbort } from './call-scope.ts';

@@ -1,8 +1,10 @@
 /** Ends a long-running recipe call when its signal aborts or its client closes, and retries its steps during outages. */
+
+import { onAbort } from '../../base/abort-listeners.ts';
 import { KeyvalError } from '../../errors.ts';
+import { Backoff } from '../../waiting.ts';
 import type { ClientCore } from '../client-core.ts';
-import { onAbort } from '../requests/abort-listeners.ts';
-import { Backoff, isOutage } from '../requests/outages.ts';
+import { isOutage, OUTAGE_BACKOFF } from '../requests/outages.ts';
 
 /** The part of a client that recipes with locks use. */
 export type RecipeCore<V> = Pick<ClientCore<V>, 'dispatcher' | 'lock' | 'onClose'>;
@@ -17,7 +19,7 @@ export class CallScope implements Disposable {
   /** @param subject Names the call in error messages, as in "the wait for the latch 'a'". */
   constructor(core: Omit<RecipeCore<unknown>, 'lock'>, subject: string, signal: AbortSignal | undefined) {
     this.#ports = core.dispatcher.ports;
-    this.#backoff = new Backoff(this.#ports, this.signal);
+    this.#backoff = new Backoff(OUTAGE_BACKOFF, this.#ports.random);
     const onClose = (): void => this.end(new KeyvalError('KV_CLOSED', `the client was closed during ${subject}`));
     this.#cleanups.push(core.onClose(onClose));
     if (signal !== undefined)
@@ -54,7 +56,7 @@ export class CallScope implements Disposable {
 
   /** Waits for a growing random time, or until the call ends. */
   backOff(): Promise<void> {
-    return this.#backoff.wait();
+    return this.#backoff.wait(this.#ports.timers, this.signal);
   }
 
   /**

@@ -1,6 +1,7 @@
 /** Helpers that let a caller's AbortSignal cancel a request. */
+
+import { onAbort } from '../../base/abort-listeners.ts';
 import { KeyvalError } from '../../errors.ts';
-import { onAbort } from './abort-listeners.ts';
 import type { Dispatcher } from './dispatcher.ts';
 import type { Operation } from './operation.ts';
 

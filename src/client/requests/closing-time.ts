@@ -2,9 +2,9 @@
  * Limits how long a shutdown waits for the cluster. A program closes its registrations and its client one after another.
  * If the cluster does not reply, these calls share one request timeout instead of each waiting for its own.
  */
+
 import type { Clock, Timers } from '../../base/ports.ts';
-import { KeyvalError } from '../../errors.ts';
-import { within } from './within.ts';
+import { withTimeout } from '../../waiting.ts';
 
 export class ClosingTime {
   readonly #ports: { readonly clock: Clock; readonly timers: Timers };
@@ -45,8 +45,7 @@ export class ClosingTime {
     const ended = step.then((hasReplied) => {
       if (hasReplied) this.#sinceMs = null;
     });
-    const late = (): KeyvalError => new KeyvalError('KV_DEADLINE', 'the cluster did not reply in time');
-    await within(ended, { timers: this.#ports.timers, ms, late }).catch(() => undefined);
+    await withTimeout(ended, { timers: this.#ports.timers, ms }).catch(() => undefined);
     this.#lastMs = this.#ports.clock.monotonicMs();
   }
 }

@@ -1,10 +1,11 @@
 /** Lets recipes and registrations outlast an outage: recognizes its errors, and spaces the attempts. */
-import { nextDelayMs } from '../../base/jitter.ts';
-import { type Code, KeyvalError } from '../../errors.ts';
-import type { ClientPorts } from '../connection/node-link.ts';
-import { Pauses } from './delays.ts';
 
-const RETRY_MS = { base: 50, cap: 2000 } as const;
+import { type Code, KeyvalError } from '../../errors.ts';
+import type { BackoffPolicy } from '../../waiting.ts';
+import type { ClientPorts } from '../connection/node-link.ts';
+
+/** The delays between the attempts of one step during an outage. */
+export const OUTAGE_BACKOFF: BackoffPolicy = { baseMs: 50, capMs: 2000 };
 
 /** Returns true if a failover, a network failure or the loss of a lock explains the error. */
 export function isOutage(error: unknown): boolean {
@@ -57,29 +58,4 @@ export function limitWarnings(
     quietUntilMs = clock.monotonicMs() + WARNING_INTERVAL_MS;
     warn(new KeyvalError(cause.code, describe(cause), { cause }));
   };
-}
-
-/** The delays between the attempts of one step. */
-export class Backoff {
-  readonly #ports: Pick<ClientPorts, 'timers' | 'random'>;
-  readonly #signal: AbortSignal;
-  #delayMs = 0;
-
-  constructor(ports: Pick<ClientPorts, 'timers' | 'random'>, signal: AbortSignal) {
-    this.#ports = ports;
-    this.#signal = signal;
-  }
-
-  /** Makes the next delay the shortest one again. */
-  reset(): void {
-    this.#delayMs = 0;
-  }
-
-  /** Waits for a growing random time, or until the signal aborts. */
-  async wait(): Promise<void> {
-    if (this.#signal.aborted) return;
-    const { timers, random } = this.#ports;
-    this.#delayMs = nextDelayMs(this.#delayMs, RETRY_MS.base, RETRY_MS.cap, () => random.u32() / 2 ** 32);
-    await new Promise((resolve) => new Pauses(timers).begin(this.#delayMs, this.#signal, resolve));
-  }
 }

@@ -3,7 +3,7 @@
  * attachment or a retry. Retry delays are shorter just after a failure, and a new connection or routing table triggers
  * an immediate retry.
  */
-import { nextDelayMs } from '../../base/jitter.ts';
+import { nextDelayMs } from '../../waiting.ts';
 import type { ClientPorts } from '../connection/node-link.ts';
 import type { Operation } from './operation.ts';
 
@@ -61,7 +61,7 @@ export class Waiting {
   retryLater(operation: Operation): void {
     const soon = this.#ports.clock.monotonicMs() - this.#failedAtMs < FAILOVER_MS;
     const capMs = soon ? FAILOVER_RETRY_CAP_MS : RETRY_CAP_MS;
-    operation.delayMs = nextDelayMs(operation.delayMs, RETRY_BASE_MS, capMs, this.#random);
+    operation.delayMs = nextDelayMs(operation.delayMs, RETRY_BASE_MS, capMs, this.#ports.random);
     this.add(operation);
     operation.cancelRetry();
     operation.retry = this.#ports.timers.after(operation.delayMs, () => {
@@ -70,8 +70,6 @@ export class Waiting {
     });
     operation.retry.keepProcess?.(false); // The timer of `Deadlines` decides whether a request keeps the process alive.
   }
-
-  readonly #random = (): number => this.#ports.random.u32() / 2 ** 32;
 
   wakeAt(partition: number): void {
     this.wake(this.at(partition));

@@ -2,13 +2,14 @@
  * Tracks what a transaction has learned from its conflicts, and queues it behind the client's other transactions on the
  * same keys (C39). Only the first of such a queue also waits for a turn at the primary (C40).
  */
+
+import { onAbort } from '../../base/abort-listeners.ts';
 import { largestOf } from '../../base/arrays.ts';
 import type { KeyQueues } from '../../base/key-queues.ts';
 import type { Clock, Random, TimerHandle, Timers } from '../../base/ports.ts';
 import { ATOMIC_OPERATIONS_MAX } from '../../protocol/atomic-codec.ts';
 import { TURN_MS } from '../../protocol/turn-codec.ts';
 import { hashOfKey } from '../order/key-lists.ts';
-import { onAbort } from '../requests/abort-listeners.ts';
 import { keyBytesOf } from './operations.ts';
 
 export interface ContentionParts {

@@ -1,12 +1,13 @@
 /** Runs `atomic` and `transaction`, and repeats them in turns when a key that they have read changes (C4, C39). */
-import { nextDelayMs } from '../../base/jitter.ts';
+
+import { onAbort } from '../../base/abort-listeners.ts';
 import { describeValue } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { AtomicKind } from '../../protocol/atomic-codec.ts';
+import { delay, nextDelayMs } from '../../waiting.ts';
 import type { Codec } from '../input/codecs.ts';
 import { decodeValue } from '../input/values.ts';
 import type { CallOrder } from '../order/call-order.ts';
-import { onAbort } from '../requests/abort-listeners.ts';
 import { throwIfAborted } from '../requests/aborts.ts';
 import { Attempt, type TransactionLink } from './attempt.ts';
 import { Contention, type ContentionParts } from './contention.ts';
@@ -161,11 +162,10 @@ async function repeat<T>(
       throwIfAborted(parts.signal);
       contention ??= new Contention(parts);
       contention.record(attempt.failure);
-      if (attempts >= BACKOFF_FROM_ATTEMPT)
-        delayMs = nextDelayMs(delayMs, RETRY_MS.base, RETRY_MS.cap, () => random.u32() / 2 ** 32);
+      if (attempts >= BACKOFF_FROM_ATTEMPT) delayMs = nextDelayMs(delayMs, RETRY_MS.base, RETRY_MS.cap, random);
       if (clock.monotonicMs() + delayMs >= contention.deadlineMs)
         throw contentionError(attempt.conflict, attempts, advice);
-      if (delayMs > 0) await new Promise<void>((resolve) => timers.after(delayMs, resolve));
+      if (delayMs > 0) await delay(timers, delayMs);
       if (await contention.wait()) continue;
       throwIfAborted(parts.signal);
       throw contentionError(attempt.conflict, attempts, advice, ', and the timeout ended its wait for a turn on them');

@@ -9,17 +9,18 @@
  * for that lock, and a voter that acquires it while the state is still `decided` takes over. The election's deadline is
  * derived from the key's TTL.
  */
+
 import { AsyncLocalStorage } from 'node:async_hooks';
 import type { Clock, Timers } from '../../base/ports.ts';
 import { ELECTION_PREFIX } from '../../base/protected-keys.ts';
 import { KeyvalError } from '../../errors.ts';
 import type { ElectionListener, ElectionRules, OpenElection } from '../../gossip/vine/backend.ts';
 import { fromBase64, toBase64 } from '../../protocol/vine-codec.ts';
+import { delay } from '../../waiting.ts';
 import type { Client } from '../client.ts';
 import type { Lock } from '../locks/lock.ts';
 import { isOutage } from '../requests/outages.ts';
 import { type BallotBox, type Choice, nextBox, parseBox, withVote } from './ballot-box.ts';
-import { pause } from './pause.ts';
 
 /** How long the election's key is retained after the deadline, for voters that arrive late or need to take over. */
 const KEPT_MS = 3_600_000;
@@ -187,7 +188,7 @@ export class ClusterElection implements OpenElection {
 
   async #sleep(ms: number): Promise<void> {
     this.#isOver = this.#ending.signal.aborted;
-    if (!this.#isOver) await pause(this.#voter.timers, ms, this.#wake.signal);
+    if (!this.#isOver) await delay(this.#voter.timers, ms, this.#wake.signal);
     this.#wake = new AbortController();
   }
 

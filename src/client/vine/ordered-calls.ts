@@ -2,11 +2,12 @@
  * Sends a client's gossip reads and writes to a node in call order, one batch at a time. If the node fails, the first
  * unacknowledged call and all later ones are resent to another node.
  */
+
 import { KeyvalError } from '../../errors.ts';
 import { type VineArguments, VineCommand } from '../../protocol/vine-codec.ts';
+import { delay } from '../../waiting.ts';
 import type { ClientPorts } from '../connection/node-link.ts';
 import type { NodeChoice } from './node-choice.ts';
-import { pause } from './pause.ts';
 import { isNodeLost, type VineNode } from './vine-node.ts';
 
 const BATCH_CALLS = 64;
@@ -72,7 +73,7 @@ export class OrderedCalls {
         await this.#sendBatch(await this.#choice.node());
       } catch (error) {
         this.#queue = this.#queue.filter((call) => this.#keepOrReject(call, error as KeyvalError));
-        if (this.#queue.length > 0) await pause(this.#ports.timers, RETRY_MS, signal);
+        if (this.#queue.length > 0) await delay(this.#ports.timers, RETRY_MS, signal);
       }
     }
     for (const call of this.#queue.splice(0)) fail(call, new KeyvalError('KV_CLOSED', 'the vine has ended'));

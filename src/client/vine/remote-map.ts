@@ -2,6 +2,7 @@
  * The map backend of `kv.vine`. A client is not a gossip member, so it sends each call to a node over its existing
  * connection.
  */
+
 import type { Timers } from '../../base/ports.ts';
 import type { KeyvalError } from '../../errors.ts';
 import type { Change, MemberInfo, Quorum } from '../../gossip/core/ports.ts';
@@ -14,11 +15,11 @@ import {
   VineCommand,
   type WireChange,
 } from '../../protocol/vine-codec.ts';
+import { delay } from '../../waiting.ts';
 import { runOutsideFlow } from '../locks/flows.ts';
 import type { Dispatcher } from '../requests/dispatcher.ts';
 import { NodeChoice } from './node-choice.ts';
 import { OrderedCalls, RETRY_MS } from './ordered-calls.ts';
-import { pause } from './pause.ts';
 import { isNodeLost, type VineNode } from './vine-node.ts';
 import { changeWatch, heartbeat, type MembersReply, memberWatch, type WatchStep } from './watches.ts';
 
@@ -124,7 +125,7 @@ export class RemoteMap implements MapBackend<true> {
       // polling.
       if (node !== null && error.code !== 'KV_OVERLOADED') this.#choice.onNodeLost(node);
       stop = new AbortController();
-      await pause(this.#timers, RETRY_MS, stop.signal);
+      await delay(this.#timers, RETRY_MS, stop.signal);
     };
     const run = async (): Promise<void> => {
       while (!hasEnded) {

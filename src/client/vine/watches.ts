@@ -2,6 +2,7 @@
  * The polling loops behind the listeners of `kv.vine`. Key changes are fetched by long polling, and membership changes
  * are found by comparing successive member lists. Both can resume on a different node.
  */
+
 import type { Timers } from '../../base/ports.ts';
 import type { KeyvalError } from '../../errors.ts';
 import type { MemberInfo } from '../../gossip/core/ports.ts';
@@ -12,8 +13,8 @@ import {
   VineCommand,
   type WireChange,
 } from '../../protocol/vine-codec.ts';
+import { delay } from '../../waiting.ts';
 import { DeliveredKeys, type UnverifiedKey } from './delivered-keys.ts';
-import { pause } from './pause.ts';
 import type { VineNode } from './vine-node.ts';
 
 const POLL_MS = 1000;
@@ -111,7 +112,7 @@ export function memberWatch(timers: Timers, changed: (member: MemberInfo) => voi
         changed({ ...member, state: 'alive' });
     }
     before = now;
-    await pause(timers, POLL_MS, stop.signal);
+    await delay(timers, POLL_MS, stop.signal);
   };
 }
 
@@ -121,7 +122,7 @@ export function memberWatch(timers: Timers, changed: (member: MemberInfo) => voi
  */
 export function heartbeat(timers: Timers): WatchStep {
   return async (node, stop) => {
-    await pause(timers, POLL_MS, stop.signal);
+    await delay(timers, POLL_MS, stop.signal);
     await node.request(VineCommand.hello, '', {}, stop);
   };
 }

@@ -1,10 +1,11 @@
 /** The parts that watches and subscriptions share: iteration, closing, polling and reporting an outage (C12, C13). */
-import { nextDelayMs } from '../../base/jitter.ts';
+
+import { onAbort } from '../../base/abort-listeners.ts';
 import { type Kinds, number, signal, text } from '../../base/option-table.ts';
 import { type Code, KeyvalError } from '../../errors.ts';
+import { Backoff } from '../../waiting.ts';
 import { rejectCloseOptions } from '../input/extra-arguments.ts';
 import { formatKey } from '../input/key-in-errors.ts';
-import { onAbort } from '../requests/abort-listeners.ts';
 import type { Cursor } from './cursor.ts';
 import { type Interruption, Poller, type PollerParts, UNAVAILABLE } from './poller.ts';
 import type { RouteListener } from './routes.ts';
@@ -12,7 +13,7 @@ import type { MirrorOptions, WatchEvent } from './updates.ts';
 
 /** A shorter interruption, such as a planned hand-over, is not reported as `stale`. */
 const STALE_MS = 500;
-const RETRY_MS = { base: 100, cap: 2000 } as const;
+const RETRY_BACKOFF = { baseMs: 100, capMs: 2000 } as const;
 const TIMER_MS_MAX: number = 2 ** 31 - 1;
 const CLOSED = new KeyvalError('KV_CLOSED', 'the stream was closed');
 /** The errors of a start that waiting for the cluster does not resolve. */
@@ -65,7 +66,7 @@ export abstract class FeedStream<V, Update> implements AsyncIterable<Update>, As
     },
     fail: (error) => this.fail(error),
   };
-  #retryMs = 0;
+  readonly #backoff: Backoff;
   #error: KeyvalError | null = null;
   #resume: (() => void) | null = null;
   #isWoken = false;
@@ -81,6 +82,7 @@ export abstract class FeedStream<V, Update> implements AsyncIterable<Update>, As
     const { timeoutMs = parts.timeoutMs, signal } = options;
     if (!(timeoutMs > 0)) throw new KeyvalError('KV_USAGE', `timeoutMs must be greater than 0, got ${timeoutMs}`);
     this.parts = parts;
+    this.#backoff = new Backoff(RETRY_BACKOFF, parts.dispatcher.ports.random);
     this.#words = parts.range.isChannel ? WORDS.channels : WORDS.keys;
     this.#startTimeoutMs = timeoutMs;
     this.#startBudgetMs = options.timeoutMs ?? Number.POSITIVE_INFINITY;
@@ -251,9 +253,7 @@ export abstract class FeedStream<V, Update> implements AsyncIterable<Update>, As
 
   /** @internal Waits for a growing random time. */
   protected async pause(): Promise<void> {
-    const { random } = this.parts.dispatcher.ports;
-    this.#retryMs = nextDelayMs(this.#retryMs, RETRY_MS.base, RETRY_MS.cap, () => random.u32() / 2 ** 32);
-    for (const untilMs = this.nowMs + this.#retryMs; this.nowMs < untilMs; await this.#waitForNews(true)) {
+    for (const untilMs = this.nowMs + this.#backoff.next(); this.nowMs < untilMs; await this.#waitForNews(true)) {
       this.throwIfFailed();
       this.#isWoken = false;
     }
@@ -300,7 +300,7 @@ export abstract class FeedStream<V, Update> implements AsyncIterable<Update>, As
     this.status = status;
     if (status === 'synced') {
       this.hasStarted = true;
-      this.#retryMs = 0;
+      this.#backoff.reset();
     }
     const update = this.updateFor(status);
     return update === null ? [] : [update];

@@ -1,15 +1,16 @@
 /** Implements `mirror`, a local copy of the keys with one prefix that a watch keeps up to date (C17). */
+
 import { EventEmitter } from 'node:events';
 import { OptionTable } from '../../base/option-table.ts';
 import type { Timers } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
+import { withTimeout } from '../../waiting.ts';
 import { rejectCloseOptions } from '../input/extra-arguments.ts';
 import { defineInspect } from '../input/inspect.ts';
 import type { Key } from '../input/key-buffer.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
 import { emitSafely, notifyAll } from '../locks/listeners.ts';
 import { throwIfAborted } from '../requests/aborts.ts';
-import { within } from '../requests/within.ts';
 import { type MirrorChanges, MirrorContents, mapKeyOf, spellingOf } from './mirror-contents.ts';
 import type { WatchEvent, WatchUpdate } from './updates.ts';
 import type { Watch } from './watch.ts';
@@ -176,9 +177,9 @@ export class Mirror<V = string>
     this.#waiting ??= Promise.withResolvers();
     const { promise } = this.#waiting;
     if (this.#syncing === null) this.#startSync();
-    const late = (): KeyvalError =>
+    const timeoutError = (): KeyvalError =>
       new KeyvalError('KV_DEADLINE', `the mirror did not catch up within ${ms} ms; check 'keyval cluster status'`);
-    return within(promise, { timers: this.#host.timers, ms: Math.min(ms, 2 ** 31 - 1), late, signal });
+    return withTimeout(promise, { timers: this.#host.timers, ms: Math.min(ms, 2 ** 31 - 1), timeoutError, signal });
   }
 
   #startSync(): void {

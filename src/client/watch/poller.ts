@@ -5,15 +5,16 @@
  * A partition is *confirmed* once a primary has reported its head, which is the revision of the range's latest change.
  * The watch is up to date when it has received everything up to the heads of all partitions.
  */
+
 import { copyBytes, readU16, readU32, writeU16, writeU32 } from '../../base/bytes.ts';
 import { hashSlot, partitionOfSlot } from '../../base/hash-slot.ts';
-import { nextDelayMs } from '../../base/jitter.ts';
 import { NO_USER } from '../../base/shares.ts';
 import { VERSION_6 } from '../../base/versions.ts';
 import { KeyvalError } from '../../errors.ts';
 import { POLL, UNPL } from '../../protocol/opcode.ts';
 import * as wire from '../../protocol/poll-codec.ts';
 import { PollFlag, PollStatus } from '../../protocol/poll-codec.ts';
+import { Backoff } from '../../waiting.ts';
 import type { NodeLink } from '../connection/node-link.ts';
 import { Shape } from '../connection/reply-decoders.ts';
 import type { Codec } from '../input/codecs.ts';
@@ -32,7 +33,7 @@ const CONFIRM_WAIT_MS = 5000;
 const REPLY_MS = 5000;
 /** A watch whose reader is busy polls this often, so that the nodes can tell it from a closed one (C7). */
 const KEEP_ALIVE_MS = 1000;
-const RETRY_MS = { base: 50, cap: 1000 } as const;
+const RETRY_BACKOFF = { baseMs: 50, capMs: 1000 } as const;
 const CANCELLED = new KeyvalError('KV_ABORTED', 'the poll was cancelled');
 
 export interface PollerParts<V> {
@@ -86,13 +87,14 @@ export class Poller<V> {
   /** When the poller last sent a poll or consumed a reply. */
   #activeAtMs = 0;
   #retryAtMs = 0;
-  #retryMs = 0;
+  readonly #backoff: Backoff;
 
   /** The poller starts at the current state if `cursor` is null. `onResult` is called when a poll has ended. */
   constructor(parts: PollerParts<V>, cursor: Cursor | null, onResult: () => void) {
     const { isPrefix, bytes } = parts.range;
     const { partitions } = parts.routes;
     this.#parts = parts;
+    this.#backoff = new Backoff(RETRY_BACKOFF, parts.dispatcher.ports.random);
     this.#onResult = onResult;
     this.partitions = partitions;
     this.#only = isPrefix
@@ -268,7 +270,7 @@ export class Poller<V> {
     if (!(result instanceof KeyvalError)) return this.#read(result as Uint8Array, poll);
     if (!result.retryable) throw result;
     this.#onUnavailable(partitions, result);
-    this.#pause();
+    this.#backOff();
     return [];
   }
 
@@ -292,10 +294,10 @@ export class Poller<V> {
     if (isConfirm && sections !== partitions.length) throw malformedPoll();
     if (unavailable.length > 0) {
       this.#onUnavailable(unavailable, null);
-      this.#pause();
+      this.#backOff();
     } else if (isConfirm && !this.#isConfirmed.includes(0)) {
       this.trouble = null;
-      this.#retryMs = 0;
+      this.#backoff.reset();
     }
     return events;
   }
@@ -336,9 +338,8 @@ export class Poller<V> {
     this.trouble = error ?? UNAVAILABLE;
   }
 
-  #pause(): void {
-    this.#retryMs = nextDelayMs(this.#retryMs, RETRY_MS.base, RETRY_MS.cap, () => this.#random());
-    this.#retryAtMs = this.#nowMs + this.#retryMs;
+  #backOff(): void {
+    this.#retryAtMs = this.#nowMs + this.#backoff.next();
   }
 }
 

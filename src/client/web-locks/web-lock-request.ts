@@ -1,11 +1,12 @@
 /** Runs one call of `request`: queues for the lock, calls the callback, and releases the lock (C29, C30). */
+
+import { onAbort } from '../../base/abort-listeners.ts';
 import { hasReason, KeyvalError } from '../../errors.ts';
 import { LOCK_STEALS } from '../../protocol/write.ts';
+import { withTimeout } from '../../waiting.ts';
 import type { ClientCore } from '../client-core.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import type { Lock } from '../locks/lock.ts';
-import { onAbort } from '../requests/abort-listeners.ts';
-import { within } from '../requests/within.ts';
 import type { RequestArguments } from './arguments.ts';
 import { GrantedWebLock } from './granted-web-lock.ts';
 import { keyOfName } from './names.ts';
@@ -124,15 +125,15 @@ export class WebLockRequest {
     if (lock !== null) return lock.release({ confirm: outage === null });
     if (this.#cancellation === null || outage !== null) return;
     const { core, timeoutMs: ms } = this.#host;
-    const late = (): KeyvalError =>
+    const timeoutError = (): KeyvalError =>
       new KeyvalError(
         'KV_DEADLINE',
         `a cancelled request for the lock on ${formatKey(this.#key)} was not acknowledged within ${ms} ms`,
       );
-    await within(this.#cancellation, {
+    await withTimeout(this.#cancellation, {
       timers: core.dispatcher.session.pauses.timeouts(core.dispatcher.ports),
       ms,
-      late,
+      timeoutError,
     });
   }
 

@@ -2,6 +2,7 @@
  * Collects what `GET /status` and `GET /hot-keys` report: this node's cluster map, and the status of every member. It
  * needs no majority, does not query members whose heartbeats have stopped, and waits only briefly for the others.
  */
+
 import { type NodeFacts, nodeStatus as queryStatus } from '../../client/admin/cluster-status.ts';
 import type { UpNode } from '../../client/admin/health.ts';
 import type { NodeDocument } from '../../documents/status-json.ts';
@@ -11,6 +12,7 @@ import { nodeStatus } from '../../node/admin/status.ts';
 import type { ControlStatus } from '../../node/control/host.ts';
 import type { Node } from '../../node/node.ts';
 import type { ClusterSummary, MemberFacts } from '../../protocol/cluster-facts.ts';
+import { delay } from '../../waiting.ts';
 import type { Clients } from '../clients.ts';
 
 /** How long a member may take to report its status. */
@@ -116,7 +118,7 @@ async function queryMembers({ context }: Node, clients: Clients, addresses: read
   try {
     const { dispatcher } = clients.keys;
     while (dispatcher.router.links.length === 0 && clock.monotonicMs() < deadlineMs)
-      await context.pause(ROUTING_CHECK_MS);
+      await delay(context.ports.timers, ROUTING_CHECK_MS);
     const links = dispatcher.router.links.filter(({ endpoint }) => addresses.includes(endpoint));
     const replies = await Promise.all(links.map((link) => queryStatus(dispatcher, link, { deadlineMs })));
     return replies.filter((reply) => reply.state === 'up');

@@ -3,6 +3,7 @@
  * by one synced write to the journal, without involving the worker thread. The worker merges the journal into the
  * tables in the background, while further batches commit. Any other batch is written to the tables, after the journal.
  */
+
 import { compareRevisions, type Revision } from '../../base/revision.ts';
 import {
   type Batch,
@@ -13,6 +14,8 @@ import {
   type StoredCopy,
   StoreError,
 } from '../../durable/store-port.ts';
+import { withTimeout } from '../../waiting.ts';
+import { systemTimers } from '../process/clock.ts';
 import type { StartedJournal } from './journal-file.ts';
 import { HALF_BYTES } from './journal-format.ts';
 import { JournalWriter } from './journal-writer.ts';
@@ -147,10 +150,8 @@ export class JournaledStore extends StoreProxy {
     this.#writer?.abort('the store was closed');
     this.#stopWriter();
     if (needsEnd) {
-      const { promise: timedOut, resolve } = Promise.withResolvers<void>();
-      const timer = setTimeout(resolve, this.#limits.replyMs);
-      await Promise.race([Promise.allSettled([this.call({ kind: 'endJournal' })]), timedOut]);
-      clearTimeout(timer);
+      const ended = Promise.allSettled([this.call({ kind: 'endJournal' })]);
+      await withTimeout(ended, { timers: systemTimers, ms: this.#limits.replyMs });
     }
     await super.close();
   }

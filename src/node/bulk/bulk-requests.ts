@@ -19,6 +19,7 @@ import { LOAD_BYTES_MAX } from '../../protocol/limits.ts';
 import { LOAD_FLAGS, LOAD_LINES, writeLoaded } from '../../protocol/load-codec.ts';
 import { LODD } from '../../protocol/opcode.ts';
 import { PUT_ROWS_BYTES_MAX } from '../../protocol/put-rows-codec.ts';
+import { delay } from '../../waiting.ts';
 import { forbiddenText } from '../access/user.ts';
 import type { Connection } from '../connection/connection.ts';
 import { lateness, malformedText, type Rejection, STOPPING } from '../connection/rejections.ts';
@@ -291,10 +292,10 @@ export class BulkRequests {
       this.#whenIdle = resolve;
       this.#notifyIfIdle();
     });
-    await Promise.race([idle, this.#context.pause(STOP_MS)]);
+    await Promise.race([idle, delay(this.#context.ports.timers, STOP_MS)]);
     if (this.#opened === null) this.#rejectAll(...STOPPING);
     const closed = writer.then((opened) => opened.close()).catch(() => undefined);
-    await Promise.race([Promise.all([idle, closed]), this.#context.pause(CLOSE_MS)]);
+    await Promise.race([Promise.all([idle, closed]), delay(this.#context.ports.timers, CLOSE_MS)]);
     this.#failExpired();
     this.#rejectAll('KV_AMBIGUOUS', 'this node stopped before the load finished; some of its rows may be stored');
   }

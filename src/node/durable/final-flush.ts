@@ -5,6 +5,7 @@
  * have crashed, and a successor may never start its epoch. The node keeps replicating and voting while it waits, so
  * that the other nodes can still elect a primary, commit these writes and store them.
  */
+import { delay } from '../../waiting.ts';
 import type { NodeContext } from '../context.ts';
 import type { DurablePartition } from './durable-partition.ts';
 import { lastUnappliedWrite } from './log-tail.ts';
@@ -94,7 +95,7 @@ export class FinalFlush {
       fewest = Math.min(fewest, pending);
       if (!this.#isWorthWaiting(unstored, nowMs - startedMs, nowMs - progressMs)) return;
       if (writing.length === 0 && unstored.length > 0) this.#readMarksAgain();
-      await context.pause(POLL_MS);
+      await delay(context.ports.timers, POLL_MS);
     }
   }
 

@@ -3,7 +3,6 @@
  * and caches the watermark of each stored partition.
  */
 import { hexOf } from '../../base/bytes.ts';
-import { Backoff } from '../../base/jitter.ts';
 import { revisionText } from '../../base/revision.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import {
@@ -18,6 +17,7 @@ import {
   type Watermark,
 } from '../../durable/store-port.ts';
 import { KeyvalError } from '../../errors.ts';
+import { Backoff } from '../../waiting.ts';
 import type { NodeContext } from '../context.ts';
 
 /** A failure that lasts is logged again after this time. */
@@ -71,7 +71,7 @@ export class StoreSession {
     this.store = store;
     this.#onIdle = onIdle;
     this.incarnation = hexOf(context.incarnation);
-    this.#backoff = new Backoff({ baseMs: 100, capMs: 5000, random: () => context.random.u32() / 2 ** 32 });
+    this.#backoff = new Backoff({ baseMs: 100, capMs: 5000, growsFirstDelay: true }, context.random);
   }
 
   get isOpen(): boolean {

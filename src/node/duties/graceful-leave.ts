@@ -3,8 +3,10 @@
  * to in-sync replicas, transfers Raft leadership, and leaves every in-sync set that is large enough without it. Clients
  * only see redirects. Partitions that cannot be handed over are left to normal failure detection.
  */
+
 import { type ClusterMap, type MapPartition, NO_MEMBER, scaledLimit } from '../../cluster/cluster-map.ts';
 import { isUpDataMember, minOf } from '../../cluster/electorate.ts';
+import { delay } from '../../waiting.ts';
 import type { NodeContext } from '../context.ts';
 import type { HandOvers } from '../replication/hand-overs.ts';
 
@@ -33,9 +35,9 @@ export class Departure {
     const startedMs = ports.clock.monotonicMs();
     const failoverDeadlineMs = Math.min(deadlineMs, startedMs + FAILOVER_MS);
     while (ports.clock.monotonicMs() < failoverDeadlineMs && this.#followsSilentPrimary(startedMs))
-      await this.#context.pause(STEP_MS);
+      await delay(this.#context.ports.timers, STEP_MS);
     while (ports.clock.monotonicMs() < deadlineMs && this.#step(ports.clock.monotonicMs())) {
-      await this.#context.pause(STEP_MS);
+      await delay(this.#context.ports.timers, STEP_MS);
     }
   }
 

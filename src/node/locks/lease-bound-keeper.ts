@@ -9,6 +9,7 @@
  *   - While any member is stopping, bounds are lowered immediately, and that member waits for the change. Raft may
  *     lose its majority when that member exits, and the cluster restarts without a wait only if the bounds are 0.
  */
+
 import { readU32 } from '../../base/bytes.ts';
 import { VERSION_5 } from '../../base/versions.ts';
 import { type ClusterMap, NO_MEMBER } from '../../cluster/cluster-map.ts';
@@ -16,6 +17,7 @@ import { type LeaseBoundChange, leaseBoundOf } from '../../cluster/lease-bounds.
 import { CHANGES_MAX } from '../../cluster/map-store.ts';
 import { ATTACH_SESSION } from '../../protocol/client-codec.ts';
 import { converts, keyEndOf, LOCK_DELAY } from '../../protocol/write.ts';
+import { delay } from '../../waiting.ts';
 import { attachmentIn } from '../connection/session-ownership.ts';
 import type { NodeContext } from '../context.ts';
 import type { ParkedRequests } from '../partition/parked-requests.ts';
@@ -162,7 +164,7 @@ export class LeaseBoundKeeper {
     while (context.touch() < deadlineMs && this.#awaitsLowerBounds(context.nowMs - startMs)) {
       this.tick();
       if (context.nowMs - announcedMs >= PROPOSE_AGAIN_MS && this.#announceStop()) announcedMs = context.nowMs;
-      await context.pause(STOP_STEP_MS);
+      await delay(context.ports.timers, STOP_STEP_MS);
     }
   }
 

@@ -2,11 +2,12 @@
  * Maintains one outgoing connection to a peer. It connects, logs in, and reconnects with jittered backoff until it is
  * stopped. This is also how a node waits for peers that start later.
  */
-import { Backoff } from '../../base/jitter.ts';
+
 import { KeyvalError } from '../../errors.ts';
 import type { Welcome } from '../../protocol/hello-codec.ts';
 import { FRAME_LENGTH_MAX, LOGIN_TIMEOUT_MS } from '../../protocol/limits.ts';
 import { Caller, type HelloFields } from '../../protocol/login.ts';
+import { Backoff } from '../../waiting.ts';
 import { Connection, type FrameHandler } from '../connection/connection.ts';
 import type { Connections } from '../connection/connections.ts';
 import type { NodeContext } from '../context.ts';
@@ -45,8 +46,7 @@ export class Dialer implements FrameHandler {
     this.#connections = connections;
     this.#peer = peer;
     this.#wanted = wanted;
-    const random = (): number => context.random.u32() / 2 ** 32;
-    this.#backoff = new Backoff({ baseMs: RETRY_BASE_MS, capMs: RETRY_CAP_MS, random });
+    this.#backoff = new Backoff({ baseMs: RETRY_BASE_MS, capMs: RETRY_CAP_MS, growsFirstDelay: true }, context.random);
   }
 
   async start(): Promise<void> {

@@ -3,14 +3,16 @@
  * queries. A reply contains only an address. To prevent abuse, queries with a wrong secret are ignored, a reply is
  * never larger than its query, and replies are rate-limited.
  */
+
 import { isWildcard, parseAddress } from '../../base/address.ts';
-import type { Address, Clock, Crypto, Multicast, MulticastGroup, Random } from '../../base/ports.ts';
+import type { Address, Clock, Crypto, Multicast, MulticastGroup, Random, Timers } from '../../base/ports.ts';
 import {
   type Datagram,
   decodeDatagram,
   encodeDatagram,
   MULTICAST_NONCE_BYTES,
 } from '../../protocol/multicast-codec.ts';
+import { delay } from '../../waiting.ts';
 import { CANDIDATES_MAX } from './candidates.ts';
 
 /** How long to wait for replies to a query. */
@@ -25,9 +27,13 @@ interface Searcher {
     readonly acceptSecret?: Uint8Array;
     readonly address: string;
   };
-  readonly ports: { readonly clock: Clock; readonly crypto: Crypto; readonly multicast?: Multicast };
+  readonly ports: {
+    readonly clock: Clock;
+    readonly timers: Pick<Timers, 'after'>;
+    readonly crypto: Crypto;
+    readonly multicast?: Multicast;
+  };
   readonly random: Random;
-  pause(ms: number): Promise<void>;
 }
 
 export class MulticastSearch {
@@ -82,7 +88,7 @@ export class MulticastSearch {
     this.#found = [];
     const question = encodeDatagram({ nonce, cluster: settings.cluster, address: null }, settings.secret, ports.crypto);
     await group.ask(question);
-    await this.#context.pause(REPLIES_MS);
+    await delay(this.#context.ports.timers, REPLIES_MS);
     if (this.#found.length > 0) return this.#found;
     const secret = settings.secret === null ? 'without a secret' : "with this node's secret";
     throw new Error(

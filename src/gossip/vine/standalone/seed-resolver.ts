@@ -1,6 +1,7 @@
 /** Resolves a standalone vine's seeds to addresses, using DNS or the same multicast discovery that nodes use. */
+
 import { formatAddress } from '../../../base/address.ts';
-import type { Address } from '../../../base/ports.ts';
+import type { Address, Timers } from '../../../base/ports.ts';
 import { lookUpsOf } from '../../../io/net/dns.ts';
 import { multicastOf } from '../../../io/net/multicast.ts';
 import { systemClock, systemTimers } from '../../../io/process/clock.ts';
@@ -58,10 +59,23 @@ export class SeedResolver {
         secret,
         address: formatAddress({ host, port: port || this.#bound.port }),
       },
-      ports: { clock: systemClock, crypto: systemCrypto, multicast: multicastOf(this.#bound.host) },
+      ports: {
+        clock: systemClock,
+        timers: backgroundTimers,
+        crypto: systemCrypto,
+        multicast: multicastOf(this.#bound.host),
+      },
       random: systemRandom,
-      pause: (ms: number) => new Promise<void>((resolve) => systemTimers.after(ms, resolve).keepProcess?.(false)),
     };
     return new MulticastSearch(searcher, group, "join('multicast')");
   }
 }
+
+/** Timers that do not keep the process alive. */
+const backgroundTimers: Pick<Timers, 'after'> = {
+  after(ms, run) {
+    const timer = systemTimers.after(ms, run);
+    timer.keepProcess?.(false);
+    return timer;
+  },
+};

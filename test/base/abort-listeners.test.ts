@@ -1,8 +1,8 @@
 // Calls that share an AbortSignal share one listener on it.
 import { getEventListeners } from 'node:events';
 import test from 'ava';
-import { onAbort } from '../../../src/client/requests/abort-listeners.ts';
-import { connect, type KeyvalError, startNode } from '../../../src/index.ts';
+import { onAbort } from '../../src/base/abort-listeners.ts';
+import { connect, type KeyvalError, startNode } from '../../src/index.ts';
 
 const listenersOf = (signal: AbortSignal): number => getEventListeners(signal, 'abort').length;
 

@@ -1,0 +1,115 @@
+import test from 'ava';
+import { AssertionError } from '../src/base/assert.ts';
+import type { TimerHandle } from '../src/base/ports.ts';
+import { Prng } from '../src/base/prng.ts';
+import { KeyvalError } from '../src/errors.ts';
+import { Backoff, delay, nextDelayMs, withTimeout } from '../src/waiting.ts';
+import fc from './helpers/fast-check.ts';
+
+const lowest = { u32: (): number => 0 };
+const highest = { u32: (): number => 2 ** 32 - 1 };
+
+const TABLE = [
+  { previousMs: 0, lowMs: 10, highMs: 10 },
+  { previousMs: 10, lowMs: 10, highMs: 30 },
+  { previousMs: 30, lowMs: 10, highMs: 90 },
+  { previousMs: 90, lowMs: 10, highMs: 100 },
+  { previousMs: 100, lowMs: 10, highMs: 100 },
+];
+
+for (const { previousMs, lowMs, highMs } of TABLE) {
+  test(`after ${previousMs} ms with base 10 and cap 100: ${lowMs} to ${highMs} ms`, (t) => {
+    t.is(nextDelayMs(previousMs, 10, 100, lowest), lowMs);
+    t.is(nextDelayMs(previousMs, 10, 100, highest), highMs);
+  });
+}
+
+test('delays are whole milliseconds from base to cap, whatever the luck', (t) => {
+  const limits = fc.tuple(fc.integer({ min: 1, max: 1_000 }), fc.integer({ min: 0, max: 100_000 }));
+  fc.assert(
+    fc.property(limits, fc.maxSafeNat(), ([baseMs, moreMs], seed) => {
+      const prng = new Prng(seed);
+      const backoff = new Backoff({ baseMs, capMs: baseMs + moreMs }, prng);
+      for (let attempt = 0; attempt < 50; attempt++) {
+        const delayMs = backoff.next();
+        if (!Number.isInteger(delayMs) || delayMs < baseMs || delayMs > baseMs + moreMs) return false;
+      }
+      return true;
+    }),
+  );
+  t.pass();
+});
+
+test('unlucky delays grow threefold to the cap; reset starts over', (t) => {
+  const backoff = new Backoff({ baseMs: 10, capMs: 500, growsFirstDelay: true }, highest);
+  t.deepEqual(
+    [backoff.next(), backoff.next(), backoff.next(), backoff.next(), backoff.next()],
+    [30, 90, 270, 500, 500],
+  );
+  backoff.reset();
+  t.is(backoff.next(), 30);
+});
+
+test('at the cap delays stay spread: clients that failed together do not come back together', (t) => {
+  const prng = new Prng(1);
+  const atCap = Array.from({ length: 1_000 }, () => nextDelayMs(500, 10, 500, prng));
+  t.true(new Set(atCap).size > 300);
+  t.true(atCap.filter((delayMs) => delayMs === 500).length < 20);
+});
+
+test('limits that make no sense are bugs', (t) => {
+  for (const [baseMs, capMs] of [
+    [0, 10],
+    [10, 9],
+    [0.5, 10],
+    [10, Number.POSITIVE_INFINITY],
+  ] as const) {
+    t.throws(() => new Backoff({ baseMs, capMs }, lowest), { instanceOf: AssertionError });
+  }
+});
+
+test('the first delay is exactly baseMs by default, and delays double without a random source', (t) => {
+  const delaysOf = (backoff: Backoff): number[] => Array.from({ length: 4 }, () => backoff.next());
+  t.deepEqual(delaysOf(new Backoff({ baseMs: 10, capMs: 100 }, highest)), [10, 30, 90, 100]);
+  t.deepEqual(delaysOf(new Backoff({ baseMs: 10, capMs: 50 })), [10, 20, 40, 50]);
+});
+
+/** Timers that fire only when the test says so. */
+class ManualTimers {
+  readonly pending: Set<() => void> = new Set();
+
+  after(_ms: number, run: () => void): TimerHandle {
+    this.pending.add(run);
+    return { cancel: () => void this.pending.delete(run) };
+  }
+
+  fire(): void {
+    for (const run of this.pending) run();
+  }
+}
+
+test('an abort ends a delay and cancels its timer, and an aborted signal starts no timer', async (t) => {
+  const [timers, controller] = [new ManualTimers(), new AbortController()];
+  const delayed = delay(timers, 10, controller.signal);
+  t.is(timers.pending.size, 1);
+  controller.abort();
+  await delayed;
+  await delay(timers, 10, controller.signal);
+  t.is(timers.pending.size, 0);
+});
+
+test('withTimeout ends with the result, undefined, the timeout error or KV_ABORTED, and leaves no timer', async (t) => {
+  const [timers, controller] = [new ManualTimers(), new AbortController()];
+  const endless = new Promise<never>(() => undefined);
+  const timeoutError = (): KeyvalError => new KeyvalError('KV_DEADLINE', 'no reply');
+  t.is(await withTimeout(Promise.resolve(7), { timers, ms: 10 }), 7);
+  const aborted = withTimeout(endless, { timers, ms: 10, signal: controller.signal });
+  controller.abort();
+  await t.throwsAsync(aborted, { code: 'KV_ABORTED' });
+  t.is(timers.pending.size, 0);
+  const silent = withTimeout(endless, { timers, ms: 10 });
+  const failing = withTimeout(endless, { timers, ms: 10, timeoutError });
+  timers.fire();
+  await t.throwsAsync(failing, { code: 'KV_DEADLINE' });
+  t.is(await silent, undefined);
+});
