@@ -7,7 +7,7 @@
  */
 import { randomInt } from 'node:crypto';
 import { createServer } from 'node:net';
-import { probe } from './start/addresses.ts';
+import { probe } from './cluster/addresses.ts';
 
 const HOST = '127.0.0.1';
 const FIRST_PORT = 10_000;

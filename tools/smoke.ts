@@ -9,8 +9,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import { nextFreePort, planAddresses } from './cluster/addresses.ts';
 import { NpmStart } from './smoke/npm-start.ts';
-import { nextFreePort, planAddresses } from './start/addresses.ts';
 
 const NODES = 3;
 /** Away from the default, on which a developer's own nodes may run. */

@@ -1,8 +1,8 @@
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import test from 'ava';
+import { probe } from '../../tools/cluster/addresses.ts';
 import { reservePort } from '../../tools/reserve-port.ts';
-import { probe } from '../../tools/start/addresses.ts';
 
 const COUNT = 100;
 

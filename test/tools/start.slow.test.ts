@@ -7,8 +7,8 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import test, { type ExecutionContext } from 'ava';
 import { connect } from '../../src/index.ts';
+import { type Address, format, planAddresses } from '../../tools/cluster/addresses.ts';
 import { NpmStart } from '../../tools/smoke/npm-start.ts';
-import { type Address, format, planAddresses } from '../../tools/start/addresses.ts';
 import { needs } from '../helpers/needs.ts';
 import { areFree, freePortFor } from './start/ports.ts';
 

@@ -5,7 +5,7 @@ import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { prepareStore } from '../upgrade/store-setups.ts';
+import { prepareStore } from '../cluster/store.ts';
 import type { Login } from './client.ts';
 import { HEALING } from './scenarios/faults.ts';
 import { type Course, type Scene, withScene } from './scene.ts';

@@ -3,8 +3,8 @@
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Prng } from '../../src/base/prng.ts';
+import { type ChaosNode, pauseProcess } from '../cluster/cluster.ts';
 import { type Fault, type FaultKind, shuffled } from './faults.ts';
-import { type ChaosNode, pauseProcess } from './nodes.ts';
 import { NO_FAULTS } from './relay.ts';
 import { Replacements } from './replacements.ts';
 import type { Scene } from './scene.ts';

@@ -1,6 +1,7 @@
 /** Defines the command-line options of `npm run chaos`. */
+
+import { STORE_KINDS, type StoreSetup } from '../cluster/store.ts';
 import { flag, oneOf, seed, someOf, type Tool, text, usage, whole } from '../options.ts';
-import { STORE_KINDS, type StoreSetup } from '../upgrade/store-setups.ts';
 import type { FaultCounts } from './faults.ts';
 import { FAULTS, type PlanOptions } from './service/plan.ts';
 

@@ -2,10 +2,11 @@
  * Simulates the permanent loss of a machine and replaces it with a new node at a different address. The workload's
  * clients are not reconfigured.
  */
+
+import type { ChaosNode } from '../cluster/cluster.ts';
 import type { Fault } from './faults.ts';
 import type { NodeHosts } from './hosts.ts';
 import { untilKeptBy, untilMember, untilRemoved } from './members.ts';
-import type { ChaosNode } from './nodes.ts';
 import type { Scene } from './scene.ts';
 
 export class Replacements {

@@ -5,12 +5,12 @@
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Client } from '../../src/index.ts';
+import { ChaosNodes, type ChaosNodesOptions } from '../cluster/cluster.ts';
 import { percent, rounded } from '../figures.ts';
 import { startThread, type Thread } from '../thread.ts';
 import { balancerOfRun, connectFrom, type Login } from './client.ts';
 import { type Hosts, hostsOf } from './hosts.ts';
 import { Load } from './load.ts';
-import { ChaosNodes, type ChaosNodesOptions } from './nodes.ts';
 import type { ChaosOptions } from './options.ts';
 import type { RelayNetwork } from './relay.ts';
 import { obstacleIn, viewsOf, type WhoIsWho, whoIsWho } from './who-is-who.ts';

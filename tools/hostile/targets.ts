@@ -10,7 +10,7 @@ import { PASSWORD, usersText } from '../../test/helpers/users.ts';
 import type { Certificates } from '../certificates.ts';
 import { plainHosts } from '../chaos/hosts.ts';
 import { Load } from '../chaos/load.ts';
-import { type ChaosNode, ChaosNodes } from '../chaos/nodes.ts';
+import { type ChaosNode, ChaosNodes } from '../cluster/cluster.ts';
 import type { AttackContext } from './attack.ts';
 import { TENANT } from './attacks/users.ts';
 

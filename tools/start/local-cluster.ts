@@ -3,8 +3,8 @@ import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { machineMemoryBytes } from '../../src/io/process/machine-memory.ts';
 import { defaultMemoryLimit } from '../../src/node/memory-limits.ts';
-import { type Address, format } from './addresses.ts';
-import { type NodeEnd, NodeProcess } from './node-process.ts';
+import { type Address, format } from '../cluster/addresses.ts';
+import { type NodeEnd, NodeProcess } from '../cluster/node-process.ts';
 
 export interface LocalClusterOptions {
   /** The program of a node, for example src/cli/keyval-node.ts. */

@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path';
 import { buildIfChanged } from '../build/build.ts';
-import { type Address, nextFreePort, planAddresses } from './addresses.ts';
+import { type Address, nextFreePort, planAddresses } from '../cluster/addresses.ts';
 import { ClusterDirectory } from './cluster-directory.ts';
 import { startLoad } from './load.ts';
 import { LocalCluster } from './local-cluster.ts';

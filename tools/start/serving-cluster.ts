@@ -8,8 +8,8 @@ import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import { nextFreePort, planAddresses } from '../cluster/addresses.ts';
 import { usage } from '../options.ts';
-import { nextFreePort, planAddresses } from './addresses.ts';
 import { LocalCluster } from './local-cluster.ts';
 
 const STOP_GRACE_MS = 5000;

@@ -1,7 +1,7 @@
 /** Restarts the nodes of `npm start` when they exit, so that users can kill a node and watch the failover. */
 import { setTimeout as delay } from 'node:timers/promises';
+import type { NodeEnd, NodeProcess } from '../cluster/node-process.ts';
 import type { LocalCluster } from './local-cluster.ts';
-import type { NodeEnd, NodeProcess } from './node-process.ts';
 import { abandonedText, restartedText, restartingText } from './texts.ts';
 
 export interface Supervision {

@@ -1,10 +1,10 @@
 /** The messages that `npm start` prints. */
 import { relative } from 'node:path';
 import { grantorWaitMs } from '../../src/base/clock-drift.ts';
-import type { Address } from './addresses.ts';
+import type { Address } from '../cluster/addresses.ts';
+import type { NodeProcess } from '../cluster/node-process.ts';
 import type { ClusterDirectory } from './cluster-directory.ts';
 import type { Casualty } from './local-cluster.ts';
-import type { NodeProcess } from './node-process.ts';
 
 export function startingText(nodes: number): string {
   return nodes === 1 ? 'Starting a node …' : `Starting ${nodes} nodes …`;

@@ -9,8 +9,8 @@ import { type Client, connect, type MembersAnswer } from '../../src/index.ts';
 import { type Check, nothing } from '../chaos/check.ts';
 import { plainHosts } from '../chaos/hosts.ts';
 import { insist } from '../chaos/insist.ts';
-import { ChaosNodes } from '../chaos/nodes.ts';
 import type { Say } from '../chaos/scene.ts';
+import { ChaosNodes } from '../cluster/cluster.ts';
 import { entryOf, present, type Version } from './versions.ts';
 
 const KEY = 'epochs go on';

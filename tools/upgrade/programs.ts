@@ -8,8 +8,8 @@ import { cp, mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type Check, nothing } from '../chaos/check.ts';
 import { plainHosts } from '../chaos/hosts.ts';
-import { ChaosNodes } from '../chaos/nodes.ts';
 import type { Say } from '../chaos/scene.ts';
+import { ChaosNodes } from '../cluster/cluster.ts';
 import { entryOf, present, type Version } from './versions.ts';
 
 const RUN_MS_MAX = 120_000;

@@ -10,14 +10,14 @@ import { judgeHistories } from '../chaos/judging.ts';
 import type { Load, LoadEnd } from '../chaos/load.ts';
 import { type JudgedLocks, judgeLocks, lockFailures, readLast } from '../chaos/locks/judging.ts';
 import { Programs } from '../chaos/locks/programs.ts';
-import type { ChaosNode } from '../chaos/nodes.ts';
 import { loadFailures, requestsOf } from '../chaos/report.ts';
 import { PARTITIONS, type Say, Scene } from '../chaos/scene.ts';
+import type { ChaosNode } from '../cluster/cluster.ts';
+import { prepareStore, type StoreSetup } from '../cluster/store.ts';
 import { rounded } from '../figures.ts';
 import { untilUpgraded, versionIn } from './cluster-version.ts';
 import { Keepsakes } from './keepsakes.ts';
 import { answeredOtherwise } from './new-calls.ts';
-import { prepareStore, type StoreSetup } from './store-setups.ts';
 import { entryOf, present, type Version } from './versions.ts';
 
 const NODES = 3;

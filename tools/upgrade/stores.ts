@@ -9,11 +9,11 @@ import { promisify } from 'node:util';
 import { type Client, connect } from '../../src/index.ts';
 import { type Check, nothing } from '../chaos/check.ts';
 import { plainHosts } from '../chaos/hosts.ts';
-import { ChaosNodes } from '../chaos/nodes.ts';
 import type { Say } from '../chaos/scene.ts';
+import { ChaosNodes } from '../cluster/cluster.ts';
+import { prepareStore, type StoreSetup } from '../cluster/store.ts';
 import { untilUpgraded } from './cluster-version.ts';
 import { changedSamples, type Samples, writeSamples } from './sample-keys.ts';
-import { prepareStore, type StoreSetup } from './store-setups.ts';
 import { entryOf, present, type Version } from './versions.ts';
 
 const HOSTS: readonly string[] = ['127.0.0.27', '127.0.0.28', '127.0.0.29'];

@@ -8,11 +8,11 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type Check, checkTable } from '../chaos/check.ts';
+import { STORE_KINDS, type StoreSetup } from '../cluster/store.ts';
 import { decimal, runTool, seed, someOf, text, whole } from '../options.ts';
 import { openDirectories } from './directories.ts';
 import { runPrograms } from './programs.ts';
 import { rollingUpgrade } from './rolling.ts';
-import { STORE_KINDS, type StoreSetup } from './store-setups.ts';
 import { openStores } from './stores.ts';
 import { RELEASED, RELEASED_VERSION_4, RELEASED_VERSION_5, type ReleasedVersion, released } from './versions.ts';
 

@@ -1,7 +1,7 @@
 /** Free ports for tests that start nodes, and waiting until they are free again. */
 import { setTimeout as delay } from 'node:timers/promises';
+import { type Address, planAddresses, probe } from '../../../tools/cluster/addresses.ts';
 import { reservePort } from '../../../tools/reserve-port.ts';
-import { type Address, planAddresses, probe } from '../../../tools/start/addresses.ts';
 
 /** A port that is free on the loopback addresses of `nodes` nodes. */
 export async function freePortFor(nodes: number): Promise<number> {

@@ -2,14 +2,14 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import test, { type ExecutionContext } from 'ava';
-import { planAddresses } from '../../../tools/start/addresses.ts';
+import { planAddresses } from '../../../tools/cluster/addresses.ts';
+import type { NodeProcess } from '../../../tools/cluster/node-process.ts';
 import { LocalCluster } from '../../../tools/start/local-cluster.ts';
-import type { NodeProcess } from '../../../tools/start/node-process.ts';
 import { supervise } from '../../../tools/start/supervisor.ts';
 import { folderFor } from '../../helpers/notes.ts';
 import { freePortFor } from './ports.ts';
 
-const entry = fileURLToPath(new URL('./fake-node.ts', import.meta.url));
+const entry = fileURLToPath(new URL('../cluster/fake-node.ts', import.meta.url));
 
 async function startSupervised(t: ExecutionContext, nodes: number, delayMs = 1) {
   delete process.env.FAKE_NODE;

@@ -5,8 +5,8 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Client } from '../../../src/client.ts';
 import { Child } from '../../child.ts';
+import type { NodeProcess } from '../../cluster/node-process.ts';
 import { percentile } from '../../figures.ts';
-import type { NodeProcess } from '../../start/node-process.ts';
 import { settlingArgs, type Usage } from '../micro/memory/gc-watch.ts';
 import { latencies, secondsFor } from '../store/comparison.ts';
 import { KeyvalCluster } from '../store/systems.ts';

@@ -6,7 +6,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { type Client, KeyvalError } from '../../../src/index.ts';
 import type { NodeHosts } from '../../chaos/hosts.ts';
 import { untilKeptBy, untilMember, untilRemoved } from '../../chaos/members.ts';
-import type { ChaosNode, ChaosNodes } from '../../chaos/nodes.ts';
+import type { ChaosNode, ChaosNodes } from '../../cluster/cluster.ts';
 import type { PhasedLoad } from './phased-load.ts';
 
 /** Long enough that the failover is over before the copying begins. */

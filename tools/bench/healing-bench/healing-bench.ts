@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Client } from '../../../src/index.ts';
 import { plainHosts } from '../../chaos/hosts.ts';
-import { ChaosNodes } from '../../chaos/nodes.ts';
+import { ChaosNodes } from '../../cluster/cluster.ts';
 import { machineFacts, machineText } from '../../figures.ts';
 import { type LoadOptions, loadTool } from '../../loadgen/options.ts';
 import { plainRequests } from '../../loadgen/requests.ts';

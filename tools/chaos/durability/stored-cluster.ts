@@ -8,10 +8,10 @@ import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { setTimeout } from 'node:timers/promises';
 import type { Client } from '../../../src/index.ts';
+import { format, nextFreePort, planAddresses } from '../../cluster/addresses.ts';
+import { NodeProcess } from '../../cluster/node-process.ts';
 import { usage } from '../../options.ts';
 import { PostgresServer, queryPostgres } from '../../postgres.ts';
-import { format, nextFreePort, planAddresses } from '../../start/addresses.ts';
-import { NodeProcess } from '../../start/node-process.ts';
 import { root } from '../../start/serving-cluster.ts';
 
 const NODES = 3;

@@ -8,7 +8,7 @@ import { closeSync, existsSync, openSync, readFileSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { pauseProcess } from '../nodes.ts';
+import { pauseProcess } from '../../cluster/cluster.ts';
 import type { ProgramAnswer, ProgramRequest, ProgramTask } from './program.ts';
 
 const presentEntry: string = fileURLToPath(new URL('program.ts', import.meta.url));

@@ -6,11 +6,11 @@
 import { KeyvalError } from '../../../src/errors.ts';
 import type { Client } from '../../../src/index.ts';
 import { buildIfChanged } from '../../build/build.ts';
+import { builtEntry, type ChaosNode } from '../../cluster/cluster.ts';
 import { rounded, tableText } from '../../figures.ts';
 import { root } from '../../start/serving-cluster.ts';
 import { connectFrom } from '../client.ts';
 import { judgeHistories } from '../judging.ts';
-import { builtEntry, type ChaosNode } from '../nodes.ts';
 import { loadFailures, type Outcome, requestLines } from '../report.ts';
 import { type Course, type Scene, withScene } from '../scene.ts';
 

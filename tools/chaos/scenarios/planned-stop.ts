@@ -3,10 +3,10 @@
  * partitions before it exits, so clients must see no errors.
  */
 import { setTimeout as delay } from 'node:timers/promises';
+import type { ChaosNode } from '../../cluster/cluster.ts';
 import { milliseconds, type Percentiles, percentilesOf, rounded, tableText } from '../../figures.ts';
 import { DEADLINE_MS } from '../client.ts';
 import { judgeHistories } from '../judging.ts';
-import type { ChaosNode } from '../nodes.ts';
 import { loadFailures, type Outcome, requestLines } from '../report.ts';
 import { type Course, type Scene, withScene } from '../scene.ts';
 import { partitionsOf } from '../who-is-who.ts';

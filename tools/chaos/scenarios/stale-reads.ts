@@ -5,9 +5,9 @@
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { Prng } from '../../../src/base/prng.ts';
+import { type ChaosNode, pauseProcess } from '../../cluster/cluster.ts';
 import { count, rounded, tableText } from '../../figures.ts';
 import { CountingWrites, DirectReader, isStale, type Read, readModes } from '../direct-reads.ts';
-import { type ChaosNode, pauseProcess } from '../nodes.ts';
 import type { Outcome } from '../report.ts';
 import { type Course, PARTITIONS, type Scene, withScene } from '../scene.ts';
 import { partitionOfKey } from '../watch.ts';

@@ -1,7 +1,7 @@
 /** Starts and stops one copy of examples/service/, and records how each of its processes ends. */
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { NodeProcess } from '../../start/node-process.ts';
+import { NodeProcess } from '../../cluster/node-process.ts';
 import { root } from '../../start/serving-cluster.ts';
 import type { Exit } from './observations.ts';
 

@@ -1,5 +1,5 @@
 /** Checks that the resident memory of a cache reaches a plateau, and stays within the size that the manual advises. */
-import { processBytesFor } from '../../src/node/memory-limits.ts';
+import { processBytesFor } from '../../../src/node/memory-limits.ts';
 
 const MIB = 1024 * 1024;
 

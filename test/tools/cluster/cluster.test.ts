@@ -6,9 +6,9 @@ import { fileURLToPath } from 'node:url';
 import test, { type ExecutionContext } from 'ava';
 import { machineMemoryBytes } from '../../../src/io/process/machine-memory.ts';
 import { defaultMemoryLimit } from '../../../src/node/memory-limits.ts';
-import { format, planAddresses } from '../../../tools/start/addresses.ts';
+import { format, planAddresses } from '../../../tools/cluster/addresses.ts';
 import { LocalCluster } from '../../../tools/start/local-cluster.ts';
-import { areFree, freePortFor } from './ports.ts';
+import { areFree, freePortFor } from '../start/ports.ts';
 
 const entry = fileURLToPath(new URL('./fake-node.ts', import.meta.url));
 const nodes = 3;

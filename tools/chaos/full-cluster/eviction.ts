@@ -3,9 +3,9 @@
  * round writes the limit once, with another value size.
  */
 import { setTimeout } from 'node:timers/promises';
-import { type Client, connect } from '../../src/index.ts';
-import type { MemoryFacts } from '../../src/protocol/node-facts.ts';
-import { ServingCluster } from '../start/serving-cluster.ts';
+import { type Client, connect } from '../../../src/index.ts';
+import type { MemoryFacts } from '../../../src/protocol/node-facts.ts';
+import { ServingCluster } from '../../start/serving-cluster.ts';
 
 const VALUE_BYTES = [1000, 300, 4000, 20_000, 1_500_000] as const;
 const LOCKS = 100;

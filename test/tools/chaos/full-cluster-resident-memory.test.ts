@@ -1,5 +1,5 @@
 import test from 'ava';
-import { checkResidentMemory } from '../../tools/full-cluster/resident-memory.ts';
+import { checkResidentMemory } from '../../../tools/chaos/full-cluster/resident-memory.ts';
 
 const MIB = 1024 * 1024;
 const LIMIT = 48 * MIB;

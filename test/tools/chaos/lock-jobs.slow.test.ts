@@ -1,11 +1,11 @@
 /** Jobs with every kind of child never overlap with the next holder. `npm run lock-jobs` runs random combinations. */
 import { fileURLToPath } from 'node:url';
 import test from 'ava';
-import { type Client, connect, type RunningNode, startNode } from '../../src/index.ts';
-import { CHILDREN, type Disturbance, type Outcome, type Plan, runTrial } from '../../tools/lock-jobs/trial.ts';
-import { needs } from '../helpers/needs.ts';
+import { type Client, connect, type RunningNode, startNode } from '../../../src/index.ts';
+import { CHILDREN, type Disturbance, type Outcome, type Plan, runTrial } from '../../../tools/chaos/lock-jobs/trial.ts';
+import { needs } from '../../helpers/needs.ts';
 
-const program = fileURLToPath(new URL('../../src/cli/bin/keyval.js', import.meta.url));
+const program = fileURLToPath(new URL('../../../src/cli/bin/keyval.js', import.meta.url));
 const all = Object.keys(CHILDREN) as Plan['children'];
 const cooperative = all.filter((kind) => kind !== 'stubborn');
 const check = needs('linux', 'script', 'flock').serial;

@@ -1,7 +1,7 @@
 /** Real nodes with real stores, stopped in order under load: once with a healthy store and once during an outage. */
 import test from 'ava';
-import { stops } from '../../tools/chaos/durability/stops.ts';
-import { needs } from '../helpers/needs.ts';
+import { stops } from '../../../tools/chaos/durability/stops.ts';
+import { needs } from '../../helpers/needs.ts';
 
 for (const [store, port] of [
   ['sqlite', 25_970],

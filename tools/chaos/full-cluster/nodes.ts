@@ -6,11 +6,11 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
-import { usage } from '../options.ts';
-import { PostgresServer } from '../postgres.ts';
-import { format, nextFreePort, planAddresses } from '../start/addresses.ts';
-import { NodeProcess } from '../start/node-process.ts';
-import type { Version } from '../upgrade/versions.ts';
+import { format, nextFreePort, planAddresses } from '../../cluster/addresses.ts';
+import { NodeProcess } from '../../cluster/node-process.ts';
+import { usage } from '../../options.ts';
+import { PostgresServer } from '../../postgres.ts';
+import type { Version } from '../../upgrade/versions.ts';
 
 export const FOUNDERS: readonly number[] = [0, 1, 2];
 /** The node that joins later, in place of a lost one. */

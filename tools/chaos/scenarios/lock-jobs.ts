@@ -3,11 +3,11 @@
  * signal, and that a job is terminated promptly when it loses its lock.
  */
 import { join } from 'node:path';
-import { Prng } from '../../src/base/prng.ts';
-import { connect } from '../../src/index.ts';
-import { runTool, seed, whole } from '../options.ts';
-import { root, ServingCluster } from '../start/serving-cluster.ts';
-import { CHILDREN, type Disturbance, type Outcome, type Plan, runTrial, SIGNALS } from './trial.ts';
+import { Prng } from '../../../src/base/prng.ts';
+import { connect } from '../../../src/index.ts';
+import { runTool, seed, whole } from '../../options.ts';
+import { root, ServingCluster } from '../../start/serving-cluster.ts';
+import { CHILDREN, type Disturbance, type Outcome, type Plan, runTrial, SIGNALS } from '../lock-jobs/trial.ts';
 
 /** The documented time in which a job ends after its lock is lost. */
 const LOST_MS_MAX = 1000;

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { overfillCache } from '../../tools/full-cluster/eviction.ts';
+import { overfillCache } from '../../../tools/chaos/full-cluster/eviction.ts';
 
 test('real nodes accept ten times their memory limit without a rejected write or a lost lock', async (t) => {
   t.timeout(180_000);

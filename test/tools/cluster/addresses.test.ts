@@ -1,8 +1,8 @@
 /** Where the nodes of `npm start` listen. */
 import { createServer } from 'node:net';
 import test from 'ava';
-import { format, nextFreePort, planAddresses, probe } from '../../../tools/start/addresses.ts';
-import { freePortFor } from './ports.ts';
+import { format, nextFreePort, planAddresses, probe } from '../../../tools/cluster/addresses.ts';
+import { freePortFor } from '../start/ports.ts';
 
 test('one address a node, or one port a node', async (t) => {
   const port = await freePortFor(3);

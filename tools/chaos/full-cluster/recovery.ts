@@ -3,9 +3,9 @@ import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
 import { promisify } from 'node:util';
-import { type Client, connect } from '../../src/index.ts';
-import { untilStored } from '../chaos/durability/filling.ts';
-import { present, type Version } from '../upgrade/versions.ts';
+import { type Client, connect } from '../../../src/index.ts';
+import { present, type Version } from '../../upgrade/versions.ts';
+import { untilStored } from '../durability/filling.ts';
 import { fillToLimit, tryPut, verifyBackup, verifyKeys, type Written } from './keys.ts';
 import { FOUNDERS, Nodes, type NodesOptions, SPARE } from './nodes.ts';
 

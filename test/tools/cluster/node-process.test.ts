@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import test from 'ava';
 import { askProcess } from '../../../tools/child.ts';
-import { NodeProcess } from '../../../tools/start/node-process.ts';
+import { NodeProcess } from '../../../tools/cluster/node-process.ts';
 import { startWithExitFirst } from '../../helpers/exit-first.ts';
 
 const entry = fileURLToPath(new URL('./fake-node.ts', import.meta.url));

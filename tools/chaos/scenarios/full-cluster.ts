@@ -3,12 +3,12 @@
  * operator intervention. With `--eviction`, it checks that a cache accepts many times its memory limit, and that its
  * resident memory reaches a plateau.
  */
-import { machineFacts, machineText } from '../figures.ts';
-import { bytes, flag, runTool, someOf, text, whole } from '../options.ts';
-import { present, released } from '../upgrade/versions.ts';
-import { overfillCache, type Round } from './eviction.ts';
-import { recoverFullCluster, type Step } from './recovery.ts';
-import { checkResidentMemory, mibText, ROUNDS_MIN } from './resident-memory.ts';
+import { machineFacts, machineText } from '../../figures.ts';
+import { bytes, flag, runTool, someOf, text, whole } from '../../options.ts';
+import { present, released } from '../../upgrade/versions.ts';
+import { overfillCache, type Round } from '../full-cluster/eviction.ts';
+import { recoverFullCluster, type Step } from '../full-cluster/recovery.ts';
+import { checkResidentMemory, mibText, ROUNDS_MIN } from '../full-cluster/resident-memory.ts';
 
 const MIB = 1024 * 1024;
 

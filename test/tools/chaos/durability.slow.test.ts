@@ -1,7 +1,7 @@
 /** Real nodes with real stores, all killed under load. */
 import test from 'ava';
-import { crashes, faultOf } from '../../tools/chaos/durability/crashes.ts';
-import { needs } from '../helpers/needs.ts';
+import { crashes, faultOf } from '../../../tools/chaos/durability/crashes.ts';
+import { needs } from '../../helpers/needs.ts';
 
 for (const [store, mode] of [
   ['sqlite', 'behind'],

@@ -10,9 +10,9 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { processBytesFor } from '../../src/node/memory-limits.ts';
+import type { NodeHosts } from '../chaos/hosts.ts';
 import { factsOf } from '../process-facts.ts';
-import { type NodeEnd, NodeProcess } from '../start/node-process.ts';
-import type { NodeHosts } from './hosts.ts';
+import { type NodeEnd, NodeProcess } from './node-process.ts';
 
 const presentEntry: string = fileURLToPath(new URL('../../src/cli/keyval-node.ts', import.meta.url));
 /** The node that `npm run build` makes. Unlike the sources, it has no TypeScript compiler in its memory. */

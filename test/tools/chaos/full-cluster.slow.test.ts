@@ -1,8 +1,8 @@
 /** Real nodes at their memory limit. `npm run full-cluster` runs the same steps with 256 MiB. */
 import test, { type ExecutionContext } from 'ava';
-import { type RecoveryOptions, recoverFullCluster } from '../../tools/full-cluster/recovery.ts';
-import { RELEASED_VERSION_4, released } from '../../tools/upgrade/versions.ts';
-import { needs } from '../helpers/needs.ts';
+import { type RecoveryOptions, recoverFullCluster } from '../../../tools/chaos/full-cluster/recovery.ts';
+import { RELEASED_VERSION_4, released } from '../../../tools/upgrade/versions.ts';
+import { needs } from '../../helpers/needs.ts';
 
 async function recover(t: ExecutionContext, options: Pick<RecoveryOptions, 'store' | 'filledBy'>): Promise<void> {
   t.timeout(600_000);

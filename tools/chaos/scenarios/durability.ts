@@ -4,10 +4,10 @@
  */
 import { digits, machineFacts, machineText, spreadOf, spreadText, table } from '../../figures.ts';
 import { decimal, flag, runTool, someOf, whole } from '../../options.ts';
-import { type CrashOptions, crashes } from './crashes.ts';
-import { type RateOptions, rates, type Turn } from './rates.ts';
-import { type StopOptions, type StopRound, stops } from './stops.ts';
-import type { Setup } from './stored-cluster.ts';
+import { type CrashOptions, crashes } from '../durability/crashes.ts';
+import { type RateOptions, rates, type Turn } from '../durability/rates.ts';
+import { type StopOptions, type StopRound, stops } from '../durability/stops.ts';
+import type { Setup } from '../durability/stored-cluster.ts';
 
 await runTool(
   {

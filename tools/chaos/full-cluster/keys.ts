@@ -4,9 +4,9 @@
  */
 import { createReadStream } from 'node:fs';
 import { setTimeout } from 'node:timers/promises';
-import { WireRowReader } from '../../src/base/wire-rows.ts';
-import { readBackup } from '../../src/durable/backup-reader.ts';
-import { type Client, KeyvalError } from '../../src/index.ts';
+import { WireRowReader } from '../../../src/base/wire-rows.ts';
+import { readBackup } from '../../../src/durable/backup-reader.ts';
+import { type Client, KeyvalError } from '../../../src/index.ts';
 
 const LOOPS = 32;
 /** Longer than it takes a replica to report that it has free memory again. */
