@@ -1,4 +1,5 @@
 /** A real Express application in two processes, on a cluster of three processes of which one is killed. */
+
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import test, { type ExecutionContext } from 'ava';
@@ -18,9 +19,9 @@ async function startApp(t: ExecutionContext, url: string): Promise<number> {
 
 test('sessions and rate limits are exact while a node is killed', async (t) => {
   const cluster = await servingCluster(t, await reservePort());
-  const url = `keyval://${cluster.addresses.join(',')}`;
+  const url = `keyval://${cluster.endpoints.join(',')}`;
   const ports = await Promise.all([startApp(t, url), startApp(t, url)]);
-  await using kv = await cluster.client();
+  await using kv = await cluster.connect();
   const users = Array.from({ length: USERS }, (_, index) => `user${index}`);
   await until(async () => (await kv.admin().partitions()).every(({ inSync }) => inSync.length > 1));
   const victim = (await kv.locate('rate-limit/user0/.keep')).primary;
@@ -31,7 +32,8 @@ test('sessions and rate limits are exact while a node is killed', async (t) => {
     const replies: string[] = [];
     let cookie = '';
     for (let visit = 1; visit <= LIMIT + 2; visit += 1) {
-      if (user === 'user0' && visit === LIMIT / 2) exits.push(cluster.kill(cluster.addresses.indexOf(victim ?? '')));
+      if (user === 'user0' && visit === LIMIT / 2)
+        exits.push(cluster.node(cluster.endpoints.indexOf(victim ?? '')).kill());
       const response = await fetch(`http://127.0.0.1:${ports[visit % 2]}/?user=${user}`, { headers: { cookie } });
       cookie = response.headers.getSetCookie()[0]?.split(';')[0] ?? cookie;
       const body = await response.text();

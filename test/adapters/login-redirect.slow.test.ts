@@ -1,4 +1,5 @@
 /** A browser follows a redirect as soon as it has the headers, while express-session is still saving the session. */
+
 import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import type { ExecutionContext } from 'ava';
@@ -37,8 +38,8 @@ async function countLogins(
   storesOf: (one: Client, other: Client) => [Store, Store],
 ): Promise<unknown> {
   const cluster = await servingCluster(t, await reservePort());
-  await using kv = await cluster.client();
-  await using other = await cluster.client();
+  await using kv = await cluster.connect();
+  await using other = await cluster.connect();
   await until(async () => (await kv.admin().partitions()).every(({ inSync }) => inSync.length === 3));
   const app = express();
   app.get(['/', '/favicon.ico'], (_, response) => response.send('<title>Log in</title>'));

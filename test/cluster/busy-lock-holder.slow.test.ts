@@ -1,8 +1,9 @@
 /** L4: programs that hold a lock and come round to nothing, while the node that keeps the lock dies. Real processes. */
+
 import test, { type ExecutionContext } from 'ava';
 import { type Client, connect } from '../../src/index.ts';
 import { HolderProcess } from '../helpers/holder-process.ts';
-import { ProcessCluster, servingCluster } from '../helpers/process-cluster.ts';
+import { clusterFor, servingCluster } from '../helpers/process-cluster.ts';
 
 const PORT = 28_700;
 const LARGE_BUDGET_MS = 60_000;
@@ -27,24 +28,23 @@ async function isKept(t: ExecutionContext, holder: HolderProcess, other: Client)
 
 test.serial('the primary dies while the holder is busy: its other thread follows, and the lock is kept', async (t) => {
   const cluster = await servingCluster(t, PORT);
-  const { addresses } = cluster;
+  const { endpoints: addresses } = cluster;
   const other = await watcher(t, addresses);
   const options = { endpoints: addresses, key: 'k', connect: holding, blockMs: BLOCK_MS, waits: true };
   const holder = new HolderProcess(t, options);
   const { partition } = await holder.tells('granted');
   const partitions = await other.admin().partitions();
   await holder.tells('blocking');
-  await cluster.kill(addresses.indexOf(partitions[partition]?.primary as string));
+  await cluster.node(addresses.indexOf(partitions[partition]?.primary as string)).kill();
   await isKept(t, holder, other);
 });
 
 test.serial('a node in the program of the holder: the lock that another node keeps is kept', async (t) => {
   const addresses = [1, 2, 3].map((host) => `127.0.0.${host}:${PORT + 1}`);
-  const cluster = new ProcessCluster(addresses);
-  t.teardown(() => cluster.stop());
+  const cluster = clusterFor(t, { addresses });
   // The last one is primary of everything, as long as primaries stand together.
   const options = { endpoints: addresses, key: 'k', connect: holding, blockMs: BLOCK_MS, waits: true, embedded: true };
   const holder = new HolderProcess(t, options);
-  await Promise.all([cluster.start(1), cluster.start(2)]);
+  await Promise.all([cluster.node(1).start(), cluster.node(2).start()]);
   await isKept(t, holder, await watcher(t, addresses.slice(1)));
 });

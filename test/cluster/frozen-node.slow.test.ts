@@ -1,4 +1,5 @@
 // A member that neither answers nor goes away, and then is back: SIGSTOP, SIGCONT.
+
 import test, { type ExecutionContext } from 'ava';
 import { getk, OWNER } from '../helpers/bodies.ts';
 import { servingCluster } from '../helpers/process-cluster.ts';
@@ -13,15 +14,15 @@ const parts = { args: ['--partitions', String(PARTITIONS)] };
 
 test.serial('R18, R19: while a member is frozen the others go on, and it catches up when it wakes', async (t) => {
   const cluster = await servingCluster(t, PORT, parts);
-  const kv = await cluster.client({ timeoutMs: 5000 });
+  const kv = await cluster.connect({ timeoutMs: 5000 });
   t.teardown(() => kv.close());
-  await spreadPrimaries(kv, cluster.addresses);
+  await spreadPrimaries(kv, cluster.endpoints);
   const counting = new Counting(kv);
   await counting.goOn();
-  cluster.signal(FROZEN, 'SIGSTOP');
+  void cluster.node(FROZEN).signal('SIGSTOP');
   await counting.goOn(60);
-  cluster.signal(FROZEN, 'SIGCONT');
-  const isBack = await statusWith(kv, (status) => (primariesOf(status, cluster.addresses)[FROZEN] as number) > 0);
+  void cluster.node(FROZEN).signal('SIGCONT');
+  const isBack = await statusWith(kv, (status) => (primariesOf(status, cluster.endpoints)[FROZEN] as number) > 0);
   t.not(isBack, null, 'it is in sync, and has primaries again');
   const { held, acknowledged } = await counting.stop();
   t.deepEqual(counting.complaints, []);
@@ -52,16 +53,16 @@ test.serial(
   'R12, R16: a primary that was frozen never answers from the past, nor takes what came meanwhile',
   async (t) => {
     const cluster = await servingCluster(t, PORT + 1, parts);
-    const kv = await cluster.client({ timeoutMs: 10_000 });
+    const kv = await cluster.connect({ timeoutMs: 10_000 });
     t.teardown(() => kv.close());
-    await spreadPrimaries(kv, cluster.addresses);
-    const raw = await RawClient.login(cluster.addresses[FROZEN] as string, { flags: 1 });
+    await spreadPrimaries(kv, cluster.endpoints);
+    const raw = await RawClient.login(cluster.endpoints[FROZEN] as string, { flags: 1 });
     t.teardown(() => raw.destroy());
     const key = await keyOf(t, raw);
     const session = new RawSession(raw, PARTITIONS);
     t.is((await session.write('PUTK', { key, payload: 'old' })).opcode, 'DONE');
 
-    cluster.signal(FROZEN, 'SIGSTOP');
+    void cluster.node(FROZEN).signal('SIGSTOP');
     await kv.put(key, 'new'); // its successor has taken over
     const reads = [STRICT, LEASE, AS_TOLD].map((flags) => {
       const messageId = nextMessageId();
@@ -71,7 +72,7 @@ test.serial(
     const late = await session.body({ key, payload: 'late' });
     const lateId = nextMessageId();
     raw.send('PUTK', lateId, late);
-    cluster.signal(FROZEN, 'SIGCONT');
+    void cluster.node(FROZEN).signal('SIGCONT');
 
     for (const messageId of reads) {
       const reply = await raw.reply(messageId);
@@ -81,7 +82,7 @@ test.serial(
     t.true(['MOVD', 'KV_AMBIGUOUS', 'KV_NO_QUORUM'].includes(codeIn(answer)), describe(answer));
     t.is(await kv.get(key), 'new');
     // The same write under the same sequence takes effect at the successor, which has the session: once.
-    const other = await RawClient.login(cluster.addresses[0] as string, { owner: OWNER });
+    const other = await RawClient.login(cluster.endpoints[0] as string, { owner: OWNER });
     t.teardown(() => other.destroy());
     const first = await other.request('PUTK', nextMessageId(), late);
     const again = await other.request('PUTK', nextMessageId(), late);

@@ -1,20 +1,20 @@
 // A cluster that grows from one node, and one of two machines and a witness: they go on, and never silently empty.
+
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import { type Client, connect, type MemberFacts } from '../../src/index.ts';
-import { ProcessCluster } from '../helpers/process-cluster.ts';
+import type { ProcessCluster } from '../../tools/cluster/cluster.ts';
+import { clusterFor, untilLogged } from '../helpers/process-cluster.ts';
 
 const PORT = 26_280;
 const ARGS = ['--partitions', '8', '--max-lease', '1s'];
 
 function clusterOf(t: ExecutionContext, port: number, hosts: readonly number[], directories: string): ProcessCluster {
   const addresses = hosts.map((host) => `127.0.0.${host}:${port}`);
-  const cluster = new ProcessCluster(addresses, { directories, args: ARGS });
-  t.teardown(() => cluster.stop());
-  return cluster;
+  return clusterFor(t, { addresses, folder: directories, hasState: true, args: ARGS });
 }
 
 function folder(t: ExecutionContext): string {
@@ -38,8 +38,8 @@ test.serial(
     const directories = folder(t);
     const one = clusterOf(t, PORT, [1], directories);
     const three = clusterOf(t, PORT, [1, 2, 3], directories);
-    await one.start(0);
-    const kv = await three.client({ timeoutMs: 20_000, leaseMs: 1000 });
+    await one.node(0).start();
+    const kv = await three.connect({ timeoutMs: 20_000, leaseMs: 1000 });
     t.teardown(() => kv.close());
     await kv.put('answer', '42');
     const errors: unknown[] = [];
@@ -50,18 +50,18 @@ test.serial(
         await sleep(10);
       }
     })();
-    await Promise.all([three.start(1), three.start(2)]);
+    await Promise.all([three.node(1).start(), three.node(2).start()]);
     await copies(kv, 3);
     isGrowing = false;
     await steady;
     t.deepEqual(errors, []);
     t.is((await kv.admin().partitions()).length, 8);
 
-    await Promise.all([one.kill(0), three.kill(1), three.kill(2)]);
-    one.launch(0);
-    three.launch(1);
-    three.launch(2);
-    await three.logged('partitions lost');
+    await Promise.all([one.node(0).kill(), three.node(1).kill(), three.node(2).kill()]);
+    one.node(0).launch();
+    three.node(1).launch();
+    three.node(2).launch();
+    await untilLogged(three, 'partitions lost');
     const said = await kv.get('answer', { timeoutMs: 3000 }).then(
       (value) => `value ${value}`,
       ({ code }) => code,
@@ -74,16 +74,16 @@ test.serial(
 
 test.serial('R8: of two machines and a witness one can stop, and the other goes on', async (t) => {
   const cluster = clusterOf(t, PORT + 1, [1, 2, 3], folder(t));
-  await Promise.all([cluster.start(0), cluster.start(1), cluster.start(2, '--witness')]);
-  const kv = await cluster.client({ timeoutMs: 20_000, leaseMs: 1000 });
+  await Promise.all([cluster.node(0).start(), cluster.node(1).start(), cluster.node(2).start({ args: ['--witness'] })]);
+  const kv = await cluster.connect({ timeoutMs: 20_000, leaseMs: 1000 });
   t.teardown(() => kv.close());
   await kv.put('key', 'both');
-  await cluster.kill(1);
+  await cluster.node(1).kill();
   await kv.put('key', 'one');
   t.is(await kv.get('key'), 'one');
-  await cluster.start(1);
+  await cluster.node(1).start();
   await copies(kv, 2);
-  await cluster.kill(0);
+  await cluster.node(0).kill();
   t.is(await kv.get('key'), 'one', 'the other has caught up');
 });
 
@@ -91,8 +91,8 @@ test.serial(
   'H10, H12: replicas change, the commander is removed through itself, and its directory is refused',
   async (t) => {
     const cluster = clusterOf(t, PORT + 2, [1, 2, 3], folder(t));
-    await Promise.all([0, 1, 2].map((index) => cluster.start(index)));
-    const kv = await cluster.client({ timeoutMs: 20_000, leaseMs: 1000 });
+    await Promise.all([0, 1, 2].map((index) => cluster.node(index).start()));
+    const kv = await cluster.connect({ timeoutMs: 20_000, leaseMs: 1000 });
     t.teardown(() => kv.close());
     await kv.put('key', 'kept');
     const admin = kv.admin({ timeoutMs: 20_000 });
@@ -106,9 +106,9 @@ test.serial(
     await near.admin({ timeoutMs: 20_000 }).removeMember(address);
     while ((await near.admin().members()).members.length > 2) await sleep(50);
     t.is(await near.get('key', { timeoutMs: 20_000 }), 'kept');
-    await cluster.kill(slot);
-    cluster.launch(slot);
-    t.regex(`${(await cluster.logged('this node cannot go on')).message}`, /an operator has removed this node/);
+    await cluster.node(slot).kill();
+    cluster.node(slot).launch();
+    t.regex(`${(await untilLogged(cluster, 'this node cannot go on')).message}`, /an operator has removed this node/);
     await kv.put('key', 'written by two');
   },
 );

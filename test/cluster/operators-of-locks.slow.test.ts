@@ -1,4 +1,5 @@
 /** L14: locks of three nodes as operators see them, and what is known of a loss when the primary that saw it is gone. */
+
 import test from 'ava';
 import { servingCluster } from '../helpers/process-cluster.ts';
 
@@ -6,8 +7,8 @@ const PORT = 28_950;
 
 test('all nodes are asked; a break, and what is known of it, outlive the primary', async (t) => {
   const cluster = await servingCluster(t, PORT, { args: ['--partitions', '16'] });
-  await using holder = await cluster.client({ name: 'holder:1' });
-  await using operator = await cluster.client({ name: 'operator:2', timeoutMs: 20_000 });
+  await using holder = await cluster.connect({ name: 'holder:1' });
+  await using operator = await cluster.connect({ name: 'operator:2', timeoutMs: 20_000 });
   const keys = Array.from({ length: 40 }, (_, at) => `lock ${at}`);
   const held = await Promise.all(keys.map((key) => holder.lock(key, { label: 'many' })));
   const admin = operator.admin();
@@ -25,7 +26,7 @@ test('all nodes are asked; a break, and what is known of it, outlive the primary
 
   const { partition } = await admin.lock('lock 0');
   const primary = (await admin.partitions()).find((one) => one.partition === partition)?.primary ?? '';
-  await cluster.kill(cluster.addresses.indexOf(primary));
+  await cluster.node(cluster.endpoints.indexOf(primary)).kill();
   const { lock, losses } = await admin.lock('lock 0');
   t.is(lock, null);
   t.like(losses[0], { cause: 'broken', name: 'holder:1', by: 'operator:2', label: 'many', token: held[0]?.token });

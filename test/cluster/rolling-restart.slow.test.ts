@@ -1,6 +1,8 @@
 // Nodes restarted in order, one after the other, under load (R17): clients see redirects, and nothing else.
+
 import test from 'ava';
-import { keepingCluster, type ProcessCluster, servingCluster } from '../helpers/process-cluster.ts';
+import type { ProcessCluster } from '../../tools/cluster/cluster.ts';
+import { servingCluster } from '../helpers/process-cluster.ts';
 import { Counting, replicasOf } from './support/counting.ts';
 
 const PORT = 26_500;
@@ -8,15 +10,15 @@ const PORT = 26_500;
 const restarted = test.macro<[cluster: (t: Parameters<typeof servingCluster>[0]) => Promise<ProcessCluster>]>(
   async (t, start) => {
     const cluster = await start(t);
-    const kv = await cluster.client({ timeoutMs: 5000 });
+    const kv = await cluster.connect({ timeoutMs: 5000 });
     t.teardown(() => kv.close());
     const lock = await kv.lock('held all the time');
     const counting = new Counting(kv);
     await counting.goOn();
     for (const index of [0, 1, 2]) {
-      t.is(await cluster.end(index, 'SIGTERM'), 0);
+      t.is((await cluster.node(index).signal('SIGTERM')).code, 0);
       await counting.goOn();
-      t.is((await cluster.start(index)).type, 'ready');
+      await cluster.node(index).start();
       await counting.goOn();
       t.deepEqual(counting.complaints, [], `node ${index + 1} restarted`);
     }
@@ -29,7 +31,9 @@ const restarted = test.macro<[cluster: (t: Parameters<typeof servingCluster>[0])
   },
 );
 
-test.serial('R17: with state directories', restarted, (t) => keepingCluster(t, PORT, '--partitions', '16'));
+test.serial('R17: with state directories', restarted, (t) =>
+  servingCluster(t, PORT, { hasState: true, args: ['--partitions', '16'] }),
+);
 test.serial('R17: without: each incarnation joins as another node', restarted, (t) =>
   servingCluster(t, PORT + 1, { args: ['--partitions', '16'] }),
 );

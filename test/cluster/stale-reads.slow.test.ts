@@ -1,4 +1,5 @@
 // R13 in real life: the primary is frozen, and what the others hold can still be read, with its age.
+
 import test from 'ava';
 import type { Client, Entry } from '../../src/index.ts';
 import { servingCluster } from '../helpers/process-cluster.ts';
@@ -19,7 +20,7 @@ async function staleUntil(
 
 test.serial('R13: while its primary is frozen a key can be read stale, with an age that grows', async (t) => {
   const cluster = await servingCluster(t, PORT);
-  const kv = await cluster.client({ timeoutMs: 20_000 });
+  const kv = await cluster.connect({ timeoutMs: 20_000 });
   t.teardown(() => kv.close());
   const keys = Array.from({ length: 30 }, (_, index) => `key:${index}`);
   const revisions = await Promise.all(keys.map((key) => kv.put(key, 'value')));
@@ -34,21 +35,21 @@ test.serial('R13: while its primary is frozen a key can be read stale, with an a
     }
   }
   const frozen = 1;
-  cluster.signal(frozen, 'SIGSTOP');
+  void cluster.node(frozen).signal('SIGSTOP');
   const entries = await Promise.all(keys.map((key) => kv.getEntry(key, { reads: 'stale' })));
   for (const [index, entry] of entries.entries()) {
     t.like(entry, { value: 'value', revision: revisions[index], ttlMs: null });
     t.true(entry?.staleMs !== null);
   }
   // Two of three frozen: nobody can take over, and the third answers what it has; it gets older.
-  cluster.signal(0, 'SIGSTOP');
+  void cluster.node(0).signal('SIGSTOP');
   const alone = await staleUntil(kv, keys[0] as string, ({ staleMs }) => (staleMs ?? 0) > 700);
   t.is(alone.value, 'value');
   await Promise.all(
     keys.map((key) => kv.getEntry(key, { reads: 'stale' }).then((entry) => t.is(entry?.value, 'value'))),
   );
-  cluster.signal(0, 'SIGCONT');
-  cluster.signal(frozen, 'SIGCONT');
+  void cluster.node(0).signal('SIGCONT');
+  void cluster.node(frozen).signal('SIGCONT');
   await kv.put(keys[0] as string, 'after');
   t.is((await staleUntil(kv, keys[0] as string, ({ value }) => value === 'after')).value, 'after');
 });

@@ -1,4 +1,5 @@
 /** C27: the bound of a token bucket on three node processes, whose primary is killed under load. */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
 import { bucketKey } from '../../src/client/recipes/names.ts';
@@ -12,14 +13,14 @@ import {
   NAME,
   tightestInterval,
 } from '../client/recipes/support/bucket-load.ts';
-import { keepingCluster } from '../helpers/process-cluster.ts';
+import { servingCluster } from '../helpers/process-cluster.ts';
 
 const PORT = 26_937;
 const REFILLED_TOKENS = 100;
 
 test('C27: 64 callers take no more than the capacity and the refill in any interval of a failover', async (t) => {
-  const cluster = await keepingCluster(t, PORT, '--partitions', '4');
-  const clients = await Promise.all(Array.from({ length: 4 }, () => cluster.client({ timeoutMs: 60_000 })));
+  const cluster = await servingCluster(t, PORT, { hasState: true, args: ['--partitions', '4'] });
+  const clients = await Promise.all(Array.from({ length: 4 }, () => cluster.connect({ timeoutMs: 60_000 })));
   t.teardown(() => Promise.all(clients.map((client) => client.close())));
   const kv = clients[0] as Client;
   const startMs = performance.now();
@@ -30,7 +31,7 @@ test('C27: 64 callers take no more than the capacity and the refill in any inter
   };
   await untilTaken(BUCKET.capacity + REFILLED_TOKENS);
   const { primary } = await kv.locate(bucketKey(NAME, ID));
-  await cluster.kill(cluster.addresses.indexOf(primary as string));
+  await cluster.node(cluster.endpoints.indexOf(primary as string)).kill();
   await untilTaken(load.tokens + 2 * REFILLED_TOKENS);
   const tightest = tightestInterval(load.allowed);
   const seconds = (performance.now() - startMs) / 1000;

@@ -2,14 +2,15 @@
  * Runs examples/service/ against one node while its locks are busy or lost. test/tools/chaos/service-run.slow.test.ts
  * runs it through outages.
  */
+
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { type Client, startNode } from '../../src/index.ts';
 import { buildIfChanged } from '../../tools/build/build.ts';
 import { Copy } from '../../tools/chaos/service/copy.ts';
+import { root } from '../../tools/cluster/checkout.ts';
 import { reservePort } from '../../tools/reserve-port.ts';
-import { root } from '../../tools/start/serving-cluster.ts';
 import { until } from '../helpers/http.ts';
 import { folderFor } from '../helpers/notes.ts';
 

@@ -41,7 +41,7 @@ for (const { name, does, run } of attacks.filter((attack) => !long.split(' ').in
     t.true(tally.attempts > 0);
     t.deepEqual(tally.findings.texts, []);
     t.is(tally.hangs, 0);
-    t.true([...cluster.all, ...lone.all].every(({ isUp }) => isUp));
+    t.true([...cluster.nodes, ...lone.nodes].every(({ isUp }) => isUp));
     t.deepEqual([...cluster.complaints, ...lone.complaints], []);
     t.deepEqual((await load.figures()).errors, []);
   });

@@ -1,4 +1,5 @@
 /** The HTTP routes for browsing keys: details, folders and hot keys. */
+
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
@@ -180,13 +181,13 @@ test('hot keys are summed over the nodes, and one that an older node reports ine
 test('folders and details are complete after a failover, and hot keys name the lost node', async (t) => {
   t.timeout(120_000);
   const nodes = await servingCluster(t, 24_710);
-  await using client = await nodes.client({ timeoutMs: 30_000 });
+  await using client = await nodes.connect({ timeoutMs: 30_000 });
   const names = Array.from({ length: 20 }, (_, index) => `${10 + index}`);
   await Promise.all(names.flatMap((name) => [name, `${name}/a`, `${name}/b`]).map((key) => client.put(key, 'v')));
-  const ask = httpOf(nodes.addresses[0] as string);
+  const ask = httpOf(nodes.endpoints[0] as string);
   const query = 'prefix=&delimiter=/&details&limit=7';
-  await nodes.kill(2);
-  t.true((await ask('GET /hot-keys')).json.unreachable.includes(nodes.addresses[2]));
+  await nodes.node(2).kill();
+  t.true((await ask('GET /hot-keys')).json.unreachable.includes(nodes.endpoints[2]));
   let rows: string[] = [];
   // A page may fail with 503 while the partitions fail over, but a listing that succeeds must be complete.
   await until(async () => {

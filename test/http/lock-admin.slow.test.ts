@@ -13,7 +13,7 @@ const FORBIDDEN = { status: 403, json: { code: 'KV_FORBIDDEN' } };
 
 async function start(t: ExecutionContext, port: number) {
   const { nodes, connect } = await dashboardCluster(t, port, '--partitions', '8');
-  const as = (user: string): Ask => httpOf(nodes.addresses[0] as string, { auth: `${user}:${PASSWORD}` });
+  const as = (user: string): Ask => httpOf(nodes.endpoints[0] as string, { auth: `${user}:${PASSWORD}` });
   const named = (name: string): Promise<Client> => connect({ name });
   return { nodes, named, ops: as('ops'), shop: as('shop') };
 }
@@ -105,14 +105,14 @@ test.serial('the graph lists cycles first, and listings survive a frozen and a d
     'Bob Alice 1',
   ]);
 
-  nodes.signal(2, 'SIGSTOP');
+  void nodes.node(2).signal('SIGSTOP');
   const frozen = await ops('GET /locks');
   t.true(frozen.json.matching === 42 || (frozen.json.truncated && frozen.json.silentPartitions > 0));
-  await nodes.kill(2);
+  await nodes.node(2).kill();
   t.like(await read(ops, '/locks', ({ matching }) => matching === 42), { truncated: false });
 
   // Without a majority, no primary can vouch for its locks.
-  await nodes.kill(1);
+  await nodes.node(1).kill();
   await until(async () => (await ops('GET /locks')).json.silentPartitions === 8);
   t.like((await ops('GET /locks?limit=5')).json, { locks: { length: 0 }, truncated: true });
   t.like((await ops('GET /locks/graph?limit=5')).json, { isComplete: false });

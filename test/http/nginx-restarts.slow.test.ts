@@ -1,16 +1,17 @@
 /** Clients behind examples/nginx.conf while the nodes of a cluster restart. */
+
 import { setTimeout as delay } from 'node:timers/promises';
 import { connect } from '../../src/index.ts';
 import { reservePort } from '../../tools/reserve-port.ts';
 import { httpOf } from '../helpers/http.ts';
 import { needs } from '../helpers/needs.ts';
 import { startNginx } from '../helpers/nginx.ts';
-import { keepingCluster } from '../helpers/process-cluster.ts';
+import { servingCluster } from '../helpers/process-cluster.ts';
 
 needs('nginx')('a rolling restart and a crash lose no lock, fail no read and repeat no write', async (t) => {
   t.timeout(180_000);
-  const cluster = await keepingCluster(t, await reservePort(), '--partitions', '8');
-  const proxy = await startNginx(t, { upstreams: cluster.addresses });
+  const cluster = await servingCluster(t, await reservePort(), { hasState: true, args: ['--partitions', '8'] });
+  const proxy = await startNginx(t, { upstreams: cluster.endpoints });
   await using kv = await connect(`ws://${proxy.address}/`, { renewal: 'main' });
   const locks = await Promise.all([...'abcdef'].map(async (key) => [key, await kv.lock(key)] as const));
   const ask = httpOf(proxy.address);
@@ -24,8 +25,8 @@ needs('nginx')('a rolling restart and a crash lose no lock, fail no read and rep
   const traffic = [repeat(reads, 'GET /kv/count'), repeat(writes, 'POST /atomic', '[{"incr":"count"}]')];
   const stops = ['SIGTERM', 'SIGTERM', 'SIGTERM', 'SIGKILL'] as const;
   for (const [turn, signal] of stops.entries()) {
-    await cluster.end(turn % 3, signal);
-    t.like(await cluster.start(turn % 3), { type: 'ready' });
+    await cluster.node(turn % 3).signal(signal);
+    await cluster.node(turn % 3).start();
   }
   isRunning = false;
   await Promise.all(traffic);

@@ -1,10 +1,11 @@
 /** `GET /status` and `GET /partitions` on real nodes that are healthy, frozen, dead or not part of a cluster yet. */
+
 import assert from 'node:assert/strict';
 import test from 'ava';
 import type { PartitionsDocument, StatusDocument } from '../../src/documents/status-json.ts';
 import type { CounterFacts } from '../../src/protocol/node-facts.ts';
 import { type Ask, httpOf, until } from '../helpers/http.ts';
-import { ProcessCluster } from '../helpers/process-cluster.ts';
+import { clusterFor } from '../helpers/process-cluster.ts';
 import { PASSWORD } from '../helpers/users.ts';
 import { dashboardCluster } from '../ui/support/cluster.ts';
 
@@ -37,7 +38,7 @@ const isHealthy = ({ health }: StatusDocument): boolean => health.level === 'hea
 
 test.serial('a restricted user follows a cluster from healthy to a frozen member to a lost majority', async (t) => {
   const { nodes, connect } = await dashboardCluster(t, PORT);
-  const [first = '', , third = ''] = nodes.addresses;
+  const [first = '', , third = ''] = nodes.endpoints;
   const http = httpOf(first);
   const when = (holds: (status: StatusDocument) => boolean): Promise<StatusDocument> => statusWhen(http, holds, SHOP);
   const partitions = async (query = ''): Promise<PartitionsDocument> =>
@@ -83,7 +84,7 @@ test.serial('a restricted user follows a cluster from healthy to a frozen member
   for (const query of ['offset=-1', 'limit=0', 'unhealthy=maybe', 'of=x'])
     t.is((await http(`GET /partitions?${query}`, '', SHOP)).status, 400, query);
 
-  nodes.signal(2, 'SIGSTOP');
+  void nodes.node(2).signal('SIGSTOP');
   const frozen = await when(
     ({ nodes, health, partitions, isMapOutdated }) =>
       nodes.some(({ address, state }) => address === third && state === 'down') &&
@@ -98,7 +99,7 @@ test.serial('a restricted user follows a cluster from healthy to a frozen member
   const unhealthy = await partitions('?unhealthy');
   t.is(unhealthy.partitions.filter(({ missing }) => missing.includes(third)).length, 32);
 
-  await nodes.kill(1);
+  await nodes.node(1).kill();
   const alone = await when((status) => codesOf(status).includes('no-majority'));
   t.like(alone, { isMapOutdated: true, health: { level: 'critical', canLoseWithoutDataLoss: null } });
   t.deepEqual(
@@ -110,10 +111,9 @@ test.serial('a restricted user follows a cluster from healthy to a frozen member
 
 test.serial('a node that has not joined a cluster reports that', async (t) => {
   t.timeout(90_000);
-  const nodes = new ProcessCluster([1, 2, 3].map((host) => `127.0.0.${host}:${PORT + 1}`));
-  t.teardown(() => nodes.stop());
-  nodes.launch(0);
-  const http = httpOf(nodes.addresses[0] as string);
+  const nodes = clusterFor(t, { addresses: [1, 2, 3].map((host) => `127.0.0.${host}:${PORT + 1}`) });
+  nodes.node(0).launch();
+  const http = httpOf(nodes.endpoints[0] as string);
   await until(() =>
     http('GET /livez').then(
       () => true,

@@ -1,4 +1,5 @@
 /** Server-sent events and transactions over HTTP while a node of a cluster is killed. */
+
 import test from 'ava';
 import { reservePort } from '../../tools/reserve-port.ts';
 import { httpOf, until } from '../helpers/http.ts';
@@ -9,7 +10,7 @@ const TAGS = [...'abcdefghijklmnop'];
 
 test('C18: streams have no gap or duplicate when a primary or their own node dies', async (t) => {
   const cluster = await servingCluster(t, await reservePort(), { args: ['--partitions', '8'] });
-  const [doomed, survivor] = cluster.addresses as [string, string];
+  const [doomed, survivor] = cluster.endpoints as [string, string];
   const open = async (address: string, headers = {}) =>
     (await EventReader.open(t, `http://${address}/kv/n/?watch`, { headers })).synced();
   const [cut, steady] = await Promise.all([open(doomed), open(survivor)]);
@@ -32,7 +33,7 @@ test('C18: streams have no gap or duplicate when a primary or their own node die
     );
 
   await write(3);
-  await Promise.all([write(10), until(() => cut.changes.length > 8 * TAGS.length).then(() => cluster.kill(0))]);
+  await Promise.all([write(10), until(() => cut.changes.length > 8 * TAGS.length).then(() => cluster.node(0).kill())]);
   await cut.closed;
   await write(3);
   const resumed = await open(survivor, { 'last-event-id': cut.lastId });

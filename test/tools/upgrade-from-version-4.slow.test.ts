@@ -1,4 +1,5 @@
 /** Nodes, clients and data of the release with protocol version 4 keep working. Ports 29930 to 29951. */
+
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -34,16 +35,16 @@ const passes = test.macro<[Scenario]>(async (t, scenario) => {
   );
 });
 
-const testWith = ({ kind }: StoreSetup) =>
-  (kind === 'postgres' ? needs('git-history', 'postgres') : needs('git-history')).serial;
+const testWith = ({ store }: StoreSetup) =>
+  (store === 'postgres' ? needs('git-history', 'postgres') : needs('git-history')).serial;
 
 // `npm run upgrade` runs both scenarios with all four combinations.
 for (const store of [
-  { kind: 'sqlite', mode: 'through' },
-  { kind: 'postgres', mode: 'behind' },
+  { store: 'sqlite', mode: 'through' },
+  { store: 'postgres', mode: 'behind' },
 ] as const) {
   testWith(store)(
-    `a cluster (${store.kind}, ${store.mode}) is upgraded under load, with one rollback`,
+    `a cluster (${store.store}, ${store.mode}) is upgraded under load, with one rollback`,
     passes,
     (place) =>
       rollingUpgrade(version, {
@@ -60,10 +61,10 @@ for (const store of [
 }
 
 for (const store of [
-  { kind: 'sqlite', mode: 'behind' },
-  { kind: 'postgres', mode: 'through' },
+  { store: 'sqlite', mode: 'behind' },
+  { store: 'postgres', mode: 'through' },
 ] as const) {
-  testWith(store)(`state directories, store (${store.kind}, ${store.mode}) and backups open intact`, passes, (place) =>
+  testWith(store)(`state directories, store (${store.store}, ${store.mode}) and backups open intact`, passes, (place) =>
     openStores(version, { ...place, store, port: PORT + 10 }),
   );
 }

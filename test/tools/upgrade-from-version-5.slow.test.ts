@@ -11,7 +11,7 @@ import { needs } from '../helpers/needs.ts';
 
 const PORT = 29_840;
 // `npm run upgrade` covers the other stores and modes.
-const store = { kind: 'sqlite', mode: 'through' } as const;
+const store = { store: 'sqlite', mode: 'through' } as const;
 
 type Scenario = (version: Version, place: { folder: string; say: (line: string) => void }) => Promise<Check[]>;
 

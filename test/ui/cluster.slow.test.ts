@@ -1,7 +1,8 @@
 /** The Cluster view and the stale banner in a real browser, while nodes die and return. */
+
 import type { Locator } from 'playwright-core';
 import { needs } from '../helpers/needs.ts';
-import { keepingCluster } from '../helpers/process-cluster.ts';
+import { servingCluster } from '../helpers/process-cluster.ts';
 import { secretFile } from '../helpers/secret-file.ts';
 import { accessibilityProblems, logIn, openPage, scrollsSideways } from './support/browser.ts';
 import { dashboardCluster, PATIENT, SECRET } from './support/cluster.ts';
@@ -10,21 +11,24 @@ const PORT = 24_630;
 
 needs('chromium')('the page shows a failover, a lost majority, and the death and return of its own node', async (t) => {
   t.timeout(180_000);
-  const nodes = await keepingCluster(t, PORT, '--secret-file', secretFile(t, SECRET), '--partitions', '128');
-  const client = await nodes.client({ ...PATIENT, secret: SECRET });
+  const nodes = await servingCluster(t, PORT, {
+    hasState: true,
+    args: ['--secret-file', secretFile(t, SECRET), '--partitions', '128'],
+  });
+  const client = await nodes.connect({ ...PATIENT, secret: SECRET });
   t.teardown(() => client.close());
   await client.put('key', 'value');
   const [partition] = await client.admin().partitions();
-  const victim = nodes.addresses.indexOf(partition?.target[0] as string);
+  const victim = nodes.endpoints.indexOf(partition?.target[0] as string);
   const [serving, other] = [(victim + 1) % 3, (victim + 2) % 3];
-  const page = await openPage(t, `http://${nodes.addresses[serving]}/ui/`, { failedRequests: /net::ERR_|503/ });
+  const page = await openPage(t, `http://${nodes.endpoints[serving]}/ui/`, { failedRequests: /net::ERR_|503/ });
   await logIn(page, '', SECRET);
 
   const region = (name: string): Locator => page.getByRole('region', { name, exact: true });
   const row = (name: string, index: number): Locator =>
     region(name)
       .getByRole('row')
-      .filter({ hasText: nodes.addresses[index] as string });
+      .filter({ hasText: nodes.endpoints[index] as string });
   const badge = (text: string): Locator => page.getByRole('banner').getByText(text, { exact: true });
   const banner = (text: string): Locator => page.getByRole('alert').filter({ hasText: text });
   await region('Health').getByText('can lose 1 node and stay available').waitFor();
@@ -36,7 +40,7 @@ needs('chromium')('the page shows a failover, a lost majority, and the death and
 
   await page.getByText('It is normal for a node to hold only backups').waitFor();
 
-  await nodes.kill(victim);
+  await nodes.node(victim).kill();
   await row('Partition map', victim).getByRole('img', { name: 'missing, changed recently' }).first().waitFor();
   await row('Nodes', victim).getByText('down', { exact: true }).waitFor();
   // The map is loaded separately from the node table, and can show a failover that is only partly done.
@@ -47,17 +51,17 @@ needs('chromium')('the page shows a failover, a lost majority, and the death and
     .nth(63)
     .waitFor();
   t.is(await missing.count(), 64);
-  await page.getByText(`${nodes.addresses[victim]} is down.`).waitFor();
+  await page.getByText(`${nodes.endpoints[victim]} is down.`).waitFor();
   await badge('Degraded').waitFor();
   await page.getByRole('button', { name: 'Next' }).press('Enter');
   await page.getByText('65–128 of 128').waitFor();
   t.deepEqual(await accessibilityProblems(page), []);
 
-  await nodes.kill(other);
+  await nodes.node(other).kill();
   await banner('cannot reach a majority').getByText('unreachable only from this node').waitFor();
   await page.getByText('Outdated', { exact: true }).waitFor();
 
-  await nodes.kill(serving);
+  await nodes.node(serving).kill();
   await banner('The data below is stale').waitFor();
   await badge('Unknown').waitFor();
   await page.emulateMedia({ colorScheme: 'dark' });
@@ -65,10 +69,10 @@ needs('chromium')('the page shows a failover, a lost majority, and the death and
   t.deepEqual(await accessibilityProblems(page), []);
   t.false(await scrollsSideways(page));
   await page.getByRole('link', { name: 'Locks', exact: true }).click();
-  await banner('The data below is stale').locator(`a[href="http://${nodes.addresses[other]}/ui/#/locks"]`).waitFor();
+  await banner('The data below is stale').locator(`a[href="http://${nodes.endpoints[other]}/ui/#/locks"]`).waitFor();
   await page.getByRole('link', { name: 'Cluster', exact: true }).click();
 
-  for (const index of [serving, other]) nodes.launch(index);
+  for (const index of [serving, other]) nodes.node(index).launch();
   await page.getByText('2 of 3', { exact: true }).waitFor();
   await banner('The data below').waitFor({ state: 'detached' });
 });

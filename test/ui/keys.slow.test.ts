@@ -51,7 +51,7 @@ async function checkLayout({ t, page }: Scene): Promise<void> {
 needs('chromium')('users browse, create, edit and delete keys', async (t) => {
   const { url, nodes, connect } = await dashboardCluster(t, PORT, '--hot-copy', '5s');
   const client = await connect();
-  const ask = httpOf(nodes.addresses[0] as string, { auth: `:${SECRET}` });
+  const ask = httpOf(nodes.endpoints[0] as string, { auth: `:${SECRET}` });
   const page = await openPage(t, `${url}#/keys`, {
     failedRequests: /400|401|404|412/,
     viewport: { width: 375, height: 800 },

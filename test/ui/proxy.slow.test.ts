@@ -15,7 +15,7 @@ needs('chromium', 'nginx')('the dashboard reads and writes through a proxy with 
   await client.put(key, 'before');
   using certificates = new Certificates();
   const proxy = await startNginx(t, {
-    upstreams: nodes.addresses,
+    upstreams: nodes.endpoints,
     tls: { cert: certificates.options.tlsCert, key: certificates.options.tlsKey },
     edits: [
       ['location / {', 'location /keyval/ {'],

@@ -2,13 +2,14 @@
  * `npm run bench`: measures the throughput and latency of three local nodes. Samples alternate with those of a raw TCP
  * echo server, which is the baseline. Prints a table and saves all results in `.bench/`.
  */
+
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { Certificates } from '../certificates.ts';
+import { root } from '../cluster/checkout.ts';
 import { machineFacts } from '../figures.ts';
 import { decimal, flag, oneOf, runTool, someOf, text, usage, whole } from '../options.ts';
 import { isRedisInstalled } from '../redis.ts';
-import { root } from '../start/serving-cluster.ts';
 import { type Case, cases } from './cases.ts';
 import { type Contender, contenderOf, keyval, peerOperations, startPeers } from './contenders.ts';
 import type { Measurement, Slice } from './measure.ts';

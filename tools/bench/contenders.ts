@@ -2,10 +2,11 @@
  * Starts the systems that the cluster benchmark compares: keyval, Redis, redlock and the raw echo. Each has its own
  * client process and its own servers.
  */
+
 import { join } from 'node:path';
 import type { Certificates } from '../certificates.ts';
 import { Child } from '../child.ts';
-import { ServingCluster } from '../start/serving-cluster.ts';
+import { startBuiltCluster } from '../cluster/cluster.ts';
 import type { Operation } from './cases.ts';
 import type { Measurement, Slice } from './measure.ts';
 
@@ -62,7 +63,7 @@ export interface KeyvalOptions {
 /** Three nodes and a client of one checkout. */
 export async function keyval(name: string, { checkout, port, keys, cpuProf, tls }: KeyvalOptions): Promise<Contender> {
   const agent = `--import=${new URL('../node-agent.ts', import.meta.url).href}`;
-  const cluster = await ServingCluster.start({
+  const cluster = await startBuiltCluster({
     port,
     checkout,
     args: tls?.args ?? [],

@@ -2,12 +2,13 @@
  * `npm run bench -- dashboard`: fills three nodes with keys and locks, and measures the dashboard in Chromium: the load
  * time of each view, the CPU time that open dashboards cost the nodes, and the time until a killed node is shown.
  */
+
 import { setTimeout as delay } from 'node:timers/promises';
 import { type Browser, chromium, type Page } from 'playwright-core';
 import { type Client, connect } from '../../src/client.ts';
+import { startBuiltCluster } from '../cluster/cluster.ts';
 import { digits, machineFacts, machineText, spreadOf, spreadText, table } from '../figures.ts';
 import { decimal, runTool, someOf, usage, whole } from '../options.ts';
-import { ServingCluster } from '../start/serving-cluster.ts';
 import { chromiumProgram } from '../test/requirements.ts';
 
 interface View {
@@ -56,7 +57,7 @@ await runTool(
     print(
       `${machineText(machineFacts())}\n${keys.toLocaleString('en')} keys and ${locks.toLocaleString('en')} locks on three nodes.`,
     );
-    await using cluster = await ServingCluster.start({ port });
+    await using cluster = await startBuiltCluster({ port });
     const options = { timeoutMs: TIMEOUT_MS };
     await using holder = await connect([...cluster.endpoints], { ...options, name: 'holder' });
     await using waiter = await connect([...cluster.endpoints], { ...options, name: 'waiter' });

@@ -2,6 +2,7 @@
  * `npm run bench -- deadlock`: measures the latency and CPU cost of deadlock detection on three real nodes while many
  * lock requests are waiting.
  */
+
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -9,9 +10,9 @@ import { performance } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, connect } from '../../src/index.ts';
 import { DEFAULT_DEADLOCK_PERIOD_MS as PERIOD_MS } from '../../src/node/settings.ts';
+import { startBuiltCluster } from '../cluster/cluster.ts';
 import { digits, machineFacts, machineText, table } from '../figures.ts';
 import { runTool, someOf, whole, wholes } from '../options.ts';
-import { ServingCluster } from '../start/serving-cluster.ts';
 import { loadBetween, probeArguments } from './loop-probe.ts';
 import { type CrowdShape, crowdKey, crowdShapes, deadlockPair, formCrowd } from './wait-crowds.ts';
 
@@ -65,7 +66,7 @@ async function measure(
 ): Promise<{ figures: number[]; isRight: boolean }> {
   await using stack = new AsyncDisposableStack();
   const folder = stack.adopt(mkdtempSync(join(tmpdir(), 'keyval-probe-')), (path) => rmSync(path, { recursive: true }));
-  const cluster = stack.use(await ServingCluster.start({ port, execArgv: probeArguments(folder) }));
+  const cluster = stack.use(await startBuiltCluster({ port, execArgv: probeArguments(folder) }));
   const open = async (name: string): Promise<Client> =>
     stack.use(await connect(cluster.endpoints, { name, leaseMs: 60_000, timeoutMs: 60_000 }));
   const client = await open('pair');

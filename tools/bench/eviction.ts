@@ -2,14 +2,15 @@
  * `npm run bench -- eviction`: compares the hit rates of `eviction=lru` and `eviction=ttl` on three nodes with that of
  * Redis's `volatile-lru`, on the same Zipf workload and with the same number of cached keys.
  */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Prng } from '../../src/base/prng.ts';
 import { type Client, connect } from '../../src/index.ts';
+import { startBuiltCluster } from '../cluster/cluster.ts';
 import { machineFacts, machineText, table } from '../figures.ts';
 import { pickerOf } from '../loadgen/zipf.ts';
 import { decimal, oneOf, runTool, usage, whole } from '../options.ts';
 import { isRedisInstalled, RedisServer } from '../redis.ts';
-import { ServingCluster } from '../start/serving-cluster.ts';
 
 const RATIO_MIN = 0.95;
 /** The workload has this many times the memory limit in values. */
@@ -113,7 +114,7 @@ async function measureKeyval(
   port: number,
   workload: Workload,
 ): Promise<Result> {
-  await using cluster = await ServingCluster.start({ port, args: ['--max-memory', `${memoryMib}M`] });
+  await using cluster = await startBuiltCluster({ port, args: ['--max-memory', `${memoryMib}M`] });
   await using kv = await connect([...cluster.endpoints], { timeoutMs: 60_000 });
   await kv.admin().changeSettings({ eviction, primaries });
   const primaryCount = primaries === 'spread' ? cluster.endpoints.length : 1;

@@ -2,13 +2,14 @@
  * `npm run bench -- fairness`: lets many loops compete for one lock on a three-node cluster, and reports how often each
  * loop acquires the lock and how long it waits.
  */
+
 import { cpus } from 'node:os';
 import { performance } from 'node:perf_hooks';
 import { connect } from '../../src/index.ts';
+import { startBuiltCluster } from '../cluster/cluster.ts';
 import { digits, percentile } from '../figures.ts';
 import { machineTime } from '../machine-time.ts';
 import { decimal, runTool, whole } from '../options.ts';
-import { ServingCluster } from '../start/serving-cluster.ts';
 
 interface Section {
   readonly loop: number;
@@ -30,7 +31,7 @@ await runTool(
     },
   },
   async ({ clients, loops, seconds, warmUp, port }) => {
-    await using cluster = await ServingCluster.start({ port });
+    await using cluster = await startBuiltCluster({ port });
     const all = await Promise.all(Array.from({ length: clients }, () => connect(cluster.endpoints)));
     const sections: Section[] = [];
     const beginMs = performance.now() + warmUp * 1000;

@@ -2,13 +2,14 @@
  * `npm run bench -- hot`: measures how fast several processes can read one hot key while it is being written. It
  * compares reads from the primary, from cached copies on other nodes, and from the client's near cache.
  */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, connect } from '../../src/client.ts';
 import { judgeHistory } from '../../src/testing/checkers/index.ts';
 import { Child } from '../child.ts';
+import { startBuiltCluster } from '../cluster/cluster.ts';
 import { digits, machineFacts, machineText, percentile, table } from '../figures.ts';
 import { decimal, runTool, whole } from '../options.ts';
-import { ServingCluster } from '../start/serving-cluster.ts';
 import type { Counted, Reading } from './hot-reader.ts';
 
 const WAYS: Readonly<Record<string, Reading['options'] | null>> = {
@@ -106,7 +107,7 @@ await runTool(
   },
   async ({ clients, loops, nodes, seconds, warmUp, port }) => {
     console.log(machineText(machineFacts()));
-    await using cluster = await ServingCluster.start({ port, nodes });
+    await using cluster = await startBuiltCluster({ port, nodes });
     const { endpoints } = cluster;
     await using writer = await connect(endpoints, { timeoutMs: 30_000 });
     await using reader = await connect(endpoints, { timeoutMs: 30_000 });

@@ -2,12 +2,13 @@
  * `npm run bench -- http`: measures the throughput of HTTP GET requests for one key. Rounds alternate between a keyval
  * node and a bare `node:http` server that sends the same response.
  */
+
 import { connect } from 'node:net';
 import { RawHttp, until } from '../../test/helpers/http.ts';
 import { Child } from '../child.ts';
+import { startBuiltCluster } from '../cluster/cluster.ts';
 import { machineFacts, machineText, spreadOf, spreadText, table } from '../figures.ts';
 import { decimal, runTool, whole, wholes } from '../options.ts';
-import { ServingCluster } from '../start/serving-cluster.ts';
 
 const VALUE = 'v'.repeat(100);
 const DATE = '\r\nDate: ';
@@ -72,7 +73,7 @@ await runTool(
   },
   async ({ connections, seconds, rounds, port }) => {
     console.log(machineText(machineFacts()));
-    await using cluster = await ServingCluster.start({ port, nodes: 1 });
+    await using cluster = await startBuiltCluster({ port, nodes: 1 });
     await using child = new Child(new URL('./http-bare.ts', import.meta.url));
     const node = cluster.endpoints[0] as string;
     const answer = await answerOf(node);

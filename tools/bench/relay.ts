@@ -2,11 +2,12 @@
  * `npm run bench -- relay`: measures the throughput of a client behind a TCP load balancer, relative to a client that
  * connects directly.
  */
+
 import { type Client, connect } from '../../src/index.ts';
 import type { RelayNetwork } from '../chaos/relay.ts';
+import { startBuiltCluster } from '../cluster/cluster.ts';
 import { digits, machineFacts, machineText, spreadOf, table } from '../figures.ts';
 import { runTool, whole, wholes } from '../options.ts';
-import { ServingCluster } from '../start/serving-cluster.ts';
 import { startThread } from '../thread.ts';
 
 const KEYS = 10_000;
@@ -25,7 +26,7 @@ await runTool(
     },
   },
   async ({ loops, rounds, port }) => {
-    await using cluster = await ServingCluster.start({ port });
+    await using cluster = await startBuiltCluster({ port });
     await using direct = await connect([...cluster.endpoints]);
     const primary = (await direct.locate('key-0')).primary as string;
     const addresses = [

@@ -2,11 +2,12 @@
  * `npm run bench -- size`: measures the CPU usage of idle nodes in real clusters of several sizes, and the time to
  * restore all replicas after members are killed.
  */
+
 import { setTimeout as delay } from 'node:timers/promises';
 import { type Client, connect } from '../../src/client.ts';
+import { startBuiltCluster } from '../cluster/cluster.ts';
 import { digits, machineFacts, machineText, spreadOf, spreadText, table } from '../figures.ts';
 import { runTool, whole, wholes } from '../options.ts';
-import { ServingCluster } from '../start/serving-cluster.ts';
 
 const KEYS: readonly string[] = Array.from({ length: 1000 }, (_, at) => `key-${at}`);
 const REPLICAS = 3;
@@ -35,7 +36,7 @@ await runTool(
 );
 
 async function measure(nodes: number, seconds: number, port: number): Promise<string[]> {
-  await using cluster = await ServingCluster.start({ port, nodes });
+  await using cluster = await startBuiltCluster({ port, nodes });
   await using client = await connect([...cluster.endpoints], { timeoutMs: HEALED_MS_MAX });
   await delay(seconds * 1000);
   const idle = await cluster.whileServing(idlePercents(client, seconds));

@@ -2,11 +2,12 @@
  * `npm run bench -- queue`: measures the CPU time that a real node spends on a long queue of lock waiters, at two queue
  * lengths.
  */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, connect } from '../../src/index.ts';
+import { startBuiltCluster } from '../cluster/cluster.ts';
 import { digits, machineFacts, machineText, table } from '../figures.ts';
 import { runTool, whole } from '../options.ts';
-import { ServingCluster } from '../start/serving-cluster.ts';
 
 const CLIENTS = 10;
 const BATCH = 1000;
@@ -26,7 +27,7 @@ await runTool(
     notes: `The exit code is 1 if ten times the waiters take more than ${RATIO_MAX} times the CPU time.`,
   },
   async ({ waits, port }) => {
-    await using cluster = await ServingCluster.start({ port, nodes: 1, args: ['--deadlock-period', '0'] });
+    await using cluster = await startBuiltCluster({ port, nodes: 1, args: ['--deadlock-period', '0'] });
     const run = (count: number): Promise<Map<string, number>> =>
       cluster.whileServing(measure(cluster.endpoints, count));
     await run(waits); // warms up the node

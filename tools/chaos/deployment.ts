@@ -1,17 +1,13 @@
 /** Starts a scene with the durable store and the users that `--store` and `--user` select. */
-import { execFile } from 'node:child_process';
+
 import { randomBytes } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
-import { promisify } from 'node:util';
-import { prepareStore } from '../cluster/store.ts';
+import { runKeyval } from '../cluster/checkout.ts';
+import { TestStore } from '../cluster/store.ts';
 import type { Login } from './client.ts';
 import { HEALING } from './scenarios/faults.ts';
 import { type Course, type Scene, withScene } from './scene.ts';
-
-const PROGRAM = fileURLToPath(new URL('../../src/cli/keyval.ts', import.meta.url));
-const COMMAND_TIMEOUT_MS = 120_000;
 
 /** The credentials of each participant. */
 export interface Access {
@@ -22,11 +18,6 @@ export interface Access {
 }
 
 const OPEN_ACCESS: Access = { nodeArgs: [], backupArgs: [] };
-
-/** Runs a `keyval` command. Rejects if it fails. */
-export async function keyval(...args: string[]): Promise<void> {
-  await promisify(execFile)(process.execPath, [PROGRAM, ...args], { timeout: COMMAND_TIMEOUT_MS });
-}
 
 /** Creates a cluster secret, a user who may access only the keys under `root`, and a user who may only read. */
 async function createUsers(folder: string, root: string): Promise<Access> {
@@ -39,8 +30,8 @@ async function createUsers(folder: string, root: string): Promise<Access> {
   await writeFile(secretFile, secret, { mode: 0o600 });
   await writeFile(passwordFile, password, { mode: 0o600 });
   const files = ['--users', users, '--password-file', passwordFile];
-  await keyval('user', 'add', 'customer', ...files, '--read', root, '--write', root, '--lock', root);
-  await keyval('user', 'add', 'backup', ...files, '--read', '*');
+  await runKeyval(['user', 'add', 'customer', ...files, '--read', root, '--write', root, '--lock', root]);
+  await runKeyval(['user', 'add', 'backup', ...files, '--read', '*']);
   return {
     nodeArgs: ['--secret-file', secretFile, '--users', users],
     backupArgs: ['--user', 'backup', '--password-file', passwordFile],
@@ -57,9 +48,8 @@ export async function withDeployment<T>(
 ): Promise<T> {
   const { options, folder } = course;
   const access = options.user ? await createUsers(folder, root) : OPEN_ACCESS;
-  await using store =
-    options.store === 'none' ? null : await prepareStore({ kind: options.store, mode: options.storeMode });
+  await using store = await TestStore.prepare({ store: options.store, mode: options.storeMode });
   const nodeArgs = [...access.nodeArgs, ...((options.losses > 0 && HEALING.nodeArgs) || [])];
-  const choices = { programs, nodeArgs, ownArgs: store?.argsOf, login: access.operator };
+  const choices = { programs, nodeArgs, ownArgs: store.argsOf, login: access.operator };
   return await withScene(course, (scene) => play(scene, access), choices);
 }

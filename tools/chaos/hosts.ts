@@ -22,11 +22,6 @@ export interface NodeHosts {
   readonly address: string;
 }
 
-/** Without a relay. */
-export function plainHosts(hosts: readonly string[], port: number): NodeHosts[] {
-  return hosts.map((host) => ({ host, listen: `${host}:${port}`, address: `${host}:${port}` }));
-}
-
 export interface Hosts {
   readonly nodes: readonly NodeHosts[];
   /** For machines that come later. */

@@ -1,10 +1,12 @@
 /**
  * Injects one fault, waits for the cluster to recover, and reports the downtime and errors that the workload observed.
  */
+
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Prng } from '../../src/base/prng.ts';
-import { type ChaosNode, pauseProcess } from '../cluster/cluster.ts';
+import type { ClusterNode } from '../cluster/cluster-node.ts';
 import { type Fault, type FaultKind, shuffled } from './faults.ts';
+import { pauseProcess } from './pause.ts';
 import { NO_FAULTS } from './relay.ts';
 import { Replacements } from './replacements.ts';
 import type { Scene } from './scene.ts';
@@ -60,15 +62,15 @@ export class Injector {
     const { load } = this.#scene;
     const before = await this.#scene.whoIsWho();
     const node = this.#target(fault, before);
-    const led = partitionsOf(before, node.name);
+    const led = partitionsOf(before, node.address);
     const unknownBefore = load.sightings.totals.unknown;
     const failoversMs = await this.#carryOut(fault, node, led);
     const obstacle = (await this.#comesBack(fault, node)) ?? (await this.#scene.untilWhole(WHOLE_MS_MAX));
     return {
       kind: fault.kind,
-      node: node.name,
+      node: node.address,
       primaryOf: led.length,
-      hitCommander: before.commander === node.name,
+      hitCommander: before.commander === node.address,
       forgot: fault.forgets && fault.kind.startsWith('kill'),
       failoversMs,
       ...this.#longestGap(),
@@ -77,17 +79,17 @@ export class Injector {
     };
   }
 
-  #target({ aim }: Fault, now: WhoIsWho): ChaosNode {
-    const up = this.#scene.nodes.up;
-    const commander = up.find(({ name }) => name === now.commander);
+  #target({ aim }: Fault, now: WhoIsWho): ClusterNode {
+    const up = this.#scene.cluster.up;
+    const commander = up.find(({ address }) => address === now.commander);
     if (aim === 'commander' && commander !== undefined) return commander;
     // The commander has kills of its own.
-    const leading = up.filter((node) => node !== commander && partitionsOf(now, node.name).length > 0);
+    const leading = up.filter((node) => node !== commander && partitionsOf(now, node.address).length > 0);
     const among = aim === 'primary' && leading.length > 0 ? leading : up;
-    return among[this.#random.below(among.length)] as ChaosNode;
+    return among[this.#random.below(among.length)] as ClusterNode;
   }
 
-  #carryOut(fault: Fault, node: ChaosNode, led: readonly number[]): Promise<number[]> {
+  #carryOut(fault: Fault, node: ClusterNode, led: readonly number[]): Promise<number[]> {
     switch (fault.kind) {
       case 'kill of a primary':
       case 'kill of the commander':
@@ -106,7 +108,7 @@ export class Injector {
     load.sightings.mark(load.nowNs());
   }
 
-  async #kill({ lastsMs }: Fault, node: ChaosNode, led: readonly number[]): Promise<number[]> {
+  async #kill({ lastsMs }: Fault, node: ClusterNode, led: readonly number[]): Promise<number[]> {
     const { sightings } = this.#scene.load;
     const used = new Set(sightings.seen);
     const watched = led.filter((partition) => used.has(partition));
@@ -120,28 +122,28 @@ export class Injector {
   }
 
   /** A killed node is started again, a lost one replaced; gives what is wrong with that. */
-  async #comesBack(fault: Fault, node: ChaosNode): Promise<string | null> {
+  async #comesBack(fault: Fault, node: ClusterNode): Promise<string | null> {
     if (node.isUp) return null;
     if (fault.kind === 'loss of a machine') return this.#replacements.replace(node, fault);
-    await node.start({ forget: fault.forgets });
+    node.launch({ forget: fault.forgets });
     return node.untilReady();
   }
 
-  async #pause({ lastsMs }: Fault, node: ChaosNode): Promise<never[]> {
+  async #pause({ lastsMs }: Fault, node: ClusterNode): Promise<never[]> {
     const { awake } = await pauseProcess(node.pid, lastsMs);
     this.#mark();
     await awake;
     return [];
   }
 
-  async #disturb(fault: Fault, node: ChaosNode): Promise<never[]> {
+  async #disturb(fault: Fault, node: ClusterNode): Promise<never[]> {
     const { relays, hosts } = this.#scene;
-    const nodes = this.#scene.nodes.all.filter((other) => other !== node).map((other) => other.hosts.host);
+    const nodes = this.#scene.cluster.nodes.filter((other) => other !== node).map((other) => other.host);
     const others = fault.kind === 'clients cut off' ? hosts.clients : this.#some(nodes, fault.share);
-    await this.#strike(fault, node.hosts.host, others);
+    await this.#strike(fault, node.host, others);
     this.#mark();
     await delay(fault.lastsMs);
-    await relays.between(node.hosts.host, [...others, ...hosts.clients], NO_FAULTS);
+    await relays.between(node.host, [...others, ...hosts.clients], NO_FAULTS);
     return [];
   }
 

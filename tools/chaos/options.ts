@@ -29,7 +29,7 @@ export interface ChaosOptions extends FaultCounts, PlanOptions {
   readonly loops: number;
   readonly lockClients: number;
   readonly lockLoops: number;
-  readonly store: 'none' | StoreSetup['kind'];
+  readonly store: StoreSetup['store'];
   readonly storeMode: StoreSetup['mode'];
   readonly user: boolean;
   readonly seed: number;

@@ -3,7 +3,7 @@
  * clients are not reconfigured.
  */
 
-import type { ChaosNode } from '../cluster/cluster.ts';
+import type { ClusterNode } from '../cluster/cluster-node.ts';
 import type { Fault } from './faults.ts';
 import type { NodeHosts } from './hosts.ts';
 import { untilKeptBy, untilMember, untilRemoved } from './members.ts';
@@ -22,8 +22,8 @@ export class Replacements {
   }
 
   /** Gives what did not come about, or null. The lost member is removed at once, or when the cluster has healed by itself. */
-  async replace(lost: ChaosNode, { loses: isRemovedAtOnce, forgets: losesSuccessor }: Fault): Promise<string | null> {
-    await this.#scene.nodes.lose(lost);
+  async replace(lost: ClusterNode, { loses: isRemovedAtOnce, forgets: losesSuccessor }: Fault): Promise<string | null> {
+    await this.#scene.cluster.lose(lost);
     return (
       (isRemovedAtOnce ? await this.#remove(lost) : null) ??
       (losesSuccessor ? await this.#addAndLose() : null) ??
@@ -32,26 +32,25 @@ export class Replacements {
     );
   }
 
-  #add(): Promise<ChaosNode> {
-    return this.#scene.nodes.add(this.#spares.shift() as NodeHosts);
+  #add(): ClusterNode {
+    return this.#scene.cluster.add(this.#spares.shift() as NodeHosts);
   }
 
   /** As soon as it is a member, which is when it is being filled. */
   async #addAndLose(): Promise<string | null> {
-    const node = await this.#add();
-    const obstacle = await untilMember(this.#scene.client, node.name, this.#waitMs);
-    await this.#scene.nodes.lose(node);
+    const node = this.#add();
+    const obstacle = await untilMember(this.#scene.client, node.address, this.#waitMs);
+    await this.#scene.cluster.lose(node);
     return obstacle ?? this.#remove(node);
   }
 
   async #addAndFill(): Promise<string | null> {
-    const { client, nodes } = this.#scene;
-    const node = await this.#add();
-    const names = nodes.all.map(({ name }) => name);
-    return (await node.untilReady()) ?? untilKeptBy(client, names, this.#waitMs);
+    const { client, cluster } = this.#scene;
+    const node = this.#add();
+    return (await node.untilReady()) ?? untilKeptBy(client, cluster.endpoints, this.#waitMs);
   }
 
-  #remove({ name }: ChaosNode): Promise<string | null> {
-    return untilRemoved(this.#scene.client, name, true, this.#waitMs);
+  #remove({ address }: ClusterNode): Promise<string | null> {
+    return untilRemoved(this.#scene.client, address, true, this.#waitMs);
   }
 }

@@ -2,10 +2,11 @@
  * Sets up the environment of a chaos scenario: the nodes behind their proxies, the workload, and a control client that
  * is exempt from faults.
  */
+
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Client } from '../../src/index.ts';
-import { ChaosNodes, type ChaosNodesOptions } from '../cluster/cluster.ts';
+import { ProcessCluster } from '../cluster/cluster.ts';
 import { percent, rounded } from '../figures.ts';
 import { startThread, type Thread } from '../thread.ts';
 import { balancerOfRun, connectFrom, type Login } from './client.ts';
@@ -51,9 +52,9 @@ export interface SceneOptions extends Pick<ChaosOptions, 'nodes' | 'port' | 'rat
   readonly tampers?: boolean;
   /** The histories' name, without the number; null: in the folder. */
   readonly history?: string | null;
-  /** See ChaosNodesOptions and LoadTask. */
+  /** See NodeSettings and LoadTask. */
   readonly entry?: string;
-  readonly ownArgs?: ChaosNodesOptions['ownArgs'];
+  readonly ownArgs?: ((directory: string) => readonly string[]) | undefined;
   readonly firstKey?: number;
   /** The credentials of the control client and the workload, if the nodes require any. */
   readonly login?: Login | undefined;
@@ -73,14 +74,14 @@ export async function withScene<T>(
 export class Scene implements AsyncDisposable {
   readonly hosts: Hosts;
   readonly relays: Thread<RelayNetwork>['calls'];
-  readonly nodes: ChaosNodes;
+  readonly cluster: ProcessCluster;
   readonly client: Client;
   readonly load: Load;
   readonly #started: AsyncDisposableStack;
 
   /** Resolves when all nodes serve and the clients are connected. @throws Error saying what does not start */
   static async start({ ownArgs, ...options }: SceneOptions): Promise<Scene> {
-    const { folder, nodeArgs = [], isNew = true, programs = 0, tampers = false, entry, history } = options;
+    const { folder, nodeArgs = [], isNew, programs = 0, tampers = false, entry, history } = options;
     const hosts = hostsOf(options.nodes, CLIENTS + programs, options.port, 2 * (options.losses ?? 0));
     const endpoints = hosts.nodes.map(({ address }) => address);
     await using started = new AsyncDisposableStack();
@@ -94,12 +95,12 @@ export class Scene implements AsyncDisposable {
     const relaying = { addresses: [...addresses, ...balancing], tampers };
     const relays = started.use(await startThread<RelayNetwork>(new URL('relay-thread.ts', import.meta.url), relaying));
     const args = ['--partitions', `${PARTITIONS}`, '--log-level', 'info', ...nodeArgs];
-    const place = { hosts: hosts.nodes, folder: join(folder, 'nodes'), args, ownArgs, isNew, entry };
-    const nodes = started.use(await ChaosNodes.start(place));
+    const settings = { folder: join(folder, 'nodes'), args, ownArgs, hasState: true, isNew, entry };
+    const cluster = started.use(await ProcessCluster.start({ addresses: hosts.nodes, ...settings }));
     const client = started.use(await connectFrom(hosts.tool, endpoints, 'chaos', { login: options.login }));
     const task = { ...options, endpoints, hosts: hosts.clients.slice(0, CLIENTS) };
     const load = started.use(await Load.start({ ...task, history: history ?? join(folder, 'history') }, PARTITIONS));
-    const parts = { hosts, relays: relays.calls, nodes, client, load };
+    const parts = { hosts, relays: relays.calls, cluster, client, load };
     const scene = new Scene(parts, started.move());
     const obstacle = await scene.untilWhole(START_MS_MAX);
     if (obstacle === null) return scene;
@@ -108,12 +109,12 @@ export class Scene implements AsyncDisposable {
   }
 
   private constructor(
-    parts: Pick<Scene, 'hosts' | 'relays' | 'nodes' | 'client' | 'load'>,
+    parts: Pick<Scene, 'hosts' | 'relays' | 'cluster' | 'client' | 'load'>,
     started: AsyncDisposableStack,
   ) {
     this.hosts = parts.hosts;
     this.relays = parts.relays;
-    this.nodes = parts.nodes;
+    this.cluster = parts.cluster;
     this.client = parts.client;
     this.load = parts.load;
     this.#started = started;
@@ -137,7 +138,7 @@ export class Scene implements AsyncDisposable {
   async untilWhole(waitMs: number): Promise<string | null> {
     const untilMs = performance.now() + waitMs;
     for (;;) {
-      const obstacle = obstacleIn(await viewsOf(this.client), this.nodes.all.length);
+      const obstacle = obstacleIn(await viewsOf(this.client), this.cluster.nodes.length);
       if (obstacle === null || performance.now() > untilMs) return obstacle;
       await delay(LOOK_WHOLE_MS);
     }
@@ -162,7 +163,7 @@ export class Scene implements AsyncDisposable {
       const rate = ((all - before) / TELL_MS) * 1000;
       before = all;
       const requests = `${rounded(rate)} requests/s, ${rounded(refused)} refused, ${percent(unknown, all)} unknown`;
-      say(`${seconds} s: ${doing()}; ${requests}; ${this.nodes.up.length} of ${this.nodes.all.length} nodes up`);
+      say(`${seconds} s: ${doing()}; ${requests}; ${this.cluster.up.length} of ${this.cluster.nodes.length} nodes up`);
     }, TELL_MS);
     return { [Symbol.dispose]: () => clearInterval(timer) };
   }

@@ -4,51 +4,55 @@
  * consecutive ports instead.
  */
 import { createServer } from 'node:net';
+import { usage } from '../options.ts';
 
 export interface Address {
   readonly host: string;
   readonly port: number;
 }
 
-/** The outcome of a try to listen; anything but these two is thrown. */
-type Probe = 'free' | 'in-use' | 'no-such-address';
-
 export interface Plan {
   readonly addresses: readonly Address[];
-  /** The first address that another process listens on. */
+  /** The first address on which another process listens. */
   readonly taken: Address | null;
 }
 
-/** Plans `nodes` addresses from `port` on and looks whether they are free. */
+/** Chooses the addresses of `nodes` nodes at `port`, and checks whether they are free. */
 export async function planAddresses(nodes: number, port: number): Promise<Plan> {
-  const own = range(nodes).map((i) => ({ host: `127.0.0.${i + 1}`, port }));
-  const last = own.at(-1);
-  const isMissing = last !== undefined && (await probe(last)) === 'no-such-address';
-  const addresses = isMissing ? range(nodes).map((i) => ({ host: '127.0.0.1', port: port + i })) : own;
-  return { addresses, taken: await firstTaken(addresses) };
+  let addresses = Array.from({ length: nodes }, (_, index) => ({ host: `127.0.0.${index + 1}`, port }));
+  const last = addresses.at(-1);
+  if (last !== undefined && (await probe(last)) === 'no-such-address')
+    addresses = addresses.map((_, index) => ({ host: '127.0.0.1', port: port + index }));
+  for (const address of addresses) if ((await probe(address)) === 'in-use') return { addresses, taken: address };
+  return { addresses, taken: null };
 }
 
-/** The next port, counted from `port` on, from which `nodes` nodes find all their addresses free; null if none is near. */
+/** Returns the first port above `port` at which the addresses of all nodes are free, or null after 100 attempts. */
 export async function nextFreePort(nodes: number, port: number): Promise<number | null> {
-  const triesMax = 100;
-  const highest = 65_535 - nodes;
-  for (let next = port + 1; next <= Math.min(port + triesMax, highest); next++) {
+  for (let next = port + 1; next <= Math.min(port + 100, 65_535 - nodes); next++) {
     if ((await planAddresses(nodes, next)).taken === null) return next;
   }
   return null;
+}
+
+/** Returns free addresses for `nodes` nodes, at `port` or a higher port. @throws KeyvalError KV_USAGE if there are none */
+export async function freeAddresses(nodes: number, port: number): Promise<string[]> {
+  const free = await nextFreePort(nodes, port - 1);
+  if (free === null) throw usage(`no free port found at or above ${port}; choose another with --port`);
+  return (await planAddresses(nodes, free)).addresses.map(format);
+}
+
+/** Returns `count` consecutive loopback addresses with the same port, starting at 127.0.0.`firstHost`. */
+export function loopbackAddresses(count: number, port: number, firstHost = 1): string[] {
+  return Array.from({ length: count }, (_, index) => `127.0.0.${firstHost + index}:${port}`);
 }
 
 export function format({ host, port }: Address): string {
   return `${host}:${port}`;
 }
 
-async function firstTaken(addresses: readonly Address[]): Promise<Address | null> {
-  for (const address of addresses) if ((await probe(address)) === 'in-use') return address;
-  return null;
-}
-
-/** Listens and closes again. */
-export async function probe({ host, port }: Address): Promise<Probe> {
+/** Tests an address by listening on it briefly. Throws on any other error than the two that it reports. */
+export async function probe({ host, port }: Address): Promise<'free' | 'in-use' | 'no-such-address'> {
   const server = createServer();
   try {
     await new Promise<void>((resolve, reject) => {
@@ -58,16 +62,9 @@ export async function probe({ host, port }: Address): Promise<Probe> {
     await new Promise((resolve) => server.close(resolve));
     return 'free';
   } catch (error) {
-    return probeOfError(error as NodeJS.ErrnoException);
+    const { code } = error as NodeJS.ErrnoException;
+    if (code === 'EADDRINUSE') return 'in-use';
+    if (code === 'EADDRNOTAVAIL') return 'no-such-address';
+    throw error;
   }
-}
-
-function probeOfError(error: NodeJS.ErrnoException): Probe {
-  if (error.code === 'EADDRINUSE') return 'in-use';
-  if (error.code === 'EADDRNOTAVAIL') return 'no-such-address';
-  throw error;
-}
-
-function range(count: number): number[] {
-  return Array.from({ length: count }, (_, i) => i);
 }

@@ -1,28 +1,73 @@
-/** The store configurations under which an upgrade is tested, as options of the nodes. */
+/** Provides the durable store of a test cluster: one SQLite file per node, or a PostgreSQL server that all nodes share. */
 import { join } from 'node:path';
-import { PostgresServer } from '../postgres.ts';
+import { DatabaseSync } from 'node:sqlite';
+import { PostgresServer, queryPostgres } from '../postgres.ts';
+import type { ProcessCluster } from './cluster.ts';
 
 export const STORE_KINDS = ['sqlite', 'postgres'] as const;
+export const STORE_MODES = ['behind', 'through'] as const;
+const SQLITE_TIMEOUT_MS = 60_000;
 
 export interface StoreSetup {
-  readonly kind: (typeof STORE_KINDS)[number];
-  readonly mode: 'behind' | 'through';
+  readonly store: 'none' | (typeof STORE_KINDS)[number];
+  readonly mode: (typeof STORE_MODES)[number];
 }
 
-export interface PreparedStore extends AsyncDisposable {
+export class TestStore implements AsyncDisposable {
+  readonly #setup: StoreSetup;
+  readonly #postgres: PostgresServer | null;
+
+  /** Starts PostgreSQL if the setup needs it. With `syncs`, its commits wait for the disk, as in production. */
+  static async prepare(setup: StoreSetup, { syncs = false }: { readonly syncs?: boolean } = {}): Promise<TestStore> {
+    return new TestStore(setup, setup.store === 'postgres' ? await PostgresServer.create({ syncs }) : null);
+  }
+
+  private constructor(setup: StoreSetup, postgres: PostgresServer | null) {
+    this.#setup = setup;
+    this.#postgres = postgres;
+  }
+
   /** Returns the URL that the node with this state directory uses. */
-  urlOf(directory: string): string;
-  /** Returns that node's `--store` and `--store-mode` options. */
-  argsOf(directory: string): string[];
+  urlOf(directory: string): string {
+    return this.#postgres?.url() ?? `sqlite:${sqliteFile(directory)}`;
+  }
+
+  /** Returns that node's `--store` and `--store-mode` options. Pass it to the cluster as `ownArgs`. */
+  readonly argsOf = (directory: string): string[] =>
+    this.#setup.store === 'none' ? [] : ['--store', this.urlOf(directory), '--store-mode', this.#setup.mode];
+
+  /** Stops PostgreSQL, or takes the write lock of every SQLite file. Returns the function that ends the outage. */
+  async startOutage({ nodes }: ProcessCluster): Promise<() => Promise<void>> {
+    const postgres = this.#postgres;
+    if (postgres !== null) {
+      await postgres.stop();
+      return () => postgres.start();
+    }
+    const files = nodes.map(({ directory }) => new DatabaseSync(sqliteFile(directory), { timeout: SQLITE_TIMEOUT_MS }));
+    for (const file of files) file.exec('BEGIN IMMEDIATE');
+    return async () => {
+      for (const file of files) file.close();
+    };
+  }
+
+  /** Returns `key|value` of all rows, read with plain SQL: one list for PostgreSQL, or one per node's SQLite file. */
+  async rows({ nodes }: ProcessCluster): Promise<string[][]> {
+    if (this.#postgres !== null) {
+      const query = "SELECT convert_from(key, 'UTF8') || '|' || convert_from(value, 'UTF8') AS line FROM keyval_keys";
+      return [(await queryPostgres(this.#postgres.url(), query)).map(({ line }) => `${line}`)];
+    }
+    return nodes.map(({ directory }) => {
+      using database = new DatabaseSync(sqliteFile(directory), { readOnly: true, timeout: SQLITE_TIMEOUT_MS });
+      const rows = database.prepare("SELECT key || '|' || value AS line FROM keyval_keys").all();
+      return rows.map(({ line }) => `${line}`);
+    });
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.#postgres?.[Symbol.asyncDispose]();
+  }
 }
 
-/** Starts a PostgreSQL server if the setup needs one. Disposing of the result stops it. */
-export async function prepareStore({ kind, mode }: StoreSetup): Promise<PreparedStore> {
-  const server = kind === 'postgres' ? await PostgresServer.create({ syncs: false }) : null;
-  const urlOf = (directory: string): string => server?.url() ?? `sqlite:${join(directory, 'keys.db')}`;
-  return {
-    urlOf,
-    argsOf: (directory) => ['--store', urlOf(directory), '--store-mode', mode],
-    [Symbol.asyncDispose]: async () => server?.close(),
-  };
+function sqliteFile(directory: string): string {
+  return join(directory, 'keys.db');
 }

@@ -2,6 +2,7 @@
  * The main flow of `npm run hostile`. Starts the nodes, the well-behaved clients and a liveness probe, then runs the
  * attacks one at a time and evaluates each separately.
  */
+
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -11,7 +12,7 @@ import type { Recorded } from '../chaos/load-thread.ts';
 import { loadFailures } from '../chaos/report.ts';
 import type { Figures } from '../chaos/watch.ts';
 import { Child } from '../child.ts';
-import type { ChaosNode } from '../cluster/cluster.ts';
+import type { ClusterNode } from '../cluster/cluster-node.ts';
 import { machineTime } from '../machine-time.ts';
 import { factsOf, forgetPeak, type ProcessFacts } from '../process-facts.ts';
 import { type Attack, type Findings, pause } from './attack.ts';
@@ -163,8 +164,8 @@ class Stand implements AsyncDisposable {
     return this.#growth('residentBytes');
   }
 
-  get #nodes(): readonly ChaosNode[] {
-    return [...this.#targets.cluster.all, ...this.#targets.lone.all];
+  get #nodes(): readonly ClusterNode[] {
+    return [...this.#targets.cluster.nodes, ...this.#targets.lone.nodes];
   }
 
   get #pids(): readonly number[] {

@@ -2,15 +2,16 @@
  * Starts the targets of `npm run hostile`: a three-node cluster without a secret, which well-behaved clients use during
  * every attack, and a standalone node with a secret.
  */
+
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { connect } from '../../src/index.ts';
 import { spreadPrimaries } from '../../test/cluster/support/counting.ts';
 import { PASSWORD, usersText } from '../../test/helpers/users.ts';
 import type { Certificates } from '../certificates.ts';
-import { plainHosts } from '../chaos/hosts.ts';
 import { Load } from '../chaos/load.ts';
-import { type ChaosNode, ChaosNodes } from '../cluster/cluster.ts';
+import { loopbackAddresses } from '../cluster/addresses.ts';
+import { ProcessCluster } from '../cluster/cluster.ts';
 import type { AttackContext } from './attack.ts';
 import { TENANT } from './attacks/users.ts';
 
@@ -34,8 +35,8 @@ export interface TargetsOptions {
 }
 
 export interface Targets extends AsyncDisposable {
-  readonly cluster: ChaosNodes;
-  readonly lone: ChaosNodes;
+  readonly cluster: ProcessCluster;
+  readonly lone: ProcessCluster;
   readonly load: Load;
   /** At the lone node. */
   readonly usersLoad: Load;
@@ -53,29 +54,26 @@ export async function startTargets({ folder, port, rate, seed, timeoutMs, tls }:
   const usersFile = join(folder, 'users.json');
   await writeFile(usersFile, usersText([TENANT, { name: 'honest', read: [''], write: [''], lock: [''] }]));
   await using started = new AsyncDisposableStack();
-  const start = async (
-    name: string,
-    hosts: readonly string[],
-    at: number,
-    args: readonly string[],
-  ): Promise<ChaosNodes> =>
+  const start = async (name: string, nodes: number, at: number, args: readonly string[]): Promise<ProcessCluster> =>
     started.use(
-      await ChaosNodes.start({ hosts: plainHosts(hosts, at), folder: join(folder, name), args, execArgv, isNew: true }),
+      await ProcessCluster.start({
+        addresses: loopbackAddresses(nodes, at),
+        folder: join(folder, name),
+        args,
+        execArgv,
+        hasState: true,
+      }),
     );
-  const cluster = await start('nodes', ['127.0.0.1', '127.0.0.2', '127.0.0.3'], port, [
-    '--partitions',
-    `${PARTITIONS}`,
-    ...(tls?.args ?? []),
-  ]);
-  const lone = await start('guarded', ['127.0.0.1'], port + 1, ['--secret-file', secretFile, '--users', usersFile]);
-  const nodes = cluster.all.map(({ name }) => name);
+  const cluster = await start('nodes', 3, port, ['--partitions', `${PARTITIONS}`, ...(tls?.args ?? [])]);
+  const lone = await start('guarded', 1, port + 1, ['--secret-file', secretFile, '--users', usersFile]);
+  const nodes = cluster.endpoints;
   const caFile = tls?.options.tlsCa;
   // Attacks aim at keys of each node, and at those that it has to ask others for.
   await using operator = await connect(nodes, { connectTimeoutMs: START_MS_MAX, tls: caFile ? { caFile } : false });
   await spreadPrimaries(operator, nodes);
   const task = { ...HONEST, endpoints: nodes, rate, seed, history: join(folder, 'history'), timeoutMs, caFile };
   const load = started.use(await Load.start(task, PARTITIONS));
-  const { name: guarded, logFile: guardedLog } = lone.all[0] as ChaosNode;
+  const { address: guarded, logFile: guardedLog } = lone.node(0);
   const endpoints = [`keyval://honest:${encodeURIComponent(PASSWORD)}@${guarded}`];
   const usersTask = { ...task, endpoints, history: join(folder, 'users-history'), caFile: undefined };
   const usersLoad = started.use(await Load.start(usersTask, PARTITIONS));

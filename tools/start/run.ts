@@ -2,12 +2,13 @@
  * The main flow of `npm start`: builds the project, chooses addresses, starts the nodes, and supervises them until a
  * stop is requested or the cluster fails.
  */
-import { join } from 'node:path';
+
 import { buildIfChanged } from '../build/build.ts';
-import { type Address, nextFreePort, planAddresses } from '../cluster/addresses.ts';
+import { type Address, format, nextFreePort, planAddresses } from '../cluster/addresses.ts';
+import { builtEntry } from '../cluster/checkout.ts';
+import { ProcessCluster } from '../cluster/cluster.ts';
 import { ClusterDirectory } from './cluster-directory.ts';
 import { startLoad } from './load.ts';
-import { LocalCluster } from './local-cluster.ts';
 import type { StartOptions } from './options.ts';
 import type { StopReason } from './stop-signal.ts';
 import { supervise } from './supervisor.ts';
@@ -53,13 +54,17 @@ async function course(root: string, options: StartOptions, stop: AbortSignal): P
   if (directory === null) return portInUse(plan.addresses[0] as Address, options);
 
   console.log(startingText(plan.addresses.length));
-  const cluster = new LocalCluster({
-    entry: join(root, '.dist', 'cli', 'keyval-node.js'),
-    addresses: plan.addresses,
+  const cluster = new ProcessCluster({
+    entry: builtEntry(root),
+    addresses: plan.addresses.map(format),
+    folder: directory.path,
     logFolder: directory.logFolder,
-    dataFolder: directory.path,
     args: ['--max-lease', `${directory.maxLeaseSeconds}s`],
+    ownArgs: (stateDirectory) => ['--store', `sqlite:${stateDirectory}.sqlite`],
+    hasState: true,
+    isNew: false,
   });
+  cluster.launch();
   try {
     return await serve(root, cluster, directory, options, stop);
   } finally {
@@ -69,13 +74,13 @@ async function course(root: string, options: StartOptions, stop: AbortSignal): P
 
 async function serve(
   root: string,
-  cluster: LocalCluster,
+  cluster: ProcessCluster,
   directory: ClusterDirectory,
   options: StartOptions,
   stop: AbortSignal,
 ): Promise<Ending> {
   const early = await Promise.race([
-    cluster.ready.then(() => null),
+    Promise.all(cluster.nodes.map((node) => node.process.ready)).then(() => null),
     untilAborted(stop),
     untilCasualty(cluster, options),
     untilTooSlow(cluster),
@@ -84,8 +89,7 @@ async function serve(
   if (early !== null) return early;
 
   console.log(servingText(cluster.nodes, directory));
-  const addresses = cluster.nodes.map((node) => node.address);
-  const load = options.load ? startLoad(root, addresses) : null;
+  const load = options.load ? startLoad(root, cluster.endpoints) : null;
   const leaving = new AbortController();
   const signal = AbortSignal.any([stop, leaving.signal]);
   const supervised = supervise(cluster, { delayMs: restartDelayMs, signal, report: console.log });
@@ -116,14 +120,14 @@ function untilAborted(stop: AbortSignal): Promise<Ending> {
   });
 }
 
-async function untilCasualty(cluster: LocalCluster, options: StartOptions): Promise<Ending> {
-  const casualty = await cluster.firstEnd;
+async function untilCasualty(cluster: ProcessCluster, options: StartOptions): Promise<Ending> {
+  const casualty = await Promise.race(cluster.nodes.map(async (node) => ({ node, end: await node.process.ended })));
   const isTaken = casualty.end.failure?.code === 'KV_ADDRESS_IN_USE';
   const freePort = isTaken ? await nextFreePort(options.nodes, options.port) : null;
   return failure(casualtyText(casualty, freePort));
 }
 
-function untilTooSlow(cluster: LocalCluster): Promise<Ending> {
+function untilTooSlow(cluster: ProcessCluster): Promise<Ending> {
   return new Promise((resolve) => {
     setTimeout(() => resolve(failure(tooSlowText(cluster.nodes, readyTimeoutMs))), readyTimeoutMs).unref();
   });

@@ -1,7 +1,9 @@
 /** Restarts the nodes of `npm start` when they exit, so that users can kill a node and watch the failover. */
+
 import { setTimeout as delay } from 'node:timers/promises';
-import type { NodeEnd, NodeProcess } from '../cluster/node-process.ts';
-import type { LocalCluster } from './local-cluster.ts';
+import type { ProcessCluster } from '../cluster/cluster.ts';
+import type { ClusterNode } from '../cluster/cluster-node.ts';
+import type { NodeEnd } from '../cluster/node-process.ts';
 import { abandonedText, restartedText, restartingText } from './texts.ts';
 
 export interface Supervision {
@@ -19,30 +21,28 @@ const STABLE_MS = 30_000;
 const USER_SIGNALS: readonly NodeEnd['signal'][] = ['SIGKILL', 'SIGTERM', 'SIGINT', 'SIGHUP'];
 
 /** Supervises a cluster that is ready. Resolves when `signal` aborts, or when every node has failed too often. */
-export async function supervise(cluster: LocalCluster, supervision: Supervision): Promise<void> {
+export async function supervise(cluster: ProcessCluster, supervision: Supervision): Promise<void> {
   const { promise: aborted, resolve } = Promise.withResolvers<void>();
   supervision.signal.addEventListener('abort', () => resolve(), { once: true });
   if (supervision.signal.aborted) return;
-  await Promise.race([aborted, Promise.all(cluster.nodes.map((node) => superviseNode(cluster, node, supervision)))]);
+  await Promise.race([aborted, Promise.all(cluster.nodes.map((node) => superviseNode(node, supervision)))]);
 }
 
-async function superviseNode(cluster: LocalCluster, first: NodeProcess, supervision: Supervision): Promise<void> {
+async function superviseNode(node: ClusterNode, supervision: Supervision): Promise<void> {
   const { signal, report } = supervision;
-  let node = first;
   for (let failures = 0; ; ) {
     const startedMs = performance.now();
-    const end = await node.ended;
+    const end = await node.process.ended;
     if (signal.aborted) return;
     const crashedEarly = isCrash(end) && performance.now() - startedMs < STABLE_MS;
-    failures = !node.isReady || crashedEarly ? failures + 1 : 0;
+    failures = !node.process.isReady || crashedEarly ? failures + 1 : 0;
     if (failures === FAILURES_MAX) return report(abandonedText({ node, end }, failures));
     const delayMs = supervision.delayMs * 2 ** failures;
     report(restartingText({ node, end }, delayMs));
     await delay(delayMs, undefined, { signal }).catch(() => undefined);
     if (signal.aborted) return;
-    const restarted = cluster.restart(node);
-    void restarted.ready.then(() => report(restartedText(restarted)));
-    node = restarted;
+    node.launch();
+    void node.process.ready.then(() => report(restartedText(node)));
   }
 }
 

@@ -1,10 +1,17 @@
 /** The messages that `npm start` prints. */
+
 import { relative } from 'node:path';
 import { grantorWaitMs } from '../../src/base/clock-drift.ts';
 import type { Address } from '../cluster/addresses.ts';
-import type { NodeProcess } from '../cluster/node-process.ts';
+import type { ClusterNode } from '../cluster/cluster-node.ts';
+import type { NodeEnd } from '../cluster/node-process.ts';
 import type { ClusterDirectory } from './cluster-directory.ts';
-import type { Casualty } from './local-cluster.ts';
+
+/** A node whose process has ended. */
+interface Casualty {
+  readonly node: ClusterNode;
+  readonly end: NodeEnd;
+}
 
 export function startingText(nodes: number): string {
   return nodes === 1 ? 'Starting a node …' : `Starting ${nodes} nodes …`;
@@ -14,7 +21,7 @@ export function startingText(nodes: number): string {
  * The suggested commands name every node, so that they keep working whichever node is killed. `--offline` keeps npx from
  * looking for keyval in a registry when they are run in another directory.
  */
-export function servingText(nodes: readonly NodeProcess[], directory: ClusterDirectory): string {
+export function servingText(nodes: readonly ClusterNode[], directory: ClusterDirectory): string {
   const width = Math.max(...nodes.map(({ address }) => address.length));
   const lines = nodes.map(({ address, pid, logFile }) => {
     return `  ${address.padEnd(width)}   process ${pid}   log ${relative('', logFile)}`;
@@ -39,7 +46,7 @@ ${failoverText(nodes)}Ctrl-C stops the nodes.`;
 }
 
 /** A failover needs a majority of the nodes, so two are not enough. */
-function failoverText(nodes: readonly NodeProcess[]): string {
+function failoverText(nodes: readonly ClusterNode[]): string {
   if (nodes.length < 3) return '';
   return `To try a failover, kill a node: kill -9 ${nodes.at(-1)?.pid}. The other nodes take over, and the killed node is restarted.\n`;
 }
@@ -75,7 +82,7 @@ export function restartingText(casualty: Casualty, delayMs: number): string {
   return `Node ${node.address} exited with ${how(end)}. ${restart}`;
 }
 
-export function restartedText({ address, pid }: NodeProcess): string {
+export function restartedText({ address, pid }: ClusterNode): string {
   return `Node ${address} is ready again as process ${pid}.`;
 }
 
@@ -84,8 +91,8 @@ export function abandonedText(casualty: Casualty, failures: number): string {
 Node ${casualty.node.address} failed ${failures} times in a row and will not be restarted. Fix the cause, then run npm start again.`;
 }
 
-export function tooSlowText(nodes: readonly NodeProcess[], waitedMs: number): string {
-  const waiting = nodes.filter((node) => !node.isReady);
+export function tooSlowText(nodes: readonly ClusterNode[], waitedMs: number): string {
+  const waiting = nodes.filter((node) => !node.process.isReady);
   const names = waiting.map((node) => node.address).join(', ');
   return `These nodes are not ready after ${waitedMs / 1000} s: ${names}.${waiting.map(logText).join('')}`;
 }
@@ -94,7 +101,7 @@ export function loadEndedText(exitCode: number | null): string {
   return `The load generator exited with ${exitCode === null ? 'a signal' : `exit code ${exitCode}`}.`;
 }
 
-function how({ code, signal }: Casualty['end']): string {
+function how({ code, signal }: NodeEnd): string {
   return code === null ? `signal ${signal}` : `exit code ${code}`;
 }
 
@@ -104,6 +111,6 @@ function portHint(freePort: number | null): string {
     : `Use a free port, for example: npm start -- --port ${freePort}`;
 }
 
-function logText(node: NodeProcess): string {
+function logText(node: ClusterNode): string {
   return `\nLast lines of ${relative('', node.logFile)}:\n${node.logTail()}`;
 }

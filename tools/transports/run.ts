@@ -6,13 +6,14 @@
  * - `websocket`: every client dials `ws://` URLs. Set WS_NO_BUFFER_UTIL=1 to run without bufferutil.
  * - `relay`: every client has `directRouting: false` and dials one round-robin TCP relay in front of its endpoints.
  */
+
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Certificates } from '../certificates.ts';
-import { root } from '../start/serving-cluster.ts';
+import { root } from '../cluster/checkout.ts';
 import { Relays } from './relays.ts';
 
 const SUITES = 'test/{client,cli}/**/*.test.ts';

@@ -3,15 +3,17 @@
  * stopped. The cluster's identity, members and epochs must carry over. The nodes use a secret, so that authentication
  * between old and new nodes is tested too.
  */
+
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type Client, connect, type MembersAnswer } from '../../src/index.ts';
 import { type Check, nothing } from '../chaos/check.ts';
-import { plainHosts } from '../chaos/hosts.ts';
 import { insist } from '../chaos/insist.ts';
 import type { Say } from '../chaos/scene.ts';
-import { ChaosNodes } from '../cluster/cluster.ts';
-import { entryOf, present, type Version } from './versions.ts';
+import { loopbackAddresses } from '../cluster/addresses.ts';
+import { sourceEntry } from '../cluster/checkout.ts';
+import { ProcessCluster } from '../cluster/cluster.ts';
+import type { Version } from './versions.ts';
 
 const KEY = 'epochs go on';
 /** Leases of the life before may last that long, and the new one waits for their end. */
@@ -24,27 +26,23 @@ const SECRET = 'the secret of this cluster';
 
 /** From released nodes that serve to present ones that are started. */
 const ways = {
-  'kill -9 of all': async (nodes: ChaosNodes): Promise<void> => {
-    await Promise.all(nodes.all.map((node) => node.kill()));
-    await startAll(nodes);
+  'kill -9 of all': async (cluster: ProcessCluster): Promise<void> => {
+    await cluster.kill();
+    cluster.launch({ entry: sourceEntry() });
   },
-  'a restart of one after the other, with a secret': async (nodes: ChaosNodes): Promise<void> => {
-    for (const node of nodes.all) {
+  'a restart of one after the other, with a secret': async (cluster: ProcessCluster): Promise<void> => {
+    for (const node of cluster.nodes) {
       await node.signal('SIGTERM');
-      await node.start({ entry: entryOf(present) });
+      node.launch({ entry: sourceEntry() });
       await node.untilReady();
     }
   },
-  'an orderly stop of all': async (nodes: ChaosNodes): Promise<void> => {
-    await nodes[Symbol.asyncDispose]();
-    await startAll(nodes);
+  'an orderly stop of all': async (cluster: ProcessCluster): Promise<void> => {
+    await cluster.stop();
+    cluster.launch({ entry: sourceEntry() });
   },
 } as const;
 export type Way = keyof typeof ways;
-
-async function startAll(nodes: ChaosNodes): Promise<void> {
-  await Promise.all(nodes.all.map((node) => node.start({ entry: entryOf(present) })));
-}
 
 export interface DirectoriesOptions {
   readonly folder: string;
@@ -71,23 +69,27 @@ export async function openDirectories(released: Version, options: DirectoriesOpt
   const checks: Check[] = [];
   for (const [index, way] of only.entries()) {
     say(`directories after ${way}`);
-    const hosts = plainHosts(['127.0.0.21', '127.0.0.22', '127.0.0.23'], port + index);
-    const place = { hosts, folder: join(folder, `${index}`), args, isNew: true, entry: entryOf(released) };
-    await using nodes = await ChaosNodes.start(place);
-    checks.push(nothing(`directories open after ${way}`, await changesBy(way, nodes)));
+    await using cluster = await ProcessCluster.start({
+      addresses: loopbackAddresses(3, port + index, 21),
+      folder: join(folder, `${index}`),
+      args,
+      hasState: true,
+      entry: sourceEntry(released.root),
+    });
+    checks.push(nothing(`directories open after ${way}`, await changesBy(way, cluster)));
   }
   return checks;
 }
 
 /** What is not as before, or stands in the way. */
-async function changesBy(way: Way, nodes: ChaosNodes): Promise<string[]> {
-  const endpoints = nodes.all.map(({ name }) => name);
+async function changesBy(way: Way, cluster: ProcessCluster): Promise<string[]> {
+  const { endpoints } = cluster;
   const before = await identityOf(endpoints, true);
-  await ways[way](nodes);
-  const obstacles = await Promise.all(nodes.all.map((node) => node.untilReady()));
+  await ways[way](cluster);
+  const obstacles = await Promise.all(cluster.nodes.map((node) => node.untilReady()));
   const late = obstacles.filter((obstacle) => obstacle !== null);
   const changes = late.length > 0 ? late : differences(before, await identityOf(endpoints, false));
-  return [...changes, ...nodes.complaints];
+  return [...changes, ...cluster.complaints];
 }
 
 /** `moves`: a primary is moved by hand first, so that there is more in the cluster map than a bootstrap. */

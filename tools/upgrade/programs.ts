@@ -3,14 +3,16 @@
  * node version, runs the released README's examples with the current library, and compares the results of CLI commands
  * between versions.
  */
+
 import { execFile } from 'node:child_process';
 import { cp, mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type Check, nothing } from '../chaos/check.ts';
-import { plainHosts } from '../chaos/hosts.ts';
 import type { Say } from '../chaos/scene.ts';
-import { ChaosNodes } from '../cluster/cluster.ts';
-import { entryOf, present, type Version } from './versions.ts';
+import { loopbackAddresses } from '../cluster/addresses.ts';
+import { sourceEntry } from '../cluster/checkout.ts';
+import { ProcessCluster } from '../cluster/cluster.ts';
+import { present, type Version } from './versions.ts';
 
 const RUN_MS_MAX = 120_000;
 const PROGRAM: readonly string[] = ['tools', 'upgrade', 'program.ts'];
@@ -75,10 +77,14 @@ async function withNodes<T>(
   { folder, port }: Pick<ProgramsOptions, 'folder' | 'port'>,
   use: (endpoints: readonly string[]) => Promise<T>,
 ): Promise<T> {
-  const hosts = plainHosts(['127.0.0.24', '127.0.0.25', '127.0.0.26'], port);
-  const place = { hosts, folder: join(folder, `${version.name}-nodes`), args: ['--partitions', '16'], isNew: true };
-  await using nodes = await ChaosNodes.start({ ...place, entry: entryOf(version) });
-  return await use(nodes.all.map(({ name }) => name));
+  await using cluster = await ProcessCluster.start({
+    addresses: loopbackAddresses(3, port, 24),
+    folder: join(folder, `${version.name}-nodes`),
+    args: ['--partitions', '16'],
+    hasState: true,
+    entry: sourceEntry(version.root),
+  });
+  return await use(cluster.endpoints);
 }
 
 interface Ended {

@@ -2,6 +2,7 @@
  * Tests a rolling upgrade of three nodes from a released version to the current one, including rollbacks, under load
  * from clients of both versions. The clients' histories are checked as in `npm run chaos`.
  */
+
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { EXPIRE_VERSION } from '../../src/base/versions.ts';
@@ -12,13 +13,14 @@ import { type JudgedLocks, judgeLocks, lockFailures, readLast } from '../chaos/l
 import { Programs } from '../chaos/locks/programs.ts';
 import { loadFailures, requestsOf } from '../chaos/report.ts';
 import { PARTITIONS, type Say, Scene } from '../chaos/scene.ts';
-import type { ChaosNode } from '../cluster/cluster.ts';
-import { prepareStore, type StoreSetup } from '../cluster/store.ts';
+import { sourceEntry } from '../cluster/checkout.ts';
+import type { ClusterNode } from '../cluster/cluster-node.ts';
+import { type StoreSetup, TestStore } from '../cluster/store.ts';
 import { rounded } from '../figures.ts';
 import { untilUpgraded, versionIn } from './cluster-version.ts';
 import { Keepsakes } from './keepsakes.ts';
 import { answeredOtherwise } from './new-calls.ts';
-import { entryOf, present, type Version } from './versions.ts';
+import { present, type Version } from './versions.ts';
 
 const NODES = 3;
 const HOT_KEYS = 2;
@@ -59,10 +61,10 @@ interface Seen {
 /** @throws Error when a node does not start */
 export async function rollingUpgrade(released: Version, options: RollingOptions): Promise<Check[]> {
   const { folder, port, rate, seed, say } = options;
-  say(`starting 3 released nodes${options.store ? ` (${options.store.kind}, ${options.store.mode})` : ''}`);
+  say(`starting 3 released nodes${options.store ? ` (${options.store.store}, ${options.store.mode})` : ''}`);
   const load = { keys: KEYS, loops: LOAD_LOOPS, rate, seed, firstKey: FIRST_KEY, history: join(folder, 'present') };
-  await using store = options.store === undefined ? null : await prepareStore(options.store);
-  const place = { nodes: NODES, programs: 3, port, folder, entry: entryOf(released), ownArgs: store?.argsOf };
+  await using store = await TestStore.prepare(options.store ?? { store: 'none', mode: 'behind' });
+  const place = { nodes: NODES, programs: 3, port, folder, entry: sourceEntry(released.root), ownArgs: store.argsOf };
   await using scene = await Scene.start({ ...place, ...load });
   return judged(await upgradeAll(scene, released, options), options);
 }
@@ -103,10 +105,10 @@ async function upgradeAll(scene: Scene, released: Version, options: RollingOptio
     await delay(dwellMs);
     const version = isPresent.delete(index) ? released : present;
     if (version === present) isPresent.add(index);
-    const node = scene.nodes.all[index] as ChaosNode;
+    const node = scene.cluster.node(index);
     const obstacle = await changeVersion(scene, node, version);
-    say(`${node.name} is of the ${version.name} version${obstacle === null ? '' : `: ${obstacle}`}`);
-    if (obstacle !== null) changes.push(`${node.name}, ${version.name}: ${obstacle}`);
+    say(`${node.address} is of the ${version.name} version${obstacle === null ? '' : `: ${obstacle}`}`);
+    if (obstacle !== null) changes.push(`${node.address}, ${version.name}: ${obstacle}`);
     if (obstacle !== null) break;
     if (isPresent.size === 1) tooEarly.push(...(await answeredOtherwise(scene.client, beforeUpgrade)));
   }
@@ -117,7 +119,7 @@ async function upgradeAll(scene: Scene, released: Version, options: RollingOptio
   const complaints = await programs.end(END_MS_MAX);
   const ends = await Promise.all(loads.map((load) => load.end()));
   // What the node says that went back too late is right, and told above if it served all the same.
-  complaints.push(...scene.nodes.complaints.filter((line) => !line.includes('"code":"KV_VERSION"')));
+  complaints.push(...scene.cluster.complaints.filter((line) => !line.includes('"code":"KV_VERSION"')));
   const last = await readLast(scene.client, HOT_KEYS);
   return {
     ends,
@@ -152,26 +154,26 @@ async function releasedLoad({ root }: Version, task: Parameters<typeof Load.star
 type ReleasedLoad = Pick<Load, 'begin' | 'end' | typeof Symbol.asyncDispose>;
 
 /** Stops it in order and starts it with the same state directory and options; gives what stands in the way. */
-async function changeVersion(scene: Scene, node: ChaosNode, version: Version): Promise<string | null> {
+async function changeVersion(scene: Scene, node: ClusterNode, version: Version): Promise<string | null> {
   const { code, signal } = await node.signal('SIGTERM');
   if (code !== 0) return `ended with ${signal ?? code} instead of 0`;
-  await node.start({ entry: entryOf(version) });
+  node.launch({ entry: sourceEntry(version.root) });
   return (await node.untilReady()) ?? (await scene.untilWhole(WHOLE_MS_MAX));
 }
 
 /** The released version is not let in any more; the cluster serves without it, and with it when it is newer again. */
 async function goBackTooLate(scene: Scene, released: Version, say: Say): Promise<string[]> {
-  const node = scene.nodes.all[0] as ChaosNode;
+  const node = scene.cluster.node(0);
   await node.signal('SIGTERM');
-  await node.start({ entry: entryOf(released) });
+  node.launch({ entry: sourceEntry(released.root) });
   const stayedOut = 'it stays out';
   const obstacle = await Promise.race([node.untilReady(), delay(STAYS_OUT_MS, stayedOut)]);
-  say(`${node.name}, released again: ${obstacle}: ${node.logTail().split('\n').at(-1)}`);
+  say(`${node.address}, released again: ${obstacle}: ${node.logTail().split('\n').at(-1)}`);
   await node.kill();
-  await node.start({ entry: entryOf(present) });
+  node.launch({ entry: sourceEntry() });
   const after = (await node.untilReady()) ?? (await scene.untilWhole(WHOLE_MS_MAX));
   return [
-    ...(obstacle === null ? [`${node.name} serves in the released version`] : []),
+    ...(obstacle === null ? [`${node.address} serves in the released version`] : []),
     ...(after === null ? [] : [after]),
   ];
 }

@@ -2,21 +2,21 @@
  * Checks that the current version can open the durable stores, state directories and backups written by a released
  * version without losing data.
  */
-import { execFile } from 'node:child_process';
+
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { promisify } from 'node:util';
 import { type Client, connect } from '../../src/index.ts';
 import { type Check, nothing } from '../chaos/check.ts';
-import { plainHosts } from '../chaos/hosts.ts';
 import type { Say } from '../chaos/scene.ts';
-import { ChaosNodes } from '../cluster/cluster.ts';
-import { prepareStore, type StoreSetup } from '../cluster/store.ts';
+import { loopbackAddresses } from '../cluster/addresses.ts';
+import { runKeyval, sourceEntry } from '../cluster/checkout.ts';
+import { ProcessCluster } from '../cluster/cluster.ts';
+import { type StoreSetup, TestStore } from '../cluster/store.ts';
 import { untilUpgraded } from './cluster-version.ts';
 import { changedSamples, type Samples, writeSamples } from './sample-keys.ts';
-import { entryOf, present, type Version } from './versions.ts';
+import type { Version } from './versions.ts';
 
-const HOSTS: readonly string[] = ['127.0.0.27', '127.0.0.28', '127.0.0.29'];
+const FIRST_HOST = 27;
 const LEASE_MS = 1000;
 const TIMEOUT_MS = 60_000;
 const POLL_MS = 100;
@@ -33,35 +33,39 @@ export interface StoresOptions {
 /** @throws Error if a node does not start or a command fails */
 export async function openStores(released: Version, options: StoresOptions): Promise<Check[]> {
   const { folder, port, store, say } = options;
-  const name = `${store.kind}, ${store.mode}`;
+  const name = `${store.store}, ${store.mode}`;
   const signal = store.mode === 'through' ? 'SIGKILL' : 'SIGTERM';
   say(`a released store (${name}) after ${signal}`);
-  await using prepared = await prepareStore(store);
-  await using nodes = await ChaosNodes.start({
-    hosts: plainHosts(HOSTS, port),
+  await using prepared = await TestStore.prepare(store);
+  await using cluster = await ProcessCluster.start({
+    addresses: loopbackAddresses(3, port, FIRST_HOST),
     folder,
     args: ['--partitions', '8', '--max-lease', `${LEASE_MS}ms`],
     ownArgs: prepared.argsOf,
-    isNew: true,
-    entry: entryOf(released),
+    hasState: true,
+    entry: sourceEntry(released.root),
   });
-  const samples = await withClient(nodes, async (client) => {
+  const samples = await withClient(cluster, async (client) => {
     await untilStored(client);
     const written = await writeSamples(client);
     await untilStored(client);
     return written;
   });
-  const tokens = [await withClient(nodes, nextToken)];
+  const tokens = [await withClient(cluster, nextToken)];
   const backups = { cluster: join(folder, 'cluster.kvb'), store: join(folder, 'store.kvb') };
-  await keyval(released, ['backup', backups.cluster], nodes);
+  await runKeyval(['backup', backups.cluster], cluster.endpoints, released.root);
 
   const checks: Check[] = [];
   for (const when of ['the upgrade', 'another restart']) {
-    await Promise.all(nodes.all.map((node) => node.signal(signal)));
+    await Promise.all(cluster.nodes.map((node) => node.signal(signal)));
     if (tokens.length === 1)
-      await keyval(released, ['backup', '--store', prepared.urlOf(join(folder, 'node-1')), backups.store]);
-    await startAll(nodes);
-    const found = await withClient(nodes, async (client) => {
+      await runKeyval(
+        ['backup', '--store', prepared.urlOf(cluster.node(0).directory), backups.store],
+        [],
+        released.root,
+      );
+    await cluster.start({ entry: sourceEntry() });
+    const found = await withClient(cluster, async (client) => {
       tokens.push(await nextToken(client));
       return [...(await changedSamples(client, samples, 'same')), ...(await untilUpgraded(client))];
     });
@@ -71,7 +75,7 @@ export async function openStores(released: Version, options: StoresOptions): Pro
   return [
     ...checks,
     nothing(`${name}: tokens grow`, repeated.map(String)),
-    nothing(`${name}: no node reports a bug`, nodes.complaints),
+    nothing(`${name}: no node reports a bug`, cluster.complaints),
     nothing(`${name}: a released backup of the cluster restores`, await restore(backups.cluster, samples, options)),
     nothing(`${name}: a released backup of the store restores`, await restore(backups.store, samples, options)),
   ];
@@ -79,33 +83,20 @@ export async function openStores(released: Version, options: StoresOptions): Pro
 
 /** Restores `file` into a new node with another number of partitions, and returns what differs from the samples. */
 async function restore(file: string, samples: Samples, { port }: StoresOptions): Promise<string[]> {
-  const hosts = plainHosts(HOSTS.slice(0, 1), port + 1);
-  await using node = await ChaosNodes.start({
-    hosts,
+  await using node = await ProcessCluster.start({
+    addresses: loopbackAddresses(1, port + 1, FIRST_HOST),
     folder: `${file}.node`,
     args: ['--partitions', '4'],
-    isNew: true,
+    hasState: true,
   });
-  await keyval(present, ['restore', file], node);
+  await runKeyval(['restore', file], node.endpoints);
   return await withClient(node, (client) => changedSamples(client, samples, 'higher'));
 }
 
-async function startAll(nodes: ChaosNodes): Promise<void> {
-  await Promise.all(nodes.all.map((node) => node.start({ entry: entryOf(present) })));
-  for (const node of nodes.all) {
-    const problem = await node.untilReady();
-    if (problem !== null) throw new Error(`${problem}\n${node.logTail()}`);
-  }
-}
-
-async function withClient<T>(nodes: ChaosNodes, use: (client: Client<Uint8Array>) => Promise<T>): Promise<T> {
+async function withClient<T>(cluster: ProcessCluster, use: (client: Client<Uint8Array>) => Promise<T>): Promise<T> {
   const options = { codec: 'buffer', leaseMs: LEASE_MS, timeoutMs: TIMEOUT_MS, connectTimeoutMs: TIMEOUT_MS } as const;
-  await using client = await connect(endpointsOf(nodes), options);
+  await using client = await connect(cluster.endpoints, options);
   return await use(client);
-}
-
-function endpointsOf(nodes: ChaosNodes): string[] {
-  return nodes.all.map(({ name }) => name);
 }
 
 /** Waits until every node uses its store and has no lag, so that the first node's copy is complete. */
@@ -121,9 +112,4 @@ async function nextToken(client: Client<Uint8Array>): Promise<bigint> {
   const lock = await client.lock('job');
   await lock.release({ confirm: true });
   return lock.token;
-}
-
-async function keyval({ root }: Version, args: readonly string[], nodes?: ChaosNodes): Promise<void> {
-  const env = { ...process.env, ...(nodes && { KEYVAL_ENDPOINTS: endpointsOf(nodes).join(',') }) };
-  await promisify(execFile)(process.execPath, [join(root, 'src', 'cli', 'keyval.ts'), ...args], { env });
 }

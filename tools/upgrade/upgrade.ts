@@ -4,6 +4,7 @@
  *
  * Exit codes: 0 if all checks passed; 1 if a check failed or could not run; 2 for invalid options.
  */
+
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -33,7 +34,7 @@ interface Options {
 /** Returns the store configurations that a part runs with, where undefined means no store. The first release had none. */
 function setupsOf(part: Part, from: string): (StoreSetup | undefined)[] {
   const modes = from === RELEASED ? [] : (['behind', 'through'] as const);
-  const setups = STORE_KINDS.flatMap((kind) => modes.map((mode) => ({ kind, mode })));
+  const setups = STORE_KINDS.flatMap((store) => modes.map((mode) => ({ store, mode })));
   if (part === 'stores') return setups;
   return part === 'rolling' ? [undefined, ...setups] : [undefined];
 }
@@ -46,7 +47,7 @@ function run(
   options: Options,
 ): Promise<Check[]> {
   const { port, rate, seed, seconds } = options;
-  const common = { folder: join(folder, store ? `${part}-${store.kind}-${store.mode}` : part), say: console.log };
+  const common = { folder: join(folder, store ? `${part}-${store.store}-${store.mode}` : part), say: console.log };
   if (part === 'stores' && store) return openStores(version, { ...common, store, port: port + 30 });
   if (part === 'directories') return openDirectories(version, { ...common, port: port + 10 });
   if (part === 'programs') return runPrograms(version, { ...common, port: port + 20, all: true });

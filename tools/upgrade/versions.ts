@@ -2,12 +2,13 @@
  * Provides the two versions that the upgrade tests compare: a release, which is extracted from git into a temporary
  * directory, and the current checkout.
  */
+
 import { execFile } from 'node:child_process';
 import { access, mkdtemp, rm, symlink } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import { root as presentRoot, sourceEntry } from '../cluster/checkout.ts';
 
 /** Programs, nodes and state directories of this commit go on working. */
 export const RELEASED = '204fead';
@@ -27,7 +28,7 @@ export interface Version {
   readonly root: string;
 }
 
-export const present: Version = { name: 'present', root: fileURLToPath(new URL('../..', import.meta.url)) };
+export const present: Version = { name: 'present', root: presentRoot };
 
 export interface ReleasedVersion extends Version, AsyncDisposable {}
 
@@ -46,17 +47,12 @@ export async function released(commit: string = RELEASED): Promise<ReleasedVersi
     await run('tar', ['-xf', archive, '-C', root]);
     await rm(archive);
     await symlink(join(present.root, 'node_modules'), join(root, 'node_modules'));
-    await access(entryOf({ name: 'released', root }));
+    await access(sourceEntry(root));
   } catch (error) {
     await remove();
     throw error;
   }
   return { name: 'released', root, [Symbol.asyncDispose]: remove };
-}
-
-/** What a node runs. */
-export function entryOf({ root }: Version): string {
-  return join(root, 'src', 'cli', 'keyval-node.ts');
 }
 
 /** The modules of a version; the types are those of the present one, which the released one has to fit. */

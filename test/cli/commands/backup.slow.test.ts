@@ -1,4 +1,5 @@
 /** `keyval backup`, as a process with real nodes, and the way back. */
+
 import { lstatSync, mkdirSync, readdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
@@ -74,14 +75,14 @@ test.serial('a prefix goes to standard output; a reader that goes is a failure',
 
 test.serial('S26: a backup goes on through writes and a primary that hangs', async (t) => {
   const cluster = await servingCluster(t, PORT, { args: ['--partitions', '4'] });
-  const [endpoints, folder] = [cluster.addresses.join(), folderFor(t)];
+  const [endpoints, folder] = [cluster.endpoints.join(), folderFor(t)];
   await fill(endpoints);
   // The first node is also the one that a client asks first about the cluster.
-  await keyval(t, endpoints, ['cluster', 'transfer', '3', '--to', `${cluster.addresses[0]}`]);
+  await keyval(t, endpoints, ['cluster', 'transfer', '3', '--to', `${cluster.endpoints[0]}`]);
   const run = await stoppedBackup(t, endpoints, folder);
-  cluster.signal(0, 'SIGSTOP');
+  void cluster.node(0).signal('SIGSTOP');
   run.child.kill('SIGCONT');
-  await fill(cluster.addresses.slice(1).join());
+  await fill(cluster.endpoints.slice(1).join());
   t.is((await run.ended).code, 0, run.stderr);
   t.deepEqual((await keysIn(readFileSync(join(folder, 'all.kvb')))).sort(), keys);
 });

@@ -1,4 +1,5 @@
 /** `keyval publish` and `keyval subscribe` as processes. */
+
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
@@ -64,9 +65,9 @@ test.serial('publish, subscribe, ttl and del --prefix enforce the permissions of
 test.serial('publish, subscribe, ttl and del --prefix continue when the primary is killed', async (t) => {
   t.timeout(120_000);
   const cluster = await servingCluster(t, PORT, { args: ['--partitions', '4'] });
-  await using kv = await cluster.client({ timeoutMs: 60_000 });
+  await using kv = await cluster.connect({ timeoutMs: 60_000 });
   const start = (...args: string[]): ReturnType<typeof startKeyval> =>
-    startKeyval(t, cluster.addresses.join(), [...args, '--timeout', '60s']);
+    startKeyval(t, cluster.endpoints.join(), [...args, '--timeout', '60s']);
   const subscriber = start('subscribe', 'news', '--exit-after', '2');
   await subscriber.printed(/live\n/);
   await Promise.all([
@@ -74,7 +75,7 @@ test.serial('publish, subscribe, ttl and del --prefix continue when the primary 
     ...['{news}a', '{news}b', '{news}'].map((key) => kv.put(`old/${key}`, 'v')),
     kv.put('news', 'v'),
   ]);
-  await cluster.kill(cluster.addresses.indexOf(`${(await kv.locate('news')).primary}`));
+  await cluster.node(cluster.endpoints.indexOf(`${(await kv.locate('news')).primary}`)).kill();
   const runs = [start('publish', 'news', 'after'), start('ttl', 'news'), start('del', '--prefix', 'old/')];
   t.like(await Promise.all(runs.map(({ ended }) => ended)), [
     { code: 0 },

@@ -1,11 +1,12 @@
 /** Leases in real time, against real nodes (L3, L4). */
+
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
 import { connect } from '../../../src/index.ts';
 import { reservePort } from '../../../tools/reserve-port.ts';
 import { readyNode } from '../../helpers/node.ts';
-import { ProcessCluster } from '../../helpers/process-cluster.ts';
+import { clusterFor } from '../../helpers/process-cluster.ts';
 
 /** Long enough that a busy machine does not miss a renewal. */
 const LEASE_MS = 3000;
@@ -23,19 +24,18 @@ test('L3: a lock outlives several leases while its client renews it', async (t) 
 });
 
 test('L4: the holder gives up its lock when the node is frozen, and the key does not stay locked', async (t) => {
-  const cluster = new ProcessCluster([`127.0.0.1:${await reservePort()}`]);
-  t.teardown(() => cluster.stop());
-  await cluster.start(0);
-  const holder = await cluster.client({ leaseMs: LEASE_MS });
+  const cluster = clusterFor(t, { addresses: [`127.0.0.1:${await reservePort()}`] });
+  await cluster.node(0).start();
+  const holder = await cluster.connect({ leaseMs: LEASE_MS });
   t.teardown(() => holder.close());
   const lock = await holder.lock('frozen');
   lock.assertHeld();
-  cluster.signal(0, 'SIGSTOP');
+  void cluster.node(0).signal('SIGSTOP');
   await once(lock.signal, 'abort');
   t.false(lock.held);
   t.is(lock.signal.reason.code, 'KV_LOCK_LOST');
-  cluster.signal(0, 'SIGCONT');
-  await using other = await cluster.client();
+  void cluster.node(0).signal('SIGCONT');
+  await using other = await cluster.connect();
   const next = await other.lock('frozen', { waitMs: 20_000 });
   t.true(next.token > lock.token);
   await next.release();

@@ -1,76 +1,94 @@
-/** Several processes started and stopped together; a stand-in for the node misbehaves as the case needs it. */
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+/** The launcher of node processes. A fake node misbehaves as each test requires. */
+
+import { existsSync, mkdirSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import test, { type ExecutionContext } from 'ava';
 import { machineMemoryBytes } from '../../../src/io/process/machine-memory.ts';
 import { defaultMemoryLimit } from '../../../src/node/memory-limits.ts';
-import { format, planAddresses } from '../../../tools/cluster/addresses.ts';
-import { LocalCluster } from '../../../tools/start/local-cluster.ts';
-import { areFree, freePortFor } from '../start/ports.ts';
+import { freeAddresses } from '../../../tools/cluster/addresses.ts';
+import type { ProcessCluster } from '../../../tools/cluster/cluster.ts';
+import type { NodeSettings } from '../../../tools/cluster/cluster-node.ts';
+import { clusterFor } from '../../helpers/process-cluster.ts';
+import { freePortFor } from '../start/ports.ts';
 
 const entry = fileURLToPath(new URL('./fake-node.ts', import.meta.url));
-const nodes = 3;
-/** Longer than any stand-in needs that hears SIGTERM. */
-const graceMs = 10_000;
+const NODES = 3;
 
-/** `behaviour` is what the second node does, in the stand-in's words. */
-async function start(t: ExecutionContext, behaviour?: string): Promise<LocalCluster> {
-  const { addresses } = await planAddresses(nodes, await freePortFor(nodes));
-  const logFolder = mkdtempSync(join(tmpdir(), 'keyval-'));
-  process.env.FAKE_NODE = `${addresses.map(format)[1]}=${behaviour}`;
-  const cluster = new LocalCluster({ entry, addresses, logFolder });
-  t.teardown(async () => {
-    await cluster.stop(0);
-    rmSync(logFolder, { recursive: true });
-  });
-  return cluster;
+/** Prepares three fake nodes, of which the second has the given behaviour. */
+async function prepare(t: ExecutionContext, behaviour?: string, settings: NodeSettings = {}): Promise<ProcessCluster> {
+  const addresses = await freeAddresses(NODES, await freePortFor(NODES));
+  process.env.FAKE_NODE = `${addresses[1]}=${behaviour}`;
+  return clusterFor(t, { entry, addresses, ...settings });
 }
 
-function addressesOf(cluster: LocalCluster): { host: string; port: number }[] {
-  return cluster.nodes.map(({ address }) => {
-    const [host = '', port] = address.split(':');
-    return { host, port: Number(port) };
+test.serial(
+  'all nodes start with the same peers and a share of the memory, and disposal frees their ports',
+  async (t) => {
+    const cluster = await prepare(t);
+    await cluster.start();
+    const { endpoints } = cluster;
+    const maxMemory = `${defaultMemoryLimit(machineMemoryBytes(), NODES)}`;
+    const common = { msg: 'starting', peers: endpoints.join(), data: 'none', maxMemory, isNew: true };
+    t.deepEqual(
+      cluster.logged('starting'),
+      endpoints.map((listen) => ({ ...common, listen })),
+    );
+    await cluster[Symbol.asyncDispose]();
+    t.deepEqual(await freeAddresses(NODES, Number(endpoints[0]?.split(':')[1])), endpoints);
+    t.false(existsSync(cluster.folder));
+  },
+);
+
+test.serial('a restarted node keeps its state directory unless it forgets it, and its log continues', async (t) => {
+  const node = (await prepare(t, undefined, { hasState: true, isNew: false })).node(0);
+  mkdirSync(node.directory);
+  await node.start();
+  await node.kill();
+  t.true(existsSync(node.directory));
+  await node.start({ forget: true });
+  t.false(existsSync(node.directory));
+  t.like(
+    node.logLines().map((line) => JSON.parse(line)),
+    [{ data: node.directory, isNew: false }],
+  );
+  t.deepEqual([node.logLines().length, node.logLines('all').length], [1, 2]);
+});
+
+test.serial('whileServing rejects with the address and the signal of a node that dies', async (t) => {
+  const cluster = await prepare(t);
+  await cluster.start();
+  process.kill(cluster.node(2).pid, 'SIGKILL');
+  const { message } = await t.throwsAsync(cluster.whileServing(new Promise(() => undefined)));
+  t.true(message.startsWith(`node ${cluster.node(2).address} exited: SIGKILL\n`), message);
+  t.deepEqual(await cluster.node(2).process.ended, { code: null, signal: 'SIGKILL', failure: null });
+  t.is(cluster.up.length, 2);
+});
+
+test.serial('start rejects with the reason that a node reports', async (t) => {
+  const cluster = await prepare(t, 'refuses');
+  const { message } = await t.throwsAsync(cluster.start());
+  t.true(message.startsWith(`node ${cluster.node(1).address} exited: no such peer\n`), message);
+  t.deepEqual(await cluster.node(1).process.ended, {
+    code: 2,
+    signal: null,
+    failure: { code: 'KV_USAGE', message: 'no such peer' },
   });
-}
-
-test('starts all with the same peers, and stops them', async (t) => {
-  const cluster = await start(t);
-  await cluster.ready;
-  t.true(cluster.nodes.every(({ isReady }) => isReady));
-  const names = cluster.nodes.map(({ address }) => address);
-  const maxMemory = `${defaultMemoryLimit(machineMemoryBytes(), nodes)}`;
-  for (const node of cluster.nodes)
-    t.deepEqual(JSON.parse(node.logTail()), {
-      msg: 'starting',
-      address: node.address,
-      peers: names.join(','),
-      maxMemory,
-    });
-  await cluster.stop(graceMs);
-  t.true(await areFree(addressesOf(cluster), 0));
 });
 
-test('says which node died and how', async (t) => {
-  const cluster = await start(t);
-  await cluster.ready;
-  process.kill(cluster.nodes[2]?.pid ?? 0, 'SIGKILL');
-  const { node, end } = await cluster.firstEnd;
-  t.is(cluster.nodes[2]?.address, node.address);
-  t.deepEqual(end, { code: null, signal: 'SIGKILL', failure: null });
-});
-
-test('says why a node could not start', async (t) => {
-  const cluster = await start(t, 'refuses');
-  const { node, end } = await cluster.firstEnd;
-  t.is(cluster.nodes[1]?.address, node.address);
-  t.deepEqual(end, { code: 2, signal: null, failure: { code: 'KV_USAGE', message: 'no such peer' } });
-});
-
-test('makes a node end that does not when asked', async (t) => {
-  const cluster = await start(t, 'deaf');
-  await cluster.ready;
+test.serial('stop kills a node that ignores SIGTERM', async (t) => {
+  const cluster = await prepare(t, 'deaf');
+  await cluster.start();
   await cluster.stop(50);
-  t.deepEqual(await cluster.nodes[1]?.ended, { code: null, signal: 'SIGKILL', failure: null });
+  t.deepEqual(await cluster.node(1).process.ended, { code: null, signal: 'SIGKILL', failure: null });
+});
+
+test.serial('complaints include a bug that an earlier process of a lost node logged', async (t) => {
+  const cluster = await prepare(t);
+  const node = cluster.node(0);
+  await node.start({ args: ['--data', 'KV_INTERNAL'] }); // The fake node logs its options.
+  await node.kill();
+  await node.start();
+  await cluster.lose(node);
+  t.is(cluster.complaints.length, 1);
+  t.regex(cluster.complaints.join(), /^log of 127.*KV_INTERNAL/);
 });

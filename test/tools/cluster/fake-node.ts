@@ -5,7 +5,9 @@
 import { createServer } from 'node:net';
 import { parseArgs } from 'node:util';
 
-const { values } = parseArgs({ options: { peers: { type: 'string' }, listen: { type: 'string' } } });
+const { values } = parseArgs({
+  options: { peers: { type: 'string' }, listen: { type: 'string' }, data: { type: 'string' } },
+});
 const address = values.listen ?? '';
 const [culprit, behaviour] = process.env.FAKE_NODE?.split('=') ?? [];
 const isDeaf = culprit === address && behaviour === 'deaf';
@@ -14,7 +16,12 @@ const refuses = culprit === address && behaviour === 'refuses';
 process.on('disconnect', () => process.exit(0));
 process.on('SIGTERM', () => isDeaf || process.exit(0));
 console.log(
-  JSON.stringify({ msg: 'starting', address, peers: values.peers, maxMemory: process.env.KEYVAL_MAX_MEMORY }),
+  JSON.stringify({
+    msg: 'starting',
+    ...values,
+    maxMemory: process.env.KEYVAL_MAX_MEMORY,
+    isNew: process.env.KEYVAL_NEW === '1',
+  }),
 );
 if (refuses) {
   process.send?.({ type: 'failed', code: 'KV_USAGE', message: 'no such peer' }, () => process.exit(2));

@@ -17,8 +17,11 @@ test.serial('a node reports its startup failure', async (t) => {
   // The fake node exits before it listens.
   const address = '127.0.0.1:0';
   const env = { FAKE_NODE: `${address}=refuses` };
-  const options = { entry, args: ['--listen', address], address, logFile: join(folder, 'node.log'), env };
-  const node = await startWithExitFirst(() => new NodeProcess(options));
+  const options = { entry, args: ['--listen', address], execArgv: [], logFile: join(folder, 'node.log'), env };
+  const node = await startWithExitFirst(() => {
+    const started = new NodeProcess(options);
+    return { pid: started.child.pid, ended: started.ended };
+  });
   t.deepEqual(await node.ended, { code: 2, signal: null, failure: { code: 'KV_USAGE', message: 'no such peer' } });
 });
 

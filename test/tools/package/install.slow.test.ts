@@ -2,6 +2,7 @@
  * The ways to get keyval that the README describes, with the real npm and registry: a first `npm start` in a clone, a
  * tarball, and a git URL. They use a copy of the working tree that has nothing installed.
  */
+
 import { execFile, spawnSync } from 'node:child_process';
 import { cpSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -9,10 +10,10 @@ import { delimiter, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { promisify } from 'node:util';
 import test, { type ExecutionContext } from 'ava';
-import { planAddresses } from '../../../tools/cluster/addresses.ts';
+import { freeAddresses } from '../../../tools/cluster/addresses.ts';
+import { ProcessCluster } from '../../../tools/cluster/cluster.ts';
 import { reservePort } from '../../../tools/reserve-port.ts';
 import { NpmStart } from '../../../tools/smoke/npm-start.ts';
-import { LocalCluster } from '../../../tools/start/local-cluster.ts';
 import { root } from '../../helpers/installed-package.ts';
 import { codeBlocks } from '../../helpers/manual.ts';
 import { needs } from '../../helpers/needs.ts';
@@ -57,13 +58,12 @@ async function installAndRun(t: ExecutionContext, source: string): Promise<void>
   const app = mkdtempSync(join(folder, 'app-'));
   writeFileSync(join(app, 'package.json'), '{ "type": "module" }');
   await run(app, 'npm', 'install', '--no-audit', source);
-  const { addresses } = await planAddresses(3, await reservePort());
+  const addresses = await freeAddresses(3, await reservePort());
   const entry = join(app, 'node_modules', '.bin', 'keyval-node');
-  const cluster = new LocalCluster({ entry, addresses, logFolder: join(app, 'logs'), dataFolder: app });
-  t.teardown(() => cluster.stop(0));
-  t.is(await Promise.race([cluster.ready, cluster.firstEnd.then(({ end }) => end)]), undefined);
+  const ownArgs = (directory: string): string[] => ['--store', `sqlite:${directory}.sqlite`];
+  await using cluster = await ProcessCluster.start({ entry, addresses, ownArgs, hasState: true, isNew: false });
   const program = codeBlocks('README.md').find(({ language }) => language === 'js')?.code ?? '';
-  const url = `keyval://${cluster.nodes.map((node) => node.address).join(',')}`;
+  const url = `keyval://${cluster.endpoints.join(',')}`;
   writeFileSync(join(app, 'program.js'), program.replace(/keyval:\/\/[\d.,]+/, url));
   t.regex(await run(app, process.execPath, 'program.js'), /^fencing token \S+\n$/);
 }

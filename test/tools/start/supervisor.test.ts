@@ -1,33 +1,30 @@
 /** The restart policy of `npm start`, with stand-ins for the nodes. */
+
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import test, { type ExecutionContext } from 'ava';
-import { planAddresses } from '../../../tools/cluster/addresses.ts';
-import type { NodeProcess } from '../../../tools/cluster/node-process.ts';
-import { LocalCluster } from '../../../tools/start/local-cluster.ts';
+import { freeAddresses } from '../../../tools/cluster/addresses.ts';
+import type { ClusterNode } from '../../../tools/cluster/cluster-node.ts';
 import { supervise } from '../../../tools/start/supervisor.ts';
-import { folderFor } from '../../helpers/notes.ts';
+import { until } from '../../../tools/until.ts';
+import { clusterFor } from '../../helpers/process-cluster.ts';
 import { freePortFor } from './ports.ts';
 
 const entry = fileURLToPath(new URL('../cluster/fake-node.ts', import.meta.url));
 
 async function startSupervised(t: ExecutionContext, nodes: number, delayMs = 1) {
   delete process.env.FAKE_NODE;
-  const { addresses } = await planAddresses(nodes, await freePortFor(nodes));
-  const cluster = new LocalCluster({ entry, addresses, logFolder: folderFor(t) });
+  const cluster = clusterFor(t, { entry, addresses: await freeAddresses(nodes, await freePortFor(nodes)) });
   const controller = new AbortController();
-  t.teardown(() => {
-    controller.abort();
-    return cluster.stop(0);
-  });
-  await cluster.ready;
+  t.teardown(() => controller.abort());
+  await cluster.start();
   const reports: string[] = [];
   const done = supervise(cluster, { delayMs, signal: controller.signal, report: (text) => reports.push(text) });
-  const first = (): NodeProcess => cluster.nodes[0] as NodeProcess;
+  const first = (): ClusterNode => cluster.node(0);
   /** Signals the first node and returns the next `count` reports. */
   const kill = async (signal: NodeJS.Signals, count: number): Promise<string[]> => {
-    process.kill(first().pid as number, signal);
-    while (reports.length < count) await delay(10);
+    process.kill(first().pid, signal);
+    await until(() => reports.length >= count);
     return reports.splice(0);
   };
   return { cluster, controller, done, first, kill };
@@ -35,7 +32,7 @@ async function startSupervised(t: ExecutionContext, nodes: number, delayMs = 1) 
 
 test.serial('a node that the user kills is restarted every time, and its log continues', async (t) => {
   const { cluster, first, kill } = await startSupervised(t, 2);
-  const other = cluster.nodes[1];
+  const other = cluster.node(1).pid;
   for (const signal of ['SIGKILL', 'SIGTERM', 'SIGKILL', 'SIGKILL'] as const) {
     const how = signal === 'SIGKILL' ? 'signal SIGKILL' : 'exit code 0';
     t.deepEqual(await kill(signal, 2), [
@@ -44,7 +41,7 @@ test.serial('a node that the user kills is restarted every time, and its log con
     ]);
   }
   t.is(first().logTail().split('\n').length, 5);
-  t.is(cluster.nodes[1], other);
+  t.is(cluster.node(1).pid, other);
 });
 
 test.serial('a node that cannot start stays down after three attempts, and the others keep running', async (t) => {
@@ -67,10 +64,10 @@ test.serial('repeated crashes count as failures, and supervision ends when no no
 
 test.serial('a stop cancels a pending restart', async (t) => {
   const { controller, done, first, kill } = await startSupervised(t, 1, 600_000);
-  const killed = first();
+  const killed = first().pid;
   await kill('SIGKILL', 1);
   controller.abort();
   await done;
   await delay(10);
-  t.is(first(), killed);
+  t.is(first().pid, killed);
 });

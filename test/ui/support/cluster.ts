@@ -1,9 +1,11 @@
 /** Starts three real nodes with a secret and users, for the dashboard's tests. */
+
 import { writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import type { ExecutionContext } from 'ava';
 import type { Client, ConnectOptions } from '../../../src/index.ts';
-import { type ProcessCluster, servingCluster } from '../../helpers/process-cluster.ts';
+import type { ProcessCluster } from '../../../tools/cluster/cluster.ts';
+import { servingCluster } from '../../helpers/process-cluster.ts';
 import { secretFile } from '../../helpers/secret-file.ts';
 import { usersText } from '../../helpers/users.ts';
 
@@ -39,9 +41,9 @@ export async function dashboardCluster(
   writeFileSync(users, usersText(USERS));
   const nodes = await servingCluster(t, port, { args: ['--secret-file', secret, '--users', users, ...args] });
   const connect = async (options: ConnectOptions = {}): Promise<Client> => {
-    const client = await nodes.client({ ...PATIENT, secret: SECRET, ...options });
+    const client = await nodes.connect({ ...PATIENT, secret: SECRET, ...options });
     t.teardown(() => client.close());
     return client;
   };
-  return { nodes, url: `http://${nodes.addresses[0]}/ui/`, connect };
+  return { nodes, url: `http://${nodes.endpoints[0]}/ui/`, connect };
 }

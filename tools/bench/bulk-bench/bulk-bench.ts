@@ -3,12 +3,13 @@
  * threads. Each import runs against a new three-node cluster, and the order of the two variants alternates between
  * rounds.
  */
+
 import { setTimeout as delay } from 'node:timers/promises';
 import { connect } from '../../../src/index.ts';
 import { Child } from '../../child.ts';
+import { startBuiltCluster } from '../../cluster/cluster.ts';
 import { digits, spreadOf, spreadText, table } from '../../figures.ts';
 import { flag, runTool, whole } from '../../options.ts';
-import { ServingCluster } from '../../start/serving-cluster.ts';
 import type { ImportAnswer, ImportQuestion } from './importer.ts';
 import type { SmallAnswer } from './small-requests.ts';
 
@@ -53,7 +54,7 @@ await runTool(
 );
 
 async function measure(threads: number, rows: number, port: number): Promise<Round> {
-  await using cluster = await ServingCluster.start({
+  await using cluster = await startBuiltCluster({
     port,
     args: ['--worker-threads', `${threads}`, '--log-level', 'warn'],
   });

@@ -29,7 +29,7 @@ async function connectAll(cluster: KeyvalCluster, stack: AsyncDisposableStack): 
 
 export async function measureBursts({ folder, port, rounds, burst }: Settings): Promise<Measurement[]> {
   await using stack = new AsyncDisposableStack();
-  const cluster = stack.use(await KeyvalCluster.start({ nodes: 3, store: 'none', folder, port }));
+  const cluster = stack.use(await KeyvalCluster.open({ nodes: 3, store: 'none', folder, port }));
   const clients = await connectAll(cluster, stack);
   return await collect(rounds, async (round) => {
     const figures: Record<string, number> = {};
@@ -67,7 +67,7 @@ async function runBurst(clients: readonly Client[], tag: string, size: number): 
 
 export async function measureBarriers({ folder, port, rounds, participants }: Settings): Promise<Measurement[]> {
   await using stack = new AsyncDisposableStack();
-  const cluster = stack.use(await KeyvalCluster.start({ nodes: 3, store: 'none', folder, port }));
+  const cluster = stack.use(await KeyvalCluster.open({ nodes: 3, store: 'none', folder, port }));
   const clients = await connectAll(cluster, stack);
   return await collect(rounds, async (round) => {
     const figures: Record<string, number> = {};

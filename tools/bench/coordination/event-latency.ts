@@ -23,7 +23,7 @@ type Put = (key: string, value: string) => Promise<unknown>;
 export async function compareEventLatency(settings: Settings): Promise<Comparison[]> {
   const { folder, etcdFolder, port, rounds, roundMs } = settings;
   await using etcd = await EtcdCluster.start(etcdFolder);
-  await using cluster = await KeyvalCluster.start({ nodes: 3, store: 'none', folder, port });
+  await using cluster = await KeyvalCluster.open({ nodes: 3, store: 'none', folder, port });
   await using writer = await cluster.connect();
   await using reader = await cluster.connect();
   await using cleanUp = new AsyncDisposableStack();

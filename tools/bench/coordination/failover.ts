@@ -2,10 +2,11 @@
  * Follows many watchers of distinct untagged prefixes through a SIGKILL of the node that is the primary of the most
  * partitions. The watchers run in a child process, so that they do not delay the requests that this process measures.
  */
+
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Client } from '../../../src/client.ts';
 import { Child } from '../../child.ts';
-import type { NodeProcess } from '../../cluster/node-process.ts';
+import type { ClusterNode } from '../../cluster/cluster-node.ts';
 import { percentile } from '../../figures.ts';
 import { settlingArgs, type Usage } from '../micro/memory/gc-watch.ts';
 import { latencies, secondsFor } from '../store/comparison.ts';
@@ -42,7 +43,7 @@ export async function measureFailovers(settings: Settings): Promise<Measurement[
 
 async function measureFailover({ folder, port, watchers: count, roundMs }: Settings): Promise<Figures> {
   const execArgv = [...settlingArgs, '--import', AGENT];
-  await using cluster = await KeyvalCluster.start({ nodes: 3, store: 'none', folder, port, execArgv });
+  await using cluster = await KeyvalCluster.open({ nodes: 3, store: 'none', folder, port, execArgv });
   await using client = await cluster.connect();
   await using child = new Child(new URL('watchers.ts', import.meta.url));
   const ask = (request: WatchersRequest): Promise<Recovery> => child.ask(request);
@@ -62,10 +63,9 @@ async function measureFailover({ folder, port, watchers: count, roundMs }: Setti
   const after = await measureMemory(client, nodes);
 
   const nowMs = (): number => Number(process.hrtime.bigint()) / 1e6;
-  const victim = nodes[0] as NodeProcess;
+  const victim = nodes[0] as ClusterNode;
   const killedMs = nowMs();
-  process.kill(victim.pid as number, 'SIGKILL');
-  await victim.ended;
+  await victim.kill();
   await Promise.all(OTHER_KEYS.map((key) => client.get(key)));
   const availableMs = nowMs();
   await ask({ type: 'recover' });
@@ -101,14 +101,14 @@ async function putAll(client: Client, keys: readonly string[]): Promise<void> {
 }
 
 /** Returns the nodes, starting with the one that is the primary of the most partitions. */
-async function sortByPrimaries(client: Client, nodes: readonly NodeProcess[]): Promise<NodeProcess[]> {
+async function sortByPrimaries(client: Client, nodes: readonly ClusterNode[]): Promise<ClusterNode[]> {
   const partitions = await client.admin().partitions();
-  const countOf = ({ address }: NodeProcess): number => partitions.filter(({ primary }) => primary === address).length;
+  const countOf = ({ address }: ClusterNode): number => partitions.filter(({ primary }) => primary === address).length;
   return nodes.toSorted((one, other) => countOf(other) - countOf(one));
 }
 
 /** Returns the memory of each node in bytes, after a full garbage collection. */
-async function measureMemory(client: Client, nodes: readonly NodeProcess[]): Promise<Memory[]> {
+async function measureMemory(client: Client, nodes: readonly ClusterNode[]): Promise<Memory[]> {
   const usages: Usage[] = [];
   // Collecting on all nodes at the same time could stall a majority.
   for (const node of nodes) usages.push(await node.ask<Usage>('memory'));

@@ -36,7 +36,7 @@ export async function compareSemaphores(settings: Settings): Promise<Comparison[
 async function compareOnNodes(nodes: number, settings: Settings): Promise<Comparison[]> {
   const { folder, port, rounds, roundMs, warmUpGrants } = settings;
   await using server = await RedisServer.start();
-  await using cluster = await KeyvalCluster.start({ nodes, store: 'none', folder, port });
+  await using cluster = await KeyvalCluster.open({ nodes, store: 'none', folder, port });
   await using client = await cluster.connect();
   using cleanUp = new DisposableStack();
   const redis = cleanUp.adopt(new Redis(server.port, '127.0.0.1'), (created) => created.disconnect());

@@ -28,7 +28,7 @@ interface System {
 export async function compareTransactions(settings: Settings): Promise<Comparison[]> {
   const { folder, etcdFolder, port, rounds, roundMs } = settings;
   await using etcd = await EtcdCluster.start(etcdFolder);
-  await using cluster = await KeyvalCluster.start({ nodes: 3, store: 'none', folder, port });
+  await using cluster = await KeyvalCluster.open({ nodes: 3, store: 'none', folder, port });
   await using client = await cluster.connect();
   const comparisons: Comparison[] = [];
   const methods = [

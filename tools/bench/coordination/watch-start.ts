@@ -18,8 +18,8 @@ interface Cost {
 
 export async function compareWatchStart({ data, folder, port, rounds }: Settings): Promise<Comparison[]> {
   const smallData = new DataSet(Math.floor(data.size / 10), folder);
-  await using large = await KeyvalCluster.start({ nodes: 3, store: 'none', folder, port });
-  await using small = await KeyvalCluster.start({ nodes: 3, store: 'none', folder, port });
+  await using large = await KeyvalCluster.open({ nodes: 3, store: 'none', folder, port });
+  await using small = await KeyvalCluster.open({ nodes: 3, store: 'none', folder, port });
   await large.fill(data);
   await small.fill(smallData);
   await using largeClient = await large.connect();

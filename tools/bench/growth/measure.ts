@@ -6,10 +6,11 @@
  * the baseline is taken once, and the peaks of both sizes are compared with it. CPU time is measured last, when the JIT
  * has compiled the code.
  */
+
 import { setTimeout as sleep } from 'node:timers/promises';
 import { answerQuestions } from '../../child.ts';
+import { startBuiltCluster } from '../../cluster/cluster.ts';
 import { spreadOf } from '../../figures.ts';
-import { ServingCluster } from '../../start/serving-cluster.ts';
 import { settledUsage, settlingArgs, type Usage } from '../micro/memory/gc-watch.ts';
 import { type Costs, FACTOR } from './ratios.ts';
 import type { Job, Row } from './row.ts';
@@ -167,8 +168,8 @@ answerQuestions(async ({ name, port, rounds }: Question): Promise<Result> => {
     const [node] = await new Measurement(row, '', [ownMeter]).take(rounds);
     return { client: null, node: node as Costs };
   }
-  await using cluster = await ServingCluster.start({ port, nodes: 1, execArgv: [...settlingArgs, '--import', AGENT] });
-  const nodeProcess = cluster.nodes[0] as ServingCluster['nodes'][number];
+  await using cluster = await startBuiltCluster({ port, nodes: 1, execArgv: [...settlingArgs, '--import', AGENT] });
+  const nodeProcess = cluster.node(0);
   const nodeMeter: Meter = { cpuUsage: () => nodeProcess.ask('cpu'), memory: () => nodeProcess.ask('memory') };
   const measurement = new Measurement(row, nodeProcess.address, [ownMeter, nodeMeter]);
   const [client, node] = await cluster.whileServing(measurement.take(rounds));

@@ -2,11 +2,12 @@
  * The membership changes that the healing benchmark performs under load: moving the cluster to other machines, and
  * permanently killing a member.
  */
+
 import { setTimeout as delay } from 'node:timers/promises';
 import { type Client, KeyvalError } from '../../../src/index.ts';
-import type { NodeHosts } from '../../chaos/hosts.ts';
 import { untilKeptBy, untilMember, untilRemoved } from '../../chaos/members.ts';
-import type { ChaosNode, ChaosNodes } from '../../cluster/cluster.ts';
+import type { ProcessCluster } from '../../cluster/cluster.ts';
+import type { ClusterNode } from '../../cluster/cluster-node.ts';
 import type { PhasedLoad } from './phased-load.ts';
 
 /** Long enough that the failover is over before the copying begins. */
@@ -15,9 +16,9 @@ const JOIN_MS_MAX = 60_000;
 const STEP_MS_MAX = 300_000;
 
 export interface Stage {
-  readonly nodes: ChaosNodes;
+  readonly cluster: ProcessCluster;
   /** For machines that join. */
-  readonly spares: NodeHosts[];
+  readonly spares: string[];
   /** The operator's. */
   readonly client: Client;
   readonly load: PhasedLoad;
@@ -25,7 +26,7 @@ export interface Stage {
 
 /** Three members become five, and three again, none of them one of the first. */
 export async function move(stage: Stage): Promise<void> {
-  const [first, second, third] = stage.nodes.all as [ChaosNode, ChaosNode, ChaosNode];
+  const [first, second, third] = stage.cluster.nodes as [ClusterNode, ClusterNode, ClusterNode];
   await grow(stage);
   await grow(stage);
   await shrink(stage, first);
@@ -36,33 +37,32 @@ export async function move(stage: Stage): Promise<void> {
 
 /** A member is killed for good, and the others make its copies anew. */
 export async function lose(stage: Stage): Promise<void> {
-  const { nodes, load } = stage;
+  const { cluster, load } = stage;
   await load.phase('killed, waited for', () =>
-    Promise.all([nodes.lose(nodes.all[0] as ChaosNode), delay(REPLACE_AFTER_MS)]),
+    Promise.all([cluster.lose(cluster.nodes[0] as ClusterNode), delay(REPLACE_AFTER_MS)]),
   );
   await load.phase('copying', () => inPlace(stage));
 }
 
 async function grow(stage: Stage): Promise<void> {
-  const { nodes, spares, client, load } = stage;
-  const node = await nodes.add(spares.shift() as NodeHosts);
-  await must(untilMember(client, node.name, JOIN_MS_MAX));
-  await load.phase(`joined: ${nodes.all.length} members`, () => inPlace(stage));
+  const { cluster, spares, client, load } = stage;
+  const node = cluster.add(spares.shift() as string);
+  await must(untilMember(client, node.address, JOIN_MS_MAX));
+  await load.phase(`joined: ${cluster.nodes.length} members`, () => inPlace(stage));
 }
 
-async function shrink(stage: Stage, node: ChaosNode): Promise<void> {
-  const { nodes, client, load } = stage;
-  await load.phase(`removed: ${nodes.all.length - 1} members`, async () => {
-    await must(untilRemoved(client, node.name, false, STEP_MS_MAX));
+async function shrink(stage: Stage, node: ClusterNode): Promise<void> {
+  const { cluster, client, load } = stage;
+  await load.phase(`removed: ${cluster.nodes.length - 1} members`, async () => {
+    await must(untilRemoved(client, node.address, false, STEP_MS_MAX));
     await node.stop();
-    await nodes.lose(node);
+    await cluster.lose(node);
     await inPlace(stage);
   });
 }
 
-function inPlace({ nodes, client }: Stage): Promise<void> {
-  const names = nodes.all.map(({ name }) => name);
-  return must(untilKeptBy(client, names, STEP_MS_MAX));
+function inPlace({ cluster, client }: Stage): Promise<void> {
+  return must(untilKeptBy(client, cluster.endpoints, STEP_MS_MAX));
 }
 
 async function must(wait: Promise<string | null>): Promise<void> {

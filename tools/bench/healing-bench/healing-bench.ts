@@ -2,13 +2,14 @@
  * `npm run bench -- healing`: measures how long it takes to move or rebuild replicas after a membership change, and how
  * that affects concurrent requests.
  */
+
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Client } from '../../../src/index.ts';
-import { plainHosts } from '../../chaos/hosts.ts';
-import { ChaosNodes } from '../../cluster/cluster.ts';
+import { loopbackAddresses } from '../../cluster/addresses.ts';
+import { ProcessCluster } from '../../cluster/cluster.ts';
 import { machineFacts, machineText } from '../../figures.ts';
 import { type LoadOptions, loadTool } from '../../loadgen/options.ts';
 import { plainRequests } from '../../loadgen/requests.ts';
@@ -87,17 +88,16 @@ async function measure(stage: Stage, change: (stage: Stage) => Promise<void>, ca
 
 await runTool(tool, async ({ case: name, size, valueBytes, rate, seconds, port, logs }) => {
   const { founders, change } = cases[name];
-  const machines = Array.from({ length: MACHINES }, (_, index) => `127.0.0.${11 + index}`);
-  const spares = plainHosts(machines, port);
-  const hosts = spares.splice(0, founders);
+  const spares = loopbackAddresses(MACHINES, port, 11);
+  const addresses = spares.splice(0, founders);
   const folder = await mkdtemp(join(tmpdir(), 'keyval-healing-'));
   console.log(`${machineText(machineFacts())}\nlogs: ${folder}`);
   let hasHeld = false;
   await using cleanUp = new AsyncDisposableStack();
   cleanUp.defer(() => (hasHeld && !logs ? rm(folder, { recursive: true }) : undefined));
   const args = ['--replace-after', `${REPLACE_AFTER_MS}`];
-  await using nodes = await ChaosNodes.start({ hosts, folder, args, isNew: true });
-  const endpoints = hosts.map(({ address }) => address).join(',');
+  await using cluster = await ProcessCluster.start({ addresses, folder, args, hasState: true });
+  const endpoints = addresses.join(',');
   const loadArgs = ['--endpoints', endpoints, '--rate', `${rate}`, '--loops', '256', '--verify'];
   const { values: options } = (await parseOptions(loadTool, loadArgs)) as { values: LoadOptions };
   await using client = await connectTo(options, 'operator');
@@ -105,9 +105,9 @@ await runTool(tool, async ({ case: name, size, valueBytes, rate, seconds, port, 
   await forEachKey(keys, (key) => client.put(key, key.padEnd(valueBytes)));
   const task = { thread: 0, options, originNs: process.hrtime.bigint(), run: RUN, skipLock: false };
   const load = new PhasedLoad(task, await connectTo(options, 'load'));
-  const isFlawless = await measure({ nodes, spares, client, load }, change, seconds * 1000);
+  const isFlawless = await measure({ cluster, spares, client, load }, change, seconds * 1000);
   const wrong = await countWrong(client, keys, valueBytes);
-  const { complaints } = nodes;
+  const { complaints } = cluster;
   console.log([`stored keys: ${keys.toLocaleString('en')}; missing or wrong: ${wrong}`, ...complaints].join('\n'));
   hasHeld = isFlawless && wrong + complaints.length === 0;
   return hasHeld ? 0 : 1;

@@ -20,7 +20,7 @@ export async function compareDurableWrites({ data, folder, port, rounds, roundMs
   await using etcd = await EtcdCluster.start(folder);
   const redisFolder = mkdtempSync(join(folder, 'redis-'));
   await using redis = await RedisServer.start(['--appendonly', 'yes', '--appendfsync', 'always', '--dir', redisFolder]);
-  await using cluster = await KeyvalCluster.start({ nodes: 3, store: 'through', folder, port });
+  await using cluster = await KeyvalCluster.open({ nodes: 3, store: 'through', folder, port });
   await fillEtcd(etcd, stored);
   await fillRedis(redis, stored);
   await cluster.fill(stored);

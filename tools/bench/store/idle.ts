@@ -12,8 +12,8 @@ const WARM_UP_ROUNDS = 3;
 
 export async function compareIdleCpu({ folder, port, rounds, roundMs }: Settings): Promise<Comparison[]> {
   await using etcd = await EtcdCluster.start(folder);
-  await using plain = await KeyvalCluster.start({ nodes: 3, store: 'none', folder, port });
-  await using stored = await KeyvalCluster.start({ nodes: 3, store: 'behind', folder, port });
+  await using plain = await KeyvalCluster.open({ nodes: 3, store: 'none', folder, port });
+  await using stored = await KeyvalCluster.open({ nodes: 3, store: 'behind', folder, port });
   const idleMs = ROUND_FACTOR * roundMs;
   await delay(WARM_UP_ROUNDS * idleMs);
   const percents = async ({ pids }: { readonly pids: readonly number[] }): Promise<number[]> => {

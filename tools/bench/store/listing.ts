@@ -14,7 +14,7 @@ const PAGE_KEYS = 1000;
 export async function comparePrefixListing({ data, folder, port, rounds, roundMs }: Settings): Promise<Comparison[]> {
   await using etcd = await EtcdCluster.start(folder);
   await fillEtcd(etcd, data);
-  await using cluster = await KeyvalCluster.start({ nodes: 3, store: 'none', folder, port });
+  await using cluster = await KeyvalCluster.open({ nodes: 3, store: 'none', folder, port });
   await cluster.fill(data);
   await using client = await cluster.connect();
   const random = new Prng(2);
@@ -41,8 +41,8 @@ export async function comparePrefixListing({ data, folder, port, rounds, roundMs
 export async function comparePageCost({ data, folder, port, rounds, roundMs }: Settings): Promise<Comparison[]> {
   const smallData = new DataSet(Math.floor(data.size / 10), folder);
   const pageKeys = Math.min(PAGE_KEYS, Math.floor(smallData.size / 2));
-  await using large = await KeyvalCluster.start({ nodes: 3, store: 'none', folder, port });
-  await using small = await KeyvalCluster.start({ nodes: 3, store: 'none', folder, port });
+  await using large = await KeyvalCluster.open({ nodes: 3, store: 'none', folder, port });
+  await using small = await KeyvalCluster.open({ nodes: 3, store: 'none', folder, port });
   await large.fill(data);
   await small.fill(smallData);
   await using largeClient = await large.connect();

@@ -13,11 +13,11 @@ export async function compareRestart({ data, folder, port, rounds }: Settings): 
     await fillRedis(redis, data);
     await redis.client.save();
   }
-  await using one = await KeyvalCluster.start({ nodes: 1, store: 'behind', folder, port });
-  await using three = await KeyvalCluster.start({ nodes: 3, store: 'behind', folder, port });
+  await using one = await KeyvalCluster.open({ nodes: 1, store: 'behind', folder, port });
+  await using three = await KeyvalCluster.open({ nodes: 3, store: 'behind', folder, port });
   for (const cluster of [one, three]) {
     await cluster.fill(data);
-    await cluster.stopNodes();
+    await cluster.stop();
   }
   const results = await alternate(rounds, {
     one: () => restartKeyval(one, data),
@@ -34,13 +34,13 @@ export async function compareRestart({ data, folder, port, rounds }: Settings): 
 /** Returns the seconds until all nodes are ready and a new client has read keys of every partition. */
 async function restartKeyval(cluster: KeyvalCluster, data: DataSet): Promise<number> {
   const seconds = await secondsFor(async () => {
-    await cluster.startNodes();
+    await cluster.start();
     await using client = await cluster.connect();
     await data.verifySample((key) => client.get(key));
   });
   await cluster.verify(data);
   await cluster.untilStored();
-  await cluster.stopNodes();
+  await cluster.stop();
   return seconds;
 }
 

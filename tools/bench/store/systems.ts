@@ -1,17 +1,16 @@
 /** Starts and fills the systems that the store benchmark compares. keyval runs from its build, as it does for users. */
+
 import { execFile, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { closeSync, mkdtempSync, openSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
-import { type Client, connect } from '../../../src/client.ts';
-import { type Address, format, nextFreePort, planAddresses } from '../../cluster/addresses.ts';
-import type { NodeProcess } from '../../cluster/node-process.ts';
+import type { Client } from '../../../src/client.ts';
+import { freeAddresses } from '../../cluster/addresses.ts';
+import { builtEntry, root } from '../../cluster/checkout.ts';
+import { type ClusterOptions, ProcessCluster } from '../../cluster/cluster.ts';
 import { ETCD_BATCH_OPERATIONS, type EtcdCluster } from '../../etcd.ts';
-import { usage } from '../../options.ts';
 import type { RedisServer } from '../../redis.ts';
-import { LocalCluster } from '../../start/local-cluster.ts';
-import { root } from '../../start/serving-cluster.ts';
 import { untilIdle } from './cpu-time.ts';
 import { type DataSet, valueFor } from './data-set.ts';
 
@@ -44,65 +43,53 @@ export interface KeyvalOptions {
   readonly execArgv?: readonly string[];
 }
 
-/** A keyval cluster that can be stopped and started again with the same files. */
-export class KeyvalCluster implements AsyncDisposable {
-  readonly endpoints: readonly string[];
-  readonly #options: KeyvalOptions;
-  readonly #addresses: readonly Address[];
-  readonly #folder: string;
-  #processes: LocalCluster | null = null;
+/** A built cluster with the operations that the store benchmarks need. */
+export class KeyvalCluster extends ProcessCluster {
+  readonly #checkout: string;
 
   /** Resolves when all nodes are ready. */
-  static async start(options: KeyvalOptions): Promise<KeyvalCluster> {
-    const port = await nextFreePort(options.nodes, options.port - 1);
-    if (port === null) throw usage(`no free port found at or above ${options.port}; choose another with --port`);
-    const cluster = new KeyvalCluster(options, (await planAddresses(options.nodes, port)).addresses);
-    await cluster.startNodes();
+  static async open({
+    nodes,
+    store,
+    folder,
+    port,
+    checkout = root,
+    execArgv = [],
+  }: KeyvalOptions): Promise<KeyvalCluster> {
+    const hasState = store !== 'none';
+    const cluster = new KeyvalCluster(checkout, {
+      addresses: await freeAddresses(nodes, port),
+      folder: mkdtempSync(join(folder, 'keyval-')),
+      entry: builtEntry(checkout),
+      ownArgs: (directory) => (hasState ? ['--store', `sqlite:${directory}.sqlite`, '--store-mode', store] : []),
+      execArgv,
+      hasState,
+      isNew: !hasState,
+    });
+    await cluster.start();
     return cluster;
   }
 
-  private constructor(options: KeyvalOptions, addresses: readonly Address[]) {
-    this.endpoints = addresses.map(format);
-    this.#options = options;
-    this.#addresses = addresses;
-    this.#folder = mkdtempSync(join(options.folder, 'keyval-'));
-  }
-
-  get nodes(): readonly NodeProcess[] {
-    return this.#processes?.nodes ?? [];
+  private constructor(checkout: string, options: ClusterOptions) {
+    super(options);
+    this.#checkout = checkout;
   }
 
   get pids(): number[] {
-    return this.nodes.map(({ pid }) => pid as number);
+    return this.nodes.map(({ pid }) => pid);
   }
 
-  /** Starts the node processes, and resolves when all of them are ready. */
-  async startNodes(): Promise<void> {
-    const { store, execArgv = [] } = this.#options;
-    const processes = new LocalCluster({
-      entry: this.#program('keyval-node'),
-      addresses: this.#addresses,
-      logFolder: this.#folder,
-      execArgv,
-      ...(store === 'none' ? {} : { dataFolder: this.#folder, args: ['--store-mode', store] }),
-    });
-    this.#processes = processes;
-    const failure = await Promise.race([processes.ready, processes.firstEnd]);
-    if (failure !== undefined) throw new Error(`node ${failure.node.address} exited:\n${failure.node.logTail()}`);
+  override stop(): Promise<void> {
+    return super.stop(STOP_GRACE_MS);
   }
 
-  /** Stops all nodes with SIGTERM. */
-  async stopNodes(): Promise<void> {
-    await this.#processes?.stop(STOP_GRACE_MS);
-  }
-
-  connect(): Promise<Client> {
-    return connect([...this.endpoints], { timeoutMs: REQUEST_TIMEOUT_MS });
+  override connect(): Promise<Client> {
+    return super.connect({ timeoutMs: REQUEST_TIMEOUT_MS });
   }
 
   /** Runs a `keyval` command against the cluster. Rejects if the command fails. */
   async command(...args: string[]): Promise<void> {
-    const all = [this.#program('keyval'), ...args, '--endpoints', this.endpoints.join(',')];
+    const all = [join(this.#checkout, '.dist', 'cli', 'keyval.js'), ...args, '--endpoints', this.endpoints.join(',')];
     await promisify(execFile)(process.execPath, all);
   }
 
@@ -128,13 +115,9 @@ export class KeyvalCluster implements AsyncDisposable {
     data.verifyCount('keyval', count);
   }
 
-  async [Symbol.asyncDispose](): Promise<void> {
-    await this.#processes?.stop(0);
-    rmSync(this.#folder, { recursive: true, force: true });
-  }
-
-  #program(name: string): string {
-    return join(this.#options.checkout ?? root, '.dist', 'cli', `${name}.js`);
+  override async [Symbol.asyncDispose](): Promise<void> {
+    await this.kill();
+    rmSync(this.folder, { recursive: true, force: true });
   }
 }
 

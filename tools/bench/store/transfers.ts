@@ -8,7 +8,7 @@ import { fillRedis, KeyvalCluster } from './systems.ts';
 /** Compares the nodes' CPU time for an import, until all rows are in SQLite, with that of another checkout. */
 export async function compareImport({ data, folder, port, rounds, against }: Settings): Promise<Comparison[]> {
   const cpuSeconds = async (version: { checkout?: string }): Promise<number> => {
-    await using cluster = await KeyvalCluster.start({ nodes: 3, store: 'behind', folder, port, ...version });
+    await using cluster = await KeyvalCluster.open({ nodes: 3, store: 'behind', folder, port, ...version });
     const before = processCpuMs(cluster.pids);
     await cluster.fill(data);
     const seconds = (processCpuMs(cluster.pids) - before) / 1000;
@@ -31,7 +31,7 @@ export async function compareBackupAndRestore(settings: Settings): Promise<Compa
 }
 
 async function compareBackup({ data, folder, port, rounds }: Settings, file: string): Promise<Comparison> {
-  await using cluster = await KeyvalCluster.start({ nodes: 1, store: 'none', folder, port });
+  await using cluster = await KeyvalCluster.open({ nodes: 1, store: 'none', folder, port });
   await using redis = await RedisServer.start(['--dir', folder]);
   await cluster.fill(data);
   await fillRedis(redis, data);
@@ -50,7 +50,7 @@ async function compareBackup({ data, folder, port, rounds }: Settings, file: str
 async function compareRestore({ data, folder, port, rounds }: Settings, file: string): Promise<Comparison> {
   const results = await alternate(rounds, {
     keyval: async () => {
-      await using cluster = await KeyvalCluster.start({ nodes: 1, store: 'none', folder, port });
+      await using cluster = await KeyvalCluster.open({ nodes: 1, store: 'none', folder, port });
       const seconds = await secondsFor(() => cluster.command('restore', file));
       await cluster.verify(data);
       return seconds;

@@ -1,9 +1,11 @@
 /** Takes the backups of the bank scenario with the `keyval` command. */
+
 import { createReadStream } from 'node:fs';
 import { WireRowReader } from '../../../src/base/wire-rows.ts';
 import { readBackup } from '../../../src/durable/backup-reader.ts';
+import { runKeyval } from '../../cluster/checkout.ts';
 import { balancerOfRun } from '../client.ts';
-import { type Access, keyval } from '../deployment.ts';
+import type { Access } from '../deployment.ts';
 import type { Keys } from './audit.ts';
 
 const BALANCER_ATTEMPTS = 10;
@@ -14,7 +16,7 @@ export async function takeBackup(file: string, endpoints: readonly string[], { b
   const route = balancer === undefined ? [endpoints.join(',')] : [balancer, '--direct-routing', 'off'];
   for (let attempt = 1; ; attempt++) {
     try {
-      await keyval('backup', file, '--endpoints', ...route, ...backupArgs);
+      await runKeyval(['backup', file, '--endpoints', ...route, ...backupArgs]);
       return await readKeys(file);
     } catch (error) {
       // The balancer has no health checks, and the command exits if its first connection goes to a node that is down.

@@ -3,11 +3,22 @@
  * reads after it form one history, which must be linearizable. In write-behind mode, the nodes log the time up to which
  * the loaded data is complete, and writes acknowledged after that time are treated as unacknowledged.
  */
+
 import { setTimeout } from 'node:timers/promises';
-import { type Client, connect } from '../../../src/index.ts';
+import type { Client } from '../../../src/index.ts';
 import { formatVerdict, judgeHistory } from '../../../src/testing/checkers/index.ts';
-import { fill, forEachIndex, keyOf, untilStored, valueFor } from './filling.ts';
-import { type Setup, StoredCluster } from './stored-cluster.ts';
+import type { ProcessCluster } from '../../cluster/cluster.ts';
+import { type StoreSetup, TestStore } from '../../cluster/store.ts';
+import {
+  fill,
+  forEachIndex,
+  keyOf,
+  loadsOf,
+  STOP_GRACE_MS,
+  startStoredCluster,
+  untilStored,
+  valueFor,
+} from './filling.ts';
 
 const LOOPS = 64;
 /** So many keys, spread over all, are written and judged; the others must stay as they are. */
@@ -17,7 +28,7 @@ export const PATIENT: { readonly timeoutMs: number; readonly connectTimeoutMs: n
   connectTimeoutMs: 60_000,
 };
 
-export interface CrashOptions extends Setup {
+export interface CrashOptions extends StoreSetup {
   readonly keys: number;
   readonly rounds: number;
   readonly seconds: number;
@@ -54,9 +65,9 @@ export type Values = ReadonlyMap<string, string | null>;
 export const nowMs = (): number => performance.timeOrigin + performance.now();
 
 export async function crashes(options: CrashOptions): Promise<CrashReport> {
-  await using cluster = await StoredCluster.prepare(options, options.port);
-  await cluster.start();
-  let kv = await connect(cluster.endpoints, PATIENT);
+  await using store = await TestStore.prepare(options, { syncs: true });
+  await using cluster = await startStoredCluster(store, options.port);
+  let kv = await cluster.connect(PATIENT);
   await fill(kv, options.keys);
   const count = Math.min(options.keys, WRITTEN_KEYS_MAX);
   const keys = Array.from({ length: count }, (_, index) => keyOf(index * Math.floor(options.keys / count)));
@@ -67,7 +78,7 @@ export async function crashes(options: CrashOptions): Promise<CrashReport> {
     const { writes, killedMs } = await writeUntilKilled(kv, cluster, keys, options.seconds, rounds.length);
     const startedMs = nowMs();
     await cluster.start();
-    kv = await connect(cluster.endpoints, PATIENT);
+    kv = await cluster.connect(PATIENT);
     const after = await read(kv, keys);
     const startMs = nowMs() - startedMs;
     const promisedMs = options.mode === 'through' ? Number.POSITIVE_INFINITY : await completeUntil(cluster, kv);
@@ -80,9 +91,9 @@ export async function crashes(options: CrashOptions): Promise<CrashReport> {
   }
   await untilStored(kv);
   await kv.close();
-  await cluster.stop();
+  await cluster.stop(STOP_GRACE_MS);
   const expected = expectedRows(options.keys, before);
-  for (const rows of await cluster.rows()) {
+  for (const rows of await store.rows(cluster)) {
     const wrong = rows.filter((row) => !expected.has(row)).length;
     if (wrong > 0 || rows.length !== expected.size)
       faults.push(`a store has ${rows.length} rows of ${expected.size}, ${wrong} of them wrong`);
@@ -101,7 +112,7 @@ export async function read(kv: Client, keys: readonly string[]): Promise<Values>
 /** Each loop has keys of its own, so that the writes of one key follow each other. The time counts from the first answer. */
 async function writeUntilKilled(
   kv: Client,
-  cluster: StoredCluster,
+  cluster: ProcessCluster,
   keys: readonly string[],
   seconds: number,
   round: number,
@@ -128,8 +139,8 @@ async function writeUntilKilled(
   return { writes, killedMs };
 }
 
-async function completeUntil(cluster: StoredCluster, kv: Client): Promise<number> {
-  return Math.min(...(await cluster.loads(kv)).map((line) => line.completeUntil));
+async function completeUntil(cluster: ProcessCluster, kv: Client): Promise<number> {
+  return Math.min(...(await loadsOf(cluster, kv)).map((line) => line.completeUntil));
 }
 
 export function isAnswered({ answeredMs }: Write): boolean {

@@ -1,13 +1,39 @@
-/**
- * Fills a cluster with 16-byte keys and 64-byte values for the durability tests, and waits until they have been written
- * to the durable store.
- */
+/** Starts the clusters of the durability scenario, fills them with 16-byte keys and 64-byte values, and observes their stores. */
+
 import { setTimeout } from 'node:timers/promises';
 import type { Client } from '../../../src/index.ts';
+import { freeAddresses } from '../../cluster/addresses.ts';
+import { ProcessCluster } from '../../cluster/cluster.ts';
+import type { TestStore } from '../../cluster/store.ts';
+import { until } from '../../until.ts';
 
 const LOOPS = 1024;
 /** A store that lags for so long after the last write is stuck. */
 const STORED_MS_MAX = 180_000;
+const LOADS_MS_MAX = 120_000;
+export const STOP_GRACE_MS = 60_000;
+
+/** The fields of the log event `partitions loaded from the store`. */
+interface LoadLine {
+  readonly count: number;
+  readonly completeUntil: number;
+  readonly loss: 'none' | 'some' | 'unknown';
+  readonly rescueFiles: readonly string[];
+}
+
+/** Starts three nodes with state directories and the store, at `port` or the next free port. */
+export async function startStoredCluster(store: TestStore, port: number): Promise<ProcessCluster> {
+  return ProcessCluster.start({ addresses: await freeAddresses(3, port), hasState: true, ownArgs: store.argsOf });
+}
+
+/** Returns what the nodes have logged about their loads since their last start, once that covers every partition. */
+export async function loadsOf(cluster: ProcessCluster, kv: Client): Promise<LoadLine[]> {
+  const { length: partitions } = await kv.admin().partitions();
+  const loads = (): LoadLine[] => cluster.logged('partitions loaded from the store');
+  const options = { goal: 'the logs report all partitions as loaded', timeoutMs: LOADS_MS_MAX, intervalMs: 100 };
+  await until(() => loads().reduce((sum, { count }) => sum + count, 0) >= partitions, options);
+  return loads();
+}
 
 export function keyOf(index: number): string {
   return `key:${String(index).padStart(12, '0')}`;

@@ -2,11 +2,12 @@
  * Measures the overhead of each durable store: the maximum put throughput, and the put latency at a fixed rate. One
  * cluster per configuration stays running, and the clusters are measured in alternation.
  */
+
 import { setTimeout } from 'node:timers/promises';
-import { type Client, connect } from '../../../src/index.ts';
+import type { Client } from '../../../src/index.ts';
+import { type StoreSetup, TestStore } from '../../cluster/store.ts';
 import { percentile } from '../../figures.ts';
-import { fill, keyOf, untilStored, valueFor } from './filling.ts';
-import { type Setup, StoredCluster } from './stored-cluster.ts';
+import { fill, keyOf, startStoredCluster, untilStored, valueFor } from './filling.ts';
 
 const LOOPS = 64;
 const VALUE = valueFor('put');
@@ -26,13 +27,13 @@ export interface Turn {
 }
 
 /** For each setup its turns. */
-export async function rates(setups: readonly Setup[], options: RateOptions): Promise<Turn[][]> {
+export async function rates(setups: readonly StoreSetup[], options: RateOptions): Promise<Turn[][]> {
   await using all = new AsyncDisposableStack();
   const clients: Client[] = [];
   for (const setup of setups) {
-    const cluster = all.use(await StoredCluster.prepare(setup, options.port));
-    await cluster.start();
-    const kv = all.use(await connect(cluster.endpoints, { timeoutMs: 120_000 }));
+    const store = all.use(await TestStore.prepare(setup, { syncs: true }));
+    const cluster = all.use(await startStoredCluster(store, options.port));
+    const kv = all.use(await cluster.connect({ timeoutMs: 120_000 }));
     await fill(kv, options.keys);
     clients.push(kv);
   }

@@ -3,12 +3,16 @@
  * round, the durable store is unavailable from shortly before the first signal until the last node has exited. Every
  * acknowledged write must survive.
  */
+
 import { setTimeout } from 'node:timers/promises';
 import { Prng } from '../../../src/base/prng.ts';
-import { type Client, connect } from '../../../src/index.ts';
+import type { Client } from '../../../src/index.ts';
+import type { ProcessCluster } from '../../cluster/cluster.ts';
+import type { ClusterNode } from '../../cluster/cluster-node.ts';
+import { type StoreSetup, TestStore } from '../../cluster/store.ts';
+import { until } from '../../until.ts';
 import { faultOf, isAnswered, lostOf, nowMs, PATIENT, read, type Write } from './crashes.ts';
-import { fill, keyOf, untilStored, valueFor } from './filling.ts';
-import { type Setup, StoredCluster } from './stored-cluster.ts';
+import { fill, keyOf, loadsOf, STOP_GRACE_MS, startStoredCluster, untilStored, valueFor } from './filling.ts';
 
 const KEYS = 2048;
 const LOOPS = 16;
@@ -18,7 +22,7 @@ const LOAD_MS = 700;
 /** Gaps are drawn on a logarithmic scale, so that both races and complete hand-overs occur. */
 const GAP_MS_MAX = 3000;
 
-export interface StopOptions extends Setup {
+export interface StopOptions extends StoreSetup {
   readonly rounds: number;
   readonly seed: number;
   /** Whether the first node of each round is killed instead of stopped. The other two still hold every write. */
@@ -43,9 +47,9 @@ export interface StopRound {
 /** Runs the rounds and calls `onRound` after each. */
 export async function stops(options: StopOptions, onRound?: (round: StopRound) => void): Promise<StopRound[]> {
   const random = new Prng(options.seed);
-  await using cluster = await StoredCluster.prepare(options, options.port);
-  await cluster.start();
-  let kv = await connect(cluster.endpoints, PATIENT);
+  await using store = await TestStore.prepare(options, { syncs: true });
+  await using cluster = await startStoredCluster(store, options.port);
+  let kv = await cluster.connect(PATIENT);
   await fill(kv, KEYS);
   const keys = Array.from({ length: KEYS }, (_, index) => keyOf(index));
   let before = await read(kv, keys);
@@ -54,7 +58,7 @@ export async function stops(options: StopOptions, onRound?: (round: StopRound) =
     const isOutage = rounds.length % 2 === 1;
     const load = startLoad(kv, keys, rounds.length);
     await setTimeout(LOAD_MS);
-    const endOutage = isOutage ? await cluster.startOutage() : null;
+    const endOutage = isOutage ? await store.startOutage(cluster) : null;
     if (isOutage && options.store === 'sqlite' && options.mode === 'through') await untilJournalsFail(cluster);
     const outageMs = nowMs();
     await setTimeout(LOAD_MS * (0.5 + random.float()));
@@ -63,9 +67,9 @@ export async function stops(options: StopOptions, onRound?: (round: StopRound) =
     await endOutage?.();
 
     await cluster.start();
-    kv = await connect(cluster.endpoints, PATIENT);
+    kv = await cluster.connect(PATIENT);
     const after = await read(kv, keys);
-    const loads = await cluster.loads(kv);
+    const loads = await loadsOf(cluster, kv);
     const exitCodes = ends.map(({ code }) => code);
     const faults = [faultOf(before, writes, after, Number.POSITIVE_INFINITY) ?? []].flat();
     if (exitCodes.some((code) => code !== 0 && code !== 1)) faults.push(`the exit codes were ${exitCodes}`);
@@ -123,25 +127,31 @@ function startLoad(kv: Client, keys: readonly string[], round: number): { end():
 }
 
 async function stopAll(
-  cluster: StoredCluster,
+  cluster: ProcessCluster,
   random: Prng,
   killsFirst: boolean,
 ): Promise<{ readonly code: number | null; readonly tookMs: number }[]> {
-  const remaining = [...cluster.endpoints.keys()];
-  const takeOne = (): number => remaining.splice(random.below(remaining.length), 1)[0] as number;
-  if (killsFirst) await cluster.killNode(takeOne());
+  const remaining = [...cluster.nodes];
+  const takeOne = (): ClusterNode => remaining.splice(random.below(remaining.length), 1)[0] as ClusterNode;
+  if (killsFirst) await takeOne().kill();
   const ends = [];
   while (remaining.length > 0) {
     const signalledMs = nowMs();
-    ends.push(cluster.stopNode(takeOne()).then((code) => ({ code, tookMs: nowMs() - signalledMs })));
+    ends.push(
+      takeOne()
+        .stop(STOP_GRACE_MS)
+        .then(({ code }) => ({ code, tookMs: nowMs() - signalledMs })),
+    );
     await setTimeout(GAP_MS_MAX ** random.float());
   }
   return Promise.all(ends);
 }
 
 /** Waits until every node's store fails. A journal still stores writes until a merge finds the tables locked (S34). */
-async function untilJournalsFail(cluster: StoredCluster): Promise<void> {
-  for (const untilMs = performance.now() + FAILURE_MS_MAX; performance.now() < untilMs; await setTimeout(100))
-    if (cluster.logged('store fails').length >= cluster.endpoints.length) return;
-  throw new Error(`some stores still work ${FAILURE_MS_MAX} ms after their tables were locked`);
+async function untilJournalsFail(cluster: ProcessCluster): Promise<void> {
+  await until(() => cluster.logged('store fails').length >= cluster.nodes.length, {
+    goal: 'all stores with locked tables fail',
+    timeoutMs: FAILURE_MS_MAX,
+    intervalMs: 100,
+  });
 }

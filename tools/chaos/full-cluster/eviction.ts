@@ -2,10 +2,11 @@
  * Writes a multiple of the memory limit to three real nodes with `--eviction ttl`, while a client holds locks. Each
  * round writes the limit once, with another value size.
  */
+
 import { setTimeout } from 'node:timers/promises';
 import { type Client, connect } from '../../../src/index.ts';
 import type { MemoryFacts } from '../../../src/protocol/node-facts.ts';
-import { ServingCluster } from '../../start/serving-cluster.ts';
+import { startBuiltCluster } from '../../cluster/cluster.ts';
 
 const VALUE_BYTES = [1000, 300, 4000, 20_000, 1_500_000] as const;
 const LOCKS = 100;
@@ -37,7 +38,7 @@ export interface Round {
 /** Returns the rounds. @throws Error if a write is rejected, or a lock or a key without a TTL is lost */
 export async function overfillCache({ maxMemory, rounds, port, onRound }: EvictionOptions): Promise<Round[]> {
   const args = ['--max-memory', `${maxMemory}`, '--eviction', 'ttl'];
-  await using cluster = await ServingCluster.start({ port, args });
+  await using cluster = await startBuiltCluster({ port, args });
   await using kv = await connect([...cluster.endpoints]);
   await using holder = await connect([...cluster.endpoints]);
   while (!(await memoriesOf(holder)).every(({ eviction }) => eviction === 'ttl')) await setTimeout(SAMPLE_MS);

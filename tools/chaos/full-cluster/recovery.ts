@@ -1,18 +1,25 @@
 /** Fills three real nodes to their memory limit, puts them through every kind of recovery, and reads all keys after each. */
-import { execFile } from 'node:child_process';
+
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
-import { promisify } from 'node:util';
-import { type Client, connect } from '../../../src/index.ts';
+import type { Client } from '../../../src/index.ts';
+import { freeAddresses } from '../../cluster/addresses.ts';
+import { runKeyval, sourceEntry } from '../../cluster/checkout.ts';
+import { ProcessCluster } from '../../cluster/cluster.ts';
+import { type STORE_KINDS, TestStore } from '../../cluster/store.ts';
 import { present, type Version } from '../../upgrade/versions.ts';
 import { untilStored } from '../durability/filling.ts';
 import { fillToLimit, tryPut, verifyBackup, verifyKeys, type Written } from './keys.ts';
-import { FOUNDERS, Nodes, type NodesOptions, SPARE } from './nodes.ts';
 
 const TIMEOUT_MS = 60_000;
+const STOP_GRACE_MS = 60_000;
 const REPLACED_MS = 240_000;
 
-export interface RecoveryOptions extends NodesOptions {
+export interface RecoveryOptions {
+  readonly store: (typeof STORE_KINDS)[number];
+  readonly maxMemory: number;
+  /** The first port to try. */
+  readonly port: number;
   /** The release that fills the cluster. If it is not the present one, all nodes are then stopped and started in the present one. */
   readonly filledBy?: Version;
   readonly onStep?: (step: Step) => void;
@@ -32,12 +39,22 @@ export interface Step {
 /** Returns the steps that were run. @throws Error if a step fails or a key is wrong after it */
 export async function recoverFullCluster(options: RecoveryOptions): Promise<Step[]> {
   const { maxMemory, filledBy = present, onStep } = options;
-  await using nodes = await Nodes.prepare(options);
+  await using store = await TestStore.prepare({ store: options.store, mode: 'behind' }, { syncs: true });
+  // The fourth address is for the node that replaces a lost one.
+  const addresses = await freeAddresses(4, options.port);
+  await using cluster = await ProcessCluster.start({
+    addresses: addresses.slice(0, 3),
+    entry: sourceEntry(filledBy.root),
+    args: ['--max-memory', `${maxMemory}`, '--replace-after', '10s'],
+    ownArgs: store.argsOf,
+    hasState: true,
+    isNew: false,
+  });
   const steps: Step[] = [];
   let written: Written = new Map();
 
   const withClient = async <T>(use: (kv: Client) => Promise<T>): Promise<T> => {
-    await using kv = await connect(nodes.endpoints, { timeoutMs: TIMEOUT_MS });
+    await using kv = await cluster.connect({ timeoutMs: TIMEOUT_MS });
     return await use(kv);
   };
   const step = async (name: string, run: () => Promise<unknown>): Promise<void> => {
@@ -55,35 +72,36 @@ export async function recoverFullCluster(options: RecoveryOptions): Promise<Step
     onStep?.(result);
   };
 
-  await nodes.start(FOUNDERS, filledBy);
   await step('fill', async () => {
     written = await withClient((kv) => fillToLimit(kv, maxMemory));
   });
-  if (filledBy === present) await step('locks', () => withClient((kv) => takeLocks(kv, nodes.endpoints[0] as string)));
+  if (filledBy === present)
+    await step('locks', () => withClient((kv) => takeLocks(kv, cluster.endpoints[0] as string)));
   else {
     await step('upgrade', async () => {
-      await nodes.stop(FOUNDERS);
-      await nodes.start(FOUNDERS, present);
+      await cluster.stop(STOP_GRACE_MS);
+      await cluster.start({ entry: sourceEntry() });
     });
   }
   await step('rolling restart', async () => {
-    for (const index of FOUNDERS) {
-      await nodes.stop([index]);
-      await nodes.start([index], present);
+    for (const node of cluster.nodes) {
+      await node.stop(STOP_GRACE_MS);
+      await node.start({}, REPLACED_MS);
     }
   });
   await withClient(untilStored);
   await step('kill -9 of all', async () => {
-    await nodes.kill(FOUNDERS);
-    await nodes.start(FOUNDERS, present);
+    await cluster.kill();
+    await cluster.start();
   });
   await step('replacement of one', async () => {
-    await nodes.kill([0]);
-    await nodes.start([SPARE], present);
-    await withClient((kv) => untilInSync(kv, nodes.endpoints));
+    await cluster.lose(cluster.node(0));
+    const problem = await cluster.add(addresses[3] as string).untilReady(REPLACED_MS);
+    if (problem !== null) throw new Error(`${problem}\n${cluster.node(2).logTail()}`);
+    await withClient((kv) => untilInSync(kv, cluster.endpoints));
   });
-  const file = join(nodes.folder, 'full.kvb');
-  await step('backup', () => backUp(nodes.endpoints, file));
+  const file = join(cluster.folder, 'full.kvb');
+  await step('backup', () => runKeyval(['backup', file], cluster.endpoints));
   await verifyBackup(file, written);
   await step('delete and write', () => withClient((kv) => makeRoom(kv, written)));
   return steps;
@@ -103,12 +121,6 @@ async function untilInSync(kv: Client, endpoints: readonly string[]): Promise<vo
     if (partitions.every(({ inSync }) => endpoints.every((address) => inSync.includes(address)))) return;
   }
   throw new Error(`the new node does not hold all partitions after ${REPLACED_MS / 1000} s`);
-}
-
-function backUp(endpoints: readonly string[], file: string): Promise<unknown> {
-  const program = join(present.root, 'src', 'cli', 'keyval.ts');
-  const env = { ...process.env, KEYVAL_ENDPOINTS: endpoints.join() };
-  return promisify(execFile)(process.execPath, [program, 'backup', file], { env });
 }
 
 /** Deletes the large values, after which writes must be accepted again. */

@@ -2,13 +2,14 @@
  * Manages the client processes of the lock and recipes scenarios: starts, kills and pauses them, and restarts them
  * under a new name.
  */
+
 import { type ChildProcess, spawn } from 'node:child_process';
 import { on, once } from 'node:events';
 import { closeSync, existsSync, openSync, readFileSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { pauseProcess } from '../../cluster/cluster.ts';
+import { pauseProcess } from '../pause.ts';
 import type { ProgramAnswer, ProgramRequest, ProgramTask } from './program.ts';
 
 const presentEntry: string = fileURLToPath(new URL('program.ts', import.meta.url));

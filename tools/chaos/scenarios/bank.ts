@@ -88,7 +88,7 @@ class BankRun {
       if (restarts > 0) audit.check('rolling restarts without a reset', problem);
     }
     for (const { kind } of incidents) audit.count(`faults: ${kind}`);
-    const failures = [...incidentFailures(plan.length, incidents), ...audit.failures, ...scene.nodes.complaints];
+    const failures = [...incidentFailures(plan.length, incidents), ...audit.failures, ...scene.cluster.complaints];
     return { title: `bank: ${progress()}`, text: audit.text, failures };
   }
 
@@ -122,15 +122,11 @@ class BankRun {
 
   /** After each backup, it also breaks the lock of a registration, whose client must then restore it. */
   async #takeBackups(signal: AbortSignal): Promise<void> {
-    const { client, nodes } = this.#scene;
+    const { client, cluster } = this.#scene;
     while (!signal.aborted) {
       this.#backups += 1;
       const file = join(this.#course.folder, `backup-${this.#backups}.kvb`);
-      await takeBackup(
-        file,
-        nodes.all.map(({ name }) => name),
-        this.#access,
-      ).then(
+      await takeBackup(file, cluster.endpoints, this.#access).then(
         (keys) => this.#audit.checkBackup(file, keys),
         (error: Error) => this.#audit.fail(`a backup failed: ${error.message}`),
       );
@@ -150,14 +146,14 @@ class BankRun {
   async #restartNodes(): Promise<number> {
     const scene = this.#scene;
     let restarts = 0;
-    for (const node of scene.nodes.all) {
+    for (const node of scene.cluster.nodes) {
       if (this.#course.stop.aborted) break;
       const { code, signal } = await node.signal('SIGTERM');
-      if (code !== 0) this.#audit.fail(`${node.name} ended with ${code ?? signal} after SIGTERM, expected 0`);
-      await node.start();
+      if (code !== 0) this.#audit.fail(`${node.address} ended with ${code ?? signal} after SIGTERM, expected 0`);
+      node.launch();
       const problem = (await node.untilReady()) ?? (await scene.untilWhole(WHOLE_MS_MAX));
       if (problem !== null) {
-        this.#audit.fail(`the cluster did not recover from the restart of ${node.name}: ${problem}`);
+        this.#audit.fail(`the cluster did not recover from the restart of ${node.address}: ${problem}`);
         break;
       }
       restarts += 1;

@@ -2,12 +2,12 @@
  * `npm run durability`: checks that the durable stores meet their guarantees when all nodes are killed or stopped, and
  * measures their performance overhead.
  */
+import type { StoreSetup } from '../../cluster/store.ts';
 import { digits, machineFacts, machineText, spreadOf, spreadText, table } from '../../figures.ts';
 import { decimal, flag, runTool, someOf, whole } from '../../options.ts';
 import { type CrashOptions, crashes } from '../durability/crashes.ts';
 import { type RateOptions, rates, type Turn } from '../durability/rates.ts';
 import { type StopOptions, type StopRound, stops } from '../durability/stops.ts';
-import type { Setup } from '../durability/stored-cluster.ts';
 
 await runTool(
   {
@@ -56,7 +56,7 @@ await runTool(
   },
 );
 
-function nameOf({ store, mode }: Setup): string {
+function nameOf({ store, mode }: StoreSetup): string {
   return store === 'none' ? 'no store' : `${store}, ${mode}`;
 }
 
@@ -106,14 +106,14 @@ async function showStops(options: StopOptions): Promise<number> {
   return rounds.some(({ faults }) => faults.length > 0) ? 1 : 0;
 }
 
-async function showRates(setups: readonly Setup[], options: RateOptions): Promise<number> {
+async function showRates(setups: readonly StoreSetup[], options: RateOptions): Promise<number> {
   const all = await rates(setups, options);
   const rows = all.map((turns, index) => {
     const median = (name: keyof Turn): string => digits(spreadOf(turns.map((turn) => turn[name])).median);
     const ratio = (name: keyof Turn): string =>
       spreadText(spreadOf(turns.map((turn, round) => turn[name] / (all[0]?.[round]?.[name] as number))));
     return [
-      nameOf(setups[index] as Setup),
+      nameOf(setups[index] as StoreSetup),
       median('perSecond'),
       ratio('perSecond'),
       median('p50Ms'),

@@ -33,7 +33,7 @@ export async function runFaults(course: Course): Promise<Outcome> {
         await injectAll(scene, plan, course, incidents);
       }
       say('reading all keys');
-      return { end: await scene.load.end(), complaints: scene.nodes.complaints };
+      return { end: await scene.load.end(), complaints: scene.cluster.complaints };
     },
     HEALING,
   );

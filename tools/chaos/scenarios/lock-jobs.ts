@@ -2,11 +2,13 @@
  * `npm run lock-jobs`: checks that two jobs run by `keyval lock` never overlap when the first is interrupted by a
  * signal, and that a job is terminated promptly when it loses its lock.
  */
+
 import { join } from 'node:path';
 import { Prng } from '../../../src/base/prng.ts';
 import { connect } from '../../../src/index.ts';
+import { root } from '../../cluster/checkout.ts';
+import { startBuiltCluster } from '../../cluster/cluster.ts';
 import { runTool, seed, whole } from '../../options.ts';
-import { root, ServingCluster } from '../../start/serving-cluster.ts';
 import { CHILDREN, type Disturbance, type Outcome, type Plan, runTrial, SIGNALS } from '../lock-jobs/trial.ts';
 
 /** The documented time in which a job ends after its lock is lost. */
@@ -27,7 +29,7 @@ await runTool(
       'The exit code is 1 if two jobs overlapped, a job outlived its lost lock by a second, or a clean-up was cut short.',
   },
   async ({ runs, seed, port }) => {
-    await using cluster = await ServingCluster.start({ port });
+    await using cluster = await startBuiltCluster({ port });
     await using client = await connect([...cluster.endpoints]);
     const program = join(root, 'src/cli/bin/keyval.js');
     const setting = { client, endpoint: cluster.endpoints.join(','), program };

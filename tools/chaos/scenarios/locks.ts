@@ -75,7 +75,7 @@ async function play(scene: Scene, plan: readonly Fault[], course: Course): Promi
     over.abort();
     clearInterval(timer);
   }
-  const complaints = [...(await programs.end(END_MS_MAX)), ...scene.nodes.complaints];
+  const complaints = [...(await programs.end(END_MS_MAX)), ...scene.cluster.complaints];
   say('judging the history');
   const last = await readLast(scene.client, hotKeys);
   const history = options.history === null ? join(folder, 'locks.ndjson') : `${options.history}-locks`;

@@ -1,14 +1,14 @@
 /**
  * The chaos scenario for the size of a node's process. It writes values of 100 bytes to 8 MiB while one backup is
  * killed, stopped, paused or slow, and while a watcher and a reader hardly receive anything. It does so once with a
- * fixed set of keys, and once as a cache whose values change in size. `ChaosNodes` checks the peak of every process.
+ * fixed set of keys, and once as a cache whose values change in size. `ProcessCluster` checks the peak of every process.
  */
+
 import { KeyvalError } from '../../../src/errors.ts';
 import type { Client } from '../../../src/index.ts';
-import { buildIfChanged } from '../../build/build.ts';
-import { builtEntry, type ChaosNode } from '../../cluster/cluster.ts';
+import { buildEntry } from '../../cluster/checkout.ts';
+import type { ClusterNode } from '../../cluster/cluster-node.ts';
 import { rounded, tableText } from '../../figures.ts';
-import { root } from '../../start/serving-cluster.ts';
 import { connectFrom } from '../client.ts';
 import { judgeHistories } from '../judging.ts';
 import { loadFailures, type Outcome, requestLines } from '../report.ts';
@@ -44,7 +44,6 @@ interface RoundResult extends Round {
 
 export async function runMemory(course: Course): Promise<Outcome> {
   const { options, say, stop } = course;
-  if ((await buildIfChanged(root)).exitCode !== 0) throw new Error('the build failed; run npm run build');
   const rounds = [false, true].flatMap((isCache) => FAULTS.map((fault): Round => ({ fault, isCache })));
   const play = async (scene: Scene) => {
     const done: RoundResult[] = [];
@@ -55,11 +54,11 @@ export async function runMemory(course: Course): Promise<Outcome> {
       const run = runRound(scene, round, options.maxMemory * MIB, (options.seconds * 1000) / rounds.length);
       done.push(await Promise.race([run, scene.load.broken]));
     }
-    return { results: done, end: await scene.load.end(), complaints: scene.nodes.complaints };
+    return { results: done, end: await scene.load.end(), complaints: scene.cluster.complaints };
   };
   const { results, end, complaints } = await withScene(course, play, {
     nodes: 3,
-    entry: builtEntry,
+    entry: await buildEntry(),
     programs: 2,
     rate: Math.min(options.rate, 200),
   });
@@ -84,10 +83,10 @@ async function runRound(scene: Scene, round: Round, limitBytes: number, duration
   await using writer = await connectFrom(writerHost, scene.endpoints, 'writer');
   await using reader = await connectFrom(readerHost, scene.endpoints, 'slow reader');
   const watch = await reader.watch({ prefix: 'memory/' });
-  for (const { hosts } of scene.nodes.all)
-    await scene.relays.set(hosts.host, readerHost, { bytesPerSecond: SLOW_CLIENT_BYTES_PER_SECOND });
+  for (const { host } of scene.cluster.nodes)
+    await scene.relays.set(host, readerHost, { bytesPerSecond: SLOW_CLIENT_BYTES_PER_SECOND });
   const { replicas } = await scene.client.locate('memory/');
-  const backup = scene.nodes.all.find(({ name }) => name === replicas.at(-1)) as ChaosNode;
+  const backup = scene.cluster.nodes.find(({ address }) => address === replicas.at(-1)) as ClusterNode;
   const failures = new Set<string>();
   let writtenBytes = 0;
   {
@@ -102,22 +101,22 @@ async function runRound(scene: Scene, round: Round, limitBytes: number, duration
   if (obstacle !== null) failures.add(`the cluster did not heal: ${obstacle}`);
   if (writtenBytes === 0) failures.add('no write succeeded');
   const name = `${round.fault} backup ${round.isCache ? 'with' : 'without'} eviction`;
-  const { peakBytes } = scene.nodes;
+  const { peakBytes } = scene.cluster;
   return { ...round, writtenBytes, peakBytes, failures: [...failures].map((text) => `${name}: ${text}`) };
 }
 
 /** Starts a fault of `backup`. Disposing of the result ends it, and all network faults. */
-async function inject({ nodes, relays }: Scene, backup: ChaosNode, fault: Fault): Promise<AsyncDisposable> {
+async function inject({ cluster, relays }: Scene, backup: ClusterNode, fault: Fault): Promise<AsyncDisposable> {
   if (fault === 'killed' || fault === 'stopped') await backup.signal(fault === 'killed' ? 'SIGKILL' : 'SIGTERM');
   else if (fault === 'paused') void backup.signal('SIGSTOP');
   else {
-    const others = nodes.all.filter((node) => node !== backup).map(({ hosts }) => hosts.host);
-    await relays.between(backup.hosts.host, others, { bytesPerSecond: SLOW_BACKUP_BYTES_PER_SECOND });
+    const others = cluster.nodes.filter((node) => node !== backup).map(({ host }) => host);
+    await relays.between(backup.host, others, { bytesPerSecond: SLOW_BACKUP_BYTES_PER_SECOND });
   }
   return {
     async [Symbol.asyncDispose](): Promise<void> {
       if (backup.isUp) void backup.signal('SIGCONT');
-      else await backup.start();
+      else backup.launch();
       await relays.heal();
     },
   };

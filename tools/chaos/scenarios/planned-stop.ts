@@ -2,8 +2,9 @@
  * The chaos scenario for graceful shutdown. It sends SIGTERM to each node in turn under load. A node hands over its
  * partitions before it exits, so clients must see no errors.
  */
+
 import { setTimeout as delay } from 'node:timers/promises';
-import type { ChaosNode } from '../../cluster/cluster.ts';
+import type { ClusterNode } from '../../cluster/cluster-node.ts';
 import { milliseconds, type Percentiles, percentilesOf, rounded, tableText } from '../../figures.ts';
 import { DEADLINE_MS } from '../client.ts';
 import { judgeHistories } from '../judging.ts';
@@ -34,14 +35,14 @@ export async function runPlannedStop(course: Course): Promise<Outcome> {
   const { stop, say } = course;
   const { stops, end, complaints } = await withScene(course, async (scene) => {
     const done: Stop[] = [];
-    using _progress = scene.tellProgress(say, () => `${done.length} of ${scene.nodes.all.length} stops`);
+    using _progress = scene.tellProgress(say, () => `${done.length} of ${scene.cluster.nodes.length} stops`);
     await scene.load.begin();
     await delay(WARM_UP_MS);
-    for (const node of scene.nodes.all) {
+    for (const node of scene.cluster.nodes) {
       if (stop.aborted || done.some(({ obstacle }) => obstacle !== null)) break;
       done.push(await Promise.race([stopAndStart(scene, node), scene.load.broken]));
     }
-    return { stops: done, end: await scene.load.end(), complaints: scene.nodes.complaints };
+    return { stops: done, end: await scene.load.end(), complaints: scene.cluster.complaints };
   });
   say(`judging ${end.histories.length} histories`);
   const judgements = await judgeHistories(end.histories);
@@ -50,11 +51,11 @@ export async function runPlannedStop(course: Course): Promise<Outcome> {
   return { title, text: `${stopTable(stops)}\n\n${requestLines(end)}`, failures };
 }
 
-async function stopAndStart(scene: Scene, node: ChaosNode): Promise<Stop> {
+async function stopAndStart(scene: Scene, node: ClusterNode): Promise<Stop> {
   const { load } = scene;
   const before = await scene.whoIsWho();
   const used = new Set(load.sightings.seen);
-  const led = partitionsOf(before, node.name).filter((partition) => used.has(partition));
+  const led = partitionsOf(before, node.address).filter((partition) => used.has(partition));
   const { refused, unknown } = load.sightings.totals;
   load.sightings.mark(load.nowNs());
   const startMs = performance.now();
@@ -63,12 +64,12 @@ async function stopAndStart(scene: Scene, node: ChaosNode): Promise<Stop> {
   await delay(SETTLE_MS);
   const now = load.nowNs();
   const gapsMs = percentilesOf(led.map((partition) => load.sightings.longestGapNs(partition, now) / NS_PER_MS));
-  await node.start();
+  node.launch();
   const obstacle = (await node.untilReady()) ?? (await scene.untilWhole(WHOLE_MS_MAX));
   const after = load.sightings.totals;
   return {
-    node: node.name,
-    wasCommander: before.commander === node.name,
+    node: node.address,
+    wasCommander: before.commander === node.address,
     primaryOf: led.length,
     gapsMs,
     tookMs,

@@ -71,7 +71,7 @@ async function play(course: Course, scene: Scene, access: Access): Promise<Outco
   const hasCrashed = (): boolean => programs.all.some(({ complaints }) => complaints.length > 0);
   do await delay(RECOVERY_CHECK_MS);
   while (!hasRecovered() && !hasCrashed() && performance.now() < deadlineMs);
-  const complaints = [...(await programs.end(END_MS_MAX)), ...scene.nodes.complaints];
+  const complaints = [...(await programs.end(END_MS_MAX)), ...scene.cluster.complaints];
 
   const kills = harmer.done.filter(({ kind }) => kind === 'kill');
   const killedNs = new Map(kills.map(({ name, untilNs }) => [name, untilNs]));

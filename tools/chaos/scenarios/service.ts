@@ -2,12 +2,12 @@
  * The chaos scenario for examples/service/. Each round injects one fault while users visit the service, repairs it, and
  * waits until every feature works again. The checks are in service/judge.ts.
  */
+
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Prng } from '../../../src/base/prng.ts';
-import { connect } from '../../../src/index.ts';
-import type { ChaosNode } from '../../cluster/cluster.ts';
+import type { ClusterNode } from '../../cluster/cluster-node.ts';
 import { count } from '../../figures.ts';
 import type { Outcome } from '../report.ts';
 import type { Course } from '../scene.ts';
@@ -75,7 +75,7 @@ export async function playRounds(
   const json = JSON.stringify(observations, (_, value) => (typeof value === 'bigint' ? `${value}` : value));
   await writeFile(join(folder, 'observations.json'), json);
   const verdict = judgeService(observations);
-  const failures = [...verdict.failures, ...problems, ...site.nodes.complaints];
+  const failures = [...verdict.failures, ...problems, ...site.cluster.complaints];
   return { ...verdict, failures, played: rounds.length };
 }
 
@@ -107,10 +107,10 @@ async function playFault(
   const repairMs = performance.now();
   await repair();
   // The other nodes have served all along, but an EventSource that connects directly needs this one.
-  if (round.fault === 'kill-node') await Promise.all(site.nodes.all.map(untilReady));
+  if (round.fault === 'kill-node') await Promise.all(site.cluster.nodes.map(untilReady));
   if (!(await site.untilServing(RECOVERY_MS_MAX))) throw new Error('the cluster does not serve after the repair');
   const servesMs = performance.now();
-  await Promise.all(site.nodes.all.map(untilReady));
+  await Promise.all(site.cluster.nodes.map(untilReady));
   await stopped;
   // This also replaces a copy that has crashed, so that the later rounds can run.
   await Promise.all(site.copies.map((copy) => copy.start()));
@@ -119,12 +119,14 @@ async function playFault(
 
 /** Starts the fault, and returns the function that repairs it. */
 async function inject(site: Site, round: Round, leaders: readonly Copy[]): Promise<() => Promise<unknown>> {
-  const { all } = site.nodes;
-  const nodeHosts = all.map(({ hosts }) => hosts.host);
+  const { nodes: all } = site.cluster;
+  const nodeHosts = all.map(({ host }) => host);
   const hostsOf = (copies: readonly Copy[]): string[] => copies.map(({ options }) => options.host);
-  const takeDown = async (nodes: readonly ChaosNode[], signal: NodeJS.Signals): Promise<() => Promise<unknown>> => {
+  const takeDown = async (nodes: readonly ClusterNode[], signal: NodeJS.Signals): Promise<() => Promise<unknown>> => {
     await Promise.all(nodes.map((node) => node.signal(signal)));
-    return () => Promise.all(nodes.map((node) => node.start()));
+    return async () => {
+      for (const node of nodes) node.launch();
+    };
   };
   const cutOff = async (hosts: readonly string[]): Promise<() => Promise<unknown>> => {
     await Promise.all(hosts.map((host) => site.relays.between(host, [...nodeHosts, LOCAL_HOST], { cut: round.cut })));
@@ -132,7 +134,7 @@ async function inject(site: Site, round: Round, leaders: readonly Copy[]): Promi
   };
   switch (round.fault) {
     case 'kill-node':
-      return takeDown([all[round.node] as ChaosNode], 'SIGKILL');
+      return takeDown([all[round.node] as ClusterNode], 'SIGKILL');
     case 'kill-all':
       return takeDown(all, 'SIGKILL');
     case 'stop-all':
@@ -140,7 +142,7 @@ async function inject(site: Site, round: Round, leaders: readonly Copy[]): Promi
     case 'rolling-restart':
       for (const node of [...all.slice(round.node), ...all.slice(0, round.node)]) {
         await node.signal('SIGTERM');
-        await node.start();
+        node.launch();
         await untilReady(node);
       }
       return async () => undefined;
@@ -163,9 +165,9 @@ async function inject(site: Site, round: Round, leaders: readonly Copy[]): Promi
  * Restarts the copies in turn with another limit for their semaphore, alternately a higher and a lower one. A long report
  * holds a permit under the old limit throughout, so the semaphore is never idle.
  */
-async function deploy({ copies, nodes }: Site): Promise<void> {
+async function deploy({ copies, cluster }: Site): Promise<void> {
   const oldLimit = (copies[0] as Copy).concurrentReports;
-  await using kv = await connect(nodes.all.map(({ hosts }) => hosts.address));
+  await using kv = await cluster.connect();
   kv.on('warning', () => undefined); // The limits differ on purpose.
   const shops = new Set(copies.map(({ options }) => options.shop));
   const permits = await Promise.all(
@@ -183,13 +185,13 @@ async function deploy({ copies, nodes }: Site): Promise<void> {
 }
 
 /** Waits until the node's `/readyz` returns 200, as an operator would. Throws if it ends or takes too long. */
-async function untilReady(node: ChaosNode): Promise<void> {
+async function untilReady(node: ClusterNode): Promise<void> {
   for (const untilMs = performance.now() + RECOVERY_MS_MAX; node.isUp && performance.now() < untilMs; await delay(50)) {
     const signal = AbortSignal.timeout(RECOVERY_MS_MAX);
-    const response = await fetch(`http://${node.hosts.listen}/readyz`, { method: 'HEAD', signal }).catch(() => null);
+    const response = await fetch(`http://${node.listen}/readyz`, { method: 'HEAD', signal }).catch(() => null);
     if (response?.ok) return;
   }
-  throw new Error(`${node.name} did not become ready:\n${node.logTail()}`);
+  throw new Error(`${node.address} did not become ready:\n${node.logTail()}`);
 }
 
 /** Waits until every feature of every copy has worked for a while since `sinceMs`. Returns false if that takes too long. */

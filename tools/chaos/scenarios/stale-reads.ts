@@ -3,11 +3,13 @@
  * to the old primary before, during and after the pause. That node may reject or forward the reads, but must never
  * return stale data.
  */
+
 import { setTimeout as delay } from 'node:timers/promises';
 import { Prng } from '../../../src/base/prng.ts';
-import { type ChaosNode, pauseProcess } from '../../cluster/cluster.ts';
+import type { ClusterNode } from '../../cluster/cluster-node.ts';
 import { count, rounded, tableText } from '../../figures.ts';
 import { CountingWrites, DirectReader, isStale, type Read, readModes } from '../direct-reads.ts';
+import { pauseProcess } from '../pause.ts';
 import type { Outcome } from '../report.ts';
 import { type Course, PARTITIONS, type Scene, withScene } from '../scene.ts';
 import { partitionOfKey } from '../watch.ts';
@@ -43,22 +45,22 @@ export async function runStaleReads(course: Course): Promise<Outcome> {
       say(`pause ${done.length} of ${options.pauses}: ${rounded(done.at(-1)?.taken ?? 0)} partitions taken over`);
     }
     await writes.stop();
-    return { rounds: done, complaints: scene.nodes.complaints };
+    return { rounds: done, complaints: scene.cluster.complaints };
   });
   return outcomeOf(rounds, options.pauses, complaints);
 }
 
 async function oneRound(scene: Scene, writes: CountingWrites, random: Prng): Promise<Round> {
   const before = await scene.whoIsWho();
-  const leadingKeys = (node: ChaosNode): string[] => {
-    const led = new Set(partitionsOf(before, node.name));
+  const leadingKeys = (node: ClusterNode): string[] => {
+    const led = new Set(partitionsOf(before, node.address));
     return writes.keys.filter((key) => led.has(partitionOfKey(key, PARTITIONS)));
   };
-  const candidates = scene.nodes.up.filter((node) => leadingKeys(node).length > 0);
-  const node = candidates[random.below(candidates.length)] as ChaosNode;
+  const candidates = scene.cluster.up.filter((node) => leadingKeys(node).length > 0);
+  const node = candidates[random.below(candidates.length)] as ClusterNode;
   const keys = leadingKeys(node);
   const readers = await Promise.all(
-    [true, false].map((routes) => DirectReader.open(node.hosts.listen, writes, keys, routes)),
+    [true, false].map((routes) => DirectReader.open(node.listen, writes, keys, routes)),
   );
   await delay(BEFORE_MS);
   const { awake } = await pauseProcess(node.pid, PAUSE_MS.min + random.float() * (PAUSE_MS.max - PAUSE_MS.min));
@@ -69,7 +71,7 @@ async function oneRound(scene: Scene, writes: CountingWrites, random: Prng): Pro
   await delay(AFTER_MS);
   for (const reader of readers) reader.close();
   const led = new Set(keys.map((key) => partitionOfKey(key, PARTITIONS)));
-  const taken = [...led].filter((partition) => after.primaries[partition] !== node.name).length;
+  const taken = [...led].filter((partition) => after.primaries[partition] !== node.address).length;
   return { reads: readers.flatMap(({ reads }) => reads), taken, obstacle: await scene.untilWhole(WHOLE_MS_MAX) };
 }
 

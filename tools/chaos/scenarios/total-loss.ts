@@ -54,12 +54,14 @@ async function tryPolicy(scene: Scene, policy: Policy, { say }: Course): Promise
   await using holder = await connectFrom(scene.hosts.clients[0] as string, scene.endpoints, 'chaos holder');
   const held = await cutOffHolder(scene, holder);
   say(`${policy}: killing all nodes`);
-  await Promise.all(scene.nodes.all.map((node) => node.kill()));
-  await Promise.all(scene.nodes.all.map((node) => node.start()));
+  await scene.cluster.kill();
+  scene.cluster.launch();
   await using client = await connectFrom(scene.hosts.tool, scene.endpoints, 'chaos after');
   const found = policy === 'empty' ? await checkEmpty(client, before, held) : await checkStopped(client);
   const { identity } = await scene.whoIsWho();
-  const lost = scene.nodes.all.flatMap((node) => node.logged(/partition.*\blost\b|\blost\b.*partition/i));
+  const lost = scene.cluster.nodes
+    .flatMap((node) => node.logLines())
+    .filter((line) => /partition.*\blost\b|\blost\b.*partition/i.test(line));
   await scene.relays.heal();
   return [
     ...found,
@@ -69,7 +71,7 @@ async function tryPolicy(scene: Scene, policy: Policy, { say }: Course): Promise
       held: identity !== null && identity === before.identity,
     },
     { what: 'the log says what was lost', found: lost[0]?.slice(0, 120) ?? 'no line', held: lost.length > 0 },
-    nothing('no bug in the log', scene.nodes.complaints),
+    nothing('no bug in the log', scene.cluster.complaints),
   ];
 }
 

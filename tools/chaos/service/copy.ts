@@ -1,8 +1,9 @@
 /** Starts and stops one copy of examples/service/, and records how each of its processes ends. */
+
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
+import { root } from '../../cluster/checkout.ts';
 import { NodeProcess } from '../../cluster/node-process.ts';
-import { root } from '../../start/serving-cluster.ts';
 import type { Exit } from './observations.ts';
 
 const START_MS_MAX = 60_000;
@@ -59,7 +60,6 @@ export class Copy implements AsyncDisposable {
       args: [],
       execArgv: ['--import', new URL('preload.ts', import.meta.url).href],
       env: { CHAOS_SERVICE_ENVIRONMENT: JSON.stringify(environment) },
-      address: name,
       logFile: join(folder, `${name}-${this.exits.length + 1}.log`),
     });
     void this.#process.ended.then(({ code, signal }) => {

@@ -5,14 +5,15 @@
  *     direct-1, direct-2 ─────────────────────────────► relays ──► nodes ──► PostgreSQL
  *     nginx-1, nginx-2 ──► relay ──► nginx (WebSocket) ──┘
  */
+
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { startNginx } from '../../../test/helpers/nginx.ts';
-import { buildIfChanged } from '../../build/build.ts';
 import { Child } from '../../child.ts';
-import { type ChaosNode, ChaosNodes } from '../../cluster/cluster.ts';
+import { buildEntry } from '../../cluster/checkout.ts';
+import { ProcessCluster } from '../../cluster/cluster.ts';
+import type { ClusterNode } from '../../cluster/cluster-node.ts';
 import { PostgresServer } from '../../postgres.ts';
-import { root } from '../../start/serving-cluster.ts';
 import { startThread, type Thread } from '../../thread.ts';
 import { BALANCER_HOST, hostsOf } from '../hosts.ts';
 import type { RelayNetwork } from '../relay.ts';
@@ -29,7 +30,7 @@ const SERVES_POLL_MS = 100;
 
 export class Site implements AsyncDisposable {
   readonly postgres: PostgresServer;
-  readonly nodes: ChaosNodes;
+  readonly cluster: ProcessCluster;
   readonly relays: Thread<RelayNetwork>['calls'];
   readonly copies: readonly Copy[];
   readonly #browser: Child;
@@ -39,7 +40,7 @@ export class Site implements AsyncDisposable {
 
   /** Resolves when the copies listen and the browser has loaded their pages. Throws if something does not start. */
   static async start({ options: { port, storeMode }, folder }: Course): Promise<Site> {
-    if ((await buildIfChanged(root)).exitCode !== 0) throw new Error('the build failed; run npm run build');
+    const entry = await buildEntry();
     await using started = new AsyncDisposableStack();
     const hosts = hostsOf(NODES, 2 * SHOPS.length, port);
     const upstreams = hosts.nodes.map(({ address }) => address);
@@ -55,13 +56,13 @@ export class Site implements AsyncDisposable {
     ];
     const relayThread = new URL('../relay-thread.ts', import.meta.url);
     const relays = started.use(await startThread<RelayNetwork>(relayThread, { addresses, tampers: false })).calls;
-    const nodes = started.use(
-      await ChaosNodes.start({
-        hosts: hosts.nodes,
+    const cluster = started.use(
+      await ProcessCluster.start({
+        addresses: hosts.nodes,
         folder: join(folder, 'nodes'),
         args: ['--log-level', 'info', '--store', postgres.url(), '--store-mode', storeMode],
-        isNew: true,
-        entry: join(root, '.dist', 'cli', 'keyval-node.js'),
+        hasState: true,
+        entry,
       }),
     );
     const copies = hosts.clients.map((host, index) => {
@@ -79,16 +80,16 @@ export class Site implements AsyncDisposable {
       if (!isListening) throw new Error(`${options.name} did not start; see its log in ${folder}`);
       await browser.ask({ tab: options.name, html: await (await fetch(url)).text() } satisfies BrowserQuestion);
     }
-    return new Site({ postgres, nodes, relays, copies }, browser, started.move());
+    return new Site({ postgres, cluster, relays, copies }, browser, started.move());
   }
 
   private constructor(
-    parts: Pick<Site, 'postgres' | 'nodes' | 'relays' | 'copies'>,
+    parts: Pick<Site, 'postgres' | 'cluster' | 'relays' | 'copies'>,
     browser: Child,
     started: AsyncDisposableStack,
   ) {
     this.postgres = parts.postgres;
-    this.nodes = parts.nodes;
+    this.cluster = parts.cluster;
     this.relays = parts.relays;
     this.copies = parts.copies;
     this.#browser = browser;
@@ -122,10 +123,10 @@ export class Site implements AsyncDisposable {
 
   /** Sends a request to the next running node, past its relay. Returns whether it succeeded. */
   async #operate(method: string, path: string, body: string | null = null): Promise<boolean> {
-    const { up } = this.nodes;
+    const { up } = this.cluster;
     if (up.length === 0) return false;
     this.#turn += 1;
-    const { listen } = (up[this.#turn % up.length] as ChaosNode).hosts;
+    const { listen } = up[this.#turn % up.length] as ClusterNode;
     try {
       const signal = AbortSignal.timeout(OPERATOR_REQUEST_MS_MAX);
       const response = await fetch(`http://${listen}${path}`, { method, body, signal });

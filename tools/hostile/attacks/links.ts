@@ -34,8 +34,8 @@ export async function tamperWith(context: AttackContext, modes: readonly Tamperi
   {
     await using scene = await Scene.start({ ...LOAD, port, seed: random.below(2 ** 32), folder, tampers: true });
     for (const mode of modes) await oneMode(context, scene, mode);
-    for (const node of scene.nodes.all) tally.expect(node.isUp, `${node.name} has ended\n${node.logTail()}`);
-    for (const complaint of scene.nodes.complaints) tally.failed(complaint);
+    for (const node of scene.cluster.nodes) tally.expect(node.isUp, `${node.address} has ended\n${node.logTail()}`);
+    for (const complaint of scene.cluster.complaints) tally.failed(complaint);
   }
   await rm(folder, { recursive: true });
 }

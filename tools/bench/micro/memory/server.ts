@@ -2,11 +2,12 @@
  * Adapts a keyval node or redis-server for the memory benchmark. The server runs in a separate process, and is filled
  * and queried through its client.
  */
+
 import { performance } from 'node:perf_hooks';
 import { setTimeout as delay } from 'node:timers/promises';
 import { connect } from '../../../../src/index.ts';
+import { startBuiltCluster } from '../../../cluster/cluster.ts';
 import { RedisServer } from '../../../redis.ts';
-import { ServingCluster } from '../../../start/serving-cluster.ts';
 import { KEY_BYTES, VALUE_BYTES, writeKey } from '../data.ts';
 import { type Pauses, settlingArgs, type Usage } from './gc-watch.ts';
 import { scatteredKeys } from './in-process.ts';
@@ -32,7 +33,7 @@ export async function node(stack: AsyncDisposableStack): Promise<Subject> {
   const agent = new URL('../../../node-agent.ts', import.meta.url).href;
   const execArgv = [...settlingArgs, `--import=${agent}`];
   const cluster = stack.use(
-    await ServingCluster.start({ port: PORT, nodes: 1, execArgv, args: ['--log-level', 'error'] }),
+    await startBuiltCluster({ port: PORT, nodes: 1, execArgv, args: ['--log-level', 'error'] }),
   );
   const client = stack.use(await connect(cluster.endpoints, { timeoutMs: 60_000 }));
   const [process] = cluster.nodes as [(typeof cluster.nodes)[number]];

@@ -1,0 +1,195 @@
+/**
+ * One node of a `ProcessCluster`. It keeps its address, state directory and log file while its processes are started,
+ * signalled and restarted. It also records their peak resident memory.
+ */
+import { readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { processBytesFor } from '../../src/node/memory-limits.ts';
+import { askProcess } from '../child.ts';
+import { factsOf } from '../process-facts.ts';
+import { builtEntry, sourceEntry } from './checkout.ts';
+import { type NodeEnd, NodeProcess } from './node-process.ts';
+
+const READY_TIMEOUT_MS = 60_000;
+const STOP_GRACE_MS = 5000;
+const TAIL_LINES = 10;
+/** Matches the log lines that indicate a bug. */
+const BUG = /uncaught|KV_INTERNAL|"level":(?:60|"fatal")|Assertion|(?<!Experimental)Warning:/;
+/** The kernel discards the peak of a process when it exits, so the peak of a signalled process is read this often. */
+const PEAK_INTERVAL_MS = 100;
+const MIB = 1024 * 1024;
+
+/** The address of a node, or its two addresses if clients and peers reach it through a proxy. */
+export type NodeAddress = string | { readonly address: string; readonly listen: string };
+
+export interface NodeSettings {
+  /** The folder for the logs, if it is not the one with the state directories. */
+  readonly logFolder?: string;
+  /** The path of the node program. The default is this checkout's source. */
+  readonly entry?: string | undefined;
+  /** Options for every node, in addition to those for its addresses and its state directory. */
+  readonly args?: readonly string[];
+  /** Returns more options for the node with this state directory, such as its own SQLite file. */
+  readonly ownArgs?: ((directory: string) => readonly string[]) | undefined;
+  /** The options for Node.js itself. */
+  readonly execArgv?: readonly string[];
+  /** Whether each node has a state directory. By default, nothing survives a restart. */
+  readonly hasState?: boolean;
+  /** Whether the nodes run with `--new`, and so do not wait for the leases of a previous cluster. The default is true. */
+  readonly isNew?: boolean | undefined;
+}
+
+export interface LaunchOptions {
+  /** Deletes the state directory first. */
+  readonly forget?: boolean;
+  /** The program for this and all later processes, for example that of another version. */
+  readonly entry?: string;
+  /** More options, for this process only. */
+  readonly args?: readonly string[];
+}
+
+export class ClusterNode {
+  /** The address that clients and peers dial, which is also the node's name in the cluster. */
+  readonly address: string;
+  /** The address on which the node listens, and its host part. */
+  readonly listen: string;
+  readonly host: string;
+  readonly directory: string;
+  readonly logFile: string;
+  /** The options with which the next process finds the other nodes. */
+  peerArgs: readonly string[] = [];
+  readonly #settings: NodeSettings;
+  readonly #memoryLimit: number;
+  #entry: string;
+  #process: NodeProcess | null = null;
+  /** The offset in the log file at which the output of the latest process starts. */
+  #logOffset = 0;
+  #peakBytes = 0;
+  #peakTimer: NodeJS.Timeout | undefined;
+
+  constructor(address: NodeAddress, folder: string, memoryLimit: number, settings: NodeSettings) {
+    this.address = typeof address === 'string' ? address : address.address;
+    this.listen = typeof address === 'string' ? address : address.listen;
+    this.host = this.listen.replace(/:\d+$/, '');
+    const name = this.listen.replace(':', '-');
+    this.directory = join(folder, name);
+    this.logFile = join(settings.logFolder ?? folder, `${name}.log`);
+    this.#settings = settings;
+    this.#memoryLimit = memoryLimit;
+    this.#entry = settings.entry ?? sourceEntry();
+  }
+
+  /** The latest process. Throws if the node was never launched. */
+  get process(): NodeProcess {
+    if (this.#process === null) throw new Error(`node ${this.address} was never launched`);
+    return this.#process;
+  }
+
+  get pid(): number {
+    return this.process.child.pid as number;
+  }
+
+  get isUp(): boolean {
+    return this.#process?.hasEnded === false;
+  }
+
+  /** Starts a process without waiting for it. The previous process must have ended. */
+  launch({ forget = false, entry = this.#entry, args: extraArgs = [] }: LaunchOptions = {}): void {
+    const { args = [], ownArgs, execArgv = [], hasState = false, isNew = true } = this.#settings;
+    const { address, listen, directory, logFile } = this;
+    if (forget) rmSync(directory, { recursive: true, force: true });
+    if (this.#process === null) writeFileSync(logFile, '');
+    this.#logOffset = statSync(logFile).size;
+    this.#entry = entry;
+    const own = ['--listen', listen, '--data', hasState ? directory : 'none', ...(ownArgs?.(directory) ?? [])];
+    if (address !== listen) own.push('--advertise', address);
+    const env = { KEYVAL_MAX_MEMORY: `${this.#memoryLimit}`, ...(isNew && { KEYVAL_NEW: '1' }) };
+    const all = [...this.peerArgs, ...own, ...args, ...extraArgs];
+    this.#process = new NodeProcess({ entry, args: all, execArgv, logFile, env });
+  }
+
+  /** Starts a process and waits until it serves. @throws Error with the end of the log if it exits or takes too long */
+  async start(options: LaunchOptions = {}, timeoutMs?: number): Promise<void> {
+    this.launch(options);
+    const problem = await this.untilReady(timeoutMs);
+    if (problem !== null) throw new Error(`${problem}\n${this.logTail()}`);
+  }
+
+  /** Returns null as soon as the node serves, or the problem if it exits or takes too long. */
+  async untilReady(timeoutMs: number = READY_TIMEOUT_MS): Promise<string | null> {
+    const timeout = new AbortController();
+    return await Promise.race([
+      this.process.ready.then(() => null),
+      this.untilExit(),
+      delay(timeoutMs, `node ${this.address} is not ready after ${timeoutMs / 1000} s`, timeout),
+    ]).finally(() => timeout.abort());
+  }
+
+  /** Waits until the latest process has ended, and describes how it did. */
+  async untilExit(): Promise<string> {
+    const { code, signal, failure } = await this.process.ended;
+    return `node ${this.address} exited: ${failure?.message ?? signal ?? `code ${code}`}`;
+  }
+
+  /** Sends a signal if the node is up. The result resolves only when the process has ended. */
+  signal(signal: NodeJS.Signals): Promise<NodeEnd> {
+    this.#followPeak();
+    this.process.child.kill(signal);
+    return this.process.ended;
+  }
+
+  kill(): Promise<NodeEnd> {
+    return this.signal('SIGKILL');
+  }
+
+  /** Sends SIGTERM, and SIGKILL if the process still runs after `graceMs`. */
+  stop(graceMs: number = STOP_GRACE_MS): Promise<NodeEnd> {
+    this.#followPeak();
+    return this.process.stop(graceMs);
+  }
+
+  /** Sends a request to a module that `--import` has loaded into the node, such as tools/node-agent.ts. */
+  ask<T>(question: unknown): Promise<T> {
+    return askProcess(this.process.child, question);
+  }
+
+  /** Returns the complete log lines of the latest process, or of all processes. */
+  logLines(processes: 'latest' | 'all' = 'latest'): string[] {
+    if (this.#process === null) return [];
+    const log = readFileSync(this.logFile).subarray(processes === 'all' ? 0 : this.#logOffset);
+    return log.toString().split('\n').slice(0, -1);
+  }
+
+  logTail(): string {
+    return this.logLines('all').slice(-TAIL_LINES).join('\n');
+  }
+
+  /** Returns the highest resident memory so far. It ignores older releases, whose processes have another size. */
+  readPeak(): number {
+    if (this.isUp && [sourceEntry(), builtEntry()].includes(this.#entry))
+      this.#peakBytes = Math.max(this.#peakBytes, factsOf(this.pid).peakBytes);
+    return this.#peakBytes;
+  }
+
+  #followPeak(): void {
+    this.readPeak();
+    clearInterval(this.#peakTimer);
+    const timer = setInterval(() => this.readPeak(), PEAK_INTERVAL_MS).unref();
+    this.#peakTimer = timer;
+    void this.process.ended.then(() => clearInterval(timer));
+  }
+
+  /** The log lines that indicate a bug, and a message if a process has exceeded the size for its memory limit. */
+  get complaints(): string[] {
+    const lines = this.logLines('all');
+    const complaints = lines.filter((line) => BUG.test(line)).map((line) => `log of ${this.address}: ${line}`);
+    const limitLine = lines.findLast((line) => line.includes('"msg":"memory limit"')) ?? '';
+    const limitBytes = Number(/"bytes":(\d+)/.exec(limitLine)?.[1] ?? Infinity);
+    const sizes = [this.readPeak(), processBytesFor(limitBytes), limitBytes] as const;
+    if (sizes[0] <= sizes[1]) return complaints;
+    const [peak, size, limit] = sizes.map((bytes) => Math.ceil(bytes / MIB));
+    const excess = `${this.address} had ${peak} MiB resident, expected at most ${size} MiB for a limit of ${limit} MiB`;
+    return [...complaints, excess];
+  }
+}
