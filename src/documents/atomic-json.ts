@@ -2,13 +2,15 @@
  * The JSON form of a transaction and its result, which `POST /atomic` and `keyval atomic` share. It has the fields of
  * `Client.atomic`. A key or value is text, or base64 under the field's name with the suffix `64`.
  */
+
 import { describeValue } from '../base/option-table.ts';
 import type { AtomicOperation } from '../client/transactions/operations.ts';
 import type { AtomicResult } from '../client/transactions/run.ts';
 import { KeyvalError } from '../errors.ts';
 import { JsonSizeError, JsonSyntaxError, parseExactJson } from '../json/json-text.ts';
 import { ATOMIC_BYTES_MAX, ATOMIC_OPERATIONS_MAX } from '../protocol/atomic-codec.ts';
-import { bytesField } from './bytes-field.ts';
+import { bytesField } from './key-json.ts';
+import type { DocumentOf } from './schema.ts';
 
 /** The maximum size of a document. It exceeds that of a transaction to allow for base64 and escape sequences. */
 export const ATOMIC_JSON_BYTES_MAX: number = 4 * ATOMIC_BYTES_MAX;
@@ -16,16 +18,27 @@ export const ATOMIC_JSON_BYTES_MAX: number = 4 * ATOMIC_BYTES_MAX;
 const TOKENS_MAX: number = 2 * ATOMIC_OPERATIONS_MAX * 32;
 const EXAMPLE = '[{"put":"KEY","value":"TEXT"}]';
 
-/** The fields that each kind of operation accepts besides its key. */
-const FIELDS: Readonly<Record<string, readonly string[]>> = {
-  check: ['revision', 'value', 'value64', 'exists'],
-  get: [],
-  put: ['value', 'value64', 'ttlMs', 'ephemeral'],
-  delete: [],
-  incr: ['by', 'min', 'max', 'ttlMs'],
-  publish: ['value', 'value64'],
+const INTEGER = 'signedDigits | integer';
+const TTL = 'digits | positive';
+/** The fields of each kind of operation besides its key, which is text under the kind's name or base64 under NAME64. */
+export const OPERATION_FIELDS: Readonly<Record<string, Readonly<Record<`${string}?`, string>>>> = {
+  check: { 'revision?': INTEGER, 'value?': 'text', 'value64?': 'base64', 'exists?': 'flag' },
+  get: {},
+  put: { 'value?': 'text', 'value64?': 'base64', 'ttlMs?': TTL, 'ephemeral?': 'flag' },
+  delete: {},
+  incr: { 'by?': INTEGER, 'min?': INTEGER, 'max?': INTEGER, 'ttlMs?': TTL },
+  publish: { 'value?': 'text', 'value64?': 'base64' },
 };
-const KEY_FIELDS: readonly string[] = Object.keys(FIELDS).flatMap((kind) => [kind, `${kind}64`]);
+const KEY_FIELDS: readonly string[] = Object.keys(OPERATION_FIELDS).flatMap((kind) => [kind, `${kind}64`]);
+
+export const ATOMIC_SHAPES = {
+  Committed: { revision: 'digits', sum: 'signedDigits | null', values: 'value[]' },
+  /** A value is null for a missing key, and binary if it is not valid UTF-8. */
+  value: 'text | null | binary',
+  binary: { value64: 'base64' },
+} as const;
+
+type Committed = DocumentOf<typeof ATOMIC_SHAPES, 'Committed'>;
 
 /**
  * Parses a list of operations, or an object with that list as `operations`. Bytes are UTF-8, or UTF-16 with a byte order
@@ -43,16 +56,12 @@ export function parseAtomicJson(input: Uint8Array | string): AtomicOperation<Uin
   });
 }
 
-/**
- * Returns `{revision, sum, values}` with the integers as decimal strings. Each value is text, null for a missing key, or
- * `{value64}` if it is not valid UTF-8.
- */
-export function atomicResultToJson({ revision, sum, values }: AtomicResult<Uint8Array>): object {
+export function atomicResultToJson({ revision, sum, values }: AtomicResult<Uint8Array>): Committed {
   const fields = values.map((value) => value && bytesField('value', value));
   return {
     revision: `${revision}`,
     sum: sum?.toString() ?? null,
-    values: fields.map((field) => field?.value ?? field),
+    values: fields.map((field) => field?.value ?? (field as { value64: string } | null)),
   };
 }
 
@@ -102,7 +111,7 @@ function operationOf(given: unknown): AtomicOperation<Uint8Array> {
     throw usage(`expected exactly one of the fields check, get, put, delete, incr and publish, got ${found}`);
   }
   const kind = withoutSuffix(keyField);
-  const known = FIELDS[kind] as readonly string[];
+  const known = Object.keys(OPERATION_FIELDS[kind] as object).map((name) => name.replace('?', ''));
   const operation: Record<string, unknown> = {};
   for (const [name, value] of Object.entries(given)) {
     if (name !== keyField && !known.includes(name))

@@ -1,40 +1,75 @@
-/** The JSON forms of key details, folders and hot keys. Bytes that are not valid UTF-8 are in the fields ending in 64. */
+/** The JSON documents about keys. Bytes that are not valid UTF-8 are in the fields whose names end in 64. */
+import { isUtf8 } from 'node:buffer';
+import type { DocumentOf } from './schema.ts';
 
-export interface KeyDetails {
-  readonly key?: string;
-  readonly key64?: string;
-  /** The size of the value. */
-  readonly bytes: number;
-  readonly revision: string;
-  /** The remaining time to live. Absent if the key does not expire. */
-  readonly ttlMs?: number | undefined;
-  /** Present only if it was requested and has at most 64 KiB. */
-  readonly value?: string;
-  readonly value64?: string;
-}
+/** The responses to writes and listings. */
+export const KEY_SHAPES = {
+  Stored: { revision: 'digits' },
+  Accepted: { accepted: 'flag' },
+  Deleted: { deleted: 'count', 'ephemeral?': 'count' },
+  Listing: 'listed[]',
+  listed: 'text | row',
+  row: {
+    'key?': 'text',
+    'key64?': 'base64',
+    'value?': 'text',
+    'value64?': 'base64',
+    'revision?': 'digits',
+    'ttlMs?': 'count',
+    'bytes?': 'count',
+    'type?': ['string', 'json', 'bytes'],
+    /** In a listing with a delimiter, the row represents all keys with this prefix. */
+    'prefix?': 'text',
+    'prefix64?': 'base64',
+  },
+} as const;
 
-/** Represents all keys with this prefix in a listing with a delimiter. */
-export interface FolderRow {
-  readonly prefix?: string;
-  readonly prefix64?: string;
-}
+/** The responses that describe keys. */
+export const KEY_DETAIL_SHAPES = {
+  keyName: { 'key?': 'text', 'key64?': 'base64' },
+  KeyDetails: {
+    '...': 'keyName',
+    /** The size of the value. */
+    bytes: 'count',
+    revision: 'digits',
+    /** The remaining time to live. Absent if the key does not expire. */
+    'ttlMs?': 'count',
+    /** Present only if it was requested and has at most 64 KiB. */
+    'value?': 'text',
+    'value64?': 'base64',
+  },
+  hotKey: {
+    '...': 'keyName',
+    /** The reads that all nodes together served in the last second. */
+    readsPerSecond: 'count',
+    /** The address of the key's primary, or null if that node did not report the key. */
+    primary: 'text | null',
+    /** The number of other nodes that hold a cached copy. */
+    nodeCopies: 'count',
+    /** The number of clients whose near caches hold a copy from the primary. */
+    nearCaches: 'count',
+  },
+  HotKeys: {
+    /** The most frequently read key comes first. */
+    keys: 'hotKey[]',
+    /** The addresses of the nodes that did not reply, whose reads are missing. */
+    unreachable: 'text[]',
+  },
+} as const;
 
-export interface HotKey {
-  readonly key?: string;
-  readonly key64?: string;
-  /** The reads that all nodes together served in the last second. */
-  readonly readsPerSecond: number;
-  /** The address of the key's primary, or null if that node did not report the key. */
-  readonly primary: string | null;
-  /** The number of other nodes that hold a cached copy. */
-  readonly nodeCopies: number;
-  /** The number of clients whose near caches hold a copy from the primary. */
-  readonly nearCaches: number;
-}
+type Shapes = typeof KEY_SHAPES & typeof KEY_DETAIL_SHAPES;
+export type KeyJson<Name extends keyof Shapes> = DocumentOf<Shapes, Name>;
+export type KeyDetails = KeyJson<'KeyDetails'>;
+export type HotKey = KeyJson<'hotKey'>;
+export type HotKeysDocument = KeyJson<'HotKeys'>;
+export type ListingRow = KeyJson<'row'>;
+export type FolderRow = Pick<ListingRow, 'prefix' | 'prefix64'>;
 
-export interface HotKeysDocument {
-  /** The most frequently read key comes first. */
-  readonly keys: readonly HotKey[];
-  /** The addresses of the nodes that did not reply, whose reads are missing. */
-  readonly unreachable: readonly string[];
+/**
+ * Encodes bytes as a JSON field in the format of `keyval export`: text under `name` if they are valid UTF-8, otherwise
+ * base64 under `name` with the suffix `64`.
+ */
+export function bytesField(name: string, bytes: Uint8Array): Record<string, string> {
+  const buffer = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+  return isUtf8(buffer) ? { [name]: buffer.toString() } : { [`${name}64`]: buffer.toString('base64') };
 }

@@ -1,91 +1,150 @@
-/** The JSON documents of the routes under `/locks`. Times are durations in milliseconds, and tokens are decimal strings. */
-import type { LockHolder, LockInfo, LockList, LockWaiter, PastLoss } from '../client/admin/lock-admin.ts';
-import type { KeyName } from '../protocol/lock-facts.ts';
+/**
+ * The JSON documents about locks, for the routes `/lock` and `/locks`, the dashboard and `keyval locks`. Times are
+ * durations in milliseconds. protocol/lock-facts.ts explains the fields of holders, waiters and losses.
+ */
+import { ELECTION_PREFIX } from '../base/protected-keys.ts';
+import type { LockInfo, LockList, PastLoss } from '../client/admin/lock-admin.ts';
+import { bytesField } from './key-json.ts';
+import type { DocumentOf } from './schema.ts';
 
-export type HolderDocument = Omit<LockHolder, 'token'> & { readonly token: string };
-export type WaiterDocument = Omit<LockWaiter, 'holds'> & { readonly holds: string | null };
-export type LossDocument = Omit<PastLoss, 'token'> & { readonly token: string };
+export const LOCK_SHAPES = {
+  Lock: { token: 'digits', session: 'text', leaseMs: 'count', 'waitedMs?': 'count' },
+  mode: ['null', 'concurrent-read', 'concurrent-write', 'protected-read', 'protected-write', 'exclusive'],
+  kind: ['lock', 'semaphore', 'leader', 'registration', 'barrier'],
+  keyName: { 'key?': 'text', 'key64?': 'base64' },
+  /** A lock's key, or only its start if `isKeyTruncated` is true. `keyBytes` is the length of the complete key. */
+  listedKey: { '...': 'keyName', keyBytes: 'count', isKeyTruncated: 'flag' },
+  client: { session: 'text', name: 'text', flow: 'count', mode: 'mode', label: 'text' },
+  request: { '...': 'client', from: 'text | null', 'permits?': 'count', 'limit?': 'count' },
+  holder: {
+    '...': 'request',
+    token: 'digits',
+    heldMs: 'ms',
+    leaseMs: 'ms | null',
+    leaseLeftMs: 'ms | null',
+    delayMs: 'ms',
+    abandonedForMs: 'ms | null',
+  },
+  waiter: { '...': 'request', waitedMs: 'ms', holds: 'digits | null' },
+  HeldLock: {
+    '...': 'listedKey',
+    kind: 'kind',
+    partition: 'count',
+    'limit?': 'count',
+    'permitsHeld?': 'count',
+    holders: 'holder[]',
+    holderCount: 'count',
+    waiters: 'waiter[]',
+    waiterCount: 'count',
+  },
+  LockLoss: {
+    '...': 'client',
+    cause: ['expired', 'closed', 'given-back', 'broken', 'delay-ended'],
+    token: 'digits',
+    lostMs: 'ms',
+    heldMs: 'ms',
+    delayMs: 'ms',
+    by: 'text',
+  },
+  /** The partitions and nodes that are missing from a listing. */
+  missing: { silentPartitions: 'count', errors: 'nodeError[]' },
+  nodeError: { endpoint: 'text', code: 'text', message: 'text' },
+  LockQuery: 'LockList | LockState',
+  LockList: {
+    locks: 'HeldLock[]',
+    /** The number of matching locks, including those beyond the limit. */
+    matching: 'count',
+    /** True if matching locks are or may be missing, for any reason. */
+    truncated: 'flag',
+    /** The number of locks on older nodes that could not be searched completely. */
+    unsearched: 'count',
+    '...': 'missing',
+  },
+  LockState: {
+    '...': 'keyName',
+    partition: 'count',
+    lock: 'HeldLock | null',
+    losses: 'LockLoss[]',
+    lossesKnownMs: 'ms',
+  },
+  BrokenLock: { '...': 'keyName', broken: 'LockLoss[]', lock: 'HeldLock | null' },
+  /** One flow of one session, which `id` identifies. */
+  owner: { id: 'text', name: 'text', flow: 'count' },
+  /** An edge of the wait-for graph. */
+  wait: {
+    '...': 'listedKey',
+    kind: 'kind',
+    from: 'owner',
+    /** The holder or the request ahead in the queue, or null if a lock-delay blocks the lock. */
+    to: 'owner | null',
+    wanted: 'mode',
+    /** The mode in which `to` holds the lock, and for how long. Both are null if `to` is ahead in the queue. */
+    held: 'mode | null',
+    heldMs: 'ms | null',
+    waitedMs: 'ms',
+    /** The 1-based index in `cycles` of the cycle that contains this edge, or null. */
+    cycle: 'count | null',
+  },
+  cycle: { length: 'count', isCertain: 'flag' },
+  WaitGraph: {
+    /** The edges of the cycles in their order, then the first edges of every lock, then the others. */
+    waits: 'wait[]',
+    /** The number of edges, including those beyond the limit. */
+    waitCount: 'count',
+    /** The cycles that have an edge in `waits`, each with its total number of edges. */
+    cycles: 'cycle[]',
+    cycleCount: 'count',
+    /** False if some locks, holders or waiters could not be read, so that cycles may be missing. */
+    isComplete: 'flag',
+    '...': 'missing',
+  },
+  Released: { released: 'flag' },
+} as const;
 
-export type LockKind = 'lock' | 'semaphore' | 'leader' | 'registration' | 'barrier';
+export type LockJson<Name extends keyof typeof LOCK_SHAPES> = DocumentOf<typeof LOCK_SHAPES, Name>;
+export type HolderDocument = LockJson<'holder'>;
+export type WaiterDocument = LockJson<'waiter'>;
+export type LossDocument = LockJson<'LockLoss'>;
+export type LockKind = LockJson<'kind'>;
+export type ListedKey = LockJson<'listedKey'>;
+export type LockDocument = LockJson<'HeldLock'>;
+export type MissingDocument = LockJson<'missing'>;
+export type LockListDocument = LockJson<'LockList'>;
+export type LockStateDocument = LockJson<'LockState'>;
+export type BrokenLockDocument = LockJson<'BrokenLock'>;
+export type OwnerDocument = LockJson<'owner'>;
+export type WaitDocument = LockJson<'wait'>;
+export type WaitGraphDocument = LockJson<'WaitGraph'>;
 
-/** A lock's key, or only its start if `isKeyTruncated` is true. `keyBytes` is the length of the complete key. */
-export type ListedKey = KeyName & { readonly keyBytes: number; readonly isKeyTruncated: boolean };
+export function lockDocument(lock: LockInfo): LockDocument {
+  return { ...listedKey(lock), kind: kindOf(lock), ...lockFields(lock) };
+}
 
-export type LockDocument = ListedKey &
-  Pick<LockInfo, 'partition' | 'limit' | 'permitsHeld' | 'holderCount' | 'waiterCount'> & {
-    readonly kind: LockKind;
-    readonly holders: readonly HolderDocument[];
-    readonly waiters: readonly WaiterDocument[];
+/** Returns the fields of a lock that HTTP and the command line share. Each of them encodes the key in its own way. */
+export function lockFields(lock: LockInfo): Omit<LockDocument, 'isKeyTruncated' | 'kind'> {
+  const { key: _, hasEphemeralKey: __, holders, waiters, ...rest } = lock;
+  return {
+    ...rest,
+    holders: holders.map(({ token, ...holder }) => ({ ...holder, token: `${token}` })),
+    waiters: waiters.map(({ holds, ...waiter }) => ({ ...waiter, holds: holds === null ? null : `${holds}` })),
   };
-
-/** The partitions and nodes that are missing from a listing. */
-export interface MissingDocument {
-  readonly silentPartitions: number;
-  readonly errors: readonly { readonly endpoint: string; readonly code: string; readonly message: string }[];
 }
 
-export interface LockListDocument extends MissingDocument {
-  readonly locks: readonly LockDocument[];
-  /** The number of matching locks, including those beyond the limit. */
-  readonly matching: number;
-  /** True if matching locks are or may be missing, for any reason. */
-  readonly truncated: boolean;
-  /** The number of locks on older nodes that could not be searched completely. */
-  readonly unsearched: number;
+export function listedKey({ key, keyBytes }: LockInfo, bytesMax: number = Infinity): ListedKey {
+  const bytes = (typeof key === 'string' ? Buffer.from(key) : key).subarray(0, bytesMax);
+  return { ...bytesField('key', bytes), keyBytes, isKeyTruncated: bytes.length < keyBytes };
 }
 
-export type LockStateDocument = KeyName & {
-  readonly partition: number;
-  readonly lock: LockDocument | null;
-  readonly losses: readonly LossDocument[];
-  readonly lossesKnownMs: number;
-};
-
-export type BrokenLockDocument = KeyName & {
-  readonly broken: readonly LossDocument[];
-  readonly lock: LockDocument | null;
-};
-
-export interface OwnerDocument {
-  /** Identifies one flow of one session. */
-  readonly id: string;
-  readonly name: string;
-  readonly flow: number;
-}
-
-/** An edge of the wait-for graph. */
-export type WaitDocument = ListedKey & {
-  readonly kind: LockKind;
-  readonly from: OwnerDocument;
-  /** The holder or the request ahead in the queue, or null if a lock-delay blocks the lock. */
-  readonly to: OwnerDocument | null;
-  readonly wanted: LockWaiter['mode'];
-  /** The mode in which `to` holds the lock, and for how long. Both are null if `to` is ahead in the queue. */
-  readonly held: LockHolder['mode'] | null;
-  readonly heldMs: number | null;
-  readonly waitedMs: number;
-  /** The 1-based index in `cycles` of the cycle that contains this edge, or null. */
-  readonly cycle: number | null;
-};
-
-export interface WaitGraphDocument extends MissingDocument {
-  /** The edges of the cycles in their order, then the first edges of every lock, then the others. */
-  readonly waits: readonly WaitDocument[];
-  /** The number of edges, including those beyond the limit. */
-  readonly waitCount: number;
-  /** The cycles that have an edge in `waits`, each with its total number of edges. */
-  readonly cycles: readonly { readonly length: number; readonly isCertain: boolean }[];
-  readonly cycleCount: number;
-  /** False if some locks, holders or waiters could not be read, so that cycles may be missing. */
-  readonly isComplete: boolean;
-}
-
-export function holderDocument({ token, ...holder }: LockHolder): HolderDocument {
-  return { ...holder, token: `${token}` };
-}
-
-export function waiterDocument({ holds, ...waiter }: LockWaiter): WaiterDocument {
-  return { ...waiter, holds: holds === null ? null : `${holds}` };
+/**
+ * A leader is the holder of a lock that has an ephemeral key (C23), whatever its label. Registrations and barriers use
+ * ephemeral keys too, but always set their own label. The winner of a vine election is a leader too.
+ */
+export function kindOf({ key, limit, hasEphemeralKey, holders: [first] }: LockInfo): LockKind {
+  if (limit !== undefined) return 'semaphore';
+  if (first?.label === 'election' && typeof key === 'string' && key.startsWith(ELECTION_PREFIX)) return 'leader';
+  if (!hasEphemeralKey) return 'lock';
+  if (first?.label === 'register') return 'registration';
+  return first?.label === 'barrier' ? 'barrier' : 'leader';
 }
 
 export function lossDocument({ token, ...loss }: PastLoss): LossDocument {

@@ -1,8 +1,5 @@
-/** The responses to `GET /status` and `GET /partitions`. */
-import type { MemberFacts, PartitionFacts } from '../protocol/cluster-facts.ts';
-import type { CounterFacts, MemoryState, StoreFacts } from '../protocol/node-facts.ts';
-
-export type Severity = 'critical' | 'warning' | 'info';
+/** The responses to the health probes, `GET /whoami`, `GET /status` and `GET /partitions`. */
+import type { DocumentOf } from './schema.ts';
 
 /** The stable code of each warning, with its severity. */
 export const WARNING_SEVERITIES = {
@@ -33,96 +30,135 @@ export const WARNING_SEVERITIES = {
 
 export type WarningCode = keyof typeof WARNING_SEVERITIES;
 
-export interface WarningDocument {
-  readonly code: WarningCode;
-  readonly severity: Severity;
-  /** The address of the node that the warning is about, or null if it is about the cluster. */
-  readonly node: string | null;
-  /** Describes the problem. */
-  readonly message: string;
-  /** Tells the operator how to fix the problem. Commands and options appear in backticks. */
-  readonly action: string;
-}
+export const STATUS_SHAPES = {
+  Health: { status: ['ok', 'no'], 'reasons?': 'text[]' },
+  user: {
+    /** The user's name, or null for the superuser. */
+    name: 'text | null',
+    /** The key prefixes for which the user has each permission. The empty prefix matches all keys. */
+    permissions: { read: 'text[]', write: 'text[]', lock: 'text[]', admin: 'text[]' },
+    /** True if the user has more prefixes than are listed. */
+    truncated: 'flag',
+  },
+  Whoami: {
+    /** Null if the request had no credentials and the node requires some. */
+    user: 'user | null',
+    /** False if the node has neither a secret nor users. */
+    acceptsLogins: 'flag',
+    /** Why `user` is null. */
+    'reason?': 'text',
+  },
+  severity: ['critical', 'warning', 'info'],
+  warning: {
+    code: 'warningCode',
+    severity: 'severity',
+    /** The address of the node that the warning is about, or null if it is about the cluster. */
+    node: 'text | null',
+    /** Describes the problem. */
+    message: 'text',
+    /** Tells the operator how to fix the problem. Commands and options appear in backticks. */
+    action: 'text',
+  },
+  memoryState: ['ok', 'high', 'full'],
+  store: { mode: ['behind', 'through', 'off'], lagMs: 'number', failure: 'text | null' },
+  histogram: { boundsMs: 'number[]', counts: 'count[]' },
+  counters: {
+    reads: 'count',
+    writes: 'count',
+    lockRequests: 'count',
+    errors: 'count',
+    latency: 'histogram',
+    lockWaits: 'histogram',
+  },
+  /** What a node reports about itself. It contains no key names, so every user may see it. */
+  report: {
+    version: 'text',
+    /** Changes when the node restarts, which also resets `counters`. */
+    incarnation: 'text',
+    uptimeMs: 'count',
+    memory: { usedBytes: 'number', maxBytes: 'number', state: 'memoryState | null', eviction: 'evictionPolicy' },
+    store: 'store | null',
+    /** All keys that the node holds, as a primary or a backup. Null on a node of an older release that has backups. */
+    heldKeys: 'count | null',
+    /** The keys, locks and waiters in the partitions of which the node is the primary. */
+    keys: 'count',
+    locks: 'count',
+    waiters: 'count',
+    /** Null on a node of an older release, as is `counters`. */
+    clients: 'count | null',
+    counters: 'counters | null',
+  },
+  node: {
+    address: 'text',
+    zone: 'text',
+    role: ['data', 'witness', 'standby'],
+    /** `unreachable` means that the cluster map lists the node as up, but the serving node receives no heartbeats. */
+    state: ['up', 'down', 'leaving', 'unreachable', 'joining'],
+    isCommander: 'flag',
+    isVoter: 'flag',
+    /** `inSync` includes the partitions of which the node is the primary. */
+    partitions: { primary: 'count', inSync: 'count', catchingUp: 'count' },
+    /** Null if the node did not reply in time. */
+    report: 'report | null',
+  },
+  clusterHealth: {
+    level: ['healthy', 'degraded', 'critical', 'starting'],
+    /** A short explanation for operators. */
+    summary: 'text',
+    /** How many more nodes can fail while the cluster stays available. Null if the cluster map may be outdated. */
+    canLoseAndStayAvailable: 'count | null',
+    /** How many more nodes can fail without the loss of a key. Null if the cluster map may be outdated. */
+    canLoseWithoutDataLoss: 'count | null',
+  },
+  partitionCounts: { total: 'count', writable: 'count', underReplicated: 'count', unavailable: 'count', lost: 'count' },
+  Status: {
+    /** The name of the cluster. */
+    cluster: 'text',
+    /** The address of the node that built this document. */
+    servedBy: 'text',
+    mapVersion: 'count',
+    /** True if the serving node has no commander, so that its cluster map may not reflect recent failures. */
+    isMapOutdated: 'flag',
+    health: 'clusterHealth',
+    /** Null until the serving node has joined a cluster. */
+    partitions: 'partitionCounts | null',
+    /** The number of nodes whose state is `up` or `joining`. */
+    nodesUp: 'count',
+    nodes: 'node[]',
+    /** The most severe warnings come first. */
+    warnings: 'warning[]',
+  },
+  /** `PartitionFacts` in protocol/cluster-facts.ts explains the fields that have no comment here. */
+  partition: {
+    partition: 'count',
+    state: ['ok', 'incomplete', 'below-min', 'no-primary', 'lost'],
+    version: 'count',
+    epoch: 'count',
+    primary: 'text | null',
+    inSync: 'text[]',
+    eligible: 'text[]',
+    target: 'text[]',
+    /** The nodes that are up and should host the partition, but are not in sync yet. */
+    catchingUp: 'text[]',
+    /** The nodes that should host the partition, but are neither in sync nor catching up. */
+    missing: 'text[]',
+    lost: 'loss | null',
+  },
+  loss: { sinceMs: 'number', keepers: 'text[]' },
+  /** `total` is the number of partitions that match the request, on all pages. */
+  Partitions: { mapVersion: 'count', isMapOutdated: 'flag', total: 'count', partitions: 'partition[]' },
+} as const;
 
-/** What a node reports about itself. It contains no key names, so every user may see it. */
-export interface NodeReport {
-  readonly version: string;
-  /** Changes when the node restarts, which also resets `counters`. */
-  readonly incarnation: string;
-  readonly uptimeMs: number;
-  readonly memory: {
-    readonly usedBytes: number;
-    readonly maxBytes: number;
-    readonly state: MemoryState | null;
-    /** The cluster's `eviction` setting. */
-    readonly eviction: string;
-  };
-  readonly store: Pick<StoreFacts, 'mode' | 'lagMs' | 'failure'> | null;
-  /** All keys that the node holds, as a primary or a backup. Null on a node of an older release that has backups. */
-  readonly heldKeys: number | null;
-  /** The keys, locks and waiters in the partitions of which the node is the primary. */
-  readonly keys: number;
-  readonly locks: number;
-  readonly waiters: number;
-  /** Null on a node of an older release, as is `counters`. */
-  readonly clients: number | null;
-  readonly counters: CounterFacts | null;
-}
-
-export interface NodeDocument extends Pick<MemberFacts, 'address' | 'zone' | 'role' | 'isCommander' | 'isVoter'> {
-  /** `unreachable` means that the cluster map lists the node as up, but the serving node receives no heartbeats. */
-  readonly state: MemberFacts['health'] | 'unreachable' | 'joining';
-  /** `inSync` includes the partitions of which the node is the primary. */
-  readonly partitions: { readonly primary: number; readonly inSync: number; readonly catchingUp: number };
-  /** Null if the node did not reply in time. */
-  readonly report: NodeReport | null;
-}
-
-export interface HealthDocument {
-  readonly level: 'healthy' | 'degraded' | 'critical' | 'starting';
-  /** A short explanation for operators. */
-  readonly summary: string;
-  /** How many more nodes can fail while the cluster stays available. Null if the cluster map may be outdated. */
-  readonly canLoseAndStayAvailable: number | null;
-  /** How many more nodes can fail without the loss of a key. Null if the cluster map may be outdated. */
-  readonly canLoseWithoutDataLoss: number | null;
-}
-
-export interface PartitionCounts {
-  readonly total: number;
-  readonly writable: number;
-  readonly underReplicated: number;
-  readonly unavailable: number;
-  readonly lost: number;
-}
-
-export interface StatusDocument {
-  /** The name of the cluster. */
-  readonly cluster: string;
-  /** The address of the node that built this document. */
-  readonly servedBy: string;
-  readonly mapVersion: number;
-  /** True if the serving node has no commander, so that its cluster map may not reflect recent failures. */
-  readonly isMapOutdated: boolean;
-  readonly health: HealthDocument;
-  /** Null until the serving node has joined a cluster. */
-  readonly partitions: PartitionCounts | null;
-  /** The number of nodes whose state is `up` or `joining`. */
-  readonly nodesUp: number;
-  readonly nodes: readonly NodeDocument[];
-  /** The most severe warnings come first. */
-  readonly warnings: readonly WarningDocument[];
-}
-
-export interface PartitionDocument extends PartitionFacts {
-  /** The nodes that are up and should host the partition, but are not in sync yet. */
-  readonly catchingUp: readonly string[];
-  /** The nodes that should host the partition, but are neither in sync nor catching up. */
-  readonly missing: readonly string[];
-}
-
-export interface PartitionsDocument extends Pick<StatusDocument, 'mapVersion' | 'isMapOutdated'> {
-  /** The number of partitions that match the request, on all pages. */
-  readonly total: number;
-  readonly partitions: readonly PartitionDocument[];
-}
+type Shapes = typeof STATUS_SHAPES & { warningCode: WarningCode[]; evictionPolicy: string[] };
+export type StatusJson<Name extends keyof Shapes> = DocumentOf<Shapes, Name>;
+export type Severity = StatusJson<'severity'>;
+export type WarningDocument = StatusJson<'warning'>;
+export type NodeReport = StatusJson<'report'>;
+export type NodeDocument = StatusJson<'node'>;
+export type HealthDocument = StatusJson<'clusterHealth'>;
+export type PartitionCounts = StatusJson<'partitionCounts'>;
+export type StatusDocument = StatusJson<'Status'>;
+export type PartitionDocument = StatusJson<'partition'>;
+export type PartitionsDocument = StatusJson<'Partitions'>;
+export type UserDocument = StatusJson<'user'>;
+export type WhoamiDocument = StatusJson<'Whoami'>;

@@ -1,7 +1,7 @@
 /** Serves `GET /hot-keys`, the most frequently read keys of the cluster among those that the caller may read. */
+
 import { exactKeyOf, type HotRow, hotGroups, totalReads } from '../client/admin/hot-keys.ts';
-import { bytesField } from '../documents/bytes-field.ts';
-import type { HotKey, HotKeysDocument } from '../documents/key-json.ts';
+import { bytesField, type HotKey, type HotKeysDocument } from '../documents/key-json.ts';
 import type { User } from '../node/access/user.ts';
 import type { Call } from './call.ts';
 import { answerJson } from './responses.ts';

@@ -1,7 +1,7 @@
 /** Reports the size, revision and TTL of keys, for `?details`. No value is transferred to find them. */
+
 import type { Outline } from '../client/connection/reply-decoders.ts';
-import { bytesField } from '../documents/bytes-field.ts';
-import type { KeyDetails } from '../documents/key-json.ts';
+import { bytesField, type KeyDetails } from '../documents/key-json.ts';
 import { OmitFlag } from '../protocol/client-codec.ts';
 import { type Call, yieldTurn } from './call.ts';
 import { readOutline } from './entries.ts';
@@ -14,7 +14,7 @@ export function detailsToJson(key: Buffer, found: Outline<Buffer>, withValue: bo
     ...bytesField('key', key),
     bytes: size,
     revision: `${revision}`,
-    ttlMs: ttlMs ?? undefined,
+    ...(ttlMs !== null && { ttlMs }),
     ...(withValue && value !== null && bytesField('value', value)),
   };
 }

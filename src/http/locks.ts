@@ -12,6 +12,7 @@
 import { CLOCK_DRIFT } from '../base/clock-drift.ts';
 import { formatKey } from '../client/input/key-in-errors.ts';
 import { type DetachedGrant, DetachedLock } from '../client/locks/detached-lock.ts';
+import type { LockJson } from '../documents/lock-json.ts';
 import { hasReason, KeyvalError } from '../errors.ts';
 import { httpNameOf } from '../node/access/access.ts';
 import { SESSION_BYTES } from '../protocol/client-codec.ts';
@@ -85,7 +86,7 @@ export async function renewLock(call: Call): Promise<void> {
 
 export async function releaseLock(call: Call): Promise<void> {
   await renewOrRelease(call, 'release');
-  answerJson(call.exchange, 200, { released: true });
+  answerJson(call.exchange, 200, { released: true } satisfies LockJson<'Released'>);
 }
 
 /**
@@ -117,7 +118,7 @@ function idOf({ node, caller, key }: Call, session: Buffer): Uint8Array {
   return Buffer.concat([LOCK_OWNER, hash], SESSION_BYTES);
 }
 
-function describeSession(session: Buffer): object {
+function describeSession(session: Buffer): LockJson<'Lock'> {
   const token = `${session.readBigUInt64BE(TOKEN)}`;
   return { token, session: session.toString('hex'), leaseMs: session.readUInt32BE(LEASE) };
 }

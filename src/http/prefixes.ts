@@ -3,7 +3,7 @@
 import { isUtf8 } from 'node:buffer';
 import { counted } from '../base/counted.ts';
 import type { KeySpan } from '../client/requests/key-span.ts';
-import { bytesField } from '../documents/bytes-field.ts';
+import { bytesField, type KeyJson, type ListingRow } from '../documents/key-json.ts';
 import { KeyvalError } from '../errors.ts';
 import { AGE_UNKNOWN, LISTING_FLAG, OmitFlag } from '../protocol/client-codec.ts';
 import { type Call, requirePermission, yieldTurn } from './call.ts';
@@ -84,8 +84,8 @@ async function* batchesOf(call: Call): AsyncGenerator<Uint8Array[]> {
  * Reads the values of `keys` until the page is full. Returns one row per key read, or null for a key that was deleted
  * since the scan.
  */
-async function rowsOf(call: Call, keys: readonly Buffer[]): Promise<(object | null)[]> {
-  const rows: (object | null)[] = [];
+async function rowsOf(call: Call, keys: readonly Buffer[]): Promise<(ListingRow | null)[]> {
+  const rows: (ListingRow | null)[] = [];
   let bytes = 0;
   while (rows.length < keys.length) {
     const next = keys.slice(rows.length, rows.length + CONCURRENT_READS);
@@ -100,7 +100,7 @@ async function rowsOf(call: Call, keys: readonly Buffer[]): Promise<(object | nu
         ...bytesField('key', key),
         ...bytesField('value', value),
         revision: `${revision}`,
-        ttlMs: ttlMs ?? undefined,
+        ...(ttlMs !== null && { ttlMs }),
       });
       bytes += value.length;
       if (bytes >= VALUES_BYTES_MAX) return rows;
@@ -116,7 +116,7 @@ async function readUnlessLarge(call: Call, key: Buffer): Promise<Found> {
   return readWithValue(call, key, (bytes) => call.exchange.reserve(CONCURRENT_READS * bytes), LISTING_FLAG);
 }
 
-function keyToJson(key: Buffer): string | object {
+function keyToJson(key: Buffer): KeyJson<'listed'> {
   return isUtf8(key) ? key.toString() : bytesField('key', key);
 }
 
@@ -134,7 +134,7 @@ export async function deletePrefix(call: Call): Promise<void> {
   const { deleted, ephemeral } = await clients.runScan(call.caller, () => deleteAll(call));
   if (isStrict && deleted === 0)
     notFound(call, ephemeral === 0 ? 'no key has this prefix' : 'only ephemeral keys have this prefix');
-  else answerJson(exchange, 200, { deleted, ...(ephemeral > 0 && { ephemeral }) });
+  else answerJson(exchange, 200, { deleted, ...(ephemeral > 0 && { ephemeral }) } satisfies KeyJson<'Deleted'>);
 }
 
 /**

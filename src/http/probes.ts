@@ -1,6 +1,7 @@
 /**
  * Serves the health probes `/livez` and `/readyz`. They need no login, and the connection is closed after the response.
  */
+import type { StatusJson } from '../documents/status-json.ts';
 import type { HttpExchange } from '../io/http/http-exchange.ts';
 import type { Node } from '../node/node.ts';
 import { answerJson } from './responses.ts';
@@ -19,8 +20,8 @@ export function answerProbe(exchange: HttpExchange, path: '/livez' | '/readyz', 
   }
   const hasFailed = node.controlStatus().state === 'failed';
   const reasons = hasFailed ? [FAILED] : path === '/livez' ? [] : notReadyReasons(node);
-  if (reasons.length === 0) answerJson(exchange, 200, { status: 'ok' });
-  else answerJson(exchange, 503, { status: 'no', reasons });
+  if (reasons.length === 0) answerJson(exchange, 200, { status: 'ok' } satisfies StatusJson<'Health'>);
+  else answerJson(exchange, 503, { status: 'no', reasons } satisfies StatusJson<'Health'>);
 }
 
 /**

@@ -2,9 +2,11 @@
  * Handles HTTP GET and HEAD requests for a single key. A large value is fetched from the primary only if the response
  * needs it and this node has no copy.
  */
+
 import type { Outline } from '../client/connection/reply-decoders.ts';
 import { formatKey } from '../client/input/key-in-errors.ts';
 import { StreamedRead } from '../client/requests/streamed-read.ts';
+import type { ErrorJson } from '../documents/error-json.ts';
 import { KeyvalError } from '../errors.ts';
 import type { NextPart } from '../io/http/http-exchange.ts';
 import { AGE_UNKNOWN, OmitFlag } from '../protocol/client-codec.ts';
@@ -129,7 +131,7 @@ function matchesWeakly(condition: string, revision: bigint): boolean {
 
 /** Sends a 404 response. Missing keys are common, so this avoids the cost of creating an Error with a stack trace. */
 export function notFound({ exchange, key }: Call, message: string = `there is no key ${formatKey(key)}`): void {
-  answerJson(exchange, 404, { code: 'KV_NOT_FOUND', message, outcome: 'not-done' });
+  answerJson(exchange, 404, { code: 'KV_NOT_FOUND', message, outcome: 'not-done' } satisfies ErrorJson);
 }
 
 export function setAgeHeader({ exchange }: Call, ageMs: number): void {

@@ -1,4 +1,5 @@
 /** Writes HTTP responses (JSON, raw bytes and errors) and maps keyval error codes to HTTP status codes. */
+import { errorToJson } from '../documents/error-json.ts';
 import { type Code, KeyvalError } from '../errors.ts';
 import type { HttpExchange } from '../io/http/http-exchange.ts';
 
@@ -56,11 +57,6 @@ export function answerError(exchange: HttpExchange, error: KeyvalError, status: 
 /** The dashboard has its own login form, so it gets no Basic challenge, which would open the browser's dialog. */
 function challengeFor({ headers }: HttpExchange): string {
   return headers['x-requested-with'] === 'keyval' ? 'Bearer realm="keyval"' : 'Basic realm="keyval", charset="UTF-8"';
-}
-
-/** Returns the body of an error. If an operation of a transaction failed, it has the index and the key's revision. */
-export function errorToJson({ code, message, outcome, index, revision }: KeyvalError): object {
-  return { code, message, outcome, ...(index !== undefined && { index, revision: revision?.toString() }) };
 }
 
 export function usage(message: string): KeyvalError {

@@ -9,7 +9,7 @@ import type { Call } from './call.ts';
 import { getHotKeys } from './hot-keys.ts';
 import { lockAdminRoutes } from './lock-admin/routes.ts';
 import { acquireLock, releaseLock, renewLock } from './locks.ts';
-import { type Described, openApi } from './openapi/document.ts';
+import { type Described, openApi } from './openapi.ts';
 import { deletePrefix, listPrefix } from './prefixes.ts';
 import { getKey } from './reads.ts';
 import { answerBytes, answerJson } from './responses.ts';

@@ -2,9 +2,10 @@
  * Serves `/vine`, the eventually consistent map that nodes replicate by gossip, from this node's own copy. No request
  * waits for another node or needs a quorum.
  */
+
 import { isUtf8 } from 'node:buffer';
 import { formatKey } from '../client/input/key-in-errors.ts';
-import { bytesField } from '../documents/bytes-field.ts';
+import { bytesField, type KeyJson, type ListingRow } from '../documents/key-json.ts';
 import { KeyvalError } from '../errors.ts';
 import { VALUE_BYTES_MAX } from '../gossip/core/limits.ts';
 import { checkedKey, isReserved } from '../gossip/vine/keys.ts';
@@ -35,7 +36,7 @@ export async function putVineKey(call: Call): Promise<void> {
   const body = await bodyOf(call, VALUE_BYTES_MAX);
   requirePermission(call.caller, 'write', call.key); // The permission may have been revoked while the body arrived.
   memberOf(call).set(key, joinValue(typeOf(call.exchange.header('content-type') ?? '', body), body));
-  answerJson(call.exchange, 200, { accepted: true });
+  answerJson(call.exchange, 200, { accepted: true } satisfies KeyJson<'Accepted'>);
 }
 
 /**
@@ -45,7 +46,7 @@ export async function putVineKey(call: Call): Promise<void> {
 export function deleteVineKey(call: Call): void {
   rejectUnsupportedHeaders(call);
   memberOf(call).set(keyOf(call), null);
-  answerJson(call.exchange, 200, { accepted: true });
+  answerJson(call.exchange, 200, { accepted: true } satisfies KeyJson<'Accepted'>);
 }
 
 export function listVine(call: Call): Promise<void> {
@@ -72,8 +73,8 @@ async function walk(call: Call, member: Member, sink: KeySink): Promise<void> {
 }
 
 /** Returns a row for each key until the page is full, and null for a key that was deleted during the walk. */
-function rowsOf(member: Member, keys: readonly Buffer[]): (object | null)[] {
-  const rows: (object | null)[] = [];
+function rowsOf(member: Member, keys: readonly Buffer[]): (ListingRow | null)[] {
+  const rows: (ListingRow | null)[] = [];
   let bytes = 0;
   for (const key of keys.map(String)) {
     const stored = member.get(key)?.value;

@@ -1,13 +1,15 @@
 /** Handles `GET /kv/KEY?watch` and `GET /kv/PREFIX/?watch`, which send a watch as server-sent events (C18). */
+
 import { Cursor, type WatchRange } from '../client/watch/cursor.ts';
 import type { WatchUpdate } from '../client/watch/updates.ts';
+import { errorToJson } from '../documents/error-json.ts';
 import { watchUpdateToJson } from '../documents/watch-json.ts';
 import { KeyvalError } from '../errors.ts';
 import type { HttpExchange } from '../io/http/http-exchange.ts';
 import { POLL_REPLY_BYTES } from '../node/watch/poll-replies.ts';
 import { type Call, requirePermission } from './call.ts';
 import type { EventStream } from './event-streams.ts';
-import { answerBytes, errorToJson, setContentType, statusOf, usage } from './responses.ts';
+import { answerBytes, setContentType, statusOf, usage } from './responses.ts';
 
 /** A cursor for more partitions than this could exceed the header limit of a node or a proxy when it is sent back. */
 const CURSOR_PARTITIONS_MAX = 256;

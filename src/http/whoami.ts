@@ -1,6 +1,6 @@
 /** Serves `GET /whoami`, which tells a caller whether it must log in and which permissions it has. */
 
-import type { UserDocument, WhoamiDocument } from '../documents/user-json.ts';
+import type { UserDocument, WhoamiDocument } from '../documents/status-json.ts';
 import type { KeyvalError } from '../errors.ts';
 import type { HttpExchange } from '../io/http/http-exchange.ts';
 import { SUPERUSER } from '../node/access/access.ts';

@@ -1,7 +1,9 @@
 /** Handles HTTP PUT, POST and DELETE requests for a single key, including conditions, fencing tokens and TTLs. */
+
 import { formatKey } from '../client/input/key-in-errors.ts';
 import type { DeleteOptions, SwapOptions, WriteOptions } from '../client/input/request-options.ts';
 import { putStreamed, type StreamedOptions } from '../client/requests/streamed-write.ts';
+import type { KeyJson } from '../documents/key-json.ts';
 import { KeyvalError } from '../errors.ts';
 import { ATOMIC_VALUE_BYTES_MAX } from '../protocol/atomic-codec.ts';
 import { VALUE_BYTES_MAX } from '../protocol/limits.ts';
@@ -137,12 +139,12 @@ export async function deleteKey(call: Call): Promise<void> {
     call.clients.keys.delete(call.key, { ...fence, ...precondition }),
   );
   if (isStrict && !existed) notFound(call);
-  else answerJson(call.exchange, 200, { deleted: Number(existed) });
+  else answerJson(call.exchange, 200, { deleted: Number(existed) } satisfies KeyJson<'Deleted'>);
 }
 
 function respondStored({ exchange }: Call, status: number, revision: bigint): void {
   exchange.answerHeaders.push('ETag', `"${revision}"`);
-  answerJson(exchange, status, { revision: `${revision}` });
+  answerJson(exchange, status, { revision: `${revision}` } satisfies KeyJson<'Stored'>);
 }
 
 export function bodyOf(call: Call, bytesMax: number): Promise<Buffer> {

@@ -5,7 +5,7 @@ import { type IncomingHttpHeaders, type IncomingMessage, type RequestOptions, re
 import { connect, type Socket } from 'node:net';
 import { buffer } from 'node:stream/consumers';
 import { setTimeout as delay } from 'node:timers/promises';
-import { openApi } from '../../src/http/openapi/document.ts';
+import { openApi } from '../../src/http/openapi.ts';
 import { routes } from '../../src/http/routes.ts';
 
 type Json = ReturnType<typeof JSON.parse>;

@@ -21,7 +21,7 @@ async function start(t: ExecutionContext, port: number) {
 const read = jsonWhen<LockListDocument>;
 
 function keysOf({ locks }: LockListDocument): string[] {
-  return locks.map((lock) => ('key' in lock ? lock.key : lock.key64)).sort();
+  return locks.map((lock) => (lock.key ?? lock.key64) as string).sort();
 }
 
 test.serial('locks are listed, searched, shown and broken within the permissions of the caller', async (t) => {

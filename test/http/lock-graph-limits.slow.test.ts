@@ -1,6 +1,6 @@
 /** The limits on what the wait-for graph of the HTTP API reads and returns. */
 import test from 'ava';
-import { graphDocument } from '../../src/http/lock-admin/documents.ts';
+import { graphDocument } from '../../src/http/lock-admin/wait-graph.ts';
 import { until } from '../helpers/http.ts';
 import { readyNode } from '../helpers/node.ts';
 

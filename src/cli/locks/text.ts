@@ -3,12 +3,7 @@
 import { counted } from '../../base/counted.ts';
 import type { LockHolder, LockInfo, LockList, LockWaiter, PastLoss } from '../../client/admin/lock-admin.ts';
 import type { Key } from '../../client/input/key-buffer.ts';
-import {
-  holderDocument,
-  missingNodes,
-  lossDocument as plainLossDocument,
-  waiterDocument,
-} from '../../documents/lock-json.ts';
+import { lockFields, missingNodes, lossDocument as plainLossDocument } from '../../documents/lock-json.ts';
 import { orDash } from '../cluster/text.ts';
 import { keyField } from '../shared/key.ts';
 import { type Document, oneLine } from '../shared/output.ts';
@@ -59,20 +54,9 @@ export function holderName({ name, abandonedForMs }: Pick<LockHolder, 'name' | '
   return abandonedForMs === null ? shownText(name) : '(nobody)';
 }
 
-export function lockDocument({
-  key,
-  holders,
-  waiters,
-  permitsHeld: _,
-  hasEphemeralKey: __,
-  ...lock
-}: LockInfo): Document {
-  return {
-    ...reusableKeyField(key),
-    ...lock,
-    holders: holders.map(holderDocument),
-    waiters: waiters.map(waiterDocument),
-  };
+export function lockDocument(lock: LockInfo): Document {
+  const { permitsHeld: _, ...fields } = lockFields(lock);
+  return { ...reusableKeyField(lock.key), ...fields };
 }
 
 /**

@@ -1,13 +1,21 @@
 /** Serves the routes under `/locks`, which list, inspect and break locks as `keyval locks` does (L14). */
+
 import type { ClusterAdmin } from '../../client/admin/cluster-admin.ts';
 import { formatKey } from '../../client/input/key-in-errors.ts';
-import { type BrokenLockDocument, type LockStateDocument, lossDocument } from '../../documents/lock-json.ts';
-import { keyNameOf } from '../../node/admin/lock-facts.ts';
+import { bytesField } from '../../documents/key-json.ts';
+import {
+  type BrokenLockDocument,
+  type LockListDocument,
+  type LockStateDocument,
+  lockDocument,
+  lossDocument,
+  missingNodes,
+} from '../../documents/lock-json.ts';
 import { LOCKS_LISTED_MAX } from '../../protocol/lock-facts.ts';
 import { type Call, requirePermission } from '../call.ts';
 import { parseRevision } from '../parameters.ts';
 import { answerJson, usage } from '../responses.ts';
-import { graphDocument, listDocument, lockDocument } from './documents.ts';
+import { graphDocument } from './wait-graph.ts';
 
 export const LOCKS_DEFAULT_LIMIT = 100;
 /** A node that takes longer to reply to one page of a listing is reported as missing. */
@@ -28,17 +36,14 @@ export async function listLocks(call: Call): Promise<void> {
   const prefix = visiblePrefix(call);
   const search = query.text('search') ?? '';
   const limit = query.integer('limit', LOCKS_LISTED_MAX) ?? LOCKS_DEFAULT_LIMIT;
-  const read = async () => listDocument(await listingAdmin(call).locks({ prefix, search, limit }));
+  const read = async (): Promise<LockListDocument> => {
+    const list = await listingAdmin(call).locks({ prefix, search, limit });
+    const { locks, matching, truncated, unsearched = 0 } = list;
+    return { locks: locks.map(lockDocument), matching, truncated, unsearched, ...missingNodes(list) };
+  };
   const id = `list ${limit} ${prefix.toString('base64')} ${search}`;
-  answerJson(
-    exchange,
-    200,
-    await clients.lockReads.share(
-      id,
-      () => clients.runScan(call.caller, read),
-      () => REUSE_MS,
-    ),
-  );
+  const scan = () => clients.runScan(call.caller, read);
+  answerJson(exchange, 200, await clients.lockReads.share(id, scan, () => REUSE_MS));
 }
 
 export async function getWaitGraph(call: Call): Promise<void> {
@@ -64,7 +69,7 @@ export async function showLock(call: Call): Promise<void> {
   requireView(call, key);
   const { partition, lock, losses, lossesKnownMs } = await clients.keys.admin({ timeoutMs: LOCK_TIMEOUT_MS }).lock(key);
   const document: LockStateDocument = {
-    ...keyNameOf(key),
+    ...bytesField('key', key),
     partition,
     lock: lock && lockDocument(lock),
     losses: losses.map(lossDocument),
@@ -84,7 +89,7 @@ export async function breakLock({ key, query, caller, exchange, clients }: Call)
   const { broken, lock } = await clients.withUserClient(caller, (client) => client.admin().breakLock(key, { token }));
   clients.lockReads.clear();
   const document: BrokenLockDocument = {
-    ...keyNameOf(key),
+    ...bytesField('key', key),
     broken: broken.map(lossDocument),
     lock: lock && lockDocument(lock),
   };

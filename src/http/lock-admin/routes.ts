@@ -1,10 +1,12 @@
 /** The rows of the route table for `/locks`. The read routes accept `lock` or `admin`, which their handlers check. */
+
+import { PRIMITIVES } from '../../documents/schema.ts';
 import { LOCKS_LISTED_MAX } from '../../protocol/lock-facts.ts';
 import { SEARCH_LENGTH_MAX } from '../../protocol/lock-search.ts';
-import { count, digits, text } from '../openapi/schema.ts';
 import type { Methods } from '../routes.ts';
 import { breakLock, getWaitGraph, LOCKS_DEFAULT_LIMIT, listLocks, showLock } from './handlers.ts';
 
+const { count, digits, text } = PRIMITIVES;
 const limit = { ...count, minimum: 1, maximum: LOCKS_LISTED_MAX, default: LOCKS_DEFAULT_LIMIT };
 const prefix = { schema: text, description: 'Includes only the locks whose key starts with this prefix.' };
 

@@ -1,6 +1,6 @@
 /** Limits the Locks views to one key prefix, because a restricted user may list only the prefixes that it has. */
 import type { VNode } from 'preact';
-import type { UserDocument } from '../../documents/user-json.ts';
+import type { UserDocument } from '../../documents/status-json.ts';
 import { escapeText } from '../shared/escape.ts';
 
 export interface Scope {

@@ -1,7 +1,7 @@
 /** Gives the views the logged-in user and the API that sends requests as that user. */
 import { type Context, createContext } from 'preact';
 import { useContext } from 'preact/hooks';
-import type { UserDocument } from '../../documents/user-json.ts';
+import type { UserDocument } from '../../documents/status-json.ts';
 import type { Api } from './api.ts';
 
 export type Right = keyof UserDocument['permissions'];

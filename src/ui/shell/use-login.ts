@@ -1,6 +1,6 @@
 /** Finds out whether the node requires a login, logs in and out, and keeps the user's permissions up to date. */
 import { useMemo, useState } from 'preact/hooks';
-import type { WhoamiDocument } from '../../documents/user-json.ts';
+import type { WhoamiDocument } from '../../documents/status-json.ts';
 import { Api, ApiError, type Credentials } from '../shared/api.ts';
 import { dropDrafts } from '../shared/drafts.ts';
 import { type Polled, toApiError, usePoll } from '../shared/poll.ts';

@@ -1,11 +1,16 @@
-/** Generates the OpenAPI 3.1 document of the HTTP API from the route table. */
-import { codes } from '../../errors.ts';
-import { ATOMIC_OPERATIONS_MAX } from '../../protocol/atomic-codec.ts';
-import { DEFAULT_LIMIT, LIMIT_MAX } from '../paging.ts';
-import { keySchemas } from './keys.ts';
-import { lockSchemas } from './locks.ts';
-import { array, base64, count, digits, flag, nullable, object, text } from './schema.ts';
-import { statusParameters, statusSchemas } from './status.ts';
+/** Generates the OpenAPI 3.1 document of the HTTP API from the route table and the shapes in documents/. */
+
+import { EVICTION_POLICIES } from '../base/eviction-policy.ts';
+import { ATOMIC_SHAPES, OPERATION_FIELDS } from '../documents/atomic-json.ts';
+import { ERROR_SHAPES } from '../documents/error-json.ts';
+import { KEY_DETAIL_SHAPES, KEY_SHAPES } from '../documents/key-json.ts';
+import { LOCK_SHAPES } from '../documents/lock-json.ts';
+import { componentsOf, PRIMITIVES, schemaOf } from '../documents/schema.ts';
+import { STATUS_SHAPES, WARNING_SEVERITIES } from '../documents/status-json.ts';
+import { WATCH_SHAPES } from '../documents/watch-json.ts';
+import { codes } from '../errors.ts';
+import { ATOMIC_OPERATIONS_MAX } from '../protocol/atomic-codec.ts';
+import { DEFAULT_LIMIT, LIMIT_MAX } from './paging.ts';
 
 export interface Described {
   readonly summary: string;
@@ -22,11 +27,12 @@ export interface Described {
 
 type Fields = Readonly<Record<string, { readonly schema: object; readonly description: string }>>;
 
-const signedDigits = { type: 'string', pattern: '^-?[0-9]+$' };
-const valueType = { enum: ['string', 'json', 'bytes'] };
+const { text, flag, count, digits, positive } = PRIMITIVES;
+const valueType = schemaOf(KEY_SHAPES.row['type?']);
 
 const parameters: Fields = {
-  ...statusParameters,
+  offset: { schema: count, description: 'The number of matching entries to skip.' },
+  unhealthy: { schema: flag, description: 'Lists only the partitions that lack a primary or a replica.' },
   key: { schema: text, description: 'The key: any bytes, percent-encoded.' },
   prefix: { schema: text, description: 'The key prefix. In a path, it includes the trailing slash.' },
   local: { schema: flag, description: "Reads only from this node's replicas, which may be stale." },
@@ -72,7 +78,7 @@ const parameters: Fields = {
   lease: { schema: text, description: 'How long the lock lasts without renewal, 100ms to 60s; default 10s.' },
   session: { schema: text, description: 'An alternative to the Lock-Session header.' },
   'Lock-Session': { schema: text, description: 'The session returned when the lock was acquired.' },
-  'X-TTL': { schema: { type: 'number', exclusiveMinimum: 0 }, description: 'Time to live in seconds.' },
+  'X-TTL': { schema: positive, description: 'Time to live in seconds.' },
   'If-Match': { schema: text, description: 'Requires the key to have this ETag or, with *, to exist.' },
   'If-None-Match': {
     schema: text,
@@ -111,91 +117,6 @@ const headersOf: Readonly<Record<string, readonly string[]>> = {
   Error: ['ETag', 'X-Age-Ms', 'Retry-After', 'Allow'],
 };
 
-const row = object(
-  {},
-  {
-    key: text,
-    key64: base64,
-    value: text,
-    value64: base64,
-    revision: digits,
-    ttlMs: count,
-    bytes: count,
-    type: valueType,
-    prefix: text,
-    prefix64: base64,
-  },
-);
-
-const integer = { oneOf: [signedDigits, { type: 'integer' }] };
-const ttlMs = { oneOf: [digits, { type: 'number', exclusiveMinimum: 0 }] };
-const operations = {
-  type: 'array',
-  minItems: 1,
-  maxItems: 2 * ATOMIC_OPERATIONS_MAX,
-  items: { $ref: '#/components/schemas/Operation' },
-};
-
-/** The fields of each kind of operation besides its key, which is text under the kind's name or base64 under NAME64. */
-const operationFields = {
-  check: { revision: integer, value: text, value64: base64, exists: flag },
-  get: {},
-  put: { value: text, value64: base64, ttlMs, ephemeral: flag },
-  delete: {},
-  incr: { by: integer, min: integer, max: integer, ttlMs },
-  publish: { value: text, value64: base64 },
-};
-
-const change = object(
-  {
-    type: { enum: ['put', 'delete'] },
-    revision: digits,
-    cause: { enum: ['write', 'list', 'delete', 'expire', 'evict', 'release'] },
-  },
-  { key: text, key64: base64, value: text, value64: base64, size: count },
-);
-
-const user = object({
-  name: nullable(text),
-  permissions: object({ read: array(text), write: array(text), lock: array(text), admin: array(text) }),
-  truncated: flag,
-});
-
-const schemas = {
-  Error: object(
-    { code: { enum: Object.keys(codes) }, message: text, outcome: { enum: ['not-done', 'unknown'] } },
-    { index: count, revision: digits },
-  ),
-  Transaction: { oneOf: [operations, object({ operations })] },
-  Operation: {
-    oneOf: Object.entries(operationFields).flatMap(([kind, fields]) => [
-      object({ [kind]: text }, fields),
-      object({ [`${kind}64`]: base64 }, fields),
-    ]),
-  },
-  Committed: object({
-    revision: digits,
-    sum: { oneOf: [signedDigits, { type: 'null' }] },
-    values: { type: 'array', items: { oneOf: [text, { type: 'null' }, object({ value64: base64 })] } },
-  }),
-  WatchUpdate: object(
-    { type: { enum: ['reset', 'changes', 'synced', 'stale'] }, cursor: text },
-    { reason: { enum: ['start', 'lagged', 'data-loss'] }, isLagging: flag, events: { type: 'array', items: change } },
-  ),
-  Stored: object({ revision: digits }),
-  Accepted: object({ accepted: flag }),
-  Deleted: object({ deleted: count }, { ephemeral: count }),
-  Listing: { type: 'array', items: { oneOf: [text, row] } },
-  Lock: object({ token: digits, session: text, leaseMs: count }, { waitedMs: count }),
-  ...lockSchemas,
-  Released: object({ released: flag }),
-  Health: object({ status: { enum: ['ok', 'no'] } }, { reasons: { type: 'array', items: text } }),
-  Whoami: object({ user: nullable(user), acceptsLogins: flag }, { reason: text }),
-  ...statusSchemas,
-  ...keySchemas,
-  Description: { type: 'object' },
-};
-
 const statusDescriptions: Readonly<Record<string, string>> = {
   200: 'The request succeeded.',
   201: 'Created.',
@@ -231,7 +152,7 @@ export function openApi(routes: ReadonlyMap<string, Readonly<Record<string, Desc
       '/readyz': probe('Check that the node is ready to serve requests'),
     },
     components: {
-      schemas,
+      schemas: schemas(),
       headers,
       securitySchemes: {
         basic: { type: 'http', scheme: 'basic' },
@@ -239,6 +160,32 @@ export function openApi(routes: ReadonlyMap<string, Readonly<Record<string, Desc
         certificate: { type: 'mutualTLS' },
       },
     },
+  };
+}
+
+function schemas(): object {
+  const items = { $ref: '#/components/schemas/Operation' };
+  const operations = { type: 'array', minItems: 1, maxItems: 2 * ATOMIC_OPERATIONS_MAX, items };
+  return {
+    ...componentsOf({ ...ERROR_SHAPES, code: Object.keys(codes) }),
+    Transaction: { oneOf: [operations, { type: 'object', required: ['operations'], properties: { operations } }] },
+    Operation: {
+      oneOf: Object.entries(OPERATION_FIELDS).flatMap(([kind, fields]) => [
+        schemaOf({ [kind]: 'text', ...fields }),
+        schemaOf({ [`${kind}64`]: 'base64', ...fields }),
+      ]),
+    },
+    ...componentsOf(ATOMIC_SHAPES),
+    ...componentsOf(WATCH_SHAPES),
+    ...componentsOf(KEY_SHAPES),
+    ...componentsOf(LOCK_SHAPES),
+    ...componentsOf({
+      ...STATUS_SHAPES,
+      warningCode: Object.keys(WARNING_SEVERITIES),
+      evictionPolicy: EVICTION_POLICIES,
+    }),
+    ...componentsOf(KEY_DETAIL_SHAPES),
+    Description: { type: 'object' },
   };
 }
 
@@ -274,11 +221,11 @@ function summaryOf({ summary, query = [], parameters: own = {} }: Described): st
   return selector === undefined ? summary : `${summary} (with the parameter ${selector})`;
 }
 
-function parametersIn(place: string, names: readonly string[], own: Fields = {}): object[] {
+function parametersIn(location: string, names: readonly string[], own: Fields = {}): object[] {
   return [...new Set(names)].map((name) => ({
     name,
-    in: place,
-    required: place === 'path',
+    in: location,
+    required: location === 'path',
     ...(own[name] ?? parameters[name]),
   }));
 }
@@ -317,6 +264,6 @@ function contentOf(kind: string): object {
     return { 'text/event-stream': { schema: { ...text, description } } };
   }
   if (kind !== 'form') return { 'application/json': { schema: { $ref: `#/components/schemas/${kind}` } } };
-  const form = { schema: object({ key: text, value: text }) };
+  const form = { schema: schemaOf({ key: 'text', value: 'text' }) };
   return { 'application/x-www-form-urlencoded': form, 'multipart/form-data': form };
 }

@@ -1,59 +1,19 @@
-/** Converts the results of lock administration to the JSON documents of the routes under `/locks`. */
+/** Builds the response to `GET /locks/graph` from a listing of the locks that have waiters. */
 
-import { ELECTION_PREFIX } from '../../base/protected-keys.ts';
 import type { LockInfo, LockList } from '../../client/admin/lock-admin.ts';
 import { isBlockedByDelay, type Wait } from '../../client/admin/waits/listed-lock.ts';
 import { cycleOf, uncertaintyOf, type WaitGraph, waitGraph } from '../../client/admin/waits/wait-graph.ts';
-import type { Key } from '../../client/input/key-buffer.ts';
 import {
-  holderDocument,
-  type ListedKey,
-  type LockDocument,
-  type LockKind,
-  type LockListDocument,
+  kindOf,
+  listedKey,
   missingNodes,
   type WaitDocument,
   type WaitGraphDocument,
-  waiterDocument,
 } from '../../documents/lock-json.ts';
-import { keyNameOf } from '../../node/admin/lock-facts.ts';
 import { KEY_LISTED_BYTES_MAX } from '../../protocol/lock-facts.ts';
 
 /** Every lock gets this many edges before any lock gets more, so that one long queue does not hide the other locks. */
 const EDGES_PER_ROUND = 8;
-
-export function lockDocument(lock: LockInfo): LockDocument {
-  const { key, hasEphemeralKey: _, holders, waiters, ...rest } = lock;
-  return {
-    ...listedKey(key, lock.keyBytes, Number.POSITIVE_INFINITY),
-    kind: kindOf(lock),
-    ...rest,
-    holders: holders.map(holderDocument),
-    waiters: waiters.map(waiterDocument),
-  };
-}
-
-function listedKey(key: Key, keyBytes: number, bytesMax: number): ListedKey {
-  const bytes = (typeof key === 'string' ? Buffer.from(key) : key).subarray(0, bytesMax);
-  return { ...keyNameOf(bytes), keyBytes, isKeyTruncated: bytes.length < keyBytes };
-}
-
-/**
- * A leader is the holder of a lock that has an ephemeral key (C23), whatever its label. Registrations and barriers use
- * ephemeral keys too, but always set their own label. The winner of a vine election is a leader too.
- */
-function kindOf({ key, limit, hasEphemeralKey, holders: [first] }: LockInfo): LockKind {
-  if (limit !== undefined) return 'semaphore';
-  if (first?.label === 'election' && typeof key === 'string' && key.startsWith(ELECTION_PREFIX)) return 'leader';
-  if (!hasEphemeralKey) return 'lock';
-  if (first?.label === 'register') return 'registration';
-  return first?.label === 'barrier' ? 'barrier' : 'leader';
-}
-
-export function listDocument(list: LockList): LockListDocument {
-  const { locks, matching, truncated, unsearched = 0 } = list;
-  return { locks: locks.map(lockDocument), matching, truncated, unsearched, ...missingNodes(list) };
-}
 
 /** Returns the wait-for graph of `list` with at most `limit` edges. `readMs` is how long it took to read the list. */
 export function graphDocument(list: LockList, readMs: number, limit: number): WaitGraphDocument {
@@ -95,7 +55,7 @@ function selectWaits(graph: WaitGraph, limit: number): Wait[] {
 function waitDocument(wait: Wait, lock: LockInfo, graph: WaitGraph): WaitDocument {
   const { from, to, wanted, held, heldMs, waitedMs } = wait;
   return {
-    ...listedKey(lock.key, lock.keyBytes, KEY_LISTED_BYTES_MAX),
+    ...listedKey(lock, KEY_LISTED_BYTES_MAX),
     kind: kindOf(lock),
     from,
     to: isBlockedByDelay(wait) ? null : to,
