@@ -14,7 +14,7 @@ function check(options: NodeOptions = {}): CheckedNodeOptions {
   return checkNodeOptions(options, '1.2.3');
 }
 
-/** Code and message of the refusal. */
+/** Returns the code and message of the error for these options, or 'nothing' if they are valid. */
 function refusal(options: Record<string, unknown>): string {
   try {
     check(options as NodeOptions);
@@ -24,10 +24,10 @@ function refusal(options: Record<string, unknown>): string {
   }
 }
 
-/** Names are never taken for this machine's own. */
+/** Peers that never match this machine, because `checkNodeOptions` does not resolve host names. */
 const STRANGERS = ['one.example', 'two.example'];
 
-test('alone, with nothing said: a cluster of one on this machine', (t) => {
+test('without options, a node is a single-node cluster on loopback with the default settings', (t) => {
   t.deepEqual(check(), {
     settings: {
       cluster: 'keyval',
@@ -67,7 +67,7 @@ test('alone, with nothing said: a cluster of one on this machine', (t) => {
   });
 });
 
-test('what is given is taken', (t) => {
+test('explicit options override the defaults', (t) => {
   const given: NodeOptions = {
     cluster: 'a.B-c_9',
     partitions: 16,
@@ -86,21 +86,21 @@ test('what is given is taken', (t) => {
   t.deepEqual(check({ secret: Uint8Array.of(1) }).settings.secret, Uint8Array.of(1));
 });
 
-test('members are the same text on every node, and sorted', (t) => {
+test('peer addresses are normalized and sorted, so that every node has the same member list', (t) => {
   const peers = ['127.0.0.1', `${STRANGERS[0]}:6234`, 'B.example:7000', '[2001:DB8::1]'];
   const members = ['127.0.0.1:6234', '[2001:db8::1]:6234', 'b.example:7000', 'one.example:6234'];
   t.deepEqual(check({ peers }).settings.members, members);
   t.deepEqual(check({ peers: [...peers].reverse() }).settings.members, members);
 });
 
-test('a port that an address does not name is that of --port', (t) => {
+test('an address without a port gets the value of --port', (t) => {
   const { settings, listen } = check({ peers: ['127.0.0.1', `${STRANGERS[0]}:7`], port: 9000 });
   t.deepEqual(settings.members, ['127.0.0.1:9000', 'one.example:7']);
   t.is(settings.address, '127.0.0.1:9000');
   t.is(listen.port, 9000);
 });
 
-test('the only peer that is this machine is where it listens', (t) => {
+test('a node listens on the only peer address that belongs to its machine', (t) => {
   t.like(check({ peers: ['127.0.0.1', ...STRANGERS] }), { listen: { host: '127.0.0.1', port: 6234 } });
   t.like(check({ peers: ['[::1]:7000', ...STRANGERS] }), {
     listen: { host: '::1', port: 7000 },
@@ -109,7 +109,7 @@ test('the only peer that is this machine is where it listens', (t) => {
   t.like(check({ peers: ['localhost', ...STRANGERS] }), { settings: { address: 'localhost:6234' } });
 });
 
-test('an address of a network card is this machine too', (t) => {
+test('a peer with the address of a network interface is recognized as this machine', (t) => {
   const outward = Object.values(networkInterfaces()).flatMap((list) => list ?? []);
   const own = outward.find(({ internal, family }) => !internal && family === 'IPv4')?.address;
   if (own === undefined) return t.pass('this machine has no network card');
@@ -118,7 +118,7 @@ test('an address of a network card is this machine too', (t) => {
   t.is(settings.address, `${own}:6234`);
 });
 
-test('which peer this node is can be said', (t) => {
+test('--listen or --advertise selects which of the peers this node is', (t) => {
   const peers = ['127.0.0.1', '127.0.0.2'];
   t.is(check({ peers, listen: '127.0.0.2' }).settings.address, '127.0.0.2:6234');
   const behind = check({ peers: STRANGERS, listen: '127.0.0.9:7000', advertise: 'two.example' });
@@ -126,13 +126,13 @@ test('which peer this node is can be said', (t) => {
   t.is(behind.settings.address, 'two.example:6234');
 });
 
-test('alone, it may be known by another address than it listens on', (t) => {
+test('a single node may advertise a different address from the one that it listens on', (t) => {
   const { settings, listen } = check({ advertise: 'db.example:7000' });
   t.deepEqual(settings.members, ['db.example:7000']);
   t.deepEqual(listen, { host: '127.0.0.1', port: 6234 });
 });
 
-test('several peers are this machine: the line to use is printed', (t) => {
+test('if several peers are addresses of this machine, the error suggests a command line with --listen', (t) => {
   t.is(
     refusal({ peers: ['127.0.0.2', '127.0.0.1', 'one.example'] }),
     "KV_USAGE: several of --peers are addresses of this machine; specify this node's address, for example: " +
@@ -140,7 +140,7 @@ test('several peers are this machine: the line to use is printed', (t) => {
   );
 });
 
-test('no peer is this machine: the line to use is printed', (t) => {
+test('if no peer is an address of this machine, the error suggests a command line with --advertise', (t) => {
   t.is(
     refusal({ peers: STRANGERS }),
     "KV_USAGE: none of --peers one.example:6234,two.example:6234 is an address of this machine; specify this node's address, for example: " +
@@ -148,7 +148,7 @@ test('no peer is this machine: the line to use is printed', (t) => {
   );
 });
 
-test('a node is one of its peers', (t) => {
+test('a --listen or --advertise address that is not among --peers is rejected', (t) => {
   const peers = ['127.0.0.1', '127.0.0.2'];
   t.regex(refusal({ peers, listen: '127.0.0.3' }), /^KV_USAGE: --listen 127\.0\.0\.3:6234 is not among --peers 127/);
   t.regex(
@@ -158,7 +158,7 @@ test('a node is one of its peers', (t) => {
   t.regex(refusal({ peers, listen: '127.0.0.1:7000' }), /^KV_USAGE: --listen 127\.0\.0\.1:7000 is not among/);
 });
 
-test('listening beyond this machine needs a secret, or to be told that it needs none', (t) => {
+test('listening on a non-loopback address requires a secret or --insecure', (t) => {
   for (const listen of ['0.0.0.0', '[::]:6234', 'one.example', 'host.example']) {
     const said = refusal({ listen });
     t.regex(said, /^KV_USAGE: listening on .* needs --secret-file FILE .* or --insecure/);
@@ -170,7 +170,7 @@ test('listening beyond this machine needs a secret, or to be told that it needs 
   }
 });
 
-test('a bad address is refused, and the message says where it stands and what one looks like', (t) => {
+test('an invalid address is rejected with the name of its option and the expected syntax', (t) => {
   for (const bad of ['', '1.2.3', '256.0.0.1', 'a:70000', 'a b', '[::1', '1:2:3', 'a,b', 'http://a', 'a:']) {
     const form = `'${bad}' is not a valid address; expected host, host:port or [v6]:port`;
     t.is(refusal({ peers: ['127.0.0.1', bad] }), `KV_USAGE: --peers: ${form}`);
@@ -179,7 +179,7 @@ test('a bad address is refused, and the message says where it stands and what on
   }
 });
 
-test('a list of peers that cannot be is refused', (t) => {
+test('--peers is rejected if it has a duplicate, port 0 or more than 100 entries', (t) => {
   t.is(refusal({ peers: ['a', 'b', 'A:6234'] }), 'KV_USAGE: --peers lists a:6234 twice');
   t.is(
     refusal({ peers: ['127.0.0.1', 'a:0'] }),
@@ -189,7 +189,7 @@ test('a list of peers that cannot be is refused', (t) => {
   t.is(refusal({ peers: many }), 'KV_USAGE: --peers lists 101 nodes, but the maximum is 100');
 });
 
-test('numbers that cannot be are refused, with the option and what it may be', (t) => {
+test('an invalid number is rejected with the name of its option and the allowed range', (t) => {
   const cases: [string, string, readonly unknown[]][] = [
     ['port', '--port must be an integer from 0 to 65535', [-1, 65_536, 1.5, '6234', Number.NaN]],
     ['replicas', '--replicas must be an integer from 1 to 7', [0, 8, 2.5, '3']],
@@ -207,7 +207,7 @@ test('numbers that cannot be are refused, with the option and what it may be', (
   for (const partitions of [1, 2, 16_384]) t.is(check({ partitions }).settings.partitions, partitions);
 });
 
-test('partitions follow the number of nodes that are expected, where nobody asks for a number', (t) => {
+test('the default number of partitions grows with the number of initial members', (t) => {
   const cases = [
     [1, 32],
     [3, 32],
@@ -225,7 +225,7 @@ test('partitions follow the number of nodes that are expected, where nobody asks
   t.is(check({ peers: ['127.0.0.1', '127.0.0.2'], listen: '127.0.0.1', partitions: 256 }).settings.partitions, 256);
 });
 
-test('a name of a cluster that cannot be is refused', (t) => {
+test('a cluster name that is empty, too long or has invalid characters is rejected', (t) => {
   for (const cluster of ['', 'a b', 'ü', 'x'.repeat(65), 'a\n', 'a/b']) {
     t.regex(
       refusal({ cluster }),
@@ -235,27 +235,27 @@ test('a name of a cluster that cannot be is refused', (t) => {
   t.is(check({ cluster: 'x'.repeat(64) }).settings.cluster.length, 64);
 });
 
-test('an empty secret is refused', (t) => {
+test('an empty secret is rejected', (t) => {
   t.regex(refusal({ secret: '' }), /^KV_USAGE: .*secret.*empty/);
   t.regex(refusal({ secret: new Uint8Array(0) }), /^KV_USAGE: .*secret.*empty/);
 });
 
-test('an IPv6 address written in two ways is one member', (t) => {
+test('two spellings of the same IPv6 address in --peers are rejected as duplicates', (t) => {
   t.regex(refusal({ peers: ['::1', '0:0:0:0:0:0:0:1', STRANGERS[0]] }), /^KV_USAGE: --peers lists .* twice/);
 });
 
-test('listening everywhere: the line to use is printed', (t) => {
+test('if a node with peers listens on a wildcard address, the error suggests --advertise', (t) => {
   const said = refusal({ peers: STRANGERS, listen: '0.0.0.0', insecure: true });
   t.regex(said, /--advertise one\.example:6234/);
 });
 
-test('worker threads by default: where there are processors to spare', (t) => {
+test('the default number of worker threads is 0 up to two CPUs, and otherwise one less than the CPUs, at most 4', (t) => {
   t.deepEqual([1, 2, 3, 4, 5, 64].map(defaultWorkerThreads), [0, 0, 2, 3, 4, 4]);
 });
 
 const pair = { peers: ['127.0.0.1', '127.0.0.2'], listen: '127.0.0.1' } as const;
 
-test('with peers a node has a past, and keeps its state beside it', (t) => {
+test('by default, a node with peers has a state directory and does not assume that its cluster is new', (t) => {
   t.like(check(pair), { data: './keyval-data/127.0.0.1-6234', settings: { isNew: false, onLoss: 'stop' } });
   t.like(check({ ...pair, data: '/var/lib/keyval', new: true, onLoss: 'empty' }), {
     data: '/var/lib/keyval',
@@ -266,14 +266,14 @@ test('with peers a node has a past, and keeps its state beside it', (t) => {
   t.false(joins.settings.isNew);
 });
 
-test('the name of the directory is that of the address, without what file systems may not take', (t) => {
+test('the default state directory is named after the address, with unsafe characters replaced', (t) => {
   const directoryOf = (listen: string): unknown => withProcessDefaults({ listen }).data;
   t.is(directoryOf('127.0.0.1'), './keyval-data/127.0.0.1-6234');
   t.is(directoryOf('[::1]:7000'), './keyval-data/__1-7000');
   t.is(directoryOf('localhost:7'), './keyval-data/localhost-7');
 });
 
-test('what nobody knows, or is of another kind, is refused', (t) => {
+test('startNode rejects unknown options and values of the wrong type', (t) => {
   t.is(refusal({ prot: 6234 }), "KV_USAGE: startNode: unknown option 'prot'; did you mean port?");
   t.is(refusal(null as never), 'KV_USAGE: startNode: options must be an object, got null');
   for (const [name, value, rule] of [
@@ -293,7 +293,7 @@ test('what nobody knows, or is of another kind, is refused', (t) => {
   );
 });
 
-test('a process keeps its state also when it is alone, unless its port is a passing one', (t) => {
+test('keyval-node gives even a single node a state directory, except with port 0', (t) => {
   t.is(withProcessDefaults({}).data, './keyval-data/127.0.0.1-6234');
   t.is(withProcessDefaults(pair).data, './keyval-data/127.0.0.1-6234');
   t.is(withProcessDefaults({ port: 0 }).data, 'none');
@@ -302,7 +302,7 @@ test('a process keeps its state also when it is alone, unless its port is a pass
   t.true(check(withProcessDefaults({ port: 0 })).settings.isNew);
 });
 
-test('the copies that must hold a write are at most those there are', (t) => {
+test('--min cannot exceed --replicas, and its default is capped at --replicas', (t) => {
   t.is(check({ replicas: 1 }).settings.minInSync, 1, 'nobody asked for two');
   t.is(check({ replicas: 5, min: 5 }).settings.minInSync, 5);
   t.is(
@@ -312,7 +312,7 @@ test('the copies that must hold a write are at most those there are', (t) => {
   t.is(refusal({ min: 0 }), 'KV_USAGE: --min must be an integer from 1 to 7, got 0');
 });
 
-test('what a node is and does is one of a few words', (t) => {
+test('invalid values of --on-loss, --reads, --data and --zone are rejected', (t) => {
   t.is(refusal({ onLoss: 'panic' }), "KV_USAGE: --on-loss must be one of stop, empty, load, got 'panic'");
   t.is(refusal({ reads: 'dirty' }), "KV_USAGE: --reads must be one of strict, lease, got 'dirty'");
   t.is(refusal({ data: '' }), "KV_USAGE: --data must be a directory path or none, got ''");
@@ -321,13 +321,13 @@ test('what a node is and does is one of a few words', (t) => {
   t.like(check({ reads: 'strict', zone: 'eu-1' }).settings, { reads: 'strict', zone: 'eu-1' });
 });
 
-test('the longest lease is between a second and a minute', (t) => {
+test('--max-lease must be from one second to one minute', (t) => {
   for (const maxLeaseMs of [1000, 60_000]) t.is(check({ maxLeaseMs }).settings.maxLeaseMs, maxLeaseMs);
   for (const maxLeaseMs of [0, 60, 999, 60_001, 1000.5, Number.NaN])
     t.is(refusal({ maxLeaseMs }), `KV_USAGE: --max-lease must be from 1s to 60s, got ${maxLeaseMs}ms`);
 });
 
-test('a node that could never begin is refused, and told what to do', (t) => {
+test('options with which a node could never start serving are rejected with advice', (t) => {
   t.regex(
     refusal({ data: 'none', new: false }),
     /^KV_USAGE: --data none needs --new or --peers, .* no cluster to bootstrap/,
@@ -341,7 +341,7 @@ test('a node that could never begin is refused, and told what to do', (t) => {
   t.is(refusal({ ...pair, witness: true, data: 'none', new: true }), 'nothing');
 });
 
-test('who only joins keeps a directory, founds nothing and is no cluster of one', (t) => {
+test('a node with only --join gets a state directory and no initial members, and invalid discovery options are rejected', (t) => {
   const checked = check({ join: ['127.0.0.1:7000'], listen: '127.0.0.2' });
   t.like(checked, { data: './keyval-data/127.0.0.2-6234', settings: { members: [], isNew: false, onLoss: 'stop' } });
   t.is(
@@ -355,7 +355,7 @@ test('who only joins keeps a directory, founds nothing and is no cluster of one'
   );
 });
 
-test('founders that are counted need a directory, and somewhere to look', (t) => {
+test('--expect requires --join and a state directory, and cannot be combined with --peers', (t) => {
   const join = ['127.0.0.1:7000'];
   t.like(check({ join, expect: 9 }), { settings: { expect: 9, members: [], partitions: 128 } });
   t.is(refusal({ join, expect: 1 }), 'KV_USAGE: --expect must be an integer from 2 to 100, got 1');

@@ -1,8 +1,8 @@
-/** The clients inside a node. */
+/** The in-process clients of a node. */
 import test from 'ava';
 import { readyNode } from '../helpers/node.ts';
 
-test('they fit a --max-lease below the usual lease, so that node.vine can vote', async (t) => {
+test('in-process clients shorten their lease to a low --max-lease, so that node.vine can vote', async (t) => {
   const { vine } = await readyNode(t, { maxLeaseMs: 9000 });
   const told = await new Promise((resolve) => {
     vine.on('quorum', resolve).on('error', resolve).election({ topic: 'go', total: 1 }).vote('go', true);

@@ -1,4 +1,4 @@
-/** Gossip of real nodes: their sockets, TLS, users and bad requests. */
+/** Gossip between real nodes: sockets, TLS, users and invalid requests. */
 import { execFileSync } from 'node:child_process';
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
@@ -33,7 +33,7 @@ async function pair(t: ExecutionContext, first: NodeOptions, second = first): Pr
 
 const factsOf = (node: RunningNode): GossipFacts => node.status().gossip as GossipFacts;
 
-test.serial('nodes and clients share one map, however their secret is spelt', async (t) => {
+test.serial("nodes and clients share one vine, even if one node's secret has a trailing newline", async (t) => {
   const [one, other] = await pair(t, { secret: 's' }, { secret: 's\n' });
   await using kv = await connect(other.address, { ...PATIENT, secret: 's' });
   const large = Buffer.alloc(65_536, 7);
@@ -45,37 +45,43 @@ test.serial('nodes and clients share one map, however their secret is spelt', as
   t.throws(() => kv.vine.set('k', 1), { code: 'KV_CLOSED' });
 });
 
-test.serial('a node and two clients of one process have three votes, whatever their codecs', async (t) => {
-  const node = await readyNode(t);
-  await using one = await connect(node.address, { ...PATIENT, codec: 'buffer' });
-  await using other = await connect(node.address, { ...PATIENT, codec: 'json' });
-  const told = await new Promise((resolve) => {
-    for (const vine of [node.vine, one.vine, other.vine] as SharedVine[]) {
-      vine.on('quorum', (_, value, { voters, token }) => resolve([value, voters.length, typeof token]));
-      vine.election({ topic: 'go', total: 3, min: 3 }).vote('go', true);
-    }
-  });
-  t.deepEqual(told, [true, 3, 'bigint']);
-});
+test.serial(
+  'a node and two clients in one process have three votes in an election, regardless of their codecs',
+  async (t) => {
+    const node = await readyNode(t);
+    await using one = await connect(node.address, { ...PATIENT, codec: 'buffer' });
+    await using other = await connect(node.address, { ...PATIENT, codec: 'json' });
+    const told = await new Promise((resolve) => {
+      for (const vine of [node.vine, one.vine, other.vine] as SharedVine[]) {
+        vine.on('quorum', (_, value, { voters, token }) => resolve([value, voters.length, typeof token]));
+        vine.election({ topic: 'go', total: 3, min: 3 }).vote('go', true);
+      }
+    });
+    t.deepEqual(told, [true, 3, 'bigint']);
+  },
+);
 
-test.serial('where TLS is required and there is no secret, gossip goes without UDP', async (t) => {
+test.serial('gossip does not use UDP if TLS is required and there is no secret', async (t) => {
   const [one, other] = await pair(t, certificates.options);
   one.vine.set('k', 1);
   t.is(await other.vine.on('data', 'k'), 1);
   t.false(factsOf(one).udp);
 });
 
-needs('openssl').serial('a certificate need not name the IP address at which gossip calls', async (t) => {
-  const [tlsKey, tlsCert] = [join(certificates.folder, 'named.key'), join(certificates.folder, 'named.pem')];
-  const request = 'req -x509 -newkey ed25519 -nodes -subj /CN=node -addext subjectAltName=DNS:localhost';
-  execFileSync('openssl', [...request.split(' '), '-keyout', tlsKey, '-out', tlsCert], { stdio: 'ignore' });
-  const named = { tlsKey, tlsCert, tlsCa: tlsCert, secret: 's', advertise: 'localhost', port: await reservePort() };
-  const [one, other] = await pair(t, named);
-  one.vine.set('k', 1);
-  t.is(await other.vine.on('data', 'k'), 1);
-});
+needs('openssl').serial(
+  "gossip over TLS works with a certificate that lists the node's name but not its IP address",
+  async (t) => {
+    const [tlsKey, tlsCert] = [join(certificates.folder, 'named.key'), join(certificates.folder, 'named.pem')];
+    const request = 'req -x509 -newkey ed25519 -nodes -subj /CN=node -addext subjectAltName=DNS:localhost';
+    execFileSync('openssl', [...request.split(' '), '-keyout', tlsKey, '-out', tlsCert], { stdio: 'ignore' });
+    const named = { tlsKey, tlsCert, tlsCa: tlsCert, secret: 's', advertise: 'localhost', port: await reservePort() };
+    const [one, other] = await pair(t, named);
+    one.vine.set('k', 1);
+    t.is(await other.vine.on('data', 'k'), 1);
+  },
+);
 
-test.serial('where TLS is required, a connection without it does not reach gossip', async (t) => {
+test.serial('if TLS is required, a plaintext connection is not passed to gossip', async (t) => {
   const checked = checkNodeOptions(certificates.options, '');
   const ignore = (): void => undefined;
   const tls = await NodeTls.open(checked.tls as NodeTlsFiles, checked.settings, { write: ignore });
@@ -114,7 +120,7 @@ test.serial('a node whose UDP port is taken gossips over TCP', async (t) => {
   t.false(factsOf(one).udp);
 });
 
-test.serial('gossip can be turned off', async (t) => {
+test.serial('with gossip off, using the vine fails with KV_USAGE on the node and on its clients', async (t) => {
   const node = await readyNode(t, { gossip: 'off' });
   await using kv = await node.client(PATIENT);
   t.throws(() => node.vine, { code: 'KV_USAGE', message: /gossip: 'off'/ });
@@ -123,7 +129,7 @@ test.serial('gossip can be turned off', async (t) => {
   await t.throwsAsync(readyNode(t, { gossip: 'no' as 'off' }), { message: /^--gossip must be one of on, tcp, off/ });
 });
 
-test.serial('a user hears and lists only what it may read', async (t) => {
+test.serial('a user receives and lists only the vine keys that it may read', async (t) => {
   const node = await readyNode(t, { secret: 's', users });
   await using kv = await connect(node.address, { ...PATIENT, user: 'tenant', password: PASSWORD });
   const first = new Promise((resolve) => kv.vine.once('data', resolve));
@@ -136,7 +142,7 @@ test.serial('a user hears and lists only what it may read', async (t) => {
   t.like(refusal, { code: 'KV_FORBIDDEN' });
 });
 
-test.serial('bad requests are refused, and the connection goes on', async (t) => {
+test.serial('invalid vine requests are rejected, and the connection remains usable', async (t) => {
   const node = await readyNode(t, { secret: 's', users });
   const raw = await rawUser(node.address, 'tenant');
   t.teardown(() => raw.destroy());

@@ -1,4 +1,4 @@
-/** `startNode` and its state directory: whose it is, when it is let go, and what is said when it cannot be had. */
+/** `startNode` and its state directory: locking it, releasing it, and the errors if it cannot be used. */
 import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -13,7 +13,7 @@ function folder(t: ExecutionContext): string {
   return path;
 }
 
-test('a node makes its directory, holds it while it runs and lets it go', async (t) => {
+test('a node creates its state directory, locks it while running and releases it when closed', async (t) => {
   const data = join(folder(t), 'deep', 'state');
   const first = await startedNode(t, { data });
   t.true(existsSync(data));
@@ -27,7 +27,7 @@ test('a node makes its directory, holds it while it runs and lets it go', async 
   t.pass();
 });
 
-test('a node that was killed a moment ago does not keep its successor out', async (t) => {
+test('a node waits for the state directory of a node that was just killed, and then starts', async (t) => {
   const data = folder(t);
   const former = startKeyvalNode(t, ['--port', '0', '--data', data]);
   await former.logged('started');
@@ -36,7 +36,7 @@ test('a node that was killed a moment ago does not keep its successor out', asyn
   await t.notThrowsAsync(next);
 });
 
-test('a directory that cannot be used: the path and what to do; the address is free again', async (t) => {
+test('if the state directory cannot be used, startNode names the path and the fix, and releases its port', async (t) => {
   const file = join(folder(t), 'file');
   writeFileSync(file, '');
   const listen = '127.0.0.1:26910';
@@ -49,18 +49,18 @@ test('a directory that cannot be used: the path and what to do; the address is f
   t.pass();
 });
 
-test('alone and embedded a node keeps nothing', async (t) => {
+test('a single embedded node creates no state directory', async (t) => {
   const node = await startedNode(t, { listen: '127.0.0.1:26911' });
   await node.ready();
   t.false(existsSync('./keyval-data/127.0.0.1-26911'));
 });
 
-test('a client of an embedded node is not made for a caller who has given up', async (t) => {
+test('node.client() fails with KV_ABORTED if its signal is already aborted', async (t) => {
   const node = await startedNode(t, {});
   await t.throwsAsync(node.client({ signal: AbortSignal.abort() }), { code: 'KV_ABORTED' });
 });
 
-test('a process says where it keeps its state, or that it will not found a cluster', async (t) => {
+test('keyval-node logs the path of its state directory, or warns that it cannot bootstrap a cluster without one', async (t) => {
   const data = folder(t);
   const keeps = startKeyvalNode(t, ['--port', '0', '--data', data]);
   const joins = startKeyvalNode(t, [

@@ -23,41 +23,44 @@ function fileOf(t: ExecutionContext, content: string | Buffer = usersText([ANNA]
   return path;
 }
 
-test.serial('users need a secret and a sound file', async (t) => {
+test.serial('--users requires a secret and a valid users file', async (t) => {
   const options = { port: 0, logLevel: 'silent' } as const;
   await t.throwsAsync(startNode({ ...options, users: fileOf(t) }), { message: /^--users needs --secret-file/ });
   await t.throwsAsync(startNode({ ...options, secret: 's', users: fileOf(t, '{') }), { message: /users\.json:1:2/ });
 });
 
-test.serial('name and password come from the URL or the options, before the secret, and are never shown', async (t) => {
-  const saved = Buffer.from(`\ufeff${usersText([ANNA]).replaceAll('\n', '\r\n')}`, 'utf16le');
-  const { address } = await readyNode(t, { secret: 's', users: fileOf(t, saved) });
-  for (const [url, options] of [
-    [`keyval://anna:${PASSWORD}@${address}`, PATIENT],
-    [new URL(`keyval://anna:${encodeURIComponent(PASSWORD.normalize('NFD'))}@${address}`), PATIENT],
-    [`keyval://:s@${address}`, LOGIN],
-  ] as const) {
-    await using kv = await connect(url, options);
-    await kv.put('a/1', 'x');
-    await t.throwsAsync(kv.put('b', 'x'), {
-      code: 'KV_FORBIDDEN',
-      message: /'anna' lacks the permission 'write' for 'b'/,
-    });
-    await t.throwsAsync(kv.check()[Symbol.asyncIterator]().next(), { code: 'KV_FORBIDDEN' });
-    await t.throwsAsync(kv.delete(['a/1'] as never), { code: 'KV_USAGE', message: /deleteMany/ });
-    t.notRegex(inspect(kv, { depth: 9 }), /fish|password/);
-  }
-  for (const name of ['anna', 'nobody']) {
-    await t.throwsAsync(connect(`keyval://${name}:fish@${address}`, PATIENT), {
-      code: 'KV_UNAUTHORIZED',
-      message: 'the user name or the password is wrong',
-    });
-  }
-  for (const login of ['fish', 'fish!:anna', 'fish:'])
-    t.notRegex((await t.throwsAsync(connect(`keyval://${login}@${address}`), { code: 'KV_USAGE' })).message, /fish/);
-});
+test.serial(
+  'a client logs in with credentials from the URL or options in preference to the secret, and never shows the password',
+  async (t) => {
+    const saved = Buffer.from(`\ufeff${usersText([ANNA]).replaceAll('\n', '\r\n')}`, 'utf16le');
+    const { address } = await readyNode(t, { secret: 's', users: fileOf(t, saved) });
+    for (const [url, options] of [
+      [`keyval://anna:${PASSWORD}@${address}`, PATIENT],
+      [new URL(`keyval://anna:${encodeURIComponent(PASSWORD.normalize('NFD'))}@${address}`), PATIENT],
+      [`keyval://:s@${address}`, LOGIN],
+    ] as const) {
+      await using kv = await connect(url, options);
+      await kv.put('a/1', 'x');
+      await t.throwsAsync(kv.put('b', 'x'), {
+        code: 'KV_FORBIDDEN',
+        message: /'anna' lacks the permission 'write' for 'b'/,
+      });
+      await t.throwsAsync(kv.check()[Symbol.asyncIterator]().next(), { code: 'KV_FORBIDDEN' });
+      await t.throwsAsync(kv.delete(['a/1'] as never), { code: 'KV_USAGE', message: /deleteMany/ });
+      t.notRegex(inspect(kv, { depth: 9 }), /fish|password/);
+    }
+    for (const name of ['anna', 'nobody']) {
+      await t.throwsAsync(connect(`keyval://${name}:fish@${address}`, PATIENT), {
+        code: 'KV_UNAUTHORIZED',
+        message: 'the user name or the password is wrong',
+      });
+    }
+    for (const login of ['fish', 'fish!:anna', 'fish:'])
+      t.notRegex((await t.throwsAsync(connect(`keyval://${login}@${address}`), { code: 'KV_USAGE' })).message, /fish/);
+  },
+);
 
-test.serial('a client refuses a node that cannot prove itself to the user', async (t) => {
+test.serial("a client rejects a node that cannot prove that it knows the user's password", async (t) => {
   for (const options of [{}, { secret: 's' }])
     await t.throwsAsync(connect((await readyNode(t, options)).address, LOGIN), { message: /has no users/ });
   const users = fileOf(t, usersText([{ ...ANNA, passwordHash: HASH.slice(0, -43) + 'A'.repeat(43) }]));
@@ -73,39 +76,42 @@ test.serial('the renewal thread logs in as the user', async (t) => {
   t.is(node.status().clients, 1, 'both connections have one owner');
 });
 
-test.serial('changes of the file reach open connections; a bad one leaves the former in force', async (t) => {
-  const users = fileOf(t);
-  const { run, address } = await servingNode(t, ['--users', users, '--secret-file', secretFile(t, 's')]);
-  const save = (text: string, event = 'users file read'): Promise<boolean> => {
-    const from = run.log.length;
-    writeFileSync(users, text);
-    return run.until(() => JSON.stringify(run.log.slice(from)).includes(event) || undefined);
-  };
-  await using kv = await connect(address, LOGIN);
-  const raw = await rawUser(address, 'anna');
-  await save(usersText([]).slice(0, 30), 'the former users stay in force');
-  await kv.put('a/1', 'x');
-  await save(usersText([{ ...ANNA, read: [''] }]));
-  t.is(await kv.get('b'), null);
-  t.is((await raw.request('PING', 1)).opcode, 'PONG', 'a new right closes nothing');
+test.serial(
+  'changes to the users file apply to open connections, and an invalid file leaves the previous users in effect',
+  async (t) => {
+    const users = fileOf(t);
+    const { run, address } = await servingNode(t, ['--users', users, '--secret-file', secretFile(t, 's')]);
+    const save = (text: string, event = 'users file read'): Promise<boolean> => {
+      const from = run.log.length;
+      writeFileSync(users, text);
+      return run.until(() => JSON.stringify(run.log.slice(from)).includes(event) || undefined);
+    };
+    await using kv = await connect(address, LOGIN);
+    const raw = await rawUser(address, 'anna');
+    await save(usersText([]).slice(0, 30), 'the former users stay in force');
+    await kv.put('a/1', 'x');
+    await save(usersText([{ ...ANNA, read: [''] }]));
+    t.is(await kv.get('b'), null);
+    t.is((await raw.request('PING', 1)).opcode, 'PONG', 'a new right closes nothing');
 
-  await using root = await connect(address, { ...PATIENT, secret: 's' });
-  const [busy, held] = [await root.lock('a/busy'), await kv.lock('a/held')];
-  const wait = t.throwsAsync(kv.lock('a/busy', { waitMs: 20_000 }), { message: /lacks the permission 'lock'/ });
-  await save(usersText([{ ...ANNA, lock: [] }]));
-  await wait;
-  await t.throwsAsync(kv.get('b'), { code: 'KV_FORBIDDEN' });
-  await Promise.all([busy.release(), held.release()]);
-  await (await root.lock(['a/busy', 'a/held'], { waitMs: 20_000 })).release();
+    await using root = await connect(address, { ...PATIENT, secret: 's' });
+    const [busy, held] = [await root.lock('a/busy'), await kv.lock('a/held')];
+    const wait = t.throwsAsync(kv.lock('a/busy', { waitMs: 20_000 }), { message: /lacks the permission 'lock'/ });
+    await save(usersText([{ ...ANNA, lock: [] }]));
+    await wait;
+    await t.throwsAsync(kv.get('b'), { code: 'KV_FORBIDDEN' });
+    await Promise.all([busy.release(), held.release()]);
+    await (await root.lock(['a/busy', 'a/held'], { waitMs: 20_000 })).release();
 
-  const last = await rawUser(address, 'anna');
-  await save(usersText([]));
-  await last.closed;
-  await t.throwsAsync(connect(address, LOGIN), { code: 'KV_UNAUTHORIZED' });
-  t.notRegex(run.stdout + run.stderr, /fish|scrypt:/);
-});
+    const last = await rawUser(address, 'anna');
+    await save(usersText([]));
+    await last.closed;
+    await t.throwsAsync(connect(address, LOGIN), { code: 'KV_UNAUTHORIZED' });
+    t.notRegex(run.stdout + run.stderr, /fish|scrypt:/);
+  },
+);
 
-test.serial('a client certificate logs in as the user that has its name, and as nobody else', async (t) => {
+test.serial("a client certificate logs in only as the user that lists the certificate's name", async (t) => {
   using certificates = new Certificates();
   using foreign = new Certificates();
   const users = fileOf(t, usersText([{ ...ANNA, certificate: 'laptop' }]));

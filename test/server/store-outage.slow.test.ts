@@ -9,7 +9,7 @@ import { folderFor } from '../helpers/notes.ts';
 
 const test = needs('postgres');
 
-test('with through, HTTP locks are taken, renewed and released on a key that the store lacks', async (t) => {
+test('in write-through mode, HTTP locks work during a store outage on a key whose last write is not stored', async (t) => {
   t.timeout(180_000);
   await using postgres = await PostgresServer.create({ syncs: false });
   const data = join(folderFor(t), 'state');
@@ -30,7 +30,7 @@ test('with through, HTTP locks are taken, renewed and released on a key that the
   await postgres.start();
 });
 
-test('with behind, a read-only database is loaded, and written once it takes writes again', async (t) => {
+test('in write-behind mode, a node loads a read-only database and writes to it once it is writable again', async (t) => {
   t.timeout(180_000);
   await using postgres = await PostgresServer.create({ syncs: false });
   const store = await postgres.createDatabase();

@@ -1,4 +1,4 @@
-/** A real node over real stores that are damaged, old, foreign or gone. The rules themselves are tried in node/durable/. */
+/** A real node with stores that are corrupt, outdated, foreign or missing. node/durable/ tests the rules in detail. */
 import { copyFileSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -21,7 +21,7 @@ function machine(t: ExecutionContext, options: NodeOptions = {}) {
   const [file, data] = [join(folder, 'keys.db'), join(folder, 'state')];
   const start = (more: NodeOptions = {}) =>
     startedNode(t, { data, store: `sqlite:${file}`, partitions: 1, ...options, ...more });
-  /** From a start of the node to its stop. */
+  /** Starts the node, runs `work` and stops the node. */
   async function run<T>(work: (kv: Client, node: RunningNode) => Promise<T>, more: NodeOptions = {}): Promise<T> {
     await using node = await start(more);
     await node.ready();
@@ -37,7 +37,7 @@ async function until(isSo: () => boolean | Promise<boolean>): Promise<void> {
 
 const storeOf = (node: RunningNode) => node.status().store as StoreFacts;
 
-test('keys of every shape outlive a stop, and a deleted one stays away', async (t) => {
+test('unusual keys and values survive a restart, and a deleted key stays deleted', async (t) => {
   const { run } = machine(t, { partitions: 4 });
   const kept = new Map([
     ['empty', ''],
@@ -60,7 +60,7 @@ test('keys of every shape outlive a stop, and a deleted one stays away', async (
   });
 });
 
-test('a row that was changed by hand closes its partition, until an operator takes the sound rows', async (t) => {
+test('a manually modified row makes its partition unavailable until an operator loads the intact rows', async (t) => {
   const { run, file } = machine(t);
   await run((kv) => Promise.all([kv.put('sound', '1'), kv.put('changed', '2')]));
   const database = new DatabaseSync(file);
@@ -75,7 +75,7 @@ test('a row that was changed by hand closes its partition, until an operator tak
   t.is(await run((kv) => kv.get('sound')), '1');
 });
 
-test('a file that is missing or no database is never taken for an empty store', async (t) => {
+test('a SQLite file that is missing or is not a database is never treated as an empty store', async (t) => {
   const { run, file, folder } = machine(t, { storeMode: 'through' });
   await run((kv) => kv.put('key', 'value'));
   copyFileSync(file, `${file}.good`);
@@ -97,7 +97,7 @@ test('a file that is missing or no database is never taken for an empty store', 
   t.is(await run((kv) => kv.get('key')), 'anew');
 });
 
-test("another cluster's store stops the node, which says how to adopt it", async (t) => {
+test('a node whose store belongs to another cluster fails, and its error explains how to adopt the store', async (t) => {
   const { run, start, data } = machine(t);
   await run((kv) => kv.put('key', 'value'));
   rmSync(data, { recursive: true });
@@ -113,59 +113,65 @@ test("another cluster's store stops the node, which says how to adopt it", async
   t.is(await run((kv) => kv.get('key')), 'value');
 });
 
-needs('postgres')('status names refused keys only to users that may read every key', async (t) => {
-  await using postgres = await PostgresServer.create({ syncs: false });
-  const [store, users] = [postgres.url(), join(folderFor(t), 'users.json')];
-  writeFileSync(
-    users,
-    usersText([
-      { name: 'all', read: [''] },
-      { name: 'some', read: ['app/'] },
-    ]),
-  );
-  await machine(t, { store, secret: 'swordfish', users }).run(async (kv, node) => {
-    await kv.put('app/1', 'good');
-    await until(() => storeOf(node).batches > 0);
-    await queryPostgres(store, "ALTER TABLE keyval_keys ADD CHECK (value <> 'bad')");
-    await kv.put('private-key', 'bad');
-    await until(() => storeOf(node).refusedRows > 0);
-    for (const name of ['all', 'some']) {
-      const user = await rawUser(node.address, name);
-      const status = `${(await user.request('STAT', 1)).body}`;
-      user.socket.destroy();
-      t.is(JSON.parse(status).store.refusedRows, 1);
-      t.is(status.includes('private-key'), name === 'all');
-    }
-    await kv.delete('private-key');
-  });
-});
+needs('postgres')(
+  'the status lists the keys that the store rejected only to users that may read every key',
+  async (t) => {
+    await using postgres = await PostgresServer.create({ syncs: false });
+    const [store, users] = [postgres.url(), join(folderFor(t), 'users.json')];
+    writeFileSync(
+      users,
+      usersText([
+        { name: 'all', read: [''] },
+        { name: 'some', read: ['app/'] },
+      ]),
+    );
+    await machine(t, { store, secret: 'swordfish', users }).run(async (kv, node) => {
+      await kv.put('app/1', 'good');
+      await until(() => storeOf(node).batches > 0);
+      await queryPostgres(store, "ALTER TABLE keyval_keys ADD CHECK (value <> 'bad')");
+      await kv.put('private-key', 'bad');
+      await until(() => storeOf(node).refusedRows > 0);
+      for (const name of ['all', 'some']) {
+        const user = await rawUser(node.address, name);
+        const status = `${(await user.request('STAT', 1)).body}`;
+        user.socket.destroy();
+        t.is(JSON.parse(status).store.refusedRows, 1);
+        t.is(status.includes('private-key'), name === 'all');
+      }
+      await kv.delete('private-key');
+    });
+  },
+);
 
-needs('postgres')('PostgreSQL refuses a row, goes away, and comes back without its rows', async (t) => {
-  await using postgres = await PostgresServer.create({ syncs: false });
-  const store = postgres.url();
-  const stored = async () =>
-    (await queryPostgres(store, 'SELECT key FROM keyval_keys ORDER BY key')).map(({ key }) => `${key}`).join();
-  await machine(t, { store, storeMode: 'through' }).run(async (kv, node) => {
-    await kv.put('a', '1');
-    await queryPostgres(store, "ALTER TABLE keyval_keys ADD CHECK (value <> 'bad')");
-    await Promise.all([
-      t.throwsAsync(kv.put('b', 'bad'), { code: 'KV_AMBIGUOUS', message: /rejected its row/ }),
-      kv.put('c', '3'),
-    ]);
-    t.like(storeOf(node), { refusedRows: 1, refusedKeys: ['b'] });
-    t.is(await stored(), 'a,c');
-    await kv.put('b', '2');
+needs('postgres')(
+  'a write-through node recovers when PostgreSQL rejects a row, crashes or loses its rows',
+  async (t) => {
+    await using postgres = await PostgresServer.create({ syncs: false });
+    const store = postgres.url();
+    const stored = async () =>
+      (await queryPostgres(store, 'SELECT key FROM keyval_keys ORDER BY key')).map(({ key }) => `${key}`).join();
+    await machine(t, { store, storeMode: 'through' }).run(async (kv, node) => {
+      await kv.put('a', '1');
+      await queryPostgres(store, "ALTER TABLE keyval_keys ADD CHECK (value <> 'bad')");
+      await Promise.all([
+        t.throwsAsync(kv.put('b', 'bad'), { code: 'KV_AMBIGUOUS', message: /rejected its row/ }),
+        kv.put('c', '3'),
+      ]);
+      t.like(storeOf(node), { refusedRows: 1, refusedKeys: ['b'] });
+      t.is(await stored(), 'a,c');
+      await kv.put('b', '2');
 
-    await postgres.stop('crash');
-    await t.throwsAsync(kv.put('d', '4'), { code: 'KV_AMBIGUOUS', message: /not in the store/ });
-    t.is(await kv.withLock('lock', () => kv.get('a')), '1');
-    t.true(storeOf(node).lagMs > 0);
-    t.false(JSON.stringify(node.status()).includes(postgres.password));
-    await postgres.start();
-    t.is(await kv.get('d'), '4');
+      await postgres.stop('crash');
+      await t.throwsAsync(kv.put('d', '4'), { code: 'KV_AMBIGUOUS', message: /not in the store/ });
+      t.is(await kv.withLock('lock', () => kv.get('a')), '1');
+      t.true(storeOf(node).lagMs > 0);
+      t.false(JSON.stringify(node.status()).includes(postgres.password));
+      await postgres.start();
+      t.is(await kv.get('d'), '4');
 
-    await queryPostgres(store, 'TRUNCATE keyval_partitions, keyval_keys');
-    await kv.put('e', '5');
-    t.is(await stored(), 'a,b,c,d,e');
-  });
-});
+      await queryPostgres(store, 'TRUNCATE keyval_partitions, keyval_keys');
+      await kv.put('e', '5');
+      t.is(await stored(), 'a,b,c,d,e');
+    });
+  },
+);

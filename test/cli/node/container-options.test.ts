@@ -20,7 +20,7 @@ test('a witness ignores the store variables, and other nodes use them', async (t
   t.like((await configure(PAIR, IMAGE)).options, { store: IMAGE.KEYVAL_STORE, storeMode: 'through' });
 });
 
-test('--witness with --store is still a usage error', async (t) => {
+test('--witness with an explicit --store is a usage error, even if the store variables are set', async (t) => {
   const { problems } = await configure({ ...PAIR, witness: true, store: 'sqlite:keys.sqlite' }, IMAGE);
   t.regex(problems.join('\n'), /^--witness cannot be combined with --store/);
 });

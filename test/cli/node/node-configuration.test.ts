@@ -1,4 +1,4 @@
-/** The configuration of a node: which source comes first, what is a mistake, and how each mistake is named. */
+/** The configuration of a node: the precedence of its sources, and the error message for each invalid value. */
 import { dirname, join, resolve } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { printedConfiguration } from '../../../src/cli/config/configuration.ts';
@@ -17,13 +17,13 @@ function configured(
   return nodeConfiguration({ _: [], ...flags }, environment, { tryAddress: false });
 }
 
-/** Value and source of one option. */
+/** Returns the value and the source of one option. */
 function of({ found }: NodeConfiguration, name: string): readonly unknown[] {
   const one = found.find(({ option }) => option.name === name);
   return [one?.value, one?.source.from];
 }
 
-/** Per option three values: as a flag, in the environment, in a file; and what is made of each. */
+/** For each option, a flag, a variable and a value in a file, each paired with its parsed value. */
 const samples: Readonly<Record<string, readonly (readonly [unknown, Setting])[]>> = {
   peers: [
     ['127.0.0.1,127.0.0.1:1', ['127.0.0.1', '127.0.0.1:1']],
@@ -131,7 +131,7 @@ function same(value: Setting): readonly [Setting, Setting] {
 }
 
 for (const { name, environment: variable, defaultValue } of nodeOptionTable) {
-  test(`${name}: command line over environment over file over default`, async (t) => {
+  test(`--${name}: the flag overrides the variable, which overrides the file, which overrides the default`, async (t) => {
     const [[flag, ofFlag], [text, ofText], [member, ofMember]] = samples[name] as [
       readonly [unknown, Setting],
       readonly [string, Setting],
@@ -148,7 +148,7 @@ for (const { name, environment: variable, defaultValue } of nodeOptionTable) {
   });
 }
 
-test('what was found reaches the node under its own name', async (t) => {
+test('values from flags, variables and the file are passed to startNode under their NodeOptions names', async (t) => {
   const config = configFile(
     t,
     {
@@ -183,7 +183,7 @@ test('what was found reaches the node under its own name', async (t) => {
   } satisfies NodeOptions);
 });
 
-test('KEYVAL_CONFIG names the file, --config another', async (t) => {
+test('KEYVAL_CONFIG selects the configuration file, and --config overrides it', async (t) => {
   const [first, second] = [configFile(t, { cluster: 'first' }), configFile(t, { cluster: 'second' })];
   t.deepEqual(of(await configured({}, { KEYVAL_CONFIG: first }), 'cluster'), ['first', 'file']);
   t.deepEqual(of(await configured({ config: second }, { KEYVAL_CONFIG: first }), 'cluster'), ['second', 'file']);
@@ -199,14 +199,14 @@ test('a path in the file is relative to the folder of the file', async (t) => {
   t.is(of(await configured({ config: configFile(t, { data: 'none' }) }), 'data')[0], 'none');
 });
 
-test('a variable that is set and empty says nothing', async (t) => {
+test('an empty environment variable is treated as unset', async (t) => {
   const empty = Object.fromEntries(nodeOptionTable.map(({ environment }) => [environment, '']));
   const configuration = await configured({}, { ...empty, KEYVAL_CONFIG: '' });
   t.deepEqual(configuration.problems, []);
   t.deepEqual(configuration.options, {});
 });
 
-/** What Kubernetes sets in every container for a service of that name with one port of that name. */
+/** Returns the variables that Kubernetes sets in every container for a service with one named port. */
 function serviceVariables(service: string, port: string): Environment {
   const prefix = service.toUpperCase().replaceAll('-', '_');
   const address = 'tcp://10.96.0.7:6234';
@@ -222,7 +222,7 @@ function serviceVariables(service: string, port: string): Environment {
   };
 }
 
-test('what Kubernetes sets for services is not taken for configuration', async (t) => {
+test('the variables that Kubernetes sets for services are not read as configuration', async (t) => {
   const services = ['keyval', 'keyval-node', 'keyval-peers', 'keyval-listen', 'keyval-config', 'keyval-max'];
   const environment = Object.assign(
     {},
@@ -233,12 +233,12 @@ test('what Kubernetes sets for services is not taken for configuration', async (
   t.deepEqual(configuration.options, {});
 });
 
-test('no variable has a form that a service of some name gives', (t) => {
+test("no option's variable can collide with a variable that Kubernetes sets for a service", (t) => {
   for (const { environment } of nodeOptionTable)
     t.notRegex(environment, /_SERVICE_HOST$|_SERVICE_PORT(_|$)|_PORT$|_PORT_\d+_/, environment);
 });
 
-test('what is printed is a configuration file that means the same', async (t) => {
+test('the output of --print-config is a configuration file that yields the same values', async (t) => {
   const secret = configFile(t, {}, { secret: 'swordfish' }).replace('node.json', 'secret');
   const cases: readonly (readonly [Record<string, unknown>, Environment])[] = [
     [{}, {}],
@@ -263,7 +263,7 @@ test('what is printed is a configuration file that means the same', async (t) =>
   }
 });
 
-test('what is printed says where each value came from, and no secret', async (t) => {
+test('--print-config shows the source of each value and does not reveal the secret', async (t) => {
   const config = configFile(t, { cluster: 'blue', 'secret-file': 'secret' }, { secret: 'swordfish' });
   const printed = printedConfiguration((await configured({ config, port: '0' }, { KEYVAL_REPLICAS: '2' })).found);
   const document = JSON.parse(printed) as Record<string, unknown>;
@@ -280,7 +280,7 @@ test('what is printed says where each value came from, and no secret', async (t)
   t.false(printed.includes('swordfish'));
 });
 
-/** Of a file with these contents, the problems without its path. */
+/** Returns the errors for a configuration file with this content, with its path replaced by FILE. */
 async function problemsOf(t: ExecutionContext, content: unknown): Promise<string[]> {
   const config = configFile(t, content);
   const { problems } = await configured({ config });
@@ -320,12 +320,12 @@ const mistakes: readonly (readonly [unknown, string])[] = [
   [{ peers: ['a', 'a'] }, '--peers lists a:6234 twice (--peers is from file FILE)'],
 ];
 for (const [content, problem] of mistakes) {
-  test(`mistake ${problem}`, async (t) => {
+  test(`an invalid configuration file is reported as: ${problem}`, async (t) => {
     t.deepEqual(await problemsOf(t, content), [problem]);
   });
 }
 
-test('an unknown member that resembles nothing: all that there are', async (t) => {
+test('the error for an unknown option that resembles no valid one lists the valid options', async (t) => {
   for (const name of ['toString', '__proto__', 'constructor', 'xyz']) {
     const [problem = '', ...more] = await problemsOf(t, `{"${name}": 1}`);
     t.deepEqual(more, []);
@@ -336,18 +336,18 @@ test('an unknown member that resembles nothing: all that there are', async (t) =
   }
 });
 
-test('a mark at the start, blank lines and notes are no mistakes', async (t) => {
+test('a configuration file may contain a byte order mark, blank lines, $schema and $from', async (t) => {
   t.deepEqual(await problemsOf(t, '\ufeff\r\n{"$schema": "x", "$from": {}, "listen": null}\n\n'), []);
 });
 
-test('a file that is not there, or a folder, is named with the way it was given', async (t) => {
+test('the error for a missing or unreadable configuration file names the flag or variable that selected it', async (t) => {
   const { problems } = await configured({ config: '/does/not/exist' });
   t.deepEqual(problems, ['--config: /does/not/exist does not exist']);
   const folder = await configured({}, { KEYVAL_CONFIG: '/' });
   t.regex(folder.problems.join(), /^KEYVAL_CONFIG: . is a folder, not a file/);
 });
 
-test('mistakes in variables name the variable and what it takes', async (t) => {
+test('the error for an invalid variable names the variable and its allowed values', async (t) => {
   const { problems } = await configured(
     {},
     { KEYVAL_PORT_NUMBER: 'tcp://1', KEYVAL_INSECURE: 'maybe', KEYVAL_PEERS: 'a,', KEYVAL_LOG_LEVEL: 'loud' },
@@ -360,7 +360,7 @@ test('mistakes in variables name the variable and what it takes', async (t) => {
   ]);
 });
 
-test('every mistake of every source is found, in the order of the sources and of the file', async (t) => {
+test('all errors are reported: first those of flags, then of variables, then of the file in line order', async (t) => {
   const config = configFile(t, '{\n"port": -1,\n"prot": 1,\n"secret-file": "no",\n"replicas": 0}');
   const { problems } = await configured({ config, cluster: '' }, { KEYVAL_PARTITIONS: '3' });
   t.deepEqual(
@@ -369,26 +369,26 @@ test('every mistake of every source is found, in the order of the sources and of
   );
 });
 
-test('a mistake counts also where another source comes first', async (t) => {
+test('an invalid variable is reported even if a flag overrides it', async (t) => {
   const { problems } = await configured({ port: '1' }, { KEYVAL_PORT_NUMBER: 'x' });
   t.deepEqual(problems, ["KEYVAL_PORT_NUMBER must be an integer from 0 to 65535, got 'x'"]);
 });
 
-test('a mistake about the peers does not hide a missing secret', async (t) => {
+test('an error in --peers does not hide the error about a missing secret', async (t) => {
   const { problems } = await configured({ peers: 'a.example,b.example', listen: '192.0.2.1' });
   t.is(problems.length, 2);
   t.regex(problems[0] ?? '', /--listen 192\.0\.2\.1:6234 is not among --peers/);
   t.regex(problems[1] ?? '', /--secret-file FILE/);
 });
 
-test('--check-config finds an address that is not of this machine', async (t) => {
+test('--check-config reports a --listen address that does not belong to this machine', async (t) => {
   const raw = { _: [], listen: '192.0.2.1', insecure: true };
   const { problems } = await nodeConfiguration(raw, {}, { tryAddress: true });
   t.deepEqual(problems, ['--listen 192.0.2.1:6234 is not an address of this machine']);
   t.deepEqual((await nodeConfiguration({ _: [] }, {}, { tryAddress: true })).problems, []);
 });
 
-test('the summary of a node that looks for others names no number', async (t) => {
+test('the summary of a node with only --join does not state a number of nodes', async (t) => {
   const { summary, problems } = await configured({ join: 'dns:kv', listen: '127.0.0.1' });
   t.deepEqual(problems, []);
   t.is(summary, 'cluster keyval, nodes discovered through --join, this node listens on 127.0.0.1:6234, no secret');

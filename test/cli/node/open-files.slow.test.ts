@@ -1,4 +1,4 @@
-/** A node that may open few files: it says so, and more clients than that end nothing. */
+/** A node with a low limit on open files logs a warning and survives more clients than it can accept. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -42,38 +42,44 @@ async function nodeWithFiles(t: ExecutionContext, files: number) {
   return { node, address, seen, until };
 }
 
-onLinux('ulimit -n 256: silent strangers of every protocol leave room for the next caller', async (t) => {
-  const { address } = await nodeWithFiles(t, 256);
-  for (const firstByte of ['', 'G', '\xd6']) {
-    for (let count = 0; count < 256; count += 1) {
-      const { socket } = new RawHttp(address, firstByte);
-      t.teardown(() => socket.destroy());
-      await once(socket, 'connect');
+onLinux(
+  'with ulimit -n 256, idle unauthenticated connections of any protocol do not lock out a new client',
+  async (t) => {
+    const { address } = await nodeWithFiles(t, 256);
+    for (const firstByte of ['', 'G', '\xd6']) {
+      for (let count = 0; count < 256; count += 1) {
+        const { socket } = new RawHttp(address, firstByte);
+        t.teardown(() => socket.destroy());
+        await once(socket, 'connect');
+      }
+      t.regex(await new RawHttp(address, 'GET /livez HTTP/1.0\r\n\r\n').closed, /^HTTP\/1.1 200 /);
     }
-    t.regex(await new RawHttp(address, 'GET /livez HTTP/1.0\r\n\r\n').closed, /^HTTP\/1.1 200 /);
-  }
-});
+  },
+);
 
-onLinux('ulimit -n 64, and 100 clients', async (t) => {
-  const { node, address, seen, until } = await nodeWithFiles(t, 64);
-  const warning = seen.find(({ level }) => level === 'warn');
-  t.like(warning, { openFiles: 64, maxConnections: 10_000 });
-  const room = Number(warning?.connections);
-  t.true(room > 0 && room < 64);
+onLinux(
+  'with ulimit -n 64, a node warns, rejects the excess of 100 clients and accepts new ones once they leave',
+  async (t) => {
+    const { node, address, seen, until } = await nodeWithFiles(t, 64);
+    const warning = seen.find(({ level }) => level === 'warn');
+    t.like(warning, { openFiles: 64, maxConnections: 10_000 });
+    const room = Number(warning?.connections);
+    t.true(room > 0 && room < 64);
 
-  // On a busy machine the time of all in the crowd may run out.
-  await using first = await connect(address, PATIENT);
-  const tried = Array.from({ length: CLIENTS }, () => connect(address, { connectTimeoutMs: 3000, renewal: 'main' }));
-  const settled = await Promise.allSettled(tried);
-  const clients = settled.flatMap((one) => (one.status === 'fulfilled' ? [one.value as Client] : []));
-  t.true(clients.length < room, `${clients.length} of ${room}`);
-  while (clients.length + 1 < room) clients.push(await connect(address, PATIENT));
-  t.is(await new RawHttp(address, '').closed, '');
-  while ((await until('login refused')).code !== 'KV_OVERLOADED');
-  await first.put('k', 'v');
-  await Promise.all(clients.map((client) => client.close()));
-  await using later = await connect(address, PATIENT);
-  t.is(await later.get('k'), 'v', 'there is room again');
-  node.kill('SIGTERM');
-  t.is((await until('stopping')).reason, 'SIGTERM');
-});
+    // This client connects first, because on a busy machine all of the following clients may time out.
+    await using first = await connect(address, PATIENT);
+    const tried = Array.from({ length: CLIENTS }, () => connect(address, { connectTimeoutMs: 3000, renewal: 'main' }));
+    const settled = await Promise.allSettled(tried);
+    const clients = settled.flatMap((one) => (one.status === 'fulfilled' ? [one.value as Client] : []));
+    t.true(clients.length < room, `${clients.length} of ${room}`);
+    while (clients.length + 1 < room) clients.push(await connect(address, PATIENT));
+    t.is(await new RawHttp(address, '').closed, '');
+    while ((await until('login refused')).code !== 'KV_OVERLOADED');
+    await first.put('k', 'v');
+    await Promise.all(clients.map((client) => client.close()));
+    await using later = await connect(address, PATIENT);
+    t.is(await later.get('k'), 'v', 'there is room again');
+    node.kill('SIGTERM');
+    t.is((await until('stopping')).reason, 'SIGTERM');
+  },
+);

@@ -1,10 +1,10 @@
-/** The life of a `keyval-node` process: how it is stopped, what it finishes first, and how it ends when it fails. */
+/** The lifecycle of a `keyval-node` process: graceful shutdown, forced exit and uncaught errors. */
 import test, { type ExecutionContext } from 'ava';
 import { connect, KeyvalError } from '../../../src/index.ts';
 import { fleeting, keyval, type Run, type RunOptions, servingNode, startKeyvalNode } from '../../helpers/processes.ts';
 
 for (const signal of ['SIGTERM', 'SIGINT'] as const) {
-  test(`${signal} stops it with 0, with clients connected`, async (t) => {
+  test(`${signal} stops a node that has connected clients, with exit code 0`, async (t) => {
     const { run, address } = await servingNode(t);
     const client = await connect([address]);
     await client.put('k', 'v');
@@ -17,7 +17,7 @@ for (const signal of ['SIGTERM', 'SIGINT'] as const) {
   });
 }
 
-test('a node that waits for its peers stops too', async (t) => {
+test('SIGTERM stops a node that is still waiting for its peers, with exit code 0', async (t) => {
   const peers = '127.0.0.1:21401,127.0.0.2:21401';
   const node = startKeyvalNode(t, ['--peers', peers, '--listen', '127.0.0.1:21401', ...fleeting]);
   await node.logged('waiting');
@@ -28,11 +28,11 @@ test('a node that waits for its peers stops too', async (t) => {
 interface Pair {
   readonly primary: Run;
   readonly backup: Run;
-  /** Of the primary of the only partition. */
+  /** The address of the primary of the only partition. */
   readonly address: string;
 }
 
-/** Two nodes that keep one partition. */
+/** Starts two nodes that replicate one partition. */
 async function pair(t: ExecutionContext, port: number): Promise<Pair> {
   const addresses = [`127.0.0.1:${port}`, `127.0.0.2:${port}`];
   const runs = addresses.map((own) =>
@@ -48,17 +48,17 @@ async function pair(t: ExecutionContext, port: number): Promise<Pair> {
   return { primary, backup: runs.find((run) => run !== primary) as Run, address };
 }
 
-/** A put that the primary has taken and that its frozen backup keeps from being answered. */
+/** Starts a put that the primary has received but cannot acknowledge, because its backup is paused. */
 async function putUnderWay({ backup, address }: Pair): Promise<{ done: Promise<unknown>; close: () => Promise<void> }> {
   const client = await connect([address]);
   await client.put('k', 'before');
   backup.child.kill('SIGSTOP');
   const done = client.put('k', 'after').catch((error: unknown) => error);
-  await client.ping(address); // answered after what was sent before it was taken
+  await client.ping(address); // The reply to the ping proves that the primary has received the put.
   return { done, close: () => client.close() };
 }
 
-test('SIGTERM: what is in flight is finished and answered', async (t) => {
+test('after SIGTERM, a node completes and acknowledges a write that is in flight', async (t) => {
   const nodes = await pair(t, 21402);
   const put = await putUnderWay(nodes);
   nodes.primary.child.kill('SIGTERM');
@@ -73,7 +73,7 @@ for (const [second, code] of [
   ['SIGTERM', 143],
   ['SIGINT', 130],
 ] as const) {
-  test(`a second signal, ${second}, ends it at once with ${code}`, async (t) => {
+  test(`${second} during a graceful shutdown ends the node immediately with exit code ${code}`, async (t) => {
     const nodes = await pair(t, second === 'SIGTERM' ? 21403 : 21404);
     const put = await putUnderWay(nodes);
     nodes.primary.child.kill('SIGTERM');
@@ -86,7 +86,7 @@ for (const [second, code] of [
   });
 }
 
-/** Loaded into the node: SIGUSR2 makes it fail. */
+/** Returns options that preload a handler into the node, which runs `statement` on SIGUSR2. */
 function withBug(statement: string): RunOptions {
   const code = `process.on('SIGUSR2', () => { ${statement} });`;
   return { ipc: true, nodeArgs: ['--import', `data:text/javascript,${encodeURIComponent(code)}`] };
@@ -96,7 +96,7 @@ for (const [origin, statement] of [
   ['uncaughtException', "throw new TypeError('a bug')"],
   ['unhandledRejection', "Promise.reject(new TypeError('a bug'))"],
 ] as const) {
-  test(`${origin}: one structured line, 70`, async (t) => {
+  test(`after an ${origin}, the node logs one JSON line and exits with code 70`, async (t) => {
     const node = startKeyvalNode(t, ['--port', '0', '--log-level', 'error'], withBug(statement));
     await node.until(() => node.messages[0]);
     node.child.kill('SIGUSR2');
@@ -109,7 +109,7 @@ for (const [origin, statement] of [
   });
 }
 
-test('the launcher hears when it serves; its end stops the node where that is asked for', async (t) => {
+test('a node reports readiness to its parent, and stops when the parent disconnects only with KEYVAL_EXIT_WITH_PARENT=1', async (t) => {
   const asked = startKeyvalNode(t, ['--port', '0'], { ipc: true, env: { KEYVAL_EXIT_WITH_PARENT: '1' } });
   const independent = startKeyvalNode(t, ['--port', '0'], { ipc: true });
   const [first, second] = await Promise.all([asked.logged('serving'), independent.logged('serving')]);
@@ -121,7 +121,7 @@ test('the launcher hears when it serves; its end stops the node where that is as
   t.is((await keyval(t, `${second.address}`, ['ping'])).code, 0);
 });
 
-test('a log that nobody reads does not end it', async (t) => {
+test('a node continues to serve after the reader of its log has closed the pipe', async (t) => {
   const { run, address } = await servingNode(t);
   run.child.stdout?.destroy();
   const client = await connect([address]);

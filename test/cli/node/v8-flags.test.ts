@@ -4,7 +4,7 @@ import { v8Flags } from '../../../src/cli/node/v8-flags.ts';
 
 const source = new URL('../../../src/cli/node/v8-flags.ts', import.meta.url);
 
-test('other versions of V8, and flags that Node.js was given, are left alone', (t) => {
+test('v8Flags sets no flags on other V8 versions, and skips flags that were passed to Node.js', (t) => {
   for (const version of ['12.4.254.21', '13.60.1', '14.1.146.11']) t.deepEqual(v8Flags(version, []), []);
   t.deepEqual(v8Flags('13.6.233.17', ['--heap_growing_percent=0', '--max-inlined-bytecode-size-absolute=9']), [
     '--scavenger-max-new-space-capacity-mb=4',
@@ -33,7 +33,7 @@ whereSet('the flags change when a node starts to load keys, and again when it is
   t.is(spawnSync(process.execPath, ['--input-type=module', '--eval', program], { encoding: 'utf8' }).stdout, '3\n');
 });
 
-whereSet('V8 knows the flags, and with them scavenges free short-lived buffers', (t) => {
+whereSet('V8 accepts the tuned flags and then frees short-lived buffers in more scavenges', (t) => {
   const scavengesAfter = (setUp: string): number => {
     const program = `${setUp}; for (let i = 0; i < 512; i += 1) globalThis.last = new Uint8Array(2 ** 20);`;
     const args = ['--trace-gc', '--single-threaded-gc', '--input-type=module', '--eval', program];

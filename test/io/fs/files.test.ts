@@ -1,4 +1,4 @@
-/** Files of secrets and configurations: what is read, and what is refused. */
+/** Reading secret files and configuration files, and rejecting invalid ones. */
 import { join } from 'node:path';
 import test from 'ava';
 import { readConfigText, readSecretFile } from '../../../src/io/fs/files.ts';
@@ -11,12 +11,12 @@ for (const [content, secret] of [
   ['two\nlines\n\n', 'two\nlines\n'],
   [' blanks ', ' blanks '],
 ] as const) {
-  test(`${JSON.stringify(content)} holds ${JSON.stringify(secret)}`, async (t) => {
+  test(`a secret file with the content ${JSON.stringify(content)} yields the secret ${JSON.stringify(secret)}`, async (t) => {
     t.is(Buffer.from(await readSecretFile(secretFile(t, content))).toString(), secret);
   });
 }
 
-test('any bytes, up to 4096', async (t) => {
+test('a secret file may contain up to 4096 arbitrary bytes', async (t) => {
   const bytes = new Uint8Array(4096).fill(0xff);
   t.deepEqual(await readSecretFile(secretFile(t, bytes)), bytes);
   const tooLong = secretFile(t, new Uint8Array(4097));
@@ -24,7 +24,7 @@ test('any bytes, up to 4096', async (t) => {
 });
 
 for (const content of ['', '\n', '\r\n']) {
-  test(`${JSON.stringify(content)} is refused as empty`, async (t) => {
+  test(`a secret file with the content ${JSON.stringify(content)} is rejected as empty`, async (t) => {
     await t.throwsAsync(readSecretFile(secretFile(t, content)), {
       code: 'KV_USAGE',
       message: /^--secret-file: .* is empty$/,
@@ -32,7 +32,7 @@ for (const content of ['', '\n', '\r\n']) {
   });
 }
 
-test('a file that is not there, a folder', async (t) => {
+test('a secret file that is missing or is a directory causes a usage error', async (t) => {
   const path = secretFile(t, 'x');
   await t.throwsAsync(readSecretFile(`${path}-not`), {
     code: 'KV_USAGE',
@@ -44,7 +44,7 @@ test('a file that is not there, a folder', async (t) => {
   });
 });
 
-test('a configuration is the same text however it was saved', async (t) => {
+test('a configuration file yields the same text in UTF-8 and UTF-16 and with any line ending, and Latin-1 is rejected', async (t) => {
   const text = '{\n  "cluster": "grün"\n}\n';
   const windows = `\ufeff${text.replaceAll('\n', '\r\n')}`;
   for (const content of [

@@ -1,4 +1,4 @@
-/** The state directory on a real disk: what is written is there, one process holds it, and trouble is told in words. */
+/** The state directory on a real disk: durable writes, the lock against other processes, and error messages. */
 import { spawn } from 'node:child_process';
 import fs, {
   chmodSync,
@@ -36,7 +36,7 @@ function written(disk: StateDirectory, ...steps: readonly DiskStep[]): Promise<E
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
 
-test('steps are taken in order, and nothing else is left behind', async (t) => {
+test('the state directory applies write steps in order and leaves no temporary files', async (t) => {
   const path = join(folder(t), 'deep', 'data');
   const disk = StateDirectory.open(path);
   t.is(disk.read('a'), null);
@@ -61,7 +61,7 @@ test('steps are taken in order, and nothing else is left behind', async (t) => {
   t.deepEqual(readdirSync(path).sort(), ['a', 'c', 'lock-origin', 'lock.db']);
 });
 
-test('a durable log lives in it across restarts', async (t) => {
+test('a Raft log in the state directory survives a restart', async (t) => {
   const path = folder(t);
   const identity: Identity = { node: 7, cluster: 'test', promise: new Uint8Array(0) };
   const first = StateDirectory.open(path);
@@ -89,7 +89,7 @@ const holder = `
 `;
 const source = fileURLToPath(new URL('../../../src/io/fs/state-directory.ts', import.meta.url));
 
-/** A process that holds the directory at `path`. */
+/** Starts a process that locks the directory at `path`. */
 async function holderOf(t: ExecutionContext, path: string): Promise<{ pid: number; kill: () => Promise<void> }> {
   const args = ['--input-type=module', '-e', holder, source, path];
   const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'] });
@@ -110,7 +110,7 @@ async function holderOf(t: ExecutionContext, path: string): Promise<{ pid: numbe
   };
 }
 
-test('a second process is refused, with the number of the first; one that was killed is no obstacle', async (t) => {
+test("a locked directory is rejected with the holder's PID, and can be opened after the holder is killed", async (t) => {
   const path = folder(t);
   const { pid, kill } = await holderOf(t, path);
   t.throws(() => StateDirectory.open(path), {
@@ -124,7 +124,7 @@ test('a second process is refused, with the number of the first; one that was ki
   await disk.close();
 });
 
-test('containers that share a volume do not see each other, and the second is refused all the same', async (t) => {
+test("a directory that is locked from another container is rejected, although the holder's process is not visible", async (t) => {
   const path = folder(t);
   const { kill } = await holderOf(t, path);
   const cases: readonly [string, RegExp][] = [
@@ -142,7 +142,7 @@ test('containers that share a volume do not see each other, and the second is re
   await StateDirectory.open(path).close();
 });
 
-test('another thread of the same process is refused, too', async (t) => {
+test('a directory that is locked by another thread of this process is rejected', async (t) => {
   const path = folder(t);
   const disk = StateDirectory.open(path);
   const code = `
@@ -156,7 +156,7 @@ test('another thread of the same process is refused, too', async (t) => {
   await disk.close();
 });
 
-test('an older node, which knows the file of the number alone, is refused and refuses', async (t) => {
+test('the PID file excludes nodes in both directions between this release and older ones without the kernel lock', async (t) => {
   if (process.platform !== 'linux') return t.pass('only Linux tells when a process began');
   const path = folder(t);
   const stat = readFileSync(`/proc/${process.ppid}/stat`, 'utf8');
@@ -167,7 +167,7 @@ test('an older node, which knows the file of the number alone, is refused and re
     message: new RegExp(`held by process ${process.ppid};`),
   });
   t.is(readFileSync(join(path, 'lock'), 'utf8'), `${process.ppid} ${begin}\n`, 'it is left as it is');
-  // Of a node that held the kernel's lock, too: that is free, so it is dead, whoever has its number now.
+  // With a host name, the holder used the kernel lock. That lock is free, so the holder is dead and its PID reused.
   writeFileSync(join(path, 'lock'), `${process.ppid} ${begin} ${hostname()}\n`);
   const disk = StateDirectory.open(path);
   const [pid, begun] = readFileSync(join(path, 'lock'), 'utf8').split(' ');
@@ -176,8 +176,8 @@ test('an older node, which knows the file of the number alone, is refused and re
   await disk.close();
 });
 
-test('where the kernel keeps no lock the number of the process counts, and it is told', async (t) => {
-  // SQLite takes no path that is as long.
+test('if kernel locks are unavailable, the PID file excludes other processes and the reason is reported', async (t) => {
+  // SQLite cannot open a path of this length.
   const path = join(folder(t), ...Array.from({ length: 3 }, () => 'x'.repeat(200)));
   const { pid, kill } = await holderOf(t, path);
   t.throws(() => StateDirectory.open(path), { code: 'KV_USAGE', message: new RegExp(`held by process ${pid};`) });
@@ -188,7 +188,7 @@ test('where the kernel keeps no lock the number of the process counts, and it is
   await disk.close();
 });
 
-test('a new directory is synced with those above it, and so is what is read of it', async (t) => {
+test('opening a new directory syncs its parents, and sync() syncs the named files and the directory', async (t) => {
   const path = join(folder(t), 'deep', 'data');
   const opened = new Map<number, string>();
   const synced: string[] = [];
@@ -220,7 +220,7 @@ test('a new directory is synced with those above it, and so is what is read of i
   await disk.close();
 });
 
-test('one process does not hold it twice', async (t) => {
+test('a process cannot open the same state directory twice', async (t) => {
   const path = folder(t);
   const disk = StateDirectory.open(path);
   t.throws(() => StateDirectory.open(path), { code: 'KV_USAGE', message: /this process/ });
@@ -228,14 +228,14 @@ test('one process does not hold it twice', async (t) => {
   await StateDirectory.open(path).close();
 });
 
-test('a number that another process has taken since is no obstacle', async (t) => {
+test('a lock file whose PID was reused by another process is taken over', async (t) => {
   if (process.platform !== 'linux') return t.pass('only Linux tells when a process began');
   const path = folder(t);
   writeFileSync(join(path, 'lock'), `${process.ppid} 1\n`);
   await t.notThrowsAsync(StateDirectory.open(path).close());
 });
 
-test('a lock that names nobody, or this very number from a former life, is no obstacle', async (t) => {
+test("a lock file that is empty, malformed or has this process's PID from an earlier run is taken over", async (t) => {
   for (const text of ['', 'what', `${process.pid} 1\n`]) {
     const path = folder(t);
     writeFileSync(join(path, 'lock'), text);
@@ -243,7 +243,7 @@ test('a lock that names nobody, or this very number from a former life, is no ob
   }
 });
 
-test('a full disk is told in words, and what to do', async (t) => {
+test('a write to a full disk fails with KV_STATE and advises freeing space', async (t) => {
   if (process.platform !== 'linux') return t.pass('there is no /dev/full');
   const path = folder(t);
   const disk = StateDirectory.open(path);
@@ -254,7 +254,7 @@ test('a full disk is told in words, and what to do', async (t) => {
   await disk.close();
 });
 
-test('a directory that cannot be written is told at the start', (t) => {
+test('opening a directory that cannot be used fails with KV_STATE and states the reason', (t) => {
   const path = folder(t);
   writeFileSync(join(path, 'file'), '');
   t.throws(() => StateDirectory.open(join(path, 'file')), {
@@ -282,7 +282,7 @@ test('a directory that cannot be written is told at the start', (t) => {
     code: 'KV_STATE',
     message: /lock\.db cannot be locked \(file is not a database\); remove it while no node is running/,
   });
-  // Root may write anywhere but where the kernel refuses.
+  // Root ignores permissions, so it needs a path in which the kernel itself rejects writes.
   const closed = process.getuid?.() === 0 && process.platform === 'linux' ? '/sys/keyval-data' : join(path, 'closed');
   if (!closed.startsWith('/sys')) {
     mkdirSync(closed);
@@ -291,7 +291,7 @@ test('a directory that cannot be written is told at the start', (t) => {
   t.throws(() => StateDirectory.open(closed), { code: 'KV_STATE', message: /cannot be used: .*(?:--data)/ });
 });
 
-test('a write that fails does not keep the next from being tried', async (t) => {
+test('the state directory accepts further writes after a failed one', async (t) => {
   const disk = StateDirectory.open(folder(t));
   t.not(await written(disk, { kind: 'cut', name: 'nothing', length: 1 }), null);
   t.is(await written(disk, { kind: 'create', name: 'a', bytes: bytes('x') }), null);

@@ -1,11 +1,11 @@
-/** Files that are read again, however they change. */
+/** Watched files are reloaded after any kind of change. */
 import { mkdirSync, mkdtempSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { type Watch, WatchedFiles } from '../../../src/io/fs/watched-file.ts';
 
-test('a write, a rename and a swapped link are taken; a mistake is told once and changes nothing', async (t) => {
+test('a file is reloaded after a write, a rename or a swapped link, and an invalid one is reported once and ignored', async (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'keyval-watched-'));
   t.teardown(() => rmSync(folder, { recursive: true }));
   const [path, other, link] = [join(folder, 'file'), join(folder, 'other'), join(folder, 'link')];

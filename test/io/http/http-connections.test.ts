@@ -3,7 +3,7 @@ import { PassThrough } from 'node:stream';
 import test from 'ava';
 import { defaultHttpLimits, HttpConnection, HttpConnections } from '../../../src/io/http/http-connections.ts';
 
-/** Counted in sweeps, four to the second. */
+/** Returns the time until the connection is closed. It counts sweeps, of which there are four per second. */
 function secondsAllowed(phase: 'body' | 'answer', bytesMoved: number): number {
   const facts = { isTls: false, certificateName: null, isPlainRefused: false };
   const socket = new PassThrough() as unknown as Socket;
@@ -15,7 +15,7 @@ function secondsAllowed(phase: 'body' | 'answer', bytesMoved: number): number {
   return Math.floor(sweeps / 4);
 }
 
-test('what the socket has taken of an answer earns its reader time, up to a bound; a body saves none', (t) => {
+test('bytes sent extend the deadline of a response up to a limit, but bytes received earn a request body no extra time', (t) => {
   t.deepEqual(
     [0, 160_000, 2 ** 26].map((bytes) => secondsAllowed('answer', bytes)),
     [30, 40, 150],

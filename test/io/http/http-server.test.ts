@@ -1,4 +1,4 @@
-/** The bounds of HTTP connections, made small, around a route that echoes bodies. */
+/** The limits on HTTP connections, tested with small values and a route that echoes request bodies. */
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import test, { type ExecutionContext } from 'ava';
@@ -37,7 +37,7 @@ async function echo(t: ExecutionContext, limits: Partial<HttpLimits>) {
   return { http, send, seen, reserved: () => seen[0]?.connection.all.bodyBytes.used ?? 0 };
 }
 
-test('slow heads, also of a later request, and slow bodies are refused by name', async (t) => {
+test('a request whose head or body arrives too slowly gets a 408 that names the slow part', async (t) => {
   const { send } = await echo(t, { phaseMs: { ...phaseMs, head: 1000, body: 500 } });
   const [first, later, body] = [send('GET / HT'), send(GET), send(put(9, 1))];
   await until(() => later.heard !== '');
@@ -46,7 +46,7 @@ test('slow heads, also of a later request, and slow bodies are refused by name',
   t.regex(await body.closed, / 408 .*the body/s);
 });
 
-test('a connection that is idle, or does not read, is closed', async (t) => {
+test('the server closes a connection that is idle or does not read its response', async (t) => {
   const { send, seen, reserved } = await echo(t, { phaseMs: { ...phaseMs, idle: 500, answer: 500 } });
   const deaf = send(put(2 ** 24)).socket.pause();
   t.regex(await send(GET).closed, / 200 /);
@@ -66,7 +66,7 @@ test('a closing server serves one more request on an idle connection and on a ne
   t.is(await send(GET).closed, '');
 });
 
-test('large bodies share a budget, which a broken one gives back; small ones need none', async (t) => {
+test('large bodies share a memory budget that an aborted request releases, and small bodies are exempt', async (t) => {
   const { send, reserved } = await echo(t, { bodyBytesMax: 200_000 });
   const hog = send(put(200_000, 199_999));
   await until(() => reserved() === 200_000);
@@ -78,7 +78,7 @@ test('large bodies share a budget, which a broken one gives back; small ones nee
   await until(() => reserved() === 0);
 });
 
-test('strangers push out strangers, new callers idle ones, and nobody a busy one', async (t) => {
+test('at the connection limits, unauthenticated and idle connections are evicted, but busy ones are not', async (t) => {
   const { send, seen } = await echo(t, { connectionsMax: 1, unauthenticatedMax: 1 });
   const idle = send(GET);
   await until(() => idle.heard !== '');
@@ -90,7 +90,7 @@ test('strangers push out strangers, new callers idle ones, and nobody a busy one
   t.regex(await busy.closed, / 200 .*xy$/s);
 });
 
-test('only so many connections are kept alive; further ones are answered and closed', async (t) => {
+test('connections beyond the keep-alive limit are served and then closed', async (t) => {
   const { send } = await echo(t, { keptAliveMax: 1 });
   const kept = send(GET);
   await until(() => kept.heard !== '');
@@ -98,13 +98,13 @@ test('only so many connections are kept alive; further ones are answered and clo
   t.false(kept.socket.closed);
 });
 
-test('a flood of pipelined requests ends its connection', async (t) => {
+test('the server closes a connection that pipelines too many requests', async (t) => {
   const { send, seen } = await echo(t, {});
   await send(GET.repeat(1000)).closed;
   t.true(seen.length < 100);
 });
 
-test('a body is asked for only when it is wanted', async (t) => {
+test('the server sends 100 Continue only for a body that it will accept', async (t) => {
   const { send } = await echo(t, {});
   const expecting = (bytes: number): RawHttp => send(put(bytes, 0).replace('\r\n', '\r\nExpect: 100-continue\r\n'));
   t.regex(await expecting(2 ** 30).closed, /^HTTP\/1.1 413 /);
@@ -112,7 +112,7 @@ test('a body is asked for only when it is wanted', async (t) => {
   await until(() => small.heard.includes('100 Continue'));
 });
 
-test('R24: an unknown outcome is 504, whatever its code', (t) => {
+test('R24: an error with an unknown outcome has status 504, regardless of its code', (t) => {
   t.is(statusOf(new KeyvalError('KV_NO_QUORUM', '')), 503);
   t.is(statusOf(new KeyvalError('KV_OVERLOADED', '', { outcome: 'unknown' })), 504);
   t.is(statusOf(new KeyvalError('KV_AMBIGUOUS', '')), 504);

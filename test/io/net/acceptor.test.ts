@@ -1,4 +1,4 @@
-/** Connections that a node accepts: how many there may be, and that each is let go of when it ends. */
+/** The limit on accepted connections, and the release of each connection when it ends. */
 import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import test from 'ava';
@@ -27,7 +27,7 @@ async function connected({ address }: Acceptor): Promise<Socket> {
   return socket;
 }
 
-/** What it answers; empty: it has closed the connection. */
+/** Sends `text` and returns the reply, or '' if the server closes the connection. */
 async function echo(socket: Socket, text: string): Promise<string> {
   const answer = new Promise<string>((resolve) => {
     socket.once('data', (chunk) => resolve(chunk.toString()));
@@ -38,7 +38,7 @@ async function echo(socket: Socket, text: string): Promise<string> {
   return answer;
 }
 
-test('as many connections as allowed are served, and others once those have ended', async (t) => {
+test('the acceptor rejects connections above its limit and accepts new ones after others have ended', async (t) => {
   const echoes = new Echoes();
   const turnedAway: string[] = [];
   const crowd = {

@@ -7,7 +7,7 @@ function deliver(received: () => void): void {
   deliverChunk({ received, drained: () => undefined, ended: () => undefined }, new Uint8Array(1));
 }
 
-test('the first callback runs when the chunk has been handled, and any others in a tick', async (t) => {
+test('the first afterRead callback runs as soon as the chunk has been handled, and later ones in the next tick', async (t) => {
   const events: string[] = [];
   deliver(() => {
     afterRead(() => {

@@ -1,9 +1,9 @@
-/** Names to addresses: as the system knows them, and at name servers of one's own. */
+/** DNS lookups through the system resolver and through configured DNS servers. */
 import test from 'ava';
 import { lookUpsOf } from '../../../src/io/net/dns.ts';
 import { DnsServer } from '../../helpers/dns-server.ts';
 
-test('hosts of both kinds, services with their ports, from the server that is given', async (t) => {
+test('lookups at a configured DNS server return IPv4 and IPv6 addresses and SRV targets with their ports', async (t) => {
   const server = await DnsServer.start(t, {
     'kv.test': { A: ['10.0.0.1', '10.0.0.2'], AAAA: ['fd00:0:0:0:0:0:0:1'] },
     '_keyval._tcp.kv.test': { SRV: ['kv-0.kv.test:7000', 'kv-1.kv.test:7001'] },
@@ -16,12 +16,12 @@ test('hosts of both kinds, services with their ports, from the server that is gi
   ]);
 });
 
-test('a name without addresses of one kind has those of the other', async (t) => {
+test('a name without an AAAA record resolves to its IPv4 address', async (t) => {
   const server = await DnsServer.start(t, { 'v4.test': { A: ['10.0.0.1'] } });
   t.deepEqual(await lookUpsOf([server.address]).hosts('v4.test'), ['10.0.0.1']);
 });
 
-test('why there is no answer, in words', async (t) => {
+test('a failed lookup explains whether the name, the record type or the reply was missing', async (t) => {
   const server = await DnsServer.start(t, { 'kv.test': { A: ['10.0.0.1'] }, 'empty.test': {} });
   const lookUps = lookUpsOf([server.address]);
   const missing = { message: 'this name does not exist, or has no address (ENOTFOUND)' };
@@ -37,7 +37,7 @@ test('why there is no answer, in words', async (t) => {
   await t.throwsAsync(lookUps.hosts('kv.test'), { message: /^no DNS server responded \(\w+\)$/ });
 });
 
-test('without a server of its own it asks the system, files included', async (t) => {
+test('without configured DNS servers, lookups use the system resolver, including the hosts file', async (t) => {
   const found = await lookUpsOf([]).hosts('localhost');
   t.true(found.length > 0 && found.every((address) => address === '127.0.0.1' || address === '::1'));
 });

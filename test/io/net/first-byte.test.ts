@@ -1,4 +1,4 @@
-/** Frames and HTTP on one port, with TLS and without. */
+/** The binary protocol and HTTP share one port, with and without TLS. */
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
@@ -26,7 +26,7 @@ interface Port {
   readonly facts: HttpConnectionInfo[];
 }
 
-/** HTTP is answered with its body, frames with the certificate's name. */
+/** Opens a port that echoes HTTP bodies and replies to frames with the name in the client's certificate. */
 async function port(t: ExecutionContext, trusted: { ca?: string } = { ca }): Promise<Port> {
   const [open, facts] = [new Set<Channel>(), [] as HttpConnectionInfo[]];
   const http = createServer(async (request, response) => response.end(await text(request)));
@@ -45,7 +45,7 @@ async function port(t: ExecutionContext, trusted: { ca?: string } = { ca }): Pro
   return { address: acceptor.address, open, facts };
 }
 
-test('HTTP gets every byte in order, and the name of a verified certificate only', async (t) => {
+test('the HTTP handler receives every byte in order, and a certificate name only if the certificate was verified', async (t) => {
   using foreign = new Certificates();
   const { address, open, facts } = await port(t);
   const body = Array.from({ length: 50_000 }, (_, index) => index).join();
@@ -70,7 +70,7 @@ test('HTTP gets every byte in order, and the name of a verified certificate only
   t.is(open.size, 0);
 });
 
-test('a channel has the name of the certificate; none is asked for where no authority is named', async (t) => {
+test("a channel has the name in the client's certificate, unless the server has no CA and requests none", async (t) => {
   for (const [trusted, answer] of [
     [{ ca }, 'alice null'],
     [{}, 'null null'],
@@ -81,7 +81,7 @@ test('a channel has the name of the certificate; none is asked for where no auth
   }
 });
 
-test('a damaged record ends the channel', async (t) => {
+test('a corrupt TLS record ends the channel', async (t) => {
   const { address, open } = await port(t);
   const below = connect(address).on('error', () => undefined);
   const secured = connectTls({ socket: below, host: address.host, ca }).on('error', () => undefined);
@@ -92,7 +92,7 @@ test('a damaged record ends the channel', async (t) => {
   await eventually(() => open.size === 0);
 });
 
-test('a channel over TLS can be destroyed while the other side takes nothing', async (t) => {
+test('a TLS channel can be destroyed while its peer is not reading', async (t) => {
   const { address, open } = await port(t);
   const secured = connectTls({ ...address, ca }).on('error', () => undefined);
   t.teardown(() => secured.destroy());

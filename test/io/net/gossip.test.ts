@@ -1,4 +1,4 @@
-/** The real edges of gossip: socket, cipher, own addresses. */
+/** The real I/O of gossip: the UDP socket, the cipher and the advertised addresses. */
 import test from 'ava';
 import { formatAddress } from '../../../src/base/address.ts';
 import { ownAddresses } from '../../../src/io/net/gossip-addresses.ts';
@@ -19,7 +19,7 @@ test('a datagram sent just before the close arrives, and no send throws', async 
   t.deepEqual(await promise, [Uint8Array.of(1), formatAddress(sender.address)]);
 });
 
-test('the cipher opens only what was sealed with the same key and counter', (t) => {
+test('the gossip cipher decrypts only an intact message, with the same key and counter', (t) => {
   const key = new Uint8Array(32).fill(1);
   const counter = 2 ** 40 + 1;
   const sealed = systemCipher.seal(key, counter, Uint8Array.of(1, 2, 3));
@@ -32,7 +32,7 @@ test('the cipher opens only what was sealed with the same key and counter', (t) 
   }
 });
 
-test('own addresses: IPv4, IPv6, bridges to containers, loopback', (t) => {
+test('a member on a wildcard address advertises IPv4 first, then IPv6, container bridges and loopback', (t) => {
   const interfaces = {
     lo: [{ address: '::1', internal: true }],
     docker0: [{ address: '172.17.0.1', internal: false }],

@@ -1,4 +1,4 @@
-/** Many real connections that end at one moment. */
+/** Many real connections that end at the same time. */
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { setImmediate as nextRound } from 'node:timers/promises';
@@ -12,25 +12,28 @@ for (const [end, code] of [
   ['resetAndDestroy', 'ECONNRESET'],
   ['destroy', undefined],
 ] as const) {
-  test.serial(`${end}: all are closed with their reason, a few in each round of the event loop`, async (t) => {
-    const reasons: unknown[] = [];
-    const acceptor = await listen({ host: '127.0.0.1', port: 0 }, (channel) => ({
-      received: (chunk) => void channel.write(chunk),
-      drained: () => undefined,
-      ended: (error: NodeJS.ErrnoException | null) => reasons.push(error?.code),
-    }));
-    t.teardown(() => acceptor.close());
-    const sockets = Array.from({ length: CONNECTIONS }, () => connect(acceptor.address));
-    for (const socket of sockets) socket.write('\0');
-    await Promise.all(sockets.map((socket) => once(socket, 'data')));
-    for (const socket of sockets) socket[end]();
-    let most = 0;
-    while (reasons.length < CONNECTIONS) {
-      const before = reasons.length;
-      await nextRound();
-      most = Math.max(most, reasons.length - before);
-    }
-    t.true(most <= 3 * HANG_UPS_PER_ROUND, `${most} in one round`);
-    t.deepEqual(reasons, Array(CONNECTIONS).fill(code));
-  });
+  test.serial(
+    `when many clients call ${end}(), their channels end with the right error, a few per event-loop turn`,
+    async (t) => {
+      const reasons: unknown[] = [];
+      const acceptor = await listen({ host: '127.0.0.1', port: 0 }, (channel) => ({
+        received: (chunk) => void channel.write(chunk),
+        drained: () => undefined,
+        ended: (error: NodeJS.ErrnoException | null) => reasons.push(error?.code),
+      }));
+      t.teardown(() => acceptor.close());
+      const sockets = Array.from({ length: CONNECTIONS }, () => connect(acceptor.address));
+      for (const socket of sockets) socket.write('\0');
+      await Promise.all(sockets.map((socket) => once(socket, 'data')));
+      for (const socket of sockets) socket[end]();
+      let most = 0;
+      while (reasons.length < CONNECTIONS) {
+        const before = reasons.length;
+        await nextRound();
+        most = Math.max(most, reasons.length - before);
+      }
+      t.true(most <= 3 * HANG_UPS_PER_ROUND, `${most} in one round`);
+      t.deepEqual(reasons, Array(CONNECTIONS).fill(code));
+    },
+  );
 }

@@ -1,4 +1,4 @@
-/** Which of the peers a node is, where they are names. */
+/** How a node finds its own entry in `--peers` when the entries are host names. */
 import test from 'ava';
 import { type Machine, withOwnPeer } from '../../../src/io/net/own-peer.ts';
 
@@ -17,7 +17,7 @@ function machine(name: string, ...addresses: readonly string[]): Machine {
 
 const peers = ['db1', 'db2.example', 'db3:7000'];
 
-test('the one called like this machine', async (t) => {
+test('a node selects the peer whose name matches the host name of its machine', async (t) => {
   t.deepEqual(await withOwnPeer({ peers }, machine('db2', '10.0.0.2')), {
     peers,
     advertise: 'db2.example:6234',
@@ -29,7 +29,7 @@ test('the one called like this machine', async (t) => {
   });
 });
 
-test('a name that leads to this machine alone, or nowhere yet: it listens on all addresses', async (t) => {
+test('a node listens on all addresses if its name resolves only to loopback or does not resolve', async (t) => {
   t.like(await withOwnPeer({ peers, port: 9000 }, machine('db1', '10.0.0.1')), {
     advertise: 'db1:9000',
     listen: '0.0.0.0:9000',
@@ -40,14 +40,14 @@ test('a name that leads to this machine alone, or nowhere yet: it listens on all
   });
 });
 
-test('another name for an address of this machine', async (t) => {
+test('a node selects a peer whose name resolves to an address of its machine', async (t) => {
   t.like(await withOwnPeer({ peers: ['alias', 'db3'] }, machine('x7f3', '10.0.0.2')), {
     advertise: 'alias:6234',
     listen: '10.0.0.2:6234',
   });
 });
 
-test('where it is to listen stays; of several names it is the one that leads there', async (t) => {
+test('an explicit listen address is retained, and selects the peer whose name resolves to it', async (t) => {
   t.like(await withOwnPeer({ peers, listen: '0.0.0.0' }, machine('db2', '10.0.0.2')), {
     advertise: 'db2.example:6234',
     listen: '0.0.0.0:6234',
@@ -58,7 +58,7 @@ test('where it is to listen stays; of several names it is the one that leads the
   });
 });
 
-test('several names of this machine: the option to use is named', async (t) => {
+test('if several peer names refer to this machine, the error suggests --advertise', async (t) => {
   await t.throwsAsync(withOwnPeer({ peers: ['one', 'two'] }, machine('x7f3')), {
     code: 'KV_USAGE',
     message:
@@ -66,7 +66,7 @@ test('several names of this machine: the option to use is named', async (t) => {
   });
 });
 
-test('what says by itself which one it is, or cannot be, is left to the check of all options', async (t) => {
+test('options that are already unambiguous, are invalid or match no peer are returned unchanged', async (t) => {
   const silent: Machine = { ...machine('db2', '10.0.0.2'), addressesOf: () => Promise.reject(new Error('asked')) };
   for (const options of [
     {},

@@ -1,4 +1,4 @@
-/** When a channel lets its sender go on, over a socket that takes everything at once. */
+/** When a channel lets its sender continue, tested with a socket that accepts all writes immediately. */
 import type { Socket } from 'node:net';
 import { Writable } from 'node:stream';
 import { setImmediate as nextTurn } from 'node:timers/promises';
@@ -22,14 +22,14 @@ function joined() {
   return { socket, queue, taken };
 }
 
-test('a sender stops at the first piece that meets a broken socket', async (t) => {
+test('a chunked send fails at the first chunk that is written to a destroyed socket', async (t) => {
   const { socket, queue } = joined();
-  await Promise.resolve(); // from here on promises run before the socket's `close`
+  await Promise.resolve(); // From here on, promise callbacks run before the socket's `close` event.
   socket.destroy();
   t.false(await queue.sendPieces([new Uint8Array(16)]));
 });
 
-test('a large value for a reader that keeps up leaves over several rounds of the event loop', async (t) => {
+test('a large value is sent over several event-loop turns, even if the receiver is fast', async (t) => {
   const { queue, taken } = joined();
   const sent = sendFragments(queue, 1, new Uint8Array(4 * BURST_BYTES_MAX));
   await nextTurn();

@@ -1,4 +1,4 @@
-/** Where a node calls from. Ports 27311 and 27312. */
+/** The source address of a node's outgoing connections. The tests use ports 27311 and 27312. */
 import { once } from 'node:events';
 import { createServer, type Socket } from 'node:net';
 import test, { type ExecutionContext } from 'ava';
@@ -12,7 +12,7 @@ const ignoring = (): ChannelHandler => ({
   ended: () => undefined,
 });
 
-/** The address that a server on `host` sees the caller at. */
+/** Connects to a server on `host`, and returns the client's address as the server sees it. */
 async function seenFrom(t: ExecutionContext, host: string, port: number, transport: typeof tcpTransport) {
   const server = createServer().listen(port, host);
   await once(server, 'listening');
@@ -27,11 +27,11 @@ async function seenFrom(t: ExecutionContext, host: string, port: number, transpo
   return socket.remoteAddress;
 }
 
-test('between loopback addresses a node calls from where it listens, so that others can tell who calls', async (t) => {
+test('a node on a loopback address connects from that address, so that its peers can identify it', async (t) => {
   t.is(await seenFrom(t, '127.0.0.12', 27311, tcpTransportOf('127.0.0.11')), '127.0.0.11');
 });
 
-test('from any other address the system chooses where to call from', async (t) => {
+test('a node on a non-loopback address lets the operating system choose the source address', async (t) => {
   t.is(await seenFrom(t, '127.0.0.12', 27312, tcpTransportOf('192.0.2.7')), '127.0.0.1');
   t.is(await seenFrom(t, '127.0.0.13', 27312, tcpTransport), '127.0.0.1');
 });

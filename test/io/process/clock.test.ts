@@ -1,4 +1,4 @@
-/** Timers of any length: Node.js runs those that are longer than 24.8 days at once. */
+/** Timers of any duration. Node.js itself fires a timer of more than 24.8 days immediately. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
 import { connect, startNode } from '../../../src/index.ts';
@@ -6,7 +6,7 @@ import { systemTimers } from '../../../src/io/process/clock.ts';
 
 const DAY_MS = 86_400_000;
 
-test('a timer of a month, or without an end, does not run at once, and can be cancelled', async (t) => {
+test('a timer of a month or of infinite duration does not fire immediately, and can be cancelled', async (t) => {
   const ran: number[] = [];
   const timers = [25 * DAY_MS, 30 * DAY_MS, Number.POSITIVE_INFINITY].map((ms) =>
     systemTimers.after(ms, () => ran.push(ms)),
@@ -16,7 +16,7 @@ test('a timer of a month, or without an end, does not run at once, and can be ca
   for (const timer of timers) timer.cancel();
 });
 
-test('every call takes any time: endless, or a month', async (t) => {
+test('client calls accept a timeout of a month or of Infinity', async (t) => {
   const node = await startNode({ port: 0, logLevel: 'silent' });
   t.teardown(() => node.close());
   for (const ms of [Number.POSITIVE_INFINITY, 30 * DAY_MS]) {

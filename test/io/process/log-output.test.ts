@@ -1,4 +1,4 @@
-/** The log when nobody takes its lines: the process goes on, and says later how many are missing. */
+/** If standard output is not read, the process continues and later logs how many lines it dropped. */
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { openSync } from 'node:fs';
@@ -10,10 +10,10 @@ import { needs } from '../../helpers/needs.ts';
 
 const source = fileURLToPath(new URL('../../../src/io/process/log.ts', import.meta.url));
 
-/** More than the system and the log keep together. */
+/** More lines than the buffers of the kernel and the logger can hold together. */
 const LINES = 15_000;
 
-/** Writes so many lines, says so on standard error, and goes on until its standard input ends. */
+/** Returns a program that logs `lines` lines, reports this on standard error, and runs until its input ends. */
 const program = (lines: number): string => `
   import { createLog } from ${JSON.stringify(source)};
   const log = createLog('info');
@@ -37,12 +37,12 @@ function parsed(output: string): Line[] {
 
 const dropped = 'log lines dropped: standard output did not take them';
 
-/** The second one reads nothing before it is told to. */
+/** The reader of the pipe does not start until it receives a line on descriptor 3. */
 for (const [kind, reader] of [
   ['a socket', []],
   ['a pipe', ['sh', '-c', '"$@" | (read -r go <&3; cat)', 'sh']],
 ] as const) {
-  test(`nobody reads ${kind}: the process goes on; once somebody does, it says what is missing`, async (t) => {
+  test(`if standard output is ${kind} that is not read, the process continues and later logs the number of dropped lines`, async (t) => {
     const [file, ...args] = [...reader, process.execPath, ...argsFor(LINES)] as [string, ...string[]];
     const child = spawn(file, args, { stdio: ['pipe', 'pipe', 'pipe', reader.length > 0 ? 'pipe' : 'ignore'] });
     const { stdin, stdout, stderr } = child;
@@ -62,14 +62,14 @@ for (const [kind, reader] of [
   });
 }
 
-test('a reader that is merely slow gets the last words of a process', async (t) => {
+test('a slow reader receives all lines that a process logged before it exited', async (t) => {
   const child = spawn(process.execPath, argsFor(3000), { stdio: ['ignore', 'pipe', 'pipe'] });
   await once(child.stderr, 'data');
   const lines = parsed(await text(child.stdout));
   t.deepEqual([lines.length, lines.at(-1)?.msg], [3001, 'last']);
 });
 
-needs('linux')('a full disk ends nobody', async (t) => {
+needs('linux')('a process does not crash if its log is on a full disk', async (t) => {
   const child = spawn(process.execPath, argsFor(LINES), { stdio: ['ignore', openSync('/dev/full', 'w'), 'pipe'] });
   const [code] = await once(child, 'exit');
   t.is(code, 0);

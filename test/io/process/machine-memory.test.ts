@@ -1,4 +1,4 @@
-/** Which limit of memory counts: control groups as a folder of the test's shows them. */
+/** The memory limit that applies to a process, tested with cgroup files in a temporary folder. */
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir, totalmem } from 'node:os';
 import { dirname, join } from 'node:path';
@@ -8,19 +8,19 @@ import { defaultMemoryLimit } from '../../../src/node/memory-limits.ts';
 
 const GIB = 2 ** 30;
 const MACHINE = 64 * GIB;
-/** What version 1 shows where there is no limit. */
+/** The value that cgroup v1 shows if there is no limit. */
 const NO_LIMIT = '9223372036854771712';
 
 const cases: readonly (readonly [name: string, files: Readonly<Record<string, string>>, bytes: number])[] = [
-  ['no groups at all', {}, MACHINE],
+  ['the total memory if there are no cgroups', {}, MACHINE],
   [
-    'version 2, no limit',
+    'the total memory if cgroup v2 sets no limit',
     { 'proc/self/cgroup': '0::/a\n', 'sys/fs/cgroup/a/memory.max': 'max\n', 'sys/fs/cgroup/a/memory.high': 'max\n' },
     MACHINE,
   ],
-  ['version 2, a container', { 'proc/self/cgroup': '0::/\n', 'sys/fs/cgroup/memory.max': `${GIB}\n` }, GIB],
+  ['the cgroup v2 limit of a container', { 'proc/self/cgroup': '0::/\n', 'sys/fs/cgroup/memory.max': `${GIB}\n` }, GIB],
   [
-    'version 2, the limit is that of a group further out',
+    'the lowest limit among the ancestors in cgroup v2',
     {
       'proc/self/cgroup': '0::/pods/pod1/main\n',
       'sys/fs/cgroup/pods/pod1/main/memory.max': 'max\n',
@@ -30,7 +30,7 @@ const cases: readonly (readonly [name: string, files: Readonly<Record<string, st
     2 * GIB,
   ],
   [
-    'version 2, slowed down above less than the limit',
+    'memory.high if it is below memory.max',
     {
       'proc/self/cgroup': '0::/a\n',
       'sys/fs/cgroup/a/memory.max': `${4 * GIB}`,
@@ -39,12 +39,12 @@ const cases: readonly (readonly [name: string, files: Readonly<Record<string, st
     GIB,
   ],
   [
-    'version 2, begun outside the mount',
+    'the limit of the mount root if the cgroup v2 path is outside the mount',
     { 'proc/self/cgroup': '0::/../b\n', 'sys/fs/cgroup/memory.max': `${GIB}` },
     GIB,
   ],
   [
-    'version 1, no limit',
+    'the total memory if cgroup v1 sets no limit',
     {
       'proc/self/cgroup': '5:cpu,cpuacct:/a\n4:memory:/a\n',
       'sys/fs/cgroup/memory/memory.limit_in_bytes': `${NO_LIMIT}\n`,
@@ -53,7 +53,7 @@ const cases: readonly (readonly [name: string, files: Readonly<Record<string, st
     MACHINE,
   ],
   [
-    'version 1 beside version 2, a limit further out',
+    'the limit of a cgroup v1 ancestor if both versions are mounted',
     {
       'proc/self/cgroup': '4:memory,hugetlb:/a/b\n1:name=systemd:/a\n0::/\n',
       'sys/fs/cgroup/memory/a/memory.limit_in_bytes': `${3 * GIB}\n`,
@@ -62,20 +62,24 @@ const cases: readonly (readonly [name: string, files: Readonly<Record<string, st
     3 * GIB,
   ],
   [
-    'version 1, the path is that of the machine outside',
+    'the limit of the mount root if the cgroup v1 path is that of the host',
     { 'proc/self/cgroup': '4:memory:/docker/0123\n', 'sys/fs/cgroup/memory/memory.limit_in_bytes': `${GIB}\n` },
     GIB,
   ],
   [
-    'a limit above what the machine has',
+    'the total memory if the cgroup limit exceeds it',
     { 'proc/self/cgroup': '0::/', 'sys/fs/cgroup/memory.max': `${2 * MACHINE}` },
     MACHINE,
   ],
-  ['nothing that makes sense', { 'proc/self/cgroup': 'x\n0::/\n', 'sys/fs/cgroup/memory.max': '-1\n' }, MACHINE],
+  [
+    'the total memory if the cgroup files are malformed',
+    { 'proc/self/cgroup': 'x\n0::/\n', 'sys/fs/cgroup/memory.max': '-1\n' },
+    MACHINE,
+  ],
 ];
 
 for (const [name, files, bytes] of cases) {
-  test(name, (t) => {
+  test(`machineMemoryBytes returns ${name}`, (t) => {
     const root = mkdtempSync(join(tmpdir(), 'keyval-'));
     t.teardown(() => rmSync(root, { recursive: true }));
     for (const [path, text] of Object.entries(files)) {
@@ -86,11 +90,11 @@ for (const [name, files, bytes] of cases) {
   });
 }
 
-test('this very machine has some', (t) => {
+test('machineMemoryBytes on this machine is positive and at most the total memory', (t) => {
   t.true(machineMemoryBytes() > 0 && machineMemoryBytes() <= totalmem());
 });
 
-test('a node counts up to half of it; where there is little, what is left beside itself; nodes of one machine share it', (t) => {
+test('the default memory limit is half of the memory, less on small machines, and is split among nodes on one machine', (t) => {
   t.is(defaultMemoryLimit(64 * GIB), 32 * GIB);
   t.is(defaultMemoryLimit(GIB / 2), GIB / 4);
   t.is(defaultMemoryLimit(GIB * 0.375), GIB / 8);

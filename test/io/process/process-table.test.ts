@@ -9,7 +9,7 @@ for (const [source, list, check] of [
   ['/proc', listProcesses, needs('linux')],
   ['ps', listProcessesWithPs, needs('ps')],
 ] as const) {
-  check(`${source} lists a child with its parent, group and state until it exits`, async (t) => {
+  check(`the process table from ${source} lists a child with its parent, group and state until it exits`, async (t) => {
     const child = spawn('sleep', ['60'], { detached: true, stdio: 'ignore' });
     t.teardown(() => child.kill('SIGKILL'));
     const find = (pid = child.pid) => list().find((info) => info.pid === pid);
@@ -24,7 +24,7 @@ for (const [source, list, check] of [
 }
 
 needs('linux')(
-  'a name with spaces and parentheses does not shift the fields, and ignored signals are listed',
+  'findProcess reads the parent and ignored signals of a process whose name has spaces and parentheses',
   async (t) => {
     const script = "printf 'a) b (c' >/proc/$$/comm; trap '' INT; echo ready; read line";
     const child = spawn('sh', ['-c', script]);

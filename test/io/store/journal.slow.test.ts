@@ -115,7 +115,7 @@ test('S34: after a crash the journal is read without writing, and merged before 
   t.deepEqual(await keysInTables(image), ['a', 'b', 'c']);
 });
 
-test('S1: a torn last record is ignored as a whole', async (t) => {
+test('S1: a torn last record of the journal is ignored entirely', async (t) => {
   const { site } = await withRecords(t);
   const end = readFileSync(`${site.path}.journal`).indexOf('three') + 5;
   for (const lost of [1, 40, 100]) {

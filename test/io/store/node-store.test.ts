@@ -1,4 +1,4 @@
-/** How a node is given a store: options, what is checked at the start, and the progress file. */
+/** The store options of a node, their validation at startup, and the progress file. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
@@ -16,7 +16,7 @@ const store = 'sqlite:keys.db';
 const configured = (environment: Record<string, string>) =>
   nodeConfiguration({ _: [] }, environment, { tryAddress: false });
 
-test('a lone node with a store has a state directory, and load asks for nothing', (t) => {
+test('a single node with a store gets a state directory, and --on-loss load sets no explicit policy', (t) => {
   t.like(checkNodeOptions({ store, onLoss: 'load' }, ''), {
     data: './keyval-data/127.0.0.1-6234',
     store: { location: { kind: 'local', path: 'keys.db' }, adopt: null },
@@ -28,7 +28,7 @@ test('a lone node with a store has a state directory, and load asks for nothing'
   });
 });
 
-test('options that do not go together are named', (t) => {
+test('invalid and conflicting store options are rejected with a message that names them', (t) => {
   const refuses = (options: NodeOptions, message: RegExp) =>
     t.throws(() => checkNodeOptions(options, ''), { code: 'KV_USAGE', message });
   refuses({ storeMode: 'through' }, /^--store-mode needs a store/);
@@ -41,7 +41,7 @@ test('options that do not go together are named', (t) => {
     refuses({ store }, /^--store must be sqlite:PATH or/);
 });
 
-test('S23: no password is in what is said of a configuration', async (t) => {
+test("S23: the printed configuration, its summary and its errors never contain the store's password", async (t) => {
   const good = ['u:hunter2@h/d', 'u:x@hunter2@h/d', 'u@h/d?password=hunter2', 'u@h/d?password=x&hunter2'].map(
     (rest) => `postgres://${rest}`,
   );
@@ -60,7 +60,7 @@ test('S23: checking a configuration reports invalid and weakened PostgreSQL sett
   t.regex(warnings.join(), /^--store: with sslmode=require the connection does not verify/);
 });
 
-test('a path in a configuration file is relative to its folder', async (t) => {
+test('a SQLite path in a configuration file is relative to the folder of that file', async (t) => {
   const folder = folderOf(t);
   writeFileSync(join(folder, 'node.json'), JSON.stringify({ store }));
   const { options, found } = await configured({ KEYVAL_CONFIG: join(folder, 'node.json') });
@@ -68,14 +68,14 @@ test('a path in a configuration file is relative to its folder', async (t) => {
   t.like(JSON.parse(printedConfiguration(found)), { 'on-loss': 'load', 'store-mode': 'behind' });
 });
 
-test('a path that cannot be a store is told at the start', async (t) => {
+test('startNode rejects a SQLite path that is a folder or whose folder does not exist', async (t) => {
   const data = folderOf(t);
   const start = (path: string) => startNode({ port: 0, data, store: `sqlite:${path}`, logLevel: 'silent' });
   await t.throwsAsync(start(`${data}/gone/keys.db`), { code: 'KV_USAGE', message: /gone does not exist; create it/ });
   await t.throwsAsync(start(data), { code: 'KV_USAGE', message: /is a folder, not a file/ });
 });
 
-test('S21: the progress file ends with the last write, and is no stranger in the state directory', async (t) => {
+test('S21: the progress file holds the last write, and does not make the state directory look used', async (t) => {
   const directory = StateDirectory.open(folderOf(t));
   t.teardown(() => directory.close());
   const file = new DiskProgressFile(directory.path);

@@ -1,4 +1,4 @@
-/** PostgreSQL as a store: what all stores do, several writers, and what may happen to a server. */
+/** The PostgreSQL store: the common store tests, concurrent writers, and failures of the server. */
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { type AddressInfo, connect, createServer } from 'node:net';
@@ -34,7 +34,7 @@ ava.before(async () => {
 });
 ava.after.always(() => server?.close());
 
-/** A schema is made much faster than a database. */
+/** Creates an empty schema for one test, which is much faster than creating a database. */
 async function siteOf(t: ExecutionContext): Promise<Site> {
   schemas += 1;
   const url = `${server.url()}?options=-csearch_path%3Ds${schemas}`;
@@ -44,7 +44,7 @@ async function siteOf(t: ExecutionContext): Promise<Site> {
   return { url, folder: folderOf(t), sql };
 }
 
-/** A transaction that stays open after `text`. */
+/** Runs `text` in a transaction and leaves the transaction open. */
 async function holding(t: ExecutionContext, site: Site, text: string): Promise<pg.Client> {
   const client = new pg.Client(site.url);
   await client.connect();
@@ -59,7 +59,7 @@ async function untilWaiting(site: Site, count: number): Promise<void> {
 
 compliance(siteOf, test);
 
-test('S9: nodes make the tables at the same time, and one cluster gets them', async (t) => {
+test('S9: if nodes of two clusters create the tables concurrently, exactly one cluster becomes the owner', async (t) => {
   const site = await siteOf(t);
   const gate = await holding(t, site, 'CREATE TABLE keyval_store ()');
   const all = Promise.all(
@@ -75,7 +75,7 @@ test('S9: nodes make the tables at the same time, and one cluster gets them', as
   t.regex((await all).join(), /^(open,open,unfit,unfit|unfit,unfit,open,open)$/);
 });
 
-test('S6: the first claim of the highest epoch writes', async (t) => {
+test('S6: only the node that first claimed a partition in the highest epoch can write it', async (t) => {
   const site = await siteOf(t);
   const one = await opened(t, site);
   const two = await opened(t, site, { incarnation: 'two' });
@@ -88,7 +88,7 @@ test('S6: the first claim of the highest epoch writes', async (t) => {
   await holds(t, one, [B]);
 });
 
-test('S7: a claim waits for a batch under way; beats do not, and few pages are packed meanwhile', async (t) => {
+test('S7: a blocked batch delays a claim but not heartbeats, and only a few of its pages are encoded ahead', async (t) => {
   const site = await siteOf(t);
   const [one, again] = [await opened(t, site), await opened(t, site)];
   const gate = await holding(t, site, 'LOCK keyval_keys');
@@ -109,7 +109,7 @@ test('S7: a claim waits for a batch under way; beats do not, and few pages are p
   t.deepEqual(await marks, [1]);
 });
 
-test('S7, S23: a batch has time limits and is synced, whatever is usual in the database', async (t) => {
+test("S7, S23: a batch uses its own timeouts and a synchronous commit, regardless of the session's defaults", async (t) => {
   const site = await siteOf(t);
   const store = await opened(t, { ...site, url: `${site.url}%20-csynchronous_commit%3Doff` });
   const names = ['synchronous_commit', 'statement_timeout', 'idle_in_transaction_session_timeout', 'tcp_user_timeout'];
@@ -120,7 +120,7 @@ test('S7, S23: a batch has time limits and is synced, whatever is usual in the d
   t.deepEqual(await site.sql('SELECT seen FROM keyval_keys'), ['on 30s 50s 30000']);
 });
 
-test('S13: refused rows are named and lose their former rows; all others are written', async (t) => {
+test('S13: rows that the database rejects are reported and their previous versions deleted, and all others are written', async (t) => {
   const site = await siteOf(t);
   const store = await opened(t, site);
   await store.write(batchOf(step(0, [A, B, C])));
@@ -140,7 +140,7 @@ test('S13: refused rows are named and lose their former rows; all others are wri
   await holds(t, store, [C, ...good]);
 });
 
-test('S13: a refused row of a small batch does not stop its other rows and removals', async (t) => {
+test('S13: a rejected row in a small batch does not prevent its other writes and removals', async (t) => {
   const site = await siteOf(t);
   const store = await opened(t, site);
   await store.write(batchOf(step(0, [A, B])));
@@ -150,7 +150,7 @@ test('S13: a refused row of a small batch does not stop its other rows and remov
   await holds(t, store, [C]);
 });
 
-test('S13: a full disk is no fault of a row, and a read-only database can be read', async (t) => {
+test('S13: a full disk fails the batch instead of rejecting a row, and a read-only database can be read', async (t) => {
   const site = await siteOf(t);
   const store = await opened(t, site);
   await store.write(batchOf(step(0, [A])));
@@ -163,7 +163,7 @@ test('S13: a full disk is no fault of a row, and a read-only database can be rea
   await holds(t, standby, [A]);
 });
 
-test('S9: nodes that serve count up their rows, and old rows go', async (t) => {
+test('S9: a serving node increments its heartbeat row and deletes old rows', async (t) => {
   const site = await siteOf(t);
   const store = await opened(t, site);
   await site.sql(`INSERT INTO keyval_nodes VALUES ('old', 'x', 5, 0), ('recent', 'y', 7, ${Date.now()})`);
@@ -276,7 +276,7 @@ test('S23: a backup finds tables further down the search path with SELECT alone,
   t.regex(warnings.join(), /^with sslmode=allow the connection may be unencrypted/);
 });
 
-test('S7: calls to a database that hangs end, and so does closing', async (t) => {
+test('S7: calls to a database that hangs time out, and close() still returns', async (t) => {
   const site = await siteOf(t);
   let hangs = false;
   const relay = createServer((near) => {
@@ -294,7 +294,7 @@ test('S7: calls to a database that hangs end, and so does closing', async (t) =>
   const relayed = { ...site, url: site.url.replace(`:${server.port}/`, `:${(relay.address() as AddressInfo).port}/`) };
   const patient = await opened(t, relayed);
   const hasty = storeOf(t, relayed, { limits: { replyMs: 700 } });
-  // On a busy machine it may time out before anything hangs.
+  // On a busy machine, opening the store may time out even before the relay hangs.
   while (await hasty.open(USER).catch(() => true));
   hangs = true;
   await fails(t, hasty.write(batchOf(step(0, [A]))), 'transient', /no reply within 700 ms/);
@@ -302,13 +302,13 @@ test('S7: calls to a database that hangs end, and so does closing', async (t) =>
   await Promise.all([fails(t, marksOf(patient), 'transient', /closed/), patient.close()]);
 });
 
-test('a thread that is silent beyond its limit is given up', async (t) => {
+test("a call fails if the store's worker thread is silent for longer than its limit", async (t) => {
   const site = await siteOf(t);
   await holding(t, site, 'CREATE TABLE keyval_store ()');
   await fails(t, opened(t, site, { limits: { silenceMs: 1 } }), 'transient', /worker thread was blocked/);
 });
 
-test('S23: a server that has crashed is connected to anew', async (t) => {
+test('S23: the store reconnects after the server has crashed and restarted', async (t) => {
   const store = await opened(t, await siteOf(t));
   await store.write(batchOf(step(0, [A])));
   await store.beat(true);

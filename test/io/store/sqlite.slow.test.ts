@@ -1,4 +1,4 @@
-/** SQLite as a store: what all stores do, and what may happen to a file. */
+/** The SQLite store: the common store tests, and locked, foreign, corrupt and deleted files. */
 import { execFile } from 'node:child_process';
 import { readFileSync, rmSync, statSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -25,7 +25,7 @@ import {
 
 compliance(async (t) => siteOf(t));
 
-test('S22: the files are private, and every commit is synced', async (t) => {
+test('S22: only the owner can access the SQLite files, and every commit is synced', async (t) => {
   const { path } = siteOf(t);
   const database = new Sqlite(new SqliteFile(path, 0), false, () => {});
   t.teardown(() => database.close());
@@ -34,7 +34,7 @@ test('S22: the files are private, and every commit is synced', async (t) => {
   for (const end of ['', '-wal', '.lock']) t.is(statSync(path + end).mode & 0o777, 0o600);
 });
 
-test('S22: a large WAL is moved into the file between batches', async (t) => {
+test('S22: a large WAL is checkpointed between batches', async (t) => {
   const site = siteOf(t);
   const store = await opened(t, site);
   await store.write(batchOf(step(0, manyRows(65, 2 ** 20))));
@@ -42,7 +42,7 @@ test('S22: a large WAL is moved into the file between batches', async (t) => {
   t.true(statSync(`${site.path}-wal`).size <= 2 ** 26);
 });
 
-test('S22: a batch that finds no room leaves nothing, and the next is written', async (t) => {
+test('S22: a batch that runs out of disk space leaves no rows, and the next batch is written', async (t) => {
   const program = [process.execPath, join(import.meta.dirname, 'support/small-disk.ts'), siteOf(t).url];
   const { stdout, stderr } = await promisify(execFile)('sh', ['-c', 'ulimit -f 1000; exec "$@"', 'sh', ...program]);
   t.like(JSON.parse(stdout), { category: 'transient', rows: [A], damage: null });
@@ -50,7 +50,7 @@ test('S22: a batch that finds no room leaves nothing, and the next is written', 
   t.is(stderr, '');
 });
 
-test('S22: another writer is a transient failure', async (t) => {
+test('S22: a batch fails with a transient error while another program writes to the file', async (t) => {
   const site = siteOf(t);
   const store = await opened(t, site);
   using other = new DatabaseSync(site.path);
@@ -61,7 +61,7 @@ test('S22: another writer is a transient failure', async (t) => {
   await holds(t, store, [B]);
 });
 
-test('S9: a file has one node, by whatever name; a holder that may be ending is waited for', async (t) => {
+test('S9: a second node cannot open a locked file, even through a link, and the error is transient at first', async (t) => {
   const site = siteOf(t);
   const holder = await opened(t, site);
   symlinkSync(site.path, `${site.path}2`);
@@ -78,7 +78,7 @@ test('S9: a file has one node, by whatever name; a holder that may be ending is 
   await next.open(USER);
 });
 
-test('a foreign file is refused and left as it is', async (t) => {
+test("another program's database or a text file is rejected and left unchanged", async (t) => {
   const [database, text] = [siteOf(t), siteOf(t)];
   await database.sql('CREATE TABLE orders (id)');
   writeFileSync(text.path, 'a letter\n'.repeat(200));
@@ -89,7 +89,7 @@ test('a foreign file is refused and left as it is', async (t) => {
   t.deepEqual(contents(), before);
 });
 
-test('S24: a file with a ruined page gives the rows before it, and is set aside', async (t) => {
+test('S24: a file with a corrupt page yields the rows before that page, and can be renamed and replaced', async (t) => {
   const site = siteOf(t);
   const first = await opened(t, site);
   await first.write(batchOf(step(0, manyRows(400, 200))));
@@ -125,7 +125,7 @@ test('S24: a corrupt key that misdirects lookups hides no other row', async (t) 
   }
 });
 
-test('S24: a file that is removed under a node is not written on', async (t) => {
+test('S24: a write fails if the file was deleted while the node was running, and a new file can be created', async (t) => {
   const site = siteOf(t);
   const store = await opened(t, site);
   rmSync(site.path);
@@ -136,7 +136,7 @@ test('S24: a file that is removed under a node is not written on', async (t) => 
   t.deepEqual(await site.sql('SELECT CAST(key AS text) FROM keyval_keys'), ['b']);
 });
 
-test('S19: a copy is dropped with its mark, after its newer rows are rescued', async (t) => {
+test('S19: dropping a stored partition first rescues its newer rows, then deletes its rows and watermark', async (t) => {
   const site = siteOf(t);
   const store = await opened(t, site);
   await store.write(batchOf(step(0, [A, C]), step(0, [B], { partition: 1 })));

@@ -1,4 +1,4 @@
-/** The thread itself: where it logs in, and what it says there while this thread stands in a loop. */
+/** The liveness thread: its logins to peers, and the stall reports that it sends while the main thread is blocked. */
 import { EventEmitter, once } from 'node:events';
 import test, { type ExecutionContext } from 'ava';
 import type { Channel, ChannelHandler } from '../../../src/base/ports.ts';
@@ -33,7 +33,7 @@ const hello: HelloFields = {
   },
 };
 
-/** A node that lets in whoever proves the secret, and keeps what is said. */
+/** A fake node that accepts logins with the right secret and records the frames that it receives. */
 class Listener {
   readonly frames: DecodedFrame[] = [];
   connections = 0;
@@ -83,7 +83,7 @@ class Listener {
     }
   }
 
-  /** Resolves when it is so. */
+  /** Resolves once the condition is true. */
   async until(isSo: () => boolean): Promise<void> {
     while (!isSo()) await once(this.#news, 'news');
   }
@@ -96,7 +96,7 @@ class Listener {
 interface Threaded {
   readonly thread: LivenessThread;
   readonly failures: string[];
-  /** Resolves with the first of them. */
+  /** Resolves with the first failure. */
   readonly failed: Promise<string>;
 }
 
@@ -122,7 +122,7 @@ function standInLoop(forMs: number): void {
   while (performance.now() < until);
 }
 
-test('while this thread stands in a loop the other tells so, to everybody, having proved the secret', async (t) => {
+test('while the main thread is blocked, the liveness thread sends stall reports to every peer that it has logged in to', async (t) => {
   const listeners = await Promise.all([0, 1].map((at) => Listener.on(t, PORT + at)));
   const { thread, failures } = threaded(t);
   thread.ticked();
@@ -144,7 +144,7 @@ test('while this thread stands in a loop the other tells so, to everybody, havin
   t.deepEqual(failures, []);
 });
 
-test('who does not know the secret is told nothing', async (t) => {
+test('the liveness thread sends no stall reports to a node with a different secret', async (t) => {
   const listener = await Listener.on(t, PORT + 2, new TextEncoder().encode('another'));
   const { thread } = threaded(t);
   thread.peers([`127.0.0.1:${PORT + 2}`], hello);
@@ -152,7 +152,7 @@ test('who does not know the secret is told nothing', async (t) => {
   t.deepEqual(listener.named('STLL'), []);
 });
 
-test('who is no peer any more is told no more, nor is anybody after the end', async (t) => {
+test('the liveness thread disconnects from a removed peer, and from all peers when it is closed', async (t) => {
   const [left, last] = [await Listener.on(t, PORT + 3), await Listener.on(t, PORT + 4)];
   const { thread, failures } = threaded(t);
   thread.peers([`127.0.0.1:${PORT + 3}`, `127.0.0.1:${PORT + 4}`], hello);
@@ -167,7 +167,7 @@ test('who is no peer any more is told no more, nor is anybody after the end', as
   t.deepEqual(failures, [], 'it was meant to end');
 });
 
-test('a thread that fails is told once, and does not take the node along', async (t) => {
+test('a liveness thread that fails is reported once and does not crash the node', async (t) => {
   const { thread, failures, failed } = threaded(t, new URL('../helpers/no-such-worker.ts', import.meta.url).href);
   thread.peers(['127.0.0.1:1'], hello);
   t.regex(await failed, /no-such-worker/);

@@ -1,11 +1,11 @@
-/** Threads start whatever the program was started with: each of them fails by itself under these options. */
+/** Worker threads must start even if the process has Node.js options that would crash a thread that inherits them. */
 import { spawn } from 'node:child_process';
 import { text } from 'node:stream/consumers';
 import test from 'ava';
 
 const source = new URL('../../../src/', import.meta.url).href;
 
-/** Says what became of each thread, and ends. */
+/** A program that prints the outcome of starting each kind of thread, and then exits. */
 const program = `
   import { createServer } from 'node:net';
   import { setTimeout } from 'node:timers/promises';
@@ -39,10 +39,10 @@ const program = `
 `;
 
 for (const [how, args, options] of [
-  ['a program given as text', ['--input-type=module'], ''],
-  ['the same by NODE_OPTIONS', [], '--input-type=module'],
+  ['on its command line', ['--input-type=module'], ''],
+  ['in NODE_OPTIONS', [], '--input-type=module'],
 ] as const) {
-  test(how, async (t) => {
+  test(`the pool, liveness and renewal threads start in a process that has --input-type ${how}`, async (t) => {
     const child = spawn(process.execPath, [...args, '--eval', program], {
       stdio: ['ignore', 'pipe', 'inherit'],
       env: { ...process.env, NODE_OPTIONS: options },

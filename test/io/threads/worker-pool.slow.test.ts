@@ -1,4 +1,4 @@
-/** Worker threads: what they give back, which memory moves, and what becomes of tasks whose thread dies. */
+/** The worker pool: task results, the transfer of memory, and tasks whose thread dies. */
 import test, { type ExecutionContext } from 'ava';
 import { parseRows } from '../../../src/bulk/ndjson-rows.ts';
 import { runTask, type TaskKind, WORKER_BYTES_MIN } from '../../../src/bulk/tasks.ts';
@@ -21,7 +21,7 @@ function pooled(t: ExecutionContext, options: Partial<WorkerPoolOptions> = {}): 
   return { pool, failures };
 }
 
-/** Large enough for a thread; for a failing worker the first byte says how it ends. */
+/** Returns an input that is large enough to be offloaded. Its first byte tells the failing worker how to end. */
 function input(kind: TaskKind, first = 0): Uint8Array<ArrayBuffer> {
   const bytes = new Uint8Array(WORKER_BYTES_MIN[kind]);
   bytes[0] = first;
@@ -30,7 +30,7 @@ function input(kind: TaskKind, first = 0): Uint8Array<ArrayBuffer> {
 
 const text = new TextEncoder().encode(`{"key":"k","value":"${'v'.repeat(100)}","ttlMs":5}\nwrong\n`.repeat(5000));
 
-test('a thread does what the caller would have done', async (t) => {
+test('a task returns the same result on a worker thread as on the calling thread', async (t) => {
   const { pool } = pooled(t);
   const expected = parseRows(text);
   t.deepEqual(await pool.run('parseRows', text.slice()), expected);
@@ -41,7 +41,7 @@ test('a thread does what the caller would have done', async (t) => {
   t.true(pool.stats.runMs.max > 0 && pool.stats.queueMs.max > 0);
 });
 
-test('the input moves to the thread: no copy of it stays', async (t) => {
+test('the input of a task is transferred to the worker thread instead of being copied', async (t) => {
   const { pool } = pooled(t);
   const given = text.slice();
   const running = pool.run('parseRows', given);
@@ -49,7 +49,7 @@ test('the input moves to the thread: no copy of it stays', async (t) => {
   t.is(given.length, 0);
 });
 
-test('small tasks, and all without threads, are done at once', async (t) => {
+test('small tasks, and all tasks of a pool without threads, run on the calling thread', async (t) => {
   const small = pooled(t).pool;
   const none = pooled(t, { threadsMax: 0 }).pool;
   t.is((await small.run('sha256', new Uint8Array(10))).length, 32);
@@ -65,7 +65,7 @@ for (const [ending, what] of [
   [Ending.memory, 'is out of memory'],
   [Ending.error, 'throws'],
 ] as const) {
-  test(`a thread ${what}: its task fails, those behind it go on`, async (t) => {
+  test(`if a worker thread ${what}, its task fails and the queued tasks still complete`, async (t) => {
     const { pool, failures } = pooled(t, { filename: failing });
     const first = pool.run('sha256', input('sha256'));
     const bad = t.throwsAsync(pool.run('sha256', input('sha256', ending)), failure);
@@ -78,24 +78,24 @@ for (const [ending, what] of [
   });
 }
 
-test('threads that do not start: tasks fail and none hangs', async (t) => {
+test('if worker threads cannot start, all tasks fail instead of hanging', async (t) => {
   const { pool, failures } = pooled(t, { filename: broken, threadsMax: 2 });
   const tasks = [1, 2, 3].map(() => t.throwsAsync(pool.run('sha256', input('sha256')), failure));
   await Promise.all(tasks);
   t.true(failures.length > 0);
 });
 
-test('a queue that is full refuses', async (t) => {
+test('the pool rejects tasks with KV_OVERLOADED when its queue is full', async (t) => {
   const { pool } = pooled(t, { filename: failing });
   const all = Array.from({ length: 70 }, () => pool.run('sha256', input('sha256')));
   const ended = await Promise.allSettled(all);
   const refused = ended.filter((one) => one.status === 'rejected');
-  t.is(refused.length, 5); // one runs, 64 wait
+  t.is(refused.length, 5); // Of the 70 tasks, one runs and 64 are queued.
   for (const { reason } of refused) t.is((reason as KeyvalError).code, 'KV_OVERLOADED');
   t.like(pool.stats, { tasks: 65, refused: 5 });
 });
 
-test('close ends what runs and what waits', async (t) => {
+test('closing the pool rejects running, queued and later tasks with KV_STOPPING', async (t) => {
   const { pool } = pooled(t, { filename: failing });
   await pool.run('sha256', input('sha256'));
   const stuck = [Ending.wait, Ending.answer].map((first) =>

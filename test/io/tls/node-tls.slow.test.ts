@@ -1,4 +1,4 @@
-/** TLS of real nodes: between them, turned on while they run, with files that change. Ports 26770 to 26773. */
+/** TLS between real nodes, enabling it in a running cluster, and reloading its files. Ports 26770 to 26773. */
 import { once } from 'node:events';
 import { copyFileSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -30,37 +30,40 @@ function said(run: Run, text: RegExp): Promise<Record<string, unknown>> {
   return run.until(() => run.log.find(({ message }) => text.test(`${message}`)));
 }
 
-/** Of the connections from and to other nodes. */
+/** Returns whether each connection between nodes uses TLS. */
 async function encrypted(client: Client, peers: readonly string[]): Promise<unknown[]> {
   const all = (await client.connections()).flatMap((node) => node.connections);
   return all.filter(({ name }) => peers.includes(name.split(' ')[0] as string)).map(({ tls }) => tls);
 }
 
-test.serial('a running cluster goes over to TLS in two rounds, with all its keys and all its links', async (t) => {
-  t.timeout(180_000);
-  const peers = peersOn(26_770);
-  const start = (at: number, more: NodeOptions): Promise<RunningNode> =>
-    readyNode(t, { peers, listen: peers[at] as string, partitions: 4, data: join(own.folder, `${at}`), ...more });
-  const nodes = await Promise.all(peers.map((_, at) => start(at, {})));
-  let count = 0n;
-  for (const tls of ['allow', 'require'] as const) {
-    await using client = await connect(peers, { ...patient, tls: tls === 'require' && { caFile: authority.cert } });
-    for (const at of [1, 0, 2]) {
-      await nodes[at]?.close();
-      const node = await start(at, { ...options, tls, new: false });
-      nodes[at] = node;
-      await using inside = await node.client({ ...patient, name: 'inside' });
-      count += 2n;
-      await client.incr('count');
-      t.is(BigInt(await inside.incr('count')), count);
+test.serial(
+  'two rolling restarts migrate a cluster to TLS without losing writes, and encrypt all its links',
+  async (t) => {
+    t.timeout(180_000);
+    const peers = peersOn(26_770);
+    const start = (at: number, more: NodeOptions): Promise<RunningNode> =>
+      readyNode(t, { peers, listen: peers[at] as string, partitions: 4, data: join(own.folder, `${at}`), ...more });
+    const nodes = await Promise.all(peers.map((_, at) => start(at, {})));
+    let count = 0n;
+    for (const tls of ['allow', 'require'] as const) {
+      await using client = await connect(peers, { ...patient, tls: tls === 'require' && { caFile: authority.cert } });
+      for (const at of [1, 0, 2]) {
+        await nodes[at]?.close();
+        const node = await start(at, { ...options, tls, new: false });
+        nodes[at] = node;
+        await using inside = await node.client({ ...patient, name: 'inside' });
+        count += 2n;
+        await client.incr('count');
+        t.is(BigInt(await inside.incr('count')), count);
+      }
+      // Each node has a control, a bulk and a liveness connection from each other node.
+      await eventually(async () => (await encrypted(client, peers)).length === 18);
+      t.deepEqual(new Set(await encrypted(client, peers)), new Set([true]));
     }
-    // Each node has a control, a bulk and a liveness link of each other one.
-    await eventually(async () => (await encrypted(client, peers)).length === 18);
-    t.deepEqual(new Set(await encrypted(client, peers)), new Set([true]));
-  }
-});
+  },
+);
 
-test('a peer without TLS is refused on require and warned of on allow', async (t) => {
+test('a peer without TLS is rejected with --tls require and causes a warning with --tls allow', async (t) => {
   const peers = peersOn(26_771);
   await startedNode(t, { peers, listen: peers[2] });
   const start = (listen: string, tls: string): Run =>
@@ -73,7 +76,7 @@ test('a peer without TLS is refused on require and warned of on allow', async (t
   });
 });
 
-test('a node joins by a name of DNS a node whose certificate names no IP address', async (t) => {
+test("a node joins through a DNS name even if the other node's certificate lists no IP address", async (t) => {
   const dns = await DnsServer.start(t, { 'kv.test': { A: ['127.0.0.1'] } });
   const files = {
     ...filesOf(authority.node(['kv.test', 'localhost'], 1)),
@@ -87,7 +90,7 @@ test('a node joins by a name of DNS a node whose certificate names no IP address
   t.is((await client.status()).nodes.length, 2);
 });
 
-test('renewed files are taken, bad ones leave the former in force, and connections stay', async (t) => {
+test('a node reloads renewed TLS files, ignores invalid ones and closes no connection', async (t) => {
   using files = new Certificates();
   const { tlsCert, tlsKey, tlsCa } = files.options;
   const { run, address } = await servingNode(t, files.args);
@@ -113,7 +116,7 @@ test('renewed files are taken, bad ones leave the former in force, and connectio
   client.removeAllListeners('status');
 });
 
-test('half a hello and a damaged one are closed, and named in the log', async (t) => {
+test('a truncated or corrupt ClientHello closes the connection and is logged', async (t) => {
   const { run, address } = await servingNode(t, own.args);
   const hello = await clientHello();
   const cases = [
@@ -128,7 +131,7 @@ test('half a hello and a damaged one are closed, and named in the log', async (t
   }
 });
 
-test('a node does not start with files that its callers would refuse', async (t) => {
+test('a node does not start with incomplete TLS options or with files that its clients would reject', async (t) => {
   const peers = peersOn(26_770);
   const mistakes: readonly (readonly [NodeOptions, RegExp])[] = [
     [{ tls: 'require' }, /^--tls needs --tls-cert and --tls-key/],

@@ -1,4 +1,4 @@
-/** Whom a caller takes for a node. */
+/** The certificates that a client accepts from a node. */
 import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -17,7 +17,7 @@ const { authority } = own;
 test.after.always(() => own[Symbol.dispose]());
 const deaf = { received: (): void => undefined, drained: (): void => undefined, ended: (): void => undefined };
 
-/** Calls a server with that certificate, as `--tls allow` does: no refusal may end in plain text. */
+/** Connects to a server with this certificate. Plaintext is allowed, but a rejection must never fall back to it. */
 async function call({ cert, key }: Issued, as: Partial<Address> = {}, ca = authority.cert): Promise<unknown> {
   const server = new TlsServer({ cert: readFileSync(cert, 'utf8'), key: readFileSync(key, 'utf8') }, false);
   const acceptor = await listen({ host: '127.0.0.1', port: 0 }, () => deaf, null, null, server);
@@ -33,7 +33,7 @@ async function call({ cert, key }: Issued, as: Partial<Address> = {}, ca = autho
 
 const refusal = (message: RegExp): object => ({ code: 'KV_TLS', message });
 
-test('the certificate must name the host, or the name that led to it', async (t) => {
+test("a node's certificate must be valid for its host or for the DNS name through which it was discovered", async (t) => {
   const issued = authority.node(['localhost', 'kv.test'], 1);
   t.true(await call(issued, { host: 'localhost' }));
   t.true(await call(issued, { foundAs: 'kv.test' }));
@@ -41,7 +41,7 @@ test('the certificate must name the host, or the name that led to it', async (t)
   await t.throwsAsync(call(issued, { foundAs: 'other.test' }), refusal(/is not valid for/));
 });
 
-test('an expired certificate and one of another authority are refused', async (t) => {
+test('a client rejects a certificate that has expired or is signed by another CA', async (t) => {
   using foreign = new Certificates();
   await t.throwsAsync(call(foreign.authority.node(['127.0.0.1'], 1)), refusal(/not signed by an authority/));
   const expired = authority.node(['expired', '127.0.0.1'], 0);
@@ -50,7 +50,7 @@ test('an expired certificate and one of another authority are refused', async (t
 });
 
 needs('openssl')(
-  "a client's certificate passes for no node, even with a host's name and no stated purpose",
+  "a client's certificate is rejected as a node's, even if it has a host name and no key usage",
   async (t) => {
     const host = 'localhost';
     const issued = authority.client(host, 1);
@@ -61,7 +61,7 @@ needs('openssl')(
   },
 );
 
-test('a handshake that is not answered ends with its time', async (t) => {
+test('a TLS handshake times out if the server does not reply', async (t) => {
   const acceptor = await listen({ host: '127.0.0.1', port: 0 }, () => deaf);
   t.teardown(() => acceptor.close());
   const transport = tcpTransportOf(null, { texts: {}, files: { ca: authority.cert }, allowsPlain: true });

@@ -1,4 +1,4 @@
-/** The bounds on handshakes. Sockets are streams in memory, so that turns can be counted. */
+/** The limits on TLS handshakes. Sockets are in-memory streams, so that event-loop turns can be counted. */
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
@@ -23,7 +23,7 @@ function silentCaller(t: ExecutionContext, server: TlsServer, remoteAddress: str
   return socket;
 }
 
-/** Gives the options with which to connect. */
+/** Starts an echo server and returns the options for connecting to it. */
 async function echoing(t: ExecutionContext, server: TlsServer) {
   const acceptor = await listen(
     { host: '127.0.0.1', port: 0 },
@@ -36,7 +36,7 @@ async function echoing(t: ExecutionContext, server: TlsServer) {
   return { ...acceptor.address, ca: read(own.options.tlsCa) };
 }
 
-test('one handshake begins in a turn, and hosts take turns', async (t) => {
+test('the server starts one handshake per event-loop turn and alternates between client hosts', async (t) => {
   const server = new TlsServer(texts, true);
   const sockets = ['crowd', 'crowd', 'crowd', 'other'].map((host) => silentCaller(t, server, host));
   for (const begun of [[0], [0, 3], [0, 1, 3], [0, 1, 2, 3]]) {
@@ -48,7 +48,7 @@ test('one handshake begins in a turn, and hosts take turns', async (t) => {
   }
 });
 
-test('handshakes beyond the bound push out the oldest under way, and no finished one', async (t) => {
+test('handshakes above the limit evict the oldest pending handshake, but no established connection', async (t) => {
   const server = new TlsServer(texts, true);
   const finished = connect(await echoing(t, server));
   t.teardown(() => finished.destroy());
@@ -67,7 +67,7 @@ test('handshakes beyond the bound push out the oldest under way, and no finished
 });
 
 for (const maxVersion of ['TLSv1.2', 'TLSv1.3'] as const) {
-  test(`${maxVersion}: sessions are resumed only where no client certificate counts, also after a renewal`, async (t) => {
+  test(`${maxVersion} sessions are resumed only if the server requests no client certificates, also after a renewal`, async (t) => {
     const resumes = async (server: TlsServer): Promise<boolean> => {
       const options = { ...(await echoing(t, server)), maxVersion };
       const first = connect(options).resume();

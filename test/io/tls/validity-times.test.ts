@@ -5,7 +5,7 @@ import test from 'ava';
 import { validityTimes } from '../../../src/io/tls/node-certificate.ts';
 import { Certificates } from '../../../tools/certificates.ts';
 
-test('they are the start and end of the certificate and its authority, and a damaged file has none', (t) => {
+test('validityTimes returns the start and expiry of the certificate and its CA, and nothing for a corrupt file', (t) => {
   using certificates = new Certificates();
   const { authority } = certificates;
   const cert = readFileSync(authority.node(['localhost'], 1).cert, 'utf8');

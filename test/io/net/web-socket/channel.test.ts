@@ -77,7 +77,7 @@ for (const [from, to] of [
     const original = Buffer.from(bytes);
     receiver.channel.pause();
     t.false(sender.channel.write(bytes));
-    // The pong queues up after the data, and the sender must still be told when all is written.
+    // The pong is queued after the data, and the sender must still be notified when everything is written.
     receiver.channel.ping();
     receiver.channel.write(Uint8Array.of(1));
     await until(() => sender.bytes === 1);
@@ -88,7 +88,7 @@ for (const [from, to] of [
     t.true(bytes.equals(original), 'masking does not change the bytes of the caller');
   });
 
-  test(`the ${from} ends the channel after its last bytes, and each side is told once`, async (t) => {
+  test(`when the ${from} ends the channel, its last bytes arrive and each side is notified once`, async (t) => {
     const { [from]: sender, [to]: receiver } = await pair(t);
     t.true(sender.channel.write(Uint8Array.of(1, 2, 3)));
     sender.channel.end();
@@ -131,7 +131,7 @@ for (const [status, message] of [
   [502, /got 502; check that the proxy can reach a node/],
   [null, /^no WebSocket handshake within 1000 ms$/],
 ] as const) {
-  test(`a server that replies with ${status ?? 'nothing'} is reported`, async (t) => {
+  test(`connecting fails with an explanation if the server replies to the handshake with ${status ?? 'nothing'}`, async (t) => {
     const server = createServer((_, response) => status && response.writeHead(status).end('<html>'));
     await once(server.listen(0, '127.0.0.1'), 'listening');
     t.teardown(() => server.close().closeAllConnections());

@@ -259,7 +259,7 @@ const AS_IN_PSQL: readonly Case[] = [
 ];
 
 for (const [index, one] of AS_IN_PSQL.entries())
-  test(`as in psql, case ${index + 1}: postgres://${one[0]}`, async (t) => {
+  test(`keyval has the same outcome as psql in case ${index + 1}: postgres://${one[0]}`, async (t) => {
     const [url, outcome, setup] = one;
     const env = environmentOf(t, setup);
     const args = ['-XAtw', '-c', SESSION, fill(`postgres://${url}`)];
@@ -290,7 +290,8 @@ const WITHOUT_PSQL: readonly Case[] = [
 ];
 
 for (const one of WITHOUT_PSQL)
-  test(`keyval alone: postgres://${one[0]}`, (t) => checkKeyval(t, one, environmentOf(t, one[2])));
+  test(`keyval connects or fails as specified for a URL that psql treats differently: postgres://${one[0]}`, (t) =>
+    checkKeyval(t, one, environmentOf(t, one[2])));
 
 for (const [url, database] of [
   ['app@{replica},{host}/main', 'main'],

@@ -1,4 +1,4 @@
-/** What every real store does (src/durable/store-port.ts). */
+/** The tests that every implementation of src/durable/store-port.ts must pass. */
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { readdirSync, readFileSync } from 'node:fs';
@@ -37,7 +37,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
   const test = (title: string, run: (t: ExecutionContext, site: Site) => Promise<void>): void =>
     declare(title, async (t) => run(t, await siteOf(t)));
 
-  test('S1: differences move rows and marks, which outlive the node', async (t, site) => {
+  test('S1: incremental batches update rows and watermarks, which survive reopening the store', async (t, site) => {
     const store = await opened(t, site);
     const result = await store.write(
       batchOf(step(0, [A, B]), step(0, [], { partition: 1 }), step(0, [A], { partition: 2 })),
@@ -58,14 +58,14 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     await holds(t, next, [again, C]);
     await holds(t, next, [A], 2);
     t.deepEqual(await next.read(3, () => t.fail()), { mark: null, damage: null });
-    // As docs/reference/store-format.md lays it out.
+    // These bytes are the row in the layout of docs/reference/store-format.md.
     const checksum = crc32(
       Buffer.from('0002 0001 00000003 b2d05e00 00000001 000000000000 61 6f6e65'.replaceAll(' ', ''), 'hex'),
     );
     t.deepEqual(await site.sql('SELECT checksum FROM keyval_keys WHERE partition = 2'), [String(checksum)]);
   });
 
-  test('S18: a batch without rows changes the times of a mark and keeps its revision', async (t, site) => {
+  test('S18: a batch without rows updates the times of a watermark and retains its revision', async (t, site) => {
     const store = await opened(t, site);
     await store.write(batchOf(step(0, [A])));
     const to = { ...markOf(1, 1), logMs: 11_000, unixMs: 1.8e12 + 10_000 };
@@ -73,7 +73,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     t.deepEqual(await store.read(0, () => undefined), { mark: to, damage: null });
   });
 
-  test('S1: a batch that is given up, or whose thread dies, leaves nothing', async (t, site) => {
+  test('S1: a batch that is aborted, or whose worker thread dies, leaves no rows and no watermark', async (t, site) => {
     const started = once(process, 'worker');
     const store = await opened(t, site);
     const [worker] = (await started) as [Worker];
@@ -97,7 +97,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     await holds(t, store, rows);
   });
 
-  test('S6: a part that starts from another mark is left out, and no other', async (t, site) => {
+  test('S6: a batch skips only the partitions whose stored watermark differs from the expected one', async (t, site) => {
     const store = await opened(t, site);
     await store.write(batchOf(step(0, [A])));
     const { leftOut } = await store.write(
@@ -109,7 +109,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     await holds(t, store, [C], 1);
   });
 
-  test('any bytes, long keys, empty and largest values come back; pieces go with their values', async (t, site) => {
+  test('binary and long keys and empty and maximum-size values are read back intact, and chunks are deleted with their value', async (t, site) => {
     const store = await opened(t, site);
     const long = `l${noise(65_533)}`;
     const rows: Row[] = [
@@ -138,7 +138,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     t.deepEqual(await site.sql('SELECT count(*) FROM keyval_pieces'), ['0']);
   });
 
-  test('S3: a comparison writes what differs in any field, deletes the rest, and leaves equal rows alone', async (t, site) => {
+  test('S3: a comparison rewrites rows that differ in any field, deletes stale rows and does not touch equal ones', async (t, site) => {
     const store = await opened(t, site);
     await store.write(batchOf(step(0, [A, B, C, ['d', 'v', 1], ...manyRows(6000, 1)])));
     await site.sql('CREATE TABLE written (length integer)');
@@ -155,7 +155,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     t.deepEqual(await site.sql('SELECT length FROM written ORDER BY length'), ['1', '3', '5']);
   });
 
-  test('S24: changed and missing rows are found, and a comparison repairs them', async (t, site) => {
+  test('S24: corrupt and missing rows are detected, and a comparison repairs them', async (t, site) => {
     const store = await opened(t, site);
     const rows: Row[] = [A, C, ['large', noise(MIB + 1), 1]];
     await store.write(batchOf(step(0, rows)));
@@ -193,7 +193,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     t.is(copy.rows.length, 8998);
   });
 
-  test('S19: newer rows go to a backup file first, or stay', async (t, site) => {
+  test('S19: newer rows are saved to a backup file before they are overwritten, and the batch fails if they cannot be', async (t, site) => {
     const unable = await opened(t, { ...site, folder: join(site.folder, 'gone') });
     await unable.write(batchOf(step(0, [A, ['c', 'late', 2, 1500]])));
     const rescuing = { isWhole: true, rescueAbove: revision(1) };
@@ -225,7 +225,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     );
   });
 
-  test('S9: only its cluster, a later recovery of it, or one that adopts it opens a store', async (t, site) => {
+  test('S9: a store opens only for its own cluster, a later recovery of it, or a cluster that adopts it', async (t, site) => {
     const store = await opened(t, site, { adopt: 'cc' });
     await store.write(batchOf(step(0, [A])));
     await fails(t, store.open({ ...USER, cluster: 'bb' }), 'unfit', /belongs to cluster aa.*--store-adopt aa$/);
@@ -240,7 +240,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     await holds(t, heir, [A]);
   });
 
-  test('S25: other partitions and a newer format are refused', async (t, site) => {
+  test('S25: a store with a different number of partitions or a newer format is rejected', async (t, site) => {
     const store = await opened(t, site);
     await fails(t, store.open({ ...USER, partitions: 8 }), 'unfit', /has 4 partitions.*keyval backup --store/);
     await site.sql('UPDATE keyval_store SET format = 3');
@@ -248,7 +248,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     await t.throwsAsync(openStoreReader(site.url), { code: 'KV_STORE', message: /has format 3/ });
   });
 
-  test('S6: a store that has become another cluster’s is not written, and stops no running node', async (t, site) => {
+  test("S6: after another cluster takes over the store, a running node's calls fail with a transient error", async (t, site) => {
     const store = await opened(t, site);
     await site.sql("UPDATE keyval_store SET cluster = 'bb'");
     await fails(t, store.write(batchOf(step(0, [A]))), 'transient', /cluster bb/);
@@ -257,7 +257,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     t.deepEqual(await marksOf(store), []);
   });
 
-  test('S8: tables that are dropped under a node are made anew, and no mark outlives its rows', async (t, site) => {
+  test('S8: tables that are dropped while a node runs are recreated, and the watermarks of lost rows are cleared', async (t, site) => {
     const store = await opened(t, site);
     for (const tables of [['keys'], ['pieces'], ['store', 'partitions', 'keys', 'pieces', 'nodes']]) {
       await store.write(batchOf(step(0, manyRows(1, MIB + 1), { isWhole: true })));
@@ -267,7 +267,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     }
   });
 
-  test('a reader reads a store that is in use, and gets back what its callback throws', async (t, site) => {
+  test('a store reader can read a store that is in use, and rethrows the errors of its callback', async (t, site) => {
     await t.throwsAsync(openStoreReader(site.url), { message: /does not exist|contains no keyval store/ });
     const store = await opened(t, site);
     await store.write(batchOf(step(0, [A])));
@@ -281,7 +281,7 @@ export function compliance(siteOf: (t: ExecutionContext) => Promise<Site>, decla
     await holds(t, reader, [A]);
   });
 
-  test('S9: marks tell whose a store is when its owner’s row is gone', async (t, site) => {
+  test("S9: if the owner's row is missing, the watermarks identify the cluster that owns the store", async (t, site) => {
     const store = await opened(t, site);
     await store.write(batchOf(step(0, [A])));
     await store.close();

@@ -1,4 +1,4 @@
-/** Run with a limit on the size of files: writes too much to the store that is named, then little, and prints what happened. */
+/** Run this with a file size limit. It writes an oversized batch and a small one to a store, and prints the results. */
 import { batchOf, copyIn, manyRows, proxyOf, step, USER } from './stores.ts';
 
 const store = proxyOf(process.argv[2] as string, '');

@@ -20,15 +20,15 @@ import { defaultLimits, type StoreLimits } from '../../../../src/io/store/messag
 import { StoreProxy } from '../../../../src/io/store/store-proxy.ts';
 
 export const USER: StoreIdentity = { cluster: 'aa', partitions: 4, address: '127.0.0.1:1', incarnation: 'one' };
-/** Above 2^31, as epochs will be. */
+/** An epoch above 2^31, as real epochs are, so that a signed 32-bit column would overflow. */
 export const EPOCH = 3_000_000_000;
 
 /** An empty database. */
 export interface Site {
   readonly url: string;
-  /** For rescued rows. */
+  /** The folder for the backup files of rescued rows. */
   readonly folder: string;
-  /** As a person would run it. Gives the first column as text. */
+  /** Runs a statement over a separate connection, and returns the first column as text. */
   sql(text: string): Promise<string[]>;
 }
 
@@ -43,7 +43,7 @@ export function folderOf(t: ExecutionContext): string {
   return folder;
 }
 
-/** Its limits are for a busy machine. */
+/** Creates a store whose timeouts are long enough for a busy machine. */
 export function proxyOf(url: string, rescueFolder: string, asked: Asked = {}): StoreProxy {
   const limits = { ...defaultLimits, replyMs: 50_000, idleMs: 50_000, ...asked.limits };
   const location = parseStoreUrl(url) as StoreLocation;
@@ -59,7 +59,7 @@ export function storeOf(t: ExecutionContext, site: Site, asked: Asked = {}): Sto
   return store;
 }
 
-/** With partitions 0 to 2 claimed in epoch 1. */
+/** Opens a store. In a shared store, it also claims partitions 0 to 2 in epoch 1. */
 export async function opened(t: ExecutionContext, site: Site, asked: Asked = {}): Promise<StoreProxy> {
   const store = storeOf(t, site, asked);
   await store.open({ ...USER, ...asked });
@@ -67,13 +67,13 @@ export async function opened(t: ExecutionContext, site: Site, asked: Asked = {})
   return store;
 }
 
-/** Claims, and gives the operations of all marks. */
+/** Claims partitions 0 to 2, and returns the operation number of every watermark. */
 export async function marksOf(store: StorePort, epoch = 1): Promise<number[]> {
   const copies = await store.claim(store.kind === 'local' ? [] : [2, 0, 1].map((partition) => ({ partition, epoch })));
   return copies.flatMap(({ mark }) => mark?.operation ?? []);
 }
 
-/** In Latin-1; operation 0 removes the key. */
+/** A row whose key and value are Latin-1 strings. Operation 0 removes the key. */
 export type Row = readonly [key: string, value: string, operation: number, deadlineMs?: number];
 export type Part = BatchPart & { readonly rows: readonly Row[] };
 
@@ -85,7 +85,7 @@ export function markOf(operation: number, keys: number): Watermark {
   return { ...revision(operation), cluster: 'aa', position: 2 ** 40, logMs: 1000, unixMs: 1.8e12, keys, refused: 0 };
 }
 
-/** A difference from the mark of operation `from` (0: none) to the next, for partition 0. */
+/** Returns a batch part that advances partition 0 from operation `from` (0 for no watermark) to the next one. */
 export function step(from: number, rows: readonly Row[], more: Partial<BatchPart> & { keys?: number } = {}): Part {
   const to = markOf(from + 1, more.keys ?? rows.length);
   return {
@@ -118,7 +118,7 @@ export function batchOf(...parts: Part[]): Batch {
   };
 }
 
-/** In the order of their keys. */
+/** Returns `count` rows with values of `bytes` bytes, sorted by key. */
 export function manyRows(count: number, bytes: number): Row[] {
   return Array.from({ length: count }, (_, at) => [`k${1_000_000 + at}`, String(at).padEnd(bytes, '.'), 1]);
 }
@@ -142,7 +142,7 @@ export async function copyIn(
   return { rows: rows.sort(([one], [other]) => (one < other ? -1 : 1)), damage };
 }
 
-/** Compared by hand: ava takes long over many rows and large values. */
+/** Asserts that a partition has exactly these rows. `t.deepEqual` would be slow for many rows and large values. */
 export async function holds(
   t: ExecutionContext,
   store: Pick<StorePort, 'read'>,
