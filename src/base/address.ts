@@ -104,3 +104,8 @@ export function isWildcard(host: string): boolean {
 export function isLoopback(host: string): boolean {
   return /^127\.\d+\.\d+\.\d+$/.test(host) || host === '::1' || host === 'localhost' || /^::ffff:127\./.test(host);
 }
+
+/** Returns true if `host` is an IP address rather than a name. The host must already have passed `parseAddress`. */
+export function isIp(host: string): boolean {
+  return host.includes(':') || /^[\d.]+$/.test(host);
+}

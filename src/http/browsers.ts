@@ -6,7 +6,14 @@ import { parseAddress } from '../base/address.ts';
 import { formatKey } from '../client/input/key-in-errors.ts';
 import { KeyvalError } from '../errors.ts';
 import type { HttpExchange } from '../io/http/http-exchange.ts';
-import type { HttpSettings } from './http-options.ts';
+
+/** The validated node options for the HTTP API. */
+export interface HttpSettings {
+  readonly hosts: readonly string[];
+  readonly origins: readonly string[];
+  readonly prefixDelete: 'path' | 'explicit';
+  readonly ui: boolean;
+}
 
 /** Matches a Host header that is an IP address. Such hosts are always allowed, because DNS rebinding needs a name. */
 const IP_ADDRESS = /^(?:\d+\.\d+\.\d+\.\d+|\[[0-9a-f:.]+\])(?::\d+)?$/i;
@@ -51,7 +58,7 @@ export class BrowserGuard {
   /** @throws KeyvalError KV_FORBIDDEN if the host is not allowed. */
   checkHost({ headers: { host }, connection }: Pick<HttpExchange, 'headers' | 'connection'>): void {
     // TLS connections need no host check, because the browser has verified the name against the node's certificate.
-    if (host !== undefined && !connection.facts.isTls && !this.#isAllowedHost(host))
+    if (host !== undefined && !connection.info.isTls && !this.#isAllowedHost(host))
       throw forbidden(`the host ${formatKey(host)} is not allowed on this node; add the name to --http-hosts`);
   }
 

@@ -8,12 +8,12 @@ import type { MemberMap } from '../gossip/vine/member/member-map.ts';
 import type { HttpExchange } from '../io/http/http-exchange.ts';
 import type { User } from '../node/access/user.ts';
 import type { Node } from '../node/node.ts';
+import type { HttpSettings } from './browsers.ts';
 import { answerPreflight, BrowserGuard } from './browsers.ts';
 import { requirePermission } from './call.ts';
 import { Clients, type OpenClient } from './clients.ts';
 import { isBrowserAtRoot, isDashboardPath, type LoadUiFiles, serveDashboard } from './dashboard.ts';
 import { EventStreams } from './event-streams.ts';
-import type { HttpSettings } from './http-options.ts';
 import { Logins } from './logins.ts';
 import { Parameters, percentDecoded } from './parameters.ts';
 import { answerProbe } from './probes.ts';
@@ -69,7 +69,7 @@ export class Gateway {
     let caller: User | null = null;
     try {
       if (path === '/livez' || path === '/readyz') return answerProbe(exchange, path, this.#node);
-      if (connection.facts.isPlainRefused)
+      if (connection.info.isPlainRejected)
         throw new KeyvalError('KV_FORBIDDEN', 'this node accepts only TLS connections (--tls require); use https://');
       headers.host = hostOf(exchange, target);
       if (isDashboardPath(path) || (this.#settings.ui && isBrowserAtRoot(exchange, path))) {
@@ -150,15 +150,15 @@ export class Gateway {
  * wget always try that first. An invalid certificate was already logged when the connection was accepted.
  */
 function isWorthLogging(exchange: HttpExchange, { code }: KeyvalError): boolean {
-  return !exchange.connection.facts.tlsFault && (hasCredentials(exchange) || code !== 'KV_UNAUTHORIZED');
+  return !exchange.connection.info.tlsFault && (hasCredentials(exchange) || code !== 'KV_UNAUTHORIZED');
 }
 
 function isMissingLogin(exchange: HttpExchange, error: unknown): error is KeyvalError {
   return error instanceof KeyvalError && error.code === 'KV_UNAUTHORIZED' && !hasCredentials(exchange);
 }
 
-function hasCredentials({ headers, connection: { facts } }: HttpExchange): boolean {
-  return headers.authorization !== undefined || facts.certificateName !== null;
+function hasCredentials({ headers, connection: { info } }: HttpExchange): boolean {
+  return headers.authorization !== undefined || info.certificateName !== null;
 }
 
 function unknownPath(hasDashboard: boolean): KeyvalError {

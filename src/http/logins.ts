@@ -42,15 +42,15 @@ export class Logins {
     return caller;
   }
 
-  async #authenticate({ remoteHost, remoteAddress, facts }: HttpConnection, header: string | undefined): Promise<User> {
-    if (facts.tlsFault) throw unauthorized(facts.tlsFault);
+  async #authenticate({ remoteHost, remoteAddress, info }: HttpConnection, header: string | undefined): Promise<User> {
+    if (info.tlsFault) throw unauthorized(info.tlsFault);
     if (this.#access.isOpen) {
       if (isLoopback(remoteHost)) return SUPERUSER;
       throw unauthorized(
         'HTTP requests from other machines require authentication; start the node with --users or --secret-file',
       );
     }
-    return this.#access.authenticate(credentialsOf(header, facts.certificateName), remoteAddress);
+    return this.#access.authenticate(credentialsOf(header, info.certificateName), remoteAddress);
   }
 }
 

@@ -7,8 +7,8 @@ import { KeyvalError } from '../errors.ts';
 import type { HttpConnection } from '../io/http/http-connections.ts';
 import type { HttpExchange } from '../io/http/http-exchange.ts';
 import type { Node } from '../node/node.ts';
+import type { HttpSettings } from './browsers.ts';
 import { BrowserGuard } from './browsers.ts';
-import type { HttpSettings } from './http-options.ts';
 
 type Headers = HttpExchange['headers'];
 
@@ -25,7 +25,7 @@ export class WebSocketGate {
   /** Logs and returns the reason to reject the upgrade, or returns null to allow it. */
   rejectionOf(connection: HttpConnection, headers: Headers): KeyvalError | null {
     try {
-      if (connection.facts.isPlainRefused)
+      if (connection.info.isPlainRejected)
         throw new KeyvalError('KV_TLS', 'this node accepts only TLS connections (--tls require); connect with wss://');
       // Version 8 of the WebSocket protocol has another name for the header.
       const origin = headers.origin ?? (headers['sec-websocket-origin'] as string | undefined);

@@ -3,12 +3,12 @@
  * in the defaults that depend on other options. An invalid option causes a KV_USAGE error that names the option.
  */
 import { availableParallelism } from 'node:os';
-import { formatAddress, isLoopback, parseAddress } from '../base/address.ts';
+import { formatAddress, isIp, isLoopback, parseAddress } from '../base/address.ts';
 import { JOIN_RULE, type JoinSource, parseJoinSource } from '../base/join-source.ts';
 import type { Address, LogLevel, NodeTlsFiles } from '../base/ports.ts';
 import { normalizeSecret, redactCredentials } from '../base/secret.ts';
 import { INVALID_STORE_URL_TEXT, parseStoreUrl, type StoreLocation } from '../durable/store-url.ts';
-import type { HttpSettings } from '../http/http-options.ts';
+import type { HttpSettings } from '../http/browsers.ts';
 import { addressOf, type NodeAddresses, resolveAddresses } from '../node/own-address.ts';
 import {
   DEFAULT_MIN_IN_SYNC,
@@ -109,9 +109,8 @@ export function checkNodeOptions(options: NodeOptions, version: string): Checked
   // `load` is not an explicit policy, because loading is what a cluster with a store does by default.
   const onLoss = lossPolicy === 'load' ? null : lossPolicy;
   const replicas = valueOrDefault(options, 'replicas');
-  const isWitness = valueOrDefault(options, 'witness');
   const isNew = options.new ?? (isAlone && data === null);
-  checkCanStart({ isAlone, isNew, isWitness, data });
+  checkCanStart(options, isAlone, isNew, data);
   const expect = expectOf(options, data);
   if (isNew && expect === 0 && members.length === 0 && joins.length > 0) {
     throw usage('--new cannot be used with only --join, because the node joins an existing cluster; remove --new');
@@ -130,7 +129,7 @@ export function checkNodeOptions(options: NodeOptions, version: string): Checked
     ...(store !== null && { storeMode: valueOrDefault(options, 'storeMode', DEFAULT_STORE_MODE) }),
     reads: valueOrDefault(options, 'reads'),
     zone: explicitValue(options, 'zone') ?? '',
-    isWitness,
+    isWitness: valueOrDefault(options, 'witness'),
     maxLeaseMs: valueOrDefault(options, 'maxLeaseMs'),
     deadlockPeriodMs: valueOrDefault(options, 'deadlockPeriodMs'),
     deadlockAfterMs: valueOrDefault(options, 'deadlockAfterMs'),
@@ -198,15 +197,13 @@ function dataOf({ data, store }: NodeOptions, isAlone: boolean, address: string)
   return data === NO_DATA ? null : data;
 }
 
-interface StartupOptions {
-  readonly isAlone: boolean;
-  readonly isNew: boolean;
-  readonly isWitness: boolean;
-  readonly data: string | null;
-}
-
 /** Throws KV_USAGE for combinations of options with which the node could never start serving. */
-function checkCanStart({ isAlone, isNew, isWitness, data }: StartupOptions): void {
+function checkCanStart(
+  { witness: isWitness }: NodeOptions,
+  isAlone: boolean,
+  isNew: boolean,
+  data: string | null,
+): void {
   if (isWitness && isAlone) {
     throw usage('--witness needs other nodes to hold the keys; list all nodes, including this one, in --peers');
   }
@@ -284,10 +281,6 @@ function dnsServersOf(texts: readonly string[]): readonly string[] {
   const wrong = texts.find((text) => !isIp(parseAddress(text)?.host ?? ''));
   if (wrong === undefined) return texts;
   throw usage(`--dns-servers: '${redactCredentials(wrong)}' is not an IP address; expected ip, ip:port or [v6]:port`);
-}
-
-function isIp(host: string): boolean {
-  return host.includes(':') || /^[\d.]+$/.test(host);
 }
 
 /** Validates and normalizes the `--peers` addresses. The result is sorted so that all nodes have the same list. */

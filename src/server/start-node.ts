@@ -102,7 +102,7 @@ async function start(requested: CheckedNodeOptions, log: Log, tls: NodeTls | nul
   const acceptor = await listen(
     checked.listen,
     (channel) => (early.node as Node).accept(channel),
-    (socket, facts) => (early.http as NodeHttp).accept(socket, facts),
+    (socket, info) => (early.http as NodeHttp).accept(socket, info),
     {
       connectionsMax: files.connectionsMax,
       onRejected: (from) => early.node?.turnedAway(from),

@@ -2,7 +2,7 @@
  * The production I/O of a node's gossip member: the UDP socket, outgoing TCP connections, advertised addresses and
  * logging. These are set up in the background and never delay the node's startup.
  */
-import { isLoopback, isWildcard, parseAddress } from '../../base/address.ts';
+import { isIp, isLoopback, isWildcard, parseAddress } from '../../base/address.ts';
 import type { Address, DnsResolver, Log, Transport } from '../../base/ports.ts';
 import { ownAddresses } from '../../io/net/gossip-addresses.ts';
 import { systemCipher } from '../../io/net/gossip-cipher.ts';
@@ -10,7 +10,6 @@ import { type GossipSocket, openGossipSocket } from '../../io/net/gossip-socket.
 import type { NodeContext } from '../../node/context.ts';
 import { ADDRESSES_MAX } from '../core/limits.ts';
 import type { Cipher } from '../core/ports.ts';
-import { isIp } from '../vine/member/resolve.ts';
 import { MemberAddresses } from './member-addresses.ts';
 import type { GossipIo, NodeMember } from './node-member.ts';
 

@@ -119,23 +119,18 @@ export class GrowingFile {
   }
 
   async append(bytes: Uint8Array): Promise<void> {
-    try {
-      for (let at = 0; at < bytes.length; ) {
-        const { bytesWritten } = await this.#handle.write(bytes, at, bytes.length - at, this.length);
-        at += bytesWritten;
-        this.length += bytesWritten;
-      }
-    } catch (cause) {
-      throw failed('write', this.#path, cause);
+    for (let at = 0; at < bytes.length; ) {
+      const written = this.#handle.write(bytes, at, bytes.length - at, this.length);
+      const { bytesWritten } = await written.catch(failWrite(this.#path));
+      at += bytesWritten;
+      this.length += bytesWritten;
     }
   }
 
   /** Appends several arrays, usually with one system call. */
   async appendAll(parts: readonly Uint8Array[]): Promise<void> {
     if (parts.length === 0) return;
-    let { bytesWritten } = await this.#handle.writev(parts, this.length).catch((cause: unknown) => {
-      throw failed('write', this.#path, cause);
-    });
+    let { bytesWritten } = await this.#handle.writev(parts, this.length).catch(failWrite(this.#path));
     this.length += bytesWritten;
     for (const part of parts) {
       if (bytesWritten < part.length) await this.append(part.subarray(bytesWritten));
@@ -145,12 +140,8 @@ export class GrowingFile {
 
   /** Truncates the file to `length` bytes. */
   async truncateTo(length: number): Promise<void> {
-    try {
-      await this.#handle.truncate(length);
-      this.length = length;
-    } catch (cause) {
-      throw failed('write', this.#path, cause);
-    }
+    await this.#handle.truncate(length).catch(failWrite(this.#path));
+    this.length = length;
   }
 
   /** Flushes the file to disk (fsync). */
@@ -191,11 +182,7 @@ export async function writeAtomically(path: string, text: string): Promise<void>
 
 /** Renames `from` to `to`, replacing any existing file. */
 export async function replaceFile(from: string, to: string): Promise<void> {
-  try {
-    await rename(from, to);
-  } catch (cause) {
-    throw failed('write', to, cause);
-  }
+  await rename(from, to).catch(failWrite(to));
 }
 
 /**
@@ -223,4 +210,8 @@ export async function removeLeftover(path: string): Promise<void> {
 
 function failed(what: string, path: string, cause: unknown): KeyvalError {
   return new KeyvalError('KV_USAGE', `cannot ${what}: ${describeFileError(path, cause)}`, { cause });
+}
+
+function failWrite(path: string): (cause: unknown) => Promise<never> {
+  return (cause) => Promise.reject(failed('write', path, cause));
 }

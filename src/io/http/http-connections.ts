@@ -47,7 +47,7 @@ const SWEEP_MS = 250;
 export class HttpConnection {
   readonly all: HttpConnections;
   readonly socket: Socket;
-  readonly facts: HttpConnectionInfo;
+  readonly info: HttpConnectionInfo;
   readonly remoteHost: string;
   phase: Phase = 'head';
   /** The ID of the user that sent the latest request (base/shares.ts). */
@@ -63,10 +63,10 @@ export class HttpConnection {
   #bytesRead = 0;
   #abortController: AbortController | null = null;
 
-  constructor(all: HttpConnections, socket: Socket, facts: HttpConnectionInfo) {
+  constructor(all: HttpConnections, socket: Socket, info: HttpConnectionInfo) {
     this.all = all;
     this.socket = socket;
-    this.facts = facts;
+    this.info = info;
     this.remoteHost = socket.remoteAddress ?? '?';
   }
 
@@ -118,11 +118,11 @@ export class HttpConnection {
     this.#spentMs += SWEEP_MS;
     if (this.#spentMs <= this.all.limits.phaseMs[this.phase]) return;
     if (this.phase !== 'head' && this.phase !== 'body') return void this.socket.destroy();
-    this.refuse('408 Request Timeout', 'KV_DEADLINE', `timed out while receiving the ${this.phase} of the request`);
+    this.reject('408 Request Timeout', 'KV_DEADLINE', `timed out while receiving the ${this.phase} of the request`);
   }
 
   /** Sends an error response for a malformed or incomplete request, then closes the connection. */
-  refuse(status: string, code: Code, message: string): void {
+  reject(status: string, code: Code, message: string): void {
     if (this.isClosed) return;
     const body = `${JSON.stringify({ code, message, outcome: 'not-done' })}\n`;
     const head = `Content-Type: application/json\r\nContent-Length: ${Buffer.byteLength(body)}\r\nConnection: close`;
@@ -170,8 +170,8 @@ export class HttpConnections {
    * Registers a new, unauthenticated connection. If there are too many of those, the oldest is closed. Authenticated
    * connections are never closed here.
    */
-  add(socket: Socket, facts: HttpConnectionInfo): HttpConnection {
-    const connection = new HttpConnection(this, socket, facts);
+  add(socket: Socket, info: HttpConnectionInfo): HttpConnection {
+    const connection = new HttpConnection(this, socket, info);
     if (this.#bySocket.size === 0) this.#timer = setInterval(() => this.#sweep(), SWEEP_MS).unref();
     this.#bySocket.set(socket, connection);
     this.#unauthenticated.add(connection);

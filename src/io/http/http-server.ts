@@ -34,9 +34,9 @@ export class HttpServer {
     this.#serve = serve;
   }
 
-  accept(socket: Socket, facts: HttpConnectionInfo): void {
+  accept(socket: Socket, info: HttpConnectionInfo): void {
     if (this.#isClosed || socket.destroyed) return void socket.destroy();
-    const connection = this.#connections.add(socket, facts);
+    const connection = this.#connections.add(socket, info);
     connection.isLast = this.#connections.isClosing;
     // Node.js calls `destroySoon` after the last response. Replace it with a graceful close.
     socket.destroySoon = (): void => connection.end();
@@ -108,8 +108,8 @@ export class HttpServer {
       connection.abort();
     } else if (code === 'HPE_HEADER_OVERFLOW') {
       const limit = `the URL and headers of the request exceed the limit of ${HEAD_BYTES_MAX} bytes`;
-      connection.refuse('431 Request Header Fields Too Large', 'KV_TOO_LARGE', limit);
-    } else connection.refuse('400 Bad Request', 'KV_BAD_REQUEST', text);
+      connection.reject('431 Request Header Fields Too Large', 'KV_TOO_LARGE', limit);
+    } else connection.reject('400 Bad Request', 'KV_BAD_REQUEST', text);
   }
 
   /** Aborts requests that are waiting, gives the remaining requests `graceMs` to finish, and closes all connections. */

@@ -27,14 +27,14 @@ export interface HttpConnectionInfo {
   /**
    * True if the connection is unencrypted although the node runs with `--tls require`. Only health probes are served.
    */
-  readonly isPlainRefused: boolean;
+  readonly isPlainRejected: boolean;
 }
 
 /**
  * Takes ownership of an HTTP socket, including its timeouts. No bytes have been consumed; they are delivered once a
  * `data` listener is attached.
  */
-export type OnHttp = (socket: Socket, facts: HttpConnectionInfo) => void;
+export type OnHttp = (socket: Socket, info: HttpConnectionInfo) => void;
 
 /** Accepts a gossip connection and returns its handler, or returns null to close the connection. */
 export type OnGossip = (channel: Channel) => ChannelHandler | null;
@@ -61,18 +61,18 @@ function dispatch(first: Buffer, socket: Socket, channel: SocketChannel, protoco
   const { onHttp, onGossip, tls } = protocols;
   const { isTls, certificateName, tlsFault } = channel;
   const startsTls = !isTls && first[0] === TLS_HANDSHAKE;
-  const isPlainRefused = !isTls && tls?.isRequired === true;
+  const isPlainRejected = !isTls && tls?.isRequired === true;
   if (startsTls && tls !== null) {
     tls.secure(unread(socket, first), channel, (secured) => dispatchOnFirstByte(secured, channel, protocols));
   } else if (onHttp !== null && isLetter(first[0] as number)) {
     channel.release();
-    onHttp(unread(socket, first), { isTls, certificateName, isPlainRefused, ...(tlsFault && { tlsFault }) });
+    onHttp(unread(socket, first), { isTls, certificateName, isPlainRejected, ...(tlsFault && { tlsFault }) });
   } else if (onGossip !== null && first[0] === GOSSIP_FIRST_BYTE) {
-    channel.tlsFault = isPlainRefused ? TLS_ONLY : tlsFault;
+    channel.tlsFault = isPlainRejected ? TLS_ONLY : tlsFault;
     toGossip(first, socket, channel, channel.tlsFault === null ? onGossip(channel) : null);
   } else {
     if (startsTls) channel.tlsFault = NO_TLS;
-    if (isPlainRefused) channel.tlsFault = TLS_ONLY;
+    if (isPlainRejected) channel.tlsFault = TLS_ONLY;
     readFrames(socket, channel);
     chunksTo(channel.handler)(first);
   }

@@ -5,7 +5,7 @@
  */
 import { lookup } from 'node:dns/promises';
 import { hostname, networkInterfaces } from 'node:os';
-import { formatAddress, isLoopback, isWildcard, parseAddress } from '../../base/address.ts';
+import { formatAddress, isIp, isLoopback, isWildcard, parseAddress } from '../../base/address.ts';
 import type { Address } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 
@@ -73,19 +73,11 @@ function isSameHost(host: string, name: string): boolean {
 async function hostToListenOn(name: string, machine: Machine): Promise<string> {
   const addresses = await machine.addressesOf(name);
   const outward = addresses.find((address) => machine.addresses.includes(address) && !isLoopback(address));
-  return outward ?? (machine.addresses.some(isIpv6) ? '::' : '0.0.0.0');
+  return outward ?? (machine.addresses.some((address) => address.includes(':')) ? '::' : '0.0.0.0');
 }
 
 function addressOf(text: unknown, port: number | undefined): Address | null {
   return typeof text === 'string' ? parseAddress(text, port) : null;
-}
-
-function isIp(host: string): boolean {
-  return isIpv6(host) || /^[\d.]+$/.test(host);
-}
-
-function isIpv6(host: string): boolean {
-  return host.includes(':');
 }
 
 function thisMachine(): Machine {

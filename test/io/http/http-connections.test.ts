@@ -5,7 +5,7 @@ import { defaultHttpLimits, HttpConnection, HttpConnections } from '../../../src
 
 /** Returns the time until the connection is closed. It counts sweeps, of which there are four per second. */
 function secondsAllowed(phase: 'body' | 'answer', bytesMoved: number): number {
-  const facts = { isTls: false, certificateName: null, isPlainRefused: false };
+  const facts = { isTls: false, certificateName: null, isPlainRejected: false };
   const socket = new PassThrough() as unknown as Socket;
   const connection = new HttpConnection(new HttpConnections(defaultHttpLimits), socket, facts);
   connection.enter(phase);

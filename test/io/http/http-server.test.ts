@@ -29,7 +29,7 @@ async function echo(t: ExecutionContext, limits: Partial<HttpLimits>) {
   };
   const webSockets = { rejectionOf: () => null, accept: () => t.fail('no test opens a WebSocket') };
   const http = new HttpServer({ ...defaultHttpLimits, ...limits }, serve, webSockets);
-  const facts = { isTls: false, certificateName: null, isPlainRefused: false };
+  const facts = { isTls: false, certificateName: null, isPlainRejected: false };
   const server = createServer((socket) => http.accept(socket, facts)).listen(0, '127.0.0.1');
   await once(server, 'listening');
   t.teardown(() => http.close(0).then(() => void server.close()));

@@ -57,12 +57,12 @@ test('the HTTP handler receives every byte in order, and a certificate name only
   for (const pair of [{}, alice, read(foreign.authority.client('alice', 1))])
     await post(connectTls({ ...address, ca, ...pair }));
   t.deepEqual(facts, [
-    { isTls: false, certificateName: null, isPlainRefused: true },
-    ...[null, 'alice'].map((certificateName) => ({ isTls: true, certificateName, isPlainRefused: false })),
+    { isTls: false, certificateName: null, isPlainRejected: true },
+    ...[null, 'alice'].map((certificateName) => ({ isTls: true, certificateName, isPlainRejected: false })),
     {
       isTls: true,
       certificateName: null,
-      isPlainRefused: false,
+      isPlainRejected: false,
       tlsFault:
         "the client's certificate is not signed by an authority in the node's --tls-ca, or an intermediate certificate is missing or wrong",
     },

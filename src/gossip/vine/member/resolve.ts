@@ -1,5 +1,5 @@
 /** Resolves the seeds passed to `join` to `IP:port` addresses, because gossip sends datagrams only to IP addresses. */
-import { formatAddress } from '../../../base/address.ts';
+import { formatAddress, isIp } from '../../../base/address.ts';
 import type { JoinSource } from '../../../base/join-source.ts';
 import type { Address, DnsResolver } from '../../../base/ports.ts';
 
@@ -16,11 +16,6 @@ export async function resolveSource(
   const failure = results.find((result) => result.status === 'rejected');
   if (found.length === 0 && failure !== undefined) throw failure.reason;
   return found;
-}
-
-/** Returns true if `host` is an IP address rather than a name. The host must already have passed `parseAddress`. */
-export function isIp(host: string): boolean {
-  return host.includes(':') || /^[\d.]+$/.test(host);
 }
 
 export async function resolveAddress({ host, port }: Address, lookUps: DnsResolver): Promise<string[]> {

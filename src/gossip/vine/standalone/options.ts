@@ -1,5 +1,5 @@
 /** Declares and validates the options of `Vine()`, and applies their defaults. */
-import { formatAddress, isWildcard, parseAddress } from '../../../base/address.ts';
+import { formatAddress, isIp, isWildcard, parseAddress } from '../../../base/address.ts';
 import { CLUSTER_NAME_PATTERN, CLUSTER_NAME_RULE } from '../../../base/cluster-name.ts';
 import { bytes, describeValue, type Kind, OptionTable, text, texts } from '../../../base/option-table.ts';
 import type { Address, Log } from '../../../base/ports.ts';
@@ -8,7 +8,6 @@ import { DNS_PORT } from '../../../io/net/dns.ts';
 import { ADDRESSES_MAX, NAME_BYTES_MAX } from '../../core/limits.ts';
 import { checked, usage } from '../call-options.ts';
 import { isText } from '../keys.ts';
-import { isIp } from '../member/resolve.ts';
 import { LOG_LEVELS, logOf, type VineLog, type VineLogLevel } from './log.ts';
 
 export const DEFAULT_CLUSTER = 'vine';

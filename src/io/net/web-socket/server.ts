@@ -33,18 +33,18 @@ export class WebSocketUpgrades {
 
   /** Replies to an upgrade request for any path. `head` holds the bytes that arrived after the request. */
   upgrade(connection: HttpConnection, request: IncomingMessage, head: Buffer): void {
-    const { socket, facts } = connection;
+    const { socket, info } = connection;
     const rejection = this.#owner.rejectionOf(connection, request.headers);
     if (rejection !== null) {
       socket.resume();
-      return connection.refuse('403 Forbidden', rejection.code, rejection.message);
+      return connection.reject('403 Forbidden', rejection.code, rejection.message);
     }
     this.#server ??= createServer();
     this.#server.handleUpgrade(request, socket, head, (webSocket) => {
       connection.all.release(connection);
       const channel = new WebSocketChannel(webSocket, socket, (opened) => this.#owner.accept(opened));
-      channel.certificateName = facts.certificateName;
-      channel.tlsFault = facts.tlsFault ?? null;
+      channel.certificateName = info.certificateName;
+      channel.tlsFault = info.tlsFault ?? null;
       const pings = setInterval(() => channel.ping(), PING_INTERVAL_MS).unref();
       socket.once('close', () => clearInterval(pings));
     });
