@@ -14,9 +14,9 @@ import { Access } from './access/access.ts';
 import type { PeerIdentity } from './connection/peer-hello.ts';
 import { tableOf } from './connection/routing-table.ts';
 import type { ControlPlane } from './control/control-plane.ts';
-import { identityOf } from './identity.ts';
+import type { ControlIdentity } from './control/host.ts';
 import { IdleWatch } from './idle-watch.ts';
-import { LockWaitStats } from './locks/lock-wait-stats.ts';
+import { LockWaitStats } from './locks/lock-waits.ts';
 import { NodeMemory } from './node-memory.ts';
 import { EpochGuard } from './partition/epoch-guard.ts';
 import type { PartitionBackup } from './partition/partition-backup.ts';
@@ -168,4 +168,34 @@ export class NodeContext {
   get identity(): PeerIdentity {
     return identityOf(this.settings, this.incarnation, this.control);
   }
+}
+
+/**
+ * Returns the node's identity and its configured cluster settings. `control` is null while the control plane is being
+ * constructed.
+ */
+export function identityOf(
+  settings: NodeSettings,
+  incarnation: Uint8Array,
+  control: ControlPlane | null,
+): PeerIdentity & ControlIdentity {
+  const { nodeId = 0, clusterId = '', clusterMap = null } = control ?? {};
+  const { address, members, partitions, replicas, cluster, zone, isWitness, maxLeaseMs, onLoss, isNew, own } = settings;
+  const role = isWitness ? 'witness' : 'data';
+  const configured = { partitions, replicas, min: settings.minInSync, maxLeaseMs, onLoss, isNew, own };
+  const clusterVersion = clusterMap?.settings.clusterVersion ?? 1;
+  return {
+    address,
+    nodeId,
+    clusterId,
+    clusterVersion,
+    members,
+    founders: members,
+    expect: settings.expect ?? 0,
+    cluster,
+    zone,
+    role,
+    incarnation,
+    ...configured,
+  };
 }

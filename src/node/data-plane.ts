@@ -4,6 +4,7 @@
  * these components and does no socket I/O itself.
  */
 
+import type { Log } from '../base/ports.ts';
 import { type ClusterMap, NO_MEMBER } from '../cluster/cluster-map.ts';
 import { CNFD, LRLS } from '../protocol/opcode.ts';
 import type { Connection } from './connection/connection.ts';
@@ -22,7 +23,6 @@ import { type HandleAgain, ParkedRequests } from './partition/parked-requests.ts
 import type { PartitionPrimary } from './partition/partition-primary.ts';
 import { Partitions, type PartitionsHost } from './partition/partitions.ts';
 import type { PrimaryHost } from './partition/primary-host.ts';
-import { RoleLog } from './partition/role-log.ts';
 import { StaleReads } from './partition/stale-reads.ts';
 import { StrictReads } from './partition/strict-reads.ts';
 import { Leases } from './peers/leases.ts';
@@ -41,6 +41,8 @@ import { Polls } from './watch/polls.ts';
  * announcement from an incarnation that it does not know yet.
  */
 const ANNOUNCE_AGAIN_MS = 500;
+/** The maximum number of partitions listed in one log line. */
+const PARTITIONS_SHOWN = 16;
 
 /** Callbacks from the data plane into components that are constructed after it. */
 export interface DataPlaneHost {
@@ -317,4 +319,36 @@ export class DataPlane implements PrimaryHost, PartitionsHost {
       this.replicator.acknowledge(backup);
     }
   }
+}
+
+/**
+ * Logs the partitions for which this node became or stopped being primary. Changes within one event-loop turn share a
+ * log line, because one node failure moves many partitions.
+ */
+class RoleLog {
+  readonly #begun: number[] = [];
+  readonly #ended: number[] = [];
+
+  began(partition: number): void {
+    this.#begun.push(partition);
+  }
+
+  ended(partition: number): void {
+    this.#ended.push(partition);
+  }
+
+  /**
+   * Logs the role changes collected in this event-loop turn. `clusterMap` is the version of the cluster map that caused
+   * them.
+   */
+  write(log: Log, clusterMap: number): void {
+    if (this.#begun.length > 0) writeLine(log, 'primary of partitions', this.#begun.splice(0), clusterMap);
+    if (this.#ended.length > 0) writeLine(log, 'no longer primary of partitions', this.#ended.splice(0), clusterMap);
+  }
+}
+
+function writeLine(log: Log, event: string, all: readonly number[], book: number): void {
+  const shown = all.slice(0, PARTITIONS_SHOWN).join(' ');
+  const partitions = all.length > PARTITIONS_SHOWN ? `${shown} …` : shown;
+  log.write('info', event, { count: all.length, partitions, book });
 }

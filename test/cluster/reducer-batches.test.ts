@@ -5,7 +5,7 @@ import type { ClusterMap, MapPartition } from '../../src/cluster/cluster-map.ts'
 import { decodeCommand, encodeCommand } from '../../src/cluster/command-codec.ts';
 import type { Command, PartitionCommand } from '../../src/cluster/commands.ts';
 import { applyCommand } from '../../src/cluster/reducer.ts';
-import { CommandQueue } from '../../src/node/control/command-queue.ts';
+import { CommandQueue } from '../../src/node/control/cluster-member.ts';
 import { mapOf, partitionOf } from './support/cluster-maps.ts';
 
 function mapAt(clusterVersion: number): ClusterMap {

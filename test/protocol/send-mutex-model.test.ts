@@ -1,6 +1,6 @@
 /** The send mutex beside a queue of names: whoever comes first holds it first, and one at a time. */
 import test from 'ava';
-import { SendMutex } from '../../src/protocol/send-mutex.ts';
+import { SendMutex } from '../../src/protocol/writer-queue.ts';
 import fc from '../helpers/fast-check.ts';
 
 test('any order of asking and letting go', async (t) => {

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { SendMutex } from '../../src/protocol/send-mutex.ts';
+import { SendMutex } from '../../src/protocol/writer-queue.ts';
 
 test('who finds it free has it at once', async (t) => {
   const mutex = new SendMutex();

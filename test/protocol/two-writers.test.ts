@@ -11,8 +11,7 @@ import { systemTimers } from '../../src/io/process/clock.ts';
 import { sendFragments } from '../../src/protocol/chunks.ts';
 import { DecodeStatus, FrameDecoder } from '../../src/protocol/frame-decoder.ts';
 import { PING } from '../../src/protocol/opcode.ts';
-import { SendMutex } from '../../src/protocol/send-mutex.ts';
-import { WriterQueue } from '../../src/protocol/writer-queue.ts';
+import { SendMutex, WriterQueue } from '../../src/protocol/writer-queue.ts';
 import { frame } from '../helpers/bodies.ts';
 import { decodeChunks } from '../helpers/decode.ts';
 

@@ -1,7 +1,8 @@
 /** An authenticated user and its rights by key prefix. Anything not granted is denied, and no right implies another. */
+
 import { hashBytes } from '../../base/bytes.ts';
 import { finish, StepCounter } from '../../base/steps.ts';
-import { toDisplayText } from '../../protocol/deadlock-cycle.ts';
+import { failText, splitFailText, toDisplayText } from '../../protocol/deadlock-cycle.ts';
 import { type Grants, Permissions, type Right } from './permissions.ts';
 
 export { type Grants, RIGHTS, type Right } from './permissions.ts';
@@ -12,6 +13,8 @@ export const ALL_KEYS: Uint8Array = new Uint8Array(0);
 const NO_PERMISSIONS = new Permissions();
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();
+const HIDDEN = { key: '(hidden)', name: 'somebody', session: '0'.repeat(32) } as const;
+const utf8 = new TextEncoder();
 
 export class User {
   readonly name: string;
@@ -57,4 +60,16 @@ export function forbiddenText({ name }: User, right: Right, keyOrPrefix: Uint8Ar
   const what =
     keyOrPrefix.length === 0 ? 'all keys (the prefix "")' : `'${toDisplayText(decoder.decode(keyOrPrefix))}'`;
   return `user '${name}' lacks the permission '${right}' for ${what}; permissions are granted in the nodes' --users file`;
+}
+
+/**
+ * Redacts deadlock errors. A deadlock cycle may include locks that the user has no permission to see, so their keys and
+ * waiters are hidden.
+ *
+ * Returns the text of a KV_DEADLOCK error without the details of locks that `user` may not see.
+ */
+export function deadlockTextFor(user: User, text: string): string {
+  const { cycle } = splitFailText(text);
+  if (cycle === undefined) return text;
+  return failText(cycle.map((step) => (user.maySeeLocks(utf8.encode(step.key)) ? step : { ...step, ...HIDDEN })));
 }

@@ -7,10 +7,11 @@ import { grantorWaitMs } from '../../base/clock-drift.ts';
 import { isEvictionPolicy } from '../../base/eviction-policy.ts';
 import type { Clock } from '../../base/ports.ts';
 import { REPLICAS_MAX } from '../../base/replicas.ts';
+import { epochAtClock } from '../../cluster/clock-epochs.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
-import type { Command } from '../../cluster/commands.ts';
+import type { Command, DrainCommand, DropCommand, RaiseEpochsCommand } from '../../cluster/commands.ts';
 import { versionNeededBy } from '../../cluster/commands.ts';
-import { isUpDataMember } from '../../cluster/electorate.ts';
+import { isUpDataMember, memberAt } from '../../cluster/electorate.ts';
 import { WAIT_MS_MAX } from '../../cluster/record-fields.ts';
 import { applyCommand } from '../../cluster/reducer.ts';
 import { askLoadCommand } from '../../cluster/store-changes.ts';
@@ -18,16 +19,17 @@ import { KeyvalError } from '../../errors.ts';
 import type {
   ClusterRequest,
   EpochsAnswer,
+  EpochsChange,
   MembersAnswer,
   PartitionsAnswer,
   RecoveryAnswer,
+  RemovalChange,
   SettingsAnswer,
   SettingsChange,
   StatusAnswer,
   TransferAnswer,
 } from '../../protocol/cluster-facts.ts';
-import { replyFail } from '../connection/reply.ts';
-import { replyDocument } from '../connection/reply-document.ts';
+import { replyDocument, replyFail } from '../connection/reply.ts';
 import type { ControlStatus } from '../control/host.ts';
 import {
   addressOf,
@@ -39,9 +41,13 @@ import {
   slotAt,
 } from './cluster-facts.ts';
 import { authorize } from './command-rights.ts';
-import { raiseEpochsCommand } from './epoch-request.ts';
 import { type Asker, type OperatorLockRequests, parseLockRequest } from './operator-lock-requests.ts';
-import { parseRemovalRequest, removalCommand } from './removal-request.ts';
+
+/**
+ * How far a request may raise the epochs above the wall clock. Epochs never decrease, and while they are ahead of the
+ * clock, fencing tokens could repeat after a disk is restored (L2).
+ */
+const LEAD_SECONDS_MAX = 86_400;
 
 /** The parts of the node that the cluster request handlers need. */
 export interface ClusterHost {
@@ -384,4 +390,62 @@ function stepsOfRecovery(address: string, clusterMap: ClusterMap, { voters, comm
     `All other members are marked down, and no lock is granted for ${Math.round(grantorWaitMs(clusterMap.settings.maxLeaseMs) / 1000)} s, because the locks that they granted are unknown.`,
     'Partitions with no remaining replica stay lost until keyval cluster settings on-loss=empty restarts them without data.',
   ];
+}
+
+/**
+ * Returns the command that raises all epochs above `above` and, if requested, above the current Unix second.
+ * @throws KeyvalError KV_USAGE if that would move an epoch more than a day ahead of this node's clock.
+ */
+function raiseEpochsCommand(
+  clusterMap: ClusterMap,
+  { above, isAboveClock }: EpochsChange,
+  unixMs: number,
+): RaiseEpochsCommand {
+  const clockEpoch = epochAtClock(clusterMap, unixMs);
+  const epoch = Math.max(above, isAboveClock ? clockEpoch : 0) + 1;
+  if (above > clockEpoch + LEAD_SECONDS_MAX && clusterMap.partitions.some((partition) => partition.epoch < epoch)) {
+    const text = `epoch ${above} is more than a day ahead of this node's clock (Unix second ${Math.floor(unixMs / 1000)}), or that clock is wrong`;
+    throw new KeyvalError('KV_USAGE', text);
+  }
+  return { kind: 'raise-epochs', epoch };
+}
+
+/**
+ * Returns the command for a removal request, or null if the member has already been removed.
+ * @throws KeyvalError KV_USAGE if the address is not a member, or if a member that is declared lost has restarted.
+ */
+function removalCommand(
+  clusterMap: ClusterMap,
+  { address, incarnation, to, isLost = false, mayLose = false, stays = false }: RemovalChange,
+  nowMs: number,
+): DrainCommand | DropCommand | null {
+  const member = memberAt(clusterMap, address);
+  if (member === null && incarnation !== undefined) return null;
+  const slot = slotAt(clusterMap, address);
+  const named = { slot, incarnation: member?.incarnation ?? '' };
+  if (!isLost) {
+    const successor = to === undefined ? NO_MEMBER : slotAt(clusterMap, to);
+    return { kind: 'drain', ...named, to: stays ? null : successor };
+  }
+  if (incarnation !== undefined && incarnation !== named.incarnation) {
+    throw new KeyvalError('KV_USAGE', `${address} has restarted; to remove it, omit --lost`);
+  }
+  return { kind: 'drop', ...named, nowMs, mayLose };
+}
+
+/** Validates the fields of a removal request. Returns null if they are malformed. */
+function parseRemovalRequest(request: Readonly<Record<string, unknown>>): RemovalChange | null {
+  const { address, incarnation, to, isLost, mayLose, stays } = request;
+  const isText = (value: unknown): value is string | undefined => value === undefined || typeof value === 'string';
+  const isFlag = (value: unknown): value is boolean | undefined => value === undefined || typeof value === 'boolean';
+  if (typeof address !== 'string' || !isText(incarnation) || !isText(to)) return null;
+  if (!isFlag(isLost) || !isFlag(mayLose) || !isFlag(stays)) return null;
+  return {
+    address,
+    ...(incarnation === undefined ? {} : { incarnation }),
+    ...(to === undefined ? {} : { to }),
+    ...(isLost === undefined ? {} : { isLost }),
+    ...(mayLose === undefined ? {} : { mayLose }),
+    ...(stays === undefined ? {} : { stays }),
+  };
 }

@@ -17,8 +17,7 @@ import {
   tokenText,
 } from '../../protocol/lock-facts.ts';
 import { LockSearch, SEARCH_LENGTH_MAX } from '../../protocol/lock-search.ts';
-import { type ReplyTarget, replyFail, replyMoved } from '../connection/reply.ts';
-import { replyDocument } from '../connection/reply-document.ts';
+import { type ReplyTarget, replyDocument, replyFail, replyMoved } from '../connection/reply.ts';
 import { rejectionText } from '../connection/texts.ts';
 import type { NodeContext } from '../context.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';

@@ -1,7 +1,12 @@
 /** Builds the JSON document with which a node replies to a status request (STAT). */
+
 import { hexOf } from '../../base/bytes.ts';
+import type { CounterFacts } from '../../protocol/node-facts.ts';
+import { METRIC_KINDS, type OperationRow } from '../../protocol/operation-row.ts';
 import { ALL_KEYS, type User } from '../access/user.ts';
-import { hotFacts } from '../hot-keys/hot-facts.ts';
+import { BUCKETS_MS, type RequestStats } from '../connection/request-stats.ts';
+import { hotFacts } from '../hot-keys/hot-keys.ts';
+import { type LockWaitStats, WAIT_BUCKETS_MS } from '../locks/lock-waits.ts';
 import type { Node } from '../node.ts';
 import { partitionWithoutPrimary, waitsForLostBackup } from './readiness.ts';
 
@@ -96,4 +101,20 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
 
 function sum<T>(items: readonly T[], of: (item: T) => number): number {
   return items.reduce((total, item) => total + of(item), 0);
+}
+
+/** Summarizes a node's request and lock wait statistics for its status reply. */
+export function counterFacts({ requests, errors, buckets }: RequestStats, lockWaits: LockWaitStats): CounterFacts {
+  const ofKind = (kind: OperationRow['metric']): number => requests[METRIC_KINDS.indexOf(kind)] as number;
+  const latencies = Array.from({ length: BUCKETS_MS.length + 1 }, (_, bucket) =>
+    buckets.reduce((sum, counts) => sum + (counts[bucket] as number), 0),
+  );
+  return {
+    reads: ofKind('read'),
+    writes: ofKind('write'),
+    lockRequests: ofKind('lock'),
+    errors: errors.reduce((sum, count) => sum + count, 0),
+    latency: { boundsMs: BUCKETS_MS, counts: latencies },
+    lockWaits: { boundsMs: WAIT_BUCKETS_MS, counts: [...lockWaits.buckets] },
+  };
 }

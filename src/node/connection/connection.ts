@@ -11,14 +11,16 @@ import type { NumberSet } from '../../base/number-set.ts';
 import type { Channel, ChannelHandler, TimerHandle } from '../../base/ports.ts';
 import { NO_USER } from '../../base/shares.ts';
 import type { Turn } from '../../base/turn.ts';
+import { sendFragments } from '../../protocol/chunks.ts';
+import { GotFlag } from '../../protocol/client-codec.ts';
 import { DecodeStatus, FrameDecoder } from '../../protocol/frame-decoder.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { LOGIN_FRAME_LENGTH_MAX } from '../../protocol/limits.ts';
+import { GOTK } from '../../protocol/opcode.ts';
 import { WriterQueue } from '../../protocol/writer-queue.ts';
 import type { User } from '../access/user.ts';
 import { type FairShare, type Sharer, unitsOf } from './fair-share.ts';
 import type { ForbiddenWrites } from './forbidden-writes.ts';
-import { NO_AGE, sendLargeValue } from './large-values.ts';
 import type { LentValues, StoredValue } from './lent-values.ts';
 import { replyFail } from './reply.ts';
 
@@ -39,6 +41,8 @@ export const GOODBYE_MS = 5000;
 export const NO_OWNER = '-';
 /** The time within which a client must finish sending a frame that it has started. */
 export const FRAME_MS = 30_000;
+/** The `ageMs` of a value that is current rather than the result of a stale read. */
+export const NO_AGE: number = -1;
 
 export interface FrameHandler {
   /** Handles one frame, which can be read from `connection.decoder` only until this method returns. */
@@ -389,4 +393,31 @@ export class Connection implements ChannelHandler, Sharer {
     this.queue.close();
     this.handler.closed(this, error);
   }
+}
+
+/**
+ * Sends a value that is too large for one frame to a client: a GOTK frame with the length, followed by FRAG frames with
+ * the data.
+ *
+ * Sends a large value as the reply to a read. Resolves when all fragments have been sent or the connection has closed.
+ */
+function sendLargeValue(
+  to: Connection,
+  messageId: number,
+  value: Uint8Array,
+  epoch: number,
+  operation: number,
+  ttlMs: number,
+  ageMs: number,
+): Promise<void> {
+  const { frames } = to;
+  frames.begin(GOTK, messageId);
+  frames.u8(GotFlag.value | GotFlag.fragmented | (ageMs === NO_AGE ? 0 : GotFlag.stale));
+  frames.u32(epoch);
+  frames.u32(operation);
+  frames.u48(ttlMs);
+  if (ageMs !== NO_AGE) frames.u32(ageMs);
+  frames.u32(value.length);
+  frames.end();
+  return sendFragments(to.queue, messageId, value);
 }

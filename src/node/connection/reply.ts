@@ -1,15 +1,18 @@
 /**
  * Writes the reply frames that several components of a node send. A reply to a closed connection is silently discarded.
  */
+
 import { writeU32, writeU48 } from '../../base/bytes.ts';
 import { type Code, codes } from '../../errors.ts';
 import type { KeyTable } from '../../keyspace/key-table.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
-import { DONE, FAIL, GOTK, LKDK, MOVD, WAIT } from '../../protocol/opcode.ts';
-import { deadlockTextFor } from '../access/deadlock-text.ts';
+import { CLUD, DONE, FAIL, GOTK, LKDK, MOVD, WAIT } from '../../protocol/opcode.ts';
 import type { User } from '../access/user.ts';
+import { deadlockTextFor } from '../access/user.ts';
 import type { StoredValue } from './lent-values.ts';
+
+const encoder = new TextEncoder();
 
 /** The connection to which a reply is written. */
 export interface ReplyTarget {
@@ -201,4 +204,13 @@ function writeValue(frames: FrameWriter, keys: KeyTable, slot: number, ttlMs: nu
 export function replyEarly(to: ReplyTarget, messageId: number): false {
   replyDone(to, messageId, codec.DoneOutcome.early, 0, 0);
   return false;
+}
+
+/** Writes a CLUD reply, whose body is a JSON document. */
+export function replyDocument(to: ReplyTarget, messageId: number, document: object): void {
+  if (to.closed) return;
+  const body = encoder.encode(JSON.stringify(document));
+  to.frames.begin(CLUD, messageId);
+  to.frames.bytes(body, 0, body.length);
+  to.frames.end();
 }

@@ -7,7 +7,8 @@ import { assert } from '../../base/assert.ts';
 import { VERSION_6 } from '../../base/versions.ts';
 import { Absences } from '../../cluster/absence.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
-import { type Command, isPartitionCommand } from '../../cluster/commands.ts';
+import type { Command, PartitionCommand } from '../../cluster/commands.ts';
+import { isPartitionCommand } from '../../cluster/commands.ts';
 import { isAwayFor, URGENT_FRACTION } from '../../cluster/healing.ts';
 import { KeyvalError } from '../../errors.ts';
 import { encodeFounder, type Founder, raftOpcodes } from '../../protocol/control-codec.ts';
@@ -18,7 +19,6 @@ import { type Entry, EntryKind, type Message, NO_NODE, type NodeId, type Snapsho
 import type { RaftStatus } from '../../raft/raft.ts';
 import { defaultRaftSettings } from '../../raft/settings.ts';
 import { applyCommand, decodeCommand, decodeMap, encodeCommand, encodeMap } from './cluster-map-machine.ts';
-import { CommandQueue } from './command-queue.ts';
 import type { ControlPorts } from './host.ts';
 import { JoinRequests } from './join-requests.ts';
 import { Joining } from './joining.ts';
@@ -29,6 +29,9 @@ import { type DriverHost, RaftDriver } from './raft-driver.ts';
 import { RemovalNotices, removalError, removalText } from './removal-notices.ts';
 import { type Opened, type StateKeeper, stateError } from './state-keeper.ts';
 import type { Waiting } from './waiting.ts';
+
+/** The maximum number of commands in one entry. It bounds the entry's size and the time that a member takes to apply it. */
+const BATCH_COMMANDS_MAX = 1024;
 
 export interface MemberHost {
   readonly ports: ControlPorts;
@@ -407,4 +410,34 @@ export class ClusterMember implements DriverHost {
 
 function newerVersionError(what: string): KeyvalError {
   return new KeyvalError('KV_VERSION', `${what} was written by a newer version of keyval; upgrade this node`);
+}
+
+/**
+ * Collects the commands for single partitions on the Raft leader while an earlier entry is being committed, and combines
+ * them into few log entries (H26). Each entry makes a new version of the cluster map, which costs every member a pass
+ * over all partitions.
+ */
+export class CommandQueue {
+  readonly #commands: Map<number, PartitionCommand> = new Map();
+
+  get size(): number {
+    return this.#commands.size;
+  }
+
+  /** Queues a command. Of several commands for one version of a partition, only the first could take effect (R1). */
+  add(command: PartitionCommand): void {
+    const queued = this.#commands.get(command.partition);
+    if (queued === undefined || queued.version < command.version) this.#commands.set(command.partition, command);
+  }
+
+  /** Empties the queue and returns the entries to append. */
+  take(): Command[] {
+    const commands = [...this.#commands.values()];
+    this.#commands.clear();
+    if (commands.length <= 1) return commands;
+    const batches: Command[] = [];
+    for (let at = 0; at < commands.length; at += BATCH_COMMANDS_MAX)
+      batches.push({ kind: 'batch', commands: commands.slice(at, at + BATCH_COMMANDS_MAX) });
+    return batches;
+  }
 }

@@ -24,14 +24,14 @@ import type { Message, Snapshot } from '../../raft/messages.ts';
 import { Bootstrap, type BootstrapHost } from './bootstrap.ts';
 import { firstConfiguration, founderOf } from './bootstrap-set.ts';
 import { decodeMap, encodeMap, firstMap } from './cluster-map-machine.ts';
-import { ClusterMember } from './cluster-member.ts';
+import type { ClusterMember } from './cluster-member.ts';
 import { nextClusterId, obstacleToRecovery, readyOf, recoveredMap, recoveredState } from './forced-recovery.ts';
 import type { ControlHost, ControlIdentity, ControlPorts, ControlStatus, PeerFacts } from './host.ts';
 import { LinkedPeers } from './linked-peers.ts';
 import { removalError } from './removal-notices.ts';
-import { type Opened, StateKeeper, stateError } from './state-keeper.ts';
-import { controlStatus } from './status.ts';
-import { Waiting } from './waiting.ts';
+import type { StateKeeper } from './state-keeper.ts';
+import { type Opened, stateError } from './state-keeper.ts';
+import type { Waiting } from './waiting.ts';
 
 /** The interval at which a node without a cluster resends its identity and options to its peers. */
 const INTRODUCE_AGAIN_MS = 500;
@@ -507,4 +507,34 @@ function ifPresent<T>(value: T | null, take: (value: T) => void): boolean {
   if (value === null) return false;
   take(value);
   return true;
+}
+
+export function controlStatus(
+  { keeper, waiting }: { readonly keeper: StateKeeper; readonly waiting: Waiting },
+  member: ClusterMember | null,
+  hasFailed: boolean,
+): ControlStatus {
+  const raft = member?.raft;
+  const names = (ids: readonly number[] = []): string[] => ids.map((id) => member?.nameOf(id) ?? '');
+  const stateOfMember = member?.hasJoined ? 'member' : 'joining';
+  return {
+    nodeId: keeper.nodeId,
+    clusterId: keeper.clusterId,
+    state: hasFailed ? 'failed' : member === null ? 'founding' : stateOfMember,
+    waitsFor: waiting.cause,
+    directory: keeper.path,
+    role: raft?.role ?? 'none',
+    term: raft?.term ?? 0,
+    leader: member?.leaderAddress ?? '',
+    voters: names(member?.configuration.voters),
+    learners: names(member?.configuration.learners),
+    bookVersion: member?.clusterMap?.version ?? 0,
+    commit: raft?.commit ?? 0,
+    applied: raft?.applied ?? 0,
+    lastIndex: raft?.lastIndex ?? 0,
+    lastTerm: member?.lastTerm ?? 0,
+    logBytes: raft?.logBytes ?? 0,
+    leaderChanges: member?.leadership.changes ?? 0,
+    withoutLeaderMs: member?.leadership.withoutLeaderMs ?? 0,
+  };
 }

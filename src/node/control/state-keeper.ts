@@ -3,14 +3,13 @@
  * the state directory, or in memory if the node has none. Only one write runs at a time.
  */
 import { assert } from '../../base/assert.ts';
-import type { Disk, Random } from '../../base/ports.ts';
+import type { Disk, DiskStep, Random } from '../../base/ports.ts';
 import { KeyvalError } from '../../errors.ts';
 import { haveSameOrigin } from '../../protocol/cluster-id.ts';
 import { DurableLog } from '../../raft/durable-log.ts';
 import { type Identity, identityStep, readIdentity } from '../../raft/identity.ts';
-import { type DurableState, NO_NODE, type RaftStorage, type Snapshot } from '../../raft/messages.ts';
-import { MemoryStorage } from './memory-storage.ts';
-import { WatchedDisk } from './watched-disk.ts';
+import type { RaftStorage, Ready } from '../../raft/messages.ts';
+import { type DurableState, NO_NODE, type Snapshot } from '../../raft/messages.ts';
 
 const NOTHING: Uint8Array = new Uint8Array(0);
 
@@ -165,4 +164,68 @@ function randomNodeId(random: Random): number {
   do random.fill(bytes);
   while (bytes.every((byte) => byte === 0));
   return bytes.reduce((id, byte) => id * 256 + byte, 0);
+}
+
+/**
+ * The Raft storage of a node without a state directory. It persists nothing, which is safe because the node gets a new
+ * ID when it restarts.
+ */
+class MemoryStorage implements RaftStorage {
+  persist(_ready: Ready, done: (error: Error | null) => void): void {
+    done(null);
+  }
+}
+
+/**
+ * Wraps a disk to ensure that only one write runs at a time, and to suppress write callbacks once the node has stopped.
+ */
+class WatchedDisk implements Disk {
+  readonly #disk: Disk;
+  #isWriting = false;
+  #isStopped = false;
+  #idle: (() => void) | null = null;
+
+  constructor(disk: Disk) {
+    this.#disk = disk;
+  }
+
+  get path(): string {
+    return this.#disk.path;
+  }
+
+  get isWriting(): boolean {
+    return this.#isWriting;
+  }
+
+  list(): readonly string[] {
+    return this.#disk.list();
+  }
+
+  read(name: string): Uint8Array | null {
+    return this.#disk.read(name);
+  }
+
+  sync(names: readonly string[]): void {
+    this.#disk.sync(names);
+  }
+
+  write(steps: readonly DiskStep[], done: (error: Error | null) => void): void {
+    if (this.#isStopped) return;
+    assert(!this.#isWriting, 'control: a disk write is already in progress');
+    this.#isWriting = true;
+    this.#disk.write(steps, (error) => {
+      this.#isWriting = false;
+      if (this.#isStopped) this.#idle?.();
+      else done(error);
+    });
+  }
+
+  /** Ignores all further writes. Resolves when no write is in progress. */
+  stop(): Promise<void> {
+    this.#isStopped = true;
+    if (!this.#isWriting) return Promise.resolve();
+    return new Promise((resolve) => {
+      this.#idle = resolve;
+    });
+  }
 }

@@ -5,12 +5,16 @@
  *   primary ── LEND ──► node ── BORW ──► primary ── COPY ──► node
  *   client ── cached GETK ──► primary or node ── COPY ──► client
  */
+
 import { hashSlot, partitionOfSlot } from '../../base/hash-slot.ts';
 import { COPIES_VERSION } from '../../base/versions.ts';
 import { CacheFlag, READ_FLAGS, READ_KEY } from '../../protocol/client-codec.ts';
 import { isCopy } from '../../protocol/copy-codec.ts';
+import { isCompleteDisplayText, toDisplayText } from '../../protocol/deadlock-cycle.ts';
 import { KEY_BYTES_MAX } from '../../protocol/limits.ts';
+import type { HotKeyFacts } from '../../protocol/node-facts.ts';
 import { COPY, LEND } from '../../protocol/opcode.ts';
+import type { User } from '../access/user.ts';
 import type { Connection } from '../connection/connection.ts';
 import type { ReplyTarget } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
@@ -18,10 +22,15 @@ import type { LeasedReplies } from '../partition/leased-replies.ts';
 import type { Peer } from '../peers/peer.ts';
 import { Borrower, QUIET_SHARE } from './borrower.ts';
 import { Lender } from './lender.ts';
+import type { Loan } from './loan.ts';
 import { isBackedUp } from './loan.ts';
 import { type CountedKey, ReadCounts } from './read-counts.ts';
 
 const COUNT_MS = 1000;
+const KEYS_MAX = 100;
+/** Keys in the listing are truncated to this many bytes. */
+const SHOWN_BYTES_MAX = 1024;
+const utf8 = new TextDecoder('utf-8', { ignoreBOM: true });
 
 export class HotKeys {
   /** Counts the reads of keys of which this node is the primary. */
@@ -119,4 +128,40 @@ export class HotKeys {
     if (!isNamed || !healthy || memoryFull || control === null || isBackedUp(control)) return false;
     return protocolVersion >= COPIES_VERSION && this.#context.clusterMap?.members[slot]?.role === 'data';
   }
+}
+
+type Row = Omit<HotKeyFacts, 'key'> & { readonly key: Uint8Array };
+
+/**
+ * Lists a node's hot keys for its status, most frequently read first. The list covers the keys of which the node is
+ * primary and those of which it holds a copy.
+ *
+ * Returns up to 100 of the node's hot keys. If `user` is set, only keys that the user may read are included.
+ */
+export function hotFacts({ mostRead, lender, borrower }: HotKeys, user: User | null): HotKeyFacts[] {
+  const counted = new Set(mostRead.map(({ key }) => lender.loans.get(key)));
+  const rows: Row[] = [
+    ...mostRead.map(({ key, reads }) => ofPrimary(key, reads, lender.loans.get(key))),
+    ...lender.mostLent.filter((loan) => !counted.has(loan)).map((loan) => ofPrimary(loan.key, 0, loan)),
+    ...borrower.borrowed
+      .values()
+      .filter(({ copy }) => copy !== null)
+      .map(({ key, readsPerSecond }): Row => ({ key, role: 'copy', readsPerSecond, nodes: 0, clients: 0 })),
+  ];
+  return rows
+    .filter(({ key }) => user === null || user.may('read', key))
+    .sort((one, other) => other.readsPerSecond - one.readsPerSecond)
+    .slice(0, KEYS_MAX)
+    .map((row) => ({ ...row, ...keyFields(row.key) }));
+}
+
+function keyFields(bytes: Uint8Array): Pick<HotKeyFacts, 'key' | 'key64'> {
+  const key = toDisplayText(utf8.decode(bytes.subarray(0, SHOWN_BYTES_MAX)));
+  if (isCompleteDisplayText(key) || bytes.length > SHOWN_BYTES_MAX) return { key };
+  return { key, key64: Buffer.from(bytes).toString('base64') };
+}
+
+function ofPrimary(key: Uint8Array, readsPerSecond: number, loan: Loan | null): Row {
+  const nodes = loan?.nodes.length ?? 0;
+  return { key, role: 'primary', readsPerSecond, nodes, clients: Math.max(0, (loan?.holders.size ?? 0) - nodes) };
 }

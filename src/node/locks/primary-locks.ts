@@ -34,7 +34,7 @@ import { LockBreaks } from './lock-breaks.ts';
 import { LockDelays } from './lock-delays.ts';
 import type { LockLosses } from './lock-losses.ts';
 import { LockNotices } from './lock-notices.ts';
-import type { LockWaitStats } from './lock-wait-stats.ts';
+import type { LockWaitStats } from './lock-waits.ts';
 import { LockWaits } from './lock-waits.ts';
 import { PermitGrants } from './permit-grants.ts';
 

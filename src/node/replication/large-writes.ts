@@ -6,23 +6,29 @@
  * other entry. If a replica fails before that, nothing has been appended, so the write definitely did not happen. A
  * follower that catches up later also receives the value before the entry.
  */
+import { writeU32 } from '../../base/bytes.ts';
 import type { KeyvalError } from '../../errors.ts';
 import { sendUpload } from '../../protocol/chunks.ts';
+import { toTimeLeft } from '../../protocol/time-left.ts';
 import { renameUpload } from '../../protocol/write.ts';
 import type { Follower } from '../../replication/follower.ts';
+import { UPLOAD_IDLE_MS } from '../connection/client-uploads.ts';
 import type { Connection } from '../connection/connection.ts';
 import { replyFail, replyMoved } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
+import { timeLeftOf } from '../partition/parked-requests.ts';
+import type { PartitionBackup } from '../partition/partition-backup.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import type { Peer } from '../peers/peer.ts';
-import { dropLeftUploads } from './abandoned-uploads.ts';
-import { DelayedLargeWrites, type LargeRequest } from './delayed-large-writes.ts';
+import { retainsTooMuch } from './followers.ts';
 
 /**
  * No further value is uploaded to a lagging follower while this much is in flight to it. An upload holds its value even
  * after the log has released it.
  */
 const CATCH_UP_BYTES_MAX: number = 8 * 1024 * 1024;
+/** No further write is delayed once the delayed values have this size, or exceed the reserve for slow receivers. */
+const BYTES_MAX: number = 256 * 1024 * 1024;
 
 interface LargeWrite extends LargeRequest {
   readonly upload: number;
@@ -382,4 +388,79 @@ export class LargeWrites {
     }
     this.#cancelCatchUpUploads((carried) => carried.peer === peer);
   }
+}
+
+/**
+ * Discards large values that a former primary uploaded to this node but whose log entries will never arrive. A primary
+ * that is still connected requests such cleanup itself (upload-drops.ts).
+ *
+ * Discards idle uploads from disconnected peers. A peer that is still the primary of a local backup is skipped, because
+ * it may reconnect and send the log entries. Call it on every tick.
+ */
+function dropLeftUploads(peers: readonly Peer[], backups: readonly (PartitionBackup | null)[], nowMs: number): void {
+  for (const { uploads, control, slot } of peers) {
+    if (uploads.bytes === 0 || control !== null || backups.some((backup) => backup?.primaryMember === slot)) continue;
+    uploads.dropIdle(nowMs, UPLOAD_IDLE_MS);
+  }
+}
+
+/** A write whose value has been uploaded to the primary. */
+export interface LargeRequest {
+  readonly partition: PartitionPrimary;
+  readonly kind: number;
+  readonly to: Connection;
+  readonly messageId: number;
+  readonly body: Uint8Array;
+  readonly value: Uint8Array;
+}
+
+/**
+ * Delays large writes while their primary retains too many values for a follower that is catching up (H7). Rejecting them
+ * would fail a streamed value, which its client cannot send again.
+ */
+class DelayedLargeWrites {
+  /** The total size of the delayed values. */
+  bytes = 0;
+  readonly #context: NodeContext;
+  readonly #start: (request: LargeRequest) => void;
+  /** Maps the delayed writes, oldest first, to their deadlines on the monotonic clock. */
+  readonly #deadlines: Map<LargeRequest, number> = new Map();
+
+  constructor(context: NodeContext, start: (request: LargeRequest) => void) {
+    this.#context = context;
+    this.#start = start;
+  }
+
+  startOrDelay(request: LargeRequest): void {
+    const { memory, nowMs } = this.#context;
+    this.tick(); // The earlier writes of the partition go first.
+    if (!this.#mustWait(request)) return this.#start(request);
+    if (this.bytes >= Math.min(BYTES_MAX, memory.limits.buffers, memory.bufferBytesMax)) return reject(request);
+    this.#deadlines.set(request, nowMs + timeLeftOf(request.body));
+    this.bytes += request.value.length;
+  }
+
+  /** Starts the writes that need not wait any longer, and rejects those whose deadline has passed. */
+  tick(): void {
+    if (this.#deadlines.size === 0) return;
+    for (const [request, untilMs] of this.#deadlines) {
+      const leftMs = untilMs - this.#context.nowMs;
+      if (leftMs > 0 && !request.to.closed && this.#mustWait(request)) continue;
+      this.#deadlines.delete(request);
+      this.bytes -= request.value.length;
+      if (leftMs <= 0 || request.to.closed) reject(request);
+      else {
+        writeU32(request.body, 0, toTimeLeft(leftMs));
+        this.#start(request);
+      }
+    }
+  }
+
+  #mustWait({ partition }: LargeRequest): boolean {
+    return partition.writable && retainsTooMuch(partition, this.#context.memory);
+  }
+}
+
+function reject({ partition, to, messageId }: LargeRequest): void {
+  replyFail(to, messageId, 'KV_OVERLOADED', `partition ${partition.id}: a replica is catching up; retry later`);
 }

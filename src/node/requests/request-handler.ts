@@ -11,7 +11,13 @@ import { codes, KeyvalError } from '../../errors.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import { leaseRejectionText } from '../../protocol/error-texts.ts';
 import { encodeTable } from '../../protocol/hello-codec.ts';
-import { LEASE_MS_MAX, LEASE_MS_MIN } from '../../protocol/limits.ts';
+import {
+  BATCH_FRAMES_MAX,
+  FRAME_HEADER_BYTES,
+  FRAME_LENGTH_MIN,
+  LEASE_MS_MAX,
+  LEASE_MS_MIN,
+} from '../../protocol/limits.ts';
 import * as op from '../../protocol/opcode.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { operationOf, WriteKind } from '../../protocol/operations.ts';
@@ -22,8 +28,8 @@ import { hasFlag, keyEndOf, uploadIn, WRITE_FLAGS, WRITE_KEY, WriteFlag } from '
 import { type ClusterHost, handleClusterFrame } from '../admin/cluster-requests.ts';
 import { OperatorLockRequests } from '../admin/operator-lock-requests.ts';
 import { BulkRequests } from '../bulk/bulk-requests.ts';
+import { poolWork } from '../bulk/bulk-work.ts';
 import { ExportRequests } from '../bulk/export-requests.ts';
-import { poolWork } from '../bulk/pool-work.ts';
 import type { ClientUploads } from '../connection/client-uploads.ts';
 import type { Connection, FrameHandler } from '../connection/connection.ts';
 import type { Connections } from '../connection/connections.ts';
@@ -35,7 +41,8 @@ import {
   rejectIfOlder,
   unknownOpcode,
 } from '../connection/rejections.ts';
-import { type ReplyTarget, replyEarly, replyFail, replyMoved } from '../connection/reply.ts';
+import type { ReplyTarget } from '../connection/reply.ts';
+import { replyEarly, replyFail, replyMoved } from '../connection/reply.ts';
 import type { RequestStats } from '../connection/request-stats.ts';
 import { attachmentIn, rejectIfForeignAttachment } from '../connection/session-ownership.ts';
 import type { NodeContext } from '../context.ts';
@@ -46,7 +53,6 @@ import { Until } from '../partition/primary-host.ts';
 import { checkScan } from '../partition/scan-page.ts';
 import { downgradeRequest, type Forwarder } from '../peers/forwarder.ts';
 import type { Turns } from '../turns/turns.ts';
-import { echo, enterBatch } from './connection-requests.ts';
 import { type GossipHost, handleVine } from './gossip-service.ts';
 import { keepAlive, leave, rejectIfSessionDenied, withUser } from './session-requests.ts';
 import { checkWrite, rejectIfKeysElsewhere } from './write-check.ts';
@@ -468,4 +474,23 @@ export class RequestHandler implements FrameHandler {
     this.#host.dataPlane.polls.closed(connection);
     this.#host.connections.clientClosed(connection);
   }
+}
+
+/** Validates a batch of frames, and then lets the decoder deliver them as if they had arrived individually. */
+function enterBatch(from: Connection, messageId: number, bytes: Uint8Array, start: number, end: number): void {
+  let count = 0;
+  for (let at = start; at < end; count += 1) {
+    const length = end - at < FRAME_HEADER_BYTES ? 0 : readU32(bytes, at);
+    const opcode = length < FRAME_LENGTH_MIN ? op.BTCH : readU32(bytes, at + 4);
+    at += 4 + length;
+    if (opcode === op.BTCH || at > end || count >= BATCH_FRAMES_MAX) return void malformed(from, messageId, 'BTCH');
+  }
+  from.decoder.enter();
+}
+
+/** Replies to a PING with its own body. */
+function echo(to: ReplyTarget, messageId: number, bytes: Uint8Array, start: number, end: number): void {
+  to.frames.begin(op.PONG, messageId);
+  to.frames.bytes(bytes, start, end);
+  to.frames.end();
 }

@@ -9,8 +9,8 @@ import { changesKey, type KeyList } from '../../protocol/request-keys.ts';
 import { TTL_UNCHANGED } from '../../protocol/write.ts';
 import { RecordStatus } from '../../replication/outcomes.ts';
 import type { PartitionState } from '../partition-state.ts';
-import { rejectIfConflict } from './common.ts';
 import { KeyChange } from './key-listeners.ts';
+import { rejectIfConflict } from './key-writes.ts';
 
 const lockKey: Uint8Array = new Uint8Array(KEY_BYTES_MAX);
 const cursor = new AtomicReader();

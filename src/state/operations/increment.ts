@@ -6,9 +6,9 @@ import { readI32, readU32 } from '../../base/bytes.ts';
 import type { KeyTable } from '../../keyspace/key-table.ts';
 import { RecordStatus } from '../../replication/outcomes.ts';
 import type { PartitionState } from '../partition-state.ts';
-import { deadlineOf } from './common.ts';
 import { DECIMAL_BYTES_MAX, isInt64, parseDecimal, writeDecimal } from './decimal.ts';
 import { KeyChange } from './key-listeners.ts';
+import { deadlineOf } from './key-writes.ts';
 
 const digits: Uint8Array = new Uint8Array(DECIMAL_BYTES_MAX);
 

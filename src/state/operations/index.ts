@@ -10,12 +10,10 @@ import { WriteKind } from '../../protocol/operations.ts';
 import type { PartitionState } from '../partition-state.ts';
 import { applyAtomic } from './atomic.ts';
 import { applyIncrement } from './increment.ts';
+import { applyPut, applyRemove, applyTimeToLive } from './key-writes.ts';
 import { applyAcquire, applyRelease } from './lock.ts';
-import { applyPut } from './put.ts';
 import { applyPutRows } from './put-rows.ts';
 import { applyRate } from './rate.ts';
-import { applyRemove } from './remove.ts';
-import { applyTimeToLive } from './ttl.ts';
 
 /**
  * `attachment` is the slot of the session that sent the write, and `sequence` is the write's number in that session.

@@ -4,7 +4,7 @@ import { WriteFlag } from '../../protocol/write.ts';
 import type { Attachment } from '../../replication/attachment.ts';
 import { RecordStatus } from '../../replication/outcomes.ts';
 import type { PartitionState } from '../partition-state.ts';
-import { writeValue } from './common.ts';
+import { writeValue } from './key-writes.ts';
 
 const NONE = -1;
 

@@ -3,9 +3,9 @@ import { readU48 } from '../../base/bytes.ts';
 import * as rate from '../../protocol/token-bucket.ts';
 import { RecordStatus } from '../../replication/outcomes.ts';
 import type { PartitionState } from '../partition-state.ts';
-import { deadlineOf } from './common.ts';
 import { sumOf, writeSum } from './increment.ts';
 import { KeyChange } from './key-listeners.ts';
+import { deadlineOf } from './key-writes.ts';
 
 /** No limit is above this count, so clients of every version deny the calls of a counter that has it. */
 const BLOCKED_COUNT: bigint = BigInt(Number.MAX_SAFE_INTEGER);

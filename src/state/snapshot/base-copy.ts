@@ -10,7 +10,7 @@ import { RowReader } from '../../durable/stored-rows.ts';
 import { BucketDigest, bucketCountFor, hasBucket } from '../../keyspace/bucket-digest.ts';
 import { ChangeTracker } from '../../keyspace/change-tracker.ts';
 import { EPHEMERAL, KeyTable } from '../../keyspace/key-table.ts';
-import { expect } from './malformed.ts';
+import { expect } from './layout.ts';
 
 /** How the keys of a replica differ from a stored copy, in the form in which `ChangeTracker` reports changes. */
 export interface StoredDifference {

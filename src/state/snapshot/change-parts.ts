@@ -7,8 +7,14 @@ import { ByteWriter } from '../../base/byte-writer.ts';
 import type { ChangeSummary } from '../../keyspace/change-tracker.ts';
 import { ChangedPrefixes, PREFIX_BYTES_MAX } from '../../keyspace/changed-prefixes.ts';
 import { beginPart } from './control-parts.ts';
-import { CHANGED_KEY_BYTES, CHANGED_KEYS_PART_MAX, CHANGED_NAME_BYTES, Part, UNSETTLED_BYTES } from './layout.ts';
-import { expect } from './malformed.ts';
+import {
+  CHANGED_KEY_BYTES,
+  CHANGED_KEYS_PART_MAX,
+  CHANGED_NAME_BYTES,
+  expect,
+  Part,
+  UNSETTLED_BYTES,
+} from './layout.ts';
 
 export interface UnsettledChanges extends ChangeSummary {
   /** The log position up to which every change is durably stored. */

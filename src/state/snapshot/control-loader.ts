@@ -14,8 +14,7 @@ import { NAME_BYTES_MAX, SLOTS_MAX } from '../../replication/attachments.ts';
 import { isStoredOutcome, RECORDS_MAX, RecordStatus } from '../../replication/outcomes.ts';
 import type { PartitionState } from '../partition-state.ts';
 import * as layout from './layout.ts';
-import { RequestState } from './layout.ts';
-import { expect } from './malformed.ts';
+import { expect, RequestState } from './layout.ts';
 
 interface LoadedRequest {
   readonly number: number;

@@ -9,8 +9,7 @@ import { isValidRange, RANGE_KINDS } from '../../protocol/poll-codec.ts';
 import { FEED_HAS_OWNER, feedOwnerBytes } from '../../replication/entry-layout.ts';
 import type { FeedTable } from '../feeds/feed-table.ts';
 import { kindOfId } from '../feeds/range-map.ts';
-import { FEED_PART_BYTES, Part } from './layout.ts';
-import { expect } from './malformed.ts';
+import { expect, FEED_PART_BYTES, Part } from './layout.ts';
 
 /** Writes the feeds in order of their kinds. A restored table retains that order, although its feeds get other IDs. */
 export function writeFeeds(writer: ByteWriter, feeds: FeedTable): void {

@@ -6,8 +6,7 @@ import { readU16, readU32 } from '../../base/bytes.ts';
 import type { KeyTable } from '../../keyspace/key-table.ts';
 import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import type { BasePatch } from './base-copy.ts';
-import { ENTRY_BYTES } from './layout.ts';
-import { expect } from './malformed.ts';
+import { ENTRY_BYTES, expect } from './layout.ts';
 
 const TWO_TO_32 = 0x1_0000_0000;
 

@@ -55,6 +55,7 @@
  * preserved, including their free lists, because the results of later log entries refer to them. The slots of keys and
  * locks are not preserved, because no log entry's effect depends on them.
  */
+import { KeyvalError } from '../../errors.ts';
 
 export const FORMAT_VERSION = 2;
 export const SLICE_HEAD_BYTES = 8;
@@ -110,3 +111,12 @@ export const SESSION_ID_BYTES = 16;
 export const LIST_PART_MAX = 32;
 /** The same limit for `changedKeys` parts. */
 export const CHANGED_KEYS_PART_MAX = 1024;
+
+/**
+ * Rejects the snapshot with the reason `text` unless the condition is true.
+ * @throws KeyvalError KV_BAD_FRAME if the condition is false.
+ */
+export function expect(condition: boolean, text: string): asserts condition {
+  if (!condition)
+    throw new KeyvalError('KV_BAD_FRAME', `invalid partition snapshot: ${text}; the snapshot must be sent again`);
+}

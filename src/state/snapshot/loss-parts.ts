@@ -10,8 +10,7 @@ import {
   type Loss,
   type Losses,
 } from '../../lock/losses.ts';
-import { Part, SESSION_ID_BYTES } from './layout.ts';
-import { expect } from './malformed.ts';
+import { expect, Part, SESSION_ID_BYTES } from './layout.ts';
 
 const utf8 = new TextEncoder();
 const decoder = new TextDecoder('utf-8', { ignoreBOM: true });

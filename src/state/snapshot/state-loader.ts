@@ -16,9 +16,8 @@ import { ControlLoader } from './control-loader.ts';
 import { restoreFeed } from './feed-parts.ts';
 import { KeyLoader } from './key-loader.ts';
 import * as layout from './layout.ts';
-import { Part } from './layout.ts';
+import { expect, Part } from './layout.ts';
 import { LossLoader } from './loss-parts.ts';
-import { expect } from './malformed.ts';
 import type { SnapshotHead } from './state-snapshot.ts';
 
 /** The sections of a snapshot in their required order. Different kinds of parts may interleave within a section. */

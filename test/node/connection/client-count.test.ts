@@ -1,5 +1,5 @@
 import test from 'ava';
-import { ClientCount } from '../../../src/node/connection/client-count.ts';
+import { ClientCount } from '../../../src/node/connection/connections.ts';
 import fc from '../../helpers/fast-check.ts';
 
 test('every two connections of one client count once, every one that names no client by itself', (t) => {
