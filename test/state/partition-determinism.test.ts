@@ -49,7 +49,7 @@ class Schedule {
       case 2:
         return world.tellCommit(this.#random.below(2));
       case 3:
-        for (const name of this.#sessions) if (this.#random.below(10) > 0) world.primary.renew(name.id);
+        for (const name of this.#sessions) if (this.#random.below(10) > 0) world.primary.sessions.renew(name.id);
         return world.pass(this.#random.below(200));
       case 4:
         return this.#ofSession(session);
@@ -60,7 +60,7 @@ class Schedule {
 
   #ofSession(session: TestSession): void {
     const drawn = this.#random.below(6);
-    if (drawn === 0) this.world.primary.leave(session.id);
+    if (drawn === 0) this.world.primary.sessions.leave(session.id);
     else if (drawn === 1) session.attach();
     else session.cancel(this.#pick(KEYS), Math.max(1, session.sequence - this.#random.below(6)));
   }

@@ -140,7 +140,9 @@ export function holderFacts(partition: PartitionPrimary, held: number): HolderFa
     heldMs: Math.max(0, now - requests.sinceMs(held)),
     leaseMs: attachment?.leaseMs ?? null,
     leaseLeftMs:
-      attachment === null ? null : Math.max(0, Math.round(attachment.leaseMs - partition.silentMs(attachment))),
+      attachment === null
+        ? null
+        : Math.max(0, Math.round(attachment.leaseMs - partition.sessions.silentMs(attachment))),
     delayMs: requests.delayMs(held),
     abandonedForMs: requests.isAbandoned(held) ? Math.max(0, requests.untilMs(held) - now) : null,
   };

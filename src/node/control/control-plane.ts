@@ -24,14 +24,13 @@ import type { Message, Snapshot } from '../../raft/messages.ts';
 import { Bootstrap, type BootstrapHost } from './bootstrap.ts';
 import { firstConfiguration, founderOf } from './bootstrap-set.ts';
 import { decodeMap, encodeMap, firstMap } from './cluster-map-machine.ts';
-import type { ClusterMember } from './cluster-member.ts';
+import { ClusterMember } from './cluster-member.ts';
 import { nextClusterId, obstacleToRecovery, readyOf, recoveredMap, recoveredState } from './forced-recovery.ts';
 import type { ControlHost, ControlIdentity, ControlPorts, ControlStatus, PeerFacts } from './host.ts';
 import { LinkedPeers } from './linked-peers.ts';
 import { removalError } from './removal-notices.ts';
-import type { StateKeeper } from './state-keeper.ts';
-import { type Opened, stateError } from './state-keeper.ts';
-import type { Waiting } from './waiting.ts';
+import { type Opened, StateKeeper, stateError } from './state-keeper.ts';
+import { Waiting } from './waiting.ts';
 
 /** The interval at which a node without a cluster resends its identity and options to its peers. */
 const INTRODUCE_AGAIN_MS = 500;

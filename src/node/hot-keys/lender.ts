@@ -12,7 +12,7 @@ import type { NodeContext } from '../context.ts';
 import type { LeasedReplies } from '../partition/leased-replies.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import { bytesInMap, KeyMap } from './key-map.ts';
-import { isBackedUp, type Loan, UNFIT, UNSETTLED } from './loan.ts';
+import { isBackedUp, Loan, UNFIT, UNSETTLED } from './loan.ts';
 
 /**
  * The memory limit for the records of who holds a cached copy (P6). Clients are recorded only up to half of the limit,

@@ -12,9 +12,8 @@ import { LKDK } from '../../protocol/opcode.ts';
 import { hasFlag, keyEndOf, LOCK_TAKES_PERMITS, lockFlagsOf, WRITE_KEY, WriteFlag } from '../../protocol/write.ts';
 import { requestStart } from '../../replication/entry-layout.ts';
 import type { ReplicationLog } from '../../replication/replication-log.ts';
-import type { PartitionState } from '../../state/partition-state.ts';
 import { type ReplyTarget, replyLocked, replyLockedApart, replyLockedWith } from '../connection/reply.ts';
-import type { PartitionReplica } from '../partition/partition-replica.ts';
+import type { PartitionPrimary } from '../partition/partition-primary.ts';
 
 /**
  * If more than this many bytes are queued for a client, grant replies omit values and the client reads them separately.
@@ -24,22 +23,15 @@ const UNSENT_BYTES_MAX: number = 1024 * 1024;
 /** A scratch buffer for the key of the lock that is being granted. */
 const KEY: Uint8Array = new Uint8Array(KEY_BYTES_MAX);
 
-export interface GrantingPartition {
-  readonly state: PartitionState;
-  readonly replica: Pick<PartitionReplica, 'gate'>;
-  readonly log: ReplicationLog;
-  logTimeMs(): number;
-}
-
 /** Returns whether the lock request in the log entry at `position` asks for the value of its key. */
 export function fetchesAt(log: ReplicationLog, position: number): boolean {
   return hasFlag(log.data, requestStart(log, position), WriteFlag.wantsValue);
 }
 
 export class GrantReplies {
-  readonly #partition: GrantingPartition;
+  readonly #partition: PartitionPrimary;
 
-  constructor(partition: GrantingPartition) {
+  constructor(partition: PartitionPrimary) {
     this.#partition = partition;
   }
 

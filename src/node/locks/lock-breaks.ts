@@ -15,7 +15,7 @@ import type { Attachment } from '../../replication/attachment.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
 import * as layout from '../../replication/entry-layout.ts';
 import { Connection } from '../connection/connection.ts';
-import type { LockingPartition } from './primary-locks.ts';
+import type { PartitionPrimary } from '../partition/partition-primary.ts';
 
 /** The maximum length of the operator's name, in bytes. */
 const OPERATOR_NAME_BYTES_MAX = 255;
@@ -41,11 +41,11 @@ interface Pending {
 }
 
 export class LockBreaks {
-  readonly #partition: LockingPartition;
+  readonly #partition: PartitionPrimary;
   readonly #listener = (loss: Loss): void => this.#onLoss(loss);
   #pending: Pending[] = [];
 
-  constructor(partition: LockingPartition) {
+  constructor(partition: PartitionPrimary) {
     this.#partition = partition;
     partition.state.losses.listener = this.#listener;
   }

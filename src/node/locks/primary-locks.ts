@@ -20,15 +20,12 @@ import type { Attachment } from '../../replication/attachment.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
 import * as layout from '../../replication/entry-layout.ts';
 import { RECORDS_MAX, RecordStatus } from '../../replication/outcomes.ts';
-import type { Primary } from '../../replication/primary.ts';
-import type { ReplicationLog } from '../../replication/replication-log.ts';
-import type { PartitionState } from '../../state/partition-state.ts';
 import { Connection } from '../connection/connection.ts';
 import { unitsOfRequests } from '../connection/fair-share.ts';
 import { type ReplyTarget, replyDone, replyFail } from '../connection/reply.ts';
 import { attachmentIn, rejectIfForeignAttachment } from '../connection/session-ownership.ts';
 import { NO_SESSION_TEXT, NOT_HELD_TEXT, rejectionText } from '../connection/texts.ts';
-import type { PartitionReplica } from '../partition/partition-replica.ts';
+import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import { fetchesAt, GrantReplies } from './grant-replies.ts';
 import { LockBreaks } from './lock-breaks.ts';
 import { LockDelays } from './lock-delays.ts';
@@ -40,41 +37,19 @@ import { PermitGrants } from './permit-grants.ts';
 
 const NONE = -1;
 
-/** The parts of a partition's primary that lock handling needs. */
-export interface LockingPartition {
-  readonly id: number;
-  readonly state: PartitionState;
-  readonly replica: Pick<PartitionReplica, 'gate'>;
-  readonly log: ReplicationLog;
-  readonly primary: Primary;
-  readonly applied: number;
-  readonly serving: boolean;
-  readonly writable: boolean;
-  readonly lease: { readonly holds: boolean };
-  logTimeMs(): number;
-  changed(): void;
-  /** Schedules background work for the end of the event-loop turn, which includes `PermitGrants.appendDue`. */
-  clearSoon(): void;
-  /** Whether too many entries are uncommitted to accept another one. */
-  readonly isBackedUp: boolean;
-  hasMemoryForRecord(attachment: number, sequence: number, lowestUnanswered: number): boolean;
-  rejectAsUnavailable(to: ReplyTarget, messageId: number): false;
-  connectionOf(id: number): ReplyTarget | null;
-}
-
 export class PrimaryLocks {
   readonly grants: GrantReplies;
   readonly waits: LockWaits;
   readonly breaks: LockBreaks;
   readonly permits: PermitGrants;
-  readonly #partition: LockingPartition;
+  readonly #partition: PartitionPrimary;
   readonly #losses: Pick<LockLosses, 'add'>;
   readonly #delays: LockDelays;
   readonly #notices: LockNotices;
   /** The applied log position at the last tick that found no lock, or -1 if that tick found one. */
   #emptyAt: number = NONE;
 
-  constructor(partition: LockingPartition, losses: Pick<LockLosses, 'add'>, waitStats: LockWaitStats) {
+  constructor(partition: PartitionPrimary, losses: Pick<LockLosses, 'add'>, waitStats: LockWaitStats) {
     const { id, state, primary } = partition;
     this.#partition = partition;
     this.#losses = losses;

@@ -22,24 +22,18 @@ import {
   WRITE_SPAN,
   WriteFlag,
 } from '../../protocol/write.ts';
-import type { PartitionState } from '../../state/partition-state.ts';
 import { type ReplyTarget, replyDone, replyFail } from '../connection/reply.ts';
 import { BUSY_TEXT } from '../connection/texts.ts';
-import type { EpochLease } from './epoch-lease.ts';
+import type { PartitionPrimary } from './partition-primary.ts';
 
 /** The flags of writes that cannot use the fast path, because their outcome depends on more than the key's revision. */
 const MORE_THAN_REVISION: number = WriteFlag.uploaded | WriteFlag.fenced;
-
-export interface SettledPartition {
-  readonly state: PartitionState;
-  readonly lease: EpochLease;
-}
 
 /**
  * Rejects the request in `bytes[start, end)` without a log entry if it is certain to fail. Returns true if it did so.
  */
 export function rejectWithoutEntry(
-  { state, lease }: SettledPartition,
+  { state, lease }: PartitionPrimary,
   kind: number,
   to: ReplyTarget,
   messageId: number,

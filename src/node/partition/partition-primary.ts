@@ -24,7 +24,6 @@ import {
   WRITE_SEQUENCE,
   WriteFlag,
 } from '../../protocol/write.ts';
-import type { Attachment } from '../../replication/attachment.ts';
 import { ATTACHMENT_BYTES, ATTACHMENTS_MAX } from '../../replication/attachments.ts';
 import { EntryKind } from '../../replication/entry-kind.ts';
 import { requestStart } from '../../replication/entry-layout.ts';
@@ -74,6 +73,7 @@ export class PartitionPrimary {
   readonly lease: EpochLease;
   readonly reads: PartitionReads;
   readonly locks: PrimaryLocks;
+  readonly sessions: PartitionSessions;
   readonly sessionEnds: SessionEnds;
   readonly expiry: KeyExpiry;
   /** True if the partition is scheduled for replication at the end of this event-loop turn. */
@@ -106,7 +106,6 @@ export class PartitionPrimary {
   /** The log time up to which expired keys are being removed. Each tick advances it. */
   #clearedUntilMs = 0;
   readonly #retries: Retries;
-  readonly #sessions: PartitionSessions;
 
   /** Starts a new epoch as primary. The caller then adds the followers. */
   constructor(replica: PartitionReplica, primaryEpoch: PrimaryEpoch, context: NodeContext, host: PrimaryHost) {
@@ -124,12 +123,12 @@ export class PartitionPrimary {
     }
     this.primary = new Primary(core, primaryEpoch.epoch, this.#epochStartLogMs, primaryEpoch.operationsMax);
     this.lease = new EpochLease(context);
-    this.reads = new PartitionReads(this, context, host, this.lease);
-    this.sessionEnds = new SessionEnds(state.attachments, state.locks, this.primary, this);
-    this.#sessions = new PartitionSessions(state.attachments, this.primary, this);
+    this.reads = new PartitionReads(this, context, host);
+    this.sessionEnds = new SessionEnds(this);
+    this.sessions = new PartitionSessions(this);
     this.expiry = new KeyExpiry(state.keys, this.primary, replica.log);
     this.locks = new PrimaryLocks(this, host.losses, this.#context.lockWaits);
-    this.#retries = new Retries(this, this.locks.waits, this.locks.grants);
+    this.#retries = new Retries(this);
     state.attachments.forgetEpoch();
   }
 
@@ -469,7 +468,7 @@ export class PartitionPrimary {
     const to = log.owner(position) as ReplyTarget | null;
     const messageId = log.tag(position);
     if (state.status === ApplyStatus.queued) this.locks.queued(state.queuedRequest, to, messageId, position);
-    if (state.status === ApplyStatus.attached) this.#sessions.attached(state.epoch, state.operation, to?.id ?? 0);
+    if (state.status === ApplyStatus.attached) this.sessions.attached(state.epoch, state.operation, to?.id ?? 0);
     if (to !== null) {
       log.setOwner(position, null, 0);
       const { status, epoch, operation, payloadHigh, payloadLow } = state;
@@ -499,41 +498,16 @@ export class PartitionPrimary {
     // An already attached client counts its lease from when it sent this request, so the session must not expire before
     // the entry is applied (L3).
     const session = bytes.subarray(start + codec.ATTACH_SESSION, start + codec.ATTACH_SESSION + codec.SESSION_BYTES);
-    this.renew(session);
-    this.#sessions.attaching(session);
+    this.sessions.renew(session);
+    this.sessions.attaching(session);
     const body = start + codec.ATTACH_PARTITION;
     const position = this.primary.append(EntryKind.attach, this.logTimeMs(), bytes, body, end);
     this.log.setOwner(position, to, messageId);
     this.changed();
   }
 
-  /** Called when a session's lease has expired, just before the end of the session is appended to the log. */
-  onSessionExpired(attachment: Attachment): void {
-    this.locks.onSessionExpired(attachment);
-  }
-
   connectionOf(id: number): ReplyTarget | null {
     return this.#host.connections.of(id);
-  }
-
-  onSessionReconnected(attachment: Attachment): void {
-    this.locks.breaks.onSessionReconnected(attachment);
-  }
-
-  /**
-   * Renews a session's lease (L3). `via` is the id of the connection on which the renewal arrived. Returns false if the
-   * session is not attached or is already ending.
-   */
-  renew(session: Uint8Array, via = 0): boolean {
-    return this.#sessions.renew(session, via);
-  }
-
-  /**
-   * Ends a session at the client's request. Returns true if the session is ending or was not attached, and false if the
-   * partition is not writable.
-   */
-  leave(session: Uint8Array): boolean {
-    return this.#sessions.leave(session);
   }
 
   /**
@@ -558,18 +532,10 @@ export class PartitionPrimary {
     this.state.attachments.forgetEpoch();
   }
 
-  /**
-   * Returns the time since a session's last renewal, counting only the periods in which the primary could accept
-   * renewals.
-   */
-  silentMs(attachment: Attachment): number {
-    return this.#sessions.silentMs(attachment);
-  }
-
   /** Expires keys, sessions and lock waits, and trims the log. Called on every timer tick. */
   tick(): void {
     if (this.log.first < this.applied) dropAcknowledged(this, this.#host);
-    this.#sessions.tick();
+    this.sessions.tick();
     if (!this.serving || !this.lease.holds) return;
     this.#clearedUntilMs = this.logTimeMs();
     this.#clearMore();

@@ -9,12 +9,10 @@ import type { KeyRange } from '../../keyspace/key-range.ts';
 import { operationsIn } from '../../protocol/atomic-codec.ts';
 import * as codec from '../../protocol/client-codec.ts';
 import { GETK, MGET, RNGE } from '../../protocol/opcode.ts';
-import type { PartitionState } from '../../state/partition-state.ts';
 import type { ReplyTarget } from '../connection/reply.ts';
 import type { NodeContext } from '../context.ts';
-import type { EpochLease } from './epoch-lease.ts';
 import { multiGetOperationsAt, replyMultiGet } from './multi-get.ts';
-import type { PartitionReplica } from './partition-replica.ts';
+import type { PartitionPrimary } from './partition-primary.ts';
 import { type PrimaryHost, Until } from './primary-host.ts';
 import { requestedRange, writeRangePage } from './range-page.ts';
 import { scannedRange, writeScanPage } from './scan-page.ts';
@@ -22,40 +20,20 @@ import { replyValue } from './value-reply.ts';
 
 export const NOT_NOW = -2;
 
-export interface ReadingPartition {
-  readonly id: number;
-  readonly state: PartitionState;
-  readonly replica: Pick<PartitionReplica, 'gate'>;
-  readonly serving: boolean;
-  readonly epoch: number;
-  readonly commitOperation: number;
-  logTimeMs(): number;
-  /**
-   * Appends an expiry entry for the key in `slot`, unless one is already in flight. Returns the entry's log position,
-   * or −1 if the partition is not writable.
-   */
-  expire(slot: number): number;
-  changed(): void;
-  /** Replies with a redirect or an error because the partition is unavailable. */
-  rejectAsUnavailable(to: ReplyTarget, messageId: number): false;
-}
-
 export class PartitionReads {
-  readonly #partition: ReadingPartition;
+  readonly #partition: PartitionPrimary;
   readonly #context: NodeContext;
   readonly #host: PrimaryHost;
-  readonly #lease: EpochLease;
   /**
    * Maps the body of each deferred scan or multi-get to the log time at which it arrived. It waits only for the keys
    * that had expired by then. Otherwise it would never run in a partition where keys expire continuously.
    */
   readonly #arrivedAtMs: WeakMap<Uint8Array, number> = new WeakMap();
 
-  constructor(partition: ReadingPartition, context: NodeContext, host: PrimaryHost, lease: EpochLease) {
+  constructor(partition: PartitionPrimary, context: NodeContext, host: PrimaryHost) {
     this.#partition = partition;
     this.#context = context;
     this.#host = host;
-    this.#lease = lease;
   }
 
   /**
@@ -74,7 +52,7 @@ export class PartitionReads {
     if (!this.#partition.serving) return this.#partition.rejectAsUnavailable(to, messageId);
     if (confirmed) return true;
     const strict = this.isStrict(bytes[start + codec.READ_FLAGS] as number);
-    if (!strict && this.#host.leasedReplies.may(this.#lease, to)) return true;
+    if (!strict && this.#host.leasedReplies.may(this.#partition.lease, to)) return true;
     const body = this.#copy(bytes, start, end);
     if (strict) this.#host.strictReads.add(this.#partition.id, to, messageId, opcode, body);
     else this.#host.parked.park(this.#partition.id, Until.leased, to, messageId, opcode, body);
@@ -133,7 +111,7 @@ export class PartitionReads {
   slotNow(key: Uint8Array): number {
     const { serving, state, replica } = this.#partition;
     if (!serving || this.#context.settings.reads === 'strict') return NOT_NOW;
-    if (!this.#host.leasedReplies.mayNow(this.#lease)) return NOT_NOW;
+    if (!this.#host.leasedReplies.mayNow(this.#partition.lease)) return NOT_NOW;
     const slot = state.keys.access(key, 0, key.length);
     const dueMs = slot < 0 ? 0 : state.keys.deadlineMs(slot);
     if (dueMs !== 0 && dueMs <= this.#partition.logTimeMs()) return NOT_NOW;
@@ -153,9 +131,9 @@ export class PartitionReads {
    * case if `scan` would neither defer nor hold back a request with these flags.
    */
   canListNow(to: ReplyTarget, flags: number, range: KeyRange): boolean {
-    const { serving, state, replica } = this.#partition;
+    const { serving, state, replica, lease } = this.#partition;
     if (!serving || this.isStrict(flags) || replica.gate?.isRangeUnsettled(range)) return false;
-    return this.#host.leasedReplies.may(this.#lease, to) && state.keys.dueSlot(this.#partition.logTimeMs()) < 0;
+    return this.#host.leasedReplies.may(lease, to) && state.keys.dueSlot(this.#partition.logTimeMs()) < 0;
   }
 
   /** Serves a read of any kind, after the other replicas have just confirmed that this node is still the primary. */

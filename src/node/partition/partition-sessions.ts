@@ -2,12 +2,11 @@
  * Tracks the leases of the sessions that are attached to a partition, and ends the sessions whose lease expires (L3,
  * R22). Only the primary tracks renewals. The log records just the start and the end of a session.
  */
+
 import type { Attachment } from '../../replication/attachment.ts';
 import type { Attachments } from '../../replication/attachments.ts';
-import type { Primary } from '../../replication/primary.ts';
-import type { EpochLease } from './epoch-lease.ts';
+import type { PartitionPrimary } from './partition-primary.ts';
 import { isLeaseExpired, SessionClock } from './session-clock.ts';
-import type { SessionEnds } from './session-ends.ts';
 
 /**
  * The maximum delay before session leases are checked again after a session attaches, because its lease may be short.
@@ -17,39 +16,23 @@ const NONE = -1;
 /** The connection id that means "no connection". */
 const NO_CONNECTION = 0;
 
-export interface SessionsHost {
-  readonly nowMs: number;
-  readonly lease: EpochLease;
-  /** True if the primary renews sessions whenever it holds its own lease. */
-  readonly acceptsRenewals: boolean;
-  readonly writable: boolean;
-  readonly sessionEnds: SessionEnds;
-  changed(): void;
-  /** Called when a session's lease has expired, just before the end of the session is appended to the log. */
-  onSessionExpired(attachment: Attachment): void;
-  /** Called when a session is renewed on a different connection than before. */
-  onSessionReconnected(attachment: Attachment): void;
-}
-
 export class PartitionSessions {
   readonly #attachments: Attachments;
-  readonly #primary: Primary;
-  readonly #host: SessionsHost;
+  readonly #partition: PartitionPrimary;
   readonly #clock: SessionClock;
   /** True if the primary was accepting renewals when the session clock was last advanced. */
   #wasRenewing = false;
   #nextCheckMs = 0;
 
-  constructor(attachments: Attachments, primary: Primary, host: SessionsHost) {
-    this.#attachments = attachments;
-    this.#primary = primary;
-    this.#host = host;
-    this.#clock = new SessionClock(host.nowMs);
+  constructor(partition: PartitionPrimary) {
+    this.#attachments = partition.state.attachments;
+    this.#partition = partition;
+    this.#clock = new SessionClock(partition.nowMs);
   }
 
   /** Advances the session clock, which runs only while renewals are possible, and returns its current time. */
   #advanceClock(): number {
-    const { nowMs, lease, acceptsRenewals } = this.#host;
+    const { nowMs, lease, acceptsRenewals } = this.#partition;
     const fromMs = this.#wasRenewing ? lease.fromMs : nowMs;
     this.#clock.advance(nowMs, fromMs, acceptsRenewals ? lease.untilAsOf(nowMs) : Number.NEGATIVE_INFINITY);
     this.#wasRenewing = acceptsRenewals;
@@ -79,16 +62,16 @@ export class PartitionSessions {
     renewals.renew(slot, this.#advanceClock());
     if (via === NO_CONNECTION || renewals.connectionId(slot) === via) return;
     renewals.setConnectionId(slot, via);
-    this.#host.onSessionReconnected(this.#attachments.atSlot(slot) as Attachment);
+    this.#partition.locks.breaks.onSessionReconnected(this.#attachments.atSlot(slot) as Attachment);
   }
 
   /**
-   * Renews a session's lease. Returns false if the session is not attached, is already ending, or the primary is not
-   * serving yet.
+   * Renews a session's lease (L3). `via` is the id of the connection on which the renewal arrived. Returns false if the
+   * session is not attached, is already ending, or the primary is not serving yet.
    */
-  renew(session: Uint8Array, via: number): boolean {
+  renew(session: Uint8Array, via: number = NO_CONNECTION): boolean {
     const slot = this.#attachments.findSession(session, 0);
-    if (slot === NONE || this.#attachments.renewals.isEnding(slot) || !this.#primary.serving) return false;
+    if (slot === NONE || this.#attachments.renewals.isEnding(slot) || !this.#partition.primary.serving) return false;
     this.#recordRenewal(slot, via);
     return true;
   }
@@ -96,7 +79,7 @@ export class PartitionSessions {
   /** Prepares for a session to attach. If the same session is still being ended, that is completed first. */
   attaching(session: Uint8Array): void {
     const slot = this.#attachments.findSession(session, 0);
-    if (slot !== NONE) this.#host.sessionEnds.finish(slot);
+    if (slot !== NONE) this.#partition.sessionEnds.finish(slot);
   }
 
   /**
@@ -110,10 +93,10 @@ export class PartitionSessions {
   }
 
   #end(slot: number, isLoss: boolean): boolean {
-    if (!this.#host.writable) return false;
+    if (!this.#partition.writable) return false;
     this.#attachments.renewals.end(slot);
-    this.#host.sessionEnds.begin(slot, isLoss);
-    this.#host.changed();
+    this.#partition.sessionEnds.begin(slot, isLoss);
+    this.#partition.changed();
     return true;
   }
 
@@ -124,7 +107,7 @@ export class PartitionSessions {
   tick(): void {
     if (this.#attachments.size === 0) return;
     const now = this.#advanceClock();
-    if (now < this.#nextCheckMs || !this.#host.writable || !this.#host.lease.holds) return;
+    if (now < this.#nextCheckMs || !this.#partition.writable || !this.#partition.lease.holds) return;
     const attachments = this.#attachments;
     const { renewals } = attachments;
     let next = Number.POSITIVE_INFINITY;
@@ -133,8 +116,8 @@ export class PartitionSessions {
       const leaseMs = attachments.leaseMs(slot);
       const heardAtMs = renewals.renewedAtMs(slot);
       if (!isLeaseExpired(leaseMs, heardAtMs, now)) next = Math.min(next, heardAtMs + leaseMs);
-      else if (this.#host.writable) {
-        this.#host.onSessionExpired(attachments.atSlot(slot) as Attachment);
+      else if (this.#partition.writable) {
+        this.#partition.locks.onSessionExpired(attachments.atSlot(slot) as Attachment);
         this.#end(slot, true);
       } else next = now; // Ending the previous sessions used up the epoch's operation numbers.
     }

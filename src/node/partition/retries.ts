@@ -9,31 +9,17 @@ import { MovedFlag } from '../../protocol/client-codec.ts';
 import { WriteKind } from '../../protocol/operations.ts';
 import { hasFlag, keyEndOf, takePredecessor, WRITE_KEY, WRITE_SPAN, WriteFlag } from '../../protocol/write.ts';
 import { type Outcomes, RecordStatus } from '../../replication/outcomes.ts';
-import type { ReplicationLog } from '../../replication/replication-log.ts';
-import type { PartitionState } from '../../state/partition-state.ts';
 import { unitsOfRequests } from '../connection/fair-share.ts';
 import { type ReplyTarget, replyFail, replyMoved, replyQueued } from '../connection/reply.ts';
 import { BUSY_TEXT, FORGOTTEN_TEXT } from '../connection/texts.ts';
-import type { GrantReplies } from '../locks/grant-replies.ts';
-import type { LockWaits } from '../locks/lock-waits.ts';
 import { replyOutcome } from './outcome.ts';
-
-export interface RetriedPartition {
-  readonly id: number;
-  readonly state: PartitionState;
-  readonly log: ReplicationLog;
-  logTimeMs(): number;
-}
+import type { PartitionPrimary } from './partition-primary.ts';
 
 export class Retries {
-  readonly #partition: RetriedPartition;
-  readonly #waits: LockWaits;
-  readonly #grants: GrantReplies;
+  readonly #partition: PartitionPrimary;
 
-  constructor(partition: RetriedPartition, waits: LockWaits, grants: GrantReplies) {
+  constructor(partition: PartitionPrimary) {
     this.#partition = partition;
-    this.#waits = waits;
-    this.#grants = grants;
   }
 
   /**
@@ -110,6 +96,7 @@ export class Retries {
     start: number,
   ): void {
     const { locks } = this.#partition.state;
+    const { waits, grants } = this.#partition.locks;
     if (kind !== WriteKind.acquire) return replyFail(to, messageId, 'KV_AMBIGUOUS', FORGOTTEN_TEXT);
     to.units += unitsOfRequests(locks.scanCost(attachment));
     const waiter = locks.waiterOf(attachment, sequence);
@@ -117,14 +104,14 @@ export class Retries {
       const fetches = this.#wantsValue(waiter, bytes, start);
       // The timeout of a wait that was queued under a previous primary is unknown here, so the retry's timeout is used.
       const spanMs = readU48(bytes, start + WRITE_SPAN);
-      if (this.#waits.isKnown(waiter)) {
-        this.#displace(...this.#waits.recipientOf(waiter), to);
-        this.#waits.setReplyTarget(waiter, to, messageId, fetches);
-      } else this.#waits.queued(waiter, to, messageId, fetches, this.#partition.logTimeMs(), spanMs);
+      if (waits.isKnown(waiter)) {
+        this.#displace(...waits.recipientOf(waiter), to);
+        waits.setReplyTarget(waiter, to, messageId, fetches);
+      } else waits.queued(waiter, to, messageId, fetches, this.#partition.logTimeMs(), spanMs);
       return replyQueued(to, messageId);
     }
     const held = locks.heldFor(attachment, sequence);
-    if (held >= 0) return this.#grants.reply(held, to, messageId, this.#wantsValue(held, bytes, start));
+    if (held >= 0) return grants.reply(held, to, messageId, this.#wantsValue(held, bytes, start));
     replyFail(to, messageId, 'KV_LOCK_BUSY', BUSY_TEXT);
   }
 

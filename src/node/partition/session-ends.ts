@@ -20,7 +20,7 @@ import {
   DETACH_BYTES,
   DETACH_LOST,
 } from '../../replication/entry-layout.ts';
-import type { Primary } from '../../replication/primary.ts';
+import type { PartitionPrimary } from './partition-primary.ts';
 
 /**
  * The maximum number of locks for which a session is ended with a single entry. It is small because a session may leave
@@ -35,13 +35,6 @@ const LAST_LOCKS: number = 2 * LOSSES_MAX;
 /** The maximum number of locks examined in one batch, including those that cannot be released individually. */
 const EXAMINED_MAX = 1024;
 const NONE = -1;
-
-export interface SessionEndsHost {
-  readonly applied: number;
-  logTimeMs(): number;
-  /** Schedules a call to `clear`, which continues releasing the locks of ended sessions. */
-  clearSoon(): void;
-}
 
 interface Ending {
   readonly slot: number;
@@ -60,34 +53,32 @@ interface Ending {
 export class SessionEnds {
   readonly #attachments: Attachments;
   readonly #locks: LockTable;
-  readonly #primary: Primary;
-  readonly #host: SessionEndsHost;
+  readonly #partition: PartitionPrimary;
   #endings: Ending[] = [];
 
-  constructor(attachments: Attachments, locks: LockTable, primary: Primary, host: SessionEndsHost) {
-    this.#attachments = attachments;
-    this.#locks = locks;
-    this.#primary = primary;
-    this.#host = host;
+  constructor(partition: PartitionPrimary) {
+    this.#attachments = partition.state.attachments;
+    this.#locks = partition.state.locks;
+    this.#partition = partition;
   }
 
   /** True if the next batch of an ending session's locks can be released now. */
   get isReady(): boolean {
-    return this.#endings.length > 0 && this.#host.applied >= (this.#endings[0] as Ending).from;
+    return this.#endings.length > 0 && this.#partition.applied >= (this.#endings[0] as Ending).from;
   }
 
   /** Starts ending the session in `slot`. `isLoss` is true if its lease expired. */
   begin(slot: number, isLoss: boolean): void {
     if (this.#locks.heldCount(slot) <= SINGLE_ENTRY_LOCKS_MAX) return this.#detach(slot, isLoss);
-    const { next } = this.#primary.replica.log;
+    const { next } = this.#partition.log;
     this.#endings.push({ slot, isLoss, askedUntil: next, from: next, waited: null });
-    this.#host.clearSoon();
+    this.#partition.clearSoon();
   }
 
   /** Releases up to about `most` locks of ending sessions. Returns the approximate number released. */
   clear(limit: number): number {
     let spent = 0;
-    while (spent < limit && this.isReady && !this.#primary.exhausted)
+    while (spent < limit && this.isReady && !this.#partition.primary.exhausted)
       spent += this.#releaseBatch(this.#endings[0] as Ending, limit - spent);
     return spent;
   }
@@ -99,7 +90,7 @@ export class SessionEnds {
     let appended = 0;
     let request = this.#locks.firstHeld(slot);
     for (let examined = 0; request !== NONE && appended < count && examined < EXAMINED_MAX; examined += 1) {
-      if (this.#primary.exhausted) return appended;
+      if (this.#partition.primary.exhausted) return appended;
       if (this.#canReleaseAlone(ending, request)) {
         this.#appendRelease(slot, request);
         appended += 1;
@@ -107,7 +98,7 @@ export class SessionEnds {
       request = this.#locks.heldAfter(request);
     }
     if (appended === 0) this.#finish(ending);
-    ending.from = this.#primary.replica.log.next;
+    ending.from = this.#partition.log.next;
     return appended === 0 ? held + 1 : appended;
   }
 
@@ -142,7 +133,7 @@ export class SessionEnds {
     const body = this.#bodyFor(slot, CANCEL_BYTES);
     writeU32(body, CANCEL_SEQUENCE, this.#locks.requests.sequence(request));
     body[CANCEL_RELEASE] = 1;
-    this.#primary.append(EntryKind.cancel, this.#host.logTimeMs(), body, 0, body.length);
+    this.#partition.primary.append(EntryKind.cancel, this.#partition.logTimeMs(), body, 0, body.length);
   }
 
   #bodyFor(slot: number, bytes: number): Uint8Array {
@@ -155,7 +146,7 @@ export class SessionEnds {
   #detach(slot: number, isLoss: boolean): void {
     const body = this.#bodyFor(slot, DETACH_BYTES);
     body[DETACH_LOST] = isLoss ? 1 : 0;
-    this.#primary.append(EntryKind.detach, this.#host.logTimeMs(), body, 0, body.length);
+    this.#partition.primary.append(EntryKind.detach, this.#partition.logTimeMs(), body, 0, body.length);
   }
 
   #finish(ending: Ending): void {
@@ -173,7 +164,7 @@ export class SessionEnds {
   onLockRequested(bytes: Uint8Array, start: number): void {
     if (this.#endings.length === 0) return;
     // An unapplied request of an ending session may be for the same lock, so such a session is ended immediately.
-    for (const ending of this.#endings) if (this.#host.applied < ending.askedUntil) this.#finish(ending);
+    for (const ending of this.#endings) if (this.#partition.applied < ending.askedUntil) this.#finish(ending);
     const locks = this.#locks;
     const lock = locks.find(bytes, start + WRITE_KEY, keyEndOf(bytes, start));
     let request = lock < 0 ? NONE : locks.firstGranted(lock);

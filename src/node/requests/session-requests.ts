@@ -115,7 +115,7 @@ export function keepAlive(
     start,
     end,
     serves,
-    (primary, id) => primary.renew(id, to.id) || (commits(primary) ? false : null),
+    (primary, id) => primary.sessions.renew(id, to.id) || (commits(primary) ? false : null),
   );
 }
 
@@ -133,7 +133,7 @@ export function leave(
 ): void {
   const serves = (primary: PartitionPrimary): boolean => primary.primary.serving;
   replyPerPartition(primaries, to, messageId, bytes, start, end, serves, (primary, id, session) => {
-    const leaves = primary.leave(id);
+    const leaves = primary.sessions.leave(id);
     if (leaves) forgetSession(to, session, primary.id);
     return leaves;
   });

@@ -60,13 +60,13 @@ export class SilenceWatch {
    * that sent it has crashed.
    */
   onEpochStarted(partition: PartitionPrimary): void {
-    const renew = partition.renew.bind(partition);
-    partition.renew = (session, via): boolean => {
+    const renew = partition.sessions.renew.bind(partition.sessions);
+    partition.sessions.renew = (session, via): boolean => {
       this.#since.delete(nameOf(partition, hexOf(session)));
       return renew(session, via);
     };
-    const onSessionExpired = partition.onSessionExpired.bind(partition);
-    partition.onSessionExpired = (attachment): void => {
+    const onSessionExpired = partition.locks.onSessionExpired.bind(partition.locks);
+    partition.locks.onSessionExpired = (attachment): void => {
       if (this.#cluster.deadClients.has(attachment.name)) this.#counters.count('deadSessionsEnded');
       onSessionExpired(attachment);
     };

@@ -214,7 +214,7 @@ test('a lock-delay is ended', (t) => {
   const [anna] = sessions(world, 'a', 'b') as [TestSession];
   const token = take(world, anna, 'job', { payload: lockPayload(5, 0, 600_000, '') });
   for (let passed = 0; passed < 13; passed += 1) {
-    world.primary.renew(new Uint8Array(16).fill(0x62));
+    world.primary.sessions.renew(new Uint8Array(16).fill(0x62));
     world.pass(1000);
     world.settle();
   }
@@ -237,7 +237,7 @@ test('closed, given back, expired: each by its cause; a release is no loss', (t)
     TestSession,
   ];
   take(world, anna, 'closed');
-  world.primary.leave(anna.id);
+  world.primary.sessions.leave(anna.id);
   const token = take(world, bert, 'back');
   bert.unlock('back', token, { flags: WriteFlag.givenBack });
   const released = take(world, carl, 'released');
@@ -273,7 +273,7 @@ test('losses go along in a snapshot', (t) => {
   for (let round = 0; round < 70; round += 1) {
     const session = new TestSession(world, String.fromCharCode(200 + round));
     take(world, session, `lock ${round}`, { payload: lockPayload(5, 6, 0, 'a label ü') });
-    world.primary.leave(session.id);
+    world.primary.sessions.leave(session.id);
   }
   const { losses } = world.primary.state;
   const writer = new ByteWriter();

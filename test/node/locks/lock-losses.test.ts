@@ -11,7 +11,7 @@ test('a session that runs out is told with its locks; one that leaves, or holds 
   anna.lock('one', 0);
   anna.lock('two', 0);
   bert.lock('three', 0);
-  world.primary.leave(bert.id);
+  world.primary.sessions.leave(bert.id);
   world.pass(60_000);
   t.is(world.primary.state.attachments.size, 0);
   t.deepEqual(world.losses, [`7 host:${anna.hex} 2 one`]);

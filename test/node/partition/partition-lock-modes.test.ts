@@ -262,7 +262,7 @@ test('L5, L7: CNCL of a conversion from null while the next one waits leaves the
   t.is(world.primary.state.locks.waiting, 1);
   t.deepEqual(carl.read(), []);
   bert.unlockGrant('l', { token: '9.7', sequence: 1 });
-  world.primary.leave(anna.id);
+  world.primary.sessions.leave(anna.id);
   t.regex(carl.read().join(), /^2 LKDK/);
   t.is(holders(world).length, 1);
 });
@@ -393,11 +393,11 @@ test('L5: the end of a session lets in conversions and waiters in their order', 
   anna.convert('l', FIRST, exclusive, 1000);
   carl.share('l', protectedRead, 1000);
   bert.lock('l', 1000);
-  world.primary.leave(bert.id);
+  world.primary.sessions.leave(bert.id);
   t.deepEqual(anna.read(), ['3 LKDK 9.10']);
   t.deepEqual(carl.read(), []);
   t.deepEqual(bert.read(), ['3 FAIL KV_NO_SESSION'], 'its own wait has ended with it');
-  world.primary.leave(anna.id);
+  world.primary.sessions.leave(anna.id);
   t.deepEqual(carl.read(), ['2 LKDK 9.11']);
 });
 
@@ -407,10 +407,10 @@ test('L5: of a session that has ended each wait is told so, that of a conversion
   anna.convert('l', FIRST, exclusive, 1000);
   carl.convert('l', { token: '9.7', sequence: 1 }, exclusive, 1000);
   carl.lock('l', 1000);
-  world.primary.leave(carl.id);
+  world.primary.sessions.leave(carl.id);
   t.deepEqual(carl.read(), ['3 FAIL KV_NO_SESSION', '4 FAIL KV_NO_SESSION']);
   t.deepEqual(anna.read(), []);
-  world.primary.leave(anna.id);
+  world.primary.sessions.leave(anna.id);
   t.deepEqual(anna.read(), ['3 FAIL KV_NO_SESSION']);
   t.is(world.primary.state.locks.waiting, 0);
   t.deepEqual(holders(world), ['9.6 in 3']);
@@ -421,7 +421,7 @@ test('L5: of a session that has ended each wait is told so, that of a conversion
 function lose({ world, anna }: Pick<Three, 'world' | 'anna'>, ...others: TestSession[]): number {
   let passedMs = 0;
   while (world.primary.state.attachments.ofSession(anna.hex) !== undefined) {
-    for (const other of others) world.primary.renew(other.id);
+    for (const other of others) world.primary.sessions.renew(other.id);
     world.pass(100);
     world.settle();
     passedMs += 100;
@@ -468,7 +468,7 @@ test('L13: who leaves leaves nothing locked', (t) => {
   const { world, anna, bert } = three();
   anna.share('l', exclusive, 0, { lock: { delayMs: 700 } });
   bert.lock('l', 1000);
-  world.primary.leave(anna.id);
+  world.primary.sessions.leave(anna.id);
   t.deepEqual(bert.read(), ['2 LKDK 9.7']);
 });
 
@@ -555,7 +555,7 @@ test('L13: each of several grants under one token stays for its own delay', (t) 
   const { requests } = world.primary.state.locks;
   const pass = (ms: number): number[] => {
     for (let passedMs = 0; passedMs < ms; passedMs += 100) {
-      world.primary.renew(carl.id);
+      world.primary.sessions.renew(carl.id);
       world.pass(100);
     }
     return [...requests.abandoned].map((request) => requests.delayMs(request));

@@ -130,12 +130,12 @@ test('R22: a session goes on under the next primary, and its lease starts again'
   world.pass(9000);
   world.settle();
   t.is(world.primary.state.attachments.size, 1);
-  t.true(world.primary.renew(session.id));
+  t.true(world.primary.sessions.renew(session.id));
 });
 
 test('R22: a session whose end was appended and came to nothing is one like any other', (t) => {
   const { world, session } = withSession(1);
-  t.true(world.primary.leave(session.id));
+  t.true(world.primary.sessions.leave(session.id));
   world.elect(1, 12);
   world.settle();
   world.elect(0, 15);

@@ -99,8 +99,8 @@ test('L5: a wait for ever does not end', (t) => {
   const { world, anna, bert } = three();
   bert.lock('l', WAIT_FOREVER);
   for (let hour = 0; hour < 100; hour += 1) {
-    world.primary.renew(anna.id);
-    world.primary.renew(bert.id);
+    world.primary.sessions.renew(anna.id);
+    world.primary.sessions.renew(bert.id);
     world.pass(9000);
   }
   t.deepEqual(bert.read(), []);

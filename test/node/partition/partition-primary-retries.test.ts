@@ -133,7 +133,7 @@ test('R22: only an attachment of this partition, present and whole, takes effect
     t.regex(session.cancel('k', 1).join(), /^\d+ FAIL KV_NO_SESSION$/);
   }
   session.attachment = attachment;
-  world.primary.leave(session.id);
+  world.primary.sessions.leave(session.id);
   t.deepEqual(session.put('k', 'v'), ['8 FAIL KV_NO_SESSION']);
 });
 
@@ -150,7 +150,7 @@ test('R22: a new attachment knows nothing of the former one', (t) => {
   const world = new PartitionWorld();
   const session = new TestSession(world);
   session.incr('n');
-  world.primary.leave(session.id);
+  world.primary.sessions.leave(session.id);
   t.deepEqual(session.attach(), ['3 DONE applied 9.5']);
   t.deepEqual(session.incr('n', 1n, { sequence: 1 }), ['4 DONE applied 9.6 = 2']);
 });

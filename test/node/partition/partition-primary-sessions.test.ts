@@ -30,12 +30,12 @@ test('L3: a renewal counts from when it was heard', (t) => {
   const world = new PartitionWorld();
   const session = new TestSession(world);
   world.pass(LEASE_MS);
-  t.true(world.primary.renew(session.id));
+  t.true(world.primary.sessions.renew(session.id));
   world.pass(END_MS);
   t.is(world.primary.state.attachments.size, 1);
   world.pass(1);
   t.is(world.primary.state.attachments.size, 0);
-  t.false(world.primary.renew(session.id));
+  t.false(world.primary.sessions.renew(session.id));
 });
 
 test('L3: a short lease ends in time, whenever the others were looked at', (t) => {
@@ -98,7 +98,7 @@ test('L3: expiry is decided when it is appended; from then on nothing is renewed
   const session = new TestSession(world);
   world.pass(END_MS + 1);
   t.is(world.primary.state.attachments.size, 1);
-  t.false(world.primary.renew(session.id));
+  t.false(world.primary.sessions.renew(session.id));
   t.deepEqual(session.put('k', 'v'), ['2 FAIL KV_NO_SESSION']);
   const { next } = world.primary.log;
   world.pass(1000);
@@ -112,7 +112,7 @@ test('L3: while nothing can be written no session ends, but whoever is silent th
   const [anna] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   world.freeze();
   world.pass(END_MS);
-  t.true(world.primary.renew(anna.id));
+  t.true(world.primary.sessions.renew(anna.id));
   world.pass(1000);
   world.settle();
   t.is(world.primary.state.attachments.size, 2);
@@ -185,7 +185,7 @@ test('L3, R12: a primary whose own lease has run out renews nobody, and says tha
 
 test('L3: nobody is renewed who is not attached', (t) => {
   const world = new PartitionWorld();
-  t.false(world.primary.renew(new Uint8Array(16)));
+  t.false(world.primary.sessions.renew(new Uint8Array(16)));
 });
 
 test('L3: while the node itself stands still nobody is silent', (t) => {
@@ -195,7 +195,7 @@ test('L3: while the node itself stands still nobody is silent', (t) => {
   world.nowMs += 60_000;
   world.pass(0);
   t.is(world.primary.state.attachments.size, 1);
-  t.true(world.primary.renew(session.id), 'what it sent meanwhile is read now');
+  t.true(world.primary.sessions.renew(session.id), 'what it sent meanwhile is read now');
   world.pass(END_MS);
   t.is(world.primary.state.attachments.size, 1);
   world.pass(1);
@@ -214,7 +214,7 @@ test('L5: the end of a session passes on its locks and ends its waits', (t) => {
   carl.lock('one', 5000);
   carl.lock('two', 5000);
   for (const session of [anna, bert, carl]) session.read();
-  t.true(world.primary.leave(anna.id));
+  t.true(world.primary.sessions.leave(anna.id));
   t.deepEqual(anna.read(), ['5 FAIL KV_NO_SESSION']);
   t.deepEqual(bert.read(), ['3 LKDK 9.13']);
   t.deepEqual(carl.read(), ['3 LKDK 9.13']);
@@ -228,7 +228,7 @@ test('L5: a session that waits for its own lock does not get it when it ends', (
   anna.lock('l', 0);
   anna.lock('l', 5000);
   bert.lock('l', 5000);
-  world.primary.leave(anna.id);
+  world.primary.sessions.leave(anna.id);
   t.deepEqual(anna.read(), ['3 FAIL KV_NO_SESSION']);
   t.deepEqual(bert.read(), ['2 LKDK 9.7']);
 });
@@ -238,7 +238,7 @@ test('L5: what a session wrote before its end was appended still counts', (t) =>
   const [anna, bert] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   anna.put('k', 'one');
   anna.lock('l', 0);
-  world.primary.leave(anna.id);
+  world.primary.sessions.leave(anna.id);
   world.settle();
   t.deepEqual(anna.read(), ['2 DONE applied 9.4', '3 LKDK 9.5']);
   t.deepEqual(bert.get('k'), ["2 GOTK 'one' 9.4"]);
@@ -248,26 +248,26 @@ test('L5: what a session wrote before its end was appended still counts', (t) =>
 test('leaving is said once and heard at once', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
-  t.true(world.primary.leave(session.id));
+  t.true(world.primary.sessions.leave(session.id));
   const { next } = world.primary.log;
-  t.true(world.primary.leave(session.id));
+  t.true(world.primary.sessions.leave(session.id));
   t.is(world.primary.log.next, next);
   world.settle();
-  t.true(world.primary.leave(session.id));
+  t.true(world.primary.sessions.leave(session.id));
 });
 
 test('R7: below min a session cannot leave', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
   world.freeze();
-  t.false(world.primary.leave(session.id));
-  t.true(world.primary.renew(session.id));
+  t.false(world.primary.sessions.leave(session.id));
+  t.true(world.primary.sessions.renew(session.id));
 });
 
 test('who leaves and attaches again before that has committed is attached anew', (t) => {
   const world = new PartitionWorld({ backups: 1 });
   const session = new TestSession(world);
-  world.primary.leave(session.id);
+  world.primary.sessions.leave(session.id);
   session.attach();
   t.is(world.primary.state.attachments.size, 1);
   t.deepEqual(session.put('k', 'v'), []);

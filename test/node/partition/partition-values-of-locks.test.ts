@@ -134,7 +134,7 @@ test('L8: when one session ends and thousands of locks pass on, values above a b
     anna.lock(key, 0);
     bert.lock(key, 1000, fetching);
   }
-  world.primary.leave(anna.id);
+  world.primary.sessions.leave(anna.id);
   world.settle();
   const lines = bert.read();
   t.is(lines.length, keys.length);

@@ -40,7 +40,7 @@ test('L3: no entry lets go of many locks, whether the session says good-bye or i
     holdMany(world, session);
     const counts = letGo(world, () => {
       if (isLoss) world.pass(20_000);
-      else t.true(world.primary.leave(session.id));
+      else t.true(world.primary.sessions.leave(session.id));
       world.settle();
     });
     t.is(
@@ -62,7 +62,7 @@ test('L3: a session with few locks ends in one entry', (t) => {
   holdMany(world, session, SINGLE_ENTRY_LOCKS_MAX);
   t.deepEqual(
     letGo(world, () => {
-      world.primary.leave(session.id);
+      world.primary.sessions.leave(session.id);
       world.settle();
     }),
     [SINGLE_ENTRY_LOCKS_MAX],
@@ -73,7 +73,7 @@ test('L3: whoever asks for a lock of a session that has said good-bye gets it at
   const world = new PartitionWorld({ backups: 1 });
   const [session, other] = sessions(world, 'a', 'b') as [TestSession, TestSession];
   holdMany(world, session);
-  world.primary.leave(session.id);
+  world.primary.sessions.leave(session.id);
   for (const lock of [MANY - 1, 5, MANY / 2]) other.lock(`lock ${lock}`, 0);
   world.send(0);
   world.acknowledge(0);
@@ -96,7 +96,7 @@ test('L5: who waits for its locks gets them in order, the session itself none', 
   first.lock('lock 9', 60_000);
   world.settle();
   for (const one of [first, second]) one.read();
-  world.primary.leave(session.id);
+  world.primary.sessions.leave(session.id);
   world.settle();
   t.is(first.read().filter((line) => line.includes('LKDK')).length, 2);
   t.deepEqual(second.read(), []);
@@ -119,7 +119,7 @@ test('L12: a session that holds many locks and has many waits ends without a pas
     visits += 1;
     return waitAfter(request);
   };
-  world.primary.leave(session.id);
+  world.primary.sessions.leave(session.id);
   world.settle();
   t.deepEqual([locks.size, locks.waiting], [1, 0]);
   t.true(visits <= 1000, `${visits} visits`);
@@ -142,7 +142,7 @@ test('R22: a session that attaches again while it ends holds nothing of before',
   const session = new TestSession(world);
   holdMany(world, session);
   const former = session.attachment;
-  world.primary.leave(session.id);
+  world.primary.sessions.leave(session.id);
   world.send(0);
   world.acknowledge(0);
   session.attach();

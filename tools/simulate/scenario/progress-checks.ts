@@ -107,7 +107,7 @@ export class ProgressChecks {
           locks.copyKey(slot, key, 0);
           const held = locks.firstGranted(slot);
           const holder = attachments.atSlot(locks.requests.attachment(held));
-          const heardMs = holder === null ? 0 : Math.round(partition.silentMs(holder));
+          const heardMs = holder === null ? 0 : Math.round(partition.sessions.silentMs(holder));
           const name = new TextDecoder().decode(key);
           lines.push(
             `${host} ${name} held by ${holder?.name} as ${locks.requests.sequence(held)}, heard ${heardMs} ms ago`,
