@@ -23,12 +23,12 @@
  *
  * cluster/cluster-map-codec.ts encodes commands. A promise is saved in the state directory in the layout of FNDQ.
  */
+
 import { ByteReader } from '../base/byte-reader.ts';
 import { hexOf } from '../base/bytes.ts';
 import type { Message } from '../raft/messages.ts';
 import { RECOVERY_SEPARATOR } from './cluster-id.ts';
-import { INCARNATION_BYTES } from './hello-codec.ts';
-import { NAME_BYTES_MAX } from './limits.ts';
+import { INCARNATION_BYTES, writeText } from './hello-codec.ts';
 import * as op from './opcode.ts';
 
 export const CLUSTER_ID_BYTES = 8;
@@ -266,15 +266,6 @@ export function decodeExactly<T>(
 
 export function readText(reader: ByteReader): string {
   return decoder.decode(reader.bytes(reader.u8()));
-}
-
-const textBytes: Uint8Array = new Uint8Array(NAME_BYTES_MAX);
-
-/** Writes a string with a one-byte length. A string that is too long is truncated at a character boundary. */
-export function writeText(fields: Fields, text: string): void {
-  const { written } = encoder.encodeInto(text, textBytes);
-  fields.u8(written);
-  fields.bytes(textBytes, 0, written);
 }
 
 export function readHex(reader: ByteReader, count: number): string {

@@ -20,8 +20,9 @@ import { LOCK_MODES } from '../base/lock-mode.ts';
 import type { DeadlockStep } from '../errors.ts';
 import type { ReportedGrant, ReportedLock, ReportedWait } from '../lock/messages.ts';
 import { SESSION_BYTES } from './client-codec.ts';
-import { decodeExactly, type Fields, readText, writeHex, writeText } from './control-codec.ts';
+import { decodeExactly, type Fields, readText, writeHex } from './control-codec.ts';
 import { decodeCycle, encodeCycle } from './deadlock-cycle.ts';
+import { writeText } from './hello-codec.ts';
 
 export const DEADLOCK_AFTER = 0;
 export const DEADLOCK_ASKED_BYTES = 4;

@@ -14,12 +14,18 @@ const JSON_BYTES_MAX: number = 64 * 1024;
 const SEPARATOR = '\0';
 
 const encoder = new TextEncoder();
+const lenient = new TextDecoder();
 const decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
 /** Prepares a key or client name for display: replaces control characters and truncates long text. */
 export function toDisplayText(text: string): string {
   const plain = text.replaceAll(/\p{Cc}/gu, '\ufffd');
   return plain.length <= SHOWN_MAX ? plain : `${plain.slice(0, SHOWN_MAX - 1).replace(/[\ud800-\udbff]$/, '')}…`;
+}
+
+/** Decodes a key and prepares it for display. */
+export function displayKey(key: Uint8Array): string {
+  return toDisplayText(lenient.decode(key));
 }
 
 /** Returns true if a result of `toDisplayText` is certainly the original text, with nothing replaced or cut off. */
@@ -70,7 +76,7 @@ function stepOf(value: unknown): DeadlockStep | null {
 
 /** Returns the wire text of a KV_DEADLOCK error: the message, a zero byte and the cycle as JSON. */
 export function failText(cycle: readonly DeadlockStep[]): string {
-  return `${describeCycle(cycle)}${SEPARATOR}${new TextDecoder().decode(encodeCycle(cycle))}`;
+  return `${describeCycle(cycle)}${SEPARATOR}${lenient.decode(encodeCycle(cycle))}`;
 }
 
 /**

@@ -315,12 +315,13 @@ function readTable(reader: BodyReader): RoutingTable {
   return { version, partitions, self, members, primaries };
 }
 
+const textBytes: Uint8Array = new Uint8Array(NAME_BYTES_MAX);
+
 /** Writes a string with a one-byte length. A string that is too long is truncated at a character boundary. */
-function writeText(writer: FrameWriter, text: string): void {
-  const bytes = new Uint8Array(NAME_BYTES_MAX);
-  const { written } = encoder.encodeInto(text, bytes);
-  writer.u8(written);
-  writer.bytes(bytes, 0, written);
+export function writeText(fields: Pick<FrameWriter, 'u8' | 'bytes'>, text: string): void {
+  const { written } = encoder.encodeInto(text, textBytes);
+  fields.u8(written);
+  fields.bytes(textBytes, 0, written);
 }
 
 function writeTexts(writer: FrameWriter, texts: readonly string[]): void {

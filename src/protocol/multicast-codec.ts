@@ -11,7 +11,8 @@
 import { ByteWriter } from '../base/byte-writer.ts';
 import type { Crypto } from '../base/ports.ts';
 import { secretVariants } from '../base/secret.ts';
-import { decodeExactly, readText, writeText } from './control-codec.ts';
+import { decodeExactly, readText } from './control-codec.ts';
+import { writeText } from './hello-codec.ts';
 
 export const QUESTION_BYTES = 512;
 export const MULTICAST_NONCE_BYTES = 16;

@@ -2,7 +2,7 @@
 
 import { hashBytes } from '../../base/bytes.ts';
 import { finish, StepCounter } from '../../base/steps.ts';
-import { failText, splitFailText, toDisplayText } from '../../protocol/deadlock-cycle.ts';
+import { displayKey, failText, splitFailText } from '../../protocol/deadlock-cycle.ts';
 import { type Grants, Permissions, type Right } from './permissions.ts';
 
 export { type Grants, RIGHTS, type Right } from './permissions.ts';
@@ -12,9 +12,7 @@ export const ALL_KEYS: Uint8Array = new Uint8Array(0);
 
 const NO_PERMISSIONS = new Permissions();
 const encoder = new TextEncoder();
-const decoder = new TextDecoder();
 const HIDDEN = { key: '(hidden)', name: 'somebody', session: '0'.repeat(32) } as const;
-const utf8 = new TextEncoder();
 
 export class User {
   readonly name: string;
@@ -57,19 +55,16 @@ export class User {
 
 /** Returns the KV_FORBIDDEN message for a user that lacks `right` for a key or prefix. */
 export function forbiddenText({ name }: User, right: Right, keyOrPrefix: Uint8Array): string {
-  const what =
-    keyOrPrefix.length === 0 ? 'all keys (the prefix "")' : `'${toDisplayText(decoder.decode(keyOrPrefix))}'`;
+  const what = keyOrPrefix.length === 0 ? 'all keys (the prefix "")' : `'${displayKey(keyOrPrefix)}'`;
   return `user '${name}' lacks the permission '${right}' for ${what}; permissions are granted in the nodes' --users file`;
 }
 
 /**
- * Redacts deadlock errors. A deadlock cycle may include locks that the user has no permission to see, so their keys and
- * waiters are hidden.
- *
- * Returns the text of a KV_DEADLOCK error without the details of locks that `user` may not see.
+ * Returns the text of a KV_DEADLOCK error without the keys and waiters of the locks that `user` has no permission to
+ * see.
  */
 export function deadlockTextFor(user: User, text: string): string {
   const { cycle } = splitFailText(text);
   if (cycle === undefined) return text;
-  return failText(cycle.map((step) => (user.maySeeLocks(utf8.encode(step.key)) ? step : { ...step, ...HIDDEN })));
+  return failText(cycle.map((step) => (user.maySeeLocks(encoder.encode(step.key)) ? step : { ...step, ...HIDDEN })));
 }

@@ -3,8 +3,9 @@
  * changes to it.
  */
 
+import * as v from 'valibot';
 import { grantorWaitMs } from '../../base/clock-drift.ts';
-import { isEvictionPolicy } from '../../base/eviction-policy.ts';
+import { EVICTION_POLICIES } from '../../base/eviction-policy.ts';
 import type { Clock } from '../../base/ports.ts';
 import { REPLICAS_MAX } from '../../base/replicas.ts';
 import { epochAtClock } from '../../cluster/clock-epochs.ts';
@@ -43,12 +44,6 @@ import {
 import { authorize } from './command-rights.ts';
 import { type Asker, type OperatorLockRequests, parseLockRequest } from './operator-lock-requests.ts';
 
-/**
- * How far a request may raise the epochs above the wall clock. Epochs never decrease, and while they are ahead of the
- * clock, fencing tokens could repeat after a disk is restored (L2).
- */
-const LEAD_SECONDS_MAX = 86_400;
-
 /** The parts of the node that the cluster request handlers need. */
 export interface ClusterHost {
   /** This node's address. */
@@ -82,6 +77,11 @@ const LOCK_REQUEST_BYTES_MAX: number = 96 * 1024;
  * The fixed cost that each request is charged against the connection's fair share of the event loop (fair-share.ts).
  */
 const REPLY_UNITS = 128;
+/**
+ * How far a request may raise the epochs above the wall clock. Epochs never decrease, and while they are ahead of the
+ * clock, fencing tokens could repeat after a disk is restored (L2).
+ */
+const LEAD_SECONDS_MAX = 86_400;
 
 const decoder = new TextDecoder('utf-8', { fatal: true });
 
@@ -108,71 +108,55 @@ export function handleClusterFrame(
   }
 }
 
+const natural = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
+const positive = v.pipe(natural, v.minValue(1));
+const optionalText = v.exactOptional(v.string());
+const optionalFlag = v.exactOptional(v.boolean());
+
+/** Unknown fields are dropped, because a newer client may send them. */
+const requestSchema = v.variant('command', [
+  v.object({ command: v.literal('status') }),
+  v.object({ command: v.literal('members') }),
+  v.object({
+    command: v.literal('partitions'),
+    from: natural,
+    of: optionalText,
+    lost: optionalFlag,
+    limit: v.exactOptional(positive),
+  }),
+  v.object({ command: v.literal('transfer'), partition: natural, to: optionalText }),
+  v.object({
+    command: v.literal('settings'),
+    min: v.exactOptional(v.union([v.literal('auto'), positive])),
+    onLoss: v.exactOptional(v.picklist(['stop', 'empty', 'load', 'auto'])),
+    primaries: v.exactOptional(v.picklist(['together', 'spread'])),
+    replaceAfterMs: v.exactOptional(v.union([v.literal('auto'), natural])),
+    replicas: v.exactOptional(natural),
+    ttlDowntime: v.exactOptional(v.picklist(['count', 'pause'])),
+    eviction: v.exactOptional(v.picklist(EVICTION_POLICIES)),
+  }),
+  v.object({
+    command: v.literal('remove'),
+    address: v.string(),
+    incarnation: optionalText,
+    to: optionalText,
+    isLost: optionalFlag,
+    mayLose: optionalFlag,
+    stays: optionalFlag,
+  }),
+  v.object({ command: v.literal('load'), acceptsLoss: v.boolean() }),
+  v.object({ command: v.literal('raise-epochs'), above: natural, isAboveClock: v.boolean() }),
+  v.object({ command: v.literal('reform'), isTrial: v.boolean() }),
+]);
+
 /**
  * Parses and validates a cluster request.
  * @throws KeyvalError KV_BAD_REQUEST if it is malformed or unknown.
  */
 export function requestOf(body: Uint8Array): ClusterRequest {
-  const request = parsed(body, REQUEST_BYTES_MAX);
-  switch (request?.command) {
-    case 'status':
-    case 'members':
-      return { command: request.command };
-    case 'partitions': {
-      const { from, of, lost, limit } = request;
-      if (!isIndex(from) || !isTextOrNone(of) || (lost !== undefined && typeof lost !== 'boolean')) throw malformed();
-      if (limit !== undefined && (!isIndex(limit) || limit === 0)) throw malformed();
-      return {
-        command: 'partitions',
-        from,
-        ...(of === undefined ? {} : { of }),
-        ...(lost ? { lost } : {}),
-        ...(limit === undefined ? {} : { limit }),
-      };
-    }
-    case 'transfer': {
-      const { partition, to } = request;
-      if (!isIndex(partition) || !isTextOrNone(to)) throw malformed();
-      return { command: 'transfer', partition, ...(to === undefined ? {} : { to }) };
-    }
-    case 'settings': {
-      const { min, onLoss, primaries, replaceAfterMs, replicas, ttlDowntime, eviction } = request;
-      const isMin = min === undefined || min === 'auto' || (isIndex(min) && min > 0);
-      const isTime = replaceAfterMs === undefined || replaceAfterMs === 'auto' || isIndex(replaceAfterMs);
-      if (!isMin || !isLossSetting(onLoss) || !isPrimaryChoice(primaries) || !isTime) throw malformed();
-      if (replicas !== undefined && !isIndex(replicas)) throw malformed();
-      if (ttlDowntime !== undefined && ttlDowntime !== 'count' && ttlDowntime !== 'pause') throw malformed();
-      if (eviction !== undefined && !isEvictionPolicy(eviction)) throw malformed();
-      return {
-        command: 'settings',
-        ...(min === undefined ? {} : { min }),
-        ...(onLoss === undefined ? {} : { onLoss }),
-        ...(primaries === undefined ? {} : { primaries }),
-        ...(replaceAfterMs === undefined ? {} : { replaceAfterMs }),
-        ...(replicas === undefined ? {} : { replicas }),
-        ...(ttlDowntime === undefined ? {} : { ttlDowntime }),
-        ...(eviction === undefined ? {} : { eviction }),
-      };
-    }
-    case 'remove': {
-      const removal = parseRemovalRequest(request);
-      if (removal === null) throw malformed();
-      return { command: 'remove', ...removal };
-    }
-    case 'load':
-      if (typeof request.acceptsLoss !== 'boolean') throw malformed();
-      return { command: 'load', acceptsLoss: request.acceptsLoss };
-    case 'raise-epochs': {
-      const { above, isAboveClock } = request;
-      if (!isIndex(above) || typeof isAboveClock !== 'boolean') throw malformed();
-      return { command: 'raise-epochs', above, isAboveClock };
-    }
-    case 'reform':
-      if (typeof request.isTrial !== 'boolean') throw malformed();
-      return { command: 'reform', isTrial: request.isTrial };
-    default:
-      throw malformed();
-  }
+  const result = v.safeParse(requestSchema, parsed(body, REQUEST_BYTES_MAX));
+  if (!result.success) throw malformed();
+  return result.output;
 }
 
 function parsed(body: Uint8Array, bytesMax: number): Readonly<Record<string, unknown>> | null {
@@ -187,22 +171,6 @@ function parsed(body: Uint8Array, bytesMax: number): Readonly<Record<string, unk
 
 function malformed(): KeyvalError {
   return new KeyvalError('KV_BAD_REQUEST', 'CLUS: malformed request, or a command that this version does not support');
-}
-
-function isIndex(value: unknown): value is number {
-  return Number.isSafeInteger(value) && (value as number) >= 0;
-}
-
-function isTextOrNone(value: unknown): value is string | undefined {
-  return value === undefined || typeof value === 'string';
-}
-
-function isLossSetting(value: unknown): value is SettingsChange['onLoss'] {
-  return value === undefined || ['stop', 'empty', 'load', 'auto'].includes(value as string);
-}
-
-function isPrimaryChoice(value: unknown): value is SettingsChange['primaries'] {
-  return value === undefined || value === 'together' || value === 'spread';
 }
 
 export type ClusterAnswer =
@@ -431,21 +399,4 @@ function removalCommand(
     throw new KeyvalError('KV_USAGE', `${address} has restarted; to remove it, omit --lost`);
   }
   return { kind: 'drop', ...named, nowMs, mayLose };
-}
-
-/** Validates the fields of a removal request. Returns null if they are malformed. */
-function parseRemovalRequest(request: Readonly<Record<string, unknown>>): RemovalChange | null {
-  const { address, incarnation, to, isLost, mayLose, stays } = request;
-  const isText = (value: unknown): value is string | undefined => value === undefined || typeof value === 'string';
-  const isFlag = (value: unknown): value is boolean | undefined => value === undefined || typeof value === 'boolean';
-  if (typeof address !== 'string' || !isText(incarnation) || !isText(to)) return null;
-  if (!isFlag(isLost) || !isFlag(mayLose) || !isFlag(stays)) return null;
-  return {
-    address,
-    ...(incarnation === undefined ? {} : { incarnation }),
-    ...(to === undefined ? {} : { to }),
-    ...(isLost === undefined ? {} : { isLost }),
-    ...(mayLose === undefined ? {} : { mayLose }),
-    ...(stays === undefined ? {} : { stays }),
-  };
 }

@@ -8,22 +8,19 @@ import { BUCKETS_MS, type RequestStats } from '../connection/request-stats.ts';
 import { hotFacts } from '../hot-keys/hot-keys.ts';
 import { type LockWaitStats, WAIT_BUCKETS_MS } from '../locks/lock-waits.ts';
 import type { Node } from '../node.ts';
+import type { PartitionPrimary } from '../partition/partition-primary.ts';
 import { partitionWithoutPrimary, waitsForLostBackup } from './readiness.ts';
 
 /** Returns the node's status. If `user` is given, key names are included only if that user may read them. */
 export function nodeStatus(node: Node, user: User | null = null): Record<string, unknown> {
-  const { context, connections, memoryReport } = node;
-  const { settings, ports, control, memory } = context;
+  const { context, connections } = node;
+  const { settings, ports, control } = context;
   const primaries = context.primaries.filter((partition) => partition !== null);
   const backups = context.backups.filter((partition) => partition !== null);
   const { certificate } = ports;
   const usage = ports.processFacts();
-  const { durability } = node.dataPlane;
-  const store = durability.status();
+  const store = node.dataPlane.durability.status();
   const gossip = node.gossip?.facts();
-  const stalled = primaries.flatMap(({ replica }) => replica.gate?.stall ?? []);
-  const stuck = primaries.find((partition) => !partition.writable);
-  const withoutMemory = primaries.flatMap((partition) => memoryReport.writeObstacle(partition) ?? []);
   const hot = hotFacts(node.dataPlane.hotKeys, user);
   const mismatches = context.agreement.mismatches();
   return {
@@ -36,16 +33,7 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
     uptimeMs: Math.round(context.touch() - context.startedAtMs),
     pid: usage.pid,
     cpuMicros: usage.cpuMicros,
-    memory: {
-      usedBytes: memory.usedBytes,
-      maxBytes: settings.memoryBytesMax,
-      residentBytes: usage.residentBytes,
-      state: memoryReport.state,
-      rejectedRequests: memoryReport.rejectedRequests,
-      eviction: context.clusterMap?.settings.eviction ?? 'none',
-      evictedKeys: node.dataPlane.evictor.evictedKeys,
-      partitionsWithoutMemory: node.dataPlane.catchUp.partitionsWithoutMemory,
-    },
+    memory: memoryStatus(node, usage.residentBytes),
     keptIn: store === null || store.mode === 'off' ? 'memory' : 'store',
     ...(store === null
       ? {}
@@ -56,18 +44,7 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
     ...(certificate && { certificate: { expiresAtMs: certificate.expiresAtMs, expiresSoon: certificate.expiresSoon } }),
     counters: node.counters(),
     workers: ports.workers.stats,
-    keys: sum(primaries, (partition) => partition.state.keys.size),
-    heldKeys: sum(context.replicas, (replica) => replica?.state.keys.size ?? 0),
-    ephemeralKeys: sum(primaries, (partition) => partition.state.keys.ephemeralCount),
-    watches: {
-      polls: node.dataPlane.polls.size,
-      feeds: sum(primaries, (partition) => partition.state.feeds.size),
-      bufferBytes: context.feedBudget.bytes,
-    },
-    locks: sum(primaries, (partition) => partition.state.locks.size),
-    waiters: sum(primaries, (partition) => partition.state.locks.waiting),
-    deadlocks: node.dataPlane.deadlocks.ended,
-    sessions: sum(primaries, (partition) => partition.state.attachments.size),
+    ...dataCounts(node, primaries),
     clients: connections.clients,
     connections: connections.clientConnections,
     connectionBytes: connections.memoryBytes,
@@ -75,21 +52,9 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
       total: context.partitionCount,
       primary: primaries.length,
       backup: backups.length,
-      serving: primaries.filter(
-        (one) =>
-          one.writable &&
-          !waitsForLostBackup(context, one.id) &&
-          !one.replica.gate?.stall &&
-          memoryReport.writeObstacle(one) === null,
-      ).length,
+      serving: primaries.filter((partition) => acceptsWrites(node, partition)).length,
     },
-    obstacle:
-      stuck?.blockingReason() ??
-      stalled[0] ??
-      node.obstacles()[0] ??
-      partitionWithoutPrimary(context.clusterMap, durability) ??
-      withoutMemory[0] ??
-      null,
+    obstacle: firstBlockingReason(node, primaries),
     members: context.table.members.filter((address) => address !== ''),
     peers: context.peers.map((peer) => ({
       address: peer.name,
@@ -97,6 +62,52 @@ export function nodeStatus(node: Node, user: User | null = null): Record<string,
       reason: peer.reason === '' ? null : peer.reason,
     })),
   };
+}
+
+function memoryStatus({ context, memoryReport, dataPlane }: Node, residentBytes: number): object {
+  return {
+    usedBytes: context.memory.usedBytes,
+    maxBytes: context.settings.memoryBytesMax,
+    residentBytes,
+    state: memoryReport.state,
+    rejectedRequests: memoryReport.rejectedRequests,
+    eviction: context.clusterMap?.settings.eviction ?? 'none',
+    evictedKeys: dataPlane.evictor.evictedKeys,
+    partitionsWithoutMemory: dataPlane.catchUp.partitionsWithoutMemory,
+  };
+}
+
+function dataCounts({ context, dataPlane }: Node, primaries: readonly PartitionPrimary[]): object {
+  return {
+    keys: sum(primaries, ({ state }) => state.keys.size),
+    heldKeys: sum(context.replicas, (replica) => replica?.state.keys.size ?? 0),
+    ephemeralKeys: sum(primaries, ({ state }) => state.keys.ephemeralCount),
+    watches: {
+      polls: dataPlane.polls.size,
+      feeds: sum(primaries, ({ state }) => state.feeds.size),
+      bufferBytes: context.feedBudget.bytes,
+    },
+    locks: sum(primaries, ({ state }) => state.locks.size),
+    waiters: sum(primaries, ({ state }) => state.locks.waiting),
+    deadlocks: dataPlane.deadlocks.ended,
+    sessions: sum(primaries, ({ state }) => state.attachments.size),
+  };
+}
+
+function acceptsWrites({ context, memoryReport }: Node, partition: PartitionPrimary): boolean {
+  const isBlocked = !partition.writable || waitsForLostBackup(context, partition.id) || partition.replica.gate?.stall;
+  return !isBlocked && memoryReport.writeObstacle(partition) === null;
+}
+
+function firstBlockingReason(node: Node, primaries: readonly PartitionPrimary[]): string | null {
+  return (
+    primaries.find(({ writable }) => !writable)?.blockingReason() ??
+    primaries.flatMap(({ replica }) => replica.gate?.stall ?? [])[0] ??
+    node.obstacles()[0] ??
+    partitionWithoutPrimary(node.context.clusterMap, node.dataPlane.durability) ??
+    primaries.flatMap((partition) => node.memoryReport.writeObstacle(partition) ?? [])[0] ??
+    null
+  );
 }
 
 function sum<T>(items: readonly T[], of: (item: T) => number): number {

@@ -16,13 +16,12 @@ import { GotFlag } from '../../protocol/client-codec.ts';
 import { DecodeStatus, FrameDecoder } from '../../protocol/frame-decoder.ts';
 import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { LOGIN_FRAME_LENGTH_MAX } from '../../protocol/limits.ts';
-import { GOTK } from '../../protocol/opcode.ts';
 import { WriterQueue } from '../../protocol/writer-queue.ts';
 import type { User } from '../access/user.ts';
 import { type FairShare, type Sharer, unitsOf } from './fair-share.ts';
 import type { ForbiddenWrites } from './forbidden-writes.ts';
 import type { LentValues, StoredValue } from './lent-values.ts';
-import { replyFail } from './reply.ts';
+import { beginGot, replyFail } from './reply.ts';
 
 /** The node stops reading from a connection that has more than this many unsent bytes. */
 export const QUEUE_PAUSE_BYTES: number = 1024 * 1024;
@@ -41,8 +40,6 @@ export const GOODBYE_MS = 5000;
 export const NO_OWNER = '-';
 /** The time within which a client must finish sending a frame that it has started. */
 export const FRAME_MS = 30_000;
-/** The `ageMs` of a value that is current rather than the result of a stale read. */
-export const NO_AGE: number = -1;
 
 export interface FrameHandler {
   /** Handles one frame, which can be read from `connection.decoder` only until this method returns. */
@@ -363,12 +360,16 @@ export class Connection implements ChannelHandler, Sharer {
     epoch: number,
     operation: number,
     ttlMs: number,
-    ageMs: number = NO_AGE,
+    ageMs?: number,
   ): void {
     if (this.peer >= 0)
       return replyFail(this, messageId, 'KV_MOVED', `a value of ${value.length} bytes is served only by its primary`);
     const cutOff = (): void => this.destroy();
-    const sending = sendLargeValue(this, messageId, value, epoch, operation, ttlMs, ageMs).catch(cutOff);
+    // The GOTK frame has only the length, and FRAG frames with the data follow it.
+    beginGot(this.frames, messageId, GotFlag.value | GotFlag.fragmented, epoch, operation, ttlMs, ageMs);
+    this.frames.u32(value.length);
+    this.frames.end();
+    const sending = sendFragments(this.queue, messageId, value).catch(cutOff);
     void this.lentValues?.lend({ value, isStored, cutOff }, sending);
   }
 
@@ -393,31 +394,4 @@ export class Connection implements ChannelHandler, Sharer {
     this.queue.close();
     this.handler.closed(this, error);
   }
-}
-
-/**
- * Sends a value that is too large for one frame to a client: a GOTK frame with the length, followed by FRAG frames with
- * the data.
- *
- * Sends a large value as the reply to a read. Resolves when all fragments have been sent or the connection has closed.
- */
-function sendLargeValue(
-  to: Connection,
-  messageId: number,
-  value: Uint8Array,
-  epoch: number,
-  operation: number,
-  ttlMs: number,
-  ageMs: number,
-): Promise<void> {
-  const { frames } = to;
-  frames.begin(GOTK, messageId);
-  frames.u8(GotFlag.value | GotFlag.fragmented | (ageMs === NO_AGE ? 0 : GotFlag.stale));
-  frames.u32(epoch);
-  frames.u32(operation);
-  frames.u48(ttlMs);
-  if (ageMs !== NO_AGE) frames.u32(ageMs);
-  frames.u32(value.length);
-  frames.end();
-  return sendFragments(to.queue, messageId, value);
 }

@@ -6,14 +6,12 @@
 import { readU32, readU48 } from '../../base/bytes.ts';
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
 import type { Code } from '../../errors.ts';
-import { toDisplayText } from '../../protocol/deadlock-cycle.ts';
+import { displayKey } from '../../protocol/deadlock-cycle.ts';
 import { LOCK_DELAY_MS_MAX } from '../../protocol/limits.ts';
 import { opcodeName } from '../../protocol/opcode.ts';
 import type { OperationRow } from '../../protocol/operation-row.ts';
 import { requestedDelay, WRITE_KEY, WRITE_SPAN } from '../../protocol/write.ts';
 import { type ReplyTarget, replyFail } from './reply.ts';
-
-const utf8 = new TextDecoder();
 
 /** Returned by a check that has rejected the request and already sent the error reply. */
 export const REJECTED = -1;
@@ -52,7 +50,7 @@ export function rejectIfDelayTooLong(
 ): boolean {
   const delayMs = requestedDelay(bytes, start, keyEnd, end);
   if (delayMs <= LOCK_DELAY_MS_MAX) return false;
-  const key = toDisplayText(utf8.decode(bytes.subarray(start + WRITE_KEY, keyEnd)));
+  const key = displayKey(bytes.subarray(start + WRITE_KEY, keyEnd));
   const text = `the lock-delay for '${key}' must be from 0 to ${LOCK_DELAY_MS_MAX} ms, got ${delayMs} ms`;
   replyFail(to, messageId, 'KV_BAD_REQUEST', text);
   return true;

@@ -149,31 +149,24 @@ export function replyQueued(to: ReplyTarget, messageId: number): void {
 }
 
 /**
- * Writes the reply to a stale read (GOTK), with `ageMs` as the upper bound on its age (R13). `slot` is −1 if the key
- * does not exist. The value must fit in one frame.
+ * Starts a reply to a read (GOTK) with the fields before the value. `flags` are `GotFlag` bits. `ageMs` is given only for
+ * a stale read, and is the upper bound on its age (R13).
  */
-export function replyStale(
-  to: ReplyTarget,
+export function beginGot(
+  frames: FrameWriter,
   messageId: number,
-  keys: KeyTable,
-  slot: number,
+  flags: number,
+  epoch: number,
+  operation: number,
   ttlMs: number,
-  ageMs: number,
+  ageMs?: number,
 ): void {
-  if (to.closed) return;
-  const { frames } = to;
   frames.begin(GOTK, messageId);
-  const valueLength = slot < 0 ? 0 : keys.valueLength(slot);
-  frames.reserve(codec.GOT_STALE_VALUE + valueLength);
-  const { buffer, length: at } = frames;
-  buffer[at] = slot < 0 ? codec.GotFlag.stale : codec.GotFlag.stale | codec.GotFlag.value;
-  writeU32(buffer, at + codec.GOT_EPOCH, slot < 0 ? 0 : keys.epoch(slot));
-  writeU32(buffer, at + codec.GOT_OPERATION, slot < 0 ? 0 : keys.operation(slot));
-  writeU48(buffer, at + codec.GOT_TTL, ttlMs);
-  writeU32(buffer, at + codec.GOT_AGE, ageMs);
-  if (valueLength > 0) keys.copyValue(slot, buffer, at + codec.GOT_STALE_VALUE);
-  frames.length = at + codec.GOT_STALE_VALUE + valueLength;
-  frames.end();
+  frames.u8(ageMs === undefined ? flags : flags | codec.GotFlag.stale);
+  frames.u32(epoch);
+  frames.u32(operation);
+  frames.u48(ttlMs);
+  if (ageMs !== undefined) frames.u32(ageMs);
 }
 
 /**

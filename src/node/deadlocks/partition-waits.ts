@@ -2,18 +2,18 @@
  * Reads the waiting lock requests of one partition for deadlock detection (L10, L16). Each method reads the lock table
  * synchronously, without yielding to the event loop.
  */
+
 import { assert } from '../../base/assert.ts';
 import { isCompatible } from '../../base/lock-mode.ts';
 import { clientNumber, type OwnerFilter, ownerBucket } from '../../base/owner-filter.ts';
 import type { LockTable } from '../../lock/lock-table.ts';
 import type { ReportedGrant, ReportedLock, ReportedWait } from '../../lock/messages.ts';
-import { toDisplayText } from '../../protocol/deadlock-cycle.ts';
+import { displayKey, toDisplayText } from '../../protocol/deadlock-cycle.ts';
 import type { PartitionPrimary } from '../partition/partition-primary.ts';
 
 const NONE = -1;
 const U32_MAX = 0xffff_ffff;
 const NO_SESSION: string = '0'.repeat(32);
-const utf8 = new TextDecoder();
 
 /** Cached details of a session, which many lock requests share. */
 interface Client {
@@ -88,7 +88,7 @@ export class PartitionWaits {
     const modes = [...new Set(waits.map(({ mode }) => mode))];
     return {
       partition: this.partition.id,
-      key: toDisplayText(utf8.decode(key)),
+      key: displayKey(key),
       grants: this.#grants(slot, modes),
       waits,
     };

@@ -3,6 +3,7 @@
  * whether writing its changed keys is enough or all keys must be compared with the stored rows (S3), and when a stored
  * copy can be deleted (S19).
  */
+
 import { compareRevisions, NO_REVISION, type Revision, revisionText } from '../../base/revision.ts';
 import { VERSION_5 } from '../../base/versions.ts';
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../cluster/cluster-map.ts';
@@ -16,11 +17,12 @@ import {
   type Watermark,
 } from '../../durable/store-port.ts';
 import { haveSameOrigin } from '../../protocol/cluster-id.ts';
+import { displayKey } from '../../protocol/deadlock-cycle.ts';
 import type { StoredDifference } from '../../state/snapshot/base-copy.ts';
 import type { NodeContext } from '../context.ts';
 import { BatchPlanner } from './batch-planner.ts';
 import { isSameCopy } from './copy-preloader.ts';
-import { type DurablePartition, keyText } from './durable-partition.ts';
+import type { DurablePartition } from './durable-partition.ts';
 import { notedBytesOf, notesBudgetBytes } from './notes-budget.ts';
 import type { StoreSession } from './store-session.ts';
 import { TableBatch } from './table-batch.ts';
@@ -321,7 +323,7 @@ export class CopyWriter {
     }
     for (const row of result.refused.slice(0, LOGGED_ROWS_MAX)) {
       const fields = {
-        key: keyText(row.key),
+        key: displayKey(row.key),
         revision: revisionText(row),
         reason: row.reason,
         rows: result.refused.length,

@@ -18,6 +18,7 @@ import { isUpDataMember, memberAt } from '../../cluster/electorate.ts';
 import type { Obstacle } from '../../cluster/load-choice.ts';
 import { choiceText, isSameChoice, type StoreChoice } from '../../cluster/map-store.ts';
 import { canStore } from '../../cluster/standby.ts';
+import { displayKey } from '../../protocol/deadlock-cycle.ts';
 import type { StoreFacts } from '../../protocol/node-facts.ts';
 import type { BaseCopies } from '../../state/snapshot/base-copy.ts';
 import type { NodeContext } from '../context.ts';
@@ -26,7 +27,7 @@ import type { StaleReads } from '../partition/stale-reads.ts';
 import type { Peer } from '../peers/peer.ts';
 import type { Replicator } from '../replication/replicator.ts';
 import { awaitedSource } from './copy-loader.ts';
-import { DurablePartition, keyText } from './durable-partition.ts';
+import { DurablePartition } from './durable-partition.ts';
 import { decodeMessage, type MarkRow, type Send, type StoreMessage, sendMessage } from './messages.ts';
 import { trimNotes } from './notes-budget.ts';
 import { OrderlyStop } from './orderly-stop.ts';
@@ -535,7 +536,7 @@ export class Durability implements OwnStoreHost {
       loading: own?.loader.pending.length ?? 0,
       ...(reading && { reading }),
       refusedRows: refused.length,
-      refusedKeys: refused.slice(0, KEYS_SHOWN_MAX).map(({ key }) => keyText(key)),
+      refusedKeys: refused.slice(0, KEYS_SHOWN_MAX).map(({ key }) => displayKey(key)),
       failure: own?.session.failure ?? this.#configurationProblem,
     };
   }

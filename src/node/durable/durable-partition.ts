@@ -11,7 +11,7 @@ import type { RejectedRow, Watermark } from '../../durable/store-port.ts';
 import { ChangeTracker } from '../../keyspace/change-tracker.ts';
 import type { KeyRange } from '../../keyspace/key-range.ts';
 import { AGE_UNKNOWN } from '../../protocol/client-codec.ts';
-import { toDisplayText } from '../../protocol/deadlock-cycle.ts';
+import { displayKey } from '../../protocol/deadlock-cycle.ts';
 import { WriteKind } from '../../protocol/operations.ts';
 import { keyEndOf, WRITE_KEY } from '../../protocol/write.ts';
 import { selfContainedKey } from '../../state/operations/ephemeral.ts';
@@ -30,7 +30,6 @@ import { HeldReplies, keyHashOf, READ, writtenHashesOf } from './held-replies.ts
 const HELD_BYTES_MAX: number = 4 * 1024 * 1024;
 const FULL_TEXT = 'too many replies are waiting for the store; retry later';
 
-const utf8 = new TextDecoder();
 /** When there are more samples than this, adjacent samples in the older half are merged. */
 const SAMPLES_MAX = 256;
 
@@ -146,7 +145,7 @@ export class DurablePartition {
     this.#refused = rows;
     this.#rejectionTexts.clear();
     for (const { key, reason } of rows) {
-      const text = `'${keyText(key)}' is in memory only, because the store rejected its row: ${reason}`;
+      const text = `'${displayKey(key)}' is in memory only, because the store rejected its row: ${reason}`;
       this.#rejectionTexts.set(keyHashOf(key, 0, key.length), text);
     }
   }
@@ -258,10 +257,6 @@ export class DurablePartition {
     this.held.hold(to, at, this.notes.lastChange, writtenHashesOf(kind, bytes, start, end));
     if (!this.isUnsettled) this.settle(0);
   }
-}
-
-export function keyText(key: Uint8Array): string {
-  return toDisplayText(utf8.decode(key));
 }
 
 interface Sample {

@@ -4,7 +4,7 @@
  *
  *     count u16 | (partition u16 | epoch u32 | operation u32 | last change u48 | log ms u48 | Unix ms u48) × count | CRC-32
  *
- * After a graceful shutdown, a stop record follows (stop-record.ts).
+ * After a graceful shutdown, a `StopRecord` follows.
  */
 import * as v from 'valibot';
 import { ByteReader } from '../../base/byte-reader.ts';
@@ -94,8 +94,8 @@ export class Progress {
 }
 
 /**
- * Encodes the stop record, which lists how far a node's logs reached when it shut down gracefully (S33). The record
- * follows the rows of the progress file:
+ * The stop record lists how far a node's logs reached when it shut down gracefully (S33). It follows the rows of the
+ * progress file:
  *
  *     length u32 | JSON | CRC-32 of the JSON u32
  *

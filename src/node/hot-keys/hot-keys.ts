@@ -133,10 +133,8 @@ export class HotKeys {
 type Row = Omit<HotKeyFacts, 'key'> & { readonly key: Uint8Array };
 
 /**
- * Lists a node's hot keys for its status, most frequently read first. The list covers the keys of which the node is
- * primary and those of which it holds a copy.
- *
- * Returns up to 100 of the node's hot keys. If `user` is set, only keys that the user may read are included.
+ * Returns up to 100 hot keys for a node's status, most frequently read first. They are keys of which the node is
+ * primary or holds a copy. If `user` is set, only keys that the user may read are included.
  */
 export function hotFacts({ mostRead, lender, borrower }: HotKeys, user: User | null): HotKeyFacts[] {
   const counted = new Set(mostRead.map(({ key }) => lender.loans.get(key)));

@@ -1,14 +1,15 @@
 /** Encodes the reply to MGET, which evaluates checks and reads keys at one instant (C3). */
+
 import { readU16 } from '../../base/bytes.ts';
 import type { KeyTable } from '../../keyspace/key-table.ts';
 import { ATOMIC_VALUE_BYTES_MAX, AtomicFailure, AtomicKind, AtomicReader } from '../../protocol/atomic-codec.ts';
 import { DoneOutcome, READ_KEY, READ_KEY_LENGTH } from '../../protocol/client-codec.ts';
+import { displayKey } from '../../protocol/deadlock-cycle.ts';
 import { SCAN_PAGE_BYTES_MAX } from '../../protocol/limits.ts';
 import { MGOT } from '../../protocol/opcode.ts';
 import { passesCheck } from '../../state/operations/atomic.ts';
 import type { PartitionState } from '../../state/partition-state.ts';
 import { type ReplyTarget, replyFail } from '../connection/reply.ts';
-import { keyText } from '../durable/durable-partition.ts';
 
 const cursor = new AtomicReader();
 
@@ -48,7 +49,7 @@ export function replyMultiGet(
     const length = slot < 0 ? 0 : keys.valueLength(slot);
     if (length > ATOMIC_VALUE_BYTES_MAX) {
       frames.abandon();
-      const key = keyText(bytes.subarray(get.keyStart, get.keyEnd));
+      const key = displayKey(bytes.subarray(get.keyStart, get.keyEnd));
       const text = `the value of '${key}' has ${length} bytes, but a transaction reads at most ${ATOMIC_VALUE_BYTES_MAX}; read it with getEntry and check its revision`;
       return replyFail(to, messageId, 'KV_TOO_LARGE', text);
     }

@@ -46,8 +46,6 @@ export function replyOutcome(
       )
         return replyDoneWith(to, messageId, DoneOutcome.applied, epoch, operation, payloadHigh, payloadLow);
       return replyDone(to, messageId, DoneOutcome.applied, epoch, operation);
-    case ApplyStatus.attached:
-      return replyDone(to, messageId, DoneOutcome.applied, epoch, operation);
     case ApplyStatus.refused:
       if (kind === WriteKind.atomic || kind === WriteKind.rate)
         return replyDoneWith(to, messageId, DoneOutcome.refused, epoch, operation, payloadHigh, payloadLow);

@@ -550,10 +550,8 @@ function reject(to: ReplyTarget, messageId: number, code: Code, text: string): f
 }
 
 /**
- * Trims a primary's log. Entries, and the large values that they refer to, are retained only while a follower may still
- * need them.
- *
- * Drops the log entries that are applied locally and that no follower still needs to catch up from the log.
+ * Drops the log entries that are applied locally and that no follower still needs to catch up from the log, together
+ * with the large values that they refer to.
  */
 function dropAcknowledged(partition: PartitionPrimary, host: PrimaryHost): void {
   const { replica, log } = partition;

@@ -5,9 +5,9 @@
 
 import type { KeyTable } from '../../keyspace/key-table.ts';
 import { GotFlag, OmitFlag } from '../../protocol/client-codec.ts';
+import type { FrameWriter } from '../../protocol/frame-writer.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
-import { GOTK } from '../../protocol/opcode.ts';
-import { type ReplyTarget, replyGot, replyStale } from '../connection/reply.ts';
+import { beginGot, type ReplyTarget, replyGot } from '../connection/reply.ts';
 import type { DurablePartition } from '../durable/durable-partition.ts';
 
 /**
@@ -33,9 +33,8 @@ export function replyValue(
     return gate === null ? send() : gate.deferRead(to, messageId, send);
   }
   const at = to.frames.length;
-  if (isOmitted) replyLength(to, messageId, keys, slot, ttlMs, ageMs);
-  else if (ageMs === undefined) replyGot(to, messageId, keys, slot, ttlMs);
-  else replyStale(to, messageId, keys, slot, ttlMs, ageMs);
+  if (!isOmitted && ageMs === undefined) replyGot(to, messageId, keys, slot, ttlMs);
+  else if (!to.closed) writeStaleOrOmitted(to.frames, messageId, keys, slot, ttlMs, isOmitted, ageMs);
   gate?.holdRead(to, at);
 }
 
@@ -43,22 +42,23 @@ function omits(flags: number, length: number): boolean {
   return (flags & OmitFlag.any) !== 0 || length > INLINE_VALUE_BYTES_MAX;
 }
 
-function replyLength(
-  to: ReplyTarget,
+/** Writes the reply to a stale read, or a reply that has the value's length in place of the value. */
+function writeStaleOrOmitted(
+  frames: FrameWriter,
   messageId: number,
   keys: KeyTable,
   slot: number,
   ttlMs: number,
+  isOmitted: boolean,
   ageMs?: number,
 ): void {
-  if (to.closed) return;
-  const { frames } = to;
-  frames.begin(GOTK, messageId);
-  frames.u8(GotFlag.value | GotFlag.apart | (ageMs === undefined ? 0 : GotFlag.stale));
-  frames.u32(keys.epoch(slot));
-  frames.u32(keys.operation(slot));
-  frames.u48(ttlMs);
-  if (ageMs !== undefined) frames.u32(ageMs);
-  frames.u32(keys.valueLength(slot));
+  if (slot < 0) beginGot(frames, messageId, 0, 0, 0, ttlMs, ageMs);
+  else {
+    const flags = GotFlag.value | (isOmitted ? GotFlag.apart : 0);
+    const length = keys.valueLength(slot);
+    beginGot(frames, messageId, flags, keys.epoch(slot), keys.operation(slot), ttlMs, ageMs);
+    if (isOmitted) frames.u32(length);
+    else frames.bytes(keys.valueChunk(slot), keys.valueOffset(slot), keys.valueOffset(slot) + length);
+  }
   frames.end();
 }

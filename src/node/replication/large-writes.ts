@@ -391,11 +391,9 @@ export class LargeWrites {
 }
 
 /**
- * Discards large values that a former primary uploaded to this node but whose log entries will never arrive. A primary
- * that is still connected requests such cleanup itself (upload-drops.ts).
- *
- * Discards idle uploads from disconnected peers. A peer that is still the primary of a local backup is skipped, because
- * it may reconnect and send the log entries. Call it on every tick.
+ * Discards the idle uploads of disconnected peers, whose log entries will never arrive. A connected primary requests
+ * this itself (upload-drops.ts). A peer that is still the primary of a local backup is skipped, because it may
+ * reconnect and send the entries. Call it on every tick.
  */
 function dropLeftUploads(peers: readonly Peer[], backups: readonly (PartitionBackup | null)[], nowMs: number): void {
   for (const { uploads, control, slot } of peers) {

@@ -1,4 +1,7 @@
-/** The steps that several apply functions share. A slot of -1 means that the key does not exist. */
+/**
+ * Applies the plain writes of one key, and has the steps that other apply functions share with them. A slot of -1 means
+ * that the key does not exist.
+ */
 import { TTL_UNCHANGED, WriteFlag } from '../../protocol/write.ts';
 import { RecordStatus } from '../../replication/outcomes.ts';
 import type { PartitionState } from '../partition-state.ts';
