@@ -10,9 +10,9 @@
  * One segment therefore always holds the complete log, and recovery detects a missing file.
  */
 
+import { crc32 } from 'node:zlib';
 import { pushAll } from '../base/arrays.ts';
 import { assert } from '../base/assert.ts';
-import { crc32 } from '../base/crc32.ts';
 import type { Disk, DiskStep } from '../base/ports.ts';
 import { type Identity, identityStep } from './identity.ts';
 import { noItems, type SnapshotReference } from './items.ts';

@@ -6,9 +6,9 @@
  *     "KVIDEN" | format u16 | node u48 | cluster length u8, UTF-8 | promise length u32, bytes | checksum u32
  */
 
+import { crc32 } from 'node:zlib';
 import { ByteReader } from '../base/byte-reader.ts';
 import { ByteWriter } from '../base/byte-writer.ts';
-import { crc32 } from '../base/crc32.ts';
 import type { Disk, DiskStep } from '../base/ports.ts';
 import type { NodeId } from './messages.ts';
 import { DISK_FORMAT } from './segment.ts';
@@ -74,7 +74,7 @@ function decodeIdentity(path: string, bytes: Uint8Array): Identity {
   }
   const reader = new ByteReader(bytes, FORMAT_AT, bytes.length - 4);
   const format = reader.u16();
-  const isIntact = crc32(bytes, 0, bytes.length - 4) === new ByteReader(bytes, bytes.length - 4).u32();
+  const isIntact = crc32(bytes.subarray(0, bytes.length - 4)) === new ByteReader(bytes, bytes.length - 4).u32();
   if (!isIntact) throw damaged(path, IDENTITY_FILE, 0, 'its checksum is wrong');
   if (format !== DISK_FORMAT) throw newerFormat(path, IDENTITY_FILE, format, DISK_FORMAT);
   const node = reader.u48();

@@ -6,7 +6,7 @@
  * entry that is still only in the page cache.
  */
 
-import { crc32 } from '../base/crc32.ts';
+import { crc32 } from 'node:zlib';
 import type { Disk, DiskStep } from '../base/ports.ts';
 import type { Identity } from './identity.ts';
 import type { Items, SnapshotReference } from './items.ts';

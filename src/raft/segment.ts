@@ -11,10 +11,10 @@
  * the node may already have acknowledged that data to other nodes (Alagappan et al., FAST '18).
  */
 
+import { crc32 } from 'node:zlib';
 import { ByteReader } from '../base/byte-reader.ts';
 import { ByteWriter } from '../base/byte-writer.ts';
 import { readU32, writeU32 } from '../base/bytes.ts';
-import { crc32 } from '../base/crc32.ts';
 import { type Items, readItems, writeItems } from './items.ts';
 import type { NodeId } from './messages.ts';
 
@@ -79,7 +79,7 @@ export function decodeSegmentHeader(bytes: Uint8Array): { header: SegmentHeader;
   if (format === DISK_FORMAT && bytes.length - reader.remaining !== end) return null;
   if (
     end > bytes.length ||
-    crc32(bytes, 0, end - 4) !== (format === DISK_FORMAT ? checksum : readU32(bytes, end - 4))
+    crc32(bytes.subarray(0, end - 4)) !== (format === DISK_FORMAT ? checksum : readU32(bytes, end - 4))
   ) {
     return null;
   }
@@ -95,8 +95,8 @@ export function encodeRecord(sequence: number, items: Items): Uint8Array {
   writer.u8(BODY_END);
   const record = writer.finish();
   writeU32(record, RECORD_LENGTH_AT, record.length - RECORD_HEADER_BYTES);
-  writeU32(record, RECORD_HEADER_CHECKSUM_AT, crc32(record, 0, RECORD_HEADER_CHECKSUM_AT));
-  writeU32(record, RECORD_BODY_CHECKSUM_AT, crc32(record, RECORD_HEADER_BYTES));
+  writeU32(record, RECORD_HEADER_CHECKSUM_AT, crc32(record.subarray(0, RECORD_HEADER_CHECKSUM_AT)));
+  writeU32(record, RECORD_BODY_CHECKSUM_AT, crc32(record.subarray(RECORD_HEADER_BYTES)));
   return record;
 }
 
@@ -133,12 +133,12 @@ function intactRecordLength(bytes: Uint8Array, at: number, sequence: number): nu
   const length = readU32(bytes, at + RECORD_LENGTH_AT);
   const bodyAt = at + RECORD_HEADER_BYTES;
   if (length < 1 || bodyAt + length > bytes.length) return -1;
-  return crc32(bytes, bodyAt, bodyAt + length) === readU32(bytes, at + RECORD_BODY_CHECKSUM_AT) ? length : -1;
+  return crc32(bytes.subarray(bodyAt, bodyAt + length)) === readU32(bytes, at + RECORD_BODY_CHECKSUM_AT) ? length : -1;
 }
 
 function isHeaderAt(bytes: Uint8Array, at: number): boolean {
   if (at + RECORD_HEADER_BYTES > bytes.length || readU32(bytes, at) !== RECORD_MAGIC) return false;
-  return readU32(bytes, at + RECORD_HEADER_CHECKSUM_AT) === crc32(bytes, at, at + RECORD_HEADER_CHECKSUM_AT);
+  return readU32(bytes, at + RECORD_HEADER_CHECKSUM_AT) === crc32(bytes.subarray(at, at + RECORD_HEADER_CHECKSUM_AT));
 }
 
 function sequenceAt(bytes: Uint8Array, at: number): number {

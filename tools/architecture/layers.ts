@@ -47,7 +47,8 @@ export const layers: readonly Layer[] = [
   ...cores.map(
     (core): Layer => ({
       files: `${core}/`,
-      may: [`${core}/`, 'base/', 'errors.ts'],
+      // Raft uses zlib for the checksums of its files.
+      may: [`${core}/`, 'base/', 'errors.ts', ...(core === 'raft' ? ['node:zlib'] : [])],
       builtins: 'none',
       packages: false,
     }),

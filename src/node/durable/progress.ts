@@ -6,11 +6,12 @@
  *
  * After a graceful shutdown, a `StopRecord` follows.
  */
+
+import { crc32 } from 'node:zlib';
 import * as v from 'valibot';
 import { ByteReader } from '../../base/byte-reader.ts';
 import { ByteWriter } from '../../base/byte-writer.ts';
 import { readU16, readU32, writeU32 } from '../../base/bytes.ts';
-import { crc32 } from '../../base/crc32.ts';
 import { bytesOfJson, jsonOfBytes } from '../../cluster/json-fields.ts';
 import type { Reached } from '../../cluster/load-choice.ts';
 import type { LogEnd } from '../../cluster/stop-reports.ts';
@@ -32,7 +33,7 @@ export class Progress {
     this.#file = file;
     const bytes = file?.read() ?? new Uint8Array(0);
     const end = bytes.length < 2 ? 0 : 2 + readU16(bytes, 0) * ROW_BYTES;
-    if (bytes.length < end + 4 || readU32(bytes, end) !== crc32(bytes, 0, end)) return;
+    if (bytes.length < end + 4 || readU32(bytes, end) !== crc32(bytes.subarray(0, end))) return;
     this.stopRecord = decodeStopRecord(bytes.subarray(end + 4));
     for (const rows = new ByteReader(bytes, 2, end); rows.remaining > 0; ) {
       this.#reached.set(rows.u16(), {
@@ -126,7 +127,7 @@ function encodeStopRecord(record: StopRecord): Uint8Array {
 /** Decodes a stop record. Returns null if `bytes` do not start with an intact record. */
 function decodeStopRecord(bytes: Uint8Array): StopRecord | null {
   const end = bytes.length < 4 ? 4 : 4 + readU32(bytes, 0);
-  if (bytes.length < end + 4 || readU32(bytes, end) !== crc32(bytes, 4, end)) return null;
+  if (bytes.length < end + 4 || readU32(bytes, end) !== crc32(bytes.subarray(4, end))) return null;
   const parsed = v.safeParse(schema, jsonOfBytes(bytes.subarray(4, end)));
   return parsed.success ? parsed.output : null;
 }

@@ -2,7 +2,7 @@
  * What must always hold (figure 3 of the paper): election safety, leader append-only, log matching, leader completeness,
  * state machine safety; and that no queue passes its bound. Checked with every `Ready`.
  */
-import { crc32 } from '../../../src/base/crc32.ts';
+import { crc32 } from 'node:zlib';
 import { type DurableState, type Entry, NO_NODE, type NodeId, type Ready } from '../../../src/raft/messages.ts';
 import type { RaftSettings } from '../../../src/raft/settings.ts';
 import type { Member } from './member.ts';

@@ -1,7 +1,8 @@
 /** The state that members apply entries to: a chain of hashes, so that one number tells whether two histories are equal. */
+
+import { crc32 } from 'node:zlib';
 import { ByteReader } from '../../../src/base/byte-reader.ts';
 import { ByteWriter } from '../../../src/base/byte-writer.ts';
-import { crc32 } from '../../../src/base/crc32.ts';
 import { type Entry, EntryKind } from '../../../src/raft/messages.ts';
 
 export class StateMachine {

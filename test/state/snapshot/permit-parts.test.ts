@@ -1,7 +1,8 @@
 /** C24: a snapshot restores the slots of a semaphore, and a malformed permit part is rejected. */
+
+import { crc32 } from 'node:zlib';
 import test from 'ava';
 import { Arena } from '../../../src/base/arena.ts';
-import { crc32 } from '../../../src/base/crc32.ts';
 import { LockMode } from '../../../src/base/lock-mode.ts';
 import { PART_HEAD_BYTES, Part, SLICE_HEAD_BYTES } from '../../../src/state/snapshot/layout.ts';
 import { StateLoader } from '../../../src/state/snapshot/state-loader.ts';
@@ -29,7 +30,7 @@ function sampleParts(): Buffer[] {
 function load(parts: readonly Buffer[]): StateLoader {
   const checked = Buffer.concat([bodies.u32(0), ...parts]);
   const loader = new StateLoader(new Arena(), emptyState);
-  loader.take(Buffer.concat([bodies.u32(crc32(checked, 0)), checked]));
+  loader.take(Buffer.concat([bodies.u32(crc32(checked)), checked]));
   return loader;
 }
 

@@ -1,8 +1,9 @@
 /** R21: what is not the snapshot that was sent is found out, ends the loading, and leaves no memory behind. */
+
+import { crc32 } from 'node:zlib';
 import test, { type ExecutionContext } from 'ava';
 import { Arena } from '../../../src/base/arena.ts';
 import { writeU32 } from '../../../src/base/bytes.ts';
-import { crc32 } from '../../../src/base/crc32.ts';
 import { LockMode } from '../../../src/base/lock-mode.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import type { LockTable } from '../../../src/lock/lock-table.ts';
@@ -173,7 +174,7 @@ function sealed(slices: readonly Uint8Array[]): Uint8Array[] {
   return slices.map((slice, sequence) => {
     const copy = slice.slice();
     writeU32(copy, 4, sequence);
-    checksum = crc32(copy, 4, copy.length, checksum);
+    checksum = crc32(copy.subarray(4), checksum);
     writeU32(copy, 0, checksum);
     return copy;
   });
