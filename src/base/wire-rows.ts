@@ -1,6 +1,7 @@
 /**
- * The layout in which many keys travel in one byte array: in PUTS requests, in packed export pages and in the blocks of
- * a backup file. They share it so that rows pass from one to the next without conversion. Numbers are big-endian.
+ * The layout in which many keys travel in one byte array: in PUTS requests, in export pages, in the blocks of a backup
+ * file and to or from a worker thread. They share it so that rows pass from one to the next without conversion. Numbers
+ * are big-endian.
  *
  *     keyLength u16 | valueLength u32 | epoch u32 | operation u32 | ttlMs u48 (0 if none) | key | value
  *
@@ -117,6 +118,17 @@ export class WireRowWriter {
   append(source: Uint8Array, keyStart: number, keyEnd: number, valueEnd: number, ttlMs: number): void {
     const at = this.begin(keyEnd - keyStart, valueEnd - keyEnd, ttlMs);
     copyBytes(source, keyStart, valueEnd, this.bytes, at);
+  }
+
+  /** Sets the `operation` field of the row whose key starts at the offset `keyStart`. */
+  setOperation(keyStart: number, operation: number): void {
+    writeU32(this.bytes, keyStart - WIRE_ROW_HEAD_BYTES + OPERATION, operation);
+  }
+
+  /** Removes the last row, whose key starts at the offset `keyStart`. */
+  dropLast(keyStart: number): void {
+    this.length = keyStart - WIRE_ROW_HEAD_BYTES;
+    this.rows -= 1;
   }
 
   #grow(least: number): void {

@@ -9,7 +9,12 @@ import { bytesEqual } from '../base/bytes.ts';
 import type { Code } from '../errors.ts';
 import { notStringText, unknownFieldText } from '../protocol/error-texts.ts';
 import { hexUnit, JsonString, UNESCAPED } from './member.ts';
-import { TTL_MS_LIMIT } from './rows.ts';
+
+/**
+ * The exclusive upper limit for a TTL. The wire format has 48 bits, and the resulting deadline must remain exact in a
+ * double.
+ */
+export const TTL_MS_LIMIT: number = 2 ** 47;
 
 export const LineStatus = { row: 0, empty: 1, wrong: 2 } as const;
 

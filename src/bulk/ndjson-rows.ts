@@ -1,19 +1,21 @@
 /**
- * Parses NDJSON into packed rows (rows.ts). A line has the form `{"key":"text","value":"text","ttlMs":12345}`; binary
- * data goes into `key64` or `value64` as base64. Each line is parsed in place, and its bytes are copied directly into
- * the output.
+ * Parses NDJSON into packed rows (base/wire-rows.ts). A line has the form
+ * `{"key":"text","value":"text","ttlMs":12345}`; binary data goes into `key64` or `value64` as base64. Each line is
+ * parsed in place, and its bytes are copied directly into the output.
  *
  * An invalid line is reported and does not stop the other lines. Empty lines, `\r\n`, a leading byte order mark and a
  * missing final newline are accepted.
  */
+
 import { isUtf8 } from 'node:buffer';
 import { copyBytes } from '../base/bytes.ts';
+import { hashSlot } from '../base/hash-slot.ts';
+import { type WireRowReader, WireRowWriter } from '../base/wire-rows.ts';
 import type { Code } from '../errors.ts';
 import { KEY_BYTES_MAX, VALUE_BYTES_MAX } from '../protocol/limits.ts';
 import { base64Bytes, readBase64 } from './base64.ts';
 import { LineReader, LineStatus } from './line-reader.ts';
 import type { JsonString } from './member.ts';
-import { RowWriter } from './rows.ts';
 
 /** Describes why one line of an import failed. */
 export interface LineError {
@@ -24,7 +26,7 @@ export interface LineError {
 }
 
 export interface ParsedRows {
-  /** The valid rows, in the packed format of rows.ts. */
+  /** The valid rows. They have no revision yet, so those two fields hold the values of `lineOf` and `slotOf`. */
   readonly rows: Uint8Array<ArrayBuffer>;
   readonly count: number;
   /** The errors of the first `errorsMax` invalid lines. `failed` is the total number of invalid lines. */
@@ -44,7 +46,7 @@ const BYTE_ORDER_MARK: readonly number[] = [0xef, 0xbb, 0xbf];
 export function parseRows(text: Uint8Array, firstLine = 1, errorsMax: number = LINE_ERRORS_MAX): ParsedRows {
   // A packed row is never longer than its line, because the JSON syntax of the shortest line is longer than a row
   // header.
-  const rows = new RowWriter(text.length);
+  const rows = new WireRowWriter(text.length);
   const errors: LineError[] = [];
   const reader = new LineReader(text, isUtf8(text));
   let failed = 0;
@@ -62,6 +64,16 @@ export function parseRows(text: Uint8Array, firstLine = 1, errorsMax: number = L
   return { rows: rows.take(), count, errors, failed, lines: line - firstLine };
 }
 
+/** Returns the 1-based line number of the current parsed row. */
+export function lineOf(row: WireRowReader): number {
+  return row.epoch;
+}
+
+/** Returns the hash slot of the current parsed row. The parser computes it, so that a worker thread can do the work. */
+export function slotOf(row: WireRowReader): number {
+  return row.operation;
+}
+
 function afterByteOrderMark(text: Uint8Array): number {
   return BYTE_ORDER_MARK.every((byte, at) => text[at] === byte) ? BYTE_ORDER_MARK.length : 0;
 }
@@ -70,7 +82,7 @@ function afterByteOrderMark(text: Uint8Array): number {
  * Parses one line and appends its row, unless the line is empty. Returns false if the line is invalid; the error is
  * then in `reader`.
  */
-function takeLine(reader: LineReader, start: number, end: number, line: number, rows: RowWriter): boolean {
+function takeLine(reader: LineReader, start: number, end: number, line: number, rows: WireRowWriter): boolean {
   const status = reader.read(start, end);
   if (status !== LineStatus.row) return status === LineStatus.empty;
   const keyLength = lengthOf(reader.key);
@@ -84,9 +96,12 @@ function takeLine(reader: LineReader, start: number, end: number, line: number, 
     return reader.fail(`the value has ${valueLength} bytes; the limit is ${VALUE_BYTES_MAX}`, 'KV_TOO_LARGE');
   }
   const at = rows.begin(keyLength, valueLength, reader.ttlMs, line);
-  if (!copyMember(reader.key, rows.bytes, at)) return reader.fail(notBase64('key64'));
-  if (!copyMember(reader.value, rows.bytes, at + keyLength)) return reader.fail(notBase64('value64'));
-  rows.end();
+  const isKeyValid = copyMember(reader.key, rows.bytes, at);
+  if (!isKeyValid || !copyMember(reader.value, rows.bytes, at + keyLength)) {
+    rows.dropLast(at);
+    return reader.fail(notBase64(isKeyValid ? 'value64' : 'key64'));
+  }
+  rows.setOperation(at, hashSlot(rows.bytes, at, at + keyLength));
   return true;
 }
 

@@ -3,10 +3,11 @@
  * is not valid UTF-8, or that is large and full of control characters, is written in base64 as `key64` or `value64`. The
  * output is built as bytes, without creating strings.
  */
+
 import { isUtf8 } from 'node:buffer';
 import { copyBytes } from '../base/bytes.ts';
+import { WireRowReader } from '../base/wire-rows.ts';
 import { base64Length, writeBase64 } from './base64.ts';
-import { RowReader } from './rows.ts';
 
 const ascii = new TextEncoder();
 const OPEN_KEY = ascii.encode('{"key":"');
@@ -51,13 +52,14 @@ for (const [byte, letter] of [
 /** Encodes packed rows as NDJSON and returns the UTF-8 bytes. */
 export function encodeRows(rows: Uint8Array): Uint8Array<ArrayBuffer> {
   const text = new TextBuffer(rows.length * 2);
-  const row = new RowReader(rows);
+  const row = new WireRowReader(rows);
   while (row.next()) {
     text.reserve(FRAME_BYTES_MAX + (row.valueEnd - row.keyStart) * ESCAPED_BYTES_MAX);
     text.member(rows, row.keyStart, row.keyEnd, OPEN_KEY, OPEN_KEY_64);
-    text.member(rows, row.valueStart, row.valueEnd, THEN_VALUE, THEN_VALUE_64);
-    if (row.ttlMs === 0) text.put(CLOSE);
-    else text.ttl(row.ttlMs);
+    text.member(rows, row.keyEnd, row.valueEnd, THEN_VALUE, THEN_VALUE_64);
+    const { ttlMs } = row;
+    if (ttlMs === 0) text.put(CLOSE);
+    else text.ttl(ttlMs);
   }
   return text.bytes.subarray(0, text.length);
 }

@@ -1,8 +1,10 @@
 /** NDJSON to rows and back: any bytes, lines that are wrong, and lines as others write them. */
+
 import test from 'ava';
-import { parseRows } from '../../src/bulk/ndjson-rows.ts';
+import { hashSlot } from '../../src/base/hash-slot.ts';
+import { WireRowReader, WireRowWriter } from '../../src/base/wire-rows.ts';
+import { lineOf, parseRows, slotOf } from '../../src/bulk/ndjson-rows.ts';
 import { encodeRows } from '../../src/bulk/row-text.ts';
-import { RowReader, RowWriter } from '../../src/bulk/rows.ts';
 import fc from '../helpers/fast-check.ts';
 
 const utf8 = new TextEncoder();
@@ -17,11 +19,11 @@ interface Row {
 /** Keys and values as hexadecimal text. */
 function rowsOf(packed: Uint8Array): Row[] {
   const found: Row[] = [];
-  const row = new RowReader(packed);
+  const row = new WireRowReader(packed);
   const hex = (start: number, end: number): string => Buffer.from(packed.subarray(start, end)).toString('hex');
   while (row.next()) {
-    const { ttlMs, line } = row;
-    found.push({ key: hex(row.keyStart, row.keyEnd), value: hex(row.valueStart, row.valueEnd), ttlMs, line });
+    const [ttlMs, line] = [row.ttlMs, lineOf(row)];
+    found.push({ key: hex(row.keyStart, row.keyEnd), value: hex(row.keyEnd, row.valueEnd), ttlMs, line });
   }
   return found;
 }
@@ -44,9 +46,10 @@ test('rows to text and back, whatever bytes they have', (t) => {
   const rows = fc.array(fc.record({ key: content.filter((key) => key.length > 0), value: content, ttlMs: ttl }));
   fc.assert(
     fc.property(rows, (all) => {
-      const writer = new RowWriter();
+      const writer = new WireRowWriter();
       all.forEach(({ key, value, ttlMs }, index) => {
-        writer.append(key, 0, key.length, value, 0, value.length, ttlMs, index + 1);
+        const at = writer.begin(key.length, value.length, ttlMs, index + 1);
+        writer.bytes.set(Buffer.concat([key, value]), at);
       });
       const packed = writer.take();
       const text = encodeRows(packed);
@@ -66,6 +69,7 @@ test('rows to text and back, whatever bytes they have', (t) => {
       t.is(failed, 0);
       t.is(count, all.length);
       t.deepEqual(rowsOf(again), rowsOf(packed));
+      for (const row = new WireRowReader(again); row.next(); ) t.is(slotOf(row), hashSlot(row.key, 0, row.key.length));
     }),
     { numRuns: 300 },
   );
@@ -198,7 +202,7 @@ test('a text of several megabytes', (t) => {
   const value = 'é'.repeat(3_000_000);
   const { rows, failed } = parse(`${JSON.stringify({ key: 'large', value })}\n{"key":"next","value":""}`);
   t.is(failed, 0);
-  t.is(rows.length, 18 + 5 + 6_000_000 + 18 + 4);
+  t.is(rows.length, 20 + 5 + 6_000_000 + 20 + 4);
   t.is(
     Buffer.from(encodeRows(rows)).toString(),
     `${JSON.stringify({ key: 'large', value })}\n{"key":"next","value":""}\n`,
@@ -208,8 +212,8 @@ test('a text of several megabytes', (t) => {
 test('a value above 1 MiB is written in base64 if escaping would more than double it', (t) => {
   const MIB = 1024 * 1024;
   const fieldFor = (value: Uint8Array): string | undefined => {
-    const writer = new RowWriter();
-    writer.append(utf8.encode('k'), 0, 1, value, 0, value.length, 0, 1);
+    const writer = new WireRowWriter();
+    writer.append(Buffer.concat([utf8.encode('k'), value]), 0, 1, 1 + value.length, 0);
     const row = JSON.parse(Buffer.from(encodeRows(writer.take())).toString());
     t.true(Buffer.from(row.value ?? row.value64, 'value' in row ? 'utf8' : 'base64').equals(value));
     return Object.keys(row)[1];

@@ -6,7 +6,6 @@ import { highU32, lowU32 } from '../../base/bytes.ts';
 import { VERSION_5 } from '../../base/versions.ts';
 import { WireRowReader, WireRowWriter } from '../../base/wire-rows.ts';
 import { parseRows } from '../../bulk/ndjson-rows.ts';
-import { RowReader } from '../../bulk/rows.ts';
 import { type ExportedPage, type ExportOptions, exportPartition } from '../../client/bulk/export.ts';
 import type { BackupWriter } from '../../durable/backup-writer.ts';
 import { KeyvalError } from '../../errors.ts';
@@ -50,7 +49,8 @@ async function* packed(pages: AsyncIterable<ExportedPage>): AsyncGenerator<Expor
     const { rows, errors } = parseRows(page.text);
     if (errors[0] !== undefined) throw invalidRowError(page.partition, errors[0].message);
     const writer = new WireRowWriter(page.text.length);
-    for (const row = new RowReader(rows); row.next(); )
+    // The copy clears the revision fields, in which the parser stores other values.
+    for (const row = new WireRowReader(rows); row.next(); )
       writer.append(rows, row.keyStart, row.keyEnd, row.valueEnd, row.ttlMs);
     yield { ...page, text: writer.take() };
   }

@@ -1,21 +1,35 @@
 /**
  * Writes the rows of a backup to the cluster in batches, several at a time. Missing keys are created, and existing keys
- * are only compared, never overwritten, so every request is safe to retry (S26).
+ * are only compared, never overwritten, so every request is safe to retry (S26). Values that are too large for a batch
+ * and batches that the cluster rejects are restored with one request per row.
  */
+
+import { hash } from 'node:crypto';
 import { hashSlot } from '../../base/hash-slot.ts';
 import { WireRowReader, WireRowWriter } from '../../base/wire-rows.ts';
-import { type RowBatch, RowBatcher } from '../../bulk/row-batches.ts';
+import type { RowBatch } from '../../bulk/row-batches.ts';
 import type { BackupRows } from '../../durable/backup-reader.ts';
-import { PUT_ROWS_BYTES_MAX, PutMode } from '../../protocol/put-rows-codec.ts';
-import { Attempts } from '../bulk/attempts.ts';
-import { BatchSender } from '../bulk/batch-sender.ts';
+import { KeyvalError } from '../../errors.ts';
+import { INLINE_VALUE_BYTES_MAX } from '../../protocol/limits.ts';
+import { PutMode } from '../../protocol/put-rows-codec.ts';
+import { Attempts, type LoaderOptions } from '../bulk/attempts.ts';
 import type { RateLimiter } from '../bulk/rate-limiter.ts';
+import { BatchSender, forEachRow, type Row, type RowTask } from '../bulk/row-writer.ts';
 import type { BytesClient } from '../shared/connection.ts';
-import { type RestoreCounts, RowRestorer, type RowRestorerOptions } from './row-restorer.ts';
+import { quoted } from '../shared/key.ts';
+import { oneLine } from '../shared/output.ts';
+import type { RowExpiry } from './row-expiry.ts';
 
-export interface RestorerOptions extends RowRestorerOptions {
+export interface RestorerOptions extends LoaderOptions {
   readonly pace: RateLimiter;
+  readonly expiry: RowExpiry;
+  readonly note: (line: string) => void;
 }
+
+type Outcome = 'restored' | 'same' | 'different' | 'expired';
+
+/** `keptExpired` counts the restored keys that had expired but were written because of `--keep-expired`. */
+type RestoreCounts = Record<Outcome | 'keptExpired', number>;
 
 interface Batch extends RowBatch {
   /** True if the TTLs must be reduced by the age of the backup. */
@@ -28,26 +42,24 @@ const BATCH_ROWS_MAX = 512;
 /** The number of rows, and their size, at which no further batch is started until one has finished. */
 const IN_FLIGHT_ROWS_MAX = 4096;
 const IN_FLIGHT_BYTES_MAX: number = 512 * 1024;
+/** The maximum number of conflicting keys that are printed by name. Further conflicts are only counted. */
+const NAMED_MAX = 100;
 
 export class Restorer {
+  readonly counts: RestoreCounts = { restored: 0, same: 0, different: 0, expired: 0, keptExpired: 0 };
   readonly #client: BytesClient;
   readonly #options: RestorerOptions;
   readonly #batches: BatchSender;
-  readonly #singles: RowRestorer;
   readonly #writes: Set<Promise<void>> = new Set();
   #rowsInFlight = 0;
   #bytesInFlight = 0;
   #failure: unknown = null;
+  #reported = 0;
 
   constructor(client: BytesClient, options: RestorerOptions) {
     this.#client = client;
     this.#options = options;
     this.#batches = new BatchSender(client, PutMode.ifAbsent);
-    this.#singles = new RowRestorer(client, options);
-  }
-
-  get counts(): RestoreCounts {
-    return this.#singles.counts;
   }
 
   /**
@@ -80,10 +92,9 @@ export class Restorer {
 
   #batchesOf({ bytes, hasTtls }: BackupRows): Batch[] {
     const { pace, expiry } = this.#options;
-    const { partitions } = this.#client;
-    const limits = { partitions, rowsMax: Math.min(BATCH_ROWS_MAX, pace.batchSize), bytesMax: PUT_ROWS_BYTES_MAX };
-    const live = new RowBatcher(limits, bytes.length / partitions);
-    const expired = new RowBatcher(limits, 0);
+    const rowsMax = Math.min(BATCH_ROWS_MAX, pace.batchSize);
+    const live = this.#batches.createBatcher(rowsMax, bytes.length);
+    const expired = this.#batches.createBatcher(rowsMax, 0);
     const mayKeep = hasTtls && expiry.keepsExpired;
     for (const row = new WireRowReader(bytes); row.next(); ) {
       const batcher = mayKeep && expiry.remainingMs(row) === null ? expired : live;
@@ -117,8 +128,8 @@ export class Restorer {
       batch.lines.length === 1
         ? null
         : await attempts.run('restoring keys', ({ timeoutMs }) => this.#attempt(batch, timeoutMs));
-    if (different === null) await this.#singles.restore(batch.rows);
-    else if (different > 0) await this.#singles.reportDifferent(batch.rows);
+    if (different === null) await this.#restoreEach(batch.rows);
+    else if (different > 0) await this.#reportDifferent(batch.rows);
   }
 
   /**
@@ -149,5 +160,69 @@ export class Restorer {
       if (ttlMs !== null) live.append(rows, row.keyStart, row.keyEnd, row.valueEnd, Math.ceil(ttlMs));
     }
     return { count: live.rows, rows: live.take() };
+  }
+
+  /** Restores the rows with one request each, and counts their outcomes. */
+  #restoreEach(rows: Uint8Array): Promise<void> {
+    return this.#forEach(rows, async (row, { timeoutMs }) => {
+      const outcome = await this.#restoreRow(row, timeoutMs);
+      this.counts[outcome] += 1;
+      if (outcome === 'different') this.#report(row.key);
+    });
+  }
+
+  /** Names the unexpired rows whose keys exist with a different value, until enough keys have been named. */
+  async #reportDifferent(rows: Uint8Array): Promise<void> {
+    if (this.#reported > NAMED_MAX) return;
+    const { expiry } = this.#options;
+    await this.#forEach(rows, async (row, { timeoutMs }) => {
+      if (!expiry.keepsExpired && expiry.remainingMs(row) === null) return;
+      if ((await this.#compare(row, timeoutMs)) === 'different') this.#report(row.key);
+    });
+  }
+
+  #forEach(rows: Uint8Array, attempt: RowTask['attempt']): Promise<void> {
+    return forEachRow(rows, this.#options, { concurrency: BATCH_ROWS_MAX, describe: () => 'restoring keys', attempt });
+  }
+
+  async #restoreRow(row: Row, timeoutMs: number): Promise<Outcome> {
+    const { key, value } = row;
+    const { expiry } = this.#options;
+    // Each attempt computes the TTL again, because a restore may be slow or may wait for the cluster.
+    const remainingMs = expiry.remainingMs(row);
+    const ttlMs = expiry.keepsExpired ? row.ttlMs : remainingMs;
+    if (ttlMs === null) return 'expired';
+    const options = ttlMs === 0 ? { timeoutMs } : { timeoutMs, ttlMs };
+    // For a large value, check first whether the key exists, to avoid a wasted upload.
+    for (let comparesFirst = value.length > INLINE_VALUE_BYTES_MAX; ; comparesFirst = true) {
+      const existing = comparesFirst ? await this.#compare(row, timeoutMs) : null;
+      if (existing !== null) return existing;
+      try {
+        if ((await this.#client.cas(key, 0n, value, options)).ok) break;
+      } catch (error) {
+        // A full node rejects the write before it evaluates the condition, but a key that exists needs no memory.
+        const isFull = error instanceof KeyvalError && error.code === 'KV_OUT_OF_MEMORY';
+        // An ephemeral key also rejects the write first (C20), and is compared like any other existing key.
+        const isEphemeral = error instanceof KeyvalError && error.code === 'KV_FENCED';
+        if (!isEphemeral && (!isFull || comparesFirst)) throw error;
+      }
+    }
+    if (remainingMs === null) this.counts.keptExpired += 1;
+    return 'restored';
+  }
+
+  /** Compares the row with the cluster's value. Returns null if the cluster does not have the key. */
+  async #compare({ key, value }: Row, timeoutMs: number): Promise<Outcome | null> {
+    const found = await this.#client.digest(key, { timeoutMs });
+    if (found === null) return null;
+    return found.sha256 === hash('sha256', value) ? 'same' : 'different';
+  }
+
+  #report(key: Uint8Array): void {
+    const { note } = this.#options;
+    this.#reported += 1;
+    if (this.#reported <= NAMED_MAX)
+      note(`key ${quoted(oneLine(key))} already exists with a different value and was not overwritten`);
+    else if (this.#reported === NAMED_MAX + 1) note('further keys with different values are counted but not listed');
   }
 }

@@ -5,7 +5,6 @@
 
 import { pushAll } from '../../base/arrays.ts';
 import { parseRows } from '../../bulk/ndjson-rows.ts';
-import { RowReader } from '../../bulk/rows.ts';
 import { KeyvalError } from '../../errors.ts';
 import { receivedError } from '../../protocol/error-texts.ts';
 import { LOAD_FAILURES_MAX } from '../../protocol/limits.ts';
@@ -13,6 +12,7 @@ import type { LoadFailure, LoadResult } from '../../protocol/load-codec.ts';
 import type { BytesClient } from '../shared/connection.ts';
 import { Attempts, type LoaderOptions, linesText } from './attempts.ts';
 import type { LineChunk } from './line-chunks.ts';
+import { putEachRow } from './ordered-loader.ts';
 import { isTransient, reportsRestart } from './retry-policy.ts';
 
 /** The number of rows stored from a chunk, and the lines that failed permanently, sorted by 1-based line number. */
@@ -44,7 +44,9 @@ export class ChunkLoader {
    * @throws KeyvalError if a request fails permanently, the retry period ends or the signal is aborted.
    */
   load(chunk: LineChunk): Promise<ChunkOutcome> {
-    return chunk.long ? this.#loadLong(chunk) : this.#loadLines(chunk);
+    if (!chunk.long) return this.#loadLines(chunk);
+    // The line is too long for a LOAD request. An ephemeral key rejects only its own line (C20).
+    return putEachRow(this.#client, this.#options, parseRows(chunk.text, chunk.firstLine), ['KV_FENCED']);
   }
 
   async #loadLines(chunk: LineChunk): Promise<ChunkOutcome> {
@@ -102,25 +104,6 @@ export class ChunkLoader {
 
   #loadText(attempts: Attempts, lines: string, text: Uint8Array): Promise<LoadResult> {
     return attempts.run(lines, (options) => this.#client.load(text, options));
-  }
-
-  /** Imports a single line that is too long for a LOAD request: parses it locally and stores it with `put`. */
-  async #loadLong({ text, firstLine }: LineChunk): Promise<ChunkOutcome> {
-    const parsed = parseRows(text, firstLine);
-    const row = new RowReader(parsed.rows);
-    if (!row.next()) return { rows: 0, failures: parsed.errors };
-    const key = row.bytes.slice(row.keyStart, row.keyEnd);
-    const value = row.bytes.subarray(row.valueStart, row.valueEnd);
-    const ttl = row.ttlMs === 0 ? {} : { ttlMs: row.ttlMs };
-    const attempts = new Attempts(this.#options);
-    try {
-      await attempts.run(`line ${firstLine}`, (options) => this.#client.put(key, value, { ...ttl, ...options }));
-      return { rows: 1, failures: [] };
-    } catch (error) {
-      // An ephemeral key rejects only its own line (C20).
-      if (!(error instanceof KeyvalError) || error.code !== 'KV_FENCED') throw error;
-      return { rows: 0, failures: [{ line: firstLine, code: error.code, message: error.message }] };
-    }
   }
 }
 

@@ -11,7 +11,7 @@ import { checkChunk, ImportRun } from '../bulk/import-run.ts';
 import { Interruption } from '../bulk/interruption.ts';
 import { type LineChunk, lineChunks } from '../bulk/line-chunks.ts';
 import { quoteLiteralValues } from '../bulk/literal-values.ts';
-import { OrderedBatchLoader } from '../bulk/ordered-batch-loader.ts';
+import { OrderedLoader } from '../bulk/ordered-loader.ts';
 import { countText, Progress, type ProgressCounters, summaryText } from '../bulk/progress.ts';
 import { RateLimiter } from '../bulk/rate-limiter.ts';
 import { RestartDetector } from '../bulk/restart-detector.ts';
@@ -163,7 +163,7 @@ async function run(path: string, values: Values): Promise<number> {
           if (cluster.obstacle !== null) throw new KeyvalError('KV_RESTARTED', cluster.obstacle);
           await notes?.write();
           const options = { timeoutMs, retryForMs, signal: interruption.signal };
-          const loader = concurrency === 1 ? new OrderedBatchLoader(client, options) : new ChunkLoader(client, options);
+          const loader = concurrency === 1 ? new OrderedLoader(client, options) : new ChunkLoader(client, options);
           const work = (): Promise<boolean> => runImport((chunk) => loader.load(chunk));
           return cluster.during(work, interruption, RESTART_CONSEQUENCE, retryForMs);
         }));

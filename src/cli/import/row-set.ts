@@ -1,6 +1,6 @@
 /** Collects the validated rows of an import as NDJSON, together with warnings about data that was left out. */
 import { isUtf8 } from 'node:buffer';
-import { TTL_MS_LIMIT } from '../../bulk/rows.ts';
+import { TTL_MS_LIMIT } from '../../bulk/line-reader.ts';
 import { KEY_BYTES_MAX, VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { countText } from '../bulk/progress.ts';
 import { InputError, quoted } from './input-error.ts';

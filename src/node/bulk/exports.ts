@@ -10,7 +10,6 @@ import { copyBytes } from '../../base/bytes.ts';
 import type { TimerHandle } from '../../base/ports.ts';
 import { admitsAnother } from '../../base/shares.ts';
 import { WireRowWriter } from '../../base/wire-rows.ts';
-import { RowWriter } from '../../bulk/rows.ts';
 import { type Code, KeyvalError } from '../../errors.ts';
 import { KeyRange } from '../../keyspace/key-range.ts';
 import type { EntrySink } from '../../keyspace/table-snapshot.ts';
@@ -320,11 +319,11 @@ function writePage(
 
 /** Collects the rows of one export page. It skips keys that had expired when the snapshot was taken. */
 class PageSink implements EntrySink {
-  /** True if pages have the layout of base/wire-rows.ts. Otherwise they have that of bulk/rows.ts, for `encodeRows`. */
+  /** True if the client receives pages as they are (base/wire-rows.ts), and false if it receives them as NDJSON. */
   readonly isPacked: boolean;
   rowsMax: number = Number.POSITIVE_INFINITY;
   readonly #openedMs: number;
-  #rows: RowWriter | WireRowWriter | null = null;
+  #rows: WireRowWriter | null = null;
   /** The initial size of the next page's buffer. It follows the previous page, so that full pages are not copied. */
   #capacityBytes: number = LAST_ROW_BYTES;
 
@@ -359,14 +358,11 @@ class PageSink implements EntrySink {
   ): boolean {
     const ttlMs = deadlineMs === 0 ? 0 : deadlineMs - this.#openedMs;
     if (ttlMs < 0 || (ttlMs === 0 && deadlineMs !== 0)) return true;
-    this.#rows ??= this.isPacked ? new WireRowWriter(this.#capacityBytes) : new RowWriter(this.#capacityBytes);
+    this.#rows ??= new WireRowWriter(this.#capacityBytes);
     const rows = this.#rows;
-    if (rows instanceof RowWriter) rows.append(key, keyStart, keyEnd, value, valueStart, valueEnd, ttlMs, 0);
-    else {
-      const at = rows.begin(keyEnd - keyStart, valueEnd - valueStart, ttlMs, epoch, operation);
-      copyBytes(key, keyStart, keyEnd, rows.bytes, at);
-      copyBytes(value, valueStart, valueEnd, rows.bytes, at + keyEnd - keyStart);
-    }
+    const at = rows.begin(keyEnd - keyStart, valueEnd - valueStart, ttlMs, epoch, operation);
+    copyBytes(key, keyStart, keyEnd, rows.bytes, at);
+    copyBytes(value, valueStart, valueEnd, rows.bytes, at + keyEnd - keyStart);
     return rows.length < FULL_BYTES && rows.rows < this.rowsMax;
   }
 }

@@ -1,7 +1,7 @@
 /** Tracks one LOAD request: its remaining rows, the number of writes in flight, and the rows that failed. */
-import { type LineError, type ParsedRows, parseRows } from '../../bulk/ndjson-rows.ts';
+import { WireRowReader } from '../../base/wire-rows.ts';
+import { type LineError, lineOf, type ParsedRows, parseRows, slotOf } from '../../bulk/ndjson-rows.ts';
 import { type BatchLimits, type RowBatch, RowBatcher } from '../../bulk/row-batches.ts';
-import { RowReader } from '../../bulk/rows.ts';
 import type { Code } from '../../errors.ts';
 import { LOAD_FAILURES_MAX } from '../../protocol/limits.ts';
 import type { LoadResult } from '../../protocol/load-codec.ts';
@@ -30,7 +30,7 @@ export class Load {
   #text: Uint8Array;
   #textAt = 0;
   #nextLine = 1;
-  #rows: RowReader = new RowReader(EMPTY);
+  #rows: WireRowReader = new WireRowReader(EMPTY);
   #hasRows = false;
   /** The batches that have not been started, last one first. */
   #batches: RowBatch[] = [];
@@ -56,7 +56,7 @@ export class Load {
    */
   take({ rows, errors, failed }: ParsedRows): void {
     if (this.#abandoned) return;
-    this.#rows = new RowReader(rows);
+    this.#rows = new WireRowReader(rows);
     this.#hasRows = rows.length > 0;
     this.#failed += failed;
     for (const error of errors) this.#recordError(error);
@@ -86,8 +86,8 @@ export class Load {
   #batchStep(limits: BatchLimits): void {
     const row = this.#rows;
     const batcher = new RowBatcher(limits, (BATCH_HEADROOM * row.bytes.length) / limits.partitions);
-    for (let left = BATCH_STEP_ROWS; left > 0 && row.next(); left -= 1) batcher.add(row, row.slot, row.line);
-    this.#hasRows = row.valueEnd < row.bytes.length;
+    for (let left = BATCH_STEP_ROWS; left > 0 && row.next(); left -= 1) batcher.add(row, slotOf(row), lineOf(row));
+    this.#hasRows = !row.isAtEnd;
     this.#batches = batcher.finish().reverse();
   }
 
@@ -115,7 +115,7 @@ export class Load {
   failRows(code: Code, message: string): void {
     if (this.#batches.length === 0 && !this.#hasRows && this.#hasText) this.#parseStep();
     for (const { lines } of this.#batches.splice(0).reverse()) for (const line of lines) this.fail(line, code, message);
-    while (this.#rows.next()) this.fail(this.#rows.line, code, message);
+    while (this.#rows.next()) this.fail(lineOf(this.#rows), code, message);
     this.#hasRows = false;
   }
 
@@ -123,7 +123,7 @@ export class Load {
   abandon(): void {
     this.#abandoned = true;
     this.#text = EMPTY;
-    this.#rows = new RowReader(EMPTY);
+    this.#rows = new WireRowReader(EMPTY);
     this.#hasRows = false;
     this.#batches = [];
   }

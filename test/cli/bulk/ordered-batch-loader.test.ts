@@ -3,7 +3,7 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
 import type { ChunkOutcome } from '../../../src/cli/bulk/chunk-loader.ts';
-import { OrderedBatchLoader } from '../../../src/cli/bulk/ordered-batch-loader.ts';
+import { OrderedLoader } from '../../../src/cli/bulk/ordered-loader.ts';
 import type { BytesClient } from '../../../src/cli/shared/connection.ts';
 import { connect } from '../../../src/index.ts';
 import { readyNode } from '../../helpers/node.ts';
@@ -14,7 +14,7 @@ const row = (key: string, value: string): string => JSON.stringify({ key, value 
 
 function load(client: BytesClient, lines: readonly string[]): Promise<ChunkOutcome> {
   const text = Buffer.from(lines.map((line) => `${line}\n`).join(''));
-  const loader = new OrderedBatchLoader(client, {
+  const loader = new OrderedLoader(client, {
     timeoutMs: 20_000,
     retryForMs: 0,
     signal: new AbortController().signal,

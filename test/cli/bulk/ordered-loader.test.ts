@@ -1,7 +1,9 @@
 /** `--concurrency 1`: of the lines of a key the last one wins, whatever takes long or is tried again. */
+
 import test from 'ava';
 import type { LineChunk } from '../../../src/cli/bulk/line-chunks.ts';
 import { OrderedLoader } from '../../../src/cli/bulk/ordered-loader.ts';
+import type { BytesClient } from '../../../src/cli/shared/connection.ts';
 import { type Code, KeyvalError } from '../../../src/errors.ts';
 
 function chunkOf(lines: readonly string[]): LineChunk {
@@ -13,6 +15,8 @@ const row = (key: string, value: string): string => JSON.stringify({ key, value 
 
 /** Stores what it gets, or refuses it, some turns later. */
 class Store {
+  /** A client without a routing table cannot send batches. */
+  readonly partitions = 0;
   readonly values: Map<string, string> = new Map();
   underWayMax = 0;
   #underWay = 0;
@@ -38,7 +42,11 @@ class Store {
   }
 
   loader(retryForMs = 60_000): OrderedLoader {
-    return new OrderedLoader(this, { timeoutMs: 1000, retryForMs, signal: new AbortController().signal });
+    return new OrderedLoader(this as unknown as BytesClient, {
+      timeoutMs: 1000,
+      retryForMs,
+      signal: new AbortController().signal,
+    });
   }
 }
 

@@ -1,7 +1,8 @@
 /** Files of rows as people save them, however their bytes come. */
+
 import test from 'ava';
+import { WireRowReader } from '../../../src/base/wire-rows.ts';
 import { parseRows } from '../../../src/bulk/ndjson-rows.ts';
-import { RowReader } from '../../../src/bulk/rows.ts';
 import { RowLines } from '../../../src/cli/bulk/row-lines.ts';
 import fc from '../../helpers/fast-check.ts';
 
@@ -49,10 +50,10 @@ async function joined(pieces: AsyncIterable<Uint8Array>): Promise<Buffer> {
 function pairsIn(text: Uint8Array): Pair[] {
   const { rows, errors } = parseRows(text);
   if (errors.length > 0) throw new Error(JSON.stringify(errors));
-  const row = new RowReader(rows);
+  const row = new WireRowReader(rows);
   const pairs: Pair[] = [];
   const part = (start: number, end: number): string => Buffer.from(row.bytes.subarray(start, end)).toString();
-  while (row.next()) pairs.push([part(row.keyStart, row.keyEnd), part(row.valueStart, row.valueEnd)]);
+  while (row.next()) pairs.push([part(row.keyStart, row.keyEnd), part(row.keyEnd, row.valueEnd)]);
   return pairs;
 }
 

@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import test from 'ava';
-import { settleAll } from '../../../src/cli/bulk/settled.ts';
+import { settleAll } from '../../../src/cli/bulk/ordered-loader.ts';
 
 test('settleAll returns the values in order', async (t) => {
   t.deepEqual(await settleAll([nextTurn(1), Promise.resolve(2)]), [1, 2]);

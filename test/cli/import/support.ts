@@ -1,6 +1,6 @@
 /** Reads inputs as `keyval import` does, without a cluster. */
+import { WireRowReader } from '../../../src/base/wire-rows.ts';
 import { parseRows } from '../../../src/bulk/ndjson-rows.ts';
-import { RowReader } from '../../../src/bulk/rows.ts';
 import type { InputOptions } from '../../../src/cli/import/options.ts';
 import { ImportSource } from '../../../src/cli/import/source.ts';
 
@@ -41,14 +41,14 @@ export async function read(input: string | Buffer, options: ReadOptions = {}): P
   const report: string[] = [];
   const source = sourceOf(input, options, report);
   const parsed = parseRows(await readText(source));
-  const row = new RowReader(parsed.rows);
+  const row = new WireRowReader(parsed.rows);
   const show = (start: number, end: number): string => {
     const bytes = Buffer.from(row.bytes.subarray(start, end));
     return Buffer.from(bytes.toString()).equals(bytes) ? bytes.toString() : `0x${bytes.toString('hex')}`;
   };
   const rows: StoredRow[] = [];
   while (row.next()) {
-    const pair = [show(row.keyStart, row.keyEnd), show(row.valueStart, row.valueEnd)] as const;
+    const pair = [show(row.keyStart, row.keyEnd), show(row.keyEnd, row.valueEnd)] as const;
     rows.push(row.ttlMs === 0 ? pair : [...pair, row.ttlMs]);
   }
   return { format: source.format, rows, invalidLines: parsed.errors.map(({ line }) => line), report };

@@ -3,10 +3,11 @@
  * in src/bulk/tasks.ts are based on its results. The criterion is the busy time of the main thread, because that is
  * what delays other requests.
  */
+
 import { performance } from 'node:perf_hooks';
 import { Piscina } from 'piscina';
+import { WireRowWriter } from '../../../src/base/wire-rows.ts';
 import { encodeRows } from '../../../src/bulk/row-text.ts';
-import { RowWriter } from '../../../src/bulk/rows.ts';
 import { runTask, type TaskKind } from '../../../src/bulk/tasks.ts';
 import { digits, table } from '../../figures.ts';
 import { decimal, flag, runTool, someOf, wholes } from '../../options.ts';
@@ -98,12 +99,12 @@ function reportOf(kind: TaskKind, rows: readonly Row[]): string {
 
 /** Rows of 16-byte keys and 64-byte values, at least one. */
 function packedRows(bytes: number): Uint8Array<ArrayBuffer> {
-  const writer = new RowWriter();
+  const writer = new WireRowWriter();
   const value = Buffer.alloc(64, 'v');
   let written = 0;
   do {
     const key = Buffer.from(`key${`${written}`.padStart(13, '0')}`);
-    writer.append(key, 0, key.length, value, 0, value.length, 0, 0);
+    writer.append(Buffer.concat([key, value]), 0, key.length, key.length + value.length, 0);
     written += key.length + value.length;
   } while (written < bytes);
   return writer.take().slice();

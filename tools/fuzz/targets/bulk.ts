@@ -2,9 +2,9 @@
  * Fuzzes the NDJSON format of imports and exports. Every line must parse as a row or produce an error for that line,
  * and parsed rows must survive a round trip unchanged.
  */
-import { parseRows } from '../../../src/bulk/ndjson-rows.ts';
+import { WireRowReader } from '../../../src/base/wire-rows.ts';
+import { lineOf, parseRows, slotOf } from '../../../src/bulk/ndjson-rows.ts';
 import { encodeRows } from '../../../src/bulk/row-text.ts';
-import { RowReader } from '../../../src/bulk/rows.ts';
 import { mustHold, type Target } from '../target.ts';
 
 const ERRORS_MAX = 5;
@@ -18,7 +18,7 @@ export function bulkTarget(): Target {
       'src/bulk/member.ts',
       'src/bulk/base64.ts',
       'src/bulk/row-text.ts',
-      'src/bulk/rows.ts',
+      'src/base/wire-rows.ts',
     ],
     framesFrom: null,
     inputBytesMax: 1024,
@@ -52,31 +52,31 @@ function run(input: Uint8Array): undefined {
   for (const error of errors) mustHold(error.line >= 1 && error.message !== '', 'an error says where and what');
   const again = parseRows(encodeRows(rows), 1, ERRORS_MAX);
   mustHold(again.failed === 0 && again.count === count, 'rows that were written can be read');
-  sameRows(new RowReader(rows), new RowReader(again.rows), count);
-  asJson(text, new RowReader(rows), count);
+  sameRows(new WireRowReader(rows), new WireRowReader(again.rows), count);
+  asJson(text, new WireRowReader(rows), count);
 }
 
-function sameRows(a: RowReader, b: RowReader, count: number): void {
+function sameRows(a: WireRowReader, b: WireRowReader, count: number): void {
   for (let row = 0; row < count; row += 1) {
     mustHold(a.next() && b.next(), 'there are as many rows as were counted');
     const same =
       a.ttlMs === b.ttlMs &&
-      a.slot === b.slot &&
-      Buffer.from(a.bytes.subarray(a.keyStart, a.keyEnd)).equals(b.bytes.subarray(b.keyStart, b.keyEnd)) &&
-      Buffer.from(a.bytes.subarray(a.valueStart, a.valueEnd)).equals(b.bytes.subarray(b.valueStart, b.valueEnd));
+      slotOf(a) === slotOf(b) &&
+      Buffer.from(a.key).equals(b.key) &&
+      Buffer.from(a.value).equals(b.value);
     mustHold(same, 'a row that was written reads the same');
   }
   mustHold(!a.next() && !b.next(), 'there are no rows that were not counted');
 }
 
 /** What is taken as a row is JSON, and JSON means the same by it. */
-function asJson(text: Uint8Array, row: RowReader, count: number): void {
+function asJson(text: Uint8Array, row: WireRowReader, count: number): void {
   if (count === 0) return;
   const all = Buffer.from(text).toString('latin1').split('\n');
   while (row.next()) {
-    const line = Buffer.from(all[row.line - 1] ?? '', 'latin1').toString('utf8');
+    const line = Buffer.from(all[lineOf(row) - 1] ?? '', 'latin1').toString('utf8');
     const parsed = JSON.parse(line.replace(/^\ufeff/, '')) as Record<string, unknown>;
-    const key = Buffer.from(row.bytes.subarray(row.keyStart, row.keyEnd));
+    const key = Buffer.from(row.key);
     const meant = 'key' in parsed ? Buffer.from(String(parsed.key)) : Buffer.from(String(parsed.key64), 'base64');
     mustHold(key.equals(meant), 'a key is what JSON says');
     mustHold((parsed.ttlMs ?? 0) === row.ttlMs, 'a time to live is what JSON says');
