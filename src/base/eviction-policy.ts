@@ -5,10 +5,6 @@ export const EVICTION_POLICIES = ['none', 'lru', 'ttl'] as const;
 
 export type EvictionPolicy = (typeof EVICTION_POLICIES)[number];
 
-export function isEvictionPolicy(value: unknown): value is EvictionPolicy {
-  return EVICTION_POLICIES.includes(value as EvictionPolicy);
-}
-
 /** Returns whether nodes evict keys under `policy`. An absent setting means `none`. */
 export function evictsKeys(policy: string | undefined): boolean {
   return policy !== undefined && policy !== 'none';
