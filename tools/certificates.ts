@@ -4,14 +4,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { CertificateAuthority } from '../src/io/tls/certificate-authority.ts';
 
-/** Longer than any run. */
+/** The certificates are valid for longer than any test or benchmark runs. */
 const DAYS = 7;
 const LOCAL_HOSTS = [...Array.from({ length: 9 }, (_, index) => `127.0.0.${index + 1}`), 'localhost', '::1'];
 
 export class Certificates implements Disposable {
   readonly folder: string = mkdtempSync(join(tmpdir(), 'keyval-certificates-'));
   readonly authority: CertificateAuthority = CertificateAuthority.create(this.folder);
-  /** For `startNode`: one certificate for all hosts. */
+  /** The TLS options for `startNode`. All hosts share one certificate. */
   readonly options: Readonly<Record<'tlsCert' | 'tlsKey' | 'tlsCa', string>>;
 
   constructor(hosts: readonly string[] = LOCAL_HOSTS) {
@@ -19,7 +19,7 @@ export class Certificates implements Disposable {
     this.options = { tlsCert: cert, tlsKey: key, tlsCa: this.authority.cert };
   }
 
-  /** For `keyval-node`. */
+  /** The same options as command-line arguments of `keyval-node`. */
   get args(): string[] {
     const { tlsCert, tlsKey, tlsCa } = this.options;
     return ['--tls-cert', tlsCert, '--tls-key', tlsKey, '--tls-ca', tlsCa];

@@ -9,7 +9,7 @@ type Answer = { readonly answer: unknown } | { readonly failure: string };
 
 export interface ChildOptions {
   readonly args?: readonly string[];
-  /** Options of Node.js for it; none of ours are passed on. */
+  /** Node.js options for the child, which does not inherit those of the parent. */
   readonly execArgv?: readonly string[];
   readonly env?: NodeJS.ProcessEnv;
 }
@@ -25,7 +25,7 @@ export class Child implements AsyncDisposable {
     return askProcess(this.#process, question);
   }
 
-  /** Resolves when it has ended. */
+  /** Disconnects the child, and resolves when it has exited. */
   async [Symbol.asyncDispose](): Promise<void> {
     const { exitCode, signalCode, connected } = this.#process;
     if (exitCode !== null || signalCode !== null) return;
@@ -36,35 +36,35 @@ export class Child implements AsyncDisposable {
   }
 }
 
-/** Asks a process that has called `answerQuestions`; other messages of it are passed over. */
+/** Sends a request to a process that has called `answerQuestions`, and returns the reply. Ignores other messages. */
 export function askProcess<T>(child: ChildProcess, question: unknown): Promise<T> {
   return new Promise((resolve, reject) => {
-    const gone = (): void =>
+    const onDisconnect = (): void =>
       end(() => reject(new Error(`${child.spawnargs.slice(1).join(' ')} has ended without an answer`)));
-    const heard = (message: object): void => {
+    const onMessage = (message: object): void => {
       if ('answer' in message) end(() => resolve(message.answer as T));
       if ('failure' in message) end(() => reject(new Error(message.failure as string)));
     };
     const end = (settle: () => void): void => {
-      child.off('disconnect', gone).off('message', heard);
+      child.off('disconnect', onDisconnect).off('message', onMessage);
       settle();
     };
     // 'exit' can precede the last IPC message, whereas 'disconnect' follows it.
-    child.on('disconnect', gone).on('message', heard);
+    child.on('disconnect', onDisconnect).on('message', onMessage);
     // Sending fails if the child has just exited. 'disconnect' then reports that.
     if (child.connected) child.send({ question }, () => undefined);
-    else gone();
+    else onDisconnect();
   });
 }
 
-/** The other side. */
+/** In the child process, replies to each request of the parent with the result of `answer`. */
 export function answerQuestions<Question>(answer: (question: Question) => Promise<unknown>): void {
-  const tell = (said: Answer): void => void process.send?.(said);
+  const send = (message: Answer): void => void process.send?.(message);
   process.once('disconnect', () => process.exit());
   process.on('message', ({ question }: { question: Question }) => {
     answer(question).then(
-      (found) => tell({ answer: found ?? null }),
-      (error: unknown) => tell({ failure: error instanceof Error ? (error.stack ?? error.message) : String(error) }),
+      (found) => send({ answer: found ?? null }),
+      (error: unknown) => send({ failure: error instanceof Error ? (error.stack ?? error.message) : String(error) }),
     );
   });
 }

@@ -24,7 +24,7 @@ const application = await Application.bootstrapWithPlugins({
   excludeInternal: true,
   excludeExternals: true,
   disableSources: true,
-  // `npm run typecheck` does this.
+  // `npm run typecheck` already reports type errors.
   skipErrorChecking: true,
 });
 const project = await application.convert();

@@ -10,8 +10,8 @@ import { flag, runTool, usage, whole } from './options.ts';
 const ExitCode = { linearizable: 0, violation: 1, usage: 2, undecided: 3 } as const;
 type ExitCode = (typeof ExitCode)[keyof typeof ExitCode];
 
-/** What outweighs what when several files are judged. */
-const gravest: readonly ExitCode[] = [ExitCode.violation, ExitCode.usage, ExitCode.undecided, ExitCode.linearizable];
+/** When several files are checked, the first of these codes that occurs is the exit code. */
+const byPriority: readonly ExitCode[] = [ExitCode.violation, ExitCode.usage, ExitCode.undecided, ExitCode.linearizable];
 
 interface Options {
   readonly json: boolean;
@@ -30,7 +30,7 @@ function judgeFile(file: string, { json, maxSteps }: Options): ExitCode {
   }
 }
 
-/** Operations as they stand in the file: stamps and line, no derived fields. */
+/** Returns the verdict with each operation as it appears in the file, without the derived fields. */
 function toJson(verdict: Verdict): unknown {
   const violations = verdict.violations.map((violation) => ({
     ...violation,
@@ -53,6 +53,6 @@ await runTool(
   async (options, files) => {
     if (files.length === 0) throw usage('specify at least one history file');
     const codes = files.map((file) => judgeFile(file, options));
-    return gravest.find((code) => codes.includes(code)) ?? ExitCode.linearizable;
+    return byPriority.find((code) => codes.includes(code)) ?? ExitCode.linearizable;
   },
 );

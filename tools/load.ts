@@ -6,6 +6,7 @@ export interface LoadLimits {
   readonly loops: number;
   /** The total number of steps in all loops. */
   readonly count?: number;
+  /** Every loop runs at least one step, however short the duration is. */
   readonly durationMs?: number;
   /** Is called before every step, and returns true to end the loop. */
   readonly until?: () => boolean;
@@ -27,10 +28,11 @@ export async function runLoops(
 ): Promise<number> {
   const endMs = durationMs === undefined ? null : performance.now() + durationMs;
   let started = 0;
+  const isTimeUp = (): boolean => endMs !== null && started >= loops && performance.now() >= endMs;
   let hasFailed = false;
   const repeat = async (_: unknown, loop: number): Promise<void> => {
     try {
-      while (!hasFailed && started < count && (endMs === null || performance.now() < endMs) && !until?.()) {
+      while (!hasFailed && started < count && !isTimeUp() && !until?.()) {
         await step(started++, loop);
       }
     } catch (error) {

@@ -1,17 +1,17 @@
 /** Reads the machine's total busy and stolen CPU time since boot from /proc/stat on Linux. */
 import { readFileSync } from 'node:fs';
 
-/** USER_HZ: a hundred ticks a second on every port of Linux that Node.js runs on. */
+/** /proc counts CPU time in ticks of USER_HZ, which is 100 on every Linux platform that Node.js supports. */
 const TICK_MS = 10;
 
 export interface MachineTime {
-  /** Spent on processes and on interrupts. */
+  /** The CPU time spent on processes and interrupts. */
   readonly busyMs: number;
-  /** In which this machine, a guest, had work and the host ran something else. */
+  /** The time in which this virtual machine had work to do, but its hypervisor ran something else. */
   readonly stolenMs: number;
 }
 
-/** Zeros on a system without /proc. */
+/** Returns the CPU time of all cores since boot, or zeros on a system without /proc. */
 export function machineTime(): MachineTime {
   try {
     return parseMachineTime(readFileSync('/proc/stat', 'utf8'));
@@ -20,7 +20,7 @@ export function machineTime(): MachineTime {
   }
 }
 
-/** Of the text of /proc/stat. */
+/** Parses the contents of /proc/stat. */
 export function parseMachineTime(text: string): MachineTime {
   const [, ...fields] = (text.split('\n')[0] as string).trim().split(/\s+/).map(Number);
   const [user = 0, nice = 0, system = 0, , , irq = 0, softirq = 0, steal = 0] = fields;

@@ -10,7 +10,7 @@
 import {
   type CommandOption,
   commandLine,
-  flag as plain,
+  flag as flagOption,
   toUsageError,
   valueOption,
 } from '../src/cli/shared/command-line.ts';
@@ -27,120 +27,126 @@ export interface Option<T> {
 }
 
 export interface Tool<V> {
-  /** That of the script in package.json. */
+  /** The name of the npm script, including any fixed arguments, such as `bench -- store`. */
   readonly name: string;
   readonly about: string;
-  /** By their names in camel case: `upTo` is `--up-to`. */
+  /** The options, keyed by their names in camel case: `upTo` is `--up-to`. */
   readonly options: { readonly [Name in keyof V]: Option<V[Name]> };
-  /** What may stand besides options, for the help; without it nothing may. */
+  /** Describes the positional arguments in the help. If it is omitted, the tool accepts none. */
   readonly operands?: string;
-  /** Examples and exit codes, below the options. */
+  /** Text that the help prints below the options, such as examples and exit codes. */
   readonly notes?: string;
 }
 
-type Standard = number | null;
+type DefaultNumber = number | null;
 
 export function flag(what: string): Option<boolean> {
-  return { shown: plain(what), read: (values, name) => values.flag(name) };
+  return { shown: flagOption(what), read: (values, name) => values.flag(name) };
 }
 
-export function text<S extends string | null>(what: string, standard: S): Option<string | S> {
-  return { shown: valueOption(what, standard ?? undefined), read: (values, name) => values.text(name) ?? standard };
+export function text<S extends string | null>(what: string, fallback: S): Option<string | S> {
+  return { shown: valueOption(what, fallback ?? undefined), read: (values, name) => values.text(name) ?? fallback };
 }
 
-/** A whole number from `least` on. */
-export function whole<S extends Standard>(what: string, standard: S, least = 1, most?: number): Option<number | S> {
-  return { shown: shown(what, standard), read: (values, name) => values.wholeNumber(name, least, most) ?? standard };
+/** Declares an integer option. */
+export function whole<S extends DefaultNumber>(what: string, fallback: S, min = 1, max?: number): Option<number | S> {
+  return { shown: shown(what, fallback), read: (values, name) => values.wholeNumber(name, min, max) ?? fallback };
 }
 
-/** A number above 0, or from `least` on. */
-export function decimal<S extends Standard>(what: string, standard: S, most = 1e9, least?: number): Option<number | S> {
+/** Declares a decimal option. Its value must be above 0, or at least `least` if that is given. */
+export function decimal<S extends DefaultNumber>(
+  what: string,
+  fallback: S,
+  max = 1e9,
+  min?: number,
+): Option<number | S> {
   const read = (values: Values, name: string): number | S => {
     const given = values.text(name);
-    if (given === undefined) return standard;
+    if (given === undefined) return fallback;
     const number = /^\d+(?:\.\d+)?$/.test(given) ? Number(given) : Number.NaN;
-    if (number <= most && (least === undefined ? number > 0 : number >= least)) return number;
+    if (number <= max && (min === undefined ? number > 0 : number >= min)) return number;
     throw usage(
-      `--${name} must be a number ${least === undefined ? 'above 0 and at most' : `from ${least} to`} ${most}, got '${given}'`,
+      `--${name} must be a number ${min === undefined ? 'above 0 and at most' : `from ${min} to`} ${max}, got '${given}'`,
     );
   };
-  return { shown: shown(what, standard), read };
+  return { shown: shown(what, fallback), read };
 }
 
-/** Bytes, also as 64K or 1M; from 1 on. */
-export function bytes(what: string, standard: number, most: number): Option<number> {
+/** Declares a size of at least one byte, which may have a suffix, as in 64K or 1M. */
+export function bytes(what: string, fallback: number, max: number): Option<number> {
   const read = (values: Values, name: string): number => {
-    const given = values.byteSize(name) ?? standard;
-    if (given >= 1 && given <= most) return given;
-    throw usage(`--${name} must be from 1 to ${most} bytes, got ${given}`);
+    const given = values.byteSize(name) ?? fallback;
+    if (given >= 1 && given <= max) return given;
+    throw usage(`--${name} must be from 1 to ${max} bytes, got ${given}`);
   };
-  return { shown: shown(what, standard), read };
+  return { shown: shown(what, fallback), read };
 }
 
-/** Decides what is random; drawn where none is given. */
+/** Declares the seed of a random number generator. The default is a random seed. */
 export function seed(what: string): Option<number> {
-  const most = 2 ** 32 - 1;
+  const max = 2 ** 32 - 1;
   return {
     shown: valueOption(what, 'random'),
-    read: (values, name) => values.wholeNumber(name, 0, most) ?? Math.floor(Math.random() * most),
+    read: (values, name) => values.wholeNumber(name, 0, max) ?? Math.floor(Math.random() * max),
   };
 }
 
-export function oneOf<T extends string>(what: string, choices: readonly T[], standard: T): Option<T> {
+export function oneOf<T extends string>(what: string, choices: readonly T[], fallback: T): Option<T> {
   return {
-    shown: valueOption(`${what}: ${choices.join(', ')}`, standard),
-    read: (values, name) => values.oneOf(name, choices) ?? standard,
+    shown: valueOption(`${what}: ${choices.join(', ')}`, fallback),
+    read: (values, name) => values.oneOf(name, choices) ?? fallback,
   };
 }
 
-/** Some of the choices, with commas, in their own order. */
+/** Declares a comma-separated subset of `choices`. The result has the order of `choices`. */
 export function someOf<T extends string>(
   what: string,
   choices: readonly T[],
-  standard: readonly T[] = choices,
+  fallback: readonly T[] = choices,
 ): Option<readonly T[]> {
   const read = (values: Values, name: string): readonly T[] => {
     const given = values.list(name)?.map((one) => one.trim());
-    if (given === undefined) return standard;
+    if (given === undefined) return fallback;
     if (given.includes('all')) return choices;
-    const strange = given.find((one) => !choices.some((choice) => choice === one));
-    if (strange === undefined) return choices.filter((choice) => given.includes(choice));
-    throw usage(`--${name} must list one or more of ${choices.join(', ')}, got '${strange}'`);
+    const invalid = given.find((one) => !choices.some((choice) => choice === one));
+    if (invalid === undefined) return choices.filter((choice) => given.includes(choice));
+    throw usage(`--${name} must list one or more of ${choices.join(', ')}, got '${invalid}'`);
   };
   return {
     shown: valueOption(
       `${what} (comma-separated): ${choices.join(', ')}`,
-      standard === choices ? 'all' : standard.join(','),
+      fallback === choices ? 'all' : fallback.join(','),
     ),
     read,
   };
 }
 
-/** Whole numbers above 0, with commas. */
-export function wholes(what: string, standard: readonly number[], most: number): Option<readonly number[]> {
+/** Declares a comma-separated list of positive integers. */
+export function wholes(what: string, fallback: readonly number[], max: number): Option<readonly number[]> {
   const read = (values: Values, name: string): readonly number[] => {
     return (
-      values.list(name)?.map((one) => new Values({ _: [], [name]: one }).wholeNumber(name, 1, most) as number) ??
-      standard
+      values.list(name)?.map((one) => new Values({ _: [], [name]: one }).wholeNumber(name, 1, max) as number) ??
+      fallback
     );
   };
-  return { shown: valueOption(`${what} (comma-separated)`, standard.join(',')), read };
+  return { shown: valueOption(`${what} (comma-separated)`, fallback.join(',')), read };
 }
 
-function shown(what: string, standard: Standard): CommandOption {
-  return valueOption(what, standard === null ? undefined : `${standard}`);
+function shown(what: string, fallback: DefaultNumber): CommandOption {
+  return valueOption(what, fallback === null ? undefined : `${fallback}`);
 }
 
-/** Null when help was asked for, and printed. @throws KeyvalError KV_USAGE naming what is wrong */
+/** Returns null if it has printed the help. Throws KV_USAGE if an option is invalid. */
 export async function parseOptions<V>(
   { name, about, options, operands, notes = '' }: Tool<V>,
   argv: readonly string[],
 ): Promise<{ readonly values: V; readonly operands: readonly string[] } | null> {
-  const command = name === 'start' ? 'npm start' : `npm run ${name}`;
+  const script = name === 'start' ? 'npm start' : `npm run ${name}`;
+  const command = name.includes(' -- ') ? script : `${script} --`;
   const entries = Object.entries<Option<unknown>>(options);
   const table = Object.fromEntries(entries.map(([key, option]) => [optionName(key), option.shown]));
   const parser = commandLine(name, argv)
-    .usage(`Usage: ${command} -- [options]${operands === undefined ? '' : ` ${operands}`}\n\n${about}`)
+    .usage(`Usage: ${command} [options]${operands === undefined ? '' : ` ${operands}`}\n\n${about}`)
     .version(false)
     .options(table)
     .epilogue(notes);
@@ -148,11 +154,11 @@ export async function parseOptions<V>(
   try {
     raw = (await parser.parseAsync()) as RawValues;
   } catch (error) {
-    throw toUsageError(`${command} --`, argv, [...Object.keys(table), 'help'], error);
+    throw toUsageError(command, argv, [...Object.keys(table), 'help'], error);
   }
   if (raw.help === true) return null;
   if (operands === undefined && raw._.length > 0) {
-    throw usage(`unexpected argument '${raw._[0]}'; see ${command} -- --help`);
+    throw usage(`unexpected argument '${raw._[0]}'; see ${command} --help`);
   }
   const values = new Values(raw);
   const read = entries.map(([key, option]) => [key, option.read(values, optionName(key))]);
@@ -163,7 +169,7 @@ function optionName(key: string): string {
   return key.replaceAll(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
 }
 
-/** `main` gives the exit code; a wrong option ends the tool with 2, another KeyvalError with 1. */
+/** Runs `main`, which returns the exit code. An invalid option exits with 2, and any other KeyvalError with 1. */
 export async function runTool<V>(
   tool: Tool<V>,
   main: (values: V, operands: readonly string[]) => Promise<number>,

@@ -12,12 +12,12 @@ import pg from 'pg';
 import { postgresProgram } from './postgres-program.ts';
 import { reservePort } from './reserve-port.ts';
 
-/** The server refuses to run as root; then it runs as nobody. */
+/** PostgreSQL does not run as root, so root starts it as the user `nobody`. */
 const account = process.getuid?.() === 0 ? { uid: 65534, gid: 65534 } : null;
 
 export class PostgresServer implements AsyncDisposable {
   readonly port: number;
-  /** Of the user `keyval`, who may do everything. */
+  /** The password of the superuser `keyval`. */
   readonly password: string = crypto.randomUUID();
   readonly #folder: string = mkdtempSync(join(tmpdir(), 'keyval-postgres-'));
   readonly #syncs: boolean;
@@ -31,7 +31,7 @@ export class PostgresServer implements AsyncDisposable {
     this.#syncs = syncs;
   }
 
-  /** Makes one and starts it. `syncs`: whether commits wait for the disk, as in production. */
+  /** Initializes and starts a server. `syncs` makes commits wait for the disk, as in production. */
   static async create({ syncs = true }: { readonly syncs?: boolean } = {}): Promise<PostgresServer> {
     const server = new PostgresServer(await reservePort(), syncs);
     process.on('exit', server.#atExit);
@@ -53,7 +53,7 @@ export class PostgresServer implements AsyncDisposable {
     await promisify(execFile)(postgresProgram('initdb'), args, { cwd, ...account });
   }
 
-  /** Again after `stop`, with the same port and data. */
+  /** Starts the server. After `stop`, it restarts with the same port and data. */
   async start(): Promise<void> {
     const args = [
       '-D',
@@ -86,7 +86,7 @@ export class PostgresServer implements AsyncDisposable {
     });
   }
 
-  /** `crash`: without a checkpoint, so that the next start recovers. */
+  /** Stops the server. `crash` skips the checkpoint, so that the next start runs recovery. */
   async stop(how: 'clean' | 'crash' = 'clean'): Promise<void> {
     if (this.#process === null) return;
     this.#process.kill(how === 'clean' ? 'SIGINT' : 'SIGQUIT');
@@ -110,12 +110,12 @@ export class PostgresServer implements AsyncDisposable {
     await this.start();
   }
 
-  /** With the password. */
+  /** Returns a connection URL that includes the password. */
   url(database = 'postgres'): string {
     return `postgres://keyval:${this.password}@127.0.0.1:${this.port}/${database}`;
   }
 
-  /** Gives the URL of a new, empty one. */
+  /** Creates an empty database and returns its URL. */
   async createDatabase(): Promise<string> {
     this.#databases += 1;
     const name = `store${this.#databases}`;
@@ -123,7 +123,7 @@ export class PostgresServer implements AsyncDisposable {
     return this.url(name);
   }
 
-  /** Stops it and removes its data. */
+  /** Stops the server and deletes its data. */
   async close(): Promise<void> {
     await this.stop('crash');
     process.off('exit', this.#atExit);
@@ -135,7 +135,7 @@ export class PostgresServer implements AsyncDisposable {
   }
 }
 
-/** Runs SQL on a connection of its own; gives the rows if it is one statement. */
+/** Runs SQL on a new connection. Returns the rows if `text` is a single statement. */
 export async function queryPostgres(url: string, text: string): Promise<Record<string, unknown>[]> {
   const client = new pg.Client(url);
   await client.connect();

@@ -10,12 +10,12 @@ export interface ProcessFacts {
   readonly cpuMs: number;
 }
 
-/** Zeros for one that is gone, or on a system without /proc. */
+/** Returns zeros if the process has exited or the system has no /proc. */
 export function factsOf(pid: number): ProcessFacts {
   try {
     const status = readFileSync(`/proc/${pid}/status`, 'utf8');
     const bytes = (field: string): number => Number(new RegExp(`${field}:\\s+(\\d+)`).exec(status)?.[1] ?? 0) * 1024;
-    // Fields behind the name in brackets: 11 and 12 are user and system time.
+    // After the process name in parentheses, fields 11 and 12 are the user and system time.
     const fields = readFileSync(`/proc/${pid}/stat`, 'utf8')
       .replace(/^.*\) /s, '')
       .split(' ');
@@ -26,7 +26,7 @@ export function factsOf(pid: number): ProcessFacts {
   }
 }
 
-/** From now on `peakBytes` counts anew; where that is not allowed, it is of the whole life. */
+/** Resets the process's `peakBytes`. If the system does not allow that, the peak still covers its entire lifetime. */
 export function forgetPeak(pid: number): void {
   try {
     writeFileSync(`/proc/${pid}/clear_refs`, '5');

@@ -12,12 +12,12 @@ import { reservePort } from './reserve-port.ts';
 
 const HOST = '127.0.0.1';
 
-/** What is used here of a client of the package ioredis. */
+/** The part of the ioredis client that the benchmarks use. */
 export interface Redis {
   get(key: string): Promise<string | null>;
   set(key: string, value: string, ...ttl: [] | ['PX', number]): Promise<string>;
   config(action: 'SET', name: string, value: string): Promise<string>;
-  /** How many replicas hold all that this client has written. */
+  /** Returns the number of replicas that have acknowledged all writes of this client. */
   wait(replicas: number, timeoutMs: number): Promise<number>;
   info(section: string): Promise<string>;
   dbsize(): Promise<number>;
@@ -36,12 +36,12 @@ export function isRedisInstalled(): boolean {
 
 export class RedisServer implements AsyncDisposable {
   readonly port: number;
-  /** Requests of one turn leave together. */
+  /** A client that pipelines the requests of one event-loop turn. */
   readonly client: Redis;
   readonly #process: ChildProcess;
-  /** A replica receives what it takes over as a file, and every server reads at its start what lies there. */
+  /** Each server needs its own directory, because a replica writes a dump file that any other server would load. */
   readonly #folder: string;
-  readonly #endWithUs = (): void => {
+  readonly #kill = (): void => {
     this.#process.kill('SIGKILL');
     rmSync(this.#folder, { recursive: true, force: true });
   };
@@ -55,17 +55,17 @@ export class RedisServer implements AsyncDisposable {
     const all = ['--port', `${port}`, '--bind', HOST, '--save', '', '--appendonly', 'no', ...args];
     const folder = mkdtempSync(join(tmpdir(), 'keyval-redis-'));
     const server = spawn('redis-server', all, { cwd: folder, stdio: ['ignore', 'pipe', 'inherit'] });
-    const said = await untilReady(server);
-    if (said === null) return new RedisServer(server, port, folder);
+    const output = await untilReady(server);
+    if (output === null) return new RedisServer(server, port, folder);
     rmSync(folder, { recursive: true });
-    throw new Error(`redis-server exited:\n${said}`);
+    throw new Error(`redis-server exited:\n${output}`);
   }
 
   private constructor(server: ChildProcess, port: number, folder: string) {
     this.#process = server;
     this.#folder = folder;
     this.port = port;
-    process.once('exit', this.#endWithUs);
+    process.once('exit', this.#kill);
     const { Redis } = createRequire(import.meta.url)('ioredis') as { Redis: RedisClass };
     this.client = new Redis({ host: HOST, port, enableAutoPipelining: true });
   }
@@ -82,21 +82,21 @@ export class RedisServer implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     this.client.disconnect();
     const ended = once(this.#process, 'exit');
-    this.#endWithUs();
+    this.#kill();
     await ended;
-    process.off('exit', this.#endWithUs);
+    process.off('exit', this.#kill);
   }
 }
 
-/** Null when it serves; all that it said when it ends before. Its log is read for as long as it runs: nothing else may fill up. */
+/** Returns null once the server is ready, or its output if it exits first. Keeps reading, so the pipe never fills. */
 async function untilReady(server: ChildProcess): Promise<string | null> {
-  let said = '';
+  let output = '';
   const ready = new Promise<void>((resolve) => {
     server.stdout?.on('data', (chunk) => {
-      said += chunk;
-      if (said.includes('eady to accept connections')) resolve();
+      output += chunk;
+      if (output.includes('eady to accept connections')) resolve();
     });
   });
-  const ended = once(server, 'close').then(() => said);
+  const ended = once(server, 'close').then(() => output);
   return await Promise.race([ready.then(() => null), ended]);
 }

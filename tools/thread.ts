@@ -23,11 +23,11 @@ interface Answer {
 
 export interface Thread<T> extends AsyncDisposable {
   readonly calls: Calls<T>;
-  /** Rejects when the thread ends by an error. */
+  /** Rejects if the thread exits with an uncaught error. */
   readonly broken: Promise<never>;
 }
 
-/** Resolves when the module serves its object. @throws what it throws before */
+/** Starts `module` on a worker thread, and resolves when it has called `serve`. Rejects if it fails before that. */
 export async function startThread<T extends object>(module: URL, workerData: unknown): Promise<Thread<T>> {
   const worker = new Worker(module, { workerData });
   const waiting: Map<number, (answer: Answer) => void> = new Map();

@@ -55,7 +55,7 @@ const MEMBERS_TEXT_MAX = 3400;
  * Returns the default number of worker threads, which leaves one CPU for the main thread.
  *
  * With two CPUs, a worker thread does more harm than good. With three nodes on two CPUs, it raised the p99 latency of
- * small requests during an import from 9 ms to 20 ms (`npm run bulk-bench`).
+ * small requests during an import from 9 ms to 20 ms (`npm run bench -- bulk`).
  */
 export function defaultWorkerThreads(processors: number = availableParallelism()): number {
   return processors <= 2 ? 0 : Math.min(4, processors - 1);

@@ -1,4 +1,4 @@
-// How `npm run growth` judges and prints its figures.
+// How `npm run bench -- growth` judges and prints its figures.
 import test from 'ava';
 import { cellOf, growsTooFast } from '../../tools/bench/growth/ratios.ts';
 

@@ -18,6 +18,7 @@ test('runLoops ends when its duration has passed or its condition is true', asyn
   const endMs = performance.now() + 20;
   await runLoops({ loops: 2, durationMs: 20 }, () => nextTurn());
   t.true(performance.now() >= endMs);
+  t.is(await runLoops({ loops: 3, durationMs: 0 }, () => nextTurn()), 3, 'every loop runs at least one step');
   let calls = 0;
   t.is(await runLoops({ loops: 3, until: () => calls === 7 }, async () => calls++), 7);
 });

@@ -16,7 +16,7 @@ import type { Measurement, Slice } from './measure.ts';
 import { summaryOf } from './profile.ts';
 import { type Report, type Result, toMarkdown } from './report.ts';
 
-/** A fresh process compiles what it runs, and compiles it better the second time. */
+/** Each case warms up twice, because V8 optimizes the code of a new process further in the second run. */
 const TRIALS = 2;
 
 await runTool(
@@ -95,7 +95,7 @@ interface Turns {
   readonly pairs: number;
 }
 
-/** All who can do it, turn after turn, every second turn in the opposite order. */
+/** Measures every system that supports the case once per round, and reverses their order in every second round. */
 async function compare(
   measured: Case,
   all: readonly Contender[],

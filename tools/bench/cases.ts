@@ -23,12 +23,12 @@ export type Operation =
 
 const get = [READ_KEY + KEY_BYTES, GOT_VALUE + VALUE_BYTES];
 const put = [WRITE_KEY + KEY_BYTES + VALUE_BYTES, DONE_PAYLOAD];
-/** A pair: acquire and its answer, release and its answer. */
+/** A lock operation has four frames: the acquire request and its reply, and the release request and its reply. */
 const lock = [WRITE_KEY + KEY_BYTES, LOCKED_GOT + GOT_VALUE, WRITE_KEY + KEY_BYTES, DONE_PAYLOAD];
-/** The value comes with the grant, and the next one goes with the release. */
+/** The grant carries the current value, and the release request carries the new one. */
 const lockValue = lock.map((bytes, at) => (at === 1 || at === 2 ? bytes + VALUE_BYTES : bytes));
 
-/** Bytes of the frames of an operation, without their headers. */
+/** The sizes of each operation's frames in bytes, excluding their headers. */
 const frames: Readonly<Record<Operation, readonly number[]>> = {
   get,
   put,
@@ -43,7 +43,7 @@ const frames: Readonly<Record<Operation, readonly number[]>> = {
 export interface Case {
   readonly name: string;
   readonly operation: Operation;
-  /** Async loops on one client, each with one operation under way. */
+  /** The number of concurrent loops on one client. Each has one operation in flight. */
   readonly loops: number;
 }
 
@@ -62,7 +62,7 @@ export const cases: readonly Case[] = loopsOf.flatMap(([operation, ...all]) =>
   all.map((loops) => ({ name: `${operation}-${loops}`, operation, loops })),
 );
 
-/** Mean size of the frames of an operation, headers included: the size of the echo's frames. */
+/** Returns the mean size of an operation's frames, including headers. The echo uses frames of this size. */
 export function frameBytes(operation: Operation): number {
   const sizes = frames[operation];
   return Math.round(FRAME_HEADER_BYTES + sizes.reduce((sum, size) => sum + size, 0) / sizes.length);

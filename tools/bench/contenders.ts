@@ -12,12 +12,12 @@ import type { Measurement, Slice } from './measure.ts';
 
 export interface Contender extends AsyncDisposable {
   readonly name: string;
-  /** What it can do; null: everything. */
+  /** The operations that the system supports, or null if it supports all of them. */
   readonly operations: readonly Operation[] | null;
   measure(slice: Slice): Promise<Measurement>;
 }
 
-/** One whose client starts its servers. `program`: a file of this folder. */
+/** Starts a system's client process, and waits until it is ready. `program` is a file in this folder. */
 export async function contenderOf(
   name: string,
   program: string,
@@ -41,10 +41,10 @@ const peers: readonly (readonly [name: string, peer: string, ...Operation[]])[] 
   ['redlock, retries after 20 ms', 'redlock-tuned', 'lock', 'lock-one-key'],
 ];
 
-/** What at least one of them can do. */
+/** The operations that at least one of the other systems supports. */
 export const peerOperations: readonly Operation[] = peers.flatMap(([, , ...operations]) => operations);
 
-/** Redis and redlock; needs redis-server. */
+/** Starts the Redis and redlock systems. This requires redis-server. */
 export function startPeers(keys: number): Promise<Contender[]> {
   return Promise.all(
     peers.map(([name, peer, ...operations]) => contenderOf(name, './peers.ts', [peer, `${keys}`], operations)),
@@ -55,12 +55,12 @@ export interface KeyvalOptions {
   readonly checkout: string;
   readonly port: number;
   readonly keys: number;
-  /** Folder for CPU profiles of the client and of one node; null: none are made. */
+  /** The folder for CPU profiles of the client and of one node, or null to record none. */
   readonly cpuProf: string | null;
   readonly tls?: Certificates;
 }
 
-/** Three nodes and a client of one checkout. */
+/** Starts three nodes and a client, all from the same checkout. */
 export async function keyval(name: string, { checkout, port, keys, cpuProf, tls }: KeyvalOptions): Promise<Contender> {
   const agent = `--import=${new URL('../node-agent.ts', import.meta.url).href}`;
   const cluster = await startBuiltCluster({

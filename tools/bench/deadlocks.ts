@@ -32,7 +32,7 @@ const COLUMNS = [
 
 await runTool(
   {
-    name: 'deadlock-bench',
+    name: 'bench -- deadlock',
     about:
       'Measures deadlock detection in a partition with many waiting lock requests, for deadlocks that do and do not involve them.',
     options: {

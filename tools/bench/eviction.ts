@@ -8,6 +8,7 @@ import { Prng } from '../../src/base/prng.ts';
 import { type Client, connect } from '../../src/index.ts';
 import { startBuiltCluster } from '../cluster/cluster.ts';
 import { machineFacts, machineText, table } from '../figures.ts';
+import { runLoops } from '../load.ts';
 import { pickerOf } from '../loadgen/zipf.ts';
 import { decimal, oneOf, runTool, usage, whole } from '../options.ts';
 import { isRedisInstalled, RedisServer } from '../redis.ts';
@@ -48,7 +49,7 @@ interface Result {
 
 await runTool(
   {
-    name: 'eviction-bench',
+    name: 'bench -- eviction',
     about: "Compares the hit rates of eviction=lru and eviction=ttl with that of Redis's volatile-lru.",
     options: {
       memory: whole('the memory limit of each node in MiB', 16, 8, 4096),
@@ -84,15 +85,12 @@ async function measure(cache: Cache, { keys, exponent, reads, seed }: Workload):
   const random = new Prng(seed);
   const readsPerSlice = Math.ceil(reads / SLICES);
   const runSlice = async (): Promise<number> => {
-    let [left, hits] = [readsPerSlice, 0];
-    const loop = async (): Promise<void> => {
-      while (left-- > 0) {
-        const key = `key/${`${picker.pick(random)}`.padStart(9, '0')}`;
-        if ((await cache.get(key)) === null) await cache.set(key);
-        else hits += 1;
-      }
-    };
-    await Promise.all(Array.from({ length: LOOPS }, loop));
+    let hits = 0;
+    await runLoops({ loops: LOOPS, count: readsPerSlice }, async () => {
+      const key = `key/${`${picker.pick(random)}`.padStart(9, '0')}`;
+      if ((await cache.get(key)) === null) await cache.set(key);
+      else hits += 1;
+    });
     return hits;
   };
   for (let slice = 0; slice < SLICES; slice += 1) {

@@ -20,7 +20,7 @@ interface Section {
 
 await runTool(
   {
-    name: 'fairness',
+    name: 'bench -- fairness',
     about: 'Measures how evenly one contended lock is granted, and how long each contender waits.',
     options: {
       clients: whole('number of clients, all in this process', 4),

@@ -2,8 +2,10 @@
  * A client process of `npm run bench -- hot`. It reads one key as fast as possible and reports its read rate to the
  * parent on request.
  */
+
 import { type Client, type ConnectOptions, connect } from '../../src/client.ts';
 import { answerQuestions } from '../child.ts';
+import { type RunningLoops, startLoops } from '../load.ts';
 
 export interface Reading {
   readonly endpoints: readonly string[];
@@ -12,29 +14,27 @@ export interface Reading {
   readonly loops: number;
 }
 
-/** Since the question before. */
+/** The reader's statistics since the parent's previous request. */
 export interface Counted {
   readonly readsPerSecond: number;
   readonly oldestMs: number;
 }
 
-/** So many reads ask for the age as well. */
+/** One in this many reads uses `getEntry`, which also reports the age of the value. */
 const READS_PER_ENTRY = 64;
 
 let client: Client | null = null;
-let running: Promise<unknown> = Promise.resolve();
+let running: RunningLoops | null = null;
 let reads = 0;
 let oldestMs = 0;
 let sinceMs = 0;
 
-async function loop(kv: Client, key: string): Promise<void> {
-  for (let own = 0; client === kv; own += 1) {
-    if (own % READS_PER_ENTRY === 0) {
-      const entry = await kv.getEntry(key);
-      oldestMs = Math.max(oldestMs, entry?.staleMs ?? 0);
-    } else if ((await kv.get(key)) === null) throw new Error(`'${key}' was not found`);
-    reads += 1;
-  }
+async function read(kv: Client, key: string, index: number): Promise<void> {
+  if (index % READS_PER_ENTRY === 0) {
+    const entry = await kv.getEntry(key);
+    oldestMs = Math.max(oldestMs, entry?.staleMs ?? 0);
+  } else if ((await kv.get(key)) === null) throw new Error(`'${key}' was not found`);
+  reads += 1;
 }
 
 answerQuestions(async (question: Reading | 'count' | 'stop'): Promise<Counted> => {
@@ -42,14 +42,12 @@ answerQuestions(async (question: Reading | 'count' | 'stop'): Promise<Counted> =
   const counted = { readsPerSecond: (reads * 1000) / (nowMs - sinceMs), oldestMs };
   [reads, oldestMs, sinceMs] = [0, 0, nowMs];
   if (question === 'stop') {
-    const kv = client;
-    client = null;
-    await running;
-    await kv?.close();
+    await running?.stop();
+    await client?.close();
   } else if (question !== 'count') {
     const kv = await connect(question.endpoints, { ...question.options, timeoutMs: 30_000 });
     client = kv;
-    running = Promise.all(Array.from({ length: question.loops }, () => loop(kv, question.key)));
+    running = startLoops(question.loops, (index) => read(kv, question.key, index));
   }
   return counted;
 });

@@ -9,6 +9,7 @@ import { judgeHistory } from '../../src/testing/checkers/index.ts';
 import { Child } from '../child.ts';
 import { startBuiltCluster } from '../cluster/cluster.ts';
 import { digits, machineFacts, machineText, percentile, table } from '../figures.ts';
+import { runLoops } from '../load.ts';
 import { decimal, runTool, whole } from '../options.ts';
 import type { Counted, Reading } from './hot-reader.ts';
 
@@ -31,7 +32,9 @@ const VALUE_BYTES = 100;
 const WRITE_PAUSE_MS = 20;
 const READ_PAUSE_MS = 2;
 
-/** Writes of the key and lease reads of it, from two clients, as a history for the judge. */
+/**
+ * Writes the key from one client and lease-reads it from another, and records a history for the linearizability check.
+ */
 class Witnesses {
   readonly history: string[] = [];
   readonly putsMs: number[] = [];
@@ -47,11 +50,8 @@ class Witnesses {
   }
 
   async run(seconds: number): Promise<void> {
-    const untilMs = performance.now() + seconds * 1000;
-    const repeat = async (step: () => Promise<unknown>, pauseMs: number): Promise<void> => {
-      do await step().then(() => sleep(pauseMs));
-      while (performance.now() < untilMs);
-    };
+    const repeat = (step: () => Promise<unknown>, pauseMs: number): Promise<number> =>
+      runLoops({ loops: 1, durationMs: seconds * 1000 }, () => step().then(() => sleep(pauseMs)));
     this.putsMs.length = 0;
     await Promise.all([repeat(() => this.put(), WRITE_PAUSE_MS), repeat(() => this.#get(), READ_PAUSE_MS)]);
   }
@@ -67,7 +67,7 @@ class Witnesses {
     return this.#record('get', {}, async () => ({ v: await this.#reader.get(this.#key, { reads: 'lease' }) }));
   }
 
-  /** Gives the milliseconds that it took. */
+  /** Adds the call to the history, and returns its duration in milliseconds. */
   async #record(f: string, a: object, call: () => Promise<object>): Promise<number> {
     this.#lastId += 1;
     const id = this.#lastId;
@@ -82,7 +82,7 @@ class Witnesses {
   }
 }
 
-/** Reads that have come to the nodes so far, and that no copy there has answered. */
+/** Returns the number of reads that the nodes have received so far, excluding those served from a cached copy. */
 async function readsAtPrimaries(endpoints: readonly string[]): Promise<number> {
   const texts = await Promise.all(endpoints.map(async (node) => (await fetch(`http://${node}/metrics`)).text()));
   const sum = (series: string): number =>
@@ -92,7 +92,7 @@ async function readsAtPrimaries(endpoints: readonly string[]): Promise<number> {
 
 await runTool(
   {
-    name: 'hot-bench',
+    name: 'bench -- hot',
     about:
       'Measures the read throughput of one hot key: from the primary only, from cached copies on the nodes, and from client near caches. Concurrent writes and lease reads of the key are checked for linearizability.',
     options: {

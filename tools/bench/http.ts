@@ -61,7 +61,7 @@ async function answerOf(node: string): Promise<string> {
 
 await runTool(
   {
-    name: 'http-bench',
+    name: 'bench -- http',
     about:
       'Measures HTTP reads of a 100-byte value from one node, compared with a bare node:http server that sends the same response.',
     options: {

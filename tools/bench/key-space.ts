@@ -3,19 +3,21 @@
  * and every value that is read is verified. During the warm-up, each lock is held for one event-loop turn, so that a
  * second holder would be detected.
  */
+
 import { setImmediate as turn } from 'node:timers/promises';
 import { Prng } from '../../src/base/prng.ts';
+import { runLoops } from '../load.ts';
 import { type Case, KEY_BYTES, VALUE_BYTES } from './cases.ts';
 import type { Repeated } from './measure.ts';
 
 export interface Store {
   get(key: string): Promise<string | null>;
   put(key: string, value: string): Promise<unknown>;
-  /** Resolves with what gives it back. */
+  /** Acquires a lock, and returns the function that releases it. */
   lock(key: string): Promise<() => Promise<unknown>>;
 }
 
-/** Keys that a loop locks in turn, so that also one loop meets every node. */
+/** Each loop cycles through this many lock keys, so that even a single loop uses every node. */
 const OWN_KEYS = 64;
 const FILL_LOOPS = 256;
 
@@ -31,11 +33,9 @@ export class KeySpace {
 
   /** Stores every key with its value. */
   async fill(store: Pick<Store, 'put'>): Promise<void> {
-    const rest = this.#keys.entries();
-    const fillMore = async (): Promise<void> => {
-      for (const [index, key] of rest) await store.put(key, this.#values[index] as string);
-    };
-    await Promise.all(Array.from({ length: FILL_LOOPS }, fillMore));
+    await runLoops({ loops: FILL_LOOPS, count: this.#keys.length }, (index) =>
+      store.put(this.#keys[index] as string, this.#values[index] as string),
+    );
   }
 
   repeated(store: Store, { operation, loops }: Case, isTrial: boolean): Repeated[] {
@@ -68,7 +68,7 @@ export class KeySpace {
     return { ask, check: () => undefined };
   }
 
-  /** Half gets, half puts. */
+  /** Chooses a get or a put with equal probability. */
   #mix(store: Store, random: Prng): Repeated {
     const [get, put] = [this.#get(store, random), this.#put(store, random)];
     let last = get;
@@ -101,7 +101,7 @@ export class KeySpace {
   }
 }
 
-/** Those that a loop locks in turn: of its own, or shared by all loops. */
+/** Returns the keys that a loop locks in turn. Depending on the operation, they are private or shared by all loops. */
 export function lockKeys(operation: Case['operation'], loop: number): string[] {
   const shared = { 'lock-one-key': 1, 'lock-16-keys': 16 }[operation as string];
   const first = shared === undefined ? loop * OWN_KEYS : 0;
@@ -112,7 +112,7 @@ function keyOf(prefix: string, index: number): string {
   return flat(`${prefix}${String(index).padStart(KEY_BYTES - prefix.length, '0')}`);
 }
 
-/** One piece of memory: a string made of others would be joined in the middle of a measurement. */
+/** Flattens a concatenated string now, so that V8 does not do it during a measurement. */
 function flat(text: string): string {
   return Buffer.from(text, 'latin1').toString('latin1');
 }

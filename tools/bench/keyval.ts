@@ -41,7 +41,7 @@ function storeOf(client: Client, confirm: boolean): Store {
   };
 }
 
-/** Reads, changes and writes under a lock, in two messages: each value is the number of those before it. */
+/** Increments a counter under a lock in two messages: the grant returns the value, and the release writes it. */
 function valueSection(client: Client, keys: readonly string[]): Repeated {
   const written = new Map<string, string>();
   let next = 0;

@@ -12,19 +12,19 @@ import { machineTime } from '../machine-time.ts';
 import { Profiler } from '../profiler.ts';
 import type { Case } from './cases.ts';
 
-/** Part of a slice that loops run before it counts. */
+/** Before counting starts, the loops run for this fraction of a slice's duration. */
 const RUN_IN = 0.1;
 
-/** One loop's operation, over and over. An answer that is not right is an error. */
+/** The operation that one loop repeats. `check` throws if the reply is wrong. */
 export interface Repeated {
   ask(): Promise<unknown>;
   check(answer: unknown): void;
 }
 
 export interface Contender {
-  /** One for each loop. `isTrial`: nothing is measured, so that locks can be held for a while and be seen to exclude others. */
+  /** Returns one operation per loop. A trial is not measured, so it can hold locks longer to check their exclusion. */
   repeated(measured: Case, isTrial: boolean): readonly Repeated[] | Promise<readonly Repeated[]>;
-  /** Processor time of all its servers since their start. */
+  /** Returns the CPU time that all servers of the system have used since they started. */
   serverMicros(): Promise<number>;
 }
 
@@ -32,27 +32,27 @@ export interface Slice {
   readonly measured: Case;
   readonly seconds: number;
   readonly isTrial: boolean;
-  /** File for a CPU profile of this process. */
+  /** The file in which to save a CPU profile of this process, or null. */
   readonly profile: string | null;
 }
 
 export interface Measurement {
-  /** Operations a second; of round trips, as many as their median allows. */
+  /** Operations per second. For a timed single loop, this is the inverse of the median round trip. */
   readonly perSecond: number;
-  /** Microseconds; null where many are under way. */
+  /** The round-trip times in microseconds, or null if operations were counted instead of timed. */
   readonly roundTrip: { readonly p50: number; readonly p99: number } | null;
-  /** Processor time of an operation, microseconds. */
+  /** The CPU time per operation, in microseconds. */
   readonly clientMicros: number;
   readonly serverMicros: number;
-  /** How many cores other processes kept busy meanwhile, and how many the host took from this machine. */
+  /** The number of cores that other processes used during the slice, and that the hypervisor took away. */
   readonly othersCores: number;
   readonly stolenCores: number;
 }
 
-/** Answers `null` when the contender is ready, and slices with their measurement. */
+/** Serves the parent's requests: `null` waits until the system is ready, and a slice returns its measurement. */
 export function serveContender(start: () => Promise<Contender>): void {
   const started = start();
-  started.catch(() => undefined); // told to the first who asks
+  started.catch(() => undefined); // The first request reports the error.
   answerQuestions(async (slice: Slice | null) => {
     const contender = await started;
     return slice === null ? null : await profiled(slice.profile, () => measure(contender, slice));
@@ -88,7 +88,7 @@ async function measure(contender: Contender, { measured, seconds, isTrial }: Sli
 
 type Counted = [operations: number, roundTrip: Measurement['roundTrip'], before: Moment, after: Moment];
 
-/** What all loops do between two moments at which all of them are busy. A loop that fails ends it at once. */
+/** Counts the operations in a period in which all loops are running. Rejects immediately if a loop fails. */
 async function count(contender: Contender, loops: readonly Repeated[], seconds: number): Promise<Counted> {
   let operations = 0;
   let isOver = false;
@@ -101,7 +101,7 @@ async function count(contender: Contender, loops: readonly Repeated[], seconds: 
   const all = Promise.all(loops.map(repeat));
   await Promise.race([delay(seconds * RUN_IN * 1000), all]);
   const [begun, before] = [operations, momentOf(contender)];
-  // On a machine that is short of time nothing may have been done yet: then it goes on.
+  // On an overloaded machine, no operation may have completed yet. The slice is then extended.
   do await Promise.race([delay(seconds * 1000), all]);
   while (operations === begun);
   const [done, after] = [operations - begun, momentOf(contender)];
@@ -121,7 +121,7 @@ async function time(contender: Contender, repeated: Repeated, seconds: number): 
   return [samplesCount, { p50: p50 * 1000, p99: p99 * 1000 }, before, after];
 }
 
-/** Processor time so far, microseconds: of this process, the servers, and the whole machine. */
+/** The current time, and the CPU time so far of this process, the servers and the machine, in microseconds. */
 type Moment = Readonly<Record<'atMicros' | 'client' | 'server' | 'machine' | 'stolen', number>>;
 
 async function momentOf(contender: Contender): Promise<Moment> {

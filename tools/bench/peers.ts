@@ -10,7 +10,7 @@ import { serveContender } from './measure.ts';
 const LOCK_MS = 10_000;
 const WAIT_MS = 5000;
 
-/** What is used here of the package redlock. */
+/** The part of the redlock package that the benchmark uses. */
 interface Redlock {
   lock(key: string, ttlMs: number): Promise<{ unlock(): Promise<void> }>;
 }
@@ -42,7 +42,7 @@ async function redlock(options?: Readonly<Record<string, number>>): Promise<Peer
         const held = await locks.lock(key, LOCK_MS);
         return () => held.unlock();
       } catch (error) {
-        // It has tried as often as its settings say: whoever wants the lock tries again.
+        // A LockError means that redlock has used up its retries. The loop still needs the lock, so it starts again.
         if ((error as Error).name !== 'LockError') throw error;
       }
     }

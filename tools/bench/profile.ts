@@ -6,14 +6,14 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 
-/** Functions in a summary. */
+/** The number of functions that a summary lists. */
 const TOP = 15;
 
 export interface Profile {
   readonly nodes: readonly ProfileNode[];
-  /** Ids of nodes. */
+  /** For each sample, the ID of the profile node that was running. */
   readonly samples: readonly number[];
-  /** Microseconds before each sample. */
+  /** For each sample, the microseconds since the previous one. */
   readonly timeDeltas: readonly number[];
 }
 
@@ -25,7 +25,7 @@ interface ProfileNode {
 interface CallFrame {
   readonly functionName: string;
   readonly url: string;
-  /** From 0. */
+  /** The zero-based line number. */
   readonly lineNumber: number;
 }
 
@@ -34,10 +34,10 @@ export interface SelfTime {
   readonly micros: number;
 }
 
-/** What V8 calls the time in which nothing ran. */
+/** V8 attributes the time in which no code ran to this function name. */
 const IDLE = '(idle)';
 
-/** Self time of each function over all profiles, largest first. */
+/** Returns the self time of each function, summed over all profiles, in descending order. */
 export function selfTimes(profiles: readonly Profile[]): SelfTime[] {
   const times = new Map<string, number>();
   for (const profile of profiles) addProfile(times, profile);
@@ -63,7 +63,7 @@ function shortUrl(url: string): string {
   return at < 0 ? url : url.slice(at + 1);
 }
 
-/** The `top` functions with their part of the time in which anything ran, and how much of all time that was. */
+/** Formats the busy share of the total time, and the `top` functions with their shares of the busy time. */
 export function summaryText(times: readonly SelfTime[], top: number): string {
   const sum = (some: readonly SelfTime[]): number => some.reduce((total, { micros }) => total + micros, 0);
   const busy = times.filter(({ name }) => name !== IDLE);
@@ -72,7 +72,7 @@ export function summaryText(times: readonly SelfTime[], top: number): string {
   return [`busy ${percent(sum(busy), sum(times))} of ${Math.round(sum(times) / 1000)} ms`, ...lines].join('\n');
 }
 
-/** Of all profiles in a folder whose names end so. */
+/** Summarizes all profiles in `folder` whose file names end with `ending`. */
 export function summaryOf(folder: string, ending: string): string {
   const names = readdirSync(folder).filter((name) => name.endsWith(ending));
   const profiles = names.map((name) => JSON.parse(readFileSync(join(folder, name), 'utf8')) as Profile);

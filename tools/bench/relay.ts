@@ -7,6 +7,7 @@ import { type Client, connect } from '../../src/index.ts';
 import type { RelayNetwork } from '../chaos/relay.ts';
 import { startBuiltCluster } from '../cluster/cluster.ts';
 import { digits, machineFacts, machineText, spreadOf, table } from '../figures.ts';
+import { runLoops } from '../load.ts';
 import { runTool, whole, wholes } from '../options.ts';
 import { startThread } from '../thread.ts';
 
@@ -16,7 +17,7 @@ const VALUE = 'v'.repeat(64);
 
 await runTool(
   {
-    name: 'relay-bench',
+    name: 'bench -- relay',
     about:
       'Measures the throughput of 80 % gets and 20 % puts on three nodes over three routes: direct connections, a round-robin TCP load balancer in front of all nodes, and a balancer in front of only the two other nodes, which relay the connection to the primary.',
     options: {
@@ -61,14 +62,9 @@ await runTool(
 /** Returns the requests per second of one slice. */
 async function rateOf(kv: Client, loops: number): Promise<number> {
   const startMs = performance.now();
-  let count = 0;
-  const loop = async (): Promise<void> => {
-    while (performance.now() - startMs < SLICE_MS) {
-      count += 1;
-      const key = `key-${count % KEYS}`;
-      await (count % 5 === 0 ? kv.put(key, VALUE) : kv.get(key));
-    }
-  };
-  await Promise.all(Array.from({ length: loops }, loop));
+  const count = await runLoops({ loops, durationMs: SLICE_MS }, (index) => {
+    const key = `key-${index % KEYS}`;
+    return index % 5 === 4 ? kv.put(key, VALUE) : kv.get(key);
+  });
   return (1000 * count) / (performance.now() - startMs);
 }

@@ -8,7 +8,7 @@ import type { Measurement } from './measure.ts';
 export interface Result {
   readonly case: string;
   readonly contender: string;
-  /** In the order of time: those of a case alternate. None: Redis is not installed. */
+  /** The measurements in round order. The array is empty if Redis is not installed. */
   readonly slices: readonly Measurement[];
 }
 
@@ -19,7 +19,7 @@ export interface Report {
   readonly pairs: number;
   readonly keys: number;
   readonly isProfiled: boolean;
-  /** The first of a case is keyval. */
+  /** The first result of each case is that of keyval. */
   readonly results: readonly Result[];
 }
 
@@ -77,7 +77,7 @@ function speedText({ slices }: Result): string {
   return `${digits(p50 as number)} µs (p99 ${digits(p99 as number)})`;
 }
 
-/** One slice to its neighbour, so that what slows down the machine for a while slows down both. */
+/** Divides measurements of the same round, so that a temporary slowdown of the machine affects both sides. */
 function ratios(keyval: Result, other: Result, figure: (one: Measurement) => number): Spread {
   return spreadOf(keyval.slices.map((slice, at) => figure(slice) / figure(other.slices[at] as Measurement)));
 }

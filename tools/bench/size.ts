@@ -13,11 +13,11 @@ const KEYS: readonly string[] = Array.from({ length: 1000 }, (_, at) => `key-${a
 const REPLICAS = 3;
 const REPLACE_AFTER_MS = 2000;
 const HEALED_MS_MAX = 60_000;
-const LOOK_EVERY_MS = 200;
+const POLL_MS = 200;
 
 await runTool(
   {
-    name: 'size-bench',
+    name: 'bench -- size',
     about:
       'Measures the CPU usage of idle nodes in clusters of several sizes. Then kills up to two nodes and times the re-replication.',
     options: {
@@ -48,7 +48,7 @@ async function measure(nodes: number, seconds: number, port: number): Promise<st
     victims.length === 0
       ? ''
       : digits(
-          await secondsUntilWhole(
+          await secondsUntilReplicated(
             client,
             victims.map(({ address }) => address),
           ),
@@ -67,14 +67,14 @@ async function idlePercents(client: Client, seconds: number): Promise<number[]> 
   });
 }
 
-async function secondsUntilWhole(client: Client, killed: readonly string[]): Promise<number> {
+async function secondsUntilReplicated(client: Client, killed: readonly string[]): Promise<number> {
   const beganMs = performance.now();
   await delay(REPLACE_AFTER_MS);
   while (performance.now() - beganMs < HEALED_MS_MAX) {
     const partitions = await client.admin().partitions();
     if (partitions.every(({ inSync }) => inSync.filter((address) => !killed.includes(address)).length >= REPLICAS))
       return (performance.now() - beganMs) / 1000;
-    await delay(LOOK_EVERY_MS);
+    await delay(POLL_MS);
   }
   throw new Error(`partitions lack replicas ${HEALED_MS_MAX} ms after ${killed.join(' and ')} were killed`);
 }

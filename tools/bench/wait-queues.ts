@@ -18,7 +18,7 @@ const ignore = (): void => undefined;
 
 await runTool(
   {
-    name: 'queue-bench',
+    name: 'bench -- queue',
     about: "Measures a node's CPU time for N and for 10 × N waiters of one lock.",
     options: {
       waits: whole('N, the number of waiters in the smaller run', 10_000, CLIENTS, 13_000),
@@ -30,7 +30,7 @@ await runTool(
     await using cluster = await startBuiltCluster({ port, nodes: 1, args: ['--deadlock-period', '0'] });
     const run = (count: number): Promise<Map<string, number>> =>
       cluster.whileServing(measure(cluster.endpoints, count));
-    await run(waits); // warms up the node
+    await run(waits); // This run warms up the node.
     const [small, large] = [await run(waits), await run(10 * waits)];
     const rows = [...small].map(([phase, ms]) => ({ phase, ms, largeMs: large.get(phase) as number }));
     const cells = rows.map(({ phase, ms, largeMs }) => [phase, ...[ms, largeMs, largeMs / ms].map(digits)]);
@@ -46,13 +46,13 @@ async function measure(endpoints: readonly string[], count: number): Promise<Map
   await using stack = new AsyncDisposableStack();
   const holder = stack.use(await open());
   const clients = (await Promise.all(Array.from({ length: CLIENTS }, open))).map((client) => stack.use(client));
-  const facts = async (): Promise<{ waiters: number; cpuMicros: number }> => {
+  const nodeStatus = async (): Promise<{ waiters: number; cpuMicros: number }> => {
     const [node] = (await holder.status()).nodes;
     if (node?.state !== 'up') throw new Error('the node does not reply');
     return node;
   };
   const untilWaiting = async (waiters: number): Promise<void> => {
-    while ((await facts()).waiters !== waiters) await sleep(20);
+    while ((await nodeStatus()).waiters !== waiters) await sleep(20);
   };
   /** Calls `act` for each waiter, and waits after each batch. */
   const forAll = async (
@@ -67,9 +67,9 @@ async function measure(endpoints: readonly string[], count: number): Promise<Map
   };
   const costs: Map<string, number> = new Map();
   const timed = async (name: string, work: () => Promise<unknown>): Promise<void> => {
-    const before = await facts();
+    const before = await nodeStatus();
     await work();
-    costs.set(name, ((await facts()).cpuMicros - before.cpuMicros) / 1000);
+    costs.set(name, ((await nodeStatus()).cpuMicros - before.cpuMicros) / 1000);
   };
 
   const held = await holder.lock(KEY);
@@ -88,7 +88,7 @@ async function measure(endpoints: readonly string[], count: number): Promise<Map
   );
   await timed('enqueue and time out', async () => {
     const waits: Promise<unknown>[] = [];
-    await forAll((client) => waits.push(client.lock(KEY, { waitMs: WAIT_MS }).catch(ignore)), facts);
+    await forAll((client) => waits.push(client.lock(KEY, { waitMs: WAIT_MS }).catch(ignore)), nodeStatus);
     await Promise.all(waits);
   });
   await forAll((client) => void client.lock(KEY).then((lock) => lock.on('wanted', ignore).release()), untilWaiting);
@@ -97,7 +97,7 @@ async function measure(endpoints: readonly string[], count: number): Promise<Map
   await forAll((client, index) => client.lock(`{queue}${index}`), ignore);
   await forAll((client) => void client.lock(KEY).catch(ignore), untilWaiting);
   await timed('end sessions that hold and wait', async () => {
-    // One at a time: a client has 1 s to end its session, and all of them share this process.
+    // The clients close one at a time, because each has only 1 s to end its session and they share this process.
     for (const client of clients) await client.close();
     await untilWaiting(0);
   });

@@ -11,18 +11,18 @@ import { join } from 'node:path';
 import { bundle } from './bundle.ts';
 import { embedFiles } from './embed.ts';
 import { listFiles } from './files.ts';
-import { type Complaints, run } from './run.ts';
+import { type ErrorOutput, run } from './run.ts';
 import { rollUpTypes } from './types.ts';
 
 export interface BuildResult {
-  /** False when the last build was still good. */
+  /** False if the previous build was up to date or the new one failed. */
   readonly built: boolean;
   /** Exit code of the compiler. */
   readonly exitCode: number;
 }
 
-/** `root` is the checkout; `complaints`: whether the compiler's are shown on our own output. */
-export async function buildIfChanged(root: string, complaints: Complaints = 'shown'): Promise<BuildResult> {
+/** Builds the checkout `root` unless it is up to date. `errorOutput` determines whether compiler errors are printed. */
+export async function buildIfChanged(root: string, errorOutput: ErrorOutput = 'shown'): Promise<BuildResult> {
   const stampFile = join(root, '.cache', 'build', 'stamp');
   const stamp = fingerprint(root);
   const isFresh = existsSync(join(root, '.dist')) && existsSync(stampFile) && readFileSync(stampFile, 'utf8') === stamp;
@@ -30,7 +30,7 @@ export async function buildIfChanged(root: string, complaints: Complaints = 'sho
 
   const fresh = join(root, '.cache', 'build', `dist-${randomUUID()}`);
   mkdirSync(fresh, { recursive: true });
-  const exitCode = await makeDist(root, fresh, complaints);
+  const exitCode = await makeDist(root, fresh, errorOutput);
   if (exitCode === 0) {
     replace(join(root, '.dist'), fresh);
     writeFileSync(stampFile, stamp);
@@ -39,7 +39,7 @@ export async function buildIfChanged(root: string, complaints: Complaints = 'sho
   return { built: exitCode === 0, exitCode };
 }
 
-/** A hash over the sources, the build, the compiler and its settings. */
+/** Returns a hash of the sources, the build scripts, the compiler version and its settings. */
 function fingerprint(root: string): string {
   const hash = createHash('sha256');
   const sources = ['src', 'tools/build'].flatMap((folder) =>
@@ -54,18 +54,18 @@ function fingerprint(root: string): string {
   return hash.digest('hex');
 }
 
-/** Gives an exit code. */
-async function makeDist(root: string, dist: string, complaints: Complaints): Promise<number> {
+/** Compiles and bundles the sources into `dist`, and returns an exit code. */
+async function makeDist(root: string, dist: string, errorOutput: ErrorOutput): Promise<number> {
   const scratch = `${dist}-scratch`;
   // A chunk can be named after this directory, so its name must be the same in every build.
   const compiled = join(scratch, 'keyval');
   const declarations = join(scratch, 'types');
   try {
     const args = ['-p', 'tools/build/tsconfig.json', '--outDir', compiled, '--declarationDir', declarations];
-    const exitCode = await run(root, 'typescript/bin/tsc', args, complaints);
+    const exitCode = await run(root, 'typescript/bin/tsc', args, errorOutput);
     if (exitCode !== 0) return exitCode;
     await embedFiles(root, compiled);
-    const types = rollUpTypes(root, declarations, join(dist, 'types'), complaints);
+    const types = rollUpTypes(root, declarations, join(dist, 'types'), errorOutput);
     await bundle(compiled, dist).finally(() => types);
     return await types;
   } finally {
@@ -73,7 +73,7 @@ async function makeDist(root: string, dist: string, complaints: Complaints): Pro
   }
 }
 
-/** Two builds may end at the same moment: the later one takes the place of the earlier. */
+/** Replaces `target` with `fresh`. If two builds finish at the same time, the later one wins. */
 function replace(target: string, fresh: string): void {
   for (;;) {
     rmSync(target, { recursive: true, force: true });

@@ -12,7 +12,7 @@ interface Bundler {
 
 const require = createRequire(import.meta.url);
 
-/** `dist`: the compiled sources. */
+/** Embeds the files in the compiled modules in the directory `dist`. */
 export async function embedFiles(root: string, dist: string): Promise<void> {
   const { version } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as { readonly version?: string };
   rewrite(dist, 'version', () => ({ version }));
@@ -32,7 +32,7 @@ function rewrite(dist: string, module: string, constants: () => Readonly<Record<
   writeFileSync(file, lines.join(''));
 }
 
-/** A worker's module and all that it imports, as the address of itself. */
+/** Bundles a worker's module with its imports, and returns the result as a data URL. */
 function programOf(entry: string): string {
   return `data:text/javascript;base64,${Buffer.from(bundle(entry, { format: 'esm' })).toString('base64')}`;
 }

@@ -2,11 +2,11 @@
 import { spawn } from 'node:child_process';
 import { join } from 'node:path';
 
-export type Complaints = 'shown' | 'hidden';
+export type ErrorOutput = 'shown' | 'hidden';
 
-/** `file` is below node_modules/. Gives the exit code. */
-export function run(root: string, file: string, args: readonly string[], complaints: Complaints): Promise<number> {
-  const stdio = complaints === 'shown' ? 'inherit' : 'ignore';
+/** Runs the script `file`, a path relative to node_modules/, and returns its exit code. */
+export function run(root: string, file: string, args: readonly string[], errorOutput: ErrorOutput): Promise<number> {
+  const stdio = errorOutput === 'shown' ? 'inherit' : 'ignore';
   // The compiler is a short-lived Go program, which otherwise spends a third of its CPU time collecting garbage.
   const env = { ...process.env, GOGC: '800' };
   const child = spawn(process.execPath, [join(root, 'node_modules', file), ...args], { cwd: root, env, stdio });

@@ -5,9 +5,9 @@
  */
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { type Complaints, run } from './run.ts';
+import { type ErrorOutput, run } from './run.ts';
 
-/** By the name of the file: its module. */
+/** Maps the name of each declaration file to the module that it describes. */
 const entries: Readonly<Record<string, string>> = {
   index: 'index',
   client: 'client',
@@ -19,9 +19,7 @@ const entries: Readonly<Record<string, string>> = {
   unstorage: 'adapters/unstorage',
 };
 
-/**
- * At the head of each file. `AbortSignal` is that of whatever types the program has, or the little that there is to say of it.
- */
+/** The header of each file. It uses the program's own `AbortSignal` type if there is one, or else a minimal one. */
 const HEAD = `/// <reference lib="es2020" />
 /// <reference lib="esnext.disposable" />
 type AbortSignal = typeof globalThis extends { AbortSignal: { prototype: infer Signal } } ? Signal : {
@@ -33,12 +31,12 @@ type AbortSignal = typeof globalThis extends { AbortSignal: { prototype: infer S
 };
 `;
 
-/** `declarations`: as the compiler wrote them; `target`: the folder to make. Gives an exit code. */
+/** Bundles the compiler's output in `declarations` into the new directory `target`, and returns an exit code. */
 export async function rollUpTypes(
   root: string,
   declarations: string,
   target: string,
-  complaints: Complaints,
+  errorOutput: ErrorOutput,
 ): Promise<number> {
   const present = Object.entries(entries).filter(([, module]) => existsSync(join(declarations, `${module}.d.ts`)));
   const inputs = present.flatMap(([name, module]) => ['--input', `${name}=${join(declarations, `${module}.d.ts`)}`]);
@@ -61,7 +59,7 @@ export async function rollUpTypes(
       HEAD,
       '--silent',
     ],
-    complaints,
+    errorOutput,
   );
   if (exitCode !== 0) return exitCode;
   for (const [name, module] of present)

@@ -9,7 +9,7 @@ import type { Client } from '../../src/index.ts';
 import { ReadsFlag } from '../../src/protocol/client-codec.ts';
 import { HelloFlag } from '../../src/protocol/hello-codec.ts';
 import { bytes16, frame, hello, u8, u32 } from '../../test/helpers/bodies.ts';
-import { codeIn, type Heard, told, Wire } from '../hostile/wire.ts';
+import { codeIn, describeReply, type ReceivedFrame, Wire } from '../hostile/wire.ts';
 
 /** A value and its place in GOTK. */
 const VALUE_AT = 15;
@@ -92,7 +92,7 @@ export class DirectReader {
   ): Promise<DirectReader> {
     const wire = await Wire.connect(listen, { caFile: process.env.KEYVAL_TLS_CA });
     const heard = await wire.request('HELO', 0, hello({ flags: routes ? HelloFlag.routes : 0, name: 'chaos reads' }));
-    if (heard?.opcode !== 'WLCM') throw new Error(`${listen} does not let the tool in: ${told(heard)}`);
+    if (heard?.opcode !== 'WLCM') throw new Error(`${listen} does not let the tool in: ${describeReply(heard)}`);
     return new DirectReader(wire, writes, keys);
   }
 
@@ -115,7 +115,7 @@ export class DirectReader {
     this.#wire.send(frame('GETK', id, body));
   }
 
-  #answered(heard: Heard): void {
+  #answered(heard: ReceivedFrame): void {
     const read = this.reads[heard.messageId];
     if (read === undefined) return;
     const hasValue = heard.body[0] === HAS_VALUE;

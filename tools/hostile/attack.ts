@@ -2,29 +2,31 @@
  * Defines the interface of an attack in `npm run hostile`, and the tally in which an attack records the node's
  * responses and any unexpected behaviour.
  */
+
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Prng } from '../../src/base/prng.ts';
+import { runLoops } from '../load.ts';
 
 export interface AttackContext {
-  /** Nodes of a cluster of three without a secret, as `host:port`; the first one is attacked. */
+  /** The `host:port` addresses of a three-node cluster without a secret. Attacks target the first node. */
   readonly nodes: readonly string[];
-  /** A node alone, with a secret. */
+  /** The address of a standalone node that has a secret and user accounts. */
   readonly guarded: string;
   readonly secret: string;
-  /** Of that node. */
+  /** The users file and the log file of the standalone node. */
   readonly usersFile: string;
   readonly guardedLog: string;
-  /** Where the cluster requires TLS: the folder of its authority. */
+  /** The folder of the certificate authority, if the cluster requires TLS. */
   readonly authority?: string | undefined;
-  /** About how long the attack goes on. */
+  /** The approximate duration of the attack. */
   readonly seconds: number;
-  /** Connections of the attack that holds many. */
+  /** The number of connections for attacks that hold many open. */
   readonly connections: number;
-  /** Requests of those that send very many at once. */
+  /** The number of requests for attacks that send bursts. */
   readonly requests: number;
-  /** Share of the cases that are tried, of attacks that go through many. */
+  /** The fraction of cases to try, for attacks with a long list of cases. */
   readonly share: number;
-  /** The port of a cluster of the attack's own. */
+  /** The port for an attack that starts its own cluster. */
   readonly port: number;
   readonly random: Prng;
   readonly tally: Tally;
@@ -33,24 +35,24 @@ export interface AttackContext {
 export interface Attack {
   readonly name: string;
   readonly does: string;
-  /** False: the node of the honest clients is not the one attacked, and its times say nothing. */
+  /** If false, the attack targets another cluster, so the latency of the well-behaved clients is not checked. */
   readonly timed?: boolean;
-  /** The honest clients are users of the guarded node. */
+  /** If true, the well-behaved clients connect to the standalone node instead of the cluster. */
   readonly isAtGuarded?: boolean;
-  /** It gets a cluster that requires TLS. */
+  /** If true, the attack runs against a cluster that requires TLS. */
   readonly needsTls?: boolean;
   run(context: AttackContext): Promise<void>;
 }
 
-/** How long to wait for what must happen; where no times are judged, longer. */
+/** The timeouts for a node's expected reactions. Tests, which do not check timings, raise them. */
 export const patience: { hangMs: number; lateMs: number } = {
-  /** A node that takes longer for anything counts as hanging. */
+  /** A node that takes longer than this to react counts as hanging. */
   hangMs: 5000,
-  /** Later than a limit says. */
+  /** A node may enforce one of its own timeouts this much too late. */
   lateMs: 1500,
 };
 
-/** Different things that went wrong are listed up to this number. */
+/** The report lists at most this many distinct failures per attack. */
 const TEXTS_MAX = 8;
 
 export interface Findings extends Pick<Tally, 'attempts' | 'answered' | 'refused' | 'dropped' | 'hangs' | 'notes'> {
@@ -62,24 +64,24 @@ export class Tally {
   answered = 0;
   refused = 0;
   dropped = 0;
-  /** Times a node did not answer in time. */
+  /** The number of times that a node did not reply in time. */
   hangs = 0;
-  /** Figures worth a line in the report. */
+  /** Additional measurements, each of which gets a line in the report. */
   readonly notes: string[] = [];
   readonly #texts: Map<string, number> = new Map();
 
-  /** Not as it should be. */
+  /** Records unexpected behaviour of the node. */
   failed(text: string): void {
     if (this.#texts.has(text) || this.#texts.size < TEXTS_MAX) this.#texts.set(text, (this.#texts.get(text) ?? 0) + 1);
   }
 
-  /** The node should have answered or closed, and did neither in time. */
+  /** Records that the node neither replied nor closed the connection in time. */
   hung(text: string): void {
     this.hangs += 1;
     this.failed(`hangs: ${text}`);
   }
 
-  /** Fails with `text` unless it holds. */
+  /** Records the failure `text` unless the condition holds. */
   expect(holds: boolean, text: string): void {
     if (!holds) this.failed(text);
   }
@@ -91,34 +93,24 @@ export class Tally {
   }
 }
 
-/** Runs `step` over and over, `atATime` of them side by side and at most `perSecond`, until the time is up. */
+/** Repeats `step` for `seconds`, with at most `atATime` steps in flight and `perSecond` starts per second. */
 export async function untilOver(
   seconds: number,
   { atATime, perSecond }: { atATime: number; perSecond: number },
   step: (number: number) => Promise<void>,
 ): Promise<void> {
   const startMs = performance.now();
-  const numbers = Array.from({ length: Math.ceil(seconds * perSecond) }, (_, index) => index);
-  await onEach(numbers, atATime, async (number) => {
+  await runLoops({ loops: atATime, count: Math.ceil(seconds * perSecond) }, async (number) => {
     await pause(startMs + (number * 1000) / perSecond - performance.now());
     if (performance.now() < startMs + seconds * 1000) await step(number);
   });
-}
-
-/** Runs `step` on each item, `atATime` of them side by side. */
-export async function onEach<T>(items: Iterable<T>, atATime: number, step: (item: T) => Promise<void>): Promise<void> {
-  const rest = items[Symbol.iterator]();
-  const worker = async (): Promise<void> => {
-    for (let next = rest.next(); !next.done; next = rest.next()) await step(next.value);
-  };
-  await Promise.all(Array.from({ length: atATime }, worker));
 }
 
 export async function pause(ms: number): Promise<void> {
   if (ms > 0) await delay(ms);
 }
 
-/** An address of this machine to connect from, of its own for each thousand connections. */
+/** Returns a loopback source address. It changes every 1,000 connections, so that ephemeral ports do not run out. */
 export function sourceAddress(index: number): string {
   return `127.0.1.${1 + (Math.floor(index / 1000) % 200)}`;
 }

@@ -21,7 +21,7 @@ export interface AttackOutcome {
 async function carryOut(order: AttackOrder): Promise<AttackOutcome> {
   const tally = new Tally();
   const before = process.cpuUsage();
-  // Of each attack its own: sessions and keys of one are not met again by the next.
+  // Each attack has its own random sequence, so that it does not reuse the sessions and keys of an earlier one.
   const random = new Prng(order.seed).fork(order.attack);
   try {
     await attacks.find(({ name }) => name === order.attack)?.run({ ...order, random, tally });

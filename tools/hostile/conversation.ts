@@ -12,10 +12,10 @@ import { hello, Wire } from './wire.ts';
 export const HELO: Buffer = frame('HELO', 0, hello());
 
 const LARGE_BYTES = 70_000;
-/** Long enough for an attack, short enough to be over when the next one is measured. */
+/** This lease outlasts an attack, but expires before it can affect the measurements of the next one. */
 const LEASE_MS = 20_000;
 
-/** Logs in, attaches a session, and gives the messages that follow the login. */
+/** Logs in and attaches a session. Returns the frames that a client would send after its login. */
 export async function conversation({ nodes, random }: AttackContext): Promise<Buffer[]> {
   const { wire, welcome } = await Wire.login(nodes[0] as string);
   const session = newSession(random);

@@ -3,31 +3,32 @@
  * end it, and how the node must respond. A finite list of exchanges is run once, and an endless generator runs until
  * the time limit.
  */
-import { type Attack, type AttackContext, onEach, patience, pause, untilOver } from './attack.ts';
-import { codeIn, told, Wire } from './wire.ts';
+import { forEachItem } from '../load.ts';
+import { type Attack, type AttackContext, patience, pause, untilOver } from './attack.ts';
+import { codeIn, describeReply, Wire } from './wire.ts';
 
 export interface Exchange {
   readonly what: string;
-  /** On a connection to the node, as a client that has logged in there, or on one to the node with a secret. */
+  /** Selects an unauthenticated or a logged-in connection to the cluster, or a new one to the standalone node. */
   readonly as?: 'stranger' | 'client' | 'stranger to the secret';
   readonly bytes?: Uint8Array;
-  /** Sends a byte a second instead of all at once. */
+  /** If true, the bytes are sent at one per second. */
   readonly isSlow?: boolean;
-  /** What is sent when the node asks for the proof that its nonce wants. */
+  /** Returns the bytes to send in reply to the node's authentication challenge. */
   readonly proof?: (nonce: Buffer) => Uint8Array;
-  /** How the attacker ends what it sends, if it does; behind a FIN it still reads. */
+  /** How the attacker closes the connection after sending, if at all. After a FIN, it still reads replies. */
   readonly end?: 'FIN' | 'RST' | undefined;
-  /** Exactly these answers must come, by opcode or code; `A|B`: either. */
+  /** The exact sequence of expected replies, as opcodes or error codes. `A|B` accepts either. */
   readonly answers?: readonly string[];
-  /** Answers that may come where `answers` does not say; without it: any but KV_INTERNAL. */
+  /** The replies that are allowed if `answers` is not set. By default, all but KV_INTERNAL are. */
   readonly allowed?: readonly string[];
-  /** The node closes the connection, in this time. False: it stays. */
+  /** The time within which the node must close the connection, or false if the connection stays open. */
   readonly closesInMs?: number | false;
 }
 
-/** New connections a second: the node is to be asked much, not the machine's ports. */
+/** The rate of new connections, which loads the node without exhausting the machine's ephemeral ports. */
 const PER_SECOND = 200;
-/** Of longer lists only a share may be tried. */
+/** Lists with at least this many exchanges are sampled according to the attack's `share`. */
 const SHARED_FROM = 100;
 
 export interface ExchangeAttack extends Pick<Attack, 'name' | 'does'> {
@@ -42,7 +43,7 @@ export function exchangeAttack({ name, does, atATime = 4, make }: ExchangeAttack
     if (typeof source === 'function')
       return untilOver(seconds, { atATime, perSecond: PER_SECOND }, () => exchange(context, source()));
     const tried = source.length < SHARED_FROM ? source : source.filter(() => random.float() < share);
-    await onEach(tried, Math.min(atATime, tried.length), (one) => exchange(context, one));
+    await forEachItem(tried, atATime, (one) => exchange(context, one));
   };
   return { name, does, run };
 }
@@ -53,9 +54,9 @@ export async function exchange(context: AttackContext, one: Exchange): Promise<v
   const address = as === 'stranger to the secret' ? guarded : (nodes[0] as string);
   const wire = as === 'client' ? (await Wire.login(address)).wire : await Wire.connect(address);
   const codes: string[] = [];
-  wire.onFrame = (heard): void => {
-    codes.push(codeIn(heard));
-    if (heard.opcode === 'CHAL' && one.proof !== undefined) wire.send(one.proof(heard.body));
+  wire.onFrame = (reply): void => {
+    codes.push(codeIn(reply));
+    if (reply.opcode === 'CHAL' && one.proof !== undefined) wire.send(one.proof(reply.body));
   };
   tally.attempts += 1;
   let sent = 0;
@@ -70,7 +71,10 @@ export async function exchange(context: AttackContext, one: Exchange): Promise<v
   if (!(await wire.until(isOver, closesInMs || patience.hangMs))) tally.hung(`${what}: not over after ${codes}`);
   clearInterval(drip);
   wire.destroy();
-  tally.expect(isRight(codes, one), `${what}: answered by ${codes.join(', ') || 'nothing'}; ${told(wire.failure)}`);
+  tally.expect(
+    isRight(codes, one),
+    `${what}: answered by ${codes.join(', ') || 'nothing'}; ${describeReply(wire.failure)}`,
+  );
   if (wire.failure !== null) tally.refused += 1;
   else if (codes.length > 0) tally.answered += 1;
   else tally.dropped += 1;

@@ -6,9 +6,9 @@ import type { Prng } from '../../src/base/prng.ts';
 import type { RoutingTable } from '../../src/protocol/hello-codec.ts';
 import { attach } from '../../test/helpers/bodies.ts';
 import { partitionOfKey } from '../chaos/watch.ts';
-import { OWNER, told, type Wire } from './wire.ts';
+import { describeReply, OWNER, type Wire } from './wire.ts';
 
-/** So many keys whose primary is this node, or, with `elsewhere`, another one. */
+/** Returns `count` keys whose primary is the attacked node, or another node if `elsewhere` is true. */
 export function keysOf(table: RoutingTable, count: number, prefix: string, elsewhere = false): string[] {
   const keys: string[] = [];
   for (let number = 0; keys.length < count; number += 1) {
@@ -19,7 +19,7 @@ export function keysOf(table: RoutingTable, count: number, prefix: string, elsew
   return keys;
 }
 
-/** Partitions whose primary is this node. */
+/** Returns the partitions whose primary is the attacked node. */
 export function partitionsOf(table: RoutingTable): number[] {
   return [...table.primaries.keys()].filter((partition) => table.primaries[partition] === table.self);
 }
@@ -32,7 +32,7 @@ export function randomBytes(random: Prng, count: number): Buffer {
   return Buffer.from(Array.from({ length: count }, () => random.below(256)));
 }
 
-/** Attaches to the partition of `key`; gives the attachment. @throws Error saying what came instead */
+/** Attaches a session to the partition of `key`, and returns the attachment ID. Throws on any other reply. */
 export async function attachTo(
   wire: Wire,
   { partitions }: RoutingTable,
@@ -42,7 +42,7 @@ export async function attachTo(
 ): Promise<bigint> {
   const partition = partitionOfKey(key, partitions);
   const body = attach({ partition, session, ...(leaseMs === undefined ? {} : { leaseMs }) });
-  const heard = await wire.request('ATCH', 0x7000_0000 + partition, body);
-  if (heard?.opcode !== 'DONE') throw new Error(`ATCH was answered by ${told(heard)}`);
-  return heard.body.readBigUInt64BE(1);
+  const reply = await wire.request('ATCH', 0x7000_0000 + partition, body);
+  if (reply?.opcode !== 'DONE') throw new Error(`ATCH was answered by ${describeReply(reply)}`);
+  return reply.body.readBigUInt64BE(1);
 }

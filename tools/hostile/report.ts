@@ -28,7 +28,7 @@ export function rowText(row: Row): string {
   return line(columns.map(([, of]) => of(row)));
 }
 
-/** What the table has no room for. */
+/** Formats the failures and notes of all attacks, which are printed below the table. */
 export function remarks(rows: readonly Row[]): string {
   return rows
     .flatMap(({ attack, failures, findings }) => [

@@ -20,68 +20,71 @@ import type { AttackOrder, AttackOutcome } from './attacker.ts';
 import { startTargets, type Targets, type TargetsOptions } from './targets.ts';
 import { Watch } from './watch.ts';
 
-/** What must hold. */
+/** An attack fails the run if the well-behaved clients' p99 or a node's memory growth exceeds these limits. */
 const HONEST_P99_MS = 50;
 const GROWTH_BYTES: number = 128 * 1024 * 1024;
 
-/** The nodes and the clients have reached their usual size after this. */
+/** After this warm-up, the memory usage of the nodes and clients is stable. */
 const WARM_UP_MS = 4000;
-/** Before each attack: the honest clients are under way again. */
+/** The well-behaved clients run for this long before each attack starts. */
 const LEAD_MS = 500;
-/** Behind each attack: what its last step and the end of its connections cost the honest clients counts too. */
+/** The measurement continues this long after an attack, to include the cost of closing its connections. */
 const TAIL_MS = 500;
-/** Memory that was collected reaches the system a little later: looked at until then. */
+/** The longest wait for resident memory to shrink, because V8 returns collected memory with a delay. */
 const QUIET_MS_MAX = 15_000;
 const QUIET_STEP_MS = 500;
 
 export interface HostileOptions extends Pick<AttackOrder, 'seconds' | 'connections' | 'requests' | 'seed' | 'port'> {
   readonly attacks: readonly Attack[];
-  /** Operations a second of the honest clients. */
+  /** The operations per second of the well-behaved clients. */
   readonly rate: number;
 }
 
 export interface Row {
   readonly attack: string;
   readonly findings: Findings;
-  /** Nodes that have ended. */
+  /** The number of nodes that have exited. */
   readonly crashes: number;
-  /** Of the node that grew most, since the start of the run or the last growth past the limit: at its highest, and afterwards. */
+  /**
+   * The largest memory growth of any node, at its peak and after the attack. The baseline is the start of the run, or
+   * the last attack that exceeded the limit.
+   */
   readonly peakBytes: number;
   readonly growthBytes: number;
   readonly nodeCpuMs: number;
   readonly attackerCpuMs: number;
-  /** Of whatever else ran on the machine: where it is much, times of the honest clients say little. */
+  /** The CPU time of unrelated processes. If it is high, the measured latencies are unreliable. */
   readonly othersCpuMs: number;
   readonly honest: Figures;
   readonly wallMs: number;
-  /** All that did not hold. */
+  /** A description of each failed check. */
   readonly failures: readonly string[];
 }
 
-/** `told` gets each row as it is done. */
-export async function runHostile(options: HostileOptions, told: (row: Row) => void): Promise<Row[]> {
+/** Runs the attacks, and calls `onRow` with the result of each as soon as it is known. */
+export async function runHostile(options: HostileOptions, onRow: (row: Row) => void): Promise<Row[]> {
   const plain = options.attacks.filter(({ needsTls }) => !needsTls);
   const secured = options.attacks.filter(({ needsTls }) => needsTls);
-  const rows = plain.length === 0 ? [] : await onOneCluster({ ...options, attacks: plain }, told);
+  const rows = plain.length === 0 ? [] : await onOneCluster({ ...options, attacks: plain }, onRow);
   if (secured.length === 0 || rows.some(({ crashes }) => crashes > 0)) return rows;
   using tls = new Certificates();
-  return [...rows, ...(await onOneCluster({ ...options, attacks: secured, tls }, told))];
+  return [...rows, ...(await onOneCluster({ ...options, attacks: secured, tls }, onRow))];
 }
 
 async function onOneCluster(
   options: HostileOptions & Pick<TargetsOptions, 'tls'>,
-  told: (row: Row) => void,
+  onRow: (row: Row) => void,
 ): Promise<Row[]> {
   const folder = await mkdtemp(join(tmpdir(), 'keyval-hostile-'));
   const rows: Row[] = [];
   {
     await using targets = await startTargets({ ...options, folder });
-    await using stand = new Stand(options, targets);
+    await using stand = new AttackRunner(options, targets);
     await stand.warmUp();
     for (const attack of options.attacks) {
       const row = await stand.oneAttack(attack);
       rows.push(row);
-      told(row);
+      onRow(row);
       if (row.crashes > 0) break;
     }
   }
@@ -89,7 +92,7 @@ async function onOneCluster(
   return rows;
 }
 
-class Stand implements AsyncDisposable {
+class AttackRunner implements AsyncDisposable {
   readonly #options: HostileOptions;
   readonly #targets: Targets;
   readonly #watches: readonly Watch[];
@@ -119,7 +122,7 @@ class Stand implements AsyncDisposable {
     const startMs = performance.now();
     const { seconds, connections, requests, seed } = this.#options;
     const order = { ...this.#targets.order, seconds, connections, requests, seed, attack: attack.name, share: 1 };
-    const { findings, cpuMs: attackerCpuMs } = await carryOut(order);
+    const { findings, cpuMs: attackerCpuMs } = await runInChild(order);
     await pause(TAIL_MS);
     const honest = await load.figures();
     const wallMs = performance.now() - startMs;
@@ -128,8 +131,8 @@ class Stand implements AsyncDisposable {
     const knownMs = nodeCpuMs + attackerCpuMs + after.ownMs - before.ownMs;
     const peakBytes = this.#growth('peakBytes');
     const recorded = await load.rest();
-    const growthBytes = await this.#quiet(findings.notes);
-    // One attack's growth is not held against those that follow.
+    const growthBytes = await this.#settledGrowth(findings.notes);
+    // The baseline is reset, so that the growth caused by this attack does not fail the later ones.
     if (growthBytes > GROWTH_BYTES) this.#baseBytes = this.#ownBytes('residentBytes');
     const { cluster, lone } = this.#targets;
     const crashes = this.#nodes.filter(({ isUp }) => !isUp).length;
@@ -137,7 +140,7 @@ class Stand implements AsyncDisposable {
     const row = { attack: attack.name, findings, crashes, peakBytes, growthBytes, nodeCpuMs, attackerCpuMs };
     const failures = [
       ...findings.texts,
-      ...(await lost(recorded)),
+      ...(await historyFailures(recorded)),
       ...honest.errors.map(({ code, count, message }) => `honest clients: ${count} × ${code}: ${message}`),
       ...(attack.timed !== false && honest.p99Ms > HONEST_P99_MS ? [`honest p99 ${honest.p99Ms.toFixed(1)} ms`] : []),
       ...(growthBytes > GROWTH_BYTES ? [`memory grew by ${Math.round(growthBytes / 2 ** 20)} MiB`] : []),
@@ -150,14 +153,14 @@ class Stand implements AsyncDisposable {
   }
 
   /**
-   * Gives the growth when it has settled, or will not. Where it is too much the nodes collect their garbage first: V8 keeps
-   * that of all earlier attacks, and a young generation of up to 128 MiB, for as long as it likes.
+   * Returns the memory growth after an attack. If it exceeds the limit, the nodes first collect garbage, because V8 may
+   * retain the garbage of earlier attacks and a young generation of up to 128 MiB indefinitely.
    */
-  async #quiet(notes: string[]): Promise<number> {
+  async #settledGrowth(notes: string[]): Promise<number> {
     await pause(QUIET_STEP_MS);
     const uncollected = this.#growth('residentBytes');
     if (uncollected <= GROWTH_BYTES) return uncollected;
-    notes.push(`${Math.round(uncollected / 2 ** 20)} MiB of growth before the nodes were told to collect garbage`);
+    notes.push(`${Math.round(uncollected / 2 ** 20)} MiB of growth before the nodes were onRow to collect garbage`);
     for (const node of this.#nodes) void node.signal('SIGUSR2');
     const untilMs = performance.now() + QUIET_MS_MAX;
     while (this.#growth('residentBytes') > GROWTH_BYTES && performance.now() < untilMs) await pause(QUIET_STEP_MS);
@@ -172,12 +175,12 @@ class Stand implements AsyncDisposable {
     return this.#nodes.map(({ pid }) => pid);
   }
 
-  /** Of the node that grew most. */
+  /** Returns the largest memory growth of any node since the baseline. */
   #growth(what: Memory): number {
     return Math.max(...this.#ownBytes(what).map((bytes, index) => bytes - (this.#baseBytes[index] as number)));
   }
 
-  /** Memory of each node beyond what it stores: what attacks have stored, as any client may, is no growth of its own. */
+  /** Returns each node's memory minus its stored data. Any client may store data, so that does not count as growth. */
   #ownBytes(what: Memory): number[] {
     return this.#pids.map((pid, index) => factsOf(pid)[what] - (this.#watches[index]?.storedBytes ?? 0));
   }
@@ -195,13 +198,13 @@ class Stand implements AsyncDisposable {
 
 type Memory = Exclude<keyof ProcessFacts, 'cpuMs'>;
 
-/** A new process for each attack: nothing of one is left when the next begins. */
-async function carryOut(order: AttackOrder): Promise<AttackOutcome> {
+/** Runs an attack in a new process, so that none of its connections or timers affect the next attack. */
+async function runInChild(order: AttackOrder): Promise<AttackOutcome> {
   await using attacker = new Child(new URL('./attacker.ts', import.meta.url));
   return await attacker.ask<AttackOutcome>(order);
 }
 
-/** What the honest clients have found to be wrong. */
-async function lost(recorded: Recorded): Promise<string[]> {
+/** Checks the histories of the well-behaved clients, and returns the failures. */
+async function historyFailures(recorded: Recorded): Promise<string[]> {
   return loadFailures(recorded, await judgeHistories(recorded.histories));
 }

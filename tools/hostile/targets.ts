@@ -23,14 +23,14 @@ const HONEST = { hosts: ['127.0.2.11', '127.0.2.12'], keys: 300, loops: 100 } as
 
 export interface TargetsOptions {
   readonly folder: string;
-  /** The cluster's; the next two are used too. */
+  /** The port of the cluster. The next two ports are used as well. */
   readonly port: number;
-  /** Operations a second of the honest clients. */
+  /** The operations per second of the well-behaved clients. */
   readonly rate: number;
   readonly seed: number;
-  /** Their deadline. */
+  /** The request timeout of the well-behaved clients. */
   readonly timeoutMs?: number;
-  /** The cluster requires TLS. */
+  /** If set, the cluster requires TLS with these certificates. */
   readonly tls?: Certificates;
 }
 
@@ -38,10 +38,10 @@ export interface Targets extends AsyncDisposable {
   readonly cluster: ProcessCluster;
   readonly lone: ProcessCluster;
   readonly load: Load;
-  /** At the lone node. */
+  /** The well-behaved clients of the standalone node. */
   readonly usersLoad: Load;
   readonly caFile: string | undefined;
-  /** What an attack is told. */
+  /** The addresses, files and secret that each attack receives. */
   readonly order: Pick<
     AttackContext,
     'nodes' | 'guarded' | 'secret' | 'usersFile' | 'guardedLog' | 'port' | 'authority'
@@ -68,7 +68,7 @@ export async function startTargets({ folder, port, rate, seed, timeoutMs, tls }:
   const lone = await start('guarded', 1, port + 1, ['--secret-file', secretFile, '--users', usersFile]);
   const nodes = cluster.endpoints;
   const caFile = tls?.options.tlsCa;
-  // Attacks aim at keys of each node, and at those that it has to ask others for.
+  // The primaries are spread over all nodes, because attacks need both local keys and keys that are forwarded.
   await using operator = await connect(nodes, { connectTimeoutMs: START_MS_MAX, tls: caFile ? { caFile } : false });
   await spreadPrimaries(operator, nodes);
   const task = { ...HONEST, endpoints: nodes, rate, seed, history: join(folder, 'history'), timeoutMs, caFile };

@@ -8,7 +8,7 @@ import { Wire } from './wire.ts';
 const EVERY_MS = 250;
 
 export class Watch {
-  /** What the node says that it keeps: keys, logs, sessions. */
+  /** The memory that the node reports for its keys, logs and sessions. */
   storedBytes = 0;
   #complaints: string[] = [];
   readonly #address: string;
@@ -22,7 +22,7 @@ export class Watch {
     this.#done = this.#run();
   }
 
-  /** What was not as it should be since the last call. */
+  /** Returns the failures since the previous call. */
   complaints(): string[] {
     const complaints = this.#complaints;
     this.#complaints = [];
@@ -39,9 +39,9 @@ export class Watch {
   async #ask(): Promise<void> {
     const { wire } = await Wire.login(this.#address, { name: 'watch' }, { caFile: this.#caFile });
     for (let id = 1; !this.#stopped; id += 1) {
-      const heard = await wire.request('STAT', id, Buffer.alloc(0), patience.hangMs);
+      const reply = await wire.request('STAT', id, Buffer.alloc(0), patience.hangMs);
       if (wire.closed) throw new Error('a client that only looks was dropped');
-      if (heard?.opcode === 'STAD') this.storedBytes = JSON.parse(`${heard.body}`).memory.usedBytes;
+      if (reply?.opcode === 'STAD') this.storedBytes = JSON.parse(`${reply.body}`).memory.usedBytes;
       else this.#complaints.push(`${this.#address} did not answer for ${patience.hangMs} ms`);
       await pause(EVERY_MS);
     }

@@ -10,30 +10,30 @@ import { PROTOCOL_VERSION } from '../../src/protocol/limits.ts';
 import { opcodeName } from '../../src/protocol/opcode.ts';
 import { frame, type HelloParts, hello as plainHello } from '../../test/helpers/bodies.ts';
 
-export interface Heard {
+export interface ReceivedFrame {
   readonly opcode: string;
   readonly messageId: number;
   readonly body: Buffer;
 }
 
-/** Frames that nobody has asked for yet. */
+/** The maximum number of received frames that are queued for `next`. Further frames are discarded. */
 const UNREAD_MAX = 1000;
 const CONNECT_TIMEOUT_MS = 10_000;
 const ANSWER_MS = 10_000;
-/** With it begin the ids of all sessions of attackers: what one connection has prepared another may use. */
+/** The prefix of all attackers' session IDs. Sharing it lets one connection use a session that another attached. */
 export const OWNER: Buffer = Buffer.from('attacker');
 
-/** Body of the HELO of an attacker: a client of the present version, unless `parts` say otherwise. */
+/** Returns the body of a HELO frame, by default that of a client with the current protocol version. */
 export function hello({ role = 0, ...parts }: HelloParts = {}): Buffer {
   return plainHello({ version: PROTOCOL_VERSION, name: 'hostile', role, owner: role === 0 ? OWNER : null, ...parts });
 }
 
 export interface WireOptions {
-  /** Where it connects from: each address has some 28,000 ports of its own. */
+  /** The source address. Each address has about 28,000 ephemeral ports. */
   readonly from?: string;
-  /** Bytes that are read ahead while nobody takes them. */
+  /** The number of bytes that the socket buffers while it is paused. */
   readonly readAheadBytes?: number;
-  /** It speaks TLS, and trusts this authority. */
+  /** If set, the connection uses TLS and trusts this CA certificate. */
   readonly caFile?: string | undefined;
 }
 
@@ -41,14 +41,14 @@ export class Wire {
   readonly socket: Socket;
   readonly openedAtMs: number = performance.now();
   closedAtMs = 0;
-  /** Frames that came, in all and by opcode; FAIL by its code. */
+  /** The number of received frames, in total and by opcode. FAIL frames are counted by error code. */
   frames = 0;
   readonly kinds: Map<string, number> = new Map();
-  /** The last FAIL. */
-  failure: Heard | null = null;
-  /** Takes each frame instead of the queue of `next`. */
-  onFrame: ((heard: Heard) => void) | null = null;
-  readonly #unread: Heard[] = [];
+  /** The most recent FAIL frame. */
+  failure: ReceivedFrame | null = null;
+  /** If set, this receives each frame, and `next` does not. */
+  onFrame: ((reply: ReceivedFrame) => void) | null = null;
+  readonly #unread: ReceivedFrame[] = [];
   readonly #news: EventEmitter = new EventEmitter().setMaxListeners(0);
   readonly #decoder: FrameDecoder = new FrameDecoder();
 
@@ -56,17 +56,17 @@ export class Wire {
     this.socket = socket;
     socket.on('data', (chunk: Buffer) => {
       this.#decoder.push(chunk);
-      while (this.#decoder.next() === DecodeStatus.frame) this.#heard();
+      while (this.#decoder.next() === DecodeStatus.frame) this.#onDecoded();
       this.#news.emit('news');
     });
-    socket.on('error', () => undefined); // a reset is one way to be closed
+    socket.on('error', () => undefined); // A reset is handled like any other close.
     socket.on('close', () => {
       this.closedAtMs = performance.now();
       this.#news.emit('news');
     });
   }
 
-  /** `address`: host:port. */
+  /** Opens a connection to `host:port`. */
   static connect(address: string, { from, readAheadBytes, caFile }: WireOptions = {}): Promise<Wire> {
     const [host = '', port] = address.split(':');
     return new Promise((resolve, reject) => {
@@ -85,17 +85,17 @@ export class Wire {
     });
   }
 
-  /** Connects and logs in without a secret. @throws Error saying what came instead of WLCM */
+  /** Connects and logs in without a secret. Throws if the reply is not WLCM. */
   static async login(
     address: string,
     parts: HelloParts = {},
     options: WireOptions = {},
   ): Promise<{ wire: Wire; welcome: Welcome }> {
     const wire = await Wire.connect(address, options);
-    const heard = await wire.request('HELO', 0, hello(parts));
-    if (heard?.opcode === 'WLCM') return { wire, welcome: decodeWelcome(heard.body) };
+    const reply = await wire.request('HELO', 0, hello(parts));
+    if (reply?.opcode === 'WLCM') return { wire, welcome: decodeWelcome(reply.body) };
     wire.destroy();
-    throw new Error(`expected WLCM, got ${told(heard)}`);
+    throw new Error(`expected WLCM, got ${describeReply(reply)}`);
   }
 
   get closed(): boolean {
@@ -106,7 +106,7 @@ export class Wire {
     if (!this.socket.destroyed && this.socket.writable) this.socket.write(bytes);
   }
 
-  /** RST instead of FIN, whatever is under way. */
+  /** Closes the connection with a TCP reset, and discards any data in flight. */
   reset(): void {
     this.socket.resetAndDestroy();
   }
@@ -115,32 +115,32 @@ export class Wire {
     this.socket.destroy();
   }
 
-  /** The next frame; null when the connection closes, or nothing comes for `waitMs`. */
-  async next(waitMs: number): Promise<Heard | null> {
+  /** Returns the next frame, or null if the connection closes or no frame arrives within `waitMs`. */
+  async next(waitMs: number): Promise<ReceivedFrame | null> {
     await this.until(() => this.#unread.length > 0 || this.closed, waitMs);
     return this.#unread.shift() ?? null;
   }
 
-  /** Sends a request and gives its answer; frames of other message ids are passed over. */
+  /** Sends a request and returns its reply. Frames with other message IDs are discarded. */
   async request(
     opcode: string,
     messageId: number,
     body: Uint8Array,
     waitMs: number = ANSWER_MS,
-  ): Promise<Heard | null> {
+  ): Promise<ReceivedFrame | null> {
     this.send(frame(opcode, messageId, body));
     for (;;) {
-      const heard = await this.next(waitMs);
-      if (heard === null || heard.messageId === messageId) return heard;
+      const reply = await this.next(waitMs);
+      if (reply === null || reply.messageId === messageId) return reply;
     }
   }
 
-  /** True when it is closed within `waitMs`. */
+  /** Returns true if the connection closes within `waitMs`. */
   untilClosed(waitMs: number): Promise<boolean> {
     return this.until(() => this.closed, waitMs);
   }
 
-  /** True when so many frames have come within `waitMs`; false also when the connection closes before. */
+  /** Returns true if the total number of received frames reaches `count` before `waitMs` or a close. */
   async untilFrames(count: number, waitMs: number): Promise<boolean> {
     await this.until(() => this.frames >= count || this.closed, waitMs);
     return this.frames >= count;
@@ -162,25 +162,25 @@ export class Wire {
     });
   }
 
-  #heard(): void {
+  #onDecoded(): void {
     const { opcode, messageId, buffer, bodyStart, bodyEnd } = this.#decoder;
-    const heard = { opcode: opcodeName(opcode), messageId, body: Buffer.from(buffer.subarray(bodyStart, bodyEnd)) };
+    const reply = { opcode: opcodeName(opcode), messageId, body: Buffer.from(buffer.subarray(bodyStart, bodyEnd)) };
     this.frames += 1;
-    this.kinds.set(codeIn(heard), (this.kinds.get(codeIn(heard)) ?? 0) + 1);
-    if (heard.opcode === 'FAIL') this.failure = heard;
-    if (this.onFrame !== null) this.onFrame(heard);
-    else if (this.#unread.length < UNREAD_MAX) this.#unread.push(heard);
+    this.kinds.set(codeIn(reply), (this.kinds.get(codeIn(reply)) ?? 0) + 1);
+    if (reply.opcode === 'FAIL') this.failure = reply;
+    if (this.onFrame !== null) this.onFrame(reply);
+    else if (this.#unread.length < UNREAD_MAX) this.#unread.push(reply);
   }
 }
 
-/** The code in a FAIL; the opcode of anything else; `nothing`. */
-export function codeIn(heard: Heard | null): string {
-  if (heard === null) return 'nothing';
-  return heard.opcode === 'FAIL' && heard.body.length >= 2 ? codeOfWire(heard.body.readUInt16BE(0)) : heard.opcode;
+/** Returns the error code of a FAIL frame, the opcode of any other frame, or `nothing` for null. */
+export function codeIn(reply: ReceivedFrame | null): string {
+  if (reply === null) return 'nothing';
+  return reply.opcode === 'FAIL' && reply.body.length >= 2 ? codeOfWire(reply.body.readUInt16BE(0)) : reply.opcode;
 }
 
-/** Code and text, for people. */
-export function told(heard: Heard | null): string {
-  if (heard?.opcode !== 'FAIL') return codeIn(heard);
-  return `${codeIn(heard)} (${heard.body.toString('utf8', 2)})`;
+/** Describes a reply for a report, including the message of an error. */
+export function describeReply(reply: ReceivedFrame | null): string {
+  if (reply?.opcode !== 'FAIL') return codeIn(reply);
+  return `${codeIn(reply)} (${reply.body.toString('utf8', 2)})`;
 }

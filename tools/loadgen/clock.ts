@@ -3,7 +3,7 @@
  * same origin.
  */
 
-/** Nanoseconds since `originNs`; the differences that a run can have are exact in a double. */
+/** Returns a clock that counts nanoseconds since `originNs`. A double holds them exactly for any realistic run. */
 export function clockFrom(originNs: bigint): () => number {
   return () => Number(process.hrtime.bigint() - originNs);
 }

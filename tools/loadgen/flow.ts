@@ -10,31 +10,31 @@ import type { Operations } from './operations.ts';
 import type { Pacer } from './pacer.ts';
 import type { Picker } from './zipf.ts';
 
-/** With `--verify`, the part of all operations that are increments: enough to find faults, with the mix around them. */
+/** With `--verify`, this fraction of the operations are counter increments. The rest follow the mix. */
 const INCREMENT_SHARE = 0.25;
 
-/** After an error, ms: what fails at once must not keep the loop from everything else. */
+/** A loop pauses after an error, so that requests that fail immediately do not monopolize the event loop. */
 const ERROR_PAUSE_MS = 10;
 
-/** What the loops of a thread share. */
+/** The state that all request loops of a thread share. */
 export interface FlowHost {
   readonly mix: Mix;
   readonly picker: Picker;
-  /** Null: no rate is given. */
+  /** Schedules the operations. It is null if the run has no target rate. */
   readonly pacer: Pacer | null;
   readonly nowNs: () => number;
-  /** True if one more operation is to be started, which counts it. */
+  /** Returns true if the loop may start another operation, and counts that operation. */
   begin(): boolean;
   readonly stopped: boolean;
   answered(kind: Kind, durationNs: number, accepted: boolean): void;
-  /** @throws what is no KeyvalError */
+  /** Counts a failed operation. Rethrows `error` if it is not a KeyvalError. */
   failed(kind: Kind, error: unknown): void;
 }
 
 export interface FlowOptions {
   readonly random: Prng;
   readonly operations: Operations;
-  /** Null without `--verify`. */
+  /** It is null unless `--verify` is set. */
   readonly increments: Increments | null;
 }
 

@@ -5,16 +5,16 @@
 import { closeSync, openSync, writeSync } from 'node:fs';
 import { KeyvalError } from '../../src/errors.ts';
 
-/** Written when so many characters have gathered: few system calls, and little is held. */
+/** The writer buffers this many characters before it writes them to the file. */
 const BLOCK_CHARACTERS = 256 * 1024;
 
 export type Outcome = 'ok' | 'fail' | 'unknown';
 
 export interface HistoryWriterOptions {
   readonly path: string;
-  /** The stamps of the lines, ns. */
+  /** The clock for the timestamps, in nanoseconds. */
   readonly nowNs: () => number;
-  /** Ids are `writer`, `writer + writers`, …: unique over all writers of a history. */
+  /** Operation IDs are `writer`, `writer + writers` and so on, which makes them unique across all writers. */
   readonly writer: number;
   readonly writers: number;
 }
@@ -35,9 +35,8 @@ export class HistoryWriter {
   }
 
   /**
-   * Call it right before sending. Returns the id of the operation.
-   * @param target the key as `"k":"…"` and level, followed by a comma; empty for operations of a session
-   * @param question the members of `a`
+   * Records the start of an operation and returns its ID. Call it immediately before sending. `target` is the JSON of
+   * the key and read level with a trailing comma, or '' for a session operation. `question` is the JSON inside `a`.
    */
   call(client: string, kind: string, target: string, question: string): number {
     const id = this.#nextId;
@@ -48,12 +47,12 @@ export class HistoryWriter {
     return id;
   }
 
-  /** @param answer the members of `o`, which only `ok` has */
+  /** Records the end of an operation. `answer` is the JSON inside `o`, which is empty unless the outcome is `ok`. */
   ret(id: number, outcome: Outcome, answer = ''): void {
     this.#line(`{"t":"ret","id":${id},"ts":${this.#nowNs()},"r":"${outcome}","o":{${answer}}}\n`);
   }
 
-  /** @param meta the members of the meta line besides its type and format */
+  /** Writes the history's metadata line with these additional fields. */
   meta(meta: Readonly<Record<string, unknown>>): void {
     this.#line(`${JSON.stringify({ t: 'meta', fmt: 'kvh/1', ...meta })}\n`);
   }

@@ -11,17 +11,17 @@ import type { Lock } from '../../src/index.ts';
 import { counterKey } from './keys.ts';
 import type { Requests } from './requests.ts';
 
-/** Few enough that loops meet at every counter, in each of the two ways. */
+/** The number of counters for each method of incrementing. It is small, so that loops contend for every counter. */
 export const COUNTERS_PER_WAY = 32;
 export const COUNTER_COUNT: number = 2 * COUNTERS_PER_WAY;
 
-/** So often in a row nobody is too slow unless something is wrong. */
+/** An increment gives up after this many consecutive conflicts, which a healthy cluster does not produce. */
 const CAS_TRIES_MAX = 1000;
 
-/** By counter: those under a lock first, then those by compare and set. */
+/** The number of increments of each counter. Lock-protected counters come first, then compare-and-set counters. */
 export interface IncrementCounts {
   readonly acknowledged: number[];
-  /** Of unknown outcome: each may have taken effect, or not. */
+  /** Increments that failed with an unknown outcome, so they may or may not have taken effect. */
   readonly unknown: number[];
 }
 
@@ -36,19 +36,19 @@ export function isUnderLock(counter: number): boolean {
 export interface IncrementsOptions {
   readonly requests: Requests;
   readonly random: Prng;
-  /** Shared by the loops of a thread. */
+  /** All loops of a thread add to these counts. */
   readonly counts: IncrementCounts;
-  /** Name of the run. */
+  /** The ID of the run, which is part of the counters' keys. */
   readonly run: string;
-  /** For tests of the check itself: leaves the lock out. */
+  /** Increments counters without their lock, so that a test can show that `--verify` detects lost updates. */
   readonly skipLock: boolean;
 }
 
-/** Each does one whole increment; false when others were faster time and again. */
+/** Each function performs one increment. It returns false if it gave up after too many conflicts. */
 export type Increments = Readonly<Record<'increment-lock' | 'increment-cas', () => Promise<boolean>>>;
 
 export function incrementsOf({ requests, random, counts, run, skipLock }: IncrementsOptions): Increments {
-  /** The write of an increment: when it fails, it may have taken effect. */
+  /** Awaits the write of an increment, and counts it as unknown if it fails but may have taken effect. */
   const counted = async <T>(counter: number, write: Promise<T>): Promise<T> => {
     try {
       return await write;

@@ -15,7 +15,7 @@ export function lockKey(index: number): string {
   return `loadgen:lock:${index}`;
 }
 
-/** The key of a counter, and of the lock that guards it. */
+/** Returns the key of a counter, which is also the key of its lock. */
 export function counterKey(run: string, counter: number): string {
   return `loadgen:${run}:counter:${counter}`;
 }

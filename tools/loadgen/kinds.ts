@@ -1,11 +1,11 @@
 /** The operation types for which the load generator reports separate counts and latencies. */
 
-/** What `--mix` may name. The time of a lock is that of taking it and letting go; a trylock that fails is refused. */
+/** The operations of `--mix`. A lock's latency includes its release, and a failed trylock counts as rejected. */
 export const mixKinds = ['get', 'put', 'cas', 'delete', 'incr', 'lock', 'trylock'] as const;
 export type MixKind = (typeof mixKinds)[number];
 
-/** The last two are what `--verify` adds: one whole increment each, whatever requests it takes. */
+/** `--verify` adds the two increments. Each counts as one operation, although it takes several requests. */
 export type Kind = MixKind | 'increment-lock' | 'increment-cas';
 
-/** In the order of the table. */
+/** All operation types, in the order of the report's rows. */
 export const kinds: readonly Kind[] = [...mixKinds, 'increment-lock', 'increment-cas'];

@@ -7,10 +7,10 @@ import { checkOptions, loadTool } from './options.ts';
 import { exitCodeOf, reportText } from './report.ts';
 import { runLoad } from './run.ts';
 
-/** Set to 1, increments leave their lock out, so that a test sees `--verify` find lost updates. */
+/** If this variable is 1, increments skip their lock, so that a test can show that `--verify` detects lost updates. */
 const SKIP_LOCK_VARIABLE = 'KEYVAL_LOADGEN_SKIP_LOCK';
 
-/** Aborts with the first signal. Stopping takes bounded time, and npm forwards signals that came already: later ones change nothing. */
+/** Returns a signal that aborts on the first OS signal. Later ones are ignored, because npm forwards duplicates. */
 function stopSignal(): AbortSignal {
   const controller = new AbortController();
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, () => controller.abort());

@@ -5,10 +5,10 @@
 import { KeyvalError } from '../../src/errors.ts';
 import { type MixKind, mixKinds } from './kinds.ts';
 
-/** How often each kind comes, relative to the others; all above 0. */
+/** The relative frequency of each operation type. All weights are positive. */
 export type MixWeights = readonly (readonly [kind: MixKind, weight: number])[];
 
-/** @throws KeyvalError KV_USAGE naming the part that is wrong */
+/** Parses the value of `--mix`. Throws KV_USAGE with the invalid part. */
 export function parseMix(text: string): MixWeights {
   const weights = text.split(',').map(parsePart);
   const repeated = weights.find(([kind], index) => weights.findIndex(([other]) => other === kind) !== index);
@@ -31,10 +31,10 @@ function wrong(why: string): KeyvalError {
   return new KeyvalError('KV_USAGE', `--mix: ${why}`);
 }
 
-/** Draws kinds as often as the weights say. */
+/** Picks operation types in proportion to their weights. */
 export class Mix {
   readonly #kinds: readonly MixKind[];
-  /** #bounds[i]: the part of all draws that falls on kinds up to and including i. */
+  /** The cumulative probability of the operation types up to and including each index. */
   readonly #bounds: readonly number[];
 
   constructor(weights: MixWeights) {
@@ -47,7 +47,7 @@ export class Mix {
     });
   }
 
-  /** @param random from 0 up to, not including, 1 */
+  /** Maps a random number in [0, 1) to an operation type. */
   pick(random: number): MixKind {
     let index = 0;
     while (index < this.#bounds.length - 1 && random >= (this.#bounds[index] as number)) index += 1;

@@ -14,8 +14,8 @@ export interface OperationsOptions {
   readonly requests: Requests;
   readonly values: Values;
   /**
-   * The revision that each key had when this thread last heard of it; null when the mix has no cas. With it a cas is one
-   * request, and it is refused when somebody else was faster.
+   * The last revision of each key that this thread has seen, or null if the mix has no cas. It lets a cas take a single
+   * request, which is rejected if another thread has written the key since.
    */
   readonly revisions: BigUint64Array | null;
 }
@@ -33,25 +33,25 @@ export class Operations implements Record<MixKind, Perform> {
 
   async get(index: number): Promise<boolean> {
     if (this.#revisions === null) await this.#requests.get(dataKey(index));
-    else this.#heard(index, (await this.#requests.getEntry(dataKey(index)))?.revision ?? 0n);
+    else this.#saveRevision(index, (await this.#requests.getEntry(dataKey(index)))?.revision ?? 0n);
     return true;
   }
 
   async put(index: number): Promise<boolean> {
-    this.#heard(index, await this.#requests.put(dataKey(index), this.#values.next()));
+    this.#saveRevision(index, await this.#requests.put(dataKey(index), this.#values.next()));
     return true;
   }
 
   async delete(index: number): Promise<boolean> {
     await this.#requests.delete(dataKey(index));
-    this.#heard(index, 0n);
+    this.#saveRevision(index, 0n);
     return true;
   }
 
   async cas(index: number): Promise<boolean> {
     const expected = this.#revisions?.[index] ?? 0n;
     const { ok, revision } = await this.#requests.cas(dataKey(index), expected, this.#values.next());
-    this.#heard(index, revision);
+    this.#saveRevision(index, revision);
     return ok;
   }
 
@@ -72,7 +72,7 @@ export class Operations implements Record<MixKind, Perform> {
     return lock !== null;
   }
 
-  #heard(index: number, revision: bigint): void {
+  #saveRevision(index: number, revision: bigint): void {
     if (this.#revisions !== null) this.#revisions[index] = revision;
   }
 }

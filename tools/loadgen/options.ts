@@ -5,24 +5,24 @@ import { bytes, decimal, flag, type Option, oneOf, seed, type Tool, text, usage,
 import { parseMix } from './mix.ts';
 import { UNIQUE_VALUE_BYTES } from './values.ts';
 
-/** What a run needs to know; plain data, so that it can be sent to threads. */
+/** The options of a run. They are plain data, so that they can be sent to worker threads. */
 export interface LoadOptions {
   readonly endpoints: string;
   readonly cluster: string;
   readonly secretFile: string | null;
   readonly threads: number;
-  /** Loops of each thread; each has one operation under way. */
+  /** The number of loops per thread. Each has one operation in flight. */
   readonly loops: number;
-  /** Null: until `ops` are done, or ten. */
+  /** If it is null, the run lasts until `ops` operations are done, or for ten seconds if `ops` is null too. */
   readonly seconds: number | null;
-  /** Operations of all threads together; null: as many as the time allows. */
+  /** The total number of operations in all threads, or null for no limit. */
   readonly ops: number | null;
   readonly keys: number;
   readonly valueBytes: number;
   readonly mix: string;
-  /** Exponent of Zipf's law; 0: every key as often as any other. */
+  /** The exponent of the Zipf distribution of keys. With 0, all keys are equally likely. */
   readonly zipf: number;
-  /** Operations a second of all threads together; null: as fast as the answers come. */
+  /** The total operations per second of all threads, or null to send as fast as the cluster replies. */
   readonly rate: number | null;
   readonly seed: number;
   readonly verify: boolean;
@@ -32,9 +32,9 @@ export interface LoadOptions {
 const THREADS_MAX = 64;
 const LOOPS_MAX = 10_000;
 const KEYS_MAX = 10_000_000;
-const SECONDS_MAX = 2_000_000; // 23 days: a timer holds no more milliseconds than 2^31
+const SECONDS_MAX = 2_000_000; // About 23 days, because a timer is limited to 2^31 ms.
 
-/** Also `Infinity`: until it is stopped. */
+/** The `--seconds` option, which also accepts `Infinity` to run until the process is stopped. */
 const seconds: Option<number | null> = {
   shown: text('duration of the run; Infinity runs until it is stopped', '10, or no limit with --ops').shown,
   read: (values, name) =>
@@ -75,7 +75,7 @@ Ctrl-C and SIGTERM stop a run early and print the results so far.
 Exit codes: 0 success; 1 verification failed, or no operation succeeded; 2 invalid options.`,
 };
 
-/** @throws KeyvalError KV_USAGE when options do not go together */
+/** Throws KV_USAGE if the options contradict each other. */
 export function checkOptions({ history, valueBytes }: LoadOptions): void {
   if (history === null || valueBytes >= UNIQUE_VALUE_BYTES) return;
   throw usage(
@@ -83,7 +83,7 @@ export function checkOptions({ history, valueBytes }: LoadOptions): void {
   );
 }
 
-/** A text that another part reads again; a wrong one is told at once. */
+/** Validates a text option during parsing, although the code that uses it parses it again later. */
 function checked(option: Option<string>, check: (value: string) => unknown): Option<string> {
   const read: typeof option.read = (values, name) => {
     const value = option.read(values, name);

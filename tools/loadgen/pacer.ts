@@ -7,23 +7,23 @@
  *     a loop    ├────────────┤├─┤├─┤           a late loop starts immediately, but is timed from its slot
  */
 
-/** A timer fires up to this much late; that is our own inaccuracy, not the cluster's, and is not counted. */
+/** Latencies exclude up to this much timer delay, because the load generator causes it and not the cluster. */
 const TIMER_ERROR_NS = 2_000_000;
 
-/** Longest sleep, ms: so often a long wait looks whether the run was stopped. */
-const NAP_MS_MAX = 50;
+/** A waiting loop checks at least this often whether the run has been stopped. */
+const SLEEP_MS_MAX = 50;
 
 const NS_PER_MS = 1_000_000;
 
 export interface PacerOptions {
-  /** When the first slot is, and how far apart they are. */
+  /** The time of the first slot, and the interval between slots. */
   readonly firstNs: number;
   readonly intervalNs: number;
-  /** Monotonic; the same origin as `firstNs`. */
+  /** A monotonic clock with the same origin as `firstNs`. */
   readonly nowNs: () => number;
-  /** Calls back after so many milliseconds. */
+  /** Calls `callback` after `delayMs`. */
   readonly after: (delayMs: number, callback: () => void) => void;
-  /** Once true, nobody waits any more. */
+  /** Once this returns true, loops no longer wait for their slots. */
   readonly isStopped: () => boolean;
 }
 
@@ -35,14 +35,14 @@ interface Waiting {
 export class Pacer {
   readonly #options: PacerOptions;
   #taken = 0;
-  /** In the order of their slots. At most one per loop. */
+  /** The waiting loops, in the order of their slots. */
   readonly #waiting: Waiting[] = [];
 
   constructor(options: PacerOptions) {
     this.#options = options;
   }
 
-  /** Takes the next slot; resolves when it has come, with the moment from which the operation's time counts. */
+  /** Waits for the next slot, and returns the time from which the operation's latency is measured. */
   turn(): Promise<number> {
     const { firstNs, intervalNs, nowNs, isStopped } = this.#options;
     const slotNs = firstNs + this.#taken * intervalNs;
@@ -58,7 +58,7 @@ export class Pacer {
     const next = this.#waiting[0];
     if (next === undefined) return;
     const leftMs = Math.ceil((next.slotNs - this.#options.nowNs()) / NS_PER_MS);
-    this.#options.after(Math.min(NAP_MS_MAX, Math.max(1, leftMs)), () => this.#wake());
+    this.#options.after(Math.min(SLEEP_MS_MAX, Math.max(1, leftMs)), () => this.#wake());
   }
 
   #wake(): void {

@@ -13,20 +13,20 @@ const NOT_GRANTED = '"got":false';
 export interface RecordedRequestsOptions {
   readonly client: Client;
   readonly history: HistoryWriter;
-  /** The name of this loop. */
+  /** The name under which this loop appears in the history. */
   readonly owner: string;
   readonly valueBytes: number;
 }
 
-/** How to send a request and what its lines say. */
+/** Describes how to send a request, and how to record it and its reply in the history. */
 interface Recorded<T> {
   readonly kind: string;
   readonly key: string;
   readonly question?: string;
   readonly send: () => Promise<T>;
   readonly answer: (result: T) => string;
-  /** An error that is an answer: a condition that was refused. */
-  readonly refusal?: { readonly code: string; readonly answer: string };
+  /** An error code that means a failed condition. The history records it as a normal reply. */
+  readonly rejection?: { readonly code: string; readonly answer: string };
 }
 
 export class RecordedRequests implements Requests {
@@ -42,7 +42,7 @@ export class RecordedRequests implements Requests {
     this.#valueBytes = valueBytes;
   }
 
-  async #record<T>({ kind, key, question = '', send, answer, refusal }: Recorded<T>): Promise<T> {
+  async #record<T>({ kind, key, question = '', send, answer, rejection }: Recorded<T>): Promise<T> {
     const level = kind === 'get' ? '"lvl":"lin",' : '';
     const id = this.#history.call(this.#owner, kind, `"k":"${key}",${level}`, question);
     try {
@@ -51,7 +51,7 @@ export class RecordedRequests implements Requests {
       return result;
     } catch (error) {
       const code = error instanceof KeyvalError ? error.code : null;
-      if (code !== null && code === refusal?.code) this.#history.ret(id, 'ok', refusal.answer);
+      if (code !== null && code === rejection?.code) this.#history.ret(id, 'ok', rejection.answer);
       else this.#history.ret(id, outcomeOf(error));
       throw error;
     }
@@ -103,7 +103,7 @@ export class RecordedRequests implements Requests {
       question: this.#session,
       send: () => this.#client.lock(key, { waitMs: LOCK_WAIT_MS }),
       answer: granted,
-      refusal: { code: 'KV_LOCK_BUSY', answer: NOT_GRANTED },
+      rejection: { code: 'KV_LOCK_BUSY', answer: NOT_GRANTED },
     });
   }
 
@@ -124,11 +124,11 @@ export class RecordedRequests implements Requests {
       question: `${this.#session},"token":"${lock.token}"`,
       send: () => lock.release({ confirm: true }),
       answer: () => '"ok":true',
-      refusal: { code: 'KV_NOT_HELD', answer: '"ok":false' },
+      rejection: { code: 'KV_NOT_HELD', answer: '"ok":false' },
     });
   }
 
-  /** The client is about to be closed: whatever this loop holds is free from here on. */
+  /** Records that the client is about to close, which releases all locks of this loop. */
   leave(): void {
     this.#history.call(this.#owner, 'close', '', this.#session);
   }

@@ -1,17 +1,17 @@
 /** Builds the result of a load generator run, both as the object that `--output json` prints and as a table. */
-import { digits, table } from '../figures.ts';
+import { digits, rounded, table } from '../figures.ts';
 import { type Kind, kinds } from './kinds.ts';
 import type { LoadOptions } from './options.ts';
 import { type Counts, type ErrorCount, Tally } from './tally.ts';
 import type { IncrementReport } from './verification.ts';
 
-/** What one kind of operation took; times in µs, from the start or, with a rate, from when it was due. */
+/** The statistics of one operation type. With `--rate`, latencies are measured from the scheduled start. */
 export interface KindReport {
   readonly kind: Kind;
-  /** Answered; refusals are answers, errors are not. */
+  /** The number of operations that received a reply, including rejections but not errors. */
   readonly operations: number;
   readonly perSecond: number;
-  /** Of these: a condition did not hold, or a lock was held by somebody else. */
+  /** The number of those operations whose condition failed or whose lock was busy. */
   readonly refused: number;
   readonly meanMicros: number;
   readonly p50Micros: number;
@@ -24,15 +24,15 @@ export interface Report {
   readonly seed: number;
   readonly threads: number;
   readonly loops: number;
-  /** From the start to the last answer. */
+  /** The time from the start of the run to the last reply. */
   readonly seconds: number;
   readonly operations: number;
   readonly perSecond: number;
   readonly kinds: readonly KindReport[];
   readonly errors: readonly ErrorCount[];
-  /** Null when it cannot be told. An increment counts as one operation. */
+  /** The CPU time per operation, or null if it is unknown. An increment counts as one operation. */
   readonly cpuMicrosPerOperation: { readonly client: number | null; readonly nodes: number | null };
-  /** Null without `--verify`. */
+  /** It is null unless `--verify` is set. */
   readonly increments: IncrementReport | null;
   readonly history: string | null;
 }
@@ -40,7 +40,7 @@ export interface Report {
 export interface ReportSources {
   readonly options: LoadOptions;
   readonly seconds: number;
-  /** Of each thread. */
+  /** The statistics of each thread. */
   readonly counts: readonly Counts[];
   readonly cpu: { readonly client: number; readonly nodes: number | null };
   readonly increments: IncrementReport | null;
@@ -67,7 +67,7 @@ export function reportOf({ options, seconds, counts, cpu, increments }: ReportSo
   };
 }
 
-/** Null for a kind that did not come. */
+/** Returns null if no operation of this type received a reply. */
 function kindReport(kind: Kind, counts: Counts, seconds: number): KindReport | null {
   const own = counts.kinds[kind];
   if (own === undefined) return null;
@@ -85,7 +85,7 @@ function kindReport(kind: Kind, counts: Counts, seconds: number): KindReport | n
   };
 }
 
-/** 1 when something is wrong: updates lost or doubled, counters that could not be read, nothing that succeeded. */
+/** Returns 1 if updates were lost or duplicated, a counter was unreadable, or every operation failed. */
 export function exitCodeOf({ increments, operations, errors }: Report): 0 | 1 {
   if (increments !== null && increments.lost + increments.surplus + increments.unread > 0) return 1;
   return operations === 0 && errors.length > 0 ? 1 : 0;
@@ -97,35 +97,31 @@ export function reportText(report: Report): string {
   const { operations, perSecond, errors, increments, history, seconds, threads, loops, seed } = report;
   const rows = report.kinds.map((kind) => [
     kind.kind,
-    ...[kind.operations, kind.perSecond].map(whole),
+    ...[kind.operations, kind.perSecond].map(rounded),
     ...[kind.p50Micros, kind.p99Micros, kind.p999Micros, kind.maxMicros].map((micros) => digits(micros / 1000)),
-    whole(kind.refused),
+    rounded(kind.refused),
   ]);
   const failed = errors.map(
-    ({ kind, code, count, message }) => `\n  ${whole(count)} × ${code} on ${kind}, first message: ${message}`,
+    ({ kind, code, count, message }) => `\n  ${rounded(count)} × ${code} on ${kind}, first message: ${message}`,
   );
   const { client, nodes } = report.cpuMicrosPerOperation;
   const lines = [
-    `errors: ${whole(errors.reduce((sum, { count }) => sum + count, 0))}${failed.join('')}`,
+    `errors: ${rounded(errors.reduce((sum, { count }) => sum + count, 0))}${failed.join('')}`,
     `CPU per operation: client ${micros(client)}, nodes ${micros(nodes)}`,
     `${seconds.toFixed(1)} s, threads: ${threads}, loops per thread: ${loops}, seed ${seed}`,
     ...(history === null ? [] : [`history: ${history}`]),
     ...(increments === null ? [] : incrementLines(increments)),
   ];
-  return `${table(columns, [...rows, ['all', whole(operations), whole(perSecond)]])}\n\n${lines.join('\n')}`;
+  return `${table(columns, [...rows, ['all', rounded(operations), rounded(perSecond)]])}\n\n${lines.join('\n')}`;
 }
 
 function incrementLines({ underLock, byCas, unknown, lost, surplus, unread }: IncrementReport): string[] {
   return [
-    `increments: ${whole(underLock + byCas)} acknowledged (${whole(underLock)} under a lock, ${whole(byCas)} by compare-and-set), ${whole(unknown)} of unknown outcome`,
-    `lost updates: ${whole(lost)}`,
-    ...(surplus === 0 ? [] : [`surplus increments (stored but never sent): ${whole(surplus)}`]),
-    ...(unread === 0 ? [] : [`unreadable counters (not checked): ${whole(unread)}`]),
+    `increments: ${rounded(underLock + byCas)} acknowledged (${rounded(underLock)} under a lock, ${rounded(byCas)} by compare-and-set), ${rounded(unknown)} of unknown outcome`,
+    `lost updates: ${rounded(lost)}`,
+    ...(surplus === 0 ? [] : [`surplus increments (stored but never sent): ${rounded(surplus)}`]),
+    ...(unread === 0 ? [] : [`unreadable counters (not checked): ${rounded(unread)}`]),
   ];
-}
-
-function whole(number: number): string {
-  return Math.round(number).toLocaleString('en');
 }
 
 function micros(number: number | null): string {

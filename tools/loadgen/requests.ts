@@ -4,7 +4,7 @@
  */
 import type { Client, Entry, Lock, SwapResult } from '../../src/index.ts';
 
-/** Longest wait in line for a lock, ms; nobody holds one for long, so that only a fault makes it last. */
+/** The longest wait for a lock. Loops hold locks only briefly, so a wait reaches this limit only after a fault. */
 export const LOCK_WAIT_MS = 30_000;
 
 /** Every method rejects with a KeyvalError. */
@@ -13,7 +13,7 @@ export interface Requests {
   getEntry(key: string): Promise<Entry<string> | null>;
   put(key: string, value: string): Promise<bigint>;
   delete(key: string): Promise<boolean>;
-  /** Revision 0n: the key is absent. */
+  /** The revision 0n requires that the key does not exist. */
   cas(key: string, revision: bigint, value: string): Promise<SwapResult>;
   incr(key: string): Promise<bigint>;
   lock(key: string): Promise<Lock>;
@@ -21,7 +21,7 @@ export interface Requests {
   release(lock: Lock): Promise<void>;
 }
 
-/** Sends them and nothing else. */
+/** Returns an implementation that sends the requests without recording them. */
 export function plainRequests(client: Client): Requests {
   return {
     get: (key) => client.get(key),

@@ -2,10 +2,12 @@
  * The main flow of the load generator: connects, populates the keys, runs the worker threads until the run ends, merges
  * their statistics, and verifies the counters.
  */
+
 import { randomUUID } from 'node:crypto';
 import { createReadStream, createWriteStream, rmSync } from 'node:fs';
 import { pipeline } from 'node:stream/promises';
 import type { Client, ClusterStatus } from '../../src/index.ts';
+import { runLoops } from '../load.ts';
 import { startThread, type Thread } from '../thread.ts';
 import { clockFrom } from './clock.ts';
 import { HistoryWriter } from './history-writer.ts';
@@ -20,20 +22,20 @@ import { beginCounters, compareCounters, takeCounters } from './verification.ts'
 
 const NS_PER_MS = 1e6;
 const SECONDS = 10;
-/** Requests under way while keys get their values. */
+/** The number of requests in flight while the keys are populated. */
 const CONCURRENCY = 256;
 const ERASE = '\r\u001b[K';
 
 export interface RunHooks {
-  /** Ends the run early; what is counted so far is reported. */
+  /** Ends the run early. The report then covers the operations so far. */
   readonly stop: AbortSignal;
-  /** Says on one line how it goes, if it is a terminal. */
+  /** Receives a live progress line, if it is a TTY. */
   readonly terminal: { readonly isTTY?: boolean; write(text: string): unknown };
-  /** For tests of `--verify` itself: increments leave their lock out. */
+  /** Increments counters without their lock, so that a test can show that `--verify` detects lost updates. */
   readonly skipLock: boolean;
 }
 
-/** @throws KeyvalError when no node answers, the keys cannot be prepared or the history cannot be written */
+/** Runs the load. Throws a KeyvalError if it cannot connect, populate the keys or write the history. */
 export async function runLoad(options: LoadOptions, hooks: RunHooks): Promise<Report> {
   const originNs = process.hrtime.bigint();
   await using client = await connectTo(options, 'main');
@@ -46,7 +48,7 @@ export async function runLoad(options: LoadOptions, hooks: RunHooks): Promise<Re
     return await measure(options, hooks, client, requests, originNs);
   } finally {
     history.close();
-    // The order of lines in a history is free.
+    // The lines of a history may be in any order, so the threads' files are simply appended.
     for (let thread = 0; thread < threads; thread += 1) {
       const part = `${path}.part-${thread}`;
       await pipeline(createReadStream(part), createWriteStream(path, { flags: 'a' }));
@@ -100,20 +102,12 @@ async function measure(
   return reportOf({ options, seconds: (endNs - startNs) / 1e9, counts, cpu, increments });
 }
 
-/** Gets find something, and nothing is left of an earlier run. @param stop ends it early, without an error */
+/** Writes every key, so that gets find a value and none remains from an earlier run. `stop` ends this early. */
 async function prepare({ keys, mix, valueBytes }: LoadOptions, requests: Requests, stop: AbortSignal): Promise<void> {
-  const values = new Values(0, valueBytes); // the loops count from 1
-  const puts = [
-    ...(/get|put|cas|delete/.test(mix) ? [(index: number) => requests.put(dataKey(index), values.next())] : []),
-    ...(mix.includes('incr') ? [(index: number) => requests.put(numberKey(index), '0')] : []),
-  ];
-  for (const put of puts) {
-    let next = 0;
-    const loop = async (): Promise<void> => {
-      for (let index = next++; index < keys && !stop.aborted; index = next++) await put(index);
-    };
-    await Promise.all(Array.from({ length: CONCURRENCY }, loop));
-  }
+  const values = new Values(0, valueBytes); // The loops use the writer numbers from 1.
+  const limits = { loops: CONCURRENCY, count: keys, until: () => stop.aborted };
+  if (/get|put|cas|delete/.test(mix)) await runLoops(limits, (index) => requests.put(dataKey(index), values.next()));
+  if (mix.includes('incr')) await runLoops(limits, (index) => requests.put(numberKey(index), '0'));
 }
 
 let shownOperations = 0;
@@ -127,7 +121,7 @@ async function progressText(threads: readonly Thread<LoadThread>[]): Promise<str
   return `${lately.toLocaleString('en')} ops/s   ${errors.toLocaleString('en')} errors`;
 }
 
-/** Processor time so far, microseconds: of this process with all its threads, and of each node. */
+/** The CPU time so far of this process, including all its threads, and of each node, in microseconds. */
 interface CpuMoment {
   readonly client: number;
   readonly nodes: ClusterStatus['nodes'];
@@ -139,7 +133,7 @@ async function cpuNow(client: Client): Promise<CpuMoment> {
   return { client: user + system, nodes };
 }
 
-/** `nodes` is null when one was down or restarted, so that nobody can tell. */
+/** Returns the CPU time used between two readings. `nodes` is null if a node was down or has restarted. */
 function cpuBetween(before: CpuMoment, after: CpuMoment): { client: number; nodes: number | null } {
   let nodes: number | null = 0;
   for (const node of after.nodes) {

@@ -6,20 +6,20 @@ import { createHistogram, type RecordableHistogram } from 'node:perf_hooks';
 import { KeyvalError } from '../../src/errors.ts';
 import { type Kind, kinds } from './kinds.ts';
 
-/** Errors of one code on one kind of operation. */
+/** Counts the errors with one code for one operation type. */
 export interface ErrorCount {
   readonly kind: Kind;
   readonly code: string;
   count: number;
-  /** Message of the first. */
+  /** The message of the first of these errors. */
   readonly message: string;
 }
 
-/** Counts of one kind; a plain object, so that it can be sent between threads. */
+/** The statistics of one operation type. This is a plain object, so that it can be sent between threads. */
 export interface KindCounts {
-  /** Nanoseconds of those that succeeded or were refused. */
+  /** The latencies of successful and rejected operations, in nanoseconds. */
   readonly times: RecordableHistogram;
-  /** Of these: a condition did not hold, or a lock was held by somebody else. */
+  /** The number of those operations whose condition failed or whose lock was busy. */
   refused: number;
 }
 
@@ -31,14 +31,14 @@ export interface Counts {
 export class Tally {
   readonly counts: Counts = { kinds: {}, errors: [] };
 
-  /** Counts an operation that was answered. */
+  /** Counts an operation that received a reply. */
   answered(kind: Kind, durationNs: number, accepted: boolean): void {
     const counts = this.#of(kind);
     counts.times.record(Math.max(1, Math.round(durationNs)));
     if (!accepted) counts.refused += 1;
   }
 
-  /** @throws `error` itself unless it is a KeyvalError: a bug is not counted but reported */
+  /** Counts a failed operation. Any error other than a KeyvalError indicates a bug, and is rethrown. */
   failed(kind: Kind, error: unknown): void {
     if (!(error instanceof KeyvalError)) throw error;
     this.#failed({ kind, code: error.code, count: 1, message: error.message });
@@ -59,7 +59,7 @@ export class Tally {
     return fresh;
   }
 
-  /** Takes in what another thread has counted. */
+  /** Adds the statistics of another thread. */
   add(other: Counts): void {
     for (const kind of kinds) {
       const counts = other.kinds[kind];

@@ -21,20 +21,20 @@ import { Values } from './values.ts';
 import { type Picker, pickerOf } from './zipf.ts';
 
 const NS_PER_SECOND = 1e9;
-/** Long enough for a node that is just starting, short enough for a person. */
+/** This timeout allows for a node that is still starting, but reports a wrong address quickly. */
 const CONNECT_TIMEOUT_MS = 2000;
-/** What is under way at the end gets this long: a little more than the deadline of a request. */
+/** After a stop, requests in flight get this long to complete, which is slightly more than their deadline. */
 const GRACE_MS = 6000;
-/** Lease of the locks; a history names it. */
+/** The lease of the locks, which is also recorded in the history. */
 export const LEASE_MS = 10_000;
 
-/** What a thread is told; plain data. */
+/** The parameters of a worker thread, as plain data. */
 export interface ThreadTask {
   readonly thread: number;
   readonly options: LoadOptions;
   /** `process.hrtime.bigint()` at the beginning of the run. */
   readonly originNs: bigint;
-  /** Name of the run. */
+  /** The ID of the run, which is part of the counters' keys. */
   readonly run: string;
   readonly skipLock: boolean;
 }
@@ -42,11 +42,11 @@ export interface ThreadTask {
 export interface ThreadCounts {
   readonly counts: Counts;
   readonly increments: IncrementCounts;
-  /** When the last loop ended. */
+  /** The time at which the thread's last loop ended. */
   readonly endedNs: number;
 }
 
-/** @param role told apart in listings of sessions @throws KeyvalError as `connect` */
+/** Connects a client. `role` becomes part of its name, which identifies it in listings of sessions. */
 export async function connectTo({ endpoints, cluster, secretFile }: LoadOptions, role: string): Promise<Client> {
   return await connect(endpoints, {
     cluster,
@@ -60,7 +60,7 @@ export async function connectTo({ endpoints, cluster, secretFile }: LoadOptions,
 export class LoadThread implements FlowHost {
   readonly mix: Mix;
   readonly picker: Picker;
-  /** Its timetable begins with the run: other threads may take a while to start. */
+  /** `run` creates the pacer, so that the schedule does not include the startup time of other threads. */
   pacer: Pacer | null = null;
   readonly nowNs: () => number;
   readonly #task: ThreadTask;
@@ -71,7 +71,7 @@ export class LoadThread implements FlowHost {
   readonly #owners: Set<RecordedRequests> = new Set();
   #opsLeft: number;
   #grace: NodeJS.Timeout | undefined;
-  #isCut = false;
+  #isAborted = false;
   stopped = false;
 
   constructor(task: ThreadTask, client: Client) {
@@ -88,7 +88,7 @@ export class LoadThread implements FlowHost {
     this.#history = history === null ? null : new HistoryWriter({ path, nowNs: this.nowNs, ...ids });
   }
 
-  /** The slots of a rate are dealt to the threads in turn. */
+  /** Returns this thread's pacer. The threads take the slots of the total rate in turn. */
   #pacer(slotNs: number): Pacer {
     const { thread, options } = this.#task;
     return new Pacer({
@@ -111,7 +111,7 @@ export class LoadThread implements FlowHost {
   }
 
   failed(kind: Kind, error: unknown): void {
-    if (!this.#isCut) this.#tally.failed(kind, error);
+    if (!this.#isAborted) this.#tally.failed(kind, error);
   }
 
   /** Runs all loops to their end. */
@@ -144,11 +144,11 @@ export class LoadThread implements FlowHost {
     if (recorded !== null) this.#owners.delete(recorded);
   }
 
-  /** Loops finish what they are at; what is not answered in time ends with the client, and does not count. */
+  /** Stops the loops after their current operation. One that outlasts the grace period is aborted and not counted. */
   stop(): void {
     this.stopped = true;
     this.#grace ??= setTimeout(() => {
-      this.#isCut = true;
+      this.#isAborted = true;
       for (const owner of this.#owners) owner.leave();
       void this.#client.close();
     }, GRACE_MS);

@@ -8,7 +8,7 @@ import { createHash } from 'node:crypto';
 
 const BASE = 36;
 const FILL = '~';
-/** A writer, a dot and a count all fit in this, whatever the run. */
+/** The writer's number, the dot and the counter always fit into this many bytes. */
 export const UNIQUE_VALUE_BYTES = 16;
 
 const IDENTITY = /^[0-9a-z]+\.[0-9a-z]+$/;
@@ -20,10 +20,7 @@ export class Values {
   readonly #filling: string;
   #count = 0;
 
-  /**
-   * @param writer no other has this number
-   * @param bytes of each value; below `UNIQUE_VALUE_BYTES` values are cut and may repeat
-   */
+  /** `writer` must be unique in the run. Values shorter than `UNIQUE_VALUE_BYTES` are truncated and may repeat. */
   constructor(writer: number, bytes: number) {
     this.#prefix = `${writer.toString(BASE)}.`;
     this.#bytes = bytes;
@@ -39,8 +36,8 @@ export class Values {
 }
 
 /**
- * A value as a history shows it, short and without anything that JSON escapes: the part that makes it unique when all of
- * it is there, a whole number as it is, of anything else a hash.
+ * Returns a short form of a value for the history that needs no JSON escaping: the unique prefix of an intact generated
+ * value, an integer unchanged, or the hash of anything else.
  */
 export function inHistory(value: string, bytes: number): string {
   if (value.length === bytes) {

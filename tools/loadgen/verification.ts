@@ -8,16 +8,16 @@ import { counterKey } from './keys.ts';
 import type { Requests } from './requests.ts';
 
 export interface IncrementReport {
-  /** Acknowledged increments. */
+  /** The numbers of acknowledged increments, by method. */
   readonly underLock: number;
   readonly byCas: number;
-  /** Their outcome is unknown; the counters may hold as many more. */
+  /** Increments with an unknown outcome. The counters may exceed the acknowledged total by this much. */
   readonly unknown: number;
-  /** Acknowledged, and not in the counters. */
+  /** Increments that were acknowledged but are missing from the counters. */
   readonly lost: number;
-  /** In the counters, beyond all that were sent. */
+  /** Increments in the counters that exceed all those that were sent. */
   readonly surplus: number;
-  /** Counters that could not be read, so that nothing is known of their increments. */
+  /** The number of counters that could not be read, and therefore were not checked. */
   readonly unread: number;
 }
 
@@ -26,7 +26,7 @@ export async function beginCounters(requests: Requests, run: string): Promise<vo
   await Promise.all(counters().map((counter) => requests.put(counterKey(run, counter), '0')));
 }
 
-/** What they hold, by counter, and removes them; null for one that cannot be read. */
+/** Reads and deletes all counters. An unreadable counter has the value null. */
 export function takeCounters(requests: Requests, run: string): Promise<(number | null)[]> {
   return Promise.all(counters().map((counter) => takeCounter(requests, counterKey(run, counter))));
 }
@@ -42,7 +42,7 @@ async function takeCounter(requests: Requests, key: string): Promise<number | nu
   return value;
 }
 
-/** Counter by counter, so that an increment lost here does not hide one doubled there. */
+/** Checks each counter separately, so that a lost increment in one cannot hide a duplicate in another. */
 export function compareCounters(
   values: readonly (number | null)[],
   counted: readonly IncrementCounts[],

@@ -8,22 +8,22 @@
  */
 import type { Prng } from '../../src/base/prng.ts';
 
-/** Below this, the series is more exact than the quotient. */
+/** For smaller arguments, the Taylor series is more accurate than the quotient. */
 const SERIES_BELOW = 1e-8;
 
-/** Draws which of `count` things comes next. */
+/** Picks random key indexes from a distribution. */
 export interface Picker {
-  /** A whole number from 0 to count − 1. */
+  /** Returns an integer from 0 to count − 1. */
   pick(random: Prng): number;
 }
 
-/** Exponent 0 is uniform. */
+/** Returns a picker with a Zipf distribution, or with a uniform one if the exponent is 0. */
 export function pickerOf(count: number, exponent: number): Picker {
   if (exponent === 0) return { pick: (random) => random.below(count) };
   return new ZipfPicker(count, exponent);
 }
 
-/** Index 0 is the most frequent. */
+/** Picks index 0 most often. */
 class ZipfPicker implements Picker {
   readonly #count: number;
   readonly #exponent: number;
@@ -60,7 +60,7 @@ class ZipfPicker implements Picker {
   }
 
   #integralInverse(area: number): number {
-    // Rounding may lead below −1, where the logarithm ends.
+    // Rounding errors can give a value below −1, for which log1p is undefined.
     const t = Math.max(-1, area * (1 - this.#exponent));
     return Math.exp(log1pOverX(t) * area);
   }

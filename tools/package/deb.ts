@@ -17,8 +17,8 @@ export interface DebOptions {
   readonly compression: string;
 }
 
-/** The files of debian/ that are packed as they are. */
-const places: readonly (readonly [name: string, path: string, mode?: number])[] = [
+/** The files in debian/ that are copied unchanged, with their paths in the package. */
+const copiedFiles: readonly (readonly [name: string, path: string, mode?: number])[] = [
   ['node.json', 'etc/keyval/node.json'],
   ['keyval.default', 'etc/default/keyval'],
   ['keyval.init', 'etc/init.d/keyval', EXECUTABLE],
@@ -44,13 +44,13 @@ export async function buildDeb(root: string, { out, revision, maintainer, compre
     throw usage(`--out must be a writable directory: ${(cause as Error).message}`);
   }
   if ((await buildIfChanged(root)).exitCode !== 0) throw usage('the source does not compile: see the errors above');
-  // With a tilde, 1.0.0-rc.1 is older than 1.0.0 for dpkg as well.
+  // dpkg sorts 1.0.0~rc.1 before 1.0.0 only if the suffix starts with a tilde.
   const release = { version: `${manifestOf(root).version.replace('-', '~')}-${revision}`, maintainer };
 
   using tree = new Tree();
   addProgram(tree, root);
   addDocuments(tree, root, release);
-  for (const [name, path, mode] of places) tree.copy(source(name), path, mode);
+  for (const [name, path, mode] of copiedFiles) tree.copy(source(name), path, mode);
   addControl(tree, release, architecture);
   const file = join(out, `keyval_${release.version}_${architecture}.deb`);
   dpkg('dpkg-deb', '--root-owner-group', `-Z${compression}`, '--build', tree.root, file);

@@ -15,18 +15,18 @@ const summaries = {
 };
 
 export interface Release {
-  /** With the Debian revision. */
+  /** The version, including the Debian revision. */
   readonly version: string;
   readonly maintainer: string;
 }
 
-/** The program must be in `tree`: it prints its own help and completion. */
+/** Call this after `addProgram`, because it runs the packaged commands to get their help and completion. */
 export function addDocuments(tree: Tree, root: string, release: Release): void {
   const read = (path: string): string => readFileSync(join(root, path), 'utf8');
   const compress = (path: string, text: string): void => tree.write(`${path}.gz`, gzipSync(text, { level: 9 }));
   const nodeVersion = manifestOf(join(root, 'node_modules/node')).version;
 
-  // The README links to the other three.
+  // The README links to the other three files.
   for (const path of ['README.md', 'CONTRIBUTING.md', 'LICENSE', 'src/ARCHITECTURE.md']) {
     tree.write(`${DOCUMENTS}/${path}`, read(path));
   }
@@ -48,7 +48,9 @@ function output(tree: Tree, command: string, ...args: readonly string[]): string
   return execFileSync(process.execPath, [entry, ...args], { encoding: 'utf8', env: {} });
 }
 
-/** `npm ci` installs the text; a later `npm install` deletes it and leaves only the program. */
+/**
+ * Returns the licence of Node.js, or a link to it. `npm ci` installs the text, but a later `npm install` deletes it.
+ */
 function nodeLicence(root: string, version: string): string {
   const [file] = globSync('node_modules/node/node_modules/node-linux-*/LICENSE', { cwd: root });
   if (file !== undefined) return readFileSync(join(root, file), 'utf8');

@@ -11,7 +11,10 @@ import { EXECUTABLE, type Tree } from './tree.ts';
 
 export const PROGRAM_DIRECTORY = 'usr/lib/keyval';
 
-/** Of a library: dot-files, tests, documents, types, its own commands, and its libraries, which are copied by themselves. */
+/**
+ * Matches the files of a library that are never loaded, such as tests, docs, types and executables. It also matches
+ * nested dependencies, which are copied separately.
+ */
 const NOT_LOADED =
   /(^|\/)\.|^(node_modules|tests?|docs?|examples?|bench(marks?)?|fixtures|scripts)\/|^(bin|build-test|optional)\.js$|^binding\.gyp$|\.c$|\.([cm]?ts|map|html|png|ico|sh)$|^(?!licen[cs]e|readme).*\.md$/i;
 
@@ -41,7 +44,7 @@ export function addProgram(tree: Tree, root: string): void {
   tree.write(inside('wait-ready.js'), transformSync(waitReady, { loader: 'ts' }).code);
   for (const command of ['keyval', 'keyval-node']) {
     const entry = `src/cli/bin/${command}.js`;
-    // Its first line names the system's Node.js.
+    // The shebang line is removed, because it would run the system's Node.js.
     tree.write(inside(entry), readFileSync(join(root, entry), 'utf8').replace(/^#!.*\n/, ''));
     tree.write(`usr/bin/${command}`, `#!/bin/sh\nexec /${inside('node')} /${inside(entry)} "$@"\n`, EXECUTABLE);
   }
@@ -64,7 +67,7 @@ function libraries(root: string): Set<string> {
   return found;
 }
 
-/** As Node.js looks for a library, but not above the checkout. */
+/** Resolves a library as Node.js does, but does not search above the checkout. */
 function locate(name: string, from: string, root: string): string {
   const library = join(from, 'node_modules', name);
   if (existsSync(library)) return library;

@@ -14,22 +14,22 @@ import type { ImportAnswer, ImportQuestion } from './importer.ts';
 import type { SmallAnswer } from './small-requests.ts';
 
 const IDLE_MS = 3000;
-/** What is new is compiled, and threads are started. */
+/** A warm-up import of this many rows lets V8 compile the code and the nodes start their worker threads. */
 const WARM_UP_ROWS = 30_000;
 
 interface Round {
   readonly threads: string;
   readonly imported: ImportAnswer;
-  /** Small requests alone, and during the import. */
+  /** The latency of small requests before the import, and during it. */
   readonly idle: SmallAnswer;
   readonly during: SmallAnswer;
-  /** Of the nodes, until after the import. */
+  /** The CPU time of all nodes from their start until the end of the import. */
   readonly cpuSeconds: number;
 }
 
 await runTool(
   {
-    name: 'bulk-bench',
+    name: 'bench -- bulk',
     about: 'Measures how a large import affects the latency of small requests, with and without worker threads.',
     options: {
       rows: whole('number of rows per import', 400_000, 1, 100_000_000),

@@ -2,9 +2,11 @@
  * The child process of the bulk benchmark that imports rows as fast as the cluster accepts them, with several chunks in
  * flight.
  */
+
 import { performance } from 'node:perf_hooks';
 import { connect } from '../../../src/index.ts';
 import { answerQuestions } from '../../child.ts';
+import { forEachItem } from '../../load.ts';
 
 export interface ImportQuestion {
   readonly endpoints: readonly string[];
@@ -23,16 +25,14 @@ const LOAD_TIMEOUT_MS = 120_000;
 
 answerQuestions(async ({ endpoints, rows }: ImportQuestion): Promise<ImportAnswer> => {
   await using client = await connect(endpoints);
-  await client.ping(); // all nodes are connected
-  const chunks = Array.from({ length: Math.ceil(rows / CHUNK_ROWS) }, (_, at) =>
-    chunkFrom(at * CHUNK_ROWS, rows),
-  ).values();
+  await client.ping(); // This waits until all nodes are connected.
+  const chunks = Array.from({ length: Math.ceil(rows / CHUNK_ROWS) }, (_, at) => chunkFrom(at * CHUNK_ROWS, rows));
   let failed = 0;
   const began = performance.now();
-  const load = async (): Promise<void> => {
-    for (const chunk of chunks) failed += (await client.load(chunk, { timeoutMs: LOAD_TIMEOUT_MS })).failed;
-  };
-  await Promise.all(Array.from({ length: IN_FLIGHT }, load));
+  await forEachItem(chunks, IN_FLIGHT, async (chunk) => {
+    const result = await client.load(chunk, { timeoutMs: LOAD_TIMEOUT_MS });
+    failed += result.failed;
+  });
   return { failed, perSecond: (rows / (performance.now() - began)) * 1000 };
 });
 

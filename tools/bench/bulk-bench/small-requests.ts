@@ -7,10 +7,10 @@ import { connect } from '../../../src/index.ts';
 import { answerQuestions } from '../../child.ts';
 import { percentile } from '../../figures.ts';
 
-/** Where the nodes are; or: what came since the last question. */
+/** The endpoints start the requests, and `times` returns the statistics since the previous call. */
 export type SmallQuestion = { readonly endpoints: readonly string[] } | 'times';
 
-/** Milliseconds from a request to its answer. */
+/** The number of failed requests, and the latencies in milliseconds. */
 export interface SmallAnswer {
   readonly failed: number;
   readonly p50: number;

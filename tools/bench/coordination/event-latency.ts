@@ -2,11 +2,13 @@
  * Measures the time from the call of `put` until a second client, which watches an untagged prefix, receives the event.
  * One put is in flight at a time. Both clients run in this process, so that they share a clock.
  */
+
 import { EventEmitter, once } from 'node:events';
 import { Etcd3 } from 'etcd3';
 import { EtcdCluster } from '../../etcd.ts';
 import { percentile } from '../../figures.ts';
-import { alternateAfterWarmUp, type Comparison, latencies } from '../store/comparison.ts';
+import { runLoops } from '../../load.ts';
+import { alternateAfterWarmUp, type Comparison } from '../store/comparison.ts';
 import { untilIdle } from '../store/cpu-time.ts';
 import { KeyvalCluster } from '../store/systems.ts';
 import type { Settings } from './settings.ts';
@@ -70,7 +72,7 @@ export async function compareEventLatency(settings: Settings): Promise<Compariso
 async function measureDelays(put: Put, arrivals: Arrivals, durationMs: number): Promise<number[]> {
   const delays: number[] = [];
   const signal = AbortSignal.timeout(durationMs + EVENT_TIMEOUT_MS);
-  await latencies(1, durationMs, async () => {
+  await runLoops({ loops: 1, durationMs }, async () => {
     const value = `${delays.length}`.padStart(VALUE_BYTES, '0');
     const arrival = once(arrivals, 'value', { signal });
     const startMs = performance.now();

@@ -8,8 +8,9 @@ import type { Client } from '../../../src/client.ts';
 import { Child } from '../../child.ts';
 import type { ClusterNode } from '../../cluster/cluster-node.ts';
 import { percentile } from '../../figures.ts';
+import { forEachItem, measureLatencies } from '../../load.ts';
 import { settlingArgs, type Usage } from '../micro/memory/gc-watch.ts';
-import { latencies, secondsFor } from '../store/comparison.ts';
+import { secondsFor } from '../store/comparison.ts';
 import { KeyvalCluster } from '../store/systems.ts';
 import type { Measurement, Settings } from './settings.ts';
 import type { Recovery, WatchersRequest } from './watchers.ts';
@@ -92,12 +93,8 @@ async function measureFailover({ folder, port, watchers: count, roundMs }: Setti
 }
 
 /** Writes each key with its own name as the value. */
-async function putAll(client: Client, keys: readonly string[]): Promise<void> {
-  const pending = keys.values();
-  const loop = async (): Promise<void> => {
-    for (const key of pending) await client.put(key, key);
-  };
-  await Promise.all(Array.from({ length: WRITE_LOOPS }, loop));
+function putAll(client: Client, keys: readonly string[]): Promise<void> {
+  return forEachItem(keys, WRITE_LOOPS, (key) => client.put(key, key));
 }
 
 /** Returns the nodes, starting with the one that is the primary of the most partitions. */
@@ -131,7 +128,7 @@ function measureOtherRequests(client: Client, durationMs: number): Promise<[gets
   let requests = 0;
   const nextKey = (): string => OTHER_KEYS[requests++ % OTHER_KEYS.length] as string;
   return Promise.all([
-    latencies(OTHER_LOOPS, durationMs, () => client.get(nextKey())),
-    latencies(OTHER_LOOPS, durationMs, () => client.put(nextKey(), 'value')),
+    measureLatencies({ loops: OTHER_LOOPS, durationMs }, () => client.get(nextKey())),
+    measureLatencies({ loops: OTHER_LOOPS, durationMs }, () => client.put(nextKey(), 'value')),
   ]);
 }

@@ -3,10 +3,12 @@
  * nothing, and then on three. All callers run in this process and share one client per system, so the benchmark can
  * count how many of them work at a time.
  */
+
 import { setTimeout as delay } from 'node:timers/promises';
 import { Redis } from 'ioredis';
 import { Semaphore as RedisSemaphore } from 'redis-semaphore';
 import { percentile } from '../../figures.ts';
+import { runLoops } from '../../load.ts';
 import { RedisServer } from '../../redis.ts';
 import { alternate, type Comparison } from '../store/comparison.ts';
 import { untilIdle } from '../store/cpu-time.ts';
@@ -85,24 +87,20 @@ export async function runCallers(
   let grantsPerSecond: number | undefined;
   let working = 0;
   let mostWorking = 0;
-  const runCaller = async (): Promise<number> => {
-    let grants = 0;
-    while (grantsPerSecond === undefined) {
-      const requestedMs = performance.now();
-      const permit = await acquire();
-      const nowMs = performance.now();
-      waitsMs.push(nowMs - requestedMs);
-      grants += 1;
-      if (isOver(waitsMs.length, nowMs - startMs)) grantsPerSecond ??= (1000 * waitsMs.length) / (nowMs - startMs);
-      working += 1;
-      mostWorking = Math.max(mostWorking, working);
-      await delay(workMs);
-      working -= 1;
-      await permit.release();
-    }
-    return grants;
-  };
-  const grantsByCaller = await Promise.all(Array.from({ length: CALLERS }, runCaller));
+  const grantsByCaller = new Array<number>(CALLERS).fill(0);
+  await runLoops({ loops: CALLERS, until: () => grantsPerSecond !== undefined }, async (_, caller) => {
+    const requestedMs = performance.now();
+    const permit = await acquire();
+    const nowMs = performance.now();
+    waitsMs.push(nowMs - requestedMs);
+    grantsByCaller[caller] = (grantsByCaller[caller] as number) + 1;
+    if (isOver(waitsMs.length, nowMs - startMs)) grantsPerSecond ??= (1000 * waitsMs.length) / (nowMs - startMs);
+    working += 1;
+    mostWorking = Math.max(mostWorking, working);
+    await delay(workMs);
+    working -= 1;
+    await permit.release();
+  });
   if (mostWorking > PERMITS) throw new Error(`${mostWorking} callers worked at a time, expected at most ${PERMITS}`);
   return { grantsPerSecond: grantsPerSecond as number, waitsMs, grantsByCaller };
 }

@@ -1,7 +1,9 @@
 /** Measures two-key transactions. Each loop increments its own pair of keys, so that there is no contention. */
+
 import type { Etcd3, IKeyValue } from 'etcd3';
 import type { Client } from '../../../src/client.ts';
 import { EtcdCluster } from '../../etcd.ts';
+import { runLoops } from '../../load.ts';
 import { alternateAfterWarmUp, type Comparison } from '../store/comparison.ts';
 import { untilIdle } from '../store/cpu-time.ts';
 import { KeyvalCluster } from '../store/systems.ts';
@@ -55,13 +57,11 @@ async function measureRate(system: System, increment: System['checkAndWrite'], d
   const pairs = Array.from({ length: LOOPS }, (_, loop): Pair => ({ keys: [`{${loop}}/a`, `{${loop}}/b`], count: 0 }));
   await Promise.all(pairs.flatMap(({ keys }) => keys.map((key) => system.put(key, '0'))));
   const startMs = performance.now();
-  const loop = async (pair: Pair): Promise<void> => {
-    do {
-      await increment(pair);
-      pair.count += 1;
-    } while (performance.now() - startMs < durationMs);
-  };
-  await Promise.all(pairs.map(loop));
+  const transactions = await runLoops({ loops: LOOPS, durationMs }, async (_, loop) => {
+    const pair = pairs[loop] as Pair;
+    await increment(pair);
+    pair.count += 1;
+  });
   const seconds = (performance.now() - startMs) / 1000;
   for (const { keys, count } of pairs) {
     const values = await Promise.all(keys.map(system.get));
@@ -69,7 +69,7 @@ async function measureRate(system: System, increment: System['checkAndWrite'], d
       throw new Error(`the keys ${keys.join(' and ')} hold ${values.join(' and ')} after ${count} transactions`);
     }
   }
-  return pairs.reduce((sum, { count }) => sum + count, 0) / seconds;
+  return transactions / seconds;
 }
 
 function keyvalSystem(client: Client): System {

@@ -12,7 +12,7 @@ import { runTask, type TaskKind } from '../../../src/bulk/tasks.ts';
 import { digits, table } from '../../figures.ts';
 import { decimal, flag, runTool, someOf, wholes } from '../../options.ts';
 
-/** An input of about so many bytes for each task. */
+/** For each task, a function that creates an input of approximately the given size. */
 const inputs = {
   parseRows: (bytes: number) => encodeRows(packedRows(bytes)).slice(),
   encodeRows: packedRows,
@@ -20,16 +20,16 @@ const inputs = {
   rowsDigest: packedRows,
 } as const satisfies Record<TaskKind, (bytes: number) => Uint8Array<ArrayBuffer>>;
 
-/** A worker must at least halve how long the main thread is busy: it costs a thread, and the caller waits longer. */
+/** Offloading must at least halve the main thread's busy time, because it occupies a thread and adds latency. */
 const BUSY_RATIO_MAX = 0.5;
 const WARM_UP_PASSES = 20;
-/** Passes between two looks at the clock, so that looking is not measured where a pass is short. */
+/** The clock is read only once per this many passes, so that reading it does not distort short passes. */
 const PASSES_AT_ONCE = 16;
 
-/** Microseconds of a pass, from the input to the output in the main thread's hands. */
+/** The microseconds per pass, until the main thread has the task's output. */
 interface Figure {
   readonly whole: number;
-  /** Processor time of the main thread. */
+  /** The CPU time of the main thread. */
   readonly busy: number;
 }
 
@@ -41,7 +41,7 @@ interface Row {
 
 await runTool(
   {
-    name: 'crossover',
+    name: 'bench -- crossover',
     about: 'Finds the input size above which a task should run on a worker thread instead of the main thread.',
     options: {
       only: someOf('tasks to measure', Object.keys(inputs) as TaskKind[]),
@@ -60,7 +60,7 @@ await runTool(
         const input = inputs[kind](size);
         const here = await measure(() => runTask(kind, input), milliseconds);
         const there = await measure(() => {
-          const sent = input.slice(); // the buffer that it came in is used again
+          const sent = input.slice(); // A node copies the input too, because it reuses its receive buffer.
           return threads.run({ kind, input: sent }, { transferList: [sent.buffer] });
         }, milliseconds);
         rows.push({ bytes: input.length, here, there });
@@ -97,7 +97,7 @@ function reportOf(kind: TaskKind, rows: readonly Row[]): string {
   return `${kind}: ${verdict}\n\n${table(columns, cells)}`;
 }
 
-/** Rows of 16-byte keys and 64-byte values, at least one. */
+/** Returns at least one packed row, with 16-byte keys and 64-byte values. */
 function packedRows(bytes: number): Uint8Array<ArrayBuffer> {
   const writer = new WireRowWriter();
   const value = Buffer.alloc(64, 'v');

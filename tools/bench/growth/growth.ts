@@ -34,7 +34,7 @@ function cellsOf(costs: Costs | null): string[] {
 
 await runTool(
   {
-    name: 'growth',
+    name: 'bench -- growth',
     about: `Measures CPU time and memory for each input at a typical size and at ${FACTOR} times that size.`,
     options: {
       rows: someOf('the rows to measure', Object.keys(rows)),

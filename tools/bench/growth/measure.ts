@@ -30,7 +30,7 @@ export interface Result {
 const WARM_UP_RUNS = 20;
 const IDLE_MS = 400;
 const BASELINE_SAMPLES = 3;
-/** The least CPU time of a sample. A shorter one would depend on whether a garbage collection happens to fall into it. */
+/** The minimum CPU time of a sample. A shorter one would depend on whether it includes a garbage collection. */
 const SAMPLE_MS = 250;
 const AGENT = new URL('../../node-agent.ts', import.meta.url).href;
 

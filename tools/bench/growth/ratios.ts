@@ -15,7 +15,7 @@ export interface Costs {
   readonly kibibytes: Pair;
 }
 
-/** Differences below these cannot be told from noise. */
+/** Costs below these thresholds are indistinguishable from noise. */
 export const RESOLUTION: Readonly<Record<keyof Costs, number>> = { cpuMs: 0.2, kibibytes: 64 };
 
 /** A usual figure below the resolution counts as the resolution. Returns null if the large figure is below it too. */

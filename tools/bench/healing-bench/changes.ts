@@ -10,21 +10,21 @@ import type { ProcessCluster } from '../../cluster/cluster.ts';
 import type { ClusterNode } from '../../cluster/cluster-node.ts';
 import type { PhasedLoad } from './phased-load.ts';
 
-/** Long enough that the failover is over before the copying begins. */
+/** This delay lets the failover finish before re-replication starts. */
 export const REPLACE_AFTER_MS = 3000;
 const JOIN_MS_MAX = 60_000;
 const STEP_MS_MAX = 300_000;
 
 export interface Stage {
   readonly cluster: ProcessCluster;
-  /** For machines that join. */
+  /** The addresses for nodes that join later. */
   readonly spares: string[];
-  /** The operator's. */
+  /** The client that sends the admin requests. */
   readonly client: Client;
   readonly load: PhasedLoad;
 }
 
-/** Three members become five, and three again, none of them one of the first. */
+/** Grows the cluster from three members to five and shrinks it to three again, replacing all initial members. */
 export async function move(stage: Stage): Promise<void> {
   const [first, second, third] = stage.cluster.nodes as [ClusterNode, ClusterNode, ClusterNode];
   await grow(stage);
@@ -35,7 +35,7 @@ export async function move(stage: Stage): Promise<void> {
   await shrink(stage, third);
 }
 
-/** A member is killed for good, and the others make its copies anew. */
+/** Kills a member permanently, and waits until the others have rebuilt its replicas. */
 export async function lose(stage: Stage): Promise<void> {
   const { cluster, load } = stage;
   await load.phase('killed, waited for', () =>

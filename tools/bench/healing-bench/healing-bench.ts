@@ -11,6 +11,7 @@ import type { Client } from '../../../src/index.ts';
 import { loopbackAddresses } from '../../cluster/addresses.ts';
 import { ProcessCluster } from '../../cluster/cluster.ts';
 import { machineFacts, machineText } from '../../figures.ts';
+import { runLoops } from '../../load.ts';
 import { type LoadOptions, loadTool } from '../../loadgen/options.ts';
 import { plainRequests } from '../../loadgen/requests.ts';
 import { connectTo } from '../../loadgen/thread.ts';
@@ -22,13 +23,13 @@ import { PhasedLoad } from './phased-load.ts';
 const MIB = 1024 * 1024;
 const RUN = 'healing';
 const MACHINES = 6;
-/** Requests under way while the stored keys are written and read. */
+/** The number of requests in flight while the stored keys are written or verified. */
 const CONCURRENCY = 256;
 
 const cases = { move: { founders: 3, change: move }, loss: { founders: 5, change: lose } } as const;
 
 const tool = {
-  name: 'healing-bench',
+  name: 'bench -- healing',
   about:
     'Measures how long re-replication takes when members join, leave or fail under load, and how it affects requests.',
   options: {
@@ -47,12 +48,8 @@ const tool = {
   notes: 'Exit codes: 0 success; 1 a request failed, or an update or a key was lost; 2 invalid options.',
 };
 
-async function forEachKey(count: number, visit: (key: string) => Promise<unknown>): Promise<void> {
-  let next = 0;
-  const loop = async (): Promise<void> => {
-    for (let index = next++; index < count; index = next++) await visit(`stored:${index}`);
-  };
-  await Promise.all(Array.from({ length: CONCURRENCY }, loop));
+function forEachKey(count: number, visit: (key: string) => Promise<unknown>): Promise<unknown> {
+  return runLoops({ loops: CONCURRENCY, count }, (index) => visit(`stored:${index}`));
 }
 
 async function countWrong(client: Client, keys: number, valueBytes: number): Promise<number> {
@@ -63,7 +60,7 @@ async function countWrong(client: Client, keys: number, valueBytes: number): Pro
   return wrong;
 }
 
-/** Prints the figures; true when no request failed and all updates are there. */
+/** Applies the change under load and prints the results. Returns true if no request failed and no update was lost. */
 async function measure(stage: Stage, change: (stage: Stage) => Promise<void>, calmMs: number): Promise<boolean> {
   const { client, load } = stage;
   await beginCounters(plainRequests(client), RUN);

@@ -11,7 +11,7 @@ const NS_PER_MS = 1e6;
 const columns = ['phase', 'seconds', 'operations/s', 'get, put: p50 ms', 'p99 ms', 'max ms', 'all: p99 ms'];
 
 export class PhasedLoad extends LoadThread {
-  /** Operations of one request; the others have up to four, and wait for each other's locks. */
+  /** The latencies of gets and puts. Other operations take up to four requests and can wait for locks. */
   readonly #single: RecordableHistogram = createHistogram();
   readonly #all: RecordableHistogram = createHistogram();
   readonly #rows: string[][] = [];
@@ -23,7 +23,7 @@ export class PhasedLoad extends LoadThread {
     if (kind === 'get' || kind === 'put') this.#single.record(ns);
   }
 
-  /** What is answered during `work` makes a row of the table. */
+  /** Runs `work`, and adds a table row for the operations that complete in the meantime. */
   async phase(name: string, work: () => Promise<unknown>): Promise<void> {
     const [single, all] = [this.#single, this.#all];
     single.reset();

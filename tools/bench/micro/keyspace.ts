@@ -9,12 +9,12 @@ export interface Keyspace {
   /** Allocates a buffer of the type that this keyspace uses: a Uint8Array for key tables, a Buffer for a Map. */
   bytes(length: number): Uint8Array;
   put(keys: Uint8Array, keyAt: number, values: Uint8Array, valueAt: number): void;
-  /** Copies the value to the start of `target`; false: no such key. */
+  /** Copies the value to the start of `target`. Returns false if the key does not exist. */
   get(keys: Uint8Array, keyAt: number, target: Uint8Array): boolean;
   remove(keys: Uint8Array, keyAt: number): boolean;
 }
 
-/** The keys of a node as it keeps them: a table for each partition, all over one arena. */
+/** Stores keys as a node does: in one table per partition, with a shared arena. */
 export class TableKeyspace implements Keyspace {
   readonly arena: Arena = new Arena();
   readonly #tables: readonly KeyTable[];
@@ -65,7 +65,7 @@ export class TableKeyspace implements Keyspace {
   }
 }
 
-/** As a server would do it with what JavaScript has: keys become strings, values are copied out of the message. */
+/** Stores keys as a plain JavaScript server would: in a Map, with string keys and a copy of each value. */
 export class MapKeyspace implements Keyspace {
   readonly #map: Map<string, Buffer> = new Map();
 

@@ -14,15 +14,17 @@ import type { PathFigure } from './paths/path.ts';
 import { type MemoryResult, type MicroReport, subjects, toMarkdown } from './report.ts';
 
 const subjectNames = Object.keys(subjects) as SubjectName[];
-/** A Map of millions of Buffers needs more than the engine takes by itself on a small machine. */
+/** A Map with millions of Buffers exceeds V8's default heap limit on a small machine. */
 const execArgv = [...settlingArgs, '--max-old-space-size=8192'];
 const KEYS_MAX = 50_000_000;
-/** The mix of gets and puts goes on for so much longer than a path: long enough for a few collections of the whole heap. */
+/**
+ * The mixed workload runs this many times as long as a hot path, so that it includes a few full garbage collections.
+ */
 const MIX_PER_PATH = 4;
 
 await runTool(
   {
-    name: 'micro',
+    name: 'bench -- micro',
     about:
       'Measures the time per operation on the hot paths, the memory per key, and garbage collection pauses with many keys.',
     options: {

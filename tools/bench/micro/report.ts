@@ -4,7 +4,7 @@ import type { SubjectName } from './child.ts';
 import type { Pauses } from './memory/gc-watch.ts';
 import type { MemoryFigures } from './memory/subject.ts';
 
-/** With fewer keys what the system gives a process depends on chance more than on the keys. */
+/** With fewer keys than this, the growth of resident memory is mostly noise, so the report omits it. */
 const RESIDENT_KEYS_MIN = 100_000;
 
 export const subjects: Readonly<Record<SubjectName, string>> = {
@@ -18,13 +18,13 @@ export const subjects: Readonly<Record<SubjectName, string>> = {
 export interface MemoryResult {
   readonly subject: SubjectName;
   readonly keys: number;
-  /** Or why there are none. */
+  /** The results, or the reason why the subject was not measured. */
   readonly figures: MemoryFigures | string;
 }
 
 export interface MicroReport {
   readonly machine: Machine;
-  /** Nanoseconds of an operation: medians of the rounds. */
+  /** For each hot path, the median and range of the rounds' nanoseconds per operation. */
   readonly paths: readonly { readonly name: string; readonly nanos: Spread }[];
   readonly memory: readonly MemoryResult[];
 }

@@ -67,19 +67,3 @@ export async function secondsFor(work: () => Promise<unknown>): Promise<number> 
   await work();
   return (performance.now() - startMs) / 1000;
 }
-
-/** Calls `request` in concurrent loops for `durationMs`, and returns the latency of every call in milliseconds. */
-export async function latencies(loops: number, durationMs: number, request: () => Promise<unknown>): Promise<number[]> {
-  const endMs = performance.now() + durationMs;
-  const all: number[] = [];
-  const loop = async (): Promise<void> => {
-    for (let startMs = performance.now(); startMs < endMs; ) {
-      await request();
-      const nowMs = performance.now();
-      all.push(nowMs - startMs);
-      startMs = nowMs;
-    }
-  };
-  await Promise.all(Array.from({ length: loops }, loop));
-  return all;
-}

@@ -1,11 +1,13 @@
 /** Measures puts that are acknowledged only after they have been synced to disk. */
+
 import { mkdtempSync } from 'node:fs';
 import { join } from 'node:path';
 import { Prng } from '../../../src/base/prng.ts';
 import { EtcdCluster } from '../../etcd.ts';
 import { percentile } from '../../figures.ts';
+import { measureLatencies } from '../../load.ts';
 import { RedisServer } from '../../redis.ts';
-import { alternateAfterWarmUp, type Comparison, latencies, type Settings } from './comparison.ts';
+import { alternateAfterWarmUp, type Comparison, type Settings } from './comparison.ts';
 import { untilIdle } from './cpu-time.ts';
 import { DataSet, keyAt, valueFor } from './data-set.ts';
 import { fillEtcd, fillRedis, KeyvalCluster } from './systems.ts';
@@ -34,7 +36,7 @@ export async function compareDurableWrites({ data, folder, port, rounds, roundMs
     // A system may still be compacting or checkpointing after its own round.
     await untilIdle([...etcd.pids, redis.pid, ...cluster.pids]);
     const startMs = performance.now();
-    const all = await latencies(loops, roundMs, () => put(pick(keys), pick(values)));
+    const all = await measureLatencies({ loops, durationMs: roundMs }, () => put(pick(keys), pick(values)));
     return { perSecond: (1000 * all.length) / (performance.now() - startMs), medianMs: percentile(all, 50) };
   };
   const putKeyval: Put = (key, value) => client.put(key, value);

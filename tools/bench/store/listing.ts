@@ -1,9 +1,11 @@
 /** Measures how long it takes to list a short prefix, and how the cost of a page depends on the number of keys. */
+
 import { Prng } from '../../../src/base/prng.ts';
 import type { Client } from '../../../src/client.ts';
 import { EtcdCluster } from '../../etcd.ts';
 import { percentile } from '../../figures.ts';
-import { alternateAfterWarmUp, type Comparison, latencies, type Settings } from './comparison.ts';
+import { measureLatencies, runLoops } from '../../load.ts';
+import { alternateAfterWarmUp, type Comparison, type Settings } from './comparison.ts';
 import { threadsCpuMs } from './cpu-time.ts';
 import { DataSet, keyAt } from './data-set.ts';
 import { fillEtcd, KeyvalCluster } from './systems.ts';
@@ -23,7 +25,7 @@ export async function comparePrefixListing({ data, folder, port, rounds, roundMs
       const prefix = keyAt(random.below(Math.floor(data.size / PREFIX_KEYS)) * PREFIX_KEYS).slice(0, -1);
       expectCount(await list(prefix), PREFIX_KEYS);
     };
-    return percentile(await latencies(1, roundMs, request), 50);
+    return percentile(await measureLatencies({ loops: 1, durationMs: roundMs }, request), 50);
   };
   const results = await alternateAfterWarmUp(rounds, {
     range: medianMs((prefix) => countOf(client.range({ prefix }))),
@@ -52,7 +54,7 @@ export async function comparePageCost({ data, folder, port, rounds, roundMs }: S
     const pids = [process.pid, ...cluster.pids];
     const before = threadsCpuMs(pids);
     const request = async (): Promise<void> => expectCount(await page(keyAt(random.below(keys - pageKeys))), pageKeys);
-    const pages = (await latencies(1, roundMs, request)).length;
+    const pages = await runLoops({ loops: 1, durationMs: roundMs }, request);
     return (threadsCpuMs(pids) - before) / pages;
   };
   const results = await alternateAfterWarmUp(rounds, {

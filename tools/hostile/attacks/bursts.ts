@@ -11,26 +11,26 @@ import { frame } from '../../../test/helpers/bodies.ts';
 import { partitionOfKey } from '../../chaos/watch.ts';
 import { type Attack, type AttackContext, patience, pause } from '../attack.ts';
 import { attachTo, keysOf, newSession, partitionsOf } from '../place.ts';
-import { told, Wire } from '../wire.ts';
+import { describeReply, Wire } from '../wire.ts';
 
 const KEYS = 1000;
 const BURST_EVERY_MS = 1000;
-/** For sessions that nobody needs afterwards. */
+/** The lease is short, because the sessions are not needed after the attack. */
 const LEASE_MS = 5000;
-/** A wait for a lock that does not end by itself. */
+/** The wait time of a lock request that never times out. */
 const FOR_EVER: number = 2 ** 48 - 1;
 
 interface Burst extends Pick<Attack, 'name' | 'does'> {
-  /** Codes of refusals that are in order, besides KV_OVERLOADED. */
-  readonly refusals?: readonly string[];
-  /** Answers to each frame. */
+  /** The error codes that are acceptable in addition to KV_OVERLOADED. */
+  readonly rejections?: readonly string[];
+  /** The number of replies that each frame receives. */
   readonly answersEach?: number;
-  /** They are writes, whose sequences go on from burst to burst. */
+  /** If true, the frames are writes, whose sequence numbers must increase from burst to burst. */
   readonly areWrites?: boolean;
   frames(context: AttackContext, table: RoutingTable, wire: Wire): Promise<readonly Buffer[]>;
 }
 
-function burstAttack({ name, does, refusals = [], answersEach = 1, areWrites = false, frames }: Burst): Attack {
+function burstAttack({ name, does, rejections = [], answersEach = 1, areWrites = false, frames }: Burst): Attack {
   const run = async (context: AttackContext): Promise<void> => {
     const { tally, nodes, seconds } = context;
     const { wire, welcome } = await Wire.login(nodes[0] as string);
@@ -51,9 +51,9 @@ function burstAttack({ name, does, refusals = [], answersEach = 1, areWrites = f
       await pause(Math.min(startMs + BURST_EVERY_MS, endMs) - performance.now());
     }
     tally.notes.push(`${answers} answered in at most ${Math.round(longestMs)} ms`);
-    const isInOrder = (kind: string): boolean =>
-      !kind.startsWith('KV_') || ['KV_OVERLOADED', ...refusals].includes(kind);
-    tally.expect([...wire.kinds.keys()].every(isInOrder), `refused: ${told(wire.failure)}`);
+    const isAllowed = (kind: string): boolean =>
+      !kind.startsWith('KV_') || ['KV_OVERLOADED', ...rejections].includes(kind);
+    tally.expect([...wire.kinds.keys()].every(isAllowed), `refused: ${describeReply(wire.failure)}`);
     wire.destroy();
   };
   return { name, does: `requests at once: ${does}`, run };
@@ -69,12 +69,12 @@ async function oneBurst({ tally }: AttackContext, wire: Wire, bytes: Buffer, ans
     await wire.untilFrames(expected, patience.hangMs);
   }
   if (!wire.closed) return;
-  // Dropped for asking too much is in order, but it must be said.
+  // The node may disconnect a client that sends too much, but it must send an error first.
   tally.dropped += 1;
   tally.expect(wire.failure !== null, 'the connection was closed without a word');
 }
 
-/** Adds `step` to the sequence, and to the lowest unanswered one, of every write in the row. */
+/** Adds `step` to the sequence number and the lowest unacknowledged sequence number of every write in `bytes`. */
 function nextSequences(bytes: Buffer, step: number): void {
   for (let at = 0; at < bytes.length; at += 4 + bytes.readUInt32BE(at)) {
     for (const field of [at + 24, at + 28]) bytes.writeUInt32BE(bytes.readUInt32BE(field) + step, field);
@@ -85,7 +85,7 @@ function row(opcode: string, count: number, body?: (index: number) => Uint8Array
   return Array.from({ length: count }, (_, index) => frame(opcode, index + 1, body?.(index)));
 }
 
-/** The same body each time. */
+/** Returns `count` frames with the same body. */
 function same(opcode: string, count: number, body?: Uint8Array): Buffer[] {
   return row(opcode, count, () => body ?? Buffer.alloc(0));
 }
@@ -95,7 +95,7 @@ function gets(table: RoutingTable, count: number, elsewhere = false): Buffer[] {
   return row('GETK', count, (index) => all[index % KEYS] as Buffer);
 }
 
-/** Writes with the right attachments. */
+/** Returns a burst of writes with valid session attachments. */
 function writes(
   opcode: string,
   parts: Partial<bodies.WriteParts>,
@@ -158,31 +158,31 @@ const attacks: readonly Burst[] = [
   {
     name: 'burst-forwarded',
     does: 'gets of keys that other nodes have to answer',
-    refusals: ['KV_NO_QUORUM'], // the link to the primary may break
+    rejections: ['KV_NO_QUORUM'], // The link to the primary may break under the load.
     frames: async ({ requests }, table) => gets(table, requests, true),
   },
   {
     name: 'burst-puts',
     does: 'puts of 100 bytes',
-    refusals: ['KV_NO_SESSION'],
+    rejections: ['KV_NO_SESSION'],
     ...writes('PUTK', { payload: Buffer.alloc(100, 0x62), span: 5000 }),
   },
   {
     name: 'burst-locks',
     does: 'tries for locks that are held already',
-    refusals: NO_LOCK,
+    rejections: NO_LOCK,
     ...writes('LCKK', {}),
   },
   {
     name: 'burst-waits',
     does: 'endless waits for one lock, more than a session may have',
-    refusals: NO_LOCK,
+    rejections: NO_LOCK,
     ...writes('LCKK', { span: FOR_EVER }, 1),
   },
   {
     name: 'burst-permits',
     does: 'endless waits for the permits of one semaphore with the highest limit',
-    refusals: NO_LOCK,
+    rejections: NO_LOCK,
     ...writes('LCKK', { span: FOR_EVER, payload: bodies.permitsOf(1, PERMITS_MAX) }, 1),
   },
   {
@@ -221,7 +221,7 @@ const attacks: readonly Burst[] = [
   {
     name: 'burst-nonsense',
     does: 'opcodes that nobody knows, and bodies without their layout',
-    refusals: ['KV_UNKNOWN_OPCODE', 'KV_BAD_REQUEST', 'KV_BAD_KEY', 'KV_DEADLINE'],
+    rejections: ['KV_UNKNOWN_OPCODE', 'KV_BAD_REQUEST', 'KV_BAD_KEY', 'KV_DEADLINE'],
     frames: async ({ requests }) =>
       nonsense.flatMap((opcode) => same(opcode, Math.ceil(requests / nonsense.length), Buffer.alloc(9))),
   },
@@ -235,7 +235,7 @@ const attacks: readonly Burst[] = [
   {
     name: 'burst-transactions',
     does: 'transactions with 128 checks, 128 writes and nearly 1 MiB',
-    refusals: ['KV_NO_SESSION'],
+    rejections: ['KV_NO_SESSION'],
     areWrites: true,
     async frames(context, table, wire) {
       const [tag] = keysOf(table, 1, 'transaction ') as [string];
@@ -250,7 +250,7 @@ const attacks: readonly Burst[] = [
       const [tag] = keysOf(table, 1, 'multi-get ') as [string];
       const body = await largestTransaction(context, table, wire, tag, context.seconds * 1000 + 5000);
       const reply = await wire.request('ATOM', 1, body(1));
-      context.tally.expect(reply?.opcode === 'DONE' && reply.body[0] === 1, `ATOM received ${told(reply)}`);
+      context.tally.expect(reply?.opcode === 'DONE' && reply.body[0] === 1, `ATOM received ${describeReply(reply)}`);
       return same('MGET', Math.ceil(context.requests / 100), bodies.multiGet(operations(tag, AtomicKind.get)));
     },
   },

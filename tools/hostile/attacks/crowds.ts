@@ -2,12 +2,14 @@
  * Attacks that try to exhaust a node's resources with large numbers of connections, logins, unfinished uploads,
  * sessions or packets.
  */
+
 import { attach, frame, getk, keep, u32, upload } from '../../../test/helpers/bodies.ts';
-import { type Attack, onEach, patience, pause, sourceAddress, untilOver } from '../attack.ts';
+import { forEachItem, runLoops } from '../../load.ts';
+import { type Attack, patience, pause, sourceAddress, untilOver } from '../attack.ts';
 import { exchange } from '../exchange.ts';
 import { newSession, partitionsOf } from '../place.ts';
-import { codeIn, told, Wire } from '../wire.ts';
-import { silentStranger } from './garbage.ts';
+import { codeIn, describeReply, Wire } from '../wire.ts';
+import { silentConnection } from './garbage.ts';
 
 const NOTHING = Buffer.alloc(0);
 const PIECE = Buffer.alloc(64 * 1024, 0x73);
@@ -26,14 +28,14 @@ const heldConnections = (name: string, end: 'FIN' | 'RST'): Attack => ({
   async run({ connections, nodes, seconds, tally }) {
     const wires: Wire[] = [];
     const startMs = performance.now();
-    await onEach(numbers(connections), 16, async (number) => {
+    await runLoops({ loops: 16, count: connections }, async (number) => {
       await pause(startMs + number / CONNECTS_PER_MS - performance.now());
       tally.attempts += 1;
       try {
         wires.push((await Wire.login(nodes[0] as string, {}, { from: sourceAddress(number) })).wire);
         tally.answered += 1;
       } catch (error) {
-        // The node's own limit, which the honest clients have a part of, is an answer like any other.
+        // A rejection at the node's connection limit is valid. The well-behaved clients count towards that limit too.
         if (!(error as Error).message.includes('KV_OVERLOADED')) throw error;
         tally.refused += 1;
       }
@@ -61,11 +63,11 @@ const churn: Attack = {
     await untilOver(seconds, { atATime: 16, perSecond: 400 }, async (number) => {
       tally.attempts += 1;
       const { wire } = await Wire.login(nodes[0] as string, {}, { from: sourceAddress(number) });
-      const heard = await wire.request('GETK', 1, getk('churn'), patience.hangMs);
-      // A key of another node is forwarded: any answer will do.
-      // A node that slept past its leases closes the connections whose answers were already under way (R12).
-      if (heard === null && wire.closed) tally.dropped += 1;
-      else if (heard === null) tally.hung('no answer to a lone request');
+      const reply = await wire.request('GETK', 1, getk('churn'), patience.hangMs);
+      // Any reply is acceptable, because the request may be forwarded. A node that stalled beyond its leases may also
+      // close a connection whose reply was pending (R12).
+      if (reply === null && wire.closed) tally.dropped += 1;
+      else if (reply === null) tally.hung('no answer to a lone request');
       else tally.answered += 1;
       if (number % 2 === 0) wire.reset();
       else wire.destroy();
@@ -78,9 +80,9 @@ const manyStrangers: Attack = {
   does: '3,000 silent connections, while a client logs in again and again: it gets in',
   async run(context) {
     const { tally, nodes } = context;
-    const strangers = onEach(numbers(3000), 3000, async (number) => {
+    const strangers = runLoops({ loops: 3000, count: 3000 }, async (number) => {
       await pause(number);
-      await exchange(context, silentStranger());
+      await exchange(context, silentConnection());
     });
     await untilOver(3, { atATime: 1, perSecond: 20 }, async () => {
       tally.attempts += 1;
@@ -97,13 +99,13 @@ const uploadedUnnamed: Attack = {
   does: '200 clients announce 4 values of 64 MiB each, begin them, and never name them',
   async run({ nodes, seconds, tally }) {
     const wires: Wire[] = [];
-    await onEach(numbers(200), 8, async () => {
+    await runLoops({ loops: 8, count: 200 }, async () => {
       const { wire } = await Wire.login(nodes[0] as string);
       wires.push(wire);
       for (const number of [1, 2, 3, 4]) wire.send(frame('STGE', number, upload(number, VALUE_BYTES, 0, PIECE)));
       tally.attempts += 5;
       const tooMany = await wire.request('STGE', 9, upload(5, VALUE_BYTES, 0, PIECE), patience.hangMs);
-      tally.expect(OVERLOAD.includes(codeIn(tooMany)), `one upload more: ${told(tooMany)}`);
+      tally.expect(OVERLOAD.includes(codeIn(tooMany)), `one upload more: ${describeReply(tooMany)}`);
       if (tooMany !== null) tally.refused += 1;
     });
     await pause(seconds * 1000);
@@ -118,8 +120,8 @@ const endlessBodies: Attack = {
     const logins = await Promise.all(numbers(50).map(() => Wire.login(nodes[0] as string)));
     tally.attempts += logins.length;
     const head = Buffer.concat([u32(2 ** 24 - 1), Buffer.from('PUTK'), u32(1)]);
-    await onEach(logins.entries(), logins.length, async ([index, { wire }]) => {
-      // One announces a frame, the next a value in pieces.
+    await forEachItem([...logins.entries()], logins.length, async ([index, { wire }]) => {
+      // Even-numbered clients announce a single large frame, and the others upload a value in chunks.
       if (index % 2 === 0) wire.send(head);
       for (let sent = 0; sent < Math.max(2, seconds); sent += 1) {
         const piece = frame('STGE', sent + 1, upload(7, VALUE_BYTES, sent * PIECE.length, PIECE));
@@ -132,13 +134,13 @@ const endlessBodies: Attack = {
     });
     const { wire } = await Wire.login(nodes[0] as string);
     const pong = await wire.request('PING', 1, NOTHING, patience.hangMs);
-    tally.expect(pong?.opcode === 'PONG', `${told(pong)} instead of PONG afterwards`);
+    tally.expect(pong?.opcode === 'PONG', `${describeReply(pong)} instead of PONG afterwards`);
     wire.destroy();
   },
 };
 
 const SESSIONS_AT_ONCE = 1000;
-/** The longest there is: whoever wants to do harm asks for it. */
+/** The maximum lease, which makes a session occupy the node for as long as possible. */
 const LEASE_MS = 60_000;
 
 const manySessions: Attack = {
@@ -149,10 +151,10 @@ const manySessions: Attack = {
     const own = partitionsOf(welcome.table);
     const sessions: { readonly partition: number; readonly session: Buffer }[] = [];
     const accepted: number[] = [];
-    wire.onFrame = (heard): void => {
-      if (heard.opcode === 'DONE') accepted.push(heard.messageId);
+    wire.onFrame = (reply): void => {
+      if (reply.opcode === 'DONE') accepted.push(reply.messageId);
       else tally.refused += 1;
-      tally.expect(['DONE', ...OVERLOAD].includes(codeIn(heard)), `ATCH: ${told(heard)}`);
+      tally.expect(['DONE', ...OVERLOAD].includes(codeIn(reply)), `ATCH: ${describeReply(reply)}`);
     };
     await untilOver(seconds, { atATime: 1, perSecond: 20 }, async () => {
       const frames = numbers(SESSIONS_AT_ONCE).map(() => {
@@ -165,15 +167,15 @@ const manySessions: Attack = {
     });
     tally.answered += accepted.length;
     tally.notes.push(`${accepted.length} sessions at once`);
-    // What follows is measured without them.
+    // The sessions are closed, so that they do not affect the measurements of later attacks.
     wire.onFrame = (): void => undefined;
-    const farewells = accepted.map((index) => {
+    const closeFrames = accepted.map((index) => {
       const { partition, session } = sessions[index] as (typeof sessions)[number];
       return frame('CLOS', 1, keep(session, [partition]));
     });
     const before = wire.frames;
-    wire.send(Buffer.concat(farewells));
-    await wire.untilFrames(before + farewells.length, patience.hangMs);
+    wire.send(Buffer.concat(closeFrames));
+    await wire.untilFrames(before + closeFrames.length, patience.hangMs);
     wire.destroy();
   },
 };
@@ -189,10 +191,10 @@ const tinyPackets: Attack = {
     const request = frame('GETK', 1, getk('tiny'));
     const startMs = performance.now();
     for (let ms = 0; ms < seconds * 1000; ms = performance.now() - startMs) {
-      const isWhole = ms < seconds * 500;
-      for (const _ of isWhole ? numbers(8) : [0]) {
+      const isUnsplit = ms < seconds * 500;
+      for (const _ of isUnsplit ? numbers(8) : [0]) {
         tally.attempts += 1;
-        if (isWhole) wire.send(request);
+        if (isUnsplit) wire.send(request);
         else for (const at of request.keys()) wire.send(request.subarray(at, at + 1));
       }
       await pause(1);
@@ -200,7 +202,7 @@ const tinyPackets: Attack = {
     const isAnswered = (): boolean => tally.answered >= tally.attempts || wire.closed;
     if (!(await wire.until(isAnswered, patience.hangMs)))
       tally.hung(`${tally.attempts - tally.answered} tiny requests are not answered`);
-    tally.expect(!wire.closed, `dropped: ${told(wire.failure)}`);
+    tally.expect(!wire.closed, `dropped: ${describeReply(wire.failure)}`);
     wire.destroy();
   },
 };

@@ -16,19 +16,19 @@ import { randomBytes } from '../place.ts';
 import { hello } from '../wire.ts';
 
 const BAD_FRAME = ['KV_BAD_FRAME'];
-/** Of long messages those cuts are tried that lie in the head or at the end, and some between. */
+/** A message up to this size is truncated at every byte, and a longer one only near its ends and at intervals. */
 const EVERY_CUT_BYTES = 200;
 const HEAD_BYTES = 80;
 
 function cutsOf(bytes: Buffer): Buffer[] {
   const { length } = bytes;
-  const places = Array.from({ length: length - 1 }, (_, index) => index + 1);
+  const offsets = Array.from({ length: length - 1 }, (_, index) => index + 1);
   const isTried = (at: number): boolean =>
     length <= EVERY_CUT_BYTES || at <= HEAD_BYTES || at > length - 5 || at % 4099 === 0;
-  return places.filter(isTried).map((at) => bytes.subarray(0, at));
+  return offsets.filter(isTried).map((at) => bytes.subarray(0, at));
 }
 
-/** Every message cut at every byte; nothing of it may be answered. */
+/** Returns an exchange for each truncation of each message. The node must not reply to any of them. */
 async function allCuts(context: AttackContext, end: Exchange['end']): Promise<Exchange[]> {
   const messages = await conversation(context);
   return [
@@ -40,17 +40,17 @@ async function allCuts(context: AttackContext, end: Exchange['end']): Promise<Ex
   ];
 }
 
-/** Whoever has not logged in by then is gone. */
-const gone = (): Pick<Exchange, 'closesInMs' | 'allowed'> => ({
+/** Expects the node to close a connection that has not logged in within the login timeout. */
+const closesAtLoginTimeout = (): Pick<Exchange, 'closesInMs' | 'allowed'> => ({
   closesInMs: LOGIN_TIMEOUT_MS + patience.lateMs,
   allowed: ['KV_DEADLINE', 'CHAL', 'KV_BAD_FRAME', 'KV_BAD_REQUEST', 'KV_UNAUTHORIZED'],
 });
 
-export function silentStranger(): Exchange {
-  return { what: 'a silent stranger', ...gone() };
+export function silentConnection(): Exchange {
+  return { what: 'a silent stranger', ...closesAtLoginTimeout() };
 }
 
-/** A frame of this length: a body that fits it, where such a frame may be. */
+/** Returns a frame with this length field. It has a matching body only if the length is valid. */
 function sized(opcode: string, length: number, bytes: Buffer = Buffer.alloc(0)): Buffer {
   const fits = length >= 8 && length <= CLIENT_FRAME_LENGTH_MAX;
   const body = Buffer.concat([bytes, Buffer.alloc(fits ? length - 8 - bytes.length : 0)]);
@@ -60,7 +60,7 @@ function sized(opcode: string, length: number, bytes: Buffer = Buffer.alloc(0)):
 const overAnything = [FRAME_LENGTH_MAX - 1, FRAME_LENGTH_MAX, FRAME_LENGTH_MAX + 1, 2 ** 31 - 1, 2 ** 31, 2 ** 32 - 1];
 const ODD_BODY = 'KV_BAD_REQUEST|KV_BAD_KEY|KV_DEADLINE|KV_TOO_LARGE';
 
-/** Before the login (with a HELO that fills its frame) and after it. */
+/** The boundary values of the length field before and after the login, with the expected reply to each. */
 const lengths: readonly [as: 'stranger' | 'client', opcode: string, answer: string, lengths: readonly number[]][] = [
   ['stranger', 'HELO', 'KV_BAD_FRAME', [0, 1, 7, LOGIN_FRAME_LENGTH_MAX + 1, ...overAnything]],
   ['stranger', 'HELO', 'KV_BAD_REQUEST', [8, 9]],
@@ -99,10 +99,10 @@ const attacks: readonly ExchangeAttack[] = [
     does: 'valid conversations with one to eight bits flipped',
     async make(context) {
       const { random } = context;
-      const whole = Buffer.concat([HELO, ...(await conversation(context))]);
+      const intact = Buffer.concat([HELO, ...(await conversation(context))]);
       return () => {
-        const bytes = Buffer.from(whole);
-        // The pieces of the large value would take nearly all flips: every other row is flipped at its start.
+        const bytes = Buffer.from(intact);
+        // The large value would receive nearly all flips, so half of the attempts flip only bits near the start.
         const within = random.below(2) === 0 ? bytes.length : 1200;
         for (let flips = 1 + random.below(8); flips > 0; flips -= 1) {
           const at = random.below(within);
@@ -124,8 +124,8 @@ const attacks: readonly ExchangeAttack[] = [
     name: 'resets',
     does: 'a conversation, and RST at a random moment of it',
     async make(context) {
-      const whole = Buffer.concat([HELO, ...(await conversation(context))]);
-      const cut = (): Buffer => whole.subarray(0, context.random.below(whole.length));
+      const intact = Buffer.concat([HELO, ...(await conversation(context))]);
+      const cut = (): Buffer => intact.subarray(0, context.random.below(intact.length));
       return () => ({ what: 'a conversation and RST', bytes: cut(), end: 'RST' });
     },
   },
@@ -157,10 +157,10 @@ const attacks: readonly ExchangeAttack[] = [
     does: 'logins and proofs cut at every byte, then nothing more: gone when the time for the login is over',
     atATime: 200,
     make: async () => [
-      ...cutsOf(HELO).map((bytes): Exchange => ({ what: 'a login cut short', bytes, ...gone() })),
+      ...cutsOf(HELO).map((bytes): Exchange => ({ what: 'a login cut short', bytes, ...closesAtLoginTimeout() })),
       ...cutsOf(frame('PROV', 0, Buffer.alloc(32))).map((cut): Exchange => {
         const bytes = Buffer.concat([HELO, cut]);
-        return { what: 'a proof cut short', as: 'stranger to the secret', bytes, ...gone() };
+        return { what: 'a proof cut short', as: 'stranger to the secret', bytes, ...closesAtLoginTimeout() };
       }),
     ],
   },
@@ -168,14 +168,19 @@ const attacks: readonly ExchangeAttack[] = [
     name: 'strangers',
     does: '500 connections that say nothing: gone within the time for the login',
     atATime: 500,
-    make: async () => Array.from({ length: 500 }, silentStranger),
+    make: async () => Array.from({ length: 500 }, silentConnection),
   },
   {
     name: 'byte-a-second',
     does: 'logins that come a byte a second: gone within the time for the login all the same',
     atATime: 50,
     make: async () =>
-      Array.from({ length: 50 }, () => ({ what: 'a login a byte a second', bytes: HELO, isSlow: true, ...gone() })),
+      Array.from({ length: 50 }, () => ({
+        what: 'a login a byte a second',
+        bytes: HELO,
+        isSlow: true,
+        ...closesAtLoginTimeout(),
+      })),
   },
 ];
 

@@ -2,6 +2,7 @@
  * Attacks on a node's gossip protocol by unauthenticated senders, over UDP and TCP. The node must not reply to them,
  * and legitimate gossip writes must still propagate.
  */
+
 import { createSocket } from 'node:dgram';
 import { parseAddress } from '../../../src/base/address.ts';
 import type { Address } from '../../../src/base/ports.ts';
@@ -9,17 +10,18 @@ import type { Prng } from '../../../src/base/prng.ts';
 import { DATAGRAM_BYTES_MAX, GOSSIP_FIRST_BYTE } from '../../../src/gossip/core/limits.ts';
 import { GREETING_BYTES, Kind } from '../../../src/gossip/core/wire/handshake.ts';
 import { connect } from '../../../src/index.ts';
-import { type Attack, type AttackContext, onEach, patience, pause, untilOver } from '../attack.ts';
+import { runLoops } from '../../load.ts';
+import { type Attack, type AttackContext, patience, pause, untilOver } from '../attack.ts';
 import { randomBytes } from '../place.ts';
 import { Wire } from '../wire.ts';
 
 const LENGTHS = [1, 2, 29, GREETING_BYTES - 1, GREETING_BYTES, GREETING_BYTES, DATAGRAM_BYTES_MAX, 60_000];
 const KINDS = Object.values(Kind);
 const HEADER_BYTES = 29;
-/** The longest that a member waits for a greeting. */
+/** The longest time that a gossip member waits for a greeting. */
 const SILENCE_MS = 10_000;
 
-/** Half of them have a header whose numbers are in range, so that the node has to compute a hash to refuse them. */
+/** Returns a forged message. Half have a plausible header, so that the node must compute a hash to reject them. */
 function forged(random: Prng): Buffer {
   const length = LENGTHS[random.below(LENGTHS.length)] as number;
   const start = randomBytes(random, GREETING_BYTES);
@@ -30,7 +32,7 @@ function forged(random: Prng): Buffer {
 
 async function mustAllTakeWrite({ nodes, tally }: AttackContext): Promise<void> {
   await using kv = await connect(nodes, { connectTimeoutMs: patience.hangMs, timeoutMs: patience.hangMs });
-  // A quorum call is refused at once while a node that stood still counts as dead.
+  // A quorum write is rejected immediately while a stalled node counts as dead, so all members must be alive first.
   const living = async (): Promise<number> => (await kv.vine.members()).filter(({ state }) => state === 'alive').length;
   const untilMs = performance.now() + patience.hangMs;
   while ((await living()) < nodes.length && performance.now() < untilMs) await pause(100);
@@ -60,7 +62,7 @@ const connections: Attack = {
   does: '2,000 connections with a forged greeting, or a part of one and then silence',
   async run(context) {
     const { nodes, random, tally } = context;
-    await onEach(Array(2000).keys(), 2000, async (number) => {
+    await runLoops({ loops: 2000, count: 2000 }, async (number) => {
       await pause(number);
       const wire = await Wire.connect(nodes[0] as string);
       tally.attempts += 1;

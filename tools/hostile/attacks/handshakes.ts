@@ -8,24 +8,25 @@ import { CertificateAuthority } from '../../../src/io/tls/certificate-authority.
 import { LOGIN_TIMEOUT_MS } from '../../../src/protocol/limits.ts';
 import { clientHello } from '../../../test/helpers/tls.ts';
 import { Certificates } from '../../certificates.ts';
-import { type Attack, onEach, patience, pause, untilOver } from '../attack.ts';
+import { forEachItem, runLoops } from '../../load.ts';
+import { type Attack, patience, pause, untilOver } from '../attack.ts';
 import { randomBytes } from '../place.ts';
 import { codeIn, hello, Wire } from '../wire.ts';
 
-/** More than a node keeps without a login. */
+/** This exceeds the number of unauthenticated connections that a node allows. */
 const CROWD_MAX = 3000;
 
 const unfinished: Attack['run'] = async ({ connections, random, tally, nodes: [address = ''] }) => {
-  const whole = await clientHello();
+  const intact = await clientHello();
   const wires: Wire[] = [];
-  await onEach(Array.from({ length: Math.min(connections, CROWD_MAX) }), 50, async () => {
+  await runLoops({ loops: 50, count: Math.min(connections, CROWD_MAX) }, async () => {
     wires.push(await Wire.connect(address));
   });
-  await onEach(wires, wires.length, async (wire) => {
-    const cut = whole.subarray(0, 1 + random.below(whole.length - 1));
+  await forEachItem(wires, wires.length, async (wire) => {
+    const cut = intact.subarray(0, 1 + random.below(intact.length - 1));
     tally.attempts += 1;
-    wire.socket.removeAllListeners('data').resume(); // what comes back are no frames
-    wire.send([whole, cut, Buffer.concat([cut, randomBytes(random, 64)])][random.below(3)] as Buffer);
+    wire.socket.removeAllListeners('data').resume(); // The node replies with TLS records, not with frames.
+    wire.send([intact, cut, Buffer.concat([cut, randomBytes(random, 64)])][random.below(3)] as Buffer);
     if (await wire.untilClosed(LOGIN_TIMEOUT_MS + patience.lateMs)) tally.dropped += 1;
     else tally.hung('an unfinished handshake stays open');
     wire.destroy();
@@ -36,7 +37,7 @@ const refused: Attack['run'] = async ({ seconds, tally, nodes: [address = ''], a
   const authority = CertificateAuthority.open(folder as string);
   using foreign = new Certificates();
   const bad = [authority.client('expired', 0), foreign.authority.client('foreign', 1), authority.node(['other'], 1)];
-  await pause(1000); // the first is valid in the second that it was made in
+  await pause(1000); // The certificate named "expired" is still valid during its first second.
   await untilOver(seconds, { atATime: 10, perSecond: 50 }, async (number) => {
     const pair = bad[number % (bad.length + 1)];
     const tls = pair && { caFile: authority.cert, certFile: pair.cert, keyFile: pair.key };
@@ -54,9 +55,9 @@ const refused: Attack['run'] = async ({ seconds, tally, nodes: [address = ''], a
 
 async function plainLogin(address: string): Promise<string> {
   const wire = await Wire.connect(address);
-  const heard = await wire.request('HELO', 0, hello(), patience.hangMs);
+  const reply = await wire.request('HELO', 0, hello(), patience.hangMs);
   wire.destroy();
-  return codeIn(heard);
+  return codeIn(reply);
 }
 
 export const handshakes: readonly Attack[] = [

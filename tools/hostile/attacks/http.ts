@@ -2,14 +2,16 @@
  * Attacks on a node's HTTP API: incorrect lengths, header injection through keys, requests that never finish, and many
  * idle connections.
  */
+
 import { once } from 'node:events';
 import { RawHttp } from '../../../test/helpers/http.ts';
-import { type Attack, onEach, patience, pause, sourceAddress, type Tally, untilOver } from '../attack.ts';
+import { forEachItem, runLoops } from '../../load.ts';
+import { type Attack, patience, pause, sourceAddress, type Tally, untilOver } from '../attack.ts';
 
 const PUT = 'PUT /kv/hostile-http HTTP/1.1\r\nHost: localhost\r\n';
 const LAST = 'HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n';
 const MALFORMED = /^HTTP\/1.1 400 .*KV_BAD_REQUEST[^\n]*\n$/s;
-/** The longest that a node waits for a head or a body that drips. */
+/** The longest time that a node waits for slowly arriving headers or a body. */
 const SLOW_MS = 11_000;
 
 type Case = readonly [what: string, bytes: string, answer: RegExp];
@@ -35,17 +37,17 @@ const cases: readonly Case[] = [
   ['a foreign origin', `${PUT}Origin: null\r\n\r\n`, /^HTTP\/1.1 403 /],
 ];
 
-/** The node answers so, and closes. */
+/** Checks that the node sends the expected response and then closes the connection. */
 async function judge(tally: Tally, raw: RawHttp, [what, , answer]: Case, withinMs = patience.hangMs): Promise<void> {
   tally.attempts += 1;
   const timer = setTimeout(() => {
     tally.hung(what);
     raw.socket.destroy();
   }, withinMs);
-  const heard = await raw.closed;
+  const reply = await raw.closed;
   clearTimeout(timer);
-  tally.expect(answer.test(heard), `${what}: answered by ${JSON.stringify(heard.slice(0, 300))}`);
-  if (heard === '') tally.dropped += 1;
+  tally.expect(answer.test(reply), `${what}: answered by ${JSON.stringify(reply.slice(0, 300))}`);
+  if (reply === '') tally.dropped += 1;
   else tally.refused += 1;
 }
 
@@ -54,7 +56,7 @@ const malformed: Attack = {
   does: 'smuggled and wrong lengths, long heads, control characters in keys, foreign pages',
   async run({ nodes: [node = ''], seconds, tally }) {
     const attempt = (one: Case): Promise<void> => judge(tally, new RawHttp(node, one[1]), one);
-    await onEach(cases, 1, attempt);
+    await forEachItem(cases, 1, attempt);
     await untilOver(seconds, { atATime: 4, perSecond: 200 }, (number) => attempt(cases[number % cases.length] as Case));
     await attempt(nothingStored);
   },
@@ -64,7 +66,7 @@ const slow: Attack = {
   name: 'http-slow',
   does: '400 heads and bodies that come a byte a second',
   async run({ nodes: [node = ''], tally }) {
-    await onEach(Array(400).keys(), 400, async (number) => {
+    await runLoops({ loops: 400, count: 400 }, async (number) => {
       await pause(2 * number);
       const bytes = number % 2 === 0 ? `${PUT}X: ` : `${PUT}Content-Length: ${2 ** 26}\r\n\r\n`;
       const raw = new RawHttp(node, bytes);
@@ -81,7 +83,7 @@ const idle: Attack = {
   async run({ nodes: [node = ''], connections, seconds, tally }) {
     const held: RawHttp[] = [];
     const startMs = performance.now();
-    await onEach(Array(connections).keys(), 16, async (number) => {
+    await runLoops({ loops: 16, count: connections }, async (number) => {
       await pause(startMs + number - performance.now());
       const raw = new RawHttp(node, 'GET /kv/hostile-http HTTP/1.1\r\nHost: localhost\r\n\r\n', sourceAddress(number));
       held.push(raw);

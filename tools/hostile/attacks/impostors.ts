@@ -10,12 +10,12 @@ import { type Attack, type AttackContext, patience } from '../attack.ts';
 import { HELO } from '../conversation.ts';
 import { type Exchange, exchangeAttack } from '../exchange.ts';
 import { attachTo, keysOf, newSession, randomBytes } from '../place.ts';
-import { codeIn, type Heard, hello, told, Wire } from '../wire.ts';
+import { codeIn, describeReply, hello, type ReceivedFrame, Wire } from '../wire.ts';
 
 const ofClients =
   'HELO GETK PUTK PUTS DELK CASK INCR TTLK RATE ATOM MGET POLL UNPL LCKK ULKK CNCL WANT ATCH KEEP CLOS RNGE SCAN XPRT HASH STGE BTCH LOAD PING STAT TABL CLUS VINE';
 const everything = Object.keys(opcodes).filter((name) => /^[A-Z]{4}$/.test(name));
-/** Replies, and what nodes say to each other. */
+/** The opcodes that a client must not send: replies, and messages between nodes. */
 const notOfClients = everything.filter((name) => !ofClients.includes(name));
 
 const as = 'stranger to the secret';
@@ -43,7 +43,7 @@ const unauthenticated = exchangeAttack({
 
 type Prove = (secret: string, helloBody: Buffer, nonce: Buffer) => Buffer;
 
-/** As docs/reference/protocol.md has it, whatever the product makes of it. */
+/** Computes a proof as docs/reference/protocol.md specifies it, independently of keyval's implementation. */
 const prove =
   (side: string): Prove =>
   (secret, helloBody, nonce) =>
@@ -171,19 +171,19 @@ const peerFrames: Attack = {
       wire.send(frame('PING', 0x1000_0000));
       const first = await wire.next(patience.hangMs);
       const isRefused = codeIn(first) === 'KV_UNKNOWN_OPCODE';
-      // DROP has no answer by its nature.
-      tally.expect(isRefused || opcode === 'DROP', `${opcode} from a client: ${told(first)}`);
+      // DROP never receives a reply.
+      tally.expect(isRefused || opcode === 'DROP', `${opcode} from a client: ${describeReply(first)}`);
       if (isRefused) tally.refused += 1;
-      const last: Heard | null = isRefused ? await wire.next(patience.hangMs) : first;
-      tally.expect(last?.opcode === 'PONG', `${opcode}: ${told(last)} instead of PONG behind it`);
+      const last: ReceivedFrame | null = isRefused ? await wire.next(patience.hangMs) : first;
+      tally.expect(last?.opcode === 'PONG', `${opcode}: ${describeReply(last)} instead of PONG behind it`);
     }
     wire.destroy();
   },
 };
 
-/** Keys here, and as many that are handed on to other nodes. */
+/** The number of keys on the attacked node. The attack uses as many again that are forwarded to other nodes. */
 const KEYS = 16;
-/** The operations of an epoch in which others attach first. */
+/** The attack guesses this many attachment IDs from the start of an epoch, when other clients attach. */
 const GUESSES = 30n;
 const inTheNameOfOthers: readonly [opcode: string, parts: Partial<bodies.WriteParts>][] = [
   ['PUTK', { payload: 'stolen' }],
@@ -211,9 +211,9 @@ const guessedAttachments: Attack = {
         const id = tally.attempts;
         const [opcode, parts] = inTheNameOfOthers[id % inTheNameOfOthers.length] as [string, object];
         const body = bodies.write({ attachment, sequence: 1 + random.below(100), lowestUnanswered: 1, key, ...parts });
-        const heard = await wire.request(opcode, id, body, patience.hangMs);
-        if (heard?.opcode === 'FAIL') tally.refused += 1;
-        tally.expect(codeIn(heard) === 'KV_NO_SESSION', `${opcode} in the name of another: ${told(heard)}`);
+        const reply = await wire.request(opcode, id, body, patience.hangMs);
+        if (reply?.opcode === 'FAIL') tally.refused += 1;
+        tally.expect(codeIn(reply) === 'KV_NO_SESSION', `${opcode} in the name of another: ${describeReply(reply)}`);
       }
     }
     wire.destroy();

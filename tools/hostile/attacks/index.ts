@@ -12,7 +12,7 @@ import { neverRead } from './never-read.ts';
 import { users } from './users.ts';
 import { watchers } from './watchers.ts';
 
-/** What the others are to be compared with. */
+/** This attack does nothing, and provides the baseline for the others. */
 const calm: Attack = { name: 'calm', does: 'nothing', run: ({ seconds }) => pause(seconds * 1000) };
 
 export const attacks: readonly Attack[] = [

@@ -14,10 +14,10 @@ import { type Attack, type AttackContext, pause } from '../attack.ts';
 
 const LOAD = { nodes: 3, rate: 200, keys: 100, loops: 100 } as const;
 const DELAY_MS_MAX = 200;
-/** How long a cluster may take to be whole again when nobody tampers any more. */
+/** The time within which the cluster must recover after the tampering has stopped. */
 const HEAL_MS = 20_000;
-/** What a client may be told while links are tampered with. */
-const inOrder =
+/** The error codes that a client may receive during the tampering. */
+const ALLOWED_CODES =
   'KV_NO_QUORUM KV_AMBIGUOUS KV_DEADLINE KV_OVERLOADED KV_LOCK_LOST KV_LOCK_BUSY KV_NO_SESSION KV_UNREACHABLE';
 
 export const tamperedLinks: Attack = {
@@ -27,7 +27,7 @@ export const tamperedLinks: Attack = {
   run: (context) => tamperWith(context, tamperings),
 };
 
-/** One cluster, and one way of tampering after the other. */
+/** Starts one cluster, and applies each tampering mode to it in turn. */
 export async function tamperWith(context: AttackContext, modes: readonly Tampering[]): Promise<void> {
   const { port, random, tally } = context;
   const folder = await mkdtemp(join(tmpdir(), 'keyval-hostile-'));
@@ -50,18 +50,18 @@ async function oneMode({ tally, seconds }: AttackContext, scene: Scene, mode: Ta
   tally.attempts += await relays.tamper(null);
   await relays.heal();
   const startMs = performance.now();
-  const obstacle = await scene.untilWhole(HEAL_MS);
+  const reason = await scene.untilWhole(HEAL_MS);
   const { operations, errors } = await load.figures();
   const recorded = await load.rest();
   const healedMs = Math.round(performance.now() - startMs);
-  if (obstacle !== null) tally.hung(`${mode}: not whole ${HEAL_MS} ms after the end: ${obstacle}`);
+  if (reason !== null) tally.hung(`${mode}: not whole ${HEAL_MS} ms after the end: ${reason}`);
   const wrong = loadFailures(recorded, await judgeHistories(recorded.histories));
   for (const text of wrong) tally.failed(`${mode}: ${text}`);
   tally.answered += operations;
   for (const { code, count, message } of errors) {
     tally.refused += count;
-    tally.expect(inOrder.includes(code), `${mode}: a client was told ${code}: ${message}`);
+    tally.expect(ALLOWED_CODES.includes(code), `${mode}: a client was told ${code}: ${message}`);
   }
-  const told = errors.map(({ code, count }) => `${count} ${code}`).join(', ') || 'no error';
-  tally.notes.push(`${mode}: ${operations} operations, ${told}; all read again after ${healedMs} ms`);
+  const errorCounts = errors.map(({ code, count }) => `${count} ${code}`).join(', ') || 'no error';
+  tally.notes.push(`${mode}: ${operations} operations, ${errorCounts}; all read again after ${healedMs} ms`);
 }

@@ -8,19 +8,19 @@ import { frame, getk, range, scan } from '../../../test/helpers/bodies.ts';
 import { partitionOfKey } from '../../chaos/watch.ts';
 import { type Attack, type AttackContext, patience, pause } from '../attack.ts';
 import { keysOf } from '../place.ts';
-import { told, Wire } from '../wire.ts';
+import { describeReply, Wire } from '../wire.ts';
 
 const INLINE_BYTES = 64 * 1024;
 const LARGE_BYTES = 8 * 1024 * 1024;
-/** Asked for in one go on each connection. */
+/** The number of requests that each connection sends in one write. */
 const GETS = 20_000;
 const CONNECTIONS = 8;
 const NOTHING = Buffer.alloc(0);
 
 interface Asking extends Pick<Attack, 'name' | 'does'> {
-  /** Of the value that is asked for. */
+  /** The size of the requested value. */
   readonly bytes?: number;
-  /** What each connection sends. */
+  /** Returns the bytes that each connection sends. */
   asked(key: string, partitions: number): Buffer;
   readonly readsEveryMs?: number;
 }
@@ -33,7 +33,7 @@ function gets(count: number, key: string): Buffer {
   return many(count, (id) => frame('GETK', id, getk(key)));
 }
 
-/** Several connections ask and read nothing, or hardly anything; others are served all the same. */
+/** Several connections send requests and read few or no replies. The node must keep serving other clients. */
 function askingAttack({ name, does, bytes = INLINE_BYTES, asked, readsEveryMs }: Asking): Attack {
   const run = async (context: AttackContext): Promise<void> => {
     const { tally, nodes, seconds } = context;
@@ -61,7 +61,7 @@ interface Stored extends AsyncDisposable {
   readonly partitions: number;
 }
 
-/** A value at the node under attack. */
+/** Stores a value of the given size on the attacked node, and deletes it on disposal. */
 async function store(address: string, bytes: number): Promise<Stored> {
   const { wire, welcome } = await Wire.login(address);
   wire.destroy();
@@ -118,7 +118,7 @@ const asking: readonly Asking[] = [
   },
 ];
 
-/** Whoever takes nothing, and whoever does not finish a frame, is dropped after this. */
+/** After this time, a node closes a connection that reads nothing or has not completed a frame. */
 const STUCK_MS = 30_000;
 
 const stuckPeers: Attack = {
@@ -134,7 +134,7 @@ const stuckPeers: Attack = {
     for (const [index, wire] of wires.entries()) wire.send(index % 2 === 0 ? gets(1000, stored.key) : unfinished);
     tally.attempts += wires.length;
     const startMs = performance.now();
-    // One that reads nothing does not hear that it is closed: the node is asked how many it has.
+    // A socket that does not read cannot see that it was closed, so the attack queries the node's connection count.
     let left = wires.length;
     while (left > 0 && performance.now() - startMs < STUCK_MS + 2 * patience.lateMs) {
       await pause(500);
@@ -148,9 +148,9 @@ const stuckPeers: Attack = {
 };
 
 async function clientsOf(wire: Wire): Promise<number> {
-  const heard = await wire.request('STAT', 1, NOTHING, patience.hangMs);
-  if (heard?.opcode !== 'STAD') throw new Error(`STAT was answered by ${told(heard)}`);
-  return (JSON.parse(heard.body.toString()) as { connections: number }).connections;
+  const reply = await wire.request('STAT', 1, NOTHING, patience.hangMs);
+  if (reply?.opcode !== 'STAD') throw new Error(`STAT was answered by ${describeReply(reply)}`);
+  return (JSON.parse(reply.body.toString()) as { connections: number }).connections;
 }
 
 export const neverRead: readonly Attack[] = [stuckPeers, ...asking.map(askingAttack)];

@@ -2,13 +2,15 @@
  * Attacks on a node with user accounts: password guessing, requests beyond a user's permissions, and a corrupted users
  * file.
  */
+
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import type { UserEntry } from '../../../src/node/access/users-document.ts';
 import * as opcodes from '../../../src/protocol/opcode.ts';
 import * as bodies from '../../../test/helpers/bodies.ts';
 import { RawHttp } from '../../../test/helpers/http.ts';
 import { PASSWORD, userHello, userProof } from '../../../test/helpers/users.ts';
-import { type Attack, onEach, patience, pause, untilOver } from '../attack.ts';
+import { runLoops } from '../../load.ts';
+import { type Attack, patience, pause, untilOver } from '../attack.ts';
 import { randomBytes } from '../place.ts';
 import { codeIn, Wire } from '../wire.ts';
 
@@ -17,7 +19,7 @@ const GUESSER = '127.0.1.201';
 const HONEST = '127.0.1.202';
 const HTTP_GUESSER = '127.0.1.203';
 
-/** Without `proof` the right one is given. */
+/** Logs in as a user, with the correct proof unless `proof` is given. */
 async function login(
   address: string,
   name: string,
@@ -46,7 +48,7 @@ const guesses: Attack = {
       if (answer === 'KV_OVERLOADED') limited += 1;
       else tally.expect(answer === 'KV_UNAUTHORIZED', `a guess was answered by ${answer}`);
     };
-    await onEach(Array.from({ length: 100 }).keys(), 8, guess);
+    await runLoops({ loops: 8, count: 100 }, guess);
     await untilOver(seconds, { atATime: 8, perSecond: 200 }, guess);
     const { wire, answer } = await login(guarded, TENANT.name, HONEST);
     wire.destroy();
@@ -56,7 +58,7 @@ const guesses: Attack = {
   },
 };
 
-/** Answered whatever their body is, or not at all. */
+/** These opcodes need no permission: the node either accepts any body or does not reply. */
 const HARMLESS = ['PING', 'TABL', 'DROP', 'UNPL', 'STGE', 'LOAD'];
 
 const trespass: Attack = {
@@ -66,7 +68,7 @@ const trespass: Attack = {
   async run({ guarded, tally }) {
     const { wire } = await login(guarded, TENANT.name, HONEST);
     const key = 'other/key';
-    const whole = [
+    const intact = [
       bodies.getk(key),
       bodies.scan({ partition: 0, prefix: key }),
       bodies.range({ partitions: [0], prefix: key }),
@@ -74,7 +76,7 @@ const trespass: Attack = {
       bodies.multiGet([[4, key]]),
       bodies.poll({ range: key, flags: 7, positions: [[0, 0n]], waitMs: bodies.PLENTY_MS }),
     ];
-    const cuts = whole.flatMap((body) => Array.from(body, (_, at) => body.subarray(0, at + 1)));
+    const cuts = intact.flatMap((body) => Array.from(body, (_, at) => body.subarray(0, at + 1)));
     for (const opcode of Object.keys(opcodes).filter((name) => /^[A-Z]{4}$/.test(name) && !HARMLESS.includes(name))) {
       for (const body of cuts) {
         tally.attempts += 1;
@@ -107,7 +109,7 @@ const httpGuesses: Attack = {
       if (status === '429' || status === '401') tally.refused += 1;
       else tally.failed(`a guess was answered by ${status}`);
     };
-    await onEach(Array(32).keys(), 32, guess);
+    await runLoops({ loops: 32, count: 32 }, guess);
     await untilOver(seconds, { atATime: 8, perSecond: 200 }, guess);
     tally.expect((await statusFor(PASSWORD, HONEST)) === '200', 'the user is locked out');
     tally.expect(limited > 0, 'guesses are not limited');
@@ -121,7 +123,7 @@ const spoiledFile: Attack = {
   isAtGuarded: true,
   async run({ guarded, usersFile, guardedLog, random, tally }) {
     const good = readFileSync(usersFile, 'utf8');
-    const refusals = (): number => readFileSync(guardedLog, 'utf8').split('users file refused').length;
+    const rejections = (): number => readFileSync(guardedLog, 'utf8').split('users file refused').length;
     const spoilers = {
       'half written': () => writeFileSync(usersFile, good.slice(0, good.length / 2)),
       'with a mistake': () => writeFileSync(usersFile, good.replace('"read"', '"raed"')),
@@ -129,12 +131,12 @@ const spoiledFile: Attack = {
       'that is gone': () => rmSync(usersFile),
     };
     for (const [what, spoil] of Object.entries(spoilers)) {
-      const before = refusals();
+      const before = rejections();
       const untilMs = performance.now() + patience.hangMs;
       tally.attempts += 1;
       spoil();
-      while (refusals() === before && performance.now() < untilMs) await pause(50);
-      if (refusals() > before) tally.refused += 1;
+      while (rejections() === before && performance.now() < untilMs) await pause(50);
+      if (rejections() > before) tally.refused += 1;
       else tally.failed(`the log says nothing of a file ${what}`);
       const { wire, answer } = await login(guarded, TENANT.name, HONEST);
       wire.destroy();

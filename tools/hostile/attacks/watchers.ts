@@ -7,7 +7,7 @@ import { firstPoll, frame, poll } from '../../../test/helpers/bodies.ts';
 import { partitionOfKey } from '../../chaos/watch.ts';
 import { type Attack, type AttackContext, patience, untilOver } from '../attack.ts';
 import { keysOf, partitionsOf } from '../place.ts';
-import { codeIn, told, Wire } from '../wire.ts';
+import { codeIn, describeReply, Wire } from '../wire.ts';
 
 const CONNECTIONS = 8;
 const WRITES_PER_SECOND = 50;
@@ -25,7 +25,8 @@ async function pollFromNow(wire: Wire, table: RoutingTable, key: string): Promis
   const untilMs = performance.now() + patience.hangMs;
   for (;;) {
     const reply = await wire.request('POLL', 1, poll({ range: key, flags: 4, positions: [[partition, 0n]] }));
-    if (reply?.opcode !== 'PLLD' || performance.now() > untilMs) throw new Error(`POLL received ${told(reply)}`);
+    if (reply?.opcode !== 'PLLD' || performance.now() > untilMs)
+      throw new Error(`POLL received ${describeReply(reply)}`);
     if (reply.body[POLLED_SECTIONS + SECTION_STATUS] !== PollStatus.ok) continue;
     const head = reply.body.readBigUInt64BE(POLLED_SECTIONS + SECTION_HEAD);
     return poll({ range: key, flags: 1, cluster: reply.body.readUInt32BE(0), positions: [[partition, head]] });
@@ -76,7 +77,7 @@ const manyRanges: Attack = {
     const count = Math.min(RANGES_MAX, requests);
     wire.onFrame = (reply): void => {
       tally[reply.opcode === 'FAIL' ? 'refused' : 'answered'] += 1;
-      tally.expect(['PLLD', ...LIMITS].includes(codeIn(reply)), `a poll received ${told(reply)}`);
+      tally.expect(['PLLD', ...LIMITS].includes(codeIn(reply)), `a poll received ${describeReply(reply)}`);
     };
     await untilOver(seconds, { atATime: 1, perSecond: 20 }, async (burst) => {
       const expected = wire.frames + count;

@@ -8,7 +8,7 @@ import { setImmediate as turn } from 'node:timers/promises';
 export interface Pauses {
   readonly seconds: number;
   readonly count: number;
-  /** 0 when there was none. */
+  /** The median pause, or 0 if there were no pauses. */
   readonly medianMs: number;
   readonly maxMs: number;
   readonly totalMs: number;
@@ -31,7 +31,7 @@ export class GcWatch {
     this.#beginMs = performance.now();
   }
 
-  /** The pauses since `begin`. */
+  /** Returns the statistics of the pauses since the call of `begin`. */
   async end(): Promise<Pauses> {
     const endMs = performance.now();
     await turn();
@@ -50,7 +50,7 @@ export class GcWatch {
   }
 }
 
-/** What one collection finds to be garbage may have kept other things; after a few nothing changes any more. */
+/** One garbage collection can make further objects unreachable, so several run before memory is measured. */
 const ROUNDS = 4;
 
 export interface Usage {
@@ -59,10 +59,10 @@ export interface Usage {
   readonly residentBytes: number;
 }
 
-/** Options that `settledUsage` needs. The engine would give up idle code, some MB, in the middle of a measurement. */
+/** The Node.js options for `settledUsage`. Flushing unused bytecode would free several MB during a measurement. */
 export const settlingArgs: readonly string[] = ['--expose-gc', '--no-flush-bytecode'];
 
-/** With nothing in it that could be collected. */
+/** Collects all garbage, and returns the memory usage of this process. */
 export async function settledUsage(): Promise<Usage> {
   for (let round = 0; round < ROUNDS; round++) {
     globalThis.gc?.();

@@ -7,7 +7,7 @@ import { type Keyspace, TableKeyspace } from '../keyspace.ts';
 import { GcWatch, settledUsage } from './gc-watch.ts';
 import type { Subject, TableParts } from './subject.ts';
 
-/** Operations of the mix between two looks at the clock. */
+/** The mixed workload reads the clock once per this many operations. */
 const BATCH = 1000;
 
 export function inProcess(keyspace: Keyspace): Subject {
@@ -54,7 +54,7 @@ function partsOf({ arena, indexBytes }: TableKeyspace, keys: number): TableParts
   return { data, blocks, index: indexBytes, chunks: arena.reservedBytes - arena.usedBytes };
 }
 
-/** Numbers below `keys`, the same at every run. */
+/** Returns a generator of reproducible pseudo-random numbers below `keys`. */
 export function scatteredKeys(keys: number): () => number {
   let state = 1;
   return () => {

@@ -7,6 +7,7 @@ import { performance } from 'node:perf_hooks';
 import { setTimeout as delay } from 'node:timers/promises';
 import { connect } from '../../../../src/index.ts';
 import { startBuiltCluster } from '../../../cluster/cluster.ts';
+import { runLoops } from '../../../load.ts';
 import { RedisServer } from '../../../redis.ts';
 import { KEY_BYTES, VALUE_BYTES, writeKey } from '../data.ts';
 import { type Pauses, settlingArgs, type Usage } from './gc-watch.ts';
@@ -14,13 +15,13 @@ import { scatteredKeys } from './in-process.ts';
 import type { Subject } from './subject.ts';
 
 const PORT = 27_100;
-/** Requests under way while it is filled, and in the mix. */
+/** The numbers of requests in flight while the server is filled, and in the mixed workload. */
 const FILL_LOOPS = 512;
 const MIX_LOOPS = 64;
-/** Put before the first look, over and over, so that what a node has once, however many keys it holds, does not count. */
+/** These keys are written repeatedly before the baseline is taken, so that a node's fixed allocations are excluded. */
 const WARM_UP_KEYS = 1024;
 const WARM_UP_PUTS: number = 16 * WARM_UP_KEYS;
-/** redis-server looks at its own memory ten times a second, and moves to a larger table bit by bit. */
+/** The interval between memory readings. Redis updates its statistics every 100 ms and rehashes incrementally. */
 const LOOK_MS = 300;
 const SETTLED_BYTES = 4096;
 
@@ -38,7 +39,9 @@ export async function node(stack: AsyncDisposableStack): Promise<Subject> {
   const client = stack.use(await connect(cluster.endpoints, { timeoutMs: 60_000 }));
   const [process] = cluster.nodes as [(typeof cluster.nodes)[number]];
   const last = 2 ** 32 - 1;
-  await each(WARM_UP_PUTS, (i) => client.put(keyOf(last - (i % WARM_UP_KEYS)), valueFor(i)));
+  await runLoops({ loops: FILL_LOOPS, count: WARM_UP_PUTS }, (i) =>
+    client.put(keyOf(last - (i % WARM_UP_KEYS)), valueFor(i)),
+  );
   return {
     ...through(client),
     usage: () => process.ask<Usage>('memory'),
@@ -65,10 +68,10 @@ export async function redis(stack: AsyncDisposableStack): Promise<Subject> {
 
 function through(client: Client): Pick<Subject, 'fill' | 'mix'> {
   return {
-    /** The longest time from a request to its answer, many being under way. */
+    /** Returns the longest latency of a put, with many puts in flight. */
     fill: async (keys) => {
       let longestMs = 0;
-      await each(keys, async (index) => {
+      await runLoops({ loops: FILL_LOOPS, count: keys }, async (index) => {
         const beginMs = performance.now();
         await client.put(keyOf(index), valueFor(index));
         longestMs = Math.max(longestMs, performance.now() - beginMs);
@@ -76,30 +79,16 @@ function through(client: Client): Pick<Subject, 'fill' | 'mix'> {
       return longestMs;
     },
     mix: async (keys, seconds) => {
-      const endMs = performance.now() + seconds * 1000;
       const next = scatteredKeys(keys);
-      let operations = 0;
-      const loop = async (): Promise<void> => {
-        do {
-          const index = next();
-          const value = await client.get(keyOf(index));
-          if (value !== valueFor(index)) throw new Error('a wrong value');
-          await client.put(keyOf(index), value);
-          operations += 2;
-        } while (performance.now() < endMs);
-      };
-      await Promise.all(Array.from({ length: MIX_LOOPS }, loop));
-      return operations;
+      const pairs = await runLoops({ loops: MIX_LOOPS, durationMs: seconds * 1000 }, async () => {
+        const index = next();
+        const value = await client.get(keyOf(index));
+        if (value !== valueFor(index)) throw new Error('a wrong value');
+        await client.put(keyOf(index), value);
+      });
+      return 2 * pairs;
     },
   };
-}
-
-async function each(count: number, work: (index: number) => Promise<unknown>): Promise<void> {
-  let next = 0;
-  const loop = async (): Promise<void> => {
-    for (let index = next++; index < count; index = next++) await work(index);
-  };
-  await Promise.all(Array.from({ length: FILL_LOOPS }, loop));
 }
 
 function keyOf(index: number): string {
@@ -108,7 +97,7 @@ function keyOf(index: number): string {
   return key.toString('latin1');
 }
 
-/** 64 letters: the number, as it is written to the tables, in hexadecimal digits. */
+/** Returns a 64-character value that repeats `index` in hexadecimal. */
 function valueFor(index: number): string {
   const value = Buffer.alloc(VALUE_BYTES / 2);
   for (let at = 0; at < value.length; at += 4) value.writeUInt32BE(index, at);

@@ -6,30 +6,30 @@ import type { Pauses, Usage } from './gc-watch.ts';
 
 export interface Subject {
   usage(): Promise<Usage>;
-  /** Null where there is no garbage collector. */
+  /** Records garbage collection pauses. It is null for a subject without a garbage collector. */
   readonly pauses: { begin(): unknown; end(): Promise<Pauses> } | null;
-  /** Gives the longest put, milliseconds; null: not known. */
+  /** Stores the keys. Returns the duration of the longest put in milliseconds, or null if it is unknown. */
   fill(keys: number): Promise<number | null>;
-  /** Gets and puts in turn on keys in scattered order; gives how many there were. */
+  /** Alternates gets and puts on keys in pseudo-random order, and returns the number of operations. */
   mix(keys: number, seconds: number): Promise<number>;
-  /** Where the bytes of the tables are. */
+  /** Returns a breakdown of the key tables' memory. */
   parts?(keys: number): TableParts;
 }
 
-/** Bytes. */
+/** A breakdown of the key tables' memory, in bytes. */
 export interface TableParts {
-  /** Of 16-byte keys and 64-byte values alone. */
+  /** The keys and values themselves. */
   readonly data: number;
-  /** Besides, in blocks in use: lengths, revision, rounding up to a size class. */
+  /** The overhead in allocated blocks: lengths, revisions and rounding up to a size class. */
   readonly blocks: number;
-  /** Buckets and refs of the indexes. */
+  /** The hash tables and ordered indexes. */
   readonly index: number;
-  /** Of chunks, not in use: blocks to come, and the bits. */
+  /** The rest of the arena's chunks: free blocks and allocation bitmaps. */
   readonly chunks: number;
 }
 
 export interface MemoryFigures {
-  /** What the keys added, bytes: as the process counts, of these on the heap, and as the system counts. */
+  /** The memory that the keys added: heap plus buffers, heap alone, and resident memory. */
   readonly usedBytes: number;
   readonly heapBytes: number;
   readonly residentBytes: number;

@@ -13,7 +13,7 @@ import { check, type HotPath } from './path.ts';
 const FRAMES = 1000;
 const BODY_BYTES = READ_KEY + KEY_BYTES;
 const FRAME_BYTES = FRAME_HEADER_BYTES + BODY_BYTES;
-/** No multiple of a frame's size: each piece cuts a frame, each at another place. */
+/** This is not a multiple of the frame size, so each chunk boundary splits a frame at a different offset. */
 const PIECE_BYTES = 1001;
 
 export function decoderPaths(): HotPath[] {

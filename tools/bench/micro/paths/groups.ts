@@ -22,7 +22,7 @@ const makers: Readonly<Record<PathGroup, (keys: number) => HotPath[]>> = {
 
 export const pathGroups: readonly PathGroup[] = Object.keys(makers) as PathGroup[];
 
-/** @param keys in the tables of the paths that have one */
+/** Returns the benchmarks of a group. Those that use a key table fill it with `keys` keys. */
 export function pathsOf(group: PathGroup, keys: number): HotPath[] {
   return makers[group](keys);
 }

@@ -18,7 +18,7 @@ export function hashSlotPaths(): HotPath[] {
   ];
 }
 
-/** What counts stands in `[from, to)` of each key. */
+/** Returns a benchmark of `hashSlot`, which is expected to hash the bytes `[from, to)` of each key. */
 function hashing(keys: Uint8Array, from: number, to: number): () => void {
   let expected = 0;
   for (let at = 0; at < keys.length; at += KEY_BYTES) expected += plainCrc(keys.subarray(at + from, at + to)) % SLOTS;
@@ -29,7 +29,7 @@ function hashing(keys: Uint8Array, from: number, to: number): () => void {
   };
 }
 
-/** CRC16/XMODEM bit by bit, from its definition. */
+/** Computes CRC16/XMODEM bit by bit, as an independent reference for the expected slots. */
 function plainCrc(bytes: Uint8Array): number {
   let crc = 0;
   for (const byte of bytes) {

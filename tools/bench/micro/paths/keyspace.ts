@@ -8,14 +8,14 @@ import { KEY_BYTES, scattered, VALUE_BYTES, writeKey, writeValue } from '../data
 import type { Keyspace } from '../keyspace.ts';
 import { check, type HotPath } from './path.ts';
 
-/** Operations of one call. */
+/** The number of operations in one timed call. */
 const WINDOW = 1000;
 const WINDOWS = 64;
 
 export function keyspacePaths(name: string, keyspace: Keyspace, keys: number): HotPath[] {
   fill(keyspace, keys);
   const known = new Sample(keyspace, scattered(WINDOW * WINDOWS, keys));
-  const strange = new Sample(
+  const absent = new Sample(
     keyspace,
     known.indexes.map((index) => index + keys),
   );
@@ -35,14 +35,14 @@ export function keyspacePaths(name: string, keyspace: Keyspace, keys: number): H
     path('get…', known, (i) => {
       return keyspace.get(known.keys, i * KEY_BYTES, value) && readU32(value, VALUE_BYTES - 4) === known.indexes[i];
     }),
-    path('get…, none there', strange, (i) => !keyspace.get(strange.keys, i * KEY_BYTES, value)),
+    path('get…, none there', absent, (i) => !keyspace.get(absent.keys, i * KEY_BYTES, value)),
     path('put…, over another value', known, (i) => {
       keyspace.put(known.keys, i * KEY_BYTES, known.values, i * VALUE_BYTES);
       return true;
     }),
-    path('put of a new key, and delete…', strange, (i) => {
-      keyspace.put(strange.keys, i * KEY_BYTES, strange.values, i * VALUE_BYTES);
-      return keyspace.remove(strange.keys, i * KEY_BYTES);
+    path('put of a new key, and delete…', absent, (i) => {
+      keyspace.put(absent.keys, i * KEY_BYTES, absent.values, i * VALUE_BYTES);
+      return keyspace.remove(absent.keys, i * KEY_BYTES);
     }),
   ];
 }
@@ -58,7 +58,7 @@ export function fill(keyspace: Keyspace, keys: number): void {
   check(keyspace.size, keys, 'keys stored');
 }
 
-/** Keys and their values; each call takes the next part of them. */
+/** Precomputed keys and values. Each timed call uses the next window of them. */
 class Sample {
   readonly indexes: Uint32Array;
   readonly keys: Uint8Array;

@@ -6,7 +6,7 @@ import { KEY_BYTES, keysOf, scattered } from '../data.ts';
 import { check, type HotPath } from './path.ts';
 
 const LOCKS = 1000;
-/** Clients that queue for one lock. */
+/** The number of clients that wait for the contended lock. */
 const WAITERS = 8;
 const ROUNDS = 100;
 
@@ -17,7 +17,7 @@ export function lockTablePaths(): HotPath[] {
   ];
 }
 
-/** Half of the locks are held all the time. */
+/** Acquires and releases uncontended locks in a table in which as many other locks stay held. */
 function free(): () => void {
   const table = new LockTable(new Arena());
   const keys = keysOf(scattered(2 * LOCKS, 2 ** 31));

@@ -6,15 +6,15 @@ import { Bench } from 'tinybench';
 
 export interface HotPath {
   readonly name: string;
-  /** Operations in one call of `run`. */
+  /** The number of operations in one call of `run`. */
   readonly operations: number;
-  /** @throws Error when what came out is wrong; that also keeps the engine from leaving the work out */
+  /** Throws if a result is wrong. Checking the results also prevents V8 from optimizing the work away. */
   run(): void;
 }
 
 export interface PathFigure {
   readonly name: string;
-  /** Median of one operation, nanoseconds. */
+  /** The median time per operation, in nanoseconds. */
   readonly nanos: number;
 }
 
@@ -22,10 +22,10 @@ export function check(actual: number, expected: number, what: string): void {
   if (actual !== expected) throw new Error(`${what}: ${actual}, not ${expected}`);
 }
 
-/** However short the time. */
+/** The minimum numbers of iterations, which apply even if the measurement time is very short. */
 const LEAST = { iterations: 5, warmupIterations: 2 };
 
-/** Warming up takes half of `seconds` besides. */
+/** Times a hot path for `seconds`, after a warm-up of half that time. */
 export async function measurePath(path: HotPath, seconds: number): Promise<PathFigure> {
   const bench = new Bench({ time: seconds * 1000, warmupTime: seconds * 500, ...LEAST, throws: true });
   bench.add(path.name, () => path.run(), { async: false });
