@@ -1,11 +1,12 @@
 /** Starts a temporary three-member etcd cluster and its client, for comparison benchmarks. */
+
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
 import { Etcd3 } from 'etcd3';
 import { reservePort } from './reserve-port.ts';
+import { poll } from './until.ts';
 
 const MEMBERS = 3;
 const START_TIMEOUT_MS = 60_000;
@@ -97,12 +98,12 @@ function isRunning(child: ChildProcess): boolean {
 
 /** Returns the leader, or null if a member exits or no leader is elected in time. */
 async function findLeader(members: readonly Member[], processes: readonly ChildProcess[]): Promise<Member | null> {
-  const deadline = performance.now() + START_TIMEOUT_MS;
-  while (performance.now() < deadline && processes.every(isRunning)) {
+  const look = async (): Promise<Member | null> => {
     for (const member of members) if (await isLeader(member)) return member;
-    await delay(POLL_MS);
-  }
-  return null;
+    return null;
+  };
+  const isOver = (leader: Member | null): boolean => leader !== null || !processes.every(isRunning);
+  return await poll(look, isOver, { timeoutMs: START_TIMEOUT_MS, intervalMs: POLL_MS });
 }
 
 async function isLeader({ clientUrl }: Member): Promise<boolean> {

@@ -20,6 +20,11 @@ export function medianOf(values: readonly number[]): number {
   return spreadOf(values).median;
 }
 
+/** Divides each figure by that of the same round, so that a temporary slowdown of the machine affects both sides. */
+export function ratiosOf(figures: readonly number[], references: readonly number[]): number[] {
+  return figures.map((figure, round) => figure / (references[round] as number));
+}
+
 /** Returns the smallest value that `percent` per cent of the values do not exceed (nearest rank), or NaN if there are none. */
 export function percentile(values: readonly number[], percent: number): number {
   const sorted = values.toSorted((a, b) => a - b);

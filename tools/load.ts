@@ -84,3 +84,17 @@ export async function measureLatencies(limits: LoadLimits, step: Step): Promise<
   });
   return latencies;
 }
+
+/** Calls `make` for the indexes below `count`, in batches that each wait for the previous one. Returns the results. */
+export async function inBatches<T>(
+  count: number,
+  batchSize: number,
+  make: (index: number) => Promise<T>,
+): Promise<T[]> {
+  const made: T[] = [];
+  while (made.length < count) {
+    const batch = Array.from({ length: Math.min(batchSize, count - made.length) }, (_, at) => make(made.length + at));
+    for (const one of await Promise.all(batch)) made.push(one);
+  }
+  return made;
+}

@@ -9,6 +9,7 @@ import { Child } from '../child.ts';
 import { startBuiltCluster } from '../cluster/cluster.ts';
 import type { Operation } from './cases.ts';
 import type { Measurement, Slice } from './measure.ts';
+import { agentArg } from './micro/memory/gc-watch.ts';
 
 export interface Contender extends AsyncDisposable {
   readonly name: string;
@@ -62,12 +63,11 @@ export interface KeyvalOptions {
 
 /** Starts three nodes and a client, all from the same checkout. */
 export async function keyval(name: string, { checkout, port, keys, cpuProf, tls }: KeyvalOptions): Promise<Contender> {
-  const agent = `--import=${new URL('../node-agent.ts', import.meta.url).href}`;
   const cluster = await startBuiltCluster({
     port,
     checkout,
     args: tls?.args ?? [],
-    execArgv: cpuProf === null ? [] : [agent],
+    execArgv: cpuProf === null ? [] : [agentArg],
   });
   const args = [checkout, cluster.endpoints.join(','), `${keys}`, tls?.options.tlsCa ?? ''];
   const client = await cluster.whileServing(contenderOf(name, './keyval.ts', args));

@@ -5,11 +5,13 @@
 
 import { setTimeout as delay } from 'node:timers/promises';
 import { type Browser, chromium, type Page } from 'playwright-core';
-import { type Client, connect } from '../../src/client.ts';
+import type { Client } from '../../src/client.ts';
 import { startBuiltCluster } from '../cluster/cluster.ts';
 import { digits, machineFacts, machineText, spreadOf, spreadText, table } from '../figures.ts';
+import { inBatches } from '../load.ts';
 import { decimal, runTool, someOf, usage, whole } from '../options.ts';
 import { chromiumProgram } from '../test/requirements.ts';
+import { cpuPercents } from './sampling.ts';
 
 interface View {
   readonly route: string;
@@ -59,8 +61,8 @@ await runTool(
     );
     await using cluster = await startBuiltCluster({ port });
     const options = { timeoutMs: TIMEOUT_MS };
-    await using holder = await connect([...cluster.endpoints], { ...options, name: 'holder' });
-    await using waiter = await connect([...cluster.endpoints], { ...options, name: 'waiter' });
+    await using holder = await cluster.connect({ ...options, name: 'holder' });
+    await using waiter = await cluster.connect({ ...options, name: 'waiter' });
     await loadKeys(holder, keys);
     await takeLocks(holder, waiter, locks);
     await using browser = await chromium.launch({ executablePath, args: ['--disable-gpu'] });
@@ -121,10 +123,8 @@ async function loadKeys(client: Client, count: number): Promise<void> {
 
 /** The locks stay held, and their waiters queued, until the clients close. */
 async function takeLocks(holder: Client, waiter: Client, count: number): Promise<void> {
-  const keys = Array.from({ length: count }, (_, index) => `job/${index}`);
-  for (let first = 0; first < count; first += 500)
-    await Promise.all(keys.slice(first, first + 500).map((key) => holder.lock(key)));
-  for (const key of keys.filter((_, index) => index % WAITER_EVERY === 0)) waiter.lock(key).catch(() => undefined);
+  await inBatches(count, 500, (index) => holder.lock(`job/${index}`));
+  for (let index = 0; index < count; index += WAITER_EVERY) waiter.lock(`job/${index}`).catch(() => undefined);
 }
 
 /** Opens a view in a new browser context, whose cache is empty. Also returns the time until its data was visible. */
@@ -155,16 +155,4 @@ async function loadTimes(dashboard: Dashboard, view: View, rounds: number): Prom
     await page.close();
   }
   return spreadText(spreadOf(times));
-}
-
-/** Returns the CPU usage of each of `endpoints` over the next `seconds`, in percent of one core. */
-async function cpuPercents(client: Client, endpoints: readonly string[], seconds: number): Promise<number[]> {
-  const before = await client.status();
-  await delay(seconds * 1000);
-  const after = await client.status();
-  return endpoints.map((address) => {
-    const [start, end] = [before, after].map(({ nodes }) => nodes.find(({ endpoint }) => endpoint === address));
-    if (start?.state !== 'up' || end?.state !== 'up') throw new Error(`node ${address} does not reply`);
-    return (100 * (end.cpuMicros - start.cpuMicros)) / 1000 / (end.uptimeMs - start.uptimeMs);
-  });
 }

@@ -3,16 +3,16 @@
  * lock requests are waiting.
  */
 
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempDisposableSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { performance } from 'node:perf_hooks';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Client, connect } from '../../src/index.ts';
+import type { Client } from '../../src/index.ts';
 import { DEFAULT_DEADLOCK_PERIOD_MS as PERIOD_MS } from '../../src/node/settings.ts';
 import { startBuiltCluster } from '../cluster/cluster.ts';
 import { digits, machineFacts, machineText, table } from '../figures.ts';
 import { runTool, someOf, whole, wholes } from '../options.ts';
+import { until } from '../until.ts';
 import { loadBetween, probeArguments } from './loop-probe.ts';
 import { type CrowdShape, crowdKey, crowdShapes, deadlockPair, formCrowd } from './wait-crowds.ts';
 
@@ -65,14 +65,13 @@ async function measure(
   port: number,
 ): Promise<{ figures: number[]; isRight: boolean }> {
   await using stack = new AsyncDisposableStack();
-  const folder = stack.adopt(mkdtempSync(join(tmpdir(), 'keyval-probe-')), (path) => rmSync(path, { recursive: true }));
+  const folder = stack.use(mkdtempDisposableSync(join(tmpdir(), 'keyval-probe-'))).path;
   const cluster = stack.use(await startBuiltCluster({ port, execArgv: probeArguments(folder) }));
   const open = async (name: string): Promise<Client> =>
-    stack.use(await connect(cluster.endpoints, { name, leaseMs: 60_000, timeoutMs: 60_000 }));
+    stack.use(await cluster.connect({ name, leaseMs: 60_000, timeoutMs: 60_000 }));
   const client = await open('pair');
-  const untilWaiting = async (count: number): Promise<void> => {
-    while ((await waitsAt(client)) < count) await sleep(10);
-  };
+  const untilWaiting = (count: number): Promise<void> =>
+    until(async () => (await waitsAt(client)) >= count, { timeoutMs: 120_000 });
   const crowd = await cluster.whileServing(formCrowd({ connect: open, untilWaiting }, shape, waits));
   await sleep(2 * PERIOD_MS);
   const quietFromMs = Date.now();

@@ -1,19 +1,36 @@
 /**
- * The TCP echo server that the cluster benchmark uses as its baseline. It reports its port and CPU time to the parent
- * process on request.
+ * The child process with the baseline servers: a TCP echo for the cluster benchmark, and for the HTTP benchmark a bare
+ * `node:http` server that sends the same response to every request.
  */
 import { once } from 'node:events';
-import { type AddressInfo, createServer } from 'node:net';
+import { createServer as createHttpServer } from 'node:http';
+import { type AddressInfo, createServer, type Server } from 'node:net';
 import { answerQuestions } from '../child.ts';
 
-const server = createServer({ noDelay: true }, (socket) => {
-  socket.on('data', (chunk) => socket.write(chunk));
-  socket.on('error', () => socket.destroy());
-});
-const listening = once(server.listen(0, '127.0.0.1'), 'listening');
+function echoServer(): Server {
+  return createServer({ noDelay: true }, (socket) => {
+    socket.on('data', (chunk) => socket.write(chunk));
+    socket.on('error', () => socket.destroy());
+  });
+}
 
-answerQuestions(async (what: 'port' | 'micros') => {
-  await listening;
+function httpServer(rawResponse: string): Server {
+  const [head = '', body = ''] = rawResponse.split('\r\n\r\n');
+  const headers = head
+    .split('\r\n')
+    .slice(1)
+    .flatMap((line) => line.split(': '));
+  return createHttpServer({ keepAliveTimeout: 0 }, (_, response) => {
+    response.sendDate = false;
+    response.writeHead(200, headers).end(body, 'latin1');
+  });
+}
+
+// `micros` returns the CPU time of this process. The other requests start a server and return its port.
+answerQuestions(async (request: 'micros' | 'echo' | { readonly response: string }) => {
   const { user, system } = process.cpuUsage();
-  return what === 'port' ? (server.address() as AddressInfo).port : user + system;
+  if (request === 'micros') return user + system;
+  const server = request === 'echo' ? echoServer() : httpServer(request.response);
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  return (server.address() as AddressInfo).port;
 });

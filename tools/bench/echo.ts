@@ -13,7 +13,7 @@ const noCheck = (): void => undefined;
 
 serveContender(async () => {
   const server = new Child(new URL('./echo-server.ts', import.meta.url));
-  const port = await server.ask<number>('port');
+  const port = await server.ask<number>('echo');
   let socket: Socket | null = null;
   return {
     repeated: async ({ operation, loops }) => {

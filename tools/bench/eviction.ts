@@ -3,15 +3,14 @@
  * Redis's `volatile-lru`, on the same Zipf workload and with the same number of cached keys.
  */
 
-import { setTimeout as sleep } from 'node:timers/promises';
 import { Prng } from '../../src/base/prng.ts';
-import { type Client, connect } from '../../src/index.ts';
 import { startBuiltCluster } from '../cluster/cluster.ts';
 import { machineFacts, machineText, table } from '../figures.ts';
 import { runLoops } from '../load.ts';
 import { pickerOf } from '../loadgen/zipf.ts';
 import { decimal, oneOf, runTool, usage, whole } from '../options.ts';
 import { isRedisInstalled, RedisServer } from '../redis.ts';
+import { until } from '../until.ts';
 
 const RATIO_MIN = 0.95;
 /** The workload has this many times the memory limit in values. */
@@ -113,20 +112,18 @@ async function measureKeyval(
   workload: Workload,
 ): Promise<Result> {
   await using cluster = await startBuiltCluster({ port, args: ['--max-memory', `${memoryMib}M`] });
-  await using kv = await connect([...cluster.endpoints], { timeoutMs: 60_000 });
+  await using kv = await cluster.connect({ timeoutMs: 60_000 });
   await kv.admin().changeSettings({ eviction, primaries });
   const primaryCount = primaries === 'spread' ? cluster.endpoints.length : 1;
-  while (new Set((await kv.admin().partitions()).map(({ primary }) => primary)).size !== primaryCount) await sleep(100);
+  const countPrimaries = async (): Promise<number> =>
+    new Set((await kv.admin().partitions()).map(({ primary }) => primary)).size;
+  await until(async () => (await countPrimaries()) === primaryCount, { timeoutMs: 120_000, intervalMs: 100 });
   const cache: Cache = {
     get: (key) => kv.get(key),
     set: (key) => kv.put(key, VALUE, { ttlMs: TTL_MS }),
-    countKeys: () => countKeys(kv),
+    countKeys: async () => (await Array.fromAsync(kv.scan({ values: false }))).length,
   };
   return await cluster.whileServing(measure(cache, workload));
-}
-
-async function countKeys(kv: Client): Promise<number> {
-  return (await Array.fromAsync(kv.scan({ values: false }))).length;
 }
 
 /** Measures a Redis server whose `maxmemory` is adjusted during the warm-up, so that it holds `wantedKeys` keys. */

@@ -4,7 +4,6 @@
  */
 
 import { cpus } from 'node:os';
-import { performance } from 'node:perf_hooks';
 import { connect } from '../../src/index.ts';
 import { startBuiltCluster } from '../cluster/cluster.ts';
 import { digits, percentile } from '../figures.ts';

@@ -8,7 +8,7 @@ import { type Client, connect } from '../../src/client.ts';
 import { judgeHistory } from '../../src/testing/checkers/index.ts';
 import { Child } from '../child.ts';
 import { startBuiltCluster } from '../cluster/cluster.ts';
-import { digits, machineFacts, machineText, percentile, table } from '../figures.ts';
+import { digits, machineFacts, machineText, percentile, rounded, table } from '../figures.ts';
 import { runLoops } from '../load.ts';
 import { decimal, runTool, whole } from '../options.ts';
 import type { Counted, Reading } from './hot-reader.ts';
@@ -136,9 +136,7 @@ await runTool(
       const reads = counts.reduce((sum, { readsPerSecond }) => sum + readsPerSecond, 0);
       rows.push([
         key,
-        ...[reads, atPrimary, Math.max(0, ...counts.map(({ oldestMs }) => oldestMs))].map((count) =>
-          Math.round(count).toLocaleString('en'),
-        ),
+        ...[reads, atPrimary, Math.max(0, ...counts.map(({ oldestMs }) => oldestMs))].map(rounded),
         ...[50, 99].map((percent) => digits(percentile(witnesses.putsMs, percent))),
         `${witnesses.history.length / 2}: ${verdict}`,
       ]);

@@ -4,11 +4,13 @@
  */
 
 import { connect } from 'node:net';
-import { RawHttp, until } from '../../test/helpers/http.ts';
+import { RawHttp } from '../../test/helpers/http.ts';
 import { Child } from '../child.ts';
 import { startBuiltCluster } from '../cluster/cluster.ts';
-import { machineFacts, machineText, spreadOf, spreadText, table } from '../figures.ts';
+import { machineFacts, machineText, ratiosOf, spreadOf, spreadText, table } from '../figures.ts';
 import { decimal, runTool, whole, wholes } from '../options.ts';
+import { until } from '../until.ts';
+import { alternateAfterWarmUp } from './sampling.ts';
 
 const VALUE = 'v'.repeat(100);
 const DATE = '\r\nDate: ';
@@ -74,21 +76,19 @@ await runTool(
   async ({ connections, seconds, rounds, port }) => {
     console.log(machineText(machineFacts()));
     await using cluster = await startBuiltCluster({ port, nodes: 1 });
-    await using child = new Child(new URL('./http-bare.ts', import.meta.url));
+    await using child = new Child(new URL('./echo-server.ts', import.meta.url));
     const node = cluster.endpoints[0] as string;
     const answer = await answerOf(node);
-    const bare = `127.0.0.1:${await child.ask<number>(answer)}`;
+    const bare = `127.0.0.1:${await child.ask<number>({ response: answer })}`;
     const rows: string[][] = [];
     for (const atATime of connections) {
-      const figures: number[][] = [];
-      for (let round = 0; round <= rounds; round += 1) {
-        const ours = await rate(node, answer, atATime, seconds);
-        const theirs = await rate(bare, answer, atATime, seconds);
-        if (round > 0) figures.push([ours, theirs, ours / theirs]);
-      }
+      const { ours, theirs } = await alternateAfterWarmUp(rounds, {
+        ours: () => rate(node, answer, atATime, seconds),
+        theirs: () => rate(bare, answer, atATime, seconds),
+      });
       rows.push([
         `${atATime}`,
-        ...[0, 1, 2].map((at) => spreadText(spreadOf(figures.map((row) => row[at] as number)))),
+        ...[ours, theirs, ratiosOf(ours, theirs)].map((figures) => spreadText(spreadOf(figures))),
       ]);
     }
     console.log(table(['connections', 'keyval, requests/s', 'bare http, requests/s', 'ratio'], rows));

@@ -4,7 +4,7 @@
  */
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempDisposableSync, readFileSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { delimiter, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
@@ -40,27 +40,24 @@ async function megabytes(folder: string): Promise<number> {
 
 /** Prints one line for a commit, and returns the CPU time of `npm start` and of the installation. */
 async function measure(commit: string, port: number): Promise<readonly [number, number]> {
-  const folder = mkdtempSync(join(tmpdir(), 'keyval-install-'));
+  using temporary = mkdtempDisposableSync(join(tmpdir(), 'keyval-install-'));
+  const folder = temporary.path;
   const [clone, app] = [join(folder, 'keyval'), join(folder, 'app')];
-  try {
-    await run('git', ['clone', '--quiet', '--no-checkout', '--no-local', present.root, clone]);
-    await run('git', ['checkout', '--quiet', '-B', 'measured', commit], { cwd: clone });
-    const start = await cpuSeconds(`npm start -- --port ${port}`, clone, join(folder, 'start-cache'));
-    mkdirSync(app);
-    writeFileSync(join(app, 'package.json'), '{}');
-    const url = `git+${pathToFileURL(clone)}`;
-    const install = await cpuSeconds(`npm install --loglevel=error ${url}`, app, join(folder, 'git-cache'));
-    const { packages } = JSON.parse(readFileSync(join(clone, 'node_modules', '.package-lock.json'), 'utf8'));
-    const caches = await Promise.all(['start-cache', 'git-cache'].map((name) => megabytes(join(folder, name))));
-    console.log(
-      `${commit.slice(0, 7)}: npm start ${start.toFixed(1)} s of CPU time, ${Object.keys(packages).length} packages, ` +
-        `${await megabytes(join(clone, 'node_modules'))} MB installed, ${caches[0]} MB in npm's cache; ` +
-        `git URL ${install.toFixed(1)} s, ${caches[1]} MB in npm's cache`,
-    );
-    return [start, install];
-  } finally {
-    rmSync(folder, { recursive: true, force: true });
-  }
+  await run('git', ['clone', '--quiet', '--no-checkout', '--no-local', present.root, clone]);
+  await run('git', ['checkout', '--quiet', '-B', 'measured', commit], { cwd: clone });
+  const start = await cpuSeconds(`npm start -- --port ${port}`, clone, join(folder, 'start-cache'));
+  mkdirSync(app);
+  writeFileSync(join(app, 'package.json'), '{}');
+  const url = `git+${pathToFileURL(clone)}`;
+  const install = await cpuSeconds(`npm install --loglevel=error ${url}`, app, join(folder, 'git-cache'));
+  const { packages } = JSON.parse(readFileSync(join(clone, 'node_modules', '.package-lock.json'), 'utf8'));
+  const caches = await Promise.all(['start-cache', 'git-cache'].map((name) => megabytes(join(folder, name))));
+  console.log(
+    `${commit.slice(0, 7)}: npm start ${start.toFixed(1)} s of CPU time, ${Object.keys(packages).length} packages, ` +
+      `${await megabytes(join(clone, 'node_modules'))} MB installed, ${caches[0]} MB in npm's cache; ` +
+      `git URL ${install.toFixed(1)} s, ${caches[1]} MB in npm's cache`,
+  );
+  return [start, install];
 }
 
 await runTool(

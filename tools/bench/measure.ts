@@ -4,7 +4,6 @@
  * distort the result.
  */
 import { cpus } from 'node:os';
-import { performance } from 'node:perf_hooks';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Bench } from 'tinybench';
 import { answerQuestions } from '../child.ts';

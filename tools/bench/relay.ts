@@ -6,10 +6,11 @@
 import { type Client, connect } from '../../src/index.ts';
 import type { RelayNetwork } from '../chaos/relay.ts';
 import { startBuiltCluster } from '../cluster/cluster.ts';
-import { digits, machineFacts, machineText, spreadOf, table } from '../figures.ts';
+import { digits, machineFacts, machineText, medianOf, ratiosOf, table } from '../figures.ts';
 import { runLoops } from '../load.ts';
 import { runTool, whole, wholes } from '../options.ts';
 import { startThread } from '../thread.ts';
+import { alternateAfterWarmUp } from './sampling.ts';
 
 const KEYS = 10_000;
 const SLICE_MS = 300;
@@ -39,19 +40,16 @@ await runTool(
     });
     await using toAll = await connect(`127.0.4.1:${port}`, { directRouting: false });
     await using toOthers = await connect(`127.0.4.2:${port}`, { directRouting: false });
-    const clients = [direct, toAll, toOthers];
     const rows: string[][] = [];
     for (const count of loops) {
-      const samples: number[][] = [];
-      // The first round warms up.
-      for (let round = 0; round <= rounds; round += 1) {
-        const rates: number[] = [];
-        for (const client of clients) rates.push(await cluster.whileServing(rateOf(client, count)));
-        if (round > 0) samples.push(rates);
-      }
-      const median = (of: (rates: number[]) => number): string => digits(spreadOf(samples.map(of)).median);
-      const relative = (index: number): string => median((rates) => (rates[index] as number) / (rates[0] as number));
-      rows.push([`${count}`, median(([rate]) => rate as number), relative(1), relative(2)]);
+      const rate = (client: Client) => (): Promise<number> => cluster.whileServing(rateOf(client, count));
+      const rates = await alternateAfterWarmUp(rounds, {
+        direct: rate(direct),
+        all: rate(toAll),
+        others: rate(toOthers),
+      });
+      const columns = [rates.direct, ratiosOf(rates.all, rates.direct), ratiosOf(rates.others, rates.direct)];
+      rows.push([`${count}`, ...columns.map((figures) => digits(medianOf(figures)))]);
     }
     console.log(table(['in flight', 'direct, requests/s', 'balancer', 'balancer and relaying node'], rows));
     console.log(machineText(machineFacts()));

@@ -2,7 +2,17 @@
  * Formats the results of the cluster benchmark as a Markdown table, with one row per case and system. Each sample of
  * another system is compared with the keyval sample of the same round.
  */
-import { digits, type Machine, machineText, type Spread, spreadOf, spreadText, table } from '../figures.ts';
+import {
+  digits,
+  type Machine,
+  machineText,
+  medianOf,
+  ratiosOf,
+  rounded,
+  spreadOf,
+  spreadText,
+  table,
+} from '../figures.ts';
 import type { Measurement } from './measure.ts';
 
 export interface Result {
@@ -49,11 +59,9 @@ function keyvalIn(results: readonly Result[], { case: name }: Result): Result {
 
 function rowOf(result: Result, keyval: Result): string[] {
   if (result.slices.length === 0) return [result.case, result.contender, 'not measured: redis-server is not installed'];
-  const compared = (figure: (one: Measurement) => number): string => {
-    if (result === keyval) return '';
-    return spreadText(ratios(keyval, result, figure));
-  };
-  const cpu = [clientOf, serverOf].map((figure) => digits(spreadOf(result.slices.map(figure)).median)).join(' + ');
+  const compared = (figure: (one: Measurement) => number): string =>
+    result === keyval ? '' : spreadText(spreadOf(ratiosOf(keyval.slices.map(figure), result.slices.map(figure))));
+  const cpu = [clientOf, serverOf].map((figure) => digits(medianOf(result.slices.map(figure)))).join(' + ');
   return [
     result === keyval ? result.case : '',
     result.contender,
@@ -68,16 +76,8 @@ const clientOf = ({ clientMicros }: Measurement): number => clientMicros;
 const serverOf = ({ serverMicros }: Measurement): number => serverMicros;
 
 function speedText({ slices }: Result): string {
-  const perSecond = spreadText(spreadOf(slices.map((one) => one.perSecond)), (value) =>
-    Math.round(value).toLocaleString('en'),
-  );
+  const perSecond = spreadText(spreadOf(slices.map((one) => one.perSecond)), rounded);
   const trips = slices.flatMap(({ roundTrip }) => roundTrip ?? []);
   if (trips.length === 0) return perSecond;
-  const [p50, p99] = [trips.map((trip) => trip.p50), trips.map((trip) => trip.p99)].map((all) => spreadOf(all).median);
-  return `${digits(p50 as number)} µs (p99 ${digits(p99 as number)})`;
-}
-
-/** Divides measurements of the same round, so that a temporary slowdown of the machine affects both sides. */
-function ratios(keyval: Result, other: Result, figure: (one: Measurement) => number): Spread {
-  return spreadOf(keyval.slices.map((slice, at) => figure(slice) / figure(other.slices[at] as Measurement)));
+  return `${digits(medianOf(trips.map(({ p50 }) => p50)))} µs (p99 ${digits(medianOf(trips.map(({ p99 }) => p99)))})`;
 }

@@ -4,10 +4,12 @@
  */
 
 import { setTimeout as delay } from 'node:timers/promises';
-import { type Client, connect } from '../../src/client.ts';
+import type { Client } from '../../src/client.ts';
 import { startBuiltCluster } from '../cluster/cluster.ts';
 import { digits, machineFacts, machineText, spreadOf, spreadText, table } from '../figures.ts';
 import { runTool, whole, wholes } from '../options.ts';
+import { until } from '../until.ts';
+import { cpuPercents } from './sampling.ts';
 
 const KEYS: readonly string[] = Array.from({ length: 1000 }, (_, at) => `key-${at}`);
 const REPLICAS = 3;
@@ -37,44 +39,27 @@ await runTool(
 
 async function measure(nodes: number, seconds: number, port: number): Promise<string[]> {
   await using cluster = await startBuiltCluster({ port, nodes });
-  await using client = await connect([...cluster.endpoints], { timeoutMs: HEALED_MS_MAX });
+  await using client = await cluster.connect({ timeoutMs: HEALED_MS_MAX });
   await delay(seconds * 1000);
-  const idle = await cluster.whileServing(idlePercents(client, seconds));
+  const idle = await cluster.whileServing(cpuPercents(client, cluster.endpoints, seconds));
   await Promise.all(KEYS.map((key) => client.put(key, key)));
   await client.admin().changeSettings({ replaceAfterMs: REPLACE_AFTER_MS });
   const victims = cluster.nodes.slice(0, Math.max(0, Math.min(REPLICAS - 1, nodes - REPLICAS)));
   for (const { pid } of victims) if (pid !== undefined) process.kill(pid, 'SIGKILL');
-  const healed =
-    victims.length === 0
-      ? ''
-      : digits(
-          await secondsUntilReplicated(
-            client,
-            victims.map(({ address }) => address),
-          ),
-        );
+  const killed = victims.map(({ address }) => address);
+  const healed = killed.length === 0 ? '' : digits(await secondsUntilReplicated(client, killed));
   for (const key of KEYS) if ((await client.get(key)) !== key) throw new Error(`${nodes} members have lost ${key}`);
   return [`${nodes}`, spreadText(spreadOf(idle)), `${victims.length}`, healed];
-}
-
-async function idlePercents(client: Client, seconds: number): Promise<number[]> {
-  const before = await client.status();
-  await delay(seconds * 1000);
-  return (await client.status()).nodes.map((node, at) => {
-    const then = before.nodes[at];
-    if (node.state !== 'up' || then?.state !== 'up') throw new Error(`node ${node.endpoint} does not answer`);
-    return (100 * (node.cpuMicros - then.cpuMicros)) / 1000 / (node.uptimeMs - then.uptimeMs);
-  });
 }
 
 async function secondsUntilReplicated(client: Client, killed: readonly string[]): Promise<number> {
   const beganMs = performance.now();
   await delay(REPLACE_AFTER_MS);
-  while (performance.now() - beganMs < HEALED_MS_MAX) {
-    const partitions = await client.admin().partitions();
-    if (partitions.every(({ inSync }) => inSync.filter((address) => !killed.includes(address)).length >= REPLICAS))
-      return (performance.now() - beganMs) / 1000;
-    await delay(POLL_MS);
-  }
-  throw new Error(`partitions lack replicas ${HEALED_MS_MAX} ms after ${killed.join(' and ')} were killed`);
+  const isReplicated = async (): Promise<boolean> =>
+    (await client.admin().partitions()).every(
+      ({ inSync }) => inSync.filter((address) => !killed.includes(address)).length >= REPLICAS,
+    );
+  const goal = `all partitions have replaced their replicas on ${killed.join(' and ')}`;
+  await until(isReplicated, { goal, timeoutMs: HEALED_MS_MAX - REPLACE_AFTER_MS, intervalMs: POLL_MS });
+  return (performance.now() - beganMs) / 1000;
 }

@@ -2,8 +2,10 @@
  * Builds large sets of waiting lock requests ("crowds") in one partition, and small deadlocks that either involve them
  * or are unrelated. Used to test deadlock detection at scale, with real or simulated clients.
  */
+
 import type { Client } from '../../src/client/client.ts';
 import type { KeyvalError } from '../../src/errors.ts';
+import { inBatches } from '../load.ts';
 
 /**
  * - `queue`: every flow holds a lock of its own and waits for one hot lock.
@@ -75,25 +77,18 @@ export async function formCrowd(host: CrowdHost, shape: CrowdShape, waits: numbe
     if (shape === 'locks') return crowdKey(`hot ${index >>> 1}`);
     return crowdKey(shape === 'chain' && index > 0 ? index - 1 : 'hot');
   };
-  const blockers = await inBatches(shape === 'locks' || shape === 'readers' ? Math.ceil(waits / 2) : 1, (index) =>
-    hold(clientOf(index), wantedBy(2 * index), shape === 'readers' ? 'read' : 'exclusive'),
+  const blockers = await inBatches(
+    shape === 'locks' || shape === 'readers' ? Math.ceil(waits / 2) : 1,
+    BATCH,
+    (index) => hold(clientOf(index), wantedBy(2 * index), shape === 'readers' ? 'read' : 'exclusive'),
   );
-  const flows = await inBatches(waits, (index) => hold(clientOf(index), crowdKey(index)));
+  const flows = await inBatches(waits, BATCH, (index) => hold(clientOf(index), crowdKey(index)));
   const errors: KeyvalError[] = [];
   for (const [index, flow] of flows.entries()) {
     void flow.waitFor(wantedBy(index)).then((error) => error !== null && errors.push(error));
     if ((index + 1) % (4 * BATCH) === 0 || index >= waits - 2) await host.untilWaiting(index + 1);
   }
   return { blocker: blockers.at(-1) as Holder, lastKey: crowdKey(waits - 1), errors };
-}
-
-async function inBatches<T>(count: number, make: (index: number) => Promise<T>): Promise<T[]> {
-  const made: T[] = [];
-  while (made.length < count) {
-    const batch = Array.from({ length: Math.min(BATCH, count - made.length) }, (_, at) => make(made.length + at));
-    for (const one of await Promise.all(batch)) made.push(one);
-  }
-  return made;
 }
 
 /** Makes two flows hold `keys` and wait for each other. Resolves with the errors of their waits when both have ended. */

@@ -3,11 +3,11 @@
  * lengths.
  */
 
-import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, connect } from '../../src/index.ts';
 import { startBuiltCluster } from '../cluster/cluster.ts';
 import { digits, machineFacts, machineText, table } from '../figures.ts';
 import { runTool, whole } from '../options.ts';
+import { until } from '../until.ts';
 
 const CLIENTS = 10;
 const BATCH = 1000;
@@ -51,9 +51,8 @@ async function measure(endpoints: readonly string[], count: number): Promise<Map
     if (node?.state !== 'up') throw new Error('the node does not reply');
     return node;
   };
-  const untilWaiting = async (waiters: number): Promise<void> => {
-    while ((await nodeStatus()).waiters !== waiters) await sleep(20);
-  };
+  const untilWaiting = (waiters: number): Promise<void> =>
+    until(async () => (await nodeStatus()).waiters === waiters, { timeoutMs: 120_000, intervalMs: 20 });
   /** Calls `act` for each waiter, and waits after each batch. */
   const forAll = async (
     act: (client: Client, index: number) => unknown,

@@ -15,6 +15,7 @@ import { Child } from '../child.ts';
 import type { ClusterNode } from '../cluster/cluster-node.ts';
 import { machineTime } from '../machine-time.ts';
 import { factsOf, forgetPeak, type ProcessFacts } from '../process-facts.ts';
+import { poll } from '../until.ts';
 import { type Attack, type Findings, pause } from './attack.ts';
 import type { AttackOrder, AttackOutcome } from './attacker.ts';
 import { startTargets, type Targets, type TargetsOptions } from './targets.ts';
@@ -162,9 +163,12 @@ class AttackRunner implements AsyncDisposable {
     if (uncollected <= GROWTH_BYTES) return uncollected;
     notes.push(`${Math.round(uncollected / 2 ** 20)} MiB of growth before the nodes were onRow to collect garbage`);
     for (const node of this.#nodes) void node.signal('SIGUSR2');
-    const untilMs = performance.now() + QUIET_MS_MAX;
-    while (this.#growth('residentBytes') > GROWTH_BYTES && performance.now() < untilMs) await pause(QUIET_STEP_MS);
-    return this.#growth('residentBytes');
+    const limits = { timeoutMs: QUIET_MS_MAX, intervalMs: QUIET_STEP_MS };
+    return await poll(
+      () => this.#growth('residentBytes'),
+      (bytes) => bytes <= GROWTH_BYTES,
+      limits,
+    );
   }
 
   get #nodes(): readonly ClusterNode[] {

@@ -3,7 +3,6 @@
  * flight.
  */
 
-import { performance } from 'node:perf_hooks';
 import { connect } from '../../../src/index.ts';
 import { answerQuestions } from '../../child.ts';
 import { forEachItem } from '../../load.ts';

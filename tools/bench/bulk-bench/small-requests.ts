@@ -2,7 +2,6 @@
  * The child process of the bulk benchmark that measures the latency of small requests. It alternates gets and puts at a
  * low, fixed rate, without waiting for earlier replies.
  */
-import { performance } from 'node:perf_hooks';
 import { connect } from '../../../src/index.ts';
 import { answerQuestions } from '../../child.ts';
 import { percentile } from '../../figures.ts';

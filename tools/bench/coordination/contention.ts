@@ -1,38 +1,32 @@
 /** Measures bursts of transactions on one pair of keys, and large barriers. All clients have the default options. */
+
 import { type Client, connect } from '../../../src/client.ts';
+import { byMeasure, type Figures, type Measurement } from '../store/comparison.ts';
 import { processCpuMs, untilIdle } from '../store/cpu-time.ts';
 import { KeyvalCluster } from '../store/systems.ts';
-import type { Measurement, Settings } from './settings.ts';
+import type { Settings } from './settings.ts';
 
 const CLIENTS = 8;
 const RUNS_PER_COMMIT_MAX = 3;
 
-/** Returns the figures of each measure of `round`. The first round only warms up. */
-async function collect(
-  rounds: number,
-  round: (index: number) => Promise<Record<string, number>>,
+/** Repeats `round` on a new three-node cluster, and returns the figures of all rounds but the first, which warms up. */
+async function measureRounds(
+  { folder, port, rounds }: Settings,
+  round: (index: number, cluster: KeyvalCluster, clients: readonly Client[]) => Promise<Figures>,
 ): Promise<Measurement[]> {
-  const results: Record<string, number>[] = [];
-  for (let index = 0; index <= rounds; index += 1) results.push(await round(index));
-  const [warmUp = {}, ...measured] = results;
-  return Object.keys(warmUp).map((measure) => ({
-    measure,
-    figures: measured.map((result) => result[measure] as number),
-  }));
-}
-
-async function connectAll(cluster: KeyvalCluster, stack: AsyncDisposableStack): Promise<Client[]> {
-  const clients: Client[] = [];
-  while (clients.length < CLIENTS) clients.push(stack.use(await connect([...cluster.endpoints])));
-  return clients;
-}
-
-export async function measureBursts({ folder, port, rounds, burst }: Settings): Promise<Measurement[]> {
   await using stack = new AsyncDisposableStack();
   const cluster = stack.use(await KeyvalCluster.open({ nodes: 3, store: 'none', folder, port }));
-  const clients = await connectAll(cluster, stack);
-  return await collect(rounds, async (round) => {
-    const figures: Record<string, number> = {};
+  const clients: Client[] = [];
+  while (clients.length < CLIENTS) clients.push(stack.use(await connect(cluster.endpoints)));
+  const results: Figures[] = [];
+  for (let index = 0; index <= rounds; index += 1) results.push(await round(index, cluster, clients));
+  return byMeasure(results.slice(1));
+}
+
+export async function measureBursts(settings: Settings): Promise<Measurement[]> {
+  const { burst } = settings;
+  return await measureRounds(settings, async (round, cluster, clients) => {
+    const figures: Figures = {};
     for (const count of [1, CLIENTS]) {
       await untilIdle(cluster.pids);
       const { runs, ms } = await runBurst(clients.slice(0, count), `{burst-${round}-${count}}`, burst);
@@ -65,19 +59,14 @@ async function runBurst(clients: readonly Client[], tag: string, size: number): 
   return { runs, ms };
 }
 
-export async function measureBarriers({ folder, port, rounds, participants }: Settings): Promise<Measurement[]> {
-  await using stack = new AsyncDisposableStack();
-  const cluster = stack.use(await KeyvalCluster.open({ nodes: 3, store: 'none', folder, port }));
-  const clients = await connectAll(cluster, stack);
-  return await collect(rounds, async (round) => {
-    const figures: Record<string, number> = {};
+export async function measureBarriers(settings: Settings): Promise<Measurement[]> {
+  const { participants } = settings;
+  return await measureRounds(settings, async (round, cluster, clients) => {
+    const figures: Figures = {};
     for (const count of [Math.ceil(participants / 8), participants]) {
       await untilIdle(cluster.pids);
-      const [clientsBefore, nodesBeforeMs, startMs] = [
-        process.cpuUsage(),
-        processCpuMs(cluster.pids),
-        performance.now(),
-      ];
+      const [clientsBefore, nodesBeforeMs] = [process.cpuUsage(), processCpuMs(cluster.pids)];
+      const startMs = performance.now();
       const wait = (_: unknown, index: number): Promise<void> =>
         (clients[index % CLIENTS] as Client).barrier(`barrier-${round}-${count}`, count).wait({ waitMs: 120_000 });
       await Promise.all(Array.from({ length: count }, wait));

@@ -6,38 +6,28 @@
 import { existsSync, statfsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { isEtcdInstalled } from '../../etcd.ts';
-import { machineFacts, machineText, spreadOf, spreadText, table } from '../../figures.ts';
 import { decimal, runTool, someOf, text, usage, whole } from '../../options.ts';
-import { isRedisInstalled } from '../../redis.ts';
-import { comparisonTable } from '../store/comparison.ts';
+import { type Group, measureGroups } from '../store/comparison.ts';
 import { DataSet } from '../store/data-set.ts';
 import { prepareRun } from '../store/systems.ts';
 import { measureBarriers, measureBursts } from './contention.ts';
 import { compareEventLatency } from './event-latency.ts';
 import { measureFailovers } from './failover.ts';
 import { compareSemaphores } from './semaphore.ts';
-import type { Row, Settings } from './settings.ts';
+import type { Settings } from './settings.ts';
 import { compareTransactions } from './transactions.ts';
 import { compareWatchStart } from './watch-start.ts';
 
 const TMPFS_MAGIC = 0x01021994;
 
-/** The servers that keyval is compared with, by the name of their Debian package. */
-const IS_INSTALLED = { 'etcd-server': isEtcdInstalled, 'redis-server': isRedisInstalled };
-
-interface Group {
-  readonly needs?: keyof typeof IS_INSTALLED;
-  run(settings: Settings): Promise<Row[]>;
-}
-
-const GROUPS: Readonly<Record<string, Group>> = {
-  transactions: { needs: 'etcd-server', run: compareTransactions },
+const GROUPS: Readonly<Record<string, Group<Settings>>> = {
+  transactions: { requires: ['etcd'], run: compareTransactions },
   burst: { run: measureBursts },
   barrier: { run: measureBarriers },
-  latency: { needs: 'etcd-server', run: compareEventLatency },
+  latency: { requires: ['etcd'], run: compareEventLatency },
   failover: { run: measureFailovers },
   start: { run: compareWatchStart },
-  semaphore: { needs: 'redis-server', run: compareSemaphores },
+  semaphore: { requires: ['redis'], run: compareSemaphores },
 };
 
 await runTool(
@@ -61,37 +51,19 @@ await runTool(
     },
   },
   async ({ groups, keys, seconds, folder: parentFolder, ...options }) => {
-    if (process.platform !== 'linux') throw usage('this benchmark reads CPU times from /proc, so it needs Linux');
-    for (const [name, path] of Object.entries({ folder: parentFolder, 'etcd-folder': options.etcdFolder })) {
-      if (!existsSync(path)) throw usage(`--${name} must be an existing directory, got '${path}'`);
-    }
+    const { etcdFolder, rounds, failovers } = options;
+    if (!existsSync(etcdFolder)) throw usage(`--etcd-folder must be an existing directory, got '${etcdFolder}'`);
     const folder = prepareRun(parentFolder);
-    const settings: Settings = { ...options, data: new DataSet(keys, folder), folder, roundMs: seconds * 1000 };
-    const machine = machineText(machineFacts());
-    const rows: Row[] = [];
-    const notes = new Set<string>();
-    for (const name of groups) {
-      const { needs, run } = GROUPS[name] as Group;
-      if (needs !== undefined && !IS_INSTALLED[needs]()) {
-        notes.add(`${name} was not measured: ${needs} is not installed (apt-get install ${needs}).`);
-        continue;
-      }
-      if (needs === 'etcd-server' && statfsSync(options.etcdFolder).type !== TMPFS_MAGIC) {
-        notes.add(`etcd's data was not on tmpfs, so its figures include disk syncs; see --etcd-folder.`);
-      }
-      process.stderr.write(`Measuring ${name} …\n`);
-      rows.push(...(await run(settings)));
-    }
-    const measurements = rows
-      .filter((row) => 'figures' in row)
-      .map(({ measure, figures }) => [measure, spreadText(spreadOf(figures))]);
-    const sections = [
-      `${machine}\nMedians of ${options.rounds} rounds or ${options.failovers} failovers, with ranges in parentheses.`,
-      comparisonTable(rows.filter((row) => 'reference' in row)),
-      table(['measure', 'keyval'], measurements),
-      [...notes].join('\n'),
-    ];
-    process.stdout.write(`${sections.filter((section) => section !== '').join('\n\n')}\n`);
+    const settings = { ...options, data: new DataSet(keys, folder), folder, roundMs: seconds * 1000, against: null };
+    await measureGroups(
+      GROUPS,
+      groups,
+      settings,
+      `Medians of ${rounds} rounds or ${failovers} failovers, with ranges in parentheses.`,
+    );
+    const hasUsedEtcd = isEtcdInstalled() && groups.some((name) => GROUPS[name]?.requires?.includes('etcd'));
+    if (hasUsedEtcd && statfsSync(etcdFolder).type !== TMPFS_MAGIC)
+      console.log("\netcd's data was not on tmpfs, so its figures include disk syncs; see --etcd-folder.");
     return 0;
   },
 );

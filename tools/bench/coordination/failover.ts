@@ -9,10 +9,11 @@ import { Child } from '../../child.ts';
 import type { ClusterNode } from '../../cluster/cluster-node.ts';
 import { percentile } from '../../figures.ts';
 import { forEachItem, measureLatencies } from '../../load.ts';
-import { settlingArgs, type Usage } from '../micro/memory/gc-watch.ts';
-import { secondsFor } from '../store/comparison.ts';
+import { agentArg, settlingArgs, type Usage } from '../micro/memory/gc-watch.ts';
+import { secondsFor } from '../sampling.ts';
+import { byMeasure, type Figures, type Measurement } from '../store/comparison.ts';
 import { KeyvalCluster } from '../store/systems.ts';
-import type { Measurement, Settings } from './settings.ts';
+import type { Settings } from './settings.ts';
 import type { Recovery, WatchersRequest } from './watchers.ts';
 
 const EVENTS_BEFORE_KILL = 4;
@@ -22,10 +23,6 @@ const OTHER_KEYS = Array.from({ length: 2000 }, (_, index) => `other/${index}`);
 const OTHER_LOOPS = 4;
 /** A node measures its own memory only periodically. */
 const ACCOUNTING_MS = 1200;
-const AGENT = new URL('../../node-agent.ts', import.meta.url).href;
-
-/** The figures of one round, by their titles in the report. */
-type Figures = Record<string, number>;
 
 interface Memory {
   readonly accounted: number;
@@ -36,14 +33,11 @@ interface Memory {
 export async function measureFailovers(settings: Settings): Promise<Measurement[]> {
   const rounds: Figures[] = [];
   while (rounds.length < settings.failovers) rounds.push(await measureFailover(settings));
-  return Object.keys(rounds[0] as Figures).map((measure) => ({
-    measure,
-    figures: rounds.map((figures) => figures[measure] as number),
-  }));
+  return byMeasure(rounds);
 }
 
 async function measureFailover({ folder, port, watchers: count, roundMs }: Settings): Promise<Figures> {
-  const execArgv = [...settlingArgs, '--import', AGENT];
+  const execArgv = [...settlingArgs, agentArg];
   await using cluster = await KeyvalCluster.open({ nodes: 3, store: 'none', folder, port, execArgv });
   await using client = await cluster.connect();
   await using child = new Child(new URL('watchers.ts', import.meta.url));

@@ -1,10 +1,12 @@
 /** Measures how the cost of starting a watch on 10 keys depends on the number of keys in the cluster. */
+
 import type { Client } from '../../../src/client.ts';
 import { percentile } from '../../figures.ts';
-import { alternateAfterWarmUp, type Comparison, secondsFor } from '../store/comparison.ts';
+import { alternateAfterWarmUp, secondsFor } from '../sampling.ts';
+import type { Comparison } from '../store/comparison.ts';
 import { threadsCpuMs } from '../store/cpu-time.ts';
-import { DataSet, keyAt } from '../store/data-set.ts';
-import { KeyvalCluster } from '../store/systems.ts';
+import { keyAt } from '../store/data-set.ts';
+import { type FilledCluster, openLargeAndSmall } from '../store/systems.ts';
 import type { Settings } from './settings.ts';
 
 const PREFIX_KEYS = 10;
@@ -16,17 +18,13 @@ interface Cost {
   readonly cpuMs: number;
 }
 
-export async function compareWatchStart({ data, folder, port, rounds }: Settings): Promise<Comparison[]> {
-  const smallData = new DataSet(Math.floor(data.size / 10), folder);
-  await using large = await KeyvalCluster.open({ nodes: 3, store: 'none', folder, port });
-  await using small = await KeyvalCluster.open({ nodes: 3, store: 'none', folder, port });
-  await large.fill(data);
-  await small.fill(smallData);
-  await using largeClient = await large.connect();
-  await using smallClient = await small.connect();
-  const starts = Math.min(STARTS_PER_ROUND, Math.floor(smallData.size / PREFIX_KEYS / (rounds + 1)));
+export async function compareWatchStart(settings: Settings): Promise<Comparison[]> {
+  const { rounds } = settings;
+  await using stack = new AsyncDisposableStack();
+  const [large, small] = await openLargeAndSmall(stack, settings);
+  const starts = Math.min(STARTS_PER_ROUND, Math.floor(small.size / PREFIX_KEYS / (rounds + 1)));
 
-  const round = (cluster: KeyvalCluster, client: Client, { size }: DataSet): (() => Promise<Cost>) => {
+  const round = ({ cluster, client, size }: FilledCluster): (() => Promise<Cost>) => {
     // No prefix is used twice, because a later watch would find its feeds already registered.
     const stride = PREFIX_KEYS * Math.floor(size / PREFIX_KEYS / (starts * (rounds + 1)));
     let used = 0;
@@ -41,14 +39,11 @@ export async function compareWatchStart({ data, folder, port, rounds }: Settings
       return { medianMs: 1000 * percentile(seconds, 50), cpuMs: (threadsCpuMs(pids) - cpuBeforeMs) / starts };
     };
   };
-  const costs = await alternateAfterWarmUp(rounds, {
-    large: round(large, largeClient, data),
-    small: round(small, smallClient, smallData),
-  });
+  const costs = await alternateAfterWarmUp(rounds, { large: round(large), small: round(small) });
   const row = (unit: string, field: keyof Cost): Comparison => ({
-    measure: `start a watch on ${PREFIX_KEYS} of ${data.size.toLocaleString('en')} keys: ${unit}`,
+    measure: `start a watch on ${PREFIX_KEYS} of ${large.size.toLocaleString('en')} keys: ${unit}`,
     keyval: costs.large.map((cost) => cost[field]),
-    reference: `${smallData.size.toLocaleString('en')} keys`,
+    reference: `${small.size.toLocaleString('en')} keys`,
     referenceFigures: costs.small.map((cost) => cost[field]),
   });
   return [row('p50, ms', 'medianMs'), row('CPU ms', 'cpuMs')];

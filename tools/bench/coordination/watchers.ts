@@ -1,11 +1,11 @@
 /** The child process of the failover benchmark. It runs all watchers on one client, and reports what they receive. */
-import { setTimeout as delay } from 'node:timers/promises';
+
 import { type Client, connect } from '../../../src/client.ts';
 import { answerQuestions } from '../../child.ts';
+import { poll } from '../../until.ts';
 
 const STARTING_MAX = 64;
 const TIMEOUT_MS = 120_000;
-const CHECK_MS = 10;
 /** A watch reports an interruption after 0.5 s, so one that is silent for this long has resumed without reporting it. */
 const QUIET_MS = 1000;
 
@@ -74,13 +74,13 @@ async function start(endpoints: readonly string[], prefixes: readonly string[]):
 
 /** Waits until every watcher meets the condition. Throws if a watch has failed or the wait times out. */
 async function untilAll(goal: string, condition: (watcher: Watcher) => boolean): Promise<void> {
-  for (const endMs = performance.now() + TIMEOUT_MS; ; await delay(CHECK_MS)) {
+  const findLate = (): Watcher[] => {
     if (failure !== null) throw failure;
-    if (watchers.every(condition)) return;
-    if (performance.now() < endMs) continue;
-    const late = watchers.filter((watcher) => !condition(watcher));
+    return watchers.filter((watcher) => !condition(watcher));
+  };
+  const late = await poll(findLate, ({ length }) => length === 0, { timeoutMs: TIMEOUT_MS });
+  if (late.length > 0)
     throw new Error(`${late.length} watchers have not ${goal}, for example ${JSON.stringify(late[0])}`);
-  }
 }
 
 answerQuestions(async (request: WatchersRequest): Promise<Recovery> => {

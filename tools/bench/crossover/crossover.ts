@@ -3,8 +3,6 @@
  * in src/bulk/tasks.ts are based on its results. The criterion is the busy time of the main thread, because that is
  * what delays other requests.
  */
-
-import { performance } from 'node:perf_hooks';
 import { Piscina } from 'piscina';
 import { WireRowWriter } from '../../../src/base/wire-rows.ts';
 import { encodeRows } from '../../../src/bulk/row-text.ts';

@@ -1,4 +1,5 @@
 /** The cases ("rows") of the growth benchmark that run real clients against a real node. */
+
 import { equal, ok } from 'node:assert/strict';
 import { once } from 'node:events';
 import { parseAddress } from '../../../src/base/address.ts';
@@ -8,6 +9,7 @@ import { waitForFirstConnection } from '../../../src/client/first-connection.ts'
 import { connect, systemPorts } from '../../../src/client/index.ts';
 import { type ConnectOptions, clientSettings } from '../../../src/client/input/options.ts';
 import type { Lock } from '../../../src/client/locks/lock.ts';
+import { inBatches } from '../../load.ts';
 import { countdown, keysOf, type Row } from './row.ts';
 
 /** Long enough that no deadline or lease expires on a busy machine. */
@@ -43,11 +45,8 @@ async function releaseAll(locks: readonly Lock[]): Promise<void> {
  * Calls `call` for each item, with at most 1,000 calls in flight. Rows about held locks use it so that only the number of locks
  * grows. The `signal` row measures a growing number of calls in flight.
  */
-async function inWaves<T, R>(items: readonly T[], call: (item: T) => Promise<R>): Promise<R[]> {
-  const results: R[] = [];
-  for (let from = 0; from < items.length; from += 1000)
-    for (const result of await Promise.all(items.slice(from, from + 1000).map(call))) results.push(result);
-  return results;
+function inWaves<T, R>(items: readonly T[], call: (item: T) => Promise<R>): Promise<R[]> {
+  return inBatches(items.length, 1000, (index) => call(items[index] as T));
 }
 
 /** Measures the memory while `call` is in flight. */

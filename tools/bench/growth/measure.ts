@@ -10,8 +10,8 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { answerQuestions } from '../../child.ts';
 import { startBuiltCluster } from '../../cluster/cluster.ts';
-import { spreadOf } from '../../figures.ts';
-import { settledUsage, settlingArgs, type Usage } from '../micro/memory/gc-watch.ts';
+import { medianOf } from '../../figures.ts';
+import { agentArg, memoryUsage, settledUsage, settlingArgs, type Usage } from '../micro/memory/gc-watch.ts';
 import { type Costs, FACTOR } from './ratios.ts';
 import type { Job, Row } from './row.ts';
 import { rows } from './rows.ts';
@@ -32,7 +32,6 @@ const IDLE_MS = 400;
 const BASELINE_SAMPLES = 3;
 /** The minimum CPU time of a sample. A shorter one would depend on whether it includes a garbage collection. */
 const SAMPLE_MS = 250;
-const AGENT = new URL('../../node-agent.ts', import.meta.url).href;
 
 /** A process that is measured. */
 interface Meter {
@@ -46,8 +45,7 @@ const ownMeter: Meter = {
   memory: async () => {
     globalThis.gc?.();
     globalThis.gc?.();
-    const { heapUsed, arrayBuffers, rss } = process.memoryUsage();
-    return { heapBytes: heapUsed, arrayBufferBytes: arrayBuffers, residentBytes: rss };
+    return memoryUsage();
   },
 };
 
@@ -87,7 +85,7 @@ class Measurement {
     await Promise.all([usual.close?.(), large.close?.()]);
     const [usualShare, largeShare] = inProcess === 'member' ? [size, FACTOR * size] : [1, 1];
     return this.#meters.map((_, at) => {
-      const median = (of: 'usual' | 'large'): number => spreadOf(samples.map((one) => one[of][at] as number)).median;
+      const median = (of: 'usual' | 'large'): number => medianOf(samples.map((one) => one[of][at] as number));
       const added = (peak: number[]): number => (peak[at] as number) - (baseline[at] as number);
       return {
         cpuMs: [median('usual') / usualShare, median('large') / largeShare],
@@ -113,7 +111,7 @@ class Measurement {
       samples.push(await this.#kibibytes());
       await sleep(IDLE_MS);
     }
-    return this.#meters.map((_, at) => spreadOf(samples.map((sample) => sample[at] as number)).median);
+    return this.#meters.map((_, at) => medianOf(samples.map((sample) => sample[at] as number)));
   }
 
   async #peak(size: number): Promise<number[]> {
@@ -168,7 +166,7 @@ answerQuestions(async ({ name, port, rounds }: Question): Promise<Result> => {
     const [node] = await new Measurement(row, '', [ownMeter]).take(rounds);
     return { client: null, node: node as Costs };
   }
-  await using cluster = await startBuiltCluster({ port, nodes: 1, execArgv: [...settlingArgs, '--import', AGENT] });
+  await using cluster = await startBuiltCluster({ port, nodes: 1, execArgv: [...settlingArgs, agentArg] });
   const nodeProcess = cluster.node(0);
   const nodeMeter: Meter = { cpuUsage: () => nodeProcess.ask('cpu'), memory: () => nodeProcess.ask('memory') };
   const measurement = new Measurement(row, nodeProcess.address, [ownMeter, nodeMeter]);

@@ -1,5 +1,7 @@
-/** The common parts of the store benchmark's groups: their settings, their results and the alternating rounds. */
-import { digits, spreadOf, spreadText, table } from '../../figures.ts';
+/** The common parts of the store and coordination benchmarks, which run groups of measurements and print one report. */
+import { isEtcdInstalled } from '../../etcd.ts';
+import { digits, machineFacts, machineText, medianOf, ratiosOf, spreadOf, spreadText, table } from '../../figures.ts';
+import { isRedisInstalled } from '../../redis.ts';
 import type { DataSet } from './data-set.ts';
 
 export interface Settings {
@@ -22,48 +24,72 @@ export interface Comparison {
   readonly referenceFigures: readonly number[];
 }
 
-/** Formats the medians of each comparison, and the median and range of its ratios. */
-export function comparisonTable(comparisons: readonly Comparison[]): string {
-  return table(['measure', 'keyval', 'compared with', 'its figure', 'ratio'], comparisons.map(rowOf));
+/** A row of the report that is not compared with anything. It has one figure per round. */
+export interface Measurement {
+  readonly measure: string;
+  readonly figures: readonly number[];
 }
 
-function rowOf({ measure, keyval, reference, referenceFigures }: Comparison): string[] {
-  const ratios = keyval.map((figure, round) => figure / (referenceFigures[round] as number));
-  const median = (figures: readonly number[]): string => digits(spreadOf(figures).median);
-  return [measure, median(keyval), reference, median(referenceFigures), spreadText(spreadOf(ratios))];
+/** The figures of one round, by their titles in the report. */
+export type Figures = Record<string, number>;
+
+/** Regroups the figures of all rounds into one row per title. */
+export function byMeasure(rounds: readonly Figures[]): Measurement[] {
+  return Object.keys(rounds[0] ?? {}).map((measure) => ({
+    measure,
+    figures: rounds.map((round) => round[measure] as number),
+  }));
 }
 
-/**
- * Runs each measurement once per round, starting each round with a different one, so that a change in the machine's
- * speed affects all of them. Returns the results of each measurement in round order.
- */
-export async function alternate<Name extends string, Result>(
-  rounds: number,
-  measurements: Readonly<Record<Name, () => Promise<Result>>>,
-): Promise<Record<Name, Result[]>> {
-  const names = Object.keys(measurements) as Name[];
-  const results = Object.fromEntries(names.map((name) => [name, [] as Result[]])) as Record<Name, Result[]>;
-  for (let round = 0; round < rounds; round++) {
-    for (let step = 0; step < names.length; step++) {
-      const name = names[(round + step) % names.length] as Name;
-      results[name].push(await measurements[name]());
+type Requirement = 'redis' | 'etcd' | 'checkout';
+
+export interface Group<S> {
+  readonly requires?: readonly Requirement[];
+  run(settings: S): Promise<(Comparison | Measurement)[]>;
+}
+
+/** Runs the named groups, and prints their results below `title`. It skips a group whose requirements are not met. */
+export async function measureGroups<S extends Settings>(
+  groups: Readonly<Record<string, Group<S>>>,
+  names: readonly string[],
+  settings: S,
+  title: string,
+): Promise<void> {
+  const heading = `${machineText(machineFacts())}\n${title}`;
+  const rows: (Comparison | Measurement)[] = [];
+  const skipped: string[] = [];
+  for (const name of names) {
+    const { requires = [], run } = groups[name] as Group<S>;
+    const missing = requires.flatMap((requirement) => whyMissing(requirement, settings) ?? []);
+    if (missing.length > 0) {
+      skipped.push(`${name} was not measured: ${missing.join(', and ')}.`);
+      continue;
     }
+    process.stderr.write(`Measuring ${name} …\n`);
+    rows.push(...(await run(settings)));
   }
-  return results;
+  const comparisons = rows.filter((row) => 'reference' in row).map(cellsOf);
+  const measurements = rows.flatMap((row) =>
+    'figures' in row ? [[row.measure, spreadText(spreadOf(row.figures))]] : [],
+  );
+  const sections = [
+    heading,
+    table(['measure', 'keyval', 'compared with', 'its figure', 'ratio'], comparisons),
+    table(['measure', 'keyval'], measurements),
+    skipped.join('\n'),
+  ];
+  process.stdout.write(`${sections.filter((section) => section !== '').join('\n\n')}\n`);
 }
 
-/** Like `alternate`, but starts with an additional round whose results are discarded. */
-export async function alternateAfterWarmUp<Name extends string, Result>(
-  rounds: number,
-  measurements: Readonly<Record<Name, () => Promise<Result>>>,
-): Promise<Record<Name, Result[]>> {
-  await alternate(1, measurements);
-  return await alternate(rounds, measurements);
+/** Returns an explanation if the requirement is not met, and otherwise null. */
+function whyMissing(requirement: Requirement, { against }: Settings): string | null {
+  if (requirement === 'checkout') return against === null ? 'it needs another checkout (--against DIR)' : null;
+  if (requirement === 'redis' ? isRedisInstalled() : isEtcdInstalled()) return null;
+  return `${requirement} is not installed (apt-get install ${requirement}-server)`;
 }
 
-/** Returns the wall-clock time that `work` takes, in seconds. */
-export async function secondsFor(work: () => Promise<unknown>): Promise<number> {
-  const startMs = performance.now();
-  await work();
-  return (performance.now() - startMs) / 1000;
+/** Formats the medians of both sides, and the median and range of their ratios. */
+function cellsOf({ measure, keyval, reference, referenceFigures }: Comparison): string[] {
+  const ratios = spreadText(spreadOf(ratiosOf(keyval, referenceFigures)));
+  return [measure, digits(medianOf(keyval)), reference, digits(medianOf(referenceFigures)), ratios];
 }

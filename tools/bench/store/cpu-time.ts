@@ -1,6 +1,8 @@
 /** Reads the CPU time of other processes from Linux's /proc. */
+
 import { readdirSync, readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
+import { until } from '../../until.ts';
 
 /** Processes count as idle once they use less than this share of a core each. */
 const IDLE_SHARE = 0.08;
@@ -38,10 +40,10 @@ export function processCpuMs(pids: readonly number[]): number {
 
 /** Resolves when the processes have finished their background work, such as writing to a store. */
 export async function untilIdle(pids: readonly number[]): Promise<void> {
-  for (let waitedMs = 0; waitedMs < IDLE_TIMEOUT_MS; waitedMs += IDLE_SAMPLE_MS) {
+  const isIdle = async (): Promise<boolean> => {
     const before = threadsCpuMs(pids);
     await delay(IDLE_SAMPLE_MS);
-    if (threadsCpuMs(pids) - before < IDLE_SHARE * IDLE_SAMPLE_MS * pids.length) return;
-  }
-  throw new Error(`the processes ${pids.join(', ')} were still busy after ${IDLE_TIMEOUT_MS / 1000} s`);
+    return threadsCpuMs(pids) - before < IDLE_SHARE * IDLE_SAMPLE_MS * pids.length;
+  };
+  await until(isIdle, { goal: `the processes ${pids.join(', ')} are idle`, timeoutMs: IDLE_TIMEOUT_MS });
 }

@@ -1,14 +1,14 @@
 /** Measures how long it takes to list a short prefix, and how the cost of a page depends on the number of keys. */
 
 import { Prng } from '../../../src/base/prng.ts';
-import type { Client } from '../../../src/client.ts';
 import { EtcdCluster } from '../../etcd.ts';
 import { percentile } from '../../figures.ts';
 import { measureLatencies, runLoops } from '../../load.ts';
-import { alternateAfterWarmUp, type Comparison, type Settings } from './comparison.ts';
+import { alternateAfterWarmUp } from '../sampling.ts';
+import type { Comparison, Settings } from './comparison.ts';
 import { threadsCpuMs } from './cpu-time.ts';
-import { DataSet, keyAt } from './data-set.ts';
-import { fillEtcd, KeyvalCluster } from './systems.ts';
+import { keyAt } from './data-set.ts';
+import { type FilledCluster, fillEtcd, KeyvalCluster, openLargeAndSmall } from './systems.ts';
 
 const PREFIX_KEYS = 10;
 const PAGE_KEYS = 1000;
@@ -40,28 +40,24 @@ export async function comparePrefixListing({ data, folder, port, rounds, roundMs
   }));
 }
 
-export async function comparePageCost({ data, folder, port, rounds, roundMs }: Settings): Promise<Comparison[]> {
-  const smallData = new DataSet(Math.floor(data.size / 10), folder);
-  const pageKeys = Math.min(PAGE_KEYS, Math.floor(smallData.size / 2));
-  await using large = await KeyvalCluster.open({ nodes: 3, store: 'none', folder, port });
-  await using small = await KeyvalCluster.open({ nodes: 3, store: 'none', folder, port });
-  await large.fill(data);
-  await small.fill(smallData);
-  await using largeClient = await large.connect();
-  await using smallClient = await small.connect();
+export async function comparePageCost(settings: Settings): Promise<Comparison[]> {
+  await using stack = new AsyncDisposableStack();
+  const [large, small] = await openLargeAndSmall(stack, settings);
+  const pageKeys = Math.min(PAGE_KEYS, Math.floor(small.size / 2));
   const random = new Prng(3);
-  const cpuMsPerPage = (cluster: KeyvalCluster, keys: number, page: PageReader) => async (): Promise<number> => {
-    const pids = [process.pid, ...cluster.pids];
+  const cpuMsPerPage = (filled: FilledCluster, readPage: PageReader) => async (): Promise<number> => {
+    const pids = [process.pid, ...filled.cluster.pids];
     const before = threadsCpuMs(pids);
-    const request = async (): Promise<void> => expectCount(await page(keyAt(random.below(keys - pageKeys))), pageKeys);
-    const pages = await runLoops({ loops: 1, durationMs: roundMs }, request);
+    const pages = await runLoops({ loops: 1, durationMs: settings.roundMs }, async () => {
+      expectCount(await readPage(filled, keyAt(random.below(filled.size - pageKeys)), pageKeys), pageKeys);
+    });
     return (threadsCpuMs(pids) - before) / pages;
   };
-  const results = await alternateAfterWarmUp(rounds, {
-    range: cpuMsPerPage(large, data.size, rangePages(largeClient, pageKeys)),
-    smallRange: cpuMsPerPage(small, smallData.size, rangePages(smallClient, pageKeys)),
-    http: cpuMsPerPage(large, data.size, httpPages(large, pageKeys)),
-    smallHttp: cpuMsPerPage(small, smallData.size, httpPages(small, pageKeys)),
+  const results = await alternateAfterWarmUp(settings.rounds, {
+    range: cpuMsPerPage(large, rangePage),
+    smallRange: cpuMsPerPage(small, rangePage),
+    http: cpuMsPerPage(large, httpPage),
+    smallHttp: cpuMsPerPage(small, httpPage),
   });
   const page = `a page of ${pageKeys.toLocaleString('en')} keys`;
   const reference = 'a tenth of the keys';
@@ -72,18 +68,16 @@ export async function comparePageCost({ data, folder, port, rounds, roundMs }: S
 }
 
 /** Reads the page that starts at a key, and returns the number of keys in it. */
-type PageReader = (start: string) => Promise<number>;
+type PageReader = (filled: FilledCluster, start: string, limit: number) => Promise<number>;
 
-function rangePages(client: Client, limit: number): PageReader {
-  return (from) => countOf(client.range({ from, limit }));
+function rangePage({ client }: FilledCluster, from: string, limit: number): Promise<number> {
+  return countOf(client.range({ from, limit }));
 }
 
-function httpPages(cluster: KeyvalCluster, limit: number): PageReader {
-  return async (after) => {
-    const response = await fetch(`http://${cluster.endpoints[0]}/kv?prefix=key&after=${after}&limit=${limit}`);
-    if (!response.ok) throw new Error(`the HTTP listing failed with ${response.status}: ${await response.text()}`);
-    return ((await response.json()) as unknown[]).length;
-  };
+async function httpPage({ cluster }: FilledCluster, after: string, limit: number): Promise<number> {
+  const response = await fetch(`http://${cluster.endpoints[0]}/kv?prefix=key&after=${after}&limit=${limit}`);
+  if (!response.ok) throw new Error(`the HTTP listing failed with ${response.status}: ${await response.text()}`);
+  return ((await response.json()) as unknown[]).length;
 }
 
 async function countOf(entries: AsyncIterable<unknown>): Promise<number> {

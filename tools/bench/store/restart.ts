@@ -1,8 +1,10 @@
 /** Measures the time from starting stopped servers until they serve all their keys again. */
+
 import { mkdtempSync } from 'node:fs';
 import { join } from 'node:path';
 import { RedisServer } from '../../redis.ts';
-import { alternate, type Comparison, type Settings, secondsFor } from './comparison.ts';
+import { alternate, secondsFor } from '../sampling.ts';
+import type { Comparison, Settings } from './comparison.ts';
 import type { DataSet } from './data-set.ts';
 import { fillRedis, KeyvalCluster } from './systems.ts';
 

@@ -5,11 +5,8 @@
 import { existsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { isEtcdInstalled } from '../../etcd.ts';
-import { machineFacts, machineText } from '../../figures.ts';
 import { decimal, runTool, someOf, text, usage, whole } from '../../options.ts';
-import { isRedisInstalled } from '../../redis.ts';
-import { type Comparison, comparisonTable, type Settings } from './comparison.ts';
+import { type Group, measureGroups, type Settings } from './comparison.ts';
 import { DataSet } from './data-set.ts';
 import { compareDurableWrites } from './durable-writes.ts';
 import { compareIdleCpu } from './idle.ts';
@@ -18,16 +15,9 @@ import { compareRestart } from './restart.ts';
 import { prepareRun } from './systems.ts';
 import { compareBackupAndRestore, compareImport } from './transfers.ts';
 
-type Requirement = 'redis' | 'etcd' | 'checkout';
-
-interface Group {
-  readonly requires: readonly Requirement[];
-  run(settings: Settings): Promise<Comparison[]>;
-}
-
-const GROUPS: Readonly<Record<string, Group>> = {
+const GROUPS: Readonly<Record<string, Group<Settings>>> = {
   prefix: { requires: ['etcd'], run: comparePrefixListing },
-  page: { requires: [], run: comparePageCost },
+  page: { run: comparePageCost },
   restart: { requires: ['redis'], run: compareRestart },
   durable: { requires: ['redis', 'etcd'], run: compareDurableWrites },
   import: { requires: ['checkout'], run: compareImport },
@@ -50,8 +40,6 @@ await runTool(
     },
   },
   async ({ groups, keys, rounds, seconds, against, folder: parentFolder, port }) => {
-    if (process.platform !== 'linux') throw usage('the store benchmark reads CPU times from /proc, so it needs Linux');
-    if (!existsSync(parentFolder)) throw usage(`--folder must be an existing directory, got '${parentFolder}'`);
     if (against !== null && !existsSync(join(against, '.dist'))) {
       throw usage(`--against must be a checkout of keyval in which npm run build has run, got '${against}'`);
     }
@@ -65,28 +53,8 @@ await runTool(
       roundMs: seconds * 1000,
       against: against === null ? null : resolve(against),
     };
-    const machine = machineText(machineFacts());
-    const comparisons: Comparison[] = [];
-    const skipped: string[] = [];
-    for (const name of groups) {
-      const group = GROUPS[name] as Group;
-      const missing = group.requires.flatMap((requirement) => whyMissing(requirement, settings) ?? []);
-      if (missing.length > 0) {
-        skipped.push(`${name} was not measured: ${missing.join(', and ')}.\n`);
-        continue;
-      }
-      process.stderr.write(`Measuring ${name} …\n`);
-      comparisons.push(...(await group.run(settings)));
-    }
     const title = `${keys.toLocaleString('en')} keys. Medians of ${rounds} rounds; ratios are followed by their range.`;
-    process.stdout.write(`${machine}\n${title}\n\n${comparisonTable(comparisons)}\n\n${skipped.join('')}`);
+    await measureGroups(GROUPS, groups, settings, title);
     return 0;
   },
 );
-
-/** Returns an explanation if the requirement is not met, and otherwise null. */
-function whyMissing(requirement: Requirement, { against }: Settings): string | null {
-  if (requirement === 'checkout') return against === null ? 'it needs another checkout (--against DIR)' : null;
-  if (requirement === 'redis' ? isRedisInstalled() : isEtcdInstalled()) return null;
-  return `${requirement} is not installed (apt-get install ${requirement}-server)`;
-}

@@ -2,7 +2,7 @@
 
 import { execFile, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { closeSync, mkdtempSync, openSync, rmSync } from 'node:fs';
+import { closeSync, existsSync, mkdtempSync, openSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import type { Client } from '../../../src/client.ts';
@@ -10,15 +10,19 @@ import { freeAddresses } from '../../cluster/addresses.ts';
 import { builtEntry, root } from '../../cluster/checkout.ts';
 import { type ClusterOptions, ProcessCluster } from '../../cluster/cluster.ts';
 import { ETCD_BATCH_OPERATIONS, type EtcdCluster } from '../../etcd.ts';
+import { usage } from '../../options.ts';
 import type { RedisServer } from '../../redis.ts';
+import type { Settings } from './comparison.ts';
 import { untilIdle } from './cpu-time.ts';
-import { type DataSet, valueFor } from './data-set.ts';
+import { DataSet, valueFor } from './data-set.ts';
 
 const STOP_GRACE_MS = 120_000;
 const REQUEST_TIMEOUT_MS = 300_000;
 
 /** Builds keyval, and returns a new folder inside `parentFolder` that is deleted when the process exits. */
 export function prepareRun(parentFolder: string): string {
+  if (process.platform !== 'linux') throw usage('this benchmark reads CPU times from /proc, so it needs Linux');
+  if (!existsSync(parentFolder)) throw usage(`--folder must be an existing directory, got '${parentFolder}'`);
   execFileSync(process.execPath, [join(root, 'tools', 'build.ts')], { stdio: ['ignore', 'ignore', 'inherit'] });
   const folder = mkdtempSync(join(parentFolder, 'keyval-bench-'));
   process.once('exit', () => rmSync(folder, { recursive: true, force: true, maxRetries: 5 }));
@@ -119,6 +123,26 @@ export class KeyvalCluster extends ProcessCluster {
     await this.kill();
     rmSync(this.folder, { recursive: true, force: true });
   }
+}
+
+/** A filled three-node cluster without a store, and a client of it. */
+export interface FilledCluster {
+  readonly cluster: KeyvalCluster;
+  readonly client: Client;
+  readonly size: number;
+}
+
+/** Starts a cluster with the data set and one with a tenth of it, to measure how a cost depends on the number of keys. */
+export async function openLargeAndSmall(
+  stack: AsyncDisposableStack,
+  { data, folder, port }: Settings,
+): Promise<[large: FilledCluster, small: FilledCluster]> {
+  const open = async (keys: DataSet): Promise<FilledCluster> => {
+    const cluster = stack.use(await KeyvalCluster.open({ nodes: 3, store: 'none', folder, port }));
+    await cluster.fill(keys);
+    return { cluster, client: stack.use(await cluster.connect()), size: keys.size };
+  };
+  return [await open(data), await open(new DataSet(Math.floor(data.size / 10), folder))];
 }
 
 /** Loads the data set with `redis-cli --pipe`. */

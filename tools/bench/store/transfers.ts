@@ -1,7 +1,9 @@
 /** Measures the commands that move all keys: `keyval import`, `keyval backup` and `keyval restore`. */
+
 import { join } from 'node:path';
 import { RedisServer } from '../../redis.ts';
-import { alternate, type Comparison, type Settings, secondsFor } from './comparison.ts';
+import { alternate, secondsFor } from '../sampling.ts';
+import type { Comparison, Settings } from './comparison.ts';
 import { processCpuMs } from './cpu-time.ts';
 import { fillRedis, KeyvalCluster } from './systems.ts';
 

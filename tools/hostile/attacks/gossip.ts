@@ -11,6 +11,7 @@ import { DATAGRAM_BYTES_MAX, GOSSIP_FIRST_BYTE } from '../../../src/gossip/core/
 import { GREETING_BYTES, Kind } from '../../../src/gossip/core/wire/handshake.ts';
 import { connect } from '../../../src/index.ts';
 import { runLoops } from '../../load.ts';
+import { poll } from '../../until.ts';
 import { type Attack, type AttackContext, patience, pause, untilOver } from '../attack.ts';
 import { randomBytes } from '../place.ts';
 import { Wire } from '../wire.ts';
@@ -34,8 +35,7 @@ async function mustAllTakeWrite({ nodes, tally }: AttackContext): Promise<void> 
   await using kv = await connect(nodes, { connectTimeoutMs: patience.hangMs, timeoutMs: patience.hangMs });
   // A quorum write is rejected immediately while a stalled node counts as dead, so all members must be alive first.
   const living = async (): Promise<number> => (await kv.vine.members()).filter(({ state }) => state === 'alive').length;
-  const untilMs = performance.now() + patience.hangMs;
-  while ((await living()) < nodes.length && performance.now() < untilMs) await pause(100);
+  await poll(living, (count) => count >= nodes.length, { timeoutMs: patience.hangMs, intervalMs: 100 });
   const all = { n: nodes.length, w: nodes.length, timeoutMs: patience.hangMs };
   await kv.vine.set('hostile', tally.attempts, all);
 }

@@ -2,10 +2,12 @@
  * Attacks by clients that request a lot of data and never read the replies. The node must apply backpressure instead of
  * buffering the replies without limit.
  */
+
 import { connect } from '../../../src/index.ts';
 import { BATCH_FRAMES_MAX } from '../../../src/protocol/limits.ts';
 import { frame, getk, range, scan } from '../../../test/helpers/bodies.ts';
 import { partitionOfKey } from '../../chaos/watch.ts';
+import { poll } from '../../until.ts';
 import { type Attack, type AttackContext, patience, pause } from '../attack.ts';
 import { keysOf } from '../place.ts';
 import { describeReply, Wire } from '../wire.ts';
@@ -135,11 +137,12 @@ const stuckPeers: Attack = {
     tally.attempts += wires.length;
     const startMs = performance.now();
     // A socket that does not read cannot see that it was closed, so the attack queries the node's connection count.
-    let left = wires.length;
-    while (left > 0 && performance.now() - startMs < STUCK_MS + 2 * patience.lateMs) {
-      await pause(500);
-      left = Math.max(0, (await clientsOf(other)) - before);
-    }
+    const countLeft = async (): Promise<number> => Math.max(0, (await clientsOf(other)) - before);
+    await pause(500);
+    const left = await poll(countLeft, (count) => count === 0, {
+      timeoutMs: STUCK_MS + 2 * patience.lateMs - 500,
+      intervalMs: 500,
+    });
     tally.dropped += wires.length - left;
     tally.expect(left === 0, `${left} are still there`);
     tally.notes.push(`gone after ${Math.round(performance.now() - startMs)} ms`);

@@ -10,7 +10,8 @@ import * as bodies from '../../../test/helpers/bodies.ts';
 import { RawHttp } from '../../../test/helpers/http.ts';
 import { PASSWORD, userHello, userProof } from '../../../test/helpers/users.ts';
 import { runLoops } from '../../load.ts';
-import { type Attack, patience, pause, untilOver } from '../attack.ts';
+import { poll } from '../../until.ts';
+import { type Attack, patience, untilOver } from '../attack.ts';
 import { randomBytes } from '../place.ts';
 import { codeIn, Wire } from '../wire.ts';
 
@@ -132,10 +133,9 @@ const spoiledFile: Attack = {
     };
     for (const [what, spoil] of Object.entries(spoilers)) {
       const before = rejections();
-      const untilMs = performance.now() + patience.hangMs;
       tally.attempts += 1;
       spoil();
-      while (rejections() === before && performance.now() < untilMs) await pause(50);
+      await poll(rejections, (count) => count > before, { timeoutMs: patience.hangMs, intervalMs: 50 });
       if (rejections() > before) tally.refused += 1;
       else tally.failed(`the log says nothing of a file ${what}`);
       const { wire, answer } = await login(guarded, TENANT.name, HONEST);

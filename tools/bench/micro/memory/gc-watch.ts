@@ -2,8 +2,10 @@
  * Records the garbage collection pauses of this process with `node:perf_hooks`, and measures memory usage after a full
  * collection.
  */
+
 import { PerformanceObserver, performance } from 'node:perf_hooks';
 import { setImmediate as turn } from 'node:timers/promises';
+import { percentile } from '../../../figures.ts';
 
 export interface Pauses {
   readonly seconds: number;
@@ -38,13 +40,12 @@ export class GcWatch {
     await turn();
     const durations = this.#seen
       .filter(({ startTime }) => startTime >= this.#beginMs && startTime <= endMs)
-      .map(({ duration }) => duration)
-      .sort((a, b) => a - b);
+      .map(({ duration }) => duration);
     return {
       seconds: (endMs - this.#beginMs) / 1000,
       count: durations.length,
-      medianMs: durations[durations.length >> 1] ?? 0,
-      maxMs: durations.at(-1) ?? 0,
+      medianMs: percentile(durations, 50) || 0,
+      maxMs: percentile(durations, 100) || 0,
       totalMs: durations.reduce((sum, ms) => sum + ms, 0),
     };
   }
@@ -68,6 +69,13 @@ export async function settledUsage(): Promise<Usage> {
     globalThis.gc?.();
     await turn();
   }
+  return memoryUsage();
+}
+
+export function memoryUsage(): Usage {
   const { heapUsed, arrayBuffers, rss } = process.memoryUsage();
   return { heapBytes: heapUsed, arrayBufferBytes: arrayBuffers, residentBytes: rss };
 }
+
+/** The Node.js option that preloads node-agent.ts into a node, which then reports these measurements on request. */
+export const agentArg: string = `--import=${new URL('../../../node-agent.ts', import.meta.url).href}`;

@@ -1,5 +1,4 @@
 /** Adapts an in-process keyspace (keyval's key tables or a Map) for the memory benchmark. */
-import { performance } from 'node:perf_hooks';
 import { setImmediate as turn } from 'node:timers/promises';
 import { readU32 } from '../../../../src/base/bytes.ts';
 import { KEY_BYTES, VALUE_BYTES, writeKey, writeValue } from '../data.ts';

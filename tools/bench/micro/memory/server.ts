@@ -3,14 +3,12 @@
  * and queried through its client.
  */
 
-import { performance } from 'node:perf_hooks';
 import { setTimeout as delay } from 'node:timers/promises';
-import { connect } from '../../../../src/index.ts';
 import { startBuiltCluster } from '../../../cluster/cluster.ts';
 import { runLoops } from '../../../load.ts';
 import { RedisServer } from '../../../redis.ts';
 import { KEY_BYTES, VALUE_BYTES, writeKey } from '../data.ts';
-import { type Pauses, settlingArgs, type Usage } from './gc-watch.ts';
+import { agentArg, type Pauses, settlingArgs, type Usage } from './gc-watch.ts';
 import { scatteredKeys } from './in-process.ts';
 import type { Subject } from './subject.ts';
 
@@ -31,12 +29,11 @@ interface Client {
 }
 
 export async function node(stack: AsyncDisposableStack): Promise<Subject> {
-  const agent = new URL('../../../node-agent.ts', import.meta.url).href;
-  const execArgv = [...settlingArgs, `--import=${agent}`];
+  const execArgv = [...settlingArgs, agentArg];
   const cluster = stack.use(
     await startBuiltCluster({ port: PORT, nodes: 1, execArgv, args: ['--log-level', 'error'] }),
   );
-  const client = stack.use(await connect(cluster.endpoints, { timeoutMs: 60_000 }));
+  const client = stack.use(await cluster.connect({ timeoutMs: 60_000 }));
   const [process] = cluster.nodes as [(typeof cluster.nodes)[number]];
   const last = 2 ** 32 - 1;
   await runLoops({ loops: FILL_LOOPS, count: WARM_UP_PUTS }, (i) =>
