@@ -4,8 +4,8 @@
  */
 
 import { GcWatch, settledUsage } from './bench/micro/memory/gc-watch.ts';
+import { Profiler } from './bench/profile.ts';
 import { answerQuestions } from './child.ts';
-import { Profiler } from './profiler.ts';
 
 export type AgentQuestion =
   | 'memory'

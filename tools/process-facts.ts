@@ -1,8 +1,33 @@
-/** Reads the memory usage and CPU time of a process from /proc on Linux. */
-import { readFileSync, writeFileSync } from 'node:fs';
+/** Reads the CPU time of the machine, and the CPU time and memory usage of its processes, from /proc on Linux. */
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { setTimeout as delay } from 'node:timers/promises';
+import { until } from './until.ts';
 
-/** Of the system's clock in which /proc counts CPU time: 100 a second on every Linux there is. */
+/** /proc counts CPU time in ticks of USER_HZ, which is 100 on every Linux platform that Node.js supports. */
 const TICK_MS = 10;
+
+interface MachineTime {
+  /** The CPU time spent on processes and interrupts. */
+  readonly busyMs: number;
+  /** The time in which this virtual machine had work to do, but its hypervisor ran something else. */
+  readonly stolenMs: number;
+}
+
+/** Returns the CPU time of all cores since boot, or zeros on a system without /proc. */
+export function machineTime(): MachineTime {
+  try {
+    return parseMachineTime(readFileSync('/proc/stat', 'utf8'));
+  } catch {
+    return { busyMs: 0, stolenMs: 0 };
+  }
+}
+
+/** Parses the contents of /proc/stat. */
+export function parseMachineTime(text: string): MachineTime {
+  const [, ...fields] = (text.split('\n')[0] as string).trim().split(/\s+/).map(Number);
+  const [user = 0, nice = 0, system = 0, , , irq = 0, softirq = 0, steal = 0] = fields;
+  return { busyMs: (user + nice + system + irq + softirq) * TICK_MS, stolenMs: steal * TICK_MS };
+}
 
 export interface ProcessFacts {
   readonly residentBytes: number;
@@ -15,12 +40,7 @@ export function factsOf(pid: number): ProcessFacts {
   try {
     const status = readFileSync(`/proc/${pid}/status`, 'utf8');
     const bytes = (field: string): number => Number(new RegExp(`${field}:\\s+(\\d+)`).exec(status)?.[1] ?? 0) * 1024;
-    // After the process name in parentheses, fields 11 and 12 are the user and system time.
-    const fields = readFileSync(`/proc/${pid}/stat`, 'utf8')
-      .replace(/^.*\) /s, '')
-      .split(' ');
-    const cpuMs = (Number(fields[11]) + Number(fields[12])) * TICK_MS;
-    return { residentBytes: bytes('VmRSS'), peakBytes: bytes('VmHWM'), cpuMs };
+    return { residentBytes: bytes('VmRSS'), peakBytes: bytes('VmHWM'), cpuMs: processCpuMs([pid]) };
   } catch {
     return { residentBytes: 0, peakBytes: 0, cpuMs: 0 };
   }
@@ -31,4 +51,49 @@ export function forgetPeak(pid: number): void {
   try {
     writeFileSync(`/proc/${pid}/clear_refs`, '5');
   } catch {}
+}
+
+/** Processes count as idle once they use less than this share of a core each. */
+const IDLE_SHARE = 0.08;
+const IDLE_SAMPLE_MS = 500;
+const IDLE_TIMEOUT_MS = 600_000;
+
+/**
+ * Returns the CPU time of all threads of the processes, in milliseconds. It uses the scheduler's nanosecond counters,
+ * which do not include threads that have exited.
+ */
+export function threadsCpuMs(pids: readonly number[]): number {
+  let nanoseconds = 0;
+  for (const pid of pids) {
+    for (const thread of readdirSync(`/proc/${pid}/task`)) {
+      try {
+        nanoseconds += Number.parseInt(readFileSync(`/proc/${pid}/task/${thread}/schedstat`, 'latin1'), 10);
+      } catch {
+        // The thread exited after it was listed.
+      }
+    }
+  }
+  return nanoseconds / 1e6;
+}
+
+/** Returns the CPU time of the processes in milliseconds, including exited threads, with a resolution of 10 ms. */
+export function processCpuMs(pids: readonly number[]): number {
+  let ticks = 0;
+  for (const pid of pids) {
+    const stat = readFileSync(`/proc/${pid}/stat`, 'latin1');
+    // After the process name in parentheses, fields 11 and 12 are the user and system time.
+    const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
+    ticks += Number(fields[11]) + Number(fields[12]);
+  }
+  return ticks * TICK_MS;
+}
+
+/** Resolves when the processes have finished their background work, such as writing to a store. */
+export async function untilIdle(pids: readonly number[]): Promise<void> {
+  const isIdle = async (): Promise<boolean> => {
+    const before = threadsCpuMs(pids);
+    await delay(IDLE_SAMPLE_MS);
+    return threadsCpuMs(pids) - before < IDLE_SHARE * IDLE_SAMPLE_MS * pids.length;
+  };
+  await until(isIdle, { goal: `the processes ${pids.join(', ')} are idle`, timeoutMs: IDLE_TIMEOUT_MS });
 }

@@ -1,6 +1,6 @@
 /**
  * Throws when the library is loaded on an unsupported Node.js, where a program would otherwise fail later with a
- * TypeError, possibly after its first writes. The build makes this the first import of every file (tools/build/entries.ts).
+ * TypeError, possibly after its first writes. The build makes this the first import of every file (tools/build/bundle.ts).
  */
 import { isSupported, SUPPORTED_VERSIONS } from './node-version.js';
 

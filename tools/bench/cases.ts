@@ -1,14 +1,16 @@
 /**
- * Defines the cases of the cluster benchmark: an operation and a number of concurrent loops. Each case is compared with
- * a raw echo that transfers the same number of frames and bytes. Echo frames have the same size in both directions, so
- * they use the mean size of the operation's requests and replies.
+ * Defines and implements the cases of the cluster benchmark. A case is an operation and a number of concurrent loops.
  */
 
+import { setImmediate as turn } from 'node:timers/promises';
+import { Prng } from '../../src/base/prng.ts';
 import { DONE_PAYLOAD, GOT_VALUE, LOCKED_GOT, READ_KEY } from '../../src/protocol/client-codec.ts';
 import { FRAME_HEADER_BYTES } from '../../src/protocol/limits.ts';
 import { WRITE_KEY } from '../../src/protocol/write.ts';
+import { runLoops } from '../load.ts';
+import type { Repeated } from './measure.ts';
 
-export const KEY_BYTES = 16;
+const KEY_BYTES = 16;
 export const VALUE_BYTES = 64;
 
 export type Operation =
@@ -62,8 +64,126 @@ export const cases: readonly Case[] = loopsOf.flatMap(([operation, ...all]) =>
   all.map((loops) => ({ name: `${operation}-${loops}`, operation, loops })),
 );
 
-/** Returns the mean size of an operation's frames, including headers. The echo uses frames of this size. */
+/**
+ * Returns the mean size of an operation's frames, including headers. Echo frames have the same size in both directions,
+ * so with this size the echo transfers as many frames and bytes as the operation.
+ */
 export function frameBytes(operation: Operation): number {
   const sizes = frames[operation];
   return Math.round(FRAME_HEADER_BYTES + sizes.reduce((sum, size) => sum + size, 0) / sizes.length);
+}
+
+export interface Store {
+  get(key: string): Promise<string | null>;
+  put(key: string, value: string): Promise<unknown>;
+  /** Acquires a lock, and returns the function that releases it. */
+  lock(key: string): Promise<() => Promise<unknown>>;
+}
+
+/** Each loop cycles through this many lock keys, so that even a single loop uses every node. */
+const OWN_KEYS = 64;
+const FILL_LOOPS = 256;
+
+/**
+ * Implements the operations for any system that offers keys and locks. Keys are chosen uniformly at random, and every
+ * value that is read is verified. During the warm-up, each lock is held for one event-loop turn to detect a second holder.
+ */
+export class KeySpace {
+  readonly #keys: readonly string[];
+  readonly #values: readonly string[];
+  readonly #held: Set<string> = new Set();
+
+  constructor(count: number) {
+    this.#keys = Array.from({ length: count }, (_, index) => keyOf('key', index));
+    this.#values = this.#keys.map((key) => flat(key.repeat(VALUE_BYTES / KEY_BYTES)));
+  }
+
+  /** Stores every key with its value. */
+  async fill(store: Pick<Store, 'put'>): Promise<void> {
+    await runLoops({ loops: FILL_LOOPS, count: this.#keys.length }, (index) =>
+      store.put(this.#keys[index] as string, this.#values[index] as string),
+    );
+  }
+
+  repeated(store: Store, { operation, loops }: Case, isTrial: boolean): Repeated[] {
+    return Array.from({ length: loops }, (_, loop) => {
+      if (operation === 'get') return this.#get(store, new Prng(loop));
+      if (operation === 'put') return this.#put(store, new Prng(loop));
+      if (operation === 'mix') return this.#mix(store, new Prng(loop));
+      return this.#section(store, lockKeys(operation, loop), isTrial);
+    });
+  }
+
+  #get(store: Store, random: Prng): Repeated {
+    let index = 0;
+    return {
+      ask: () => {
+        index = random.below(this.#keys.length);
+        return store.get(this.#keys[index] as string);
+      },
+      check: (value) => {
+        if (value !== this.#values[index]) throw wrongValue(this.#keys[index] as string, value);
+      },
+    };
+  }
+
+  #put(store: Store, random: Prng): Repeated {
+    const ask = (): Promise<unknown> => {
+      const index = random.below(this.#keys.length);
+      return store.put(this.#keys[index] as string, this.#values[index] as string);
+    };
+    return { ask, check: () => undefined };
+  }
+
+  /** Chooses a get or a put with equal probability. */
+  #mix(store: Store, random: Prng): Repeated {
+    const [get, put] = [this.#get(store, random), this.#put(store, random)];
+    let last = get;
+    return {
+      ask: () => {
+        last = random.below(2) === 0 ? get : put;
+        return last.ask();
+      },
+      check: (answer) => last.check(answer),
+    };
+  }
+
+  #section(store: Store, keys: readonly string[], isTrial: boolean): Repeated {
+    let next = 0;
+    const ask = async (): Promise<void> => {
+      const key = keys[next] as string;
+      next = (next + 1) % keys.length;
+      const release = await store.lock(key);
+      if (isTrial) await this.#holdAlone(key);
+      await release();
+    };
+    return { ask, check: () => undefined };
+  }
+
+  async #holdAlone(key: string): Promise<void> {
+    if (this.#held.has(key)) throw new Error(`two loops held the lock ${key} at a time`);
+    this.#held.add(key);
+    await turn();
+    this.#held.delete(key);
+  }
+}
+
+/** Returns the keys that a loop locks in turn. Depending on the operation, they are private or shared by all loops. */
+export function lockKeys(operation: Case['operation'], loop: number): string[] {
+  const shared = { 'lock-one-key': 1, 'lock-16-keys': 16 }[operation as string];
+  const first = shared === undefined ? loop * OWN_KEYS : 0;
+  return Array.from({ length: shared ?? OWN_KEYS }, (_, index) => keyOf('lock', first + index));
+}
+
+function keyOf(prefix: string, index: number): string {
+  return flat(`${prefix}${String(index).padStart(KEY_BYTES - prefix.length, '0')}`);
+}
+
+/** Flattens a concatenated string now, so that V8 does not do it during a measurement. */
+function flat(text: string): string {
+  return Buffer.from(text, 'latin1').toString('latin1');
+}
+
+export function wrongValue(key: string, value: unknown): Error {
+  return new Error(`key ${key} had the value ${JSON.stringify(value)}, which is not its own`);
 }

@@ -7,8 +7,8 @@ import { cpus } from 'node:os';
 import { connect } from '../../src/index.ts';
 import { startBuiltCluster } from '../cluster/cluster.ts';
 import { digits, percentile } from '../figures.ts';
-import { machineTime } from '../machine-time.ts';
 import { decimal, runTool, whole } from '../options.ts';
+import { machineTime } from '../process-facts.ts';
 
 interface Section {
   readonly loop: number;

@@ -5,8 +5,7 @@
 import { join, resolve } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type { Client } from '../../src/index.ts';
-import { VALUE_BYTES } from './cases.ts';
-import { KeySpace, lockKeys, type Store, wrongValue } from './key-space.ts';
+import { KeySpace, lockKeys, type Store, VALUE_BYTES, wrongValue } from './cases.ts';
 import { type Contender, type Repeated, serveContender } from './measure.ts';
 
 serveContender(async (): Promise<Contender> => {

@@ -7,9 +7,9 @@ import { cpus } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Bench } from 'tinybench';
 import { answerQuestions } from '../child.ts';
-import { machineTime } from '../machine-time.ts';
-import { Profiler } from '../profiler.ts';
+import { machineTime } from '../process-facts.ts';
 import type { Case } from './cases.ts';
+import { Profiler } from './profile.ts';
 
 /** Before counting starts, the loops run for this fraction of a slice's duration. */
 const RUN_IN = 0.1;

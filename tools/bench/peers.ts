@@ -4,7 +4,7 @@
  */
 import { createRequire } from 'node:module';
 import { RedisServer } from '../redis.ts';
-import { KeySpace, type Store } from './key-space.ts';
+import { KeySpace, type Store } from './cases.ts';
 import { serveContender } from './measure.ts';
 
 const LOCK_MS = 10_000;

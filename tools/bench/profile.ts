@@ -1,14 +1,35 @@
 /**
- * Summarizes V8 CPU profiles by the self time of each function. A profile contains a tree of call frames and, for each
- * sample, the top frame and the time since the previous sample. Each sample is charged with the time until the next
- * one.
+ * Records V8 CPU profiles, and summarizes them by the self time of each function. Profiling adds overhead, so timings
+ * taken at the same time are not representative.
  */
-import { readdirSync, readFileSync } from 'node:fs';
+import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { Session } from 'node:inspector/promises';
 import { join } from 'node:path';
+
+const SAMPLING_INTERVAL_MICROS = 250;
+
+/** Profiles the current process. */
+export class Profiler {
+  readonly #session: Session = new Session();
+
+  async begin(): Promise<void> {
+    this.#session.connect();
+    await this.#session.post('Profiler.enable');
+    await this.#session.post('Profiler.setSamplingInterval', { interval: SAMPLING_INTERVAL_MICROS });
+    await this.#session.post('Profiler.start');
+  }
+
+  async end(file: string): Promise<void> {
+    const { profile } = await this.#session.post('Profiler.stop');
+    this.#session.disconnect();
+    writeFileSync(file, JSON.stringify(profile));
+  }
+}
 
 /** The number of functions that a summary lists. */
 const TOP = 15;
 
+/** A tree of call frames, and the top frame of each sample. A sample is charged with the time until the next one. */
 export interface Profile {
   readonly nodes: readonly ProfileNode[];
   /** For each sample, the ID of the profile node that was running. */
@@ -29,7 +50,7 @@ interface CallFrame {
   readonly lineNumber: number;
 }
 
-export interface SelfTime {
+interface SelfTime {
   readonly name: string;
   readonly micros: number;
 }

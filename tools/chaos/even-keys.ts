@@ -2,7 +2,7 @@
  * Selects keys that are spread evenly over the partitions. Every partition then receives the same request rate, so a
  * gap in its replies indicates an outage.
  */
-import { dataKey } from '../loadgen/keys.ts';
+import { dataKey } from '../loadgen/operations.ts';
 import { partitionOfKey } from './watch.ts';
 
 /** Indexes of `count` data keys, from `first` on, of which each partition has as many as the others or one more. */

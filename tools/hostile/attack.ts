@@ -1,11 +1,14 @@
 /**
- * Defines the interface of an attack in `npm run hostile`, and the tally in which an attack records the node's
- * responses and any unexpected behaviour.
+ * Defines the interface of an attack in `npm run hostile`, the tally in which it records the node's responses, and
+ * helpers that pace an attack, choose its keys and attach its sessions.
  */
-
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Prng } from '../../src/base/prng.ts';
+import type { RoutingTable } from '../../src/protocol/hello-codec.ts';
+import { attach } from '../../test/helpers/bodies.ts';
+import { partitionOfKey } from '../chaos/watch.ts';
 import { runLoops } from '../load.ts';
+import { describeReply, OWNER, type Wire } from './wire.ts';
 
 export interface AttackContext {
   /** The `host:port` addresses of a three-node cluster without a secret. Attacks target the first node. */
@@ -113,4 +116,43 @@ export async function pause(ms: number): Promise<void> {
 /** Returns a loopback source address. It changes every 1,000 connections, so that ephemeral ports do not run out. */
 export function sourceAddress(index: number): string {
   return `127.0.1.${1 + (Math.floor(index / 1000) % 200)}`;
+}
+
+/** Returns `count` keys whose primary is the attacked node, or another node if `elsewhere` is true. */
+export function keysOf(table: RoutingTable, count: number, prefix: string, elsewhere = false): string[] {
+  const keys: string[] = [];
+  for (let number = 0; keys.length < count; number += 1) {
+    const key = `${prefix}${number}`;
+    const primary = table.primaries[partitionOfKey(key, table.partitions)];
+    if ((primary === table.self) !== elsewhere) keys.push(key);
+  }
+  return keys;
+}
+
+/** Returns the partitions whose primary is the attacked node. */
+export function partitionsOf(table: RoutingTable): number[] {
+  return [...table.primaries.keys()].filter((partition) => table.primaries[partition] === table.self);
+}
+
+export function newSession(random: Prng, owner: Uint8Array = OWNER): Buffer {
+  return Buffer.concat([owner, randomBytes(random, 8)]);
+}
+
+export function randomBytes(random: Prng, count: number): Buffer {
+  return Buffer.from(Array.from({ length: count }, () => random.below(256)));
+}
+
+/** Attaches a session to the partition of `key`, and returns the attachment ID. Throws on any other reply. */
+export async function attachTo(
+  wire: Wire,
+  { partitions }: RoutingTable,
+  key: string,
+  session: Uint8Array,
+  leaseMs?: number,
+): Promise<bigint> {
+  const partition = partitionOfKey(key, partitions);
+  const body = attach({ partition, session, ...(leaseMs === undefined ? {} : { leaseMs }) });
+  const reply = await wire.request('ATCH', 0x7000_0000 + partition, body);
+  if (reply?.opcode !== 'DONE') throw new Error(`ATCH was answered by ${describeReply(reply)}`);
+  return reply.body.readBigUInt64BE(1);
 }

@@ -13,13 +13,62 @@ import { loadFailures } from '../chaos/report.ts';
 import type { Figures } from '../chaos/watch.ts';
 import { Child } from '../child.ts';
 import type { ClusterNode } from '../cluster/cluster-node.ts';
-import { machineTime } from '../machine-time.ts';
-import { factsOf, forgetPeak, type ProcessFacts } from '../process-facts.ts';
+import { factsOf, forgetPeak, machineTime, type ProcessFacts } from '../process-facts.ts';
 import { poll } from '../until.ts';
-import { type Attack, type Findings, pause } from './attack.ts';
+import { type Attack, type Findings, patience, pause } from './attack.ts';
 import type { AttackOrder, AttackOutcome } from './attacker.ts';
 import { startTargets, type Targets, type TargetsOptions } from './targets.ts';
-import { Watch } from './watch.ts';
+import { Wire } from './wire.ts';
+
+const EVERY_MS = 250;
+
+/** A liveness probe that polls a node's status on its own connection, and records timeouts and disconnects. */
+export class Watch {
+  /** The memory that the node reports for its keys, logs and sessions. */
+  storedBytes = 0;
+  #complaints: string[] = [];
+  readonly #address: string;
+  readonly #caFile: string | undefined;
+  readonly #done: Promise<void>;
+  #stopped = false;
+
+  constructor(address: string, caFile?: string) {
+    this.#caFile = caFile;
+    this.#address = address;
+    this.#done = this.#run();
+  }
+
+  /** Returns the failures since the previous call. */
+  complaints(): string[] {
+    const complaints = this.#complaints;
+    this.#complaints = [];
+    return complaints;
+  }
+
+  async #run(): Promise<void> {
+    while (!this.#stopped) {
+      await this.#ask().catch((error: Error) => this.#complaints.push(`${this.#address}: ${error.message}`));
+      await pause(EVERY_MS);
+    }
+  }
+
+  async #ask(): Promise<void> {
+    const { wire } = await Wire.login(this.#address, { name: 'watch' }, { caFile: this.#caFile });
+    for (let id = 1; !this.#stopped; id += 1) {
+      const reply = await wire.request('STAT', id, Buffer.alloc(0), patience.hangMs);
+      if (wire.closed) throw new Error('a client that only looks was dropped');
+      if (reply?.opcode === 'STAD') this.storedBytes = JSON.parse(`${reply.body}`).memory.usedBytes;
+      else this.#complaints.push(`${this.#address} did not answer for ${patience.hangMs} ms`);
+      await pause(EVERY_MS);
+    }
+    wire.destroy();
+  }
+
+  async stop(): Promise<void> {
+    this.#stopped = true;
+    await this.#done;
+  }
+}
 
 /** An attack fails the run if the well-behaved clients' p99 or a node's memory growth exceeds these limits. */
 const HONEST_P99_MS = 50;
@@ -35,7 +84,7 @@ const TAIL_MS = 500;
 const QUIET_MS_MAX = 15_000;
 const QUIET_STEP_MS = 500;
 
-export interface HostileOptions extends Pick<AttackOrder, 'seconds' | 'connections' | 'requests' | 'seed' | 'port'> {
+interface HostileOptions extends Pick<AttackOrder, 'seconds' | 'connections' | 'requests' | 'seed' | 'port'> {
   readonly attacks: readonly Attack[];
   /** The operations per second of the well-behaved clients. */
   readonly rate: number;

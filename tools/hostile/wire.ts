@@ -28,6 +28,8 @@ export function hello({ role = 0, ...parts }: HelloParts = {}): Buffer {
   return plainHello({ version: PROTOCOL_VERSION, name: 'hostile', role, owner: role === 0 ? OWNER : null, ...parts });
 }
 
+export const HELO: Buffer = frame('HELO', 0, hello());
+
 export interface WireOptions {
   /** The source address. Each address has about 28,000 ephemeral ports. */
   readonly from?: string;

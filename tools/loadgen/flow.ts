@@ -4,8 +4,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Prng } from '../../src/base/prng.ts';
 import type { Increments } from './increments.ts';
-import type { Kind } from './kinds.ts';
-import type { Mix } from './mix.ts';
+import type { Kind, Mix } from './mix.ts';
 import type { Operations } from './operations.ts';
 import type { Pacer } from './pacer.ts';
 import type { Picker } from './zipf.ts';

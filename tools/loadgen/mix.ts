@@ -1,12 +1,21 @@
 /**
- * Parses the load generator's `--mix` option and picks operations according to its weights. For example,
- * `get=80,put=15,lock=5` makes 80 % of the operations gets. The weights need not add up to 100.
+ * Defines the load generator's operation types, parses `--mix` and picks operations according to its weights. For
+ * example, `get=80,put=15,lock=5` makes 80 % of the operations gets. The weights need not add up to 100.
  */
 import { KeyvalError } from '../../src/errors.ts';
-import { type MixKind, mixKinds } from './kinds.ts';
+
+/** The operations of `--mix`. A lock's latency includes its release, and a failed trylock counts as rejected. */
+const mixKinds = ['get', 'put', 'cas', 'delete', 'incr', 'lock', 'trylock'] as const;
+export type MixKind = (typeof mixKinds)[number];
+
+/** `--verify` adds the two increments. Each counts as one operation, although it takes several requests. */
+export type Kind = MixKind | 'increment-lock' | 'increment-cas';
+
+/** All operation types, in the order of the report's rows. */
+export const kinds: readonly Kind[] = [...mixKinds, 'increment-lock', 'increment-cas'];
 
 /** The relative frequency of each operation type. All weights are positive. */
-export type MixWeights = readonly (readonly [kind: MixKind, weight: number])[];
+type MixWeights = readonly (readonly [kind: MixKind, weight: number])[];
 
 /** Parses the value of `--mix`. Throws KV_USAGE with the invalid part. */
 export function parseMix(text: string): MixWeights {

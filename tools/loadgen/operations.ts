@@ -1,16 +1,32 @@
 /**
- * Implements the operations that the load generator's `--mix` can select. Each takes a key index, and resolves with
- * false if its condition failed or the lock was busy.
+ * Implements the operations that the load generator's `--mix` can select, and names their keys. Operations reuse the
+ * same keys in every run, whereas the counters of `--verify` include the run's ID.
  */
-
-import { dataKey, lockKey, numberKey } from './keys.ts';
-import type { MixKind } from './kinds.ts';
+import type { MixKind } from './mix.ts';
 import type { Requests } from './requests.ts';
 import type { Values } from './values.ts';
 
-export type Perform = (index: number) => Promise<boolean>;
+export function dataKey(index: number): string {
+  return `loadgen:key:${index}`;
+}
 
-export interface OperationsOptions {
+export function numberKey(index: number): string {
+  return `loadgen:number:${index}`;
+}
+
+export function lockKey(index: number): string {
+  return `loadgen:lock:${index}`;
+}
+
+/** Returns the key of a counter, which is also the key of its lock. */
+export function counterKey(run: string, counter: number): string {
+  return `loadgen:${run}:counter:${counter}`;
+}
+
+/** Takes a key index, and resolves with false if the condition failed or the lock was busy. */
+type Perform = (index: number) => Promise<boolean>;
+
+interface OperationsOptions {
   readonly requests: Requests;
   readonly values: Values;
   /**

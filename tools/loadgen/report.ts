@@ -1,9 +1,9 @@
 /** Builds the result of a load generator run, both as the object that `--output json` prints and as a table. */
 import { digits, rounded, table } from '../figures.ts';
-import { type Kind, kinds } from './kinds.ts';
+import type { IncrementReport } from './increments.ts';
+import { type Kind, kinds } from './mix.ts';
 import type { LoadOptions } from './options.ts';
 import { type Counts, type ErrorCount, Tally } from './tally.ts';
-import type { IncrementReport } from './verification.ts';
 
 /** The statistics of one operation type. With `--rate`, latencies are measured from the scheduled start. */
 export interface KindReport {

@@ -11,14 +11,14 @@ import { runLoops } from '../load.ts';
 import { startThread, type Thread } from '../thread.ts';
 import { clockFrom } from './clock.ts';
 import { HistoryWriter } from './history-writer.ts';
-import { dataKey, numberKey } from './keys.ts';
+import { beginCounters, compareCounters, takeCounters } from './increments.ts';
+import { dataKey, numberKey } from './operations.ts';
 import type { LoadOptions } from './options.ts';
 import { RecordedRequests } from './recorded-requests.ts';
 import { type Report, reportOf } from './report.ts';
 import { plainRequests, type Requests } from './requests.ts';
 import { connectTo, LEASE_MS, type LoadThread, type ThreadTask } from './thread.ts';
 import { Values } from './values.ts';
-import { beginCounters, compareCounters, takeCounters } from './verification.ts';
 
 const NS_PER_MS = 1e6;
 const SECONDS = 10;

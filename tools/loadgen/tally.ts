@@ -4,7 +4,7 @@
  */
 import { createHistogram, type RecordableHistogram } from 'node:perf_hooks';
 import { KeyvalError } from '../../src/errors.ts';
-import { type Kind, kinds } from './kinds.ts';
+import { type Kind, kinds } from './mix.ts';
 
 /** Counts the errors with one code for one operation type. */
 export interface ErrorCount {

@@ -9,7 +9,7 @@ import { clockFrom } from './clock.ts';
 import { type FlowHost, runFlow } from './flow.ts';
 import { HistoryWriter } from './history-writer.ts';
 import { type IncrementCounts, incrementsOf, noIncrements } from './increments.ts';
-import type { Kind } from './kinds.ts';
+import type { Kind } from './mix.ts';
 import { Mix, parseMix } from './mix.ts';
 import { Operations } from './operations.ts';
 import type { LoadOptions } from './options.ts';

@@ -1,7 +1,6 @@
 /** What the bench compares with, what it would notice, and how it tells the figures. */
 import test from 'ava';
-import { cases, frameBytes } from '../../../tools/bench/cases.ts';
-import { KeySpace, lockKeys, type Store } from '../../../tools/bench/key-space.ts';
+import { cases, frameBytes, KeySpace, lockKeys, type Store } from '../../../tools/bench/cases.ts';
 import type { Measurement } from '../../../tools/bench/measure.ts';
 import { toMarkdown } from '../../../tools/bench/report.ts';
 

@@ -9,7 +9,7 @@ import { type FaultsReport, faultsOutcome } from '../../../tools/chaos/report.ts
 import { Sightings } from '../../../tools/chaos/sightings.ts';
 import { partitionOfKey } from '../../../tools/chaos/watch.ts';
 import { percentile, percentilesOf, tableText } from '../../../tools/figures.ts';
-import { dataKey } from '../../../tools/loadgen/keys.ts';
+import { dataKey } from '../../../tools/loadgen/operations.ts';
 
 test('percentiles by nearest rank; what never came is the longest', (t) => {
   const numbers = Array.from({ length: 100 }, (_, index) => 100 - index);

@@ -1,7 +1,6 @@
 /** Counters against acknowledged increments. */
 import test from 'ava';
-import { COUNTER_COUNT, COUNTERS_PER_WAY, noIncrements } from '../../../tools/loadgen/increments.ts';
-import { compareCounters } from '../../../tools/loadgen/verification.ts';
+import { COUNTER_COUNT, COUNTERS_PER_WAY, compareCounters, noIncrements } from '../../../tools/loadgen/increments.ts';
 
 /** Counts of two threads: each has acknowledged 5 increments of every counter, the first has 1 of unknown outcome. */
 function counted() {

@@ -3,20 +3,28 @@
  * redis-semaphore, follows many watchers through a failover, and measures the start of a watch, bursts of
  * transactions and barriers. It starts all servers itself, and reports if etcd or Redis is missing.
  */
+
 import { existsSync, statfsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { isEtcdInstalled } from '../../etcd.ts';
 import { decimal, runTool, someOf, text, usage, whole } from '../../options.ts';
-import { type Group, measureGroups } from '../store/comparison.ts';
+import { type Group, measureGroups, type Settings as StoreSettings } from '../store/comparison.ts';
 import { DataSet } from '../store/data-set.ts';
 import { prepareRun } from '../store/systems.ts';
-import { measureBarriers, measureBursts } from './contention.ts';
-import { compareEventLatency } from './event-latency.ts';
+import { compareEventLatency, compareWatchStart } from './event-latency.ts';
 import { measureFailovers } from './failover.ts';
 import { compareSemaphores } from './semaphore.ts';
-import type { Settings } from './settings.ts';
-import { compareTransactions } from './transactions.ts';
-import { compareWatchStart } from './watch-start.ts';
+import { compareTransactions, measureBarriers, measureBursts } from './transactions.ts';
+
+export interface Settings extends StoreSettings {
+  /** A temporary folder on tmpfs, so that etcd's syncs cost as little as possible. */
+  readonly etcdFolder: string;
+  readonly watchers: number;
+  readonly failovers: number;
+  readonly warmUpGrants: number;
+  readonly burst: number;
+  readonly participants: number;
+}
 
 const TMPFS_MAGIC = 0x01021994;
 

@@ -1,18 +1,16 @@
-/**
- * Measures the time from the call of `put` until a second client, which watches an untagged prefix, receives the event.
- * One put is in flight at a time. Both clients run in this process, so that they share a clock.
- */
-
+/** Measures the latency of watch events, and how the cost of starting a watch depends on the number of keys. */
 import { EventEmitter, once } from 'node:events';
 import { Etcd3 } from 'etcd3';
+import type { Client } from '../../../src/client.ts';
 import { EtcdCluster } from '../../etcd.ts';
 import { percentile } from '../../figures.ts';
 import { runLoops } from '../../load.ts';
-import { alternateAfterWarmUp } from '../sampling.ts';
+import { threadsCpuMs, untilIdle } from '../../process-facts.ts';
+import { alternateAfterWarmUp, secondsFor } from '../sampling.ts';
 import type { Comparison } from '../store/comparison.ts';
-import { untilIdle } from '../store/cpu-time.ts';
-import { KeyvalCluster } from '../store/systems.ts';
-import type { Settings } from './settings.ts';
+import { keyAt } from '../store/data-set.ts';
+import { type FilledCluster, KeyvalCluster, openLargeAndSmall } from '../store/systems.ts';
+import type { Settings } from './coordination-bench.ts';
 
 const PREFIX = 'config/';
 const KEYS = 100;
@@ -23,6 +21,10 @@ const EVENT_TIMEOUT_MS = 60_000;
 type Arrivals = EventEmitter<{ value: [value: string | null, atMs: number]; synced: []; error: [error: unknown] }>;
 type Put = (key: string, value: string) => Promise<unknown>;
 
+/**
+ * Measures the time from the call of `put` until a second client, which watches an untagged prefix, receives the event.
+ * One put is in flight at a time. Both clients run in this process, so that they share a clock.
+ */
 export async function compareEventLatency(settings: Settings): Promise<Comparison[]> {
   const { folder, etcdFolder, port, rounds, roundMs } = settings;
   await using etcd = await EtcdCluster.start(etcdFolder);
@@ -82,4 +84,54 @@ async function measureDelays(put: Put, arrivals: Arrivals, durationMs: number): 
     delays.push(atMs - startMs);
   });
   return delays;
+}
+
+const PREFIX_KEYS = 10;
+const STARTS_PER_ROUND = 200;
+
+interface Cost {
+  readonly medianMs: number;
+  /** The CPU time of the client and all nodes per start. */
+  readonly cpuMs: number;
+}
+
+export async function compareWatchStart(settings: Settings): Promise<Comparison[]> {
+  const { rounds } = settings;
+  await using stack = new AsyncDisposableStack();
+  const [large, small] = await openLargeAndSmall(stack, settings);
+  const starts = Math.min(STARTS_PER_ROUND, Math.floor(small.size / PREFIX_KEYS / (rounds + 1)));
+
+  const round = ({ cluster, client, size }: FilledCluster): (() => Promise<Cost>) => {
+    // No prefix is used twice, because a later watch would find its feeds already registered.
+    const stride = PREFIX_KEYS * Math.floor(size / PREFIX_KEYS / (starts * (rounds + 1)));
+    let used = 0;
+    return async () => {
+      const pids = [process.pid, ...cluster.pids];
+      const cpuBeforeMs = threadsCpuMs(pids);
+      const seconds: number[] = [];
+      while (seconds.length < starts) {
+        const prefix = keyAt(stride * used++).slice(0, -1);
+        seconds.push(await secondsFor(() => startWatch(client, prefix)));
+      }
+      return { medianMs: 1000 * percentile(seconds, 50), cpuMs: (threadsCpuMs(pids) - cpuBeforeMs) / starts };
+    };
+  };
+  const costs = await alternateAfterWarmUp(rounds, { large: round(large), small: round(small) });
+  const row = (unit: string, field: keyof Cost): Comparison => ({
+    measure: `start a watch on ${PREFIX_KEYS} of ${large.size.toLocaleString('en')} keys: ${unit}`,
+    keyval: costs.large.map((cost) => cost[field]),
+    reference: `${small.size.toLocaleString('en')} keys`,
+    referenceFigures: costs.small.map((cost) => cost[field]),
+  });
+  return [row('p50, ms', 'medianMs'), row('CPU ms', 'cpuMs')];
+}
+
+/** Reads a new watch up to its first `synced` update, and closes it. */
+async function startWatch(client: Client, prefix: string): Promise<void> {
+  let count = 0;
+  for await (const update of client.watch({ prefix })) {
+    if (update.type === 'synced') break;
+    if (update.type === 'changes') count += update.events.length;
+  }
+  if (count !== PREFIX_KEYS) throw new Error(`the watch of ${prefix} listed ${count} keys, expected ${PREFIX_KEYS}`);
 }

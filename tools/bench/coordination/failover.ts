@@ -13,7 +13,7 @@ import { agentArg, settlingArgs, type Usage } from '../micro/memory/gc-watch.ts'
 import { secondsFor } from '../sampling.ts';
 import { byMeasure, type Figures, type Measurement } from '../store/comparison.ts';
 import { KeyvalCluster } from '../store/systems.ts';
-import type { Settings } from './settings.ts';
+import type { Settings } from './coordination-bench.ts';
 import type { Recovery, WatchersRequest } from './watchers.ts';
 
 const EVENTS_BEFORE_KILL = 4;

@@ -9,12 +9,12 @@ import { Redis } from 'ioredis';
 import { Semaphore as RedisSemaphore } from 'redis-semaphore';
 import { percentile } from '../../figures.ts';
 import { runLoops } from '../../load.ts';
+import { untilIdle } from '../../process-facts.ts';
 import { RedisServer } from '../../redis.ts';
 import { alternate } from '../sampling.ts';
 import type { Comparison } from '../store/comparison.ts';
-import { untilIdle } from '../store/cpu-time.ts';
 import { KeyvalCluster } from '../store/systems.ts';
-import type { Settings } from './settings.ts';
+import type { Settings } from './coordination-bench.ts';
 
 const NAME = 'workers';
 const CALLERS = 64;

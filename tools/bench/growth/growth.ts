@@ -8,7 +8,7 @@ import { flag, runTool, someOf, whole } from '../../options.ts';
 import { settlingArgs } from '../micro/memory/gc-watch.ts';
 import type { Question, Result } from './measure.ts';
 import { type Costs, cellOf, FACTOR, growsTooFast, RATIO_MAX, RESOLUTION } from './ratios.ts';
-import type { Row } from './row.ts';
+import type { Row } from './rows.ts';
 import { rows } from './rows.ts';
 
 const COLUMNS = [

@@ -6,19 +6,115 @@
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { createHistogram, type RecordableHistogram } from 'node:perf_hooks';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { Client } from '../../../src/index.ts';
+import { type Client, KeyvalError } from '../../../src/index.ts';
+import { untilKeptBy, untilMember, untilRemoved } from '../../chaos/members.ts';
 import { loopbackAddresses } from '../../cluster/addresses.ts';
 import { ProcessCluster } from '../../cluster/cluster.ts';
-import { machineFacts, machineText } from '../../figures.ts';
+import type { ClusterNode } from '../../cluster/cluster-node.ts';
+import { digits, machineFacts, machineText, table } from '../../figures.ts';
 import { runLoops } from '../../load.ts';
+import { beginCounters, compareCounters, takeCounters } from '../../loadgen/increments.ts';
+import type { Kind } from '../../loadgen/mix.ts';
 import { type LoadOptions, loadTool } from '../../loadgen/options.ts';
 import { plainRequests } from '../../loadgen/requests.ts';
-import { connectTo } from '../../loadgen/thread.ts';
-import { beginCounters, compareCounters, takeCounters } from '../../loadgen/verification.ts';
+import { connectTo, LoadThread } from '../../loadgen/thread.ts';
 import { bytes, decimal, flag, oneOf, parseOptions, runTool, whole } from '../../options.ts';
-import { lose, move, REPLACE_AFTER_MS, type Stage } from './changes.ts';
-import { PhasedLoad } from './phased-load.ts';
+
+const NS_PER_MS = 1e6;
+const columns = ['phase', 'seconds', 'operations/s', 'get, put: p50 ms', 'p99 ms', 'max ms', 'all: p99 ms'];
+
+/** Runs the load generator on one client throughout the benchmark, and records latencies separately for each phase. */
+class PhasedLoad extends LoadThread {
+  /** The latencies of gets and puts. Other operations take up to four requests and can wait for locks. */
+  readonly #single: RecordableHistogram = createHistogram();
+  readonly #all: RecordableHistogram = createHistogram();
+  readonly #rows: string[][] = [];
+
+  override answered(kind: Kind, durationNs: number, accepted: boolean): void {
+    super.answered(kind, durationNs, accepted);
+    const ns = Math.max(1, Math.round(durationNs));
+    this.#all.record(ns);
+    if (kind === 'get' || kind === 'put') this.#single.record(ns);
+  }
+
+  /** Runs `work`, and adds a table row for the operations that complete in the meantime. */
+  async phase(name: string, work: () => Promise<unknown>): Promise<void> {
+    const [single, all] = [this.#single, this.#all];
+    single.reset();
+    all.reset();
+    const startMs = performance.now();
+    await work();
+    const seconds = (performance.now() - startMs) / 1000;
+    const times = [single.percentile(50), single.percentile(99), single.max, all.percentile(99)];
+    this.#rows.push([name, ...[seconds, all.count / seconds, ...times.map((ns) => ns / NS_PER_MS)].map(digits)]);
+  }
+
+  get table(): string {
+    return table(columns, this.#rows);
+  }
+}
+
+/** This delay lets the failover finish before re-replication starts. */
+const REPLACE_AFTER_MS = 3000;
+const JOIN_MS_MAX = 60_000;
+const STEP_MS_MAX = 300_000;
+
+interface Stage {
+  readonly cluster: ProcessCluster;
+  /** The addresses for nodes that join later. */
+  readonly spares: string[];
+  /** The client that sends the admin requests. */
+  readonly client: Client;
+  readonly load: PhasedLoad;
+}
+
+/** Grows the cluster from three members to five and shrinks it to three again, replacing all initial members. */
+async function move(stage: Stage): Promise<void> {
+  const [first, second, third] = stage.cluster.nodes as [ClusterNode, ClusterNode, ClusterNode];
+  await grow(stage);
+  await grow(stage);
+  await shrink(stage, first);
+  await grow(stage);
+  await shrink(stage, second);
+  await shrink(stage, third);
+}
+
+/** Kills a member permanently, and waits until the others have rebuilt its replicas. */
+async function lose(stage: Stage): Promise<void> {
+  const { cluster, load } = stage;
+  await load.phase('killed, waited for', () =>
+    Promise.all([cluster.lose(cluster.nodes[0] as ClusterNode), delay(REPLACE_AFTER_MS)]),
+  );
+  await load.phase('copying', () => inPlace(stage));
+}
+
+async function grow(stage: Stage): Promise<void> {
+  const { cluster, spares, client, load } = stage;
+  const node = cluster.add(spares.shift() as string);
+  await must(untilMember(client, node.address, JOIN_MS_MAX));
+  await load.phase(`joined: ${cluster.nodes.length} members`, () => inPlace(stage));
+}
+
+async function shrink(stage: Stage, node: ClusterNode): Promise<void> {
+  const { cluster, client, load } = stage;
+  await load.phase(`removed: ${cluster.nodes.length - 1} members`, async () => {
+    await must(untilRemoved(client, node.address, false, STEP_MS_MAX));
+    await node.stop();
+    await cluster.lose(node);
+    await inPlace(stage);
+  });
+}
+
+function inPlace({ cluster, client }: Stage): Promise<void> {
+  return must(untilKeptBy(client, cluster.endpoints, STEP_MS_MAX));
+}
+
+async function must(wait: Promise<string | null>): Promise<void> {
+  const obstacle = await wait;
+  if (obstacle !== null) throw new KeyvalError('KV_DEADLINE', `the change of members does not end: ${obstacle}`);
+}
 
 const MIB = 1024 * 1024;
 const RUN = 'healing';

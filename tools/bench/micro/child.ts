@@ -4,9 +4,7 @@
  */
 import { answerQuestions } from '../../child.ts';
 import { MapKeyspace, TableKeyspace } from './keyspace.ts';
-import { inProcess } from './memory/in-process.ts';
-import { node, redis } from './memory/server.ts';
-import { type MemoryFigures, measureMemory, type Subject } from './memory/subject.ts';
+import { inProcess, type MemoryFigures, measureMemory, node, redis, type Subject } from './memory/subject.ts';
 import { type PathGroup, pathsOf } from './paths/groups.ts';
 import { measurePath, type PathFigure } from './paths/path.ts';
 

@@ -1,8 +1,46 @@
-/** The two in-process keyspaces that the microbenchmarks compare: keyval's key tables and a plain Map. */
+/**
+ * The keys and values of the microbenchmarks, and the two keyspaces that they compare: keyval's key tables and a Map.
+ */
+
 import { Arena } from '../../../src/base/arena.ts';
+import { writeU32 } from '../../../src/base/bytes.ts';
 import { hashSlot, partitionShift } from '../../../src/base/hash-slot.ts';
+import { finish } from '../../../src/base/mix.ts';
 import { KeyTable } from '../../../src/keyspace/key-table.ts';
-import { KEY_BYTES, VALUE_BYTES } from './data.ts';
+
+export const KEY_BYTES = 16;
+export const VALUE_BYTES = 64;
+
+/** An arbitrary number that makes the second half of a key differ from the first. */
+const SALT = 0x2545f491;
+const digits: Uint8Array = Uint8Array.from(Buffer.from('0123456789abcdef', 'latin1'));
+
+/** Writes the key for `index` as 16 pseudo-random hex digits. All indexes below 2³² have distinct keys. */
+export function writeKey(target: Uint8Array, at: number, index: number): void {
+  writeHex(target, at, finish(index));
+  writeHex(target, at + 8, finish(index ^ SALT));
+}
+
+function writeHex(target: Uint8Array, at: number, word: number): void {
+  for (let digit = 0; digit < 8; digit++) target[at + digit] = digits[(word >>> (28 - 4 * digit)) & 15] as number;
+}
+
+/** Writes a value that repeats `index`, so that a reader can verify it. */
+export function writeValue(target: Uint8Array, at: number, index: number): void {
+  for (let word = 0; word < VALUE_BYTES; word += 4) writeU32(target, at + word, index);
+}
+
+/** Returns the concatenated keys of `indexes`. */
+export function keysOf(indexes: ArrayLike<number>): Uint8Array {
+  const bytes = new Uint8Array(indexes.length * KEY_BYTES);
+  for (let i = 0; i < indexes.length; i++) writeKey(bytes, i * KEY_BYTES, indexes[i] as number);
+  return bytes;
+}
+
+/** Returns reproducible pseudo-random numbers below `limit`, whose order defeats the CPU's prefetching. */
+export function scattered(count: number, limit: number): Uint32Array {
+  return Uint32Array.from({ length: count }, (_, i) => finish(i + 1) % limit);
+}
 
 export interface Keyspace {
   readonly size: number;

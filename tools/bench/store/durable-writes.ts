@@ -1,15 +1,14 @@
-/** Measures puts that are acknowledged only after they have been synced to disk. */
-
+/** Measures persistence: puts that are acknowledged only after a sync to disk, and restarts from a store. */
 import { mkdtempSync } from 'node:fs';
 import { join } from 'node:path';
 import { Prng } from '../../../src/base/prng.ts';
 import { EtcdCluster } from '../../etcd.ts';
 import { percentile } from '../../figures.ts';
 import { measureLatencies } from '../../load.ts';
+import { untilIdle } from '../../process-facts.ts';
 import { RedisServer } from '../../redis.ts';
-import { alternateAfterWarmUp } from '../sampling.ts';
+import { alternate, alternateAfterWarmUp, secondsFor } from '../sampling.ts';
 import type { Comparison, Settings } from './comparison.ts';
-import { untilIdle } from './cpu-time.ts';
 import { DataSet, keyAt, valueFor } from './data-set.ts';
 import { fillEtcd, fillRedis, KeyvalCluster } from './systems.ts';
 
@@ -64,4 +63,52 @@ export async function compareDurableWrites({ data, folder, port, rounds, roundMs
     { ...many, reference: 'etcd', referenceFigures: rates.etcd },
     { ...many, reference: 'Redis, appendfsync always', referenceFigures: rates.redis },
   ];
+}
+
+/** Measures the time from starting stopped servers until they serve all their keys again. */
+export async function compareRestart({ data, folder, port, rounds }: Settings): Promise<Comparison[]> {
+  const redisArgs = ['--dir', mkdtempSync(join(folder, 'redis-'))];
+  {
+    await using redis = await RedisServer.start(redisArgs);
+    await fillRedis(redis, data);
+    await redis.client.save();
+  }
+  await using one = await KeyvalCluster.open({ nodes: 1, store: 'behind', folder, port });
+  await using three = await KeyvalCluster.open({ nodes: 3, store: 'behind', folder, port });
+  for (const cluster of [one, three]) {
+    await cluster.fill(data);
+    await cluster.stop();
+  }
+  const results = await alternate(rounds, {
+    one: () => restartKeyval(one, data),
+    three: () => restartKeyval(three, data),
+    redis: () => restartRedis(redisArgs, data),
+  });
+  const reference = { reference: 'Redis loading its dump', referenceFigures: results.redis };
+  return [
+    { measure: 'restart one node: s', keyval: results.one, ...reference },
+    { measure: 'restart three nodes: s', keyval: results.three, ...reference },
+  ];
+}
+
+/** Returns the seconds until all nodes are ready and a new client has read keys of every partition. */
+async function restartKeyval(cluster: KeyvalCluster, data: DataSet): Promise<number> {
+  const seconds = await secondsFor(async () => {
+    await cluster.start();
+    await using client = await cluster.connect();
+    await data.verifySample((key) => client.get(key));
+  });
+  await cluster.verify(data);
+  await cluster.untilStored();
+  await cluster.stop();
+  return seconds;
+}
+
+async function restartRedis(args: readonly string[], data: DataSet): Promise<number> {
+  const startMs = performance.now();
+  await using redis = await RedisServer.start(args);
+  await data.verifySample((key) => redis.client.get(key));
+  const seconds = (performance.now() - startMs) / 1000;
+  data.verifyCount('Redis', await redis.client.dbsize());
+  return seconds;
 }

@@ -4,9 +4,9 @@ import { Prng } from '../../../src/base/prng.ts';
 import { EtcdCluster } from '../../etcd.ts';
 import { percentile } from '../../figures.ts';
 import { measureLatencies, runLoops } from '../../load.ts';
+import { threadsCpuMs } from '../../process-facts.ts';
 import { alternateAfterWarmUp } from '../sampling.ts';
 import type { Comparison, Settings } from './comparison.ts';
-import { threadsCpuMs } from './cpu-time.ts';
 import { keyAt } from './data-set.ts';
 import { type FilledCluster, fillEtcd, KeyvalCluster, openLargeAndSmall } from './systems.ts';
 

@@ -2,18 +2,52 @@
  * `npm run bench -- store`: compares listings, restarts, durable writes, bulk transfers and idle CPU usage with Redis
  * and etcd. It starts all servers itself, and reports which measurements it skipped because a program is missing.
  */
+
 import { existsSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { EtcdCluster } from '../../etcd.ts';
 import { decimal, runTool, someOf, text, usage, whole } from '../../options.ts';
-import { type Group, measureGroups, type Settings } from './comparison.ts';
+import { threadsCpuMs } from '../../process-facts.ts';
+import { type Comparison, type Group, measureGroups, type Settings } from './comparison.ts';
 import { DataSet } from './data-set.ts';
-import { compareDurableWrites } from './durable-writes.ts';
-import { compareIdleCpu } from './idle.ts';
+import { compareDurableWrites, compareRestart } from './durable-writes.ts';
 import { comparePageCost, comparePrefixListing } from './listing.ts';
-import { compareRestart } from './restart.ts';
-import { prepareRun } from './systems.ts';
+import { KeyvalCluster, prepareRun } from './systems.ts';
 import { compareBackupAndRestore, compareImport } from './transfers.ts';
+
+/** An idle round lasts this many normal rounds, so that it includes infrequent background work. */
+const ROUND_FACTOR = 5;
+/** The number of idle rounds to wait first, while the servers finish starting and Node.js compiles their code. */
+const WARM_UP_ROUNDS = 3;
+
+/** Measures the CPU usage of idle three-node clusters, which all run at the same time. */
+async function compareIdleCpu({ folder, port, rounds, roundMs }: Settings): Promise<Comparison[]> {
+  await using etcd = await EtcdCluster.start(folder);
+  await using plain = await KeyvalCluster.open({ nodes: 3, store: 'none', folder, port });
+  await using stored = await KeyvalCluster.open({ nodes: 3, store: 'behind', folder, port });
+  const idleMs = ROUND_FACTOR * roundMs;
+  await delay(WARM_UP_ROUNDS * idleMs);
+  const percents = async ({ pids }: { readonly pids: readonly number[] }): Promise<number[]> => {
+    const all: number[] = [];
+    while (all.length < rounds) {
+      const [cpuMs, startMs] = [threadsCpuMs(pids), performance.now()];
+      await delay(idleMs);
+      all.push((100 * (threadsCpuMs(pids) - cpuMs)) / (performance.now() - startMs) / pids.length);
+    }
+    return all;
+  };
+  const [referenceFigures, withoutStore, withStore] = await Promise.all([
+    percents(etcd),
+    percents(plain),
+    percents(stored),
+  ]);
+  return [
+    { measure: 'idle node: % of a core', keyval: withoutStore, reference: 'etcd', referenceFigures },
+    { measure: 'idle node with SQLite: % of a core', keyval: withStore, reference: 'etcd', referenceFigures },
+  ];
+}
 
 const GROUPS: Readonly<Record<string, Group<Settings>>> = {
   prefix: { requires: ['etcd'], run: comparePrefixListing },

@@ -11,9 +11,9 @@ import { builtEntry, root } from '../../cluster/checkout.ts';
 import { type ClusterOptions, ProcessCluster } from '../../cluster/cluster.ts';
 import { ETCD_BATCH_OPERATIONS, type EtcdCluster } from '../../etcd.ts';
 import { usage } from '../../options.ts';
+import { untilIdle } from '../../process-facts.ts';
 import type { RedisServer } from '../../redis.ts';
 import type { Settings } from './comparison.ts';
-import { untilIdle } from './cpu-time.ts';
 import { DataSet, valueFor } from './data-set.ts';
 
 const STOP_GRACE_MS = 120_000;

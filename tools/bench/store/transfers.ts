@@ -1,10 +1,10 @@
 /** Measures the commands that move all keys: `keyval import`, `keyval backup` and `keyval restore`. */
 
 import { join } from 'node:path';
+import { processCpuMs } from '../../process-facts.ts';
 import { RedisServer } from '../../redis.ts';
 import { alternate, secondsFor } from '../sampling.ts';
 import type { Comparison, Settings } from './comparison.ts';
-import { processCpuMs } from './cpu-time.ts';
 import { fillRedis, KeyvalCluster } from './systems.ts';
 
 /** Compares the nodes' CPU time for an import, until all rows are in SQLite, with that of another checkout. */

@@ -9,8 +9,16 @@ import { PERMITS_MAX } from '../../../src/protocol/write.ts';
 import * as bodies from '../../../test/helpers/bodies.ts';
 import { frame } from '../../../test/helpers/bodies.ts';
 import { partitionOfKey } from '../../chaos/watch.ts';
-import { type Attack, type AttackContext, patience, pause } from '../attack.ts';
-import { attachTo, keysOf, newSession, partitionsOf } from '../place.ts';
+import {
+  type Attack,
+  type AttackContext,
+  attachTo,
+  keysOf,
+  newSession,
+  partitionsOf,
+  patience,
+  pause,
+} from '../attack.ts';
 import { describeReply, Wire } from '../wire.ts';
 
 const KEYS = 1000;

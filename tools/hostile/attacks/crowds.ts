@@ -5,9 +5,8 @@
 
 import { attach, frame, getk, keep, u32, upload } from '../../../test/helpers/bodies.ts';
 import { forEachItem, runLoops } from '../../load.ts';
-import { type Attack, patience, pause, sourceAddress, untilOver } from '../attack.ts';
+import { type Attack, newSession, partitionsOf, patience, pause, sourceAddress, untilOver } from '../attack.ts';
 import { exchange } from '../exchange.ts';
-import { newSession, partitionsOf } from '../place.ts';
 import { codeIn, describeReply, Wire } from '../wire.ts';
 import { silentConnection } from './garbage.ts';
 

@@ -12,8 +12,7 @@ import { GREETING_BYTES, Kind } from '../../../src/gossip/core/wire/handshake.ts
 import { connect } from '../../../src/index.ts';
 import { runLoops } from '../../load.ts';
 import { poll } from '../../until.ts';
-import { type Attack, type AttackContext, patience, pause, untilOver } from '../attack.ts';
-import { randomBytes } from '../place.ts';
+import { type Attack, type AttackContext, patience, pause, randomBytes, untilOver } from '../attack.ts';
 import { Wire } from '../wire.ts';
 
 const LENGTHS = [1, 2, 29, GREETING_BYTES - 1, GREETING_BYTES, GREETING_BYTES, DATAGRAM_BYTES_MAX, 60_000];

@@ -9,8 +9,7 @@ import { LOGIN_TIMEOUT_MS } from '../../../src/protocol/limits.ts';
 import { clientHello } from '../../../test/helpers/tls.ts';
 import { Certificates } from '../../certificates.ts';
 import { forEachItem, runLoops } from '../../load.ts';
-import { type Attack, patience, pause, untilOver } from '../attack.ts';
-import { randomBytes } from '../place.ts';
+import { type Attack, patience, pause, randomBytes, untilOver } from '../attack.ts';
 import { codeIn, hello, Wire } from '../wire.ts';
 
 /** This exceeds the number of unauthenticated connections that a node allows. */

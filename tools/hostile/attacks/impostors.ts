@@ -2,15 +2,14 @@
  * Attacks on authentication: wrong secrets, fake peers, guessed session IDs, and clients that send frames reserved for
  * nodes.
  */
+
 import { createHmac } from 'node:crypto';
 import * as opcodes from '../../../src/protocol/opcode.ts';
 import * as bodies from '../../../test/helpers/bodies.ts';
 import { frame, peerHello } from '../../../test/helpers/bodies.ts';
-import { type Attack, type AttackContext, patience } from '../attack.ts';
-import { HELO } from '../conversation.ts';
+import { type Attack, type AttackContext, attachTo, keysOf, newSession, patience, randomBytes } from '../attack.ts';
 import { type Exchange, exchangeAttack } from '../exchange.ts';
-import { attachTo, keysOf, newSession, randomBytes } from '../place.ts';
-import { codeIn, describeReply, hello, type ReceivedFrame, Wire } from '../wire.ts';
+import { codeIn, describeReply, HELO, hello, type ReceivedFrame, Wire } from '../wire.ts';
 
 const ofClients =
   'HELO GETK PUTK PUTS DELK CASK INCR TTLK RATE ATOM MGET POLL UNPL LCKK ULKK CNCL WANT ATCH KEEP CLOS RNGE SCAN XPRT HASH STGE BTCH LOAD PING STAT TABL CLUS VINE';

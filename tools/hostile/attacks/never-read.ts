@@ -8,8 +8,7 @@ import { BATCH_FRAMES_MAX } from '../../../src/protocol/limits.ts';
 import { frame, getk, range, scan } from '../../../test/helpers/bodies.ts';
 import { partitionOfKey } from '../../chaos/watch.ts';
 import { poll } from '../../until.ts';
-import { type Attack, type AttackContext, patience, pause } from '../attack.ts';
-import { keysOf } from '../place.ts';
+import { type Attack, type AttackContext, keysOf, patience, pause } from '../attack.ts';
 import { describeReply, Wire } from '../wire.ts';
 
 const INLINE_BYTES = 64 * 1024;

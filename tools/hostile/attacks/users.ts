@@ -11,8 +11,7 @@ import { RawHttp } from '../../../test/helpers/http.ts';
 import { PASSWORD, userHello, userProof } from '../../../test/helpers/users.ts';
 import { runLoops } from '../../load.ts';
 import { poll } from '../../until.ts';
-import { type Attack, patience, untilOver } from '../attack.ts';
-import { randomBytes } from '../place.ts';
+import { type Attack, patience, randomBytes, untilOver } from '../attack.ts';
 import { codeIn, Wire } from '../wire.ts';
 
 export const TENANT: UserEntry = { name: 'tenant', read: ['own/'], write: ['own/'], lock: ['own/'] };

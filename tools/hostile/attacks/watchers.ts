@@ -5,8 +5,7 @@ import type { RoutingTable } from '../../../src/protocol/hello-codec.ts';
 import { POLLED_SECTIONS, PollStatus, SECTION_HEAD, SECTION_STATUS } from '../../../src/protocol/poll-codec.ts';
 import { firstPoll, frame, poll } from '../../../test/helpers/bodies.ts';
 import { partitionOfKey } from '../../chaos/watch.ts';
-import { type Attack, type AttackContext, patience, untilOver } from '../attack.ts';
-import { keysOf, partitionsOf } from '../place.ts';
+import { type Attack, type AttackContext, keysOf, partitionsOf, patience, untilOver } from '../attack.ts';
 import { codeIn, describeReply, Wire } from '../wire.ts';
 
 const CONNECTIONS = 8;

@@ -1,8 +1,15 @@
 /**
- * Measures the memory usage and the pauses of a key container (the "subject") with a given number of keys. The same
- * procedure is used for key tables, a Map, a keyval node and Redis.
+ * Measures the memory usage and the pauses of a key container (the "subject") with a given number of keys. Key tables
+ * and a Map run in this process. A keyval node and Redis run in their own, and are filled through their clients.
  */
-import type { Pauses, Usage } from './gc-watch.ts';
+
+import { setTimeout as delay, setImmediate as turn } from 'node:timers/promises';
+import { readU32 } from '../../../../src/base/bytes.ts';
+import { startBuiltCluster } from '../../../cluster/cluster.ts';
+import { runLoops } from '../../../load.ts';
+import { RedisServer } from '../../../redis.ts';
+import { KEY_BYTES, type Keyspace, TableKeyspace, VALUE_BYTES, writeKey, writeValue } from '../keyspace.ts';
+import { agentArg, GcWatch, type Pauses, settledUsage, settlingArgs, type Usage } from './gc-watch.ts';
 
 export interface Subject {
   usage(): Promise<Usage>;
@@ -17,7 +24,7 @@ export interface Subject {
 }
 
 /** A breakdown of the key tables' memory, in bytes. */
-export interface TableParts {
+interface TableParts {
   /** The keys and values themselves. */
   readonly data: number;
   /** The overhead in allocated blocks: lengths, revisions and rounding up to a size class. */
@@ -61,4 +68,149 @@ export async function measureMemory(subject: Subject, keys: number, seconds: num
     mixPauses,
     mixPerSecond: operations / seconds,
   };
+}
+
+/** The mixed workload reads the clock once per this many operations. */
+const BATCH = 1000;
+
+export function inProcess(keyspace: Keyspace): Subject {
+  const key = keyspace.bytes(KEY_BYTES);
+  const value = keyspace.bytes(VALUE_BYTES);
+  return {
+    usage: settledUsage,
+    pauses: new GcWatch(),
+    fill: async (keys) => {
+      let longestPutMs = 0;
+      for (let index = 0; index < keys; index++) {
+        writeKey(key, 0, index);
+        writeValue(value, 0, index);
+        const beginMs = performance.now();
+        keyspace.put(key, 0, value, 0);
+        longestPutMs = Math.max(longestPutMs, performance.now() - beginMs);
+      }
+      return longestPutMs;
+    },
+    mix: async (keys, seconds) => {
+      const endMs = performance.now() + seconds * 1000;
+      const next = scatteredKeys(keys);
+      let operations = 0;
+      do {
+        for (let i = 0; i < BATCH; i += 2) {
+          const index = next();
+          writeKey(key, 0, index);
+          if (!keyspace.get(key, 0, value) || readU32(value, VALUE_BYTES - 4) !== index)
+            throw new Error('a wrong value');
+          keyspace.put(key, 0, value, 0);
+        }
+        operations += BATCH;
+        await turn();
+      } while (performance.now() < endMs);
+      return operations;
+    },
+    ...(keyspace instanceof TableKeyspace ? { parts: (keys: number) => partsOf(keyspace, keys) } : {}),
+  };
+}
+
+function partsOf({ arena, indexBytes }: TableKeyspace, keys: number): TableParts {
+  const data = keys * (KEY_BYTES + VALUE_BYTES);
+  const blocks = arena.usedBytes - arena.orderBytes - data;
+  return { data, blocks, index: indexBytes, chunks: arena.reservedBytes - arena.usedBytes };
+}
+
+/** Returns a generator of reproducible pseudo-random numbers below `keys`. */
+function scatteredKeys(keys: number): () => number {
+  let state = 1;
+  return () => {
+    state = (Math.imul(state, 1_664_525) + 1_013_904_223) >>> 0;
+    return state % keys;
+  };
+}
+
+const PORT = 27_100;
+/** The numbers of requests in flight while the server is filled, and in the mixed workload. */
+const FILL_LOOPS = 512;
+const MIX_LOOPS = 64;
+/** These keys are written repeatedly before the baseline is taken, so that a node's fixed allocations are excluded. */
+const WARM_UP_KEYS = 1024;
+const WARM_UP_PUTS: number = 16 * WARM_UP_KEYS;
+/** The interval between memory readings. Redis updates its statistics every 100 ms and rehashes incrementally. */
+const LOOK_MS = 300;
+const SETTLED_BYTES = 4096;
+
+interface Client {
+  get(key: string): Promise<string | null>;
+  put(key: string, value: string): Promise<unknown>;
+}
+
+export async function node(stack: AsyncDisposableStack): Promise<Subject> {
+  const execArgv = [...settlingArgs, agentArg];
+  const cluster = stack.use(
+    await startBuiltCluster({ port: PORT, nodes: 1, execArgv, args: ['--log-level', 'error'] }),
+  );
+  const client = stack.use(await cluster.connect({ timeoutMs: 60_000 }));
+  const [process] = cluster.nodes as [(typeof cluster.nodes)[number]];
+  const last = 2 ** 32 - 1;
+  await runLoops({ loops: FILL_LOOPS, count: WARM_UP_PUTS }, (i) =>
+    client.put(keyOf(last - (i % WARM_UP_KEYS)), valueFor(i)),
+  );
+  return {
+    ...through(client),
+    usage: () => process.ask<Usage>('memory'),
+    pauses: { begin: () => process.ask('begin pauses'), end: () => process.ask<Pauses>('end pauses') },
+  };
+}
+
+export async function redis(stack: AsyncDisposableStack): Promise<Subject> {
+  const server = stack.use(await RedisServer.start());
+  const used = (): Promise<number> => server.fact('memory', 'used_memory');
+  return {
+    ...through({ get: (key) => server.client.get(key), put: (key, value) => server.client.set(key, value) }),
+    usage: async () => {
+      let [before, now] = [Number.NaN, await used()];
+      while (!(Math.abs(now - before) <= SETTLED_BYTES)) {
+        await delay(LOOK_MS);
+        [before, now] = [now, await used()];
+      }
+      return { heapBytes: 0, arrayBufferBytes: now, residentBytes: await server.fact('memory', 'used_memory_rss') };
+    },
+    pauses: null,
+  };
+}
+
+function through(client: Client): Pick<Subject, 'fill' | 'mix'> {
+  return {
+    /** Returns the longest latency of a put, with many puts in flight. */
+    fill: async (keys) => {
+      let longestMs = 0;
+      await runLoops({ loops: FILL_LOOPS, count: keys }, async (index) => {
+        const beginMs = performance.now();
+        await client.put(keyOf(index), valueFor(index));
+        longestMs = Math.max(longestMs, performance.now() - beginMs);
+      });
+      return longestMs;
+    },
+    mix: async (keys, seconds) => {
+      const next = scatteredKeys(keys);
+      const pairs = await runLoops({ loops: MIX_LOOPS, durationMs: seconds * 1000 }, async () => {
+        const index = next();
+        const value = await client.get(keyOf(index));
+        if (value !== valueFor(index)) throw new Error('a wrong value');
+        await client.put(keyOf(index), value);
+      });
+      return 2 * pairs;
+    },
+  };
+}
+
+function keyOf(index: number): string {
+  const key = Buffer.alloc(KEY_BYTES);
+  writeKey(key, 0, index);
+  return key.toString('latin1');
+}
+
+/** Returns a 64-character value that repeats `index` in hexadecimal. */
+function valueFor(index: number): string {
+  const value = Buffer.alloc(VALUE_BYTES / 2);
+  for (let at = 0; at < value.length; at += 4) value.writeUInt32BE(index, at);
+  return value.toString('hex');
 }

@@ -1,11 +1,8 @@
 /** Groups the microbenchmarks by the component that they measure. */
 import { MapKeyspace, TableKeyspace } from '../keyspace.ts';
-import { decoderPaths } from './decoder.ts';
-import { hashSlotPaths } from './hash-slot.ts';
-import { keyspacePaths } from './keyspace.ts';
-import { lockTablePaths } from './lock-table.ts';
+import { decoderPaths, hashSlotPaths, writerPaths } from './decoder.ts';
+import { keyspacePaths, lockTablePaths } from './keyspace.ts';
 import type { HotPath } from './path.ts';
-import { writerPaths } from './writer.ts';
 
 const PARTITIONS = 256;
 
