@@ -13,8 +13,8 @@ import { machineFacts } from '../figures.ts';
 import { decimal, flag, oneOf, runTool, someOf, text, usage, whole } from '../options.ts';
 import { isRedisInstalled } from '../redis.ts';
 import { type Case, cases, type Operation } from './cases.ts';
+import { agentArg } from './gc-watch.ts';
 import type { Measurement, Slice } from './measure.ts';
-import { agentArg } from './micro/memory/gc-watch.ts';
 import { summaryOf } from './profile.ts';
 import { type Report, type Result, toMarkdown } from './report.ts';
 

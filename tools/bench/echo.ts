@@ -12,7 +12,7 @@ import { type Repeated, serveContender } from './measure.ts';
 const noCheck = (): void => undefined;
 
 serveContender(async () => {
-  const server = new Child(new URL('./echo-server.ts', import.meta.url));
+  const server = new Child(new URL('./baseline-servers.ts', import.meta.url));
   const port = await server.ask<number>('echo');
   let socket: Socket | null = null;
   return {

@@ -8,7 +8,7 @@ import { connect } from '../../src/index.ts';
 import { startBuiltCluster } from '../cluster/cluster.ts';
 import { digits, percentile } from '../figures.ts';
 import { decimal, runTool, whole } from '../options.ts';
-import { machineTime } from '../process-facts.ts';
+import { machineTime } from '../proc.ts';
 
 interface Section {
   readonly loop: number;

@@ -76,7 +76,7 @@ await runTool(
   async ({ connections, seconds, rounds, port }) => {
     console.log(machineText(machineFacts()));
     await using cluster = await startBuiltCluster({ port, nodes: 1 });
-    await using child = new Child(new URL('./echo-server.ts', import.meta.url));
+    await using child = new Child(new URL('./baseline-servers.ts', import.meta.url));
     const node = cluster.endpoints[0] as string;
     const answer = await answerOf(node);
     const bare = `127.0.0.1:${await child.ask<number>({ response: answer })}`;

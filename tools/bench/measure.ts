@@ -7,7 +7,7 @@ import { cpus } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Bench } from 'tinybench';
 import { answerQuestions } from '../child.ts';
-import { machineTime } from '../process-facts.ts';
+import { machineTime } from '../proc.ts';
 import type { Case } from './cases.ts';
 import { Profiler } from './profile.ts';
 

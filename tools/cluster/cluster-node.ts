@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { processBytesFor } from '../../src/node/memory-limits.ts';
 import { askProcess } from '../child.ts';
-import { factsOf } from '../process-facts.ts';
+import { factsOf } from '../proc.ts';
 import { builtEntry, sourceEntry } from './checkout.ts';
 import { type NodeEnd, NodeProcess } from './node-process.ts';
 
@@ -149,7 +149,7 @@ export class ClusterNode {
     return this.process.stop(graceMs);
   }
 
-  /** Sends a request to a module that `--import` has loaded into the node, such as tools/node-agent.ts. */
+  /** Sends a request to a module that `--import` has loaded into the node, such as tools/bench/node-agent.ts. */
   ask<T>(question: unknown): Promise<T> {
     return askProcess(this.process.child, question);
   }

@@ -13,7 +13,7 @@ import { loadFailures } from '../chaos/report.ts';
 import type { Figures } from '../chaos/watch.ts';
 import { Child } from '../child.ts';
 import type { ClusterNode } from '../cluster/cluster-node.ts';
-import { factsOf, forgetPeak, machineTime, type ProcessFacts } from '../process-facts.ts';
+import { factsOf, forgetPeak, machineTime, type ProcessFacts } from '../proc.ts';
 import { poll } from '../until.ts';
 import { type Attack, type Findings, patience, pause } from './attack.ts';
 import type { AttackOrder, AttackOutcome } from './attacker.ts';

@@ -11,10 +11,10 @@ import { decimal, runTool, someOf, text, usage, whole } from '../../options.ts';
 import { type Group, measureGroups, type Settings as StoreSettings } from '../store/comparison.ts';
 import { DataSet } from '../store/data-set.ts';
 import { prepareRun } from '../store/systems.ts';
-import { compareEventLatency, compareWatchStart } from './event-latency.ts';
 import { measureFailovers } from './failover.ts';
 import { compareSemaphores } from './semaphore.ts';
 import { compareTransactions, measureBarriers, measureBursts } from './transactions.ts';
+import { compareEventLatency, compareWatchStart } from './watches.ts';
 
 export interface Settings extends StoreSettings {
   /** A temporary folder on tmpfs, so that etcd's syncs cost as little as possible. */

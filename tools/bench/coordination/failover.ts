@@ -9,7 +9,7 @@ import { Child } from '../../child.ts';
 import type { ClusterNode } from '../../cluster/cluster-node.ts';
 import { percentile } from '../../figures.ts';
 import { forEachItem, measureLatencies } from '../../load.ts';
-import { agentArg, settlingArgs, type Usage } from '../micro/memory/gc-watch.ts';
+import { agentArg, settlingArgs, type Usage } from '../gc-watch.ts';
 import { secondsFor } from '../sampling.ts';
 import { byMeasure, type Figures, type Measurement } from '../store/comparison.ts';
 import { KeyvalCluster } from '../store/systems.ts';

@@ -9,7 +9,7 @@ import { Redis } from 'ioredis';
 import { Semaphore as RedisSemaphore } from 'redis-semaphore';
 import { percentile } from '../../figures.ts';
 import { runLoops } from '../../load.ts';
-import { untilIdle } from '../../process-facts.ts';
+import { untilIdle } from '../../proc.ts';
 import { RedisServer } from '../../redis.ts';
 import { alternate } from '../sampling.ts';
 import type { Comparison } from '../store/comparison.ts';

@@ -6,7 +6,7 @@ import type { Etcd3, IKeyValue } from 'etcd3';
 import { type Client, connect } from '../../../src/client.ts';
 import { EtcdCluster } from '../../etcd.ts';
 import { runLoops } from '../../load.ts';
-import { processCpuMs, untilIdle } from '../../process-facts.ts';
+import { processCpuMs, untilIdle } from '../../proc.ts';
 import { alternateAfterWarmUp } from '../sampling.ts';
 import { byMeasure, type Comparison, type Figures, type Measurement } from '../store/comparison.ts';
 import { KeyvalCluster } from '../store/systems.ts';

@@ -5,7 +5,7 @@
 import { Child } from '../../child.ts';
 import { machineFacts, machineText, table } from '../../figures.ts';
 import { flag, runTool, someOf, whole } from '../../options.ts';
-import { settlingArgs } from '../micro/memory/gc-watch.ts';
+import { settlingArgs } from '../gc-watch.ts';
 import type { Question, Result } from './measure.ts';
 import { type Costs, cellOf, FACTOR, growsTooFast, RATIO_MAX, RESOLUTION } from './ratios.ts';
 import type { Row } from './rows.ts';

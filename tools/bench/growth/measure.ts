@@ -11,7 +11,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { answerQuestions } from '../../child.ts';
 import { startBuiltCluster } from '../../cluster/cluster.ts';
 import { medianOf } from '../../figures.ts';
-import { agentArg, memoryUsage, settledUsage, settlingArgs, type Usage } from '../micro/memory/gc-watch.ts';
+import { agentArg, memoryUsage, settledUsage, settlingArgs, type Usage } from '../gc-watch.ts';
 import { type Costs, FACTOR } from './ratios.ts';
 import type { Job, Row } from './rows.ts';
 import { rows } from './rows.ts';

@@ -1,8 +1,8 @@
 /** Formats the results of the microbenchmarks as Markdown tables. */
 import { digits, type Machine, machineText, type Spread, table } from '../../figures.ts';
+import type { Pauses } from '../gc-watch.ts';
 import type { SubjectName } from './child.ts';
-import type { Pauses } from './memory/gc-watch.ts';
-import type { MemoryFigures } from './memory/subject.ts';
+import type { MemoryFigures } from './memory.ts';
 
 /** With fewer keys than this, the growth of resident memory is mostly noise, so the report omits it. */
 const RESIDENT_KEYS_MIN = 100_000;

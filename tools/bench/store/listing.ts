@@ -4,7 +4,7 @@ import { Prng } from '../../../src/base/prng.ts';
 import { EtcdCluster } from '../../etcd.ts';
 import { percentile } from '../../figures.ts';
 import { measureLatencies, runLoops } from '../../load.ts';
-import { threadsCpuMs } from '../../process-facts.ts';
+import { threadsCpuMs } from '../../proc.ts';
 import { alternateAfterWarmUp } from '../sampling.ts';
 import type { Comparison, Settings } from './comparison.ts';
 import { keyAt } from './data-set.ts';

@@ -9,11 +9,11 @@ import { join, resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { EtcdCluster } from '../../etcd.ts';
 import { decimal, runTool, someOf, text, usage, whole } from '../../options.ts';
-import { threadsCpuMs } from '../../process-facts.ts';
+import { threadsCpuMs } from '../../proc.ts';
 import { type Comparison, type Group, measureGroups, type Settings } from './comparison.ts';
 import { DataSet } from './data-set.ts';
-import { compareDurableWrites, compareRestart } from './durable-writes.ts';
 import { comparePageCost, comparePrefixListing } from './listing.ts';
+import { compareDurableWrites, compareRestart } from './persistence.ts';
 import { KeyvalCluster, prepareRun } from './systems.ts';
 import { compareBackupAndRestore, compareImport } from './transfers.ts';
 

@@ -11,7 +11,7 @@ import { builtEntry, root } from '../../cluster/checkout.ts';
 import { type ClusterOptions, ProcessCluster } from '../../cluster/cluster.ts';
 import { ETCD_BATCH_OPERATIONS, type EtcdCluster } from '../../etcd.ts';
 import { usage } from '../../options.ts';
-import { untilIdle } from '../../process-facts.ts';
+import { untilIdle } from '../../proc.ts';
 import type { RedisServer } from '../../redis.ts';
 import type { Settings } from './comparison.ts';
 import { DataSet, valueFor } from './data-set.ts';

@@ -1,7 +1,7 @@
 /** Measures the commands that move all keys: `keyval import`, `keyval backup` and `keyval restore`. */
 
 import { join } from 'node:path';
-import { processCpuMs } from '../../process-facts.ts';
+import { processCpuMs } from '../../proc.ts';
 import { RedisServer } from '../../redis.ts';
 import { alternate, secondsFor } from '../sampling.ts';
 import type { Comparison, Settings } from './comparison.ts';

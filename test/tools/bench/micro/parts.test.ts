@@ -1,7 +1,7 @@
 /** The parts of the micro bench that need no process: keys and values, paths, pauses. */
 import test from 'ava';
+import { GcWatch } from '../../../../tools/bench/gc-watch.ts';
 import { KEY_BYTES, keysOf, scattered } from '../../../../tools/bench/micro/keyspace.ts';
-import { GcWatch } from '../../../../tools/bench/micro/memory/gc-watch.ts';
 import { pathGroups, pathsOf } from '../../../../tools/bench/micro/paths/groups.ts';
 import { check } from '../../../../tools/bench/micro/paths/path.ts';
 

@@ -1,8 +1,8 @@
 /** Groups the microbenchmarks by the component that they measure. */
 import { MapKeyspace, TableKeyspace } from '../keyspace.ts';
-import { decoderPaths, hashSlotPaths, writerPaths } from './decoder.ts';
-import { keyspacePaths, lockTablePaths } from './keyspace.ts';
 import type { HotPath } from './path.ts';
+import { decoderPaths, hashSlotPaths, writerPaths } from './request.ts';
+import { keyspacePaths, lockTablePaths } from './tables.ts';
 
 const PARTITIONS = 256;
 

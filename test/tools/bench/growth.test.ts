@@ -1,6 +1,6 @@
 // How `npm run bench -- growth` judges and prints its figures.
 import test from 'ava';
-import { cellOf, growsTooFast } from '../../tools/bench/growth/ratios.ts';
+import { cellOf, growsTooFast } from '../../../tools/bench/growth/ratios.ts';
 
 test('a row fails if its CPU time or its memory grows more than 15-fold', (t) => {
   t.false(growsTooFast({ cpuMs: [2, 30], kibibytes: [100, 1500] }));

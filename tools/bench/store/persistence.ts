@@ -5,7 +5,7 @@ import { Prng } from '../../../src/base/prng.ts';
 import { EtcdCluster } from '../../etcd.ts';
 import { percentile } from '../../figures.ts';
 import { measureLatencies } from '../../load.ts';
-import { untilIdle } from '../../process-facts.ts';
+import { untilIdle } from '../../proc.ts';
 import { RedisServer } from '../../redis.ts';
 import { alternate, alternateAfterWarmUp, secondsFor } from '../sampling.ts';
 import type { Comparison, Settings } from './comparison.ts';

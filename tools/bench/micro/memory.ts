@@ -4,12 +4,12 @@
  */
 
 import { setTimeout as delay, setImmediate as turn } from 'node:timers/promises';
-import { readU32 } from '../../../../src/base/bytes.ts';
-import { startBuiltCluster } from '../../../cluster/cluster.ts';
-import { runLoops } from '../../../load.ts';
-import { RedisServer } from '../../../redis.ts';
-import { KEY_BYTES, type Keyspace, TableKeyspace, VALUE_BYTES, writeKey, writeValue } from '../keyspace.ts';
-import { agentArg, GcWatch, type Pauses, settledUsage, settlingArgs, type Usage } from './gc-watch.ts';
+import { readU32 } from '../../../src/base/bytes.ts';
+import { startBuiltCluster } from '../../cluster/cluster.ts';
+import { runLoops } from '../../load.ts';
+import { RedisServer } from '../../redis.ts';
+import { agentArg, GcWatch, type Pauses, settledUsage, settlingArgs, type Usage } from '../gc-watch.ts';
+import { KEY_BYTES, type Keyspace, TableKeyspace, VALUE_BYTES, writeKey, writeValue } from './keyspace.ts';
 
 export interface Subject {
   usage(): Promise<Usage>;

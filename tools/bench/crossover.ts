@@ -4,11 +4,11 @@
  * what delays other requests.
  */
 import { Piscina } from 'piscina';
-import { WireRowWriter } from '../../../src/base/wire-rows.ts';
-import { encodeRows } from '../../../src/bulk/row-text.ts';
-import { runTask, type TaskKind } from '../../../src/bulk/tasks.ts';
-import { digits, table } from '../../figures.ts';
-import { decimal, flag, runTool, someOf, wholes } from '../../options.ts';
+import { WireRowWriter } from '../../src/base/wire-rows.ts';
+import { encodeRows } from '../../src/bulk/row-text.ts';
+import { runTask, type TaskKind } from '../../src/bulk/tasks.ts';
+import { digits, table } from '../figures.ts';
+import { decimal, flag, runTool, someOf, wholes } from '../options.ts';
 
 /** For each task, a function that creates an input of approximately the given size. */
 const inputs = {
@@ -49,7 +49,7 @@ await runTool(
     },
   },
   async ({ only, sizes, milliseconds, json }) => {
-    const filename = new URL('../../../src/io/threads/worker.ts', import.meta.url).href;
+    const filename = new URL('../../src/io/threads/worker.ts', import.meta.url).href;
     await using threads = new Piscina({ filename, minThreads: 1, maxThreads: 1, recordTiming: false });
     const all: Partial<Record<TaskKind, Row[]>> = {};
     for (const kind of only) {

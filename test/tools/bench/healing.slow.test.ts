@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import test from 'ava';
 
-const program = fileURLToPath(new URL('../../tools/bench/healing-bench/healing-bench.ts', import.meta.url));
+const program = fileURLToPath(new URL('../../../tools/bench/healing.ts', import.meta.url));
 const args = '--size 4M --rate 200 --seconds 0.2 --port 28830';
 
 test('a cluster moves to other machines under load: no request fails, nothing is lost', async (t) => {

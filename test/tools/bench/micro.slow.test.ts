@@ -3,10 +3,10 @@ import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import test from 'ava';
-import { type MicroReport, toMarkdown } from '../../tools/bench/micro/report.ts';
-import { needs } from '../helpers/needs.ts';
+import { type MicroReport, toMarkdown } from '../../../tools/bench/micro/report.ts';
+import { needs } from '../../helpers/needs.ts';
 
-const program = fileURLToPath(new URL('../../tools/bench/micro/micro.ts', import.meta.url));
+const program = fileURLToPath(new URL('../../../tools/bench/micro/micro.ts', import.meta.url));
 const keys = 2000;
 const args = `--only hash-slot,tables,node,redis --sizes ${keys} --seconds 0.001 --rounds 2 --json`;
 

@@ -3,9 +3,9 @@
  * CPU time and garbage collection pauses, and records CPU profiles.
  */
 
-import { GcWatch, settledUsage } from './bench/micro/memory/gc-watch.ts';
-import { Profiler } from './bench/profile.ts';
-import { answerQuestions } from './child.ts';
+import { answerQuestions } from '../child.ts';
+import { GcWatch, settledUsage } from './gc-watch.ts';
+import { Profiler } from './profile.ts';
 
 export type AgentQuestion =
   | 'memory'

@@ -5,7 +5,7 @@ import type { Client } from '../../../src/client.ts';
 import { EtcdCluster } from '../../etcd.ts';
 import { percentile } from '../../figures.ts';
 import { runLoops } from '../../load.ts';
-import { threadsCpuMs, untilIdle } from '../../process-facts.ts';
+import { threadsCpuMs, untilIdle } from '../../proc.ts';
 import { alternateAfterWarmUp, secondsFor } from '../sampling.ts';
 import type { Comparison } from '../store/comparison.ts';
 import { keyAt } from '../store/data-set.ts';

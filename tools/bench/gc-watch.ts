@@ -5,7 +5,7 @@
 
 import { PerformanceObserver, performance } from 'node:perf_hooks';
 import { setImmediate as turn } from 'node:timers/promises';
-import { percentile } from '../../../figures.ts';
+import { percentile } from '../figures.ts';
 
 export interface Pauses {
   readonly seconds: number;
@@ -78,4 +78,4 @@ export function memoryUsage(): Usage {
 }
 
 /** The Node.js option that preloads node-agent.ts into a node, which then reports these measurements on request. */
-export const agentArg: string = `--import=${new URL('../../../node-agent.ts', import.meta.url).href}`;
+export const agentArg: string = `--import=${new URL('./node-agent.ts', import.meta.url).href}`;

@@ -1,5 +1,5 @@
 import test from 'ava';
-import { machineTime, parseMachineTime } from '../../tools/process-facts.ts';
+import { machineTime, parseMachineTime } from '../../tools/proc.ts';
 
 test('reads what all processors did, and what the host took', (t) => {
   const text = 'cpu  100 20 3 5000 7 4 5 60 0 0\ncpu0 1 1 1 1 1 1 1 1 0 0\n';
