@@ -29,14 +29,14 @@ export function parseMachineTime(text: string): MachineTime {
   return { busyMs: (user + nice + system + irq + softirq) * TICK_MS, stolenMs: steal * TICK_MS };
 }
 
-export interface ProcessFacts {
+export interface ProcessUsage {
   readonly residentBytes: number;
   readonly peakBytes: number;
   readonly cpuMs: number;
 }
 
 /** Returns zeros if the process has exited or the system has no /proc. */
-export function factsOf(pid: number): ProcessFacts {
+export function processUsage(pid: number): ProcessUsage {
   try {
     const status = readFileSync(`/proc/${pid}/status`, 'utf8');
     const bytes = (field: string): number => Number(new RegExp(`${field}:\\s+(\\d+)`).exec(status)?.[1] ?? 0) * 1024;
@@ -47,7 +47,7 @@ export function factsOf(pid: number): ProcessFacts {
 }
 
 /** Resets the process's `peakBytes`. If the system does not allow that, the peak still covers its entire lifetime. */
-export function forgetPeak(pid: number): void {
+export function resetPeak(pid: number): void {
   try {
     writeFileSync(`/proc/${pid}/clear_refs`, '5');
   } catch {}

@@ -5,30 +5,12 @@
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
-import { createRequire } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { Redis } from 'ioredis';
 import { reservePort } from './reserve-port.ts';
 
 const HOST = '127.0.0.1';
-
-/** The part of the ioredis client that the benchmarks use. */
-export interface Redis {
-  get(key: string): Promise<string | null>;
-  set(key: string, value: string, ...ttl: [] | ['PX', number]): Promise<string>;
-  config(action: 'SET', name: string, value: string): Promise<string>;
-  /** Returns the number of replicas that have acknowledged all writes of this client. */
-  wait(replicas: number, timeoutMs: number): Promise<number>;
-  info(section: string): Promise<string>;
-  dbsize(): Promise<number>;
-  save(): Promise<string>;
-  pipeline(commands: readonly (readonly unknown[])[]): {
-    exec(): Promise<readonly (readonly [Error | null, unknown])[]>;
-  };
-  disconnect(): void;
-}
-
-type RedisClass = new (options: { host: string; port: number; enableAutoPipelining: boolean }) => Redis;
 
 export function isRedisInstalled(): boolean {
   return spawnSync('redis-server', ['--version']).status === 0;
@@ -66,7 +48,6 @@ export class RedisServer implements AsyncDisposable {
     this.#folder = folder;
     this.port = port;
     process.once('exit', this.#kill);
-    const { Redis } = createRequire(import.meta.url)('ioredis') as { Redis: RedisClass };
     this.client = new Redis({ host: HOST, port, enableAutoPipelining: true });
   }
 
@@ -75,7 +56,7 @@ export class RedisServer implements AsyncDisposable {
   }
 
   /** Returns a numeric field of the `INFO` command. */
-  async fact(section: string, name: string): Promise<number> {
+  async infoField(section: string, name: string): Promise<number> {
     return Number(new RegExp(`^${name}:([\\d.]+)`, 'm').exec(await this.client.info(section))?.[1]);
   }
 

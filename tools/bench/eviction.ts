@@ -130,7 +130,7 @@ async function measureKeyval(
 async function measureRedis(wantedKeys: number, workload: Workload): Promise<Result> {
   await using server = await RedisServer.start(['--maxmemory-policy', 'volatile-lru']);
   const { client } = server;
-  const emptyBytes = await server.fact('memory', 'used_memory');
+  const emptyBytes = await server.infoField('memory', 'used_memory');
   let limitBytes = 0;
   const cache: Cache = {
     get: (key) => client.get(key),
@@ -139,7 +139,7 @@ async function measureRedis(wantedKeys: number, workload: Workload): Promise<Res
     calibrate: async () => {
       const keys = await client.dbsize();
       if (limitBytes === 0 && keys < wantedKeys) return;
-      const usedBytes = limitBytes === 0 ? await server.fact('memory', 'used_memory') : limitBytes;
+      const usedBytes = limitBytes === 0 ? await server.infoField('memory', 'used_memory') : limitBytes;
       limitBytes = Math.round(emptyBytes + ((usedBytes - emptyBytes) * wantedKeys) / keys);
       await client.config('SET', 'maxmemory', `${limitBytes}`);
     },

@@ -83,7 +83,7 @@ serveContender(async () => {
     repeated: (measured, isTrial) => space.repeated(peer.store, measured, isTrial),
     serverMicros: async () => {
       const seconds = peer.servers.flatMap((server) =>
-        ['used_cpu_user', 'used_cpu_sys'].map((name) => server.fact('cpu', name)),
+        ['used_cpu_user', 'used_cpu_sys'].map((name) => server.infoField('cpu', name)),
       );
       return (await Promise.all(seconds)).reduce((sum, one) => sum + one * 1e6, 0);
     },

@@ -40,6 +40,19 @@ await runTool(
   },
 );
 
+/** Calls `act` for each waiter, and awaits `after` after each batch. */
+type ForAll = (act: (client: Client, index: number) => unknown, after: (done: number) => unknown) => Promise<void>;
+
+function batchedOver(clients: readonly Client[], count: number): ForAll {
+  return async (act, after) => {
+    for (let from = 0; from < count; from += BATCH) {
+      const length = Math.min(BATCH, count - from);
+      await Promise.all(Array.from({ length }, (_, at) => act(clients[(from + at) % CLIENTS] as Client, from + at)));
+      await after(from + length);
+    }
+  };
+}
+
 /** Returns the node's CPU time in milliseconds by operation. */
 async function measure(endpoints: readonly string[], count: number): Promise<Map<string, number>> {
   const open = (): Promise<Client> => connect(endpoints, { leaseMs: 60_000, timeoutMs: 60_000, renewal: 'main' });
@@ -53,17 +66,7 @@ async function measure(endpoints: readonly string[], count: number): Promise<Map
   };
   const untilWaiting = (waiters: number): Promise<void> =>
     until(async () => (await nodeStatus()).waiters === waiters, { timeoutMs: 120_000, intervalMs: 20 });
-  /** Calls `act` for each waiter, and waits after each batch. */
-  const forAll = async (
-    act: (client: Client, index: number) => unknown,
-    after: (done: number) => unknown,
-  ): Promise<void> => {
-    for (let from = 0; from < count; from += BATCH) {
-      const length = Math.min(BATCH, count - from);
-      await Promise.all(Array.from({ length }, (_, at) => act(clients[(from + at) % CLIENTS] as Client, from + at)));
-      await after(from + length);
-    }
-  };
+  const forAll = batchedOver(clients, count);
   const costs: Map<string, number> = new Map();
   const timed = async (name: string, work: () => Promise<unknown>): Promise<void> => {
     const before = await nodeStatus();

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { processBytesFor } from '../../src/node/memory-limits.ts';
 import { askProcess } from '../child.ts';
-import { factsOf } from '../proc.ts';
+import { processUsage } from '../proc.ts';
 import { builtEntry, sourceEntry } from './checkout.ts';
 import { type NodeEnd, NodeProcess } from './node-process.ts';
 
@@ -168,7 +168,7 @@ export class ClusterNode {
   /** Returns the highest resident memory so far. It ignores older releases, whose processes have another size. */
   readPeak(): number {
     if (this.isUp && [sourceEntry(), builtEntry()].includes(this.#entry))
-      this.#peakBytes = Math.max(this.#peakBytes, factsOf(this.pid).peakBytes);
+      this.#peakBytes = Math.max(this.#peakBytes, processUsage(this.pid).peakBytes);
     return this.#peakBytes;
   }
 

@@ -13,7 +13,7 @@ import { loadFailures } from '../chaos/report.ts';
 import type { Figures } from '../chaos/watch.ts';
 import { Child } from '../child.ts';
 import type { ClusterNode } from '../cluster/cluster-node.ts';
-import { factsOf, forgetPeak, machineTime, type ProcessFacts } from '../proc.ts';
+import { machineTime, type ProcessUsage, processUsage, resetPeak } from '../proc.ts';
 import { poll } from '../until.ts';
 import { type Attack, type Findings, patience, pause } from './attack.ts';
 import type { AttackOrder, AttackOutcome } from './attacker.ts';
@@ -167,7 +167,7 @@ class AttackRunner implements AsyncDisposable {
     await load.begin();
     await pause(LEAD_MS);
     await load.figures();
-    for (const pid of this.#pids) forgetPeak(pid);
+    for (const pid of this.#pids) resetPeak(pid);
     const before = this.#cpu();
     const startMs = performance.now();
     const { seconds, connections, requests, seed } = this.#options;
@@ -235,12 +235,12 @@ class AttackRunner implements AsyncDisposable {
 
   /** Returns each node's memory minus its stored data. Any client may store data, so that does not count as growth. */
   #ownBytes(what: Memory): number[] {
-    return this.#pids.map((pid, index) => factsOf(pid)[what] - (this.#watches[index]?.storedBytes ?? 0));
+    return this.#pids.map((pid, index) => processUsage(pid)[what] - (this.#watches[index]?.storedBytes ?? 0));
   }
 
   #cpu(): { readonly nodesMs: number; readonly ownMs: number; readonly machineMs: number } {
     const { user, system } = process.cpuUsage();
-    const nodesMs = this.#pids.reduce((sum, pid) => sum + factsOf(pid).cpuMs, 0);
+    const nodesMs = this.#pids.reduce((sum, pid) => sum + processUsage(pid).cpuMs, 0);
     return { nodesMs, ownMs: (user + system) / 1000, machineMs: machineTime().busyMs };
   }
 
@@ -249,7 +249,7 @@ class AttackRunner implements AsyncDisposable {
   }
 }
 
-type Memory = Exclude<keyof ProcessFacts, 'cpuMs'>;
+type Memory = Exclude<keyof ProcessUsage, 'cpuMs'>;
 
 /** Runs an attack in a new process, so that none of its connections or timers affect the next attack. */
 async function runInChild(order: AttackOrder): Promise<AttackOutcome> {

@@ -116,9 +116,8 @@ export class LoadThread implements FlowHost {
 
   /** Runs all loops to their end. */
   async run(): Promise<ThreadCounts> {
-    const { rate } = this.#task.options;
-    if (rate !== null) this.pacer = this.#pacer(NS_PER_SECOND / rate);
     const { options } = this.#task;
+    if (options.rate !== null) this.pacer = this.#pacer(NS_PER_SECOND / options.rate);
     const revisions = options.mix.includes('cas') ? new BigUint64Array(options.keys) : null;
     await Promise.all(Array.from({ length: options.loops }, (_, loop) => this.#flow(loop, revisions)));
     const endedNs = this.nowNs();

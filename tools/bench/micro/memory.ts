@@ -162,7 +162,7 @@ export async function node(stack: AsyncDisposableStack): Promise<Subject> {
 
 export async function redis(stack: AsyncDisposableStack): Promise<Subject> {
   const server = stack.use(await RedisServer.start());
-  const used = (): Promise<number> => server.fact('memory', 'used_memory');
+  const used = (): Promise<number> => server.infoField('memory', 'used_memory');
   return {
     ...through({ get: (key) => server.client.get(key), put: (key, value) => server.client.set(key, value) }),
     usage: async () => {
@@ -171,7 +171,11 @@ export async function redis(stack: AsyncDisposableStack): Promise<Subject> {
         await delay(LOOK_MS);
         [before, now] = [now, await used()];
       }
-      return { heapBytes: 0, arrayBufferBytes: now, residentBytes: await server.fact('memory', 'used_memory_rss') };
+      return {
+        heapBytes: 0,
+        arrayBufferBytes: now,
+        residentBytes: await server.infoField('memory', 'used_memory_rss'),
+      };
     },
     pauses: null,
   };
