@@ -1,10 +1,9 @@
 /** Provides an adapter with its client, which is either the application's or one that the adapter opens on first use. */
 import { describeValue } from '../base/option-table.ts';
-import type { Client } from '../client/client.ts';
+import type { Client, TextView } from '../client/client.ts';
 import { waitForFirstConnection } from '../client/first-connection.ts';
 import { systemClient, systemSettings } from '../client/index.ts';
 import { type ClientSettings, type ConnectionOptions, connectionKinds } from '../client/input/options.ts';
-import type { TextView } from '../client/recipes/text-view.ts';
 import { KeyvalError } from '../errors.ts';
 
 /**

@@ -5,8 +5,8 @@
  * request that loaded a session notices that the session has ended in the meantime.
  */
 import type { SessionData } from 'express-session';
+import type { TextView } from '../client/client.ts';
 import { Sweeps } from '../client/order/sweeps.ts';
-import type { TextView } from '../client/recipes/text-view.ts';
 import { deleteListed, forEachInBatches, skipEphemeralKey } from '../client/requests/delete-prefix.ts';
 import { awaitAllWrites } from '../client/requests/many-keys.ts';
 import type { AtomicOperation } from '../client/transactions/operations.ts';

@@ -1,9 +1,9 @@
 /** The entry point `keyval/unstorage`: a driver for unstorage. */
 import type { Driver, StorageValue, WatchCallback } from 'unstorage';
 import { anything, describeValue, OptionTable, text } from '../base/option-table.ts';
+import type { TextView } from '../client/client.ts';
 import { type ConnectionOptions, connectionKinds } from '../client/input/options.ts';
 import { validateOptions } from '../client/input/request-options.ts';
-import type { TextView } from '../client/recipes/text-view.ts';
 import type { Watch } from '../client/watch/watch.ts';
 import { KeyvalError } from '../errors.ts';
 import { type AnyClient, type ClusterUrl, Connection } from './connection.ts';

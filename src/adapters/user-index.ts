@@ -7,7 +7,7 @@
  */
 import type { SessionData } from 'express-session';
 import { describeValue } from '../base/option-table.ts';
-import type { TextView } from '../client/recipes/text-view.ts';
+import type { TextView } from '../client/client.ts';
 import { tagOf } from '../client/transactions/shared-tag.ts';
 import { KeyvalError } from '../errors.ts';
 import { KEEP_SUFFIX } from '../protocol/limits.ts';

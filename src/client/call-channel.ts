@@ -33,10 +33,10 @@ type Method = (...args: unknown[]) => unknown;
 
 export function publishCalls(client: { readonly namespaceHost: NamespaceHost }, cluster: string): void {
   if (!calls.hasSubscribers) return;
-  // Namespaces send their reads and writes through a view, which has only some of the client's methods.
+  // Namespaces send their reads and writes through a view of the client.
   for (const target of [client, client.namespaceHost.bytes]) {
-    for (const name of KEYED_METHODS) if (name in target) publishMethod(target, name, cluster, (args) => args[0]);
-    for (const name of UNKEYED_METHODS) if (name in target) publishMethod(target, name, cluster, () => null);
+    for (const name of KEYED_METHODS) publishMethod(target, name, cluster, (args) => args[0]);
+    for (const name of UNKEYED_METHODS) publishMethod(target, name, cluster, () => null);
   }
   const create = Reflect.get(client, 'semaphore') as Method;
   replaceMethod(client, 'semaphore', (...args) => {

@@ -1,38 +1,364 @@
-/** The internals of a client on which its listings, watches and recipes are built. */
+/**
+ * The session behind a `Client`: its connections, its locks and their renewal, and its shutdown. The client and its
+ * views send their requests through it, and recipes are built on it.
+ */
+import { printable } from '../base/printable.ts';
 import type { KeyvalError } from '../errors.ts';
+import type { SharedVine } from '../gossip/vine/shared-vine.ts';
+import { CachedReads } from './cache/cached-reads.ts';
+import type { Client } from './client.ts';
+import type { ClientPorts, NodeLink } from './connection/node-link.ts';
+import { type StatusEvent, watchListeners } from './events.ts';
+import { type Codec, stringCodec } from './input/codecs.ts';
 import type { Fence } from './input/fence.ts';
 import type { Key } from './input/key-buffer.ts';
-import type { LockOptions, LockSettings } from './input/lock-options.ts';
-import type { ClientSettings } from './input/options.ts';
+import { type LockOptions, type LockSettings, lockSettings } from './input/lock-options.ts';
+import { type ClientSettings, withLease } from './input/options.ts';
+import { checkFenceLock, heldUnder } from './locks/fence-check.ts';
+import { type Flow, Flows, runOutsideFlow } from './locks/flows.ts';
 import type { HeldLock } from './locks/held-lock.ts';
+import { LeaseSessions } from './locks/lease-sessions.ts';
+import { emitSafely } from './locks/listeners.ts';
 import type { Lock } from './locks/lock.ts';
-import type { ClosingTime } from './requests/closing-time.ts';
-import type { Dispatcher } from './requests/dispatcher.ts';
+import { type LockGroup, lockAll } from './locks/lock-group.ts';
+import { Locks } from './locks/locks.ts';
+import { CallOrder } from './order/call-order.ts';
+import { KeepAlive } from './renewal/keep-alive.ts';
+import { Renewal } from './renewal/renewal.ts';
+import { listen, throwIfAborted } from './requests/aborts.ts';
+import { ClosingTime } from './requests/closing-time.ts';
+import { Dispatcher } from './requests/dispatcher.ts';
 import type { Operation } from './requests/operation.ts';
-import type { WatchRoutes } from './watch/routes.ts';
+import { clientVine, endClientVine } from './vine/client-vine.ts';
+import { WatchRoutes } from './watch/routes.ts';
 
-/** @internal Its functions may be called without the object. */
-export interface ClientCore<V> {
+/** How long `close` waits for the nodes to acknowledge the end of the session. */
+const CLOSE_TIMEOUT_MS = 1000;
+
+/** @internal The shared default for lock calls without options. Such calls reuse precomputed settings. */
+export const NO_OPTIONS: LockOptions = {};
+
+/** @internal What a session can share with the client that opened it. */
+export interface SharedParts {
+  readonly flows?: Flows;
+  readonly cache?: CachedReads;
+  readonly order?: CallOrder;
+}
+
+type CreateSession = <T>(settings: ClientSettings<T>, shared: SharedParts) => ClientCore<T>;
+
+/** @internal */
+export class ClientCore<V> {
+  #defaultLockSettings: LockSettings;
+  /** The current settings. They change if the cluster lowers the lease. */
+  settings: ClientSettings<V>;
+  readonly #client: Client<V>;
+  readonly #createSession: CreateSession;
+  readonly #ports: ClientPorts;
   readonly dispatcher: Dispatcher;
-  /** The settings when the core was first used. The client may have lowered its lease since then. */
-  readonly settings: ClientSettings<V>;
-  readonly closingTime: ClosingTime;
-  watchRoutes(): WatchRoutes;
-  submit(operation: Operation, signal: AbortSignal | undefined): void;
-  /** Returns the lock of this client that a fence refers to, or null if there is none. */
-  heldUnder(fence: Fence): HeldLock | null;
-  pausedMs(): number;
+  /**
+   * The read cache. The extra sessions for other lease lengths share it, so that their writes also invalidate its
+   * entries.
+   */
+  readonly #cache: CachedReads;
+  /** False for an extra session, which shares the cache and the call order of its client. */
+  #isMainSession = true;
+  readonly #locks: Locks<V>;
+  readonly #keepAlive: KeepAlive;
+  readonly flows: Flows;
+  /** The extra sessions for locks that request a different lease length than the client's. */
+  readonly #sessions: LeaseSessions<ClientCore<V>>;
+  readonly #renewal: Renewal | null;
+  /** Removes the process exit listener. Null until the first lock request installs that listener. */
+  #removeExitListener: (() => void) | null = null;
+  #vine: SharedVine<true> | null = null;
+  /** The routes of the client's watches. Null until the first watch is created. */
+  #watchRoutes: WatchRoutes | null = null;
+  /** The callbacks with which registrations and recipes stop when the client closes. */
+  readonly #closeListeners: Set<() => void> = new Set();
+  #closing: Promise<void> | null = null;
+  /** The time that a shutdown may wait for the cluster. The extra sessions share it once the client is closing. */
+  closingTime: ClosingTime;
+
+  constructor(
+    client: Client<V>,
+    settings: ClientSettings<V>,
+    ports: ClientPorts,
+    shared: SharedParts,
+    createSession: CreateSession,
+  ) {
+    const {
+      flows = new Flows(ports.random),
+      cache = new CachedReads(settings, ports),
+      order = new CallOrder(ports),
+    } = shared;
+    this.#client = client;
+    this.#createSession = createSession;
+    this.settings = settings;
+    this.#defaultLockSettings = lockSettings(NO_OPTIONS, settings);
+    this.#ports = ports;
+    this.#cache = cache;
+    this.dispatcher = new Dispatcher(
+      settings.endpoints,
+      ports,
+      { ...settings, owner: flows.owner },
+      settings.leaseMs,
+      settings.codec as Codec<unknown>,
+      {
+        linkChanged: (link, state, error) => this.#onLinkChanged(link, state, error),
+        connectedChanged: (isConnected) => this.#onConnectedChange(isConnected),
+        attached: (partition) => this.#keepAlive.attached(partition),
+        leaseLowered: () => this.#onLeaseLowered(),
+        warning: (warning) => this.warn(warning),
+        attachmentLost: (partition, reason) => this.#locks.lost(partition, 'session', reason),
+        primariesFound: (partitions) => {
+          this.#keepAlive.renewSoon(partitions);
+          this.#locks.onPrimariesFound(partitions);
+          this.#watchRoutes?.update();
+        },
+        lockWanted: (...wanted) => this.#locks.wanted(...wanted),
+        lockBroken: (partition) => this.#locks.verifyLocks([partition]),
+      },
+      cache,
+      order,
+    );
+    this.dispatcher.session.isLeaseFlexible = settings.isLeaseFlexible;
+    const { availability } = this.dispatcher;
+    this.dispatcher.failsFast = settings.failFast;
+    if (settings.failFast) availability.monitor();
+    this.closingTime = new ClosingTime(ports, settings.timeoutMs, () => availability.isUnreachable());
+    this.flows = flows;
+    this.#renewal = this.#createRenewal(ports.renewal);
+    this.#locks = new Locks<V>(this.dispatcher, client, settings.codec, flows, this.#renewal);
+    this.#sessions = new LeaseSessions<ClientCore<V>>(this, ports.timers, (leaseMs) => this.#openSession(leaseMs));
+    this.#keepAlive = new KeepAlive(this.dispatcher);
+    watchListeners(client, (hasListeners) => this.#applyListeners(hasListeners));
+  }
+
+  /**
+   * Opens an extra session for locks with another lease length. The length may have been rounded up beyond the
+   * cluster's limit, so the session may lower it. Each lock request checks its own minimum lease.
+   */
+  #openSession(leaseMs: number): ClientCore<V> {
+    const settings = { ...withLease(this.settings, leaseMs), isLeaseFlexible: true };
+    const session = this.#openRelated(settings, { cache: this.#cache, order: this.dispatcher.order });
+    session.#isMainSession = false;
+    return session;
+  }
+
+  /** Opens another session that shares this client's flows and reports its warnings through this client. */
+  #openRelated<T>(settings: ClientSettings<T>, shared: SharedParts): ClientCore<T> {
+    const session = this.#createSession(settings, { ...shared, flows: this.flows });
+    session.#client.on('warning', this.warn);
+    return session;
+  }
+
+  #onLeaseLowered(): void {
+    if (this.sessionLeaseMs === this.settings.leaseMs) return;
+    this.settings = withLease(this.settings, this.sessionLeaseMs);
+    this.#defaultLockSettings = lockSettings(NO_OPTIONS, this.settings);
+    this.#keepAlive.reschedule();
+    this.#renewal?.onLeaseLowered(this.settings.hangBudgetMs);
+  }
+
+  /** The current lease of this session, in milliseconds. */
+  get sessionLeaseMs(): number {
+    return this.dispatcher.session.leaseMs;
+  }
+
+  /** True while the session holds a lock or has a request in flight. */
+  get isInUse(): boolean {
+    return this.#locks.size > 0 || this.dispatcher.hasRequests;
+  }
+
+  #createRenewal(host: ClientPorts['renewal']): Renewal | null {
+    const { renewal, endpoints, hangBudgetMs } = this.settings;
+    if (renewal === 'main' || host === undefined) return null;
+    return new Renewal({
+      host,
+      dispatcher: this.dispatcher,
+      login: { ...this.settings, owner: this.flows.owner },
+      endpoints,
+      hangBudgetMs,
+      onHang: () => this.#locks.loseLocksIfHung(),
+      onFailure: (error) => this.warn(error),
+      onDoubt: () => this.#locks.verifyAllLocks(),
+    });
+  }
+
+  /** Emits the client's `warning` event, or a process warning if there is no listener. */
+  readonly warn = (error: KeyvalError): void => {
+    if (!this.#client.emit('warning', error))
+      process.emitWarning(printable(error.message), { type: 'KeyvalWarning', code: error.code });
+  };
+
+  #onLinkChanged(link: NodeLink, state: StatusEvent['state'], error: KeyvalError | null): void {
+    const { endpoint, relayedBy } = link;
+    const relay = state === 'connected' && relayedBy !== null ? { relayedBy } : {};
+    this.#client.emit('status', { endpoint, state, ...(error === null ? {} : { error }), ...relay });
+  }
+
+  /** A listener that waits for a connection keeps the process alive, just as pending requests and held locks do. */
+  #applyListeners(hasListeners: (event: 'status' | 'connected' | 'disconnected') => boolean): void {
+    const { availability } = this.dispatcher;
+    if (hasListeners('connected') || hasListeners('disconnected')) availability.monitor();
+    this.#keepAlive.keepProcess(hasListeners('status') || (hasListeners('connected') && !availability.isConnected));
+  }
+
+  #onConnectedChange(isConnected: boolean): void {
+    this.#applyListeners((event) => this.#client.listenerCount(event) > 0);
+    // A listener may send requests, so it must not run while the dispatcher handles the change.
+    void Promise.resolve().then(
+      () => this.#closing === null && emitSafely(this.#client, isConnected ? 'connected' : 'disconnected'),
+    );
+  }
+
+  get isConnected(): boolean {
+    const { availability } = this.dispatcher;
+    availability.monitor();
+    return availability.isConnected && this.#closing === null;
+  }
+
+  /** Serves a request from the near cache if possible, and otherwise passes it to the dispatcher. */
+  submit(operation: Operation, signal: AbortSignal | undefined): void {
+    if (operation.fence !== null) this.#checkFence(operation.fence);
+    const mayUseCache = operation.isCached && this.#closing === null && !signal?.aborted;
+    if (mayUseCache && this.#cache.begin(operation, this.dispatcher.order.hasWrite(operation.key))) return;
+    if (signal !== undefined && !listen(this.dispatcher, operation, signal)) return;
+    this.dispatcher.submit(operation);
+  }
+
+  /** Returns the total time for which this process was detected to be paused, in milliseconds. */
+  pausedMs(): number {
+    const { pauses } = this.dispatcher.session;
+    pauses.observe(this.#ports.clock);
+    return pauses.pausedMs;
+  }
+
+  /**
+   * Checks the lock of a fenced write before the write is sent.
+   * @throws KeyvalError KV_FENCED if another session of this client held the lock and has lost or released it.
+   */
+  #checkFence(fence: Fence): void {
+    const held = heldUnder(fence, this.#sessions);
+    // If a main-thread hang has cost this session its locks, their releases must be sent before the write.
+    this.#locks.loseLocksIfHung();
+    if (held !== null) checkFenceLock(held, this.#locks);
+  }
+
+  /** Returns the lock that this session holds with the fence's key and token, or null if there is none. */
+  heldUnder(fence: Fence): HeldLock | null {
+    return this.#locks.heldUnder(fence);
+  }
+
+  /** Like `heldUnder`, but it also searches the client's extra sessions. */
+  findFenceLock(fence: Fence): HeldLock | null {
+    return heldUnder(fence, [this, ...this.#sessions]);
+  }
+
+  /** Returns the routes that all watches of the client share. */
+  watchRoutes(): WatchRoutes {
+    this.#watchRoutes ??= new WatchRoutes(this.dispatcher);
+    if (this.#closing !== null) this.#watchRoutes.close();
+    return this.#watchRoutes;
+  }
+
+  /** Calls `listener` when the client starts to close, and returns a function that removes the listener. */
+  readonly onClose = (listener: () => void): (() => void) => {
+    if (this.#closing === null) this.#closeListeners.add(listener);
+    else listener();
+    return () => this.#closeListeners.delete(listener);
+  };
+
   /**
    * Acquires a lock outside any flow, so that it is neither reentrant nor part of a deadlock search. It throws
    * synchronously if an option is out of range. The caller must have checked the names and types of the options.
    */
-  lock(
+  readonly lock = (
     key: Key,
     options: LockOptions,
     special?: Partial<Pick<LockSettings, 'flags' | 'permits' | 'progress'>>,
-  ): Promise<Lock<V>>;
-  /** Emits the client's `warning` event. */
-  warn(error: KeyvalError): void;
-  /** Calls `listener` when the client starts to close, and returns a function that removes the listener. */
-  onClose(listener: () => void): () => void;
+  ): Promise<Lock<V>> => {
+    const settings = { ...lockSettings(options, this.settings), ...special };
+    return runOutsideFlow(() => this.#takeWith(key, settings, null)) as Promise<Lock<V>>;
+  };
+
+  /** Acquires one lock or a group of locks for `flow`, in the session that has the requested lease. */
+  take(wanted: Key | readonly Key[], options: LockOptions, flow: Flow | null): Promise<Lock<V> | LockGroup<V>> {
+    const settings = options === NO_OPTIONS ? this.#defaultLockSettings : lockSettings(options, this.settings);
+    return this.#takeWith(wanted, settings, flow);
+  }
+
+  #takeWith(wanted: Key | readonly Key[], settings: LockSettings, flow: Flow | null): Promise<Lock<V> | LockGroup<V>> {
+    const { leaseMs } = settings;
+    if (leaseMs === this.settings.leaseMs) return this.#acquire(wanted, settings, flow);
+    return this.#sessions.use(leaseMs, (session) => session.#acquire(wanted, settings, flow));
+  }
+
+  /** Acquires the locks in this client's main session. */
+  #acquire(wanted: Key | readonly Key[], settings: LockSettings, flow: Flow | null): Promise<Lock<V> | LockGroup<V>> {
+    this.#installExitListener();
+    if (isKey(wanted)) {
+      throwIfAborted(settings.signal);
+      return this.#locks.acquire(wanted, settings, flow);
+    }
+    return lockAll(wanted, settings, this.#ports.clock, (key, one) => this.#locks.acquire(key, one, flow));
+  }
+
+  /**
+   * Installs the process exit listener that releases locks. This happens before the lock is granted, because a queued
+   * request may have been granted by the time the process exits.
+   */
+  #installExitListener(): void {
+    const { releaseOnExit } = this.settings;
+    if (releaseOnExit === false || this.#removeExitListener !== null || this.#closing !== null) return;
+    this.#removeExitListener =
+      this.#ports.programEnd?.listen(() => this.#onProcessExit(), releaseOnExit === true) ?? null;
+  }
+
+  /**
+   * Flushes the queued requests and the end-of-session message synchronously, because the process is exiting and cannot
+   * wait for replies. No lock loss is reported, since a listener could change how the process exits.
+   */
+  #onProcessExit(): void {
+    this.dispatcher.order.flushWrites();
+    this.#locks.abandon();
+    void this.#keepAlive.leave(CLOSE_TIMEOUT_MS, () => undefined);
+    this.#ports.turn.end();
+  }
+
+  get vine(): SharedVine<true> {
+    this.#vine ??= clientVine(this, () => this.#openRelated({ ...this.settings, codec: stringCodec }, {}).#client);
+    if (this.#closing !== null) void this.#vine.end();
+    return this.#vine;
+  }
+
+  close(): Promise<void> {
+    this.#closing ??= this.#close();
+    return this.#closing;
+  }
+
+  async #close(): Promise<void> {
+    for (const listener of this.#closeListeners) listener();
+    this.#watchRoutes?.close();
+    this.#locks.endWaits();
+    if (this.#vine !== null) await endClientVine(this.#vine, this);
+    const unblocked = this.#isMainSession ? this.dispatcher.order.allUnblocked() : null;
+    if (unblocked !== null) await this.closingTime.waitFor(unblocked.then(() => false));
+    for (const session of this.#sessions) session.closingTime = this.closingTime;
+    await this.#sessions.close();
+    // The deadline of a request is checked only periodically, so part of the timeout stays in reserve.
+    const leftMs = (): number => Math.min(CLOSE_TIMEOUT_MS, this.closingTime.leftMs(4 / 5));
+    // Mark the locks as lost first, because other clients can acquire them as soon as the session ends.
+    this.#locks.close();
+    const leaving = this.#keepAlive.leave(leftMs(), (partitions) => this.#locks.onSessionClosed(partitions));
+    await Promise.all([leaving, this.#renewal?.close()]);
+    this.#removeExitListener?.();
+    await this.dispatcher.close(leftMs());
+    if (this.#isMainSession) this.#cache.clear();
+  }
+}
+
+function isKey(wanted: Key | readonly Key[]): wanted is Key {
+  return !Array.isArray(wanted);
 }

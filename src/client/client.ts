@@ -1,12 +1,16 @@
 /**
- * The `Client` class, which is the main public API. It sends each request directly to the primary of the key's
- * partition.
+ * The `Client` class, which is the main public API. Its methods validate their arguments and delegate to the modules in
+ * the subfolders. `client-core.ts` holds the session.
  */
 
-import { describeValue, type OptionTable } from '../base/option-table.ts';
-import { printable } from '../base/printable.ts';
+import { EventEmitter } from 'node:events';
+import { describeValue } from '../base/option-table.ts';
+import { NO_USER } from '../base/shares.ts';
 import { KeyvalError } from '../errors.ts';
 import type { SharedVine } from '../gossip/vine/shared-vine.ts';
+import { AtomicKind } from '../protocol/atomic-codec.ts';
+import * as op from '../protocol/opcode.ts';
+import { LOCK_SKIPS_GRACE, TTL_UNCHANGED } from '../protocol/write.ts';
 import { ClusterAdmin } from './admin/cluster-admin.ts';
 import {
   type ClusterStatus,
@@ -21,49 +25,70 @@ import { BulkLoader, type LoadResult } from './bulk/bulk.ts';
 import { checkReplicas, type PartitionCheck } from './bulk/check.ts';
 import { digestOfValue, type ValueDigest } from './bulk/digest.ts';
 import { type ExportedPage, type ExportOptions, exportAll, exportPartition } from './bulk/export.ts';
-import { CachedReads } from './cache/cached-reads.ts';
 import { publishCalls } from './call-channel.ts';
 import { traceCalls } from './call-traces.ts';
-import type { ClientCore } from './client-core.ts';
-import type { ClientPorts, NodeLink } from './connection/node-link.ts';
-import { type StatusEvent, watchListeners } from './events.ts';
-import { type Codec, stringCodec } from './input/codecs.ts';
-import type { Fence } from './input/fence.ts';
-import type { Key } from './input/key-buffer.ts';
-import {
-  type LockOptions,
-  type LockSettings,
-  lockSettings,
-  lockTable,
-  missingBodyError,
-  tryLockTable,
-  withLockTable,
-} from './input/lock-options.ts';
+import { ClientCore, NO_OPTIONS, type SharedParts } from './client-core.ts';
+import type { ClientPorts } from './connection/node-link.ts';
+import { type Content, type Entry, Shape, type SwapResult } from './connection/reply-decoders.ts';
+import type { ClientEvents } from './events.ts';
+import { bufferCodec, type Codec, type Stated, stringCodec } from './input/codecs.ts';
+import { requireRevision } from './input/conditions.ts';
+import { rejectExtraArgument } from './input/extra-arguments.ts';
+import { applyFence } from './input/fence.ts';
+import { type Key, keyText } from './input/key-buffer.ts';
+import { formatKey } from './input/key-in-errors.ts';
+import { type LockOptions, lockTable, missingBodyError, tryLockTable, withLockTable } from './input/lock-options.ts';
 import * as tables from './input/option-tables.ts';
-import { type ClientSettings, withLease } from './input/options.ts';
-import { type RequestOptions, validateOptions } from './input/request-options.ts';
-import { checkFenceLock, heldUnder } from './locks/fence-check.ts';
-import { endingClaim, type Flow, Flows, runOutsideFlow } from './locks/flows.ts';
-import type { HeldLock } from './locks/held-lock.ts';
-import { LeaseSessions } from './locks/lease-sessions.ts';
-import { emitSafely } from './locks/listeners.ts';
+import type { ClientSettings } from './input/options.ts';
+import { validatePutOptions } from './input/put-options.ts';
+import {
+  type DeleteOptions,
+  type ExpireOptions,
+  type IncrementOptions,
+  type PutOptions,
+  type ReadOptions,
+  type RequestOptions,
+  type SwapOptions,
+  validateOptions,
+  type WriteOptions,
+} from './input/request-options.ts';
+import { encodeIncrement, encodeTtl, encodeValue } from './input/values.ts';
+import { endingClaim } from './locks/flows.ts';
 import type { Lock } from './locks/lock.ts';
-import { type LockGroup, lockAll } from './locks/lock-group.ts';
-import { Locks } from './locks/locks.ts';
-import { CallOrder } from './order/call-order.ts';
-import { RecipeRequests } from './recipes/recipe-requests.ts';
-import { KeepAlive } from './renewal/keep-alive.ts';
-import { Renewal } from './renewal/renewal.ts';
-import { listen, throwIfAborted } from './requests/aborts.ts';
-import type { Bounds } from './requests/body-request.ts';
-import { ClosingTime } from './requests/closing-time.ts';
-import { Dispatcher } from './requests/dispatcher.ts';
-import type { Operation } from './requests/operation.ts';
-import { clientVine, endClientVine } from './vine/client-vine.ts';
-import { WatchRoutes } from './watch/routes.ts';
-
-/** How long `close` waits for the nodes to acknowledge the end of the session. */
-const CLOSE_TIMEOUT_MS = 1000;
+import type { LockGroup } from './locks/lock-group.ts';
+import { type RegisterOptions, Registration, type RegistrationHost, registerTable } from './locks/registration.ts';
+import type { NamespaceHost } from './namespaces/host.ts';
+import { Namespace } from './namespaces/namespace.ts';
+import type { Schema } from './namespaces/schema.ts';
+import { type NamespaceOptions, Scope } from './namespaces/scope.ts';
+import { Barrier } from './recipes/barrier.ts';
+import { CallScope } from './recipes/call-scope.ts';
+import { type Leader, type Leadership, type LeadOptions, lead, leaders } from './recipes/election.ts';
+import { Latch, type LatchOptions } from './recipes/latch.ts';
+import { type OncePerOptions, oncePer, type PeriodRun } from './recipes/once-per.ts';
+import { RateLimiter, type RateLimiterOptions } from './recipes/rate-limiter.ts';
+import { LimitWarnings, Semaphore } from './recipes/semaphore.ts';
+import { listen } from './requests/aborts.ts';
+import { type BatchOperation, type BatchResult, runBatch } from './requests/batch.ts';
+import { deleteListed, requireDeletablePrefix, skipEphemeralKey } from './requests/delete-prefix.ts';
+import type { Dispatcher } from './requests/dispatcher.ts';
+import { getAndDelete } from './requests/get-and-delete.ts';
+import { bytesOfPrefix } from './requests/key-span.ts';
+import { awaitAllWrites, validateKeys } from './requests/many-keys.ts';
+import { Operation } from './requests/operation.ts';
+import { Requester } from './requests/requester.ts';
+import { listEntries, type RangeOptions, type ScanOptions } from './requests/scan.ts';
+import type { ScannedEntry } from './requests/scan-entries.ts';
+import { type AtomicOperation, valueStep } from './transactions/operations.ts';
+import { type AcceptValues, type AtomicResult, runAtomic, runTransaction } from './transactions/run.ts';
+import type { Transaction } from './transactions/transaction.ts';
+import { Transactions } from './transactions/transactions.ts';
+import type { StreamParts } from './watch/feed-stream.ts';
+import { Mirror } from './watch/mirror.ts';
+import { type SubscribeOptions, Subscription } from './watch/subscription.ts';
+import type { MirrorOptions, WatchOptions } from './watch/updates.ts';
+import { mirrorWatchOptions, Watch } from './watch/watch.ts';
+import { WebLockManager } from './web-locks/web-lock-manager.ts';
 
 /**
  * A client of a keyval cluster. Create one with {@link connect} and share it across your program. It keeps a connection
@@ -80,158 +105,36 @@ const CLOSE_TIMEOUT_MS = 1000;
  * console.log(await kv.get('greeting'));
  * ```
  */
-export class Client<V = string> extends RecipeRequests<V> implements AsyncDisposable {
-  #defaultLockSettings: LockSettings;
-  #settings: ClientSettings<V>;
-  readonly #ports: ClientPorts;
-  readonly #dispatcher: Dispatcher;
-  /**
-   * The read cache. The extra sessions for other lease lengths share it, so that their writes also invalidate its
-   * entries.
-   */
-  readonly #cache: CachedReads;
-  /** False for an extra session, which shares the cache and the call order of its client. */
-  #isMainSession = true;
+export class Client<V = string> extends EventEmitter<ClientEvents> implements AsyncDisposable {
+  readonly #core: ClientCore<V>;
+  readonly #requester: Requester<V>;
+  readonly #transactions: Transactions<V>;
+  readonly #codec: Codec<V>;
   readonly #bulk: BulkLoader;
-  readonly #locks: Locks<V>;
-  readonly #keepAlive: KeepAlive;
-  readonly #flows: Flows;
-  /** The extra sessions for locks that request a different lease length than the client's. */
-  readonly #sessions: LeaseSessions<Client<V>>;
-  readonly #renewal: Renewal | null;
-  /** Removes the process exit listener. Null until the first lock request installs that listener. */
-  #removeExitListener: (() => void) | null = null;
-  #vine: SharedVine<true> | null = null;
-  /** The routes of the client's watches. Null until the first watch is created. */
-  #watchRoutes: WatchRoutes | null = null;
-  /** The callbacks with which registrations and recipes stop when the client closes. */
-  readonly #closeListeners: Set<() => void> = new Set();
-  #core: ClientCore<V> | null = null;
-  #closing: Promise<void> | null = null;
-  /** The time that a shutdown may wait for the cluster. The extra sessions share it once the client is closing. */
-  #closingTime: ClosingTime;
+  /** The keys that this client has registered. */
+  readonly #registeredKeys: Set<string> = new Set();
+  #text: TextView | null = null;
+  #namespaceHost: NamespaceHost | null = null;
+  #webLocks: WebLockManager | null = null;
+  #limitWarnings: LimitWarnings | null = null;
 
-  /** @internal Applications create clients with `connect`. */
-  constructor(
-    settings: ClientSettings<V>,
-    ports: ClientPorts,
-    flows: Flows = new Flows(ports.random),
-    cache: CachedReads = new CachedReads(settings, ports),
-    order: CallOrder = new CallOrder(ports),
-  ) {
-    super(settings, ports);
-    this.#settings = settings;
-    this.#defaultLockSettings = lockSettings(NO_OPTIONS, settings);
-    this.#ports = ports;
-    this.#cache = cache;
-    this.#dispatcher = new Dispatcher(
-      settings.endpoints,
-      ports,
-      { ...settings, owner: flows.owner },
-      settings.leaseMs,
-      settings.codec as Codec<unknown>,
-      {
-        linkChanged: (link, state, error) => this.#onLinkChanged(link, state, error),
-        connectedChanged: (isConnected) => this.#onConnectedChange(isConnected),
-        attached: (partition) => this.#keepAlive.attached(partition),
-        leaseLowered: () => this.#onLeaseLowered(),
-        warning: (warning) => this.#warn(warning),
-        attachmentLost: (partition, reason) => this.#locks.lost(partition, 'session', reason),
-        primariesFound: (partitions) => {
-          this.#keepAlive.renewSoon(partitions);
-          this.#locks.onPrimariesFound(partitions);
-          this.#watchRoutes?.update();
-        },
-        lockWanted: (...wanted) => this.#locks.wanted(...wanted),
-        lockBroken: (partition) => this.#locks.verifyLocks([partition]),
-      },
-      cache,
-      order,
-    );
-    this.#dispatcher.session.isLeaseFlexible = settings.isLeaseFlexible;
-    const { availability } = this.#dispatcher;
-    this.#dispatcher.failsFast = settings.failFast;
-    if (settings.failFast) availability.monitor();
-    this.#closingTime = new ClosingTime(ports, settings.timeoutMs, () => availability.isUnreachable());
-    this.#bulk = new BulkLoader(this.#dispatcher);
-    this.#flows = flows;
-    this.#renewal = this.#createRenewal(ports.renewal);
-    this.#locks = new Locks<V>(this.#dispatcher, this, settings.codec, flows, this.#renewal);
-    this.#sessions = new LeaseSessions<Client<V>>(this, ports.timers, (leaseMs) => this.#openSession(leaseMs));
-    this.#keepAlive = new KeepAlive(this.#dispatcher);
-    watchListeners(this, (hasListeners) => this.#applyListeners(hasListeners));
+  /**
+   * @internal Applications create clients with `connect`.
+   * @param shared The core of another client if this one is a view of it, or else the parts that its own core shares.
+   */
+  constructor(settings: ClientSettings<V>, ports: ClientPorts, shared: SharedParts | ClientCore<V> = {}) {
+    super();
+    const isView = shared instanceof ClientCore;
+    this.#core = isView
+      ? shared
+      : new ClientCore(this, settings, ports, shared, (own, parts) => new Client(own, ports, parts).#core);
+    this.#requester = new Requester(this.#core as ClientCore<unknown>, settings, isView);
+    this.#transactions = new Transactions(this.#requester);
+    this.#codec = settings.codec;
+    this.#bulk = new BulkLoader(this.#core.dispatcher);
+    if (isView) return;
     publishCalls(this, settings.cluster);
     if (settings.traceCalls) traceCalls(this);
-  }
-
-  /**
-   * Opens an extra session for locks with another lease length. The length may have been rounded up beyond the
-   * cluster's limit, so the session may lower it. Each lock request checks its own minimum lease.
-   */
-  #openSession(leaseMs: number): Client<V> {
-    const settings = { ...withLease(this.#settings, leaseMs), isLeaseFlexible: true };
-    const session = new Client(settings, this.#ports, this.#flows, this.#cache, this.#dispatcher.order);
-    session.#isMainSession = false;
-    return session.on('warning', (error) => this.#warn(error));
-  }
-
-  #onLeaseLowered(): void {
-    if (this.sessionLeaseMs === this.#settings.leaseMs) return;
-    this.#settings = withLease(this.#settings, this.sessionLeaseMs);
-    this.#defaultLockSettings = lockSettings(NO_OPTIONS, this.#settings);
-    this.#keepAlive.reschedule();
-    this.#renewal?.onLeaseLowered(this.#settings.hangBudgetMs);
-  }
-
-  /** @internal The current lease of this session, in milliseconds. */
-  get sessionLeaseMs(): number {
-    return this.#dispatcher.session.leaseMs;
-  }
-
-  /** @internal True while the session holds a lock or has a request in flight. */
-  get isInUse(): boolean {
-    return this.#locks.size > 0 || this.#dispatcher.hasRequests;
-  }
-
-  #createRenewal(host: ClientPorts['renewal']): Renewal | null {
-    const { renewal, endpoints, hangBudgetMs } = this.#settings;
-    if (renewal === 'main' || host === undefined) return null;
-    return new Renewal({
-      host,
-      dispatcher: this.#dispatcher,
-      login: { ...this.#settings, owner: this.#flows.owner },
-      endpoints,
-      hangBudgetMs,
-      onHang: () => this.#locks.loseLocksIfHung(),
-      onFailure: (error) => this.#warn(error),
-      onDoubt: () => this.#locks.verifyAllLocks(),
-    });
-  }
-
-  #warn(error: KeyvalError): void {
-    if (!this.emit('warning', error))
-      process.emitWarning(printable(error.message), { type: 'KeyvalWarning', code: error.code });
-  }
-
-  #onLinkChanged(link: NodeLink, state: StatusEvent['state'], error: KeyvalError | null): void {
-    const { endpoint, relayedBy } = link;
-    const relay = state === 'connected' && relayedBy !== null ? { relayedBy } : {};
-    this.emit('status', { endpoint, state, ...(error === null ? {} : { error }), ...relay });
-  }
-
-  /** A listener that waits for a connection keeps the process alive, just as pending requests and held locks do. */
-  #applyListeners(hasListeners: (event: 'status' | 'connected' | 'disconnected') => boolean): void {
-    const { availability } = this.#dispatcher;
-    if (hasListeners('connected') || hasListeners('disconnected')) availability.monitor();
-    this.#keepAlive.keepProcess(hasListeners('status') || (hasListeners('connected') && !availability.isConnected));
-  }
-
-  #onConnectedChange(isConnected: boolean): void {
-    this.#applyListeners((event) => this.listenerCount(event) > 0);
-    // A listener may send requests, so it must not run while the dispatcher handles the change.
-    void Promise.resolve().then(
-      () => this.#closing === null && emitSafely(this, isConnected ? 'connected' : 'disconnected'),
-    );
   }
 
   /**
@@ -244,14 +147,17 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
    * ```
    */
   get connected(): boolean {
-    const { availability } = this.#dispatcher;
-    availability.monitor();
-    return availability.isConnected && this.#closing === null;
+    return this.#core.isConnected;
+  }
+
+  /** The number of partitions in the cluster. */
+  get partitions(): number {
+    return this.#core.dispatcher.router.partitions;
   }
 
   /** @internal The request dispatcher, exposed for `connect` and for tests. */
   get dispatcher(): Dispatcher {
-    return this.#dispatcher;
+    return this.#core.dispatcher;
   }
 
   /**
@@ -259,188 +165,546 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
    *   The incarnation changes when a node restarts.
    */
   get incarnations(): ReadonlyMap<string, string> {
-    const known = this.#dispatcher.router.links.filter(({ incarnation }) => incarnation !== null);
+    const known = this.#core.dispatcher.router.links.filter(({ incarnation }) => incarnation !== null);
     return new Map(known.map(({ endpoint, incarnation }) => [endpoint, incarnation as string]));
   }
 
   /**
-   * Validates request options and returns the deadline and abort signal of the request.
-   * @throws KeyvalError KV_USAGE if an option is invalid; KV_ABORTED if the signal is already aborted.
+   * The default request timeout in milliseconds.
+   * @internal
    */
-  #bounds(options: RequestOptions | undefined, table: OptionTable<RequestOptions>): Bounds {
-    validateOptions(table, options);
-    const deadlineMs = this.deadline(options);
-    throwIfAborted(options?.signal);
-    return { deadlineMs, signal: options?.signal };
+  get timeoutMs(): number {
+    return this.#requester.settings.timeoutMs;
   }
 
-  /** @internal Serves a request from the near cache if possible, and otherwise passes it to the dispatcher. */
-  protected override submit(operation: Operation, signal: AbortSignal | undefined): void {
-    if (operation.fence !== null) this.#checkFence(operation.fence);
-    const mayUseCache = operation.isCached && this.#closing === null && !signal?.aborted;
-    if (mayUseCache && this.#cache.begin(operation, this.#dispatcher.order.hasWrite(operation.key))) return;
-    if (signal !== undefined && !listen(this.#dispatcher, operation, signal)) return;
-    this.#dispatcher.submit(operation);
-  }
-
-  /** @internal */
-  protected override get order(): CallOrder {
-    return this.#dispatcher.order;
-  }
-
-  /** @internal Returns the total time for which this process was detected to be paused, in milliseconds. */
-  protected override pausedMs(): number {
-    const { pauses } = this.#dispatcher.session;
-    pauses.observe(this.#ports.clock);
-    return pauses.pausedMs;
-  }
+  // Keys
 
   /**
-   * Checks the lock of a fenced write before the write is sent.
-   * @throws KeyvalError KV_FENCED if another session of this client held the lock and has lost or released it.
-   */
-  #checkFence(fence: Fence): void {
-    const held = heldUnder(fence, this.#sessions);
-    // If a main-thread hang has cost this session its locks, their releases must be sent before the write.
-    this.#locks.loseLocksIfHung();
-    if (held !== null) checkFenceLock(held, this.#locks);
-  }
-
-  /** @internal Returns the lock that this session holds with the fence's key and token, or null if there is none. */
-  heldUnder(fence: Fence): HeldLock | null {
-    return this.#locks.heldUnder(fence);
-  }
-
-  /**
-   * Bulk-loads a chunk of NDJSON and returns the number of stored rows and the lines that failed.
-   *
-   * The chunk must consist of complete lines and be at most 1 MiB. Each line has the form
-   * `{"key":"k","value":"v","ttlMs":1000}`; use `key64` and `value64` for base64-encoded binary data. Rows overwrite
-   * existing keys. The load is not atomic: an invalid line is reported in the result, and the other lines are still
-   * stored. Loading a chunk again writes the same rows again.
-   * @throws KeyvalError KV_TOO_LARGE if the chunk exceeds 1 MiB; KV_AMBIGUOUS if no reply arrived, in which case any of
-   *   the rows may have been stored.
+   * Returns the value of a key, or null if the key does not exist. As on the other reads, a type argument narrows the
+   * client's value type without checking the value. A `namespace` with a schema checks it.
+   * @throws KeyvalError KV_BAD_KEY if the key is invalid, or KV_USAGE if the codec cannot decode the value.
    * @example
    * ```ts
-   * const { rows, failures } = await kv.load('{"key":"a","value":"1"}\n{"key":"b","value":"2"}\n');
-   * console.log(`stored ${rows} rows`, failures);
+   * const name = await kv.get('user:1:name');
    * ```
    */
-  async load(chunk: Uint8Array | string, options?: RequestOptions): Promise<LoadResult> {
-    validateOptions(tables.load, options);
-    const { signal } = options ?? {};
-    return this.#bulk.load(
-      chunk,
-      this.deadline(options),
-      (operation) => signal === undefined || listen(this.#dispatcher, operation, signal),
+  get<T extends V = V>(key: Key, options?: ReadOptions): Promise<Stated<T> | null> {
+    return this.#requester.read(key, Shape.value, options, tables.get);
+  }
+
+  /**
+   * Returns the value of a key together with its revision and remaining TTL, or null if the key does not exist.
+   * @throws KeyvalError KV_BAD_KEY if the key is invalid, or KV_USAGE if the codec cannot decode the value.
+   * @example
+   * ```ts
+   * const entry = await kv.getEntry('config');
+   * if (entry !== null) console.log(entry.value, entry.revision, entry.ttlMs);
+   * ```
+   */
+  getEntry<T extends V = V>(key: Key, options?: ReadOptions): Promise<Entry<Stated<T>> | null> {
+    return this.#requester.read(key, Shape.entry, options, tables.getEntry);
+  }
+
+  /**
+   * Returns the values of up to 10,000 keys in the order of `keys`, with null for each key that does not exist. The
+   * reads are pipelined but independent, so the result is not a consistent snapshot.
+   * @throws KeyvalError KV_USAGE if there are too many keys, KV_BAD_KEY if a key is invalid, or the error of the first
+   *   read that fails.
+   * @example
+   * ```ts
+   * const [host, port] = await kv.getMany(['db:host', 'db:port']);
+   * ```
+   */
+  async getMany<T extends V = V>(keys: readonly Key[], options?: ReadOptions): Promise<(Stated<T> | null)[]> {
+    validateOptions(tables.getMany, options);
+    validateKeys('getMany', keys);
+    // When tracing is on, `get` is wrapped on the instance. Call it for each key, so that each read is traced.
+    if (Object.hasOwn(this, 'get')) return Promise.all(keys.map((key: Key) => this.get<T>(key, options)));
+    return this.#requester.readMany<T>(keys, options);
+  }
+
+  /**
+   * Like `getEntry`, but outside the order of the client's operations (R29). A rate limiter reads its counter's TTL
+   * after a write, and an ordered read would cost every later write of a busy counter a round trip.
+   * @internal
+   */
+  getEntryUnordered(key: Key, options?: RequestOptions): Promise<Entry<V> | null> {
+    return this.#requester.request(op.GETK, key, null, Shape.entry, options, (operation) => {
+      operation.flags = this.#requester.freshReadFlags;
+      operation.isUnordered = true;
+    });
+  }
+
+  /**
+   * Reads a key on behalf of a lock holder. If the client defaults to `stale` or `cached` reads, this read defaults to
+   * `strict` instead, so that it sees the previous holder's writes.
+   * @internal
+   */
+  getFresh(key: Key, options: ReadOptions = {}): Promise<V | null> {
+    return this.get(key, { ...this.#requester.freshReadOptions, ...options });
+  }
+
+  /**
+   * Like `getFresh`, but returns the undecoded bytes and the revision. The read is not retried while the durable store
+   * is stalled, because a lock acquisition is waiting for it.
+   * @internal
+   */
+  contentOf(key: Key, options: ReadOptions): Promise<Content> {
+    const fresh = { ...this.#requester.freshReadOptions, ...options };
+    return this.#requester.request(op.GETK, key, null, Shape.content, fresh, (operation) => {
+      operation.flags = this.#requester.readFlags(fresh);
+      operation.storeWaitUntilMs = Number.NEGATIVE_INFINITY;
+    });
+  }
+
+  /**
+   * Sets the value of a key and returns the key's new revision. The key does not expire unless `ttlMs` is given.
+   * @throws KeyvalError KV_CONFLICT if the `ifAbsent` or `ifRevision` condition is not met, KV_FENCED if the lock in
+   *   `fence` is no longer held, KV_OUT_OF_MEMORY if a node has reached its memory limit, or KV_AMBIGUOUS if it is
+   *   unknown whether the write was applied.
+   * @example
+   * ```ts
+   * const revision = await kv.put('session:42', 'ada', { ttlMs: 60_000 });
+   * await kv.put('session:42', 'bob', { ifRevision: revision });
+   * ```
+   */
+  put(key: Key, value: V, options?: PutOptions): Promise<bigint> {
+    return this.#requester.request<bigint>(
+      op.PUTK,
+      key,
+      () => encodeValue(this.#codec, value, key),
+      Shape.revision,
+      options,
+      (operation) => {
+        if (options !== undefined) validatePutOptions('put', tables.put, options);
+        operation.span = encodeTtl(options?.ttlMs);
+        applyFence(operation, options?.fence);
+        if (options?.ifAbsent === true && options.ifRevision !== undefined && options.ifRevision !== 0n) {
+          throw new KeyvalError(
+            'KV_USAGE',
+            'ifAbsent cannot be combined with a non-zero ifRevision; pass only one of them',
+          );
+        }
+        if (options?.ifAbsent === true) requireRevision(operation, 0n);
+        else if (options?.ifRevision !== undefined) requireRevision(operation, options.ifRevision);
+      },
     );
   }
 
-  /** Returns the routes that all watches of the client share. */
-  #routesOfWatches(): WatchRoutes {
-    this.#watchRoutes ??= new WatchRoutes(this.#dispatcher);
-    if (this.#closing !== null) this.#watchRoutes.close();
-    return this.#watchRoutes;
+  /**
+   * An alias of `put`.
+   * @throws KeyvalError KV_USAGE for Redis options such as `'EX', 10` or `{ EX: 10 }` (use `ttlMs` instead), and the
+   *   same errors as `put`.
+   * @example
+   * ```ts
+   * await kv.set('code', '1234', { ttlMs: 60_000 });
+   * ```
+   */
+  set(key: Key, value: V, options?: PutOptions): Promise<bigint>;
+  async set(key: Key, value: V, options?: PutOptions, ...surplus: unknown[]): Promise<bigint> {
+    validatePutOptions('set', tables.set, options, surplus);
+    return this.put(key, value, options);
   }
 
-  /** @internal */
-  protected override get core(): ClientCore<V> {
-    this.#core ??= {
-      dispatcher: this.#dispatcher,
-      settings: this.#settings,
-      closingTime: this.#closingTime,
-      watchRoutes: () => this.#routesOfWatches(),
-      submit: (operation, signal) => this.submit(operation, signal),
-      heldUnder: (fence) => heldUnder(fence, [this, ...this.#sessions]),
-      pausedMs: () => this.pausedMs(),
-      lock: (key, options, special) => {
-        const settings = { ...lockSettings(options, this.#settings), ...special };
-        return runOutsideFlow(() => this.#takeWith(key, settings, null)) as Promise<Lock<V>>;
+  /**
+   * Deletes a key. Returns true if the key existed.
+   * @throws KeyvalError KV_CONFLICT if the key's revision is not `ifRevision`, KV_FENCED if the lock in `fence` is no
+   *   longer held, or KV_AMBIGUOUS if it is unknown whether the key was deleted.
+   * @example
+   * ```ts
+   * const existed = await kv.delete('session:42');
+   * ```
+   */
+  delete(key: Key, options?: DeleteOptions): Promise<boolean> {
+    return this.#requester.request(op.DELK, key, null, Shape.found, options, (operation) => {
+      validateOptions(tables.remove, options);
+      applyFence(operation, options?.fence);
+      if (options?.ifRevision !== undefined) requireRevision(operation, options.ifRevision);
+    });
+  }
+
+  /**
+   * Deletes up to 10,000 keys and returns, in the order of `keys`, whether each key existed. It sends one request per
+   * key and is not atomic. If any key is invalid, the call fails before anything is deleted.
+   * @throws KeyvalError if a delete fails. The error is thrown after the other deletes have finished, and they may have
+   *   succeeded. KV_AMBIGUOUS takes precedence over other errors. Use `batch` to get the outcome for each key.
+   * @example
+   * ```ts
+   * const existed = await kv.deleteMany(['a', 'b']); // [true, false]
+   * ```
+   */
+  async deleteMany(keys: readonly Key[], options?: WriteOptions): Promise<boolean[]> {
+    validateOptions(tables.deleteMany, options);
+    validateKeys('deleteMany', keys);
+    return awaitAllWrites(keys.map((key) => this.delete(key, options)));
+  }
+
+  /**
+   * Deletes a key and returns its value, or null if the key does not exist. If several clients call this concurrently,
+   * only one of them gets the value. The call takes at least two round trips.
+   * @throws KeyvalError KV_DEADLINE if other clients keep changing the key until the timeout, KV_FENCED if the lock in
+   *   `fence` is no longer held, or KV_AMBIGUOUS if the key may have been deleted without its value being returned.
+   * @example
+   * ```ts
+   * const userId = await kv.getAndDelete('login-token:3f9a');
+   * ```
+   */
+  getAndDelete<T extends V = V>(key: Key, options?: WriteOptions): Promise<Stated<T> | null>;
+  /** @internal The key is deleted only if `accept` resolves for its value. */
+  getAndDelete(key: Key, options: WriteOptions | undefined, accept: (value: V) => Promise<void>): Promise<V | null>;
+  async getAndDelete(key: Key, options?: WriteOptions, accept?: (value: V) => Promise<void>): Promise<V | null> {
+    validateOptions(tables.getAndDelete, options);
+    const deadlineMs = this.#requester.deadline(options) - this.#core.pausedMs();
+    const { fence, ...readOptions } = options ?? {};
+    const { run, release } = this.#core.dispatcher.order.reserve([key]);
+    try {
+      return await getAndDelete({
+        key,
+        isFenced: fence !== undefined,
+        accept,
+        get: (bounds) =>
+          run(() => this.getEntry(key, { ...this.#requester.freshReadOptions, ...readOptions, ...bounds })),
+        delete: (condition) => run(() => this.delete(key, { ...options, ...condition })),
+        timeLeftMs: () => deadlineMs + this.#core.pausedMs() - this.#core.dispatcher.ports.clock.monotonicMs(),
+      });
+    } finally {
+      release();
+    }
+  }
+
+  /**
+   * Performs a compare-and-set: writes `value` only if the key's current revision is `revision`. Pass `0n` to require
+   * that the key does not exist. A revision mismatch is not an error; it returns `ok: false` and the current revision.
+   * @throws KeyvalError KV_FENCED if the lock in `fence` is no longer held, or KV_AMBIGUOUS if it is unknown whether
+   *   the write was applied.
+   * @example
+   * ```ts
+   * const entry = await kv.getEntry('state');
+   * const { ok } = await kv.cas('state', entry?.revision ?? 0n, 'running');
+   * ```
+   */
+  cas(key: Key, revision: bigint, value: V, options?: SwapOptions): Promise<SwapResult> {
+    return this.#requester.request<SwapResult>(
+      op.CASK,
+      key,
+      () => encodeValue(this.#codec, value, key),
+      Shape.swap,
+      options,
+      (operation) => {
+        validateOptions(tables.cas, options);
+        operation.span = encodeTtl(options?.ttlMs);
+        applyFence(operation, options?.fence);
+        requireRevision(operation, revision);
       },
-      warn: (error) => this.#warn(error),
-      onClose: (listener) => {
-        if (this.#closing === null) this.#closeListeners.add(listener);
-        else listener();
-        return () => this.#closeListeners.delete(listener);
+    );
+  }
+
+  /**
+   * Atomically adds `by` (default 1) to a key that holds a signed 64-bit integer as decimal text, and returns the new
+   * value. A missing key counts as 0. The `ttlMs` option applies only if this call creates the key.
+   * @throws KeyvalError KV_NOT_INTEGER if the value is not an integer or the result would overflow, or KV_VERSION if
+   *   `ttlMs` is given and a node is too old to support it.
+   * @example
+   * ```ts
+   * const calls = await kv.incr('calls:ada', 1, { ttlMs: 60_000 }); // 1n
+   * ```
+   */
+  incr(key: Key, by: bigint | number = 1, options?: IncrementOptions): Promise<bigint> {
+    return this.#requester.request<bigint>(
+      op.INCR,
+      key,
+      () => encodeIncrement(by),
+      Shape.sum,
+      options,
+      (operation) => {
+        validateOptions(tables.incr, options);
+        operation.span = encodeTtl(options?.ttlMs);
+        applyFence(operation, options?.fence);
       },
-    };
-    return this.#core;
-  }
-
-  /** The number of partitions in the cluster. */
-  override get partitions(): number {
-    return this.#dispatcher.router.partitions;
+    );
   }
 
   /**
-   * Exports a consistent snapshot of one partition as pages of NDJSON, in the format that {@link Client.load} accepts.
-   * The export does not block writes.
-   * @throws KeyvalError KV_USAGE if the partition does not exist; KV_NOT_FOUND if the node has discarded the snapshot
-   *   or the primary has changed; KV_OUT_OF_MEMORY if the node lacks the memory to retain the snapshot.
+   * Sets a key to expire `ttlMs` milliseconds from now, or removes its TTL if `ttlMs` is Infinity. The value and
+   * revision do not change. Returns true if the key exists.
+   * @throws KeyvalError KV_CONFLICT if the key's revision is not `ifRevision`, KV_FENCED if the lock in `fence` is no
+   *   longer held, or KV_VERSION if a node is too old to support this call.
    * @example
    * ```ts
-   * for await (const page of kv.exportPartition(0)) process.stdout.write(page.text);
+   * await kv.expire('session:42', 30_000);
    * ```
    */
-  exportPartition(partition: number, options: ExportOptions = {}): AsyncIterable<ExportedPage> {
-    return exportPartition(this.#dispatcher, partition, options, (o) => this.deadline(o));
+  async expire(key: Key, ttlMs: number, options?: ExpireOptions): Promise<boolean> {
+    if (typeof ttlMs !== 'number')
+      throw new KeyvalError(
+        'KV_USAGE',
+        `expire expects ttlMs to be a number of milliseconds, got ${describeValue(ttlMs)}`,
+      );
+    return this.#requester.sendTtlRequest(key, encodeTtl(ttlMs), options, tables.expire);
   }
 
   /**
-   * Exports all partitions, one after another, as pages of NDJSON. Each partition is a consistent snapshot, but the
-   * snapshots are taken at different times.
-   * @throws KeyvalError the same errors as {@link Client.exportPartition}.
+   * Returns true if the key exists, without changing its value or TTL. Pass `ifRevision` or `fence` to check that the
+   * condition still holds.
+   * @throws KeyvalError KV_CONFLICT if the key's revision is not `ifRevision`, KV_FENCED if the lock in `fence` is no
+   *   longer held, or KV_VERSION if a node is too old to support this call.
    * @example
    * ```ts
-   * for await (const page of kv.export({ prefix: 'user:' })) process.stdout.write(page.text);
+   * const exists = await kv.touch('session:42');
    * ```
    */
-  export(options: ExportOptions = {}): AsyncIterable<ExportedPage> {
-    return exportAll(this.#dispatcher, options, (o) => this.deadline(o));
+  async touch(key: Key, options?: ExpireOptions): Promise<boolean> {
+    return this.#requester.sendTtlRequest(key, TTL_UNCHANGED, options, tables.touch);
   }
 
   /**
-   * Returns the SHA-256 hash, length and revision of a key's value, or null if the key does not exist. The node
-   * computes the hash, so the value is not transferred.
-   * @throws KeyvalError KV_BAD_KEY if the key is empty or too long.
+   * Pipelines several operations and returns their results in the same order. The batch is not atomic. If an operation
+   * fails, its result has `ok: false` and the call itself still succeeds.
+   * @throws KeyvalError KV_USAGE if `operations` is not an array or `options` is invalid.
    * @example
    * ```ts
-   * const digest = await kv.digest('report.pdf');
-   * if (digest !== null) console.log(digest.sha256, digest.length);
+   * const results = await kv.batch([{ put: 'a', value: '1' }, { incr: 'writes' }, { get: 'b' }]);
+   * for (const result of results) if (!result.ok) console.error(result.error.code);
    * ```
    */
-  async digest(key: Key, options?: RequestOptions): Promise<ValueDigest | null> {
-    return digestOfValue(this.#dispatcher, key, this.#bounds(options, tables.digest));
+  async batch<T extends V = V>(
+    operations: readonly BatchOperation<V>[],
+    options?: RequestOptions,
+  ): Promise<BatchResult<Stated<T>>[]> {
+    validateOptions(tables.batch, options);
+    return runBatch<V, V>(this, operations, options) as Promise<BatchResult<T>[]>;
   }
 
+  /** @internal Sends a RATE request, and returns the body of its reply. */
+  rate(key: string, payload: Uint8Array, span: number, options: RequestOptions): Promise<Uint8Array> {
+    return new Promise<unknown>((resolve, reject) => {
+      const operation = new Operation(op.RATE, key, payload, this.#requester.deadline(options), resolve, reject);
+      operation.shape = Shape.body;
+      operation.span = span;
+      this.#requester.target.submit(operation, options.signal);
+    }) as Promise<Uint8Array>;
+  }
+
+  // Transactions and channels
+
   /**
-   * Returns the partition of a key, its primary and its replicas. The key does not have to exist, and any user may call
-   * this. It does not wait for a failover to finish: until then, `primary` is the previous primary or null.
-   * @throws KeyvalError KV_BAD_KEY if the key is empty or too long; KV_NO_QUORUM before the cluster is bootstrapped.
+   * Evaluates up to 128 checks and gets, and applies up to 128 writes and messages, all or none. All keys and channels
+   * must share a `{tag}`. Checks and gets see the keys as they are before the writes, and each key may be written once.
+   * @throws KeyvalError KV_CONFLICT if a check fails or an `incr` leaves its range, with the operation's position in
+   *   `error.index`; KV_CROSS_PARTITION if the keys have different tags; KV_TOO_LARGE above 1 MiB or 64 KiB per value;
+   *   KV_FENCED, KV_NOT_INTEGER or KV_OUT_OF_MEMORY; KV_AMBIGUOUS if it is unknown whether all writes were applied or
+   *   none. A call with both gets and writes is retried while the keys that it gets change, and fails at the timeout
+   *   with a KV_CONFLICT that has no index.
    * @example
    * ```ts
-   * const { partition, primary, replicas } = await kv.locate('greeting');
+   * const { revision, sum } = await kv.atomic([
+   *   { check: 'order/{7}/state', exists: false },
+   *   { put: 'order/{7}/state', value: 'paid' },
+   *   { incr: 'order/{7}/payments', max: 1 },
+   * ]);
    * ```
    */
-  async locate(key: Key, options?: RequestOptions): Promise<KeyLocation> {
-    return locateKey(this.#dispatcher, key, this.#bounds(options, tables.locate));
+  atomic<T extends V = V>(
+    operations: readonly AtomicOperation<V>[],
+    options?: WriteOptions,
+  ): Promise<AtomicResult<Stated<T>>>;
+  /** @internal The writes are applied only if `accept` resolves for the results of the gets. */
+  atomic(
+    operations: readonly AtomicOperation<V>[],
+    options: WriteOptions | undefined,
+    accept: AcceptValues<V>,
+  ): Promise<AtomicResult<V>>;
+  async atomic(
+    operations: readonly AtomicOperation<V>[],
+    options?: WriteOptions,
+    accept?: AcceptValues<V>,
+  ): Promise<AtomicResult<V>> {
+    validateOptions(tables.atomic, options);
+    return runAtomic(this.#transactions.partsFor(options), operations, accept);
   }
 
   /**
-   * Verifies that the replicas of each partition hold the same data, and yields one result per partition. The replicas
-   * are compared by digest at a common revision, without blocking writes. An unreachable replica produces the verdict
-   * `unknown` instead of an error. `timeoutMs` applies to each partition separately.
-   * @throws KeyvalError KV_ABORTED if the signal aborts; KV_FORBIDDEN if the user lacks the permission.
+   * Runs `body` as a strictly serializable transaction over keys that share a `{tag}`, and returns its result.
+   *
+   * If another client changes a key that `body` has read, `body` is run again, so it must have no other side effects.
+   * Transactions that have met such a change take turns on their keys. If neither the call nor the client has a
+   * `timeoutMs`, a transaction waits for its turn for as long as those before it keep committing.
+   * `timeoutMs` limits each request, and also the time in which further runs may start. It does not interrupt `body`,
+   * but `signal` does end the call while `body` runs. If `body` throws, nothing is written and the error is rethrown.
+   * @throws KeyvalError KV_CONFLICT if no run succeeded before the timeout; otherwise the errors of `atomic`.
    * @example
    * ```ts
-   * for await (const { partition, verdict, reason } of kv.check()) {
-   *   if (verdict !== 'same') console.log(partition, verdict, reason);
+   * await kv.transaction(async (tx) => {
+   *   const [from, to] = await tx.getMany(['{bank}/a', '{bank}/b']);
+   *   tx.put('{bank}/a', String(Number(from) - 10));
+   *   tx.put('{bank}/b', String(Number(to) + 10));
+   * });
+   * ```
+   */
+  async transaction<T>(body: (tx: Transaction<V>) => Promise<T> | T, options?: WriteOptions): Promise<T> {
+    validateOptions(tables.transaction, options);
+    return runTransaction(this.#transactions.partsFor(options), body);
+  }
+
+  /**
+   * Sends a message to the current subscribers of a channel, and returns its revision. The message is replicated but
+   * not stored, and a retry after a failover never publishes it twice. Channels are separate from keys.
+   * @throws KeyvalError KV_TOO_LARGE if the message exceeds 64 KiB; KV_FORBIDDEN unless the user may write the channel's
+   *   name; KV_FENCED; KV_VERSION if the cluster has an old member; KV_AMBIGUOUS if it may have been published.
+   * @example
+   * ```ts
+   * await kv.publish('news', 'version 2 is out');
+   * ```
+   */
+  async publish(channel: Key, value: V, options?: WriteOptions): Promise<bigint> {
+    validateOptions(tables.publish, options);
+    return this.#transactions.commit([{ publish: channel, value }], options);
+  }
+
+  /** @internal Writes an ephemeral key for `Lock.put`. `options.fence` must be the key's lock. */
+  putEphemeral(key: Key, value: V, options: PutOptions): Promise<bigint> {
+    return this.#transactions.putEphemeral(key, value, options);
+  }
+
+  /**
+   * Subscribes to a channel, or to all channels with a prefix. Once the call has resolved, the subscription yields every
+   * message that is published, once and in order per channel, even across a failover, or else it yields a `gap`.
+   * @throws KeyvalError KV_USAGE if an option or the cursor is invalid; KV_FORBIDDEN if the user may not read the channel
+   *   or prefix; KV_NO_QUORUM if a partition is unavailable; KV_OVERLOADED or KV_OUT_OF_MEMORY if a node cannot take
+   *   another subscription; KV_VERSION if the cluster has an old member.
+   * @example
+   * ```ts
+   * await using chat = await kv.subscribe({ prefix: 'chat/' });
+   * await kv.publish('chat/lobby', 'hello');
+   * for await (const update of chat) {
+   *   if (update.type === 'message') console.log(update.channel, update.value);
+   *   break;
    * }
    * ```
    */
-  check(options?: RequestOptions): AsyncIterable<PartitionCheck> {
-    return checkReplicas(this.#dispatcher, () => this.#bounds(options, tables.check));
+  subscribe<T extends V = V>(options: SubscribeOptions): Promise<Subscription<Stated<T>>>;
+  async subscribe(options: SubscribeOptions, extra?: unknown): Promise<Subscription<V>> {
+    const advice = "write for await (const update of await kv.subscribe({ channel: 'news' }))";
+    rejectExtraArgument('subscribe(options)', extra, advice);
+    return Subscription.open(this.#streamParts(), options);
   }
+
+  // Listings and watches
+
+  /**
+   * Iterates over all keys, or those that start with `options.prefix`, in no particular order.
+   *
+   * Entries are fetched in pages, which contain only committed data. A key that exists during the entire scan is
+   * returned exactly once, even across a failover. Use `range` if the order matters.
+   * @throws KeyvalError KV_MOVED if the cluster has nodes older than protocol version 5 and a partition's primary
+   *   changes after about three million of its keys were read; restart the scan.
+   * @example
+   * ```ts
+   * for await (const { key, value } of kv.scan({ prefix: 'user:' })) console.log(key, value);
+   * ```
+   */
+  scan<T extends V = V>(options: ScanOptions = {}): AsyncIterable<ScannedEntry<Stated<T>>> {
+    return listEntries('scan', this.#requester, options) as AsyncIterable<ScannedEntry<T>>;
+  }
+
+  /**
+   * Iterates in byte order over the keys that start with `prefix` and are between `from` (inclusive) and `to`
+   * (exclusive). The cost is proportional to the number of keys returned.
+   *
+   * A range is not a snapshot. As with `scan`, a key that exists during the entire iteration is returned exactly once,
+   * even across a failover.
+   * @throws KeyvalError KV_USAGE if `from` is greater than `to`, or if `limit` is not a positive integer.
+   * @example
+   * ```ts
+   * for await (const { key } of kv.range({ prefix: 'event:', reverse: true, limit: 10 })) console.log(key);
+   * ```
+   */
+  range<T extends V = V>(options: RangeOptions = {}): AsyncIterable<ScannedEntry<Stated<T>>> {
+    return listEntries('range', this.#requester, options) as AsyncIterable<ScannedEntry<T>>;
+  }
+
+  /**
+   * Deletes all keys that start with `prefix`, except for ephemeral keys, and returns their number. It takes effect
+   * after this client's earlier operations on those keys, and before its later ones. It is not atomic: a key that another
+   * client writes while it runs may remain. `timeoutMs` applies to each request.
+   * @throws KeyvalError KV_USAGE if the prefix is empty; the errors of `scan` and `delete`, after which some keys may
+   *   have been deleted. It is safe to repeat the call.
+   * @example
+   * ```ts
+   * const count = await kv.deletePrefix('cache/');
+   * ```
+   */
+  async deletePrefix(prefix: Key, options?: RequestOptions): Promise<number> {
+    requireDeletablePrefix('deletePrefix', prefix);
+    validateOptions(tables.deletePrefix, options);
+    return this.sweep(prefix, (key) => this.delete(key, options), options);
+  }
+
+  /** @internal Like `deletePrefix`, but `remove` deletes or spares each key. See `SweptKeys.remove`. */
+  sweep(prefix: Key, remove: (key: Buffer) => Promise<boolean>, options?: RequestOptions): Promise<number> {
+    const listing = { ...options, prefix: bytesOfPrefix(prefix), values: false };
+    const listed = listEntries('scan', this.#requester, listing, this.#requester.freshReadFlags);
+    const sweep = this.#core.dispatcher.order.sweeps.startForPrefix(listing.prefix, (key) =>
+      remove(key).catch(skipEphemeralKey),
+    );
+    return deleteListed(sweep, listed, ({ keyBytes }) => keyText(keyBytes));
+  }
+
+  /**
+   * Watches a key or a prefix. The watch first yields a `reset`, the existing keys and `synced`, and then every change.
+   * It continues across failovers without a gap or a duplicate, or else yields another `reset`. Changes are in order
+   * within a partition, so give keys the same `{tag}` if their order matters.
+   * @throws KeyvalError KV_USAGE if an option or the cursor is invalid. {@link Watch} lists the errors of the iteration.
+   * @example
+   * ```ts
+   * for await (const update of kv.watch({ prefix: 'cfg/' })) {
+   *   if (update.type === 'reset') console.log('starting over');
+   *   if (update.type === 'changes') for (const event of update.events) console.log(event.key, event.error ?? event.value);
+   * }
+   * ```
+   */
+  watch<T extends V = V>(options: WatchOptions): Watch<Stated<T>>;
+  watch(options: WatchOptions, extra?: unknown): Watch<V> {
+    rejectExtraArgument('watch(options)', extra, "write for await (const update of kv.watch({ prefix: 'cfg/' }))");
+    return new Watch(this.#streamParts(), options);
+  }
+
+  /** @internal Like `watch`, but the nodes count it against a user's share of their limits (C32). */
+  watchFor(owner: number, options: WatchOptions): Watch<V> {
+    return new Watch({ ...this.#streamParts(), owner }, options);
+  }
+
+  /**
+   * Returns a read-only `Map` of the keys that start with `prefix`, once it has all of them. The map follows their
+   * changes until it is closed.
+   * @throws KeyvalError KV_FORBIDDEN if the user may not read the prefix; KV_NO_QUORUM if a partition is unavailable;
+   *   KV_OVERLOADED or KV_OUT_OF_MEMORY if a node cannot take another watch; KV_LAGGING if the keys change faster than
+   *   the client can download them; KV_DEADLINE if the download exceeds `options.timeoutMs`; KV_VERSION if the cluster
+   *   has an old member.
+   * @example
+   * ```ts
+   * await using services = await kv.mirror('svc/api/');
+   * console.log([...services.values()]);
+   * ```
+   */
+  async mirror<T extends V = V>(prefix: Key, options: MirrorOptions = {}): Promise<Mirror<Stated<T>>> {
+    return this.mirrorOf(this.watch<T>(mirrorWatchOptions(prefix, options)));
+  }
+
+  /** @internal Opens the mirror that follows `watch`. */
+  mirrorOf<T>(watch: Watch<T>): Promise<Mirror<T>> {
+    const { dispatcher, warn } = this.#core;
+    return Mirror.open(watch, { timers: dispatcher.ports.timers, timeoutMs: this.timeoutMs, warn });
+  }
+
+  #streamParts(): StreamParts<V> {
+    const { dispatcher, warn } = this.#core;
+    const { codec, startOffline, timeoutMs } = this.#requester.settings;
+    const [routes, readFlags] = [this.#core.watchRoutes(), this.#requester.freshReadFlags];
+    return { dispatcher, routes, codec, readFlags, owner: NO_USER, timeoutMs, startOffline, warn };
+  }
+
+  // Locks
 
   /**
    * Acquires the lock on a key and returns it. If the lock is busy, the request waits in a FIFO queue, by default
@@ -475,56 +739,13 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
   lock(wanted: Key | readonly Key[], options: LockOptions = NO_OPTIONS): Promise<Lock<V> | LockGroup<V>> {
     try {
       if (options !== NO_OPTIONS) validateOptions(lockTable, options);
-      const turn = this.#flows.claim();
+      const turn = this.#core.flows.claim();
       return turn === null
-        ? this.#take(wanted, options, null)
-        : endingClaim(turn, () => this.#take(wanted, options, turn.flow));
+        ? this.#core.take(wanted, options, null)
+        : endingClaim(turn, () => this.#core.take(wanted, options, turn.flow));
     } catch (error) {
       return Promise.reject(error);
     }
-  }
-
-  #take(wanted: Key | readonly Key[], options: LockOptions, flow: Flow | null): Promise<Lock<V> | LockGroup<V>> {
-    const settings = options === NO_OPTIONS ? this.#defaultLockSettings : lockSettings(options, this.#settings);
-    return this.#takeWith(wanted, settings, flow);
-  }
-
-  #takeWith(wanted: Key | readonly Key[], settings: LockSettings, flow: Flow | null): Promise<Lock<V> | LockGroup<V>> {
-    const { leaseMs } = settings;
-    if (leaseMs === this.#settings.leaseMs) return this.#acquire(wanted, settings, flow);
-    return this.#sessions.use(leaseMs, (session) => session.#acquire(wanted, settings, flow));
-  }
-
-  /** Acquires the locks in this client's main session. */
-  #acquire(wanted: Key | readonly Key[], settings: LockSettings, flow: Flow | null): Promise<Lock<V> | LockGroup<V>> {
-    this.#installExitListener();
-    if (isKey(wanted)) {
-      throwIfAborted(settings.signal);
-      return this.#locks.acquire(wanted, settings, flow);
-    }
-    return lockAll(wanted, settings, this.#ports.clock, (key, one) => this.#locks.acquire(key, one, flow));
-  }
-
-  /**
-   * Installs the process exit listener that releases locks. This happens before the lock is granted, because a queued
-   * request may have been granted by the time the process exits.
-   */
-  #installExitListener(): void {
-    const { releaseOnExit } = this.#settings;
-    if (releaseOnExit === false || this.#removeExitListener !== null || this.#closing !== null) return;
-    this.#removeExitListener =
-      this.#ports.programEnd?.listen(() => this.#onProcessExit(), releaseOnExit === true) ?? null;
-  }
-
-  /**
-   * Flushes the queued requests and the end-of-session message synchronously, because the process is exiting and cannot
-   * wait for replies. No lock loss is reported, since a listener could change how the process exits.
-   */
-  #onProcessExit(): void {
-    this.#dispatcher.order.flushWrites();
-    this.#locks.abandon();
-    void this.#keepAlive.leave(CLOSE_TIMEOUT_MS, () => undefined);
-    this.#ports.turn.end();
   }
 
   /**
@@ -615,10 +836,10 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
     const body = hasOptions ? third : second;
     if (typeof body !== 'function') throw missingBodyError(second, third);
     if (options !== NO_OPTIONS) validateOptions(withLockTable, options as LockOptions);
-    const turn = this.#flows.claim() ?? this.#flows.begin();
+    const turn = this.#core.flows.claim() ?? this.#core.flows.begin();
     try {
-      await using lock = await this.#take(wanted, options as LockOptions, turn.flow);
-      using section = this.#flows.contextUnder(lock, turn);
+      await using lock = await this.#core.take(wanted, options as LockOptions, turn.flow);
+      using section = this.#core.flows.contextUnder(lock, turn);
       const result = await section.run(() => body(lock as never));
       lock.throwIfLost(); // It is not an error if the body released the lock itself.
       return result;
@@ -646,7 +867,233 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
   flow<T>(body: () => T): T {
     if (typeof body !== 'function')
       throw new KeyvalError('KV_USAGE', `flow requires a function, got ${describeValue(body)}`);
-    return this.#flows.run(body);
+    return this.#core.flows.run(body);
+  }
+
+  // Views, namespaces, registrations and recipes
+
+  #createView<T>(changes: Partial<ClientSettings<T>> & { readonly codec: Codec<T> }): ClientView<T> {
+    const core = this.#core as ClientCore<unknown> as ClientCore<T>;
+    return new Client({ ...core.settings, ...changes }, core.dispatcher.ports, core);
+  }
+
+  /** @internal The same keys and session with string values and fresh reads, for recipes. */
+  get text(): TextView {
+    this.#text ??= this.#createView({ codec: stringCodec, readFlags: this.#requester.freshReadFlags });
+    return this.#text;
+  }
+
+  /** @internal Like `text`, but for adapters, whose calls fail fast by default. */
+  adapterView(): TextView {
+    const core = this.#core;
+    const failFast = core.settings.adaptersFailFast;
+    if (failFast) core.dispatcher.availability.monitor();
+    // unstorage does not start a watch again after it has failed, so an adapter's watch waits for the cluster.
+    const startOffline = core.settings.startOffline || failFast;
+    return this.#createView({ codec: stringCodec, readFlags: this.#requester.freshReadFlags, failFast, startOffline });
+  }
+
+  /** @internal What the client's namespaces share. */
+  get namespaceHost(): NamespaceHost {
+    const core = this.#core;
+    this.#namespaceHost ??= {
+      client: this as NamespaceHost['client'],
+      core,
+      bytes: this.#createView({ codec: bufferCodec }),
+      unsent: new Map(),
+    };
+    return this.#namespaceHost;
+  }
+
+  /**
+   * Returns a view of the keys that start with `prefix`, in which keys are relative to the prefix. The schema gives the
+   * type of the values, and checks them when they are written and read. The view shares the client's connections and
+   * needs no closing. The call sends no request.
+   * @throws KeyvalError KV_USAGE if an option is invalid; KV_BAD_KEY if the prefix is too long or is not valid Unicode.
+   * @example
+   * ```ts
+   * const users = kv.namespace('user/', { codec: 'json', schema: z.object({ name: z.string() }) });
+   * await users.put('1', { name: 'Ada' }); // writes the key user/1
+   * console.log((await users.get('1'))?.name);
+   * ```
+   */
+  namespace<T, Input = T>(
+    prefix: Key,
+    options: Pick<NamespaceOptions, 'codec'> & { readonly schema: Schema<Input, T> },
+  ): Namespace<T, Input>;
+  /** Returns a view of the keys that start with `prefix`, whose values are strings. */
+  namespace<T extends string = string>(prefix: Key, options: { readonly codec: 'string' }): Namespace<Stated<T>>;
+  /** Returns a view of the keys that start with `prefix`, whose values are bytes. */
+  namespace(prefix: Key, options: { readonly codec: 'buffer' }): Namespace<Uint8Array>;
+  /**
+   * Returns a view of the keys that start with `prefix`, whose values have the type `T`. Nothing checks that type.
+   * @example
+   * ```ts
+   * const carts = kv.namespace<string[]>('cart/', { codec: 'json' });
+   * ```
+   */
+  namespace<T = unknown>(prefix: Key, options: { readonly codec: 'json' | Codec<T> }): Namespace<T>;
+  /** Returns a view of the keys that start with `prefix`, with the client's codec. */
+  namespace<T = V>(prefix: Key, options?: NamespaceOptions<T>): Namespace<Stated<T>>;
+  namespace(prefix: Key, options?: NamespaceOptions): Namespace<unknown, never> {
+    return new Namespace(this.namespaceHost, new Scope('', this.#core.settings.codec, null).within(prefix, options));
+  }
+
+  /**
+   * Creates an ephemeral key, which disappears when this client closes, crashes or is cut off for a lease. If that
+   * happens while the client is running, it emits `lost`, writes the key again as soon as it can, and emits `restored`.
+   * The call waits while another client has registered or locked the key, and with `startOffline` also for the cluster.
+   * @throws KeyvalError KV_CONFLICT if the key exists and is persistent; KV_LOCK_BUSY if `waitMs` elapses; KV_TOO_LARGE
+   *   if the value exceeds 64 KiB; KV_FORBIDDEN unless the user may both lock and write the key; KV_USAGE if this
+   *   client has already registered the key.
+   * @example
+   * ```ts
+   * await using me = await kv.register('svc/api/host-1', '10.0.0.7:8080');
+   * me.on('lost', (error) => console.error(error.message));
+   * ```
+   */
+  async register(key: Key, value: V, options: RegisterOptions = {}): Promise<Registration<V>> {
+    validateOptions(registerTable, options);
+    const { dispatcher, settings, closingTime, lock, warn, onClose } = this.#core;
+    const host: RegistrationHost<V> = {
+      ports: dispatcher.ports,
+      keys: this.#registeredKeys,
+      lock: (wanted) => lock(key, wanted, { flags: LOCK_SKIPS_GRACE }),
+      validate: (given) => void valueStep(AtomicKind.putEphemeral, key, given, undefined, settings.codec),
+      warn,
+      closingTime,
+      onClose,
+    };
+    const open = (): Promise<Registration<V>> => Registration.open(host, key, value, options);
+    if (!settings.startOffline || options.timeoutMs !== undefined) return open();
+    using call = new CallScope(this.#core, `the registration of ${formatKey(key)}`, options.signal);
+    return await call.retry(open);
+  }
+
+  /**
+   * Returns the semaphore with this name, of which at most `limit` permits are held at a time. Requests are served in
+   * FIFO order, and a permit is freed when its holder dies. While callers pass different limits, each caller's own limit
+   * applies to it, and the client emits `warning`. The call sends no request.
+   * @throws KeyvalError KV_USAGE unless `limit` is an integer from 1 to 1024.
+   * @example
+   * ```ts
+   * await using permit = await kv.semaphore('gpu', 3).acquire({ waitMs: 5000 });
+   * console.log('using GPU', permit.slots[0]?.index);
+   * ```
+   */
+  semaphore(name: Key, limit: number): Semaphore;
+  semaphore(name: Key, limit: number, extra?: unknown): Semaphore {
+    rejectExtraArgument('semaphore(name, limit)', extra, 'pass options to acquire() or withPermit()');
+    this.#limitWarnings ??= new LimitWarnings(this.#core);
+    return new Semaphore(this.#core, this.#limitWarnings, name, limit);
+  }
+
+  /** The Web Locks API across all clients of the cluster, in the scope `web-locks`. It can replace `navigator.locks`. */
+  get locks(): WebLockManager {
+    this.#webLocks ??= this.lockManager('web-locks');
+    return this.#webLocks;
+  }
+
+  /**
+   * Returns the Web Locks API for a scope, which separates lock names as an origin does in a browser. All locks of a
+   * scope are in one partition. The call sends no request.
+   * @throws KeyvalError KV_USAGE if `scope` is not a string; KV_BAD_KEY if it is empty or has an empty hash tag.
+   * @example
+   * ```ts
+   * await kv.lockManager('shop/locks').request('cart-7', { mode: 'shared' }, (lock) => console.log(lock?.token));
+   * ```
+   */
+  lockManager(scope: string): WebLockManager {
+    return new WebLockManager(this.#core, scope);
+  }
+
+  /**
+   * Waits to become the only leader of `name`, runs `body`, and returns its result. If the leadership is lost, the call
+   * aborts the body's signal, waits for the body, discards its outcome and campaigns again. It also campaigns again if
+   * `body` fails because the cluster is unavailable.
+   * @throws KeyvalError KV_ABORTED if the signal aborts; KV_LOCK_BUSY if `waitMs` elapses; KV_CONFLICT if `name` is a
+   *   persistent key; KV_OUT_OF_MEMORY if `waitMs` elapses while the memory reserves are exhausted; KV_FORBIDDEN or
+   *   KV_CLOSED; KV_VERSION if the cluster has an old member. Any
+   *   other error that `body` throws while it is leading is rethrown.
+   * @example
+   * ```ts
+   * await kv.lead('{indexer}', { value: 'host-1' }, async (leadership) => {
+   *   while (!leadership.signal.aborted) await kv.put('{indexer}/index', await compute(), { fence: leadership });
+   * });
+   * ```
+   */
+  lead<T>(name: string, options: LeadOptions<V>, body: (leadership: Leadership<V>) => Promise<T> | T): Promise<T> {
+    return lead(this.#core, this.text, name, options, body);
+  }
+
+  /**
+   * Yields the current leader of `name`, or null if there is none, and then every change.
+   * @throws KeyvalError the errors of a {@link Watch}.
+   * @example
+   * ```ts
+   * for await (const leader of kv.leaders('{indexer}')) console.log(leader?.value ?? 'no leader');
+   * ```
+   */
+  leaders<T extends V = V>(name: string, options?: MirrorOptions): AsyncIterable<Leader<Stated<T>> | null>;
+  leaders(name: string, options: MirrorOptions = {}, extra?: unknown): AsyncIterable<Leader<V> | null> {
+    rejectExtraArgument('leaders(name, options)', extra, "write for await (const leader of kv.leaders('name'))");
+    return leaders(this, name, options);
+  }
+
+  /**
+   * Returns the barrier with this name, which lets callers pass in groups of `count`. The call sends no request.
+   * @throws KeyvalError KV_USAGE unless `count` is an integer from 1 to 1024; KV_BAD_KEY if the name is invalid.
+   * @example
+   * ```ts
+   * await kv.barrier('load-test/start', 5).wait({ waitMs: 60_000 });
+   * ```
+   */
+  barrier(name: string, count: number): Barrier;
+  barrier(name: string, count: number, extra?: unknown): Barrier {
+    rejectExtraArgument('barrier(name, count)', extra, 'pass options to wait()');
+    return new Barrier(this.#core, this.text, name, count);
+  }
+
+  /**
+   * Returns the latch with this name, which opens once `count` participants have counted down. The call sends no request.
+   * @throws KeyvalError KV_USAGE unless `count` is a positive integer; KV_BAD_KEY if the name is invalid.
+   * @example
+   * ```ts
+   * await kv.latch('import-42/loaded', 3, { ttlMs: 86_400_000 }).countDown('shard-1');
+   * ```
+   */
+  latch(name: string, count: number, options: LatchOptions = {}): Latch {
+    return new Latch(this.#core, this.text, name, count, options);
+  }
+
+  /**
+   * Returns the rate limiter with this name, which allows each ID `limit` calls per window, counted in fixed windows or
+   * with a token bucket. The call sends no request.
+   * @throws KeyvalError KV_USAGE unless `limit`, `windowMs` and `capacity` are positive integers; KV_BAD_KEY if the name
+   *   is invalid.
+   * @example
+   * ```ts
+   * const { allowed } = await kv.rateLimiter('api', { limit: 100, windowMs: 1000 }).consume('10.0.0.7');
+   * ```
+   */
+  rateLimiter(name: string, options: RateLimiterOptions): RateLimiter {
+    return new RateLimiter(this.text, name, options);
+  }
+
+  /**
+   * Runs `body` under the lock `name`, unless it has already succeeded in the current period, and returns whether it
+   * ran. While another caller is running, the call waits, and takes over if that run fails.
+   * @throws KeyvalError KV_LOCK_BUSY if `waitMs` elapses; KV_LOCK_LOST or KV_ABORTED if the lock is lost or the signal
+   *   aborts before `body` has finished; the errors of `lock` and `put`. An error thrown by `body` is rethrown.
+   * @example
+   * ```ts
+   * const ran = await kv.oncePer('{report}', { periodMs: 86_400_000 }, async (run) => {
+   *   await kv.put(`{report}/${run.period}`, await compute(), { fence: run });
+   * });
+   * ```
+   */
+  oncePer(name: string, options: OncePerOptions, body: (run: PeriodRun) => unknown): Promise<boolean> {
+    return oncePer(this.#core, this.text, name, options, body);
   }
 
   /**
@@ -659,12 +1106,104 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
    * ```
    */
   get vine(): SharedVine<true> {
-    this.#vine ??= clientVine(this.core, () => {
-      const settings = { ...this.#settings, codec: stringCodec };
-      return new Client(settings, this.#ports, this.#flows).on('warning', (error) => this.#warn(error));
-    });
-    if (this.#closing !== null) void this.#vine.end();
-    return this.#vine;
+    return this.#core.vine;
+  }
+
+  // Imports, exports and administration
+
+  /**
+   * Bulk-loads a chunk of NDJSON and returns the number of stored rows and the lines that failed.
+   *
+   * The chunk must consist of complete lines and be at most 1 MiB. Each line has the form
+   * `{"key":"k","value":"v","ttlMs":1000}`; use `key64` and `value64` for base64-encoded binary data. Rows overwrite
+   * existing keys. The load is not atomic: an invalid line is reported in the result, and the other lines are still
+   * stored. Loading a chunk again writes the same rows again.
+   * @throws KeyvalError KV_TOO_LARGE if the chunk exceeds 1 MiB; KV_AMBIGUOUS if no reply arrived, in which case any of
+   *   the rows may have been stored.
+   * @example
+   * ```ts
+   * const { rows, failures } = await kv.load('{"key":"a","value":"1"}\n{"key":"b","value":"2"}\n');
+   * console.log(`stored ${rows} rows`, failures);
+   * ```
+   */
+  async load(chunk: Uint8Array | string, options?: RequestOptions): Promise<LoadResult> {
+    validateOptions(tables.load, options);
+    const { signal } = options ?? {};
+    return this.#bulk.load(
+      chunk,
+      this.#requester.deadline(options),
+      (operation) => signal === undefined || listen(this.#core.dispatcher, operation, signal),
+    );
+  }
+
+  /**
+   * Exports a consistent snapshot of one partition as pages of NDJSON, in the format that {@link Client.load} accepts.
+   * The export does not block writes.
+   * @throws KeyvalError KV_USAGE if the partition does not exist; KV_NOT_FOUND if the node has discarded the snapshot
+   *   or the primary has changed; KV_OUT_OF_MEMORY if the node lacks the memory to retain the snapshot.
+   * @example
+   * ```ts
+   * for await (const page of kv.exportPartition(0)) process.stdout.write(page.text);
+   * ```
+   */
+  exportPartition(partition: number, options: ExportOptions = {}): AsyncIterable<ExportedPage> {
+    return exportPartition(this.#core.dispatcher, partition, options, (o) => this.#requester.deadline(o));
+  }
+
+  /**
+   * Exports all partitions, one after another, as pages of NDJSON. Each partition is a consistent snapshot, but the
+   * snapshots are taken at different times.
+   * @throws KeyvalError the same errors as {@link Client.exportPartition}.
+   * @example
+   * ```ts
+   * for await (const page of kv.export({ prefix: 'user:' })) process.stdout.write(page.text);
+   * ```
+   */
+  export(options: ExportOptions = {}): AsyncIterable<ExportedPage> {
+    return exportAll(this.#core.dispatcher, options, (o) => this.#requester.deadline(o));
+  }
+
+  /**
+   * Returns the SHA-256 hash, length and revision of a key's value, or null if the key does not exist. The node
+   * computes the hash, so the value is not transferred.
+   * @throws KeyvalError KV_BAD_KEY if the key is empty or too long.
+   * @example
+   * ```ts
+   * const digest = await kv.digest('report.pdf');
+   * if (digest !== null) console.log(digest.sha256, digest.length);
+   * ```
+   */
+  async digest(key: Key, options?: RequestOptions): Promise<ValueDigest | null> {
+    return digestOfValue(this.#core.dispatcher, key, this.#requester.bounds(options, tables.digest));
+  }
+
+  /**
+   * Returns the partition of a key, its primary and its replicas. The key does not have to exist, and any user may call
+   * this. It does not wait for a failover to finish: until then, `primary` is the previous primary or null.
+   * @throws KeyvalError KV_BAD_KEY if the key is empty or too long; KV_NO_QUORUM before the cluster is bootstrapped.
+   * @example
+   * ```ts
+   * const { partition, primary, replicas } = await kv.locate('greeting');
+   * ```
+   */
+  async locate(key: Key, options?: RequestOptions): Promise<KeyLocation> {
+    return locateKey(this.#core.dispatcher, key, this.#requester.bounds(options, tables.locate));
+  }
+
+  /**
+   * Verifies that the replicas of each partition hold the same data, and yields one result per partition. The replicas
+   * are compared by digest at a common revision, without blocking writes. An unreachable replica produces the verdict
+   * `unknown` instead of an error. `timeoutMs` applies to each partition separately.
+   * @throws KeyvalError KV_ABORTED if the signal aborts; KV_FORBIDDEN if the user lacks the permission.
+   * @example
+   * ```ts
+   * for await (const { partition, verdict, reason } of kv.check()) {
+   *   if (verdict !== 'same') console.log(partition, verdict, reason);
+   * }
+   * ```
+   */
+  check(options?: RequestOptions): AsyncIterable<PartitionCheck> {
+    return checkReplicas(this.#core.dispatcher, () => this.#requester.bounds(options, tables.check));
   }
 
   /**
@@ -677,7 +1216,7 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
    * ```
    */
   async ping(endpoint?: string, options?: RequestOptions): Promise<PingResult[]> {
-    return pingNodes(this.#dispatcher, this.#bounds(options, tables.ping), endpoint);
+    return pingNodes(this.#core.dispatcher, this.#requester.bounds(options, tables.ping), endpoint);
   }
 
   /**
@@ -690,7 +1229,11 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
    * ```
    */
   async status(options?: RequestOptions): Promise<ClusterStatus> {
-    return clusterStatus(this.#dispatcher, this.#settings.cluster, this.#bounds(options, tables.status));
+    return clusterStatus(
+      this.#core.dispatcher,
+      this.#core.settings.cluster,
+      this.#requester.bounds(options, tables.status),
+    );
   }
 
   /**
@@ -704,7 +1247,7 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
    */
   admin(options?: RequestOptions): ClusterAdmin {
     validateOptions(tables.admin, options);
-    return new ClusterAdmin(this.#dispatcher, () => this.#bounds(options, tables.admin));
+    return new ClusterAdmin(this.#core.dispatcher, () => this.#requester.bounds(options, tables.admin));
   }
 
   /**
@@ -717,7 +1260,7 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
    * ```
    */
   async connections(options?: RequestOptions): Promise<NodeConnections[]> {
-    return nodeConnections(this.#dispatcher, this.#bounds(options, tables.connections));
+    return nodeConnections(this.#core.dispatcher, this.#requester.bounds(options, tables.connections));
   }
 
   /**
@@ -735,28 +1278,7 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
    * ```
    */
   close(): Promise<void> {
-    this.#closing ??= this.#close();
-    return this.#closing;
-  }
-
-  async #close(): Promise<void> {
-    for (const listener of this.#closeListeners) listener();
-    this.#watchRoutes?.close();
-    this.#locks.endWaits();
-    if (this.#vine !== null) await endClientVine(this.#vine, this.core);
-    const unblocked = this.#isMainSession ? this.#dispatcher.order.allUnblocked() : null;
-    if (unblocked !== null) await this.#closingTime.waitFor(unblocked.then(() => false));
-    for (const session of this.#sessions) session.#closingTime = this.#closingTime;
-    await this.#sessions.close();
-    // The deadline of a request is checked only periodically, so part of the timeout stays in reserve.
-    const leftMs = (): number => Math.min(CLOSE_TIMEOUT_MS, this.#closingTime.leftMs(4 / 5));
-    // Mark the locks as lost first, because other clients can acquire them as soon as the session ends.
-    this.#locks.close();
-    const leaving = this.#keepAlive.leave(leftMs(), (partitions) => this.#locks.onSessionClosed(partitions));
-    await Promise.all([leaving, this.#renewal?.close()]);
-    this.#removeExitListener?.();
-    await this.#dispatcher.close(leftMs());
-    if (this.#isMainSession) this.#cache.clear();
+    return this.#core.close();
   }
 
   /** Closes the client at the end of an `await using` block. See {@link Client.close}. */
@@ -765,11 +1287,13 @@ export class Client<V = string> extends RecipeRequests<V> implements AsyncDispos
   }
 }
 
-/** The shared default for lock calls without options. Such calls reuse precomputed settings. */
-const NO_OPTIONS: LockOptions = {};
+/**
+ * @internal A view sends requests with other settings than its client's, such as another codec, in that client's session
+ * and on its connections. Only the client emits events, takes locks and is closed.
+ */
+export type ClientView<V> = Omit<Client<V>, keyof EventEmitter | 'lock' | 'tryLock' | 'withLock' | 'close'>;
+
+/** @internal The view of recipes and adapters, which has string values and fresh reads whatever the application chose. */
+export type TextView = ClientView<string>;
 
 type Body<L, T> = (lock: L) => Promise<T> | T;
-
-function isKey(wanted: Key | readonly Key[]): wanted is Key {
-  return !Array.isArray(wanted);
-}

@@ -319,3 +319,8 @@ function secretOf(secret: string | Uint8Array | undefined): Uint8Array | null {
   if (normalizeSecret(bytes).length === 0) throw new KeyvalError('KV_USAGE', 'the secret is empty');
   return bytes;
 }
+
+/** @internal Returns the flags of a read that never returns a stale or cached value, given the client's default flags. */
+export function freshReadFlagsOf(flags: number): number {
+  return flags === ReadsFlag.stale || flags === CACHED_READ ? ReadsFlag.strict : flags;
+}

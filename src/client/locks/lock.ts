@@ -5,6 +5,7 @@
 import { LockMode, mayWrite } from '../../base/lock-mode.ts';
 import { anything, describeValue, flag, number, OptionTable } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
+import type { ClientView } from '../client.ts';
 import type { Content } from '../connection/reply-decoders.ts';
 import { defineInspect } from '../input/inspect.ts';
 import type { Key } from '../input/key-buffer.ts';
@@ -23,7 +24,6 @@ import {
   type ReadOptions,
   validateOptions,
 } from '../input/request-options.ts';
-import type { ClientView } from '../recipes/client-view.ts';
 import type { HeldLock, LockWanted } from './held-lock.ts';
 import type { LockLoss } from './lock-loss.ts';
 

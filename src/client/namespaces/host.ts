@@ -3,12 +3,11 @@
 import { bytes as keyKind } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { withTimeout } from '../../waiting.ts';
-import type { Client } from '../client.ts';
+import type { Client, ClientView } from '../client.ts';
 import type { ClientCore } from '../client-core.ts';
 import { type Key, keyText } from '../input/key-buffer.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import type { RequestOptions, WriteOptions } from '../input/request-options.ts';
-import type { ClientView } from '../recipes/client-view.ts';
 import { throwIfAborted } from '../requests/aborts.ts';
 import type { Scope } from './scope.ts';
 
@@ -85,7 +84,7 @@ export function delayRelease(
   const fence = options?.fence;
   // The request rejects an invalid fence.
   if (fence && keyKind.accepts(fence.key) && typeof fence.token === 'bigint')
-    core.heldUnder(fence)?.addUnsentWrite(write);
+    core.findFenceLock(fence)?.addUnsentWrite(write);
 }
 
 /** @internal Decodes and validates the value of `fullKey` within the call's timeout. */

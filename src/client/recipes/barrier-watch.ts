@@ -1,7 +1,7 @@
 /** The one watch with which all of a client's participants follow a barrier, so that each event is decoded only once. */
 import { onAbort } from '../../base/abort-listeners.ts';
+import type { TextView } from '../client.ts';
 import { BarrierState } from './barrier-state.ts';
-import type { TextView } from './text-view.ts';
 
 /** The watches of each client, by their count and prefix. */
 const watchesByView: WeakMap<TextView, Map<string, BarrierWatch>> = new WeakMap();

@@ -9,6 +9,7 @@ import { number, OptionTable, signal } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { KEEP_SUFFIX } from '../../protocol/limits.ts';
 import { LOCK_SKIPS_GRACE } from '../../protocol/write.ts';
+import type { TextView } from '../client.ts';
 import { defineInspect } from '../input/inspect.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { validateOptions } from '../input/request-options.ts';
@@ -17,7 +18,6 @@ import { type BarrierState, gateKeyOf, passedTicket } from './barrier-state.ts';
 import { BarrierWatch } from './barrier-watch.ts';
 import { CallScope, type RecipeCore, unavailableError, unwrapAbort } from './call-scope.ts';
 import { countMismatchError, requireInteger, requireName, statePrefix } from './names.ts';
-import type { TextView } from './text-view.ts';
 
 /** The options of `Barrier.wait`. */
 export interface BarrierWaitOptions {

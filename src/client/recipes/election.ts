@@ -2,6 +2,7 @@
 import { anything, number, OptionTable, signal, text } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { AtomicKind } from '../../protocol/atomic-codec.ts';
+import type { Client, TextView } from '../client.ts';
 import type { ClientCore } from '../client-core.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import type { LockOptions } from '../input/lock-options.ts';
@@ -10,13 +11,11 @@ import type { Lock } from '../locks/lock.ts';
 import { isOutage, isUnavailable, keyvalErrorsIn, limitWarnings } from '../requests/outages.ts';
 import { withoutValue } from '../requests/scan-entries.ts';
 import { valueStep } from '../transactions/operations.ts';
-import type { ListingRequests } from '../watch/listing-requests.ts';
 import type { MirrorOptions, WatchEvent } from '../watch/updates.ts';
 import type { Watch } from '../watch/watch.ts';
 import { CallScope, unavailableError, unwrapAbort } from './call-scope.ts';
 import { requireBody, requireName } from './names.ts';
 import { statesOf } from './states.ts';
-import type { TextView } from './text-view.ts';
 
 /** The options of `lead`. `leaseMs`, `delayMs` and `label` have the same meaning as for a lock. */
 export interface LeadOptions<V = string> extends Pick<LockOptions, 'leaseMs' | 'delayMs' | 'label'> {
@@ -235,7 +234,7 @@ async function isFencedOut(view: TextView, lock: Lock<unknown>, error: unknown):
 
 /** @internal Returns the leaders of an election. Each loop over the result has its own watch. */
 export function leaders<V>(
-  client: Pick<ListingRequests<V>, 'watch'>,
+  client: Pick<Client<V>, 'watch'>,
   name: string,
   options: MirrorOptions,
 ): AsyncIterable<Leader<V> | null> {

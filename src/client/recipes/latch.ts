@@ -6,6 +6,7 @@
 import { number, OptionTable, signal } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { KEEP_SUFFIX } from '../../protocol/limits.ts';
+import type { TextView } from '../client.ts';
 import { defineInspect } from '../input/inspect.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
@@ -13,7 +14,6 @@ import { withoutIndex } from '../transactions/operations.ts';
 import { CallScope, type RecipeCore, unavailableError } from './call-scope.ts';
 import { countMismatchError, DURATION_MS_MAX, escapeId, requireInteger, requireName, statePrefix } from './names.ts';
 import { statesOf } from './states.ts';
-import type { TextView } from './text-view.ts';
 
 /** The options of `latch`. */
 export interface LatchOptions {

@@ -2,6 +2,7 @@
 import { flag, number, OptionTable, text } from '../../base/option-table.ts';
 import { KeyvalError } from '../../errors.ts';
 import { KEEP_SUFFIX } from '../../protocol/limits.ts';
+import type { TextView } from '../client.ts';
 import type { ClientCore } from '../client-core.ts';
 import type { Fence } from '../input/fence.ts';
 import { formatKey } from '../input/key-in-errors.ts';
@@ -9,7 +10,6 @@ import { type LockOptions, lockSettings } from '../input/lock-options.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
 import { CallScope, unwrapAbort } from './call-scope.ts';
 import { DURATION_MS_MAX, requireBody, requireInteger, requireName, statePrefix } from './names.ts';
-import type { TextView } from './text-view.ts';
 
 /** The options of `oncePer`. Apart from `periodMs` and `atMostOnce`, they have the same meaning as for a lock. */
 export interface OncePerOptions

@@ -11,13 +11,13 @@ import {
   ratePayload,
   TokenBucket,
 } from '../../protocol/token-bucket.ts';
+import type { TextView } from '../client.ts';
 import type { Entry } from '../connection/reply-decoders.ts';
 import { defineInspect } from '../input/inspect.ts';
 import { formatKey } from '../input/key-in-errors.ts';
 import { type RequestOptions, requestKinds, validateOptions } from '../input/request-options.ts';
 import { withoutIndex } from '../transactions/operations.ts';
 import { bucketKey, counterKey, DURATION_MS_MAX, requireInteger, requireName } from './names.ts';
-import type { TextView } from './text-view.ts';
 
 /** The options of `rateLimiter`. */
 export interface RateLimiterOptions {

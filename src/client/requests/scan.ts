@@ -9,14 +9,13 @@ import { KeyvalError } from '../../errors.ts';
 import { isCachedRead, ReadsFlag, ScanFlag } from '../../protocol/client-codec.ts';
 import { SCAN_PAGE_ENTRIES_MAX } from '../../protocol/limits.ts';
 import type { Entry } from '../connection/reply-decoders.ts';
-import type { Codec } from '../input/codecs.ts';
 import type { Key } from '../input/key-buffer.ts';
-import { type ReadOptions, type RequestOptions, readKinds, validateOptions } from '../input/request-options.ts';
+import { type ReadOptions, readKinds, validateOptions } from '../input/request-options.ts';
 import { requestBody } from './body-request.ts';
 import type { Dispatcher } from './dispatcher.ts';
-import type { KeyRequests } from './key-requests.ts';
 import { type KeySpan, spanAfter, spanOf } from './key-span.ts';
 import { RangePages } from './range-pages.ts';
+import type { Requester } from './requester.ts';
 import { type PageEntry, type PageReader, readEntries, type ScannedEntry, withoutValue } from './scan-entries.ts';
 import { firstEntries, unorderedPages } from './unordered-scan.ts';
 
@@ -50,34 +49,25 @@ const tables: Readonly<Record<'scan' | 'range', OptionTable<RangeOptions>>> = {
 
 const DEFAULT_PAGE_SIZE = 1000;
 
-/** The parts of a client that a scan uses. */
-export interface ScanParts<V> {
-  readonly client: KeyRequests<V>;
-  readonly dispatcher: Dispatcher;
-  readonly failsFast: boolean;
-  readonly codec: Codec<V>;
-  readonly readFlags: number;
-  deadlineOf(options: RequestOptions): number;
-}
-
-/** Yields the entries for a call of `scan` or `range`. */
+/** @internal Yields the entries for a call of `scan` or `range`. */
 export async function* listEntries<V>(
   method: 'scan' | 'range',
-  parts: ScanParts<V>,
+  requester: Requester<V>,
   options: RangeOptions,
+  readFlags: number = requester.readFlags(options),
 ): AsyncGenerator<ScannedEntry<V>> {
   validateOptions(tables[method], options);
   const { prefix, from, to, reverse, values, pageSize, limit = Number.POSITIVE_INFINITY, ...read } = options;
   if (limit < 1 || !(Number.isInteger(limit) || limit === Number.POSITIVE_INFINITY))
     throw new KeyvalError('KV_USAGE', `limit must be an integer of at least 1, got ${limit}; omit it for no limit`);
-  const reader = createReader(parts, options);
+  const reader = createReader(requester, options, readFlags);
   const span = spanOf({ prefix, from, to, reverse });
   if (span === null) return;
-  const largeRead: ReadOptions = isCachedRead(parts.readFlags) ? { ...read, reads: 'lease' } : read;
+  const largeRead: ReadOptions = isCachedRead(readFlags) ? { ...read, reads: 'lease' } : read;
   let wanted = limit;
-  for await (const entries of pagesOf(parts.dispatcher, reader, span, method === 'range', () => wanted)) {
+  for await (const entries of pagesOf(requester.core.dispatcher, reader, span, method === 'range', () => wanted)) {
     for (const listed of entries) {
-      const entry = listed.large ? await fetchLarge(parts.client, listed, largeRead) : listed;
+      const entry = listed.large ? await fetchLarge(requester, listed, largeRead) : listed;
       if (entry === null) continue;
       yield entry;
       wanted -= 1;
@@ -123,9 +113,10 @@ async function* pagesOf<V>(
   }
 }
 
-function createReader<V>(parts: ScanParts<V>, options: ScanOptions): PageReader<V> {
+function createReader<V>(requester: Requester<V>, options: ScanOptions, readFlags: number): PageReader<V> {
   const { values = true, pageSize = DEFAULT_PAGE_SIZE, signal } = options;
-  const { dispatcher, failsFast } = parts;
+  const { dispatcher } = requester.core;
+  const { codec, failFast: failsFast } = requester.settings;
   if (!Number.isInteger(pageSize) || pageSize < 1 || pageSize > SCAN_PAGE_ENTRIES_MAX) {
     throw new KeyvalError(
       'KV_USAGE',
@@ -133,23 +124,23 @@ function createReader<V>(parts: ScanParts<V>, options: ScanOptions): PageReader<
     );
   }
   return {
-    flags: (parts.readFlags & ReadsFlag.mask) | (values ? ScanFlag.values : 0),
+    flags: (readFlags & ReadsFlag.mask) | (values ? ScanFlag.values : 0),
     pageSize,
     request: (opcode, partition, body) =>
-      requestBody(dispatcher, { opcode, partition, body, signal, failsFast, deadlineMs: parts.deadlineOf(options) }),
-    decode: (body, start, count) => readEntries(body, start, count, parts.codec, values),
+      requestBody(dispatcher, { opcode, partition, body, signal, failsFast, deadlineMs: requester.deadline(options) }),
+    decode: (body, start, count) => readEntries(body, start, count, codec, values),
   };
 }
 
 /** Fetches a value that was too large for a page with a separate read. Returns null if the key has been deleted since. */
 async function fetchLarge<V>(
-  client: KeyRequests<V>,
+  requester: Requester<V>,
   entry: ScannedEntry<V>,
   options: ReadOptions,
 ): Promise<ScannedEntry<V> | null> {
   let found: Entry<V> | null;
   try {
-    found = await client.getListedEntry(entry.keyBytes, options);
+    found = await requester.getListedEntry(entry.keyBytes, options);
   } catch (error) {
     if ((error as KeyvalError).code !== 'KV_USAGE') throw error;
     return withoutValue(entry, error);
