@@ -6,7 +6,7 @@ import { connect, type KeyvalError, startNode } from '../../src/index.ts';
 
 const listenersOf = (signal: AbortSignal): number => getEventListeners(signal, 'abort').length;
 
-test('callbacks run once, in order, unless they were cancelled', (t) => {
+test('onAbort runs callbacks once and in order, and skips the cancelled ones', (t) => {
   const stop = new AbortController();
   const called: string[] = [];
   onAbort(stop.signal, () => called.push('cancelled before'))();
@@ -22,7 +22,7 @@ test('callbacks run once, in order, unless they were cancelled', (t) => {
   t.deepEqual([called, listenersOf(stop.signal)], [['first', 'last'], 0]);
 });
 
-test('reads, batches and lock waits add one listener, and all of them end with the signal', async (t) => {
+test('reads, batches and lock waits share one abort listener, and aborting rejects every wait', async (t) => {
   await using node = await startNode({ port: 0, logLevel: 'silent' });
   await node.ready();
   await using kv = await connect(node.address);

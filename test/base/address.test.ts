@@ -22,7 +22,7 @@ const good: readonly [text: string, host: string, port: number][] = [
 ];
 
 for (const [text, host, port] of good) {
-  test(`reads '${text}'`, (t) => {
+  test(`parseAddress accepts '${text}'`, (t) => {
     t.deepEqual(parseAddress(text), { host, port });
   });
 }
@@ -35,23 +35,23 @@ const bad = [
 ];
 
 for (const text of bad) {
-  test(`refuses '${text}'`, (t) => {
+  test(`parseAddress rejects '${text}'`, (t) => {
     t.is(parseAddress(text), null);
   });
 }
 
-test('a missing port is the one given', (t) => {
+test('parseAddress uses the given default port if the address has none', (t) => {
   t.deepEqual(parseAddress('host', 7), { host: 'host', port: 7 });
   t.deepEqual(parseAddress('::1', 7), { host: '::1', port: 7 });
   t.deepEqual(parseAddress('host:8', 7), { host: 'host', port: 8 });
 });
 
-test('is written with its port, in lower case, an IPv6 host in brackets', (t) => {
+test('formatAddress adds the port, lowercases the host and puts an IPv6 host in brackets', (t) => {
   t.is(formatAddress({ host: 'Node-1', port: 80 }), 'node-1:80');
   t.is(formatAddress({ host: 'FE80::1', port: 80 }), '[fe80::1]:80');
 });
 
-test('what was written is read again', (t) => {
+test('an address survives a round trip through formatAddress and parseAddress', (t) => {
   const ipv4 = fc.ipV4();
   const ipv6 = fc.ipV6();
   const name = fc.stringMatching(/^[a-z]([a-z0-9-]{0,20}[a-z0-9])?$/);
@@ -65,7 +65,7 @@ test('what was written is read again', (t) => {
   );
 });
 
-test('any text is an address or null, never an exception', (t) => {
+test('parseAddress returns an address or null for any string, and never throws', (t) => {
   fc.assert(
     fc.property(fc.string(), (text) => {
       const address = parseAddress(text);
@@ -74,7 +74,7 @@ test('any text is an address or null, never an exception', (t) => {
   );
 });
 
-test('this machine only', (t) => {
+test('isLoopback is true for loopback hosts only', (t) => {
   for (const host of ['127.0.0.1', '127.255.0.3', '::1', 'localhost', '::ffff:127.0.0.1'])
     t.true(isLoopback(host), host);
   for (const host of ['0.0.0.0', '::', '10.0.0.1', '128.0.0.1', '::2', 'example.org']) t.false(isLoopback(host), host);

@@ -14,7 +14,7 @@ function isFilledWith(arena: Arena, ref: number, byte: number): boolean {
   return block.every((found) => found === byte);
 }
 
-test('a class holds what was asked for and wastes at most a fifth, or 15 bytes', (t) => {
+test('a size class fits the requested size and wastes at most a fifth of the block, or 16 bytes', (t) => {
   let before = 16;
   for (let bytes = 0; bytes <= BLOCK_BYTES_MAX; bytes++) {
     const size = blockBytes(bytes);
@@ -24,7 +24,7 @@ test('a class holds what was asked for and wastes at most a fifth, or 15 bytes',
   t.is(blockBytes(BLOCK_BYTES_MAX), BLOCK_BYTES_MAX);
 });
 
-test('a block has the capacity of its class and a ref that is an int32', (t) => {
+test('an allocated block has the capacity of its size class and a non-negative int32 reference', (t) => {
   const arena = new Arena();
   for (const bytes of [0, 1, 16, 17, 64, 65, 80, 81, 1000, BLOCK_BYTES_MAX]) {
     const ref = arena.allocate(bytes);
@@ -33,7 +33,7 @@ test('a block has the capacity of its class and a ref that is an int32', (t) => 
   }
 });
 
-test('live blocks never overlap, and the bytes in use are those of their classes', (t) => {
+test('allocated blocks never overlap, and usedBytes is the sum of their capacities', (t) => {
   const size = fc.oneof(fc.integer({ min: 0, max: 200 }), fc.integer({ min: 0, max: BLOCK_BYTES_MAX }));
   const step = fc.record({ size, free: fc.option(fc.nat()) });
   fc.assert(
@@ -66,7 +66,7 @@ test('live blocks never overlap, and the bytes in use are those of their classes
   );
 });
 
-test('a chunk is filled to its last block before another is opened', (t) => {
+test('the arena fills a chunk completely before it allocates another', (t) => {
   const arena = new Arena();
   for (let count = 0; count < 16_384; count++) arena.allocate(16);
   t.is(arena.reservedBytes, CHUNK_BYTES);
@@ -74,7 +74,7 @@ test('a chunk is filled to its last block before another is opened', (t) => {
   t.is(arena.reservedBytes, 2 * CHUNK_BYTES);
 });
 
-test('a chunk that is free again serves another class', (t) => {
+test('the arena reuses an emptied chunk for a different size class', (t) => {
   const arena = new Arena();
   const refs = Array.from({ length: 100 }, () => arena.allocate(100));
   for (const ref of refs) arena.free(ref);
@@ -84,7 +84,7 @@ test('a chunk that is free again serves another class', (t) => {
   t.is(arena.reservedBytes, CHUNK_BYTES);
 });
 
-test('a freed block is taken again before memory that was never used', (t) => {
+test('the arena reuses a freed block before it takes unused memory', (t) => {
   const arena = new Arena();
   const first = arena.allocate(100);
   arena.allocate(100);
@@ -92,7 +92,7 @@ test('a freed block is taken again before memory that was never used', (t) => {
   t.is(arena.allocate(100), first);
 });
 
-test('a hole in a full chunk is filled before another is opened', (t) => {
+test('the arena reuses a free block of a full chunk before it allocates another chunk', (t) => {
   const arena = new Arena();
   const refs = Array.from({ length: 2 * BLOCKS_PER_CHUNK_MAX_CLASS }, () => arena.allocate(BLOCK_BYTES_MAX));
   arena.free(refs[3] as number);
@@ -100,7 +100,7 @@ test('a hole in a full chunk is filled before another is opened', (t) => {
   t.is(arena.reservedBytes, 2 * CHUNK_BYTES);
 });
 
-test('chunks may run empty in any order', (t) => {
+test('the arena reuses all freed blocks regardless of the order in which chunks become empty', (t) => {
   const chunks = 6;
   const order = fc.shuffledSubarray(Array.from({ length: chunks }, (_, chunk) => chunk));
   fc.assert(
@@ -123,7 +123,7 @@ test('chunks may run empty in any order', (t) => {
   );
 });
 
-test('at most 16 empty chunks are kept; a place given back is used again', (t) => {
+test('the arena retains at most 16 empty chunks and reuses the indexes of released ones', (t) => {
   const arena = new Arena();
   const grab = (chunks: number) =>
     Array.from({ length: chunks * BLOCKS_PER_CHUNK_MAX_CLASS }, () => arena.allocate(BLOCK_BYTES_MAX));
@@ -140,7 +140,7 @@ test('at most 16 empty chunks are kept; a place given back is used again', (t) =
   t.true(again.every((ref, index) => isFilledWith(arena, ref, index & 255)));
 });
 
-test('what is no block in use cannot be freed', (t) => {
+test('freeing an invalid or already freed block throws an AssertionError', (t) => {
   const arena = new Arena();
   const ref = arena.allocate(64);
   for (const foreign of [-1, ref + 1, ref + 4, ref + 16_384, 2 ** 31 - 1]) {
@@ -151,14 +151,14 @@ test('what is no block in use cannot be freed', (t) => {
   t.is(arena.usedBytes, 0);
 });
 
-test('a block of a chunk that went back cannot be freed', (t) => {
+test('freeing a block again after its chunk was released throws an AssertionError', (t) => {
   const arena = new Arena();
   const refs = Array.from({ length: 20 * BLOCKS_PER_CHUNK_MAX_CLASS }, () => arena.allocate(BLOCK_BYTES_MAX));
   for (const ref of refs) arena.free(ref);
   for (const ref of refs) t.throws(() => arena.free(ref), { instanceOf: AssertionError });
 });
 
-test('a block larger than a class can hold is refused', (t) => {
+test('allocating a negative size or more than the largest size class throws an AssertionError', (t) => {
   const arena = new Arena();
   t.throws(() => arena.allocate(BLOCK_BYTES_MAX + 1), { instanceOf: AssertionError });
   t.throws(() => arena.allocate(-1), { instanceOf: AssertionError });

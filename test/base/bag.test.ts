@@ -1,4 +1,4 @@
-/** A bag is a set, as far as anybody can see. */
+/** Tests that a Bag behaves like a Set. */
 import test from 'ava';
 import { Bag, type BagItem } from '../../src/base/bag.ts';
 import fc from '../helpers/fast-check.ts';
@@ -14,7 +14,7 @@ class Thing implements BagItem {
 
 const names = (things: readonly Thing[]): number[] => things.map(({ name }) => name).sort((a, b) => a - b);
 
-test('what is put in and taken out is what a set says', (t) => {
+test('a Bag agrees with a Set after random adds and deletes', (t) => {
   const steps = fc.array(fc.tuple(fc.boolean(), fc.nat({ max: 12 })), { maxLength: 200 });
   const holds = fc.property(steps, (all) => {
     const things = Array.from({ length: 13 }, (_, name) => new Thing(name));
@@ -35,7 +35,7 @@ test('what is put in and taken out is what a set says', (t) => {
   fc.assert(holds, { numRuns: 50 });
 });
 
-test('an object is in one bag at a time', (t) => {
+test('adding an object to a second Bag throws until it is deleted from the first', (t) => {
   const [one, other] = [new Bag<Thing>(), new Bag<Thing>()];
   const thing = new Thing(1);
   one.add(thing);
@@ -46,7 +46,7 @@ test('an object is in one bag at a time', (t) => {
   t.deepEqual(other.all(), [thing]);
 });
 
-test('those that were in it when it was asked are given, whatever goes meanwhile', (t) => {
+test('Bag.all returns a copy that is unaffected by deletions during iteration', (t) => {
   const bag = new Bag<Thing>();
   const things = [1, 2, 3].map((name) => new Thing(name));
   for (const thing of things) bag.add(thing);

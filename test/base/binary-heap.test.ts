@@ -18,7 +18,7 @@ function takeAll(heap: BinaryHeap): Pair[] {
   return pairs;
 }
 
-test('the least deadline comes first, among equals the least id', (t) => {
+test('the heap pops the earliest deadline first and breaks ties by the lowest id', (t) => {
   const heap = new BinaryHeap();
   for (const [deadline, id] of [
     [5, 1],
@@ -37,7 +37,7 @@ test('the least deadline comes first, among equals the least id', (t) => {
   ]);
 });
 
-test('an empty heap is due never', (t) => {
+test('an empty heap reports an infinite deadline and id -1', (t) => {
   const heap = new BinaryHeap();
   heap.push(1, 1);
   heap.clear();
@@ -47,14 +47,14 @@ test('an empty heap is due never', (t) => {
   t.is(heap.pop(), -1);
 });
 
-test('a deadline that is no number, or an id that is no 31-bit integer, is a bug', (t) => {
+test('pushing a NaN deadline or an id that is not a 31-bit integer throws an AssertionError', (t) => {
   const heap = new BinaryHeap();
   t.throws(() => heap.push(Number.NaN, 1), { instanceOf: AssertionError });
   for (const id of [-1, 0.5, 2 ** 31]) t.throws(() => heap.push(1, id), { instanceOf: AssertionError });
   t.is(heap.size, 0);
 });
 
-test('whatever goes in comes out sorted', (t) => {
+test('the heap pops random entries in sorted order', (t) => {
   const pair = fc.tuple(fc.integer({ min: -50, max: 50 }), fc.integer({ min: 0, max: 20 }));
   fc.assert(
     fc.property(fc.array(pair, { maxLength: 300, size: 'max' }), (pairs) => {
@@ -65,7 +65,7 @@ test('whatever goes in comes out sorted', (t) => {
   );
 });
 
-test('pushes and pops in any order do what they do to a sorted array', (t) => {
+test('the heap agrees with a sorted array after random pushes and pops', (t) => {
   const push = fc.record({ deadline: fc.nat(30), id: fc.nat(30) });
   const steps = fc.array(
     fc.oneof({ weight: 3, arbitrary: push }, { weight: 2, arbitrary: fc.constant('pop' as const) }),

@@ -11,7 +11,7 @@ const field = fc.oneof(
   fc.uint8Array({ maxLength: 400 }).map((value) => ['bytes', value] as const),
 );
 
-test('what the writer wrote the reader reads', (t) => {
+test('ByteReader reads back every field that ByteWriter wrote', (t) => {
   fc.assert(
     fc.property(fc.array(field, { maxLength: 20 }), (fields) => {
       const writer = new ByteWriter();
@@ -30,7 +30,7 @@ test('what the writer wrote the reader reads', (t) => {
   );
 });
 
-test('reading past the end gives nothing, is remembered, and stays so', (t) => {
+test('reading past the end returns zero or no bytes and marks the reader as truncated for good', (t) => {
   for (const read of ['u8', 'u16', 'u32', 'u48'] as const) {
     const reader = new ByteReader(new Uint8Array([9, 9, 9, 9, 9, 9]), 6);
     t.is(reader[read](), 0);
@@ -43,14 +43,14 @@ test('reading past the end gives nothing, is remembered, and stays so', (t) => {
   t.true(reader.isTruncated);
 });
 
-test('what is left over is not complete', (t) => {
+test('isComplete is false while unread bytes remain', (t) => {
   const reader = new ByteReader(Uint8Array.of(1, 2));
   reader.u8();
   t.false(reader.isComplete);
   t.is(reader.remaining, 1);
 });
 
-test('bytes that were read do not follow those they came from', (t) => {
+test('ByteReader.bytes returns a copy that later changes to the source do not affect', (t) => {
   const source = Uint8Array.of(1, 2);
   const read = new ByteReader(source).bytes(2);
   source[0] = 9;

@@ -26,7 +26,7 @@ function written(length: number, write: (target: Uint8Array, at: number) => void
   return target.slice(PADDING, PADDING + length);
 }
 
-test('numbers are big-endian', (t) => {
+test('integers are written in big-endian byte order', (t) => {
   t.deepEqual([...written(2, (bytes, at) => writeU16(bytes, at, 0x0102))], [1, 2]);
   t.deepEqual([...written(4, (bytes, at) => writeU32(bytes, at, 0xfffefdfc))], [255, 254, 253, 252]);
   t.deepEqual([...written(4, (bytes, at) => writeU32(bytes, at, -2))], [255, 255, 255, 254]);
@@ -54,7 +54,7 @@ test('every number reads back as it was written', (t) => {
   );
 });
 
-test('bytesEqual looks at the given range only', (t) => {
+test('bytesEqual compares only the given ranges', (t) => {
   const a = Uint8Array.of(9, 1, 2, 3, 9);
   const b = Uint8Array.of(1, 2, 3, 8);
   t.true(bytesEqual(a, 1, b, 0, 3));
@@ -74,7 +74,7 @@ test('copyBytes copies any length between two arrays', (t) => {
   }
 });
 
-test('copyBytes within one array may overlap in both directions', (t) => {
+test('copyBytes handles overlapping ranges of one array in both directions', (t) => {
   const place = fc.integer({ min: 0, max: 100 });
   fc.assert(
     fc.property(place, place, place, (start, length, at) => {
@@ -87,13 +87,13 @@ test('copyBytes within one array may overlap in both directions', (t) => {
   );
 });
 
-test('copyBytes takes a Buffer as well', (t) => {
+test('copyBytes accepts a Buffer as its source', (t) => {
   const target = new Uint8Array(100);
   copyBytes(Buffer.alloc(100, 7), 10, 90, target, 20);
   t.deepEqual(target, new Uint8Array(100).fill(7, 20));
 });
 
-test('hashBytes of whole words is MurmurHash3_x86_32', (t) => {
+test('hashBytes matches MurmurHash3_x86_32 for inputs whose length is a multiple of 4', (t) => {
   const hash = (text: string, seed: number) => hashBytes(Buffer.from(text, 'latin1'), 0, text.length, seed) >>> 0;
   t.is(hash('', 0), 0);
   t.is(hash('', 1), 0x514e28b7);
@@ -102,7 +102,7 @@ test('hashBytes of whole words is MurmurHash3_x86_32', (t) => {
   t.is(hash('test', 0x9747b28c), 0x704b81dc);
 });
 
-test('hashBytes depends on every byte, the length, the seed, and on nothing around', (t) => {
+test('hashBytes depends on every byte, the length and the seed, but not on bytes outside the range', (t) => {
   const seen = new Set<number>();
   for (let length = 0; length <= 9; length++) {
     const bytes = new Uint8Array(20).fill(0xee);
@@ -129,5 +129,5 @@ test('hashBytes spreads numbered keys evenly over the low bits', (t) => {
   }
   const expected = keys / counts.length;
   const chiSquare = counts.reduce((sum, count) => sum + (count - expected) ** 2 / expected, 0);
-  t.true(chiSquare < 330, `chi² of 255 degrees of freedom: ${chiSquare}`); // one in a thousand is above
+  t.true(chiSquare < 330, `chi² of 255 degrees of freedom: ${chiSquare}`); // A uniform hash exceeds this bound once in a thousand trials.
 });

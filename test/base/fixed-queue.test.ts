@@ -3,7 +3,7 @@ import { AssertionError } from '../../src/base/assert.ts';
 import { FixedQueue } from '../../src/base/fixed-queue.ts';
 import fc from '../helpers/fast-check.ts';
 
-test('first in, first out', (t) => {
+test('FixedQueue returns items in FIFO order, and null when it is empty', (t) => {
   const queue = new FixedQueue<string>();
   t.true(queue.push('a'));
   t.true(queue.push('b'));
@@ -14,7 +14,7 @@ test('first in, first out', (t) => {
   t.is(queue.peek(), null);
 });
 
-test('a full queue refuses, and takes again once there is room', (t) => {
+test('a full queue rejects a push, and accepts one again after a shift', (t) => {
   const queue = new FixedQueue<number>(3);
   t.deepEqual(
     [1, 2, 3, 4].map((item) => queue.push(item)),
@@ -26,7 +26,7 @@ test('a full queue refuses, and takes again once there is room', (t) => {
   t.deepEqual([queue.shift(), queue.shift(), queue.shift(), queue.shift()], [2, 3, 5, null]);
 });
 
-test('a ring that wrapped around keeps its order when it doubles', (t) => {
+test('the queue keeps its order when its ring buffer grows after wrapping around', (t) => {
   const queue = new FixedQueue<number>();
   for (let i = 0; i < 16; i++) queue.push(i);
   for (let i = 0; i < 10; i++) queue.shift();
@@ -35,7 +35,7 @@ test('a ring that wrapped around keeps its order when it doubles', (t) => {
   t.is(queue.size, 0);
 });
 
-test('a drained ring holds nothing, wherever its head stands', (t) => {
+test('an emptied queue returns null from peek at every position of its ring buffer', (t) => {
   const queue = new FixedQueue<number>();
   for (let i = 0; i < 100; i++) {
     queue.push(i);
@@ -45,12 +45,12 @@ test('a drained ring holds nothing, wherever its head stands', (t) => {
   t.is(queue.size, 0);
 });
 
-test('a capacity below 1 is a bug', (t) => {
+test('a capacity of 0 or NaN throws an AssertionError', (t) => {
   t.throws(() => new FixedQueue(0), { instanceOf: AssertionError });
   t.throws(() => new FixedQueue(Number.NaN), { instanceOf: AssertionError });
 });
 
-/** What a queue does, on a plain array. */
+/** Models the queue with a plain array. */
 interface Model {
   items: number[];
   capacity: number;
@@ -114,9 +114,9 @@ function expectEqual(actual: unknown, expected: unknown): void {
   if (actual !== expected) throw new Error(`expected ${expected}, got ${actual}`);
 }
 
-test('any sequence of calls does what it does to an array', (t) => {
+test('the queue agrees with an array after random push, shift and clear calls', (t) => {
   const command = fc.oneof(
-    // Nearly as many shifts as pushes, and few clears, so that the ring wraps and doubles.
+    // There are nearly as many shifts as pushes, and few clears, so that the ring wraps around and grows.
     { weight: 30, arbitrary: fc.integer().map((item) => new Push(item)) },
     { weight: 25, arbitrary: fc.constant(new Shift()) },
     { weight: 1, arbitrary: fc.constant(new Clear()) },

@@ -15,7 +15,7 @@ function crcOf(text: string): number {
   return crc16(bytes, 0, bytes.length);
 }
 
-/** The definition, bit by bit, to hold the table against. */
+/** Computes CRC16 bit by bit, as a reference for the table-driven implementation. */
 function crc16ByBits(bytes: Uint8Array): number {
   let crc = 0;
   for (const byte of bytes) {
@@ -25,12 +25,12 @@ function crc16ByBits(bytes: Uint8Array): number {
   return crc;
 }
 
-test('CRC16/XMODEM: the check value of the Redis Cluster specification', (t) => {
+test('crc16 returns the check value given in the Redis Cluster specification', (t) => {
   t.is(crcOf('123456789'), 0x31c3);
   t.is(crcOf(''), 0);
 });
 
-test('CRC16 agrees with its definition for any bytes', (t) => {
+test('crc16 agrees with a bit-by-bit reference implementation for random bytes', (t) => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 64 }), (bytes) => crc16(bytes, 0, bytes.length) === crc16ByBits(bytes)),
   );
@@ -46,27 +46,27 @@ const SLOT_OF_KEY: ReadonlyArray<readonly [key: string, slot: number]> = [
   ['{}foo', 9500],
 ];
 
-for (const [key, slot] of SLOT_OF_KEY) test(`slot of ${key} is ${slot}`, (t) => t.is(slotOf(key), slot));
+for (const [key, slot] of SLOT_OF_KEY) test(`the hash slot of ${key} is ${slot}`, (t) => t.is(slotOf(key), slot));
 
-test('keys with the same tag share a slot', (t) => {
+test('keys with the same hash tag have the same slot', (t) => {
   t.is(slotOf('{user1000}.following'), slotOf('{user1000}.followers'));
   t.is(slotOf('a{user1000}b'), slotOf('user1000'));
   t.is(slotOf('foo{{bar}}zap'), slotOf('{bar'));
 });
 
-test('a brace that never closes, closes early or encloses nothing makes no tag', (t) => {
+test('a key with unmatched or empty braces has no hash tag and is hashed in full', (t) => {
   for (const key of ['foo{bar', '{', 'foo{', '}', 'foo}bar', '}foo{', '{}', 'foo{}bar', 'foo{}{bar}']) {
     t.is(slotOf(key), crcOf(key) % SLOTS, key);
   }
 });
 
-test('only the range given is read', (t) => {
+test('hashSlot reads only the given byte range', (t) => {
   const bytes = new TextEncoder().encode('xx{somekeyxx}');
   t.is(hashSlot(bytes, 3, 10), 11058);
   t.is(hashSlot(bytes, 2, 10), crcOf('{somekey') % SLOTS);
 });
 
-test('every slot falls into a partition, in contiguous ranges of equal length', (t) => {
+test('slots map to partitions in contiguous ranges of equal length', (t) => {
   for (const partitions of PARTITION_COUNTS) {
     const slotsEach = SLOTS / partitions;
     const shift = partitionShift(partitions);
@@ -79,7 +79,7 @@ test('every slot falls into a partition, in contiguous ranges of equal length', 
   t.pass();
 });
 
-test('a partition count is a power of two from 1 to 16384', (t) => {
+test('only a power of two from 1 to 16384 is a valid partition count', (t) => {
   t.true(PARTITION_COUNTS.every(isPartitionCount));
   for (const wrong of [0, -1, 3, 255, 32_768, 1.5, Number.NaN, 2 ** 32]) {
     t.false(isPartitionCount(wrong), String(wrong));

@@ -1,8 +1,8 @@
-/** What `--join` takes. */
+/** Tests the parsing of `--join` values. */
 import test from 'ava';
 import { parseJoinSource } from '../../src/base/join-source.ts';
 
-test('addresses, names and services, in any letter case', (t) => {
+test('parseJoinSource accepts addresses and dns:, srv: and multicast sources in any letter case', (t) => {
   const texts = (...given: readonly string[]): (string | undefined)[] => given.map((one) => parseJoinSource(one)?.text);
   t.deepEqual(texts('10.0.0.1', ' KV-1.example:7000', '[FD00::1]:7000'), [
     '10.0.0.1:6234',
@@ -22,7 +22,7 @@ test('addresses, names and services, in any letter case', (t) => {
   t.like(parseJoinSource('dns:kv', 7000), { kind: 'dns', name: 'kv', port: 7000 });
 });
 
-test('everything else is none of them', (t) => {
+test('parseJoinSource returns null for malformed sources', (t) => {
   const wrong = [
     '',
     'dns:',

@@ -28,11 +28,11 @@ function payloadOf(index: KeyIndex, slot: number, length: number): Uint8Array {
   return index.chunk(slot).subarray(offset, offset + length);
 }
 
-/** 65,535 bytes, and the lengths around which a key leaves its block. */
+/** Generates keys of 65,535 bytes and of lengths around the limit above which a key is stored outside its block. */
 const longKey = fc
   .tuple(fc.constantFrom(16_383, 16_384, 16_385, KEY_BYTES_MAX), fc.integer({ min: 0, max: 3 }))
   .map(([length, byte]) => new Uint8Array(length).fill(byte));
-/** Few enough to meet the same ones again, with NULs and one key the beginning of another. */
+/** Generates so few distinct keys that they repeat. They contain NUL bytes and are prefixes of each other. */
 const shortKey = fc.uint8Array({ minLength: 1, maxLength: 3, max: 3 });
 const anyKey = fc.oneof({ weight: 8, arbitrary: shortKey }, { weight: 1, arbitrary: longKey });
 
@@ -42,7 +42,7 @@ const command = fc.record({
   payloadBytes: fc.oneof(fc.integer({ min: 0, max: 200 }), fc.integer({ min: 0, max: payloadBytesMax(16_384) })),
 });
 
-test('it agrees with a Map through any inserts, removals and resizes', (t) => {
+test('KeyIndex agrees with a Map after random inserts, removals and resizes', (t) => {
   fc.assert(
     fc.property(fc.array(command, { maxLength: 300, size: 'max' }), (commands) => {
       const arena = new Arena();
@@ -82,7 +82,7 @@ test('it agrees with a Map through any inserts, removals and resizes', (t) => {
   );
 });
 
-test('a slot stays while the index grows, and walking meets every key once', (t) => {
+test('a key keeps its slot while the index grows, and iteration visits every key once', (t) => {
   const index = new KeyIndex(new Arena());
   const slots = Array.from({ length: 5000 }, (_, number) => insert(index, bytesOf(`key ${number}`), 8));
   slots.forEach((slot, number) => {
@@ -98,7 +98,7 @@ test('a slot stays while the index grows, and walking meets every key once', (t)
   t.true(walked.every((slot) => slot < index.capacity));
 });
 
-test('a freed slot is used again before the capacity grows', (t) => {
+test('the index reuses a freed slot instead of growing', (t) => {
   const index = new KeyIndex(new Arena());
   for (let number = 0; number < 4; number++) insert(index, bytesOf(`${number}`));
   const { capacity, bytes } = index;
@@ -110,7 +110,7 @@ test('a freed slot is used again before the capacity grows', (t) => {
   t.is(index.bytes, bytes);
 });
 
-test('two keys of the same hash live side by side', (t) => {
+test('two keys with the same hash are stored and removed independently', (t) => {
   const [one, other] = keysOfOneHash();
   const index = new KeyIndex(new Arena());
   const slot = insert(index, one);
@@ -121,7 +121,7 @@ test('two keys of the same hash live side by side', (t) => {
   t.deepEqual([find(index, one), find(index, other)], [-1, otherSlot]);
 });
 
-/** By the birthday bound about 40 pairs of 600,000 keys share one of 2³² hashes. */
+/** Finds two colliding keys. By the birthday bound, 600,000 keys contain about 40 collisions of a 32-bit hash. */
 function keysOfOneHash(): [Uint8Array, Uint8Array] {
   const seen = new Map<number, number>();
   for (let number = 0; number < 600_000; number++) {
@@ -134,9 +134,9 @@ function keysOfOneHash(): [Uint8Array, Uint8Array] {
   throw new Error('no two keys share a hash');
 }
 
-test('a key is not taken for a longer one of the same hash that begins with it', (t) => {
+test('a lookup does not confuse a key with a longer one that starts with it and has the same hash', (t) => {
   const arena = new Arena();
-  const longer = Uint8Array.of(1, 2, 3, 4, 216, 151, 92, 56); // found by trying
+  const longer = Uint8Array.of(1, 2, 3, 4, 216, 151, 92, 56); // This collision was found by brute force.
   t.is(keyedHash(longer, 0, 4, arena.hashKey), keyedHash(longer, 0, 8, arena.hashKey));
   const index = new KeyIndex(arena);
   const slot = insert(index, longer);
@@ -144,7 +144,7 @@ test('a key is not taken for a longer one of the same hash that begins with it',
   t.not(index.insert(longer, 0, 4, 0), slot);
 });
 
-test('a key is found at an offset and compared with a prefix', (t) => {
+test('find accepts a key at an offset in a buffer, and keyStartsWith matches only its prefixes', (t) => {
   const index = new KeyIndex(new Arena());
   const slot = insert(index, bytesOf('user:1'));
   t.is(index.find(bytesOf('<user:1>'), 1, 7), slot);
@@ -155,7 +155,7 @@ test('a key is found at an offset and compared with a prefix', (t) => {
   t.false(index.keyStartsWith(slot, bytesOf('users'), 0, 5));
 });
 
-test('a key may have 65,535 bytes and still a payload', (t) => {
+test('the index stores a key of 65,535 bytes together with a payload', (t) => {
   const arena = new Arena();
   const index = new KeyIndex(arena);
   const key = new Uint8Array(KEY_BYTES_MAX).fill(7);
@@ -168,7 +168,7 @@ test('a key may have 65,535 bytes and still a payload', (t) => {
   t.is(find(index, key), -1);
 });
 
-test('bytes count blocks and columns and grow by less than was announced', (t) => {
+test('the memory of the index grows by at most indexBytesNeeded per inserted key', (t) => {
   const size = fc.record({ key: fc.integer({ min: 1, max: 40 }), payload: fc.integer({ min: 0, max: 300 }) });
   fc.assert(
     fc.property(size, fc.integer({ min: 1, max: 300 }), ({ key, payload }, count) => {
@@ -184,7 +184,7 @@ test('bytes count blocks and columns and grow by less than was announced', (t) =
   t.pass();
 });
 
-test('clear gives all blocks back and the index can be used again', (t) => {
+test('clear frees all blocks and leaves the index usable', (t) => {
   const arena = new Arena();
   const index = new KeyIndex(arena);
   const empty = index.bytes;
@@ -200,7 +200,7 @@ test('clear gives all blocks back and the index can be used again', (t) => {
   t.is(insert(index, bytesOf('a')), 0);
 });
 
-test('bugs of the caller crash', (t) => {
+test('a duplicate key, an invalid size or an invalid slot throws an AssertionError', (t) => {
   const index = new KeyIndex(new Arena());
   const slot = insert(index, bytesOf('a'));
   const crashes = (act: () => void) => t.throws(act, { instanceOf: AssertionError });

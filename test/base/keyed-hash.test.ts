@@ -3,19 +3,21 @@ import { keyedHash } from '../../src/base/keyed-hash.ts';
 
 const numbered = (count: number): Uint8Array => Uint8Array.from({ length: count }, (_, index) => index);
 
-/** Of HalfSipHash-1-3, key 00 01 … 07, messages 00 01 …: the test vectors of the Linux kernel (hsiphash, 32 bits). */
+/**
+ * The Linux kernel's test vectors for HalfSipHash-1-3 (hsiphash, 32 bits), with key 00 01 … 07 and messages 00 01 ….
+ */
 const published = [
   0x5814c896, 0xe7e864ca, 0xbc4b0e30, 0x01539939, 0x7e059ea6, 0x88e3d89b, 0xa0080b65, 0x9d38d9d6, 0x577999b1,
   0xc839caed, 0xe4fa32cf, 0x959246ee, 0x6b28096c, 0x66dd9cd6, 0x16658a7c,
 ];
 
 for (const [length, expected] of published.entries()) {
-  test(`HalfSipHash-1-3 of ${length} bytes is the published one`, (t) => {
+  test(`keyedHash of ${length} bytes matches the published HalfSipHash-1-3 test vector`, (t) => {
     t.is(keyedHash(numbered(length), 0, length, { low: 0x03020100, high: 0x07060504 }) >>> 0, expected);
   });
 }
 
-test('it reads only the range, wherever it lies', (t) => {
+test('keyedHash reads only the given byte range', (t) => {
   const key = { low: 1, high: 2 };
   const bytes = numbered(40);
   for (let length = 0; length < 20; length += 1) {
@@ -24,7 +26,7 @@ test('it reads only the range, wherever it lies', (t) => {
   }
 });
 
-test('another key gives other hashes, also for what meets under the first one', (t) => {
+test('inputs that collide under one hash key spread over many buckets under another', (t) => {
   const one = { low: 1, high: 2 };
   const other = { low: 1, high: 3 };
   const places = 256;
@@ -34,10 +36,10 @@ test('another key gives other hashes, also for what meets under the first one', 
     if ((keyedHash(bytes, 0, bytes.length, one) & (places - 1)) === 0) meeting.push(bytes);
   }
   const elsewhere = new Set(meeting.map((bytes) => keyedHash(bytes, 0, bytes.length, other) & (places - 1)));
-  t.true(elsewhere.size > 40, `${elsewhere.size} places`);
+  t.true(elsewhere.size > 40, `${elsewhere.size} buckets`);
 });
 
-test('hashes spread over the places of a table', (t) => {
+test('keyedHash spreads inputs evenly over the buckets of a table', (t) => {
   const counts = new Uint32Array(64);
   for (let number = 0; number < 6400; number += 1) {
     const bytes = new TextEncoder().encode(`${number}`);

@@ -1,8 +1,8 @@
-/** L7: the six modes, and which of them go together. */
+/** Tests the six lock modes and their compatibility (L7). */
 import test from 'ava';
 import { isCompatible, isDownward, LOCK_MODES, LockMode, mayWrite } from '../../src/base/lock-mode.ts';
 
-/** Rows: asked for; columns: held. Snaman and Thiel, table 1. */
+/** The compatibility table of Snaman and Thiel (table 1). Rows are requested modes, and columns are held modes. */
 const TABLE = [
   'yes yes yes yes yes yes', // null
   'yes yes yes yes yes no ', // concurrent read
@@ -18,27 +18,27 @@ function eachPair(visit: (one: number, other: number) => void): void {
   for (const one of MODES) for (const other of MODES) visit(one, other);
 }
 
-test('L7: modes are numbered from 0 on, in the order of the table', (t) => {
+test('L7: lock modes are numbered from 0 in the order of the compatibility table', (t) => {
   t.deepEqual(MODES, [0, 1, 2, 3, 4, 5]);
   t.is(LOCK_MODES, TABLE.length);
 });
 
-test('L7: modes go together as in the table of the VMS lock manager', (t) => {
+test('L7: the compatibility of lock modes matches the table of the VMS lock manager', (t) => {
   eachPair((one, other) => t.is(isCompatible(one, other), TABLE[one]?.[other] === true, `${one} with ${other}`));
 });
 
-test('L7: who goes with whom is mutual', (t) => {
+test('L7: the compatibility of lock modes is symmetric', (t) => {
   eachPair((one, other) => t.is(isCompatible(one, other), isCompatible(other, one), `${one} with ${other}`));
 });
 
-test('L7: a mode is below another when everybody who goes with the other goes with it, too', (t) => {
+test('L7: a conversion is a downgrade exactly if the new mode allows every mode that the old one does', (t) => {
   eachPair((from, to) => {
     const gives = MODES.every((mode) => !isCompatible(from, mode) || isCompatible(to, mode));
     t.is(isDownward(from, to), gives, `${from} to ${to}`);
   });
 });
 
-test('L7: of two modes one is below the other, except that concurrent write and protected read change sideways', (t) => {
+test('L7: any two lock modes are ordered by strength, except concurrent write and protected read', (t) => {
   const sideways: string[] = [];
   eachPair((from, to) => {
     if (!isDownward(from, to) && !isDownward(to, from)) sideways.push(`${from} ${to}`);
@@ -48,7 +48,7 @@ test('L7: of two modes one is below the other, except that concurrent write and 
   t.deepEqual(sideways, ['2 3', '3 2']);
 });
 
-test('L7: who may change what is locked does not go with those whose reads are protected', (t) => {
+test('L7: the lock modes that may write are those that are incompatible with protected read', (t) => {
   for (const mode of MODES) t.is(mayWrite(mode), !isCompatible(mode, LockMode.protectedRead) || mode === 4, `${mode}`);
   t.deepEqual(MODES.filter(mayWrite), [LockMode.concurrentWrite, LockMode.protectedWrite, LockMode.exclusive]);
 });

@@ -1,12 +1,12 @@
 import test from 'ava';
 import { absorb, absorbText, finish } from '../../src/base/mix.ts';
 
-/** MurmurHash3_x86_32 of whole words: the length in bytes goes in before the end. */
+/** Computes MurmurHash3_x86_32 of 32-bit words. The length in bytes is mixed in before the final step. */
 function murmur3(words: number[], seed: number): number {
   return finish(words.reduce(absorb, seed) ^ (words.length * 4));
 }
 
-test('the steps make up MurmurHash3: known hashes of the algorithm', (t) => {
+test('absorb and finish reproduce known MurmurHash3 values', (t) => {
   t.is(murmur3([], 0), 0);
   t.is(murmur3([], 1), 0x514e28b7);
   t.is(murmur3([], 0xffffffff), 0x81f16f39);
@@ -16,14 +16,14 @@ test('the steps make up MurmurHash3: known hashes of the algorithm', (t) => {
   t.is(murmur3([0], 0), 0x2362f9de);
 });
 
-test('texts do not run together', (t) => {
+test('absorbText hashes the same characters differently if they are split into different strings', (t) => {
   const hash = (...texts: string[]) => finish(texts.reduce(absorbText, 1));
   t.not(hash('ab', 'c'), hash('a', 'bc'));
   t.not(hash('', 'a'), hash('a', ''));
   t.is(hash('node-1'), hash('node-1'));
 });
 
-test('a flipped bit of a word flips each bit of the hash about half of the time', (t) => {
+test('flipping one input bit flips each bit of the hash about half of the time', (t) => {
   const flips = new Array<number>(32).fill(0);
   const words = 1_000;
   for (let word = 0; word < words; word++) {

@@ -3,10 +3,10 @@ import { AssertionError } from '../../src/base/assert.ts';
 import { naturalLog } from '../../src/base/natural-log.ts';
 import fc from '../helpers/fast-check.ts';
 
-/** Places in the last bit by which two numbers may differ. */
+/** The allowed difference from Math.log, in units in the last place. */
 const ULPS_MAX = 4;
 
-test('agrees with the engine to the last bits, from the smallest double to 1', (t) => {
+test('naturalLog agrees with Math.log up to rounding, from the smallest double to 1', (t) => {
   fc.assert(
     fc.property(fc.double({ min: Number.MIN_VALUE, max: 1, noNaN: true }), (x) => {
       const expected = Math.log(x);
@@ -17,16 +17,16 @@ test('agrees with the engine to the last bits, from the smallest double to 1', (
   t.is(naturalLog(1), 0);
 });
 
-test('just below 1 it is below 0: a score never divides by zero', (t) => {
+test('naturalLog is negative just below 1, so a placement score never divides by zero', (t) => {
   t.true(naturalLog(1 - 2 ** -53) < 0);
 });
 
-test('the bits are fixed: a change here would move partitions', (t) => {
+test('naturalLog returns exact pinned values, because a change would move partitions', (t) => {
   t.is(naturalLog(0.5), -Math.LN2);
   t.is(naturalLog(0.3), -1.203972804325936);
   t.is(naturalLog(2 ** -53), -36.7368005696771);
 });
 
-test('outside of its range it is a bug', (t) => {
+test('naturalLog throws an AssertionError for an argument outside (0, 1]', (t) => {
   for (const x of [0, -1, 1.5, Number.NaN]) t.throws(() => naturalLog(x), { instanceOf: AssertionError });
 });

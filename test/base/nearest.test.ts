@@ -1,4 +1,4 @@
-/** Which known word a mistyped one was meant to be. */
+/** Tests the suggestions for mistyped words. */
 import test from 'ava';
 import { editDistance, nearest } from '../../src/base/nearest.ts';
 
@@ -11,7 +11,7 @@ for (const [a, b, distance] of [
   ['', 'port', 4],
   ['kitten', 'sitting', 3],
 ] as const) {
-  test(`from '${a}' to '${b}' there are ${distance} steps`, (t) => {
+  test(`the edit distance between '${a}' and '${b}' is ${distance}`, (t) => {
     t.is(editDistance(a, b), distance);
     t.is(editDistance(b, a), distance);
   });
@@ -27,7 +27,7 @@ for (const [word, meant] of [
   ['x', null],
   ['colour', null],
 ] as const) {
-  test(`'${word}' is near ${meant}`, (t) => {
+  test(`nearest suggests ${meant} for the mistyped option '${word}'`, (t) => {
     t.is(nearest(word, options), meant);
   });
 }

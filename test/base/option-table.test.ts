@@ -1,4 +1,4 @@
-/** Options that are looked at: names that nobody knows, values of another kind. */
+/** Tests the validation of option objects: unknown names and values of the wrong type. */
 import test from 'ava';
 import {
   anything,
@@ -24,34 +24,34 @@ function fault(options: unknown): string | null {
   return table.validate(options as object);
 }
 
-test('options that fit', (t) => {
+test('validate accepts known options with values of the right type', (t) => {
   for (const options of [{}, { waitMs: 5 }, { waitMs: 5, renew: false, label: '' }, Object.create(null)])
     t.is(fault(options), null);
 });
 
-test('undefined counts as absent, whatever the name', (t) => {
+test('validate ignores an undefined value, even under an unknown name', (t) => {
   t.is(fault({ waitMs: undefined, wiatMs: undefined }), null);
 });
 
-test('an unknown name is told, with the one that was meant, or all there are', (t) => {
+test('the error for an unknown option suggests the nearest name, or lists all valid names', (t) => {
   t.is(fault({ wiatMs: 5 }), "lock: unknown option 'wiatMs'; did you mean waitMs?");
-  t.is(fault({ wait: 5 }), "lock: unknown option 'wait'; did you mean waitMs?", 'the unit was forgotten');
+  t.is(fault({ wait: 5 }), "lock: unknown option 'wait'; did you mean waitMs?", 'the name lacks its unit suffix');
   t.is(fault({ ttlMs: 5 }), "lock: unknown option 'ttlMs'; valid options: waitMs, renew, label");
   t.is(fault({ constructor: 5 }), "lock: unknown option 'constructor'; valid options: waitMs, renew, label");
 });
 
-test('what an object inherits is looked at, too', (t) => {
+test('validate also checks inherited properties', (t) => {
   t.is(fault(Object.create({ waitMs: 5 })), null);
   t.is(fault(Object.create({ wiatMs: 5 })), "lock: unknown option 'wiatMs'; did you mean waitMs?");
 });
 
-test('a value of another kind is told, with what it is', (t) => {
+test('the error for a value of the wrong type names the expected type and the actual value', (t) => {
   t.is(fault({ renew: 'no' }), "lock: renew must be true or false, got 'no'");
   t.is(fault({ waitMs: null }), 'lock: waitMs must be a number, got null');
   t.is(fault({ label: new Map() }), 'lock: label must be a string, got a Map');
 });
 
-test('what is no object of options', (t) => {
+test('validate rejects options that are not a plain object', (t) => {
   class Lock {}
   for (const [given, what] of [
     [null, 'null'],
@@ -74,13 +74,13 @@ for (const [name, kind, fitting, others] of [
   ['texts', texts, [[], ['a']], ['a', null, [5]]],
   ['signal', signal, [AbortSignal.timeout(1000)], [5, null, {}, new AbortController(), new EventTarget()]],
 ] as readonly [string, Kind, unknown[], unknown[]][]) {
-  test(`kind: ${name}`, (t) => {
+  test(`the option type '${name}' accepts only matching values`, (t) => {
     for (const value of fitting) t.true(kind.accepts(value), describeValue(value));
     for (const value of others) t.false(kind.accepts(value), describeValue(value));
   });
 }
 
-test('values as messages name them', (t) => {
+test('describeValue formats each type of value for error messages and truncates long strings', (t) => {
   t.is(describeValue('a'.repeat(64)), `'${'a'.repeat(64)}'`);
   t.is(describeValue('a'.repeat(65)), `'${'a'.repeat(64)}…'`);
   const values = ['a', 5n, 5, undefined, null, true, Symbol('s'), {}, Object.create(null), [1], new AbortController()];

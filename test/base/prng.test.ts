@@ -13,12 +13,12 @@ function chiSquared(counts: number[]): number {
   return counts.reduce((sum, count) => sum + (count - expected) ** 2 / expected, 0);
 }
 
-test('a seed decides the stream, for ever: a change here breaks every seed on record', (t) => {
+test('a seed produces a pinned sequence, because a change would invalidate all recorded seeds', (t) => {
   t.deepEqual(draws(new Prng(0), 4), [4_216_505_632, 947_923_937, 2_491_578_854, 3_964_400_089]);
   t.deepEqual(draws(new Prng(Number.MAX_SAFE_INTEGER), 4), [182_731_693, 1_903_088_272, 1_586_958_750, 1_240_279_877]);
 });
 
-test('the same seed repeats, another differs, in the high half too', (t) => {
+test('equal seeds give equal sequences, and different seeds different ones, even above 32 bits', (t) => {
   fc.assert(
     fc.property(fc.maxSafeNat(), fc.maxSafeNat(), (one, other) => {
       const first = draws(new Prng(one), 8);
@@ -29,11 +29,11 @@ test('the same seed repeats, another differs, in the high half too', (t) => {
   t.notDeepEqual(draws(new Prng(7), 8), draws(new Prng(7 + 2 ** 40), 8));
 });
 
-test('a seed that is no whole number of 53 bits is refused', (t) => {
+test('a seed that is not a non-negative safe integer is rejected', (t) => {
   for (const seed of [-1, 0.5, 2 ** 53, Number.NaN]) t.throws(() => new Prng(seed), { instanceOf: AssertionError });
 });
 
-test('u32: every bit is set half of the time, and every byte is as likely', (t) => {
+test('u32 sets every bit half of the time, and its low byte is uniformly distributed', (t) => {
   const prng = new Prng(1);
   const count = 100_000;
   const setBits = new Array<number>(32).fill(0);
@@ -42,13 +42,13 @@ test('u32: every bit is set half of the time, and every byte is as likely', (t) 
     for (let bit = 0; bit < 32; bit++) setBits[bit] = (setBits[bit] as number) + ((drawn >>> bit) & 1);
     bytes[drawn & 0xff] = (bytes[drawn & 0xff] as number) + 1;
   }
-  // Five standard deviations: √(count)/2 each.
+  // The tolerance is five standard deviations of √(count)/2 each.
   for (const set of setBits) t.true(Math.abs(set - count / 2) < 2.5 * Math.sqrt(count), String(set));
   // 255 degrees of freedom: mean 255, standard deviation 22.6.
   t.true(chiSquared(bytes) < 255 + 5 * 22.6, String(chiSquared(bytes)));
 });
 
-test('u32: neighbours are not correlated', (t) => {
+test('consecutive results of u32 are not correlated', (t) => {
   const prng = new Prng(2);
   const pairs = new Array<number>(256).fill(0);
   for (let i = 0; i < 100_000; i++) {
@@ -58,7 +58,7 @@ test('u32: neighbours are not correlated', (t) => {
   t.true(chiSquared(pairs) < 255 + 5 * 22.6, String(chiSquared(pairs)));
 });
 
-test('below: always in range', (t) => {
+test('below(n) always returns an integer from 0 to n - 1', (t) => {
   fc.assert(
     fc.property(fc.maxSafeNat(), fc.integer({ min: 1, max: 2 ** 32 }), (seed, n) => {
       const drawn = new Prng(seed).below(n);
@@ -68,7 +68,7 @@ test('below: always in range', (t) => {
   t.is(new Prng(3).below(1), 0);
 });
 
-test('below: no result is favoured, not even where a plain remainder is off by half', (t) => {
+test('below(n) has no modulo bias, even for an n close to 2^32', (t) => {
   const prng = new Prng(4);
   const n = 3 * 2 ** 30; // A remainder would give the lowest third twice as often.
   const thirds = [0, 0, 0];
@@ -79,12 +79,12 @@ test('below: no result is favoured, not even where a plain remainder is off by h
   t.true(chiSquared(thirds) < 20, thirds.join());
 });
 
-test('below: an empty range is a bug', (t) => {
+test('below(n) throws an AssertionError unless n is an integer from 1 to 2^32', (t) => {
   for (const n of [0, -1, 1.5, 2 ** 32 + 1, Number.NaN])
     t.throws(() => new Prng(5).below(n), { instanceOf: AssertionError });
 });
 
-test('float: from 0 to below 1, evenly, with its last bit in use', (t) => {
+test('float is uniform in [0, 1) and uses all 53 bits', (t) => {
   const prng = new Prng(6);
   const tenths = new Array<number>(10).fill(0);
   let odd = 0;
@@ -99,7 +99,7 @@ test('float: from 0 to below 1, evenly, with its last bit in use', (t) => {
   t.true(odd > 24_000 && odd < 26_000, String(odd));
 });
 
-test('fork: a stream per name, whatever was drawn before', (t) => {
+test('fork derives a sequence from the seed and the name, regardless of earlier draws', (t) => {
   const parent = new Prng(8);
   const before = draws(parent.fork('network'), 8);
   draws(parent, 1_000);
@@ -109,7 +109,7 @@ test('fork: a stream per name, whatever was drawn before', (t) => {
   t.notDeepEqual(draws(parent.fork('network').fork('network'), 8), before);
 });
 
-test('fork: the streams of one seed agree in no more places than chance has it', (t) => {
+test('forks of one generator have distinct seeds and uncorrelated output', (t) => {
   const parent = new Prng(10);
   const seeds = new Set(Array.from({ length: 10_000 }, (_, i) => parent.fork(`node-${i}`).seed));
   t.is(seeds.size, 10_000);

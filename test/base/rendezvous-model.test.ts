@@ -1,4 +1,4 @@
-/** What rendezvous hashing promises, for any nodes. */
+/** Tests the guarantees of rendezvous hashing for random sets of nodes. */
 import test from 'ava';
 import { Rendezvous } from '../../src/base/rendezvous.ts';
 import fc from '../helpers/fast-check.ts';
@@ -7,7 +7,7 @@ const PARTITIONS = 64;
 
 const nodes = fc.uniqueArray(fc.string({ minLength: 1, maxLength: 12 }), { minLength: 2, maxLength: 8 });
 
-/** By partition: ids in the order in which they want it. */
+/** Returns, for each partition, the node IDs ordered by descending score. */
 function orders(all: readonly string[]): string[][] {
   const scored = all.map((id) => ({ id, scores: new Rendezvous(id) }));
   return Array.from({ length: PARTITIONS }, (_, partition) =>
@@ -15,7 +15,7 @@ function orders(all: readonly string[]): string[][] {
   );
 }
 
-test('whoever knows the same nodes comes to the same order, in whatever order they are named', (t) => {
+test('the ranking of nodes for a partition does not depend on the order in which they are listed', (t) => {
   const run = fc.property(nodes, fc.integer(), (all, turn) => {
     const at = Math.abs(turn) % all.length;
     t.deepEqual(orders([...all.slice(at), ...all.slice(0, at)].reverse()), orders(all));
@@ -23,7 +23,7 @@ test('whoever knows the same nodes comes to the same order, in whatever order th
   fc.assert(run, { numRuns: 30 });
 });
 
-test('a node that leaves changes nothing about the order of the others', (t) => {
+test('removing a node does not change the ranking of the other nodes', (t) => {
   const run = fc.property(nodes, fc.nat(), (all, which) => {
     const left = all.filter((_, index) => index !== which % all.length);
     const gone = all[which % all.length];
@@ -35,7 +35,7 @@ test('a node that leaves changes nothing about the order of the others', (t) => 
   fc.assert(run, { numRuns: 30 });
 });
 
-test('scores are more than 0', (t) => {
+test('rendezvous scores are always positive', (t) => {
   const run = fc.property(nodes, fc.nat(16_383), (all, partition) => {
     for (const id of all) t.true(new Rendezvous(id).score(partition) > 0);
   });

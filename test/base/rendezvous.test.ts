@@ -24,7 +24,7 @@ function nodesOf(count: number): Rendezvous[] {
   return Array.from({ length: count }, (_, i) => new Rendezvous(`127.0.0.${i + 1}:6234`));
 }
 
-test('scores are fixed: a change here would move every partition', (t) => {
+test('rendezvous scores have pinned values, because a change would move every partition', (t) => {
   const node = new Rendezvous('127.0.0.1:6234');
   t.deepEqual(
     [node.score(0), node.score(1), node.score(16_383)],
@@ -39,19 +39,19 @@ for (const nodes of [2, 3, 5, 20]) {
   });
 }
 
-test('the second choice of one node’s partitions is spread over all the others', (t) => {
+test('the partitions of a removed node spread evenly over the other nodes, and no others move', (t) => {
   const nodes = nodesOf(5);
   const before = winners(nodes);
   const after = winners(nodes.slice(0, 4));
   const inherited = [0, 0, 0, 0];
   for (const [partition, node] of after.entries()) {
     if (before[partition] === 4) inherited[node] = (inherited[node] as number) + 1;
-    else t.is(node, before[partition] as number, 'a partition that was not kept there moved');
+    else t.is(node, before[partition] as number, 'a partition of a remaining node moved');
   }
   for (const count of inherited) t.true(Math.abs(count - PARTITIONS / 20) <= tolerance(1 / 20), inherited.join());
 });
 
-test('ids that differ in one character, or in their order, share no pattern', (t) => {
+test('two nodes with similar IDs each win about half of the partitions', (t) => {
   for (const [one, other] of [
     ['node-1', 'node-2'],
     ['ab', 'ba'],

@@ -1,4 +1,4 @@
-/** One secret, whichever editor has written its file and however a program has read it. */
+/** Tests that a secret is accepted regardless of the encoding and line ending of its file, and of how it is read. */
 import test from 'ava';
 import { normalizeSecret, secretVariants } from '../../src/base/secret.ts';
 
@@ -9,7 +9,7 @@ interface Reading {
   readonly bytes: Buffer;
 }
 
-/** What nodes, commands and programs are given that read a file with `secret`, as bytes or as text. */
+/** Returns the bytes that a program gets from a file containing `secret`, for each encoding and line ending. */
 function readings(secret: string): Reading[] {
   return ['', '\n', '\r\n'].flatMap((end) => {
     const text = `${secret}${end}`;
@@ -28,7 +28,7 @@ function spells(own: Uint8Array, other: Uint8Array): boolean {
 }
 
 for (const own of readings(SECRET)) {
-  test(`${own.name}: every other reading of the file is let in`, (t) => {
+  test(`a secret file in ${own.name} matches the same secret in every other encoding`, (t) => {
     t.is(Buffer.from(normalizeSecret(own.bytes)).toString(), SECRET);
     for (const other of readings(SECRET)) t.true(spells(own.bytes, other.bytes), other.name);
     t.false(spells(own.bytes, Buffer.from('correct horse')));
@@ -36,11 +36,11 @@ for (const own of readings(SECRET)) {
   });
 }
 
-test('the secret as it was given comes first', (t) => {
+test('secretVariants yields the unmodified secret first', (t) => {
   for (const { bytes } of readings(SECRET)) t.is(secretVariants(bytes).next().value, bytes);
 });
 
-test('characters beyond ASCII, blanks and lines within it belong to it', (t) => {
+test('non-ASCII characters, spaces and inner line breaks are part of the secret', (t) => {
   for (const secret of ['zwölf Boxkämpfer 🥊', ' two\n lines ']) {
     const [utf8, , utf16] = readings(secret) as [Reading, Reading, Reading];
     t.true(spells(utf8.bytes, utf16.bytes));
@@ -49,13 +49,13 @@ test('characters beyond ASCII, blanks and lines within it belong to it', (t) => 
   }
 });
 
-test('a secret of any bytes keeps them, with and without a line end behind', (t) => {
+test('a binary secret is left unchanged, and matches with or without a trailing newline', (t) => {
   const drawn = Buffer.from(Array.from({ length: 32 }, (_, at) => 255 - 7 * at));
   t.deepEqual(Buffer.from(normalizeSecret(drawn)), drawn);
   t.true(spells(drawn, Buffer.concat([drawn, Buffer.from('\n')])));
 });
 
-test('a file is one secret whatever it holds, also read whole: with empty lines, or in UTF-16 with high bytes first', (t) => {
+test('a secret file with blank lines or in UTF-16BE matches with or without its last newline', (t) => {
   for (const file of [Buffer.from(`${SECRET}\n\n`), Buffer.from(`\ufeff${SECRET}\n`, 'utf16le').swap16()]) {
     const option = file.subarray(0, -1);
     t.true(spells(option, file));
@@ -63,7 +63,7 @@ test('a file is one secret whatever it holds, also read whole: with empty lines,
   }
 });
 
-test('no spelling is easier to guess than the secret', (t) => {
+test('no variant of a secret contains replacement characters, which would make it easier to guess', (t) => {
   for (const secret of [Buffer.from('пароль из слов'), Buffer.alloc(20, 0xe0)]) {
     for (const one of secretVariants(secret)) t.false(Buffer.from(one).toString('latin1').includes('\xef\xbf\xbd'));
   }

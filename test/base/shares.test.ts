@@ -1,4 +1,4 @@
-/** The rule by which users share a limit. */
+/** Tests the rule by which users share a limit. */
 import test from 'ava';
 import { admitsAnother, NO_USER, Shares } from '../../src/base/shares.ts';
 
@@ -8,7 +8,7 @@ function takeAll(shares: Shares, user: number, limit: number): number {
   return taken;
 }
 
-test('each user can take seven eighths of what the previous users have left', (t) => {
+test('each user can take seven eighths of the shared limit that the previous users have left', (t) => {
   const shares = new Shares();
   t.deepEqual(
     [1, 2, 3, 4, 5].map((user) => takeAll(shares, user, 512)),

@@ -4,7 +4,7 @@ import { ManualTurn } from '../helpers/manual-turn.ts';
 
 const nothing = (): void => undefined;
 
-test('what is marked is flushed once, at the end of the turn', (t) => {
+test('a marked item is flushed once, at the end of the event loop turn', (t) => {
   const manual = new ManualTurn();
   let flushes = 0;
   manual.turn.mark({ flush: () => (flushes += 1) });
@@ -14,7 +14,7 @@ test('what is marked is flushed once, at the end of the turn', (t) => {
   t.false(manual.isAwaited);
 });
 
-test('flushes follow the order of the marks', (t) => {
+test('items are flushed in the order in which they were marked', (t) => {
   const manual = new ManualTurn();
   const order: string[] = [];
   for (const name of ['a', 'b', 'c']) manual.turn.mark({ flush: () => order.push(name) });
@@ -22,7 +22,7 @@ test('flushes follow the order of the marks', (t) => {
   t.deepEqual(order, ['a', 'b', 'c']);
 });
 
-test('a turn is scheduled once, however much is marked', (t) => {
+test('the end of a turn is scheduled only once, however many items are marked', (t) => {
   let scheduled = 0;
   const turn = new Turn(() => (scheduled += 1));
   turn.mark({ flush: nothing });
@@ -34,7 +34,7 @@ test('a turn is scheduled once, however much is marked', (t) => {
   t.is(scheduled, 2);
 });
 
-test('hooks run before the flushes, and what they mark is flushed in the same turn', (t) => {
+test('end-of-turn hooks run before the flushes, and items that they mark are flushed in the same turn', (t) => {
   const manual = new ManualTurn();
   const order: string[] = [];
   let closed = false;
@@ -45,11 +45,11 @@ test('hooks run before the flushes, and what they mark is flushed in the same tu
   });
   manual.turn.mark({ flush: () => order.push('reply') });
   manual.end();
-  // The hook is asked again after every round of flushes.
+  // The hook runs again after every round of flushes.
   t.deepEqual(order, ['hook', 'reply', 'batch', 'hook']);
 });
 
-test('wake alone runs the hooks', (t) => {
+test('wake runs the end-of-turn hooks even if nothing is marked', (t) => {
   const manual = new ManualTurn();
   let runs = 0;
   manual.turn.onEnd(() => (runs += 1));
@@ -58,7 +58,7 @@ test('wake alone runs the hooks', (t) => {
   t.is(runs, 1);
 });
 
-test('a removed hook runs no more', (t) => {
+test('a removed end-of-turn hook no longer runs', (t) => {
   const manual = new ManualTurn();
   let runs = 0;
   const hook = (): void => {
@@ -72,7 +72,7 @@ test('a removed hook runs no more', (t) => {
   t.is(runs, 0);
 });
 
-test('what a flush marks is flushed in the same turn', (t) => {
+test('an item that is marked during a flush is flushed in the same turn', (t) => {
   const manual = new ManualTurn();
   const order: string[] = [];
   const answer = { flush: () => order.push('answer') };
@@ -87,7 +87,7 @@ test('what a flush marks is flushed in the same turn', (t) => {
   t.false(manual.isAwaited);
 });
 
-test('two that mark each other for ever do not hold up the loop: the rest comes in the next turn', (t) => {
+test('an item that marks itself on every flush is deferred to the next turn instead of blocking', (t) => {
   const manual = new ManualTurn();
   let flushes = 0;
   const endless = {
@@ -105,7 +105,7 @@ test('two that mark each other for ever do not hold up the loop: the rest comes 
   t.true(flushes > before);
 });
 
-test('a busy turn lingers once, so that what comes right behind leaves with it', (t) => {
+test('a busy turn delays its flush once, to batch it with the work that follows', (t) => {
   const scheduled: (() => void)[] = [];
   const turn = new Turn((run) => scheduled.push(run), { busyAt: 3 });
   let flushes = 0;
@@ -113,18 +113,18 @@ test('a busy turn lingers once, so that what comes right behind leaves with it',
   turn.mark(flushable);
   turn.work = 3;
   scheduled.shift()?.();
-  t.is(flushes, 0, 'it waits for what is ready next');
+  t.is(flushes, 0, 'the turn waits for more work');
   turn.work += 100;
   scheduled.shift()?.();
-  t.is(flushes, 1, 'and no longer');
+  t.is(flushes, 1, 'the turn waits only once');
   t.is(turn.work, 0);
   turn.mark(flushable);
   turn.work = 3;
   scheduled.shift()?.();
-  t.is(flushes, 1, 'the next turn may linger again');
+  t.is(flushes, 1, 'the next turn may wait again');
 });
 
-test('a turn with less work ends at once', (t) => {
+test('a turn with less work than the busy threshold flushes immediately', (t) => {
   const scheduled: (() => void)[] = [];
   const turn = new Turn((run) => scheduled.push(run), { busyAt: 3 });
   let flushes = 0;
@@ -135,7 +135,7 @@ test('a turn with less work ends at once', (t) => {
   t.is(scheduled.length, 0);
 });
 
-test('a quiet turn ends soon; a busy one, or one that is held, waits for what else is ready', (t) => {
+test('a quiet turn flushes at the first opportunity, but a busy or held turn waits for more work', (t) => {
   const soon: (() => void)[] = [];
   const later: (() => void)[] = [];
   const turn = new Turn((run) => later.push(run), { soon: (run) => soon.push(run), busyAt: 3, lingers: 2 });
@@ -154,12 +154,12 @@ test('a quiet turn ends soon; a busy one, or one that is held, waits for what el
   turn.work = 3;
   soon.shift()?.();
   later.shift()?.();
-  t.is(flushes, 2, 'busy: it lingers twice');
+  t.is(flushes, 2, 'a busy turn waits twice');
   later.shift()?.();
   t.is(flushes, 3);
 });
 
-test('turns are rarely held while no work joins them, and held again once some does', (t) => {
+test('hold is mostly ignored while waiting yields no extra work, and applies again once it does', (t) => {
   const soon: (() => void)[] = [];
   const later: (() => void)[] = [];
   const turn = new Turn((run) => later.push(run), { soon: (run) => soon.push(run) });
@@ -182,7 +182,7 @@ test('turns are rarely held while no work joins them, and held again once some d
   t.is(flushes, FUTILE_HOLDS_MAX + 5 * HOLD_RETRY_PERIOD + 100);
 });
 
-test('a busy turn that is hurried flushes without lingering', (t) => {
+test('hurry makes a busy turn flush without waiting for more work', (t) => {
   const scheduled: (() => void)[] = [];
   const turn = new Turn((run) => scheduled.push(run), { busyAt: 3, lingers: 2 });
   let flushes = 0;

@@ -7,23 +7,23 @@ const isWeak = (text: string): boolean => isWeakSecret(new TextEncoder().encode(
 for (const [why, text] of [
   ['short', 'Tr0ub4dor&3'],
   ['short, in UTF-16', Buffer.from('\ufeffTr0ub4dor&3\r\n', 'utf16le').toString()],
-  ['of few characters', 'xyxxyyxyxyyyxxxyxyxyyx'],
-  ['a pattern', 'k7k7k7k7k7k7k7k7k7k7k7k7'],
-  ['counted up', '12345678901234567890'],
+  ['few distinct characters', 'xyxxyyxyxyyyxxxyxyxyyx'],
+  ['a repeated pattern', 'k7k7k7k7k7k7k7k7k7k7k7k7'],
+  ['ascending digits', '12345678901234567890'],
   ['the alphabet', 'abcdefghijklmnopqrstuvwxyz'],
-  ['words that everybody tries', 'KeyvalSecretPassword'],
-  ['what stands in examples', 'change-me-change-me'],
+  ['common words', 'KeyvalSecretPassword'],
+  ['a placeholder from examples', 'change-me-change-me'],
 ] as const) {
-  test(`weak: ${why}`, (t) => {
+  test(`a secret is reported as weak: ${why}`, (t) => {
     t.true(isWeak(text));
   });
 }
 
-test('several words that do not belong together are good enough', (t) => {
+test('a passphrase of several unrelated words is not reported as weak', (t) => {
   t.false(isWeak('correct horse battery staple'));
 });
 
-test('what was drawn by chance is not called weak', (t) => {
+test('a random secret is not reported as weak in binary, base64 or hex form', (t) => {
   const bytes = fc.uint8Array({ minLength: 24, maxLength: 24, max: 255 }).filter((drawn) => new Set(drawn).size > 16);
   fc.assert(
     fc.property(bytes, (drawn) => {

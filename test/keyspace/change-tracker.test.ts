@@ -1,4 +1,4 @@
-/** Notes, and the batches that are made of them, against a map. */
+/** Tests the change tracker, and the batches that are built from it, against a Map. */
 import test from 'ava';
 import { Arena } from '../../src/base/arena.ts';
 import { RowReader } from '../../src/durable/stored-rows.ts';
@@ -23,7 +23,7 @@ const nameOf = (key: number) => Buffer.from(`k\0${key}`.padEnd(key % 7 === 0 ? 3
 class Subject {
   readonly table = new KeyTable(new Arena());
   notes = new ChangeTracker(0, true);
-  /** By key: length, operation and deadline. */
+  /** Maps each key to its value length, operation number and deadline. */
   readonly model = new Map<string, number[]>();
 
   constructor() {
@@ -65,7 +65,7 @@ class Subject {
   }
 }
 
-test('S1, S3: a difference brings a copy to the state at which it began, whatever changes while it is read', (t) => {
+test('S1, S3: an incremental batch updates a copy to the state at its start, despite concurrent writes', (t) => {
   const rounds = fc.array(fc.tuple(changes, changes, fc.boolean()), { minLength: 2, maxLength: 4 });
   const property = fc.property(rounds, (all) => {
     const subject = new Subject();
@@ -106,7 +106,7 @@ test('S1, S3: a difference brings a copy to the state at which it began, whateve
   t.notThrows(() => fc.assert(property, { seed: 18, numRuns: 100 }));
 });
 
-test('S4: a key has one note however often it is written; without notes every key counts as changed', (t) => {
+test('S4: the tracker has one record per changed key, and reports all keys as changed once it is reset', (t) => {
   const subject = new Subject();
   subject.apply([{ kind: 'put', key: 1, bytes: 1 }, ...new Array(1000).fill({ kind: 'put', key: 2, bytes: 1 })]);
   t.is(subject.notes.slotsAfter(0).length, 2);
@@ -122,7 +122,7 @@ test('S4: a key has one note however often it is written; without notes every ke
   );
 });
 
-test('S11: which keys have changed is known after thousands of removals, also without their names', (t) => {
+test('S11: the tracker identifies changed keys after thousands of removals, even without their names', (t) => {
   const subject = new Subject();
   const keys = Array.from({ length: 3000 }, (_, key) => key);
   const apply = (kind: Change['kind'], some: readonly number[]): void =>
@@ -178,7 +178,7 @@ function putAndRemove({ notes, table }: Subject, name: string, lifetime = 0): vo
   table.remove(table.put(key, 0, key.length, key, 0, 0, 1, notes.position, lifetime));
 }
 
-test('S11: with few changes, a range counts as changed exactly if one of its keys has changed', (t) => {
+test('S11: with few changes, a key range is reported as changed exactly if one of its keys has changed', (t) => {
   const small = changes.map((all) => all.map((change) => ({ ...change, bytes: 1 })));
   const rounds = fc.array(fc.tuple(small, fc.constantFrom('nothing', 'drop names', 'restart')), { maxLength: 4 });
   const property = fc.property(small, rounds, (stored, all) => {
@@ -199,7 +199,7 @@ test('S11: with few changes, a range counts as changed exactly if one of its key
   t.notThrows(() => fc.assert(property, { numRuns: 100 }));
 });
 
-test('S11: after many removals, bounded memory still separates their ranges from unchanged ones', (t) => {
+test('S11: after 20,000 removals, a summary below 64 KiB still tells changed prefixes from unchanged', (t) => {
   const subject = new Subject();
   const names = Array.from({ length: 20_000 }, (_, index) => `app/${index % 2 ? 'rate' : 'session'}/${index * 7919}`);
   for (const name of names) putAndRemove(subject, name);
@@ -216,7 +216,7 @@ test('S11: after many removals, bounded memory still separates their ranges from
   t.false(isPrefixChanged(subject, subject.notes.lastChange, ''));
 });
 
-test('C21: an ephemeral key is no change, even in the slot of a key whose removal is not stored', (t) => {
+test('C21: the tracker ignores an ephemeral key, even if it reuses the slot of a removed key', (t) => {
   const subject = new Subject();
   putAndRemove(subject, 'data/a');
   const key = Buffer.from('service/a');

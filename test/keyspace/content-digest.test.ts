@@ -24,13 +24,13 @@ function digestOf(entries: Entry[]): bigint {
 
 const BASE: Entry = ['key', 'value', 1, 2, 3000];
 
-test('an empty table has digest 0, another has not', (t) => {
+test('the digest is 0 for an empty table and a non-zero 64-bit number for a table with an entry', (t) => {
   t.is(digestOf([]), 0n);
   t.not(digestOf([BASE]), 0n);
   t.true(digestOf([BASE]) < 2n ** 64n);
 });
 
-test('every part of an entry counts', (t) => {
+test('the digest depends on the key, value, epoch, operation and deadline of an entry', (t) => {
   const changed: Entry[] = [
     ['kez', 'value', 1, 2, 3000],
     ['key', 'valuf', 1, 2, 3000],
@@ -45,14 +45,14 @@ test('every part of an entry counts', (t) => {
   t.is(new Set([BASE, ...changed].map((entry) => digestOf([entry]))).size, changed.length + 1);
 });
 
-test('both halves differ when one entry differs', (t) => {
+test('changing one entry changes both 32-bit halves of the digest', (t) => {
   const one = digestOf([BASE]);
   const other = digestOf([['key', 'value', 1, 3, 3000]]);
   t.not(one >> 32n, other >> 32n);
   t.not(one & 0xffff_ffffn, other & 0xffff_ffffn);
 });
 
-test('the order and what was there before do not count', (t) => {
+test('the digest does not depend on insertion order or on overwritten and removed entries', (t) => {
   const entry = fc.tuple(
     fc.string({ minLength: 1, maxLength: 4 }),
     fc.string(),
@@ -75,7 +75,7 @@ test('the order and what was there before do not count', (t) => {
   );
 });
 
-test('a large value counts with all its bytes', (t) => {
+test('the digest changes with the last byte of a large value', (t) => {
   const value = 'x'.repeat(40_000);
   t.is(digestOf([['key', value, 1, 1, 0]]), digestOf([['key', value, 1, 1, 0]]));
   t.not(digestOf([['key', value, 1, 1, 0]]), digestOf([['key', `${value.slice(1)}y`, 1, 1, 0]]));

@@ -9,10 +9,10 @@ import {
   writeEntryHeader,
 } from '../../src/keyspace/entry.ts';
 
-/** What key-index.ts puts before a key. */
+/** The size of the length prefix that key-index.ts writes before a key. */
 const KEY_LENGTH_BYTES = 2;
 
-test('a header reads back, largest numbers included', (t) => {
+test('an entry header reads back as written, including the largest field values', (t) => {
   const bytes = new Uint8Array(20);
   writeEntryHeader(bytes, 5, 2 ** 32 - 1, 2 ** 31, 64 * 1024 * 1024);
   t.is(readEpoch(bytes, 5), 2 ** 32 - 1);
@@ -21,13 +21,13 @@ test('a header reads back, largest numbers included', (t) => {
   t.deepEqual([...bytes.subarray(0, 5), ...bytes.subarray(5 + ENTRY_HEADER_BYTES)], [0, 0, 0, 0, 0, 0, 0, 0]);
 });
 
-test('key, header and value fill a block to the last byte', (t) => {
+test('valueFitsBlock allows the key, header and value to fill a block exactly', (t) => {
   const room = BLOCK_BYTES_MAX - KEY_LENGTH_BYTES - ENTRY_HEADER_BYTES;
   t.true(valueFitsBlock(16, room - 16));
   t.false(valueFitsBlock(16, room - 15));
 });
 
-test('a key over 16 KiB lies outside the block and takes nothing from the value', (t) => {
+test('a key over 16 KiB is stored outside the block and leaves all of its space to the value', (t) => {
   const room = BLOCK_BYTES_MAX - KEY_LENGTH_BYTES - ENTRY_HEADER_BYTES;
   t.true(valueFitsBlock(16_384, room - 16_384));
   t.false(valueFitsBlock(16_384, room - 16_383));

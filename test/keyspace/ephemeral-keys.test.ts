@@ -34,7 +34,7 @@ function persistentOf(model: Map<number, number>): Map<number, number> {
   return new Map([...model].filter(([, lifetime]) => lifetime !== EPHEMERAL));
 }
 
-test('a key is ephemeral exactly if its last put was, and then has no deadline', (t) => {
+test('a key is ephemeral exactly if its last put was ephemeral, and then it has no deadline', (t) => {
   const property = fc.property(changes, (all) => {
     const { table, model } = new Subject().apply(all);
     for (const [name, lifetime] of model) {
@@ -54,7 +54,7 @@ test('a key is ephemeral exactly if its last put was, and then has no deadline',
   fc.assert(property);
 });
 
-test('a snapshot shows or omits the keys that were ephemeral when it was taken, whatever changes later', (t) => {
+test('a snapshot includes or omits ephemeral keys as of its creation, regardless of later changes', (t) => {
   const property = fc.property(changes, changes, fc.boolean(), (before, after, omits) => {
     const subject = new Subject().apply(before);
     const expected = omits ? persistentOf(subject.model) : new Map(subject.model);

@@ -9,7 +9,7 @@ function dueSlots(expiration: Expiration, nowMs: number, room = CAPACITY): numbe
   return [...slots.subarray(0, expiration.dueSlots(nowMs, slots))];
 }
 
-test('a deadline is due at its own time, not a millisecond before', (t) => {
+test('a key is due to expire exactly at its deadline, not a millisecond earlier', (t) => {
   const expiration = new Expiration();
   expiration.set(3, 1000, CAPACITY);
   t.is(expiration.dueSlot(999), -1);
@@ -17,7 +17,7 @@ test('a deadline is due at its own time, not a millisecond before', (t) => {
   t.is(expiration.dueSlot(2000), 3);
 });
 
-test('R23: asking what is due removes nothing', (t) => {
+test('R23: querying the expired slots does not remove them', (t) => {
   const expiration = new Expiration();
   expiration.set(3, 1000, CAPACITY);
   expiration.set(4, 1001, CAPACITY);
@@ -30,7 +30,7 @@ test('R23: asking what is due removes nothing', (t) => {
   t.is(expiration.size, 1);
 });
 
-test('without deadlines nothing is due, ever, and no column is held', (t) => {
+test('without deadlines, nothing expires and no memory is allocated', (t) => {
   const expiration = new Expiration();
   expiration.set(5, 0, CAPACITY);
   t.is(expiration.dueSlot(Number.MAX_SAFE_INTEGER), -1);
@@ -39,7 +39,7 @@ test('without deadlines nothing is due, ever, and no column is held', (t) => {
   t.is(expiration.bytes, 0);
 });
 
-test('a deadline that moved or was taken away is forgotten', (t) => {
+test('the old deadline no longer applies after it is changed or removed', (t) => {
   const expiration = new Expiration();
   expiration.set(1, 100, CAPACITY);
   expiration.set(2, 200, CAPACITY);
@@ -52,7 +52,7 @@ test('a deadline that moved or was taken away is forgotten', (t) => {
   t.is(expiration.dueSlot(50), 1);
 });
 
-test('a deadline that went and came back is due once', (t) => {
+test('a slot whose deadline was changed and changed back is reported as due only once', (t) => {
   const expiration = new Expiration();
   expiration.set(1, 100, CAPACITY);
   expiration.set(1, 200, CAPACITY);
@@ -63,7 +63,7 @@ test('a deadline that went and came back is due once', (t) => {
   t.deepEqual(dueSlots(expiration, 500), [2]);
 });
 
-test('dueSlots gives the earliest ones when there is not room for all', (t) => {
+test('dueSlots returns the earliest deadlines if the output array is too small for all', (t) => {
   const expiration = new Expiration();
   for (let slot = 0; slot < 10; slot++) expiration.set(slot, 1000 - slot, CAPACITY);
   t.deepEqual(dueSlots(expiration, 995, 3), [9, 8, 7]);
@@ -71,7 +71,7 @@ test('dueSlots gives the earliest ones when there is not room for all', (t) => {
   t.deepEqual(dueSlots(expiration, 5000, 0), []);
 });
 
-test('stale pairs stay bounded however often deadlines move', (t) => {
+test('memory use stays bounded however often deadlines change', (t) => {
   const expiration = new Expiration();
   const live = 40;
   let largest = 0;
@@ -84,7 +84,7 @@ test('stale pairs stay bounded however often deadlines move', (t) => {
   t.is(expiration.earliestDeadlineMs(), 20_000 - live + 1);
 });
 
-test('clear forgets all', (t) => {
+test('clear removes all deadlines and frees their memory', (t) => {
   const expiration = new Expiration();
   expiration.set(1, 100, CAPACITY);
   expiration.clear();
@@ -93,7 +93,7 @@ test('clear forgets all', (t) => {
   t.is(expiration.bytes, 0);
 });
 
-test('it agrees with a Map through any changes', (t) => {
+test('Expiration agrees with a Map after random deadline changes', (t) => {
   const change = fc.record({
     slot: fc.integer({ min: 0, max: 20 }),
     deadlineMs: fc.integer({ min: 0, max: 50 }),

@@ -132,7 +132,7 @@ function filledWith(keys: readonly string[]): Subject {
   return subject;
 }
 
-test('ascending insertion fills the leaves', (t) => {
+test('inserting keys in ascending order packs the leaves to under 8.7 bytes per key', (t) => {
   t.true(filledWith(NUMBERED).bytesPerKey < 8.7);
 });
 

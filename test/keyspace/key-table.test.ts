@@ -49,7 +49,7 @@ function entryOf(table: KeyTable, slot: number): Entry {
   };
 }
 
-/** Few different keys, so that commands meet; NULs, beginnings of each other, and the longest. */
+/** Generates so few distinct keys that they repeat. They include NUL bytes, shared prefixes and the maximum length. */
 const anyKey = fc.oneof(
   { weight: 8, arbitrary: fc.uint8Array({ minLength: 1, maxLength: 3, max: 2 }) },
   {
@@ -57,7 +57,7 @@ const anyKey = fc.oneof(
     arbitrary: fc.constantFrom(16_384, 16_385, KEY_BYTES_MAX).map((length) => new Uint8Array(length).fill(7)),
   },
 );
-/** Empty, small, and lengths on both sides of where a value leaves the block of keys of these lengths. */
+/** Generates empty and small lengths, and lengths around the limits above which a value is stored outside its block. */
 const anyLength = fc.oneof(
   { weight: 6, arbitrary: fc.integer({ min: 0, max: 300 }) },
   { weight: 1, arbitrary: fc.integer({ min: 32_768 - 30, max: 32_768 }) },
@@ -117,7 +117,7 @@ function checkWhole(model: Model): void {
     throw new Error('wrong earliest');
 }
 
-test('it agrees with a Map through thousands of puts, removals and expiries', (t) => {
+test('KeyTable agrees with a Map after thousands of random puts, removals and expirations', (t) => {
   fc.assert(
     fc.property(fc.array(command, { minLength: 100, maxLength: 300, size: 'max' }), (commands) => {
       const model = new Model();
@@ -149,7 +149,7 @@ test('it agrees with a Map through thousands of puts, removals and expiries', (t
   );
 });
 
-test('keys and values may be any bytes, at any offset', (t) => {
+test('keys and values can contain any bytes and be passed at any buffer offset', (t) => {
   const table = new KeyTable(new Arena());
   const bytes = Uint8Array.of(0, 0, 0, 255, 0, 13, 10, 0);
   const one = table.put(bytes, 0, 1, bytes, 2, 6, 1, 1, 0);
@@ -161,7 +161,7 @@ test('keys and values may be any bytes, at any offset', (t) => {
   t.is(table.find(bytes, 2, 4), -1);
 });
 
-test('a value is read in place', (t) => {
+test('valueChunk and valueOffset expose a stored value without copying it', (t) => {
   const table = new KeyTable(new Arena());
   for (const length of [0, 5, 40_000]) {
     const slot = put(table, {
@@ -180,7 +180,7 @@ test('a value is read in place', (t) => {
   }
 });
 
-test('a large value is kept by reference and stays whole when it is replaced or removed', (t) => {
+test('a large value is stored by reference, and its buffer stays intact when it is replaced', (t) => {
   const table = new KeyTable(new Arena());
   const key = bytesOf('k');
   const first = new Uint8Array(40_000).fill(1);
@@ -194,7 +194,7 @@ test('a large value is kept by reference and stays whole when it is replaced or 
   t.true(second.every((byte) => byte === 2));
 });
 
-test('a large value that was replaced no longer counts', (t) => {
+test('the memory of a replaced large value is no longer counted', (t) => {
   const table = new KeyTable(new Arena());
   const putBytes = (length: number) =>
     put(table, { key: bytesOf('k'), value: new Uint8Array(length), epoch: 1, operation: 1, deadlineMs: 0 });
@@ -208,7 +208,7 @@ test('a large value that was replaced no longer counts', (t) => {
   t.is(table.bytes, small);
 });
 
-test('put copies a large value, so that the caller keeps its own', (t) => {
+test('put copies a large value, so the caller can modify its buffer afterwards', (t) => {
   const table = new KeyTable(new Arena());
   const value = new Uint8Array(40_000).fill(1);
   const slot = put(table, { key: bytesOf('k'), value, epoch: 1, operation: 1, deadlineMs: 0 });
@@ -216,7 +216,7 @@ test('put copies a large value, so that the caller keeps its own', (t) => {
   t.true(readValue(table, slot).every((byte) => byte === 1));
 });
 
-test('a value lies in the block exactly when it fits', (t) => {
+test('a value is stored inline in its block exactly if valueFitsBlock is true', (t) => {
   const table = new KeyTable(new Arena());
   for (const keyLength of [1, 16_384, 16_385, KEY_BYTES_MAX]) {
     const key = new Uint8Array(keyLength);
@@ -227,14 +227,14 @@ test('a value lies in the block exactly when it fits', (t) => {
   }
 });
 
-test('keys are compared with a prefix', (t) => {
+test('keyStartsWith tells whether a stored key has a given prefix', (t) => {
   const table = new KeyTable(new Arena());
   const slot = putText(table, 'user:1', '');
   t.true(table.keyStartsWith(slot, bytesOf('user'), 0, 4));
   t.false(table.keyStartsWith(slot, bytesOf('uses'), 0, 4));
 });
 
-test('R23: a due key stays until it is removed, and a new deadline saves it', (t) => {
+test('R23: an expired key stays in the table until it is removed, and a put can extend its deadline', (t) => {
   const table = new KeyTable(new Arena());
   const slot = putText(table, 'k', 'v', 1000);
   const later = putText(table, 'l', 'v', 1001);
@@ -248,7 +248,7 @@ test('R23: a due key stays until it is removed, and a new deadline saves it', (t
   t.deepEqual([...slots], [later, slot, 0, 0]);
 });
 
-test('a put without a deadline takes the old one away', (t) => {
+test('a put without a deadline clears the previous deadline', (t) => {
   const table = new KeyTable(new Arena());
   const slot = putText(table, 'k', 'v', 1000);
   putText(table, 'k', 'v');
@@ -256,7 +256,7 @@ test('a put without a deadline takes the old one away', (t) => {
   t.is(table.dueSlot(5000), -1);
 });
 
-test('the deadline of a removed key does not fall on the next key of its slot', (t) => {
+test('a key that reuses the slot of a removed key does not inherit its deadline', (t) => {
   const table = new KeyTable(new Arena());
   const slot = putText(table, 'k', 'v', 1000);
   table.remove(slot);
@@ -265,12 +265,12 @@ test('the deadline of a removed key does not fall on the next key of its slot', 
   t.is(table.earliestDeadlineMs(), Number.POSITIVE_INFINITY);
 });
 
-test('bytes grow by less than was announced and fall back to the columns', (t) => {
+test('the memory of the table grows by at most bytesNeeded per key and shrinks after removals', (t) => {
   const size = fc.record({ length: anyLength, count: fc.integer({ min: 1, max: 40 }), deadlines: fc.boolean() });
   fc.assert(
     fc.property(size, ({ length, count, deadlines }) => {
       const table = new KeyTable(new Arena());
-      let allowed = table.bytes + bytesNeeded(1, 0) + 512; // The first columns and the first leaf of the index.
+      let allowed = table.bytes + bytesNeeded(1, 0) + 512; // This allows for the initial arrays and the first leaf of the index.
       for (let number = 0; number < count; number++) {
         const key = bytesOf(`key ${number}`);
         put(table, {
@@ -291,7 +291,7 @@ test('bytes grow by less than was announced and fall back to the columns', (t) =
   t.pass();
 });
 
-test('a long key counts', (t) => {
+test('a key of 65,535 bytes is included in the memory accounting', (t) => {
   const table = new KeyTable(new Arena());
   putText(table, 'allocates the first leaf of the index', '');
   const before = table.bytes;
@@ -300,7 +300,7 @@ test('a long key counts', (t) => {
   t.true(bytesNeeded(KEY_BYTES_MAX, 1) >= table.bytes - before);
 });
 
-test('clear gives everything back', (t) => {
+test('clear removes all keys and deadlines and frees their memory', (t) => {
   const arena = new Arena();
   const table = new KeyTable(arena);
   const empty = table.bytes;

@@ -9,7 +9,7 @@ import fc from '../helpers/fast-check.ts';
 
 const anyRoom = (): boolean => true;
 
-/** Collects what pages hand out, `most` entries each; a key that comes twice is an error. */
+/** Collects the entries of snapshot pages, `left` entries per page. It throws if a key is returned twice. */
 class Collector implements EntrySink {
   readonly entries: Map<string, string> = new Map();
   left = 0;
@@ -24,7 +24,7 @@ class Collector implements EntrySink {
   }
 }
 
-/** A table with a log of its own: every change is one operation later than the one before. */
+/** A table that gives every change the next operation number, as a log would. */
 class Subject {
   readonly arena = new Arena();
   readonly table: KeyTable = new KeyTable(this.arena);
@@ -45,7 +45,7 @@ class Subject {
     if (slot >= 0) this.table.remove(slot);
   }
 
-  /** A later operation, too, that leaves the revision as it is. */
+  /** Consumes an operation number but leaves the key's revision unchanged. */
   setDeadline(name: string, deadlineMs: number): void {
     const key = Buffer.from(name, 'latin1');
     const slot = this.table.find(key, 0, key.length);
@@ -119,7 +119,7 @@ function apply(subject: Subject, one: typeof change extends fc.Arbitrary<infer T
   }
 }
 
-test('pages between any changes hand out the content at the snapshot, each key once', (t) => {
+test('a paged snapshot returns each key once, as of its creation, despite changes between pages', (t) => {
   fc.assert(
     fc.property(fc.array(change, { maxLength: 60 }), fc.array(step, { maxLength: 150 }), (before, steps) => {
       const subject = new Subject();
@@ -148,7 +148,7 @@ test('pages between any changes hand out the content at the snapshot, each key o
   );
 });
 
-test('a snapshot of a key range hands out each key of the range once, between any changes', (t) => {
+test('a snapshot of a key range returns each key of the range once, despite changes between pages', (t) => {
   const bounds = fc.constantFrom(['', ''], ['f', 't'], ['l', 'm']);
   const steps = fc.array(step, { maxLength: 150 });
   const property = fc.property(
@@ -191,7 +191,7 @@ test('a snapshot of a prefix visits and copies only its keys, in byte order', (t
   t.deepEqual([...collector.entries.keys()], ['b1', 'b2', 'b3']);
 });
 
-test('the table grows and shrinks under a snapshot', (t) => {
+test('a snapshot stays consistent while thousands of keys are added, removed and overwritten', (t) => {
   const subject = new Subject();
   for (let index = 0; index < 1000; index += 1) subject.put(`before-${index}`, 10, 0);
   const expected = sorted(subject.content());
@@ -209,7 +209,7 @@ test('the table grows and shrinks under a snapshot', (t) => {
   t.deepEqual(sorted(collector.entries), expected);
 });
 
-test('without memory for what changes, the snapshot is given up and the change goes on', (t) => {
+test('a write succeeds and aborts the snapshot if there is no memory to preserve the old value', (t) => {
   const subject = new Subject();
   for (let index = 0; index < 10; index += 1) subject.put(`key-${index}`, 50_000, 0);
   let room = 300_000;
@@ -228,7 +228,7 @@ test('without memory for what changes, the snapshot is given up and the change g
   t.is(subject.content().get('key-9'), '202 1:20 5');
 });
 
-test('a table that is emptied ends its snapshots; a closed one costs nothing', (t) => {
+test('clearing a table ends its snapshots, and ended or closed snapshots use no memory', (t) => {
   const subject = new Subject();
   subject.put('a', 5, 0);
   const [one, other] = [subject.snapshot(), subject.snapshot()];
@@ -240,7 +240,7 @@ test('a table that is emptied ends its snapshots; a closed one costs nothing', (
   t.is(one.bytes + other.bytes, 0);
 });
 
-test('the digest in slices is that of the table at the snapshot', (t) => {
+test('a digest computed in slices during writes equals the digest of the table at the snapshot', (t) => {
   const subject = new Subject();
   for (let index = 0; index < 3000; index += 1) subject.put(`key-${index}`, index % 300, index % 7);
   subject.put('large', 700_000, 0);

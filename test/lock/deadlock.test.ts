@@ -1,4 +1,7 @@
-/** L10: what is found is a deadlock, the youngest wait of each ends, and none is left; against the rule written down plainly. */
+/**
+ * Tests deadlock detection (L10) against a naive reference: every reported cycle is a deadlock, its youngest wait is
+ * the victim, and no deadlock remains.
+ */
 import test from 'ava';
 import { isCompatible, LockMode } from '../../src/base/lock-mode.ts';
 import { finish } from '../../src/base/steps.ts';
@@ -51,17 +54,17 @@ function flowsOf(deadlocks: readonly Deadlock[]): number[][] {
   return deadlocks.map((deadlock) => deadlock.map((step) => step.wait.flow));
 }
 
-test('two that wait for each other: the younger wait comes first', (t) => {
+test('two owners that wait for each other are a deadlock, listed with the younger wait first', (t) => {
   const locks = [lock(1, [grant(1, 5)], [wait(2, 900)]), lock(2, [grant(2, 6)], [wait(1, 600)])];
   t.deepEqual(flowsOf(deadlocksIn(locks, AFTER_MS)), [[1, 2]]);
 });
 
-test('waits in a row are none, however long', (t) => {
+test('a chain of 2,000 waits without a cycle is not a deadlock', (t) => {
   const locks = Array.from({ length: 2000 }, (_, at) => lock(at, [grant(at + 1, 1)], [wait(at + 2, 600 + at)]));
   t.deepEqual(deadlocksIn(locks, AFTER_MS), []);
 });
 
-test('one long circle is one deadlock', (t) => {
+test('a cycle of 2,000 waits is reported as one deadlock', (t) => {
   const locks = Array.from({ length: 2000 }, (_, at) =>
     lock(at, [grant(at + 1, 1)], [wait(((at + 1) % 2000) + 1, 600 + at)]),
   );
@@ -71,7 +74,7 @@ test('one long circle is one deadlock', (t) => {
   t.is(found[0]?.[0]?.wait.waitsMs, 600);
 });
 
-test('several waits of one knot end in one go', (t) => {
+test('one search finds both of two cycles that share a wait', (t) => {
   const locks = [
     lock(1, [grant(1, 5, protectedRead), grant(2, 5, protectedRead)], [wait(3, 900)]),
     lock(2, [grant(3, 6)], [wait(1, 800), wait(2, 700)]),
@@ -82,7 +85,7 @@ test('several waits of one knot end in one go', (t) => {
   ]);
 });
 
-test('who converts does not wait for itself, and whoever is in line waits for who converts', (t) => {
+test('a lock upgrade is not deadlocked by its own grant, but can be part of a cycle with another owner', (t) => {
   const own = grant(1, 5, protectedRead);
   const converting = wait(1, 700, { converts: { epoch: 1, operation: 5 } });
   t.deepEqual(deadlocksIn([lock(1, [own], [converting])], AFTER_MS), []);
@@ -91,7 +94,7 @@ test('who converts does not wait for itself, and whoever is in line waits for wh
   t.deepEqual(flowsOf(deadlocksIn([lock(1, [own, other], [converting]), third], AFTER_MS)), [[1, 2]]);
 });
 
-test('a conversion waits for those before it, too', (t) => {
+test('a cycle can pass through a lock conversion that waits behind an earlier conversion', (t) => {
   const grants = [1, 2, 3].map((flow) => grant(flow, 5, concurrentRead));
   const first = wait(1, 900, { mode: protectedRead, converts: { epoch: 1, operation: 5 } });
   const second = wait(2, 800, { mode: concurrentWrite, converts: { epoch: 1, operation: 5 } });
@@ -108,13 +111,13 @@ test('a conversion waits for those before it, too', (t) => {
   t.deepEqual(flowsOf(deadlocksIn(behindYoung, AFTER_MS)), [[4, 2]]);
 });
 
-test('a lock under another lease of the same client is of the same owner', (t) => {
+test('deadlock detection treats different leases of the same client as one owner', (t) => {
   const other = `${sessionOf(1).slice(0, 16)}${'f'.repeat(16)}`;
   const locks = [lock(1, [grant(1, 5)], [wait(2, 900)]), lock(2, [grant(2, 6)], [wait(1, 600, { session: other })])];
   t.is(deadlocksIn(locks, AFTER_MS).length, 1);
 });
 
-test('what two rounds report alike: waits by name, grants by token and owner', (t) => {
+test('intersectReports keeps only the waits and grants that appear in both reports', (t) => {
   const first = [lock(1, [grant(1, 5), grant(3, 5)], [wait(2, 900), wait(4, 800)])];
   const [both] = agreed(first, [lock(1, [grant(1, 5), grant(3, 7)], [wait(2, 950), wait(5, 600)])]);
   t.deepEqual(both?.grants, [grant(1, 5)]);
@@ -122,7 +125,7 @@ test('what two rounds report alike: waits by name, grants by token and owner', (
   t.deepEqual(agreed(first, [lock(2, [grant(1, 5)], [wait(2, 950)])]), []);
 });
 
-test('a lock that was let go of and taken again between the rounds is no part of a deadlock', (t) => {
+test('a lock that was released and reacquired between two reports is not part of a deadlock', (t) => {
   const round = (operation: number): ReportedLock[] => [
     lock(1, [grant(1, operation)], [wait(2, 900)]),
     lock(2, [grant(2, 6)], [wait(1, 600)]),
@@ -174,13 +177,13 @@ const crowds: Readonly<Record<string, (count: number) => ReportedLock[]>> = {
 };
 
 for (const [name, crowd] of Object.entries(crowds)) {
-  test(`the search takes linear work: ${name}`, (t) => {
+  test(`the work of the deadlock search grows linearly: ${name}`, (t) => {
     t.true(stepsFor(crowd(5000)) < 11 * stepsFor(crowd(500)));
     t.true(finish(WaitForGraph.of(crowd(5000), AFTER_MS)).edges.size <= 6 * 5000);
   });
 }
 
-test('a cycle through the end of a long queue of equal age ends one wait, which is part of the cycle', (t) => {
+test('a cycle through the end of a long lock queue has one victim, which is part of the cycle', (t) => {
   const queue = range(20_000, (flow) => wait(flow, 600), 2);
   const locks = [lock(1, [grant(1, 5)], queue), lock(2, [grant(20_001, 6)], [wait(1, 900)])];
   t.deepEqual(flowsOf(deadlocksIn(locks, AFTER_MS)), [[20_001, 1]]);
@@ -206,7 +209,7 @@ test('a search that reaches its limit of victims reports that it is incomplete',
   t.deepEqual([deadlocks.length, isComplete], [search.VICTIMS_MAX, false]);
 });
 
-// ---- the rule, wait by wait
+// ---- A naive reference implementation that examines each wait.
 
 interface Placed {
   readonly lock: ReportedLock;
@@ -217,7 +220,7 @@ function isVertex({ flow, waitsMs }: ReportedWait): boolean {
   return flow > 0 && waitsMs >= AFTER_MS;
 }
 
-/** Those that must get `lock` before `wait`. */
+/** Returns the waits that are queued before the given one. */
 function aheadOf({ lock: { waits }, wait: one }: Placed): readonly ReportedWait[] {
   return waits.slice(0, waits.indexOf(one));
 }
@@ -238,7 +241,7 @@ function placedIn(locks: readonly ReportedLock[]): Placed[] {
   return locks.flatMap((one) => one.waits.map((waits) => ({ lock: one, wait: waits })));
 }
 
-/** Vertices that lead back to themselves. */
+/** Returns the waits that are part of a cycle. */
 function inCircles(locks: readonly ReportedLock[]): ReportedWait[] {
   const vertices = placedIn(locks).filter((placed) => isVertex(placed.wait));
   return vertices.flatMap((start) => {
@@ -296,7 +299,7 @@ const someLocks = fc.array(someLock, { maxLength: 5 }).map((drawn) => {
   });
 });
 
-test('any locks: each deadlock is one, its youngest wait ends, and none is left', (t) => {
+test('for random locks, each reported cycle is real, its youngest wait is the victim, and none remains', (t) => {
   fc.assert(
     fc.property(someLocks, (locks) => {
       const found = deadlocksIn(locks, AFTER_MS);
@@ -320,7 +323,7 @@ test('any locks: each deadlock is one, its youngest wait ends, and none is left'
   );
 });
 
-test('any two rounds: what is found in both is a deadlock in each', (t) => {
+test('a deadlock found in the intersection of two random reports exists in each of them', (t) => {
   fc.assert(
     fc.property(someLocks, fc.func(fc.boolean()), (locks, stays) => {
       const second = locks.map((one) => ({

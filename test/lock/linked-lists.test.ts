@@ -10,13 +10,13 @@ function itemsOf(chains: LinkedLists, list: number): number[] {
   return items;
 }
 
-test('a list nobody appended to is empty', (t) => {
+test('a list that was never appended to is empty', (t) => {
   const chains = new LinkedLists();
   t.is(chains.first(0), NONE);
   t.is(chains.first(1_000_000), NONE);
 });
 
-test('items are in a list in the order in which they came', (t) => {
+test('a list keeps its items in insertion order as items are removed', (t) => {
   const chains = new LinkedLists();
   for (const item of [3, 100, 0, 7]) chains.append(50, item);
   t.deepEqual(itemsOf(chains, 50), [3, 100, 0, 7]);
@@ -29,7 +29,7 @@ test('items are in a list in the order in which they came', (t) => {
   t.is(chains.first(50), NONE);
 });
 
-test('an item taken out may go into another list', (t) => {
+test('a removed item can be appended to another list', (t) => {
   const chains = new LinkedLists();
   for (const item of [1, 2, 3]) chains.append(0, item);
   chains.remove(0, 2);
@@ -37,7 +37,7 @@ test('an item taken out may go into another list', (t) => {
   t.deepEqual([itemsOf(chains, 0), itemsOf(chains, 1)], [[1, 3], [2]]);
 });
 
-test('an item may go before another one', (t) => {
+test('insert places an item before a given item, or at the end', (t) => {
   const chains = new LinkedLists();
   chains.insert(2, 1, NONE);
   chains.insert(2, 100, 1);
@@ -49,7 +49,7 @@ test('an item may go before another one', (t) => {
   t.deepEqual(itemsOf(chains, 2), [1, 7]);
 });
 
-test('lists hold what arrays would', (t) => {
+test('LinkedLists agrees with arrays after random appends and removals', (t) => {
   const move = fc.record({ item: fc.nat(40), list: fc.nat(20) });
   const run = fc.property(fc.array(move, { maxLength: 200 }), (moves) => {
     const chains = new LinkedLists();

@@ -1,10 +1,10 @@
-/** Modes, conversions and lock-delay by example: L7, L13. */
+/** Example-based tests of lock modes, conversions and lock-delay (L7, L13). */
 import test from 'ava';
 import { EPOCH, NamedLocks } from './support/named-locks.ts';
 
 const NONE = -1;
 
-test('L7: readers share; who writes waits for all of them', (t) => {
+test('L7: readers share a lock, and a writer waits until all of them have released it', (t) => {
   const locks = new NamedLocks();
   t.is(locks.acquire('a', 'anna', 'read'), 'granted');
   t.is(locks.acquire('a', 'bert', 'read'), 'granted');
@@ -17,7 +17,7 @@ test('L7: readers share; who writes waits for all of them', (t) => {
   t.deepEqual(locks.holders('a'), ['dora write 8']);
 });
 
-test('L7: those who go together are granted in one step, under one token', (t) => {
+test('L7: compatible waiters are granted together, with the same fencing token', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'write');
   locks.acquire('a', 'bert', 'read');
@@ -39,7 +39,7 @@ test('L5: readers that come later do not starve a writer', (t) => {
   t.deepEqual(locks.waiters('a'), ['carl read']);
 });
 
-test('L7: null is granted at once, whoever holds it and waits', (t) => {
+test('L7: a request in null mode is granted immediately, regardless of holders and waiters', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'write');
   locks.acquire('a', 'bert', 'write');
@@ -48,7 +48,7 @@ test('L7: null is granted at once, whoever holds it and waits', (t) => {
   t.deepEqual(locks.holders('a'), ['bert write 4', 'carl null 3']);
 });
 
-test('L7: a conversion upward is a grant with a new token', (t) => {
+test('L7: upgrading a lock issues a new fencing token', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'read');
   t.is(locks.convert('a', 'anna', 'write'), 'granted');
@@ -57,15 +57,15 @@ test('L7: a conversion upward is a grant with a new token', (t) => {
   t.is(locks.attempt('a', 'bert', 'read'), 'busy');
 });
 
-test('L7: a conversion upward waits for the other readers, and goes before the queue', (t) => {
+test('L7: an upgrade waits for the other readers and has priority over queued requests', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'read');
   locks.acquire('a', 'bert', 'read');
   locks.acquire('a', 'carl', 'write');
   t.is(locks.convert('a', 'anna', 'write'), 'queued');
   t.deepEqual(locks.converting('a'), ['anna write']);
-  t.deepEqual(locks.holders('a'), ['anna read 1', 'bert read 2'], 'it is held as it was, meanwhile');
-  t.is(locks.acquire('a', 'dora', 'read'), 'queued', 'nobody comes between');
+  t.deepEqual(locks.holders('a'), ['anna read 1', 'bert read 2'], 'the old mode is held while the upgrade waits');
+  t.is(locks.acquire('a', 'dora', 'read'), 'queued', 'a new reader does not overtake the upgrade');
   locks.release('a', 'bert');
   t.deepEqual(locks.news, ['anna write']);
   t.deepEqual(locks.holders('a'), ['anna write 6']);
@@ -73,7 +73,7 @@ test('L7: a conversion upward waits for the other readers, and goes before the q
   t.is(locks.table.waiting, 2);
 });
 
-test('L7: who does not wait for another mode keeps the one that it has', (t) => {
+test('L7: a non-waiting upgrade that fails leaves the held mode unchanged', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'read');
   locks.acquire('a', 'bert', 'read');
@@ -82,7 +82,7 @@ test('L7: who does not wait for another mode keeps the one that it has', (t) => 
   t.is(locks.table.waiting, 0);
 });
 
-test('L7, L10: of two readers that both want to write the second is told that it is a deadlock', (t) => {
+test('L7, L10: if two readers both upgrade to write, the second is rejected as a deadlock', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'read');
   locks.acquire('a', 'bert', 'read');
@@ -93,7 +93,7 @@ test('L7, L10: of two readers that both want to write the second is told that it
   t.deepEqual(locks.holders('a'), ['anna write 5']);
 });
 
-test('L7: two conversions that do not stand in the way of each other are no deadlock', (t) => {
+test('L7: two waiting conversions are a deadlock only if each blocks the other', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'protected write');
   locks.acquire('a', 'bert', 'concurrent read');
@@ -108,14 +108,14 @@ test('L7: two conversions that do not stand in the way of each other are no dead
   t.deepEqual(locks.holders('a'), ['bert read 9', 'anna read 8']);
 });
 
-test('L5, L7: holders that convert up and down in turn do not put off a conversion for ever', (t) => {
+test('L5, L7: holders that keep upgrading and downgrading cannot starve a waiting conversion', (t) => {
   const locks = new NamedLocks();
   for (const who of ['anna', 'bert', 'carl']) locks.acquire('a', who, 'concurrent read');
   locks.convert('a', 'bert', 'concurrent write');
   t.is(locks.convert('a', 'anna', 'read'), 'queued');
   t.is(locks.convert('a', 'carl', 'concurrent write', false), 'busy', 'anna came first');
   t.is(locks.convert('a', 'carl', 'concurrent write'), 'queued');
-  t.is(locks.convert('a', 'bert', 'concurrent read'), 'granted', 'downward is at once');
+  t.is(locks.convert('a', 'bert', 'concurrent read'), 'granted', 'a downgrade is granted immediately');
   t.deepEqual(locks.news, ['anna read']);
   t.is(locks.convert('a', 'bert', 'concurrent write'), 'queued');
   t.deepEqual(locks.converting('a'), ['carl concurrent write', 'bert concurrent write']);
@@ -123,7 +123,7 @@ test('L5, L7: holders that convert up and down in turn do not put off a conversi
   t.deepEqual(locks.news, ['carl concurrent write', 'bert concurrent write']);
 });
 
-test('L5, L7: a conversion that the holders allow waits behind one that they do not', (t) => {
+test('L5, L7: a conversion that is compatible with the holders still waits behind a blocked one', (t) => {
   const locks = new NamedLocks();
   for (const who of ['anna', 'bert', 'carl']) locks.acquire('a', who, 'concurrent read');
   locks.convert('a', 'bert', 'read');
@@ -133,22 +133,22 @@ test('L5, L7: a conversion that the holders allow waits behind one that they do 
   t.deepEqual(locks.news, ['carl read']);
 });
 
-test('L7: a conversion goes before one that waits for what its holder has already', (t) => {
+test('L7: a conversion overtakes a waiting one that is already blocked by its held mode', (t) => {
   const locks = new NamedLocks();
   for (const who of ['anna', 'bert', 'carl']) locks.acquire('a', who, 'concurrent read');
   t.is(locks.convert('a', 'anna', 'write'), 'queued');
   t.is(locks.convert('a', 'bert', 'concurrent write'), 'granted', 'anna waits for bert in any case');
   t.is(locks.convert('a', 'bert', 'null'), 'granted');
-  t.is(locks.convert('a', 'bert', 'concurrent write'), 'queued', 'and no longer now');
+  t.is(locks.convert('a', 'bert', 'concurrent write'), 'queued', 'anna no longer waits for bert');
   t.deepEqual(locks.waiters('a'), ['bert concurrent write']);
 });
 
-test('L5, L7: it stands behind those that do not wait for its holder', (t) => {
+test('L5, L7: a conversion queues behind the conversions that its held mode does not block', (t) => {
   const locks = new NamedLocks();
   for (const who of ['anna', 'bert', 'carl', 'dora']) locks.acquire('a', who, 'concurrent read');
   locks.convert('a', 'dora', 'concurrent write');
-  t.is(locks.convert('a', 'anna', 'read'), 'queued', 'for dora');
-  t.is(locks.convert('a', 'bert', 'write'), 'queued', 'for all');
+  t.is(locks.convert('a', 'anna', 'read'), 'queued', 'anna waits for dora');
+  t.is(locks.convert('a', 'bert', 'write'), 'queued', 'bert waits for all others');
   t.is(locks.convert('a', 'carl', 'concurrent write'), 'queued');
   t.deepEqual(locks.converting('a'), ['anna read', 'carl concurrent write', 'bert write']);
   locks.convert('a', 'dora', 'concurrent read');
@@ -157,18 +157,18 @@ test('L5, L7: it stands behind those that do not wait for its holder', (t) => {
   t.deepEqual(locks.news, ['carl concurrent write']);
 });
 
-test('L7, L10: two that wait for each other in their turn are told at once, whoever else waits', (t) => {
+test('L7, L10: a deadlock of two conversions is reported immediately, even if others are waiting', (t) => {
   const locks = new NamedLocks();
   for (const who of ['anna', 'bert', 'carl', 'dora']) locks.acquire('a', who, 'concurrent read');
   locks.convert('a', 'dora', 'concurrent write');
   t.is(locks.convert('a', 'anna', 'read'), 'queued');
   t.is(locks.convert('a', 'bert', 'write'), 'queued');
   t.is(locks.convert('a', 'carl', 'write', false), 'busy');
-  t.is(locks.convert('a', 'carl', 'write'), 'deadlock', 'with bert');
-  t.is(locks.convert('a', 'dora', 'protected write'), 'granted', 'anna and bert wait for it in any case');
+  t.is(locks.convert('a', 'carl', 'write'), 'deadlock', 'carl and bert block each other');
+  t.is(locks.convert('a', 'dora', 'protected write'), 'granted', 'anna and bert wait for dora in any case');
 });
 
-test('L7: downward is at once, keeps the token and lets others in', (t) => {
+test('L7: a downgrade is immediate, keeps the fencing token and admits compatible waiters', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'write');
   locks.acquire('a', 'bert', 'read');
@@ -178,7 +178,7 @@ test('L7: downward is at once, keeps the token and lets others in', (t) => {
   t.deepEqual(locks.holders('a'), ['anna read 1', 'bert read 4', 'carl read 4']);
 });
 
-test('L7: there is no way sideways but through a mode that both include', (t) => {
+test('L7: converting between concurrent write and protected read requires an intermediate mode', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'concurrent write');
   locks.acquire('a', 'bert', 'read');
@@ -193,17 +193,17 @@ test('L7: there is no way sideways but through a mode that both include', (t) =>
   t.deepEqual(locks.holders('a'), ['anna read 7', 'bert read 6']);
 });
 
-test('L5, L7: a conversion from null stands in line like a new request', (t) => {
+test('L5, L7: a conversion from null mode queues like a new request', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'read');
   locks.acquire('a', 'bert', 'null');
   locks.acquire('a', 'carl', 'write');
-  t.is(locks.convert('a', 'bert', 'read', false), 'busy', 'it does not pass who waits');
+  t.is(locks.convert('a', 'bert', 'read', false), 'busy', 'the conversion does not overtake a waiter');
   t.is(locks.convert('a', 'bert', 'read'), 'queued');
   locks.acquire('a', 'dora', 'read');
   t.deepEqual(locks.converting('a'), []);
   t.deepEqual(locks.waiters('a'), ['carl write', 'bert read', 'dora read']);
-  t.deepEqual(locks.holders('a'), ['anna read 1', 'bert null 2'], 'it is held in null, meanwhile');
+  t.deepEqual(locks.holders('a'), ['anna read 1', 'bert null 2'], 'null mode is held while the conversion waits');
   t.is(locks.table.waiting, 3);
   locks.release('a', 'anna');
   t.deepEqual(locks.news, ['carl write']);
@@ -212,7 +212,7 @@ test('L5, L7: a conversion from null stands in line like a new request', (t) => 
   t.deepEqual(locks.holders('a'), ['bert read 8', 'dora read 8']);
 });
 
-test('L5, L7: who goes to null and back again and again does not starve a writer', (t) => {
+test('L5, L7: readers that keep converting to null mode and back do not starve a writer', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'read');
   locks.acquire('a', 'bert', 'read');
@@ -225,7 +225,7 @@ test('L5, L7: who goes to null and back again and again does not starve a writer
   t.deepEqual(locks.waiters('a'), ['anna read', 'bert read']);
 });
 
-test('L7: a conversion from null that nobody minds is granted at once', (t) => {
+test('L7: a conversion from null mode that conflicts with no holder is granted immediately', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'null');
   locks.acquire('a', 'bert', 'read');
@@ -233,23 +233,23 @@ test('L7: a conversion from null that nobody minds is granted at once', (t) => {
   t.deepEqual(locks.holders('a'), ['anna read 3', 'bert read 2']);
 });
 
-test('L7: a conversion from another mode passes those in line, one from null does not pass it', (t) => {
+test('L7: a conversion from a non-null mode has priority over the queue and over conversions from null', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'concurrent read');
   locks.acquire('a', 'bert', 'read');
   locks.acquire('a', 'dora', 'null');
   locks.acquire('a', 'carl', 'write');
-  t.is(locks.convert('a', 'anna', 'read'), 'granted', 'carl waits, and anna is before him');
+  t.is(locks.convert('a', 'anna', 'read'), 'granted', 'anna overtakes the queued carl');
   t.is(locks.convert('a', 'anna', 'write'), 'queued');
   t.is(locks.convert('a', 'dora', 'concurrent read'), 'queued');
   locks.cancel('a', 'carl');
-  t.deepEqual(locks.news, [], 'though all holders go with dora');
+  t.deepEqual(locks.news, [], 'dora waits although all holders are compatible with her');
   t.deepEqual(locks.waiters('a'), ['dora concurrent read']);
   locks.cancel('a', 'anna');
   t.deepEqual(locks.news, ['dora concurrent read']);
 });
 
-test('L5, L7: a conversion from null that is given up leaves the line, and the lock is held in null', (t) => {
+test('L5, L7: a cancelled conversion from null mode leaves the queue and keeps the lock in null mode', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'read');
   locks.acquire('a', 'bert', 'null');
@@ -267,7 +267,7 @@ test('L5, L7: a conversion from null that is given up leaves the line, and the l
   t.deepEqual(locks.holders('a'), ['anna read 1', 'carl read 5']);
 });
 
-test('L5, L7: a conversion that is given up leaves what was held, and lets in who waited behind it', (t) => {
+test('L5, L7: cancelling a conversion keeps the held mode and admits the waiters behind it', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'read');
   locks.acquire('a', 'bert', 'read');
@@ -279,7 +279,7 @@ test('L5, L7: a conversion that is given up leaves what was held, and lets in wh
   t.is(locks.table.conversionOf(locks.grantOf('a', 'anna')), undefined);
 });
 
-test('L5, L7: a granted conversion that is given up brings back mode, token and request of before', (t) => {
+test('L5, L7: reverting a granted upgrade restores the previous mode, token and request', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'read');
   locks.convert('a', 'anna', 'write');
@@ -292,7 +292,7 @@ test('L5, L7: a granted conversion that is given up brings back mode, token and 
   t.is(locks.table.previousGrantOf(held), undefined);
 });
 
-test('L5, L7: after a conversion downward there is nothing to bring back', (t) => {
+test('L5, L7: reverting an upgrade has no effect after a later downgrade', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'concurrent write');
   locks.convert('a', 'anna', 'write');
@@ -303,7 +303,7 @@ test('L5, L7: after a conversion downward there is nothing to bring back', (t) =
   t.is(locks.table.requests.sequence(locks.grantOf('a', 'anna')), 2);
 });
 
-test('L5, L7: what is brought back after two conversions upward is what the last one came from', (t) => {
+test('L5, L7: reverting after two upgrades undoes only the last one', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'concurrent read');
   locks.convert('a', 'anna', 'read');
@@ -312,7 +312,7 @@ test('L5, L7: what is brought back after two conversions upward is what the last
   t.deepEqual(locks.holders('a'), ['anna read 2']);
 });
 
-test('L5, L7: what was granted upward and weakened can be converted and brought back again', (t) => {
+test('L5, L7: after an upgrade and a downgrade, another upgrade can be reverted', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'read');
   locks.convert('a', 'anna', 'write');
@@ -323,7 +323,7 @@ test('L5, L7: what was granted upward and weakened can be converted and brought 
   t.deepEqual(locks.holders('a'), ['anna concurrent read 2']);
 });
 
-test('L9: a token counts in a mode that writes, and no other', (t) => {
+test('L9: a fencing token is valid only while the lock is held in a mode that may write', (t) => {
   const locks = new NamedLocks();
   const counts = ['null', 'concurrent read', 'concurrent write', 'read', 'protected write', 'write'] as const;
   const found = counts.filter((mode) => {
@@ -333,7 +333,7 @@ test('L9: a token counts in a mode that writes, and no other', (t) => {
   t.deepEqual(found, ['concurrent write', 'protected write', 'write']);
 });
 
-test('L9: whoever holds it in a mode that does not write is not looked at for a fence, nor for the exclusive holder', (t) => {
+test('L9: checking a fencing token or finding the exclusive holder does not scan non-writing holders', (t) => {
   const locks = new NamedLocks();
   for (let count = 0; count < 100; count += 1) locks.acquire('a', 'anna', 'null');
   locks.acquire('a', 'bert');
@@ -354,7 +354,7 @@ test('L9: whoever holds it in a mode that does not write is not looked at for a 
   t.true(looks < 10, `${looks}`);
 });
 
-test('L7: those whose modes write are named first, each in the order in which they began to, whatever they had before', (t) => {
+test('L7: holders are listed writers first, each group in the order in which its members joined it', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'concurrent read');
   locks.acquire('a', 'bert', 'concurrent write');
@@ -366,7 +366,7 @@ test('L7: those whose modes write are named first, each in the order in which th
   t.deepEqual(locks.holders('a'), ['bert null 2', 'anna concurrent read 1']);
 });
 
-test('L9: the token before a conversion upward counts on, if that mode wrote', (t) => {
+test('L9: the token from before an upgrade stays valid if the previous mode could write', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'protected write');
   locks.convert('a', 'anna', 'write');
@@ -376,7 +376,7 @@ test('L9: the token before a conversion upward counts on, if that mode wrote', (
   t.deepEqual([locks.isFence('b', 3), locks.isFence('b', 4)], [false, true]);
 });
 
-test('L9: whoever goes down to a mode that reads writes no more, under neither token', (t) => {
+test('L9: a downgrade to a read mode invalidates both the current and the previous fencing token', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'concurrent write');
   locks.convert('a', 'anna', 'write');
@@ -389,7 +389,7 @@ test('L9: whoever goes down to a mode that reads writes no more, under neither t
   );
 });
 
-test('L9: while a conversion waits the token that it has counts, as its mode allows', (t) => {
+test('L9: the fencing token of a writer stays valid while its upgrade is waiting', (t) => {
   const locks = new NamedLocks();
   for (const who of ['anna', 'bert']) locks.acquire('a', who, 'concurrent write');
   locks.convert('a', 'anna', 'write');
@@ -404,7 +404,7 @@ test('L9: while a conversion waits the token that it has counts, as its mode all
   );
 });
 
-test('L7: who lets go while it waits for another mode waits no longer', (t) => {
+test('L7: releasing a lock also cancels its pending conversion', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'read');
   const anna = locks.last;
@@ -417,7 +417,7 @@ test('L7: who lets go while it waits for another mode waits no longer', (t) => {
   t.deepEqual(locks.holders('a'), ['bert read 2', 'carl read 5']);
 });
 
-test('L7: many readers come and go, and nothing is left of them', (t) => {
+test('L7: a lock is removed from the table after its 100 readers have released it', (t) => {
   const locks = new NamedLocks();
   for (let count = 0; count < 100; count += 1) locks.acquire('a', 'anna', 'read');
   t.is(locks.holders('a').length, 100);
@@ -427,7 +427,7 @@ test('L7: many readers come and go, and nothing is left of them', (t) => {
   t.is(locks.acquire('a', 'bert', 'write'), 'granted');
 });
 
-test('L13: what is abandoned is held by nobody, and locked until its time is up', (t) => {
+test('L13: a lock abandoned by its holder stays unavailable until its lock-delay ends', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna');
   const { table } = locks;
@@ -437,7 +437,7 @@ test('L13: what is abandoned is held by nobody, and locked until its time is up'
   t.deepEqual(locks.holders('a'), ['nobody write 1']);
   t.is(table.firstHeld(0), NONE);
   t.is(table.heldFor(0, 1), NONE);
-  t.false(table.isHeldUnder(locks.slot('a'), 9, 1), 'L9: its token is of no use any longer');
+  t.false(table.isHeldUnder(locks.slot('a'), 9, 1), 'L9: the token is no longer valid');
   t.deepEqual(
     [...requests.abandoned].map((request) => requests.untilMs(request)),
     [5000],
@@ -448,7 +448,7 @@ test('L13: what is abandoned is held by nobody, and locked until its time is up'
   t.is(requests.abandonedCount, 0);
 });
 
-test('L13: what a reader abandons keeps out writers alone', (t) => {
+test('L13: the lock-delay of an abandoned read lock blocks writers but not readers', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'read');
   locks.abandon('a', 'anna', 5000);
@@ -460,7 +460,7 @@ test('L13: what a reader abandons keeps out writers alone', (t) => {
   t.deepEqual(locks.news, ['carl write']);
 });
 
-test('L13: several that were granted in one step end each when it is due, under one token', (t) => {
+test('L13: abandoned grants that share a token each end at their own lock-delay deadline', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'write');
   for (const who of ['bert', 'carl', 'dora']) locks.acquire('a', who, 'read');
@@ -488,7 +488,7 @@ test('L13: several that were granted in one step end each when it is due, under 
   t.deepEqual(locks.news, ['anna write']);
 });
 
-test('L13: who holds it under the token of what was abandoned holds it on', (t) => {
+test('L13: the end of a lock-delay does not affect a live holder with the same token', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'write');
   for (const who of ['bert', 'carl']) locks.acquire('a', who, 'read');

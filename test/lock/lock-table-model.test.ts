@@ -1,4 +1,6 @@
-/** L1, L2, L5, L6, L7, L9, L13: the lock table does what plain arrays would, whatever is asked of it. */
+/**
+ * Tests that the lock table agrees with a model of plain arrays for random operations (L1, L2, L5, L6, L7, L9, L13).
+ */
 import assert from 'node:assert/strict';
 import test from 'ava';
 import { LockMode } from '../../src/base/lock-mode.ts';
@@ -36,7 +38,7 @@ function command(keys: number, modes: readonly number[]): fc.Arbitrary<Command> 
   });
 }
 
-/** One of those for whom that can be done. */
+/** Picks one of the requests to which an action can be applied. */
 function choose(requests: readonly ModelRequest[], index: number): ModelRequest | undefined {
   return requests[index % Math.max(1, requests.length)];
 }
@@ -45,7 +47,7 @@ function isHeld({ session, grant }: ModelRequest): boolean {
   return session >= 0 && grant !== null;
 }
 
-/** Former conversions: what is weaker than what it is now is allowed always. */
+/** A request can be reverted if it has a previous grant and no pending conversion. */
 function mayRevert({ table }: CheckedLocks, { number, wanted }: ModelRequest): boolean {
   return table.previousGrantOf(number) !== undefined && wanted === null;
 }
@@ -80,7 +82,7 @@ interface Runs {
   readonly numRuns: number;
 }
 
-/** How often each was done, and was seen. */
+/** Compares the table with the model, and returns how often each action and each rare event occurred. */
 function compare({ keys, modes, numRuns }: Runs): Map<string, number> {
   const done = new Map<string, number>();
   const commands = fc.array(command(keys, modes), { minLength: 10, maxLength: 80, size: 'max' });
@@ -97,39 +99,39 @@ function compare({ keys, modes, numRuns }: Runs): Map<string, number> {
   return done;
 }
 
-test('L1, L2, L5, L7, L9, L13: in all modes, for several keys', (t) => {
+test('L1, L2, L5, L7, L9, L13: the lock table agrees with its model in all modes on several keys', (t) => {
   const done = compare({ keys: 3, modes: ALL, numRuns: 200 });
   for (const act of Object.keys(acts)) t.true((done.get(act) ?? 0) > 10, `${act}: ${done.get(act)}`);
 });
 
-test('L1, L2, L5, L7, L9, L13: in all modes, for one key', (t) => {
+test('L1, L2, L5, L7, L9, L13: the lock table agrees with its model in all modes on one key', (t) => {
   const done = compare({ keys: 1, modes: ALL, numRuns: 300 });
   const rare = ['sideways', 'in line', 'that waits', 'that is undone', 'that is not undone'];
   for (const what of [...rare.map((word) => `a conversion ${word}`), 'a deadlock'])
     t.true((done.get(what) ?? 0) > 10, `${what}: ${done.get(what)}`);
 });
 
-test('L5, L7: readers and writers', (t) => {
+test('L5, L7: the lock table agrees with its model for readers and writers', (t) => {
   compare({ keys: 1, modes: [protectedRead, protectedRead, protectedRead, exclusive], numRuns: 150 });
   t.pass();
 });
 
-test('L5, L7: who converts from null stands in line', (t) => {
+test('L5, L7: the lock table agrees with its model when conversions from null mode are queued', (t) => {
   const done = compare({ keys: 1, modes: [LockMode.null, LockMode.null, protectedRead, exclusive], numRuns: 250 });
   t.true((done.get('a conversion in line') ?? 0) > 200, `${done.get('a conversion in line')}`);
 });
 
-test('L7: modes of which two do not include each other', (t) => {
+test('L7: the lock table agrees with its model when concurrent write and protected read are mixed', (t) => {
   compare({ keys: 1, modes: [concurrentRead, concurrentWrite, protectedRead, protectedWrite], numRuns: 250 });
   t.pass();
 });
 
-test('L1, L6: the lock of one session at a time', (t) => {
+test('L1, L6: the lock table agrees with its model for exclusive locks', (t) => {
   compare({ keys: 2, modes: [exclusive], numRuns: 80 });
   t.pass();
 });
 
-test('L2: a session may have several grants of one lock, each under a token or a sequence of its own', (t) => {
+test('L2: a session can hold one lock several times, each with a distinct token or sequence number', (t) => {
   const locks = new CheckedLocks(KEYS, SESSIONS);
   for (const mode of [protectedRead, protectedRead, concurrentRead]) locks.acquire('a', 0, mode, 0, true);
   const grants = locks.model.requests.map(({ grant }) => grant as Grant);

@@ -1,4 +1,6 @@
-/** The lock table by example: L1, L2, L5, L6, L12. Modes and conversions: lock-conversions.test.ts. */
+/**
+ * Example-based tests of the lock table (L1, L2, L5, L6, L12). See lock-conversions.test.ts for modes and conversions.
+ */
 import test from 'ava';
 import { LockMode } from '../../src/base/lock-mode.ts';
 import { NamedLocks } from './support/named-locks.ts';
@@ -8,7 +10,7 @@ const ANNA = 0;
 const BERT = 1;
 const CARL = 2;
 
-test('L1: one holder at a time', (t) => {
+test('L1: an exclusive lock has one holder at a time, and further requests are queued', (t) => {
   const locks = new NamedLocks();
   t.is(locks.acquire('a', 'anna'), 'granted');
   t.is(locks.acquire('a', 'bert'), 'queued');
@@ -20,7 +22,7 @@ test('L1: one holder at a time', (t) => {
   t.is(locks.table.waiting, 2);
 });
 
-test('L2: the token is the operation that granted, to a waiter too', (t) => {
+test('L2: the fencing token of a waiter is the number of the operation that granted it the lock', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna');
   locks.acquire('a', 'bert');
@@ -31,7 +33,7 @@ test('L2: the token is the operation that granted, to a waiter too', (t) => {
   t.is(locks.table.requests.tokenEpoch(held), 9);
 });
 
-test('L2: epochs above 2³¹ are kept as they are', (t) => {
+test('L2: the lock table stores epochs above 2³¹ without overflow', (t) => {
   const { table } = new NamedLocks();
   const key = Buffer.from('a');
   const request = table.requests.take(ANNA, -5, LockMode.exclusive, 2 ** 32 - 1);
@@ -46,7 +48,7 @@ test('L2: epochs above 2³¹ are kept as they are', (t) => {
   t.false(table.isHeldUnder(slot, 1, 2 ** 31 - 1));
 });
 
-test('L5: who does not wait leaves nothing behind', (t) => {
+test('L5: a non-waiting request for a busy lock leaves no state behind', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna');
   t.is(locks.attempt('a', 'bert'), 'busy');
@@ -56,7 +58,7 @@ test('L5: who does not wait leaves nothing behind', (t) => {
   t.is(locks.attempt('b', 'bert'), 'granted');
 });
 
-test('L5: waiters are served first come first served', (t) => {
+test('L5: waiters are granted the lock in FIFO order', (t) => {
   const locks = new NamedLocks();
   for (const who of ['anna', 'carl', 'bert']) locks.acquire('a', who);
   t.deepEqual(locks.waiters('a'), ['carl write', 'bert write']);
@@ -71,7 +73,7 @@ test('L5: waiters are served first come first served', (t) => {
   t.is(locks.table.size, 0);
 });
 
-test('L5: a wait that is cancelled leaves nothing behind', (t) => {
+test('L5: a cancelled wait leaves no state behind', (t) => {
   const locks = new NamedLocks();
   for (const who of ['anna', 'bert', 'carl', 'bert']) locks.acquire('a', who);
   const { table } = locks;
@@ -87,7 +89,7 @@ test('L5: a wait that is cancelled leaves nothing behind', (t) => {
   t.deepEqual(locks.holders('a'), ['bert write 6']);
 });
 
-test('L5: when the first of the queue gives up, those behind it may be let in', (t) => {
+test('L5: cancelling the first waiter admits the compatible waiters behind it', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna', 'read');
   locks.acquire('a', 'bert', 'write');
@@ -98,7 +100,7 @@ test('L5: when the first of the queue gives up, those behind it may be let in', 
   t.deepEqual(locks.holders('a'), ['anna read 1', 'carl read 5', 'dora read 5']);
 });
 
-test('L5: a wait is found by its session and sequence, and a grant by the request it answers', (t) => {
+test('L5: waits and grants can be looked up by session and request sequence number', (t) => {
   const locks = new NamedLocks();
   const { table } = locks;
   locks.acquire('a', 'anna');
@@ -117,7 +119,7 @@ test('L5: a wait is found by its session and sequence, and a grant by the reques
   t.is(table.heldFor(BERT, 4), bert, 'the request keeps its number');
 });
 
-test('L6: a session finds all that it holds and waits for, oldest first', (t) => {
+test('L6: the held locks and the waits of a session are listed oldest first', (t) => {
   const locks = new NamedLocks();
   const { table } = locks;
   for (const key of ['a', 'b', 'c']) locks.acquire(key, 'anna');
@@ -132,14 +134,14 @@ test('L6: a session finds all that it holds and waits for, oldest first', (t) =>
   t.is(table.firstWait(CARL), NONE);
 });
 
-test('L6: a lock is let go of by session and token, and by the request too when it is not exclusive', (t) => {
+test('L6: findHolder identifies a shared grant by session, token and request sequence number', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'bert');
   locks.acquire('a', 'anna', 'read');
   const first = locks.last;
   locks.acquire('a', 'anna', 'read');
   const second = locks.last;
-  locks.release('a', 'bert'); // both are granted under token 4
+  locks.release('a', 'bert'); // Both readers are granted with token 4.
   const holding = (who: number, token: number, sequence: number): number =>
     locks.table.findHolder(locks.slot('a'), who, 9, token, sequence);
   t.is(holding(ANNA, 4, 2), first);
@@ -150,7 +152,7 @@ test('L6: a lock is let go of by session and token, and by the request too when 
   t.is(holding(BERT, 4, 2), NONE);
 });
 
-test('what is free cannot be released or cancelled', (t) => {
+test('cancelling or freeing a request that is already freed throws an AssertionError', (t) => {
   const locks = new NamedLocks();
   locks.acquire('a', 'anna');
   locks.acquire('a', 'bert');
@@ -163,7 +165,7 @@ test('what is free cannot be released or cancelled', (t) => {
   t.throws(() => table.requests.free(held), { name: 'AssertionError' });
 });
 
-test('locks and waits that come and go use the same memory all the time', (t) => {
+test('the memory of the lock table stays constant while a lock is handed over repeatedly', (t) => {
   const locks = new NamedLocks();
   const { table } = locks;
   locks.acquire('a', 'anna');
@@ -180,7 +182,7 @@ test('locks and waits that come and go use the same memory all the time', (t) =>
   t.is(table.waiting, 1);
 });
 
-test('held locks are listed with their keys', (t) => {
+test('iterating over the lock table yields every held lock with its key', (t) => {
   const locks = new NamedLocks();
   for (let index = 0; index < 100; index += 1) locks.acquire(`key ${index}`, 'anna');
   const { table } = locks;
@@ -195,12 +197,12 @@ test('held locks are listed with their keys', (t) => {
   t.true(table.bytes > 0);
 });
 
-test('L12: who has brought it about that it must be looked for is charged', (t) => {
+test('L12: a session whose grants share a sequence number is charged the cost of a full scan', (t) => {
   const { table } = new NamedLocks();
   const key = Buffer.from('l');
   for (let held = 0; held < 4096; held += 1) {
     const request = table.requests.take(0, held % 4095, LockMode.null, 0);
     table.acquire(key, 0, 1, request, 9, held + 1, 0, false);
   }
-  t.is(table.scanCost(0), 4096, 'two are held under one sequence');
+  t.is(table.scanCost(0), 4096, 'two grants have the same sequence number');
 });

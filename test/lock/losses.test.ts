@@ -1,4 +1,4 @@
-/** L14: which losses of locks a partition remembers. */
+/** Tests the history of lost locks that a partition retains (L14). */
 import test from 'ava';
 import { LOSS_KEY_BYTES_MAX, LOSS_TEXT_MAX, LOSSES_MAX, type Loss, LossCause, Losses } from '../../src/lock/losses.ts';
 
@@ -26,14 +26,14 @@ function times(losses: Iterable<Loss>): number[] {
   return [...losses].map(({ atMs }) => atMs);
 }
 
-test('those of a key, newest first', (t) => {
+test('the history of lost locks returns the records of a key, newest first', (t) => {
   const losses = new Losses();
   for (const [at, key] of ['a', 'b', 'a', 'ab'].entries()) losses.add(loss(key, at + 1));
   t.deepEqual(times(losses.of(Buffer.from('a'))), [3, 1]);
   t.deepEqual(times(losses.of(Buffer.from('c'))), []);
 });
 
-test('so many are remembered, and it is known from when on all are', (t) => {
+test('the history retains the last LOSSES_MAX lost locks and reports since when it is complete', (t) => {
   const losses = new Losses();
   losses.sinceMs = 1;
   for (let at = 1; at <= LOSSES_MAX + 10; at += 1) losses.add(loss('k', at * 100));
@@ -44,7 +44,7 @@ test('so many are remembered, and it is known from when on all are', (t) => {
   t.is(losses.of(Buffer.from('k')).length, LOSSES_MAX);
 });
 
-test('texts are cut, whole characters stay', (t) => {
+test('long keys and texts of a lost lock are truncated without splitting a character', (t) => {
   const losses = new Losses();
   const long = `${'x'.repeat(LOSS_TEXT_MAX - 1)}😀`;
   const key = 'k'.repeat(1000);
@@ -54,10 +54,10 @@ test('texts are cut, whole characters stay', (t) => {
   t.is(kept?.keyLength, 1000);
   for (const text of [kept?.name, kept?.label, kept?.by]) t.true(text?.isWellFormed());
   t.is(losses.of(Buffer.from(key)).length, 1);
-  t.is(losses.of(Buffer.from('k'.repeat(999))).length, 0, 'another length is another key');
+  t.is(losses.of(Buffer.from('k'.repeat(999))).length, 0, 'a key of a different length does not match');
 });
 
-test('what another replica remembers is put back as it was', (t) => {
+test('restore reproduces the history of lost locks from another replica', (t) => {
   for (const count of [0, 3, LOSSES_MAX, LOSSES_MAX + 5]) {
     const losses = new Losses();
     for (let at = 1; at <= count; at += 1) losses.add(loss('k', at));

@@ -237,7 +237,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   steps(1, fc.constant(0), (model) => model.failOver()),
 );
 
-test('C24: permits respect their own limit and the queue, have their own slots and tokens, and never leak', (t) => {
+test('C24: semaphore permits respect their limit and FIFO order, have unique slots and tokens, and never leak', (t) => {
   const seen = new Set<string>();
   fc.assert(
     fc.property(fc.array(step, { maxLength: 120, size: 'max' }), (history) => {
@@ -278,6 +278,6 @@ function readsPerGrant(waiters: number): number {
   return reads;
 }
 
-test('L12: the work to pass a permit on does not grow with the queue', (t) => {
+test('L12: the work to hand a semaphore permit to the next waiter does not grow with the queue', (t) => {
   t.is(readsPerGrant(10_000), readsPerGrant(100));
 });

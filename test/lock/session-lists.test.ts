@@ -1,4 +1,4 @@
-/** Requests of sessions, in order and by sequence; against plain arrays. */
+/** Tests the per-session request lists, and their index by sequence number, against plain arrays. */
 import test from 'ava';
 import { INDEXED_MIN, SessionLists } from '../../src/lock/session-lists.ts';
 import fc from '../helpers/fast-check.ts';
@@ -6,7 +6,7 @@ import fc from '../helpers/fast-check.ts';
 const NONE = -1;
 const MANY = 20_000;
 
-/** Chains that count how often they look at a request. */
+/** Wraps SessionLists and counts how often it reads a request's sequence number. */
 class Counted {
   readonly sequences: number[] = [];
   looks = 0;
@@ -27,12 +27,12 @@ class Counted {
   }
 }
 
-test('L12: of a session with many requests none is looked at but the one that is looked for', (t) => {
+test('L12: a lookup in a session with 20,000 requests does not scan the other requests', (t) => {
   const counted = new Counted();
   const { chains } = counted;
   for (let request = 0; request < MANY; request += 1) counted.append(3, request, request + 7);
   t.is(chains.find(3, 7), 0);
-  t.is(counted.looks, 1, 'the longest is found without an index');
+  t.is(counted.looks, 1, 'the oldest request is found without an index');
   t.is(chains.find(3, 8), 1);
   counted.looks = 0;
   for (let request = 0; request < MANY; request += 100) t.is(chains.find(3, request + 7), request);
@@ -40,17 +40,17 @@ test('L12: of a session with many requests none is looked at but the one that is
   t.is(chains.findAfter(3, 0, 7), NONE);
   t.is(counted.looks, 0);
   for (let request = 0; request < MANY; request += 1) chains.remove(3, request);
-  t.is(chains.bytes, 0, 'and nothing of it stays');
+  t.is(chains.bytes, 0, 'the index is freed');
 });
 
-test('who has few has no index', (t) => {
+test('no index is built for a session with few requests', (t) => {
   const counted = new Counted();
   for (let request = 0; request < INDEXED_MIN; request += 1) counted.append(0, request, request);
   t.is(counted.chains.find(0, INDEXED_MIN - 1), INDEXED_MIN - 1);
   t.is(counted.chains.bytes, 0);
 });
 
-test('what is found is the same with an index and without, also of two under one sequence', (t) => {
+test('lookups agree with an array with and without an index, even for duplicate sequence numbers', (t) => {
   const SESSIONS = 2;
   const step = fc.record({
     act: fc.constantFrom('append', 'append', 'append', 'remove', 'renumber'),

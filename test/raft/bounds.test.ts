@@ -1,8 +1,8 @@
-/** What the shared design adds to the paper: bounds on everything, and processes that pause. */
+/** Tests what this implementation adds to the Raft paper: limits on all queues, and the handling of process pauses. */
 import test from 'ava';
 import { between, entryText, heartbeat, Single, show } from './support/messages.ts';
 
-test('appends in flight are bounded in number', (t) => {
+test('the leader limits the number of append messages in flight to a follower', (t) => {
   const node = new Single({ settings: { inFlightMessagesMax: 3 } });
   node.elect();
   node.acknowledge(2);
@@ -14,7 +14,7 @@ test('appends in flight are bounded in number', (t) => {
   t.is(node.raft.progress.get(2)?.inFlight.count, 3);
 });
 
-test('appends in flight are bounded in bytes', (t) => {
+test('the leader limits the bytes of append messages in flight to a follower', (t) => {
   const node = new Single({ settings: { inFlightBytesMax: 500 } });
   node.elect();
   node.acknowledge(2);
@@ -22,7 +22,7 @@ test('appends in flight are bounded in bytes', (t) => {
   t.is(node.raft.progress.get(2)?.inFlight.count, 2);
 });
 
-test('one append is bounded in bytes, but holds at least one entry', (t) => {
+test('an append message is limited in size but always carries at least one entry', (t) => {
   const node = new Single({ settings: { messageBytesMax: 300 } });
   node.elect();
   for (const length of [100, 100, 1000, 10]) node.propose('x'.repeat(length));
@@ -32,7 +32,7 @@ test('one append is bounded in bytes, but holds at least one entry', (t) => {
   t.deepEqual(sizes, [1, 1, 1, 1]);
 });
 
-test('proposals of one turn leave in one append', (t) => {
+test('proposals made in the same turn are sent in one append message', (t) => {
   const node = new Single();
   node.elect();
   node.acknowledge(2);
@@ -42,7 +42,7 @@ test('proposals of one turn leave in one append', (t) => {
   t.is(appends[0]?.type === 'append' && appends[0].entries.length, 3);
 });
 
-test('what is uncommitted is bounded, and so is one proposal and the whole log', (t) => {
+test('the leader rejects a proposal that exceeds the limit on entry, uncommitted or log bytes', (t) => {
   const node = new Single({
     settings: { entryBytesMax: 100, uncommittedBytesMax: 300, logBytesMax: 1000, compactBytes: 900 },
   });
@@ -66,13 +66,13 @@ test('what is uncommitted is bounded, and so is one proposal and the whole log',
   t.is(node.propose('x'.repeat(100)), '8/1');
 });
 
-test('messages that wait for the disk are bounded', (t) => {
+test('the queue of messages that wait for a disk write is bounded', (t) => {
   const node = new Single({ term: 1, settings: { outboxMax: 5 } });
   for (let round = 0; round < 20; round += 1) node.raft.step(heartbeat(2, 1, 0, round), 0);
   t.is(node.turn().length, 5);
 });
 
-test('while a Ready is out there is no other, and nothing is lost meanwhile', (t) => {
+test('ready() returns null until advance() is called, and messages queued meanwhile are not lost', (t) => {
   const node = new Single();
   node.raft.step(heartbeat(2, 1), 0);
   t.not(node.raft.ready(), null);
@@ -82,7 +82,7 @@ test('while a Ready is out there is no other, and nothing is lost meanwhile', (t
   t.deepEqual(node.raft.ready()?.messages.map(show), ['1→2 heartbeat-reply term 1 round 2']);
 });
 
-test('a process that wakes from a pause does not stand for election at once', (t) => {
+test('a follower that resumes from a pause waits a full election timeout before it campaigns', (t) => {
   const node = new Single({ term: 1 });
   node.step(heartbeat(2, 1));
   node.wait(500);
@@ -95,7 +95,7 @@ test('a process that wakes from a pause does not stand for election at once', (t
   t.is(node.status.role, 'pre-candidate');
 });
 
-test('a leader that wakes from a pause takes nothing before a majority has answered', (t) => {
+test('a leader that resumes from a pause rejects proposals until a majority confirms it', (t) => {
   const node = new Single();
   node.elect();
   node.acknowledge(2);
@@ -106,14 +106,14 @@ test('a leader that wakes from a pause takes nothing before a majority has answe
   t.false(node.status.mayAct);
   t.is(node.status.role, 'leader');
   const beat = node.sent.findLast(({ type }) => type === 'heartbeat');
-  node.step({ ...between(2, 1), type: 'heartbeat-reply', round: 1 }); // of before the pause
+  node.step({ ...between(2, 1), type: 'heartbeat-reply', round: 1 }); // This reply is from before the pause.
   t.is(node.propose('x'), 'unconfirmed');
   node.step({ ...between(2, 1), type: 'heartbeat-reply', round: beat?.type === 'heartbeat' ? beat.round : 0 });
   t.true(node.status.mayAct);
   t.is(node.propose('x'), '2/1');
 });
 
-test('a leader that wakes and hears nobody steps down after an election time-out, not before', (t) => {
+test('a leader that resumes from a pause and gets no replies steps down after an election timeout', (t) => {
   const node = new Single();
   node.elect();
   node.nowMs += 60_000;
@@ -124,7 +124,7 @@ test('a leader that wakes and hears nobody steps down after an election time-out
   t.is(node.status.role, 'follower');
 });
 
-test('silence counts from the last heartbeat heard, whatever else happened since', (t) => {
+test('the election timeout runs from the last heartbeat, and a pre-vote request does not reset it', (t) => {
   const node = new Single({ term: 1 });
   node.step(heartbeat(2, 1));
   node.wait(400);
@@ -136,14 +136,14 @@ test('silence counts from the last heartbeat heard, whatever else happened since
   t.is(node.status.leaderHeardMs, 0);
 });
 
-test('requests for votes are repeated every heartbeat', (t) => {
+test('unanswered pre-vote requests are resent at every heartbeat interval', (t) => {
   const node = new Single();
   node.wait(600);
   node.step({ ...between(2, 0), type: 'pre-vote-reply', isGranted: false });
   t.deepEqual(node.wait(200).map(show), ['1→3 pre-vote term 1 last 0/0', '1→3 pre-vote term 1 last 0/0']);
 });
 
-test('a snapshot that is lost is sent again', (t) => {
+test('the leader resends a snapshot that the follower does not acknowledge', (t) => {
   const node = new Single({ settings: { keptEntries: 0 } });
   node.elect();
   node.propose('a');
@@ -158,7 +158,7 @@ test('a snapshot that is lost is sent again', (t) => {
   t.is(node.sent.filter(({ type }) => type === 'snapshot').length, 2);
 });
 
-test('a snapshot larger than a frame is not taken', (t) => {
+test('compact rejects a snapshot that exceeds snapshotBytesMax', (t) => {
   const node = new Single({ settings: { snapshotBytesMax: 2 } });
   node.elect();
   node.acknowledge(2);
@@ -166,7 +166,7 @@ test('a snapshot larger than a frame is not taken', (t) => {
   t.true(node.raft.compact(new Uint8Array(2)));
 });
 
-test('committed entries come in bounded pieces', (t) => {
+test('committed entries are delivered in batches limited by applyBytesMax', (t) => {
   const node = new Single({ settings: { applyBytesMax: 200 } });
   node.elect();
   for (const text of ['a', 'b', 'c', 'd', 'e']) node.propose(text);

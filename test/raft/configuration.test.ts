@@ -16,7 +16,7 @@ function configurationAt(index: number, voters: readonly number[]): Entry {
   return { index, term: 1, kind: EntryKind.configuration, data: encodeConfiguration({ voters, learners: [] }) };
 }
 
-test('what is encoded reads back, and nothing else does', (t) => {
+test('a configuration survives encoding, and truncated or padded bytes decode to null', (t) => {
   fc.assert(
     fc.property(ids, ids, fc.nat(), (voters, learners, at) => {
       const bytes = encodeConfiguration({ voters, learners });
@@ -27,7 +27,7 @@ test('what is encoded reads back, and nothing else does', (t) => {
   );
 });
 
-test('changes, one node at a time', (t) => {
+test('applyChange adds a learner, promotes a learner or removes a member', (t) => {
   const before = { voters: [1, 2], learners: [3] };
   for (const [kind, id, voters, learners] of [
     ['add-learner', 4, [1, 2], [3, 4]],
@@ -39,7 +39,7 @@ test('changes, one node at a time', (t) => {
   }
 });
 
-test('changes that would change nothing, skip learning, or leave no voter are none', (t) => {
+test('applyChange rejects no-op changes, skipping the learner stage, no voters and too many members', (t) => {
   const before = { voters: [1], learners: [3] };
   for (const [kind, id] of [
     ['add-learner', 1],
@@ -56,7 +56,7 @@ test('changes that would change nothing, skip learning, or leave no voter are no
   t.deepEqual(decodeConfiguration(encodeConfiguration({ voters, learners: [] })), { voters, learners: [] });
 });
 
-test('a configuration counts from its entry on, and no longer than that', (t) => {
+test('a configuration applies from its log index on, and is reverted when its entry is truncated', (t) => {
   const history = new ConfigurationHistory(0, { voters: [1], learners: [] });
   history.appended(entry(1, 1));
   history.appended(configurationAt(2, [1, 2]));
@@ -72,7 +72,7 @@ test('a configuration counts from its entry on, and no longer than that', (t) =>
   t.deepEqual(history.newest.voters, [1]);
 });
 
-test('compaction keeps the configuration that counted at its edge', (t) => {
+test('compaction retains the configuration that was in effect at the compaction index', (t) => {
   const history = new ConfigurationHistory(0, { voters: [1], learners: [] });
   history.appended(configurationAt(2, [1, 2]));
   history.appended(configurationAt(5, [1, 2, 3]));

@@ -1,4 +1,4 @@
-/** What a state directory may go through, and what a node makes of it when it starts. */
+/** Tests how a node recovers its Raft state from a state directory after crashes and corruption. */
 import test from 'ava';
 import { Prng } from '../../src/base/prng.ts';
 import { DurableLog } from '../../src/raft/durable-log.ts';
@@ -45,7 +45,7 @@ function open(disk: SimDisk): DurableState & { tornBytes: number } {
 
 const terms = (state: DurableState): number[] => state.entries.map(({ term }) => term);
 
-/** Three records behind the first. */
+/** Returns a disk whose log has three records after the initial one. */
 function written(): SimDisk {
   const disk = founded();
   const { log } = DurableLog.open(disk, identity);
@@ -58,21 +58,21 @@ function written(): SimDisk {
   return disk;
 }
 
-test('what was written is there after a restart', (t) => {
+test('the term, vote, entries and snapshot survive a restart', (t) => {
   const state = open(written());
   t.deepEqual(state.hardState, { term: 2, vote: 3, commit: 1 });
   t.deepEqual(state.entries, [entry(1, 1, 'one'), entry(2, 1, 'two'), entry(3, 1, 'x'.repeat(2000))]);
   t.deepEqual(state.snapshot, start);
 });
 
-test('entries that are replaced are gone after a restart', (t) => {
+test('overwritten log entries do not reappear after a restart', (t) => {
   const disk = written();
   const { log } = DurableLog.open(disk, identity);
   write(log, ready({ term: 3, vote: 0, commit: 1 }, [entry(2, 3)]));
   t.deepEqual(terms(open(disk)), [1, 3]);
 });
 
-test('nothing to persist is done at once and writes nothing', (t) => {
+test('persisting an empty update succeeds immediately without a disk write', (t) => {
   const disk = written();
   const { writes } = disk;
   const { log } = DurableLog.open(disk, identity);
@@ -80,7 +80,7 @@ test('nothing to persist is done at once and writes nothing', (t) => {
   t.is(disk.writes, writes);
 });
 
-test('an own snapshot begins a new segment with the entries behind it, and removes what is before', (t) => {
+test('a local snapshot starts a new log segment with the later entries and deletes the old segment', (t) => {
   const disk = written();
   const { log } = DurableLog.open(disk, identity);
   const snapshot = { ...start, index: 2, term: 1, data: Uint8Array.of(9) };
@@ -91,7 +91,7 @@ test('an own snapshot begins a new segment with the entries behind it, and remov
   t.deepEqual(terms(state), [1, 2]);
 });
 
-test("the leader's snapshot replaces everything", (t) => {
+test('a snapshot from the leader replaces the entire log', (t) => {
   const disk = written();
   const { log } = DurableLog.open(disk, identity);
   const snapshot = { index: 50, term: 2, configuration: { voters: [2], learners: [1] }, data: Uint8Array.of(9) };
@@ -101,7 +101,7 @@ test("the leader's snapshot replaces everything", (t) => {
   t.deepEqual(terms(state), [2]);
 });
 
-test('a segment that has grown long is followed by another', (t) => {
+test('a log segment that reaches its size limit is replaced by a new one', (t) => {
   const disk = founded();
   const { log } = DurableLog.open(disk, identity, 1000);
   for (let term = 1; term <= 200; term += 1) write(log, ready({ term, vote: 1, commit: 0 }));
@@ -110,7 +110,7 @@ test('a segment that has grown long is followed by another', (t) => {
   t.is(open(disk).hardState.term, 200);
 });
 
-test('a torn last record is cut off, wherever it was torn', (t) => {
+test('a partially written last record is truncated on restart, whatever its length', (t) => {
   const disk = written();
   const before = (disk.files.get('log-00000001') as Uint8Array).slice();
   const { log } = DurableLog.open(disk, identity);
@@ -123,13 +123,13 @@ test('a torn last record is cut off, wherever it was torn', (t) => {
     t.is(state.tornBytes, length - before.length);
     t.deepEqual(terms(state), [1, 1, 1]);
     t.is(state.hardState.term, 2);
-    // It is cut before anything is written behind it.
+    // The torn record is truncated before anything is appended.
     write(DurableLog.open(torn, identity).log, ready({ term: 3, vote: 0, commit: 1 }, [entry(4, 3)]));
     t.deepEqual(terms(open(torn)), [1, 1, 1, 3]);
   }
 });
 
-test('a last record with sectors that never reached the disk is torn', (t) => {
+test('a last record with unwritten (zeroed) sectors is treated as a torn write', (t) => {
   const disk = written();
   const { log } = DurableLog.open(disk, identity);
   const file = 'log-00000001';
@@ -143,7 +143,7 @@ test('a last record with sectors that never reached the disk is torn', (t) => {
   }
 });
 
-test('a flipped bit anywhere in the log is damage, in the last record too; the error names file and place', (t) => {
+test('a flipped bit in any record, even the last, fails the open with the file name and offset', (t) => {
   const file = 'log-00000001';
   const { length } = written().files.get(file) as Uint8Array;
   for (let at = 0; at < length; at += at < 150 || at > length - 60 ? 1 : 37) {
@@ -155,7 +155,7 @@ test('a flipped bit anywhere in the log is damage, in the last record too; the e
   }
 });
 
-test('a torn record that something follows is damage', (t) => {
+test('a zeroed sector that is followed by further records is reported as corruption', (t) => {
   const disk = written();
   const file = 'log-00000001';
   const bytes = disk.files.get(file) as Uint8Array;
@@ -165,7 +165,7 @@ test('a torn record that something follows is damage', (t) => {
   });
 });
 
-test('missing files are noticed', (t) => {
+test('opening fails with KV_STATE if the log, snapshot or identity file is missing', (t) => {
   const disk = written();
   write(
     DurableLog.open(disk, identity).log,
@@ -184,7 +184,7 @@ test('missing files are noticed', (t) => {
   t.is(open(disk).hardState.term, 2);
 });
 
-test('a segment that is missing while the former one is still there is noticed', (t) => {
+test('opening fails with KV_STATE if a segment refers to a next segment that is missing', (t) => {
   const disk = written();
   const former = disk.files.get('log-00000001') as Uint8Array;
   const records = 4;
@@ -196,7 +196,7 @@ test('a segment that is missing while the former one is still there is noticed',
   });
 });
 
-test('a log without term and vote is damage', (t) => {
+test('a log whose first record is missing or lacks the term and vote is reported as corrupt', (t) => {
   const disk = founded();
   const header = encodeSegmentHeader({ format: 1, segment: 1, cluster: 'test', node: 1 });
   disk.files.set('log-00000001', header);
@@ -206,7 +206,7 @@ test('a log without term and vote is damage', (t) => {
   t.throws(() => open(disk), { message: /the first record lacks the term, vote or snapshot/ });
 });
 
-test('a damaged snapshot or identity is damage', (t) => {
+test('opening fails with KV_STATE if the snapshot or identity file is corrupt', (t) => {
   for (const name of ['snapshot-00000002', 'identity']) {
     const disk = written();
     write(
@@ -219,7 +219,7 @@ test('a damaged snapshot or identity is damage', (t) => {
   }
 });
 
-test('the log of another cluster, another node, or under another name is refused', (t) => {
+test('a log segment with the wrong cluster, node, segment number or format is rejected', (t) => {
   for (const [header, code] of [
     [{ format: 1, segment: 1, cluster: 'other', node: 1 }, 'KV_WRONG_CLUSTER'],
     [{ format: 1, segment: 1, cluster: 'test', node: 2 }, 'KV_STATE'],
@@ -232,7 +232,7 @@ test('the log of another cluster, another node, or under another name is refused
   }
 });
 
-test('bootstrap counts only once it is whole: a crash on the way leaves a directory that never named a cluster', (t) => {
+test('a crash during bootstrap leaves either a usable log or a directory that names no cluster', (t) => {
   const random = new Prng(1);
   const seen = new Set<string>();
   for (let round = 0; round < 100; round += 1) {
@@ -249,7 +249,7 @@ test('bootstrap counts only once it is whole: a crash on the way leaves a direct
   t.deepEqual([...seen].sort(), ['', 'test']);
 });
 
-test('an empty directory has no identity; one that holds something else is refused', (t) => {
+test('readIdentity returns null for an empty directory and rejects one with unrelated files', (t) => {
   const disk = new SimDisk('/data');
   t.is(readIdentity(disk), null);
   disk.files.set('lock', new Uint8Array(3));
@@ -258,7 +258,7 @@ test('an empty directory has no identity; one that holds something else is refus
   t.throws(() => readIdentity(disk), { code: 'KV_USAGE', message: /thesis\.doc/ });
 });
 
-test('a disk that fails is told to whoever waits, and trusted no more', (t) => {
+test('a disk error is reported to the caller, and later writes fail with the same error', (t) => {
   const disk = founded();
   const { log } = DurableLog.open(disk, identity);
   const full = new Error('no space');
@@ -268,7 +268,7 @@ test('a disk that fails is told to whoever waits, and trusted no more', (t) => {
   t.is(open(disk).hardState.term, 0);
 });
 
-test('a crash at any moment of a change of segments leaves the old state or the new one', (t) => {
+test('a crash at any point of a segment switch leaves either the old state or the new one', (t) => {
   const random = new Prng(2);
   const seen = new Set<number>();
   for (let round = 0; round < 200; round += 1) {
@@ -280,7 +280,7 @@ test('a crash at any moment of a change of segments leaves the old state or the 
     const state = open(disk);
     seen.add(state.hardState.term);
     t.is(state.snapshot.index, state.hardState.term === 9 ? 2 : 0);
-    // And from there it goes on.
+    // The log accepts further writes after the recovery.
     disk.onWrite = null;
     write(DurableLog.open(disk, identity).log, ready({ term: 10, vote: 3, commit: 2 }));
     t.is(open(disk).hardState.term, 10);

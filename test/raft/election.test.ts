@@ -4,7 +4,7 @@ import { ElectionClock, electionTimeoutMs, seniorityRank } from '../../src/raft/
 import { defaultRaftSettings } from '../../src/raft/settings.ts';
 import { noDice } from './support/messages.ts';
 
-test('rank: the place among the voters by age, without the leader that is silent', (t) => {
+test('seniorityRank ranks a voter by age among the voters, excluding the failed leader', (t) => {
   for (const [seniority, voters, self, leader, rank] of [
     [[1, 2, 3], [1, 2, 3], 1, 0, 0],
     [[1, 2, 3], [1, 2, 3], 3, 0, 2],
@@ -18,7 +18,7 @@ test('rank: the place among the voters by age, without the leader that is silent
   }
 });
 
-test('time-outs: 600 ms, 100 more per older voter, up to 50 at random', (t) => {
+test('the election timeout is 600 ms, plus 100 ms per older voter, plus up to 50 ms of jitter', (t) => {
   const dice = new Prng(1);
   for (const rank of [0, 1, 5]) {
     const drawn = Array.from({ length: 2000 }, () => electionTimeoutMs(defaultRaftSettings, rank, dice));
@@ -27,7 +27,7 @@ test('time-outs: 600 ms, 100 more per older voter, up to 50 at random', (t) => {
   }
 });
 
-test('the clock counts from the last sign of life, and anew after a pause', (t) => {
+test('the election timer restarts on contact with the leader and after a process pause', (t) => {
   const clock = new ElectionClock(defaultRaftSettings, noDice, 0);
   clock.randomizeTimeout(1);
   t.is(clock.dueMs, 700);
@@ -35,7 +35,7 @@ test('the clock counts from the last sign of life, and anew after a pause', (t) 
   clock.onLeaderContact();
   t.is(clock.dueMs, 800);
   t.true(clock.isSticky);
-  t.false(clock.observe(300)); // late, but no pause
+  t.false(clock.observe(300)); // This tick is late, but not late enough to count as a pause.
   t.is(clock.dueMs, 800);
   t.true(clock.observe(501));
   t.is(clock.dueMs, 1201);
@@ -45,7 +45,7 @@ test('the clock counts from the last sign of life, and anew after a pause', (t) 
   t.false(clock.isSticky);
 });
 
-test('a clock that goes back is not believed', (t) => {
+test('the election clock ignores time that goes backwards', (t) => {
   const clock = new ElectionClock(defaultRaftSettings, noDice, 1000);
   clock.observe(100);
   t.is(clock.nowMs, 1000);

@@ -1,6 +1,7 @@
 /**
- * How long a group is without a leader after its leader was killed, at the defaults, with 0 to 2 ms on the way and 0 to 5 ms
- * on disk. The budget: 600 to 650 ms since the last heartbeat for the next by age, and a few ways and writes.
+ * Measures in simulated time how long a group has no leader after its leader is killed. It uses the default settings, 0
+ * to 2 ms of network delay and 0 to 5 ms of disk delay. The budget is the election timeout of the oldest follower (600
+ * to 650 ms from the last heartbeat), plus a few messages and disk writes.
  */
 import test from 'ava';
 import { Prng } from '../../src/base/prng.ts';
@@ -15,7 +16,7 @@ interface Due {
   readonly run: () => void;
 }
 
-/** Milliseconds from the crash of the first leader to the moment in which another may act. */
+/** Returns the milliseconds from the crash of the first leader until another leader may act. */
 function failoverMs(seed: number, size: number): number {
   const random = new Prng(seed);
   const due: Due[] = [];
@@ -63,7 +64,7 @@ function failoverMs(seed: number, size: number): number {
 }
 
 for (const size of [3, 5]) {
-  test(`${size} voters: the next leader acts within the budget`, (t) => {
+  test(`with ${size} voters, a new leader takes over 500 to 700 simulated ms after the leader crashes`, (t) => {
     const found = Array.from({ length: 31 }, (_, seed) => failoverMs(seed, size)).sort((a, b) => a - b);
     t.log(`${size} voters: median ${found[15]} ms, longest ${found.at(-1)} ms`);
     t.true((found[0] as number) >= 500);

@@ -6,7 +6,7 @@ import { entry } from './support/messages.ts';
 
 const settings = { ...defaultRaftSettings, inFlightMessagesMax: 2 };
 
-test('probe: one append at a time, until its answer or a heartbeat sent after it is answered', (t) => {
+test('in the probe state, one append pauses sending until a later heartbeat is acknowledged', (t) => {
   const progress = new Progress(2, 5, settings, 0);
   progress.roundSent = 3;
   progress.sent([entry(5, 1)]);
@@ -18,7 +18,7 @@ test('probe: one append at a time, until its answer or a heartbeat sent after it
   t.false(progress.isPaused);
 });
 
-test('replicate: as many as may be in flight', (t) => {
+test('in the replicate state, the leader sends appends up to the in-flight limit', (t) => {
   const progress = new Progress(2, 5, settings, 0);
   progress.accepted(4, 0);
   t.is(progress.state, 'replicate');
@@ -29,16 +29,16 @@ test('replicate: as many as may be in flight', (t) => {
   progress.accepted(6, 0);
   t.false(progress.isPaused);
   t.is(progress.match, 6);
-  // Answers may be lost: each heartbeat answered lets one more pass.
+  // Replies can be lost, so each acknowledged heartbeat allows one more append.
   progress.sent([entry(8, 1)]);
   t.true(progress.isPaused);
   progress.onHeartbeatReply(1);
   t.false(progress.isPaused);
 });
 
-test('a rejection sends it back to probing, never before what is known to match', (t) => {
+test('a rejected append returns the follower to the probe state, never below its match index', (t) => {
   const progress = new Progress(2, 9, settings, 0);
-  t.false(progress.rejected(7, 3), 'not the probe under way');
+  t.false(progress.rejected(7, 3), 'the rejection is not for the probe in flight');
   t.true(progress.rejected(8, 3));
   t.is(progress.next, 4);
   progress.accepted(3, 0);
@@ -49,7 +49,7 @@ test('a rejection sends it back to probing, never before what is known to match'
   t.is(progress.next, 4);
 });
 
-test('snapshot: nothing is sent until it has arrived, or what is needed is in the log again', (t) => {
+test('in the snapshot state, sending pauses until the follower can catch up from the log', (t) => {
   const progress = new Progress(2, 1, settings, 0);
   progress.sentSnapshot(50, 7);
   t.true(progress.isPaused);
@@ -62,7 +62,7 @@ test('snapshot: nothing is sent until it has arrived, or what is needed is in th
   t.is(progress.next, 46);
 });
 
-test('in flight: bounded in number and bytes, freed in order', (t) => {
+test('InFlight limits appends by count and by bytes, and frees them in order', (t) => {
   const sent = new InFlight(3, 100);
   sent.add(1, 60);
   t.false(sent.isFull);

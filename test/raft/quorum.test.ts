@@ -2,15 +2,15 @@ import test from 'ava';
 import { majorityOf, reachedByMajority, tally } from '../../src/raft/quorum.ts';
 import fc from '../helpers/fast-check.ts';
 
-test('majorities', (t) => {
+test('majorityOf returns the smallest number above half of the voters', (t) => {
   t.deepEqual([1, 2, 3, 4, 5, 6, 7].map(majorityOf), [1, 2, 2, 3, 3, 4, 4]);
 });
 
-test('two majorities, of configurations that differ by one voter, always meet', (t) => {
+test('the majorities of two configurations that differ by one voter always overlap', (t) => {
   for (let voters = 1; voters < 20; voters += 1) t.true(majorityOf(voters) + majorityOf(voters + 1) > voters + 1);
 });
 
-test('the largest value that more than half have reached', (t) => {
+test('reachedByMajority returns the largest value that more than half of the voters have reached', (t) => {
   fc.assert(
     fc.property(fc.array(fc.nat(20), { minLength: 1, maxLength: 9 }), (values) => {
       const voters = values.map((_, place) => place);
@@ -22,7 +22,7 @@ test('the largest value that more than half have reached', (t) => {
   );
 });
 
-test('nobody decides nothing', (t) => {
+test('an empty set of voters reaches no value and wins no election', (t) => {
   t.is(
     reachedByMajority([], () => 5),
     Number.NEGATIVE_INFINITY,
@@ -30,7 +30,7 @@ test('nobody decides nothing', (t) => {
   t.not(tally([], new Map()), 'won');
 });
 
-test('an election is won, lost or open; who has no vote does not count', (t) => {
+test('tally reports an election as won, lost or open, and ignores votes from non-voters', (t) => {
   for (const [voters, granted, refused, standing] of [
     [[1], [1], [], 'won'],
     [[1, 2], [1], [], 'open'],

@@ -9,7 +9,7 @@ function logOf(terms: readonly number[], committed = 0): RaftLog {
   return new RaftLog(start, entriesOf(terms), committed);
 }
 
-test('terms are known from the base to the end, nowhere else', (t) => {
+test('termAt returns terms from the base index to the last index, and UNKNOWN_TERM elsewhere', (t) => {
   const log = new RaftLog({ index: 5, term: 2 }, [entry(6, 3), entry(7, 4)], 5);
   t.deepEqual(
     [4, 5, 6, 7, 8].map((index) => log.termAt(index)),
@@ -19,7 +19,7 @@ test('terms are known from the base to the end, nowhere else', (t) => {
   t.is(log.lastTerm, 4);
 });
 
-test('the last place not above a term, where two logs may still agree', (t) => {
+test('lastNotAbove finds the last entry that exceeds neither the given index nor the given term', (t) => {
   const log = logOf([1, 1, 3, 3, 5]);
   for (const [index, term, at, atTerm] of [
     [5, 5, 5, 5],
@@ -33,7 +33,7 @@ test('the last place not above a term, where two logs may still agree', (t) => {
   }
 });
 
-test('merging keeps what is equal and replaces from the first difference on', (t) => {
+test('merge keeps matching entries and replaces the log from the first conflict on', (t) => {
   const log = logOf([1, 1, 2, 2]);
   t.is(log.merge([entry(2, 1), entry(3, 2)]), 0);
   t.is(log.lastIndex, 4);
@@ -47,7 +47,7 @@ test('merging keeps what is equal and replaces from the first difference on', (t
   t.is(log.lastIndex, 2);
 });
 
-test('what is committed is never cut, terms and indexes never go back', (t) => {
+test('the log throws on truncating committed entries, a decreasing term, a gap or an invalid commit', (t) => {
   t.throws(() => logOf([1, 1], 2).merge([entry(2, 2)]), { message: /committed/ });
   t.throws(() => logOf([2]).append(entry(2, 1)), { message: /terms/ });
   t.throws(() => logOf([2]).append(entry(3, 2)), { message: /gap/ });
@@ -57,7 +57,7 @@ test('what is committed is never cut, terms and indexes never go back', (t) => {
   );
 });
 
-test('an entry that was replaced while it was being written is not stable', (t) => {
+test('an entry that was replaced while it was being written is not marked as persisted', (t) => {
   const log = logOf([]);
   log.append(entry(1, 1));
   log.append(entry(2, 1));
@@ -68,7 +68,7 @@ test('an entry that was replaced while it was being written is not stable', (t) 
   t.is(log.stable, 2);
 });
 
-test('entries come in pieces of at least one', (t) => {
+test('from returns entries up to a byte limit, but at least one if any exists', (t) => {
   const log = logOf([1, 1, 1, 1]);
   t.deepEqual(
     log.from(2, 0).map(({ index }) => index),
@@ -85,7 +85,7 @@ test('entries come in pieces of at least one', (t) => {
   t.deepEqual(log.from(5, 1000), []);
 });
 
-test('compaction drops what is applied, keeps the term at its edge, and gives the memory back', (t) => {
+test('compaction drops only applied entries, retains the term of the last one and frees memory', (t) => {
   const log = logOf([1, 2, 3], 3);
   t.throws(() => log.compact(2), { message: /applied/ });
   log.appliedTo(2);
@@ -98,7 +98,7 @@ test('compaction drops what is applied, keeps the term at its edge, and gives th
   t.is(log.baseIndex, 2);
 });
 
-test('after any merges the log is what a plain array would be', (t) => {
+test('the log agrees with a plain array after random merges', (t) => {
   const piece = fc.record({ from: fc.nat(6), count: fc.nat(4), step: fc.nat(1) });
   fc.assert(
     fc.property(fc.array(piece, { maxLength: 12 }), (pieces) => {

@@ -1,6 +1,6 @@
 /**
- * The rules of the Raft paper (Ongaro & Ousterhout 2014) and of Ongaro's thesis, a test each, named by section, tried on
- * one node that is told what it hears.
+ * Tests the rules of the Raft paper (Ongaro & Ousterhout 2014) and of Ongaro's thesis. Each test is named after its
+ * section and feeds messages to a single node.
  */
 import test from 'ava';
 import { EntryKind } from '../../src/raft/messages.ts';
@@ -8,7 +8,7 @@ import { append, between, entriesOf, entry, heartbeat, preVote, Single, show, vo
 
 const five = { voters: [1, 2, 3, 4, 5], learners: [] };
 
-test('paper 5.1: a higher term makes any role a follower of that term', (t) => {
+test('paper 5.1: a node in any role becomes a follower when it sees a higher term', (t) => {
   for (const role of ['follower', 'candidate', 'leader']) {
     const node = new Single();
     if (role === 'leader') node.elect();
@@ -19,14 +19,14 @@ test('paper 5.1: a higher term makes any role a follower of that term', (t) => {
   }
 });
 
-test('paper 5.1: a request of a former term is refused, and the answer tells the present one', (t) => {
+test('paper 5.1: a request from an older term is rejected with the current term', (t) => {
   const node = new Single({ term: 5 });
   t.deepEqual(node.step(vote(2, 4)).map(show), ['1→2 vote-reply term 5 refused']);
   t.deepEqual(node.step(append(2, 4)).map(show), ['1→2 append-reply term 5 not after 0, perhaps 0/0']);
   t.is(node.status.leader, 0);
 });
 
-test('paper 5.1: an answer of a former term is ignored', (t) => {
+test('paper 5.1: a reply from an older term is ignored', (t) => {
   const node = new Single();
   node.elect();
   const { commit, term } = node.status;
@@ -38,14 +38,14 @@ test('paper 5.2: a node starts as a follower', (t) => {
   t.is(new Single({ term: 3, vote: 1 }).status.role, 'follower');
 });
 
-test('paper 5.2: a follower that hears no leader for its time-out stands for election', (t) => {
+test('paper 5.2: a follower starts an election after its timeout passes without a leader', (t) => {
   const node = new Single();
   node.wait(599);
   t.is(node.status.role, 'follower');
   t.deepEqual(node.wait(1).map(show), ['1→2 pre-vote term 1 last 0/0', '1→3 pre-vote term 1 last 0/0']);
 });
 
-test('paper 5.2: heartbeats keep a follower a follower', (t) => {
+test('paper 5.2: a follower that receives heartbeats does not start an election', (t) => {
   const node = new Single({ term: 1 });
   for (let beat = 0; beat < 30; beat += 1) {
     node.step(heartbeat(2, 1));
@@ -63,7 +63,7 @@ test('paper 5.2: the leader sends heartbeats every 100 ms', (t) => {
   t.is(node.sent.filter(({ type, to }) => type === 'heartbeat' && to === 3).length, 3);
 });
 
-test('paper 5.2: a candidate enters a new term, votes for itself and asks all others', (t) => {
+test('paper 5.2: a candidate increments its term, votes for itself and requests all other votes', (t) => {
   const node = new Single({ term: 2 });
   node.wait(600);
   const asked = node.step({ ...between(2, 3), type: 'pre-vote-reply', isGranted: true });
@@ -71,7 +71,7 @@ test('paper 5.2: a candidate enters a new term, votes for itself and asks all ot
   t.deepEqual(node.readies.at(-1)?.hardState, { term: 3, vote: 1, commit: 0 });
 });
 
-test('paper 5.2: a majority of votes makes a leader, less does not', (t) => {
+test('paper 5.2: a candidate becomes leader only with a majority of the votes', (t) => {
   for (const [granted, refused, role] of [
     [[2, 3], [], 'leader'],
     [[2, 3], [4, 5], 'leader'],
@@ -90,7 +90,7 @@ test('paper 5.2: a majority of votes makes a leader, less does not', (t) => {
   }
 });
 
-test('paper 5.2: one vote per term, to the first that asks, again if it asks again', (t) => {
+test('paper 5.2: a node votes for one candidate per term, and repeats that vote on request', (t) => {
   for (const [voted, asks, isGranted] of [
     [0, 2, true],
     [0, 3, true],
@@ -106,7 +106,7 @@ test('paper 5.2: one vote per term, to the first that asks, again if it asks aga
   }
 });
 
-test('paper 5.2, figure 2: term and vote are in the Ready that carries the vote', (t) => {
+test('paper 5.2, figure 2: the term and vote are persisted in the same batch as the vote reply', (t) => {
   const node = new Single();
   node.raft.step(vote(2, 4), 0);
   const ready = node.raft.ready();
@@ -114,7 +114,7 @@ test('paper 5.2, figure 2: term and vote are in the Ready that carries the vote'
   t.is(ready?.messages.length, 1);
 });
 
-test('paper 5.2: a candidate that hears the leader of its term follows it', (t) => {
+test('paper 5.2: a candidate becomes a follower on a message from the leader of its term', (t) => {
   for (const message of [append(2, 1), heartbeat(2, 1)]) {
     const node = new Single({ members: five });
     node.wait(600);
@@ -127,13 +127,13 @@ test('paper 5.2: a candidate that hears the leader of its term follows it', (t) 
   }
 });
 
-test('paper 5.2: two leaders of one term are a bug, and crash', (t) => {
+test('paper 5.2: a leader throws if it receives a heartbeat from another leader of the same term', (t) => {
   const node = new Single();
   node.elect();
   t.throws(() => node.step(heartbeat(2, node.status.term)), { message: /two leaders/ });
 });
 
-test('paper 5.3: a proposal is appended and sent to all; committed once a majority holds it', (t) => {
+test('paper 5.3: a proposal is sent to all followers and committed once a majority stores it', (t) => {
   const node = new Single();
   node.elect();
   node.acknowledge(2);
@@ -153,7 +153,7 @@ test('paper 5.3: a proposal is appended and sent to all; committed once a majori
   );
 });
 
-test('paper 5.3: how many must hold an entry, by the size of the group', (t) => {
+test('paper 5.3: an entry is committed only by a majority, for groups of 1 to 5 voters', (t) => {
   for (const [size, acknowledged, isCommitted] of [
     [1, [], true],
     [2, [], false],
@@ -173,7 +173,7 @@ test('paper 5.3: how many must hold an entry, by the size of the group', (t) => 
   }
 });
 
-test('paper 5.3: committing commits all entries before, those of former leaders too', (t) => {
+test('paper 5.3: committing an entry commits all earlier ones, including those of previous leaders', (t) => {
   for (const terms of [[], [2], [1, 2], [1, 1, 2]]) {
     const node = new Single({ terms, term: 2 });
     node.elect();
@@ -185,7 +185,7 @@ test('paper 5.3: committing commits all entries before, those of former leaders 
   }
 });
 
-test('paper 5.3: a follower applies what the leader says is committed, in order', (t) => {
+test('paper 5.3: a follower applies entries in order, up to the commit index of the leader', (t) => {
   const node = new Single({ term: 1 });
   node.step(append(2, 1, { entries: entriesOf([1, 1, 1]), commit: 1 }));
   t.deepEqual(
@@ -199,7 +199,7 @@ test('paper 5.3: a follower applies what the leader says is committed, in order'
   );
 });
 
-test('paper 5.3: an append is refused unless its predecessor is there; the hint names where the logs may agree', (t) => {
+test('paper 5.3: a follower rejects an append whose previous entry it lacks, and hints where to retry', (t) => {
   for (const [previous, answer] of [
     [[0, 0], 'holds 0'],
     [[1, 1], 'holds 1'],
@@ -213,7 +213,7 @@ test('paper 5.3: an append is refused unless its predecessor is there; the hint 
   }
 });
 
-test('paper 5.3: conflicting entries give way to those of the leader, equal ones stay', (t) => {
+test('paper 5.3: a follower overwrites entries that conflict with the leader and keeps matching ones', (t) => {
   for (const [previous, entries, log, written] of [
     [[2, 2], [entry(3, 3)], [1, 2, 3], [3]],
     [
@@ -233,16 +233,16 @@ test('paper 5.3: conflicting entries give way to those of the leader, equal ones
   }
 });
 
-test('paper 5.3, figure 2: a follower commits no further than the last entry it knows to be equal', (t) => {
+test('paper 5.3, figure 2: a follower commits only up to the last entry known to match the leader', (t) => {
   const node = new Single({ terms: [1, 1, 1] });
   node.step(append(2, 2, { previous: [1, 1], commit: 3 }));
   t.is(node.status.commit, 1);
 });
 
-test('paper 5.3: the leader walks back over a conflict, a term at a time', (t) => {
+test('paper 5.3: after a rejected append, the leader skips back over entire conflicting terms', (t) => {
   const node = new Single({ terms: [1, 1, 1, 4, 4, 5, 5, 6, 6] });
   node.elect();
-  // Figure 7 (f): the follower has entries of terms 2 and 3 that nobody else has.
+  // As in figure 7 (f), the follower has entries of terms 2 and 3 that no other node has.
   const answer = {
     ...between(2, 7),
     type: 'append-reply',
@@ -257,7 +257,7 @@ test('paper 5.3: the leader walks back over a conflict, a term at a time', (t) =
   );
 });
 
-test('paper 5.3: figure 7: whatever a follower has, it ends with the log of the leader', (t) => {
+test('paper 5.3, figure 7: each divergent follower log converges to the log of the leader', (t) => {
   const leaderTerms = [1, 1, 1, 4, 4, 5, 5, 6, 6, 6];
   for (const terms of [
     [1, 1, 1, 4, 4, 5, 5, 6, 6],
@@ -282,7 +282,7 @@ test('paper 5.3: figure 7: whatever a follower has, it ends with the log of the 
   }
 });
 
-test('paper 5.4.1: a vote goes to a log that holds at least what the own log holds', (t) => {
+test('paper 5.4.1: a node votes only for a candidate whose log is at least as up to date as its own', (t) => {
   for (const [terms, lastIndex, lastTerm, isGranted] of [
     [[1], 1, 1, true],
     [[1], 2, 1, true],
@@ -300,7 +300,7 @@ test('paper 5.4.1: a vote goes to a log that holds at least what the own log hol
   }
 });
 
-test('paper 5.4.2: entries of former terms are not committed by counting them', (t) => {
+test('paper 5.4.2: entries of previous terms are not committed by counting replicas', (t) => {
   for (const [index, commit] of [
     [1, 0],
     [2, 0],
@@ -313,8 +313,8 @@ test('paper 5.4.2: entries of former terms are not committed by counting them', 
   }
 });
 
-test('paper 5.6, 9.3: time-outs grow with seniority, the present leader not counted', (t) => {
-  // 1 is the oldest, 3 the youngest; 2 leads.
+test('paper 5.6, 9.3: younger voters have longer election timeouts, not counting the current leader', (t) => {
+  // Node 1 is the oldest, node 3 is the youngest, and node 2 is the leader.
   const first = new Single({ term: 1 });
   const second = new Single({ id: 3, term: 1 });
   for (const node of [first, second]) {
@@ -329,7 +329,7 @@ test('paper 5.6, 9.3: time-outs grow with seniority, the present leader not coun
   t.is(second.status.role, 'pre-candidate');
 });
 
-test('paper 7: a follower takes a snapshot that reaches beyond its log, and drops the log', (t) => {
+test('paper 7: a follower installs a snapshot that extends beyond its log, and discards the log', (t) => {
   const node = new Single({ terms: [1, 1] });
   const snapshot = { index: 10, term: 2, configuration: five, data: Uint8Array.of(7) };
   t.deepEqual(node.step({ ...between(2, 3), type: 'snapshot', snapshot }).map(show), [
@@ -340,7 +340,7 @@ test('paper 7: a follower takes a snapshot that reaches beyond its log, and drop
   t.like(node.readies.at(-1), { snapshot, isInstalled: true, entries: [] });
 });
 
-test('paper 7: a snapshot of what the log has already only moves the commit index', (t) => {
+test('paper 7: a snapshot that the log already covers only advances the commit index', (t) => {
   const node = new Single({ terms: [1, 1, 1] });
   const snapshot = { index: 2, term: 1, configuration: five, data: Uint8Array.of(7) };
   t.deepEqual(node.step({ ...between(2, 1), type: 'snapshot', snapshot }).map(show), [
@@ -351,7 +351,7 @@ test('paper 7: a snapshot of what the log has already only moves the commit inde
   t.true(node.readies.every(({ isInstalled }) => !isInstalled));
 });
 
-test('paper 7: a follower that needs entries no longer there gets the snapshot', (t) => {
+test('paper 7: the leader sends a snapshot to a follower that needs compacted entries', (t) => {
   const node = new Single({ settings: { keptEntries: 0 } });
   node.elect();
   for (const text of ['a', 'b', 'c']) node.propose(text);
@@ -367,11 +367,11 @@ test('paper 7: a follower that needs entries no longer there gets the snapshot',
     hintTerm: 0,
   } as const;
   node.sent.length = 0;
-  node.step(rejected); // overtaken: the probe goes on from where it was
+  node.step(rejected); // This rejection is stale, so probing continues at the same index.
   node.wait(100);
   node.step({ ...between(3, 1), type: 'heartbeat-reply', round: 2 });
   t.true(node.sent.map(show).includes('1→3 snapshot term 1 up to 4/1'));
-  // While it is under way nothing else is sent, and after it the log goes on.
+  // The leader sends nothing else while the snapshot is in flight, and resumes replication afterwards.
   node.sent.length = 0;
   node.propose('d');
   t.deepEqual(
@@ -381,21 +381,21 @@ test('paper 7: a follower that needs entries no longer there gets the snapshot',
   t.deepEqual(node.acknowledge(3, 4).map(show), ['1→3 append term 1 after 4/1 [5/1 "d"] commit 4']);
 });
 
-test('paper 8: a leader begins its term with an entry of its own', (t) => {
+test('paper 8: a leader starts its term by appending a no-op entry', (t) => {
   const node = new Single({ terms: [1, 1] });
   node.elect();
   const last = node.readies.flatMap(({ entries }) => entries).at(-1);
   t.like(last, { index: 3, term: 2, kind: EntryKind.nothing });
 });
 
-test('thesis 3.10: leadership is handed over: no proposals, catch up, then time-out-now', (t) => {
+test('thesis 3.10: a leadership transfer blocks proposals, catches the target up and sends TimeoutNow', (t) => {
   const node = new Single();
   node.elect();
   node.acknowledge(3);
   t.is(node.raft.transfer(2, node.nowMs), null);
   t.is(node.propose('a'), 'transferring');
   t.true(node.acknowledge(2).map(show).includes('1→2 time-out-now term 1'));
-  // It gives up after an election time-out, and takes proposals again.
+  // The leader abandons the transfer after an election timeout and accepts proposals again.
   for (let beat = 0; beat < 6; beat += 1) {
     node.wait(100);
     node.step({ ...between(3, 1), type: 'heartbeat-reply', round: 2 + beat });
@@ -403,7 +403,7 @@ test('thesis 3.10: leadership is handed over: no proposals, catch up, then time-
   t.is(node.propose('a'), '2/1');
 });
 
-test('thesis 3.10: who is told to stand stands at once, and may disturb the leader that is still heard', (t) => {
+test('thesis 3.10: TimeoutNow starts an election immediately, and nodes vote despite a live leader', (t) => {
   const node = new Single({ term: 1 });
   node.step(heartbeat(2, 1));
   const sent = node.step({ ...between(2, 1), type: 'time-out-now' });
@@ -413,25 +413,25 @@ test('thesis 3.10: who is told to stand stands at once, and may disturb the lead
   t.deepEqual(other.step(vote(3, 2, 0, 0, true)).map(show), ['1→3 vote-reply term 2 granted']);
 });
 
-test('thesis 3.10: only the leader may tell a follower to stand', (t) => {
+test('thesis 3.10: a follower ignores TimeoutNow from a node that is not the leader', (t) => {
   const node = new Single({ term: 1 });
   node.step(heartbeat(2, 1));
   t.deepEqual(node.step({ ...between(3, 1), type: 'time-out-now' }), []);
   t.is(node.status.role, 'follower');
 });
 
-test('thesis 4.1: a configuration counts from the moment it is in the log', (t) => {
+test('thesis 4.1: a configuration takes effect as soon as it is appended to the log', (t) => {
   const node = new Single({ term: 1 });
   const bytes = Uint8Array.of(2, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 2, 0);
   const changed = { index: 1, term: 1, kind: EntryKind.configuration, data: bytes };
   node.step(append(2, 1, { entries: [changed] }));
   t.deepEqual(node.raft.configuration, { voters: [1, 2], learners: [] });
-  // And ceases to count with it.
+  // The configuration is reverted when its entry is overwritten.
   node.step(append(3, 2, { entries: [entry(1, 2)] }));
   t.deepEqual(node.raft.configuration, { voters: [1, 2, 3], learners: [] });
 });
 
-test('thesis 4.1: one change of members at a time', (t) => {
+test('thesis 4.1: a membership change is rejected while another one is uncommitted', (t) => {
   const node = new Single();
   node.elect();
   node.acknowledge(2);
@@ -441,7 +441,7 @@ test('thesis 4.1: one change of members at a time', (t) => {
   t.is(node.change('add-learner', 5), '3/1');
 });
 
-test('correction of 2015: no change of members before an entry of the own term is committed', (t) => {
+test('2015 erratum: a leader rejects membership changes until it has committed an entry of its term', (t) => {
   const node = new Single({ terms: [1] });
   node.elect();
   t.is(node.change('remove', 3), 'term-not-committed');
@@ -449,7 +449,7 @@ test('correction of 2015: no change of members before an entry of the own term i
   t.is(node.change('remove', 3), '3/2');
 });
 
-test('thesis 4.2.1: learners get the log and have no vote; a vote only when they have caught up', (t) => {
+test('thesis 4.2.1: a learner does not count toward a majority and is promoted only once caught up', (t) => {
   const node = new Single({ members: { voters: [1, 2, 3], learners: [4] } });
   node.elect();
   node.acknowledge(4);
@@ -468,7 +468,7 @@ test('thesis 4.2.1: learners get the log and have no vote; a vote only when they
   t.is(learner.status.role, 'follower');
 });
 
-test('thesis 4.2.2: a leader that removed itself leads until that is committed, its own copy not counted', (t) => {
+test('thesis 4.2.2: a leader that removes itself leads until the others have committed the removal', (t) => {
   const node = new Single();
   node.elect();
   node.acknowledge(2);
@@ -483,7 +483,7 @@ test('thesis 4.2.2: a leader that removed itself leads until that is committed, 
   t.is(show(sent.at(-1) as never), '1→2 time-out-now term 1');
 });
 
-test('thesis 4.2.3: who hears a leader ignores requests for votes, their term included', (t) => {
+test('thesis 4.2.3: a follower with a live leader ignores vote requests and their terms', (t) => {
   const node = new Single({ term: 1 });
   node.step(heartbeat(2, 1));
   node.wait(490);
@@ -495,14 +495,14 @@ test('thesis 4.2.3: who hears a leader ignores requests for votes, their term in
   t.deepEqual(node.step(vote(3, 2)).map(show), ['1→3 vote-reply term 2 granted']);
 });
 
-test('thesis 4.2.3: a leader that hears a majority ignores requests for votes', (t) => {
+test('thesis 4.2.3: a leader in contact with a majority ignores vote requests', (t) => {
   const node = new Single();
   node.elect();
   t.deepEqual(node.step(vote(3, 9)), []);
   t.is(node.status.role, 'leader');
 });
 
-test('thesis 6.2: a leader that hears no majority for an election time-out steps down', (t) => {
+test('thesis 6.2: a leader steps down after an election timeout without contact with a majority', (t) => {
   const node = new Single();
   node.elect();
   node.wait(500);
@@ -522,7 +522,7 @@ test('the reserved ReadIndex messages get no reply, but their term is adopted', 
   t.like(node.status, { role: 'follower', term: 5 });
 });
 
-test('thesis 9.6: a pre-candidate enters no term and is granted none of another', (t) => {
+test('thesis 9.6: a pre-candidate keeps its term and ignores pre-votes granted for another term', (t) => {
   const node = new Single({ term: 4 });
   node.wait(600);
   t.is(node.status.term, 4);
@@ -533,7 +533,7 @@ test('thesis 9.6: a pre-candidate enters no term and is granted none of another'
   t.is(node.status.term, 5);
 });
 
-test('thesis 9.6: granting a pre-vote is no vote and moves no clock', (t) => {
+test('thesis 9.6: granting a pre-vote records no vote and does not reset the election timer', (t) => {
   const node = new Single({ term: 1 });
   node.wait(550);
   node.step(preVote(2, 2));
@@ -544,7 +544,7 @@ test('thesis 9.6: granting a pre-vote is no vote and moves no clock', (t) => {
   t.is(node.status.role, 'pre-candidate');
 });
 
-test('thesis 10.2.1: the leader counts itself only when its own disk has the entry', (t) => {
+test('thesis 10.2.1: the leader counts itself toward a majority only after it has persisted the entry', (t) => {
   const node = new Single({ members: { voters: [1], learners: [] } });
   node.elect();
   node.raft.propose(Uint8Array.of(1), node.nowMs);

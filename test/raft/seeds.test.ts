@@ -1,6 +1,6 @@
 /**
- * The whole group over a hostile network, by seed (support/world.ts). More seeds: `node test/raft/support/run-seeds.ts FIRST
- * COUNT MS`. What they must notice: test/testing/mutants.
+ * Runs a complete Raft group over a faulty network, once per seed (support/world.ts). To run more seeds, use `node
+ * test/raft/support/run-seeds.ts FIRST COUNT MS`. The mutants in tools/mutants are the bugs that they must detect.
  */
 import test from 'ava';
 import type { Counts } from './support/counts.ts';
@@ -8,7 +8,7 @@ import { runSeed } from './support/world.ts';
 
 const SEEDS = 30;
 
-test('figure 3 holds in every seed, each heals, and all that should happen happened', (t) => {
+test('Raft stays safe and recovers in every seeded simulation, and every kind of fault is exercised', (t) => {
   const total: Record<string, number> = {};
   for (let seed = 1; seed <= SEEDS; seed += 1) {
     for (const [name, count] of Object.entries(runSeed(seed, 15_000))) total[name] = (total[name] ?? 0) + count;
@@ -24,7 +24,7 @@ test('figure 3 holds in every seed, each heals, and all that should happen happe
   );
 });
 
-test('a seed runs the same way twice', (t) => {
+test('a simulation gives the same counts when it is run again with the same seed', (t) => {
   const first: Counts = runSeed(7, 10_000);
   t.deepEqual(runSeed(7, 10_000), first);
 });

@@ -34,7 +34,7 @@ function joined(...parts: readonly Uint8Array[]): Uint8Array {
   return new Uint8Array(Buffer.concat(parts));
 }
 
-test('a header reads back; any flipped bit in it is noticed', (t) => {
+test('a segment header survives encoding, and any flipped bit or truncation is detected', (t) => {
   const header = { format: 1, segment: 7, cluster: 'Straße', node: 2 ** 40 };
   const bytes = encodeSegmentHeader(header);
   t.deepEqual(decodeSegmentHeader(bytes), { header, end: bytes.length });
@@ -46,7 +46,7 @@ test('a header reads back; any flipped bit in it is noticed', (t) => {
   for (let length = 0; length < bytes.length; length += 1) t.is(decodeSegmentHeader(bytes.slice(0, length)), null);
 });
 
-test('records read back one after another', (t) => {
+test('scanRecords reads back a sequence of encoded records', (t) => {
   fc.assert(
     fc.property(fc.array(items, { maxLength: 5 }), fc.uint8Array({ maxLength: 20 }), (list, before) => {
       const bytes = joined(before, ...list.map((one, place) => encodeRecord(place + 1, one)));
@@ -58,7 +58,7 @@ test('records read back one after another', (t) => {
   );
 });
 
-test('a record that is cut short is torn, at whatever length', (t) => {
+test('a record that is truncated at any length is reported as a torn write', (t) => {
   const whole = encodeRecord(1, noItems);
   const last = encodeRecord(2, { ...noItems, hardState: { term: 1, vote: 2, commit: 3 } });
   for (let length = 1; length < last.length; length += 1) {
@@ -69,12 +69,12 @@ test('a record that is cut short is torn, at whatever length', (t) => {
   }
 });
 
-test('a file that was made longer and then not written is torn', (t) => {
+test('trailing zeros from a file that was extended but not written are reported as a torn write', (t) => {
   const whole = encodeRecord(1, noItems);
   t.is(scanRecords(joined(whole, new Uint8Array(700)), 0).tail, 'torn');
 });
 
-test('a flipped bit is damage in any record, and a bit of the end is no torn sector', (t) => {
+test('a flipped bit in any record, even the last, is reported as corruption and not as a torn write', (t) => {
   const first = encodeRecord(1, { ...noItems, entries: [entry(1, 1, 'a'), entry(2, 1, 'b')] });
   const bytes = joined(first, encodeRecord(2, { ...noItems, hardState: { term: 0, vote: 0, commit: 0 } }));
   for (let bit = 0; bit < bytes.length * 8; bit += 1) {
@@ -86,7 +86,7 @@ test('a flipped bit is damage in any record, and a bit of the end is no torn sec
   }
 });
 
-test('records out of order, doubled or of another place are damage', (t) => {
+test('skipped or duplicated record sequence numbers are reported as corruption', (t) => {
   const [one, two, three] = [1, 2, 3].map((sequence) => encodeRecord(sequence, noItems)) as [
     Uint8Array,
     Uint8Array,

@@ -6,7 +6,7 @@ import fc from '../helpers/fast-check.ts';
 
 const utf8 = new TextEncoder();
 
-/** The id of the session that is called so. */
+/** Returns a session ID that is derived from `name`. */
 function idOf(name: string): Uint8Array {
   const id = new Uint8Array(16);
   id.set(utf8.encode(name));
@@ -21,7 +21,7 @@ function record(attachments: Attachments, slot: number, sequence: number): void 
   attachments.outcomes.record(slot, sequence, 0, RecordStatus.applied, 9, 4, 0, 0);
 }
 
-test('R22: a session is found by the entry that attached it, epoch and operation', (t) => {
+test('R22: an attached session is found by its ID, or by the epoch and operation that attached it', (t) => {
   const attachments = new Attachments();
   const slot = add(attachments, 'ab', 9, 2);
   t.is(attachments.find(9, 2), slot);
@@ -36,14 +36,14 @@ test('R22: a session is found by the entry that attached it, epoch and operation
   t.is(attachments.atSlot(-1), null);
 });
 
-test('R22: epochs above 2³¹ are as good as others', (t) => {
+test('R22: a session that was attached in an epoch above 2³¹ is found', (t) => {
   const attachments = new Attachments();
   const slot = add(attachments, 'ab', 2 ** 32 - 1, 2 ** 31 - 1);
   t.is(attachments.find(2 ** 32 - 1, 2 ** 31 - 1), slot);
   t.is(attachments.epoch(slot), 2 ** 32 - 1);
 });
 
-test('R22: attached again it is somebody else, and nothing of the former attachment counts', (t) => {
+test('R22: a session that attaches again inherits no state from its previous attachment', (t) => {
   const attachments = new Attachments();
   const former = add(attachments, 'ab', 9, 2);
   record(attachments, former, 1);
@@ -57,7 +57,7 @@ test('R22: attached again it is somebody else, and nothing of the former attachm
   t.false(attachments.renewals.isEnding(present));
 });
 
-test('R22: the same operation of two epochs attaches two sessions', (t) => {
+test('R22: sessions attached by the same operation number in different epochs are distinct', (t) => {
   const attachments = new Attachments();
   const older = add(attachments, 'ab', 9, 2);
   const newer = add(attachments, 'cd', 10, 2);
@@ -68,7 +68,7 @@ test('R22: the same operation of two epochs attaches two sessions', (t) => {
   t.is(attachments.find(10, 2), newer);
 });
 
-test('L6: whose session it is, its first digits tell', (t) => {
+test('L6: hasSessionPrefix matches a session ID by a lowercase hex prefix of complete bytes', (t) => {
   const attachments = new Attachments();
   const slot = add(attachments, 'a\x9f', 9, 2);
   for (const digits of ['', '61', '61c29f00', `61c29f${'0'.repeat(26)}`])
@@ -77,29 +77,29 @@ test('L6: whose session it is, its first digits tell', (t) => {
     t.false(attachments.hasSessionPrefix(slot, digits), digits);
 });
 
-test('R22: records far ahead of the lowest unanswered sequence are counted as memory as long as they are kept', (t) => {
+test('R22: stored request outcomes count toward memory use until the client acknowledges them', (t) => {
   const attachments = new Attachments();
   const { outcomes } = attachments;
   const [one, other] = [add(attachments, 'ab', 9, 2), add(attachments, 'cd', 9, 3)];
-  t.is(outcomes.bytesNeeded(one, 60, 0), 0, 'a few each may have');
+  t.is(outcomes.bytesNeeded(one, 60, 0), 0, 'a few records need no extra memory');
   const { bytes } = attachments;
   const needed = outcomes.bytesNeeded(one, 1000, 0);
   t.true(needed > 1000 * 8);
   for (const ahead of [1000, 1001, 300]) record(attachments, one, ahead);
   t.is(attachments.bytes, bytes + needed);
   t.is(outcomes.bytesNeeded(one, 1002, 0), 0);
-  t.is(outcomes.bytesNeeded(one, 6000, 5999), 0, 'behind a mark that moves');
+  t.is(outcomes.bytesNeeded(one, 6000, 5999), 0, 'the watermark advances with the sequence');
   t.is(outcomes.bytesNeeded(other, 1000, 0), needed);
   for (let lowestUnanswered = 1002; lowestUnanswered < 1020; lowestUnanswered += 1)
     outcomes.advance(one, lowestUnanswered);
-  t.true(attachments.bytes < bytes + 500, 'what was answered and received takes no room');
+  t.true(attachments.bytes < bytes + 500, 'acknowledged outcomes use no memory');
   for (const ahead of [1020, 5100]) record(attachments, one, ahead);
   t.true(attachments.bytes > bytes + 4080 * 8);
   attachments.remove(one);
   t.true(attachments.bytes < bytes);
 });
 
-test('a session that was answered nothing, or little, takes little', (t) => {
+test('a session with at most one stored request outcome uses less than 200 bytes', (t) => {
   const arena = new Arena();
   const attachments = new Attachments(arena);
   const sessions = 1000;
@@ -111,7 +111,7 @@ test('a session that was answered nothing, or little, takes little', (t) => {
   t.is(arena.usedBytes, 0);
 });
 
-test('a state that is given up gives all blocks back', (t) => {
+test('discard frees all arena blocks of the attached sessions', (t) => {
   const arena = new Arena();
   const attachments = new Attachments(arena);
   for (const sequence of [0, 100, 4000]) record(attachments, add(attachments, `${sequence}`, 9, sequence), sequence);
@@ -120,7 +120,7 @@ test('a state that is given up gives all blocks back', (t) => {
   t.is(arena.usedBytes, 0);
 });
 
-test('finds what a list would, however sessions come and go', (t) => {
+test('session lookups agree with a Map after random attaches and removals', (t) => {
   const revision = fc.record({ epoch: fc.integer({ min: 1, max: 3 }), operation: fc.integer({ min: 1, max: 12 }) });
   const run = fc.property(fc.array(revision, { maxLength: 80 }), (revisions) => {
     const arena = new Arena();

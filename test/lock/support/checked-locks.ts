@@ -1,4 +1,4 @@
-/** A lock table beside its model: each does what the other does, and after every operation they are compared. */
+/** Applies each operation to both a lock table and its model, and compares them afterwards. */
 import assert from 'node:assert/strict';
 import { Arena } from '../../../src/base/arena.ts';
 import { isCompatible, isDownward, LOCK_MODES, LockMode } from '../../../src/base/lock-mode.ts';
@@ -7,7 +7,7 @@ import { type Grant, LockModel, type ModelRequest, undone, type Wanted } from '.
 
 const NONE = -1;
 const EPOCH = 2 ** 32 - 7;
-/** Tokens that are looked at again. */
+/** The number of recent tokens whose validity is checked after each operation. */
 const RECENT = 40;
 
 export class CheckedLocks {
@@ -15,10 +15,10 @@ export class CheckedLocks {
   readonly model: LockModel = new LockModel();
   readonly #keys: readonly string[];
   readonly #sessions: number;
-  /** By key: the greatest token given out; and those that may be held without being greater. */
+  /** The greatest token issued for each key. `#known` has the older tokens that may still be held. */
   readonly #newest: Map<string, number> = new Map();
   readonly #known: Map<string, Set<number>> = new Map();
-  /** How often there was what is rare. */
+  /** Counts the occurrences of rare events. */
   readonly seen: Map<string, number> = new Map();
 
   constructor(keys: readonly string[], sessions: number) {
@@ -40,7 +40,7 @@ export class CheckedLocks {
     return this.model.next();
   }
 
-  // ---- the same to both
+  // ---- Operations that are applied to both the table and the model.
 
   acquire(key: string, session: number, mode: number, delayMs: number, mayWait: boolean): void {
     const { table, model } = this;
@@ -94,7 +94,7 @@ export class CheckedLocks {
     this.model.revert(request);
   }
 
-  /** As an entry that ends a session does it: waits first, then what it holds, then who waited behind it. */
+  /** Ends a session as its log entry does: cancels its waits, releases its locks, and then grants to the waiters. */
   end(session: number, isLoss: boolean): void {
     const { table, model } = this;
     const now = this.#next();
@@ -123,7 +123,7 @@ export class CheckedLocks {
     assert.equal(table.firstWait(session), NONE);
   }
 
-  // ---- what must hold afterwards
+  // ---- Invariants that are checked after each operation.
 
   check(): void {
     const { table, model } = this;
@@ -140,7 +140,7 @@ export class CheckedLocks {
   #checkLock(key: string): void {
     const slot = this.slot(key);
     const { table, model } = this;
-    assert.equal(slot >= 0, model.locks.has(key), 'what nobody holds is gone');
+    assert.equal(slot >= 0, model.locks.has(key), 'a lock without holders is removed');
     if (slot < 0) return;
     const lock = model.lockOf(key);
     assert.deepEqual(this.#granted(slot), model.holdersOf(key).map(describe));
@@ -166,7 +166,7 @@ export class CheckedLocks {
     );
   }
 
-  /** As `describe` writes what the model has. */
+  /** Describes a request of the table in the format that `describe` uses for the model. */
   #describe(number: number): unknown {
     const { requests } = this.table;
     const now = {
@@ -191,7 +191,7 @@ export class CheckedLocks {
     };
   }
 
-  /** L7: all who hold it go together; and the table knows how many hold it in which mode. */
+  /** L7: checks that all holders are compatible, and that `allows` agrees with their modes. */
   #checkModes(slot: number): void {
     const { table } = this;
     const held = chain(table.firstGranted(slot), (request) => table.grantedAfter(request));
@@ -206,7 +206,7 @@ export class CheckedLocks {
     }
   }
 
-  /** L7: who converts from another mode than null stands apart from all others, who wait in line. */
+  /** L7: checks that conversions from non-null modes have their own list, and that all other waits are in the queue. */
   #checkLines(slot: number): void {
     const { table } = this;
     const { requests } = table;
@@ -218,13 +218,14 @@ export class CheckedLocks {
       const isNew = requests.isWaiting(request) && table.conversionOf(request) === undefined;
       const isFromNull = requests.isGranted(request) && requests.mode(request) === LockMode.null;
       assert.ok(isNew || isFromNull);
-      assert.notEqual(table.wantedMode(request), LockMode.null, 'nobody waits for null');
+      assert.notEqual(table.wantedMode(request), LockMode.null, 'a request for null mode never waits');
     }
   }
 
   /**
-   * L5: nobody waits who could be granted: the first conversion has a holder in its way, and so has the first in line, or a
-   * conversion. L10: no conversion waits for what one behind it holds, so there is no circle of them.
+   * L5: checks that no grantable request waits. A holder blocks the first conversion, and a holder or a conversion
+   * blocks the first queued request.
+   * L10: checks that no conversion is blocked by the held mode of a later one, which rules out cycles.
    */
   #checkLiveness(slot: number): void {
     const { table } = this;
@@ -233,16 +234,20 @@ export class CheckedLocks {
       held.some((other) => other !== request && !isCompatible(table.wantedMode(request), table.requests.mode(other)));
     const converting = chain(table.firstConverting(slot), (request) => table.convertingAfter(request));
     const [firstConversion] = converting;
-    if (firstConversion !== undefined) assert.ok(isBlocked(firstConversion), 'L5: a conversion waits for nothing');
+    if (firstConversion !== undefined)
+      assert.ok(isBlocked(firstConversion), 'L5: a conversion waits although no holder blocks it');
     for (const [index, request] of converting.entries())
       for (const behind of converting.slice(index + 1))
-        assert.ok(isCompatible(table.wantedMode(request), table.requests.mode(behind)), 'L10: a circle of conversions');
+        assert.ok(
+          isCompatible(table.wantedMode(request), table.requests.mode(behind)),
+          'L10: conversions form a cycle',
+        );
     const first = table.firstWaiter(slot);
     if (first === NONE || converting.length > 0) return;
-    assert.ok(isBlocked(first), 'L5: the first waits for nothing');
+    assert.ok(isBlocked(first), 'L5: the first waiter is not blocked');
   }
 
-  /** L5: whoever was granted just now, and stood in line, came before all who wait yet, and when nobody converted. */
+  /** L5: checks that a request just granted from the queue overtook no waiter and no pending conversion. */
   #checkOrder(key: string): void {
     const { granted, converting, queue } = this.model.lockOf(key);
     const now = this.model.operation;
@@ -250,13 +255,13 @@ export class CheckedLocks {
       const { token, mode, sequence } = grant as Grant;
       const isFromLine = former === null || former.mode === LockMode.null;
       if (token !== now || mode === LockMode.null || !isFromLine) continue;
-      assert.equal(converting.length, 0, 'L5: it was granted before a conversion');
+      assert.equal(converting.length, 0, 'L5: a queued request overtook a conversion');
       for (const { wanted } of queue)
-        assert.ok((wanted as Wanted).sequence > sequence, 'L5: it came later and was granted before');
+        assert.ok((wanted as Wanted).sequence > sequence, 'L5: a request overtook an earlier one');
     }
   }
 
-  /** L2: a token is greater than all before it; only what a conversion came from may come back. */
+  /** L2: checks that each new token exceeds all earlier ones. Only a reverted conversion may restore an old token. */
   #checkTokens(key: string): void {
     const newest = this.#newest.get(key) ?? 0;
     const known = this.#known.get(key) ?? new Set();
@@ -271,7 +276,7 @@ export class CheckedLocks {
     this.#known.set(key, present);
   }
 
-  /** L9: of all the tokens that were given out lately, those count that the model says. */
+  /** L9: checks that the table and the model agree on which recent tokens are valid. */
   #checkFences(key: string): void {
     const { table, model } = this;
     const slot = this.slot(key);
@@ -306,7 +311,7 @@ export class CheckedLocks {
     }
   }
 
-  /** Every number is in use or free, and free once. */
+  /** Checks that every request number is either in use or on the free list exactly once. */
   #checkNumbers(): void {
     const { requests } = this.table;
     const used = this.model.requests.map(({ number }) => number);

@@ -1,8 +1,8 @@
-/** What a lock table should do, in plain arrays: L1, L2, L5, L7, L9, L13. The model is told the number of each request. */
+/** Models the lock table with plain arrays (L1, L2, L5, L7, L9, L13). The caller supplies each request's number. */
 import { isCompatible, isDownward, LockMode, mayWrite } from '../../../src/base/lock-mode.ts';
 import { AcquireOutcome } from '../../../src/lock/lock-table.ts';
 
-/** What is asked for, since when. */
+/** A requested mode and the time of the request. */
 export interface Wanted {
   readonly mode: number;
   readonly sequence: number;
@@ -17,35 +17,35 @@ export interface ModelRequest {
   readonly number: number;
   readonly key: string;
   readonly delayMs: number;
-  /** −1: nobody's; it was abandoned. */
+  /** The owning session, or −1 if the grant was abandoned. */
   session: number;
-  /** What it holds; null: nothing yet. */
+  /** The current grant, or null if the request has not been granted yet. */
   grant: Grant | null;
-  /** What it waits for. */
+  /** The mode that the request is waiting for, if any. */
   wanted: Wanted | null;
-  /** What it was before its last conversion upward; since it was weakened: what it is. */
+  /** The grant before the last upgrade. After a downgrade it equals the current grant. */
   former: Grant | null;
 }
 
 export interface ModelLock {
   granted: ModelRequest[];
-  /** From other modes than null, in the order in which they are granted. */
+  /** The conversions from non-null modes, in the order in which they will be granted. */
   converting: ModelRequest[];
   /** New requests, and conversions from null. */
   queue: ModelRequest[];
 }
 
-/** What is had back when the last conversion is given up; null: that changes nothing. */
+/** Returns the grant that reverting the last conversion restores, or null if reverting changes nothing. */
 export function undone({ grant, former }: ModelRequest): Grant | null {
   return former?.sequence === grant?.sequence ? null : former;
 }
 
 export class LockModel {
   readonly locks: Map<string, ModelLock> = new Map();
-  /** By session: what it holds, and what it waits for, in the order in which that began. */
+  /** The grants and the waits of each session, oldest first. */
   readonly held: Map<number, ModelRequest[]> = new Map();
   readonly waits: Map<number, ModelRequest[]> = new Map();
-  /** The operation that is under way: token of what it grants, and its time. */
+  /** The number of the current operation. It is also the token and the time of the grants that it makes. */
   operation = 0;
   granted: number[] = [];
   ended: number[] = [];
@@ -74,13 +74,13 @@ export class LockModel {
     return listOf(this.waits, session);
   }
 
-  /** Whether everybody else who holds the lock goes with `mode`. */
+  /** Returns whether all other holders are compatible with `mode`. */
   allows(key: string, mode: number, own: ModelRequest | null): boolean {
     const others = this.lockOf(key).granted.filter((other) => other !== own);
     return others.every(({ grant }) => isCompatible(mode, (grant as Grant).mode));
   }
 
-  /** L5: nobody who wants more than nothing comes before those who wait. */
+  /** L5: returns whether a new request can be granted immediately. Only null mode may overtake waiters. */
   isFreeFor(key: string, mode: number): boolean {
     const { converting, queue } = this.lockOf(key);
     return mode === LockMode.null || (converting.length + queue.length === 0 && this.allows(key, mode, null));
@@ -101,7 +101,7 @@ export class LockModel {
     return AcquireOutcome.queued;
   }
 
-  /** It gets what it wants: L2, under a new token. */
+  /** Grants the requested mode with a new token (L2). */
   #grant(request: ModelRequest): void {
     const { mode, sequence } = request.wanted as Wanted;
     if (request.grant === null) {
@@ -113,7 +113,7 @@ export class LockModel {
     request.wanted = null;
   }
 
-  /** Who begins or ceases to write is the last of those who do as it does. */
+  /** Sets the grant. A holder that switches between writing and not writing moves to the end of its new group. */
   #have(request: ModelRequest, grant: Grant): void {
     const { granted } = this.lockOf(request.key);
     if (request.grant !== null && mayWrite(request.grant.mode) !== mayWrite(grant.mode)) {
@@ -123,14 +123,14 @@ export class LockModel {
     request.grant = grant;
   }
 
-  /** Those who hold a lock: first those who write. */
+  /** Returns the holders of a lock, writers first. */
   holdersOf(key: string): ModelRequest[] {
     const { granted } = this.lockOf(key);
     const writes = ({ grant }: ModelRequest): boolean => mayWrite((grant as Grant).mode);
     return [...granted.filter(writes), ...granted.filter((one) => !writes(one))];
   }
 
-  /** Downward or upward. */
+  /** Downgrades or upgrades a grant. */
   convert(request: ModelRequest, mode: number, sequence: number, mayWait: boolean): number {
     const { key } = request;
     const grant = request.grant as Grant;
@@ -157,7 +157,7 @@ export class LockModel {
     return AcquireOutcome.queued;
   }
 
-  /** Behind all conversions but those that wait for what it holds. */
+  /** Returns the index for a new conversion: before the first one that its held mode blocks, or else at the end. */
   #placeOf({ key, grant }: ModelRequest): number {
     const { converting } = this.lockOf(key);
     const waitsForIt = (other: ModelRequest): boolean =>
@@ -165,7 +165,7 @@ export class LockModel {
     return converting.some(waitsForIt) ? converting.findIndex(waitsForIt) : converting.length;
   }
 
-  /** Whoever it would wait for, by what they hold or because they stand before it, waits for it in the end. */
+  /** Returns whether the conversion would transitively wait for itself, through holders or earlier conversions. */
   #isDeadlock(request: ModelRequest, mode: number): boolean {
     const { converting, granted } = this.lockOf(request.key);
     const line = converting.toSpliced(this.#placeOf(request), 0, request);
@@ -180,7 +180,7 @@ export class LockModel {
     return reached.has(request);
   }
 
-  /** Grants what can be granted: conversions first, then the queue, each in order, up to who cannot. */
+  /** Grants conversions and then queued requests in order, and stops at the first one that is blocked. */
   settle(key: string): void {
     const lock = this.lockOf(key);
     const canBe = (one: ModelRequest): boolean => this.allows(key, (one.wanted as Wanted).mode, one);
@@ -239,7 +239,7 @@ export class LockModel {
     this.settle(request.key);
   }
 
-  /** L9: whether a write under that token counts. */
+  /** L9: returns whether a write with this fencing token is allowed. */
   isFence(key: string, token: number): boolean {
     return this.lockOf(key).granted.some(({ session, grant, former }) => {
       if (session < 0 || !mayWrite((grant as Grant).mode)) return false;

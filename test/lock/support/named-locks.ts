@@ -1,4 +1,7 @@
-/** A lock table as people speak of it: `anna` asks for `a` in the mode `read`. Operations count up by themselves. */
+/**
+ * Wraps a lock table with readable names, as in `acquire('a', 'anna', 'read')`. It numbers the operations
+ * automatically.
+ */
 import { Arena } from '../../../src/base/arena.ts';
 import { LockMode } from '../../../src/base/lock-mode.ts';
 import { AcquireOutcome, LockTable } from '../../../src/lock/lock-table.ts';
@@ -30,7 +33,7 @@ export class NamedLocks {
     return this.operation;
   }
 
-  /** Gives `granted`, `queued` or `busy`. Its sequence is the operation. */
+  /** Returns `granted`, `queued` or `busy`. The request's sequence number is the operation number. */
   acquire(key: string, who: string, mode: Mode = 'write', mayWait = true): string {
     const bytes = Buffer.from(`..${key}.`);
     const now = this.#next();
@@ -39,7 +42,7 @@ export class NamedLocks {
     return OUTCOMES[outcome] as string;
   }
 
-  /** The same without waiting. */
+  /** Like `acquire`, but does not wait. */
   attempt(key: string, who: string, mode: Mode = 'write'): string {
     return this.acquire(key, who, mode, false);
   }
@@ -63,7 +66,7 @@ export class NamedLocks {
     return (request) => this.table.requests.attachment(request) === NAMES.indexOf(who);
   }
 
-  /** The request with which somebody holds the lock. */
+  /** Returns the request through which `who` holds the lock. */
   grantOf(key: string, who: string): number {
     return this.#granted(key).find(this.#isOf(who)) as number;
   }
@@ -83,7 +86,7 @@ export class NamedLocks {
     this.table.release(this.grantOf(key, who), EPOCH, now, 1000 + now);
   }
 
-  /** Gives up waiting, for the lock or for another mode of it. */
+  /** Cancels a wait for the lock or a pending conversion. */
   cancel(key: string, who: string): void {
     const now = this.#next();
     const held = this.grantOf(key, who);
@@ -91,7 +94,7 @@ export class NamedLocks {
     this.table.cancel(converts ? held : this.waitOf(key, who), EPOCH, now, 1000 + now);
   }
 
-  /** Gives up a conversion that was granted. */
+  /** Reverts a conversion that was granted. */
   revert(key: string, who: string): void {
     const now = this.#next();
     this.table.revert(this.grantOf(key, who), EPOCH, now, 1000 + now);
@@ -102,7 +105,7 @@ export class NamedLocks {
     this.table.abandon(this.grantOf(key, who), untilMs);
   }
 
-  /** An entry of that time ends what was abandoned under that token and is due. */
+  /** Releases the abandoned grants with this token whose lock-delay has ended by `atMs`. */
   endDelay(key: string, token: number, atMs: number = Number.POSITIVE_INFINITY): void {
     const now = this.#next();
     const { table } = this;
@@ -110,26 +113,26 @@ export class NamedLocks {
     for (let request = due(); request !== NONE; request = due()) table.release(request, EPOCH, now, 1000 + now);
   }
 
-  // ---- what people see
+  // ---- Readable views of the state.
 
-  /** `anna read 3`: who holds it, how, under which token. */
+  /** Lists the holders with their modes and tokens, such as `anna read 3`. */
   holders(key: string): string[] {
     if (this.slot(key) < 0) return [];
     return this.#granted(key).map((request) => `${this.#who(request)} ${this.table.requests.tokenOperation(request)}`);
   }
 
-  /** `anna write`: who stands in line, for what. */
+  /** Lists the queued requests with their requested modes, such as `anna write`. */
   waiters(key: string): string[] {
     if (this.slot(key) < 0) return [];
     return this.#queue(key).map((request) => `${this.#name(request)} ${MODE_NAMES[this.table.wantedMode(request)]}`);
   }
 
-  /** Whether a write under that token counts (L9). */
+  /** Returns whether a write with this fencing token is allowed (L9). */
   isFence(key: string, token: number): boolean {
     return this.table.isHeldUnder(this.slot(key), EPOCH, token);
   }
 
-  /** `anna write`: who waits for another mode. */
+  /** Lists the pending conversions with their requested modes, such as `anna write`. */
   converting(key: string): string[] {
     const { table } = this;
     return chain(table.firstConverting(this.slot(key)), (request) => table.convertingAfter(request)).map(
@@ -137,7 +140,7 @@ export class NamedLocks {
     );
   }
 
-  /** Who got what it waited for in the last step. */
+  /** Lists the waiters that the last operation granted. */
   get news(): string[] {
     return this.table.granted.slice(0, this.table.grantedCount).map((request) => this.#who(request));
   }

@@ -1,7 +1,7 @@
-/** What is counted while seeds run, and the bounds they run with. */
+/** Defines the event counters and the Raft settings of the seeded simulations. */
 import { defaultRaftSettings, type RaftSettings } from '../../../src/raft/settings.ts';
 
-/** Small bounds, so that each of them is met. */
+/** These limits are small, so that the simulations reach each of them. */
 export const narrowSettings: RaftSettings = {
   ...defaultRaftSettings,
   messageBytesMax: 400,

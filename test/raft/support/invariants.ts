@@ -1,6 +1,6 @@
 /**
- * What must always hold (figure 3 of the paper): election safety, leader append-only, log matching, leader completeness,
- * state machine safety; and that no queue passes its bound. Checked with every `Ready`.
+ * Checks the safety properties of figure 3 of the Raft paper on every `Ready`: election safety, leader append-only, log
+ * matching, leader completeness and state machine safety. It also checks that no queue exceeds its limit.
  */
 import { crc32 } from 'node:zlib';
 import { type DurableState, type Entry, NO_NODE, type NodeId, type Ready } from '../../../src/raft/messages.ts';
@@ -15,7 +15,7 @@ function insist(condition: boolean, rule: string, detail: () => string): void {
   if (!condition) throw new Violation(`${rule}: ${detail()}`);
 }
 
-/** The log of a member as its disk has it: terms by index behind the snapshot. */
+/** A member's log as stored on its disk: the term of each index after the snapshot. */
 interface Mirror {
   base: number;
   readonly terms: Map<number, number>;
@@ -30,20 +30,20 @@ interface Vote {
 export class Invariants {
   readonly #settings: RaftSettings;
   readonly #leaders = new Map<number, NodeId>();
-  /** (index, term) → checksum of the data and term of the entry before. */
+  /** Maps (index, term) to the checksum of the entry's data and the term of the previous entry. */
   readonly #entries = new Map<string, string>();
-  /** Committed entries by index: their term, and the term in which somebody knew first that they are. */
+  /** Maps each committed index to the entry's term and the earliest term in which a node knew it to be committed. */
   readonly #committed = new Map<number, { term: number; inTerm: number }>();
   /** State hashes by applied index. */
   readonly #hashes = new Map<number, number>();
   readonly #mirrors = new Map<NodeId, Mirror>();
-  /** Members that had not finished a `Ready`. */
+  /** The members that have not finished processing a `Ready`. */
   readonly #pending = new Set<NodeId>();
   readonly #roles = new WeakMap<Ready, { leads: boolean; term: number }>();
   readonly #votes = new Map<NodeId, Vote>();
   readonly #applied = new Map<NodeId, { incarnation: number; index: number }>();
   readonly #checkedLeaders = new Set<number>();
-  /** Highest index that anybody knows to be committed. */
+  /** The highest index that any member knows to be committed. */
   highestCommit = 0;
 
   constructor(settings: RaftSettings) {
@@ -54,7 +54,7 @@ export class Invariants {
     return this.#leaders.size;
   }
 
-  /** Before anything of `ready` is done: what was decided by then. */
+  /** Records the member's role and checks its queues, before `ready` is processed. */
   ready(member: Member, ready: Ready): void {
     const { role, term } = member.raft.status;
     this.#pending.add(member.id);
@@ -66,7 +66,7 @@ export class Invariants {
     insist(ready.messages.length <= this.#settings.outboxMax, 'bounded outbox', () => `node ${member.id}`);
   }
 
-  /** When all of `ready` is done: from now on it counts. */
+  /** Checks the effects of `ready` after it was completely processed. */
   advanced(member: Member, ready: Ready): void {
     this.#pending.delete(member.id);
     const { leads, term } = this.#roles.get(ready) ?? { leads: false, term: 0 };
@@ -92,7 +92,7 @@ export class Invariants {
     this.#hashes.set(index, hash);
   }
 
-  /** A member starts: what it answered for must still be there. */
+  /** Checks that a starting member still has everything that it acknowledged. */
   restored(member: Member, { hardState, snapshot, entries }: DurableState): void {
     const durable = this.#votes.get(member.id);
     const { term, vote } = hardState;
@@ -104,7 +104,7 @@ export class Invariants {
     for (const entry of entries) terms.set(entry.index, entry.term);
     const mirror = { base: snapshot.index, terms, last: snapshot.index + entries.length };
     const before = this.#mirrors.get(member.id);
-    // What was being written may have got through without anybody knowing, and it may have cut the log.
+    // A write in flight during the crash may have reached the disk unacknowledged, and may have truncated the log.
     const isShorter = before !== undefined && mirror.last < before.last && !this.#pending.has(member.id);
     this.#pending.delete(member.id);
     insist(!isShorter, 'durable log', () => `node ${member.id} ended at ${before?.last}, now at ${mirror.last}`);
@@ -138,7 +138,8 @@ export class Invariants {
     for (let gone = first.index; gone <= mirror.last; gone += 1) {
       const isOwn = leads && mirror.terms.get(gone) === term;
       insist(!isOwn, 'leader append-only', () => `node ${member.id} replaces ${gone}`);
-      // Only a leader that could not know of it may replace what was committed: one of a former term, heard late.
+      // Only a late message from the leader of an older term, which could not know of the commit, may replace a
+      // committed entry.
       const committed = this.#committed.get(gone);
       const isCommitted = committed?.term === mirror.terms.get(gone) && (committed?.inTerm ?? 0) <= first.term;
       const isSame = entries.some((entry) => entry.index === gone && entry.term === mirror.terms.get(gone));

@@ -1,4 +1,4 @@
-/** One node of a group as a driver runs it: persists, sends, applies; over a simulated disk. */
+/** Drives one Raft node over a simulated disk: it persists state, sends messages and applies entries. */
 import type { Prng } from '../../../src/base/prng.ts';
 import { DurableLog } from '../../../src/raft/durable-log.ts';
 import type { RandomSource } from '../../../src/raft/election.ts';
@@ -16,12 +16,12 @@ import type { RaftSettings } from '../../../src/raft/settings.ts';
 import { SimDisk } from './sim-disk.ts';
 import { StateMachine } from './state-machine.ts';
 
-/** What happens to members, for those who watch. */
+/** The callbacks through which a test observes the members. */
 export interface Watcher {
   send(message: Message): void;
-  /** Before it is persisted. */
+  /** Called before `ready` is persisted. */
   ready(member: Member, ready: Ready): void;
-  /** After it was persisted, sent and applied. */
+  /** Called after `ready` was persisted, sent and applied. */
   advanced(member: Member, ready: Ready): void;
   restored(member: Member, state: DurableState): void;
 }
@@ -86,7 +86,7 @@ export class Member {
     this.disk.crash(random);
   }
 
-  /** Does all that is ready to be done. */
+  /** Processes every pending `Ready`. */
   turn(): void {
     for (;;) {
       if (this.#raft === null || this.#isBusy || this.failure !== null) return;

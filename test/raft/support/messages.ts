@@ -1,4 +1,4 @@
-/** Short ways to set up one node and to say what reaches it. */
+/** Helpers that set up a single Raft node and build messages for it. */
 import { decodeConfiguration } from '../../../src/raft/configuration.ts';
 import {
   type Configuration,
@@ -11,7 +11,7 @@ import {
 import { Raft } from '../../../src/raft/raft.ts';
 import { defaultRaftSettings, type RaftSettings } from '../../../src/raft/settings.ts';
 
-/** No luck: every random part of a time-out is 0. */
+/** A random source that always returns 0, so that timeouts have no jitter. */
 export const noDice = { u32: (): number => 0 };
 
 const encoder = new TextEncoder();
@@ -35,7 +35,7 @@ export interface Setting {
   readonly settings?: Partial<RaftSettings>;
 }
 
-/** One node, and what it gave out. */
+/** A single Raft node that records its output. */
 export class Single {
   readonly raft: Raft;
   nowMs = 0;
@@ -62,7 +62,7 @@ export class Single {
     return this.raft.status;
   }
 
-  /** Does what is ready, and returns the messages of it. */
+  /** Processes every pending `Ready` and returns their messages. */
   turn(): Message[] {
     const sent: Message[] = [];
     for (let ready = this.raft.ready(); ready !== null; ready = this.raft.ready()) {
@@ -83,7 +83,7 @@ export class Single {
     return this.turn();
   }
 
-  /** Lets the time pass as an awake process sees it. */
+  /** Advances the time and fires every timer on schedule, as in a process that is not paused. */
   wait(forMs: number): Message[] {
     const sent: Message[] = [];
     const endMs = this.nowMs + forMs;
@@ -95,7 +95,7 @@ export class Single {
     return sent;
   }
 
-  /** Makes it the leader of the next term, by the votes of the others. */
+  /** Makes this node the leader of the next term by granting it the votes of the others. */
   elect(): Message[] {
     for (const [type, isGranted] of [
       ['pre-vote-reply', true],
@@ -111,7 +111,7 @@ export class Single {
     return this.sent.splice(0);
   }
 
-  /** A follower says that it holds everything through `index`. */
+  /** Delivers a follower's acknowledgement of all entries up to `index`. */
   acknowledge(from: NodeId, index: number = this.status.lastIndex): Message[] {
     return this.step({
       ...between(from, this.status.term),
@@ -177,7 +177,7 @@ function entryText({ index, term, kind, data }: Entry): string {
   return `${place} voters ${voters.join(',')}${learners.length > 0 ? ` learners ${learners.join(',')}` : ''}`;
 }
 
-/** A message in one line. */
+/** Formats a message as one line. */
 export function show(message: Message): string {
   const head = `${message.from}→${message.to} ${message.type} term ${message.term}`;
   switch (message.type) {

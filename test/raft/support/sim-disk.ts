@@ -1,4 +1,4 @@
-/** A directory in memory that crashes as disks do: what was not synced is lost, torn, or full of empty sectors. */
+/** An in-memory directory that simulates crashes: unsynced writes are lost, truncated or left with zeroed sectors. */
 
 import type { Disk, DiskStep } from '../../../src/base/ports.ts';
 import type { Prng } from '../../../src/base/prng.ts';
@@ -13,7 +13,7 @@ interface Pending {
 export class SimDisk implements Disk {
   readonly path: string;
   readonly files: Map<string, Uint8Array> = new Map();
-  /** Called when a write waits for `complete`; without it writes are done at once. */
+  /** Called when a write is waiting for `complete`. If this is null, writes complete immediately. */
   onWrite: (() => void) | null = null;
   /** The next write fails with this. */
   failNext: Error | null = null;
@@ -33,11 +33,14 @@ export class SimDisk implements Disk {
     return this.files.get(name)?.slice() ?? null;
   }
 
-  /** What a crash leaves here is durable; src/testing/world/sim-disk.ts tells a killed process from a power cut. */
+  /**
+   * Does nothing, because all that survives a crash is durable here. src/testing/world/sim-disk.ts distinguishes a
+   * killed process from a power failure.
+   */
   sync(): void {}
 
   write(steps: readonly DiskStep[], done: (error: Error | null) => void): void {
-    if (this.#pending !== null) throw new Error('one write after another');
+    if (this.#pending !== null) throw new Error('a write was started while another one is in flight');
     this.writes += 1;
     const failure = this.failNext;
     this.failNext = null;
@@ -59,7 +62,7 @@ export class SimDisk implements Disk {
     pending.done(null);
   }
 
-  /** The process or the machine dies: some of the steps under way are done, the one after them in part. */
+  /** Simulates a crash: some of the pending steps complete, and the next one is applied partially. */
   crash(random: Prng): void {
     const steps = this.#pending?.steps ?? [];
     this.#pending = null;
@@ -76,7 +79,7 @@ export class SimDisk implements Disk {
   #tear(name: string, bytes: Uint8Array, random: Prng): void {
     this.torn += 1;
     if (random.below(2) === 0) return this.#append(name, bytes.subarray(0, random.below(bytes.length)));
-    // The file has its length, but not every sector was written.
+    // The file has its full length, but one sector was not written.
     const before = this.files.get(name)?.length ?? 0;
     const torn = bytes.slice();
     const lost = before + random.below(bytes.length);

@@ -1,4 +1,4 @@
-/** The state that members apply entries to: a chain of hashes, so that one number tells whether two histories are equal. */
+/** The state machine that members apply entries to. It chains hashes, so that equal hashes mean equal histories. */
 
 import { crc32 } from 'node:zlib';
 import { ByteReader } from '../../../src/base/byte-reader.ts';

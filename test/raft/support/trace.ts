@@ -152,7 +152,7 @@ class Stage {
     if (committed.length > 0) this.#write(`  ${id} applies ${committed.map(entryText).join(', ')}`);
   }
 
-  /** Does all that is ready and delivers all that is sent, until nothing is left. */
+  /** Processes every `Ready` and delivers every message until the group is idle. */
   #settle(): void {
     do {
       for (const member of this.#members.values()) {
@@ -246,12 +246,12 @@ function statusText({ id, raft }: Member): string {
   return `${id} ${role} term ${term} leader ${leader} commit ${commit} last ${lastIndex}${mayAct ? ' may act' : ''}; ${members}`;
 }
 
-/** Runs the commands of a trace and writes what they do below each of them. */
+/** Runs the commands of a trace and returns the trace with each command's output below it. */
 export function replayTrace(text: string): string {
   const stage = new Stage();
   const out: string[] = [];
   for (const line of text.split('\n')) {
-    if (line.startsWith('  ')) continue; // what was done the last time
+    if (line.startsWith('  ')) continue; // Indented lines are the output of the previous run.
     out.push(line);
     if (line.startsWith('> ')) out.push(...stage.run(line.slice(2)));
   }

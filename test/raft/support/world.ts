@@ -1,7 +1,7 @@
 /**
- * A group under a hostile network, decided by a seed: messages are lost, doubled, delayed and overtake one another; links
- * are cut one way or both; members crash in the middle of a write, restart, pause, join and leave. Ends with a healed
- * network, in which the group must come to agree.
+ * Simulates a Raft group with faults chosen by a seed. Messages are lost, duplicated, delayed and reordered. Links are
+ * cut in one or both directions. Members crash during writes, restart, pause, join and leave. At the end the network
+ * heals, and the group must converge.
  */
 import { assert } from '../../../src/base/assert.ts';
 import { BinaryHeap } from '../../../src/base/binary-heap.ts';
@@ -36,13 +36,13 @@ export class World {
   #nextEvent = 0;
   #nextMember: NodeId;
   #isHealed = false;
-  /** Swarm: each seed has its own mixture. */
+  /** Each seed draws its own mix of the following fault rates (swarm testing). */
   readonly #lossPercent: number;
   readonly #delayMaxMs: number;
   readonly #diskMaxMs: number;
-  /** So many of a hundred messages are late by seconds. */
+  /** The percentage of messages that are delayed by seconds. */
   readonly #latePercent: number;
-  /** So many of a hundred acts change the members. */
+  /** The percentage of actions that change the membership. */
   readonly #churnPercent: number;
   readonly #transferPercent: number;
 
@@ -54,7 +54,7 @@ export class World {
     const swarm = root.fork('swarm');
     this.#settings = {
       ...narrowSettings,
-      // At one byte each entry travels alone.
+      // With a limit of one byte, each message carries a single entry.
       messageBytesMax: [1, 1, 400][swarm.below(3)] as number,
       inFlightMessagesMax: [1, 4, 16][swarm.below(3)] as number,
       compactEntries: [8, 40, 1000][swarm.below(3)] as number,
@@ -121,7 +121,7 @@ export class World {
     run?.();
   }
 
-  /** Runs all until `untilMs`, or until `isDone`. */
+  /** Runs events until `untilMs`, or until `isDone` returns true. */
   run(untilMs: number, isDone: () => boolean = () => false): boolean {
     while (this.#events.peekDeadline() <= untilMs && this.counts.steps < STEPS_MAX) {
       this.#step();
@@ -157,7 +157,7 @@ export class World {
     });
   }
 
-  /** Much depends on the moment in which a leader is new: faults come then more often. */
+  /** Injects extra faults right after an election, because a new leader is the most error-prone case. */
   #watchElections(member: Member): void {
     const { role, term } = member.raft.status;
     if (role !== 'leader' || this.#lastLed.get(member.id) === term) return;
@@ -189,7 +189,9 @@ export class World {
     this.#deliver(message);
   }
 
-  /** Who hands over does not know when it has ceased to lead: it hears only what is under way already. */
+  /**
+   * Cuts the links to a leader that is transferring leadership, so that it does not learn when it has been replaced.
+   */
   #deafen(id: NodeId): void {
     const member = this.members.get(id);
     if (member === undefined || this.#isHealed || this.#faults.below(2) === 0) return;
@@ -218,9 +220,9 @@ export class World {
     this.#invariants.advanced(member, ready);
   }
 
-  // ── what happens ──
+  // ── load and faults ──
 
-  /** Load and faults for a while, then a healed network. */
+  /** Applies load and faults for `forMs`, and then heals the network. */
   runFaults(forMs: number): void {
     const endMs = this.nowMs + forMs;
     while (this.nowMs < endMs && this.counts.steps < STEPS_MAX) {
@@ -230,7 +232,7 @@ export class World {
     this.heal();
   }
 
-  /** Faults at a leader tell more. */
+  /** Picks a random member, preferring leaders because their faults reveal more bugs. */
   #any(): Member {
     const leaders = this.#leaders();
     if (leaders.length > 0 && this.#faults.below(3) === 0) return leaders[this.#faults.below(leaders.length)] as Member;
@@ -319,7 +321,7 @@ export class World {
     }
   }
 
-  /** Every leader, those of former terms too, is asked for one or two changes at once. */
+  /** Proposes one or two concurrent membership changes to every leader, including those of older terms. */
   #change(): void {
     for (const leader of this.#leaders()) {
       for (let left = this.#faults.below(2); left >= 0; left -= 1) this.#changeAt(leader);
@@ -357,7 +359,7 @@ export class World {
     }
   }
 
-  // ── the end ──
+  // ── recovery ──
 
   heal(): void {
     this.#isHealed = true;
@@ -368,7 +370,7 @@ export class World {
     }
   }
 
-  /** Everybody the newest leader knows has applied the same, and a new proposal is committed. */
+  /** Runs until a new proposal is committed and all members of the leader's configuration have the same state. */
   agree(withinMs: number): void {
     const marker = this.#invariants.highestCommit;
     const isAgreed = this.run(this.nowMs + withinMs, () => {
@@ -409,7 +411,7 @@ export class World {
   }
 }
 
-/** One seed from beginning to end. @throws Violation, AssertionError */
+/** Runs the complete simulation for one seed. @throws Violation, AssertionError */
 export function runSeed(seed: number, forMs: number): Counts {
   const world = new World(seed);
   world.runFaults(forMs);
