@@ -5,8 +5,7 @@
 import { answerQuestions } from '../../child.ts';
 import { MapKeyspace, TableKeyspace } from './keyspace.ts';
 import { inProcess, type MemoryFigures, measureMemory, node, redis, type Subject } from './memory.ts';
-import { type PathGroup, pathsOf } from './paths/groups.ts';
-import { measurePath, type PathFigure } from './paths/path.ts';
+import { measurePath, type PathFigure, type PathGroup, pathsOf } from './paths/groups.ts';
 
 export type SubjectName = 'tables' | 'one-table' | 'map' | 'node' | 'redis';
 
