@@ -5,7 +5,7 @@
 import { createHash } from 'node:crypto';
 import { performance } from 'node:perf_hooks';
 import { ThreadPool } from '../src/io/threads/worker-pool.ts';
-import { measurePath, pathGroups, pathsOf } from '../tools/bench/micro/paths/groups.ts';
+import { measurePath, pathGroups, pathsOf } from '../tools/bench/micro/paths.ts';
 import { answerQuestions } from '../tools/child.ts';
 import { loadedAddons } from './addons.ts';
 import { openKeyvalTraffic } from './keyval-traffic.ts';

@@ -6,7 +6,7 @@ import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import type { Writable } from 'node:stream';
 import * as ws from 'ws';
-import { check, type HotPath } from '../tools/bench/micro/paths/groups.ts';
+import { check, type HotPath } from '../tools/bench/micro/paths.ts';
 
 /** `ws` exports these classes but has no type declarations for them. */
 const { Receiver, Sender } = ws as unknown as {

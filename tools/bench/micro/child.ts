@@ -5,7 +5,7 @@
 import { answerQuestions } from '../../child.ts';
 import { MapKeyspace, TableKeyspace } from './keyspace.ts';
 import { inProcess, type MemoryFigures, measureMemory, node, redis, type Subject } from './memory.ts';
-import { measurePath, type PathFigure, type PathGroup, pathsOf } from './paths/groups.ts';
+import { measurePath, type PathFigure, type PathGroup, pathsOf } from './paths.ts';
 
 export type SubjectName = 'tables' | 'one-table' | 'map' | 'node' | 'redis';
 

@@ -2,7 +2,7 @@
 import test from 'ava';
 import { GcWatch } from '../../../../tools/bench/gc-watch.ts';
 import { KEY_BYTES, keysOf, scattered } from '../../../../tools/bench/micro/keyspace.ts';
-import { check, pathGroups, pathsOf } from '../../../../tools/bench/micro/paths/groups.ts';
+import { check, pathGroups, pathsOf } from '../../../../tools/bench/micro/paths.ts';
 
 test('keys are distinct and 16 hexadecimal digits', (t) => {
   const bytes = Buffer.from(keysOf(Uint32Array.from({ length: 20_000 }, (_, i) => i)));

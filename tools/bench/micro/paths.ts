@@ -1,17 +1,17 @@
 /** Defines the microbenchmarks of the hot paths, grouped by component, and times them with tinybench. */
 import { Bench } from 'tinybench';
-import { Arena } from '../../../../src/base/arena.ts';
-import { readU32, writeU32 } from '../../../../src/base/bytes.ts';
-import { hashSlot, SLOTS } from '../../../../src/base/hash-slot.ts';
-import { LockMode } from '../../../../src/base/lock-mode.ts';
-import type { Channel } from '../../../../src/base/ports.ts';
-import { Turn } from '../../../../src/base/turn.ts';
-import { AcquireOutcome, LockTable } from '../../../../src/lock/lock-table.ts';
-import { GOT_VALUE, GotFlag, READ_KEY } from '../../../../src/protocol/client-codec.ts';
-import { DecodeStatus, FrameDecoder } from '../../../../src/protocol/frame-decoder.ts';
-import { FRAME_HEADER_BYTES } from '../../../../src/protocol/limits.ts';
-import { DONE, GETK, GOTK } from '../../../../src/protocol/opcode.ts';
-import { WriterQueue } from '../../../../src/protocol/writer-queue.ts';
+import { Arena } from '../../../src/base/arena.ts';
+import { readU32, writeU32 } from '../../../src/base/bytes.ts';
+import { hashSlot, SLOTS } from '../../../src/base/hash-slot.ts';
+import { LockMode } from '../../../src/base/lock-mode.ts';
+import type { Channel } from '../../../src/base/ports.ts';
+import { Turn } from '../../../src/base/turn.ts';
+import { AcquireOutcome, LockTable } from '../../../src/lock/lock-table.ts';
+import { GOT_VALUE, GotFlag, READ_KEY } from '../../../src/protocol/client-codec.ts';
+import { DecodeStatus, FrameDecoder } from '../../../src/protocol/frame-decoder.ts';
+import { FRAME_HEADER_BYTES } from '../../../src/protocol/limits.ts';
+import { DONE, GETK, GOTK } from '../../../src/protocol/opcode.ts';
+import { WriterQueue } from '../../../src/protocol/writer-queue.ts';
 import {
   KEY_BYTES,
   type Keyspace,
@@ -22,7 +22,7 @@ import {
   VALUE_BYTES,
   writeKey,
   writeValue,
-} from '../keyspace.ts';
+} from './keyspace.ts';
 
 /** Each timed call runs many operations, because a single operation is too fast to measure. */
 export interface HotPath {
