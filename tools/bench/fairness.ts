@@ -13,7 +13,7 @@ import { machineTime } from '../proc.ts';
 interface Section {
   readonly loop: number;
   readonly waitedMs: number;
-  /** How often others had the lock meanwhile. */
+  /** The number of times that other loops acquired the lock during the wait. */
   readonly others: number;
 }
 
