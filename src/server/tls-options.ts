@@ -1,4 +1,4 @@
-/** Checks that a node's TLS options are consistent. `npm run test:tls` replaces this module to enable TLS by default. */
+/** Checks that a node's TLS options are consistent. `npm run test:transport -- tls` replaces this module to enable TLS by default. */
 import type { NodeTlsFiles } from '../base/ports.ts';
 import { explicitValue, type NodeOptions, usage } from './node-options.ts';
 

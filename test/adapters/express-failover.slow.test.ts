@@ -4,7 +4,7 @@ import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import test, { type ExecutionContext } from 'ava';
 import { reservePort } from '../../tools/reserve-port.ts';
-import { until } from '../helpers/http.ts';
+import { until } from '../../tools/until.ts';
 import { servingCluster } from '../helpers/process-cluster.ts';
 
 const LIMIT = 12;

@@ -1,8 +1,9 @@
 /** The counters and windows of the rate limit store. */
+
 import test from 'ava';
 import { KeyvalRateLimitStore } from '../../src/adapters/express-rate-limit.ts';
 import { KEEP_SUFFIX } from '../../src/protocol/limits.ts';
-import { until } from '../helpers/http.ts';
+import { until } from '../../tools/until.ts';
 import { FileNode } from '../helpers/node.ts';
 import { keysUnder } from './support/adapters.ts';
 

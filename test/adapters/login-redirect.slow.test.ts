@@ -8,7 +8,7 @@ import session, { type SessionData, type Store } from 'express-session';
 import { KeyvalSessionStore } from '../../src/adapters/express-session.ts';
 import type { Client } from '../../src/client/client.ts';
 import { reservePort } from '../../tools/reserve-port.ts';
-import { until } from '../helpers/http.ts';
+import { until } from '../../tools/until.ts';
 import { needs } from '../helpers/needs.ts';
 import { servingCluster } from '../helpers/process-cluster.ts';
 import { openPage } from '../ui/support/browser.ts';

@@ -1,4 +1,5 @@
 /** Runs the same calls against each library's own memory store and against its adapter, and compares the results. */
+
 import test, { type ExecutionContext } from 'ava';
 import { MemoryStore as HitMemory, type Options, type Store } from 'express-rate-limit';
 import session, { type SessionData } from 'express-session';
@@ -9,7 +10,7 @@ import { KeyvalRateLimitStore } from '../../src/adapters/express-rate-limit.ts';
 import { KeyvalSessionStore } from '../../src/adapters/express-session.ts';
 import { KeyvalStore } from '../../src/adapters/keyv.ts';
 import keyvalDriver from '../../src/adapters/unstorage.ts';
-import { until } from '../helpers/http.ts';
+import { until } from '../../tools/until.ts';
 import { FileNode } from '../helpers/node.ts';
 import { keysUnder, sessionOf } from './support/adapters.ts';
 

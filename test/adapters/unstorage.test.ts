@@ -1,10 +1,11 @@
 /** The unstorage driver's items, listings and watch. */
+
 import test from 'ava';
 import { createStorage } from 'unstorage';
 import keyvalDriver from '../../src/adapters/unstorage.ts';
 import { connect } from '../../src/index.ts';
 import { reservePort } from '../../tools/reserve-port.ts';
-import { until } from '../helpers/http.ts';
+import { until } from '../../tools/until.ts';
 import { FileNode, readyNode } from '../helpers/node.ts';
 
 const server = new FileNode();

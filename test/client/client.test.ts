@@ -215,7 +215,7 @@ test('a closed client takes nothing; closing twice is fine', async (t) => {
 test('connecting: nobody there, another cluster, nonsense', async (t) => {
   await t.throwsAsync(connect('127.0.0.1:9', { connectTimeoutMs: 100 }), {
     code: 'KV_UNREACHABLE',
-    // Under `npm run test:relay` the client knows only the address of its relay.
+    // Under `npm run test:transport -- relay` the client knows only the address of its relay.
     message: process.env.TEST_TRANSPORT === 'relay' ? /no node is reachable: 127\.0\.0\.1:\d+/ : /127\.0\.0\.1:9/,
   });
   await t.throwsAsync(connect(node.address, { cluster: 'other' }), { code: 'KV_WRONG_CLUSTER' });

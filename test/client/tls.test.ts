@@ -1,4 +1,5 @@
 /** Clients and one node, with TLS on either side or both. */
+
 import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -6,8 +7,8 @@ import test from 'ava';
 import { type Client, type ConnectOptions, connect } from '../../src/index.ts';
 import { Certificates } from '../../tools/certificates.ts';
 import { codeIn, hello, Wire } from '../../tools/hostile/wire.ts';
+import { until } from '../../tools/until.ts';
 import { readyNode } from '../helpers/node.ts';
-import { eventually } from '../helpers/tls.ts';
 
 const own = new Certificates();
 const { authority, options } = own;
@@ -48,7 +49,7 @@ test('the renewal thread speaks TLS, with the former file where that is half wri
     (await kv.connections()).flatMap((node) =>
       node.connections.filter(({ role }) => role === 'client').map(({ tls }) => tls),
     );
-  await eventually(async () => (await encrypted()).length === 2);
+  await until(async () => (await encrypted()).length === 2);
   t.deepEqual(await encrypted(), [true, true]);
 });
 

@@ -1,11 +1,12 @@
 /** A client that reaches a cluster only through nginx with TLS, configured by examples/nginx.conf. */
+
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
 import { connect } from '../../src/index.ts';
 import { PING_INTERVAL_MS } from '../../src/io/net/web-socket/server.ts';
 import { Certificates } from '../../tools/certificates.ts';
+import { until } from '../../tools/until.ts';
 import { HolderProcess } from '../helpers/holder-process.ts';
-import { until } from '../helpers/http.ts';
 import { LocalCluster } from '../helpers/local-cluster.ts';
 import { needs } from '../helpers/needs.ts';
 import { type NginxOptions, startNginx } from '../helpers/nginx.ts';

@@ -1,11 +1,12 @@
 /** A semaphore, the adapters and eviction together, on three nodes with TLS, for a user who has only one prefix. */
+
 import test from 'ava';
 import { connect } from '../../src/index.ts';
 import { Certificates } from '../../tools/certificates.ts';
+import { until } from '../../tools/until.ts';
 import { adapters, keysUnder } from '../adapters/support/adapters.ts';
 import { LocalCluster } from '../helpers/local-cluster.ts';
 import { secretFile } from '../helpers/secret-file.ts';
-import { eventually } from '../helpers/tls.ts';
 import { PASSWORD, usersText } from '../helpers/users.ts';
 
 const PORT = 23_470;
@@ -33,7 +34,7 @@ test('a restricted user keeps permits and adapter data while its cache is evicte
   await using operator = await connect(cluster.addresses, { ...options, secret: SECRET });
   await using kv = await connect(cluster.addresses, { ...options, user: 'app', password: PASSWORD });
   // A node rejects writes at its limit until it has applied the setting.
-  await eventually(async () =>
+  await until(async () =>
     (await operator.status()).nodes.every((node) => node.state === 'up' && node.memory?.eviction === 'ttl'),
   );
 

@@ -1,4 +1,5 @@
 /** Runs examples/live-configuration.ts and examples/service-discovery.ts as processes, each test with its own node. */
+
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { createServer } from 'node:net';
@@ -8,7 +9,7 @@ import test, { type ExecutionContext } from 'ava';
 import { type Client, type RunningNode, startNode } from '../../src/index.ts';
 import { buildIfChanged } from '../../tools/build/build.ts';
 import { reservePort } from '../../tools/reserve-port.ts';
-import { until } from '../helpers/http.ts';
+import { until } from '../../tools/until.ts';
 
 const ROOT = fileURLToPath(new URL('../..', import.meta.url));
 const CONFIGURATION = 'examples/live-configuration.ts';

@@ -11,7 +11,7 @@ import { buildIfChanged } from '../../tools/build/build.ts';
 import { Copy } from '../../tools/chaos/service/copy.ts';
 import { root } from '../../tools/cluster/checkout.ts';
 import { reservePort } from '../../tools/reserve-port.ts';
-import { until } from '../helpers/http.ts';
+import { until } from '../../tools/until.ts';
 import { folderFor } from '../helpers/notes.ts';
 
 const SWEEPER = 'shop/{sweeper}';

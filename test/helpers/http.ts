@@ -1,12 +1,13 @@
 /** HTTP as tests speak it: paths go out as they are written, and every answer is held against the node's OpenAPI description. */
+
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { type IncomingHttpHeaders, type IncomingMessage, type RequestOptions, request } from 'node:http';
 import { connect, type Socket } from 'node:net';
 import { buffer } from 'node:stream/consumers';
-import { setTimeout as delay } from 'node:timers/promises';
 import { openApi } from '../../src/http/openapi.ts';
 import { routes } from '../../src/http/routes.ts';
+import { until } from '../../tools/until.ts';
 
 type Json = ReturnType<typeof JSON.parse>;
 
@@ -89,11 +90,6 @@ export class RawHttp {
     this.closed = new Promise((resolve) => this.socket.on('close', () => resolve(this.heard)));
     this.socket.write(bytes, 'latin1');
   }
-}
-
-export async function until(holds: () => boolean | Promise<boolean>): Promise<void> {
-  for (const endMs = performance.now() + 30_000; !(await holds()); await delay(10))
-    assert(performance.now() < endMs, `never came true: ${holds}`);
 }
 
 /**

@@ -47,7 +47,7 @@ export class MapNode implements ClusterHost {
 
   static async on(t: ExecutionContext, address: string, clusterMap: ClusterMap | null): Promise<MapNode> {
     const node = new MapNode(address, clusterMap);
-    const files = tlsFilesOf({}); // there are some under `npm run test:tls`
+    const files = tlsFilesOf({}); // there are some under `npm run test:transport -- tls`
     const tls =
       files && new TlsServer({ cert: readFileSync(files.cert, 'utf8'), key: readFileSync(files.key, 'utf8') }, true);
     const http = webSocketServer((channel) => node.#accept(channel));

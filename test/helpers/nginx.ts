@@ -1,4 +1,5 @@
 /** Runs nginx on loopback with examples/nginx.conf. Tests that use it are declared with `needs('nginx')`. */
+
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -7,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { ExecutionContext } from 'ava';
 import { reservePort } from '../../tools/reserve-port.ts';
-import { until } from './http.ts';
+import { until } from '../../tools/until.ts';
 
 export interface NginxOptions {
   /** The addresses of the nodes. */

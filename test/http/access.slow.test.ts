@@ -1,4 +1,5 @@
 /** Who gets in over HTTP and HTTPS, and what each may do. */
+
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -12,7 +13,8 @@ import { connect, type NodeOptions } from '../../src/index.ts';
 import type { HttpExchange } from '../../src/io/http/http-exchange.ts';
 import { type Access, SUPERUSER } from '../../src/node/access/access.ts';
 import { Certificates } from '../../tools/certificates.ts';
-import { type Answer, httpOf, until } from '../helpers/http.ts';
+import { until } from '../../tools/until.ts';
+import { type Answer, httpOf } from '../helpers/http.ts';
 import { needs } from '../helpers/needs.ts';
 import { readyNode } from '../helpers/node.ts';
 import { folderFor } from '../helpers/notes.ts';

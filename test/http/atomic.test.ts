@@ -1,7 +1,9 @@
 /** Transactions and ephemeral keys over HTTP. */
+
 import test, { type ExecutionContext } from 'ava';
 import { ATOMIC_JSON_BYTES_MAX } from '../../src/documents/atomic-json.ts';
-import { httpOf, RawHttp, until } from '../helpers/http.ts';
+import { until } from '../../tools/until.ts';
+import { httpOf, RawHttp } from '../helpers/http.ts';
 import { readyNode } from '../helpers/node.ts';
 
 async function setUp(t: ExecutionContext) {

@@ -2,8 +2,9 @@
 
 import type { StatusDocument } from '../../src/documents/status-json.ts';
 import { connect, startNode } from '../../src/index.ts';
+import { until } from '../../tools/until.ts';
 import { library, RELEASED_VERSION_4, released } from '../../tools/upgrade/versions.ts';
-import { httpOf, jsonWhen, until } from '../helpers/http.ts';
+import { httpOf, jsonWhen } from '../helpers/http.ts';
 import { needs } from '../helpers/needs.ts';
 import { PATIENT, SECRET } from '../ui/support/cluster.ts';
 import { queueFor } from '../ui/support/locks.ts';

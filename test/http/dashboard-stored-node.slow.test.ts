@@ -1,11 +1,13 @@
 /** The dashboard's routes over TLS, on a node that has restarted from its SQLite store and then becomes full. */
+
 import { readFileSync } from 'node:fs';
 import { Agent } from 'node:https';
 import { join } from 'node:path';
 import test from 'ava';
 import type { StatusDocument } from '../../src/documents/status-json.ts';
 import { Certificates } from '../../tools/certificates.ts';
-import { httpOf, jsonWhen, until } from '../helpers/http.ts';
+import { until } from '../../tools/until.ts';
+import { httpOf, jsonWhen } from '../helpers/http.ts';
 import { readyNode } from '../helpers/node.ts';
 import { folderFor } from '../helpers/notes.ts';
 import { PATIENT, SECRET } from '../ui/support/cluster.ts';

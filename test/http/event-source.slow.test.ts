@@ -1,10 +1,12 @@
 /** An EventSource keeps reconnecting while a node cannot serve its watch, directly and behind examples/nginx.conf. */
+
 import { spawn } from 'node:child_process';
 import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import type { RunningNode } from '../../src/index.ts';
 import { reservePort } from '../../tools/reserve-port.ts';
-import { httpOf, until } from '../helpers/http.ts';
+import { until } from '../../tools/until.ts';
+import { httpOf } from '../helpers/http.ts';
 import { needs } from '../helpers/needs.ts';
 import { startNginx } from '../helpers/nginx.ts';
 import { readyNode, startedNode } from '../helpers/node.ts';

@@ -1,4 +1,5 @@
 /** The limits of server-sent events, on real sockets. The test triggers the periodic checks of the streams itself. */
+
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import test, { type ExecutionContext } from 'ava';
@@ -10,7 +11,8 @@ import type { HttpExchange } from '../../src/io/http/http-exchange.ts';
 import { HttpServer } from '../../src/io/http/http-server.ts';
 import type { HttpConnectionInfo } from '../../src/io/net/acceptor.ts';
 import type { WebSocketOwner } from '../../src/io/net/web-socket/server.ts';
-import { RawHttp, until } from '../helpers/http.ts';
+import { until } from '../../tools/until.ts';
+import { RawHttp } from '../helpers/http.ts';
 
 const MIB: number = 1024 * 1024;
 /** An event that is larger than the buffers of a socket. */

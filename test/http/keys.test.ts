@@ -6,8 +6,9 @@ import test from 'ava';
 import { FirstKeys } from '../../src/http/first-keys.ts';
 import { percentEncoded } from '../../src/http/parameters.ts';
 import { HALF_BYTES } from '../../src/io/store/journal-format.ts';
+import { until } from '../../tools/until.ts';
 import fc from '../helpers/fast-check.ts';
-import { description, httpOf, RawHttp, until } from '../helpers/http.ts';
+import { description, httpOf, RawHttp } from '../helpers/http.ts';
 import { FileNode, readyNode, startedNode } from '../helpers/node.ts';
 import { folderFor } from '../helpers/notes.ts';
 

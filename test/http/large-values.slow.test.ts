@@ -1,4 +1,5 @@
 /** Large values over HTTP, at the node that keeps them and at one that does not. */
+
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { get, type IncomingMessage } from 'node:http';
@@ -6,7 +7,8 @@ import { buffer } from 'node:stream/consumers';
 import test from 'ava';
 import { startNode } from '../../src/index.ts';
 import { reservePort } from '../../tools/reserve-port.ts';
-import { type Answer, type Ask, httpOf, RawHttp, until } from '../helpers/http.ts';
+import { until } from '../../tools/until.ts';
+import { type Answer, type Ask, httpOf, RawHttp } from '../helpers/http.ts';
 
 const VALUE = randomBytes(2 ** 24 + 1);
 const port = await reservePort();

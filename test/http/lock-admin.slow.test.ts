@@ -1,8 +1,10 @@
 /** The routes under /locks, against three real nodes with users. */
+
 import test, { type ExecutionContext } from 'ava';
 import type { LockDocument, LockListDocument, WaitGraphDocument } from '../../src/documents/lock-json.ts';
 import type { Client } from '../../src/index.ts';
-import { type Ask, httpOf, jsonWhen, until } from '../helpers/http.ts';
+import { until } from '../../tools/until.ts';
+import { type Ask, httpOf, jsonWhen } from '../helpers/http.ts';
 import { PASSWORD } from '../helpers/users.ts';
 import { dashboardCluster } from '../ui/support/cluster.ts';
 import { queueFor } from '../ui/support/locks.ts';

@@ -1,7 +1,8 @@
 /** The limits on what the wait-for graph of the HTTP API reads and returns. */
+
 import test from 'ava';
 import { graphDocument } from '../../src/http/lock-admin/wait-graph.ts';
-import { until } from '../helpers/http.ts';
+import { until } from '../../tools/until.ts';
 import { readyNode } from '../helpers/node.ts';
 
 test('a graph stops reading at its limit and says so, and one long queue does not hide the other locks', async (t) => {

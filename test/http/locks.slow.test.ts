@@ -1,8 +1,10 @@
 /** Locks over HTTP, and what differs from node to node. Ports 26906 and 26907. */
+
 import { setTimeout as delay } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import type { NodeOptions } from '../../src/index.ts';
-import { type Ask, httpOf, RawHttp, until } from '../helpers/http.ts';
+import { until } from '../../tools/until.ts';
+import { type Ask, httpOf, RawHttp } from '../helpers/http.ts';
 import { readyNode, startedNode } from '../helpers/node.ts';
 
 const BUSY = { status: 409, json: { code: 'KV_LOCK_BUSY' } };

@@ -1,11 +1,13 @@
 /** The HTTP API behind nginx with examples/nginx.conf. */
+
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer as createHttpServer, type ServerResponse } from 'node:http';
 import { type AddressInfo, connect, createServer, type Server } from 'node:net';
 import type { ExecutionContext } from 'ava';
 import { reservePort } from '../../tools/reserve-port.ts';
-import { httpOf, RawHttp, until } from '../helpers/http.ts';
+import { until } from '../../tools/until.ts';
+import { httpOf, RawHttp } from '../helpers/http.ts';
 import { needs } from '../helpers/needs.ts';
 import { startNginx } from '../helpers/nginx.ts';
 import { readyNode } from '../helpers/node.ts';

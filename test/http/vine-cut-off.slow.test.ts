@@ -1,7 +1,9 @@
 /** /vine on a node that has lost the majority of its cluster. Port 26908. */
+
 import { join } from 'node:path';
 import test from 'ava';
-import { httpOf, until } from '../helpers/http.ts';
+import { until } from '../../tools/until.ts';
+import { httpOf } from '../helpers/http.ts';
 import { startedNode } from '../helpers/node.ts';
 import { folderFor } from '../helpers/notes.ts';
 

@@ -2,7 +2,8 @@
 
 import test from 'ava';
 import { reservePort } from '../../tools/reserve-port.ts';
-import { httpOf, until } from '../helpers/http.ts';
+import { until } from '../../tools/until.ts';
+import { httpOf } from '../helpers/http.ts';
 import { servingCluster } from '../helpers/process-cluster.ts';
 import { EventReader } from './support/event-reader.ts';
 

@@ -1,4 +1,5 @@
 /** Watches as server-sent events, and the permissions of watches and transactions. */
+
 import { execFile } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, connect, createServer } from 'node:net';
@@ -7,7 +8,8 @@ import { promisify } from 'node:util';
 import test, { type ExecutionContext } from 'ava';
 import { connect as connectClient, type NodeOptions } from '../../src/index.ts';
 import { Certificates } from '../../tools/certificates.ts';
-import { httpOf, until } from '../helpers/http.ts';
+import { until } from '../../tools/until.ts';
+import { httpOf } from '../helpers/http.ts';
 import { needs } from '../helpers/needs.ts';
 import { startNginx } from '../helpers/nginx.ts';
 import { readyNode } from '../helpers/node.ts';

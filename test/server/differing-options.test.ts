@@ -1,4 +1,5 @@
 /** Real nodes compare their secrets, users and other options, and `keyval status` shows the differences (H25). */
+
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -6,8 +7,8 @@ import test, { type ExecutionContext } from 'ava';
 import { statusText } from '../../src/cli/commands/status.ts';
 import { connect, type NodeOptions, type RunningNode } from '../../src/index.ts';
 import type { OptionMismatch } from '../../src/protocol/node-facts.ts';
+import { until } from '../../tools/until.ts';
 import { readyNode } from '../helpers/node.ts';
-import { eventually } from '../helpers/tls.ts';
 
 const OLD = 'the old secret 7Hq2mXv9Lw3Kd6Ty';
 const NEW = 'the new secret 4Zr8pLw3Kd6TyB1c';
@@ -68,7 +69,7 @@ test('different users are reported until the file is corrected, whatever their o
   const nodes = await startPair(t, { secret: NEW, users: usersFile(t, [ANNA, BERT]) }, { secret: NEW, users });
   t.deepEqual(differing(nodes), ['--users', '--users']);
   writeFileSync(users, JSON.stringify({ users: [BERT, ANNA] }));
-  await eventually(() => differing(nodes).join('') === '');
+  await until(() => differing(nodes).join('') === '');
 });
 
 test('a node without a users file is reported', async (t) => {
@@ -81,5 +82,5 @@ test('an option is no longer compared once a cluster setting overrides it', asyn
   t.deepEqual(differing(nodes), ['--reads,--eviction', '--reads,--eviction']);
   await using client = await connect(nodes[0].address);
   await client.admin().changeSettings({ eviction: 'none' });
-  await eventually(() => differing(nodes).join() === '--reads,--reads');
+  await until(() => differing(nodes).join() === '--reads,--reads');
 });

@@ -2,6 +2,7 @@
  * Rotates the secret of three real nodes as docs/operations/rotating-the-secret.md describes, under `loadgen --verify` and while users
  * hold locks. Ports 26790 and 26791.
  */
+
 import { spawn } from 'node:child_process';
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -11,11 +12,11 @@ import test, { type ExecutionContext } from 'ava';
 import { connect, type NodeOptions, type RunningNode } from '../../src/index.ts';
 import { Certificates } from '../../tools/certificates.ts';
 import type { Report } from '../../tools/loadgen/report.ts';
+import { until } from '../../tools/until.ts';
 import { library, present, RELEASED_VERSION_4, released, type Version } from '../../tools/upgrade/versions.ts';
 import { needs } from '../helpers/needs.ts';
 import { startedNode } from '../helpers/node.ts';
 import { keyval } from '../helpers/processes.ts';
-import { eventually } from '../helpers/tls.ts';
 
 const PEERS = ['127.0.0.1:26790', '127.0.0.2:26790', '127.0.0.3:26790'] as const;
 const OLD = 'the old secret\nhas two lines 7Hq2mXv9';
@@ -46,7 +47,7 @@ async function untilLoadWrites(secret: string): Promise<void> {
   await using client = await connect(PEERS, { secret, codec: 'buffer', timeoutMs: 30_000, connectTimeoutMs: 30_000 });
   for (let round = 0; round < 3; round += 1) {
     await client.delete('loadgen:key:0');
-    await eventually(async () => (await client.get('loadgen:key:0')) !== null);
+    await until(async () => (await client.get('loadgen:key:0')) !== null);
   }
 }
 
@@ -75,8 +76,7 @@ needs('git-history')(
       const place = { peers: PEERS, listen: PEERS[index] as string, data: join(folder, `${index}`), new: false };
       return startedNode(t, { ...place, partitions: 4, users, ...secrets });
     };
-    const ready = (address: string): Promise<void> =>
-      eventually(async () => (await httpStatus(address, '/readyz')) === 200);
+    const ready = (address: string): Promise<void> => until(async () => (await httpStatus(address, '/readyz')) === 200);
     const nodes = await Promise.all(PEERS.map((_, index) => start(index, { secret: OLD })));
     const restartAll = async (secrets: NodeOptions): Promise<void> => {
       for (const [index, address] of PEERS.entries()) {
@@ -149,7 +149,7 @@ test('a rotation over TLS fails no request of a client whose connections are rel
       await nodes[index]?.close();
       nodes[index] = await start(index, secrets);
       await nodes[index].ready();
-      await eventually(async () =>
+      await until(async () =>
         (await kv.admin().views()).every((view) => 'answer' in view && view.answer.cluster?.partitions.ok === 4),
       );
     }

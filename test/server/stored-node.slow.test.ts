@@ -1,13 +1,14 @@
 /** A real node with stores that are corrupt, outdated, foreign or missing. node/durable/ tests the rules in detail. */
+
 import { copyFileSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
-import { setTimeout } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import type { Client, NodeOptions, RunningNode } from '../../src/index.ts';
 import type { StoreFacts } from '../../src/protocol/node-facts.ts';
 import { PostgresServer, queryPostgres } from '../../tools/postgres.ts';
+import { until } from '../../tools/until.ts';
 import { needs } from '../helpers/needs.ts';
 import { startedNode } from '../helpers/node.ts';
 import { folderFor } from '../helpers/notes.ts';
@@ -29,10 +30,6 @@ function machine(t: ExecutionContext, options: NodeOptions = {}) {
     return await work(kv, node);
   }
   return { folder, file, data, start, run };
-}
-
-async function until(isSo: () => boolean | Promise<boolean>): Promise<void> {
-  while (!(await isSo())) await setTimeout(50);
 }
 
 const storeOf = (node: RunningNode) => node.status().store as StoreFacts;

@@ -1,14 +1,15 @@
 /** The commander in WLCM, WebSocket, `locate` and `deleteMany` with the code of both releases. Port 29960. */
+
 import { join } from 'node:path';
 import { connect, startNode } from '../../src/index.ts';
 import { decodeWelcome } from '../../src/protocol/hello-codec.ts';
+import { until } from '../../tools/until.ts';
 import { library, RELEASED, RELEASED_VERSION_4, released } from '../../tools/upgrade/versions.ts';
 import { hello } from '../helpers/bodies.ts';
 import { needs } from '../helpers/needs.ts';
 import { readyNode } from '../helpers/node.ts';
 import { keyval } from '../helpers/processes.ts';
 import { RawClient } from '../helpers/raw-client.ts';
-import { eventually } from '../helpers/tls.ts';
 
 const SECRET = 'a6f1c09be27d4c58b3e19d70f4a2c8e5';
 const PATIENT = { timeoutMs: 30_000, connectTimeoutMs: 30_000 };
@@ -70,7 +71,7 @@ for (const commit of [RELEASED, RELEASED_VERSION_4]) {
         await using kv = await connect(peers, { ...PATIENT, secret: SECRET });
         t.is((await oldClient.ping()).length, 3);
         await oldClient.put('123456789', 'v');
-        await eventually(async () =>
+        await until(async () =>
           (await kv.admin().views()).every((view) => 'answer' in view && view.answer.cluster?.partitions.ok === 8),
         );
 

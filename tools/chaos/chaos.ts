@@ -9,17 +9,22 @@
  *
  * Exit codes: 0 if all checks passed; 1 if a check failed or a cluster did not start; 2 for invalid options.
  */
+
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Certificates } from '../certificates.ts';
-import { runTool } from '../options.ts';
+import { machineFacts, machineText } from '../figures.ts';
+import { runTool, type Tool } from '../options.ts';
 import { BALANCER_VARIABLE } from './client.ts';
 import { BALANCER_HOST, hostsOf } from './hosts.ts';
 import { type ChaosOptions, chaosTool, type ScenarioName, selectScenarios } from './options.ts';
 import type { Outcome } from './report.ts';
 import { runBank } from './scenarios/bank.ts';
+import { durabilityTool, runDurability } from './scenarios/durability.ts';
 import { runFaults } from './scenarios/faults.ts';
+import { fullClusterTool, runFullCluster } from './scenarios/full-cluster.ts';
+import { lockJobsTool, runLockJobs } from './scenarios/lock-jobs.ts';
 import { runLocks } from './scenarios/locks.ts';
 import { runMemory } from './scenarios/memory.ts';
 import { runPlannedStop } from './scenarios/planned-stop.ts';
@@ -44,20 +49,33 @@ const scenarios: Readonly<Record<ScenarioName, (course: Course) => Promise<Outco
 /** One bug breaks many keys. */
 const FAILURES_SHOWN = 20;
 
-async function passes(name: ScenarioName, options: ChaosOptions, stop: AbortSignal): Promise<boolean> {
-  const folder = await mkdtemp(join(tmpdir(), 'keyval-chaos-'));
-  const { title, text, failures } = await scenarios[name]({ options, folder, say: console.log, stop }).catch(
-    (error) => {
-      console.log(`${name}: broke off; logs and histories: ${folder}`);
-      throw error;
-    },
-  );
+/** Prints the outcome of a scenario, and returns whether it passed. */
+function report(name: string, { title, text, failures }: Outcome, failureHint = ''): boolean {
   console.log(`\n${title}\n\n${text}\n`);
   for (const failure of failures.slice(0, FAILURES_SHOWN)) console.log(`FAILED: ${failure}`);
   if (failures.length > FAILURES_SHOWN) console.log(`FAILED: and ${failures.length - FAILURES_SHOWN} more`);
-  if (failures.length === 0) await rm(folder, { recursive: true, force: true });
-  console.log(failures.length === 0 ? `${name}: passed\n` : `${name}: failed; logs and histories: ${folder}\n`);
+  console.log(failures.length === 0 ? `${name}: passed\n` : `${name}: failed${failureHint}\n`);
   return failures.length === 0;
+}
+
+async function runScenario(name: ScenarioName, options: ChaosOptions, stop: AbortSignal): Promise<boolean> {
+  const folder = await mkdtemp(join(tmpdir(), 'keyval-chaos-'));
+  const hint = `; logs and histories: ${folder}`;
+  const outcome = await scenarios[name]({ options, folder, say: console.log, stop }).catch((error) => {
+    console.log(`${name}: aborted${hint}`);
+    throw error;
+  });
+  if (outcome.failures.length === 0) await rm(folder, { recursive: true, force: true });
+  return report(name, outcome, hint);
+}
+
+/** Runs the scenario that the first argument names, with that scenario's own options. */
+function runAlone<Options>(tool: Tool<Options>, run: (options: Options) => Promise<Outcome>): Promise<void> {
+  const [name = ''] = process.argv.splice(2, 1);
+  return runTool(tool, async (options) => {
+    console.log(machineText(machineFacts()));
+    return report(name, await run(options)) ? 0 : 1;
+  });
 }
 
 function certificatesFor({ nodes, port, losses }: ChaosOptions): Certificates {
@@ -68,12 +86,12 @@ function certificatesFor({ nodes, port, losses }: ChaosOptions): Certificates {
   ]);
 }
 
-await runTool(chaosTool, async (options, operands) => {
+async function runSelected(options: ChaosOptions, operands: readonly string[]): Promise<number> {
   const selected = selectScenarios(options, operands);
   const stop = new AbortController();
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.once(signal, () => stop.abort());
   console.log(
-    `seed ${options.seed}${options.tls ? ', TLS' : ''}; logs and histories in ${tmpdir()} until all has held`,
+    `seed ${options.seed}${options.tls ? ', TLS' : ''}; logs and histories in ${tmpdir()} until all checks have passed`,
   );
   using certificates = options.tls ? certificatesFor(options) : null;
   // Nodes, threads and programs of the run inherit them.
@@ -82,7 +100,12 @@ await runTool(chaosTool, async (options, operands) => {
   if (options.balancer) process.env[BALANCER_VARIABLE] = `${BALANCER_HOST}:${options.port}`;
   let failed = false;
   for (const name of selected) {
-    if (!stop.signal.aborted) failed = !(await passes(name, options, stop.signal)) || failed;
+    if (!stop.signal.aborted) failed = !(await runScenario(name, options, stop.signal)) || failed;
   }
   return failed ? 1 : 0;
-});
+}
+
+if (process.argv[2] === 'durability') await runAlone(durabilityTool, runDurability);
+else if (process.argv[2] === 'full-cluster') await runAlone(fullClusterTool, runFullCluster);
+else if (process.argv[2] === 'lock-jobs') await runAlone(lockJobsTool, runLockJobs);
+else await runTool(chaosTool, runSelected);

@@ -10,6 +10,7 @@ import { ReadsFlag } from '../../src/protocol/client-codec.ts';
 import { HelloFlag } from '../../src/protocol/hello-codec.ts';
 import { bytes16, frame, hello, u8, u32 } from '../../test/helpers/bodies.ts';
 import { codeIn, describeReply, type ReceivedFrame, Wire } from '../hostile/wire.ts';
+import { type RunningLoops, startLoops } from '../load.ts';
 
 /** A value and its place in GOTK. */
 const VALUE_AT = 15;
@@ -27,8 +28,7 @@ export class CountingWrites {
   readonly keys: readonly string[];
   readonly acknowledged: Map<string, number> = new Map();
   readonly #client: Client;
-  #stopped = false;
-  #running: Promise<unknown> = Promise.resolve();
+  #loops: RunningLoops | null = null;
 
   constructor(client: Client, keys: readonly string[]) {
     this.#client = client;
@@ -36,11 +36,10 @@ export class CountingWrites {
   }
 
   start(): void {
-    this.#running = Promise.all(this.keys.map((key) => this.#write(key)));
-  }
-
-  async #write(key: string): Promise<void> {
-    for (let value = (this.acknowledged.get(key) ?? 0) + 1; !this.#stopped; value += 1) {
+    const sent = this.keys.map((key) => this.acknowledged.get(key) ?? 0);
+    this.#loops = startLoops(this.keys.length, async (_, loop) => {
+      const [key, value] = [this.keys[loop] as string, (sent[loop] as number) + 1];
+      sent[loop] = value;
       try {
         await this.#client.put(key, `${value}`);
         this.acknowledged.set(key, value);
@@ -48,12 +47,11 @@ export class CountingWrites {
         if (!(error instanceof KeyvalError)) throw error;
       }
       await delay(WRITE_EVERY_MS);
-    }
+    });
   }
 
   async stop(): Promise<void> {
-    this.#stopped = true;
-    await this.#running;
+    await this.#loops?.stop();
   }
 }
 

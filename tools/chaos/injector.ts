@@ -41,7 +41,7 @@ const NO_GAP = { partition: 0, ns: 0, endNs: 0 } as const;
 /** The new primary has to answer within this. */
 const FAILOVER_MS_MAX = 15_000;
 /** Every replica has to be in sync again within this. */
-const WHOLE_MS_MAX = 45_000;
+const RECOVERY_MS_MAX = 45_000;
 /** A link with a delay, and one with a clog. */
 const DELAY = { delayMs: 40, jitterMs: 80 } as const;
 const CLOG = { bytesPerSecond: 30_000 } as const;
@@ -54,7 +54,7 @@ export class Injector {
   constructor(scene: Scene, random: Prng) {
     this.#scene = scene;
     this.#random = random;
-    this.#replacements = new Replacements(scene, WHOLE_MS_MAX);
+    this.#replacements = new Replacements(scene, RECOVERY_MS_MAX);
   }
 
   /** The cluster must be whole: what one fault did is not mixed with what the next one does. */
@@ -65,7 +65,7 @@ export class Injector {
     const led = partitionsOf(before, node.address);
     const unknownBefore = load.sightings.totals.unknown;
     const failoversMs = await this.#carryOut(fault, node, led);
-    const obstacle = (await this.#comesBack(fault, node)) ?? (await this.#scene.untilWhole(WHOLE_MS_MAX));
+    const obstacle = (await this.#comesBack(fault, node)) ?? (await this.#scene.untilHealthy(RECOVERY_MS_MAX));
     return {
       kind: fault.kind,
       node: node.address,

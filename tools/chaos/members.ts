@@ -2,25 +2,21 @@
  * Polls a cluster until a membership change has completed. Each function returns null on success, or the blocking
  * reason if it times out.
  */
-import { setTimeout as delay } from 'node:timers/promises';
+
 import { type Client, KeyvalError } from '../../src/index.ts';
+import { poll } from '../until.ts';
 
-const LOOK_MS = 200;
-
-async function until(waitMs: number, look: () => Promise<string | null>): Promise<string | null> {
-  const untilMs = performance.now() + waitMs;
-  for (;;) {
-    const obstacle = await look().catch((error: unknown) => {
+function untilUnblocked(timeoutMs: number, findBlocker: () => Promise<string | null>): Promise<string | null> {
+  const read = (): Promise<string | null> =>
+    findBlocker().catch((error: unknown) => {
       if (error instanceof KeyvalError) return error.message;
       throw error;
     });
-    if (obstacle === null || performance.now() > untilMs) return obstacle;
-    await delay(LOOK_MS);
-  }
+  return poll(read, (blocker) => blocker === null, { timeoutMs, intervalMs: 200 });
 }
 
 export function untilMember(client: Client, address: string, waitMs: number): Promise<string | null> {
-  return until(waitMs, async () => {
+  return untilUnblocked(waitMs, async () => {
     const { members } = await client.admin().members();
     return members.some((member) => member.address === address) ? null : `${address} is no member`;
   });
@@ -28,7 +24,7 @@ export function untilMember(client: Client, address: string, waitMs: number): Pr
 
 /** Removes a member, and waits until it is off the cluster map. */
 export function untilRemoved(client: Client, address: string, isLost: boolean, waitMs: number): Promise<string | null> {
-  return until(waitMs, async () => {
+  return untilUnblocked(waitMs, async () => {
     const { members } = await client.admin().members();
     const member = members.find((one) => one.address === address);
     if (member === undefined) return null;
@@ -40,7 +36,7 @@ export function untilRemoved(client: Client, address: string, isLost: boolean, w
 /** Until all copies lie where they are to, on each of `addresses` and nowhere else. */
 export function untilKeptBy(client: Client, addresses: readonly string[], waitMs: number): Promise<string | null> {
   const nameOf = (some: readonly string[]): string => [...new Set(some)].sort().join(', ');
-  return until(waitMs, async () => {
+  return untilUnblocked(waitMs, async () => {
     const partitions = await client.admin().partitions();
     const open = partitions.filter(({ state, inSync, target }) => state !== 'ok' || nameOf(inSync) !== nameOf(target));
     if (open.length > 0) return `${open.length} partitions are not in place, the first: ${JSON.stringify(open[0])}`;

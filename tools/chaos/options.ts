@@ -1,6 +1,6 @@
 /** Defines the command-line options of `npm run chaos`. */
 
-import { STORE_KINDS, type StoreSetup } from '../cluster/store.ts';
+import { STORE_KINDS, STORE_MODES, type StoreSetup } from '../cluster/store.ts';
 import { flag, oneOf, seed, someOf, type Tool, text, usage, whole } from '../options.ts';
 import type { FaultCounts } from './faults.ts';
 import { FAULTS, type PlanOptions } from './service/plan.ts';
@@ -17,6 +17,8 @@ export const scenarioNames = [
   'total-loss',
 ] as const;
 export type ScenarioName = (typeof scenarioNames)[number];
+/** These scenarios have their own options. */
+const SEPARATE_SCENARIOS: readonly string[] = ['durability', 'full-cluster', 'lock-jobs'];
 
 export interface ChaosOptions extends FaultCounts, PlanOptions {
   readonly scenario: readonly ScenarioName[];
@@ -54,9 +56,14 @@ Scenarios:
   stale-reads    resumes a paused primary after a failover; it must not serve stale data
   total-loss     kills all nodes at the same time and restarts them
 
-Every scenario fails if the resident memory of a node exceeds the size that the manual gives for its limit.
+Each of these fails if the resident memory of a node exceeds the size that the manual gives for its limit.
+Ctrl-C and SIGTERM stop them early and print the results so far.
 
-Ctrl-C and SIGTERM stop a run early and print the results so far.
+Scenarios that run alone, without proxies. Name one as the first argument, and add --help for its options:
+  durability     kills or stops all nodes under load, and checks the data in their durable store
+  full-cluster   restarts, replaces and backs up nodes at their memory limit, or overfills a cache
+  lock-jobs      interrupts jobs that run under keyval lock; two jobs must never overlap
+
 Exit codes: 0 all checks passed; 1 a check failed; 2 invalid options.`;
 
 export const chaosTool: Tool<ChaosOptions> = {
@@ -85,7 +92,7 @@ export const chaosTool: Tool<ChaosOptions> = {
     lockClients: whole('locks and recipes: number of client processes', 6, 2, 40),
     lockLoops: whole('locks and recipes: number of loops per process that compete for locks or permits', 6, 1, 200),
     store: oneOf('bank and recipes: durable store of the nodes', ['none', ...STORE_KINDS], 'none'),
-    storeMode: oneOf('bank, recipes and service: mode of the store', ['behind', 'through'], 'behind'),
+    storeMode: oneOf('bank, recipes and service: mode of the store', STORE_MODES, 'behind'),
     user: flag('bank and recipes: clients log in as a user who may access only the keys of the scenario'),
     rounds: whole('service: number of rounds, each with one fault', 30, 1, 1000),
     faults: someOf('service: faults to inject', FAULTS),
@@ -106,7 +113,12 @@ export const chaosTool: Tool<ChaosOptions> = {
 export function selectScenarios(options: ChaosOptions, operands: readonly string[]): readonly ScenarioName[] {
   const named = operands.map((operand) => {
     const name = scenarioNames.find((known) => known === operand);
-    if (name === undefined) throw usage(`the scenario must be one of ${scenarioNames.join(', ')}, got '${operand}'`);
+    if (SEPARATE_SCENARIOS.includes(operand))
+      throw usage(`the ${operand} scenario runs alone and must be the first argument: npm run chaos -- ${operand}`);
+    if (name === undefined)
+      throw usage(
+        `the scenario must be one of ${[...scenarioNames, ...SEPARATE_SCENARIOS].join(', ')}, got '${operand}'`,
+      );
     return name;
   });
   const selected = named.length > 0 ? named : options.scenario;

@@ -4,11 +4,12 @@
  */
 
 import { join } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
 import type { Client } from '../../src/index.ts';
 import { ProcessCluster } from '../cluster/cluster.ts';
+import type { ClusterNode } from '../cluster/cluster-node.ts';
 import { percent, rounded } from '../figures.ts';
 import { startThread, type Thread } from '../thread.ts';
+import { poll } from '../until.ts';
 import { balancerOfRun, connectFrom, type Login } from './client.ts';
 import { type Hosts, hostsOf } from './hosts.ts';
 import { Load } from './load.ts';
@@ -22,9 +23,6 @@ export const PARTITIONS = 64;
 /** Clients of the load, each with an address and a session of its own. */
 const CLIENTS = 4;
 const START_MS_MAX = 60_000;
-const LOOK_MS = 50;
-/** Less often: all nodes are asked. */
-const LOOK_WHOLE_MS = 200;
 const TELL_MS = 10_000;
 
 export type Say = (text: string) => void;
@@ -102,7 +100,7 @@ export class Scene implements AsyncDisposable {
     const load = started.use(await Load.start({ ...task, history: history ?? join(folder, 'history') }, PARTITIONS));
     const parts = { hosts, relays: relays.calls, cluster, client, load };
     const scene = new Scene(parts, started.move());
-    const obstacle = await scene.untilWhole(START_MS_MAX);
+    const obstacle = await scene.untilHealthy(START_MS_MAX);
     if (obstacle === null) return scene;
     await scene[Symbol.asyncDispose]();
     throw new Error(`the cluster does not get whole: ${obstacle}`);
@@ -134,29 +132,28 @@ export class Scene implements AsyncDisposable {
     return whoIsWho(this.client);
   }
 
-  /** Waits until every replica is in sync again; gives what stands in the way when it takes longer. */
-  async untilWhole(waitMs: number): Promise<string | null> {
-    const untilMs = performance.now() + waitMs;
-    for (;;) {
-      const obstacle = obstacleIn(await viewsOf(this.client), this.cluster.nodes.length);
-      if (obstacle === null || performance.now() > untilMs) return obstacle;
-      await delay(LOOK_WHOLE_MS);
-    }
+  /** Returns null as soon as all replicas are in sync, or the blocking reason after `timeoutMs`. */
+  untilHealthy(timeoutMs: number): Promise<string | null> {
+    const read = async (): Promise<string | null> => obstacleIn(await viewsOf(this.client), this.cluster.nodes.length);
+    return poll(read, (blocker) => blocker === null, { timeoutMs, intervalMs: 200 });
+  }
+
+  /** Like `untilHealthy`, but first waits until a node that was just launched is ready. */
+  async untilRecovered(node: ClusterNode, timeoutMs: number): Promise<string | null> {
+    return (await node.untilReady()) ?? (await this.untilHealthy(timeoutMs));
   }
 
   /** Waits until each of the partitions has answered a request sent after the mark, but not for ever. */
   async untilSeen(partitions: readonly number[], waitMs: number): Promise<void> {
-    const untilMs = performance.now() + waitMs;
-    const { sightings } = this.load;
-    const isMissing = (partition: number): boolean => sightings.firstSuccessNs(partition) === null;
-    while (partitions.some(isMissing) && performance.now() < untilMs) await delay(LOOK_MS);
+    const hasReplied = (partition: number): boolean => this.load.sightings.firstSuccessNs(partition) !== null;
+    await poll(() => partitions.every(hasReplied), Boolean, { timeoutMs: waitMs, intervalMs: 50 });
   }
 
   /** A line every ten seconds, so that a long run can be followed. `doing` says how far the scenario is. */
   tellProgress(say: Say, doing: () => string): Disposable {
     const startMs = performance.now();
     let before = 0;
-    const timer = setInterval(() => {
+    return setInterval(() => {
       const { succeeded, refused, unknown } = this.load.sightings.totals;
       const all = succeeded + refused + unknown;
       const seconds = Math.round((performance.now() - startMs) / 1000);
@@ -165,7 +162,6 @@ export class Scene implements AsyncDisposable {
       const requests = `${rounded(rate)} requests/s, ${rounded(refused)} refused, ${percent(unknown, all)} unknown`;
       say(`${seconds} s: ${doing()}; ${requests}; ${this.cluster.up.length} of ${this.cluster.nodes.length} nodes up`);
     }, TELL_MS);
-    return { [Symbol.dispose]: () => clearInterval(timer) };
   }
 
   [Symbol.asyncDispose](): Promise<void> {

@@ -75,12 +75,7 @@ export class Sightings {
     return first === 0 ? null : first - (this.#cells[At.mark] as number);
   }
 
-  /** Longest time since the mark without a success, up to now. */
-  longestGapNs(partition: number, nowNs: number): number {
-    return this.longestGap(partition, nowNs).ns;
-  }
-
-  /** The same with its end, counted from the mark. */
+  /** Returns the longest time without a success between the mark and now, and its end, counted from the mark. */
   longestGap(partition: number, nowNs: number): { readonly ns: number; readonly endNs: number } {
     const cells = this.#cells;
     const at = HEAD + partition * CELLS;

@@ -1,5 +1,5 @@
 /**
- * `npm run simulate:gossip`: measures the gossip protocol in large simulated clusters, or tests it in many small
+ * `npm run simulate -- gossip`: measures the gossip protocol in large simulated clusters, or tests it in many small
  * clusters under random faults.
  */
 import { MEMBERS_MAX } from '../../src/gossip/core/limits.ts';
@@ -23,7 +23,7 @@ async function runSeeds(first: number, count: number, trace: boolean): Promise<n
     if (trace) print(world.trace.lines.join('\n'));
     if (world.breach === null) continue;
     failed += 1;
-    print(`${world.breach.rule}: ${world.breach.text}\n  npm run simulate:gossip -- --replay ${seed}`);
+    print(`${world.breach.rule}: ${world.breach.text}\n  npm run simulate -- gossip --replay ${seed}`);
   }
   print([...totals].map(([kind, times]) => `${kind}: ${times}`).join(', '));
   print(`${count - failed} of ${count} seeds passed`);
@@ -32,10 +32,10 @@ async function runSeeds(first: number, count: number, trace: boolean): Promise<n
 
 await runTool(
   {
-    name: 'simulate:gossip',
+    name: 'simulate -- gossip',
     about: 'Measures the gossip protocol in the simulator. With --seeds, checks it under random faults instead.',
     notes:
-      'For example: npm run simulate:gossip -- --members 100 --minutes 60\n1,000 members need 5 GB of memory and 3 minutes per simulated minute.\nThe exit code is 1 if an invariant was violated.',
+      'For example: npm run simulate -- gossip --members 100 --minutes 60\n1,000 members need 5 GB of memory and 3 minutes per simulated minute.\nThe exit code is 1 if an invariant was violated.',
     options: {
       members: wholes('cluster sizes to measure', [100], MEMBERS_MAX),
       figures: someOf('measurements to take', FIGURE_KINDS),

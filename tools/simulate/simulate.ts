@@ -151,6 +151,7 @@ await runTool<Options>(
   --seeds 100 --coordination all                 transactions, watches and ephemeral keys in every kind of run
   --seeds 1 --drill size --once                  a hundred members start, grow, lose some and heal
   --replay 17 --only 3,7                         seed 17 with two of its faults, with the full trace
+  gossip --help                                  the options of the gossip simulator
 
 Exit codes: 0 every seed passed; 1 a seed violated an invariant; 2 invalid options; 3 a required event never occurred.`,
   },

@@ -3,12 +3,13 @@
  * stop is requested or the cluster fails.
  */
 
+import { spawn } from 'node:child_process';
+import { join } from 'node:path';
 import { buildIfChanged } from '../build/build.ts';
 import { type Address, format, nextFreePort, planAddresses } from '../cluster/addresses.ts';
 import { builtEntry } from '../cluster/checkout.ts';
 import { ProcessCluster } from '../cluster/cluster.ts';
 import { ClusterDirectory } from './cluster-directory.ts';
-import { startLoad } from './load.ts';
 import type { StartOptions } from './options.ts';
 import type { StopReason } from './stop-signal.ts';
 import { supervise } from './supervisor.ts';
@@ -131,4 +132,26 @@ function untilTooSlow(cluster: ProcessCluster): Promise<Ending> {
   return new Promise((resolve) => {
     setTimeout(() => resolve(failure(tooSlowText(cluster.nodes, readyTimeoutMs))), readyTimeoutMs).unref();
   });
+}
+
+interface Load {
+  /** Exit code; null when a signal ended it. */
+  readonly ended: Promise<number | null>;
+  stop(): Promise<void>;
+}
+
+/** It runs until it is stopped and shows its live line on our terminal. */
+function startLoad(root: string, endpoints: readonly string[]): Load {
+  const entry = join(root, 'tools', 'loadgen', 'loadgen.ts');
+  const args = [entry, '--endpoints', endpoints.join(','), '--seconds', 'Infinity'];
+  const child = spawn(process.execPath, args, { stdio: ['ignore', 'inherit', 'inherit'] });
+  const ended = new Promise<number | null>((resolve, reject) => {
+    child.once('error', reject);
+    child.once('exit', resolve);
+  });
+  const stop = async (): Promise<void> => {
+    child.kill('SIGTERM');
+    await ended;
+  };
+  return { ended, stop };
 }

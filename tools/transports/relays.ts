@@ -1,5 +1,5 @@
 /**
- * Provides round-robin TCP load balancers ("relays") for `npm run test:relay`, one per list of endpoints. They run in
+ * Provides round-robin TCP load balancers ("relays") for `npm run test:transport -- relay`, one per list of endpoints. They run in
  * the test runner's process, because tests may block or pause their own process. Client settings are computed
  * synchronously, so a test requests a relay through files in a shared directory.
  */

@@ -1,6 +1,6 @@
 /**
- * `run.ts MODE [FILES]` runs the tests of the client and the command line over another transport, including the processes that
- * they start (preload.ts).
+ * `npm run test:transport -- MODE [FILES]` runs the tests of the client and the command line over another transport.
+ * This includes the processes that the tests start (see preload.ts).
  *
  * - `tls`: every node has `--tls require`, and every client uses TLS.
  * - `websocket`: every client dials `ws://` URLs. Set WS_NO_BUFFER_UTIL=1 to run without bufferutil.

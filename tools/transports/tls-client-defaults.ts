@@ -1,5 +1,5 @@
 /**
- * Overrides the client defaults for `npm run test:tls`. A client without a `tls` option uses TLS and trusts the test
+ * Overrides the client defaults for `npm run test:transport -- tls`. A client without a `tls` option uses TLS and trusts the test
  * run's CA.
  */
 import { tlsSettingsOf as asGiven } from '../../src/client/input/tls-options.ts';

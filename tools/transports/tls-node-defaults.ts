@@ -1,5 +1,5 @@
 /**
- * Overrides the node defaults for `npm run test:tls`. A node without its own certificate uses the test run's
+ * Overrides the node defaults for `npm run test:transport -- tls`. A node without its own certificate uses the test run's
  * certificate.
  */
 import { tlsFilesOf as asGiven } from '../../src/server/tls-options.ts';

@@ -29,7 +29,7 @@ const LOAD_LOOPS = 200;
 const KEYS = 128;
 /** The load of the other version has keys below this. */
 const FIRST_KEY = 100_000;
-const WHOLE_MS_MAX = 60_000;
+const RECOVERY_MS_MAX = 60_000;
 const STAYS_OUT_MS = 8000;
 const END_MS_MAX = 60_000;
 
@@ -158,7 +158,7 @@ async function changeVersion(scene: Scene, node: ClusterNode, version: Version):
   const { code, signal } = await node.signal('SIGTERM');
   if (code !== 0) return `ended with ${signal ?? code} instead of 0`;
   node.launch({ entry: sourceEntry(version.root) });
-  return (await node.untilReady()) ?? (await scene.untilWhole(WHOLE_MS_MAX));
+  return await scene.untilRecovered(node, RECOVERY_MS_MAX);
 }
 
 /** The released version is not let in any more; the cluster serves without it, and with it when it is newer again. */
@@ -171,7 +171,7 @@ async function goBackTooLate(scene: Scene, released: Version, say: Say): Promise
   say(`${node.address}, released again: ${obstacle}: ${node.logTail().split('\n').at(-1)}`);
   await node.kill();
   node.launch({ entry: sourceEntry() });
-  const after = (await node.untilReady()) ?? (await scene.untilWhole(WHOLE_MS_MAX));
+  const after = await scene.untilRecovered(node, RECOVERY_MS_MAX);
   return [
     ...(obstacle === null ? [`${node.address} serves in the released version`] : []),
     ...(after === null ? [] : [after]),

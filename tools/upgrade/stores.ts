@@ -4,7 +4,6 @@
  */
 
 import { join } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
 import { type Client, connect } from '../../src/index.ts';
 import { type Check, nothing } from '../chaos/check.ts';
 import type { Say } from '../chaos/scene.ts';
@@ -12,6 +11,7 @@ import { loopbackAddresses } from '../cluster/addresses.ts';
 import { runKeyval, sourceEntry } from '../cluster/checkout.ts';
 import { ProcessCluster } from '../cluster/cluster.ts';
 import { type StoreSetup, TestStore } from '../cluster/store.ts';
+import { until } from '../until.ts';
 import { untilUpgraded } from './cluster-version.ts';
 import { changedSamples, type Samples, writeSamples } from './sample-keys.ts';
 import type { Version } from './versions.ts';
@@ -19,7 +19,6 @@ import type { Version } from './versions.ts';
 const FIRST_HOST = 27;
 const LEASE_MS = 1000;
 const TIMEOUT_MS = 60_000;
-const POLL_MS = 100;
 
 export interface StoresOptions {
   readonly folder: string;
@@ -101,11 +100,11 @@ async function withClient<T>(cluster: ProcessCluster, use: (client: Client<Uint8
 
 /** Waits until every node uses its store and has no lag, so that the first node's copy is complete. */
 async function untilStored(client: Client<Uint8Array>): Promise<void> {
-  for (const untilMs = performance.now() + TIMEOUT_MS; performance.now() < untilMs; await delay(POLL_MS)) {
+  const isStored = async (): Promise<boolean> => {
     const stores = (await client.status()).nodes.map((node) => ('store' in node ? node.store : null));
-    if (stores.every((store) => store && store.mode !== 'off' && store.lagMs + store.backupLagMs === 0)) return;
-  }
-  throw new Error(`the stores still lag after ${TIMEOUT_MS} ms`);
+    return stores.every((store) => store && store.mode !== 'off' && store.lagMs + store.backupLagMs === 0);
+  };
+  await until(isStored, { goal: 'no store lags', timeoutMs: TIMEOUT_MS, intervalMs: 100 });
 }
 
 async function nextToken(client: Client<Uint8Array>): Promise<bigint> {

@@ -13,7 +13,7 @@ test('every connection of a node, and what it costs', async (t) => {
   t.true((facts?.framesIn ?? 0) >= 3);
   t.true((facts?.bytesIn ?? 0) > 100);
   t.false(facts?.paused);
-  t.is(facts?.tls, 'TEST_TLS_OPTIONS' in process.env, 'encrypted under npm run test:tls');
+  t.is(facts?.tls, 'TEST_TLS_OPTIONS' in process.env, 'encrypted under npm run test:transport -- tls');
   const text = connectionsText(await kv.connections());
   t.regex(text, /NODE +FROM +NAME +ROLE +AGE/);
   t.regex(text, /who asks +client/);

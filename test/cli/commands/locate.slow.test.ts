@@ -1,10 +1,12 @@
 /** `keyval locate` and the key counts of `keyval status`, as processes. */
+
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
 import { NO_MEMBER } from '../../../src/cluster/cluster-map.ts';
 import { connect } from '../../../src/index.ts';
 import { Certificates } from '../../../tools/certificates.ts';
+import { until } from '../../../tools/until.ts';
 import { hello } from '../../helpers/bodies.ts';
 import { mapOf, withPartition } from '../../helpers/cluster-maps.ts';
 import { LocalCluster } from '../../helpers/local-cluster.ts';
@@ -12,7 +14,6 @@ import { MapNode } from '../../helpers/map-node.ts';
 import { readyNode } from '../../helpers/node.ts';
 import { keyval } from '../../helpers/processes.ts';
 import { RawClient } from '../../helpers/raw-client.ts';
-import { eventually } from '../../helpers/tls.ts';
 import { PASSWORD, usersText } from '../../helpers/users.ts';
 
 const SECRET = 'a6f1c09be27d4c58b3e19d70f4a2c8e5';
@@ -23,8 +24,8 @@ test.serial('locate prints the replicas, and status shows the key on all of them
   const endpoints = cluster.addresses.join();
   await using kv = await connect(endpoints, { timeoutMs: 30_000 });
   await kv.put('123456789', 'v');
-  await eventually(async () => (await kv.status()).nodes.every((node) => node.state === 'up' && node.heldKeys === 1));
-  await eventually(async () =>
+  await until(async () => (await kv.status()).nodes.every((node) => node.state === 'up' && node.heldKeys === 1));
+  await until(async () =>
     (await kv.admin().views()).every((view) => 'answer' in view && view.answer.cluster?.partitions.ok === 8),
   );
   const { primary, replicas } = await kv.locate('123456789');

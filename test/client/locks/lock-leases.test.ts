@@ -1,9 +1,11 @@
 // L3: locks with a lease of their own, and without renewal. The clock stands still until it is moved.
+
 import test from 'ava';
 import { connect, startNode } from '../../../src/index.ts';
 import * as op from '../../../src/protocol/opcode.ts';
 import { number } from '../../../tools/fuzz/world/frames.ts';
-import { httpOf, until } from '../../helpers/http.ts';
+import { until } from '../../../tools/until.ts';
+import { httpOf } from '../../helpers/http.ts';
 import { A, ATTACHMENT, ClientWorld, NOTHING_THERE } from '../support/world.ts';
 
 const LEASE_MS = 3000;

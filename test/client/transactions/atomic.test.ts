@@ -1,7 +1,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import test from 'ava';
 import { type Client, connect } from '../../../src/index.ts';
-import { until } from '../../helpers/http.ts';
+import { until } from '../../../tools/until.ts';
 import { FileNode, readyNode } from '../../helpers/node.ts';
 
 const file = new FileNode();

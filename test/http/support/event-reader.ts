@@ -1,10 +1,12 @@
 /** Reads server-sent events, and checks their data against the OpenAPI document. */
+
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { get, type IncomingMessage, type RequestOptions } from 'node:http';
 import { get as getOverTls } from 'node:https';
 import type { ExecutionContext } from 'ava';
-import { description, fits, until } from '../../helpers/http.ts';
+import { until } from '../../../tools/until.ts';
+import { description, fits } from '../../helpers/http.ts';
 
 type Json = ReturnType<typeof JSON.parse>;
 

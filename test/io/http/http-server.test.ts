@@ -1,4 +1,5 @@
 /** The limits on HTTP connections, tested with small values and a route that echoes request bodies. */
+
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import test, { type ExecutionContext } from 'ava';
@@ -7,7 +8,8 @@ import { answerError, statusOf } from '../../../src/http/responses.ts';
 import { defaultHttpLimits, type HttpLimits } from '../../../src/io/http/http-connections.ts';
 import type { HttpExchange } from '../../../src/io/http/http-exchange.ts';
 import { HttpServer } from '../../../src/io/http/http-server.ts';
-import { RawHttp, until } from '../../helpers/http.ts';
+import { until } from '../../../tools/until.ts';
+import { RawHttp } from '../../helpers/http.ts';
 
 const GET = 'GET / HTTP/1.1\r\n\r\n';
 const { phaseMs } = defaultHttpLimits;

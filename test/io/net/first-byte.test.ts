@@ -1,4 +1,5 @@
 /** The binary protocol and HTTP share one port, with and without TLS. */
+
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { createServer } from 'node:http';
@@ -11,7 +12,7 @@ import { type HttpConnectionInfo, listen, type OnHttp } from '../../../src/io/ne
 import type { Issued } from '../../../src/io/tls/certificate-authority.ts';
 import { TlsServer } from '../../../src/io/tls/tls-server.ts';
 import { Certificates } from '../../../tools/certificates.ts';
-import { eventually } from '../../helpers/tls.ts';
+import { until } from '../../../tools/until.ts';
 
 const own = new Certificates();
 test.after.always(() => own[Symbol.dispose]());
@@ -77,7 +78,7 @@ test("a channel has the name in the client's certificate, unless the server has 
   ] as const) {
     const { address, open } = await port(t, trusted);
     t.is(await text(connectTls({ ...address, ca, ...alice }).end('\0')), answer);
-    await eventually(() => open.size === 0);
+    await until(() => open.size === 0);
   }
 });
 
@@ -89,7 +90,7 @@ test('a corrupt TLS record ends the channel', async (t) => {
   secured.write('\0');
   await once(secured, 'data');
   below.write(Buffer.concat([Buffer.of(0x17, 3, 3, 0, 32), Buffer.alloc(32)]));
-  await eventually(() => open.size === 0);
+  await until(() => open.size === 0);
 });
 
 test('a TLS channel can be destroyed while its peer is not reading', async (t) => {
@@ -102,5 +103,5 @@ test('a TLS channel can be destroyed while its peer is not reading', async (t) =
     t.false(channel.write(new Uint8Array(32 * 1024 * 1024)));
     channel.destroy();
   }
-  await eventually(() => open.size === 0);
+  await until(() => open.size === 0);
 });

@@ -1,4 +1,5 @@
 /** TLS between real nodes, enabling it in a running cluster, and reloading its files. Ports 26770 to 26773. */
+
 import { once } from 'node:events';
 import { copyFileSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -8,10 +9,11 @@ import { type Client, connect, type NodeOptions, type RunningNode } from '../../
 import type { Issued } from '../../../src/io/tls/certificate-authority.ts';
 import { Certificates } from '../../../tools/certificates.ts';
 import { Wire } from '../../../tools/hostile/wire.ts';
+import { until } from '../../../tools/until.ts';
 import { DnsServer } from '../../helpers/dns-server.ts';
 import { readyNode, startedNode } from '../../helpers/node.ts';
 import { fleeting, type Run, servingNode, startKeyvalNode } from '../../helpers/processes.ts';
-import { clientHello, eventually } from '../../helpers/tls.ts';
+import { clientHello } from '../../helpers/tls.ts';
 
 const [own, foreign] = [new Certificates(), new Certificates()];
 const { authority, options } = own;
@@ -57,7 +59,7 @@ test.serial(
         t.is(BigInt(await inside.incr('count')), count);
       }
       // Each node has a control, a bulk and a liveness connection from each other node.
-      await eventually(async () => (await encrypted(client, peers)).length === 18);
+      await until(async () => (await encrypted(client, peers)).length === 18);
       t.deepEqual(new Set(await encrypted(client, peers)), new Set([true]));
     }
   },

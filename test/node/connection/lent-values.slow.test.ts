@@ -3,8 +3,8 @@ import test from 'ava';
 import { LentValues } from '../../../src/node/connection/lent-values.ts';
 import { ManualTime } from '../../../tools/fuzz/world/manual-time.ts';
 import { Wire } from '../../../tools/hostile/wire.ts';
+import { until } from '../../../tools/until.ts';
 import { frame, getk } from '../../helpers/bodies.ts';
-import { until } from '../../helpers/http.ts';
 import { readyNode } from '../../helpers/node.ts';
 
 test('replaced values that readers keep are bounded; each counts once, stored ones not at all', (t) => {

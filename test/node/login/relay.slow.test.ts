@@ -1,4 +1,5 @@
 /** R25 over real sockets: what works through a relaying node, and what a relay must not allow. Ports 21750 to 21753. */
+
 import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
@@ -8,6 +9,7 @@ import { join } from 'node:path';
 import test, { type ExecutionContext } from 'ava';
 import { type Client, connect, type NodeOptions, startNode } from '../../../src/index.ts';
 import { Certificates } from '../../../tools/certificates.ts';
+import { until } from '../../../tools/until.ts';
 import { library, RELEASED_VERSION_4, released } from '../../../tools/upgrade/versions.ts';
 import { hello, OWNER, text8 } from '../../helpers/bodies.ts';
 import { LocalCluster } from '../../helpers/local-cluster.ts';
@@ -16,7 +18,6 @@ import { readyNode } from '../../helpers/node.ts';
 import { folderFor } from '../../helpers/notes.ts';
 import { keyval } from '../../helpers/processes.ts';
 import { RawClient } from '../../helpers/raw-client.ts';
-import { eventually } from '../../helpers/tls.ts';
 import { PASSWORD, usersText } from '../../helpers/users.ts';
 
 const SECRET = 'a6f1c09be27d4c58b3e19d70f4a2c8e5';
@@ -28,7 +29,7 @@ async function start(t: ExecutionContext, options: NodeOptions = {}) {
   const cluster = await LocalCluster.on(21_750, { partitions: 1, ...options });
   t.teardown(() => cluster.close());
   const inside = await (cluster.nodes[0] as (typeof cluster.nodes)[number]).client({ timeoutMs: 30_000 });
-  await eventually(async () => (await inside.locate('k')).replicas.length === 3);
+  await until(async () => (await inside.locate('k')).replicas.length === 3);
   const [primary, gateway] = (await inside.locate('k')).replicas as [string, string];
   const nodeAt = (address: string) =>
     cluster.nodes[cluster.addresses.indexOf(address)] as (typeof cluster.nodes)[number];
@@ -103,7 +104,7 @@ test.serial(
       await t.throwsAsync(kv.connections(), { code: 'KV_FORBIDDEN' });
     }
     writeFileSync(users, usersText([{ ...ANNA, name: 'ben' }]));
-    await eventually(async () => !byPassword.dispatcher.links.some(({ up }) => up));
+    await until(async () => !byPassword.dispatcher.links.some(({ up }) => up));
     await t.throwsAsync(byPassword.get('a/job', { timeoutMs: 2000 }), { code: 'KV_UNAUTHORIZED' });
   },
 );
@@ -131,7 +132,7 @@ test.serial('a client that does not read cannot make the relay buffer its replie
   link?.stopReading();
   const reads = Promise.all(Array.from({ length: 400 }, async () => (await kv.get('k'))?.length));
   const buffered = (address: string): number => Number(nodeAt(address).status().connectionBytes);
-  await eventually(async () => buffered(gateway) > 1_000_000 && buffered(primary) > 1_000_000);
+  await until(async () => buffered(gateway) > 1_000_000 && buffered(primary) > 1_000_000);
   for (let check = 0; check < 50; check += 1) {
     await kv.ping(gateway);
     t.true(buffered(gateway) < 16_000_000, `${buffered(gateway)} of 200,000,000 bytes`);

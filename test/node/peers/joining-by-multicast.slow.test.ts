@@ -1,4 +1,5 @@
 /** `--join multicast` on the network of this machine alone: real datagrams, garbage among them. */
+
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -8,18 +9,12 @@ import test, { type ExecutionContext } from 'ava';
 import { type NodeOptions, type RunningNode, startNode } from '../../../src/index.ts';
 import { systemCrypto } from '../../../src/io/process/random.ts';
 import { decodeDatagram, encodeDatagram, QUESTION_BYTES } from '../../../src/protocol/multicast-codec.ts';
+import { until } from '../../../tools/until.ts';
 
 async function started(t: ExecutionContext, options: NodeOptions): Promise<RunningNode> {
   const node = await startNode({ logLevel: 'silent', data: 'none', ...options });
   t.teardown(() => node.close());
   return node;
-}
-
-async function until(what: string, isSo: () => boolean): Promise<void> {
-  for (let tries = 0; !isSo(); tries += 1) {
-    if (tries === 800) throw new Error(`not within 40 s: ${what}`);
-    await new Promise((resolve) => setTimeout(resolve, 50));
-  }
 }
 
 function membersOf(node: RunningNode): string[] {
@@ -38,8 +33,11 @@ test('nodes that know nothing but a number and a secret found one cluster; anoth
   const stranger = await started(t, { ...options, secret: 'quite another secret', listen: '127.0.0.4:26941' });
   const all = [...hosts, '127.0.0.3'].map((host) => `${host}:26941`);
   for (const node of [...founders, other])
-    await until('three are members', () => membersOf(node).join() === all.join());
-  await until('the stranger says why', () => String(stranger.status().obstacle).includes('no member of'));
+    await until(() => membersOf(node).join() === all.join(), { goal: 'three are members', timeoutMs: 40_000 });
+  await until(() => String(stranger.status().obstacle).includes('no member of'), {
+    goal: 'the stranger says why',
+    timeoutMs: 40_000,
+  });
   t.regex(
     String(stranger.status().obstacle),
     /no member of cluster 'keyval' with this node's secret replied; the other members also need --join multicast$/,
@@ -58,7 +56,7 @@ test('a node finds a cluster that is at an adjacent step of a secret rotation', 
   };
   await (await started(t, first)).ready();
   const second = await started(t, { join, secret: 'new', acceptSecret: 'old', listen: '127.0.0.2:26949' });
-  await until('both are members', () => membersOf(second).length === 2);
+  await until(() => membersOf(second).length === 2, { goal: 'both are members', timeoutMs: 40_000 });
   t.deepEqual(membersOf(second), ['127.0.0.1:26949', '127.0.0.2:26949']);
 });
 
@@ -78,10 +76,13 @@ test('H16: garbage is ignored, strangers get no answer, and everybody together t
     encodeDatagram({ nonce: new Uint8Array(16).fill(7), cluster, address: null }, key, systemCrypto);
 
   const good = ask('keyval', secret);
-  await until('it answers', () => {
-    if (answers.length === 0) send(good);
-    return answers.length > 0;
-  });
+  await until(
+    () => {
+      if (answers.length === 0) send(good);
+      return answers.length > 0;
+    },
+    { goal: 'it answers', timeoutMs: 40_000, intervalMs: 50 },
+  );
   const [answer] = answers as [Uint8Array];
   t.like(decodeDatagram(answer, secret, systemCrypto), { cluster: 'keyval', address: `127.0.0.1:${port}` });
   t.true(answer.length < QUESTION_BYTES);
@@ -107,7 +108,7 @@ test('H16: garbage is ignored, strangers get no answer, and everybody together t
   t.is(answers.length, 0);
   const sinceMs = Date.now();
   for (let sent = 0; sent < 200; sent += 1) send(good);
-  await until('it answers again', () => answers.length > 0);
+  await until(() => answers.length > 0, { goal: 'it answers again', timeoutMs: 40_000 });
   await pause();
   const secondsBegun = Math.ceil((Date.now() - sinceMs) / 1000) + 1;
   t.true(answers.length >= 1 && answers.length <= 10 * secondsBegun, `${answers.length} answers`);

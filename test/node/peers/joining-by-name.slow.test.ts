@@ -1,10 +1,12 @@
 /** Nodes that find a cluster by `--join`: real sockets, and a name server of the test's own. */
+
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import test, { type ExecutionContext } from 'ava';
 import { type NodeOptions, type RunningNode, startNode } from '../../../src/index.ts';
+import { until } from '../../../tools/until.ts';
 import { DnsServer } from '../../helpers/dns-server.ts';
 
 async function started(t: ExecutionContext, options: NodeOptions): Promise<RunningNode> {
@@ -23,17 +25,10 @@ function membersOf(node: RunningNode): string[] {
   return [...(node.status().members as string[])].sort();
 }
 
-async function until(what: string, isSo: () => boolean): Promise<void> {
-  for (let tries = 0; !isSo(); tries += 1) {
-    if (tries === 800) throw new Error(`not within 40 s: ${what}`);
-    await new Promise((resolve) => setTimeout(resolve, 50));
-  }
-}
-
 /** Why it is not ready, once that says so much. */
 async function obstacle(node: RunningNode, like: RegExp): Promise<string> {
   const text = (): string => String(node.status().obstacle);
-  await until(`it says ${like}`, () => like.test(text()));
+  await until(() => like.test(text()), { goal: `it says ${like}`, timeoutMs: 40_000 });
   return text();
 }
 
@@ -83,7 +78,10 @@ test('members that all come back under other addresses find each other', async (
   );
   // They take each other in. What they kept is gone with the memory of all of them.
   for (const node of after)
-    await until('it knows the new addresses', () => isDeepStrictEqual(membersOf(node), addresses));
+    await until(() => isDeepStrictEqual(membersOf(node), addresses), {
+      goal: 'it knows the new addresses',
+      timeoutMs: 40_000,
+    });
   t.pass();
 });
 

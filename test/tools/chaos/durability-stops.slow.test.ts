@@ -9,7 +9,7 @@ for (const [store, port] of [
 ] as const) {
   (store === 'postgres' ? needs('postgres') : test)(`${store}: orderly stops lose no acknowledged write`, async (t) => {
     t.timeout(300_000);
-    const [healthy, outage] = await stops({ store, mode: 'behind', rounds: 2, seed: 1, killsFirst: false, port });
+    const [healthy, outage] = await stops({ store, mode: 'behind', rounds: 2, seed: 1, killFirst: false, port });
     for (const round of [healthy, outage]) {
       t.deepEqual(round?.faults, []);
       t.like(round, { lost: 0, isKnownComplete: true });

@@ -43,9 +43,9 @@ test('the longest gap is counted from the mark, and up to now while it lasts', (
   sightings.succeeded(1, 500, 600);
   sightings.succeeded(1, 600, 900);
   sightings.succeeded(1, 900, 950);
-  t.is(sightings.longestGapNs(1, 1000), 300);
-  t.is(sightings.longestGapNs(1, 2000), 1050);
-  t.is(sightings.longestGapNs(0, 2000), 1500);
+  t.is(sightings.longestGap(1, 1000).ns, 300);
+  t.is(sightings.longestGap(1, 2000).ns, 1050);
+  t.is(sightings.longestGap(0, 2000).ns, 1500);
   t.deepEqual(sightings.longestGap(1, 1000), { ns: 300, endNs: 400 });
   t.deepEqual(sightings.longestGap(1, 2000), { ns: 1050, endNs: 1500 });
 });

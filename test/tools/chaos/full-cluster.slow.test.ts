@@ -1,4 +1,4 @@
-/** Real nodes at their memory limit. `npm run full-cluster` runs the same steps with 256 MiB. */
+/** Real nodes at their memory limit. `npm run chaos -- full-cluster` runs the same steps with 256 MiB. */
 import test, { type ExecutionContext } from 'ava';
 import { type RecoveryOptions, recoverFullCluster } from '../../../tools/chaos/full-cluster/recovery.ts';
 import { RELEASED_VERSION_4, released } from '../../../tools/upgrade/versions.ts';

@@ -1,4 +1,4 @@
-/** Jobs with every kind of child never overlap with the next holder. `npm run lock-jobs` runs random combinations. */
+/** Jobs with every kind of child never overlap with the next holder. `npm run chaos -- lock-jobs` runs random combinations. */
 import { fileURLToPath } from 'node:url';
 import test from 'ava';
 import { type Client, connect, type RunningNode, startNode } from '../../../src/index.ts';

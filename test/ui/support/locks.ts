@@ -1,6 +1,7 @@
 /** Sets up waiting lock requests for the dashboard's tests. */
+
 import type { Client, Lock } from '../../../src/index.ts';
-import { until } from '../../helpers/http.ts';
+import { until } from '../../../tools/until.ts';
 
 /** Requests a held lock, and resolves once the request is queued. The request may stay pending until the client closes. */
 export async function queueFor(client: Client, key: string): Promise<{ granted: Promise<Lock> }> {

@@ -9,9 +9,10 @@ import type { Client } from '../../../src/index.ts';
 import { formatVerdict, judgeHistory } from '../../../src/testing/checkers/index.ts';
 import type { ProcessCluster } from '../../cluster/cluster.ts';
 import { type StoreSetup, TestStore } from '../../cluster/store.ts';
+import { forEachItem, startLoops } from '../../load.ts';
 import {
+  FILL_LOOPS,
   fill,
-  forEachIndex,
   keyOf,
   loadsOf,
   STOP_GRACE_MS,
@@ -103,13 +104,29 @@ export async function crashes(options: CrashOptions): Promise<CrashReport> {
 
 export async function read(kv: Client, keys: readonly string[]): Promise<Values> {
   const values = new Map<string, string | null>();
-  await forEachIndex(keys.length, async (index) =>
-    values.set(keys[index] as string, (await kv.get(keys[index] as string)) ?? null),
-  );
+  await forEachItem(keys, FILL_LOOPS, async (key) => values.set(key, (await kv.get(key)) ?? null));
   return values;
 }
 
-/** Each loop has keys of its own, so that the writes of one key follow each other. The time counts from the first answer. */
+/**
+ * Puts or deletes a random key, and appends the write to `writes`. Each of the `loops` loops has its own keys, so the
+ * writes of one key never overlap.
+ */
+export async function writeRandomKey(
+  kv: Client,
+  keys: readonly string[],
+  writes: Write[],
+  { round, loop, loops }: { readonly round: number; readonly loop: number; readonly loops: number },
+): Promise<void> {
+  const key = keys[Math.floor(Math.random() * Math.floor(keys.length / loops)) * loops + loop] as string;
+  const value = Math.random() < 0.2 ? null : valueFor(`${round}-${writes.length}`);
+  const write: Write = { key, value, calledMs: nowMs(), answeredMs: Number.POSITIVE_INFINITY };
+  writes.push(write);
+  await (value === null ? kv.delete(key) : kv.put(key, value));
+  write.answeredMs = nowMs();
+}
+
+/** Writes for about `seconds`, counted from when the cluster acknowledges writes, and then kills all nodes. */
 async function writeUntilKilled(
   kv: Client,
   cluster: ProcessCluster,
@@ -119,23 +136,15 @@ async function writeUntilKilled(
 ): Promise<{ writes: Write[]; killedMs: number }> {
   const writes: Write[] = [];
   const { promise: isServing, resolve: serves } = Promise.withResolvers<void>();
-  const loop = async (_: unknown, own: number): Promise<void> => {
-    for (;;) {
-      const key = keys[Math.floor(Math.random() * Math.floor(keys.length / LOOPS)) * LOOPS + own] as string;
-      const value = Math.random() < 0.2 ? null : valueFor(`${round}-${writes.length}`);
-      const write: Write = { key, value, calledMs: nowMs(), answeredMs: Number.POSITIVE_INFINITY };
-      writes.push(write);
-      await (value === null ? kv.delete(key) : kv.put(key, value));
-      write.answeredMs = nowMs();
-      if (writes.length > 4 * LOOPS) serves();
-    }
-  };
-  const loops = Array.from({ length: LOOPS }, loop);
-  await Promise.race([isServing.then(() => setTimeout(seconds * 1000 * (0.75 + Math.random() / 2))), ...loops]);
+  const load = startLoops(LOOPS, async (_, loop) => {
+    await writeRandomKey(kv, keys, writes, { round, loop, loops: LOOPS });
+    if (writes.length > 4 * LOOPS) serves();
+  });
+  await Promise.race([isServing.then(() => setTimeout(seconds * 1000 * (0.75 + Math.random() / 2))), load.done]);
   const killedMs = nowMs();
   await cluster.kill();
   await kv.close();
-  await Promise.allSettled(loops);
+  await load.stop().catch(() => undefined); // Closing the client has rejected the writes in flight.
   return { writes, killedMs };
 }
 

@@ -7,6 +7,7 @@ import { setTimeout } from 'node:timers/promises';
 import type { Client } from '../../../src/index.ts';
 import { type StoreSetup, TestStore } from '../../cluster/store.ts';
 import { percentile } from '../../figures.ts';
+import { runLoops } from '../../load.ts';
 import { fill, keyOf, startStoredCluster, untilStored, valueFor } from './filling.ts';
 
 const LOOPS = 64;
@@ -41,8 +42,8 @@ export async function rates(setups: readonly StoreSetup[], options: RateOptions)
   for (let round = 0; round < options.rounds; round += 1) {
     for (const [index, kv] of clients.entries()) {
       const put = (): Promise<unknown> => kv.put(keyOf(Math.floor(Math.random() * options.keys)), VALUE);
-      const latencies = await paced(put, options);
-      const perSecond = await flatOut(put, options.seconds);
+      const latencies = await pacedLatencies(put, options);
+      const perSecond = await maxThroughput(put, options.seconds);
       await untilStored(kv);
       turns[index]?.push({ perSecond, p50Ms: percentile(latencies, 50), p99Ms: percentile(latencies, 99) });
     }
@@ -50,18 +51,14 @@ export async function rates(setups: readonly StoreSetup[], options: RateOptions)
   return turns;
 }
 
-async function flatOut(put: () => Promise<unknown>, seconds: number): Promise<number> {
+async function maxThroughput(put: () => Promise<unknown>, seconds: number): Promise<number> {
   const beganMs = performance.now();
-  let done = 0;
-  const loop = async (): Promise<void> => {
-    for (; performance.now() - beganMs < seconds * 1000; done += 1) await put();
-  };
-  await Promise.all(Array.from({ length: LOOPS }, loop));
+  const done = await runLoops({ loops: LOOPS, durationMs: seconds * 1000 }, put);
   return (done * 1000) / (performance.now() - beganMs);
 }
 
 /** Each latency counts from when the put was due, however late it was sent. */
-async function paced(put: () => Promise<unknown>, { rate, seconds }: RateOptions): Promise<number[]> {
+async function pacedLatencies(put: () => Promise<unknown>, { rate, seconds }: RateOptions): Promise<number[]> {
   const beganMs = performance.now();
   const latencies: Promise<number>[] = [];
   while (latencies.length < rate * seconds) {

@@ -6,13 +6,23 @@
 
 import { setTimeout } from 'node:timers/promises';
 import { Prng } from '../../../src/base/prng.ts';
-import type { Client } from '../../../src/index.ts';
 import type { ProcessCluster } from '../../cluster/cluster.ts';
 import type { ClusterNode } from '../../cluster/cluster-node.ts';
 import { type StoreSetup, TestStore } from '../../cluster/store.ts';
+import { startLoops } from '../../load.ts';
 import { until } from '../../until.ts';
-import { faultOf, isAnswered, lostOf, nowMs, PATIENT, read, type Write } from './crashes.ts';
-import { fill, keyOf, loadsOf, STOP_GRACE_MS, startStoredCluster, untilStored, valueFor } from './filling.ts';
+import {
+  faultOf,
+  isAnswered,
+  lostOf,
+  nowMs,
+  PATIENT,
+  read,
+  type Values,
+  type Write,
+  writeRandomKey,
+} from './crashes.ts';
+import { fill, keyOf, loadsOf, STOP_GRACE_MS, startStoredCluster, untilStored } from './filling.ts';
 
 const KEYS = 2048;
 const LOOPS = 16;
@@ -26,7 +36,7 @@ export interface StopOptions extends StoreSetup {
   readonly rounds: number;
   readonly seed: number;
   /** Whether the first node of each round is killed instead of stopped. The other two still hold every write. */
-  readonly killsFirst: boolean;
+  readonly killFirst: boolean;
   readonly port: number;
 }
 
@@ -56,36 +66,28 @@ export async function stops(options: StopOptions, onRound?: (round: StopRound) =
   const rounds: StopRound[] = [];
   while (rounds.length < options.rounds) {
     const isOutage = rounds.length % 2 === 1;
-    const load = startLoad(kv, keys, rounds.length);
+    const writes: Write[] = [];
+    const load = startLoops(LOOPS, async (_, loop) => {
+      // A write that fails stays unacknowledged, so it may or may not take effect.
+      await writeRandomKey(kv, keys, writes, { round: rounds.length, loop, loops: LOOPS }).catch(() =>
+        setTimeout(LOAD_MS),
+      );
+      await setTimeout(Math.random() * PAUSE_MS_MAX);
+    });
     await setTimeout(LOAD_MS);
     const endOutage = isOutage ? await store.startOutage(cluster) : null;
     if (isOutage && options.store === 'sqlite' && options.mode === 'through') await untilJournalsFail(cluster);
     const outageMs = nowMs();
     await setTimeout(LOAD_MS * (0.5 + random.float()));
-    const ends = await stopAll(cluster, random, options.killsFirst);
-    const writes = await load.end();
+    const ends = await stopAll(cluster, random, options.killFirst);
+    await Promise.all([load.stop(), kv.close()]);
     await endOutage?.();
 
     await cluster.start();
     kv = await cluster.connect(PATIENT);
     const after = await read(kv, keys);
     const loads = await loadsOf(cluster, kv);
-    const exitCodes = ends.map(({ code }) => code);
-    const faults = [faultOf(before, writes, after, Number.POSITIVE_INFINITY) ?? []].flat();
-    if (exitCodes.some((code) => code !== 0 && code !== 1)) faults.push(`the exit codes were ${exitCodes}`);
-    const hasUnstored = isOutage && writes.some((write) => write.calledMs > outageMs && isAnswered(write));
-    if (hasUnstored && exitCodes.every((code) => code === 0))
-      faults.push('every node exited with 0, although writes were acknowledged during the outage');
-    const round = {
-      isOutage,
-      acknowledged: writes.filter(isAnswered).length,
-      lost: lostOf(writes, after).length,
-      exitCodes,
-      slowestStopMs: Math.max(...ends.map(({ tookMs }) => tookMs)),
-      rescueFilesApplied: new Set(loads.flatMap(({ rescueFiles }) => rescueFiles)).size,
-      isKnownComplete: loads.every(({ loss }) => loss === 'none'),
-      faults,
-    };
+    const round = judgeRound({ isOutage, outageMs, before, writes, after, ends, loads });
     rounds.push(round);
     onRound?.(round);
     before = after;
@@ -95,45 +97,44 @@ export async function stops(options: StopOptions, onRound?: (round: StopRound) =
   return rounds;
 }
 
-/** Puts and deletes keys until `end` is called, which closes the client. Each loop has keys of its own. */
-function startLoad(kv: Client, keys: readonly string[], round: number): { end(): Promise<Write[]> } {
-  const writes: Write[] = [];
-  let isRunning = true;
-  const loop = async (_: unknown, own: number): Promise<void> => {
-    while (isRunning) {
-      const key = keys[Math.floor(Math.random() * (keys.length / LOOPS)) * LOOPS + own] as string;
-      const value = Math.random() < 0.2 ? null : valueFor(`${round}-${writes.length}`);
-      const write: Write = { key, value, calledMs: nowMs(), answeredMs: Number.POSITIVE_INFINITY };
-      writes.push(write);
-      try {
-        await (value === null ? kv.delete(key) : kv.put(key, value));
-        write.answeredMs = nowMs();
-      } catch {
-        // The write stays unacknowledged, so it may or may not take effect.
-        await setTimeout(LOAD_MS);
-      }
-      await setTimeout(Math.random() * PAUSE_MS_MAX);
-    }
-  };
-  const loops = Array.from({ length: LOOPS }, loop);
+/** What a round has recorded. `before` and `after` are the values of all keys. */
+interface Recording {
+  readonly isOutage: boolean;
+  readonly outageMs: number;
+  readonly before: Values;
+  readonly writes: readonly Write[];
+  readonly after: Values;
+  readonly ends: Awaited<ReturnType<typeof stopAll>>;
+  readonly loads: Awaited<ReturnType<typeof loadsOf>>;
+}
+
+function judgeRound({ isOutage, outageMs, before, writes, after, ends, loads }: Recording): StopRound {
+  const exitCodes = ends.map(({ code }) => code);
+  const faults = [faultOf(before, writes, after, Number.POSITIVE_INFINITY) ?? []].flat();
+  if (exitCodes.some((code) => code !== 0 && code !== 1)) faults.push(`the exit codes were ${exitCodes}`);
+  const hasUnstored = isOutage && writes.some((write) => write.calledMs > outageMs && isAnswered(write));
+  if (hasUnstored && exitCodes.every((code) => code === 0))
+    faults.push('every node exited with 0, although writes were acknowledged during the outage');
   return {
-    async end(): Promise<Write[]> {
-      isRunning = false;
-      await kv.close();
-      await Promise.all(loops);
-      return writes;
-    },
+    isOutage,
+    acknowledged: writes.filter(isAnswered).length,
+    lost: lostOf(writes, after).length,
+    exitCodes,
+    slowestStopMs: Math.max(...ends.map(({ tookMs }) => tookMs)),
+    rescueFilesApplied: new Set(loads.flatMap(({ rescueFiles }) => rescueFiles)).size,
+    isKnownComplete: loads.every(({ loss }) => loss === 'none'),
+    faults,
   };
 }
 
 async function stopAll(
   cluster: ProcessCluster,
   random: Prng,
-  killsFirst: boolean,
+  killFirst: boolean,
 ): Promise<{ readonly code: number | null; readonly tookMs: number }[]> {
   const remaining = [...cluster.nodes];
   const takeOne = (): ClusterNode => remaining.splice(random.below(remaining.length), 1)[0] as ClusterNode;
-  if (killsFirst) await takeOne().kill();
+  if (killFirst) await takeOne().kill();
   const ends = [];
   while (remaining.length > 0) {
     const signalledMs = nowMs();

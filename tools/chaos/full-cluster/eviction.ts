@@ -4,9 +4,11 @@
  */
 
 import { setTimeout } from 'node:timers/promises';
-import { type Client, connect } from '../../../src/index.ts';
+import type { Client } from '../../../src/index.ts';
 import type { MemoryFacts } from '../../../src/protocol/node-facts.ts';
 import { startBuiltCluster } from '../../cluster/cluster.ts';
+import { runLoops } from '../../load.ts';
+import { until } from '../../until.ts';
 
 const VALUE_BYTES = [1000, 300, 4000, 20_000, 1_500_000] as const;
 const LOCKS = 100;
@@ -39,9 +41,9 @@ export interface Round {
 export async function overfillCache({ maxMemory, rounds, port, onRound }: EvictionOptions): Promise<Round[]> {
   const args = ['--max-memory', `${maxMemory}`, '--eviction', 'ttl'];
   await using cluster = await startBuiltCluster({ port, args });
-  await using kv = await connect([...cluster.endpoints]);
-  await using holder = await connect([...cluster.endpoints]);
-  while (!(await memoriesOf(holder)).every(({ eviction }) => eviction === 'ttl')) await setTimeout(SAMPLE_MS);
+  await using kv = await cluster.connect();
+  await using holder = await cluster.connect();
+  await until(async () => (await memoriesOf(holder)).every(({ eviction }) => eviction === 'ttl'));
   const locks = await Promise.all(Array.from({ length: LOCKS }, (_, index) => holder.lock(`lock/${index}`)));
   const permanent: string[] = [];
   const results: Round[] = [];
@@ -84,18 +86,15 @@ async function writeRound(
   permanent: string[],
 ): Promise<void> {
   const value = 'v'.repeat(bytes);
-  let next = 0;
-  const loop = async (): Promise<void> => {
-    while (next < writes) {
-      const key = `${prefix}${next++}`;
-      const isPermanent = next % PERMANENT_EVERY === 0;
-      if (isPermanent) permanent.push(key);
-      await kv.put(key, value, isPermanent ? {} : { ttlMs: HOUR_MS });
-    }
-  };
-  await Promise.all(Array.from({ length: bytes > 100_000 ? 4 : 128 }, loop));
+  await runLoops({ loops: bytes > 100_000 ? 4 : 128, count: writes }, (index) => {
+    const key = `${prefix}${index}`;
+    const isPermanent = (index + 1) % PERMANENT_EVERY === 0;
+    if (isPermanent) permanent.push(key);
+    return kv.put(key, value, isPermanent ? {} : { ttlMs: HOUR_MS });
+  });
 }
 
-async function memoriesOf(kv: Client): Promise<MemoryFacts[]> {
+/** Returns the memory usage of every node that is up. */
+export async function memoriesOf(kv: Client): Promise<MemoryFacts[]> {
   return (await kv.status()).nodes.flatMap((node) => (node.state === 'up' ? node.memory : []));
 }

@@ -2,11 +2,11 @@
  * Fills a cluster with values of mixed sizes until it rejects even small writes for lack of memory, and later verifies
  * that every acknowledged key is intact.
  */
-import { createReadStream } from 'node:fs';
+
 import { setTimeout } from 'node:timers/promises';
-import { WireRowReader } from '../../../src/base/wire-rows.ts';
-import { readBackup } from '../../../src/durable/backup-reader.ts';
 import { type Client, KeyvalError } from '../../../src/index.ts';
+import { forEachItem, runLoops } from '../../load.ts';
+import { forEachBackupRow } from '../backups.ts';
 
 const LOOPS = 32;
 /** Longer than it takes a replica to report that it has free memory again. */
@@ -25,14 +25,6 @@ export type Written = Map<string, number>;
 
 function valueFor(key: string, bytes: number): string {
   return ''.padEnd(bytes, `${key};`);
-}
-
-/** Runs `step` in concurrent loops until it returns false. */
-async function repeat(loops: number, step: () => Promise<boolean>): Promise<void> {
-  const loop = async (): Promise<void> => {
-    while (await step());
-  };
-  await Promise.all(Array.from({ length: loops }, loop));
 }
 
 /** Returns false if the write was rejected with KV_OUT_OF_MEMORY. */
@@ -56,7 +48,10 @@ export async function fillToLimit(kv: Client, maxMemory: number): Promise<Writte
     for (let before = -1; written.size > before && written.size < end; await setTimeout(SETTLE_MS)) {
       before = written.size;
       const loops = bytes > 100_000 ? 1 : LOOPS;
-      await repeat(loops, async () => written.size < end && (await tryPut(kv, written, `key/${next++}`, bytes)));
+      let rejections = 0;
+      await runLoops({ loops, until: () => written.size >= end || rejections >= loops }, async () => {
+        if (!(await tryPut(kv, written, `key/${next++}`, bytes))) rejections += 1;
+      });
     }
   }
   return written;
@@ -64,31 +59,20 @@ export async function fillToLimit(kv: Client, maxMemory: number): Promise<Writte
 
 /** Reads every key. @throws Error if one is missing or has another value */
 export async function verifyKeys(kv: Client, written: Written): Promise<void> {
-  const entries = written.entries();
-  await repeat(LOOPS, async () => {
-    const { done, value: entry } = entries.next();
-    if (done) return false;
-    const value = await kv.get(entry[0]);
-    if (value !== valueFor(...entry))
-      throw new Error(`${entry[0]} ${value == null ? 'is missing' : 'has a wrong value'}`);
-    return true;
+  await forEachItem([...written], LOOPS, async ([key, bytes]) => {
+    const value = await kv.get(key);
+    if (value !== valueFor(key, bytes)) throw new Error(`${key} ${value == null ? 'is missing' : 'has a wrong value'}`);
   });
 }
 
 /** @throws Error unless the backup file holds exactly the written keys and values */
 export async function verifyBackup(file: string, written: Written): Promise<void> {
   const missing = new Map(written);
-  await readBackup(file, createReadStream(file), {
-    partition: () => undefined,
-    rows: (rows) => {
-      for (const row = new WireRowReader(rows.bytes); row.next(); ) {
-        const key = Buffer.from(row.key).toString();
-        const bytes = missing.get(key);
-        if (bytes === undefined || Buffer.from(row.value).toString() !== valueFor(key, bytes))
-          throw new Error(`the backup has an unexpected row for ${key}`);
-        missing.delete(key);
-      }
-    },
+  await forEachBackupRow(file, (key, value) => {
+    const bytes = missing.get(key);
+    if (bytes === undefined || value !== valueFor(key, bytes))
+      throw new Error(`the backup has an unexpected row for ${key}`);
+    missing.delete(key);
   });
   if (missing.size > 0) throw new Error(`the backup lacks ${missing.size} keys`);
 }

@@ -1,14 +1,15 @@
 /** Fills three real nodes to their memory limit, puts them through every kind of recovery, and reads all keys after each. */
 
 import { join } from 'node:path';
-import { setTimeout } from 'node:timers/promises';
 import type { Client } from '../../../src/index.ts';
 import { freeAddresses } from '../../cluster/addresses.ts';
 import { runKeyval, sourceEntry } from '../../cluster/checkout.ts';
 import { ProcessCluster } from '../../cluster/cluster.ts';
 import { type STORE_KINDS, TestStore } from '../../cluster/store.ts';
+import { until } from '../../until.ts';
 import { present, type Version } from '../../upgrade/versions.ts';
 import { untilStored } from '../durability/filling.ts';
+import { memoriesOf } from './eviction.ts';
 import { fillToLimit, tryPut, verifyBackup, verifyKeys, type Written } from './keys.ts';
 
 const TIMEOUT_MS = 60_000;
@@ -63,7 +64,7 @@ export async function recoverFullCluster(options: RecoveryOptions): Promise<Step
     const seconds = (performance.now() - startMs) / 1000;
     const memories = await withClient(async (kv) => {
       await verifyKeys(kv, written);
-      return (await kv.status()).nodes.flatMap((node) => (node.state === 'up' ? node.memory : []));
+      return await memoriesOf(kv);
     });
     const fullest = Math.max(...memories.map(({ usedBytes }) => usedBytes)) / maxMemory;
     const residentBytes = Math.max(...memories.map((memory) => memory.residentBytes));
@@ -103,7 +104,7 @@ export async function recoverFullCluster(options: RecoveryOptions): Promise<Step
   const file = join(cluster.folder, 'full.kvb');
   await step('backup', () => runKeyval(['backup', file], cluster.endpoints));
   await verifyBackup(file, written);
-  await step('delete and write', () => withClient((kv) => makeRoom(kv, written)));
+  await step('delete and write', () => withClient((kv) => freeMemory(kv, written)));
   return steps;
 }
 
@@ -115,22 +116,19 @@ async function takeLocks(kv: Client, address: string): Promise<void> {
 }
 
 /** Resolves when every partition is in sync on all `endpoints`. */
-async function untilInSync(kv: Client, endpoints: readonly string[]): Promise<void> {
-  for (const endMs = performance.now() + REPLACED_MS; performance.now() < endMs; await setTimeout(250)) {
-    const partitions = await kv.admin().partitions();
-    if (partitions.every(({ inSync }) => endpoints.every((address) => inSync.includes(address)))) return;
-  }
-  throw new Error(`the new node does not hold all partitions after ${REPLACED_MS / 1000} s`);
+function untilInSync(kv: Client, endpoints: readonly string[]): Promise<void> {
+  const isInSync = async (): Promise<boolean> =>
+    (await kv.admin().partitions()).every(({ inSync }) => endpoints.every((address) => inSync.includes(address)));
+  return until(isInSync, { goal: 'the new node holds all partitions', timeoutMs: REPLACED_MS, intervalMs: 250 });
 }
 
 /** Deletes the large values, after which writes must be accepted again. */
-async function makeRoom(kv: Client, written: Written): Promise<void> {
+async function freeMemory(kv: Client, written: Written): Promise<void> {
   for (const [key, bytes] of written) {
     if (bytes < 50_000) continue;
     await kv.delete(key);
     written.delete(key);
   }
-  for (const endMs = performance.now() + TIMEOUT_MS; performance.now() < endMs; await setTimeout(100))
-    if (await tryPut(kv, written, 'after-deletes', 4000)) return;
-  throw new Error('writes are still rejected after half of the data was deleted');
+  const goal = 'a write is accepted after half of the data was deleted';
+  await until(() => tryPut(kv, written, 'after-deletes', 4000), { goal, timeoutMs: TIMEOUT_MS, intervalMs: 100 });
 }

@@ -1,10 +1,11 @@
 /**
- * Runs one trial of `npm run lock-jobs`. A job with several kinds of child processes runs under `keyval lock` and is
+ * Runs one trial of the lock-jobs scenario. A job with several kinds of child processes runs under `keyval lock` and is
  * interrupted while a second job waits for the lock.
  *
  * Overlaps are detected with flock(2), independently of how keyval tracks processes. The first job locks a file, and
  * all of its processes inherit the descriptor, so the file lock is released exactly when the last of them exits.
  */
+
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -12,6 +13,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Client } from '../../../src/index.ts';
+import { until } from '../../until.ts';
 
 export const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2'] as const;
 /** A signal sent to keyval, a key pressed in the terminal, or a lock broken by an operator. */
@@ -90,11 +92,14 @@ export async function runTrial(key: string, plan: Plan, setting: Setting): Promi
     const first = plan.inTerminal
       ? start('script', '-qec', 'exec sh session.sh', '/dev/null')
       : start('sh', 'session.sh');
-    await until('the first job starts', () => has('started-foreground'));
+    await until(() => has('started-foreground'), { goal: 'the first job starts', timeoutMs: 1000 * STEP_SECONDS });
     const lock = [setting.program, 'lock', key, '--timeout', '30s', '--wait', `${2 * STEP_SECONDS}s`];
     const second = once(start(process.execPath, ...lock, '--', 'sh', 'second.sh'), 'exit');
     const admin = setting.client.admin();
-    await until('the second job waits', async () => (await admin.lock(key)).lock?.waiterCount === 1);
+    await until(async () => (await admin.lock(key)).lock?.waiterCount === 1, {
+      goal: 'the second job waits',
+      timeoutMs: 1000 * STEP_SECONDS,
+    });
     const gone = once(start('flock', '--shared', '--wait', `${STEP_SECONDS}`, 'alive', 'true'), 'exit');
     await delay(plan.pauseMs);
 
@@ -105,7 +110,7 @@ export async function runTrial(key: string, plan: Plan, setting: Setting): Promi
     const goneAfterMs = (await gone)[0] === 0 ? performance.now() - startMs : Number.POSITIVE_INFINITY;
     await second;
     if (!has('second-ran')) throw new Error('the second job did not run');
-    await until('keyval exits', () => has('code'));
+    await until(() => has('code'), { goal: 'keyval exits', timeoutMs: 1000 * STEP_SECONDS });
     return {
       overlapped: has('overlap'),
       goneAfterMs,
@@ -140,12 +145,4 @@ function writeScripts(folder: string, { children, isPiped }: Plan, args: readonl
     ].join('\n'),
   };
   for (const [name, text] of Object.entries(scripts)) writeFileSync(join(folder, name), `${text}\n`);
-}
-
-async function until(what: string, isDone: () => boolean | Promise<boolean>): Promise<void> {
-  const deadlineMs = performance.now() + 1000 * STEP_SECONDS;
-  while (!(await isDone())) {
-    if (performance.now() > deadlineMs) throw new Error(`timed out waiting until ${what}`);
-    await delay(20);
-  }
 }

@@ -9,6 +9,7 @@ import { closeSync, existsSync, openSync, readFileSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { clockFrom } from '../../loadgen/clock.ts';
 import { pauseProcess } from '../pause.ts';
 import type { ProgramAnswer, ProgramRequest, ProgramTask } from './program.ts';
 
@@ -148,6 +149,8 @@ export class Program {
 
 export class Programs implements AsyncDisposable {
   readonly all: readonly Program[];
+  /** The clock of the journals. */
+  readonly nowNs: () => number;
 
   /** Resolves when all are connected. @throws Error naming one that is not */
   static async start(options: ProgramsOptions): Promise<Programs> {
@@ -164,6 +167,7 @@ export class Programs implements AsyncDisposable {
 
   private constructor(options: ProgramsOptions) {
     this.all = options.hosts.map((_, index) => new Program(index, options));
+    this.nowNs = clockFrom(BigInt(options.originNs));
   }
 
   /** Lets them end; gives all that went wrong with them, in words. */

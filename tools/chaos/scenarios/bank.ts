@@ -8,8 +8,8 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { Prng } from '../../../src/base/prng.ts';
 import type { Client, KeyvalError } from '../../../src/index.ts';
 import { rounded } from '../../figures.ts';
+import { takeBackup } from '../backups.ts';
 import { Audit } from '../bank/audit.ts';
-import { takeBackup } from '../bank/commands.ts';
 import { BANKS, ROOT, tellerOf } from '../bank/keys.ts';
 import { Observers } from '../bank/observers.ts';
 import { openBanks, TransferLoop } from '../bank/transfers.ts';
@@ -25,7 +25,7 @@ const CLIENTS = 4;
 const LOOPS = 16;
 const BACKUP_PAUSE_MS = 7000;
 const PROGRESS_MS = 10_000;
-const WHOLE_MS_MAX = 60_000;
+const RECOVERY_MS_MAX = 60_000;
 
 export async function runBank(course: Course): Promise<Outcome> {
   return await withDeployment(course, { root: ROOT, programs: CLIENTS }, (scene, access) =>
@@ -72,10 +72,7 @@ class BankRun {
     const plan = planFaults(options, new Prng(options.seed).fork('plan'));
     const progress = (): string =>
       `${incidents.length} of ${plan.length} faults, ${rounded(this.#transfers)} transfers, ${audit.resets.length} resets`;
-    started.adopt(
-      setInterval(() => say(progress()), PROGRESS_MS),
-      clearInterval,
-    );
+    started.use(setInterval(() => say(progress()), PROGRESS_MS));
 
     say(`transferring with ${LOOPS} loops in ${BANKS.length} banks`);
     await this.#runPhase(observers, () => injectAll(scene, plan, this.#course, incidents));
@@ -151,7 +148,7 @@ class BankRun {
       const { code, signal } = await node.signal('SIGTERM');
       if (code !== 0) this.#audit.fail(`${node.address} ended with ${code ?? signal} after SIGTERM, expected 0`);
       node.launch();
-      const problem = (await node.untilReady()) ?? (await scene.untilWhole(WHOLE_MS_MAX));
+      const problem = await scene.untilRecovered(node, RECOVERY_MS_MAX);
       if (problem !== null) {
         this.#audit.fail(`the cluster did not recover from the restart of ${node.address}: ${problem}`);
         break;

@@ -1,54 +1,62 @@
 /**
- * `npm run full-cluster`: checks that a cluster at its memory limit recovers from restarts and lost nodes without
- * operator intervention. With `--eviction`, it checks that a cache accepts many times its memory limit, and that its
- * resident memory reaches a plateau.
+ * The chaos scenario for a cluster at its memory limit, which must recover from restarts and lost nodes without operator
+ * intervention. With `--eviction`, it checks that a cache accepts many times its memory limit, and that its resident
+ * memory reaches a plateau. A failed check throws, because each step depends on the previous one.
  */
-import { machineFacts, machineText } from '../../figures.ts';
-import { bytes, flag, runTool, someOf, text, whole } from '../../options.ts';
+import { STORE_KINDS } from '../../cluster/store.ts';
+import { bytes, flag, someOf, type Tool, text, whole } from '../../options.ts';
 import { present, released } from '../../upgrade/versions.ts';
-import { overfillCache, type Round } from '../full-cluster/eviction.ts';
-import { recoverFullCluster, type Step } from '../full-cluster/recovery.ts';
+import { type EvictionOptions, overfillCache, type Round } from '../full-cluster/eviction.ts';
+import { type RecoveryOptions, recoverFullCluster, type Step } from '../full-cluster/recovery.ts';
 import { checkResidentMemory, mibText, ROUNDS_MIN } from '../full-cluster/resident-memory.ts';
+import type { Outcome } from '../report.ts';
 
 const MIB = 1024 * 1024;
 
-await runTool(
-  {
-    name: 'full-cluster',
-    about:
-      'Fills three nodes to --max-memory, then restarts them one by one, kills all, replaces one and takes a backup. Reads every key after each step.',
-    options: {
-      stores: someOf('stores to test', ['sqlite', 'postgres'] as const),
-      maxMemory: bytes('memory limit of each node', 256 * MIB, 16 * 1024 * MIB),
-      filledBy: text('fill the cluster with the release at this commit, then upgrade it by a full restart', null),
-      eviction: flag(
-        'instead, write keys with a TTL to nodes with --eviction ttl and no store, and check their memory',
-      ),
-      rounds: whole('with --eviction, how many times to write the limit', 30, ROUNDS_MIN, 100),
-      port: whole('the first port to try', 25_300, 1, 65_000),
-    },
+interface Options extends Omit<EvictionOptions, 'onRound'> {
+  readonly stores: readonly RecoveryOptions['store'][];
+  readonly filledBy: string | null;
+  readonly eviction: boolean;
+}
+
+export const fullClusterTool: Tool<Options> = {
+  name: 'chaos -- full-cluster',
+  about:
+    'Fills three nodes to --max-memory, then restarts them one by one, kills all, replaces one and takes a backup. Reads every key after each step.',
+  options: {
+    stores: someOf('stores to test', STORE_KINDS),
+    maxMemory: bytes('memory limit of each node', 256 * MIB, 16 * 1024 * MIB),
+    filledBy: text('fill the cluster with the release at this commit, then upgrade it by a full restart', null),
+    eviction: flag('instead, write keys with a TTL to nodes with --eviction ttl and no store, and check their memory'),
+    rounds: whole('with --eviction, how many times to write the limit', 30, ROUNDS_MIN, 100),
+    port: whole('the first port to try', 25_300, 1, 65_000),
   },
-  async ({ stores, maxMemory, filledBy, eviction, rounds, port }) => {
-    await using release = filledBy === null ? null : await released(filledBy);
-    console.log(machineText(machineFacts()));
-    if (eviction) {
-      console.log(`\n--eviction ttl, --max-memory ${maxMemory / MIB} MiB`);
-      const results = await overfillCache({ maxMemory, rounds, port, onRound: printRound });
-      console.log('No write was rejected, and no lock or key without a TTL was lost.');
-      const resident = results.map(({ residentBytes }) => residentBytes);
-      const { earlierBytes, lastBytes } = checkResidentMemory(resident, maxMemory);
-      console.log(
-        `Resident memory is flat: at most ${mibText(lastBytes)} in the last third, and ${mibText(earlierBytes)} before.`,
-      );
-      return 0;
-    }
-    for (const store of stores) {
-      console.log(`\n${store}, --max-memory ${maxMemory / MIB} MiB`);
-      await recoverFullCluster({ store, maxMemory, port, filledBy: release ?? present, onStep: printStep });
-    }
-    return 0;
-  },
-);
+};
+
+export async function runFullCluster({
+  stores,
+  maxMemory,
+  filledBy,
+  eviction,
+  rounds,
+  port,
+}: Options): Promise<Outcome> {
+  const title = `${eviction ? '--eviction ttl' : 'a full cluster'}, --max-memory ${maxMemory / MIB} MiB`;
+  if (eviction) {
+    const results = await overfillCache({ maxMemory, rounds, port, onRound: printRound });
+    const resident = results.map(({ residentBytes }) => residentBytes);
+    const { earlierBytes, lastBytes } = checkResidentMemory(resident, maxMemory);
+    const text = `No write was rejected, and no lock or key without a TTL was lost.
+Resident memory is flat: at most ${mibText(lastBytes)} in the last third, and ${mibText(earlierBytes)} before.`;
+    return { title, text, failures: [] };
+  }
+  await using release = filledBy === null ? null : await released(filledBy);
+  for (const store of stores) {
+    console.log(`\n${store}`);
+    await recoverFullCluster({ store, maxMemory, port, filledBy: release ?? present, onStep: printStep });
+  }
+  return { title, text: 'Every key was intact after every step.', failures: [] };
+}
 
 function printRound({ valueBytes, writes, seconds, fullest, peak, residentBytes, evictedKeys }: Round): void {
   const rate = `${Math.round(writes / seconds)}`.padStart(7);

@@ -1,59 +1,70 @@
 /**
- * `npm run lock-jobs`: checks that two jobs run by `keyval lock` never overlap when the first is interrupted by a
- * signal, and that a job is terminated promptly when it loses its lock.
+ * The chaos scenario for `keyval lock`. It checks that two jobs never overlap when the first is interrupted by a signal,
+ * and that a job is terminated promptly when it loses its lock.
  */
 
 import { join } from 'node:path';
 import { Prng } from '../../../src/base/prng.ts';
-import { connect } from '../../../src/index.ts';
 import { root } from '../../cluster/checkout.ts';
 import { startBuiltCluster } from '../../cluster/cluster.ts';
-import { runTool, seed, whole } from '../../options.ts';
-import { CHILDREN, type Disturbance, type Outcome, type Plan, runTrial, SIGNALS } from '../lock-jobs/trial.ts';
+import { milliseconds, tableText } from '../../figures.ts';
+import { seed, type Tool, whole } from '../../options.ts';
+import {
+  CHILDREN,
+  type Disturbance,
+  type Plan,
+  runTrial,
+  SIGNALS,
+  type Outcome as TrialOutcome,
+} from '../lock-jobs/trial.ts';
+import type { Outcome } from '../report.ts';
 
 /** The documented time in which a job ends after its lock is lost. */
 const LOST_MS_MAX = 1000;
 const CONFLICT_EXIT_CODE = 6;
 
-await runTool(
-  {
-    name: 'lock-jobs',
-    about:
-      'Runs jobs with children and pipelines under keyval lock while a second job waits. Each job gets a random signal or loses its lock, with or without a terminal. Needs Linux with script, flock and setsid.',
-    options: {
-      runs: whole('the number of runs', 200),
-      seed: seed('random seed that selects the jobs and how they are interrupted'),
-      port: whole('the first port to try', 25_400, 1, 65_000),
-    },
-    notes:
-      'The exit code is 1 if two jobs overlapped, a job outlived its lost lock by a second, or a clean-up was cut short.',
+type Options = Readonly<Record<'runs' | 'seed' | 'port', number>>;
+
+export const lockJobsTool: Tool<Options> = {
+  name: 'chaos -- lock-jobs',
+  about:
+    'Runs jobs with children and pipelines under keyval lock while a second job waits. Each job gets a random signal or loses its lock, with or without a terminal. Needs Linux with script, flock and setsid.',
+  options: {
+    runs: whole('the number of runs', 200),
+    seed: seed('random seed that selects the jobs and how they are interrupted'),
+    port: whole('the first port to try', 25_400, 1, 65_000),
   },
-  async ({ runs, seed, port }) => {
-    await using cluster = await startBuiltCluster({ port });
-    await using client = await connect([...cluster.endpoints]);
-    const program = join(root, 'src/cli/bin/keyval.js');
-    const setting = { client, endpoint: cluster.endpoints.join(','), program };
-    const random = new Prng(seed);
-    const groups = new Map<string, { runs: number; failed: number; slowestMs: number }>();
-    console.log(`seed ${seed}`);
-    for (let run = 1; run <= runs; run += 1) {
-      const plan = randomPlan(random);
-      const args = ['--lease', '2s', ...(plan.children.includes('stubborn') ? ['--kill-after', '1500ms'] : [])];
-      const outcome = await cluster.whileServing(runTrial(`job-${run}`, plan, { ...setting, args }));
-      const fault = faultOf(plan, outcome);
-      if (fault !== null) console.log(`run ${run}: ${fault}: ${JSON.stringify({ ...plan, ...outcome })}`);
-      const name = `${kindOf(plan.disturbance)}, ${plan.inTerminal ? 'terminal' : 'no terminal'}`;
-      const group = groups.get(name) ?? { runs: 0, failed: 0, slowestMs: 0 };
-      const slowestMs = Math.max(group.slowestMs, outcome.goneAfterMs);
-      groups.set(name, { runs: group.runs + 1, failed: group.failed + (fault === null ? 0 : 1), slowestMs });
-    }
-    for (const [name, group] of [...groups].sort(([a], [b]) => a.localeCompare(b))) {
-      const slowest = `the slowest job was gone after ${Math.round(group.slowestMs)} ms`;
-      console.log(`${name.padEnd(28)}${`${group.runs}`.padStart(4)} runs, ${group.failed} failed; ${slowest}`);
-    }
-    return [...groups.values()].some(({ failed }) => failed > 0) ? 1 : 0;
-  },
-);
+  notes:
+    'The exit code is 1 if two jobs overlapped, a job outlived its lost lock by a second, or a clean-up was cut short.',
+};
+
+export async function runLockJobs({ runs, seed, port }: Options): Promise<Outcome> {
+  await using cluster = await startBuiltCluster({ port });
+  await using client = await cluster.connect();
+  const program = join(root, 'src/cli/bin/keyval.js');
+  const setting = { client, endpoint: cluster.endpoints.join(','), program };
+  const random = new Prng(seed);
+  const trials: { group: string; fault: string | null; goneAfterMs: number }[] = [];
+  const failures: string[] = [];
+  console.log(`seed ${seed}`);
+  for (let run = 1; run <= runs; run += 1) {
+    const plan = randomPlan(random);
+    const args = ['--lease', '2s', ...(plan.children.includes('stubborn') ? ['--kill-after', '1500ms'] : [])];
+    const outcome = await cluster.whileServing(runTrial(`job-${run}`, plan, { ...setting, args }));
+    const fault = faultOf(plan, outcome);
+    if (fault !== null) failures.push(`run ${run}: ${fault}: ${JSON.stringify({ ...plan, ...outcome })}`);
+    const group = `${kindOf(plan.disturbance)}, ${plan.inTerminal ? 'terminal' : 'no terminal'}`;
+    trials.push({ group, fault, goneAfterMs: outcome.goneAfterMs });
+  }
+  const rows = [...Map.groupBy(trials, ({ group }) => group)].map(([group, some]) => [
+    group,
+    `${some.length}`,
+    `${some.filter(({ fault }) => fault !== null).length}`,
+    milliseconds(Math.max(...some.map(({ goneAfterMs }) => goneAfterMs))),
+  ]);
+  const text = tableText(['disturbance', 'runs', 'failed', 'slowest job gone after ms'], rows.sort());
+  return { title: 'jobs under keyval lock', text, failures };
+}
 
 function randomPlan(random: Prng): Plan {
   const inTerminal = random.below(2) === 0;
@@ -73,7 +84,7 @@ function kindOf(disturbance: Disturbance): string {
   return disturbance === 'SIGKILL' ? 'keyval killed' : 'signal';
 }
 
-function faultOf({ disturbance }: Plan, { overlapped, goneAfterMs, cleanedUp, exitCode }: Outcome): string | null {
+function faultOf({ disturbance }: Plan, { overlapped, goneAfterMs, cleanedUp, exitCode }: TrialOutcome): string | null {
   if (disturbance === 'lost') {
     // A broken lock passes on immediately, so the jobs may overlap until the first has been ended.
     if (goneAfterMs > LOST_MS_MAX) return 'the job outlived its lost lock by more than a second';

@@ -6,14 +6,13 @@
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { Prng } from '../../../src/base/prng.ts';
-import { clockFrom } from '../../loadgen/clock.ts';
-import { type Fault, planFaults } from '../faults.ts';
+import { planFaults } from '../faults.ts';
 import type { Incident } from '../injector.ts';
 import { lockFigures } from '../locks/figures.ts';
-import { type Harmed, Harmer, planHarms } from '../locks/harms.ts';
-import { type JudgedLocks, judgeLocks, readLast } from '../locks/judging.ts';
-import { Programs } from '../locks/programs.ts';
-import { locksOutcome } from '../locks/report.ts';
+import { Harmer, planHarms } from '../locks/harms.ts';
+import { judgeLocks, readLast } from '../locks/judging.ts';
+import { Programs, type ProgramsOptions } from '../locks/programs.ts';
+import { type LocksReport, locksOutcome } from '../locks/report.ts';
 import type { Outcome } from '../report.ts';
 import { type Course, type Scene, withScene } from '../scene.ts';
 import { HEALING, injectAll } from './faults.ts';
@@ -24,61 +23,70 @@ const LOOPS_PER_KEY = 6;
 const HOT_KEYS_MIN = 2;
 /** Whoever stands in line at the end is granted its lock before. */
 const END_MS_MAX = 60_000;
-const TELL_MS = 10_000;
-
-interface Played {
-  readonly incidents: readonly Incident[];
-  readonly harmed: readonly Harmed[];
-  readonly judged: JudgedLocks;
-  readonly complaints: readonly string[];
-}
+const PROGRESS_MS = 10_000;
 
 export async function runLocks(course: Course): Promise<Outcome> {
-  const { seed, lockClients, lockLoops, losses } = course.options;
-  const plan = planFaults(course.options, new Prng(seed).fork('plan'));
-  const played = await withScene(course, (scene) => play(scene, plan, course), {
+  const { lockClients, losses } = course.options;
+  return await withScene(course, (scene) => play(scene, course), {
     programs: lockClients,
     ...(losses > 0 ? HEALING : {}),
   });
-  const { judged, harmed } = played;
-  const figures = lockFigures({ ...judged, harmed, loops: lockClients * lockLoops });
-  return locksOutcome({ ...played, planned: plan.length, figures });
 }
 
-async function play(scene: Scene, plan: readonly Fault[], course: Course): Promise<Played> {
-  const { options, folder, say, stop } = course;
-  const { seed, seconds, lockClients, lockLoops: loops } = options;
-  const hotKeys = Math.max(HOT_KEYS_MIN, Math.ceil((lockClients * loops) / LOOPS_PER_KEY));
-  const originNs = process.hrtime.bigint();
-  say(`starting ${lockClients} programs of ${loops} loops each, ${hotKeys} locks`);
-  await using programs = await Programs.start({
-    // A program may be started when all of the first nodes are gone.
-    endpoints: [...scene.endpoints, ...scene.hosts.spares.map(({ address }) => address)],
-    hosts: scene.programHosts,
-    folder: join(folder, 'programs'),
-    loops,
-    hotKeys,
-    seed,
-    originNs: `${originNs}`,
-  });
+async function play(scene: Scene, course: Course): Promise<Outcome> {
+  const { options, folder, say } = course;
+  const loops = options.lockClients * options.lockLoops;
+  const hotKeys = Math.max(HOT_KEYS_MIN, Math.ceil(loops / LOOPS_PER_KEY));
+  await using programs = await startPrograms(scene, course, { hotKeys });
   await delay(WARM_UP_MS);
-  const random = new Prng(seed).fork('harms');
-  const harmer = new Harmer(scene, programs.all, clockFrom(originNs), random.fork('targets'));
-  const incidents: Incident[] = [];
-  const tell = (): void => say(`${harmer.done.length} harms to programs, ${incidents.length} of ${plan.length} faults`);
-  const timer = setInterval(tell, TELL_MS);
-  const over = new AbortController();
-  const end = AbortSignal.any([stop, over.signal]);
-  try {
-    await Promise.all([harmer.bringAll(planHarms(seconds, random), end), injectAll(scene, plan, course, incidents)]);
-  } finally {
-    over.abort();
-    clearInterval(timer);
-  }
+  const { planned, incidents, harmed } = await injectAllWithHarms(scene, programs, course);
   const complaints = [...(await programs.end(END_MS_MAX)), ...scene.cluster.complaints];
   say('judging the history');
   const last = await readLast(scene.client, hotKeys);
   const history = options.history === null ? join(folder, 'locks.ndjson') : `${options.history}-locks`;
-  const judged = await judgeLocks(programs.journals, last, history, harmer.done);
-  return { incidents, harmed: harmer.done, judged, complaints };
+  const judged = await judgeLocks(programs.journals, last, history, harmed);
+  const figures = lockFigures({ ...judged, harmed, loops });
+  return locksOutcome({ planned, incidents, harmed, judged, complaints, figures });
+}
+
+/** Starts the client processes of the lock or recipes scenario. */
+export function startPrograms(
+  scene: Scene,
+  { options, folder, say }: Course,
+  choices: Pick<ProgramsOptions, 'hotKeys' | 'entries' | 'login'>,
+): Promise<Programs> {
+  say(`starting ${options.lockClients} client processes with ${options.lockLoops} loops each`);
+  return Programs.start({
+    // A process may be restarted after all initial nodes have been replaced.
+    endpoints: [...scene.endpoints, ...scene.hosts.spares.map(({ address }) => address)],
+    hosts: scene.programHosts,
+    folder: join(folder, 'programs'),
+    loops: options.lockLoops,
+    seed: options.seed,
+    originNs: `${process.hrtime.bigint()}`,
+    ...choices,
+  });
+}
+
+/** Injects the faults of the nodes and those of the client processes concurrently, and returns what happened. */
+export async function injectAllWithHarms(
+  scene: Scene,
+  programs: Programs,
+  course: Course,
+): Promise<Pick<LocksReport, 'planned' | 'incidents' | 'harmed'>> {
+  const { options, say, stop } = course;
+  const plan = planFaults(options, new Prng(options.seed).fork('plan'));
+  const random = new Prng(options.seed).fork('harms');
+  const harmer = new Harmer(scene, programs.all, programs.nowNs, random.fork('targets'));
+  const incidents: Incident[] = [];
+  using _progress = setInterval(
+    () => say(`${incidents.length} of ${plan.length} node faults, ${harmer.done.length} client faults`),
+    PROGRESS_MS,
+  );
+  const ended = new AbortController();
+  await Promise.all([
+    harmer.bringAll(planHarms(options.seconds, random), AbortSignal.any([stop, ended.signal])),
+    injectAll(scene, plan, course, incidents),
+  ]).finally(() => ended.abort());
+  return { planned: plan.length, incidents, harmed: harmer.done };
 }

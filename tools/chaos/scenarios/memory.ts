@@ -1,7 +1,7 @@
 /**
  * The chaos scenario for the size of a node's process. It writes values of 100 bytes to 8 MiB while one backup is
  * killed, stopped, paused or slow, and while a watcher and a reader hardly receive anything. It does so once with a
- * fixed set of keys, and once as a cache whose values change in size. `ProcessCluster` checks the peak of every process.
+ * fixed set of keys, and once as a cache whose values change in size. The launcher checks the peak of every process.
  */
 
 import { KeyvalError } from '../../../src/errors.ts';
@@ -9,6 +9,7 @@ import type { Client } from '../../../src/index.ts';
 import { buildEntry } from '../../cluster/checkout.ts';
 import type { ClusterNode } from '../../cluster/cluster-node.ts';
 import { rounded, tableText } from '../../figures.ts';
+import { runLoops } from '../../load.ts';
 import { connectFrom } from '../client.ts';
 import { judgeHistories } from '../judging.ts';
 import { loadFailures, type Outcome, requestLines } from '../report.ts';
@@ -92,12 +93,19 @@ async function runRound(scene: Scene, round: Round, limitBytes: number, duration
   {
     await using _fault = await inject(scene, backup, round.fault);
     for (const valueBytes of VALUE_BYTES) {
-      const untilMs = performance.now() + durationMs / VALUE_BYTES.length;
-      writtenBytes += await writeValues({ writer, reader, valueBytes, limitBytes, untilMs, failures, ...round });
+      writtenBytes += await writeValues({
+        writer,
+        reader,
+        valueBytes,
+        limitBytes,
+        durationMs: durationMs / VALUE_BYTES.length,
+        failures,
+        ...round,
+      });
     }
   }
   await watch.close();
-  const obstacle = (await backup.untilReady()) ?? (await scene.untilWhole(HEAL_MS_MAX));
+  const obstacle = await scene.untilRecovered(backup, HEAL_MS_MAX);
   if (obstacle !== null) failures.add(`the cluster did not heal: ${obstacle}`);
   if (writtenBytes === 0) failures.add('no write succeeded');
   const name = `${round.fault} backup ${round.isCache ? 'with' : 'without'} eviction`;
@@ -127,33 +135,29 @@ interface Writes extends Round {
   readonly reader: Client;
   readonly valueBytes: number;
   readonly limitBytes: number;
-  readonly untilMs: number;
+  readonly durationMs: number;
   readonly failures: Set<string>;
 }
 
 /** Writes as much as the memory limit, unless the time runs out first. Returns the bytes written. */
 async function writeValues(writes: Writes): Promise<number> {
-  const { writer, reader, valueBytes, limitBytes, untilMs, failures, isCache, fault } = writes;
+  const { writer, reader, valueBytes, limitBytes, durationMs, failures, isCache, fault } = writes;
   const value = 'v'.repeat(valueBytes);
   const keys = Math.min(KEYS_PER_SIZE_MAX, Math.ceil((DATA_SHARE * limitBytes) / VALUE_BYTES.length / valueBytes));
-  let started = 0;
   let writtenBytes = 0;
-  const loop = async (): Promise<void> => {
-    while (writtenBytes < limitBytes && performance.now() < untilMs) {
-      started += 1;
-      const key = `memory/${valueBytes}/${isCache ? `${fault}/${started}` : started % keys}`;
-      try {
-        await writer.put(key, value, { ttlMs: 3_600_000 });
-        writtenBytes += valueBytes;
-        // These reads time out. Until then, the node holds their values, even after they have been replaced.
-        if (valueBytes > MIB) reader.get(key).catch(() => undefined);
-      } catch (error) {
-        if (!(error instanceof KeyvalError)) throw error;
-        if (!EXPECTED_CODES.includes(error.code))
-          failures.add(`a write of ${valueBytes} bytes failed with ${error.code}`);
-      }
+  const loops = Math.min(LOOPS_MAX, Math.ceil(IN_FLIGHT_BYTES / valueBytes));
+  await runLoops({ loops, durationMs, until: () => writtenBytes >= limitBytes }, async (index) => {
+    const key = `memory/${valueBytes}/${isCache ? `${fault}/${index}` : index % keys}`;
+    try {
+      await writer.put(key, value, { ttlMs: 3_600_000 });
+      writtenBytes += valueBytes;
+      // These reads time out. Until then, the node holds their values, even after they have been replaced.
+      if (valueBytes > MIB) reader.get(key).catch(() => undefined);
+    } catch (error) {
+      if (!(error instanceof KeyvalError)) throw error;
+      if (!EXPECTED_CODES.includes(error.code))
+        failures.add(`a write of ${valueBytes} bytes failed with ${error.code}`);
     }
-  };
-  await Promise.all(Array.from({ length: Math.min(LOOPS_MAX, Math.ceil(IN_FLIGHT_BYTES / valueBytes)) }, loop));
+  });
   return writtenBytes;
 }

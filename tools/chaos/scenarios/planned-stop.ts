@@ -15,7 +15,7 @@ import { WARM_UP_MS } from './faults.ts';
 
 /** What was sent before the stop is answered by then, or has failed. */
 const SETTLE_MS: number = DEADLINE_MS + 500;
-const WHOLE_MS_MAX = 60_000;
+const RECOVERY_MS_MAX = 60_000;
 const NS_PER_MS = 1e6;
 
 interface Stop {
@@ -63,9 +63,9 @@ async function stopAndStart(scene: Scene, node: ClusterNode): Promise<Stop> {
   const tookMs = performance.now() - startMs;
   await delay(SETTLE_MS);
   const now = load.nowNs();
-  const gapsMs = percentilesOf(led.map((partition) => load.sightings.longestGapNs(partition, now) / NS_PER_MS));
+  const gapsMs = percentilesOf(led.map((partition) => load.sightings.longestGap(partition, now).ns / NS_PER_MS));
   node.launch();
-  const obstacle = (await node.untilReady()) ?? (await scene.untilWhole(WHOLE_MS_MAX));
+  const obstacle = await scene.untilRecovered(node, RECOVERY_MS_MAX);
   const after = load.sightings.totals;
   return {
     node: node.address,

@@ -9,6 +9,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { Prng } from '../../../src/base/prng.ts';
 import type { ClusterNode } from '../../cluster/cluster-node.ts';
 import { count } from '../../figures.ts';
+import { poll } from '../../until.ts';
 import type { Outcome } from '../report.ts';
 import type { Course } from '../scene.ts';
 import type { Copy } from '../service/copy.ts';
@@ -186,11 +187,11 @@ async function deploy({ copies, cluster }: Site): Promise<void> {
 
 /** Waits until the node's `/readyz` returns 200, as an operator would. Throws if it ends or takes too long. */
 async function untilReady(node: ClusterNode): Promise<void> {
-  for (const untilMs = performance.now() + RECOVERY_MS_MAX; node.isUp && performance.now() < untilMs; await delay(50)) {
+  const isReady = async (): Promise<boolean> => {
     const signal = AbortSignal.timeout(RECOVERY_MS_MAX);
-    const response = await fetch(`http://${node.listen}/readyz`, { method: 'HEAD', signal }).catch(() => null);
-    if (response?.ok) return;
-  }
+    return (await fetch(`http://${node.listen}/readyz`, { method: 'HEAD', signal }).catch(() => null))?.ok === true;
+  };
+  if (await poll(isReady, (ready) => ready || !node.isUp, { timeoutMs: RECOVERY_MS_MAX, intervalMs: 50 })) return;
   throw new Error(`${node.address} did not become ready:\n${node.logTail()}`);
 }
 

@@ -20,7 +20,7 @@ const BEFORE_MS = 500;
 const AFTER_MS = 1000;
 /** Longer than what counts as death, and than the lease. */
 const PAUSE_MS = { min: 1200, max: 5000 } as const;
-const WHOLE_MS_MAX = 45_000;
+const RECOVERY_MS_MAX = 45_000;
 
 interface Round {
   readonly reads: readonly Read[];
@@ -72,7 +72,7 @@ async function oneRound(scene: Scene, writes: CountingWrites, random: Prng): Pro
   for (const reader of readers) reader.close();
   const led = new Set(keys.map((key) => partitionOfKey(key, PARTITIONS)));
   const taken = [...led].filter((partition) => after.primaries[partition] !== node.address).length;
-  return { reads: readers.flatMap(({ reads }) => reads), taken, obstacle: await scene.untilWhole(WHOLE_MS_MAX) };
+  return { reads: readers.flatMap(({ reads }) => reads), taken, obstacle: await scene.untilHealthy(RECOVERY_MS_MAX) };
 }
 
 function outcomeOf(rounds: readonly Round[], planned: number, complaints: readonly string[]): Outcome {

@@ -1,9 +1,9 @@
 /** Starts and stops one copy of examples/service/, and records how each of its processes ends. */
 
 import { join } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
 import { root } from '../../cluster/checkout.ts';
 import { NodeProcess } from '../../cluster/node-process.ts';
+import { poll } from '../../until.ts';
 import type { Exit } from './observations.ts';
 
 const START_MS_MAX = 60_000;
@@ -68,11 +68,11 @@ export class Copy implements AsyncDisposable {
       this.#process = null;
       this.isListening = false;
     });
-    const untilMs = performance.now() + START_MS_MAX;
-    while (this.#process !== null && !this.isListening && performance.now() < untilMs) {
-      await delay(POLL_MS);
+    const isSettled = async (): Promise<boolean> => {
       this.isListening = (await this.#serves()) && this.#process !== null;
-    }
+      return this.isListening || this.#process === null;
+    };
+    await poll(isSettled, Boolean, { timeoutMs: START_MS_MAX, intervalMs: POLL_MS });
     this.listeningMs = performance.now();
   }
 

@@ -50,7 +50,7 @@ async function oneMode({ tally, seconds }: AttackContext, scene: Scene, mode: Ta
   tally.attempts += await relays.tamper(null);
   await relays.heal();
   const startMs = performance.now();
-  const reason = await scene.untilWhole(HEAL_MS);
+  const reason = await scene.untilHealthy(HEAL_MS);
   const { operations, errors } = await load.figures();
   const recorded = await load.rest();
   const healedMs = Math.round(performance.now() - startMs);

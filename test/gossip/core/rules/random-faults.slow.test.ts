@@ -4,7 +4,7 @@ import { runFaults } from '../../../../tools/simulate/gossip/fault-run.ts';
 for (const seed of [1, 2, 3]) {
   test(`seed ${seed}: under random faults the models hold, and all agree after each healing`, async (t) => {
     const { world, counts } = await runFaults(seed);
-    t.is(world.breach, null, `npm run simulate:gossip -- --replay ${seed}`);
+    t.is(world.breach, null, `npm run simulate -- gossip --replay ${seed}`);
     t.true((counts.get('quorum reads judged') ?? 0) > 0);
   });
 }

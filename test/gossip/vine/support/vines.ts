@@ -3,7 +3,7 @@ import { setImmediate as turn } from 'node:timers/promises';
 import type { ExecutionContext } from 'ava';
 import { Vine, type VineOptions } from '../../../../src/vine.ts';
 
-export { until } from '../../../helpers/http.ts';
+export { until } from '../../../../tools/until.ts';
 
 export function idle(t: ExecutionContext, options: VineOptions = {}): Vine {
   const vine = Vine({ logLevel: 'silent', ...options });

@@ -1,4 +1,5 @@
 /** A WebSocket between the client's transport and the node's HTTP server behaves as a channel. */
+
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { createServer } from 'node:http';
@@ -10,7 +11,7 @@ import type { Address, Channel, ChannelHandler } from '../../../../src/base/port
 import { listen } from '../../../../src/io/net/acceptor.ts';
 import { tcpTransport } from '../../../../src/io/net/tcp-transport.ts';
 import { MESSAGE_BYTES_MAX, type WebSocketChannel } from '../../../../src/io/net/web-socket/channel.ts';
-import { until } from '../../../helpers/http.ts';
+import { until } from '../../../../tools/until.ts';
 import { webSocketServer } from '../../../helpers/web-sockets.ts';
 
 class Side implements ChannelHandler {

@@ -1,12 +1,12 @@
-/** Takes the backups of the bank scenario with the `keyval` command. */
+/** Takes backups with the `keyval` command, and reads them. */
 
 import { createReadStream } from 'node:fs';
-import { WireRowReader } from '../../../src/base/wire-rows.ts';
-import { readBackup } from '../../../src/durable/backup-reader.ts';
-import { runKeyval } from '../../cluster/checkout.ts';
-import { balancerOfRun } from '../client.ts';
-import type { Access } from '../deployment.ts';
-import type { Keys } from './audit.ts';
+import { WireRowReader } from '../../src/base/wire-rows.ts';
+import { readBackup } from '../../src/durable/backup-reader.ts';
+import { runKeyval } from '../cluster/checkout.ts';
+import type { Keys } from './bank/audit.ts';
+import { balancerOfRun } from './client.ts';
+import type { Access } from './deployment.ts';
 
 const BALANCER_ATTEMPTS = 10;
 
@@ -17,7 +17,9 @@ export async function takeBackup(file: string, endpoints: readonly string[], { b
   for (let attempt = 1; ; attempt++) {
     try {
       await runKeyval(['backup', file, '--endpoints', ...route, ...backupArgs]);
-      return await readKeys(file);
+      const keys = new Map<string, string>();
+      await forEachBackupRow(file, (key, value) => keys.set(key, value));
+      return keys;
     } catch (error) {
       // The balancer has no health checks, and the command exits if its first connection goes to a node that is down.
       if (balancer === undefined || attempt === BALANCER_ATTEMPTS || !`${error}`.includes('KV_UNREACHABLE'))
@@ -26,16 +28,13 @@ export async function takeBackup(file: string, endpoints: readonly string[], { b
   }
 }
 
-async function readKeys(file: string): Promise<Keys> {
-  const keys = new Map<string, string>();
+/** Calls `visit` with the key and the value of each row in a backup file. Rejects if the file is invalid. */
+export async function forEachBackupRow(file: string, visit: (key: string, value: string) => void): Promise<void> {
   await readBackup(file, createReadStream(file), {
     partition: () => undefined,
     rows: ({ bytes }) => {
-      const text = (start: number, end: number): string => Buffer.from(bytes.subarray(start, end)).toString();
-      for (const row = new WireRowReader(bytes); row.next(); ) {
-        keys.set(text(row.keyStart, row.keyEnd), text(row.keyEnd, row.valueEnd));
-      }
+      for (const row = new WireRowReader(bytes); row.next(); )
+        visit(Buffer.from(row.key).toString(), Buffer.from(row.value).toString());
     },
   });
-  return keys;
 }
