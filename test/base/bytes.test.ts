@@ -36,7 +36,7 @@ test('integers are written in big-endian byte order', (t) => {
   );
 });
 
-test('every number reads back as it was written', (t) => {
+test('16-, 32-, 48- and 64-bit integers read back as they were written', (t) => {
   const bytes = new Uint8Array(9);
   const max = (bits: number) => fc.integer({ min: 0, max: 2 ** bits - 1 });
   fc.assert(

@@ -33,7 +33,7 @@ test('rendezvous scores have pinned values, because a change would move every pa
 });
 
 for (const nodes of [2, 3, 5, 20]) {
-  test(`each of ${nodes} nodes wins an equal share of the partitions`, (t) => {
+  test(`rendezvous hashing gives each of ${nodes} nodes an equal share of the partitions`, (t) => {
     const won = counts(winners(nodesOf(nodes)), nodes);
     for (const count of won) t.true(Math.abs(count - PARTITIONS / nodes) <= tolerance(1 / nodes), won.join(' '));
   });

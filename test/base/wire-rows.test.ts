@@ -30,7 +30,7 @@ function unpack(packed: Uint8Array): Row[] {
   return rows;
 }
 
-test('the reader returns the rows that were written', (t) => {
+test('WireRowReader returns the rows that WireRowWriter wrote', (t) => {
   const key = fc.uint8Array({ minLength: 1, maxLength: 300 });
   const ttlMs = fc.integer({ min: 0, max: 2 ** 47 - 1 });
   const rows = fc.array(
@@ -44,14 +44,14 @@ test('the reader returns the rows that were written', (t) => {
   );
 });
 
-test('a writer is empty after its rows were taken', (t) => {
+test('WireRowWriter is empty after take returns its rows', (t) => {
   const writer = new WireRowWriter();
   pack([ROW, ROW], writer);
   t.like(writer, { length: 0, rows: 0 });
   t.deepEqual(unpack(pack([ROW], writer)), [ROW]);
 });
 
-test('a dropped row is overwritten by the next one', (t) => {
+test('a row removed with dropLast is overwritten by the next row', (t) => {
   const writer = new WireRowWriter();
   writer.dropLast(writer.begin(10, 10, 1, 1));
   t.is(writer.rows, 0);

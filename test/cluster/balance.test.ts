@@ -6,7 +6,7 @@ function counts(primaries: readonly number[], members: number): number[] {
   return Array.from({ length: members }, (_, member) => primaries.filter((primary) => primary === member).length);
 }
 
-test('the first choice of each partition, while there is room', (t) => {
+test('each partition gets its first-choice primary while that member has capacity', (t) => {
   t.deepEqual(
     balancePrimaries(
       [
@@ -20,7 +20,7 @@ test('the first choice of each partition, while there is room', (t) => {
   );
 });
 
-test('a full member: the next choice', (t) => {
+test('a partition gets its next choice of primary if the first one is at capacity', (t) => {
   t.deepEqual(
     balancePrimaries(
       [
@@ -33,19 +33,19 @@ test('a full member: the next choice', (t) => {
   );
 });
 
-test('all full: a partition placed before moves on', (t) => {
+test('if all candidates of a partition are at capacity, an earlier partition is moved to free one', (t) => {
   t.deepEqual(balancePrimaries([[0, 1], [0]], [1, 1]), [1, 0]);
 });
 
-test('the move may take several steps', (t) => {
+test('freeing capacity for a primary can move a chain of several partitions', (t) => {
   t.deepEqual(balancePrimaries([[0, 1], [1, 2], [2, 3], [0]], [1, 1, 1, 1]), [1, 2, 3, 0]);
 });
 
-test('where no choice keeps the caps, the best member takes it, and the others keep theirs', (t) => {
+test('if no assignment fits the capacities, the first choice is overloaded and the others are not', (t) => {
   t.deepEqual(balancePrimaries([[0], [0], [1, 0]], [1, 1]), [0, 0, 1]);
 });
 
-/** The most partitions that can have a primary within the caps, by trying everything. */
+/** Finds by brute force the most partitions that can have a primary within the capacities. */
 function mostWithinCaps(candidates: readonly (readonly number[])[], caps: readonly number[]): number {
   const [first, ...others] = candidates;
   if (first === undefined) return 0;
@@ -63,7 +63,7 @@ function mostWithinCaps(candidates: readonly (readonly number[])[], caps: readon
   return Math.max(without, ...withEach);
 }
 
-test('no choice of primaries exceeds the caps by less', (t) => {
+test('balancePrimaries exceeds the capacities no more than the best assignment found by brute force', (t) => {
   const MEMBERS = 4;
   const partition = fc.shuffledSubarray([...Array(MEMBERS).keys()], { minLength: 1, maxLength: 3 });
   const caps = fc.array(fc.nat(3), { minLength: MEMBERS, maxLength: MEMBERS });

@@ -1,4 +1,6 @@
-/** L4: programs that hold a lock and come round to nothing, while the node that keeps the lock dies. Real processes. */
+/**
+ * L4: tests with real processes that a lock holder with a blocked event loop keeps its lock, even if the primary dies.
+ */
 
 import test, { type ExecutionContext } from 'ava';
 import { type Client, connect } from '../../src/index.ts';
@@ -8,7 +10,7 @@ import { clusterFor, servingCluster } from '../helpers/process-cluster.ts';
 const PORT = 28_700;
 const LARGE_BUDGET_MS = 60_000;
 const holding = { leaseMs: 5000, hangBudgetMs: LARGE_BUDGET_MS, timeoutMs: 20_000, connectTimeoutMs: 20_000 };
-/** Longer than any lease that was granted before. */
+/** How long the holder blocks its event loop. This is longer than any lease that it was granted. */
 const BLOCK_MS = 9000;
 
 async function watcher(t: ExecutionContext, addresses: readonly string[]): Promise<Client> {
@@ -19,14 +21,14 @@ async function watcher(t: ExecutionContext, addresses: readonly string[]): Promi
 
 async function isKept(t: ExecutionContext, holder: HolderProcess, other: Client): Promise<void> {
   const { key, token } = await holder.tells('granted');
-  t.true(await holder.keepsFrom(other, key), 'nobody else got it');
+  t.true(await holder.keepsFrom(other, key), 'no other client acquired the lock');
   t.deepEqual(await holder.tells('back'), { event: 'back', wrote: 'ok', held: true, aborted: false });
   await holder.exit;
   await using next = await other.lock(key);
   t.true(next.token > BigInt(token));
 }
 
-test.serial('the primary dies while the holder is busy: its other thread follows, and the lock is kept', async (t) => {
+test.serial('a holder with a blocked event loop keeps its lock when the primary is killed', async (t) => {
   const cluster = await servingCluster(t, PORT);
   const { endpoints: addresses } = cluster;
   const other = await watcher(t, addresses);
@@ -39,10 +41,10 @@ test.serial('the primary dies while the holder is busy: its other thread follows
   await isKept(t, holder, other);
 });
 
-test.serial('a node in the program of the holder: the lock that another node keeps is kept', async (t) => {
+test.serial('a holder that blocks its own embedded node keeps a lock whose primary is another node', async (t) => {
   const addresses = [1, 2, 3].map((host) => `127.0.0.${host}:${PORT + 1}`);
   const cluster = clusterFor(t, { addresses });
-  // The last one is primary of everything, as long as primaries stand together.
+  // The last node is the primary of all partitions under the default `primaries: 'together'`.
   const options = { endpoints: addresses, key: 'k', connect: holding, blockMs: BLOCK_MS, waits: true, embedded: true };
   const holder = new HolderProcess(t, options);
   await Promise.all([cluster.node(1).start(), cluster.node(2).start()]);

@@ -87,7 +87,7 @@ const commands: fc.Arbitrary<Command> = fc.oneof(
   fc.record({ kind: fc.constant('touch' as const), ...at }),
 );
 
-test('a cluster map comes back as it was, with the same bytes', (t) => {
+test('a cluster map survives an encoding round trip and encodes to the same bytes again', (t) => {
   for (const clusterMap of [mapOf(1), busy, lost]) {
     const bytes = encodeMap(clusterMap);
     const back = decodeMap(bytes);
@@ -96,11 +96,11 @@ test('a cluster map comes back as it was, with the same bytes', (t) => {
   }
 });
 
-test('a command comes back as it was', (t) => {
+test('every cluster command survives an encoding round trip', (t) => {
   fc.assert(fc.property(commands, (command) => t.deepEqual(decodeCommand(encodeCommand(command)), command)));
 });
 
-test('no command that can be written makes the reducer throw, and the cluster map it makes can be read', (t) => {
+test('applyCommand never throws for an encodable command, and the resulting map can be decoded', (t) => {
   fc.assert(
     fc.property(commands, fc.constantFrom(mapOf(1), busy, lost), (command, clusterMap) => {
       const { clusterMap: next } = applyCommand(clusterMap, command);
@@ -109,7 +109,7 @@ test('no command that can be written makes the reducer throw, and the cluster ma
   );
 });
 
-test('bytes that are no cluster map or no command are told, whatever they are', (t) => {
+test('decoding arbitrary bytes as a cluster map or command never throws and rejects malformed input', (t) => {
   const json = fc.jsonValue({ maxDepth: 4 }).map(bytesOf);
   const begun = fc
     .tuple(fc.constantFrom('join', 'down', 'shrink', 'touch', 'retarget', 'toString'), fc.array(fc.jsonValue()))
@@ -125,7 +125,7 @@ test('bytes that are no cluster map or no command are told, whatever they are', 
   t.is(decodeCommand(Uint8Array.of(0xff, 0xfe)), null);
 });
 
-/** The JSON with each of its values in turn replaced, or left out. */
+/** Yields the JSON value with each of its elements in turn replaced or omitted. */
 function* broken(value: unknown, instead: unknown): Generator<unknown> {
   yield instead;
   if (!Array.isArray(value)) return;
@@ -135,11 +135,11 @@ function* broken(value: unknown, instead: unknown): Generator<unknown> {
 }
 
 for (const instead of [-1, 0.5, 'x', null, {}, true, 2 ** 60]) {
-  test(`every field is checked: ${JSON.stringify(instead)} in place of any`, (t) => {
+  test(`a map or command with any field set to ${JSON.stringify(instead)} is rejected or decoded exactly`, (t) => {
     const good = after(lost, down(1));
     for (const json of broken(jsonOf(encodeMap(good)), instead)) {
       const clusterMap = decodeMap(bytesOf(json));
-      // Texts are free, and so is a list that may be shorter.
+      // Some mutations are valid, such as a different string or a shorter list.
       if (clusterMap !== null) t.deepEqual(jsonOf(encodeMap(clusterMap)), json);
     }
     const examples: Command[] = [
@@ -165,7 +165,7 @@ for (const instead of [-1, 0.5, 'x', null, {}, true, 2 ** 60]) {
   });
 }
 
-test('a cluster map that contradicts itself is none', (t) => {
+test('decodeMap rejects a cluster map that is internally inconsistent', (t) => {
   const clusterMap = mapWith(3, {});
   const entry = partitionOf(clusterMap);
   const wrong: Partial<typeof entry>[] = [
@@ -191,7 +191,7 @@ test('a cluster map that contradicts itself is none', (t) => {
   t.is(decodeMap(encodeMap({ ...clusterMap, members: clusterMap.members.with(0, aged as never) })), null);
 });
 
-test('the largest cluster map takes less than two megabytes', (t) => {
+test('a cluster map with 16,384 partitions encodes to less than two megabytes', (t) => {
   const clusterMap = after(mapOf(7, { partitions: 16_384 }), down(0), down(1));
   const bytes = encodeMap(clusterMap);
   t.true(bytes.length < 2_000_000, `${bytes.length} bytes`);

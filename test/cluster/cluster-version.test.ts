@@ -1,4 +1,4 @@
-/** Upgrading a cluster node by node: what all must share changes only when every member knows it. */
+/** Tests rolling upgrades: the cluster version increases only when every member supports the new version. */
 
 import { createHash } from 'node:crypto';
 import { readFileSync } from 'node:fs';
@@ -33,13 +33,13 @@ import {
 
 const usual: OwnOptions = { protocolVersion: PROTOCOL_VERSION, min: null, onLoss: null };
 
-/** As nodes of version 1 have founded it. */
+/** Returns a cluster map as nodes of version 1 bootstrap it. */
 function formerMap(count: number, options: Parameters<typeof mapOf>[1] = {}): ClusterMap {
   const members = Array.from({ length: count }, (_, index) => ({ ...founderOf(index + 1), protocolVersion: 1 }));
   return mapOf(count, { clusterVersion: 1, members, ...options });
 }
 
-/** The commander in slot 0 and what the others have told of their versions. */
+/** Returns the observation of a commander in slot 0, to which the members have reported these protocol versions. */
 function seen(clusterMap: ClusterMap, versions: readonly number[], own: OwnOptions = usual): Observation {
   const members = versions.map((protocolVersion, slot) => {
     const incarnation = clusterMap.members[slot]?.incarnation ?? null;
@@ -60,7 +60,7 @@ function upgraded(clusterMap: ClusterMap, own: OwnOptions = usual): ClusterMap {
   return after(clusterMap, command as Command);
 }
 
-test('in a cluster of version 1 every command leads to the cluster map that version 1 makes, with the same bytes', (t) => {
+test('replaying the golden version 1 commands produces the golden cluster map, byte for byte', (t) => {
   const url = new URL('./golden/version-1.json', import.meta.url);
   const golden = JSON.parse(readFileSync(url, 'utf8')) as { first: string; commands: string[]; last: string };
   const bytesOf = (text: string): Uint8Array => new TextEncoder().encode(text);
@@ -73,7 +73,7 @@ test('in a cluster of version 1 every command leads to the cluster map that vers
   t.is(new TextDecoder().decode(encodeMap(last)), golden.last);
 });
 
-test('H18, H20: up to version 2 commands and cluster maps have the bytes that commit 519c54e gave them, after every entry', (t) => {
+test('H18, H20: commands and cluster maps up to version 2 match the golden bytes after every entry', (t) => {
   const url = new URL('./golden/version-2.json', import.meta.url);
   const logs = JSON.parse(readFileSync(url, 'utf8')) as { bootstrap: Bootstrap; log: string; sha256: string }[];
   for (const { bootstrap, log, sha256 } of logs) {
@@ -84,33 +84,33 @@ test('H18, H20: up to version 2 commands and cluster maps have the bytes that co
       t.is(Buffer.from(encodeCommand(command)).toString(), entry);
       clusterMap = applyCommand(clusterMap, command).clusterMap;
       hash.update(encodeMap(clusterMap));
-      t.deepEqual(decodeMap(encodeMap(clusterMap)), clusterMap, 'the cluster map has nothing that its snapshot lacks');
+      t.deepEqual(decodeMap(encodeMap(clusterMap)), clusterMap, 'the snapshot contains the complete cluster map');
     }
     t.is(clusterMap.settings.clusterVersion, SETTINGS_VERSION);
     t.is(hash.digest('hex'), sha256);
   }
 });
 
-test('an upgrade by way of version 2 ends with the settings of a direct one', (t) => {
+test('upgrading through version 2 yields the same settings as upgrading directly', (t) => {
   const between = upgraded(formerMap(3), { ...usual, protocolVersion: SETTINGS_VERSION });
   t.deepEqual(upgraded(between).settings, upgraded(formerMap(3)).settings);
 });
 
-test('it is proposed as soon as every member has told that it speaks the version, and not before', (t) => {
+test('the commander proposes an upgrade only once every member has reported support for the version', (t) => {
   const clusterMap = formerMap(3);
   t.deepEqual(upgradeOf(clusterMap, seen(clusterMap, [2, 2, 1])), []);
-  t.deepEqual(upgradeOf(clusterMap, seen(clusterMap, [2, 2])), [], 'one was not heard yet');
+  t.deepEqual(upgradeOf(clusterMap, seen(clusterMap, [2, 2])), [], 'one member has not reported yet');
   t.deepEqual(upgradeOf(clusterMap, seen(clusterMap, [2, 2, 2], { ...usual, protocolVersion: 1 })), []);
   const restarted = after(clusterMap, restart(2));
   const former = seen(clusterMap, [2, 2, 2]);
-  t.deepEqual(upgradeOf(restarted, former), [], 'what a former incarnation said does not count');
+  t.deepEqual(upgradeOf(restarted, former), [], 'the report of a previous incarnation does not count');
   const isDown = after(clusterMap, down(1));
-  t.deepEqual(upgradeOf(isDown, seen(isDown, [2, 1, 2])), [], 'who is down may come back as it was');
+  t.deepEqual(upgradeOf(isDown, seen(isDown, [2, 1, 2])), [], 'a member that is down may return with its old version');
   const [command] = upgradeOf(clusterMap, seen(clusterMap, [2, 2, 2]));
   t.is(after(clusterMap, command as Command).settings.clusterVersion, 2);
 });
 
-test('who came in meanwhile, or came again, may be older: the upgrade is refused', (t) => {
+test('an upgrade is rejected if a member joined or restarted after it was proposed', (t) => {
   const clusterMap = formerMap(2);
   const [command] = upgradeOf(clusterMap, seen(clusterMap, [2, 2])) as [UpgradeCommand];
   for (const change of [restart(2), join(3)]) {
@@ -121,7 +121,7 @@ test('who came in meanwhile, or came again, may be older: the upgrade is refused
   }
 });
 
-test('from then on no older node is let in, and its refusal says why', (t) => {
+test('after an upgrade, an older node is rejected with an error that names both versions', (t) => {
   const clusterMap = upgraded(formerMap(3));
   const { refused } = applyCommand(clusterMap, { ...restart(3), protocolVersion: 1 });
   t.regex(
@@ -131,7 +131,7 @@ test('from then on no older node is let in, and its refusal says why', (t) => {
   t.is(memberOfSlot(after(clusterMap, restart(3)), 2).protocolVersion, PROTOCOL_VERSION);
 });
 
-test('what version 1 cannot read is written only from then on', (t) => {
+test('the cluster map is written in a newer format only after the upgrade to that version', (t) => {
   const formatOf = (clusterMap: ClusterMap): unknown => JSON.parse(new TextDecoder().decode(encodeMap(clusterMap)))[0];
   const clusterMap = formerMap(3);
   t.is(formatOf(clusterMap), 1);
@@ -140,37 +140,37 @@ test('what version 1 cannot read is written only from then on', (t) => {
   t.deepEqual(decodeMap(encodeMap(upgraded(clusterMap))), upgraded(clusterMap));
 });
 
-test('what was asked for stays, what was usual follows the membership', (t) => {
+test('an upgrade keeps explicit min and onLoss settings and makes the default ones automatic', (t) => {
   const settingsOf = (clusterMap: ClusterMap, own?: OwnOptions): unknown[] => {
     const { min, onLoss } = upgraded(clusterMap, own).settings;
     return [min, onLoss];
   };
   t.deepEqual(settingsOf(formerMap(3)), [0, 'auto']);
-  t.deepEqual(settingsOf(formerMap(3, { min: 3 })), [3, 'auto'], 'nobody gets 3 without asking');
+  t.deepEqual(settingsOf(formerMap(3, { min: 3 })), [3, 'auto'], 'a min of 3 is never a default');
   t.deepEqual(settingsOf(formerMap(3), { ...usual, min: 2, onLoss: 'empty' }), [2, 'empty']);
 });
 
-test('R8: min follows the membership, where nobody has asked for a number', (t) => {
+test('R8: the minimum number of in-sync replicas follows the member count unless it is set explicitly', (t) => {
   const minima = [1, 2, 3, 5].map((count) => wantedMin(mapOf(count, { min: 0 })));
   t.deepEqual(minima, [1, 1, 2, 2]);
   const witnessed = mapOf(3, { min: 0, members: [founderOf(1), founderOf(2), founderOf(3, 'witness')] });
-  t.is(wantedMin(witnessed), 1, 'two machines and a witness go on when one stops');
-  t.is(wantedMin(after(mapOf(3, { min: 0 }), down(1), down(2))), 2, 'who is down counts');
-  t.is(wantedMin(mapOf(2, { min: 2 })), 2, 'what was asked for stays');
+  t.is(wantedMin(witnessed), 1, 'two data nodes and a witness stay available when one stops');
+  t.is(wantedMin(after(mapOf(3, { min: 0 }), down(1), down(2))), 2, 'members that are down still count');
+  t.is(wantedMin(mapOf(2, { min: 2 })), 2, 'an explicit min is unchanged');
 });
 
-test('R8: it rises partition by partition, once so many are in sync, and a partition that serves goes on serving', (t) => {
+test('R8: the in-sync minimum of a partition rises only once that many replicas are in sync', (t) => {
   const two = mapWith(2, { isr: [0], min: 1 }, { min: 0 });
   const three = after(two, join(3));
   t.is(wantedMin(three), 2);
   const minNow = (clusterMap: ClusterMap): number => minOf(clusterMap, partitionOf(clusterMap));
-  t.is(minNow(three), 1, 'only one is in sync');
+  t.is(minNow(three), 1, 'only one replica is in sync');
   const risen = after(three, expand(1));
   t.is(minNow(risen), 2);
   t.regex(applyCommand(risen, shrink(1)(risen)).refused ?? '', /fewer than 2 in-sync members/);
 });
 
-test('an upgrade moves primaries where nothing is copied for it; else an operator says when', (t) => {
+test('an upgrade regroups primaries only if no data must be copied, and otherwise waits for an operator', (t) => {
   const setsOf = ({ partitions }: ClusterMap): number =>
     new Set(partitions.map(({ target }) => target.toSorted().join())).size;
   const three = placed(upgraded(formerMap(3, { partitions: 64 })));
@@ -183,7 +183,7 @@ test('an upgrade moves primaries where nothing is copied for it; else an operato
   t.is(setsOf(asked), 2);
 });
 
-test('settings: an operator changes them, and what cannot be is refused', (t) => {
+test('the settings command changes min and onLoss, and rejects a min above the replica count', (t) => {
   const change = { kind: 'settings', min: null, onLoss: null, primaries: null } as const;
   const clusterMap = mapOf(3, { min: 0, onLoss: 'auto' });
   t.is(applyCommand(clusterMap, change).clusterMap, clusterMap);
@@ -191,29 +191,29 @@ test('settings: an operator changes them, and what cannot be is refused', (t) =>
   t.is(minOf(one, partitionOf(one)), 1);
   t.is(lossPolicyOf(one), 'empty');
   t.is(lossPolicyOf(after(one, { ...change, onLoss: 'auto' })), 'stop');
-  t.is(lossPolicyOf(mapOf(1, { onLoss: 'auto' })), 'empty', 'alone it begins anew');
+  t.is(lossPolicyOf(mapOf(1, { onLoss: 'auto' })), 'empty', 'a single node restarts empty');
   const capped = mapOf(3, { min: 4, onLoss: 'auto' });
-  t.is(after(capped, { ...change, onLoss: 'stop' }).settings.min, 4, 'what was founded so stays');
+  t.is(after(capped, { ...change, onLoss: 'stop' }).settings.min, 4, 'the min from the bootstrap is unchanged');
   t.regex(applyCommand(clusterMap, { ...change, min: 4 }).refused ?? '', /min must not exceed replicas \(3\), got 4/);
 });
 
-test('R8: with a lower min entries commit without those that were eligible: nobody is any more', (t) => {
+test('R8: lowering min so that writes resume revokes the eligibility of out-of-sync replicas', (t) => {
   const clusterMap = mapWith(3, { isr: [0], eligible: [1, 2], min: 2 });
   const lower = after(clusterMap, { kind: 'settings', min: 1, onLoss: null, primaries: null });
   t.deepEqual([partitionOf(lower).min, partitionOf(lower).eligible], [1, []]);
 });
 
-test('R8: a lower min gives up no copy of a partition that nobody serves: whoever comes back first has everything', (t) => {
+test('R8: lowering min keeps the replicas of a leaderless partition eligible to become primary', (t) => {
   const away = after(mapWith(5, { min: 2 }, { replicas: 2 }), down(0), down(1));
   const { isr, eligible } = partitionOf(away);
   t.deepEqual([isr, eligible], [[1], [0]]);
   const lower = after(away, { kind: 'settings', min: 1, onLoss: null, primaries: null });
   t.deepEqual(partitionOf(lower).eligible, [0]);
   const back = partitionOf(after(lower, up(0)));
-  t.deepEqual([back.primary, back.isr, back.eligible], [0, [0], []], 'now entries commit without the other');
+  t.deepEqual([back.primary, back.isr, back.eligible], [0, [0], []], 'entries now commit without the other replica');
 });
 
-test('H18: a replica waits for a successor that is down only from the version on that brought H5', (t) => {
+test('H18: a replica waits for its unavailable replacement only from the cluster version with healing on', (t) => {
   const inSyncAt = (clusterVersion: number): readonly number[] =>
     partitionOf(after(mapWith(4, {}, { clusterVersion }), down(3), retarget(0, 1, 3))).isr;
   t.deepEqual(inSyncAt(SETTINGS_VERSION), [0, 1]);

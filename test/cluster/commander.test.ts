@@ -29,14 +29,14 @@ import {
 
 const FLAPPING = [NOW_MS - 2_000, NOW_MS - 1_000, NOW_MS];
 
-/** A commander in slot 0 with its clock, and what it hears of the others. */
+/** A commander in slot 0, with its clock and its observations of the other members. */
 class Post {
   readonly commander = new Commander();
   readonly heard = new Map<number, ObservedMember>();
   nowMs = 5_000;
   own: OwnOptions = { protocolVersion: PROTOCOL_VERSION, min: null, onLoss: null };
 
-  /** These were heard just now, each in the incarnation that the cluster map names. */
+  /** Records a heartbeat from each of these members, in the incarnation that the cluster map names. */
   hear(clusterMap: ClusterMap, ...slots: number[]): void {
     for (const slot of slots) {
       const { incarnation } = memberOfSlot(clusterMap, slot);
@@ -59,7 +59,7 @@ class Post {
     return this.commander.decide(clusterMap, { nowMs: this.nowMs, unixMs, self: 0, own: this.own, members });
   }
 
-  /** After so long, in which all of them were heard. */
+  /** Advances the time by `ms` and records a heartbeat from every member. */
   wait(clusterMap: ClusterMap, ms: number): void {
     this.nowMs += ms;
     this.hear(clusterMap, ...[...clusterMap.members.keys()].filter((slot) => clusterMap.members[slot] !== null));
@@ -74,7 +74,7 @@ class Post {
 const told = ({ commands }: Decision): unknown[] =>
   commands.map((command) => ('slot' in command ? [command.kind, command.slot] : [command.kind]));
 
-test('silence is death at 600 ms, for all but oneself', (t) => {
+test('the commander marks another member down after 600 ms without a heartbeat', (t) => {
   const clusterMap = mapOf(3);
   const post = new Post();
   post.hear(clusterMap, 1, 2);
@@ -85,7 +85,7 @@ test('silence is death at 600 ms, for all but oneself', (t) => {
   t.deepEqual(post.decide(clusterMap).commands, [down(1)(clusterMap)]);
 });
 
-test('a stall that was told is tolerated to two seconds', (t) => {
+test('a member that reported a stalled main thread is marked down only after two seconds', (t) => {
   const clusterMap = mapOf(2);
   const post = new Post();
   post.hear(clusterMap, 1);
@@ -96,7 +96,7 @@ test('a stall that was told is tolerated to two seconds', (t) => {
   t.deepEqual(told(post.decide(clusterMap)), [['down', 1]]);
 });
 
-test('a new commander counts silence from what it heard itself: it gives everybody 600 ms', (t) => {
+test('a new commander waits 600 ms before it marks any member down', (t) => {
   const clusterMap = mapOf(3);
   const post = new Post();
   post.set(1, { heardMs: post.nowMs });
@@ -108,7 +108,7 @@ test('a new commander counts silence from what it heard itself: it gives everybo
   ]);
 });
 
-test('who was never heard has 600 ms from when the watch began, however old the time it stands with', (t) => {
+test('a member that never sent a heartbeat is marked down 600 ms after monitoring starts', (t) => {
   const clusterMap = mapOf(2);
   const post = new Post();
   post.set(1, { heardMs: 0 });
@@ -119,7 +119,7 @@ test('who was never heard has 600 ms from when the watch began, however old the 
   t.deepEqual(told(post.decide(clusterMap)), [['down', 1]]);
 });
 
-test('who was heard and is cut off is silent since then', (t) => {
+test('a disconnected member is marked down 600 ms after its last heartbeat', (t) => {
   const clusterMap = mapOf(2);
   const post = new Post();
   post.hear(clusterMap, 1);
@@ -129,7 +129,7 @@ test('who was heard and is cut off is silent since then', (t) => {
   t.deepEqual(told(post.decide(clusterMap)), [['down', 1]]);
 });
 
-test('after a pause of its own, which the driver tells by beginning anew, nobody is dead', (t) => {
+test('the commander marks no member down after its own pause, once the heartbeat times are reset', (t) => {
   const clusterMap = mapOf(3);
   const post = new Post();
   post.hear(clusterMap, 1, 2);
@@ -140,7 +140,7 @@ test('after a pause of its own, which the driver tells by beginning anew, nobody
   t.deepEqual(told(post.decide(clusterMap)), []);
 });
 
-test('another incarnation is no sign of the one in the cluster map', (t) => {
+test('a heartbeat from a restarted node does not keep its previous incarnation up', (t) => {
   const clusterMap = mapOf(2);
   const post = new Post();
   post.hear(clusterMap, 1);
@@ -152,7 +152,7 @@ test('another incarnation is no sign of the one in the cluster map', (t) => {
   t.deepEqual(told(post.decide(joined)), []);
 });
 
-test('who is heard again in its incarnation is up, in another one it has to join', (t) => {
+test('a down member is marked up on a heartbeat from the same incarnation, but not from a new one', (t) => {
   const clusterMap = after(mapOf(2), down(1));
   const post = new Post();
   t.deepEqual(told(post.decide(clusterMap)), []);
@@ -162,14 +162,14 @@ test('who is heard again in its incarnation is up, in another one it has to join
   t.deepEqual(post.decide(clusterMap).commands, [up(1)(clusterMap)]);
 });
 
-test('a commander that the cluster map calls down knows better', (t) => {
+test('a commander that the cluster map lists as down marks itself up', (t) => {
   const clusterMap = after(mapOf(2), down(0));
   const post = new Post();
   post.hear(clusterMap, 1);
   t.deepEqual(told(post.decide(clusterMap)), [['up', 0]]);
 });
 
-test('who leaves and falls silent is down', (t) => {
+test('a leaving member that stops sending heartbeats is marked down', (t) => {
   const clusterMap = after(mapOf(2), leaving(1));
   const post = new Post();
   post.hear(clusterMap, 1);
@@ -177,7 +177,7 @@ test('who leaves and falls silent is down', (t) => {
   t.deepEqual(told(post.decide(clusterMap)), [['down', 1]]);
 });
 
-test('a proposal is not repeated until the cluster map has changed or a second has passed', (t) => {
+test('the commander repeats a proposal only after the cluster map changes or a second has passed', (t) => {
   const clusterMap = mapOf(2);
   const post = new Post();
   post.hear(clusterMap, 1);
@@ -191,7 +191,7 @@ test('a proposal is not repeated until the cluster map has changed or a second h
   t.deepEqual(told(post.decide(changed)), [['down', 1]]);
 });
 
-test('R18: a cut-off primary is followed by one of the electorate that reaches min − 1 others', (t) => {
+test('R18: the commander replaces an isolated primary with an eligible replica that reaches enough others', (t) => {
   const clusterMap = mapWith(3, {});
   const post = new Post();
   post.wait(clusterMap, 0);
@@ -199,7 +199,7 @@ test('R18: a cut-off primary is followed by one of the electorate that reaches m
   t.deepEqual(post.decide(clusterMap).commands, [handOver(1, NO_MEMBER)(clusterMap)]);
 });
 
-test('R18: a primary that reaches enough others is left to let them in, for a while', (t) => {
+test('R18: a primary that still reaches enough members gets two seconds to recover before it is replaced', (t) => {
   const clusterMap = mapWith(3, { isr: [0, 1] });
   const post = new Post();
   post.wait(clusterMap, 0);
@@ -212,7 +212,7 @@ test('R18: a primary that reaches enough others is left to let them in, for a wh
   t.deepEqual(post.decide(clusterMap).commands, [handOver(1, NO_MEMBER)(clusterMap)]);
 });
 
-test('R18: with nobody who reaches enough others, nothing happens until somebody is down', (t) => {
+test('R18: an isolated primary is not replaced if no other replica reaches enough members', (t) => {
   const clusterMap = mapWith(2, {});
   const post = new Post();
   post.wait(clusterMap, 0);
@@ -222,7 +222,7 @@ test('R18: with nobody who reaches enough others, nothing happens until somebody
   t.deepEqual(told(post.decide(clusterMap)), [['down', 1]]);
 });
 
-test('R18: nobody outside of the electorate, however many it reaches', (t) => {
+test('R18: an isolated primary is never replaced by a replica that may lack committed entries', (t) => {
   const clusterMap = mapWith(3, { isr: [0] });
   const post = new Post();
   post.wait(clusterMap, 0);
@@ -230,7 +230,7 @@ test('R18: nobody outside of the electorate, however many it reaches', (t) => {
   t.deepEqual(told(post.decide(clusterMap)), []);
 });
 
-test('R18: the commander itself is there without being heard', (t) => {
+test('R18: the commander can choose itself as the new primary without a heartbeat from itself', (t) => {
   const clusterMap = mapWith(3, { primary: 1, isr: [1, 0, 2] });
   const post = new Post();
   post.hear(clusterMap, 1, 2);
@@ -239,7 +239,7 @@ test('R18: the commander itself is there without being heard', (t) => {
   t.deepEqual(post.decide(clusterMap).commands, [handOver(0, NO_MEMBER)(clusterMap)]);
 });
 
-test('R18: a member that was not heard lately may be dead: nothing is passed to it', (t) => {
+test('R18: the commander does not hand a partition to a member without a recent heartbeat', (t) => {
   const clusterMap = mapWith(3, {});
   const post = new Post();
   post.wait(clusterMap, 0);
@@ -251,7 +251,7 @@ test('R18: a member that was not heard lately may be dead: nothing is passed to 
   t.deepEqual(told(post.decide(clusterMap)), [['hand-over']]);
 });
 
-test('R18: a partition is not passed to and fro: who could not reach whom is remembered', (t) => {
+test('R18: the commander remembers unreachable pairs, so a partition does not bounce between members', (t) => {
   const clusterMap = mapWith(3, {});
   const post = new Post();
   post.wait(clusterMap, 0);
@@ -260,10 +260,10 @@ test('R18: a partition is not passed to and fro: who could not reach whom is rem
   t.is(partitionOf(passed).primary, 1);
   post.wait(clusterMap, 2_000);
   post.report(passed, [2]);
-  t.deepEqual(told(post.decide(passed)), [], 'slot 2 reaches neither, slot 0 neither');
+  t.deepEqual(told(post.decide(passed)), [], 'neither slot 2 nor slot 0 reaches another member');
 });
 
-test('R18: one that is flapping only if there is no other', (t) => {
+test('R18: the commander prefers a stable member to a flapping one when it replaces a primary', (t) => {
   const clusterMap = withHealth(mapWith(3, {}), 1, { failuresMs: FLAPPING });
   const post = new Post();
   post.wait(clusterMap, 0);
@@ -271,7 +271,7 @@ test('R18: one that is flapping only if there is no other', (t) => {
   t.deepEqual(post.decide(clusterMap).commands, [handOver(2, NO_MEMBER)(clusterMap)]);
 });
 
-test('R18: reports of a former epoch, of another primary, or of long ago count for nothing', (t) => {
+test('R18: the commander ignores unreachability reports that are stale or for an unknown partition', (t) => {
   const clusterMap = mapWith(3, {});
   for (const changed of [after(clusterMap, handOver(0)), after(clusterMap, handOver(1))]) {
     const post = new Post();
@@ -290,7 +290,7 @@ test('R18: reports of a former epoch, of another primary, or of long ago count f
   t.deepEqual(told(wild.decide(clusterMap)), []);
 });
 
-test('R9: with --on-loss empty a lost partition begins anew, when no former keeper can serve any more', (t) => {
+test('R9: with --on-loss empty, a lost partition restarts empty once no old replica can still serve', (t) => {
   const clusterMap = placed(after(mapWith(2, { isr: [0] }, { onLoss: 'empty' }), down(0), remove(0)));
   t.not(partitionOf(clusterMap).lost, null);
   const post = new Post();
@@ -304,7 +304,7 @@ test('R9: with --on-loss empty a lost partition begins anew, when no former keep
   t.is(partitionOf(after(clusterMap, ...commands)).primary, 1);
 });
 
-test('R9: with --on-loss stop it waits for an operator', (t) => {
+test('R9: with --on-loss stop, the commander does not restart a lost partition', (t) => {
   const clusterMap = after(mapWith(2, { isr: [0] }), restart(1));
   const post = new Post();
   post.wait(clusterMap, 0);
@@ -313,7 +313,7 @@ test('R9: with --on-loss stop it waits for an operator', (t) => {
   t.deepEqual(told(post.decide(clusterMap)), []);
 });
 
-test('R9: nothing begins anew while nobody is up to keep it', (t) => {
+test('R9: a lost partition is not restarted while no member is up to host it', (t) => {
   const clusterMap = after(mapWith(1, { isr: [0], target: [0] }, { onLoss: 'empty' }), restart(1), down(0));
   const post = new Post();
   post.decide(clusterMap);
@@ -321,7 +321,7 @@ test('R9: nothing begins anew while nobody is up to keep it', (t) => {
   t.deepEqual(told(post.decide(clusterMap)), [['up', 0]]);
 });
 
-test('at most 256 partitions begin anew at a time', (t) => {
+test('the commander restarts at most 256 lost partitions at a time', (t) => {
   const clusterMap = after(mapOf(1, { partitions: 512, onLoss: 'empty' }), restart(1));
   const post = new Post();
   post.decide(clusterMap);
@@ -329,7 +329,7 @@ test('at most 256 partitions begin anew at a time', (t) => {
   t.is(post.decide(clusterMap).commands.length, 256);
 });
 
-test('the preferred primary gets its partition back after two seconds in sync', (t) => {
+test('the preferred primary gets its partition back after it has been in sync for two seconds', (t) => {
   const clusterMap = mapWith(3, { primary: 1, isr: [1, 0, 2] });
   const post = new Post();
   post.wait(clusterMap, 0);
@@ -339,10 +339,10 @@ test('the preferred primary gets its partition back after two seconds in sync', 
   post.wait(clusterMap, 1);
   t.deepEqual(post.decide(clusterMap).transferRequests, [{ partition: 0, to: 0 }]);
   post.wait(clusterMap, 1);
-  t.deepEqual(post.decide(clusterMap).transferRequests, [], 'told once');
+  t.deepEqual(post.decide(clusterMap).transferRequests, [], 'the transfer is requested only once');
 });
 
-test('a transfer request without effect is told again later', (t) => {
+test('the commander repeats a primary transfer request that had no effect', (t) => {
   const clusterMap = mapWith(3, { primary: 1, isr: [1, 0, 2] });
   const post = new Post();
   const transferRequests: unknown[] = [];
@@ -353,7 +353,7 @@ test('a transfer request without effect is told again later', (t) => {
   t.is(transferRequests.length, 2);
 });
 
-test('the two seconds begin anew when the preferred primary was out of sync', (t) => {
+test('the two-second wait for a primary transfer restarts if the preferred primary falls out of sync', (t) => {
   const clusterMap = mapWith(3, { primary: 1, isr: [1, 0, 2] });
   const out = mapWith(3, { primary: 1, isr: [1, 2] });
   const post = new Post();
@@ -366,7 +366,7 @@ test('the two seconds begin anew when the preferred primary was out of sync', (t
   t.deepEqual(post.decide(clusterMap).transferRequests, []);
 });
 
-test('no transfer requests for who is flapping, leaving, or not in sync', (t) => {
+test('the commander requests no primary transfer to a member that is flapping, leaving or out of sync', (t) => {
   const clusterMap = mapWith(3, { primary: 1, isr: [1, 0, 2] });
   const others = [
     withHealth(clusterMap, 0, { failuresMs: FLAPPING }),
@@ -382,7 +382,7 @@ test('no transfer requests for who is flapping, leaving, or not in sync', (t) =>
   }
 });
 
-test('R20: a primary that is no target any more, or is flapping, should pass on to any target in sync', (t) => {
+test('R20: a primary that is flapping or no longer assigned is asked to transfer to an in-sync replica', (t) => {
   const moved = after(mapWith(4, {}), retarget(3, 1, 2));
   const flapping = withHealth(mapWith(3, { primary: 1, isr: [1, 2], target: [0, 1, 2] }), 1, { failuresMs: FLAPPING });
   for (const [clusterMap, to] of [
@@ -398,7 +398,7 @@ test('R20: a primary that is no target any more, or is flapping, should pass on 
   }
 });
 
-test('at most eight transfer requests at a time', (t) => {
+test('the commander has at most eight primary transfers in flight', (t) => {
   const silent = after(mapOf(3, { partitions: 64, primaries: 'spread' }), down(0), up(0));
   const inSync = silent.partitions.map((entry) => ({ ...entry, isr: entry.target }));
   const clusterMap = { ...silent, partitions: inSync };
@@ -420,7 +420,7 @@ test('at most eight transfer requests at a time', (t) => {
   t.true(next.every((requestTransfer) => !done.has(requestTransfer.partition)));
 });
 
-test('whatever is heard, what a commander proposes is well-formed, and the health in the cluster map comes to agree', (t) => {
+test('for random heartbeats, all commands of the commander are valid and all members end up healthy', (t) => {
   const moments = fc.array(fc.record({ slots: fc.subarray([1, 2, 3, 4]), ms: fc.integer({ min: 1, max: 900 }) }), {
     maxLength: 40,
   });
@@ -450,7 +450,7 @@ test('whatever is heard, what a commander proposes is well-formed, and the healt
   );
 });
 
-/** What is proposed of upgrades, each time after so long, while the member in slot 2 is silent. */
+/** Returns the upgrade commands proposed after each of the given delays, while the member in slot 2 is silent. */
 function upgradesAfter(clusterMap: ClusterMap, ...times: number[]): Decision['commands'][] {
   const post = new Post();
   return times.map((ms) => {
@@ -460,7 +460,7 @@ function upgradesAfter(clusterMap: ClusterMap, ...times: number[]): Decision['co
   });
 }
 
-test('H19: a lost member holds up an upgrade for replace-after, and is not up again in its old version', (t) => {
+test('H19: a down member delays an upgrade by replace-after, and cannot return with its old version', (t) => {
   const before = after(mapOf(3, { clusterVersion: 1 }), down(2));
   const [, early, commands = []] = upgradesAfter(before, 0, 59_999, 1);
   t.deepEqual(early, []);

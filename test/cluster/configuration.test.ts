@@ -1,4 +1,4 @@
-// Nodes that were not started alike refuse each other and say what differs.
+// Tests that nodes with conflicting options reject each other and report the difference.
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
 import { connect, startNode } from '../../src/index.ts';
@@ -29,7 +29,7 @@ function hosts(port: number, ...numbers: number[]): string[] {
   return numbers.map((number) => `127.0.0.${number}:${port}`);
 }
 
-test('different --peers: the difference is named', async (t) => {
+test('nodes with different --peers reject each other and name the differing addresses', async (t) => {
   const reason = await reasonOf(
     { peers: hosts(PORT, 1, 2, 3), listen: `127.0.0.1:${PORT}` },
     { peers: hosts(PORT, 1, 2, 4), listen: `127.0.0.2:${PORT}` },
@@ -39,7 +39,7 @@ test('different --peers: the difference is named', async (t) => {
   t.regex(reason, /127\.0\.0\.4/);
 });
 
-test('different --partitions and --replicas', async (t) => {
+test('nodes with different --partitions and --replicas reject each other and name both values', async (t) => {
   const port = PORT + 1;
   const reason = await reasonOf(
     { peers: hosts(port, 1, 2), listen: `127.0.0.1:${port}`, partitions: 64, replicas: 2 },
@@ -49,7 +49,7 @@ test('different --partitions and --replicas', async (t) => {
   t.regex(reason, /--replicas is 2 on 127\.0\.0\.1:\d+ and 1 on 127\.0\.0\.2:/);
 });
 
-test('who asks for a number of partitions and who takes the usual one wait for each other, and say which', async (t) => {
+test('a node with explicit --partitions rejects a peer that uses the default, and names both values', async (t) => {
   const port = PORT + 5;
   const reason = await reasonOf(
     { peers: hosts(port, 1, 2), listen: `127.0.0.1:${port}`, partitions: 256 },
@@ -58,7 +58,7 @@ test('who asks for a number of partitions and who takes the usual one wait for e
   t.regex(reason, /--partitions is 256 on 127\.0\.0\.1:\d+ and 32 on 127\.0\.0\.2:/);
 });
 
-test('another cluster at the address of a peer', async (t) => {
+test('a peer with a different cluster name is rejected with KV_WRONG_CLUSTER', async (t) => {
   const port = PORT + 2;
   const reason = await reasonOf(
     { peers: hosts(port, 1, 2), listen: `127.0.0.1:${port}`, cluster: 'blue' },
@@ -68,7 +68,7 @@ test('another cluster at the address of a peer', async (t) => {
   t.regex(reason, /'green'/);
 });
 
-test('a peer with another secret', async (t) => {
+test('a peer with a different secret is rejected with KV_UNAUTHORIZED', async (t) => {
   const port = PORT + 3;
   const one = await startNode({
     peers: hosts(port, 1, 2),
@@ -88,7 +88,7 @@ test('a peer with another secret', async (t) => {
   t.regex(reason(), /KV_UNAUTHORIZED/);
 });
 
-test('a node waits for peers that start later', async (t) => {
+test('a put that is sent before all peers have started completes once they have', async (t) => {
   const port = PORT + 4;
   const peers = hosts(port, 1, 2);
   const one = await startNode({ peers, listen: peers[0] as string, ...fleeting });

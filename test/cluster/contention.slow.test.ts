@@ -1,4 +1,4 @@
-// What one client does must not hurt the node or the others.
+// Tests that the load of one client does not harm the node or other clients.
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
 import { KeyvalError } from '../../src/errors.ts';
@@ -6,7 +6,7 @@ import { connect, startNode } from '../../src/index.ts';
 
 const PORT = 26_600;
 
-test('20,000 keys of one partition that expire at once', async (t) => {
+test('a node removes 20,000 keys of one partition that expire at the same time', async (t) => {
   const node = await startNode({ port: 0, partitions: 1, logLevel: 'silent' });
   t.teardown(() => node.close());
   await node.ready();
@@ -17,7 +17,7 @@ test('20,000 keys of one partition that expire at once', async (t) => {
   t.is((node.status() as { keys: number }).keys, 0);
 });
 
-test('links between nodes go on when both have more to send than they would keep for a client', async (t) => {
+test('replication continues when the data queued between nodes exceeds the limit for client connections', async (t) => {
   const peers = [`127.0.0.1:${PORT}`, `127.0.0.2:${PORT}`];
   const nodes = await Promise.all(
     peers.map((listen) => startNode({ peers, listen, data: 'none', new: true, logLevel: 'silent' })),
@@ -31,7 +31,7 @@ test('links between nodes go on when both have more to send than they would keep
   t.is(await kv.get('key:599'), value);
 });
 
-test('large puts that were given up leave nothing behind', async (t) => {
+test('a large put succeeds after several large puts of the same key were aborted', async (t) => {
   const node = await startNode({ port: 0, logLevel: 'silent' });
   t.teardown(() => node.close());
   await node.ready();
@@ -49,7 +49,7 @@ test('large puts that were given up leave nothing behind', async (t) => {
   t.is((await kv.get('key', { timeoutMs: 20_000 }))?.length, value.length);
 });
 
-test('an embedded client that never pauses leaves the loop to others', async (t) => {
+test('an embedded client in a tight get loop does not starve the event loop', async (t) => {
   const node = await startNode({ port: 0, logLevel: 'silent' });
   t.teardown(() => node.close());
   await node.ready();
@@ -63,7 +63,7 @@ test('an embedded client that never pauses leaves the loop to others', async (t)
   t.true(fired);
 });
 
-test('a full node takes deletes, also of clients that are new', async (t) => {
+test('a node that is out of memory still serves reads and deletes, even for a new client', async (t) => {
   const node = await startNode({ port: 0, maxMemoryBytes: 16 * 1024 * 1024, logLevel: 'silent' });
   t.teardown(() => node.close());
   await node.ready();

@@ -20,22 +20,26 @@ const CALLS: Readonly<Record<string, (client: Client) => Promise<unknown>>> = {
 };
 
 for (const role of ['the primary', 'a backup']) {
-  scenario(`each call fails with KV_VERSION until ${role} is upgraded`, { isUpgraded: true }, async (t, c) => {
-    const { client } = c.sim.addClient();
-    const [old] = c.backups;
-    const others = c.seats.filter((seat) => seat !== old);
-    await c.roll(null, others);
-    await handOver(c, role === 'the primary' ? old : (others[0] as typeof old));
-    await c.sleep(1000);
-    for (const [name, call] of Object.entries(CALLS)) await t.throwsAsync(call(client), { code: 'KV_VERSION' }, name);
-    t.is(c.primary === old, role === 'the primary');
-    t.deepEqual(await c.content(), {});
-    await c.roll(null, [old]);
-    await c.until(() => c.map.settings.clusterVersion >= VERSION_5);
-    await c.sleep(1000);
-    for (const call of Object.values(CALLS)) await call(client);
-    t.deepEqual(await c.content(), { atomic: '1', transaction: '1', register: '1' });
-  });
+  scenario(
+    `transactions, watches and pub/sub fail with KV_VERSION until ${role} is upgraded`,
+    { isUpgraded: true },
+    async (t, c) => {
+      const { client } = c.sim.addClient();
+      const [old] = c.backups;
+      const others = c.seats.filter((seat) => seat !== old);
+      await c.roll(null, others);
+      await handOver(c, role === 'the primary' ? old : (others[0] as typeof old));
+      await c.sleep(1000);
+      for (const [name, call] of Object.entries(CALLS)) await t.throwsAsync(call(client), { code: 'KV_VERSION' }, name);
+      t.is(c.primary === old, role === 'the primary');
+      t.deepEqual(await c.content(), {});
+      await c.roll(null, [old]);
+      await c.until(() => c.map.settings.clusterVersion >= VERSION_5);
+      await c.sleep(1000);
+      for (const call of Object.values(CALLS)) await call(client);
+      t.deepEqual(await c.content(), { atomic: '1', transaction: '1', register: '1' });
+    },
+  );
 }
 
 const WITH_SECRET = { secret: Buffer.from('secret') };
@@ -81,29 +85,37 @@ scenario('C6: every operation of a transaction needs its own permission', WITH_S
   t.deepEqual(await c.content(), { 'write/a': '1', 'own/a': '1', 'own/service': 'up' });
 });
 
-scenario('C13: a watch needs read on its whole prefix, for as long as it runs', WITH_SECRET, async (t, c) => {
-  const anna = logIn(c);
-  for (const range of [{ prefix: '' }, { prefix: 'own' }, { prefix: 'write/' }, { key: 'write/a' }])
-    t.deepEqual(await new Recorder(c, anna, range).through('synced'), ['error KV_FORBIDDEN']);
-  const [own, revoked] = [await synced(c, { prefix: 'own/' }, anna), await synced(c, { prefix: 'read/' }, anna)];
-  grant(c, ['own/']);
-  await c.client.atomic(['own/a', 'read/a'].map((put) => ({ put, value: '1' })));
-  t.deepEqual(await revoked.through('error KV_FORBIDDEN'), ['error KV_FORBIDDEN']);
-  t.deepEqual(await own.through('write own/a=1'), ['write own/a=1']);
-});
+scenario(
+  'C13: a watch needs read permission on its entire prefix, and fails when that is revoked',
+  WITH_SECRET,
+  async (t, c) => {
+    const anna = logIn(c);
+    for (const range of [{ prefix: '' }, { prefix: 'own' }, { prefix: 'write/' }, { key: 'write/a' }])
+      t.deepEqual(await new Recorder(c, anna, range).through('synced'), ['error KV_FORBIDDEN']);
+    const [own, revoked] = [await synced(c, { prefix: 'own/' }, anna), await synced(c, { prefix: 'read/' }, anna)];
+    grant(c, ['own/']);
+    await c.client.atomic(['own/a', 'read/a'].map((put) => ({ put, value: '1' })));
+    t.deepEqual(await revoked.through('error KV_FORBIDDEN'), ['error KV_FORBIDDEN']);
+    t.deepEqual(await own.through('write own/a=1'), ['write own/a=1']);
+  },
+);
 
-scenario('C31: publishing needs write, and subscribing needs read while it lasts', WITH_SECRET, async (t, c) => {
-  const anna = logIn(c);
-  for (const range of [{ prefix: '' }, { prefix: 'own' }, { channel: 'write/a' }])
-    await t.throwsAsync(anna.subscribe(range), FORBIDDEN);
-  await t.throwsAsync(anna.publish('read/a', '1'), FORBIDDEN);
-  await anna.publish('write/a', '1');
-  const updates = (await anna.subscribe({ prefix: 'read/' }))[Symbol.asyncIterator]();
-  await c.client.publish('read/a', 'allowed');
-  t.like((await updates.next()).value, { value: 'allowed' });
-  const revoked = t.throwsAsync(updates.next(), FORBIDDEN);
-  await c.sleep(100);
-  grant(c, ['own/']);
-  await c.client.publish('read/a', 'secret');
-  await revoked;
-});
+scenario(
+  'C31: publishing needs write permission, and a subscription fails without read permission',
+  WITH_SECRET,
+  async (t, c) => {
+    const anna = logIn(c);
+    for (const range of [{ prefix: '' }, { prefix: 'own' }, { channel: 'write/a' }])
+      await t.throwsAsync(anna.subscribe(range), FORBIDDEN);
+    await t.throwsAsync(anna.publish('read/a', '1'), FORBIDDEN);
+    await anna.publish('write/a', '1');
+    const updates = (await anna.subscribe({ prefix: 'read/' }))[Symbol.asyncIterator]();
+    await c.client.publish('read/a', 'allowed');
+    t.like((await updates.next()).value, { value: 'allowed' });
+    const revoked = t.throwsAsync(updates.next(), FORBIDDEN);
+    await c.sleep(100);
+    grant(c, ['own/']);
+    await c.client.publish('read/a', 'secret');
+    await revoked;
+  },
+);

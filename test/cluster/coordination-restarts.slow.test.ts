@@ -7,7 +7,7 @@ const LEASE_MS = 30_000;
 const LONG_LEASES = { clusterMap: { ...defaultSettings, maxLeaseMs: LEASE_MS } };
 
 scenario(
-  'a restart keeps transactions whole, drops ephemeral keys and resets watches',
+  'a full cluster restart keeps transactions atomic, drops ephemeral keys and resets watches',
   { stores: EVERY_STORE },
   async (t, c) => {
     const { client, process } = c.sim.addClient();
@@ -58,33 +58,37 @@ for (const [index, [name, happen]] of Object.entries(EVENTS).entries()) {
     clusterMap: { ...LONG_LEASES.clusterMap, onLoss: 'empty', own: { ...defaultSettings.own, onLoss: 'empty' } },
   } as const;
   for (const setup of [withStores, empty]) {
-    scenario(`C22: only registrations skip the grace period when ${name}`, setup, async (t, c) => {
-      const { world } = c.sim;
-      const { client } = c.sim.addClient({ leaseMs: LEASE_MS });
-      const registration = await client.register('svc/a', '1');
-      let restorations = 0;
-      registration.on('restored', () => {
-        restorations += 1;
-      });
-      await client.lock('ordinary');
-      await c.sleep(1000);
-      const killedAtMs = world.nowMs;
-      await c.killAndStart();
-      const granted = c.sim
-        .addClient({ timeoutMs: 100_000 })
-        .client.lock('ordinary')
-        .then(() => world.nowMs);
-      await c.until(() => restorations === 1);
-      t.is(await c.client.get('svc/a'), '1');
-      t.true(world.nowMs - killedAtMs < LEASE_MS / 3);
-      const { epoch } = c.map.partitions[0] ?? {};
-      await happen(c);
-      t.is(c.map.partitions[0]?.epoch === epoch, index === 0);
-      await c.sim.addClient().client.register('svc/b', '2');
-      t.true(stateOf(c.primary).lockEntries.hasOnlyEarlyLocks);
-      t.true(world.nowMs - killedAtMs < LEASE_MS * 0.75);
-      t.true((await granted) - killedAtMs >= LEASE_MS);
-      t.deepEqual(await c.content(), { 'svc/a': '1', 'svc/b': '2' });
-    });
+    scenario(
+      `C22: after a restart, registrations skip the grace period and locks do not when ${name}`,
+      setup,
+      async (t, c) => {
+        const { world } = c.sim;
+        const { client } = c.sim.addClient({ leaseMs: LEASE_MS });
+        const registration = await client.register('svc/a', '1');
+        let restorations = 0;
+        registration.on('restored', () => {
+          restorations += 1;
+        });
+        await client.lock('ordinary');
+        await c.sleep(1000);
+        const killedAtMs = world.nowMs;
+        await c.killAndStart();
+        const granted = c.sim
+          .addClient({ timeoutMs: 100_000 })
+          .client.lock('ordinary')
+          .then(() => world.nowMs);
+        await c.until(() => restorations === 1);
+        t.is(await c.client.get('svc/a'), '1');
+        t.true(world.nowMs - killedAtMs < LEASE_MS / 3);
+        const { epoch } = c.map.partitions[0] ?? {};
+        await happen(c);
+        t.is(c.map.partitions[0]?.epoch === epoch, index === 0);
+        await c.sim.addClient().client.register('svc/b', '2');
+        t.true(stateOf(c.primary).lockEntries.hasOnlyEarlyLocks);
+        t.true(world.nowMs - killedAtMs < LEASE_MS * 0.75);
+        t.true((await granted) - killedAtMs >= LEASE_MS);
+        t.deepEqual(await c.content(), { 'svc/a': '1', 'svc/b': '2' });
+      },
+    );
   }
 }

@@ -1,4 +1,4 @@
-// L10: flows that wait for each other in a circle, with real nodes.
+// L10: tests deadlock detection with real nodes.
 import { setTimeout as sleep } from 'node:timers/promises';
 import test, { type ExecutionContext } from 'ava';
 import {
@@ -28,12 +28,12 @@ async function client(
   return kv;
 }
 
-/** What a flow does after it has the first lock; each begins when all have theirs. */
+/** What a flow does after it has acquired its first lock. */
 type Second = (kv: Client, first: Lock) => Promise<unknown>;
 
 /**
- * Each takes its first lock; when all have theirs, each goes on, when as many wait at `nodes` as come before it: the last one
- * is the youngest. Gives how each ended, in order.
+ * Runs the flows and returns the result or error of each. Every flow first acquires its first lock. The flows then
+ * continue in order: each waits until its predecessors are queued at `nodes`, so the last one has the youngest wait.
  */
 async function meet(
   flows: readonly (readonly [kv: Client, first: Key, second: Second])[],
@@ -56,11 +56,11 @@ async function meet(
   return Promise.all(ends.map((end) => end.catch((error: unknown) => error)));
 }
 
-/** Resolves when at least so many waits stand at `nodes`. */
+/** Resolves when at least `count` lock requests are waiting at `nodes`. */
 async function waiting(nodes: readonly RunningNode[], count: number): Promise<void> {
   const waiters = (): number => nodes.reduce((sum, node) => sum + (node.status() as { waiters: number }).waiters, 0);
   while (waiters() < count) await sleep(5);
-  await sleep(20); // none of the same age
+  await sleep(20); // Gives each wait a distinct age.
 }
 
 const takes =
@@ -74,7 +74,7 @@ function deadlockIn(t: ExecutionContext, error: unknown): KeyvalError {
   throw t.fail('no KV_DEADLOCK') as never;
 }
 
-test('two clients, two keys in opposite order: the one that came last gets the circle, the other its lock', async (t) => {
+test('when two clients lock two keys in opposite order, the later one fails with KV_DEADLOCK', async (t) => {
   const node = await readyNode(t, FAST);
   const [one, two] = [await client(t, node.address, { name: 'one' }), await client(t, node.address, { name: 'two' })];
   const [first, second] = await meet(
@@ -97,10 +97,10 @@ test('two clients, two keys in opposite order: the one that came last gets the c
   );
   t.deepEqual([retryable, outcome], [false, 'not-done']);
   t.is((node.status() as { deadlocks: number }).deadlocks, 1);
-  t.true((await two.lock('a', { waitMs: 10_000 })).held, 'nothing is left of it');
+  t.true((await two.lock('a', { waitMs: 10_000 })).held, 'the deadlock leaves no lock behind');
 });
 
-test('two flows of one client', async (t) => {
+test('a deadlock between two async flows of one client is detected', async (t) => {
   const node = await readyNode(t, FAST);
   const kv = await client(t, node.address);
   const [first, second] = await meet(
@@ -114,7 +114,7 @@ test('two flows of one client', async (t) => {
   t.not(deadlockIn(t, second).cycle?.[0]?.flow, deadlockIn(t, second).cycle?.[1]?.flow);
 });
 
-test('one flow with locks under two leases is one owner', async (t) => {
+test('a deadlock is detected when a flow holds and requests locks under different leases', async (t) => {
   const node = await readyNode(t, FAST);
   const [one, two] = [await client(t, node.address), await client(t, node.address)];
   const [first, second] = await meet(
@@ -128,7 +128,7 @@ test('one flow with locks under two leases is one owner', async (t) => {
   deadlockIn(t, second);
 });
 
-test('a conversion waits for a reader who waits for a third key', async (t) => {
+test('a deadlock through a lock upgrade that waits for another reader is detected', async (t) => {
   const node = await readyNode(t, FAST);
   const [one, two] = [await client(t, node.address, { name: 'one' }), await client(t, node.address, { name: 'two' })];
   const secondReader = Promise.withResolvers<void>();
@@ -162,7 +162,7 @@ test('a conversion waits for a reader who waits for a third key', async (t) => {
   ]);
 });
 
-test('whoever waits in line waits for those ahead: a circle through somebody who holds nothing of it', async (t) => {
+test('a deadlock through the order of a lock queue is detected if all its locks belong to flows', async (t) => {
   const node = await readyNode(t, FAST);
   const names = ['one', 'two', 'three'] as const;
   const [one, two, three] = (await Promise.all(names.map((name) => client(t, node.address, { name })))) as [
@@ -170,7 +170,7 @@ test('whoever waits in line waits for those ahead: a circle through somebody who
     Client,
     Client,
   ];
-  // one reads k; two is in line to write it; three, which holds x, stands behind two; one wants x.
+  // Client one reads k and wants x. Client two is queued to write k. Client three holds x and is queued behind two.
   const reader = await one.lock('k', { mode: 'read' });
   const [first, second, third] = await meet(
     [
@@ -180,7 +180,7 @@ test('whoever waits in line waits for those ahead: a circle through somebody who
     ],
     [node],
   );
-  // The reader's lock was taken outside of any flow: it is nobody's, and nothing is found.
+  // The read lock was acquired outside any flow, so it has no owner and no deadlock is detected.
   t.deepEqual(
     [first, second, third].map((end) => (end instanceof KeyvalError ? end.code : end)),
     ['KV_LOCK_BUSY', 'KV_LOCK_BUSY', 'reads k'],
@@ -211,7 +211,7 @@ test('whoever waits in line waits for those ahead: a circle through somebody who
   t.true(victims[0]?.cycle?.some(({ isBehind }) => isBehind));
 });
 
-test('three flows over three nodes', async (t) => {
+test('a deadlock of three clients over keys on three different nodes is detected', async (t) => {
   const cluster = await LocalCluster.on(await reservePort(), { ...FAST, partitions: 8 });
   t.teardown(() => cluster.close());
   const admin = await client(t, cluster.addresses);
@@ -248,7 +248,7 @@ test('three flows over three nodes', async (t) => {
   t.true((await admin.lock(a, { waitMs: 10_000 })).held);
 });
 
-test('switched off both wait as long as they said', async (t) => {
+test('with deadlock detection disabled, a deadlock lasts until one wait times out', async (t) => {
   const node = await readyNode(t, { deadlockPeriodMs: 0 });
   const [one, two] = [await client(t, node.address), await client(t, node.address)];
   const ends = await meet(
@@ -262,7 +262,7 @@ test('switched off both wait as long as they said', async (t) => {
   t.is(ends[1], 'has a');
 });
 
-test('a key that is no text does not break it', async (t) => {
+test('a deadlock on a binary key and a very long key is reported with printable, truncated keys', async (t) => {
   const node = await readyNode(t, FAST);
   const [one, two] = [await client(t, node.address), await client(t, node.address)];
   const key = new Uint8Array([0xff, 0x00, 0x0a, 0xc3]);

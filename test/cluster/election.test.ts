@@ -7,29 +7,29 @@ import { FOUNDED_AT_SECONDS, mapWith, NOW_MS, partitionOf, withHealth } from './
 const MINUTE_MS = 60_000;
 const flapping = [NOW_MS - 2 * MINUTE_MS, NOW_MS - MINUTE_MS, NOW_MS - 1];
 
-test('R14: placement has the choice among those in sync', (t) => {
+test('R14: the in-sync replica that comes first in the placement order is elected primary', (t) => {
   const clusterMap = mapWith(3, { isr: [0, 1, 2], target: [2, 1, 0] });
   t.is(choosePrimary(partitionOf(clusterMap), clusterMap, NOW_MS), 2);
 });
 
-test('R14: in-sync before eligible', (t) => {
+test('R14: an in-sync replica is elected primary in preference to one that is only eligible', (t) => {
   const clusterMap = mapWith(3, { isr: [2], eligible: [0], target: [0, 1, 2] });
   t.is(choosePrimary(partitionOf(clusterMap), clusterMap, NOW_MS), 2);
   const silent = withHealth(clusterMap, 2, { health: 'down' });
   t.is(choosePrimary(partitionOf(silent), silent, NOW_MS), 0);
 });
 
-test('R14: among those whom placement does not want the longest-lived', (t) => {
+test('R14: among in-sync replicas that placement does not assign, the oldest member is elected', (t) => {
   const clusterMap = withHealth(mapWith(4, { isr: [2, 3], target: [0, 1] }), 2, { joinedAt: 7 });
   t.is(choosePrimary(partitionOf(clusterMap), clusterMap, NOW_MS), 3);
 });
 
-test('R14: nobody outside of the electorate, however good', (t) => {
+test('R14: a member that is neither in sync nor eligible is never elected primary', (t) => {
   const clusterMap = withHealth(mapWith(3, { isr: [2], target: [0, 1, 2] }), 2, { health: 'down' });
   t.is(choosePrimary(partitionOf(clusterMap), clusterMap, NOW_MS), NO_MEMBER);
 });
 
-test('three failures within five minutes: primary only if nobody else can', (t) => {
+test('a member with three failures in five minutes is elected primary only as a last resort', (t) => {
   const clusterMap = withHealth(mapWith(3, {}), 0, { failuresMs: flapping });
   t.is(choosePrimary(partitionOf(clusterMap), clusterMap, NOW_MS), 1);
   t.is(choosePrimary(partitionOf(clusterMap), clusterMap, NOW_MS + 5 * MINUTE_MS), 0);
@@ -39,25 +39,25 @@ test('three failures within five minutes: primary only if nobody else can', (t) 
   t.is(choosePrimary(alone, clusterMap, NOW_MS), 0);
 });
 
-test('one that leaves is primary only if nobody else can, even one that is flapping', (t) => {
+test('a leaving member is elected primary only as a last resort, even after a flapping one', (t) => {
   const leaving = withHealth(mapWith(2, {}), 0, { health: 'leaving' });
   const clusterMap = withHealth(leaving, 1, { failuresMs: flapping });
   t.is(choosePrimary(partitionOf(clusterMap), clusterMap, NOW_MS), 1);
   t.is(choosePrimary({ ...partitionOf(clusterMap), isr: [0] }, clusterMap, NOW_MS), 0);
 });
 
-test('witnesses are never primary', (t) => {
+test('a witness is never elected primary', (t) => {
   const clusterMap = withHealth(mapWith(2, {}), 0, { role: 'witness' });
   t.is(choosePrimary(partitionOf(clusterMap), clusterMap, NOW_MS), 1);
 });
 
-test('R14: an eligible primary is in sync; the silent stay eligible below min', (t) => {
+test('R14: an elected eligible replica becomes in sync, and the others stay eligible below min', (t) => {
   const clusterMap = withHealth(mapWith(3, { isr: [0], eligible: [1, 2] }), 0, { health: 'down' });
   const entry = settle(elect(partitionOf(clusterMap), clusterMap, NOW_MS), clusterMap);
   t.like(entry, { primary: 1, isr: [1], eligible: [0, 2], epoch: FOUNDED_AT_SECONDS + 1 });
 });
 
-test('R14: the same entry takes out who is down', (t) => {
+test('R14: electing a primary also removes the members that are down from the in-sync set', (t) => {
   const clusterMap = withHealth(mapWith(3, {}), 2, { health: 'down' });
   t.like(settle(primaryEpoch(partitionOf(clusterMap), clusterMap, 1), clusterMap), {
     primary: 1,
@@ -66,7 +66,7 @@ test('R14: the same entry takes out who is down', (t) => {
   });
 });
 
-test('R14: nobody there: no primary, the same epoch, the same sets', (t) => {
+test('R14: with no live candidate, a partition loses its primary but keeps its epoch and replica sets', (t) => {
   const clusterMap = withHealth(mapWith(3, { isr: [0] }), 0, { health: 'down' });
   t.deepEqual(elect(partitionOf(clusterMap), clusterMap, NOW_MS), { ...partitionOf(clusterMap), primary: NO_MEMBER });
 });

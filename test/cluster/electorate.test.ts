@@ -24,7 +24,7 @@ import {
   remove,
 } from './support/cluster-maps.ts';
 
-test('members are found by id and by address', (t) => {
+test('memberOf and memberAt find a member by ID and by address', (t) => {
   const clusterMap = mapOf(3);
   t.is(memberOf(clusterMap, 2)?.slot, 1);
   t.is(memberAt(clusterMap, addressOf(3))?.slot, 2);
@@ -32,20 +32,20 @@ test('members are found by id and by address', (t) => {
   t.is(memberAt(clusterMap, 'nowhere:1'), null);
 });
 
-test('R8: min is capped by replicas and by the members that keep keys, and is one at least', (t) => {
+test('R8: the in-sync minimum is at least 1 and at most the number of replicas and of data members', (t) => {
   t.is(wantedMin(mapOf(3)), 2);
   t.is(wantedMin(mapOf(1)), 1);
   t.is(wantedMin(mapOf(5, { min: 4, replicas: 3 })), 3);
   t.is(wantedMin(mapOf(3, { members: [founderOf(1), founderOf(2, 'witness'), founderOf(3, 'witness')] })), 1);
-  t.is(wantedMin(after(mapOf(3), down(0), down(1))), 2, 'who is down counts');
+  t.is(wantedMin(after(mapOf(3), down(0), down(1))), 2, 'members that are down still count');
   t.is(wantedMin(after(mapOf(1), down(0), remove(0))), 1);
 });
 
-test('R14: the electorate is all in sync and all eligible', (t) => {
+test('R14: the candidates for primary are the in-sync replicas followed by the eligible ones', (t) => {
   t.deepEqual(electorateOf(partitionOf(mapWith(3, { isr: [2], eligible: [0, 1] }))), [2, 0, 1]);
 });
 
-test('learners are wanted or eligible, up, and not in sync', (t) => {
+test('learnersOf returns the assigned or eligible members that are up but not in sync', (t) => {
   const learners = (clusterMap: ReturnType<typeof mapOf>): number[] => learnersOf(clusterMap, partitionOf(clusterMap));
   t.deepEqual(learners(mapWith(4, {})), []);
   t.deepEqual(learners(mapWith(4, { isr: [0] })), [1, 2]);
@@ -53,7 +53,7 @@ test('learners are wanted or eligible, up, and not in sync', (t) => {
   t.deepEqual(learners(after(mapWith(4, { isr: [0] }), down(1), leaving(2))), []);
 });
 
-test('a node can be lost as long as another holds everything', (t) => {
+test('canLose is the number of nodes that can fail while one with all committed data remains', (t) => {
   t.is(canLose(mapOf(1)), 0);
   t.is(canLose(mapOf(3)), 2);
   t.is(canLose(after(mapOf(3), down(0))), 1);
@@ -63,14 +63,14 @@ test('a node can be lost as long as another holds everything', (t) => {
   t.is(canLose(after(mapOf(3), leaving(0))), 1);
 });
 
-test('what can be lost is that of the worst partition', (t) => {
+test('canLose reports the fault tolerance of the least replicated partition', (t) => {
   const clusterMap = mapOf(3, { partitions: 4 });
   const [first, second, ...rest] = clusterMap.partitions;
   if (first === undefined || second === undefined) return t.fail();
   t.is(canLose({ ...clusterMap, partitions: [first, { ...second, isr: second.isr.slice(0, 2) }, ...rest] }), 1);
 });
 
-test('routing names an address for each slot, and the primaries', (t) => {
+test('the routing table has the address of each member slot and the primary of each partition', (t) => {
   const clusterMap = after(mapWith(3, { isr: [0] }), down(2), remove(2), down(0));
   t.deepEqual(routingOf(clusterMap), {
     version: clusterMap.version,
@@ -80,7 +80,7 @@ test('routing names an address for each slot, and the primaries', (t) => {
   t.is(routingOf(mapWith(3, {})).primaries[0], 0);
 });
 
-test('flapping: three failures within five minutes, for five minutes', (t) => {
+test('a member counts as flapping for five minutes after three failures within five minutes', (t) => {
   const minutesAgo = (...minutes: number[]): boolean => {
     const failuresMs = minutes.map((minute) => NOW_MS - minute * 60_000);
     return isFlapping({ ...memberOfSlot(mapOf(1), 0), failuresMs }, NOW_MS);
@@ -91,5 +91,5 @@ test('flapping: three failures within five minutes, for five minutes', (t) => {
   t.true(minutesAgo(8, 6, 4));
   t.false(minutesAgo(9, 7, 5));
   t.true(minutesAgo(8, 3, 2, 1));
-  t.false(minutesAgo(-60, -61, -62), 'the clock was set back an hour since');
+  t.false(minutesAgo(-60, -61, -62), 'the clock was set back by an hour after the failures');
 });

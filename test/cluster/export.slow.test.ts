@@ -1,4 +1,4 @@
-/** Export, digests and the check of replicas over three nodes. */
+/** Tests export, value digests and the replica check on a three-node cluster. */
 import test from 'ava';
 import { type Client, type ExportedPage, KeyvalError, type RunningNode } from '../../src/index.ts';
 import { LocalCluster } from '../helpers/local-cluster.ts';
@@ -38,7 +38,7 @@ async function collect(pages: AsyncIterable<ExportedPage>): Promise<ExportedPage
   return all;
 }
 
-test.serial('what was put is exported: text, bytes, times to live, large values', async (t) => {
+test.serial('export returns all live keys, including binary data, TTLs and large values', async (t) => {
   const large = Buffer.alloc(5_000_000, 0xfe);
   await client.put('plain', Buffer.from('grüße\n'));
   await client.put(new Uint8Array([0xff, 0]), Buffer.from([0x80]));
@@ -64,8 +64,9 @@ test.serial('what was put is exported: text, bytes, times to live, large values'
   await client.delete('large');
 });
 
-test.serial('an export under writes is one committed state', async (t) => {
-  // A writer sets step-0 = 1, step-1 = 1, …, then all to 2, and so on: whatever the moment, a later key is never ahead.
+test.serial('the export of a partition is a consistent snapshot despite concurrent writes', async (t) => {
+  // The writer sets all keys to 1 in order, then to 2, and so on. In any snapshot, a later key is never ahead of an
+  // earlier one.
   const keys = Array.from({ length: 2000 }, (_, index) => `{ordered}step-${index}`);
   await Promise.all(keys.map((key) => client.put(key, Buffer.from('0'))));
   const stop = new AbortController();
@@ -97,7 +98,7 @@ test.serial('an export under writes is one committed state', async (t) => {
   await writing;
 });
 
-test.serial('replicas are compared at one operation, at rest and under writes', async (t) => {
+test.serial('check reports identical replicas, both when idle and during writes', async (t) => {
   const compared = async (): Promise<string[]> => {
     const verdicts: string[] = [];
     for await (const { verdict, replicas, reason } of client.check()) {
@@ -118,7 +119,7 @@ test.serial('replicas are compared at one operation, at rest and under writes', 
   await Promise.all(writers);
 });
 
-test.serial('the digest of a value', async (t) => {
+test.serial('digest returns the SHA-256, length and revision of a value, or null for a missing key', async (t) => {
   await client.put('small', Buffer.from('hello'));
   const digest = await client.digest('small');
   t.is(digest?.sha256, '2cf24dba5fb0a30e26e83b2ac5b9e29e1b161e5c1fa7425e73043362938b9824');
@@ -128,14 +129,14 @@ test.serial('the digest of a value', async (t) => {
   await t.throwsAsync(client.digest(''), { code: 'KV_BAD_KEY' });
 });
 
-test.serial('exports are few at a time, and those given up make room', async (t) => {
+test.serial('a ninth concurrent export fails with KV_OVERLOADED until the open ones are closed', async (t) => {
   const opened = Array.from({ length: 8 }, () => client.exportPartition(0, { pageRows: 1 })[Symbol.asyncIterator]());
   for (let index = 0; index < 20; index += 1) await client.put(`more-${index}`, Buffer.from('x'));
   for (const one of opened) t.false((await one.next()).value.last);
   const error = await t.throwsAsync(collect(client.exportPartition(0, { timeoutMs: 1000 })), {
     instanceOf: KeyvalError,
   });
-  // It is asked for again and again, and the last time may go unanswered.
+  // The client retries until its deadline, which can pass while the last attempt is in flight.
   const told = error.code === 'KV_DEADLINE' ? (error.cause as KeyvalError) : error;
   t.is(told.code, 'KV_OVERLOADED');
   for (const one of opened) await one.return?.();

@@ -1,11 +1,11 @@
-// `keyval cluster recover` from end to end, in a simulated cluster: two of three are lost with their directories.
+// Tests `keyval cluster recover` end to end in a simulated cluster, after two of three nodes are lost with their disks.
 import test from 'ava';
 import type { Node } from '../../src/node/node.ts';
 import { type Seat, SimCluster } from '../../src/testing/cluster/sim-cluster.ts';
 import { clusterSettings } from '../../src/testing/cluster/swarm.ts';
 import { World } from '../../src/testing/world/world.ts';
 
-/** Longer than a former member may believe that it has a commander (R9). */
+/** Longer than a previous member can believe that it still has a commander (R9). */
 const ALL_STOPPED_MS = 40_000;
 const MAX_LEASE_MS = 10_000;
 const KEYS = Array.from({ length: 24 }, (_, index) => `key:${index}`);
@@ -45,7 +45,7 @@ async function until(world: World, what: string, isDone: () => boolean, forMs = 
     throw new Error(`not within ${forMs} ms: ${what}\n${world.trace.lines.join('\n')}`);
 }
 
-/** What the promise brings, while the world goes on. */
+/** Runs the simulation until the promise settles, and returns its result. */
 async function awaited<T>(world: World, what: string, promise: Promise<T>): Promise<T> {
   let outcome: { value: T } | { error: unknown } | null = null;
   promise.then(
@@ -58,7 +58,7 @@ async function awaited<T>(world: World, what: string, promise: Promise<T>): Prom
   return settled.value;
 }
 
-/** Asks a node, as something that happens in its process. */
+/** Calls `ask` as an event of the node's simulated process. */
 async function asked<T>(world: World, { incarnation }: Seat, ask: (node: Node) => T): Promise<T> {
   const answers: T[] = [];
   if (incarnation === null) throw new Error('it is down');
@@ -68,7 +68,7 @@ async function asked<T>(world: World, { incarnation }: Seat, ask: (node: Node) =
 }
 
 for (const seed of [1, 2]) {
-  test(`R9, seed ${seed}: the survivor goes on alone, empty nodes join it, and everything it kept is there`, async (t) => {
+  test(`R9, seed ${seed}: forced recovery from one survivor keeps its data and lets empty nodes join`, async (t) => {
     const { world, cluster } = await servingCluster(seed);
     const { client } = cluster.addClient({ timeoutMs: 50_000, leaseMs: 2000 });
     for (const key of KEYS) await awaited(world, `put ${key}`, client.put(key, `value of ${key}`));
@@ -94,7 +94,7 @@ for (const seed of [1, 2]) {
     for (const seat of lost) cluster.startNode(seat);
     await until(world, 'all three serve', () => cluster.serving);
     for (const seat of cluster.seats) t.is(seat.node?.controlStatus().clusterId, clusterId);
-    // The client that was there all the time, and one that comes now.
+    // Both the original client and a new one can read the keys.
     const later = cluster.addClient({ timeoutMs: 50_000 }).client;
     for (const key of KEYS) {
       t.is(await awaited(world, `get ${key}`, client.get(key)), `value of ${key}`);
@@ -103,7 +103,7 @@ for (const seed of [1, 2]) {
     await awaited(world, 'a put', client.put(KEYS[0] as string, 'new'));
     t.is(await awaited(world, 'a get', later.get(KEYS[0] as string, { reads: 'strict' })), 'new');
     const after = await awaited(world, 'a lock', later.lock('resource'));
-    t.true(after.token > before.token, 'tokens grow over the forced recovery');
+    t.true(after.token > before.token, 'fencing tokens increase across the forced recovery');
     t.is(world.breach, null);
   });
 }

@@ -6,7 +6,7 @@ import { defaultPartitionCount } from '../../src/node/settings.ts';
 import fc from '../helpers/fast-check.ts';
 import { after, down, founderOf, join, mapOf, placed, remove, restart, retarget, up } from './support/cluster-maps.ts';
 
-/** Members 1 to `count`, placed as nobody has asked otherwise. */
+/** Returns a newly bootstrapped map with members 1 to `count` and the default placement. */
 function founded(count: number, options: Parameters<typeof mapOf>[1] = {}): ClusterMap {
   return mapOf(count, { partitions: defaultPartitionCount(count), ...options });
 }
@@ -25,7 +25,7 @@ function countsOf(slots: readonly number[], clusterMap: ClusterMap): number[] {
   return counts.filter((_, slot) => clusterMap.members[slot] !== null);
 }
 
-/** Copies that are to be made: places of members that did not have the partition. */
+/** Counts the replicas that must be copied because their member did not have the partition before. */
 function copied(before: ClusterMap, clusterMap: ClusterMap): number {
   const target = (index: number): readonly number[] => before.partitions[index]?.target ?? [];
   return targetsOf(clusterMap).flatMap((now, index) => now.filter((slot) => !target(index).includes(slot))).length;
@@ -33,7 +33,7 @@ function copied(before: ClusterMap, clusterMap: ClusterMap): number {
 
 const sizes = fc.integer({ min: 1, max: 40 });
 
-test('H24: at most as many sets as members, each member in its share of the partitions', (t) => {
+test('H24: placement uses at most one replica set per member and gives each member an equal share', (t) => {
   fc.assert(
     fc.property(
       sizes,
@@ -46,13 +46,13 @@ test('H24: at most as many sets as members, each member in its share of the part
         t.true(targetsOf(clusterMap).every((target) => new Set(target).size === copies));
         const share = (clusterMap.partitions.length * copies) / count;
         for (const places of countsOf(targetsOf(clusterMap).flat(), clusterMap)) t.true(Math.abs(places - share) < 2);
-        t.deepEqual(placingOf({ ...clusterMap, unplacedSince: 1 })[0]?.targets, [], 'placed anew it stays as it is');
+        t.deepEqual(placingOf({ ...clusterMap, unplacedSince: 1 })[0]?.targets, [], 'placing again changes nothing');
       },
     ),
   );
 });
 
-test('H24: a member replicates with few others, however many there are', (t) => {
+test('H24: a member shares replicas with at most four others, regardless of the cluster size', (t) => {
   for (const count of [3, 6, 7, 8, 9, 50]) {
     const sets = copysetsOf([...Array(count).keys()], 3, 1024);
     const others = (slot: number): number =>
@@ -61,7 +61,7 @@ test('H24: a member replicates with few others, however many there are', (t) => 
   }
 });
 
-test('H23: what the first cluster map of version 3 says is fixed: every founder makes the same one', (t) => {
+test('H23: the bootstrap placement is pinned, so that every initial member computes the same map', (t) => {
   const targets = (count: number): string =>
     targetsOf(mapOf(count, { partitions: 8 }))
       .map((one) => one.join(''))
@@ -72,7 +72,7 @@ test('H23: what the first cluster map of version 3 says is fixed: every founder 
   t.is(targets(6), '420 420 420 420 531 531 531 531');
 });
 
-test('together: one primary for each group; spread: as many partitions for each member', (t) => {
+test("primaries 'together' gives each replica group one primary, and 'spread' balances them evenly", (t) => {
   const primariesOf = (count: number, primaries: 'together' | 'spread'): number[] => {
     const clusterMap = founded(count, { primaries });
     return countsOf(
@@ -90,7 +90,7 @@ test('together: one primary for each group; spread: as many partitions for each 
   for (const count of primariesOf(7, 'spread')) t.true(count === 9 || count === 10);
 });
 
-test('a primary that fails leaves everything to one member when primaries are together, else to both others', (t) => {
+test("the partitions of a failed primary go to one member with 'together' and to both with 'spread'", (t) => {
   const heirs = (primaries: 'together' | 'spread'): number => {
     const clusterMap = founded(3, { primaries });
     const gone = clusterMap.partitions[0]?.primary as number;
@@ -102,14 +102,14 @@ test('a primary that fails leaves everything to one member when primaries are to
   t.is(heirs('spread'), 2);
 });
 
-test('H15: founders in three zones keep one copy in each', (t) => {
+test('H15: a cluster that is bootstrapped in three zones has one replica of each partition per zone', (t) => {
   const zones = ['a', 'a', 'b', 'b', 'c', 'c'];
   const members = zones.map((zone, index) => ({ ...founderOf(index + 1), zone }));
   const clusterMap = founded(6, { members });
   t.true(targetsOf(clusterMap).every((target) => new Set(target.map((slot) => zones[slot])).size === 3));
 });
 
-test('H23: who joins gets nothing by the reducer; the commander places, and copies little more than must be', (t) => {
+test('H23: a new member gets partitions only when the commander rebalances, with few extra copies', (t) => {
   for (let count = 3; count < 12; count += 1) {
     const before = founded(count, { partitions: 128 });
     const joined = after(before, join(count + 1));
@@ -123,7 +123,7 @@ test('H23: who joins gets nothing by the reducer; the commander places, and copi
   }
 });
 
-test('H23: who goes for good leaves its places to others of its group', (t) => {
+test('H23: the replicas of a removed member are reassigned, and a new member restores the grouping', (t) => {
   const before = founded(6);
   const gone = after(before, down(1), remove(1));
   t.false(targetsOf(gone).flat().includes(1));
@@ -133,15 +133,15 @@ test('H23: who goes for good leaves its places to others of its group', (t) => {
   t.is(setsOf(back).size, 2);
 });
 
-test('H24: what a member loses goes to one successor: a node that comes back as a new one takes its place', (t) => {
+test('H24: a new node at the address of a failed member takes over its replicas with few extra copies', (t) => {
   const before = founded(9);
   const gone = after(before, down(4), join(10, { address: before.members[4]?.address as string }));
   const clusterMap = placed(gone);
   const places = countsOf(targetsOf(before).flat(), before)[4] as number;
-  t.true(copied(before, clusterMap) <= places + 3, 'one partition more than it had, by rounding');
+  t.true(copied(before, clusterMap) <= places + 3, 'rounding may add one partition');
 });
 
-test('another choice of primaries moves them, and copies nothing', (t) => {
+test('changing the primaries setting moves primaries without copying any replica', (t) => {
   for (const count of [3, 5, 8]) {
     const before = founded(count);
     const asked = after(before, { kind: 'settings', min: null, onLoss: null, primaries: 'spread' });
@@ -157,14 +157,14 @@ test('another choice of primaries moves them, and copies nothing', (t) => {
   }
 });
 
-test('what has changed since the commander looked is placed again', (t) => {
+test('a placement skips partitions that changed after it was computed, and is rejected after a join', (t) => {
   const joined = after(founded(3), join(4));
   const [command] = placingOf(joined);
   const [first] = command?.targets ?? [];
   const touched = after(joined, { kind: 'touch', partition: first?.partition ?? 0, version: first?.version ?? 0 });
   const partly = after(touched, command as NonNullable<typeof command>);
   t.is(partly.unplacedSince, joined.unplacedSince);
-  t.true((placingOf(partly)[0]?.targets.length ?? 0) <= 1, 'the rest stays where it was placed');
+  t.true((placingOf(partly)[0]?.targets.length ?? 0) <= 1, 'the other partitions keep their new assignment');
   t.is(placed(partly).unplacedSince, 0);
   const more = after(joined, join(5));
   t.throws(() => after(more, command as NonNullable<typeof command>), {
@@ -172,7 +172,7 @@ test('what has changed since the commander looked is placed again', (t) => {
   });
 });
 
-test('H15: however uneven zones are, copies lie in as many as there are: at the bootstrap and after each join', (t) => {
+test('H15: replicas span as many zones as possible after bootstrap and each join, even with uneven zones', (t) => {
   const zones = fc.array(fc.constantFrom(...'aaabbcd'), { minLength: 1, maxLength: 7 });
   const options = fc.record({
     replicas: fc.integer({ min: 1, max: 5 }),
@@ -188,7 +188,7 @@ test('H15: however uneven zones are, copies lie in as many as there are: at the 
       targetsOf(clusterMap).every((target) => new Set(target).size === Math.min(settings.replicas, members.length)),
     );
     t.true(setsOf(clusterMap).size <= members.length);
-    t.is(copied(clusterMap, placed({ ...clusterMap, unplacedSince: 1 })), 0, 'placed anew nothing is copied');
+    t.is(copied(clusterMap, placed({ ...clusterMap, unplacedSince: 1 })), 0, 'placing again copies nothing');
     return clusterMap;
   };
   fc.assert(
@@ -201,7 +201,7 @@ test('H15: however uneven zones are, copies lie in as many as there are: at the 
   );
 });
 
-test('H15: a member that comes back gets the places that its zone has lost, or that its new zone needs', (t) => {
+test('H15: a member that returns or changes its zone triggers a placement that restores zone diversity', (t) => {
   const members = [...'aabc'].map((zone, slot) => ({ ...founderOf(slot + 1), zone }));
   const first = founded(4, { members });
   const back = placed(after(first, down(3), retarget(0, 1, 2), up(3)));
@@ -210,7 +210,7 @@ test('H15: a member that comes back gets the places that its zone has lost, or t
   t.true(targetsOf(moved).every((target) => target.includes(0)));
 });
 
-test('another number of replicas is placed; fewer than the min that was asked for are refused', (t) => {
+test('changing the replica count reassigns partitions, and a count below an explicit min is rejected', (t) => {
   const asked = (replicas: number): ClusterMap =>
     placed(after(founded(5), { kind: 'settings', min: null, onLoss: null, primaries: null, replicas }));
   for (const replicas of [2, 4, 7])

@@ -1,4 +1,5 @@
-// A cluster that grows from one node, and one of two machines and a witness: they go on, and never silently empty.
+// Tests a cluster that grows from one node, and one with two data nodes and a witness. Both stay available and never
+// lose data silently.
 
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -23,7 +24,7 @@ function folder(t: ExecutionContext): string {
   return directories;
 }
 
-/** Until every partition has so many copies in sync. */
+/** Resolves when every partition has `count` in-sync replicas. */
 async function copies(kv: Client, count: number): Promise<void> {
   for (;;) {
     const partitions = await kv.admin().partitions();
@@ -33,7 +34,7 @@ async function copies(kv: Client, count: number): Promise<void> {
 }
 
 test.serial(
-  'R8, R9: grown from one node to three: nothing stops, and all killed it waits for an operator',
+  'R8, R9: a cluster grows from one node to three without errors, and reports data loss if all are killed',
   async (t) => {
     const directories = folder(t);
     const one = clusterOf(t, PORT, [1], directories);
@@ -68,27 +69,34 @@ test.serial(
     );
     t.is(said, 'KV_NO_QUORUM');
     await kv.admin({ timeoutMs: 20_000 }).changeSettings({ onLoss: 'empty' });
-    t.is(await kv.get('answer', { timeoutMs: 40_000 }), null, 'an operator has decided');
+    t.is(await kv.get('answer', { timeoutMs: 40_000 }), null, 'the operator has accepted the loss');
   },
 );
 
-test.serial('R8: of two machines and a witness one can stop, and the other goes on', async (t) => {
-  const cluster = clusterOf(t, PORT + 1, [1, 2, 3], folder(t));
-  await Promise.all([cluster.node(0).start(), cluster.node(1).start(), cluster.node(2).start({ args: ['--witness'] })]);
-  const kv = await cluster.connect({ timeoutMs: 20_000, leaseMs: 1000 });
-  t.teardown(() => kv.close());
-  await kv.put('key', 'both');
-  await cluster.node(1).kill();
-  await kv.put('key', 'one');
-  t.is(await kv.get('key'), 'one');
-  await cluster.node(1).start();
-  await copies(kv, 2);
-  await cluster.node(0).kill();
-  t.is(await kv.get('key'), 'one', 'the other has caught up');
-});
+test.serial(
+  'R8: a cluster of two data nodes and a witness stays available when either data node is killed',
+  async (t) => {
+    const cluster = clusterOf(t, PORT + 1, [1, 2, 3], folder(t));
+    await Promise.all([
+      cluster.node(0).start(),
+      cluster.node(1).start(),
+      cluster.node(2).start({ args: ['--witness'] }),
+    ]);
+    const kv = await cluster.connect({ timeoutMs: 20_000, leaseMs: 1000 });
+    t.teardown(() => kv.close());
+    await kv.put('key', 'both');
+    await cluster.node(1).kill();
+    await kv.put('key', 'one');
+    t.is(await kv.get('key'), 'one');
+    await cluster.node(1).start();
+    await copies(kv, 2);
+    await cluster.node(0).kill();
+    t.is(await kv.get('key'), 'one', 'the restarted node has caught up');
+  },
+);
 
 test.serial(
-  'H10, H12: replicas change, the commander is removed through itself, and its directory is refused',
+  'H10, H12: data survives replica count changes and removing the commander, which then cannot rejoin',
   async (t) => {
     const cluster = clusterOf(t, PORT + 2, [1, 2, 3], folder(t));
     await Promise.all([0, 1, 2].map((index) => cluster.node(index).start()));

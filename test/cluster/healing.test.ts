@@ -1,4 +1,4 @@
-/** What an absent member kept goes to others: when, at which rate, and never at the cost of a replica (H1 to H6). */
+/** Tests when and how fast the replicas of an absent member move to others, and that no move loses one (H1 to H6). */
 
 import test from 'ava';
 import { absenceOf } from '../../src/cluster/absence.ts';
@@ -13,12 +13,12 @@ import { after, down, founderOf, mapOf, NOW_MS, partitionOf, placed, retarget, u
 const SECOND = 1_000;
 const PARTITIONS = 32;
 
-/** A cluster under the policy, in which each fill takes some seconds. */
+/** Simulates a cluster under the healing policy, in which copying a replica takes a few seconds. */
 class Ward {
   readonly healing = new Healing();
   clusterMap: ClusterMap;
   nowMs = 0;
-  /** Greatest number of fills seen at a time: out of one member, into one. */
+  /** The highest observed numbers of concurrent copies out of one member and into one member. */
   out = 0;
   into = 0;
   moved = 0;
@@ -36,7 +36,7 @@ class Ward {
     return NOW_MS + this.nowMs;
   }
 
-  /** `fillMs`: how long a replica takes to be copied. */
+  /** Runs the policy for `ms`. Copying a replica takes `fillMs`. */
   run(ms: number, fillMs = 2 * SECOND): void {
     for (const endMs = this.nowMs + ms; this.nowMs < endMs; this.nowMs += SECOND) {
       for (const command of this.healing.commands(this.clusterMap, this.nowMs, this.unixMs)) {
@@ -70,7 +70,7 @@ class Ward {
     this.into = Math.max(this.into, ...into.values());
   }
 
-  /** Least live replicas in sync that a partition has. */
+  /** The lowest number of live in-sync replicas that any partition has. */
   get replicas(): number {
     const counts = this.clusterMap.partitions.map(
       ({ isr }) => isr.filter((slot) => isUpDataMember(this.clusterMap, slot)).length,
@@ -88,7 +88,7 @@ function ward(members: number, zones: readonly string[] = []): Ward {
   return new Ward(mapOf(members, { partitions: PARTITIONS, members: founders }));
 }
 
-test('H1, H2: a member that is back in time finds its places; later they are at others, and all is whole again', (t) => {
+test('H1, H2: the replicas of a down member move to others only after replace-after has passed', (t) => {
   const five = ward(5);
   five.do(down(4, five.unixMs));
   five.run(REPLACE_AFTER_MS - SECOND);
@@ -99,35 +99,35 @@ test('H1, H2: a member that is back in time finds its places; later they are at 
   t.false(five.keeps(4));
   const { moved } = five;
   five.run(REPLACE_AFTER_MS);
-  t.is(five.moved, moved, 'and then nothing moves any more');
+  t.is(five.moved, moved, 'nothing moves after the healing is complete');
 });
 
-test('H4: places are given away as their fills begin: at most two out of a member and four into one', (t) => {
+test('H4: healing runs at most two copies out of a member and four into one, and stops if it returns', (t) => {
   const five = ward(5);
   five.do(down(4, five.unixMs));
   five.run(REPLACE_AFTER_MS + 2 * SECOND, 100 * SECOND);
-  t.true(five.keeps(4), 'most of them have not begun');
+  t.true(five.keeps(4), 'most copies have not started');
   t.true(five.moved > 0 && five.moved <= 8, `${five.moved}`);
   t.true(five.out <= 2 && five.into <= 4, `${five.out} out, ${five.into} into`);
   five.do(up(4, five.unixMs));
   const { moved } = five;
   five.run(REPLACE_AFTER_MS);
-  t.is(five.moved, moved, 'it is back');
+  t.is(five.moved, moved, 'nothing moves after the member has returned');
 });
 
-test('H2: where writes stand still others take over after a sixth of the time', (t) => {
+test('H2: a partition that cannot accept writes is healed after a sixth of replace-after', (t) => {
   const five = ward(5);
   five.do(down(3, five.unixMs), down(4, five.unixMs));
   t.is(five.replicas, 1);
   five.run(REPLACE_AFTER_MS / 6 - SECOND);
   t.is(five.moved, 0);
   five.run(REPLACE_AFTER_MS / 2);
-  t.is(five.replicas, 2, 'writes go on everywhere');
+  t.is(five.replicas, 2, 'all partitions accept writes again');
   five.run(4 * REPLACE_AFTER_MS);
   t.is(five.replicas, 3);
 });
 
-test('H2: a zone that falls silent as a whole is waited for ten times as long', (t) => {
+test('H2: healing waits ten times as long when an entire zone is down', (t) => {
   const six = ward(6, ['a', 'a', 'b', 'b', 'c', 'c']);
   six.do(down(4, six.unixMs), down(5, six.unixMs));
   six.run(9 * REPLACE_AFTER_MS);
@@ -136,7 +136,7 @@ test('H2: a zone that falls silent as a whole is waited for ten times as long', 
   t.is(six.replicas, 3);
 });
 
-test('H3: absence adds up, and shrinks at a tenth of its speed', (t) => {
+test('H3: the downtime of a member accumulates across outages and decays at a tenth of the rate', (t) => {
   const five = ward(5);
   for (let round = 0; round < 3; round += 1) {
     five.do(down(4, five.unixMs));
@@ -144,20 +144,20 @@ test('H3: absence adds up, and shrinks at a tenth of its speed', (t) => {
     five.do(up(4, five.unixMs));
     five.run(5 * SECOND);
   }
-  t.true(five.moved > 0, 'never away for a minute, and still it is replaced');
+  t.true(five.moved > 0, 'the member is replaced although no single outage lasted a minute');
   const member = memberIn(after(mapOf(3), down(2), up(2, NOW_MS + 20 * SECOND)), 2);
   t.is(member && absenceOf(member, NOW_MS + 20 * SECOND), 20 * SECOND);
   t.is(member && absenceOf(member, NOW_MS + 120 * SECOND), 10 * SECOND);
 });
 
-test('H3: a new commander whose clock is years ahead has missed nobody yet', (t) => {
+test('H3: a new commander whose clock is a year ahead does not replace a down member early', (t) => {
   const five = ward(5);
   five.do(down(4, NOW_MS - 365 * 86_400 * SECOND));
   five.run(REPLACE_AFTER_MS / 6 - SECOND);
   t.is(five.moved, 0);
 });
 
-test('H5: a replica that is to go stays until its successor is in sync, also when that one is lost meanwhile', (t) => {
+test('H5: the in-sync set is unchanged when a replacement replica fails while it is being copied', (t) => {
   const four = ward(4);
   four.do(down(3, four.unixMs));
   four.run(REPLACE_AFTER_MS + SECOND, 1_000 * SECOND);
@@ -169,7 +169,7 @@ test('H5: a replica that is to go stays until its successor is in sync, also whe
   t.deepEqual(isr, before.isr);
 });
 
-test('H6: a partition that no other member can take stays short of a replica', (t) => {
+test('H6: a partition stays under-replicated if no other member can take the replica', (t) => {
   const three = ward(3);
   three.do(down(2, three.unixMs));
   three.run(10 * REPLACE_AFTER_MS);
@@ -177,7 +177,7 @@ test('H6: a partition that no other member can take stays short of a replica', (
   t.true(three.keeps(2));
 });
 
-test('H6: a place goes to a member in another zone than the rest', (t) => {
+test('H6: a replacement replica goes to a zone that has no other replica of the partition', (t) => {
   const nine = ward(9, [...'abcabcabc']);
   nine.do(down(8, nine.unixMs));
   nine.run(3 * REPLACE_AFTER_MS);
@@ -186,7 +186,7 @@ test('H6: a place goes to a member in another zone than the rest', (t) => {
     t.deepEqual(target.map((slot) => memberIn(nine.clusterMap, slot)?.zone).sort(), ['a', 'b', 'c']);
 });
 
-test('whatever fails and comes back, no move takes a replica away, and in the end all is whole', (t) => {
+test('under random failures, healing never drops below two in-sync replicas and finally restores three', (t) => {
   const step = fc.record({
     slot: fc.integer({ min: 0, max: 5 }),
     isDown: fc.boolean(),
@@ -214,7 +214,7 @@ test('whatever fails and comes back, no move takes a replica away, and in the en
   );
 });
 
-test('H15: partitions are placed again when a place is given away just after its member has come back', (t) => {
+test('H15: reassigning a replica just after its member has returned triggers a new placement', (t) => {
   const founded = mapOf(4, { partitions: PARTITIONS, clusterVersion: PROTOCOL_VERSION });
   const slot = partitionOf(founded).target[2] as number;
   const back = placed(after(founded, down(slot), up(slot, NOW_MS + REPLACE_AFTER_MS)));

@@ -1,4 +1,4 @@
-// kill −9: of any one node nothing is noticed but a pause; of all of them nothing is passed over in silence.
+// Tests kill -9. Killing one node only delays clients, and killing all nodes never loses data silently.
 
 import { rmSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -15,7 +15,7 @@ const PORT = 26_200;
 const ALL = [0, 1, 2];
 
 test.serial(
-  'R4, R14: each of three nodes killed, with its directory and without: no error, nothing lost',
+  'R4, R14: killing and restarting each of three nodes in turn causes no errors and loses no writes',
   async (t) => {
     const cluster = await servingCluster(t, PORT, { hasState: true, args: ['--partitions', '32'] });
     const kv = await cluster.connect({ timeoutMs: 5000 });
@@ -47,7 +47,7 @@ async function restartAll(cluster: ProcessCluster): Promise<void> {
   cluster.launch();
 }
 
-/** What a node answers to a plain GETK, once it says more than that somebody is away. */
+/** Polls a node with GETK until it reports the partition as lost, and returns that error. */
 async function lossTold(address: string, key: string): Promise<string> {
   for (let tries = 0; tries < 400; tries += 1) {
     const raw = await RawClient.login(address).catch(() => null);
@@ -56,11 +56,11 @@ async function lossTold(address: string, key: string): Promise<string> {
     if (reply !== null && /is lost/.test(describe(reply))) return `${codeIn(reply)} ${describe(reply)}`;
     await sleep(20);
   }
-  return 'the loss was never told';
+  return 'the node never reported the loss';
 }
 
 test.serial(
-  'R9: all nodes killed: the cluster is the same, and what it has lost stays lost until somebody acts',
+  'R9: after all nodes are killed, the cluster keeps its identity and rejects requests for lost data',
   async (t) => {
     const cluster = await servingCluster(t, PORT + 1, { hasState: true, args: ['--partitions', '8'] });
     const kv = await cluster.connect();
@@ -80,35 +80,41 @@ test.serial(
   },
 );
 
-test.serial('R9, L2: with --on-loss empty it begins anew, says so, and revisions grow', async (t) => {
-  const cluster = await servingCluster(t, PORT + 2, {
-    hasState: true,
-    args: ['--partitions', '8', '--on-loss', 'empty'],
-  });
-  const before = await cluster.connect();
-  t.teardown(() => before.close());
-  const revision = await before.put('key', 'value');
-  await restartAll(cluster);
-  await untilLogged(cluster, 'lost partitions begin anew, empty');
-  t.deepEqual(cluster.logged('cluster founded'), []);
-  const after = await cluster.connect({ timeoutMs: 20_000 });
-  t.teardown(() => after.close());
-  t.is(await after.get('key'), null);
-  t.true((await after.put('key', 'other')) > revision);
-});
+test.serial(
+  'R9, L2: with --on-loss empty, lost partitions restart empty, log it, and use higher revisions',
+  async (t) => {
+    const cluster = await servingCluster(t, PORT + 2, {
+      hasState: true,
+      args: ['--partitions', '8', '--on-loss', 'empty'],
+    });
+    const before = await cluster.connect();
+    t.teardown(() => before.close());
+    const revision = await before.put('key', 'value');
+    await restartAll(cluster);
+    await untilLogged(cluster, 'lost partitions begin anew, empty');
+    t.deepEqual(cluster.logged('cluster founded'), []);
+    const after = await cluster.connect({ timeoutMs: 20_000 });
+    t.teardown(() => after.close());
+    t.is(await after.get('key'), null);
+    t.true((await after.put('key', 'other')) > revision);
+  },
+);
 
-test.serial('L2: nodes without directories begin a new cluster, whose tokens are greater', async (t) => {
-  const cluster = await servingCluster(t, PORT + 3, { args: ['--partitions', '8'] });
-  const before = await cluster.connect();
-  t.teardown(() => before.close());
-  const held = await before.lock('job');
-  const { clusterId } = await untilLogged(cluster, 'cluster founded');
-  await restartAll(cluster);
-  // How long processes take to start is not what is asked here: a client waits 5 s for the first node.
-  const founded = await untilLogged(cluster, 'cluster founded');
-  t.not(founded.clusterId, clusterId);
-  const after = await cluster.connect({ timeoutMs: 20_000 });
-  t.teardown(() => after.close());
-  const lock = await after.lock('job');
-  t.true(lock.token > held.token, `${lock.token} is not above ${held.token}`);
-});
+test.serial(
+  'L2: restarted nodes without state directories form a new cluster with higher fencing tokens',
+  async (t) => {
+    const cluster = await servingCluster(t, PORT + 3, { args: ['--partitions', '8'] });
+    const before = await cluster.connect();
+    t.teardown(() => before.close());
+    const held = await before.lock('job');
+    const { clusterId } = await untilLogged(cluster, 'cluster founded');
+    await restartAll(cluster);
+    // The test waits for the bootstrap first, because a client waits only 5 s for a node and startup can take longer.
+    const founded = await untilLogged(cluster, 'cluster founded');
+    t.not(founded.clusterId, clusterId);
+    const after = await cluster.connect({ timeoutMs: 20_000 });
+    t.teardown(() => after.close());
+    const lock = await after.lock('job');
+    t.true(lock.token > held.token, `${lock.token} is not above ${held.token}`);
+  },
+);

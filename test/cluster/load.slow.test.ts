@@ -1,4 +1,4 @@
-/** `client.load` on a cluster of three: rows of all partitions through any node, with worker threads and without. */
+/** Tests `client.load` on three nodes, with and without worker threads. Any node accepts rows for all partitions. */
 import test, { type ExecutionContext } from 'ava';
 import { type Client, type ConnectOptions, connect, KeyvalError, type NodeOptions } from '../../src/index.ts';
 import { LOAD_BYTES_MAX } from '../../src/protocol/limits.ts';
@@ -25,13 +25,13 @@ for (const [workerThreads, port] of [
   [1, 26800],
   [0, 26801],
 ] as const) {
-  test(`with ${workerThreads} worker threads: all rows are there, wrong lines are told`, async (t) => {
+  test(`with ${workerThreads} worker threads, load stores all valid rows and reports the invalid lines`, async (t) => {
     const client = await clusterClient(t, port, { workerThreads, partitions: 32, secret }, { secret });
     const lines = Array.from({ length: 1500 }, (_, at) => JSON.stringify({ key: `key-${at}`, value: `value ${at} é` }));
     lines[10] = 'nonsense';
     lines[1400] = '{"key":"a","value":"b","value":"c"}';
     const chunk = lines.join('\n');
-    t.true(utf8.encode(chunk).length > 16 * 1024, 'large enough for a thread');
+    t.true(utf8.encode(chunk).length > 16 * 1024, 'the chunk is large enough for a worker thread');
     await client.ping(); // all nodes are connected
     const results = [await client.load(chunk), await client.load(utf8.encode(chunk)), await client.load(chunk)];
     for (const result of results) {
@@ -58,7 +58,7 @@ for (const [workerThreads, port] of [
   });
 }
 
-test('rows of every kind; few lines', async (t) => {
+test('load accepts binary, empty, large and expiring rows, and rejects invalid calls', async (t) => {
   const client = await clusterClient<Uint8Array>(t, 26802, { partitions: 8 }, { codec: 'buffer' });
   await client.put('there', Buffer.from('before'), { ttlMs: 60_000 });
   const large = 'x'.repeat(200_000);
@@ -91,7 +91,7 @@ async function refusals(
   await throws('KV_USAGE', client.load('', { timeoutMs: 0 }));
 }
 
-test('many chunks at a time, more than a node takes at once, all arrive', async (t) => {
+test('load stores every row when 40 chunks are sent concurrently, more than a node accepts at a time', async (t) => {
   const client = await clusterClient(t, 26803, { partitions: 16 });
   const chunks = Array.from({ length: 40 }, (_, chunk) =>
     Array.from({ length: 50 }, (_, at) => `{"key":"${chunk}-${at}","value":"v"}`).join('\n'),
@@ -106,7 +106,7 @@ test('many chunks at a time, more than a node takes at once, all arrive', async 
   t.is(keys, 2000);
 });
 
-test('of many failures the first are told', async (t) => {
+test('load counts all invalid lines but reports details only for the first 100', async (t) => {
   const client = await clusterClient(t, 26804, { partitions: 8 });
   const { rows, failed, failures } = await client.load(`${'x\n'.repeat(150)}{"key":"a","value":"b"}`);
   t.deepEqual([rows, failed], [1, 150]);

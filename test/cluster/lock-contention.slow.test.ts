@@ -1,11 +1,11 @@
-// L5, L12: one hot lock, with few and with very many who wait for it: real nodes.
+// L5, L12: tests one hot lock on real nodes, with few waiters and with very many.
 import { setTimeout as sleep } from 'node:timers/promises';
 import test from 'ava';
 import { type Client, connect, startNode } from '../../src/index.ts';
 
 const PORT = 28_200;
 
-test('L5: 64 loops of four clients get one lock equally often', async (t) => {
+test('L5: 64 loops on four clients acquire a contended lock about equally often', async (t) => {
   const peers = [1, 2, 3].map((host) => `127.0.0.${host}:${PORT}`);
   const nodes = await Promise.all(
     peers.map((listen) => startNode({ peers, listen, data: 'none', new: true, logLevel: 'silent' })),
@@ -36,7 +36,7 @@ test('L5: 64 loops of four clients get one lock equally often', async (t) => {
   t.true(most / least <= 1.2, `between ${least} and ${most} sections per loop`);
 });
 
-test('L12: 10,000 waiters are served in order, and other keys go on meanwhile', async (t) => {
+test('L12: 10,000 waiters get a lock in FIFO order, while other keys can still be locked', async (t) => {
   const node = await startNode({ port: 0, logLevel: 'silent' });
   t.teardown(() => node.close());
   await node.ready();
@@ -57,7 +57,7 @@ test('L12: 10,000 waiters are served in order, and other keys go on meanwhile', 
     return nodes[0]?.state === 'up' ? nodes[0].waiters : -1;
   };
   const served: Promise<void>[] = [];
-  // Not more at a time than a session may have unanswered: what is refused comes later, in any order.
+  // The batches stay below a session's limit of pending requests, because rejected requests are retried in any order.
   while (served.length < waiters) {
     for (let one = 0; one < 2000; one += 1) served.push(serve(served.length));
     for (let tries = 0; tries < 1000 && (await waiting()) < served.length; tries += 1) await sleep(10);

@@ -1,11 +1,11 @@
-/** L14: locks of three nodes as operators see them, and what is known of a loss when the primary that saw it is gone. */
+/** L14: tests the admin view of locks on three nodes, and that the history of a lost lock survives a failover. */
 
 import test from 'ava';
 import { servingCluster } from '../helpers/process-cluster.ts';
 
 const PORT = 28_950;
 
-test('all nodes are asked; a break, and what is known of it, outlive the primary', async (t) => {
+test('admin.locks lists the locks of all nodes, and a broken lock and its history survive a failover', async (t) => {
   const cluster = await servingCluster(t, PORT, { args: ['--partitions', '16'] });
   await using holder = await cluster.connect({ name: 'holder:1' });
   await using operator = await cluster.connect({ name: 'operator:2', timeoutMs: 20_000 });
@@ -36,7 +36,7 @@ test('all nodes are asked; a break, and what is known of it, outlive the primary
     [primary],
   );
   const [other] = held.slice(1).filter((one) => one.held);
-  t.true(other !== undefined, 'the others are held on');
+  t.true(other !== undefined, 'other locks are still held');
   const second = new Promise<string>((resolve) => other?.on('lost', ({ cause }) => resolve(cause)));
   await admin.breakLock(other?.key as string);
   t.is(await second, 'broken');

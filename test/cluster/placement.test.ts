@@ -7,7 +7,7 @@ function membersOf(count: number, name = 'node'): string[] {
   return Array.from({ length: count }, (_, i) => `${name}-${i + 1}`);
 }
 
-/** For each member in how many partitions it stands at a place that counts. */
+/** Counts, for each member, the partitions in which it has a replica index that `counted` accepts. */
 function loads(placement: Placement, counted: (place: number) => boolean): number[] {
   const load = placement.members.map(() => 0);
   for (const replicas of placement.replicas) {
@@ -25,7 +25,7 @@ const memberLists = fc.uniqueArray(fc.string({ maxLength: 24 }), { minLength: 1,
 const partitionCounts = fc.constantFrom(1, 16, 256, 1_024);
 const replicaCounts = fc.integer({ min: 1, max: 5 });
 
-test('each partition is kept by k distinct members, or by all where there are fewer', (t) => {
+test('each partition is placed on k distinct members, or on all members if there are fewer', (t) => {
   fc.assert(
     fc.property(memberLists, partitionCounts, replicaCounts, (members, partitions, replicas) => {
       const placement = place(members, partitions, replicas);
@@ -37,7 +37,7 @@ test('each partition is kept by k distinct members, or by all where there are fe
   );
 });
 
-test('nobody keeps more than ⌈P·k/N⌉ replicas and ⌈P/N⌉ primaries', (t) => {
+test('no member gets more than its rounded-up share of the replicas or of the primaries', (t) => {
   fc.assert(
     fc.property(memberLists, partitionCounts, replicaCounts, (members, partitions, replicas) => {
       const placement = place(members, partitions, replicas);
@@ -48,7 +48,7 @@ test('nobody keeps more than ⌈P·k/N⌉ replicas and ⌈P/N⌉ primaries', (t)
   );
 });
 
-test('the order in which members are given does not matter', (t) => {
+test('placement does not depend on the order in which the members are listed', (t) => {
   const shuffled = memberLists.chain((members) =>
     fc.tuple(fc.constant(members), fc.shuffledSubarray(members, { minLength: members.length })),
   );
@@ -59,7 +59,7 @@ test('the order in which members are given does not matter', (t) => {
   );
 });
 
-test('the answer is fixed: nodes of different versions must agree on it', (t) => {
+test('the placement is pinned, because nodes of different versions must agree on it', (t) => {
   const members = [1, 2, 3, 4, 5].map((host) => `127.0.0.${host}:6234`);
   t.deepEqual(place(members, 8, 3).replicas, [
     [1, 0, 4],
@@ -73,13 +73,13 @@ test('the answer is fixed: nodes of different versions must agree on it', (t) =>
   ]);
 });
 
-/** Replicas that stand where there was none before. */
+/** Counts the replicas on members that did not have the partition before. */
 function copied(before: Placement, after: Placement): number {
   const old = byId(before);
   return byId(after).reduce((sum, kept, p) => sum + kept.filter((id) => !old[p]?.includes(id)).length, 0);
 }
 
-/** Partitions that have another primary than before. */
+/** Counts the partitions whose primary has changed. */
 function movedPrimaries(before: Placement, after: Placement): number {
   const old = byId(before);
   return byId(after).filter((kept, p) => kept[0] !== old[p]?.[0]).length;
@@ -97,7 +97,7 @@ for (const { from, partitions, replicas, timesMost } of [
   { from: 20, partitions: 1_024, replicas: 3, timesMost: 1.5 },
   { from: 5, partitions: 1_024, replicas: 1, timesMost: 1.25 },
 ]) {
-  test(`${from} members, ${partitions} partitions on ${replicas}: one leaving copies at most ${timesMost} times what it kept`, (t) => {
+  test(`removing 1 of ${from} members copies at most ${timesMost}x its replicas (${partitions} partitions, ${replicas} replicas)`, (t) => {
     const members = membersOf(from);
     const before = place(members, partitions, replicas);
     const keptByOne = (partitions * replicas) / from;
@@ -109,23 +109,23 @@ for (const { from, partitions, replicas, timesMost } of [
   });
 }
 
-test('a member that leaves moves the primaries it had, and few others', (t) => {
+test('removing a member moves its own primaries and few others', (t) => {
   const members = membersOf(5);
   const before = place(members, 256, 3);
   for (const left of members) {
     const count = movedPrimaries(before, place(without(members, left), 256, 3));
-    // Its own 52 at most, and less than a tenth of the rest.
+    // The member has at most 52 primaries, and less than a tenth of the others may move.
     t.true(count <= 52 + 20, `without ${left}: ${count}`);
   }
 });
 
-test('as many replicas as members: one leaving copies nothing', (t) => {
+test('removing a member copies nothing if every member has every partition', (t) => {
   const members = membersOf(3);
   const before = place(members, 256, 3);
   for (const left of members) t.is(copied(before, place(without(members, left), 256, 3)), 0);
 });
 
-test('the second of two replicas is spread: when one member dies, its primaries go to all others', (t) => {
+test('with two replicas, the backups of each primary are spread over all other members', (t) => {
   const placement = place(membersOf(5), 1_024, 2);
   for (const dead of placement.members.keys()) {
     const heirs = placement.replicas.filter((kept) => kept[0] === dead).map((kept) => kept[1]);
@@ -137,7 +137,7 @@ test('the second of two replicas is spread: when one member dies, its primaries 
   }
 });
 
-test('arguments that make no sense are bugs', (t) => {
+test('place throws an AssertionError for no or duplicate members, or zero partitions or replicas', (t) => {
   const one = 'a';
   const bug = { instanceOf: AssertionError };
   t.throws(() => place([], 16, 1), bug);

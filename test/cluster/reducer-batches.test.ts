@@ -23,7 +23,7 @@ function withoutVersions({ partitions }: ClusterMap): MapPartition[] {
   return partitions.map((partition) => ({ ...partition, version: 0 }));
 }
 
-test('a batch has the effects of its commands, including the rejected and stale ones, in one version', (t) => {
+test('a batch has the same effect as its commands applied one by one, but uses a single map version', (t) => {
   const before = mapAt(VERSION_6);
   const commands: PartitionCommand[] = [
     handOverOf(before, 0),
@@ -44,7 +44,7 @@ test('a batch has the effects of its commands, including the rejected and stale 
   t.is(partitionOf(clusterMap, 3).primary, partitionOf(before, 3).primary);
 });
 
-test('a batch is rejected below cluster version 6', (t) => {
+test('a batch command is rejected below cluster version 6', (t) => {
   const before = mapAt(VERSION_5);
   t.is(applyCommand(before, { kind: 'batch', commands: [handOverOf(before, 0)] }).clusterMap, before);
 });
@@ -56,7 +56,7 @@ test('a batch is decoded only if it consists of commands for single partitions',
     t.is(decodeCommand(Buffer.from(`["batch",[${inner}]]`)), null, inner);
 });
 
-test('the queue retains the first command for the newest version of each partition, in bounded batches', (t) => {
+test('CommandQueue keeps the first command for the newest version of each partition, in bounded batches', (t) => {
   const queue = new CommandQueue();
   const revive: PartitionCommand = { kind: 'revive', partition: 0, version: 2, nowMs: 0 };
   queue.add({ kind: 'touch', partition: 0, version: 1 });

@@ -33,7 +33,7 @@ test('a new member takes the lowest free slot and is up', (t) => {
   t.is(joinedAt, clusterMap.version);
 });
 
-test('a slot that became free is given again, once no partition names it', (t) => {
+test('a new member reuses the slot of a removed one once no partition refers to it', (t) => {
   const without = after(mapOf(3), down(1), remove(1));
   t.is(without.members[1], null);
   const clusterMap = after(without, join(4));
@@ -41,7 +41,7 @@ test('a slot that became free is given again, once no partition names it', (t) =
   t.is(clusterMap.members.length, 3);
 });
 
-test('R20: a new member becomes a target once the commander has placed, and nobody leaves an in-sync set for it', (t) => {
+test('R20: placement assigns partitions to a new member without changing any in-sync set', (t) => {
   const before = mapOf(3, { partitions: 64 });
   const clusterMap = placed(after(before, join(4)));
   t.true(clusterMap.partitions.some((partition) => partition.target.includes(3)));
@@ -54,7 +54,7 @@ test('R20: a new member becomes a target once the commander has placed, and nobo
   t.true(clusterMap.partitions.every((partition, i) => (partition.version === clusterMap.version) === isChanged[i]));
 });
 
-test('placement follows members that come and go, not those that are down', (t) => {
+test('replica assignments change when a member is removed, but not when it is down or restarts', (t) => {
   const before = mapOf(4, { partitions: 64 });
   const targets = (clusterMap: typeof before): unknown => clusterMap.partitions.map((partition) => partition.target);
   const silent = after(before, down(2));
@@ -66,7 +66,7 @@ test('placement follows members that come and go, not those that are down', (t) 
   t.false(gone.partitions.some((partition) => partition.target.includes(2)));
 });
 
-test('R3, R4: a restart removes the former incarnation from every set, and opens an epoch where it was primary', (t) => {
+test('R3, R4: a restarted member leaves every in-sync set, and its primaries fail over in a new epoch', (t) => {
   const before = mapOf(3, { partitions: 16 });
   const clusterMap = after(before, restart(1));
   const member = memberOfSlot(clusterMap, 0);
@@ -86,19 +86,19 @@ test('R3, R4: a restart removes the former incarnation from every set, and opens
   }
 });
 
-test('R4, R8: a new incarnation loses eligibility', (t) => {
+test('R4, R8: a restarted member is no longer eligible to become primary', (t) => {
   const clusterMap = after(mapWith(3, { isr: [0], eligible: [1, 2] }), restart(2));
   t.like(partitionOf(clusterMap), { primary: 0, isr: [0], eligible: [2] });
 });
 
-test('R3: a former incarnation cannot come back', (t) => {
+test('R3: a previous incarnation of a node cannot join again', (t) => {
   const clusterMap = after(mapOf(3), restart(1));
   const { clusterMap: same, refused } = applyCommand(clusterMap, join(1));
   t.is(same, clusterMap);
   t.regex(refused ?? '', /copies of one state directory/);
 });
 
-test('the same incarnation joins again: only its address changes', (t) => {
+test('a repeated join of the same incarnation changes only its address', (t) => {
   const before = mapOf(3);
   t.is(applyCommand(before, join(1)).clusterMap, before);
   const clusterMap = after(before, join(1, { address: '10.0.0.77:6234', nowMs: NOW_MS + 1 }));
@@ -106,7 +106,7 @@ test('the same incarnation joins again: only its address changes', (t) => {
   t.is(clusterMap.partitions[0], before.partitions[0]);
 });
 
-test('an address belongs to one member: refused while that is up, else it is removed first', (t) => {
+test('a join at the address of a live member is rejected, but replaces a member that is down', (t) => {
   const before = mapOf(3);
   const taker = join(7, { address: addressOf(1) });
   t.regex(applyCommand(before, taker).refused ?? '', /address of a member that is up/);
@@ -121,18 +121,18 @@ test('an address belongs to one member: refused while that is up, else it is rem
   t.deepEqual(partitionOf(clusterMap).target.toSorted(), [1, 2, 3]);
 });
 
-test('an address of a member that leaves and still keeps a partition stays its own', (t) => {
+test('a join at the address of a leaving member is rejected while that member hosts a partition', (t) => {
   const clusterMap = after(mapWith(3, { isr: [0] }), leaving(0));
   t.regex(applyCommand(clusterMap, join(7, { address: addressOf(1) })).refused ?? '', /still hosts/);
 });
 
-test('R14: when the primary is silent, another in-sync member follows in a new epoch, and the silent one is out', (t) => {
+test('R14: when the primary is marked down, an in-sync replica takes over in a new epoch', (t) => {
   const clusterMap = after(mapWith(3, {}), down(0));
   t.like(partitionOf(clusterMap), { primary: 1, isr: [1, 2], eligible: [], epoch: FOUNDED_AT_SECONDS + 1 });
   t.like(memberOfSlot(clusterMap, 0), { health: 'down', failuresMs: [NOW_MS] });
 });
 
-test('R8: with min left, who is taken out is not eligible', (t) => {
+test('R8: a replica that is marked down is not eligible for primary if min replicas stay in sync', (t) => {
   t.like(partitionOf(after(mapWith(3, {}), down(2))), {
     primary: 0,
     isr: [0, 1],
@@ -141,31 +141,31 @@ test('R8: with min left, who is taken out is not eligible', (t) => {
   });
 });
 
-test('R8: below min, who is taken out stays eligible, and no other', (t) => {
+test('R8: only the replica whose failure takes the in-sync set below min stays eligible for primary', (t) => {
   t.like(partitionOf(after(mapWith(3, {}), down(2), down(1))), { primary: 0, isr: [0], eligible: [1] });
 });
 
-test('R8: the primary taken out below min is eligible', (t) => {
+test('R8: a primary whose failure takes the in-sync set below min stays eligible', (t) => {
   t.like(partitionOf(after(mapWith(3, {}), down(2), down(0))), { primary: 1, isr: [1], eligible: [0] });
 });
 
-test('R8: once there are min again nobody is eligible', (t) => {
+test('R8: the eligible set is cleared once min replicas are in sync again', (t) => {
   const frozen = after(mapWith(3, {}), down(2), down(1));
   t.like(partitionOf(after(frozen, up(2), expand(2))), { isr: [0, 2], eligible: [] });
 });
 
-test('R8: below min, who was let in is not eligible any more, others are', (t) => {
+test('R8: below min, a replica that rejoins the in-sync set leaves the eligible set, and the others stay', (t) => {
   const frozen = mapWith(3, { isr: [0], eligible: [1, 2] }, { min: 3 });
   t.like(partitionOf(after(frozen, expand(1))), { isr: [0, 1], eligible: [2] });
 });
 
-test('R8: min is capped by the members that keep keys: when one goes for good, the others commit without it', (t) => {
+test('R8: removing one of two data members lowers min, so that the other can commit alone', (t) => {
   const frozen = after(mapOf(2), down(1));
   t.like(partitionOf(frozen), { isr: [0], eligible: [1] });
   t.like(partitionOf(after(frozen, remove(1))), { isr: [0], eligible: [], lost: null });
 });
 
-test('the last of an electorate is never taken out for its silence', (t) => {
+test('the last in-sync replica stays in the in-sync set when it is marked down', (t) => {
   const clusterMap = after(mapWith(3, {}), down(0), down(1), down(2));
   t.like(partitionOf(clusterMap), {
     primary: NO_MEMBER,
@@ -176,14 +176,14 @@ test('the last of an electorate is never taken out for its silence', (t) => {
   });
 });
 
-test('R14: who comes back with everything is primary of what had none', (t) => {
+test('R14: an eligible replica that returns becomes the primary of a partition that has none', (t) => {
   const dark = after(mapWith(3, {}), down(0), down(1), down(2));
   const clusterMap = after(dark, up(1));
   t.like(partitionOf(clusterMap), { primary: 1, isr: [1], eligible: [2], epoch: FOUNDED_AT_SECONDS + 3 });
-  t.is(partitionOf(after(dark, up(0))), partitionOf(dark), 'who is not in the electorate changes nothing');
+  t.is(partitionOf(after(dark, up(0))), partitionOf(dark), 'a member that is not eligible changes nothing');
 });
 
-test('silence of another incarnation counts for nothing', (t) => {
+test('a down command for a different incarnation of the member is rejected', (t) => {
   const clusterMap = mapOf(3);
   const stale = { ...health('down', clusterMap, 0), incarnation: incarnationOf(1, 1) };
   t.deepEqual(applyCommand(clusterMap, stale), {
@@ -192,7 +192,7 @@ test('silence of another incarnation counts for nothing', (t) => {
   });
 });
 
-test('what is so already changes nothing', (t) => {
+test('a down, up or leaving command for a member already in that state changes nothing', (t) => {
   const silent = after(mapOf(3), down(0));
   t.deepEqual(applyCommand(silent, health('down', silent, 0)), { clusterMap: silent, refused: null });
   t.is(applyCommand(silent, health('down', silent, 0)).clusterMap, silent);
@@ -201,7 +201,7 @@ test('what is so already changes nothing', (t) => {
   t.is(applyCommand(goes, leave('leaving', goes, 1)).clusterMap, goes);
 });
 
-test('nobody is in a slot that does not exist', (t) => {
+test('a command for a member slot that does not exist is rejected', (t) => {
   const clusterMap = mapOf(1);
   t.deepEqual(applyCommand(clusterMap, { ...health('down', clusterMap, 0), slot: 9 }), {
     clusterMap,
@@ -209,38 +209,38 @@ test('nobody is in a slot that does not exist', (t) => {
   });
 });
 
-test('failures are remembered for as long as they count, ten at most', (t) => {
+test('the cluster map retains at most ten failures per member and drops old ones', (t) => {
   let clusterMap = mapOf(3);
   for (let i = 0; i < 12; i++) clusterMap = after(clusterMap, down(0, NOW_MS + i * 1_000), up(0));
   t.is(memberOfSlot(clusterMap, 0).failuresMs.length, 10);
   t.deepEqual(memberOfSlot(after(clusterMap, down(0, NOW_MS + 700_000)), 0).failuresMs, [NOW_MS + 700_000]);
 });
 
-test('a crash counts as a failure though nobody noticed the silence; a planned stop does not', (t) => {
+test('an undetected crash and restart counts as a failure, but a graceful stop does not', (t) => {
   t.deepEqual(memberOfSlot(after(mapOf(3), restart(1)), 0).failuresMs, [NOW_MS]);
   t.deepEqual(memberOfSlot(after(mapOf(3), leaving(0), down(0), restart(1)), 0).failuresMs, []);
   t.deepEqual(memberOfSlot(after(mapOf(3), down(0), restart(1)), 0).failuresMs, [NOW_MS]);
 });
 
-test('R17: who leaves goes out of in-sync sets, not below min, and not where it is primary', (t) => {
+test('R17: a leaving member is removed from in-sync sets, unless it is primary or needed for min', (t) => {
   t.deepEqual(partitionOf(after(mapWith(3, {}), leaving(1))).isr, [0, 2]);
   t.deepEqual(partitionOf(after(mapWith(3, { isr: [0, 1] }), leaving(1))).isr, [0, 1]);
   t.like(partitionOf(after(mapWith(3, {}), leaving(0))), { primary: 0, isr: [0, 1, 2] });
 });
 
-test('R17: a leaving primary is out as soon as it has handed over', (t) => {
+test('R17: a leaving primary exits the in-sync set after its handover, once min allows it', (t) => {
   t.like(partitionOf(after(mapWith(3, {}), leaving(0), handOver(1))), { primary: 1, isr: [1, 2] });
   t.like(partitionOf(after(mapWith(3, { isr: [0, 1] }), leaving(0), handOver(1))), { primary: 1, isr: [1, 0] });
   const waited = after(mapWith(3, { isr: [0, 1] }), leaving(0), handOver(1), expand(2));
   t.deepEqual(partitionOf(waited).isr, [1, 2]);
 });
 
-test('who is down cannot be said to leave: it would count as alive', (t) => {
+test('a leaving command for a member that is down is rejected', (t) => {
   const clusterMap = after(mapOf(3), down(0));
   t.regex(applyCommand(clusterMap, leave('leaving', clusterMap, 0)).refused ?? '', /is down/);
 });
 
-test('R9: a member is removed when it keeps nothing, or is down', (t) => {
+test('R9: a member can be removed only if it hosts no partitions or is down', (t) => {
   const clusterMap = mapWith(3, {});
   t.regex(applyCommand(clusterMap, leave('remove', clusterMap, 1)).refused ?? '', /still hosts partitions/);
   const idle = after(clusterMap, leaving(1));
@@ -248,7 +248,7 @@ test('R9: a member is removed when it keeps nothing, or is down', (t) => {
   t.is(after(clusterMap, down(1), remove(1)).members[1], null);
 });
 
-test('R9: a partition is lost when the last of its electorate is removed', (t) => {
+test('R9: a partition is lost when its last in-sync or eligible replica is removed', (t) => {
   const dark = after(mapWith(3, {}), down(2), down(0), down(1), remove(0));
   t.is(partitionOf(dark).lost, null);
   t.like(partitionOf(after(dark, remove(1))), {
@@ -259,39 +259,39 @@ test('R9: a partition is lost when the last of its electorate is removed', (t) =
   });
 });
 
-test('R9: a partition is lost when the last of its electorate comes back in another incarnation', (t) => {
+test('R9: a partition is lost when its last in-sync or eligible replica restarts', (t) => {
   const clusterMap = after(mapWith(3, { isr: [0], eligible: [1] }), restart(1));
   t.like(partitionOf(clusterMap), { primary: 1, isr: [1], eligible: [], lost: null });
   const lost = after(clusterMap, restart(2));
   t.like(partitionOf(lost), { primary: NO_MEMBER, isr: [], lost: { keepers: [addressOf(2)], waitMs: 1_000 } });
 });
 
-test('the last member can be removed: nothing is left to keep keys', (t) => {
+test('the last member can be removed, and the next one to join is assigned the partitions', (t) => {
   const clusterMap = after(mapOf(1), down(0), remove(0));
   t.like(partitionOf(clusterMap), { target: [], primary: NO_MEMBER });
   const again = placed(after(clusterMap, join(5)));
   t.deepEqual(partitionOf(again).target, [0]);
 });
 
-test('R20: who is not to keep a partition goes once the others have caught up', (t) => {
+test('R20: an unassigned replica leaves the in-sync set once its replacement has caught up', (t) => {
   const moved = after(mapWith(4, {}), retarget(0, 1, 3));
   t.deepEqual(partitionOf(moved).isr, [0, 1, 2]);
   t.deepEqual(partitionOf(after(moved, expand(3))).isr, [0, 1, 3]);
 });
 
-test('R20: never below min: who has moved away stays while too few of the others are in sync', (t) => {
+test('R20: an unassigned replica stays in the in-sync set while it is needed for min', (t) => {
   const before = mapWith(4, { isr: [0, 2], target: [0, 1, 2] });
   const silent = after(before, down(1), down(3), retarget(0, 1, 3));
   t.deepEqual(partitionOf(silent).isr, [0, 2]);
 });
 
-test('R20: the primary that is not to keep the partition goes when another is primary', (t) => {
+test('R20: an unassigned primary leaves the in-sync set only after a handover', (t) => {
   const moved = after(mapWith(4, {}), retarget(1, 2, 3), expand(3));
   t.like(partitionOf(moved), { primary: 0, isr: [0, 1, 2, 3] });
   t.like(partitionOf(after(moved, handOver(1))), { primary: 1, isr: [1, 2, 3] });
 });
 
-test('the 256th member is refused', (t) => {
+test('the join of a 256th member is rejected', (t) => {
   const full = mapOf(MEMBERS_MAX, { partitions: 1 });
   t.regex(applyCommand(full, join(300)).refused ?? '', /^a cluster has at most 255 members/);
   t.is(applyCommand(full, restart(1)).refused, null);

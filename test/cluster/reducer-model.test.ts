@@ -47,7 +47,7 @@ const actions = [
   'impostor',
 ] as const;
 
-/** All but those that give up a copy. */
+/** The actions that never discard a replica. */
 const gentle = actions.filter((action) => !['crash', 'restart', 'remove', 'settings'].includes(action));
 
 const stepsOf = (allowed: readonly (typeof actions)[number][]): fc.Arbitrary<Step[]> =>
@@ -61,7 +61,7 @@ const stepsOf = (allowed: readonly (typeof actions)[number][]): fc.Arbitrary<Ste
     { minLength: 10, maxLength: 120, size: 'max' },
   );
 
-/** All that are in the cluster map say that they know the next version. */
+/** Returns an upgrade command in which every member reports the current protocol version. */
 function upgradeOf({ members }: ClusterMap, min: number): Command {
   const speakers = members.flatMap((member) => {
     return member === null
@@ -71,7 +71,7 @@ function upgradeOf({ members }: ClusterMap, min: number): Command {
   return { kind: 'upgrade', clusterVersion: PROTOCOL_VERSION, members: speakers, min, onLoss: 'stop' };
 }
 
-/** One step of chance; returns what went wrong, or null. */
+/** Performs one random step. Returns a description of the violated rule, or null. */
 function take(model: Model, { action, a, b, c }: Step): string | null {
   const { clusterMap } = model;
   const node = model.nodes[a % NODES] as ModelNode;
@@ -166,7 +166,7 @@ function take(model: Model, { action, a, b, c }: Step): string | null {
   }
 }
 
-/** Some nodes work as they should: they apply the cluster map, append, replicate to those in sync or to all, and commit. */
+/** Lets `nodes` work normally: they apply the cluster map, append, replicate (to in-sync or all members) and commit. */
 function progress(model: Model, nodes: readonly ModelNode[], reachesAll: boolean): string | null {
   for (const node of nodes) model.catchUp(node, model.clusterMaps.length);
   for (const node of nodes) {
@@ -189,7 +189,7 @@ function run(model: Model, steps: readonly Step[], also: () => string | null = (
   }
 }
 
-test('R3, R4, R5, R8, R14, R18, R19: who is in the electorate holds all that was committed, whatever happens', (t) => {
+test('R3, R4, R5, R8, R14, R18, R19: under random faults, every candidate for primary has all committed entries', (t) => {
   let committed = 0;
   let primariesChanged = 0;
   let lost = 0;
@@ -222,7 +222,7 @@ test('R3, R4, R5, R8, R14, R18, R19: who is in the electorate holds all that was
   t.true(lost > 10, `only ${lost} runs lost a partition`);
 });
 
-test('R8: with three replicas and min 2, any one restart loses nothing, whatever else is suspected', (t) => {
+test('R8: with three replicas and min 2, one restart loses no partition, even if others are marked down', (t) => {
   fc.assert(
     fc.property(stepsOf(gentle), fc.nat(), fc.nat({ max: 2 }), (steps, at, victim) => {
       const model = new Model(mapOf(3, { partitions: PARTITIONS, min: 2 }), NODES);

@@ -23,7 +23,7 @@ import {
   shrink,
 } from './support/cluster-maps.ts';
 
-/** Refused, but the version has moved on. */
+/** Asserts that the command is rejected and changes nothing but the version. */
 function refuses(
   t: ExecutionContext,
   clusterMap: ClusterMap,
@@ -40,7 +40,7 @@ function refuses(
   t.true(version > former);
 }
 
-test('R1: a command on an older version changes nothing', (t) => {
+test('R1: a command for an outdated partition version is rejected and changes nothing', (t) => {
   const clusterMap = after(mapWith(3, {}), shrink(2));
   for (const make of [shrink(1), expand(2), handOver(1), retarget(0, 1), revive]) {
     const stale = { ...make(clusterMap), version: 1 } as Command;
@@ -51,12 +51,12 @@ test('R1: a command on an older version changes nothing', (t) => {
   }
 });
 
-test('R1: a partition that does not exist is refused', (t) => {
+test('R1: a command for a partition that does not exist is rejected', (t) => {
   const clusterMap = mapOf(1);
   t.is(applyCommand(clusterMap, { kind: 'touch', partition: 5, version: 1 }).refused, 'there is no partition 5');
 });
 
-test('R17: a touch ends whatever was proposed on the version', (t) => {
+test('R17: a touch command increments the partition version and so invalidates pending proposals', (t) => {
   const clusterMap = mapWith(3, {});
   const { clusterMap: touched, refused } = applyCommand(clusterMap, { kind: 'touch', partition: 0, version: 1 });
   t.is(refused, null);
@@ -64,17 +64,17 @@ test('R17: a touch ends whatever was proposed on the version', (t) => {
   t.is(applyCommand(touched, shrink(2)(clusterMap)).clusterMap, touched);
 });
 
-test('R18: a primary goes on without another', (t) => {
+test('R18: a primary can remove a backup from the in-sync set without starting a new epoch', (t) => {
   t.like(partitionOf(after(mapWith(3, {}), shrink(2))), { isr: [0, 1], eligible: [], epoch: FOUNDED_AT_SECONDS });
 });
 
-test('R18: a primary never falls below min, nor leaves itself', (t) => {
+test('R18: a primary cannot shrink the in-sync set below min, or remove itself or a non-member', (t) => {
   refuses(t, mapWith(3, {}), shrink(1, 2), /fewer than 2/);
   refuses(t, mapWith(3, {}), shrink(0), /itself/);
   refuses(t, mapWith(3, { isr: [0, 1] }), shrink(2), /not in sync/);
 });
 
-test('R1: only the present primary changes the in-sync set, in its own epoch', (t) => {
+test('R1: only the current primary can change the in-sync set, and only in the current epoch', (t) => {
   const clusterMap = mapWith(3, { isr: [0, 1] });
   for (const make of [shrink(1), expand(2), handOver(1)]) {
     refuses(t, clusterMap, { ...(make(clusterMap) as InSyncCommand), by: 1 }, /only the current primary/);
@@ -87,24 +87,24 @@ test('R1: only the present primary changes the in-sync set, in its own epoch', (
   }
 });
 
-test('R1: where there is no primary nobody can speak as one', (t) => {
+test('R1: an in-sync change is rejected while the partition has no primary', (t) => {
   const clusterMap = after(mapWith(3, { isr: [0] }), down(0));
   t.is(partitionOf(clusterMap).primary, NO_MEMBER);
   refuses(t, clusterMap, { ...inSync('expand', clusterMap, [1]), by: NO_MEMBER }, /only the current primary/);
 });
 
-test('R19: who has caught up is let in', (t) => {
+test('R19: a primary can add a caught-up replica to the in-sync set', (t) => {
   t.like(partitionOf(after(mapWith(3, { isr: [0, 1] }), expand(2))), { isr: [0, 1, 2], epoch: FOUNDED_AT_SECONDS });
   t.deepEqual(partitionOf(after(mapWith(3, { isr: [0, 1] }), expand(1, 2, 2))).isr, [0, 1, 2]);
 });
 
-test('R3, R19: only in the incarnation that was measured', (t) => {
+test('R3, R19: a replica that restarted after it caught up is not added to the in-sync set', (t) => {
   const clusterMap = mapWith(3, { isr: [0, 1] });
   const measured = inSync('expand', clusterMap, [2]);
   refuses(t, after(clusterMap, restart(3)), measured, /has restarted/);
 });
 
-test('R19: only who is up, keeps keys, and is to keep this partition', (t) => {
+test('R19: only a live data member that is assigned the partition can join its in-sync set', (t) => {
   refuses(t, after(mapWith(3, { isr: [0, 1] }), down(2)), expand(2), /is down/);
   refuses(t, after(mapWith(3, { isr: [0, 1] }), leaving(2)), expand(2), /is leaving/);
   refuses(t, after(mapWith(3, {}), join(4, { role: 'witness' })), expand(3), /is a witness/);
@@ -113,12 +113,12 @@ test('R19: only who is up, keeps keys, and is to keep this partition', (t) => {
   refuses(t, mapWith(3, {}), nobody, /no member has slot 9/);
 });
 
-test('R19: who is eligible may come back though it is no target', (t) => {
+test('R19: an eligible replica can rejoin the in-sync set even if it is no longer assigned', (t) => {
   const clusterMap = mapWith(4, { isr: [0], eligible: [3], target: [0, 1, 2] });
   t.deepEqual(partitionOf(after(clusterMap, expand(3))).isr, [0, 3]);
 });
 
-test('R17: hand-over to a member in sync opens an epoch; nobody leaves', (t) => {
+test('R17: a handover to an in-sync replica starts a new epoch and keeps all replicas in sync', (t) => {
   t.like(partitionOf(after(mapWith(3, {}), handOver(2))), {
     primary: 2,
     isr: [2, 0, 1],
@@ -127,13 +127,13 @@ test('R17: hand-over to a member in sync opens an epoch; nobody leaves', (t) => 
   });
 });
 
-test('R17: never to one that is not in sync, or not there to stay', (t) => {
+test('R17: a handover to a replica that is out of sync or leaving is rejected', (t) => {
   refuses(t, mapWith(3, { isr: [0, 1] }), handOver(2), /in sync/);
   refuses(t, mapWith(3, { isr: [0], eligible: [1] }), handOver(1), /in sync/);
   refuses(t, after(mapWith(3, { isr: [0, 1] }), leaving(1)), handOver(1), /be up/);
 });
 
-test('a primary may open a new epoch for itself, even when it leaves', (t) => {
+test('a primary can start a new epoch for itself, even while it is leaving', (t) => {
   t.like(partitionOf(after(mapWith(3, {}), handOver(0))), {
     primary: 0,
     isr: [0, 1, 2],
@@ -142,18 +142,18 @@ test('a primary may open a new epoch for itself, even when it leaves', (t) => {
   t.is(partitionOf(after(mapWith(3, {}), leaving(0), handOver(0))).epoch, FOUNDED_AT_SECONDS + 1);
 });
 
-test('R18: the commander passes a partition on to any of the electorate; the cut-off primary stays eligible', (t) => {
+test('R18: the commander can promote an in-sync or eligible replica, and below min the old primary stays eligible', (t) => {
   const entry = partitionOf(after(mapWith(3, { isr: [0, 1] }), handOver(1, NO_MEMBER)));
   t.like(entry, { primary: 1, isr: [1], eligible: [0], epoch: FOUNDED_AT_SECONDS + 1 });
   const eligible = partitionOf(after(mapWith(3, { isr: [0], eligible: [2] }), handOver(2, NO_MEMBER)));
   t.like(eligible, { primary: 2, isr: [2], eligible: [0] });
 });
 
-test('R18: and where min remain without it, it is out', (t) => {
+test('R18: a primary that the commander replaces is not eligible if min replicas stay in sync', (t) => {
   t.like(partitionOf(after(mapWith(3, {}), handOver(1, NO_MEMBER))), { primary: 1, isr: [1, 2], eligible: [] });
 });
 
-test('R18: the commander cannot choose who lacks something, or is not up', (t) => {
+test('R18: the commander cannot promote a replica that lacks entries or is leaving, or use a stale epoch', (t) => {
   refuses(t, mapWith(3, { isr: [0, 1] }), handOver(2, NO_MEMBER), /all committed entries/);
   refuses(t, after(mapWith(3, { isr: [0, 1] }), leaving(1)), handOver(1, NO_MEMBER), /be up/);
   refuses(
@@ -164,7 +164,7 @@ test('R18: the commander cannot choose who lacks something, or is not up', (t) =
   );
 });
 
-test('R20: targets are distinct members that keep keys, min at least', (t) => {
+test('R20: a partition must be assigned to at least min distinct data members', (t) => {
   t.deepEqual(partitionOf(after(mapWith(4, {}), retarget(3, 0))).target, [3, 0]);
   refuses(t, mapWith(4, {}), retarget(0, 0, 1), /twice/);
   refuses(t, mapWith(4, {}), retarget(0, 9), /has no data member/);
@@ -172,7 +172,7 @@ test('R20: targets are distinct members that keep keys, min at least', (t) => {
   refuses(t, mapWith(4, {}), retarget(1), /at least 2/);
 });
 
-test('R9: a lost partition begins anew in a new epoch, empty, and grants no locks for as long as one could last', (t) => {
+test('R9: a lost partition restarts empty in a new epoch and grants no locks for the maximum lease', (t) => {
   const lost = after(mapWith(3, { isr: [0] }), restart(1));
   t.not(partitionOf(lost).lost, null);
   const entry = partitionOf(after(lost, revive));
@@ -181,21 +181,21 @@ test('R9: a lost partition begins anew in a new epoch, empty, and grants no lock
   t.is(entry.locksFromMs, NOW_MS + 60_000);
 });
 
-test('R9: on the first target that is up, or else on anybody who keeps keys', (t) => {
+test('R9: a lost partition restarts on its first live assigned member, or else on any data member', (t) => {
   const lost = after(mapWith(3, { isr: [0] }), restart(1));
   t.is(partitionOf(after(lost, down(0), revive)).primary, 1);
   const alone = after(mapWith(5, { isr: [0] }), restart(1), down(0), down(1), down(2));
   t.is(partitionOf(after(alone, revive)).primary, 3);
 });
 
-test('R9: what is not lost never begins anew, nor on nobody', (t) => {
+test('R9: restarting a partition is rejected if it is not lost or no data member is up', (t) => {
   refuses(t, mapWith(3, {}), revive, /not lost/);
   refuses(t, after(mapWith(3, { isr: [0] }), down(0)), revive, /not lost/);
   const nobody = after(mapWith(2, { isr: [0], target: [0, 1] }), down(0), down(1), remove(0));
   refuses(t, nobody, revive, /no data member is up/);
 });
 
-test('partitions that a command does not name are shared', (t) => {
+test('a command reuses the objects of the partitions and members that it does not change', (t) => {
   const before = mapOf(3, { partitions: 8 });
   const clusterMap = after(before, { kind: 'touch', partition: 3, version: 1 });
   t.deepEqual(

@@ -1,4 +1,4 @@
-/** Members that an operator removes: what is refused, and that nothing is lost on the way (H10, H11). */
+/** Tests the removal of members by an operator: which removals are rejected, and that none loses data (H10, H11). */
 
 import test from 'ava';
 import { type ClusterMap, NO_MEMBER } from '../../src/cluster/cluster-map.ts';
@@ -57,13 +57,13 @@ function decided(clusterMap: ClusterMap): Command[] {
   return [...new Healing().commands(clusterMap, 0, NOW_MS), ...drainedMembers(clusterMap, observation)];
 }
 
-test('its replica stays until another has it, then it goes off the map', (t) => {
+test('a draining member keeps its replica until a replacement is in sync, and is then removed', (t) => {
   let clusterMap = after(mapWith(4, { target: [0, 1, 2] }), drain(2));
   t.deepEqual(partitionOf(clusterMap).isr, [0, 1, 2]);
   const [move] = decided(clusterMap);
   t.like(move, { kind: 'retarget', target: [0, 1, 3] });
   clusterMap = after(clusterMap, move as Command);
-  t.deepEqual(partitionOf(clusterMap).isr, [0, 1, 2], 'nobody has taken over yet');
+  t.deepEqual(partitionOf(clusterMap).isr, [0, 1, 2], 'the replacement is not in sync yet');
   t.deepEqual(decided(clusterMap), []);
   clusterMap = after(clusterMap, expand(3));
   t.deepEqual(partitionOf(clusterMap).isr, [0, 1, 3]);
@@ -72,7 +72,7 @@ test('its replica stays until another has it, then it goes off the map', (t) => 
   t.is(after(clusterMap, removal as Command).members[2], null);
 });
 
-test('the one that is named takes its places', (t) => {
+test('the replicas of a draining member go to the successor that the operator names', (t) => {
   t.like(decided(after(mapWith(6, { target: [0, 1, 2] }), drain(2, 5)))[0], { target: [0, 1, 5] });
 });
 
@@ -103,7 +103,7 @@ test('H10: a removal that stalls at an overloaded successor rebalances the parti
   t.deepEqual(healing.commands(balanced, 4 * STALLED_MS, NOW_MS), [], 'an even assignment is left alone');
 });
 
-test('S12: a stopped member is not removed while no other member is in a durable set', (t) => {
+test('S12: a stopped member is not removed while it has the only persisted copy of a partition', (t) => {
   const choice = { kind: 'local', mode: 'behind' } as const;
   const useStore: Command = { kind: 'use-store', choice, adopts: false, onLoss: 'auto', nowMs: NOW_MS };
   const stopped = after(mapWith(4, { target: [0, 1, 2] }, { min: 1 }), useStore, drain(3), down(3));
@@ -117,12 +117,12 @@ test('S12: a stopped member is not removed while no other member is in a durable
   t.like(decided(withDurable(3, 0))[0], { kind: 'remove', slot: 3 });
 });
 
-test('it may stay after all', (t) => {
+test('a cancelled drain moves no replicas', (t) => {
   const clusterMap = after(mapWith(4, { target: [0, 1, 2] }), drain(2), drain(2, null));
   t.deepEqual(decided(clusterMap), []);
 });
 
-test('refused: the last one, fewer than a write needs, a successor that is none', (t) => {
+test('a drain is rejected if too few data members would remain or the successor is invalid', (t) => {
   t.regex(refusal(mapOf(1), drain(0)), /is the last data member/);
   t.regex(refusal(mapOf(2, { min: 2 }), drain(0)), /add a node first, or lower min/);
   t.regex(refusal(after(mapOf(3, { min: 0 }), down(2)), drain(1)), /only 1 data members/);
@@ -131,13 +131,13 @@ test('refused: the last one, fewer than a write needs, a successor that is none'
   t.regex(refusal(after(mapOf(5), drain(2)), drain(1, 2)), /is also being removed/);
 });
 
-test('of two removals, each harmless alone, the second one is refused', (t) => {
+test('a second drain is rejected if both together would leave too few members', (t) => {
   const four = mapOf(3, { min: 2 });
   t.is(refusal(four, drain(1)), '');
   t.regex(refusal(after(four, drain(1)), drain(2)), /add a node first/);
 });
 
-test('a lost member goes at once, unless it alone holds something', (t) => {
+test('a down member is dropped immediately, but needs mayLose if it has the only copy of a partition', (t) => {
   t.regex(refusal(mapOf(3), drop(2)), /is up; only a member that is down can be removed with --lost/);
   const clusterMap = after(mapWith(3, {}), down(2), drop(2));
   t.is(clusterMap.members[2], null);
@@ -146,7 +146,7 @@ test('a lost member goes at once, unless it alone holds something', (t) => {
   t.not(partitionOf(after(alone, drop(2, true))).lost, null);
 });
 
-test('a member that is to leave has no part in what is placed meanwhile', (t) => {
+test('a new placement assigns no partitions to a draining member', (t) => {
   for (const replicas of [1, 3]) {
     const before = after(mapOf(4, { partitions: 8, replicas, min: 1, primaries: 'spread' }), drain(3), join(5));
     const [placing] = placingOf(before);
@@ -156,13 +156,13 @@ test('a member that is to leave has no part in what is placed meanwhile', (t) =>
   }
 });
 
-test('H10: where fewer members stay than there are copies, a removal ends all the same', (t) => {
+test('H10: a drain completes even if fewer members remain than the replica count', (t) => {
   const clusterMap = placed(after(mapWith(3, {}, { min: 0 }), drain(2)));
   t.like(decided(clusterMap)[0], { kind: 'remove', slot: 2 });
   t.regex(refusal(clusterMap, drain(1)), /a write needs 2/);
 });
 
-test('two replacements at once, also by one successor, go one after the other and cost no replica', (t) => {
+test('two concurrent drains to the same successor run in sequence and keep three replicas in sync', (t) => {
   let clusterMap = after(mapWith(5, {}), drain(1, 3), drain(2, 3));
   for (const successor of [3, 4]) {
     clusterMap = after(clusterMap, ...decided(clusterMap), expand(successor));
@@ -171,7 +171,7 @@ test('two replacements at once, also by one successor, go one after the other an
   t.deepEqual(partitionOf(clusterMap).isr, [0, 3, 4]);
 });
 
-test('H12: a node that an operator removed does not join again; a new one at its address does', (t) => {
+test('H12: a node that an operator removed cannot rejoin, but a new node at its address can', (t) => {
   const four = mapWith(4, {});
   for (const clusterMap of [after(four, drain(3), remove(3)), after(four, down(3), drop(3))]) {
     t.regex(
@@ -186,6 +186,6 @@ test('H12: a node that an operator removed does not join again; a new one at its
   t.is(
     refusal(after(four, remove(3)), () => restart(4)),
     '',
-    'no operator has asked for that',
+    'the removal was not requested by an operator',
   );
 });

@@ -1,4 +1,4 @@
-// Nodes restarted in order, one after the other, under load (R17): clients see redirects, and nothing else.
+// R17: tests a rolling restart under load. Clients may be redirected but see no errors.
 
 import test from 'ava';
 import type { ProcessCluster } from '../../tools/cluster/cluster.ts';
@@ -31,9 +31,13 @@ const restarted = test.macro<[cluster: (t: Parameters<typeof servingCluster>[0])
   },
 );
 
-test.serial('R17: with state directories', restarted, (t) =>
-  servingCluster(t, PORT, { hasState: true, args: ['--partitions', '16'] }),
+test.serial(
+  'R17: a rolling restart with state directories causes no errors and loses no writes or locks',
+  restarted,
+  (t) => servingCluster(t, PORT, { hasState: true, args: ['--partitions', '16'] }),
 );
-test.serial('R17: without: each incarnation joins as another node', restarted, (t) =>
-  servingCluster(t, PORT + 1, { args: ['--partitions', '16'] }),
+test.serial(
+  'R17: a rolling restart without state directories causes no errors and loses no writes or locks',
+  restarted,
+  (t) => servingCluster(t, PORT + 1, { args: ['--partitions', '16'] }),
 );

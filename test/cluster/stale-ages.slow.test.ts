@@ -1,4 +1,4 @@
-// R13 under faults: whatever a stale read says of its age, everything acknowledged longer ago is in the answer.
+// Tests R13 under faults: a stale read includes every write that was acknowledged longer ago than its reported age.
 import test from 'ava';
 import type { Client } from '../../src/client/client.ts';
 import { type Seat, SimCluster } from '../../src/testing/cluster/sim-cluster.ts';
@@ -7,7 +7,7 @@ import { World } from '../../src/testing/world/world.ts';
 
 const KEYS = Array.from({ length: 5 }, (_, index) => `key:${index}`);
 const FAULTY_MS = 30_000;
-/** Clocks of nodes run up to a twelfth slower than the world's. */
+/** Allows for node clocks that run up to a twelfth slower than simulated time. */
 const RATE = 1.1;
 
 interface Acknowledged {
@@ -20,7 +20,7 @@ class AgeWorld {
   readonly cluster: SimCluster;
   readonly acknowledged = new Map<string, Acknowledged[]>(KEYS.map((key) => [key, []]));
   readonly broken: string[] = [];
-  /** Answers with an age, those above a second among them, and those without. */
+  /** Counts the replies with a finite age, with an age above one second, and with an infinite age. */
   bounded = 0;
   old = 0;
   unbounded = 0;
@@ -131,12 +131,12 @@ class AgeWorld {
 }
 
 for (const seed of [5, 7]) {
-  test(`R13, seed ${seed}: no stale read is older than it says`, async (t) => {
+  test(`R13, seed ${seed}: under faults, a stale read is never older than its reported age`, async (t) => {
     const ages = new AgeWorld(seed);
     await ages.run();
     t.deepEqual(ages.broken, []);
     t.true(ages.bounded > 1000, `${ages.bounded} answers were bounded, ${ages.unbounded} were not`);
-    t.true(ages.old > 0, 'faults make some old');
+    t.true(ages.old > 0, 'the faults cause some reads that are older than a second');
     t.log(`${ages.bounded} bounded, ${ages.old} above 1 s, ${ages.unbounded} unbounded`);
   });
 }

@@ -1,4 +1,4 @@
-// R13 in real life: the primary is frozen, and what the others hold can still be read, with its age.
+// Tests R13 with real processes: while the primary is frozen, the backups serve stale reads and report their age.
 
 import test from 'ava';
 import type { Client, Entry } from '../../src/index.ts';
@@ -6,7 +6,7 @@ import { servingCluster } from '../helpers/process-cluster.ts';
 
 const PORT = 28_350;
 
-/** The first stale read that is answered with such an entry. */
+/** Repeats a stale read until `isWanted` accepts the entry. */
 async function staleUntil(
   kv: Client,
   key: string,
@@ -18,13 +18,13 @@ async function staleUntil(
   }
 }
 
-test.serial('R13: while its primary is frozen a key can be read stale, with an age that grows', async (t) => {
+test.serial('R13: stale reads succeed while nodes are frozen, and report a growing age', async (t) => {
   const cluster = await servingCluster(t, PORT);
   const kv = await cluster.connect({ timeoutMs: 20_000 });
   t.teardown(() => kv.close());
   const keys = Array.from({ length: 30 }, (_, index) => `key:${index}`);
   const revisions = await Promise.all(keys.map((key) => kv.put(key, 'value')));
-  // From each of the three: what is committed is known to all of them soon, and how old it is at most.
+  // All three nodes soon have the committed values and an upper bound for their age.
   const known = (await kv.getEntry(keys[0] as string)) as Entry<string>;
   t.is(known.staleMs, null);
   for (const key of keys) {
@@ -41,7 +41,7 @@ test.serial('R13: while its primary is frozen a key can be read stale, with an a
     t.like(entry, { value: 'value', revision: revisions[index], ttlMs: null });
     t.true(entry?.staleMs !== null);
   }
-  // Two of three frozen: nobody can take over, and the third answers what it has; it gets older.
+  // With two of three nodes frozen, no failover is possible. The third serves its own data, whose age grows.
   void cluster.node(0).signal('SIGSTOP');
   const alone = await staleUntil(kv, keys[0] as string, ({ staleMs }) => (staleMs ?? 0) > 700);
   t.is(alone.value, 'value');

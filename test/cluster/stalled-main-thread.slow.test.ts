@@ -1,4 +1,4 @@
-// A member whose main thread is busy for long, and one for too long: three real processes, one of which stands in a loop.
+// Tests three real node processes, one of which blocks its main thread for less or more than the tolerated time.
 import { type ChildProcess, spawn } from 'node:child_process';
 import { EventEmitter, once } from 'node:events';
 import { createInterface } from 'node:readline';
@@ -10,15 +10,15 @@ import type { StallableOptions } from '../helpers/stallable-node.ts';
 
 const PORT = 28_300;
 const STALLED = 2;
-/** Few, so that the beginning is short: on a busy machine nodes are silent for long while they found the cluster. */
+/** Few partitions keep the bootstrap short. On a busy machine, nodes miss heartbeats while they bootstrap. */
 const PARTITIONS = 16;
 const LOOK_MS = 20;
 const script = fileURLToPath(new URL('../helpers/stallable-node.ts', import.meta.url));
 
-/** Of a line of the log. */
+/** The fields of a log line. */
 type Fields = Readonly<Record<string, string>>;
 
-/** One node as a process, and what it has logged. */
+/** A node process and the lines that it has logged. */
 class StallableNode {
   readonly #logged: Fields[] = [];
   readonly #news: EventEmitter = new EventEmitter();
@@ -39,7 +39,7 @@ class StallableNode {
     return this.#logged.some((line) => Object.entries(fields).every(([name, value]) => line[name] === value));
   }
 
-  /** Resolves when there is such a line. */
+  /** Resolves when the node has logged a line with these fields. */
   async logs(fields: Fields): Promise<void> {
     while (!this.hasLogged(fields)) await once(this.#news, 'news');
   }
@@ -51,14 +51,14 @@ class StallableNode {
     }
   }
 
-  /** Resolves when its main thread comes round again. */
+  /** Blocks the node's main thread, and resolves when it runs again. */
   block(forMs: number): Promise<void> {
     const awake = this.says('awake');
     this.#child.send(forMs);
     return awake;
   }
 
-  /** What it has logged so far counts no more. */
+  /** Discards the lines logged so far. */
   forget(): void {
     this.#logged.length = 0;
   }
@@ -68,10 +68,10 @@ class StallableNode {
   }
 }
 
-/** Enough for every partition to have some. */
+/** There are enough keys for every partition to have some. */
 const keys: readonly string[] = Array.from({ length: PARTITIONS * 8 }, (_, index) => `key:${index}`);
 
-/** Each is acknowledged by everybody in sync. */
+/** Writes every key. All in-sync replicas must acknowledge each write. */
 async function writeAll(kv: Client): Promise<void> {
   await Promise.all(keys.map((key) => kv.put(key, 'value')));
 }
@@ -98,7 +98,7 @@ async function serving(t: ExecutionContext, port: number): Promise<StallableClus
   return cluster;
 }
 
-/** A link for control, one for bulk, and the one by which a stall is told: a node may serve before it has the last. */
+/** A peer has a control link, a bulk link and a link that reports stalls. It may serve before the last one is up. */
 const LINKS = 3;
 
 async function isHeard({ addresses, kv }: StallableCluster): Promise<boolean> {
@@ -109,7 +109,7 @@ async function isHeard({ addresses, kv }: StallableCluster): Promise<boolean> {
   });
 }
 
-/** On a busy machine members are silent for long at the beginning: what that has changed is changed back. */
+/** Returns whether all replicas are in sync and all primaries are the preferred ones. A slow start can disturb both. */
 async function isCalm(cluster: StallableCluster): Promise<boolean> {
   const partitions = await partitionsOf(cluster);
   return partitions.every(({ inSync, target, primary }) => inSync.length === target.length && primary === target[0]);
@@ -119,7 +119,7 @@ function partitionsOf({ kv }: StallableCluster): Promise<PartitionFacts[]> {
   return kv.admin().partitions();
 }
 
-/** What is said of the partitions, again and again until it is over; the first node answers. */
+/** Polls the first node for the state of the partitions until `end` resolves, and returns every result. */
 async function partitionsUntil(end: Promise<void>, cluster: StallableCluster): Promise<PartitionFacts[]> {
   const seen: PartitionFacts[] = [];
   let isOver = false;
@@ -138,30 +138,30 @@ function numbersOf(partitions: readonly PartitionFacts[]): number[] {
   return [...new Set(partitions.map(({ partition }) => partition))];
 }
 
-const RULE = 'silence is death at 600 ms, a told stall is tolerated to 2 s';
+const RULE = 'with a 2 s stall tolerance';
 
-test.serial(`${RULE}: a main thread blocked for 1.2 s is not declared down`, async (t) => {
+test.serial(`${RULE}, a node whose main thread blocks for 1.2 s is not marked down`, async (t) => {
   const cluster = await serving(t, PORT);
   const { addresses, stalled, others, kv } = cluster;
   const address = addresses[STALLED] as string;
   const before = await partitionsOf(cluster);
   t.true(before.some(({ primary }) => primary === address));
-  // Other members may be slow, too, on a busy machine: what is said here is only of the one that stood still.
+  // Other members may also be slow on a busy machine, so the assertions concern only the stalled one.
   const meanwhile = await partitionsUntil(stalled.block(1200), cluster);
-  await writeAll(kv); // it takes part again
+  await writeAll(kv); // The stalled node acknowledges writes again.
   const after = await partitionsOf(cluster);
   const seen = [...meanwhile, ...after];
   const without = seen.filter(({ inSync }) => !inSync.includes(address));
-  t.deepEqual(numbersOf(without), [], 'no primary went on without it');
+  t.deepEqual(numbersOf(without), [], 'no primary removed the stalled node from an in-sync set');
   const taken = seen.filter(({ partition, epoch }) => {
     const then = before[partition];
     return then?.primary === address && then.epoch !== epoch;
   });
-  t.deepEqual(numbersOf(taken), [], 'nobody took over what it is primary of');
+  t.deepEqual(numbersOf(taken), [], 'no partition of the stalled node failed over');
   for (const node of others) t.false(node.hasLogged({ msg: 'member down', address }));
 });
 
-test.serial(`${RULE}: a main thread blocked for 4 s is declared down`, async (t) => {
+test.serial(`${RULE}, a node whose main thread blocks for 4 s is marked down`, async (t) => {
   const cluster = await serving(t, PORT + 1);
   const { addresses, stalled, others, kv } = cluster;
   const before = await partitionsOf(cluster);

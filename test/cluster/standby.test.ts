@@ -13,7 +13,7 @@ function withStore(clusterVersion: number, adopts = false): ClusterMap {
   return applyCommand(mapOf(3, { clusterVersion }), command).clusterMap;
 }
 
-test('S27: a node joins as a standby member, and admitting it has the partitions placed again', (t) => {
+test('S27: with a store, a node joins as a standby member, and admitting it triggers a new placement', (t) => {
   const joined = applyCommand(withStore(5), join(4)).clusterMap;
   const { role, incarnation } = memberOfSlot(joined, 3);
   t.deepEqual([role, joined.unplacedSince], ['standby', 0]);
@@ -44,7 +44,7 @@ const encodings: readonly [Command, string][] = [
 ];
 
 for (const [command, json] of encodings) {
-  test(`${command.kind} has a fixed encoding and requires cluster version 5`, (t) => {
+  test(`the ${command.kind} command has a fixed encoding and requires cluster version 5`, (t) => {
     t.is(new TextDecoder().decode(encodeCommand(command)), json);
     t.deepEqual(decodeCommand(encodeCommand(command)), command);
     t.is(applyCommand(withStore(4), command).refused, 'the command requires cluster version 5');

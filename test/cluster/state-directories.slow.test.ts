@@ -1,4 +1,4 @@
-// What a node's state directory says of it: another cluster's, a copy of another node's, none at all.
+// Tests nodes whose state directory belongs to another cluster, is a copy of another node's, or does not exist.
 import { cpSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -52,7 +52,7 @@ async function told(texts: () => readonly (string | null)[], wanted: RegExp): Pr
   return `none of ${texts().join(' | ')}`;
 }
 
-/** Why a node is not linked to a peer, when it matches. */
+/** Resolves with the node's reason for not being connected to a peer, once it matches `wanted`. */
 function reasonOf(node: RunningNode, wanted: RegExp): Promise<string> {
   return told(
     () => (node.status() as { peers: { reason: string | null }[] }).peers.map(({ reason }) => reason),
@@ -60,7 +60,7 @@ function reasonOf(node: RunningNode, wanted: RegExp): Promise<string> {
   );
 }
 
-test('a node with --data none is taken in, keeps keys, and has no vote', async (t) => {
+test('a node with --data none joins the cluster as a non-voting member', async (t) => {
   const peers = hosts(PORT, 1, 2);
   await founded(t, peers, temporary(t));
   const [, , third] = hosts(PORT, 1, 2, 3);
@@ -87,7 +87,7 @@ test('a node with --data none is taken in, keeps keys, and has no vote', async (
   );
 });
 
-test('a copy of a directory is refused, wherever it is started; the cluster goes on', async (t) => {
+test("a node started on a copy of another node's directory is rejected, and the cluster keeps serving", async (t) => {
   const path = temporary(t);
   const peers = hosts(PORT + 1, 1, 2);
   await founded(t, peers, path);
@@ -103,7 +103,7 @@ test('a copy of a directory is refused, wherever it is started; the cluster goes
   t.is((await membersAt(peers[0] as string)).length, 2);
 });
 
-test('a directory of another cluster: two clusters never become one', async (t) => {
+test('a node whose state directory belongs to another cluster is rejected with KV_WRONG_CLUSTER', async (t) => {
   const path = temporary(t);
   const blue = hosts(PORT + 2, 1);
   const [alone] = await founded(t, blue, join(path, 'blue'));
@@ -123,7 +123,7 @@ test('a directory of another cluster: two clusters never become one', async (t) 
   t.regex(await reasonOf(stranger, /WRONG_CLUSTER/), /belongs to the cluster [0-9a-f]{16}.*cannot be merged/);
 });
 
-test('a bootstrap needs all who are named; who starts later with other --peers joins all the same', async (t) => {
+test('bootstrap waits for all --peers, but a later restart with different --peers rejoins', async (t) => {
   const path = temporary(t);
   const peers = hosts(PORT + 3, 1, 2);
   const one = await started(t, { peers, listen: peers[0] as string, data: join(path, 'one') });
@@ -132,7 +132,7 @@ test('a bootstrap needs all who are named; who starts later with other --peers j
   const two = await started(t, { peers, listen: peers[1] as string, data: join(path, 'two') });
   await Promise.all([one.ready(), two.ready()]);
   await two.close();
-  // The list it was founded with counts no more.
+  // After the bootstrap, the original list of peers no longer matters.
   const listed = hosts(PORT + 3, 1, 2, 4);
   const again = await started(t, { peers: listed, listen: peers[1] as string, data: join(path, 'two') });
   await again.ready();

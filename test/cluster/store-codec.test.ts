@@ -1,4 +1,7 @@
-/** The store's commands and its part of the cluster map as bytes. These stand in state directories: they never change. */
+/**
+ * Tests the encoding of the store's commands and of its part of the cluster map. State directories contain these bytes,
+ * so they must never change.
+ */
 import test from 'ava';
 import { STORE_VERSION } from '../../src/base/versions.ts';
 import { decodeCommand, decodeMap, encodeCommand, encodeMap } from '../../src/cluster/cluster-map-codec.ts';
@@ -16,7 +19,7 @@ const log = [
 ];
 const decoded = (text: string) => decodeCommand(Buffer.from(text)) as Command;
 
-test('commands are written as they were read; with a field less or more they are none', (t) => {
+test('store commands re-encode to the same bytes, and are rejected with a missing or extra field', (t) => {
   for (const text of [...log, '["use-store","",0,"stop",1]', '["load",[[0,1,1,0,""]],1]']) {
     t.is(`${Buffer.from(encodeCommand(decoded(text)))}`, text);
     t.falsy(decoded(JSON.stringify(JSON.parse(text).slice(0, -1))));
@@ -24,7 +27,7 @@ test('commands are written as they were read; with a field less or more they are
   }
 });
 
-test('a log of them gives the same cluster map for ever, and that is read as it was written', (t) => {
+test('replaying store commands produces a pinned cluster map that survives an encoding round trip', (t) => {
   let clusterMap = mapOf(3, { partitions: 1, clusterVersion: STORE_VERSION });
   for (const text of log) {
     const { version } = clusterMap;
@@ -41,7 +44,7 @@ test('a log of them gives the same cluster map for ever, and that is read as it 
   ]);
 });
 
-test('a cluster with older members takes none of them', (t) => {
+test('store commands are rejected below cluster version 4', (t) => {
   const older = mapOf(3, { clusterVersion: STORE_VERSION - 1 });
   for (const text of log) t.is(applyCommand(older, decoded(text)).refused, 'the command requires cluster version 4');
 });

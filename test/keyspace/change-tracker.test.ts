@@ -146,7 +146,7 @@ test('S11: the tracker identifies changed keys after thousands of removals, even
   t.true(subject.notes.bytes < bytes / 2);
 });
 
-test('S37: a tracker that inherits a summary reports the same keys as changed, also after further changes', (t) => {
+test('S37: a change tracker restored from a summary reports the same changed keys as the original', (t) => {
   const keys = Array.from({ length: 41 }, (_, key) => key);
   const small = changes.map((all) => all.map((change) => ({ ...change, bytes: 1 })));
   const property = fc.property(small, fc.array(small, { minLength: 2, maxLength: 4 }), (stored, rounds) => {

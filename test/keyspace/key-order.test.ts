@@ -175,7 +175,7 @@ test('a cursor cannot be advanced after the keys have changed', (t) => {
   t.throws(() => subject.order.previous(), { message: /no position/ });
 });
 
-test('clear frees every node', (t) => {
+test('clear frees every node of the ordered key index', (t) => {
   const subject = filledWith(NUMBERED);
   subject.order.clear();
   subject.index.clear();

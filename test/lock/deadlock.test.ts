@@ -189,7 +189,7 @@ test('a cycle through the end of a long lock queue has one victim, which is part
   t.deepEqual(flowsOf(deadlocksIn(locks, AFTER_MS)), [[20_001, 1]]);
 });
 
-test('hundreds of overlapping cycles are resolved by one search', (t) => {
+test('one deadlock search finds all of 300 overlapping cycles', (t) => {
   const readers = range(300, (flow) => grant(flow, 5, protectedRead), 2);
   const locks = [
     lock(1, readers, [wait(1, 9000)]),
@@ -203,7 +203,7 @@ test('hundreds of overlapping cycles are resolved by one search', (t) => {
   t.deepEqual([deadlocks.length, isComplete], [300, true]);
 });
 
-test('a search that reaches its limit of victims reports that it is incomplete', (t) => {
+test('a deadlock search that reaches its limit of victims reports that it is incomplete', (t) => {
   const locks = range(search.VICTIMS_MAX + 1, (flow) => lock(flow, [grant(flow, 5)], [wait(flow, 900)]));
   const { deadlocks, isComplete } = finish(search.findDeadlocks(locks, AFTER_MS));
   t.deepEqual([deadlocks.length, isComplete], [search.VICTIMS_MAX, false]);

@@ -1,7 +1,7 @@
 /**
- * A primary and two backups over links that lose, repeat and hold back what is sent: what a backup holds is always a
- * piece of the primary's log from its beginning (R6), what is committed is held by all (R5), and once everything arrives all
- * hold and know the same (R15).
+ * Tests a primary and two backups over links that lose, duplicate and delay messages. A backup's log is always a prefix
+ * of the primary's (R6), every backup stores the committed entries (R5), and all replicas converge once every message
+ * has arrived (R15).
  */
 
 import test from 'ava';
@@ -20,7 +20,7 @@ class World {
   readonly primary = new Primary(new Replica(), EPOCH, 1000);
   readonly log = this.primary.replica.log;
   readonly backups = Array.from({ length: BACKUPS }, () => new Backup(new Replica()));
-  /** Acknowledged last, by backup: for being repeated. */
+  /** The last operation that each backup acknowledged, so that the acknowledgement can be repeated. */
   readonly #acknowledged = [0, 0];
 
   constructor() {
@@ -36,7 +36,7 @@ class World {
     this.primary.append(WriteKind.put, 1000, Uint8Array.of(body, body >>> 8), 0, 2);
   }
 
-  /** Hands a backup the next `count` entries; with `lost` they never arrive. */
+  /** Sends the next `count` entries to a backup. If `lost` is true, they never arrive. */
   send(backup: number, count: number, lost: boolean): void {
     const follower = this.#follower(backup);
     const from = follower.sent;
@@ -64,7 +64,7 @@ class World {
     this.repeat(backup);
   }
 
-  /** An acknowledgement that comes again, late. */
+  /** Delivers the backup's last acknowledgement again. */
   repeat(backup: number): void {
     this.primary.onAcknowledged(this.#follower(backup), EPOCH, this.#acknowledged[backup] as number);
   }
@@ -109,7 +109,7 @@ const step = fc.oneof(
   },
 );
 
-test('whatever the links do, backups hold the beginning of the log, and in the end all of it', (t) => {
+test("over lossy links, the log of each backup is a prefix of the primary's and finally equals it", (t) => {
   const run = fc.property(fc.array(step, { maxLength: 80 }), (steps) => {
     const world = new World();
     for (const one of steps) {

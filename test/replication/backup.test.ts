@@ -13,7 +13,10 @@ interface Sent {
   readonly nowMs?: number;
 }
 
-/** Hands over one entry, in the middle of other bytes; of the entry's own epoch if nothing else is said. */
+/**
+ * Delivers one entry, surrounded by other bytes. By default the sender is in the entry's epoch, or in the promised
+ * epoch if that is higher.
+ */
 function accept(backup: Backup, { configuration, epoch, operation, raw, nowMs = 7 }: Sent): number {
   const framed = Uint8Array.of(1, 2, ...raw, 3);
   const primaryEpoch = configuration ?? Math.max(epoch, backup.replica.promised);
@@ -27,12 +30,12 @@ const barrier = (epoch: number, beforeEpoch: number, beforeOperation: number): S
   raw: barrierAfter(beforeEpoch, beforeOperation),
 });
 
-/** It holds epoch 5 up to `operation`. */
+/** Returns a backup that stores the entries of epoch 5 up to `operation`. */
 function backupAt(operation: number): Backup {
   return new Backup(fill(new Replica(), 5, operation));
 }
 
-test('R6: takes entries in order, each once', (t) => {
+test('R6: a backup appends entries in order and ignores duplicates', (t) => {
   const backup = new Backup(new Replica());
   t.is(accept(backup, barrier(5, 0, 0)), held);
   t.is(accept(backup, plain(5, 2)), held);
@@ -44,7 +47,7 @@ test('R6: takes entries in order, each once', (t) => {
   t.is(backup.truncated, 0);
 });
 
-test('R6: a gap is not taken, and the answer tells where to go on', (t) => {
+test('R6: a backup rejects an entry after a gap and reports where the primary should resume', (t) => {
   const backup = backupAt(2);
   t.is(accept(backup, plain(5, 4)), mismatch);
   t.deepEqual(backup.lacking, { epoch: 5, operation: 2 });
@@ -53,7 +56,7 @@ test('R6: a gap is not taken, and the answer tells where to go on', (t) => {
   t.is(accept(backup, plain(5, 4)), held);
 });
 
-test('R6: an empty backup takes nothing before a barrier that it can follow', (t) => {
+test('R6: an empty backup rejects entries whose predecessor it lacks and requests the log from the start', (t) => {
   const backup = new Backup(new Replica());
   for (const sent of [plain(5, 7), barrier(6, 5, 7)]) {
     t.is(accept(backup, sent), mismatch);
@@ -62,7 +65,7 @@ test('R6: an empty backup takes nothing before a barrier that it can follow', (t
   t.is(backup.replica.log.next, 0);
 });
 
-test('R2: who has promised e+1 acknowledges nothing to the primary of e', (t) => {
+test('R2: a backup that has promised a newer epoch rejects entries from the old primary', (t) => {
   const backup = backupAt(1);
   backup.replica.promise(6);
   t.is(accept(backup, { ...plain(5, 2), configuration: 5 }), stale);
@@ -70,13 +73,13 @@ test('R2: who has promised e+1 acknowledges nothing to the primary of e', (t) =>
   t.is(accept(backup, { ...plain(5, 2), configuration: 6 }), held);
 });
 
-test('R2: a promise is never taken back', (t) => {
+test('R2: promising an epoch below an earlier promise throws an AssertionError', (t) => {
   const { replica } = backupAt(1);
   replica.promise(6);
   t.throws(() => replica.promise(5), { name: 'AssertionError', message: /R2/ });
 });
 
-test('R15: entries of former epochs keep them, whoever sends them', (t) => {
+test('R15: entries keep their original epoch when a later primary replicates them', (t) => {
   const backup = new Backup(new Replica());
   const former: Sent[] = [barrier(5, 0, 0), plain(5, 2), barrier(8, 5, 2), plain(8, 2)];
   for (const sent of former) t.is(accept(backup, { ...sent, configuration: 12 }), held);
@@ -84,7 +87,7 @@ test('R15: entries of former epochs keep them, whoever sends them', (t) => {
   t.deepEqual(describeLog(backup.replica.log), log);
 });
 
-test('R15: a barrier that names the last entry goes on behind it', (t) => {
+test('R15: the first entry of a new epoch is appended without truncation if it follows the last entry', (t) => {
   const backup = backupAt(3);
   t.is(accept(backup, barrier(6, 5, 3)), held);
   t.is(accept(backup, plain(6, 2)), held);
@@ -92,14 +95,14 @@ test('R15: a barrier that names the last entry goes on behind it', (t) => {
   t.is(backup.truncated, 0);
 });
 
-test('R15: a log that differs is cut back to the predecessor', (t) => {
+test('R15: a backup truncates a divergent log back to the predecessor of the new epoch', (t) => {
   const backup = backupAt(4);
   t.is(accept(backup, barrier(6, 5, 2)), held);
   t.deepEqual(describeLog(backup.replica.log), ['5.1 barrier 0.0', '5.2 entry 2', '6.1 barrier 5.2']);
   t.is(backup.truncated, 2);
 });
 
-test('R15: whole epochs that the primary does not have are cut off', (t) => {
+test('R15: a backup truncates entire epochs that the primary does not have', (t) => {
   const backup = new Backup(fill(fill(fill(new Replica(), 5, 3), 6, 2), 7, 4));
   t.is(accept(backup, barrier(9, 5, 2)), held);
   t.deepEqual(describeLog(backup.replica.log), ['5.1 barrier 0.0', '5.2 entry 2', '9.1 barrier 5.2']);
@@ -110,7 +113,7 @@ test('R15: whole epochs that the primary does not have are cut off', (t) => {
   );
 });
 
-test('R15: a barrier whose predecessor is missing is not taken, and the answer names the last that may be common', (t) => {
+test('R15: a backup that lacks the predecessor of a new epoch reports the last possibly common entry', (t) => {
   for (const [sent, epoch, operation] of [
     [barrier(7, 5, 3), 5, 2],
     [barrier(7, 6, 2), 5, 2],
@@ -127,19 +130,19 @@ test('R15: a barrier whose predecessor is missing is not taken, and the answer n
   }
 });
 
-test('R15: of a batch none of which can be taken the entry that lacks most decides where to go on', (t) => {
+test('R15: when a backup rejects a batch, it reports the earliest gap of that batch', (t) => {
   const backup = new Backup(fill(fill(new Replica(), 3, 4), 5, 2));
   for (const sent of [barrier(7, 4, 9), plain(7, 2), barrier(8, 7, 2), plain(8, 2)]) {
     t.is(accept(backup, { ...sent, configuration: 9 }), mismatch);
     t.deepEqual(backup.lacking, { epoch: 3, operation: 4 });
   }
-  // What came from behind that is taken, and from then on a gap is judged by itself.
+  // Once the missing entries are accepted, a new gap is reported independently of the old one.
   for (const sent of [barrier(4, 3, 4), plain(4, 2)]) t.is(accept(backup, { ...sent, configuration: 9 }), held);
   t.is(accept(backup, { ...barrier(7, 4, 9), configuration: 9 }), mismatch);
   t.deepEqual(backup.lacking, { epoch: 4, operation: 2 });
 });
 
-test('R15: what is committed is never cut off', (t) => {
+test('R15: a backup throws instead of truncating committed entries', (t) => {
   const backup = backupAt(4);
   backup.committed(5, 3);
   const { raw } = barrier(6, 5, 2);
@@ -147,14 +150,14 @@ test('R15: what is committed is never cut off', (t) => {
   t.throws(() => accept(backup, barrier(6, 5, 2)), { name: 'AssertionError', message: /R15/ });
 });
 
-test('R15: an entry of a former epoch that goes on otherwise below the commit point would cut it off, too', (t) => {
+test('R15: wouldTruncateCommitted detects an old-epoch entry that diverges below the commit point', (t) => {
   const backup = new Backup(fill(fill(new Replica(), 3, 2), 5, 2));
   backup.committed(5, 1);
   t.true(backup.wouldTruncateCommitted(backup.appendPositionOf(3, 3, plainEntry(3), 0)));
   t.false(backup.wouldTruncateCommitted(backup.appendPositionOf(3, 2, plainEntry(2), 0)));
 });
 
-test('R15: nothing else would cut anything committed off', (t) => {
+test('R15: wouldTruncateCommitted is false for entries that leave the committed log intact', (t) => {
   const backup = backupAt(4);
   backup.committed(5, 3);
   const harmless: Sent[] = [barrier(6, 5, 3), barrier(6, 5, 9), barrier(5, 0, 0), plain(5, 5), plain(6, 2)];
@@ -162,7 +165,7 @@ test('R15: nothing else would cut anything committed off', (t) => {
     t.false(backup.wouldTruncateCommitted(backup.appendPositionOf(epoch, operation, raw, 0)));
 });
 
-test('R15: a barrier that was committed so long ago that it is forgotten cuts nothing off', (t) => {
+test('R15: resending the first entry of a committed and compacted epoch truncates nothing', (t) => {
   const backup = new Backup(fill(fill(fill(new Replica(), 3, 2), 5, 2), 6, 3));
   backup.committed(6, 2);
   backup.replica.dropBefore(backup.replica.commit);
@@ -170,7 +173,7 @@ test('R15: a barrier that was committed so long ago that it is forgotten cuts no
   t.is(accept(backup, barrier(3, 0, 0)), held);
 });
 
-test('the entry before all that is kept keeps its name: the next one names it', (t) => {
+test('a replica still knows the epoch and operation of the entry just before its compacted log', (t) => {
   const backup = new Backup(fill(fill(new Replica(), 3, 2), 5, 1));
   backup.committed(5, 1);
   backup.replica.dropBefore(2);
@@ -178,7 +181,7 @@ test('the entry before all that is kept keeps its name: the next one names it', 
   t.deepEqual(backup.replica.epochs.lastBefore(2), { epoch: 3, operation: 2 });
 });
 
-test('what was committed and dropped counts as held', (t) => {
+test('a backup acknowledges resent entries that it has already committed and compacted', (t) => {
   const backup = new Backup(fill(fill(new Replica(), 5, 3), 6, 3));
   backup.committed(6, 2);
   backup.replica.dropBefore(backup.replica.commit);
@@ -188,14 +191,14 @@ test('what was committed and dropped counts as held', (t) => {
   t.is(backup.replica.log.next, 6);
 });
 
-test('R15: an entry of an epoch that came to nothing is not mistaken for one that is held', (t) => {
+test('R15: a backup does not mistake an entry of an epoch that it skipped for one that it stores', (t) => {
   const backup = new Backup(fill(fill(new Replica(), 3, 2), 6, 2));
   t.is(accept(backup, { ...plain(4, 2), configuration: 8 }), mismatch);
   t.is(accept(backup, { ...plain(3, 3), configuration: 8 }), held);
   t.deepEqual(describeLog(backup.replica.log), ['3.1 barrier 0.0', '3.2 entry 2', '3.3 entry 3']);
 });
 
-test('the commit point never passes what is held, and never goes back', (t) => {
+test('the commit point of a backup never exceeds its log and never decreases', (t) => {
   const backup = backupAt(3);
   t.true(backup.committed(5, 2));
   t.is(backup.replica.commit, 2);
@@ -206,14 +209,14 @@ test('the commit point never passes what is held, and never goes back', (t) => {
   t.is(backup.replica.commit, 3);
 });
 
-test('R5: only the commit point of the last epoch held counts', (t) => {
+test('R5: a backup ignores a commit point from any epoch but that of its last entry', (t) => {
   const backup = backupAt(3);
   t.false(backup.committed(4, 3));
   t.false(backup.committed(6, 3));
   t.is(backup.replica.commit, 0);
 });
 
-test('R5: a new epoch without a commit point of its own says nothing of the one before', (t) => {
+test('R5: a backup commits the previous epoch only once an entry of the new epoch is committed', (t) => {
   const backup = backupAt(3);
   accept(backup, barrier(6, 5, 3));
   t.false(backup.committed(6, 0));
@@ -222,7 +225,7 @@ test('R5: a new epoch without a commit point of its own says nothing of the one 
   t.is(backup.replica.commit, 4);
 });
 
-test('R21: after a snapshot the log goes on behind it', (t) => {
+test('R21: after installing a snapshot, a backup continues its log at the snapshot position', (t) => {
   const backup = backupAt(4);
   const { replica } = backup;
   replica.restart(
@@ -245,14 +248,14 @@ test('R21: after a snapshot the log goes on behind it', (t) => {
   t.is(replica.commit, 21);
 });
 
-test('R21: no snapshot takes back what is committed', (t) => {
+test('R21: installing a snapshot older than the commit point throws an AssertionError', (t) => {
   const backup = backupAt(4);
   backup.committed(5, 4);
   const start = [{ epoch: 5, start: 0 }];
   t.throws(() => backup.replica.restart(3, start, 3000, 50), { name: 'AssertionError', message: /R21/ });
 });
 
-test('R9: a replica that begins anew holds nothing and takes the first barrier', (t) => {
+test('R9: a replica that was reset is empty and accepts the first entry of a new log', (t) => {
   const backup = backupAt(4);
   backup.committed(5, 4);
   backup.replica.forget();
@@ -261,26 +264,26 @@ test('R9: a replica that begins anew holds nothing and takes the first barrier',
   t.deepEqual(describeLog(backup.replica.log), ['9.1 barrier 0.0']);
 });
 
-test('R23: it knows when the last entry came, and what time that one had', (t) => {
+test('R23: a backup records the timestamp and the arrival time of its last entry', (t) => {
   const backup = new Backup(new Replica());
   accept(backup, { ...barrier(5, 0, 0), nowMs: 400 });
   t.deepEqual([backup.replica.lastTimeMs, backup.replica.lastTakenAtMs], [1000, 400]);
 });
 
-/** Holds epoch 5 up to operation 3, and has read a clock that is far ahead of the time of its entries (1000). */
+/** Returns a backup with epoch 5 up to operation 3, whose last clock reading is far ahead of its entries (1000). */
 function backupWithFastReading(): Backup {
   const backup = backupAt(3);
   backup.replica.observeTime(60_000, 100);
   return backup;
 }
 
-test('R23: a barrier replaces a clock reading that the new primary never received', (t) => {
+test('R23: the first entry of a new epoch replaces a clock reading that the new primary never received', (t) => {
   const backup = backupWithFastReading();
   accept(backup, { ...barrier(6, 5, 3), nowMs: 400 });
   t.is(backup.replica.logTimeAt(450), 1050);
 });
 
-test('R23: an entry that replaces truncated entries replaces their time too', (t) => {
+test('R23: an entry that replaces truncated entries also resets the log clock to its own time', (t) => {
   const backup = backupAt(3);
   accept(backup, barrier(6, 5, 3));
   backup.replica.observeTime(60_000, 100);
@@ -295,7 +298,7 @@ test('R23: a late entry of the same primary does not set the clock back', (t) =>
   t.is(backup.replica.logTimeAt(450), 60_350);
 });
 
-test('R23: a reading that was delayed by a pause is dated from the previous reading', (t) => {
+test('R23: a clock reading that was delayed by a pause is corrected using the previous reading', (t) => {
   const { replica } = backupWithFastReading();
   replica.observeTime(62_000, 10_100);
   t.is(replica.logTimeAt(10_100), 69_500, 'the 2,000 ms between the readings count as 2,500 ms, for clock drift');
@@ -303,7 +306,7 @@ test('R23: a reading that was delayed by a pause is dated from the previous read
   t.is(replica.logTimeAt(10_200), 70_100);
 });
 
-test('R23: a snapshot replaces the clock reading, and a replica that is emptied has none', (t) => {
+test('R23: a snapshot replaces the clock reading of a replica, and resetting the replica clears it', (t) => {
   const { replica } = backupWithFastReading();
   replica.restart(20, [{ epoch: 6, start: 0 }], 3000, 400);
   t.is(replica.logTimeAt(450), 3050);

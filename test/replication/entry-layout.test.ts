@@ -10,7 +10,7 @@ import { ENTRY_HEAD_BYTES, ReplicationLog } from '../../src/replication/replicat
 import { ApplyStatus } from '../../src/state/partition-state.ts';
 import * as bodies from '../helpers/bodies.ts';
 
-test('the kinds of entries have their numbers for ever', (t) => {
+test('the numeric codes of log entry kinds are pinned', (t) => {
   t.deepEqual(
     Object.entries({ ...EntryKind, ...WriteKind }).sort(([, one], [, other]) => one - other),
     [
@@ -36,7 +36,7 @@ test('the kinds of entries have their numbers for ever', (t) => {
   );
 });
 
-test('an entry of a request is the request, but for the time left', (t) => {
+test('the log entry of a write request contains the request without its timeout field', (t) => {
   const log = new ReplicationLog();
   const request = bodies.write({ attachment: 7n, sequence: 3, key: 'key', payload: Buffer.from('v') });
   const position = log.append(1, 1, WriteKind.put, 1000, request, 4, request.length);
@@ -45,12 +45,12 @@ test('an entry of a request is the request, but for the time left', (t) => {
   t.is(Buffer.from(log.data.subarray(start + WRITE_KEY, keyEndOf(log.data, start))).toString(), 'key');
 });
 
-test('an entry is the record of it from the kind on', (t) => {
+test('a log entry and a replication record have the same header layout and status codes', (t) => {
   t.is(RECORD_BODY - RECORD_KIND, ENTRY_HEAD_BYTES);
   t.deepEqual({ ...AckStatus }, { ...AcceptStatus });
 });
 
-test('outcomes that are kept and outcomes that are answered have the same numbers', (t) => {
+test('stored request outcomes use the same status codes as the results of applying an entry', (t) => {
   const { none: _, pending: __, ...kept } = RecordStatus;
   t.like(ApplyStatus, kept);
 });

@@ -1,10 +1,10 @@
-/** Where epochs begin, against a plain list of the names of all entries. */
+/** Tests the index of epoch start positions against a plain list of the revisions of all entries. */
 import test from 'ava';
 import { NO_REVISION, type Revision } from '../../src/base/revision.ts';
 import { EpochStarts } from '../../src/replication/epoch-starts.ts';
 import fc from '../helpers/fast-check.ts';
 
-/** The names of the entries of a log, in order; some from the beginning on may be forgotten. */
+/** The revisions (epoch and operation) of a log's entries, in order. The first `forgotten` ones are compacted. */
 class PlainList {
   readonly names: Revision[] = [];
   forgotten = 0;
@@ -18,7 +18,7 @@ class PlainList {
     return this.names.findIndex((name) => name.epoch === epoch && name.operation === operation) + 1 || -1;
   }
 
-  /** Nothing is said of entries of epochs that are forgotten. */
+  /** Returns false for an epoch that was compacted away, about which the tests assert nothing. */
   knows(epoch: number): boolean {
     const oldest = this.names[this.forgotten];
     return oldest === undefined || epoch >= oldest.epoch;
@@ -36,7 +36,7 @@ interface Subject {
   readonly list: PlainList;
 }
 
-/** Epochs of so many entries each, with gaps between their numbers. */
+/** Builds epochs with the given numbers of entries and the given gaps between epoch numbers. */
 function build(epochs: readonly (readonly [gap: number, entries: number])[]): Subject {
   const starts = new EpochStarts();
   const list = new PlainList();
@@ -52,7 +52,7 @@ function build(epochs: readonly (readonly [gap: number, entries: number])[]): Su
 const epochs = fc.array(fc.tuple(fc.integer({ min: 1, max: 3 }), fc.integer({ min: 1, max: 4 })), { maxLength: 6 });
 const name = fc.record({ epoch: fc.nat(20), operation: fc.nat(6) });
 
-test('every entry is found under its name, and nothing else is', (t) => {
+test('EpochStarts maps the revision of each entry to its position, and finds no other revision', (t) => {
   const found = fc.property(epochs, name, (sizes, { epoch, operation }) => {
     const { starts, list } = build(sizes);
     const { length: next } = list.names;
@@ -65,7 +65,7 @@ test('every entry is found under its name, and nothing else is', (t) => {
   fc.assert(found);
 });
 
-test('what stands before a position, and the last of all', (t) => {
+test('EpochStarts returns the revision before any position, and the last revision of the log', (t) => {
   const named = fc.property(epochs, (sizes) => {
     const { starts, list } = build(sizes);
     const { length: next } = list.names;
@@ -76,18 +76,18 @@ test('what stands before a position, and the last of all', (t) => {
   fc.assert(named);
 });
 
-test('R15: the last entry that is not above a name', (t) => {
+test('R15: lastNotAbove returns the last entry whose revision does not exceed the given one', (t) => {
   const walked = fc.property(epochs, name, (sizes, { epoch, operation }) => {
     const { starts, list } = build(sizes);
-    // Operation 0 of an epoch that is there stands for its barrier's predecessor; no replica asks for it.
+    // Operation 0 of an existing epoch would mean the predecessor of its barrier. No replica queries it.
     const expected = list.lastNotAbove(epoch, Math.max(1, operation));
     t.deepEqual(starts.lastNotAbove(epoch, Math.max(1, operation), list.names.length), expected);
   });
   fc.assert(walked);
 });
 
-test('R15: two logs agree up to where walking back ends, however they differ', (t) => {
-  // One is the other up to some entry, and goes on by itself: only one primary appends in an epoch.
+test('R15: backtracking over two divergent logs terminates at a position up to which they agree', (t) => {
+  // The logs share a prefix and then continue in different epochs, because each epoch has only one primary.
   const common = fc.property(epochs, epochs, fc.nat(20), (first, rest, cut) => {
     const one = build(first);
     const kept = one.list.names.slice(0, Math.min(cut, one.list.names.length));
@@ -104,7 +104,7 @@ test('R15: two logs agree up to where walking back ends, however they differ', (
     let asked = other.lastBefore(names.length);
     let position = one.starts.after(asked.epoch, asked.operation, next);
     for (let round = 0; position < 0; round += 1) {
-      t.true(round < 20, 'it comes to an end');
+      t.true(round < 20, 'the backtracking terminates');
       const here = one.starts.lastNotAbove(asked.epoch, asked.operation, next);
       asked = other.lastNotAbove(here.epoch, here.operation, names.length);
       position = one.starts.after(asked.epoch, asked.operation, next);
@@ -115,7 +115,7 @@ test('R15: two logs agree up to where walking back ends, however they differ', (
   fc.assert(common);
 });
 
-test('what is cut off is gone', (t) => {
+test('truncate removes the epochs that start at or after the given position', (t) => {
   const cut = fc.property(epochs, fc.nat(30), (sizes, at) => {
     const { starts, list } = build(sizes);
     const position = Math.min(at, list.names.length);
@@ -130,7 +130,7 @@ test('what is cut off is gone', (t) => {
   fc.assert(cut);
 });
 
-test('what is forgotten is said to be, and the rest keeps its names', (t) => {
+test('forgetBefore marks compacted epochs as forgotten and leaves the later entries addressable', (t) => {
   const forgotten = fc.property(epochs, fc.nat(30), name, (sizes, at, { epoch, operation }) => {
     const { starts, list } = build(sizes);
     const { length: next } = list.names;
@@ -151,7 +151,7 @@ test('what is forgotten is said to be, and the rest keeps its names', (t) => {
   fc.assert(forgotten);
 });
 
-test('a list is taken over whole', (t) => {
+test('reset replaces all epoch starts with a copy of the given list', (t) => {
   const starts = new EpochStarts();
   starts.add(3, 0);
   const given = [
@@ -166,7 +166,7 @@ test('a list is taken over whole', (t) => {
   t.deepEqual(starts.lastBefore(10), NO_REVISION);
 });
 
-test('epochs and their starts follow one another', (t) => {
+test('adding an epoch whose number or start position does not increase throws an AssertionError', (t) => {
   const starts = new EpochStarts();
   starts.add(3, 5);
   for (const [epoch, start] of [

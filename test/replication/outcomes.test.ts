@@ -6,7 +6,7 @@ const { none, pending, applied, granted } = RecordStatus;
 
 const SLOT = 3;
 
-/** Of one session, which is not the first. */
+/** Returns an outcome table with one session, in a slot other than the first. */
 function newOutcomes(lowestUnanswered = 0): Outcomes {
   const outcomes = new Outcomes();
   outcomes.resizeSlots(SLOT + 1);
@@ -14,12 +14,12 @@ function newOutcomes(lowestUnanswered = 0): Outcomes {
   return outcomes;
 }
 
-/** Keeps an outcome that tells the sequence again. */
+/** Records an outcome whose fields are derived from the sequence number. */
 function record(outcomes: Outcomes, sequence: number, lowestUnanswered: number, status: number = applied): void {
   outcomes.record(SLOT, sequence, lowestUnanswered, status, 9, sequence & 0xff, sequence, ~sequence);
 }
 
-/** Whether the outcome kept is the one of this sequence, with all its fields. */
+/** Returns whether all fields of the stored outcome match this sequence number. */
 function isKept(outcomes: Outcomes, sequence: number): boolean {
   return (
     outcomes.status(SLOT, sequence) === applied &&
@@ -30,7 +30,7 @@ function isKept(outcomes: Outcomes, sequence: number): boolean {
   );
 }
 
-test('R22: keeps the outcome of a request, and tells it from one never seen', (t) => {
+test('R22: the outcome of a request is stored, and an unknown request has none', (t) => {
   const outcomes = newOutcomes();
   record(outcomes, 3, 0);
   t.true(isKept(outcomes, 3));
@@ -39,7 +39,7 @@ test('R22: keeps the outcome of a request, and tells it from one never seen', (t
   t.is(outcomes.status(SLOT, RECORDS_MAX - 1), none);
 });
 
-test('R22: an epoch above 2³¹ is kept as it is', (t) => {
+test('R22: a request outcome stores an epoch above 2³¹ without overflow', (t) => {
   const outcomes = newOutcomes();
   outcomes.record(SLOT, 1, 0, applied, 2 ** 32 - 1, 2 ** 31 - 1, -1, -2);
   t.is(outcomes.epoch(SLOT, 1), 2 ** 32 - 1);
@@ -47,7 +47,7 @@ test('R22: an epoch above 2³¹ is kept as it is', (t) => {
   t.deepEqual([outcomes.payloadHigh(SLOT, 1), outcomes.payloadLow(SLOT, 1)], [-1, -2]);
 });
 
-test('R22: a request is pending from its entry on until its outcome is known', (t) => {
+test('R22: a request is pending from its log append until its outcome is recorded', (t) => {
   const outcomes = newOutcomes();
   outcomes.markPending(SLOT, 5, 1234);
   t.is(outcomes.status(SLOT, 5), pending);
@@ -56,7 +56,7 @@ test('R22: a request is pending from its entry on until its outcome is known', (
   t.is(outcomes.status(SLOT, 5), granted);
 });
 
-test('R22: sequences below the lowest unanswered sequence are told apart, their records are gone', (t) => {
+test("R22: requests below the client's watermark count as answered, and later outcomes are retained", (t) => {
   const outcomes = newOutcomes();
   for (let sequence = 0; sequence < 6; sequence += 1) record(outcomes, sequence, 0);
   outcomes.advance(SLOT, 4);
@@ -69,7 +69,7 @@ test('R22: sequences below the lowest unanswered sequence are told apart, their 
   t.true(isKept(outcomes, 5));
 });
 
-test('R22: a place that the lowest unanswered sequence has passed is free for the sequence that comes round to it', (t) => {
+test('R22: a ring buffer slot that the watermark has passed shows no stale outcome when it is reused', (t) => {
   const outcomes = newOutcomes();
   for (let sequence = 0; sequence < 8; sequence += 1) record(outcomes, sequence, 0);
   outcomes.advance(SLOT, 8);
@@ -79,7 +79,7 @@ test('R22: a place that the lowest unanswered sequence has passed is free for th
   for (let sequence = 20_000; sequence < 20_016; sequence += 1) t.is(outcomes.status(SLOT, sequence), none);
 });
 
-test('R22: the lowest unanswered sequence never goes back', (t) => {
+test('R22: the watermark of the lowest unanswered request never decreases', (t) => {
   const outcomes = newOutcomes(10);
   outcomes.advance(SLOT, 9);
   record(outcomes, 12, 3);
@@ -87,7 +87,7 @@ test('R22: the lowest unanswered sequence never goes back', (t) => {
   t.true(isKept(outcomes, 12));
 });
 
-test('R22: a record moves the lowest unanswered sequence first, and needs none if it lies before it', (t) => {
+test('R22: recording an outcome advances the watermark first, and stores nothing below it', (t) => {
   const outcomes = newOutcomes();
   record(outcomes, 2, 0);
   record(outcomes, 4, 5);
@@ -96,7 +96,7 @@ test('R22: a record moves the lowest unanswered sequence first, and needs none i
   for (let sequence = 5; sequence < 13; sequence += 1) t.is(outcomes.status(SLOT, sequence), none);
 });
 
-test('R22: the window holds RECORDS_MAX requests', (t) => {
+test('R22: the deduplication window stores the outcomes of RECORDS_MAX requests', (t) => {
   const outcomes = newOutcomes(100);
   t.false(isBeyondWindow(100 + RECORDS_MAX - 1, outcomes.lowestUnanswered(SLOT)));
   t.true(isBeyondWindow(100 + RECORDS_MAX, outcomes.lowestUnanswered(SLOT)));
@@ -105,13 +105,13 @@ test('R22: the window holds RECORDS_MAX requests', (t) => {
   for (let ahead = 0; ahead < RECORDS_MAX; ahead += 1) t.true(isKept(outcomes, 100 + ahead));
 });
 
-test('R22: what lies outside the window is not remembered, whatever a client claims', (t) => {
+test('R22: outcomes outside the deduplication window are not stored, whatever sequence a client sends', (t) => {
   const outcomes = newOutcomes(100);
   outcomes.markPending(SLOT, 99, 1);
   outcomes.markPending(SLOT, 100 + RECORDS_MAX, 1);
   record(outcomes, 100 + RECORDS_MAX, 100);
   for (let ahead = 0; ahead < RECORDS_MAX; ahead += 1) t.is(outcomes.status(SLOT, 100 + ahead), none);
-  // Marks that jump nearly round the circle bring an old sequence back ahead of them.
+  // Watermarks that almost wrap around 2³² make an old sequence number appear to be ahead again.
   outcomes.advance(SLOT, 100 + 2 ** 31 - 1);
   outcomes.advance(SLOT, 100 + 2 ** 32 - 10_000);
   t.notThrows(() => record(outcomes, 100, outcomes.lowestUnanswered(SLOT)));
@@ -121,7 +121,7 @@ for (const [name, start] of [
   ['2³¹', 2 ** 31 - 5],
   ['2³²', 2 ** 32 - 5],
 ] as const) {
-  test(`R22: sequences go on over ${name}`, (t) => {
+  test(`R22: request outcomes stay correct when sequence numbers wrap around at ${name}`, (t) => {
     const outcomes = newOutcomes(start);
     t.is(outcomes.lowestUnanswered(SLOT), start | 0);
     for (let step = 0; step < 40; step += 1) {
@@ -136,7 +136,7 @@ for (const [name, start] of [
   });
 }
 
-test('R22: keeps exactly the outcomes from the lowest unanswered sequence on, like a map', (t) => {
+test('R22: the stored outcomes agree with a Set of the sequence numbers at or above the watermark', (t) => {
   const start = fc.constantFrom(0, 2 ** 31 - 3000, 2 ** 31 - 3, 2 ** 32 - 3000, 2 ** 32 - 3);
   const steps = fc.array(
     fc.record({ ahead: fc.oneof(fc.nat(20), fc.nat(RECORDS_MAX - 1)), advance: fc.oneof(fc.constant(0), fc.nat(40)) }),

@@ -13,11 +13,11 @@ function append(primary: Primary, timeMs = 0): number {
 
 interface Subject {
   readonly primary: Primary;
-  /** Members 1, 2 …, all in sync. */
+  /** The followers 1, 2, …, which are all in sync. */
   readonly followers: readonly Follower[];
 }
 
-/** Epoch 5 has begun over what `replica` holds. */
+/** Returns a primary that has started epoch 5 on top of the log of `replica`. */
 function opened(others: number, replica: Replica = new Replica(), operationsMax?: number): Subject {
   const primary = new Primary(replica, 5, 1000, operationsMax);
   const followers = Array.from({ length: others }, (_, index) => primary.follow(index + 1));
@@ -26,26 +26,26 @@ function opened(others: number, replica: Replica = new Replica(), operationsMax?
   return { primary, followers };
 }
 
-/** Epoch 5 open, and its barrier acknowledged by all. */
+/** Returns a primary of epoch 5 whose barrier all followers have acknowledged. */
 function serving(others: number, operationsMax?: number): Subject {
   const subject = opened(others, new Replica(), operationsMax);
   for (const follower of subject.followers) subject.primary.onAcknowledged(follower, 5, 1);
   return subject;
 }
 
-/** One follower, in sync and served, and the epoch's primary. */
+/** Returns a serving primary with one in-sync follower. */
 function pair(): { primary: Primary; one: Follower } {
   const { primary, followers } = serving(1);
   return { primary, one: followers[0] as Follower };
 }
 
-/** Two of them. */
+/** Returns a serving primary with two in-sync followers. */
 function trio(): { primary: Primary; one: Follower; two: Follower } {
   const { primary, followers } = serving(2);
   return { primary, one: followers[0] as Follower, two: followers[1] as Follower };
 }
 
-test('R5: committed is what every member of the in-sync set has acknowledged', (t) => {
+test('R5: an entry is committed once every member of the in-sync set has acknowledged it', (t) => {
   const { primary, one, two } = trio();
   append(primary);
   append(primary);
@@ -57,7 +57,7 @@ test('R5: committed is what every member of the in-sync set has acknowledged', (
   t.is(primary.commitOperation, 3);
 });
 
-test('R5: without others in sync everything is committed as soon as it is looked at', (t) => {
+test('R5: a primary without in-sync followers commits an entry on its own', (t) => {
   const { primary } = opened(0);
   t.true(primary.serving);
   append(primary);
@@ -65,7 +65,7 @@ test('R5: without others in sync everything is committed as soon as it is looked
   t.is(primary.commit, 2);
 });
 
-test('R5: who follows without being in sync is not waited for, and does not commit anything', (t) => {
+test('R5: an out-of-sync follower neither delays a commit nor causes one', (t) => {
   const { primary, one, two } = trio();
   two.inSync = false;
   append(primary);
@@ -75,7 +75,7 @@ test('R5: who follows without being in sync is not waited for, and does not comm
   t.is(primary.commitOperation, 2);
 });
 
-test('R5, R19: who is proposed to join counts like a member, whatever became of the proposal', (t) => {
+test('R5, R19: a commit also waits for a follower that is proposed for the in-sync set', (t) => {
   const { primary, one, two } = trio();
   two.inSync = false;
   two.proposed = true;
@@ -84,7 +84,7 @@ test('R5, R19: who is proposed to join counts like a member, whatever became of 
   t.true(primary.onAcknowledged(two, 5, 2));
 });
 
-test('R5, R18: a member taken out by the cluster map is not waited for any more', (t) => {
+test('R5, R18: a commit no longer waits for a follower that was removed from the in-sync set', (t) => {
   const { primary, one, two } = trio();
   append(primary);
   primary.onAcknowledged(one, 5, 2);
@@ -93,7 +93,7 @@ test('R5, R18: a member taken out by the cluster map is not waited for any more'
   t.is(primary.commitOperation, 2);
 });
 
-test('R5, R7: below min nothing commits, whoever acknowledges it', (t) => {
+test('R5, R7: nothing is committed while fewer than the minimum number of replicas are in sync', (t) => {
   const { primary, one } = pair();
   append(primary);
   primary.frozen = true;
@@ -105,7 +105,7 @@ test('R5, R7: below min nothing commits, whoever acknowledges it', (t) => {
   t.is(primary.commitOperation, 2);
 });
 
-test('R5: the commit point never goes back, whoever joins', (t) => {
+test('R5: the commit point does not decrease when a lagging follower joins the in-sync set', (t) => {
   const { primary, one } = pair();
   append(primary);
   primary.onAcknowledged(one, 5, 2);
@@ -114,7 +114,7 @@ test('R5: the commit point never goes back, whoever joins', (t) => {
   t.is(primary.commit, 2);
 });
 
-test('R5: an acknowledgement that comes again, or late, changes nothing', (t) => {
+test('R5: a duplicate or late acknowledgement changes nothing', (t) => {
   const { primary, one } = pair();
   append(primary);
   append(primary);
@@ -124,7 +124,7 @@ test('R5: an acknowledgement that comes again, or late, changes nothing', (t) =>
   t.is(primary.commitOperation, 3);
 });
 
-test('R2: acknowledgements of another epoch do not count', (t) => {
+test('R2: the primary ignores acknowledgements from another epoch', (t) => {
   const { primary, followers } = opened(1);
   const [one] = followers as [Follower];
   t.false(primary.onAcknowledged(one, 4, 1));
@@ -134,7 +134,7 @@ test('R2: acknowledgements of another epoch do not count', (t) => {
   t.is(primary.commit, 0);
 });
 
-test('R2: a primary promises its epoch, and none begins below what was promised', (t) => {
+test('R2: a new primary promises its epoch, and cannot start in an epoch below an earlier promise', (t) => {
   const replica = new Replica();
   const { epoch } = new Primary(replica, 5, 1000);
   t.is(replica.promised, epoch);
@@ -142,7 +142,7 @@ test('R2: a primary promises its epoch, and none begins below what was promised'
   t.throws(() => new Primary(replica, 8, 1000), { name: 'AssertionError', message: /R2/ });
 });
 
-test('R6: nobody can acknowledge what was never appended', (t) => {
+test('R6: an acknowledgement of an entry that was never appended throws an AssertionError', (t) => {
   const { primary, one } = pair();
   t.true(primary.hasAppended(5, 1));
   t.false(primary.hasAppended(5, 2));
@@ -150,7 +150,7 @@ test('R6: nobody can acknowledge what was never appended', (t) => {
   t.throws(() => primary.onAcknowledged(one, 5, 2), { name: 'AssertionError' });
 });
 
-test('R11: nothing is served or appended before the barrier is committed', (t) => {
+test('R11: a new primary neither serves nor appends until the first entry of its epoch is committed', (t) => {
   const { primary, followers } = opened(2);
   const [one, two] = followers as [Follower, Follower];
   t.false(primary.serving);
@@ -163,7 +163,7 @@ test('R11: nothing is served or appended before the barrier is committed', (t) =
   t.is(append(primary), 1);
 });
 
-test('R11, R5: entries of former epochs commit with the barrier, never before it', (t) => {
+test('R11, R5: entries of previous epochs are committed only with the first entry of the new epoch', (t) => {
   const replica = fill(new Replica(), 3, 4);
   const { primary, followers } = opened(1, replica);
   const [one] = followers as [Follower];
@@ -174,21 +174,21 @@ test('R11, R5: entries of former epochs commit with the barrier, never before it
   t.is(primary.commit, 5);
 });
 
-test('R11, R15: an epoch begins with a barrier that names its predecessor, and keeps the whole log', (t) => {
+test('R11, R15: a new primary keeps its log and appends a barrier entry that names its predecessor', (t) => {
   const replica = fill(new Replica(), 3, 2);
   new Primary(replica, 9, 1000);
   t.deepEqual(describeLog(replica.log), ['3.1 barrier 0.0', '3.2 entry 2', '9.1 barrier 3.2']);
   t.deepEqual(replica.last, { epoch: 9, operation: 1 });
 });
 
-test('epochs only grow', (t) => {
+test('a new primary must use a higher epoch than the last one in its log', (t) => {
   const replica = fill(new Replica(), 5, 2);
   t.throws(() => new Primary(replica, 5, 1000), { name: 'AssertionError' });
   t.throws(() => new Primary(replica, 4, 1000), { name: 'AssertionError' });
   t.notThrows(() => new Primary(replica, 6, 1000));
 });
 
-test('R23: the time of entries never goes back', (t) => {
+test('R23: the timestamps of log entries never decrease', (t) => {
   const { primary } = serving(0);
   append(primary, 2000);
   append(primary, 1500);
@@ -197,7 +197,7 @@ test('R23: the time of entries never goes back', (t) => {
   t.deepEqual(times, [1000, 2000, 2000, 2001]);
 });
 
-test('R15: a follower that lacks something is sent it again, and counts as holding no more than that', (t) => {
+test('R15: after a log mismatch, the primary resends from the position that the follower reports', (t) => {
   const { primary, one } = pair();
   for (let count = 0; count < 5; count += 1) append(primary);
   one.sent = primary.replica.log.next;
@@ -210,11 +210,11 @@ test('R15: a follower that lacks something is sent it again, and counts as holdi
   t.true(primary.onAcknowledged(one, 5, 6));
 });
 
-test('R15: it is walked back to the last entry that both may have', (t) => {
+test('R15: after a log mismatch, the primary backtracks to the last possibly common entry', (t) => {
   const replica = fill(fill(new Replica(), 2, 3), 3, 4);
   const { primary, followers } = opened(1, replica);
   const [one] = followers as [Follower];
-  // Of epoch 3 it has more than the primary, of epoch 2 less, epoch 4 is nobody's here.
+  // The follower reports more of epoch 3 than the primary has, less of epoch 2, or the unknown epoch 4.
   for (const [epoch, operation, sent] of [
     [3, 9, 7],
     [3, 2, 5],
@@ -230,7 +230,7 @@ test('R15: it is walked back to the last entry that both may have', (t) => {
   t.is(one.state, FollowerState.unknown);
 });
 
-test('R21: who lacks more than the log has gets a snapshot, and nothing else until then', (t) => {
+test('R21: a follower that needs compacted entries is sent no entries until it has a snapshot', (t) => {
   const replica = fill(new Replica(), 3, 6);
   replica.commit = 5;
   replica.dropBefore(4);
@@ -247,7 +247,7 @@ test('R21: who lacks more than the log has gets a snapshot, and nothing else unt
   t.is(one.sent, 5);
 });
 
-test('a renewed link is sent again what was not acknowledged', (t) => {
+test('after a reconnect, the primary resends the unacknowledged entries', (t) => {
   const { primary, one, two } = trio();
   append(primary);
   append(primary);
@@ -260,7 +260,7 @@ test('a renewed link is sent again what was not acknowledged', (t) => {
   t.false(primary.sentAll);
 });
 
-test('an acknowledgement of more than was sent again moves on past it', (t) => {
+test('a late acknowledgement makes the primary skip the entries that it was about to resend', (t) => {
   const { primary, one } = pair();
   append(primary);
   append(primary);
@@ -270,7 +270,7 @@ test('an acknowledgement of more than was sent again moves on past it', (t) => {
   t.is(one.sent, 3);
 });
 
-test('R4: of one that has lost what it held nothing counts any more', (t) => {
+test('R4: the primary discards the progress of a follower that has lost its data', (t) => {
   const { primary, one } = pair();
   append(primary);
   primary.onAcknowledged(one, 5, 2);
@@ -282,7 +282,7 @@ test('R4: of one that has lost what it held nothing counts any more', (t) => {
   t.true(primary.onAcknowledged(one, 5, 3));
 });
 
-test('a follower is kept the log that it may need', (t) => {
+test('neededFrom is the oldest log position that the primary must retain for a follower', (t) => {
   const { primary, one, two } = trio();
   append(primary);
   t.deepEqual([one.neededFrom, two.neededFrom], [1, 1]);
@@ -292,7 +292,7 @@ test('a follower is kept the log that it may need', (t) => {
   t.is(two.neededFrom, two.sent);
 });
 
-test('followers come and go, each once', (t) => {
+test('adding a follower twice throws, and removing one twice is harmless', (t) => {
   const { primary, one, two } = trio();
   t.throws(() => primary.follow(1), { name: 'AssertionError' });
   t.is(primary.follower(2), two);
@@ -302,7 +302,7 @@ test('followers come and go, each once', (t) => {
   t.deepEqual(primary.followers, [one]);
 });
 
-test('the last operation number of an epoch is the last entry, and before it a new epoch is asked for', (t) => {
+test('a primary requests a new epoch before its operation numbers run out, and cannot append after that', (t) => {
   const { primary } = serving(0, 6);
   const tiring: boolean[] = [];
   while (!primary.exhausted) {
@@ -314,7 +314,7 @@ test('the last operation number of an epoch is the last entry, and before it a n
   t.throws(() => append(primary), { name: 'AssertionError' });
 });
 
-test('a primary follows itself in the next epoch with the same log', (t) => {
+test('a primary can succeed itself in the next epoch and keeps its log', (t) => {
   const { primary } = serving(0, 3);
   append(primary);
   append(primary);

@@ -17,7 +17,7 @@ function bytesOf(text: string): Uint8Array {
   return new TextEncoder().encode(text);
 }
 
-/** The entry as a record on the wire has it: kind, time, body. */
+/** Encodes an entry as in a replication record: kind, time and body. */
 function rawEntry(kind: number, timeMs: number, body: Uint8Array): Uint8Array {
   const raw = new Uint8Array(ENTRY_HEAD_BYTES + body.length);
   raw[0] = kind;
@@ -39,7 +39,7 @@ function entryAt(log: ReplicationLog, position: number): Entry {
   };
 }
 
-/** The log and a plain array of the same entries, `first` of them forgotten. */
+/** Applies each change to both the log and a plain array. The entries before index `first` are dropped. */
 class Model {
   readonly log = new ReplicationLog();
   readonly entries: Entry[] = [];
@@ -96,7 +96,7 @@ class Model {
   }
 }
 
-/** Mostly small, sometimes as large as what the ring of bytes begins with. */
+/** Generates mostly small bodies, and some about as large as the log's initial ring buffer. */
 const body = fc.oneof(
   { weight: 8, arbitrary: fc.uint8Array({ maxLength: 300 }) },
   { weight: 1, arbitrary: fc.integer({ min: 1500, max: 5000 }).map((length) => new Uint8Array(length).fill(length)) },
@@ -113,7 +113,7 @@ const command = fc.oneof(
   },
 );
 
-test('holds what an array would, however entries come and go', (t) => {
+test('the replication log agrees with an array after random appends, drops and truncations', (t) => {
   const run = fc.property(fc.array(command, { minLength: 20, maxLength: 120 }), (commands) => {
     const model = new Model();
     for (const { act, body: bytes, count } of commands) {
@@ -131,7 +131,7 @@ test('holds what an array would, however entries come and go', (t) => {
   fc.assert(run, { numRuns: 150 });
 });
 
-test('a few entries kept of very many use the same memory all the time', (t) => {
+test('the memory of the log stays constant while old entries are dropped as new ones arrive', (t) => {
   const log = new ReplicationLog();
   const bytesAtFirst = log.bytes;
   const text = bytesOf('x'.repeat(100));
@@ -144,7 +144,7 @@ test('a few entries kept of very many use the same memory all the time', (t) => 
   t.is(log.operation(log.first), 9991);
 });
 
-test('grows for an entry larger than all it holds', (t) => {
+test('the log grows to store an entry that is larger than its buffer', (t) => {
   const log = new ReplicationLog();
   const large = new Uint8Array(100_000).fill(7);
   log.append(1, 1, 2, 5, bytesOf('small'), 0, 5);
@@ -154,7 +154,7 @@ test('grows for an entry larger than all it holds', (t) => {
   t.true(log.bytes > 100_000);
 });
 
-test('gives back the memory of a burst when nothing of it is left', (t) => {
+test('the log frees the memory of a burst of large entries once all of them are dropped', (t) => {
   const log = new ReplicationLog();
   const large = new Uint8Array(64 * 1024);
   for (let count = 1; count <= 100; count += 1) log.append(1, count, 2, 6, large, 0, large.length);
@@ -167,7 +167,7 @@ test('gives back the memory of a burst when nothing of it is left', (t) => {
   t.deepEqual(entryAt(log, 100).body, large);
 });
 
-test('what is copied in does not change with its source', (t) => {
+test('append copies the entry, so later changes to the source buffer do not affect it', (t) => {
   const log = new ReplicationLog();
   const source = bytesOf('before');
   log.append(1, 1, 2, 5, source, 0, source.length);
@@ -175,7 +175,7 @@ test('what is copied in does not change with its source', (t) => {
   t.deepEqual(entryAt(log, 0).body, bytesOf('before'));
 });
 
-test('forgotten entries keep nobody alive', (t) => {
+test('dropped and truncated entries release the references to their owners', (t) => {
   const log = new ReplicationLog();
   const nothing = new Uint8Array(0);
   for (let count = 1; count <= 3; count += 1) {
@@ -188,7 +188,7 @@ test('forgotten entries keep nobody alive', (t) => {
   t.is(log.owner(2), null);
 });
 
-test('refuses to drop or cut what it does not hold', (t) => {
+test('dropping or truncating at a position outside the log throws an AssertionError', (t) => {
   const log = new ReplicationLog();
   const nothing = new Uint8Array(0);
   for (let count = 1; count <= 3; count += 1) log.append(1, count, 2, 5, nothing, 0, 0);
@@ -200,7 +200,7 @@ test('refuses to drop or cut what it does not hold', (t) => {
   t.is(log.first, 2);
 });
 
-test('reuses the buffer of a batch until its spare bytes are released', (t) => {
+test('the log reuses the buffer of a large batch until releaseSpareBytes is called', (t) => {
   const log = new ReplicationLog();
   const bytesAtFirst = log.bytes;
   const batch = new Uint8Array(50_000).fill(7);

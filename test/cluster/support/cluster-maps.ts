@@ -1,4 +1,4 @@
-/** Small cluster maps for tests, and shorter words for commands. Members are named by their slots. */
+/** Builders for small cluster maps and for commands. They identify members by slot. */
 
 import { type Bootstrap, bootstrapMap, type Founder } from '../../../src/cluster/bootstrap-map.ts';
 import type { ClusterMap, MapMember, MapPartition } from '../../../src/cluster/cluster-map.ts';
@@ -16,7 +16,7 @@ import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
 export const FOUNDED_AT_SECONDS = 1_790_000_000;
 export const NOW_MS = 1_790_000_100_000;
 
-/** Number `incarnation` of a member. */
+/** Returns the ID of a member's n-th incarnation. */
 export function incarnationOf(id: number, incarnation = 0): string {
   return (id * 1_000 + incarnation).toString(16).padStart(16, '0');
 }
@@ -36,7 +36,7 @@ export function founderOf(id: number, role: 'data' | 'witness' = 'data'): Founde
   };
 }
 
-/** Members 1 to `count` at slots 0 to `count` − 1; one partition, if nothing else is said. */
+/** Returns a map with members 1 to `count` in slots 0 to `count` − 1. By default it has one partition. */
 export function mapOf(count: number, options: Partial<Bootstrap> = {}): ClusterMap {
   return bootstrapMap({
     clusterId: 'c1',
@@ -54,7 +54,10 @@ export function mapOf(count: number, options: Partial<Bootstrap> = {}): ClusterM
   });
 }
 
-/** The only partition in a state of one's choice; primary slot 0 and targets 0, 1, 2, … if nothing else is said. */
+/**
+ * Returns a map whose only partition has the given state. By default the primary is slot 0 and the targets are 0, 1, 2,
+ * ….
+ */
 export function mapWith(count: number, entry: Partial<MapPartition>, options: Partial<Bootstrap> = {}): ClusterMap {
   const clusterMap = mapOf(count, options);
   const target = [...clusterMap.members.keys()].slice(0, clusterMap.settings.replicas);
@@ -105,7 +108,7 @@ export function inSync(kind: 'shrink' | 'expand', clusterMap: ClusterMap, slots:
   return { kind, partition: 0, version, epoch, by: primary, members };
 }
 
-/** The cluster map after commands, each made from the cluster map before it. @throws if one is refused */
+/** Applies the commands in order. A function builds its command from the current map. @throws if one is rejected */
 export function after(
   clusterMap: ClusterMap,
   ...commands: readonly (Command | ((clusterMap: ClusterMap) => Command))[]
@@ -117,7 +120,7 @@ export function after(
   }, clusterMap);
 }
 
-/** As the commander has its partitions placed, when that is due. */
+/** Applies the placement that the commander would propose, if one is due. */
 export function placed(clusterMap: ClusterMap): ClusterMap {
   return after(clusterMap, ...placingOf(clusterMap));
 }

@@ -1,15 +1,17 @@
-/** Clients that count while a cluster is troubled: each sum must be the one before plus one, and come in time. */
+/**
+ * Writers that increment counters while a test injects faults. Each increment must succeed and return the next value.
+ */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Client, type ClusterStatus, KeyvalError } from '../../../src/index.ts';
 
 const WRITERS = 12;
-/** Between two increments of one writer: the nodes are to have time for other things, too. */
+/** The pause between two increments of one writer, which leaves the nodes time for other work. */
 const PACE_MS = 3;
-/** Of all replicas, until none is left out. */
+/** The maximum number of attempts to get a verdict for all replicas. */
 const COMPARISONS_MAX = 50;
 
 export class Counting {
-  /** What went wrong: errors, and sums that are not the next. */
+  /** The errors and unexpected counter values that the writers have seen. */
   readonly complaints: string[] = [];
   readonly #kv: Client;
   readonly #sums: number[] = Array.from({ length: WRITERS }, () => 0);
@@ -36,7 +38,7 @@ export class Counting {
     }
   }
 
-  /** Resolves when every writer has got `more` answers more; at once when one has failed. */
+  /** Resolves when every writer has completed `more` further increments, or as soon as one has failed. */
   async goOn(more = 30): Promise<void> {
     const goals = this.#sums.map((sum) => sum + more);
     while (this.complaints.length === 0 && this.#sums.some((sum, writer) => sum < (goals[writer] as number))) {
@@ -44,7 +46,7 @@ export class Counting {
     }
   }
 
-  /** Ends it; gives what the counters hold, and what was acknowledged. */
+  /** Stops the writers and returns the stored and the acknowledged counter values. */
   async stop(): Promise<{ readonly held: readonly number[]; readonly acknowledged: readonly number[] }> {
     this.#stopped = true;
     await this.#running;
@@ -57,7 +59,7 @@ function keyOf(writer: number): string {
   return `counter:${writer}`;
 }
 
-/** Resolves with the first status that `seen` takes; null: none came in 20 s. */
+/** Resolves with the first status that `seen` accepts, or with null after 20 s. */
 export async function statusWith(kv: Client, seen: (status: ClusterStatus) => boolean): Promise<ClusterStatus | null> {
   for (let tries = 0; tries < 400; tries += 1) {
     const status = await kv.status({ timeoutMs: 1000 });
@@ -67,7 +69,7 @@ export async function statusWith(kv: Client, seen: (status: ClusterStatus) => bo
   return null;
 }
 
-/** How many partitions each node is primary of, in the order of `addresses`; 0 for one that does not answer. */
+/** Returns the number of partitions that each node of `addresses` is primary of, or 0 if the node is not serving. */
 export function primariesOf({ nodes }: ClusterStatus, addresses: readonly string[]): number[] {
   return addresses.map((address) => {
     const node = nodes.find(({ endpoint }) => endpoint === address);
@@ -75,7 +77,7 @@ export function primariesOf({ nodes }: ClusterStatus, addresses: readonly string
   });
 }
 
-/** From now on each node is primary of its share: so each that fails is a primary. @throws when that does not come about */
+/** Spreads the primaries over all nodes, so that any node failure causes a failover. @throws if they do not move */
 export async function spreadPrimaries(kv: Client, addresses: readonly string[]): Promise<void> {
   await kv.admin({ timeoutMs: 20_000 }).changeSettings({ primaries: 'spread' });
   const isSpread = (status: ClusterStatus): boolean => primariesOf(status, addresses).every((count) => count > 1);
@@ -89,8 +91,8 @@ export async function spreadPrimaries(kv: Client, addresses: readonly string[]):
 }
 
 /**
- * What the comparison of all replicas says of each partition, once each: when all could be compared. Where a primary has
- * just been handed over its epoch has to begin first.
+ * Compares all replicas and returns the distinct verdicts. It retries while a verdict is unknown, which happens just
+ * after a handover, before the new epoch has started.
  */
 export async function replicasOf(kv: Client): Promise<string[]> {
   for (let tries = 1; ; tries += 1) {

@@ -1,7 +1,7 @@
 /**
- * Replicas in the abstract: every node has a log per partition and a view of the cluster map that may be old. Primaries append,
- * replicate and commit by R2, R5, R7 and R19 on their own views; a commander does and says whatever chance wants. What
- * has been committed anywhere is remembered, so that it can be asked who still holds it.
+ * An abstract model of replication. Every node has a log per partition and a possibly outdated view of the cluster map.
+ * Primaries append, replicate and commit according to R2, R5, R7 and R19, based on their own views, while a commander
+ * issues random commands. The model records every committed entry, so that tests can check which nodes still store it.
  */
 import { type ClusterMap, type MapPartition, NO_MEMBER } from '../../../src/cluster/cluster-map.ts';
 import type { Command } from '../../../src/cluster/commands.ts';
@@ -11,19 +11,23 @@ import { incarnationOf, join, NOW_MS } from './cluster-maps.ts';
 
 export interface Replica {
   log: string[];
-  /** First epoch of what is in the log (R9). */
+  /** The first epoch of the log's history (R9). */
   era: number;
   seenEpoch: number;
-  /** As primary: place of the barrier of its epoch, and what the incarnations that it reached hold in that epoch. */
+  /**
+   * For a primary: the index of its epoch's barrier, and the log length of each incarnation that it has replicated to.
+   */
   primaryEpoch: { readonly epoch: number; readonly barrier: number; readonly held: Map<string, number> } | null;
-  /** As primary: incarnations that it has proposed to let in, until the partition's version has passed. */
+  /**
+   * For a primary: the incarnations that it has proposed for the in-sync set, until the partition's version changes.
+   */
   proposed: { readonly version: number; readonly incarnations: Set<string> } | null;
 }
 
 export class ModelNode {
   readonly id: number;
   incarnations = 0;
-  /** The cluster map as it has applied it; null: it has not joined in this incarnation. */
+  /** The last cluster map that the node has applied, or null if this incarnation has not joined. */
   view: ClusterMap | null = null;
   replicas: Replica[] = [];
 
@@ -57,7 +61,7 @@ export class Model {
   readonly clusterMaps: ClusterMap[];
   readonly nodes: ModelNode[];
   readonly pending: Command[] = [];
-  /** By partition: what has been committed since it began. */
+  /** The committed entries of each partition since it was created or restarted empty. */
   readonly committed: string[][];
   entries = 0;
   committedEver = 0;
@@ -77,7 +81,9 @@ export class Model {
     return this.nodes.find((node) => node.incarnation === incarnation) ?? null;
   }
 
-  /** The node applies up to `steps` cluster maps more; in a new incarnation it begins with the newest, if that names it (R3). */
+  /**
+   * Applies up to `steps` further cluster maps. A new incarnation starts with the newest map, if that names it (R3).
+   */
   catchUp(node: ModelNode, steps: number): void {
     if (node.view === null) {
       const isNamed = this.clusterMap.members.some((member) => member?.incarnation === node.incarnation);
@@ -113,7 +119,7 @@ export class Model {
     return member !== null && member.incarnation === node.incarnation;
   }
 
-  /** The partition in the view of a node that believes itself primary, and its replica. */
+  /** Returns the node's view, partition and replica if it believes that it is the primary, and otherwise null. */
   primaryEpoch(
     node: ModelNode,
     index: number,
@@ -125,7 +131,7 @@ export class Model {
       : null;
   }
 
-  /** R7. */
+  /** Appends an entry, unless fewer than min replicas are in sync (R7). */
   append(node: ModelNode, index: number): void {
     const primaryEpoch = this.primaryEpoch(node, index);
     if (primaryEpoch === null || primaryEpoch.partition.isr.length < minOf(primaryEpoch.view, primaryEpoch.partition))
@@ -133,7 +139,7 @@ export class Model {
     primaryEpoch.replica.log.push(`${primaryEpoch.partition.epoch}.${this.entries++}`);
   }
 
-  /** R2, R6, R15: up to `count` entries go to another member, which drops what differs. */
+  /** R2, R6, R15: sends up to `count` entries to another member, which truncates its conflicting entries. */
   replicate(node: ModelNode, index: number, slot: number, count: number): void {
     const primaryEpoch = this.primaryEpoch(node, index);
     if (primaryEpoch === null) return;
@@ -151,7 +157,7 @@ export class Model {
     replica.primaryEpoch?.held.set(receiver.incarnation, copy.log.length);
   }
 
-  /** R5. Returns why it must not have been, or null. */
+  /** R5: commits the acknowledged entries. Returns a description of a conflict with earlier commits, or null. */
   commit(node: ModelNode, index: number): string | null {
     const primaryEpoch = this.primaryEpoch(node, index);
     if (primaryEpoch === null) return null;
@@ -179,7 +185,7 @@ export class Model {
     return null;
   }
 
-  /** R19: those that have reached the start of this epoch, and so all that may have been committed before. */
+  /** R19: proposes the learners that have this epoch's barrier, and so every earlier commit, for the in-sync set. */
   proposeGrowth(node: ModelNode, index: number): void {
     const primaryEpoch = this.primaryEpoch(node, index);
     if (primaryEpoch?.replica.primaryEpoch == null) return;
@@ -199,12 +205,12 @@ export class Model {
     this.pending.push({ kind: 'expand', partition: index, version, epoch, by, members });
   }
 
-  /** At most what this primary knows to be committed; all of it, to be on the side of those who find errors. */
+  /** Returns an upper bound for the commit point that this primary knows. */
   #knownCommit(replica: Replica, index: number): number {
     return Math.min(replica.log.length, (this.committed[index] as string[]).length);
   }
 
-  /** One of the pending commands is applied. Returns what is wrong with the cluster map then, or null. */
+  /** Applies one pending command. Returns a description of the invariant that this violates, or null. */
   deliver(at: number): string | null {
     const [command] = this.pending.splice(at % Math.max(1, this.pending.length), 1);
     return command === undefined ? null : this.apply(command);
@@ -214,7 +220,7 @@ export class Model {
     const before = this.clusterMap;
     const { clusterMap } = applyCommand(before, command);
     if (clusterMap === before)
-      return isNamedInVain(before, command) ? 'the version that was named has not ended' : null;
+      return isNamedInVain(before, command) ? 'the command did not advance the partition version that it names' : null;
     this.clusterMaps.push(clusterMap);
     for (const [index, partition] of clusterMap.partitions.entries()) {
       if (partition.firstEpoch !== before.partitions[index]?.firstEpoch) this.committed[index] = [];
@@ -227,7 +233,7 @@ export class Model {
     return join(node.id, { incarnation: node.incarnation, nowMs: NOW_MS, protocolVersion: clusterVersion });
   }
 
-  /** Who is in the electorate in the incarnation that the cluster map names, and lacks something committed; null: nobody. */
+  /** Describes an in-sync or eligible member that lacks a committed entry, or returns null if there is none. */
   lacking(): string | null {
     for (const [index, partition] of this.clusterMap.partitions.entries()) {
       const committed = this.committed[index] as string[];
@@ -247,7 +253,7 @@ function isNamedInVain(clusterMap: ClusterMap, command: Command): boolean {
   return 'version' in command && clusterMap.partitions[command.partition]?.version === command.version;
 }
 
-/** What no cluster map may be. */
+/** Returns a description of the first invariant that the cluster map violates, or null. */
 export function wrongState(clusterMap: ClusterMap): string | null {
   for (const [index, partition] of clusterMap.partitions.entries()) {
     const { primary, isr, eligible, target, lost } = partition;
@@ -256,35 +262,41 @@ export function wrongState(clusterMap: ClusterMap): string | null {
     const wrong =
       is(
         isr.some((slot) => eligible.includes(slot)),
-        'somebody is in sync and eligible',
+        'a member is both in sync and eligible',
       ) ??
-      is(new Set(electorate).size !== electorate.length, 'somebody is named twice') ??
+      is(new Set(electorate).size !== electorate.length, 'a member is listed twice') ??
       is(primary !== NO_MEMBER && !isr.includes(primary), 'the primary is not in sync') ??
       is(primary !== NO_MEMBER && !isAlive(clusterMap, primary), 'the primary is down') ??
-      is(primary === NO_MEMBER && electorate.some((slot) => isAlive(clusterMap, slot)), 'somebody could be primary') ??
-      is((lost !== null) !== (electorate.length === 0), 'lost, and yet there is an electorate, or the reverse') ??
+      is(
+        primary === NO_MEMBER && electorate.some((slot) => isAlive(clusterMap, slot)),
+        'there is no primary although a candidate is alive',
+      ) ??
+      is(
+        (lost !== null) !== (electorate.length === 0),
+        'a partition must be lost exactly if it has no in-sync or eligible member',
+      ) ??
       is(
         primary !== NO_MEMBER && isr.length >= minOf(clusterMap, partition) && eligible.length > 0,
-        'somebody is eligible although entries commit',
+        'a member is eligible although entries can commit without it',
       ) ??
       is(
         [...electorate, ...target].some((slot) => clusterMap.members[slot]?.role !== 'data'),
-        'it names who keeps no keys',
+        'a listed member is not a data member',
       );
     if (wrong !== null) return wrong;
   }
   return null;
 }
 
-/** Whoever was in the electorate is not any more, though its incarnation goes on. */
+/** Returns whether a member is no longer in sync or eligible although it has not restarted. */
 function isGivenUp(slot: number, partition: MapPartition, before: ClusterMap, after: ClusterMap): boolean {
   const isSameIncarnation = before.members[slot]?.incarnation === after.members[slot]?.incarnation;
   return isSameIncarnation && !electorateOf(partition).includes(slot);
 }
 
-/** What no step may do. */
+/** Returns a description of the first rule that the transition between two maps violates, or null. */
 export function wrongStep(before: ClusterMap, after: ClusterMap): string | null {
-  if (after.version !== before.version + 1) return 'the version of the cluster map';
+  if (after.version !== before.version + 1) return 'the version of the cluster map did not increase by one';
   for (const [index, partition] of after.partitions.entries()) {
     const former = before.partitions[index] as MapPartition;
     if (partition === former) continue;
@@ -296,7 +308,7 @@ export function wrongStep(before: ClusterMap, after: ClusterMap): string | null 
       partition.primary === NO_MEMBER &&
       electorateOf(former).some((slot) => isGivenUp(slot, partition, before, after))
     )
-      return `partition ${index}: while nobody serves it, a copy that has everything was given up`;
+      return `partition ${index}: a complete replica was discarded while there is no primary`;
   }
   return null;
 }

@@ -1,4 +1,7 @@
-/** `node run-seeds.ts FIRST COUNT MS`: runs seeds one after another; prints a line of JSON, exit code 1 on a violation. */
+/**
+ * Usage: `node run-seeds.ts FIRST COUNT MS`. Runs the seeds in order and prints one line of JSON. Exits with code 1 if
+ * an invariant is violated.
+ */
 import type { Counts } from './counts.ts';
 import { runSeed } from './world.ts';
 

@@ -1,17 +1,17 @@
 /**
- * Interaction traces: a group is told what to do, line by line, and everything it does is written down. Messages are
- * delivered at once, in the order sent; the random part of time-outs is 0. Commands, after `> `:
+ * Runs interaction traces: scripts that control a Raft group line by line and record everything that it does. Messages
+ * are delivered immediately and in order, and timeouts have no jitter. Each command follows `> `:
  *
- *     nodes 1 2 3 [learners 4] [spare 5]   who founds the group; spare nodes run and know of nobody
+ *     nodes 1 2 3 [learners 4] [spare 5]   the initial members; spare nodes run with no configuration
  *     wait MS                 lets time pass
  *     until leader            lets time pass until some node may act as leader
  *     propose N TEXT          at node N; `change N KIND ID`, `transfer N TARGET`, `compact N`, `seniority N ID…`
- *     hold N / let N          messages to N wait / arrive
- *     cut A B / heal          no messages between A and B / between anybody
- *     pause N / wake N        the process sleeps, wakes up
+ *     hold N / let N          holds back / delivers the messages to N
+ *     cut A B / heal          drops the messages between A and B / restores all links
+ *     pause N / wake N        pauses / resumes the process
  *     crash N / start N
  *     status
- *     beats on|off            whether heartbeats are written down; off at first
+ *     beats on|off            whether heartbeats are recorded; off by default
  */
 import { Prng } from '../../../src/base/prng.ts';
 import type { DurableState, Message, NodeId, Ready } from '../../../src/raft/messages.ts';

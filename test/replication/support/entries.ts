@@ -1,4 +1,4 @@
-/** Entries as they come from the wire, kind first, and the logs they end up in. */
+/** Helpers that build log entries in wire format and describe the contents of a log. */
 
 import { readU32, writeU32, writeU48 } from '../../../src/base/bytes.ts';
 import { WriteKind } from '../../../src/protocol/operations.ts';
@@ -18,12 +18,12 @@ function entry(kind: number, words: readonly number[]): Uint8Array {
   return raw;
 }
 
-/** First of an epoch; it names its predecessor. */
+/** Returns a barrier: the first entry of an epoch, which names its predecessor. */
 export function barrierAfter(epoch: number, operation: number): Uint8Array {
   return entry(EntryKind.barrier, [epoch, operation]);
 }
 
-/** An entry like any other, told apart by `content`. */
+/** Returns an ordinary entry that is identified by `content`. */
 export function plainEntry(content: number): Uint8Array {
   return entry(WriteKind.put, [content]);
 }
@@ -40,7 +40,7 @@ export function fill(replica: Replica, epoch: number, operation: number): Replic
   return replica;
 }
 
-/** What stands at `position`: epoch, operation, kind and what it says. */
+/** Describes the entry at `position`: its epoch, operation, kind and content. */
 export function describeEntry(log: ReplicationLog, position: number): string {
   const words: number[] = [];
   const end = log.offset(position) + log.length(position);
@@ -49,7 +49,7 @@ export function describeEntry(log: ReplicationLog, position: number): string {
   return `${log.epoch(position)}.${log.operation(position)} ${kind} ${words.join('.')}`;
 }
 
-/** All that a log holds. */
+/** Describes every entry of a log. */
 export function describeLog(log: ReplicationLog): string[] {
   const lines: string[] = [];
   for (let position = log.first; position < log.next; position += 1) lines.push(describeEntry(log, position));

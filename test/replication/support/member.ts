@@ -1,6 +1,6 @@
 /**
- * A member of the random schedule: one incarnation after another, each with the role that the cluster map, as far as it knows it,
- * gives it.
+ * A simulated member for the random schedules. It can crash and restart, and takes its role from its own, possibly
+ * outdated, view of the cluster map.
  */
 import { WriteKind } from '../../../src/protocol/operations.ts';
 import { AcceptStatus, Backup } from '../../../src/replication/backup.ts';
@@ -15,17 +15,17 @@ import type { Configuration, InSyncChange } from './tiny-map.ts';
 interface SentRecord {
   readonly epoch: number;
   readonly operation: number;
-  /** The entry from its kind on; null: only the commit point. */
+  /** The encoded entry, or null if the record carries only the commit point. */
   readonly raw: Uint8Array | null;
   readonly commit: number;
 }
 
-/** What travels; `configuration` is the epoch that it belongs to. */
+/** A message between members. `configuration` is the epoch to which it belongs. */
 export type Packet = { readonly configuration: number } & (
   | { readonly kind: 'entries'; readonly records: readonly SentRecord[] }
   | { readonly kind: 'answer'; readonly status: number; readonly epoch: number; readonly operation: number }
   | { readonly kind: 'snapshot'; readonly position: number; readonly epochs: readonly EpochStart[]; held: string[] }
-  /** −1: it was not newer than what is there. */
+  /** A position of −1 means that the snapshot was older than the receiver's state. */
   | { readonly kind: 'installed'; readonly position: number }
 );
 
@@ -33,23 +33,23 @@ export class Member {
   readonly id: number;
   replica: Replica = new Replica();
   backup: Backup = new Backup(this.replica);
-  /** Number of this incarnation. */
+  /** Counts the restarts of this member. */
   incarnation = 0;
   alive = true;
-  /** The cluster map as far as it is applied; null: this incarnation is not named by it yet. */
+  /** The last applied cluster map, or null until the map names this incarnation. */
   clusterMap: Configuration | null = null;
   primaryEpoch: Primary | null = null;
-  /** The primary of the present configuration has said something. */
+  /** Whether a message from the current primary has arrived. */
   heard = false;
-  /** What it has proposed last, as primary. */
+  /** The last in-sync change that this member proposed as primary. */
   proposal: InSyncChange | null = null;
-  /** All entries that it holds or held before it dropped them, by position. */
+  /** All entries of the log by position, including the ones that were dropped since. */
   held: string[] = [];
-  /** By member: the incarnation met last on a link. */
+  /** The incarnation of each member when a link to it was last established. */
   met: number[];
-  /** Follows after followers that are not in sync, before it drops what they lack. */
+  /** Whether the primary retains log entries for followers that are out of sync. */
   patient: boolean;
-  /** What is wrong, if anything was found to be. */
+  /** The rule violation that this member has detected, if any. */
   violation: string | null = null;
   readonly #min: number;
   readonly #operationsMax: number;
@@ -69,7 +69,7 @@ export class Member {
     this.clusterMap = null;
   }
 
-  /** A new incarnation, empty, of which the cluster map does not know yet. */
+  /** Starts a new, empty incarnation that the cluster map does not name yet. */
   restart(): void {
     this.alive = true;
     this.incarnation += 1;
@@ -109,7 +109,7 @@ export class Member {
     primaryEpoch.advance();
   }
 
-  /** Of whom this incarnation believes what it hears (R3). */
+  /** Returns whether the cluster map names this incarnation, so that its messages are accepted (R3). */
   names(member: number, incarnation: number): boolean {
     return this.clusterMap !== null && this.clusterMap.incarnations[member] === incarnation;
   }
@@ -128,7 +128,7 @@ export class Member {
     this.#note();
   }
 
-  /** The next entries for a follower, at most so many; null: there is nothing to send. */
+  /** Returns up to `entriesMax` entries for a follower, or null if there is nothing to send. */
   nextFor(member: number, entriesMax: number): Packet | null {
     const { primaryEpoch } = this;
     const follower = primaryEpoch?.follower(member) ?? null;
@@ -168,7 +168,7 @@ export class Member {
     return { kind: 'entries', configuration: epoch, records: [{ epoch, operation: commit, raw: null, commit }] };
   }
 
-  /** The link to `member`, in its incarnation `incarnation`, is new. */
+  /** Handles a new link to the given incarnation of `member`. */
   linked(member: number, incarnation: number): void {
     const follower = this.primaryEpoch?.follower(member) ?? null;
     if (follower !== null && this.met[member] !== incarnation) this.primaryEpoch?.resetFollower(follower);
@@ -178,7 +178,7 @@ export class Member {
     this.primaryEpoch?.resend(follower);
   }
 
-  /** R19: may be proposed, as measured now. */
+  /** R19: returns whether the follower can be proposed for the in-sync set now. */
   hasCaughtUp(follower: Follower): boolean {
     const { primaryEpoch } = this;
     if (primaryEpoch === null || follower.mustHold || follower.state !== FollowerState.following) return false;
@@ -186,7 +186,7 @@ export class Member {
     return follower.match >= primaryEpoch.commit && follower.match > primaryEpoch.barrier;
   }
 
-  /** Keeps no more of the log than somebody may need. */
+  /** Drops the log entries that no follower needs. */
   drop(): void {
     const { replica, primaryEpoch } = this;
     let from = replica.commit;
@@ -198,7 +198,7 @@ export class Member {
 
   // ---- messages
 
-  /** Takes what `from` has sent; gives the answer. */
+  /** Handles a packet from member `from` and returns the reply. */
   take(from: number, packet: Packet): Packet | null {
     const { clusterMap } = this;
     if (clusterMap === null || packet.configuration > clusterMap.epoch) return null;
@@ -218,7 +218,7 @@ export class Member {
 
   #answered(primaryEpoch: Primary, follower: Follower, status: number, epoch: number, operation: number): void {
     if (!primaryEpoch.hasAppended(epoch, operation)) {
-      this.violation = 'R6: somebody says to hold what was never appended';
+      this.violation = 'R6: a follower acknowledged an entry that was never appended';
       return;
     }
     if (status === AcceptStatus.held) primaryEpoch.onAcknowledged(follower, epoch, operation);
@@ -228,7 +228,7 @@ export class Member {
     }
   }
 
-  /** The last entry decides the answer. */
+  /** Appends the received entries. The status of the last one determines the reply. */
   #taken(configuration: number, records: readonly SentRecord[]): Packet | null {
     const { backup, replica } = this;
     if (this.primaryEpoch !== null && configuration === this.primaryEpoch.epoch) return null;
@@ -240,12 +240,12 @@ export class Member {
           configuration === replica.promised &&
           backup.wouldTruncateCommitted(backup.appendPositionOf(epoch, operation, raw, 0))
         ) {
-          this.violation = 'R15: a primary would cut off what is committed';
+          this.violation = 'R15: a primary would truncate committed entries';
           return null;
         }
         status = backup.accept(configuration, epoch, operation, raw, 0, raw.length, 0);
         if (status === AcceptStatus.held && configuration < replica.promised) {
-          this.violation = 'R2: it acknowledges an epoch below the one it has promised';
+          this.violation = 'R2: a backup acknowledged an epoch below the one that it has promised';
         }
         this.#note();
       }
@@ -255,7 +255,7 @@ export class Member {
     return status < 0 ? null : { kind: 'answer', configuration, status, epoch, operation };
   }
 
-  /** Where its log ends: said when it begins to follow, and again until it is heard. */
+  /** Reports the end of the log to a new primary. The member repeats this until the primary responds. */
   announce(): Packet | null {
     if (this.clusterMap === null || this.primaryEpoch !== null) return null;
     const { epoch, operation } = this.replica.last;
@@ -277,7 +277,7 @@ export class Member {
     return { kind: 'installed', configuration, position };
   }
 
-  /** Writes down what it holds. */
+  /** Updates `held` from the log. */
   #note(): void {
     const { log } = this.replica;
     this.held.length = Math.min(this.held.length, log.next);

@@ -1,4 +1,4 @@
-/** The entry of one partition in the cluster map, and nothing else of it: changed by compare-and-set on its version (R1). */
+/** A minimal cluster map with the entry of one partition, which changes by compare-and-set on its version (R1). */
 
 export interface Configuration {
   readonly version: number;
@@ -6,14 +6,14 @@ export interface Configuration {
   readonly primary: number;
   readonly isr: readonly number[];
   readonly eligible: readonly number[];
-  /** By member: the incarnation that counts. */
+  /** The current incarnation of each member. */
   readonly incarnations: readonly number[];
 }
 
 export type InSyncChange =
-  /** The primary goes on without somebody, not below min (R18). */
+  /** The primary removes a member from the in-sync set, but not below the minimum size (R18). */
   | { readonly kind: 'shrink'; readonly version: number; readonly by: number; readonly member: number }
-  /** The primary goes on with somebody who has caught up (R19). */
+  /** The primary adds a member that has caught up to the in-sync set (R19). */
   | {
       readonly kind: 'expand';
       readonly version: number;
@@ -24,9 +24,9 @@ export type InSyncChange =
 
 export type Change =
   | InSyncChange
-  /** The commander opens an epoch; of the in-sync set these stay (R14). */
+  /** The commander starts a new epoch. The members in `isr` stay in the in-sync set (R14). */
   | { readonly kind: 'elect'; readonly version: number; readonly to: number; readonly isr: readonly number[] }
-  /** A new incarnation: the former one is fenced, and wherever it was primary another is (R3). */
+  /** A new incarnation joins. The previous one is fenced, and `heir` replaces it if it was the primary (R3). */
   | { readonly kind: 'join'; readonly member: number; readonly incarnation: number; readonly heir: number };
 
 export function electorate({ isr, eligible }: Configuration): number[] {
@@ -35,7 +35,7 @@ export function electorate({ isr, eligible }: Configuration): number[] {
 
 export class TinyMap {
   readonly min: number;
-  /** Every version that there was. */
+  /** Every version of the map, oldest first. */
   readonly history: Configuration[];
 
   constructor(members: number, min: number) {
@@ -48,7 +48,7 @@ export class TinyMap {
     return this.history[this.history.length - 1] as Configuration;
   }
 
-  /** What does not fit the version or breaks a rule changes nothing but the version. */
+  /** Applies a change. A stale change is ignored, and one that breaks a rule only increments the version. */
   take(change: Change): void {
     const { newest } = this;
     if (change.kind === 'join') return this.#join(newest, change.member, change.incarnation, change.heir);
@@ -82,7 +82,7 @@ export class TinyMap {
     this.#next({ ...fenced, epoch: from.epoch + 1, primary: heir }, isr, member);
   }
 
-  /** R8: who is taken out below min stays eligible; at min nobody is. */
+  /** R8: a member that is removed while the in-sync set is below min stays eligible. At min, no member is eligible. */
   #next(from: Configuration, isr: readonly number[], fenced = -1): void {
     const kept = [...new Set([...from.eligible, ...this.newest.isr])];
     const eligible = isr.length >= this.min ? [] : kept.filter((one) => !isr.includes(one) && one !== fenced);

@@ -1,15 +1,16 @@
 /**
- * One partition, its members and a tiny cluster map, taken through a schedule that a seed decides: epochs, proposals that get
- * lost or come late, failures and returns, links that break and lose what is on them. Links keep their order; between links
- * anything may overtake anything, and everybody learns of the cluster map when it likes.
+ * Simulates one partition, its members and a minimal cluster map under a schedule that a seed determines. The schedule
+ * includes new epochs, lost and late proposals, crashes, restarts and broken links. Each link preserves its order, but
+ * different links do not, and members apply cluster map updates with arbitrary delays.
  *
- * The rules hold as long as somebody of the electorate lives: the schedule spares the last one.
+ * The rules hold only while a member that is eligible to be primary is alive, so the schedule never crashes the last
+ * one.
  */
 import { Prng } from '../../../src/base/prng.ts';
 import { Member, type Packet } from './member.ts';
 import { type Change, type Configuration, electorate, TinyMap } from './tiny-map.ts';
 
-/** Rounds in which everything that is under way must come to rest. */
+/** The number of rounds within which the replicas must converge. */
 const QUIET_ROUNDS_MAX = 200;
 
 /** One direction between two members. */
@@ -18,28 +19,28 @@ interface Link {
   readonly to: Member;
   up: boolean;
   readonly packets: Packet[];
-  /** Snapshots have a link of their own, which may be slower. */
+  /** Snapshots use a separate queue, which may be slower. */
   readonly bulk: Packet[];
 }
 
 export class World {
   readonly members: readonly Member[];
   readonly clusterMap: TinyMap;
-  /** Everything that ever was committed, in order. */
+  /** Every entry that was ever committed, in order. */
   readonly committed: string[] = [];
   readonly #links: Link[] = [];
   readonly #random: Prng;
-  /** Changes on their way to the cluster map. */
+  /** The proposed changes that the cluster map has not applied yet. */
   #proposals: Change[] = [];
-  /** Of 1000 steps, so many let somebody fail, and elect somebody. */
+  /** The number of failures and of elections per 1,000 steps. */
   readonly #failures: number;
   readonly #elections: number;
   #contents = 0;
-  /** One step at a time: a primary is seen to commit before anybody is told. */
+  /** True while invariants are checked after every step, so that a primary's commit is observed before a backup's. */
   #steps = true;
   readonly #commitSeen: number[];
   readonly #incarnationSeen: number[];
-  /** What the schedule came across. */
+  /** Counts the events that occurred during the schedule. */
   readonly counts = { epochs: 0, failures: 0, snapshots: 0, truncations: 0, expansions: 0, shrinks: 0, frozen: 0 };
 
   constructor(seed: number) {
@@ -127,7 +128,7 @@ export class World {
     for (const link of this.#links) if (link.from === member || link.to === member) this.#break(link);
   }
 
-  /** Others than `without` whom the cluster map counts on, and who live the incarnation that it names: they hold everything. */
+  /** Returns the live members, except `without`, that are eligible to be primary. They store all committed entries. */
   #livingElectors(without: number): number[] {
     const { newest } = this.clusterMap;
     return electorate(newest).filter((id) => id !== without && this.#isNamed(newest, id));
@@ -138,7 +139,7 @@ export class World {
     return alive && incarnations[id] === incarnation;
   }
 
-  /** R3: a new incarnation that the cluster map fences before anybody believes it. */
+  /** R3: restarts a member. The others accept its new incarnation only after the cluster map has fenced the old one. */
   #return(member: Member): void {
     member.restart();
     this.#proposals.push({ kind: 'join', member: member.id, incarnation: member.incarnation, heir: -1 });
@@ -149,14 +150,14 @@ export class World {
   #elect(): void {
     const { newest } = this.clusterMap;
     const candidates = this.#livingElectors(-1);
-    // Whom the commander cannot reach it takes for dead, and it may be wrong.
+    // The commander treats unreachable members as dead, and it can be wrong.
     const isr = newest.isr.filter((id) => this.#isNamed(newest, id) && !this.#chance(200));
-    // Who has come last may lack most.
+    // The member that joined last is the most likely to lack entries.
     const to = this.#chance(400) ? (candidates.at(-1) as number) : this.#pick(candidates);
     this.#proposals.push({ kind: 'elect', version: newest.version, to, isr });
   }
 
-  /** A primary asks to go on with somebody, or, so often of 1000, without. */
+  /** Lets each primary propose to add a caught-up follower or, with a chance of `shrinks` in 1,000, to remove one. */
   #propose(shrinks: number): void {
     for (const member of this.members) {
       const { primaryEpoch, id, clusterMap, met } = member;
@@ -164,7 +165,7 @@ export class World {
       const { version } = clusterMap;
       const { proposal } = member;
       if (proposal !== null && proposal.version === version) {
-        // Nothing was heard of it: it may be lost, and comes again as it was measured then.
+        // The proposal may have been lost, so the primary repeats it unchanged.
         if (!this.#proposals.includes(proposal)) this.#proposals.push(proposal);
         continue;
       }
@@ -182,14 +183,14 @@ export class World {
     }
   }
 
-  /** One of the proposals comes to the cluster map, or is lost. */
+  /** Applies one pending proposal to the cluster map, or loses it. */
   #decide(): void {
     if (this.#proposals.length === 0) return;
     const [change] = this.#proposals.splice(this.#random.below(this.#proposals.length), 1) as [Change];
     if (change.kind !== 'join' && this.#chance(100)) return;
     const before = this.clusterMap.newest;
     this.clusterMap.take(change.kind === 'join' ? this.#fencing(change) : change);
-    // A change that leaves nobody who lives comes too late to be decided.
+    // A change that would leave no live eligible member is discarded, as if it had arrived too late.
     if (this.#livingElectors(-1).length === 0) return void this.clusterMap.history.pop();
     const { newest } = this.clusterMap;
     if (newest.isr.length > before.isr.length) {
@@ -205,7 +206,7 @@ export class World {
     return { ...change, heir: this.#pick(this.#livingElectors(change.member)) };
   }
 
-  /** A member applies the next versions; a new incarnation begins with the one that names it. */
+  /** Lets a member apply the next map versions. A new incarnation starts with the first version that names it. */
   #learnOne(member: Member): void {
     if (!member.alive) return;
     const { history } = this.clusterMap;
@@ -223,7 +224,7 @@ export class World {
     const { primaryEpoch } = member;
     member.learn(clusterMap);
     if (member.primaryEpoch !== null && member.primaryEpoch !== primaryEpoch) this.counts.epochs += 1;
-    // An epoch may commit, and be over before the step is.
+    // An epoch can commit entries and end within one step, so the invariants are also checked here.
     member.violation ??= this.#violationOf(member);
     this.#announce(member);
   }
@@ -236,7 +237,7 @@ export class World {
   }
 
   #send(link: Link, packet: Packet | null): void {
-    // What does not leave is lost, as when a link breaks while it is on its way.
+    // A packet for a broken link is lost, as if the link had broken while it was in flight.
     if (packet === null || !link.up) return;
     const isBulk = packet.kind === 'snapshot' || packet.kind === 'installed';
     (isBulk ? link.bulk : link.packets).push(packet);
@@ -282,7 +283,9 @@ export class World {
     this.#send(this.#back(link), answer);
   }
 
-  /** Everybody comes back, all links are renewed, everything arrives. False: it does not come to rest. */
+  /**
+   * Restarts all failed members, reconnects all links and delivers every packet. Returns whether the replicas converge.
+   */
   settle(): boolean {
     this.#steps = false;
     for (const member of this.members) if (!member.alive) this.#return(member);
@@ -318,7 +321,7 @@ export class World {
       this.clusterMap.take({ kind: 'elect', version, to: primary, isr });
   }
 
-  /** Everybody is in sync and holds the same, all of it committed. */
+  /** Whether all members are in sync and have committed the same log. */
   get isWhole(): boolean {
     const { isr, primary } = this.clusterMap.newest;
     const { log } = this.member(primary).replica;
@@ -326,7 +329,7 @@ export class World {
     return isr.length === this.members.length && this.members.every(holdsAll);
   }
 
-  // ---- what must hold
+  // ---- invariants
 
   violation(): string | null {
     for (const member of this.members) {
@@ -347,14 +350,14 @@ export class World {
       const entry = held[position] as string;
       const known = this.committed[position];
       if (known === undefined && member.primaryEpoch === null && this.#steps)
-        return 'R5: it counts as committed what no primary has';
+        return 'R5: a backup committed an entry that no primary has committed';
       if (known === undefined) this.committed.push(entry);
       else if (known !== entry) return `R5: ${entry} is committed at ${position}, where ${known} was`;
     }
     return null;
   }
 
-  /** R14, R15: whoever epochs last holds everything that ever was committed, in the same order. */
+  /** R14, R15: checks that the primary of the newest epoch stores every committed entry, in the same order. */
   #violationOfEpoch(): string | null {
     const serving = this.members.filter(({ primaryEpoch }) => primaryEpoch !== null);
     const [last] = serving.sort((one, other) => (other.primaryEpoch?.epoch ?? 0) - (one.primaryEpoch?.epoch ?? 0));
