@@ -11,7 +11,7 @@ async function simulate(args: string): Promise<string> {
 
 test('the figures of a small cluster', async (t) => {
   const output = await simulate('--members 3 --minutes 1 --changes 3 --slow 33');
-  t.regex(output, /a change is everywhere after 0\.\d+ .* s and [12] .* hops/);
+  t.regex(output, /a change reaches all members after 0\.\d+ .* s and [12] .* hops/);
   t.regex(output, /slow members suspected: [1-9]/);
   t.regex(output, /1 cut off for a minute: maps and member lists are equal/);
 });

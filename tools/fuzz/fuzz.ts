@@ -7,7 +7,7 @@
 import { ExitCode } from '../../src/errors.ts';
 import { decimal, flag, runTool, seed, someOf, text, whole } from '../options.ts';
 import { describeError, readFinding } from './engine/finding.ts';
-import { catchEscaped, Runner } from './engine/runner.ts';
+import { catchUnhandledRejections, Runner } from './engine/runner.ts';
 import { findingText, liveLine, reportText } from './report.ts';
 import { type FuzzOptions, runFuzz } from './supervisor.ts';
 import { targetNames, targets } from './targets/index.ts';
@@ -15,11 +15,11 @@ import { targetNames, targets } from './targets/index.ts';
 const LIVE_MS = 10_000;
 
 async function fuzz(options: FuzzOptions & { readonly json: boolean }): Promise<number> {
-  let toldAtMs = performance.now();
+  let printedAtMs = performance.now();
   const report = await runFuzz(options, {
     figures: (figures) => {
-      if (performance.now() - toldAtMs < LIVE_MS) return;
-      toldAtMs = performance.now();
+      if (performance.now() - printedAtMs < LIVE_MS) return;
+      printedAtMs = performance.now();
       console.error(liveLine(figures));
     },
     finding: (file, finding) => console.error(findingText(file, finding)),
@@ -29,16 +29,18 @@ async function fuzz(options: FuzzOptions & { readonly json: boolean }): Promise<
   return report.findings.length === 0 ? ExitCode.ok : ExitCode.error;
 }
 
-/** A hang hangs here, too. */
+/** Replays a finding in this thread. There is no timeout, so a finding of the kind `hang` never returns. */
 async function reproduce(file: string): Promise<number> {
   const finding = readFinding(file);
   const [target] = targets([finding.target]);
   if (target === undefined) return ExitCode.usage;
-  catchEscaped();
-  console.log(`${finding.inputs.length} inputs on ${finding.target}, ended then with: ${finding.message}`);
+  catchUnhandledRejections();
+  console.log(
+    `${finding.inputs.length} inputs for ${finding.target}, which originally failed with: ${finding.message}`,
+  );
   const failure = await new Runner(target).run(finding.inputs);
   if (failure === null) {
-    console.log('nothing happens now');
+    console.log('the failure no longer occurs');
     return ExitCode.ok;
   }
   const { message, stack } = describeError(failure.error);

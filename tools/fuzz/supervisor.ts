@@ -9,11 +9,11 @@ import { type Finding, type FindingKind, writeFinding } from './engine/finding.t
 import { SharedMemory } from './engine/shared-memory.ts';
 import type { TargetFigures, WorkerMessage, WorkerTask } from './engine/worker.ts';
 
-/** An input that takes this long hangs. */
+/** An input that runs for this long is reported as a hang. */
 const HANG_MS = 10_000;
-const LOOK_MS = 500;
+const POLL_MS = 500;
 const HEAP_MIB_MAX = 1500;
-/** Inputs of its life that are kept for one that hangs. */
+/** The maximum number of inputs that are saved for a hang or crash. */
 const HANG_INPUTS_MAX = 64;
 const RESTARTS_MAX = 20;
 
@@ -21,10 +21,10 @@ export interface FuzzOptions {
   readonly seconds: number;
   readonly target: readonly string[];
   readonly seed: number;
-  /** Folder of the inputs kept, one folder a target. */
+  /** The corpus directory, which has one subdirectory per target. */
   readonly corpus: string;
   readonly workers: number;
-  /** Folder for the inputs that together reach all that is reached, instead of fuzzing. */
+  /** If set, the fuzzer writes a reduced corpus with the same coverage to this directory instead of fuzzing. */
   readonly distil: string | null;
 }
 
@@ -81,7 +81,7 @@ class Thread {
     this.#events = events;
   }
 
-  /** Of all its workers together. */
+  /** The statistics of the current worker and of all that it has replaced. */
   get figures(): readonly TargetFigures[] {
     return sumTargets([...this.#before, ...this.#latest]);
   }
@@ -97,7 +97,7 @@ class Thread {
     }
   }
 
-  /** False: it had to be ended, or ended by itself. */
+  /** Runs one worker. Resolves with false if it hung or crashed before it finished. */
   #runWorker(seconds: number, start: number): Promise<boolean> {
     const { target: targets, seed, corpus, distil } = this.#options;
     const memory = new SharedMemory();
@@ -114,7 +114,7 @@ class Thread {
         const inputs = memory.inputs(HANG_INPUTS_MAX);
         this.#found({ target, kind, message, stack, seed: own, inputs });
       };
-      const look = watch(memory, () => {
+      const timer = watch(memory, () => {
         failed('hang', `no progress for ${HANG_MS} ms`, '');
         void worker.terminate();
       });
@@ -130,26 +130,26 @@ class Thread {
         failed(kind, `${error.name}: ${error.message}`, error.stack ?? '');
       });
       worker.on('exit', () => {
-        clearInterval(look);
+        clearInterval(timer);
         resolve(done);
       });
     });
   }
 }
 
-/** Calls `hangs` once when no input was begun for too long. */
-function watch(memory: SharedMemory, hangs: () => void): NodeJS.Timeout {
-  let begun = 0;
+/** Calls `onHang` once if the worker has started no input for too long. */
+function watch(memory: SharedMemory, onHang: () => void): NodeJS.Timeout {
+  let started = 0;
   let since = performance.now();
-  let told = false;
+  let isReported = false;
   return setInterval(() => {
-    if (memory.begun !== begun) since = performance.now();
-    begun = memory.begun;
-    // Nothing has begun yet: it is still loading.
-    if (told || begun === 0 || performance.now() - since < HANG_MS) return;
-    told = true;
-    hangs();
-  }, LOOK_MS);
+    if (memory.started !== started) since = performance.now();
+    started = memory.started;
+    // A worker that has started no input yet is still loading its modules.
+    if (isReported || started === 0 || performance.now() - since < HANG_MS) return;
+    isReported = true;
+    onHang();
+  }, POLL_MS);
 }
 
 function sumTargets(all: readonly TargetFigures[]): TargetFigures[] {
@@ -165,7 +165,7 @@ function sumTargets(all: readonly TargetFigures[]): TargetFigures[] {
   return [...sums.values()];
 }
 
-/** Of several workers the one that reached most of a file. */
+/** Returns, for each file, the coverage of the worker that covered most of it. */
 function bestFiles(all: readonly FileCoverage[]): FileCoverage[] {
   const best: Map<string, FileCoverage> = new Map();
   for (const file of all) if (file.covered > (best.get(file.path)?.covered ?? -1)) best.set(file.path, file);

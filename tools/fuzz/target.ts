@@ -2,31 +2,31 @@
 
 export interface Target {
   readonly name: string;
-  /** Source files whose coverage guides it and counts for it: paths from the repository's root, folders end in `/`. */
+  /** The source files whose coverage guides the fuzzer, relative to the repository root. Folders end with `/`. */
   readonly files: readonly string[];
-  /** Bytes before the first frame, for inputs that are frames; null for inputs that are not. */
+  /** The offset of the first frame in an input, or null if the inputs do not consist of frames. */
   readonly framesFrom: number | null;
   readonly inputBytesMax: number;
-  /** So many inputs meet the state that the ones before them left; then `reset` is called. */
+  /** The number of inputs that share the target's state before `reset` is called. Such a sequence is called a life. */
   readonly inputsPerLife: number;
   readonly seeds: readonly Uint8Array[];
-  /** Byte strings that mean something to it, beside those that every target gets. */
+  /** Byte strings that the mutator inserts for this target, in addition to the common dictionary. */
   readonly words: readonly Uint8Array[];
-  /** Back to the beginning. */
+  /** Restores the target's initial state. */
   reset(): void;
   /**
-   * Runs one input; whatever it throws is a finding. A promise is waited for.
-   * The input's bytes are only lent: what is kept of them must be copied.
+   * Runs one input. An exception or a rejected promise is a finding. The fuzzer reuses the input's memory, so the
+   * target must copy any bytes that it retains.
    */
   run(input: Uint8Array): Promise<void> | undefined;
 }
 
-/** Something that must hold does not. */
+/** The error for a violated invariant of a target. */
 export class BrokenRule extends Error {
   override readonly name = 'BrokenRule';
 }
 
-/** @throws BrokenRule unless `condition` holds */
+/** Asserts an invariant, which `rule` describes. @throws BrokenRule if `condition` is false */
 export function mustHold(condition: boolean, rule: string): asserts condition {
   if (!condition) throw new BrokenRule(rule);
 }

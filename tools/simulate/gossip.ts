@@ -8,7 +8,7 @@ import { decimal, runTool, someOf, usage, whole, wholes } from '../options.ts';
 import { runFaults } from './gossip/fault-run.ts';
 import { FIGURE_KINDS, gossipFigures } from './gossip-figures.ts';
 
-Error.stackTraceLimit = 4; // failed connections are many, and each makes errors
+Error.stackTraceLimit = 4; // Many connections fail, and capturing their stack traces is slow.
 
 function print(line: string): void {
   process.stdout.write(`${line}\n`);

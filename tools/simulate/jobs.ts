@@ -6,13 +6,13 @@ import { Counters, type CountersData } from '../../src/testing/world/counters.ts
 import { Child } from '../child.ts';
 import type { RunOptions } from './scenario/scenario.ts';
 
-export interface SeedQuestion {
+export interface SeedRequest {
   readonly run: RunOptions;
   readonly twice: boolean;
 }
 
-export interface SeedAnswer {
-  /** That was broken; null: none. */
+export interface SeedReply {
+  /** The rule that the seed violated, or null if it passed. */
   readonly rule: string | null;
   readonly cpuSeconds: number;
   readonly counters: CountersData;
@@ -21,33 +21,33 @@ export interface SeedAnswer {
 
 export interface Campaign {
   readonly counters: Counters;
-  /** Seeds that failed, the smallest first. */
+  /** The seeds that failed, in ascending order. */
   readonly failed: readonly number[];
   readonly cpuSeconds: number;
 }
 
-/** @param questions a seed each */
+/** Runs one seed per request on `jobs` child processes, and adds up their results. */
 export async function runShared(
-  questions: readonly SeedQuestion[],
+  requests: readonly SeedRequest[],
   { jobs, keepGoing }: { readonly jobs: number; readonly keepGoing: boolean },
 ): Promise<Campaign> {
   const counters = new Counters();
   const failed: number[] = [];
   let cpuSeconds = 0;
-  const rest = questions.values(); // shared: each is taken once
+  const rest = requests.values(); // The workers share this iterator, so each seed runs once.
   const work = async (): Promise<void> => {
     await using child = new Child(new URL('./seed.ts', import.meta.url));
-    for (const question of rest) {
+    for (const request of rest) {
       if (failed.length > 0 && !keepGoing) return;
-      const answer = await child.ask<SeedAnswer>(question);
-      counters.add(answer.counters);
-      cpuSeconds += answer.cpuSeconds;
-      for (const line of answer.figures) process.stdout.write(`seed ${question.run.seed}: ${line}\n`);
-      if (answer.rule === null) continue;
-      failed.push(question.run.seed);
-      process.stdout.write(`seed ${question.run.seed}: ${answer.rule}\n`);
+      const reply = await child.ask<SeedReply>(request);
+      counters.add(reply.counters);
+      cpuSeconds += reply.cpuSeconds;
+      for (const line of reply.figures) process.stdout.write(`seed ${request.run.seed}: ${line}\n`);
+      if (reply.rule === null) continue;
+      failed.push(request.run.seed);
+      process.stdout.write(`seed ${request.run.seed}: ${reply.rule}\n`);
     }
   };
-  await Promise.all(Array.from({ length: Math.min(jobs, questions.length) }, work));
+  await Promise.all(Array.from({ length: Math.min(jobs, requests.length) }, work));
   return { counters, failed: failed.sort((a, b) => a - b), cpuSeconds };
 }

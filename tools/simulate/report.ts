@@ -5,12 +5,12 @@ import type { Counters } from '../../src/testing/world/counters.ts';
 import { expectedHappenings, type Happening } from '../../src/testing/world/counters.ts';
 import type { RunResult } from './scenario/scenario.ts';
 
-/** Lines of the trace shown before a breach. */
+/** The number of trace lines that are printed before a failure. */
 const TRACE_LINES = 60;
-/** From so many seeds on everything must have happened at least once. */
+/** With at least this many seeds, every expected event must have occurred at least once. */
 export const SEEDS_FOR_ALL = 100;
 
-/** @param times how often each seed was run */
+/** Formats the totals of all seeds. `times` is the number of times that each seed ran. */
 export function formatCounters(counters: Counters, cpuSeconds: number, times: number): string {
   const lines: string[] = [];
   const hours = counters.virtualMs / 3_600_000;
@@ -35,7 +35,7 @@ export function formatCounters(counters: Counters, cpuSeconds: number, times: nu
   return lines.join('\n');
 }
 
-/** A failing run: what broke, its faults, the end of its trace, and how to see it again. */
+/** Formats a failed run: the violated rule, the faults, the end of the trace and the command that replays it. */
 export function formatFailure(result: RunResult, replay: string): string {
   const { breach, cluster, load, faults, trace, ingredients } = result;
   const store = cluster.store === undefined ? [] : [`${cluster.store.kind}-${cluster.store.mode} store`];

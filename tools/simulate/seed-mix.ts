@@ -12,11 +12,11 @@ import type { RunOptions } from './scenario/scenario.ts';
 /** By default every fifth seed is a drill, and these drills alternate. */
 const SEEDS_PER_DRILL = 5;
 const DEFAULT_DRILLS: readonly DrillKind[] = ['upgrade', 'replace', 'zones', 'replace', 'zones'];
-/** One seed in ten has popular keys. */
-const POPULAR = { seed: 8, of: 10 } as const;
+/** One seed in ten uses the hot-key workload. */
+const HOT_KEYS = { seed: 8, of: 10 } as const;
 /** By default the seeds that end in these digits are combined runs. */
 const COMBINED_DIGITS: readonly number[] = [1, 3, 6, 7];
-/** Longer runs are healed and judged in stages, which a combined run does not have. */
+/** Longer runs are divided into stages (scenario.ts), which a combined run does not support. */
 const COMBINED_SECONDS_MAX = 600;
 
 /** By default every third seed has the coordination workload. Three is coprime to the periods of all kinds of runs. */
@@ -87,7 +87,7 @@ function directRun(seed: number, mix: Mix): RunOptions {
   return {
     seed,
     seconds,
-    load: load === 'all' && drill === null && seed % POPULAR.of === POPULAR.seed ? 'popular' : load,
+    load: load === 'all' && drill === null && seed % HOT_KEYS.of === HOT_KEYS.seed ? 'popular' : load,
     ...(nodes === null ? {} : { nodes }),
     ...(drill === null ? {} : { drill }),
     ...(store === null ? {} : { store: STORES[store] }),

@@ -1,12 +1,12 @@
 /** The child process of `npm run simulate`. It runs the seeds that the parent sends and returns their results. */
 
 import { answerQuestions } from '../child.ts';
-import type { SeedAnswer, SeedQuestion } from './jobs.ts';
+import type { SeedReply, SeedRequest } from './jobs.ts';
 import { runSeed } from './scenario/campaign.ts';
 
-Error.stackTraceLimit = 0; // most errors are foreseen; a seed that fails is run again, with its whole trace
+Error.stackTraceLimit = 0; // Most errors are expected, and a failing seed is run again with stack traces.
 
-answerQuestions(async ({ run, twice }: SeedQuestion): Promise<SeedAnswer> => {
+answerQuestions(async ({ run, twice }: SeedRequest): Promise<SeedReply> => {
   const before = process.cpuUsage();
   const { breach, counters, figures } = await runSeed(run, twice);
   const { user, system } = process.cpuUsage(before);

@@ -17,7 +17,9 @@ import { shrink } from './scenario/shrink.ts';
 import { DEFAULT_MIX, type Mix, replayCommand, runOptions, STORE_NAMES } from './seed-mix.ts';
 
 const ExitCode = { passed: 0, failed: 1, untried: 3 } as const;
-/** A failing run is made smaller by so many runs, fewer where they are long. */
+/**
+ * The limits on the number of runs that minimize a failure. Long runs get fewer, within a total of simulated seconds.
+ */
 const SHRINK_RUNS_MAX = 60;
 const SHRINK_RUNS_MIN = 4;
 const SHRINK_SECONDS_MAX = 3600;
@@ -37,8 +39,8 @@ interface Options extends Mix {
 
 async function campaign(options: Options): Promise<number> {
   const { seeds, seed, once, load, drill } = options;
-  const questions = Array.from({ length: seeds }, (_, at) => ({ run: runOptions(seed + at, options), twice: !once }));
-  const { counters, failed, cpuSeconds } = await runShared(questions, options);
+  const requests = Array.from({ length: seeds }, (_, at) => ({ run: runOptions(seed + at, options), twice: !once }));
+  const { counters, failed, cpuSeconds } = await runShared(requests, options);
   process.stdout.write(`${formatCounters(counters, cpuSeconds, once ? 1 : 2)}\n`);
   const [first] = failed;
   if (first !== undefined) {
@@ -57,7 +59,7 @@ async function campaign(options: Options): Promise<number> {
   return ExitCode.untried;
 }
 
-/** A failing seed, made smaller, with the command that shows it again. */
+/** Runs a failing seed again, minimizes it, and returns its report with the command that replays it. */
 async function explain(seed: number, options: Options): Promise<string> {
   const { seconds, once, noShrink } = options;
   const run = runOptions(seed, options);
@@ -87,7 +89,7 @@ async function replay(options: Options, seed: number): Promise<number> {
   return result.breach === null ? ExitCode.passed : ExitCode.failed;
 }
 
-/** One file for each time all nodes were started. */
+/** Writes one file for each stage of the run. */
 function writeHistory(path: string, { histories }: RunResult): void {
   histories.forEach((lines, index) => {
     writeFileSync(index === 0 ? path : `${path}.${index + 1}`, `${lines.join('\n')}\n`);

@@ -1,9 +1,9 @@
 /** A thread of its own, for its promises are rejected and nobody handles them: tells the inputs that the runner blames. */
 import { parentPort } from 'node:worker_threads';
-import { catchEscaped, Runner } from '../../../tools/fuzz/engine/runner.ts';
+import { catchUnhandledRejections, Runner } from '../../../tools/fuzz/engine/runner.ts';
 import { plantedTarget } from './planted.ts';
 
-catchEscaped();
+catchUnhandledRejections();
 const runner = new Runner({
   ...plantedTarget([]),
   inputsPerLife: 4,

@@ -5,14 +5,14 @@ import { Prng } from '../../../src/base/prng.ts';
 import { readHexLines } from '../../../tools/fuzz/engine/corpus.ts';
 import { describeError } from '../../../tools/fuzz/engine/finding.ts';
 import { Mutator } from '../../../tools/fuzz/engine/mutator.ts';
-import { catchEscaped, Runner } from '../../../tools/fuzz/engine/runner.ts';
+import { catchUnhandledRejections, Runner } from '../../../tools/fuzz/engine/runner.ts';
 import { WORDS } from '../../../tools/fuzz/engine/words.ts';
 import type { Target } from '../../../tools/fuzz/target.ts';
 import { targetNames, targets } from '../../../tools/fuzz/targets/index.ts';
 
 const MUTANTS = 400;
 
-catchEscaped();
+catchUnhandledRejections();
 
 function committed(name: string): Uint8Array[] {
   return readHexLines(fileURLToPath(new URL(`corpus/${name}.hex`, import.meta.url)));

@@ -16,17 +16,17 @@ import { WORDS } from './words.ts';
 
 const BATCH_MIN = 200;
 const BATCH_MAX = 8192;
-/** A batch takes no longer than about this. */
+/** The target duration of one batch. */
 const BATCH_MS = 200;
 const BATCH_BYTES_MAX: number = 4 * 1024 * 1024;
 /** At most this share of the time goes into searching for the inputs that reached something new. */
 const SEARCH_SHARE_MAX = 0.4;
-/** One search takes no longer; what it has not found by then stays news. */
+/** The time limit of one search. Coverage that it has not attributed to an input by then still counts as new. */
 const SEARCH_MS_MAX = 500;
 const CORPUS_MAX = 4000;
 const SHRINK_TRIES = 8;
 const FINDING_TRIES = 2000;
-/** Inputs shorter than this are not made smaller. */
+/** Shorter inputs are not minimized. */
 const SHRINK_FROM_BYTES = 160;
 
 export interface CampaignOptions {
@@ -35,7 +35,7 @@ export interface CampaignOptions {
   readonly prng: Prng;
   readonly seed: number;
   readonly watch?: Watch;
-  /** Told of each input that reached something new. */
+  /** Called with each input that has reached new code. */
   readonly kept?: (input: Uint8Array) => void;
   readonly found: (finding: Finding) => void;
 }
@@ -44,7 +44,7 @@ export class Campaign {
   readonly target: Target;
   readonly coverage: Coverage = new Coverage();
   readonly corpus: Uint8Array[] = [];
-  /** Mutants tried, each counted once. */
+  /** The number of mutated inputs that have run, not counting repeats. */
   tried = 0;
   ranMs = 0;
   #searchedMs = 0;
@@ -53,8 +53,8 @@ export class Campaign {
   readonly #mutator: Mutator;
   readonly #known: Set<string> = new Set();
   #batch: number = BATCH_MIN;
-  /** Something ran since the last look at the coverage. */
-  #untaken = true;
+  /** True if code has run since the coverage was last read. */
+  #hasUnreadCoverage = true;
   #memory: Uint8Array = new Uint8Array(0);
 
   constructor(options: CampaignOptions) {
@@ -68,53 +68,53 @@ export class Campaign {
   }
 
   /**
-   * Runs what is there to begin with; all of it joins the corpus. `loaded`: what loading the code has reached, and which
-   * functions there are.
+   * Runs the initial inputs and adds them to the corpus. `loaded` is the coverage from loading the modules, which also
+   * lists their functions.
    */
   async begin(inputs: readonly Uint8Array[], loaded: readonly ScriptCoverage[] = []): Promise<void> {
     const { files } = this.target;
     this.coverage.add(loaded.filter(({ path }) => files.some((prefix) => path.startsWith(prefix))));
     const fitting = inputs.filter((input) => input.length <= this.target.inputBytesMax);
     this.corpus.push(...(fitting.length === 0 ? [new Uint8Array(1)] : fitting));
-    this.#options.tracer.take([]); // what the other targets did
+    this.#options.tracer.take([]); // Discard the coverage of the other targets.
     await this.#tryAll(this.corpus);
     this.coverage.add(this.#take());
   }
 
-  /** Other code has run meanwhile, which is not this target's. */
+  /** Notifies the campaign that other targets have run, whose coverage it must discard. */
   enter(): void {
-    this.#untaken = true;
+    this.#hasUnreadCoverage = true;
   }
 
-  /** One batch of mutants. */
+  /** Runs one batch of mutated inputs. */
   async step(): Promise<void> {
     const from = performance.now();
-    if (this.#untaken) this.#take();
+    if (this.#hasUnreadCoverage) this.#take();
     const mutants = this.#mutants();
     await this.#tryAll(mutants);
     const tookMs = performance.now() - from;
     const taken = this.#take();
-    const news = this.#maySearch && this.coverage.hasNews(taken);
-    if (news) await this.#search(mutants, taken);
+    const isNew = this.#maySearch && this.coverage.hasNewCode(taken);
+    if (isNew) await this.#search(mutants, taken);
     const possible = Math.min(BATCH_MAX, (mutants.length * BATCH_MS) / Math.max(1, tookMs));
-    const wanted = news ? this.#batch / 2 : this.#batch * 1.5;
+    const wanted = isNew ? this.#batch / 2 : this.#batch * 1.5;
     this.#batch = Math.round(Math.max(BATCH_MIN, Math.min(possible, wanted)));
     this.ranMs += performance.now() - from;
   }
 
   #take(): ScriptCoverage[] {
-    this.#untaken = false;
+    this.#hasUnreadCoverage = false;
     return this.#options.tracer.take(this.target.files);
   }
 
-  /** Runs inputs; what ran before is not counted with them. */
+  /** Runs inputs after discarding any earlier coverage. */
   async #run(inputs: readonly Uint8Array[]): Promise<Failure | null> {
-    if (this.#untaken) this.#take();
+    if (this.#hasUnreadCoverage) this.#take();
     return this.#runOn(inputs);
   }
 
   #runOn(inputs: readonly Uint8Array[]): Promise<Failure | null> {
-    this.#untaken = true;
+    this.#hasUnreadCoverage = true;
     return this.#runner.run(inputs);
   }
 
@@ -131,7 +131,7 @@ export class Campaign {
     return mutants;
   }
 
-  /** Half of the time one of those found last. */
+  /** Returns a random input of the corpus. Half of the picks are among the 32 newest. */
   #pick(prng: Prng): Uint8Array {
     const { length } = this.corpus;
     const from = prng.u32() % 2 === 0 ? Math.max(0, length - 32) : 0;
@@ -147,67 +147,72 @@ export class Campaign {
         return;
       }
       const culprit = rest.indexOf(failure.inputs.at(-1) as Uint8Array);
-      await this.#failed(failure);
+      await this.#onFailure(failure);
       this.tried += culprit + 1;
       rest = rest.slice(culprit + 1);
     }
   }
 
-  // ---- news
+  // ---- new coverage
 
-  /** Whether there is time for a search. What is not searched for now stays news, and is likely to be reached again. */
+  /**
+   * True if the time budget allows a search. Skipped coverage stays new, so a later batch is likely to find it again.
+   */
   get #maySearch(): boolean {
     return this.#searchedMs <= this.ranMs * SEARCH_SHARE_MAX;
   }
 
   async #search(inputs: readonly Uint8Array[], taken: readonly ScriptCoverage[]): Promise<void> {
     const from = performance.now();
-    await this.#findNews(inputs, taken);
+    await this.#findNewInputs(inputs, taken);
     this.#searchedMs += performance.now() - from;
   }
 
-  /** Finds the inputs that reach what is new in `taken`. */
-  async #findNews(inputs: readonly Uint8Array[], taken: readonly ScriptCoverage[]): Promise<void> {
+  /** Adds the inputs that cause the new coverage in `taken` to the corpus. */
+  async #findNewInputs(inputs: readonly Uint8Array[], taken: readonly ScriptCoverage[]): Promise<void> {
     const until = performance.now() + SEARCH_MS_MAX;
-    for (let from = 0; from < inputs.length && this.coverage.hasNews(taken); ) {
+    for (let from = 0; from < inputs.length && this.coverage.hasNewCode(taken); ) {
       if (performance.now() > until) return;
-      const index = await this.#firstNews(inputs, from);
+      const index = await this.#firstNewInput(inputs, from);
       const life = inputs.slice(this.#lifeFrom(index, from), index + 1);
-      if (await this.#reachesNews(life)) await this.#keep(life);
+      if (await this.#reachesNewCode(life)) await this.#addToCorpus(life);
       from = index + 1;
     }
     this.coverage.add(taken);
   }
 
-  /** Index of the first input, from `from` on, up to which there is news. */
-  async #firstNews(inputs: readonly Uint8Array[], from: number): Promise<number> {
+  /** Returns the index of the first input at or after `from` that reaches new code, by bisection. */
+  async #firstNewInput(inputs: readonly Uint8Array[], from: number): Promise<number> {
     let without = from;
     let within = inputs.length;
     while (within - without > 1) {
       const middle = (without + within) >> 1;
-      if (await this.#reachesNews(inputs.slice(this.#lifeFrom(without, without), middle))) within = middle;
+      if (await this.#reachesNewCode(inputs.slice(this.#lifeFrom(without, without), middle))) within = middle;
       else without = middle;
     }
     return within - 1;
   }
 
-  /** Where the life of the input at `index` began; `stateless`: where it may as well have begun. */
+  /** Returns the index of the last reset before the input at `index`, or `stateless` if the target has no state. */
   #lifeFrom(index: number, stateless: number): number {
     const { inputsPerLife } = this.target;
     return inputsPerLife >= BATCH_MAX ? stateless : index - (index % inputsPerLife);
   }
 
-  async #reachesNews(inputs: readonly Uint8Array[]): Promise<boolean> {
+  async #reachesNewCode(inputs: readonly Uint8Array[]): Promise<boolean> {
     await this.#run(inputs);
-    return this.coverage.hasNews(this.#take());
+    return this.coverage.hasNewCode(this.#take());
   }
 
-  /** The last one of a life reached something new: alone and smaller, if it still does. */
-  async #keep(life: readonly Uint8Array[]): Promise<void> {
+  /**
+   * Adds the last of `life`, the inputs since a reset, to the corpus. Minimizes it if it also reaches the new code
+   * alone.
+   */
+  async #addToCorpus(life: readonly Uint8Array[]): Promise<void> {
     let input = (life.at(-1) as Uint8Array).slice();
-    const alone = life.length === 1 || (await this.#reachesNews([input]));
+    const alone = life.length === 1 || (await this.#reachesNewCode([input]));
     if (alone && input.length >= SHRINK_FROM_BYTES) {
-      const [smaller] = await shrink([input], (inputs) => this.#reachesNews(inputs), SHRINK_TRIES);
+      const [smaller] = await shrink([input], (inputs) => this.#reachesNewCode(inputs), SHRINK_TRIES);
       if (smaller !== undefined) input = smaller.slice();
     }
     await this.#run(alone ? [input] : life);
@@ -219,22 +224,22 @@ export class Campaign {
 
   // ---- findings
 
-  async #failed({ error, inputs }: Failure): Promise<void> {
+  async #onFailure({ error, inputs }: Failure): Promise<void> {
     const signature = signatureOf(error);
     if (this.#known.has(signature)) return;
     this.#known.add(signature);
-    const shows = async (candidate: readonly Uint8Array[]): Promise<boolean> => {
+    const reproduces = async (candidate: readonly Uint8Array[]): Promise<boolean> => {
       const failure = await this.#run(candidate);
       return failure !== null && signatureOf(failure.error) === signature;
     };
     const copies = inputs.map((input) => input.slice());
-    const smallest = (await shows(copies)) ? await shrink(copies, shows, FINDING_TRIES) : copies;
+    const smallest = (await reproduces(copies)) ? await shrink(copies, reproduces, FINDING_TRIES) : copies;
     const { message, stack } = describeError(error);
     const { seed, found } = this.#options;
     found({ target: this.target.name, kind: 'exception', message, stack, seed, inputs: smallest });
   }
 
-  /** Those inputs of the corpus, in order, that together reach all that it reaches. */
+  /** Returns a subset of the corpus with the same coverage, preferring short inputs. */
   async distil(): Promise<Uint8Array[]> {
     const reached = new Coverage();
     const needed: Uint8Array[] = [];

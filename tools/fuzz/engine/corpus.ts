@@ -6,7 +6,7 @@ import { createHash } from 'node:crypto';
 import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 
-/** Names that `folder` has not, or that cannot be read, are no inputs. */
+/** Reads the `.bin` files in `folder`. Returns no inputs if the folder cannot be read. */
 export function readCorpus(folder: string): Uint8Array[] {
   let names: string[];
   try {
@@ -17,13 +17,13 @@ export function readCorpus(folder: string): Uint8Array[] {
   return names.filter((name) => name.endsWith('.bin')).map((name) => new Uint8Array(readFileSync(join(folder, name))));
 }
 
-export function keepInput(folder: string, input: Uint8Array): void {
+export function saveInput(folder: string, input: Uint8Array): void {
   mkdirSync(folder, { recursive: true });
   const name = createHash('sha256').update(input).digest('hex').slice(0, 16);
   writeFileSync(join(folder, `${name}.bin`), input);
 }
 
-/** One input a line. */
+/** Reads a file with one hex-encoded input per line. Returns no inputs if the file cannot be read. */
 export function readHexLines(file: string): Uint8Array[] {
   let text: string;
   try {

@@ -7,10 +7,10 @@
 import type { Profiler } from 'node:inspector';
 import type { ScriptCoverage } from './tracer.ts';
 
-const UNTOLD = 0;
+const UNKNOWN = 0;
 const RAN = 1;
 const DID_NOT_RUN = 2;
-const TOLD_MAX = 100_000;
+const SIGNATURES_MAX = 100_000;
 
 export interface FileCoverage {
   readonly path: string;
@@ -22,8 +22,8 @@ class File {
   reached: Uint8Array = new Uint8Array(0);
   painted: Uint8Array = new Uint8Array(0);
   readonly edges: Set<number> = new Set();
-  /** Functions with what ran of them, as they were told before: nothing of those is news. */
-  readonly told: Set<string> = new Set();
+  /** The signatures of the function coverages that were already added, which therefore cannot be new. */
+  readonly signatures: Set<string> = new Set();
 
   grow(length: number): void {
     if (length <= this.reached.length) return;
@@ -41,35 +41,36 @@ function longer(bytes: Uint8Array, length: number): Uint8Array {
 export class Coverage {
   readonly #files: Map<string, File> = new Map();
 
-  /** Whether `taken` reaches anything that was not reached before. */
-  hasNews(taken: readonly ScriptCoverage[]): boolean {
+  /** Returns whether `taken` covers any code that was not covered before. */
+  hasNewCode(taken: readonly ScriptCoverage[]): boolean {
     return taken.some((script) => this.#paint(script, false));
   }
 
-  /** Counts `taken` as reached; true when something of it was news. */
+  /** Adds `taken` to the total. Returns true if it covered new code. */
   add(taken: readonly ScriptCoverage[]): boolean {
-    let news = false;
-    for (const script of taken) if (this.#paint(script, true)) news = true;
-    return news;
+    let isNew = false;
+    for (const script of taken) if (this.#paint(script, true)) isNew = true;
+    return isNew;
   }
 
-  #paint({ path, functions }: ScriptCoverage, keep: boolean): boolean {
+  #paint({ path, functions }: ScriptCoverage, records: boolean): boolean {
     const file = this.#file(path);
-    const inner = functions.filter((one) => !isModule(one) && isTold(one));
-    if (!inner.some((one) => !file.told.has(nameOf(one)))) return false;
+    const inner = functions.filter((one) => !isModule(one) && hasBlockCounts(one));
+    if (!inner.some((one) => !file.signatures.has(signatureOf(one)))) return false;
     for (const one of inner) {
       for (const { startOffset, endOffset, count } of one.ranges) {
         file.grow(endOffset);
         file.painted.fill(count > 0 ? RAN : DID_NOT_RUN, startOffset, endOffset);
-        if (keep) file.edges.add(startOffset).add(endOffset);
+        if (records) file.edges.add(startOffset).add(endOffset);
       }
-      if (keep && file.told.size < TOLD_MAX) file.told.add(nameOf(one));
+      if (records && file.signatures.size < SIGNATURES_MAX) file.signatures.add(signatureOf(one));
     }
-    const wholes = inner.map(({ ranges }) => ranges[0] as Profiler.CoverageRange);
-    let news = false;
-    for (const { startOffset, endOffset } of wholes) if (settle(file, startOffset, endOffset, keep)) news = true;
-    for (const { startOffset, endOffset } of wholes) file.painted.fill(UNTOLD, startOffset, endOffset);
-    return news;
+    const bodies = inner.map(({ ranges }) => ranges[0] as Profiler.CoverageRange);
+    let isNew = false;
+    for (const { startOffset, endOffset } of bodies)
+      if (compareRange(file, startOffset, endOffset, records)) isNew = true;
+    for (const { startOffset, endOffset } of bodies) file.painted.fill(UNKNOWN, startOffset, endOffset);
+    return isNew;
   }
 
   #file(path: string): File {
@@ -81,14 +82,14 @@ export class Coverage {
     return file;
   }
 
-  /** What another one has reached counts here too. */
+  /** Adds the coverage of `other` to this one. */
   join(other: Coverage): void {
     for (const [path, theirs] of other.#files) {
       const file = this.#file(path);
       file.grow(theirs.reached.length);
       for (const edge of theirs.edges) file.edges.add(edge);
       for (let at = 0; at < theirs.reached.length; at += 1)
-        if (theirs.reached[at] !== UNTOLD && file.reached[at] !== RAN) file.reached[at] = theirs.reached[at] as number;
+        if (theirs.reached[at] !== UNKNOWN && file.reached[at] !== RAN) file.reached[at] = theirs.reached[at] as number;
     }
   }
 
@@ -106,33 +107,33 @@ export class Coverage {
   }
 }
 
-/** The code at a file's top level runs once, when it is loaded. */
+/** Returns true for a module's top-level code, which runs only once, when the module is loaded. */
 function isModule({ functionName, ranges }: ScriptCoverage['functions'][number]): boolean {
   return functionName === '' && ranges[0]?.startOffset === 0;
 }
 
-/** A function that ran and whose blocks V8 does not know (any more) looks as if all of it had run. */
-function isTold({ isBlockCoverage, ranges }: Profiler.FunctionCoverage): boolean {
+/** Returns false if a function ran but V8 has no block counts for it, which would make all of it look covered. */
+function hasBlockCounts({ isBlockCoverage, ranges }: Profiler.FunctionCoverage): boolean {
   return isBlockCoverage || ranges[0]?.count === 0;
 }
 
-/** A function, and which of its ranges ran. */
-function nameOf({ ranges }: Profiler.FunctionCoverage): string {
+/** Returns a string that identifies a function and which of its ranges ran. */
+function signatureOf({ ranges }: Profiler.FunctionCoverage): string {
   let name = '';
   for (const { startOffset, endOffset, count } of ranges) name += `${startOffset}${count > 0 ? '+' : '-'}${endOffset} `;
   return name;
 }
 
-function settle(file: File, start: number, end: number, keep: boolean): boolean {
+function compareRange(file: File, start: number, end: number, records: boolean): boolean {
   const { reached, painted } = file;
-  let news = false;
+  let isNew = false;
   for (let at = start; at < end; at += 1) {
     if (reached[at] === RAN) continue;
-    if (painted[at] === RAN) news = true;
-    if (keep) reached[at] = painted[at] as number;
-    else if (news) return true;
+    if (painted[at] === RAN) isNew = true;
+    if (records) reached[at] = painted[at] as number;
+    else if (isNew) return true;
   }
-  return news;
+  return isNew;
 }
 
 function countBlocks(file: File): { covered: number; blocks: number } {
@@ -141,7 +142,7 @@ function countBlocks(file: File): { covered: number; blocks: number } {
   let blocks = 0;
   for (const start of edges.slice(0, -1)) {
     const state = file.reached[start];
-    if (state !== UNTOLD) blocks += 1;
+    if (state !== UNKNOWN) blocks += 1;
     if (state === RAN) covered += 1;
   }
   return { covered, blocks };

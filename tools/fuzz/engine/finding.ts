@@ -14,18 +14,18 @@ export interface Finding {
   readonly kind: FindingKind;
   readonly message: string;
   readonly stack: string;
-  /** Seed of the run that met it. */
+  /** The seed of the run that found the failure. */
   readonly seed: number;
-  /** Everything that the target was given since its last reset, in order; the last one is the culprit. */
+  /** All inputs since the target's last reset, in order. The last one caused the failure. */
   readonly inputs: readonly Uint8Array[];
 }
 
-/** Two failures with one signature count as one. */
+/** Returns a key for an error's message and location. Failures with the same key are reported once. */
 export function signatureOf(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
-  const places = (error.stack ?? '').split('\n').filter((line) => /^\s+at /.test(line) && !line.includes('node:'));
-  const place = places.find((line) => line.includes('/src/')) ?? places[0] ?? '';
-  return `${error.name} ${error.message.replace(/\d+/g, 'N').slice(0, 80)} ${place.trim().replace(/^.*\//, '')}`;
+  const frames = (error.stack ?? '').split('\n').filter((line) => /^\s+at /.test(line) && !line.includes('node:'));
+  const location = frames.find((line) => line.includes('/src/')) ?? frames[0] ?? '';
+  return `${error.name} ${error.message.replace(/\d+/g, 'N').slice(0, 80)} ${location.trim().replace(/^.*\//, '')}`;
 }
 
 export function describeError(error: unknown): { message: string; stack: string } {
@@ -34,7 +34,7 @@ export function describeError(error: unknown): { message: string; stack: string 
   return { message: `${error.name}${code}: ${error.message}`, stack: error.stack ?? '' };
 }
 
-/** Gives the file's name. */
+/** Writes a finding to a new file in `folder`, and returns the file's path. */
 export function writeFinding(folder: string, finding: Finding): string {
   mkdirSync(folder, { recursive: true });
   const inputs = finding.inputs.map((input) => Buffer.from(input).toString('hex'));
@@ -48,7 +48,7 @@ export function writeFinding(folder: string, finding: Finding): string {
   return file;
 }
 
-/** @throws KeyvalError KV_USAGE when the file is no finding */
+/** Reads a file that `writeFinding` has written. @throws KeyvalError KV_USAGE if the file is missing or malformed */
 export function readFinding(file: string): Finding {
   try {
     const { target, kind, message, stack, seed, inputs } = JSON.parse(readFileSync(file, 'utf8'));

@@ -3,16 +3,17 @@
  * most mutations that resize a body also update its length field, so that later frames still parse. Whole frames are
  * also inserted, removed and reordered.
  */
+import { readU32, writeU32 } from '../../../src/base/bytes.ts';
 import type { Prng } from '../../../src/base/prng.ts';
 import { NUMBERS, OPCODES } from './words.ts';
 
 const CHANGES_MAX = 5;
-const PIECE_BYTES_MAX = 64;
+const CHUNK_BYTES_MAX = 64;
 
 export interface MutatorOptions {
   readonly prng: Prng;
   readonly inputBytesMax: number;
-  /** Where the first frame begins; null: inputs are no frames. */
+  /** The offset of the first frame in an input, or null if the inputs do not consist of frames. */
   readonly framesFrom: number | null;
   readonly words: readonly Uint8Array[];
 }
@@ -22,10 +23,10 @@ export class Mutator {
   readonly #framesFrom: number | null;
   readonly #words: readonly Uint8Array[];
   readonly #max: number;
-  /** The input being made is `#work[0, #length)`. */
+  /** The input under construction is `#work[0, #length)`. */
   readonly #work: Uint8Array;
   #length = 0;
-  // Where frames begin, and their lengths with the length field.
+  // The offset of each frame in `#work`, and its size including the length field.
   #frameStarts: number[] = [];
   #frameBytes: number[] = [];
 
@@ -37,7 +38,10 @@ export class Mutator {
     this.#work = new Uint8Array(inputBytesMax);
   }
 
-  /** Writes a mutant of `parent` to `target` at `at`; gives its length. `other` lends pieces. */
+  /**
+   * Writes a mutated copy of `parent` to `target` at `at`, and returns its length. Mutations may copy bytes from
+   * `other`.
+   */
   mutate(parent: Uint8Array, other: Uint8Array, target: Uint8Array, at: number): number {
     this.#length = Math.min(parent.length, this.#max);
     this.#work.set(parent.subarray(0, this.#length));
@@ -76,11 +80,11 @@ export class Mutator {
       case 5:
         return this.#insertRandom(at);
       case 6:
-        return this.#erase(at, 1 + this.#below(Math.min(PIECE_BYTES_MAX, this.#length - at || 1)));
+        return this.#erase(at, 1 + this.#below(Math.min(CHUNK_BYTES_MAX, this.#length - at || 1)));
       case 7:
         return this.#duplicate(at);
       case 8:
-        return this.#insertPiece(other, at);
+        return this.#insertChunk(other, at);
       case 9:
         return this.#word(at);
       default:
@@ -110,27 +114,27 @@ export class Mutator {
   }
 
   #insertRandom(at: number): void {
-    const count = this.#open(at, 1 + this.#below(this.#below(8) === 0 ? PIECE_BYTES_MAX : 4));
+    const count = this.#open(at, 1 + this.#below(this.#below(8) === 0 ? CHUNK_BYTES_MAX : 4));
     for (let index = 0; index < count; index += 1) this.#work[at + index] = this.#below(256);
   }
 
   #duplicate(at: number): void {
-    const wanted = 1 + this.#below(Math.min(PIECE_BYTES_MAX, this.#length - at || 1));
+    const wanted = 1 + this.#below(Math.min(CHUNK_BYTES_MAX, this.#length - at || 1));
     const count = this.#open(at, wanted);
     this.#work.copyWithin(at, at + count, at + 2 * count);
   }
 
-  #insertPiece(other: Uint8Array, at: number): void {
+  #insertChunk(other: Uint8Array, at: number): void {
     if (other.length === 0) return;
     const from = this.#below(other.length);
-    const count = this.#open(at, 1 + this.#below(Math.min(PIECE_BYTES_MAX * 4, other.length - from)));
+    const count = this.#open(at, 1 + this.#below(Math.min(CHUNK_BYTES_MAX * 4, other.length - from)));
     this.#work.set(other.subarray(from, from + count), at);
   }
 
   #overwrite(other: Uint8Array, at: number): void {
     if (other.length === 0 || this.#length === 0) return;
     const from = this.#below(other.length);
-    const count = Math.min(1 + this.#below(PIECE_BYTES_MAX), other.length - from, this.#length - at);
+    const count = Math.min(1 + this.#below(CHUNK_BYTES_MAX), other.length - from, this.#length - at);
     this.#work.set(other.subarray(from, from + count), at);
   }
 
@@ -142,26 +146,26 @@ export class Mutator {
     } else this.#work.set(word.subarray(0, Math.max(0, this.#length - at)), at);
   }
 
-  /** Makes room for `count` bytes at `at`, or for fewer when the input is full; gives for how many. */
+  /** Opens a gap of up to `count` bytes at `at`, within the maximum input size. Returns the size of the gap. */
   #open(at: number, count: number): number {
     const possible = Math.min(count, this.#max - this.#length);
     if (possible <= 0) return 0;
     this.#work.copyWithin(at + possible, at, this.#length);
     this.#length += possible;
-    this.#follow(at, possible);
+    this.#adjustFrameLength(at, possible);
     return possible;
   }
 
   #erase(at: number, count: number): void {
     const possible = Math.min(count, this.#length - at);
     if (possible <= 0) return;
-    this.#follow(at, -possible);
+    this.#adjustFrameLength(at, -possible);
     this.#work.copyWithin(at, at + possible, this.#length);
     this.#length -= possible;
   }
 
-  /** The frame around `at` has become longer: mostly its length field says so. */
-  #follow(at: number, by: number): void {
+  /** Adjusts the length field of the frame that contains `at` by `by` bytes, in three of four cases. */
+  #adjustFrameLength(at: number, by: number): void {
     if (this.#framesFrom === null || this.#below(4) === 0) return;
     for (let start = this.#framesFrom; start + 12 <= at; ) {
       const length = this.#u32(start);
@@ -198,7 +202,7 @@ export class Mutator {
         return this.#putU32(start + 4, OPCODES[this.#below(OPCODES.length)] as number);
       case 1:
         return this.#putU32(start + 8, this.#below(16));
-      case 2: // the length is right again
+      case 2: // Make the frame extend to the end of the input.
         return this.#putU32(start, Math.max(8, this.#length - start - 4));
       case 3:
         return this.#cutFrame(start, size);
@@ -224,11 +228,11 @@ export class Mutator {
     this.#length += size;
   }
 
-  /** A frame of another input comes before this one. */
+  /** Inserts the first frame of `other` at `at`. */
   #insertFrame(other: Uint8Array, at: number): void {
     const from = this.#framesFrom as number;
     if (other.length < from + 12) return;
-    const length = u32At(other, from);
+    const length = readU32(other, from);
     const size = length < 8 || from + 4 + length > other.length ? other.length - from : 4 + length;
     if (this.#length + size > this.#max) return;
     this.#work.copyWithin(at + size, at, this.#length);
@@ -236,7 +240,7 @@ export class Mutator {
     this.#length += size;
   }
 
-  /** Cuts the body, and says so in the length. */
+  /** Truncates a frame's body and updates its length field. */
   #shorten(start: number, size: number): void {
     if (size <= 12) return;
     const cut = 1 + this.#below(size - 12);
@@ -250,24 +254,10 @@ export class Mutator {
   }
 
   #u32(at: number): number {
-    return u32At(this.#work, at);
+    return readU32(this.#work, at);
   }
 
   #putU32(at: number, value: number): void {
-    if (at + 4 > this.#length) return;
-    this.#work[at] = value >>> 24;
-    this.#work[at + 1] = value >>> 16;
-    this.#work[at + 2] = value >>> 8;
-    this.#work[at + 3] = value;
+    if (at + 4 <= this.#length) writeU32(this.#work, at, value);
   }
-}
-
-function u32At(bytes: Uint8Array, at: number): number {
-  return (
-    (((bytes[at] as number) << 24) |
-      ((bytes[at + 1] as number) << 16) |
-      ((bytes[at + 2] as number) << 8) |
-      (bytes[at + 3] as number)) >>>
-    0
-  );
 }

@@ -8,11 +8,11 @@ import type { Target } from '../target.ts';
 
 export interface Failure {
   readonly error: unknown;
-  /** Inputs of its life up to the one that failed. */
+  /** The inputs since the target's last reset, up to the one that failed. */
   readonly inputs: readonly Uint8Array[];
 }
 
-/** Told before each input runs, so that another thread knows what hangs. */
+/** Is notified of each reset (`life`) and each input, so that another thread can report the inputs of a hang. */
 export interface Watch {
   life(): void;
   input(input: Uint8Array): void;
@@ -20,14 +20,14 @@ export interface Watch {
 
 const unwatched: Watch = { life: () => undefined, input: () => undefined };
 
-/** Promises of this thread that were rejected and that nobody handled, since the last look. */
-const escaped: unknown[] = [];
+/** The reasons of this thread's unhandled promise rejections since the last check. */
+const rejections: unknown[] = [];
 let listening = false;
 
-export function catchEscaped(): void {
+export function catchUnhandledRejections(): void {
   if (listening) return;
   listening = true;
-  process.on('unhandledRejection', (reason) => void escaped.push(reason));
+  process.on('unhandledRejection', (reason) => void rejections.push(reason));
 }
 
 export class Runner {
@@ -40,13 +40,13 @@ export class Runner {
     this.#watch = watch;
   }
 
-  /** Runs them all, from a fresh life on; gives the first failure. */
+  /** Resets the target and runs the inputs. Returns the first failure, or null if there is none. */
   async run(inputs: readonly Uint8Array[]): Promise<Failure | null> {
     const failure = await this.#runAll(inputs);
     await nextTurn();
-    if (escaped.length === 0) return failure;
-    escaped.length = 0;
-    return (await this.#findEscaped(inputs)) ?? failure;
+    if (rejections.length === 0) return failure;
+    rejections.length = 0;
+    return (await this.#findRejection(inputs)) ?? failure;
   }
 
   async #runAll(inputs: readonly Uint8Array[]): Promise<Failure | null> {
@@ -56,7 +56,7 @@ export class Runner {
     for (let index = 0; index < inputs.length; index += 1) {
       if (this.#lifeLeft === 0) {
         lifeFrom = index;
-        this.#newLife();
+        this.#reset();
       }
       this.#lifeLeft -= 1;
       const input = inputs[index] as Uint8Array;
@@ -71,22 +71,22 @@ export class Runner {
     return null;
   }
 
-  #newLife(): void {
+  #reset(): void {
     this.#lifeLeft = this.target.inputsPerLife;
     this.#watch.life();
     this.target.reset();
   }
 
-  async #findEscaped(inputs: readonly Uint8Array[]): Promise<Failure | null> {
+  async #findRejection(inputs: readonly Uint8Array[]): Promise<Failure | null> {
     const { inputsPerLife } = this.target;
     for (let from = 0; from < inputs.length; from += inputsPerLife) {
       const life = inputs.slice(from, from + inputsPerLife);
-      this.#newLife();
+      this.#reset();
       for (const [index, input] of life.entries()) {
         await Promise.resolve(this.target.run(input)).catch(() => undefined);
         await nextTurn();
-        const error = escaped[0];
-        escaped.length = 0;
+        const error = rejections[0];
+        rejections.length = 0;
         if (error !== undefined) return { error, inputs: life.slice(0, index + 1) };
       }
     }

@@ -2,13 +2,13 @@
  * Shared memory that lets the supervisor inspect a fuzzing thread even when that thread hangs. It holds the number of
  * inputs started, the current target, and the inputs since the target was last reset.
  *
- *     begun i32 | target i32 | bytes i32 || length u32 | input | length u32 | input | …
+ *     started i32 | target i32 | bytes i32 || length u32 | input | length u32 | input | …
  */
 import type { Watch } from './runner.ts';
 
 const WORDS = 3;
 const HEAD_BYTES: number = WORDS * 4;
-const BEGUN = 0;
+const STARTED = 0;
 const TARGET = 1;
 const BYTES = 2;
 const INPUTS_BYTES: number = 2 * 1024 * 1024;
@@ -27,7 +27,7 @@ export class SharedMemory implements Watch {
     this.#view = new DataView(buffer, HEAD_BYTES);
   }
 
-  // ---- the thread that fuzzes
+  // ---- used by the fuzzing thread
 
   target(index: number): void {
     Atomics.store(this.#words, TARGET, index);
@@ -39,27 +39,27 @@ export class SharedMemory implements Watch {
     Atomics.store(this.#words, BYTES, 0);
   }
 
-  /** A life longer than there is room for is told from where there was room again. */
+  /** Records an input. If the buffer is full, the earlier inputs are dropped. */
   input(input: Uint8Array): void {
     if (this.#used + 4 + input.length > INPUTS_BYTES) this.#used = 0;
     this.#view.setUint32(this.#used, input.length);
     this.#bytes.set(input, this.#used + 4);
     this.#used += 4 + input.length;
     Atomics.store(this.#words, BYTES, this.#used);
-    Atomics.add(this.#words, BEGUN, 1);
+    Atomics.add(this.#words, STARTED, 1);
   }
 
-  // ---- the thread that watches
+  // ---- used by the supervisor
 
-  get begun(): number {
-    return Atomics.load(this.#words, BEGUN);
+  get started(): number {
+    return Atomics.load(this.#words, STARTED);
   }
 
   get targetIndex(): number {
     return Atomics.load(this.#words, TARGET);
   }
 
-  /** The last `inputsMax` inputs of the life. */
+  /** Returns the last `inputsMax` inputs since the target's last reset. */
   inputs(inputsMax: number): Uint8Array[] {
     const inputs: Uint8Array[] = [];
     const end = Atomics.load(this.#words, BYTES);

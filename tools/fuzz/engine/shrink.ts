@@ -1,17 +1,20 @@
 /** Minimizes a sequence of fuzz inputs while it still reproduces a failure or reaches the same code. */
 
-export type StillShows = (inputs: readonly Uint8Array[]) => Promise<boolean>;
+export type Reproduces = (inputs: readonly Uint8Array[]) => Promise<boolean>;
 
-/** Leaves out inputs, then bytes of those that are left. At most `triesMax` tries. */
+/**
+ * Removes inputs, and then bytes of the remaining ones, while `reproduces` stays true. Makes at most `triesMax`
+ * attempts.
+ */
 export async function shrink(
   inputs: readonly Uint8Array[],
-  shows: StillShows,
+  reproduces: Reproduces,
   triesMax: number,
 ): Promise<readonly Uint8Array[]> {
   let tries = triesMax;
   const attempt = async (candidate: readonly Uint8Array[]): Promise<boolean> => {
     tries -= 1;
-    return tries >= 0 && (await shows(candidate));
+    return tries >= 0 && (await reproduces(candidate));
   };
   let best = inputs;
   const last = inputs.slice(-1);
@@ -33,12 +36,12 @@ async function shrinkOne(
   mayTry: () => boolean,
 ): Promise<readonly Uint8Array[]> {
   let best = inputs;
-  for (let piece = (best[index] as Uint8Array).length >> 1; piece >= 1 && mayTry(); piece >>= 1) {
+  for (let chunk = (best[index] as Uint8Array).length >> 1; chunk >= 1 && mayTry(); chunk >>= 1) {
     for (let at = 0; at < (best[index] as Uint8Array).length && mayTry(); ) {
-      const shorter = without(best[index] as Uint8Array, at, piece);
+      const shorter = without(best[index] as Uint8Array, at, chunk);
       const candidate = best.map((input, other) => (other === index ? shorter : input));
       if (await attempt(candidate)) best = candidate;
-      else at += piece;
+      else at += chunk;
     }
   }
   return best;

@@ -5,7 +5,7 @@
 import { type Profiler, Session } from 'node:inspector';
 
 export interface ScriptCoverage {
-  /** Path from the repository's root. */
+  /** The path relative to the repository root. */
   readonly path: string;
   readonly functions: readonly Profiler.FunctionCoverage[];
 }
@@ -14,12 +14,15 @@ export class Tracer {
   readonly #session: Session = new Session();
   readonly #root: string;
 
-  /** `root`: URL of the repository's root, with a slash at its end. Scripts outside of it do not count. */
+  /** `root` is the URL of the repository root, with a trailing slash. Scripts outside it are ignored. */
   constructor(root: string) {
     this.#root = root;
   }
 
-  /** To be called before the code under test is loaded: what has run already is not told. */
+  /**
+   * Starts collecting. Call it before the code under test is loaded, because V8 does not report code that has already
+   * run.
+   */
   start(): void {
     this.#session.connect();
     this.#session.post('Profiler.enable');
@@ -31,12 +34,15 @@ export class Tracer {
     this.#session.disconnect();
   }
 
-  /** What ran since the last call, in files that begin with one of `files`. The callback runs before `post` returns. */
+  /**
+   * Returns the coverage since the last call, for the paths that start with one of `files`. `post` calls back
+   * synchronously.
+   */
   take(files: readonly string[]): ScriptCoverage[] {
     let found: ScriptCoverage[] = [];
-    this.#session.post('Profiler.takePreciseCoverage', (error, answer) => {
+    this.#session.post('Profiler.takePreciseCoverage', (error, reply) => {
       if (error !== null) throw error;
-      found = answer.result
+      found = reply.result
         .filter(({ url }) => url.startsWith(this.#root))
         .map(({ url, functions }) => ({ path: url.slice(this.#root.length), functions }))
         .filter(({ path }) => files.some((prefix) => path.startsWith(prefix)));

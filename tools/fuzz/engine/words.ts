@@ -4,6 +4,7 @@
  */
 import * as limits from '../../../src/protocol/limits.ts';
 import * as opcodes from '../../../src/protocol/opcode.ts';
+import { number } from '../world/frames.ts';
 
 /** Every opcode of the protocol. */
 export const OPCODES: readonly number[] = Object.values(opcodes).filter((value) => typeof value === 'number');
@@ -20,13 +21,13 @@ const edges: readonly number[] = [
   2 ** 32,
 ];
 
-/** Each edge, one below and one above. */
+/** Each boundary value and its two neighbours. */
 export const NUMBERS: readonly number[] = [...new Set(edges.flatMap((edge) => [edge - 1, edge, edge + 1]))].map(
   (value) => value >>> 0,
 );
 
 export const WORDS: readonly Uint8Array[] = [
-  ...OPCODES.map((opcode) => u32(opcode)),
+  ...OPCODES.map((opcode) => number(4, opcode)),
   ...['keyval', '127.0.0.1:6234', '{', '}', ',', '"', '\\', '\n', '0', '-1', 'null', '\u00e9', '\ufeff'].map((text) =>
     new TextEncoder().encode(text),
   ),
@@ -34,7 +35,3 @@ export const WORDS: readonly Uint8Array[] = [
   new Uint8Array([0xc3]),
   new Uint8Array(16),
 ];
-
-export function u32(value: number): Uint8Array {
-  return new Uint8Array([value >>> 24, value >>> 16, value >>> 8, value]);
-}

@@ -8,10 +8,10 @@ import { runInNewContext } from 'node:vm';
 import { parentPort, workerData } from 'node:worker_threads';
 import { Prng } from '../../../src/base/prng.ts';
 import { Campaign } from './campaign.ts';
-import { keepInput, readCorpus, readHexLines, writeHexLines } from './corpus.ts';
+import { readCorpus, readHexLines, saveInput, writeHexLines } from './corpus.ts';
 import { Coverage, type FileCoverage } from './coverage.ts';
 import type { Finding } from './finding.ts';
-import { catchEscaped } from './runner.ts';
+import { catchUnhandledRejections } from './runner.ts';
 import { SharedMemory } from './shared-memory.ts';
 import { Tracer } from './tracer.ts';
 
@@ -39,14 +39,14 @@ export type WorkerMessage =
   | { readonly kind: 'done'; readonly targets: readonly TargetFigures[]; readonly files: readonly FileCoverage[] };
 
 const ROOT = new URL('../../../', import.meta.url);
-/** Inputs that were committed: one file a target, one input a line. */
+/** The corpus in git, which has one file per target and one input per line. */
 export const COMMITTED: URL = new URL('test/tools/fuzz/corpus/', ROOT);
-/** A target has its turn for so long. */
+/** The time for which one target runs before the next one. */
 const TURN_MS = 2000;
-/** More than this above what a target held after its first turn is a leak. */
+/** Memory growth beyond this, compared with the end of a target's first turn, is reported as a leak. */
 const GROWTH_BYTES_MAX: number = 256 * 1024 * 1024;
 
-function tell(message: WorkerMessage): void {
+function send(message: WorkerMessage): void {
   parentPort?.postMessage(message);
 }
 
@@ -54,7 +54,7 @@ class Fuzzing {
   readonly #task: WorkerTask;
   readonly #memory: SharedMemory;
   readonly #campaigns: Campaign[] = [];
-  readonly #heldAtFirst: Map<Campaign, number> = new Map();
+  readonly #baselineBytes: Map<Campaign, number> = new Map();
   readonly #collectGarbage: () => void;
 
   constructor(task: WorkerTask) {
@@ -69,7 +69,7 @@ class Fuzzing {
     const until = performance.now() + seconds * 1000;
     const tracer = new Tracer(ROOT.href);
     tracer.start();
-    const { targets } = await import('../targets/index.ts'); // only now: what it loads is traced
+    const { targets } = await import('../targets/index.ts'); // Imported late, so that its modules are traced.
     const loaded = tracer.take(['src/']);
     for (const [index, target] of targets(names).entries()) {
       this.#memory.target(index);
@@ -80,8 +80,8 @@ class Fuzzing {
         prng: new Prng(seed).fork(target.name),
         seed,
         watch: this.#memory,
-        kept: (input) => keepInput(folder, input),
-        found: (finding) => tell({ kind: 'finding', finding }),
+        kept: (input) => saveInput(folder, input),
+        found: (finding) => send({ kind: 'finding', finding }),
       });
       const committed = readHexLines(new URL(`${target.name}.hex`, COMMITTED).pathname);
       await campaign.begin([...target.seeds, ...committed, ...readCorpus(folder)], loaded);
@@ -91,7 +91,7 @@ class Fuzzing {
     else while (performance.now() < until) for (const index of names.keys()) await this.#turn(index, until);
     const all = new Coverage();
     for (const { coverage } of this.#campaigns) all.join(coverage);
-    tell({ kind: 'done', targets: this.#figures(), files: all.byFile() });
+    send({ kind: 'done', targets: this.#figures(), files: all.byFile() });
   }
 
   async #turn(index: number, until: number): Promise<void> {
@@ -101,7 +101,7 @@ class Fuzzing {
     const end = Math.min(until, performance.now() + TURN_MS);
     while (performance.now() < end) await campaign.step();
     this.#checkMemory(campaign);
-    tell({ kind: 'figures', targets: this.#figures() });
+    send({ kind: 'figures', targets: this.#figures() });
   }
 
   #checkMemory(campaign: Campaign): void {
@@ -109,16 +109,16 @@ class Fuzzing {
     this.#collectGarbage();
     const { heapUsed, external } = process.memoryUsage();
     const held = heapUsed + external;
-    const before = this.#heldAtFirst.get(campaign);
-    if (before === undefined) this.#heldAtFirst.set(campaign, held);
+    const before = this.#baselineBytes.get(campaign);
+    if (before === undefined) this.#baselineBytes.set(campaign, held);
     else if (held > before + GROWTH_BYTES_MAX) {
       const message = `memory has grown by ${Math.round((held - before) / 2 ** 20)} MiB`;
       const { name } = campaign.target;
-      tell({
+      send({
         kind: 'finding',
         finding: { target: name, kind: 'memory', message, stack: '', seed: this.#task.seed, inputs: [] },
       });
-      this.#heldAtFirst.set(campaign, held);
+      this.#baselineBytes.set(campaign, held);
     }
   }
 
@@ -137,6 +137,6 @@ class Fuzzing {
 }
 
 if (parentPort !== null) {
-  catchEscaped();
+  catchUnhandledRejections();
   await new Fuzzing(workerData as WorkerTask).run();
 }

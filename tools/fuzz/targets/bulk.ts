@@ -48,8 +48,9 @@ export function bulkTarget(): Target {
 function run(input: Uint8Array): undefined {
   const text = input.slice();
   const { rows, count, errors, failed } = parseRows(text, 1, ERRORS_MAX);
-  mustHold(errors.length === Math.min(failed, ERRORS_MAX), 'errors are counted, and the first ones told');
-  for (const error of errors) mustHold(error.line >= 1 && error.message !== '', 'an error says where and what');
+  mustHold(errors.length === Math.min(failed, ERRORS_MAX), 'all errors are counted, and the first ones are reported');
+  for (const error of errors)
+    mustHold(error.line >= 1 && error.message !== '', 'an error has a line number and a message');
   const again = parseRows(encodeRows(rows), 1, ERRORS_MAX);
   mustHold(again.failed === 0 && again.count === count, 'rows that were written can be read');
   sameRows(new WireRowReader(rows), new WireRowReader(again.rows), count);
@@ -69,7 +70,7 @@ function sameRows(a: WireRowReader, b: WireRowReader, count: number): void {
   mustHold(!a.next() && !b.next(), 'there are no rows that were not counted');
 }
 
-/** What is taken as a row is JSON, and JSON means the same by it. */
+/** Checks that each accepted line is valid JSON, and that `JSON.parse` finds the same key and TTL in it. */
 function asJson(text: Uint8Array, row: WireRowReader, count: number): void {
   if (count === 0) return;
   const all = Buffer.from(text).toString('latin1').split('\n');
@@ -77,8 +78,8 @@ function asJson(text: Uint8Array, row: WireRowReader, count: number): void {
     const line = Buffer.from(all[lineOf(row) - 1] ?? '', 'latin1').toString('utf8');
     const parsed = JSON.parse(line.replace(/^\ufeff/, '')) as Record<string, unknown>;
     const key = Buffer.from(row.key);
-    const meant = 'key' in parsed ? Buffer.from(String(parsed.key)) : Buffer.from(String(parsed.key64), 'base64');
-    mustHold(key.equals(meant), 'a key is what JSON says');
-    mustHold((parsed.ttlMs ?? 0) === row.ttlMs, 'a time to live is what JSON says');
+    const expected = 'key' in parsed ? Buffer.from(String(parsed.key)) : Buffer.from(String(parsed.key64), 'base64');
+    mustHold(key.equals(expected), 'the key equals that of JSON.parse');
+    mustHold((parsed.ttlMs ?? 0) === row.ttlMs, 'the TTL equals that of JSON.parse');
   }
 }

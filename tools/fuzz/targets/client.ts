@@ -13,12 +13,12 @@ import { bytes, frame, number, readStream } from '../world/frames.ts';
 const SECRET = new TextEncoder().encode('the secret');
 const LARGE = 'x'.repeat(70_000);
 const ENTRIES_MAX = 10_000;
-/** Bits of an input's first byte. */
-const Mode = { fuzzedLogin: 1, secret: 2, atOnce: 4, large: 8, currentVersion: 16 } as const;
+/** The flags in the first byte of an input. */
+const Mode = { fuzzedLogin: 1, secret: 2, inOneChunk: 4, large: 8, currentVersion: 16 } as const;
 const LENGTH_MAX = 2 ** 24 - 1;
 const REQUEST_MS = 300;
 const OPTIONS = { timeoutMs: REQUEST_MS, connectTimeoutMs: REQUEST_MS, leaseMs: 1000, renewal: 'main' } as const;
-/** Connections that come about; further ones are refused. */
+/** The number of connections that the client may open. Further attempts are refused. */
 const CONNECTIONS_MAX = 3;
 const STEP_MS = 100;
 const STEPS = 12;
@@ -51,9 +51,9 @@ async function run(input: Uint8Array): Promise<void> {
   const version = (mode & Mode.currentVersion) === 0 ? 1 : PROTOCOL_VERSION;
   if ((mode & Mode.fuzzedLogin) === 0) await world.end(A).welcome({ version, primaries: [0, 0], members: [A] });
   const requests = new Requests();
-  ask(world, requests, (mode & Mode.large) !== 0);
+  sendRequests(world, requests, (mode & Mode.large) !== 0);
   await world.rest();
-  await feed(world, input.subarray(1), (mode & Mode.atOnce) !== 0);
+  await feed(world, input.subarray(1), (mode & Mode.inOneChunk) !== 0);
   for (let step = 0; step < STEPS && requests.open > 0; step += 1) await world.pass(STEP_MS);
   mustHold(requests.open === 0, `every request ends: ${requests.openNames.join(', ')}`);
   requests.add('close', world.client.close());
@@ -82,7 +82,7 @@ class Requests {
   }
 }
 
-function ask({ client }: ClientWorld, requests: Requests, large: boolean): void {
+function sendRequests({ client }: ClientWorld, requests: Requests, large: boolean): void {
   requests.add('get', client.get('a'));
   requests.add('getEntry', client.getEntry('b'));
   requests.add('scan', walk(client.scan({ pageSize: 10 })));
@@ -104,9 +104,9 @@ async function walk(entries: AsyncIterable<unknown>): Promise<void> {
   }
 }
 
-async function feed(world: ClientWorld, stream: Uint8Array, atOnce: boolean): Promise<void> {
+async function feed(world: ClientWorld, stream: Uint8Array, inOneChunk: boolean): Promise<void> {
   const { frames } = readStream(stream, LENGTH_MAX);
-  const ends = atOnce ? [] : frames.map(({ body }) => 12 + body.length);
+  const ends = inOneChunk ? [] : frames.map(({ body }) => 12 + body.length);
   let at = 0;
   for (const length of [...ends, stream.length]) {
     world.end(world.dialled.at(-1) as string).channel.receive(stream.subarray(at, at + length));

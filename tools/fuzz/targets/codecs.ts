@@ -27,7 +27,7 @@ const codecs: readonly Codec[] = [
 
 const writer = new FrameWriter(new Turn(() => undefined), { flush: () => undefined });
 
-/** The first byte of an input says which codec. */
+/** The first byte of an input selects the codec. */
 export function codecsTarget(seeds: readonly Uint8Array[]): Target {
   return {
     name: 'codecs',
@@ -60,7 +60,7 @@ function run(input: Uint8Array): undefined {
   const { frames, restBytes } = readStream(writer.buffer.subarray(0, writer.length), 2 ** 24);
   mustHold(frames.length === 1 && restBytes === 0, 'a codec writes one frame');
   const again = codec.decode((frames[0] as { body: Uint8Array }).body);
-  mustHold(isDeepStrictEqual(again, value), 'what was read is written, and reads the same');
+  mustHold(isDeepStrictEqual(again, value), 'a decoded value survives a round trip');
 }
 
 function attempt(codec: Codec, body: Uint8Array): unknown {

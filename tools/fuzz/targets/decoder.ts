@@ -26,18 +26,18 @@ export function decoderTarget(seeds: readonly Uint8Array[]): Target {
 }
 
 function run(input: Uint8Array): undefined {
-  const luck = hashBytes(input, 0, input.length) >>> 0;
-  const lengthMax = luck % 2 === 0 ? LOGIN_FRAME_LENGTH_MAX : FRAME_LENGTH_MAX;
+  const hash = hashBytes(input, 0, input.length) >>> 0;
+  const lengthMax = hash % 2 === 0 ? LOGIN_FRAME_LENGTH_MAX : FRAME_LENGTH_MAX;
   const expected = readStream(input, lengthMax);
-  check('whole', expected, input, lengthMax, () => input.length);
+  check('in one chunk', expected, input, lengthMax, () => input.length);
   check('byte by byte', expected, input, lengthMax, () => 1);
-  let state = luck | 1;
-  const piece = (): number => {
+  let state = hash | 1;
+  const randomSize = (): number => {
     state = Math.imul(state, 0x9e3779b1) ^ (state >>> 15);
     return 1 + ((state >>> 8) % (input.length < 64 ? 16 : 100));
   };
-  check('split anywhere', expected, input, lengthMax, piece);
-  check('read on after pauses', expected, input, lengthMax, piece, true);
+  check('split anywhere', expected, input, lengthMax, randomSize);
+  check('with pauses', expected, input, lengthMax, randomSize, true);
 }
 
 function check(
@@ -45,19 +45,22 @@ function check(
   expected: PlainStream,
   input: Uint8Array,
   lengthMax: number,
-  pieceBytes: () => number,
+  chunkBytes: () => number,
   pauses = false,
 ): void {
   const decoder = new FrameDecoder(lengthMax);
   let seen = 0;
   for (let at = 0; at < input.length; ) {
-    const chunk = input.slice(at, at + pieceBytes());
+    const chunk = input.slice(at, at + chunkBytes());
     at += chunk.length;
     decoder.push(chunk);
     for (let status = decoder.next(); status !== DecodeStatus.needMore; status = decoder.next()) {
       if (status === DecodeStatus.badLength) {
         mustHold(seen === expected.frames.length, `${how}: frame ${seen} is followed by a bad length too early`);
-        mustHold(decoder.badLength === expected.badLength, `${how}: another bad length than in the stream`);
+        mustHold(
+          decoder.badLength === expected.badLength,
+          `${how}: the reported bad length is not the one in the stream`,
+        );
         return;
       }
       sameFrame(how, decoder, expected.frames[seen]);
@@ -67,10 +70,13 @@ function check(
       chunk.fill(SCRIBBLE);
     }
     chunk.fill(SCRIBBLE);
-    mustHold(decoder.heldBytes <= Math.min(at, lengthMax + 4), `${how}: more bytes are held than came`);
+    mustHold(
+      decoder.heldBytes <= Math.min(at, lengthMax + 4),
+      `${how}: the decoder buffers more bytes than it received`,
+    );
   }
   mustHold(seen === expected.frames.length, `${how}: ${seen} frames instead of ${expected.frames.length}`);
-  mustHold(expected.badLength === -1, `${how}: a bad length was taken`);
+  mustHold(expected.badLength === -1, `${how}: a bad length was accepted`);
   mustHold(
     decoder.heldBytes === expected.restBytes,
     `${how}: ${decoder.heldBytes} bytes held of ${expected.restBytes}`,
@@ -78,11 +84,11 @@ function check(
 }
 
 function sameFrame(how: string, decoder: FrameDecoder, frame: PlainFrame | undefined): void {
-  mustHold(frame !== undefined, `${how}: a frame that the stream does not have`);
-  mustHold(decoder.opcode >>> 0 === frame.opcode >>> 0, `${how}: another opcode`);
-  mustHold(decoder.messageId === frame.messageId, `${how}: another message id`);
+  mustHold(frame !== undefined, `${how}: the decoder returned a frame that is not in the stream`);
+  mustHold(decoder.opcode >>> 0 === frame.opcode >>> 0, `${how}: wrong opcode`);
+  mustHold(decoder.messageId === frame.messageId, `${how}: wrong message ID`);
   const { buffer, bodyStart, bodyEnd } = decoder;
-  mustHold(bodyEnd <= buffer.length && bodyEnd - bodyStart === frame.body.length, `${how}: a body of another length`);
+  mustHold(bodyEnd <= buffer.length && bodyEnd - bodyStart === frame.body.length, `${how}: wrong body length`);
   for (let at = 0; at < frame.body.length; at += 1)
-    mustHold(buffer[bodyStart + at] === frame.body[at], `${how}: another body`);
+    mustHold(buffer[bodyStart + at] === frame.body[at], `${how}: wrong body`);
 }

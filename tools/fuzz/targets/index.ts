@@ -46,7 +46,7 @@ const makers: Readonly<Record<string, (seeds: readonly Uint8Array[]) => Target>>
 
 export const targetNames: readonly string[] = Object.keys(makers);
 
-/** Those named. */
+/** Creates the targets with the given names. */
 export function targets(names: readonly string[]): Target[] {
   const seeds = goldenFrames();
   return names.map((name) => (makers[name] as (typeof makers)[string])(seeds));

@@ -19,11 +19,11 @@ const SELF = MEMBERS[2] as string;
 const PROOF_BYTES = 32;
 const LIFE = 60;
 
-/** Of a link between nodes. */
+/** Returns the HELO body with which `member` opens a peer connection. */
 export function helloOfPeer(role: number, member: number): Uint8Array {
   const [address = ''] = MEMBERS.slice(member);
   const peer = peerHello({ address, members: MEMBERS, partitions: MEMBERS_PARTITIONS, nodeId: nodeIdOf(member) });
-  peer.fill(1, 0, 8); // its incarnation
+  peer.fill(1, 0, 8); // The first 8 bytes are the incarnation.
   return hello({ versionOldest: PROTOCOL_VERSION_OLDEST, version: PROTOCOL_VERSION, role, name: 'fuzz', peer });
 }
 
@@ -47,46 +47,46 @@ export function loginTarget(seeds: readonly Uint8Array[]): Target {
     run: (input) => {
       const secret = (input[0] ?? 0) % 2 === 1;
       turns += 1;
-      return knock(both[secret ? 1 : 0] as FuzzedNode, secret, input.subarray(1), turns);
+      return attemptLogin(both[secret ? 1 : 0] as FuzzedNode, secret, input.subarray(1), turns);
     },
   };
 }
 
-async function knock(node: FuzzedNode, secret: boolean, input: Uint8Array, turn: number): Promise<void> {
+async function attemptLogin(node: FuzzedNode, secret: boolean, input: Uint8Array, turn: number): Promise<void> {
   const channel = node.connect();
   const stream = readStream(input, LOGIN_FRAME_LENGTH_MAX);
   const first = stream.frames[0];
-  const answers: PlainFrame[] = [];
+  const replies: PlainFrame[] = [];
   let proven = false;
   let at = 0;
   for (const one of stream.frames) {
     const size = 12 + one.body.length;
     let sent = input.subarray(at, at + size);
     at += size;
-    if (isProofOfZeros(one) && first !== undefined && answers[0]?.opcode === op.CHAL) {
-      const said = { hello: first.body, challenge: answers[0].body, called: SELF };
+    if (isProofOfZeros(one) && first !== undefined && replies[0]?.opcode === op.CHAL) {
+      const transcript = { hello: first.body, challenge: replies[0].body, called: SELF };
       sent = frame(
         op.PROV,
         one.messageId,
-        bytes(callerProof(systemCrypto, SECRET, said), isPlain(said.challenge) ? '' : text8(SELF)),
+        bytes(callerProof(systemCrypto, SECRET, transcript), isPlain(transcript.challenge) ? '' : text8(SELF)),
       );
       proven = true;
     }
     channel.receive(sent);
     node.endTurn();
-    answers.push(...readReplies(channel.take()));
+    replies.push(...readReplies(channel.take()));
     if (channel.ending) break;
   }
   if (!channel.ending) channel.receive(input.subarray(at));
   for (let round = 0; round < 4; round += 1) await null;
   node.endTurn();
-  answers.push(...readReplies(channel.take()));
-  const welcome = answers.findIndex(({ opcode }) => opcode === op.WLCM);
+  replies.push(...readReplies(channel.take()));
+  const welcome = replies.findIndex(({ opcode }) => opcode === op.WLCM);
   mustHold(welcome <= 1, 'a welcome comes first, or after a challenge');
-  mustHold(welcome < 0 || !secret || proven, 'nobody is let in without the proof');
+  mustHold(welcome < 0 || !secret || proven, 'no login succeeds without a valid proof');
   if (welcome < 0) {
-    const strangers = answers.every(({ opcode }) => opcode === op.CHAL || opcode === op.FAIL);
-    mustHold(strangers, 'strangers get challenges and refusals only');
+    const isRestricted = replies.every(({ opcode }) => opcode === op.CHAL || opcode === op.FAIL);
+    mustHold(isRestricted, 'an unauthenticated client receives only CHAL and FAIL');
   }
   channel.close();
   if (turn % 8 === 0) node.advance(700);

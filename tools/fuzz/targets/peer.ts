@@ -20,11 +20,11 @@ import { HELO, SESSION } from './requests.ts';
 
 const SELF = MEMBERS[2] as string;
 const LIFE = 40;
-/** A moment at which the fuzzed node has asked for its leases, by its own clock. */
-const ASKED_MICROS = 700_000;
-/** The second entry of each partition. */
+/** A time at which the fuzzed node has requested its read leases, on its own clock. */
+const REQUESTED_MICROS = 700_000;
+/** The revision of the client's attachment, which is the second entry of each partition. */
 const ATTACHMENT: bigint = (BigInt(FIRST_EPOCH) << 32n) | 2n;
-/** By the first byte of an input: whose link, which one. */
+/** The first byte of an input selects a member and its control (1) or bulk (2) connection. */
 const LINKS = [
   { member: 0, role: 1 },
   { member: 0, role: 2 },
@@ -65,14 +65,14 @@ class Cluster {
     return channel;
   }
 
-  /** Both grant their leases: the fuzzed node has asked with its own beats. */
+  /** Sends the heartbeats with which both peers grant the read leases that the fuzzed node has requested. */
   #beat(): void {
-    const beat = [INCARNATION, 0, number(4, 1), number(6, 1), number(6, ASKED_MICROS)];
+    const beat = [INCARNATION, 0, number(4, 1), number(6, 1), number(6, REQUESTED_MICROS)];
     for (const index of [0, 2]) this.#links[index]?.receive(frame(op.BEAT, 0, ...beat));
     this.node.endTurn();
   }
 
-  /** Both backups hold everything through `operation`. */
+  /** Makes both backups acknowledge all entries up to `operation`. */
   #acknowledgeAll(operation: number): void {
     const { primaries } = this.node.node.context;
     const own = primaries.flatMap((primary, partition) => (primary === null ? [] : [partition]));
@@ -88,7 +88,7 @@ class Cluster {
     this.node.endTurn();
   }
 
-  /** Some of these keys belong to this node, the others are forwarded. Every second key has a TTL. */
+  /** Starts writes and reads. The node is primary for some keys and forwards the others. Every second key has a TTL. */
   #write(): void {
     for (const [index, key] of ['a', 'b', 'c', 'd', 'e', 'f', 'g', 'h'].entries()) {
       const span = index % 2 === 0 ? 0 : 600_000;
@@ -118,8 +118,8 @@ class Cluster {
     for (let round = 0; round < 4; round += 1) await null;
     this.node.endTurn();
     for (const one of this.#links) readReplies(one.take());
-    this.#client.take(); // answers of peers are handed on as they are
-    mustHold(!this.#client.ending, 'the client of a node is not closed for what a peer says');
+    this.#client.take(); // The node forwards its peers' replies unchanged, so they may be malformed.
+    mustHold(!this.#client.ending, 'frames from a peer do not close the connection of a client');
   }
 }
 

@@ -31,12 +31,12 @@ import { FuzzedNode, PARTITIONS } from '../world/fuzzed-node.ts';
 import { FIRST_EPOCH } from '../world/manual-time.ts';
 import { readReplies } from './reply-layout.ts';
 
-/** Answers that take work aside are waited for, so many events long. */
+/** The number of event-loop turns that the target waits for asynchronous replies. */
 const EVENTS_MAX = 60;
 const LIFE = 40;
 
 export const HELO: Uint8Array = frame(op.HELO, 0, hello({ name: 'fuzz' }));
-/** The sessions that the committed inputs name. */
+/** The session ID that the committed corpus uses. */
 export const SESSION: Uint8Array = new Uint8Array(16).fill(0xc0);
 /** A connection may write under the session only after it has named it. */
 const IDENTIFY: Uint8Array = frame(op.KEEP, 100, keep(SESSION, [0]));
@@ -80,7 +80,7 @@ export function requestsTarget(seeds: readonly Uint8Array[]): Target {
       const client = login(node);
       client.receive(input);
       node.endTurn();
-      // Fragments and closings go by way of promises.
+      // The node sends fragments and closes connections asynchronously.
       turn += 1;
       return settle(node, client, input, turn);
     },
@@ -163,22 +163,22 @@ function login(node: FuzzedNode): RecordingChannel {
 }
 
 async function settle(node: FuzzedNode, client: RecordingChannel, input: Uint8Array, turn: number): Promise<void> {
-  const asked = readStream(input, CLIENT_FRAME_LENGTH_MAX);
-  const answers: PlainFrame[] = [];
+  const requested = readStream(input, CLIENT_FRAME_LENGTH_MAX);
+  const replies: PlainFrame[] = [];
   for (let event = 0; event < EVENTS_MAX; event += 1) {
     for (let round = 0; round < 3; round += 1) await null;
     node.advance(0);
-    answers.push(...readReplies(client.take()));
-    if (event > 0 && (client.ending || complaint(asked.frames, answers, client.ending) === null)) break;
+    replies.push(...readReplies(client.take()));
+    if (event > 0 && (client.ending || violatedRule(requested.frames, replies, client.ending) === null)) break;
   }
-  const wrong = complaint(asked.frames, answers, client.ending);
+  const wrong = violatedRule(requested.frames, replies, client.ending);
   mustHold(wrong === null || (client.ending && wrong === UNANSWERED), wrong ?? '');
-  mustHold(asked.badLength === -1 || client.ending, 'after a bad length the connection is closed');
+  mustHold(requested.badLength === -1 || client.ending, 'after a bad length the connection is closed');
   if (turn % 2 === 0) client.close();
   if (turn % 4 === 0) node.advance(turn % 32 === 0 ? 12_000 : 100);
 }
 
-/** By message id: how many answers there must be at least, and may be at most. */
+/** The minimum, maximum and actual number of replies for one message ID. */
 interface Due {
   least: number;
   most: number;
@@ -187,17 +187,21 @@ interface Due {
 
 const UNANSWERED = 'every request is answered';
 
-function complaint(asked: readonly PlainFrame[], answers: readonly PlainFrame[], closed: boolean): string | null {
+function violatedRule(
+  requested: readonly PlainFrame[],
+  replies: readonly PlainFrame[],
+  closed: boolean,
+): string | null {
   const due: Map<number, Due> = new Map();
-  for (const one of asked) expect(due, one);
-  for (const { opcode, messageId } of answers) {
+  for (const one of requested) expect(due, one);
+  for (const { opcode, messageId } of replies) {
     if (opcode >>> 0 === op.FRAG || opcode >>> 0 === op.LMTS) continue;
-    // Under this number the node says why it closes the connection.
+    // The node uses message ID 0 to report why it closes the connection.
     if (messageId === 0 && opcode >>> 0 === op.FAIL && closed) continue;
     const found = due.get(messageId);
-    if (found === undefined) return 'an answer belongs to a request';
+    if (found === undefined) return 'every reply belongs to a request';
     found.got += 1;
-    // Told that it waits: one more may follow, when the wait ends.
+    // After a WAIT, one more reply may follow when the wait ends.
     if (opcode >>> 0 === op.WAIT) found.most += 1;
   }
   let unanswered = false;
@@ -218,11 +222,11 @@ function expect(due: Map<number, Due>, { opcode, messageId, body }: PlainFrame):
     case op.DROP:
     case op.UNPL:
       return;
-    case op.STGE: // only the last piece is answered
+    case op.STGE: // Only the last chunk gets a reply.
       found.most += 1;
       return;
-    case op.POLL: // It may wait, be replaced or be cancelled.
-    case op.HASH: // of a partition at an operation that is yet to come: when it has come
+    case op.POLL: // A poll may wait, be replaced or be cancelled.
+    case op.HASH: // The hash of a future revision gets its reply only when that revision exists.
       found.most += 1;
       return;
     case op.BTCH: {
@@ -241,21 +245,9 @@ function expect(due: Map<number, Due>, { opcode, messageId, body }: PlainFrame):
   }
 }
 
-/** The frames of a batch; null when it is malformed, and none of them is handled. */
-function framesInside(body: Uint8Array): PlainFrame[] | null {
-  const view = new DataView(body.buffer, body.byteOffset, body.length);
-  const inner: PlainFrame[] = [];
-  for (let at = 0; at < body.length; ) {
-    const length = body.length - at < 12 ? 0 : view.getUint32(at);
-    const end = at + 4 + length;
-    if (length < 8 || end > body.length || view.getUint32(at + 4) === op.BTCH) return null;
-    if (inner.length >= BATCH_FRAMES_MAX) return null;
-    inner.push({
-      opcode: view.getUint32(at + 4),
-      messageId: view.getUint32(at + 8),
-      body: body.subarray(at + 12, end),
-    });
-    at = end;
-  }
-  return inner;
+/** Returns the frames of a batch, or null if it is malformed, in which case the node handles none of them. */
+function framesInside(body: Uint8Array): readonly PlainFrame[] | null {
+  const { frames, badLength, restBytes } = readStream(body, body.length);
+  const isValid = badLength === -1 && restBytes === 0 && frames.length <= BATCH_FRAMES_MAX;
+  return isValid && frames.every(({ opcode }) => opcode !== op.BTCH) ? frames : null;
 }

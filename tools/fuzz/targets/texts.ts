@@ -26,7 +26,7 @@ const readers: readonly ((text: string, raw: Uint8Array) => void)[] = [
 
 const WATCHED = { isPrefix: true, bytes: Uint8Array.of(1) };
 
-/** The first byte of an input says who reads it. */
+/** The first byte of an input selects the parser. */
 export function textsTarget(): Target {
   return {
     name: 'texts',
@@ -71,11 +71,11 @@ function run(input: Uint8Array): undefined {
     readers[(input[0] ?? 0) % readers.length]?.(Buffer.from(raw).toString('utf8'), raw);
   } catch (error) {
     if (!(error instanceof KeyvalError)) throw error;
-    mustHold(error.message.length > 0, 'a refusal says why');
+    mustHold(error.message.length > 0, 'an error has a message');
   }
 }
 
-/** What was read is written in one way, which reads the same. */
+/** Checks that a parsed address has a canonical form, which survives a round trip. */
 function address(text: string): void {
   const found = parseAddress(text);
   if (found === null) return;
@@ -90,7 +90,7 @@ function address(text: string): void {
 function endpoints(text: string): void {
   const { addresses } = parseEndpoints(text);
   const again = parseEndpoints(addresses).addresses;
-  mustHold(addresses.length > 0 && again.join() === addresses.join(), 'endpoints that were read read the same');
+  mustHold(addresses.length > 0 && again.join() === addresses.join(), 'parsed endpoints survive a round trip');
 }
 
 function members(text: string): void {

@@ -15,7 +15,7 @@ export class RecordingChannel implements Channel {
     return true;
   }
 
-  /** Hands a chunk to the handler as a socket does: the memory is used again as soon as it returns. */
+  /** Passes a chunk to the handler and then overwrites it, because a real socket reuses its buffer. */
   receive(bytes: Uint8Array): void {
     if (this.closed) return;
     const chunk = bytes.slice();
@@ -23,7 +23,7 @@ export class RecordingChannel implements Channel {
     chunk.fill(0xa5);
   }
 
-  /** What was written since the last look. */
+  /** Returns the chunks that were written since the last call. */
   take(): Uint8Array[] {
     const sent = this.#sent;
     this.#sent = [];
@@ -43,7 +43,7 @@ export class RecordingChannel implements Channel {
     this.close();
   }
 
-  /** The other side goes away. */
+  /** Simulates that the remote side closes the connection. */
   close(): void {
     if (this.closed) return;
     this.closed = true;

@@ -12,14 +12,14 @@ import { CLUSTER, type FuzzedNode, MEMBERS, MEMBERS_PARTITIONS } from './fuzzed-
 import { FIRST_EPOCH } from './manual-time.ts';
 
 const CLUSTER_ID = 'c1c2c3c4c5c6c7c8';
-/** Of the other members. */
+/** The incarnation of both faked members. */
 export const INCARNATION: Uint8Array = new Uint8Array(8).fill(1);
 
 export function nodeIdOf(member: number): number {
   return 1001 + member;
 }
 
-/** What the first member says on its control link, so that the last one, which is `node`, founds a cluster with all. */
+/** Returns the control frames with which the first member makes `node` bootstrap a cluster of all three members. */
 export function bootstrap({ node }: FuzzedNode): Uint8Array {
   const { settings: own, control, incarnation } = node.context;
   const founders = MEMBERS.map((address, member): Founder => {

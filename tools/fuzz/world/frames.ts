@@ -37,13 +37,13 @@ export interface PlainFrame {
 
 export interface PlainStream {
   readonly frames: readonly PlainFrame[];
-  /** The length that ended it, or −1. */
+  /** The invalid length field at which parsing stopped, or -1 if there was none. */
   readonly badLength: number;
-  /** Bytes of a last frame that is not whole. */
+  /** The size of an incomplete frame at the end of the stream. */
   readonly restBytes: number;
 }
 
-/** What a stream says, by the definition. */
+/** Splits a stream into frames, as the protocol specifies. */
 export function readStream(stream: Uint8Array, lengthMax: number): PlainStream {
   const view = new DataView(stream.buffer, stream.byteOffset, stream.length);
   const frames: PlainFrame[] = [];

@@ -10,10 +10,10 @@ import { CountingRandom, ManualTime } from './manual-time.ts';
 
 export const CLUSTER = 'keyval';
 export const PARTITIONS = 4;
-/** Of the cluster of three: each of them is primary of some. */
+/** The number of partitions in the three-node cluster, which is enough for each member to be primary of some. */
 export const MEMBERS_PARTITIONS = 8;
 export const ALONE = '127.0.0.1:6234';
-/** Three members; the last one is fuzzed, for the others dial it. */
+/** The addresses of the three-node cluster. The last member is the fuzzed one, because the others connect to it. */
 export const MEMBERS: readonly string[] = ['127.0.0.1:6234', '127.0.0.2:6234', '127.0.0.3:6234'];
 
 const settingsAlone: NodeSettings = {
@@ -45,7 +45,7 @@ export class FuzzedNode {
         timers: this.#time,
         random: new CountingRandom(),
         crypto: systemCrypto,
-        transport: { connect: () => Promise.reject(new Error('this node dials nobody')) },
+        transport: { connect: () => Promise.reject(new Error('the fuzzed node opens no connections')) },
         log: { write: () => undefined },
         turn,
         processFacts: () => ({ pid: 1, cpuMicros: 0, residentBytes: 0 }),
@@ -70,7 +70,7 @@ export class FuzzedNode {
     run?.();
   }
 
-  /** Lets time pass. */
+  /** Advances the clock, runs the timers that become due, and ends the turn. */
   advance(ms: number): void {
     this.#time.advance(ms);
     this.endTurn();

@@ -1,7 +1,7 @@
 /** A deterministic clock, timers and random source for the fuzzer. Time advances only when the fuzzer requests it. */
 import type { Clock, Random, TimerHandle, Timers } from '../../../src/base/ports.ts';
 
-/** Half a second past a full one: the first epoch is the next full second. */
+/** The node starts in the middle of a second, so its first epoch is the next full second. */
 export const STARTED_UNIX_MS = 1_750_000_000_500;
 export const FIRST_EPOCH = 1_750_000_001;
 
@@ -36,7 +36,7 @@ export class ManualTime implements Timers, Clock {
     this.after(0, run);
   }
 
-  /** Moves the clock, and runs what comes due on the way. */
+  /** Advances the clock and runs the timers that become due, in order. */
   advance(ms: number): void {
     const untilMs = this.#nowMs + ms;
     for (let next = this.#first(untilMs); next !== null; next = this.#first(untilMs)) {
@@ -56,7 +56,7 @@ export class ManualTime implements Timers, Clock {
   }
 }
 
-/** 0, 1, 2, …: nonces and incarnations are the same in every life. */
+/** Fills buffers with 0, 1, 2 and so on, so that nonces and incarnations are the same after every reset. */
 export class CountingRandom implements Random {
   #next = 0;
 

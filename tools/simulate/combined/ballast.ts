@@ -6,7 +6,7 @@ import { KeyvalError } from '../../../src/errors.ts';
 import type { SideClient } from './side-client.ts';
 
 const RESIDENTS_PER_PARTITION = 40;
-/** While there is room, about this many bytes are written per round, and at least one value per partition. */
+/** While memory is free, each round writes about this many bytes, and at least one value per partition. */
 const FILL_ROUND_BYTES = 80_000;
 const FILL_PAUSE_MS = 60;
 /** A full cluster is topped up this often, because other clients keep freeing memory. */
@@ -16,7 +16,7 @@ const TIMEOUT = { timeoutMs: 30_000 } as const;
 
 export class Ballast {
   readonly #side: SideClient;
-  /** By key: the length of its acknowledged value. */
+  /** The length of each key's acknowledged value. */
   readonly #written: Map<string, number> = new Map();
   #count = 0;
   #isFilling = false;

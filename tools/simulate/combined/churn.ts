@@ -6,7 +6,7 @@ import type { SideClient } from './side-client.ts';
 
 const ROUND_MS = 200;
 const TTL_MS = 100;
-/** The removed names of one second, as a share of the memory limit. The notes may take 1/32 of it. */
+/** The size of the keys that expire per second, as a share of the memory limit. The list may use 1/32 of that limit. */
 const SHARE_PER_SECOND: number = 1 / 48;
 
 /** Starts the churn and returns a function that stops it. */

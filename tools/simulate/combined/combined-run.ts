@@ -20,7 +20,9 @@ import { RejectionWatch } from './rejection-watch.ts';
 import { type RestartEvents, Restarts } from './restarts.ts';
 import { SideClient } from './side-client.ts';
 
-/** A stop takes at most 35 s, and is followed by a downtime. */
+/**
+ * The time allowed for pending restarts. A graceful stop takes up to 35 s, and the node then stays down for a while.
+ */
 const RESTARTED_MS = 120_000;
 const REMOVED_MS = 90_000;
 const VERIFIED_MS = 120_000;
@@ -83,7 +85,7 @@ export class CombinedRun {
     idle: () => this.#load.pause(),
   };
 
-  /** The faults have ended: waits for the stops, restores and removals that are still in progress. */
+  /** Waits for the stops, restores and removals that are still in progress after the faults have ended. */
   async finishFaults(): Promise<void> {
     const { world } = this.#cluster;
     this.#ballast.stopFilling();
@@ -97,7 +99,9 @@ export class CombinedRun {
       world.fail('progress', `${this.#membership.leaving?.host} is not removed after everything healed`);
   }
 
-  /** Every partition serves again. The store must catch up under the load, and the ballast must be intact. */
+  /**
+   * Checks, once all partitions serve again, that the store catches up under load and that the ballast keys are intact.
+   */
   async mustRecover(store: StoreRun | null): Promise<void> {
     const { world } = this.#cluster;
     this.#expiry.stopWriting();

@@ -11,29 +11,29 @@ import { DRIFT_PPM } from '../scenario/recorder.ts';
 import type { SideClient } from './side-client.ts';
 
 const WRITE_EVERY_MS = 800;
-const LOOK_EVERY_MS = 100;
+const POLL_MS = 100;
 const DRIFT: number = DRIFT_PPM / 1e6;
 /** Log time is counted in whole milliseconds. */
 const ROUNDING_MS = 5;
-/** Log time may stand still for a moment when a partition is loaded. */
+/** The log time may stand still for this long when a partition is loaded. */
 const LOAD_SLACK_MS = 2000;
-/** A load may return a key for this long after it has expired; then the key is forgotten. */
-const FOLLOWED_MS = 120_000;
+/** The check tracks a key for this long after its expiry, in case a load brings it back. */
+const TRACKED_MS = 120_000;
 
-/** Its revision is that of the write. */
-interface Followed extends Revision {
+/** A key that the check tracks, with the revision of its write. */
+interface TrackedKey extends Revision {
   readonly name: string;
   readonly key: Uint8Array;
   readonly ttlMs: number;
   readonly sentMs: number;
-  /** The latest time at which any primary has expected it to expire. */
+  /** The latest time at which any primary has expected the key to expire. */
   dueMs: number;
 }
 
 export class ExpiryWatch {
   readonly #cluster: SimCluster;
   readonly #side: SideClient;
-  readonly #partitions: { keys: Followed[]; epoch: number; firstEpoch: number }[];
+  readonly #partitions: { keys: TrackedKey[]; epoch: number; firstEpoch: number }[];
   #isWriting = true;
 
   constructor(cluster: SimCluster, side: SideClient) {
@@ -54,7 +54,7 @@ export class ExpiryWatch {
       await this.#side.sleep(WRITE_EVERY_MS);
       return this.#isWriting;
     });
-    this.#look();
+    this.#poll();
   }
 
   stopWriting(): void {
@@ -71,13 +71,13 @@ export class ExpiryWatch {
     if (typeof revision !== 'bigint') return;
     const key = new TextEncoder().encode(name);
     const [epoch, operation] = [Number(revision >> 32n), Number(BigInt.asUintN(32, revision))];
-    const followed = { name, key, ttlMs, sentMs, epoch, operation, dueMs: world.nowMs + ttlMs };
-    this.#partitions[partition]?.keys.push(followed);
+    const tracked = { name, key, ttlMs, sentMs, epoch, operation, dueMs: world.nowMs + ttlMs };
+    this.#partitions[partition]?.keys.push(tracked);
   }
 
-  #look(): void {
+  #poll(): void {
     const { seats, world } = this.#cluster;
-    world.schedule(null, LOOK_EVERY_MS, () => this.#look());
+    world.schedule(null, POLL_MS, () => this.#poll());
     for (const { node, process } of seats) {
       if (node === null || process?.state !== 'running') continue;
       for (const primary of node.context.primaries) {
@@ -95,13 +95,13 @@ export class ExpiryWatch {
     const isJustLoaded = firstEpoch > partition.firstEpoch;
     partition.epoch = primary.epoch;
     partition.firstEpoch = firstEpoch;
-    partition.keys = partition.keys.filter(({ dueMs }) => world.nowMs < dueMs + FOLLOWED_MS);
+    partition.keys = partition.keys.filter(({ dueMs }) => world.nowMs < dueMs + TRACKED_MS);
     const { keys, appliedEpoch, appliedOperation } = primary.state;
     const applied = { epoch: appliedEpoch, operation: appliedOperation };
-    for (const followed of partition.keys) {
-      const { name, key, ttlMs, sentMs, epoch, dueMs } = followed;
+    for (const tracked of partition.keys) {
+      const { name, key, ttlMs, sentMs, epoch, dueMs } = tracked;
       // A deposed primary may not know that its successor has committed the write.
-      if (compareRevisions(followed, applied) > 0 || (!isJustLoaded && world.nowMs > dueMs + ttlMs)) continue;
+      if (compareRevisions(tracked, applied) > 0 || (!isJustLoaded && world.nowMs > dueMs + ttlMs)) continue;
       const slot = keys.find(key, 0, key.length);
       const leftMs = slot < 0 ? 0 : keys.deadlineMs(slot) - primary.logTimeMs();
       const ageMs = Math.round(world.nowMs - sentMs);
@@ -117,7 +117,7 @@ export class ExpiryWatch {
             `'${name}' has a TTL of ${ttlMs} ms and is loaded ${ageMs} ms after it was sent`,
           );
       }
-      if (leftMs > 0) followed.dueMs = Math.max(dueMs, world.nowMs + leftMs);
+      if (leftMs > 0) tracked.dueMs = Math.max(dueMs, world.nowMs + leftMs);
     }
   }
 }

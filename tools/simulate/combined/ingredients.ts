@@ -14,11 +14,14 @@ export type Ingredient = (typeof ingredients)[number];
 const INGREDIENT_SHARE = 0.45;
 const STORE_SHARE = 0.85;
 const MEBIBYTE: number = 1024 * 1024;
-/** Each key stands for several hundred, so that comparisons take several batches and a noticeable time. */
+/**
+ * A small batch limit and slow rows imitate a large store, so that comparisons take several batches and a noticeable
+ * time.
+ */
 const COMPARED_KEYS_MAX = 30;
 const COMPARED_ROW_MS: readonly number[] = [5, 15, 20];
 const BYTES_PER_MS_MIN = 10_000;
-/** The ordinary clients work this many times slower, which pays for the extra load. */
+/** The ordinary clients work this many times slower, which offsets the CPU time of the extra load. */
 const SLOWER = 2;
 
 /** Returns at least one of `allowed`. An ingredient's draw does not depend on which others are allowed. */

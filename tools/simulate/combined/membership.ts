@@ -36,32 +36,34 @@ export class Membership {
   /** Drains a node and then switches its machine off. The first machine stays, so that clients always know one address. */
   remove({ target }: Fault, isReplaced: boolean): boolean {
     const { seats, settings } = this.#cluster;
-    const keepers = seats.filter(({ store }) => settings.store === undefined || store.choice !== null);
-    const seat = keepers[1 + (target % Math.max(1, keepers.length - 1))];
-    if (seat === undefined || this.leaving !== null || (!isReplaced && keepers.length <= settings.replicas))
+    const candidates = seats.filter(({ store }) => settings.store === undefined || store.choice !== null);
+    const seat = candidates[1 + (target % Math.max(1, candidates.length - 1))];
+    if (seat === undefined || this.leaving !== null || (!isReplaced && candidates.length <= settings.replicas))
       return false;
     this.leaving = seat;
     this.#drain(seat, isReplaced ? this.#cluster.addSeat('') : null, false);
     return true;
   }
 
-  #drain(seat: Seat, heir: Seat | null, wasAsked: boolean): void {
+  #drain(seat: Seat, replacement: Seat | null, wasProposed: boolean): void {
     const { node, process } = commanderOf(this.#cluster) ?? {};
     const members = process?.state === 'running' ? node?.clusterMap?.members : undefined;
-    const [member, successor] = [seat, heir].map((one) => members?.find((other) => other?.address === one?.address));
-    if (wasAsked && members !== undefined && !member) {
+    const [member, successor] = [seat, replacement].map((one) =>
+      members?.find((other) => other?.address === one?.address),
+    );
+    if (wasProposed && members !== undefined && !member) {
       this.#cluster.removeSeat(seat);
       this.leaving = null;
       return;
     }
-    const asks = member?.drainTo === null && (heir === null || Boolean(successor));
-    if (asks)
+    const proposes = member?.drainTo === null && (replacement === null || Boolean(successor));
+    if (proposes)
       node?.propose({
         kind: 'drain',
         slot: member.slot,
         incarnation: member.incarnation,
         to: successor?.slot ?? NO_MEMBER,
       });
-    this.#cluster.world.schedule(null, POLL_MS, () => this.#drain(seat, heir, wasAsked || asks));
+    this.#cluster.world.schedule(null, POLL_MS, () => this.#drain(seat, replacement, wasProposed || proposes));
   }
 }

@@ -14,7 +14,7 @@ interface Period {
 
 export interface CombinedPlan {
   readonly faults: Fault[];
-  /** When everything heals. An idle period makes a run longer. */
+  /** The time at which all faults end. An idle period makes the run longer. */
   readonly untilMs: number;
 }
 
@@ -50,7 +50,7 @@ class Planner {
     this.faults = [...ordinary];
   }
 
-  /** Returns a random time between two shares of the run. */
+  /** Returns a random time between two fractions of the run's duration. */
   #time(fromShare = 0, toShare = 1): number {
     const { fromMs, untilMs } = this.#period;
     return Math.round(fromMs + (untilMs - fromMs) * (fromShare + (toShare - fromShare) * this.#random.float()));
@@ -69,7 +69,7 @@ class Planner {
     for (let left = 1 + this.#random.below(most); left > 0; left -= 1) add();
   }
 
-  /** The cluster is filled early, and then one node restarts, so that full nodes have to fill it again. */
+  /** Fills the cluster early and then restarts one node, which must get its replicas back from full nodes. */
   fillMemory(): void {
     this.#add('fillMemory', this.#time(0, 0.3), 0, { amount: pick(this.#random, [5000, 12_000, 40_000]) });
     this.#add(pick(this.#random, ['stopNode', 'crashNode']), this.#time(0.5), this.#duration(500, 8000));
@@ -83,7 +83,7 @@ class Planner {
     if (chance(this.#random, 0.5)) this.#add('failStore', this.#time(0, 0.7), this.#duration(2000, 12_000));
   }
 
-  /** An outage during a stop may end in time for the flush, or outlast it. */
+  /** Plans graceful stops. A store outage during a stop may end in time for the final flush, or outlast it. */
   stops(hasOutages: boolean): void {
     this.#repeat(2, () => {
       const atMs = this.#time(0.1);
@@ -94,7 +94,9 @@ class Planner {
     this.#repeat(2, () => this.#add('stopNode', this.#time(), this.#duration(2000, 8000)));
   }
 
-  /** A full cluster does not shrink: its keys might not fit on the remaining nodes. */
+  /**
+   * Plans membership changes. A full cluster does not shrink, because its keys might not fit on the remaining nodes.
+   */
   members(isFull: boolean): void {
     this.#repeat(2, () => {
       const isStoreless = this.#settings.store !== undefined && chance(this.#random, 0.4);
@@ -105,7 +107,9 @@ class Planner {
       this.#add(isFull ? 'replaceNode' : pick(this.#random, ['removeNode', 'replaceNode']), this.#time(0.2));
   }
 
-  /** A restart between the copy and the restore uses up epochs that the copy does not know. */
+  /**
+   * Plans a restore of all disks. A restart between the copy and the restore uses epochs that the copy does not know.
+   */
   restores(): void {
     const copiedMs = this.#time(0, 0.4);
     const restoredMs = this.#time(0.6, 0.9);

@@ -8,7 +8,7 @@ import type { Counters } from '../../../src/testing/world/counters.ts';
 import type { World } from '../../../src/testing/world/world.ts';
 
 const RULE = 'a rejected write took effect';
-/** Values of the workload are unique within this prefix. */
+/** The workload's values are unique within this many leading characters. */
 const VALUE_PREFIX = 24;
 const KEY_BYTES_MAX = 64;
 const decoder = new TextDecoder();
@@ -52,13 +52,13 @@ export class RejectionWatch {
     };
   }
 
-  /** A client was told that its write of `value` was certainly not done. */
+  /** Records that a client's write of `value` was rejected with the outcome `not-done`. */
   writeRejected(key: string, value: string): void {
     this.#counters.count('rejectionsWatched');
     this.#note(this.#rejected, key, value.slice(0, VALUE_PREFIX));
   }
 
-  /** A client was told that the lock is busy. */
+  /** Records that a client's lock request was rejected because the lock was busy. */
   lockRejected(key: string, client: string): void {
     this.#counters.count('rejectionsWatched');
     this.#locks = [...this.#locks.slice(-20), { key: encoder.encode(key), client }];

@@ -11,9 +11,9 @@ import { newestMapOf } from '../../../src/testing/observers/newest-state.ts';
 import type { Counters } from '../../../src/testing/world/counters.ts';
 
 export interface RestartEvents {
-  /** No node is running. */
+  /** Called when no node is running. */
   allDown(): void;
-  /** The disks of all nodes have gone back to an earlier state. */
+  /** Called when the disks of all nodes have been restored to an earlier state. */
   restored(): void;
 }
 
@@ -95,8 +95,9 @@ export class Restarts {
   }
 
   /**
-   * The last entries of a primary miss its successor, because the primary is isolated or loses power. Soon after the failover the
-   * successor is stopped, so that a replica that had to discard those entries takes over. Everything comes back by itself.
+   * Causes two failovers in a row. The primary is isolated or loses power, so its successor misses its last entries.
+   * Soon afterwards the successor is stopped, so that a replica that had to discard those entries takes over. All nodes
+   * restart automatically.
    */
   failOverTwice({ forMs, amount }: Fault): boolean {
     const cluster = this.#cluster;

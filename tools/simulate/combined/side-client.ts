@@ -17,7 +17,7 @@ export class SideClient {
   readonly client: Client;
   readonly random: Prng;
   readonly #sim: SimClient;
-  /** By partition: a hash tag that belongs to it. */
+  /** A hash tag for each partition. */
   readonly #tags: string[] = [];
 
   constructor(load: Workload, options: ConnectOptions<string> = {}) {
@@ -38,7 +38,9 @@ export class SideClient {
     return this.#sim.process.name;
   }
 
-  /** Returns a key in the current era of `partition`. `name` consists of word characters. */
+  /**
+   * Returns a key of `partition` in its current era (scenario/key-names.ts). `name` must consist of word characters.
+   */
   keyIn(partition: number, name: string): string {
     return `${this.load.names.of(this.#tags[partition % this.#tags.length] as string)}/${name}`;
   }
@@ -71,7 +73,7 @@ export class SideClient {
       this.load.counters.operation(kind, 'ok');
       return result;
     } catch (error) {
-      const known = this.load.recorder.mustBeForeseen(`${kind} by ${this.name}`, error);
+      const known = this.load.recorder.mustBeExpected(`${kind} by ${this.name}`, error);
       this.load.counters.operation(kind, known?.outcome === 'not-done' ? 'fail' : 'unknown');
       return known ?? new KeyvalError('KV_INTERNAL', String(error));
     }

@@ -32,16 +32,16 @@ import { type Range, Scope, WatchModel } from './watch-model.ts';
 import { Watcher } from './watcher.ts';
 import { Writer } from './writer.ts';
 
-/** Three watches, a mirror and two subscriptions. */
+/** The number of concurrent pollers: three watches, a mirror and two subscriptions. */
 const WATCHES = 6;
 /** The limits for a node's feed buffers. Null is the default, which the workload never reaches. */
 const FEED_BYTES_MAX: readonly (number | null)[] = [null, null, null, 1500, 6000];
 /** The share of runs that wait for idle feeds to be dropped, which takes five simulated minutes. */
 const FEED_DROP_SHARE = 0.1;
 const PRIMARY_CHANGES_MAX = 100;
-/** A stalled reader must wake up, and a crashed registrar's session must expire. */
+/** The time allowed for catching up, in which a stalled reader wakes up and a crashed registrar's session expires. */
 const CAUGHT_UP_MS = 60_000;
-/** Allows for the slowest clock. */
+/** Timeouts are multiplied by this factor to allow for the slowest simulated clock. */
 const SLOW_CLOCK = 1.2;
 const CHECK_MS = 250;
 
@@ -56,7 +56,7 @@ export class CoordinationRun {
   readonly #sides: SideClient[] = [];
   #actors: readonly Actor[] = [];
 
-  /** Create it before the first node starts. */
+  /** The run must be created before the first node starts. */
   constructor(load: Workload) {
     const { cluster, counters, names } = load;
     this.#load = load;

@@ -101,7 +101,8 @@ export class FeedObserver {
     const seat = this.#cluster.seats.find(
       ({ node }) =>
         node !== null &&
-        (node.context.feedBudget.bytes > 0 || node.context.replicas.some((kept) => kept && kept.state.feeds.bytes > 0)),
+        (node.context.feedBudget.bytes > 0 ||
+          node.context.replicas.some((replica) => replica && replica.state.feeds.bytes > 0)),
     );
     return seat === undefined ? null : `${seat.host} still has feeds`;
   }
@@ -109,7 +110,7 @@ export class FeedObserver {
 
 function bufferedBytesOf({ context }: Node): number {
   // Reading a state applies its deferred entries (R27), which may evict from any feed, so all are read before counting.
-  const tables = context.replicas.flatMap((kept) => kept?.state.feeds ?? []);
+  const tables = context.replicas.flatMap((replica) => replica?.state.feeds ?? []);
   let bytes = 0;
   for (const feeds of tables) for (let id = 0; id < feeds.capacity; id += 1) bytes += feeds.at(id)?.bytes ?? 0;
   return bytes;

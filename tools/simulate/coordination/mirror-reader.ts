@@ -59,7 +59,7 @@ export class MirrorReader implements Actor {
     mirror.on('synced', () => this.#check(mirror, 'C17: wrong mirror', this.#positions));
     mirror.on('error', (error) => {
       this.#mirror = null;
-      side.load.recorder.mustBeForeseen(`mirror by ${side.name}`, error);
+      side.load.recorder.mustBeExpected(`mirror by ${side.name}`, error);
       if (error.code !== 'KV_VERSION') this.#fail('C13: watch ended', `stopped with ${error.code}: ${error.message}`);
     });
   }

@@ -16,8 +16,8 @@ const TRANSACTIONS = 24;
 /** The slow reader needs 12 s for its listing, and handles 2.5 times as many events per second as the writer causes. */
 const SLOW_WATCH = { keys: 1200, eventMs: 10, writeMs: 25, valueBytes: 300 } as const;
 /**
- * Replaces smaller limits for feed buffers. A feed can count on a sixteenth of it (C9), or about 17 changes. It is
- * still less than the changes during the slow reader's listing.
+ * The minimum limit for feed buffers during this check. One feed is guaranteed a sixteenth of it (C9), or about 17
+ * changes, which is still less than what changes during the slow reader's listing.
  */
 const FEED_BYTES_MIN = 128 * 1024;
 const FILL_BYTES: readonly number[] = [20_000, 500, 0];
@@ -41,7 +41,7 @@ export class CoordinationProgress {
     this.#second = new SideClient(load, { ...CLIENT, reads: 'strict' }).client;
   }
 
-  /** Call it when the cluster serves and the store has all keys. */
+  /** Runs all checks. Call it when the cluster serves and the store has all keys. */
   async check(): Promise<void> {
     const { cluster, counters } = this.#load;
     const { memoryBytesMax, store } = cluster.settings;

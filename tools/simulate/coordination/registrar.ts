@@ -54,7 +54,7 @@ export class Registrar implements Actor {
     this.#registration = registration;
     registration.on('restored', () => side.load.counters.count('registrationsRestored'));
     registration.on('error', (error) => {
-      this.error = side.load.recorder.mustBeForeseen(`registration by ${side.name}`, error);
+      this.error = side.load.recorder.mustBeExpected(`registration by ${side.name}`, error);
     });
   }
 

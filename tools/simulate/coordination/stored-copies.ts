@@ -1,4 +1,4 @@
-/** Checks that stores hold only whole transactions and no ephemeral key, and that a load returns only those (C21). */
+/** Checks that stored and loaded partitions contain only complete transactions and no ephemeral keys (C21). */
 import type { Seat, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 import type { SimRow } from '../../../src/testing/store/sim-rows.ts';
 import type { Counters } from '../../../src/testing/world/counters.ts';

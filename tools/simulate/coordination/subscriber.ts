@@ -7,7 +7,7 @@ import type { SideClient } from '../combined/side-client.ts';
 import { type Actor, RESTART_MS } from './actor.ts';
 import type { SubscriptionModel } from './subscription-model.ts';
 
-/** The stalls add up within a reply, so they are shorter than those of a watcher. */
+/** A subscriber may stall after each message of a reply, so its stalls are shorter than those of a watcher. */
 const STALL_MS = { least: 50, most: 6000 } as const;
 
 export class Subscriber implements Actor {
@@ -63,7 +63,7 @@ export class Subscriber implements Actor {
           await side.sleep(spread(this.#random, STALL_MS.least, STALL_MS.most));
       }
     } catch (error) {
-      this.error = load.recorder.mustBeForeseen(`subscription by ${name}`, error);
+      this.error = load.recorder.mustBeExpected(`subscription by ${name}`, error);
       if (this.#subscription !== null && this.error?.code !== 'KV_VERSION')
         world.fail('C31: subscription ended', `the subscription to '${model.scope.name}' failed: ${error}`);
     }

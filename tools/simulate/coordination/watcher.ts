@@ -61,7 +61,7 @@ export class Watcher implements Actor {
           await side.sleep(spread(this.#random, STALL_MS.least, STALL_MS.most));
       }
     } catch (error) {
-      this.error = load.recorder.mustBeForeseen(`watch by ${name}`, error);
+      this.error = load.recorder.mustBeExpected(`watch by ${name}`, error);
       if (hasSynced && this.error?.code !== 'KV_VERSION')
         world.fail('C13: watch ended', `the watch of '${model.scope.name}' failed after it was synced: ${error}`);
     }

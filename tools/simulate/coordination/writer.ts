@@ -8,7 +8,7 @@ import type { Operation, Proposal, TransactionModel } from './transaction-model.
 
 const THINK_MS = { least: 20, most: 1200 } as const;
 const COUNTER_MAX = 6;
-/** An event reports only the size of such a value. */
+/** A watch event reports only the size of a value this large. */
 const LARGE_BYTES = 66_000;
 
 export class Writer {
@@ -112,7 +112,7 @@ export class Writer {
     return pick(this.#side.random, [...registers, counter, expiring]);
   }
 
-  /** Returns a check that usually holds at present. */
+  /** Returns a check operation that is usually true for the current state. */
   #checkOf(group: KeyGroup): Operation {
     const { random } = this.#side;
     const check = this.#readableKeyOf(group);

@@ -17,13 +17,13 @@ const HEALED_WITHIN_MS = 120_000;
 const HOUR_MS = 3_600_000;
 const YEAR_MS: number = 365 * 24 * HOUR_MS;
 const MEMBERS_MAX = 12;
-/** Leads to all members, as the name of a headless service does. */
+/** A DNS name that resolves to all members, like a headless service in Kubernetes. */
 const SERVICE = 'members.test';
 
 export interface FaultRunResult {
-  /** With its breach, trace and hash. */
+  /** The simulated world, which has the run's failure, trace and hash. */
   readonly world: World;
-  /** Faults and calls by kind. */
+  /** The number of faults and calls of each kind. */
   readonly counts: ReadonlyMap<string, number>;
 }
 
@@ -37,7 +37,7 @@ class FaultRun {
   readonly #map: MapModel;
   readonly #quorums: QuorumModel;
   readonly #counts: Map<string, number> = new Map();
-  /** What ends each of the present faults. */
+  /** The functions that end the active faults. */
   readonly #heals: Set<() => void> = new Set();
   readonly #ending: Set<SimMember> = new Set();
   readonly #keys: number;
@@ -60,7 +60,7 @@ class FaultRun {
       await this.#sim.converge(HEALED_WITHIN_MS);
       for (let phase = 0; phase < PHASES; phase += 1) await this.#phase();
     } catch (error) {
-      world.fail('crash', (error as Error).stack ?? String(error)); // an earlier breach stands
+      world.fail('crash', (error as Error).stack ?? String(error)); // This has no effect if a failure is already recorded.
     }
     this.#counts.set('quorum reads judged', this.#quorums.readsJudged);
     return { world, counts: this.#counts };
@@ -73,9 +73,9 @@ class FaultRun {
     Object.assign(sim.network.faults, { loss: this.#oneOf([0, 0.1, 0.3]), duplicates, reordering, replays, garbage });
     for (const untilMs = sim.world.nowMs + PHASE_MS; sim.world.nowMs < untilMs; ) {
       await sim.run(this.#random.float() * this.#oneOf([5, 100, 1000]));
-      const able = sim.members.filter((member) => member.process.state === 'running' && !this.#ending.has(member));
-      if (able.length === 0) continue;
-      const member = this.#oneOf(able);
+      const available = sim.members.filter((member) => member.process.state === 'running' && !this.#ending.has(member));
+      if (available.length === 0) continue;
+      const member = this.#oneOf(available);
       if (faults.length > 0 && this.#random.below(30) === 0) {
         const [name, fault] = this.#oneOf(faults);
         this.#note(name, member.name);
@@ -91,7 +91,10 @@ class FaultRun {
     this.#map.judge(sim.members);
   }
 
-  /** All machines sleep for hours and wake up still cut apart: deletions are forgotten before everybody has them. */
+  /**
+   * Suspends all machines for hours and resumes them still partitioned, so that tombstones expire before all members
+   * have them.
+   */
   async #suspend(): Promise<void> {
     const sim = this.#sim;
     const forMs = this.#oneOf([2, 26]) * HOUR_MS;
@@ -122,17 +125,17 @@ class FaultRun {
     const random = this.#random;
     const some = (): SimMember[] => sim.members.filter(() => random.below(2) === 0);
     return {
-      cuts: (member) => this.#lasts(sim.cut([member, ...some()])),
-      'one-way cuts': (member) => this.#lasts(sim.cutOneWay([member, ...some()], some())),
-      'UDP blocked': (member) => this.#lasts(sim.cut([member], 'udp')),
-      'TCP blocked': (member) => this.#lasts(sim.cut([member], 'tcp')),
+      cuts: (member) => this.#undoLater(sim.cut([member, ...some()])),
+      'one-way cuts': (member) => this.#undoLater(sim.cutOneWay([member, ...some()], some())),
+      'UDP blocked': (member) => this.#undoLater(sim.cut([member], 'udp')),
+      'TCP blocked': (member) => this.#undoLater(sim.cut([member], 'tcp')),
       pauses: (member) => member.pause(random.below(10_000)),
-      'slow members': (member) => this.#lasts(member.slowDown(3000, 1000)),
+      'slow members': (member) => this.#undoLater(member.slowDown(3000, 1000)),
       'clock jumps': (member) => member.machine.jump(this.#clockOffsetMs()),
       restarts: (member) => this.#restart(member),
       kills: (member) => {
         member.kill(random.below(2) === 0);
-        this.#lasts(() => this.#restart(member));
+        this.#undoLater(() => this.#restart(member));
       },
       ends: (member) => {
         this.#ending.add(member);
@@ -142,7 +145,7 @@ class FaultRun {
     };
   }
 
-  #lasts(undo: () => void): void {
+  #undoLater(undo: () => void): void {
     const heal = (): void => {
       if (this.#heals.delete(heal)) undo();
     };

@@ -16,17 +16,17 @@ export interface Datagram {
   readonly to: string;
 }
 
-/** Each is a share, from 0 to 1. */
+/** The probabilities of packet faults, from 0 to 1. */
 export interface PacketFaults {
-  /** Of all packets. */
+  /** The probability that a UDP or TCP packet is lost. */
   loss: number;
-  /** Of datagrams: they arrive twice. */
+  /** The probability that a datagram arrives twice. */
   duplicates: number;
-  /** Of datagrams: they arrive up to 2 s late, behind later ones. */
+  /** The probability that a datagram is delayed by up to 2 s, so that later ones overtake it. */
   reordering: number;
-  /** Of datagrams: a copy follows up to a minute later. */
+  /** The probability that a datagram is replayed up to a minute later. */
   replays: number;
-  /** Of datagrams: random bytes come along, behind a beginning that is right. */
+  /** The probability that a datagram is followed by one with the same first bytes and a random rest. */
   garbage: number;
 }
 
@@ -38,31 +38,31 @@ export const NO_PACKET_FAULTS: Readonly<PacketFaults> = {
   garbage: 0,
 };
 
-/** True: nothing passes from the one host to the other. */
+/** Returns true if packets from one host to the other are blocked. */
 export type Barrier = (from: string, to: string, protocol: 'udp' | 'tcp') => boolean;
 
 const QUALITY: LinkQuality = { delayMs: 0.5, jitterMs: 1, bytesPerMs: 100_000, tears: 0.05 };
 const REORDERED_MS_MAX = 2000;
 const REPLAYED_MS_MAX = 60_000;
-/** Linux's least retransmission time-outs; each doubles while packets are lost. */
+/** The minimum retransmission timeouts of Linux. Each doubles with every further loss. */
 const RESEND_MS = 200;
 const RESEND_SYN_MS = 1000;
 const RESENDS_MAX = 8;
 const SEGMENT_BYTES = 1460;
-/** What a socket holds for a process that does not read. */
+/** The number of datagrams that a socket buffers for a paused process. */
 const UNREAD_DATAGRAMS_MAX = 256;
 
 interface Socket {
   readonly process: SimProcess;
-  readonly heard: (datagram: Datagram) => void;
+  readonly onDatagram: (datagram: Datagram) => void;
   unread: number;
 }
 
 export class LossyNetwork extends SimNetwork {
   readonly faults: PacketFaults = { ...NO_PACKET_FAULTS };
-  /** By host, how much longer each packet takes to it and from it. */
+  /** The extra latency of the packets to and from each host. */
   readonly lagsMs: Map<string, number> = new Map();
-  /** Sees each datagram that is sent. */
+  /** Called with each datagram that is sent. */
   tap: ((datagram: Datagram) => void) | null = null;
   readonly #random: Prng;
   readonly #sockets: Map<string, Socket> = new Map();
@@ -73,7 +73,7 @@ export class LossyNetwork extends SimNetwork {
     this.#random = world.random('packets');
   }
 
-  /** Gives what lifts the barrier. */
+  /** Adds a barrier, and returns a function that removes it. */
   block(barrier: Barrier): () => void {
     this.#barriers.add(barrier);
     return () => {
@@ -110,7 +110,7 @@ export class LossyNetwork extends SimNetwork {
     return await super.connect(from, address, handlerOf, timeoutMs - lostMs);
   }
 
-  /** The time that one packet loses until a copy of it gets through. */
+  /** Returns a random delay that retransmissions add to one packet. `firstMs` is the first retransmission timeout. */
   resendsMs(firstMs: number): number {
     let resends = 0;
     while (resends < RESENDS_MAX && this.#happens(this.faults.loss)) resends += 1;
@@ -119,8 +119,8 @@ export class LossyNetwork extends SimNetwork {
 
   // ---- datagrams
 
-  bind(address: string, process: SimProcess, heard: (datagram: Datagram) => void): void {
-    this.#sockets.set(address, { process, heard, unread: 0 });
+  bind(address: string, process: SimProcess, onDatagram: (datagram: Datagram) => void): void {
+    this.#sockets.set(address, { process, onDatagram, unread: 0 });
   }
 
   send(datagram: Datagram): void {
@@ -137,7 +137,7 @@ export class LossyNetwork extends SimNetwork {
     this.world.schedule(null, this.#random.float() * REPLAYED_MS_MAX, () => this.deliver(datagram, 0));
   }
 
-  /** Past all barriers and faults, to the process that has the address now. */
+  /** Delivers a datagram to the process that is bound to its address, bypassing all barriers and faults. */
   deliver(datagram: Datagram, afterMs: number): void {
     const socket = this.#sockets.get(datagram.to);
     if (socket === undefined) return;
@@ -145,15 +145,15 @@ export class LossyNetwork extends SimNetwork {
     socket.unread += 1;
     this.world.schedule(socket.process, afterMs, () => {
       socket.unread -= 1;
-      socket.heard(datagram);
+      socket.onDatagram(datagram);
     });
   }
 
   #garbled(datagram: Datagram): Datagram {
     const random = this.#random;
     const length = this.#happens(0.5) ? datagram.bytes.length : random.below(200);
-    const right = random.below(8);
-    const bytes = Uint8Array.from({ length }, (_, at) => (at < right ? (datagram.bytes[at] ?? 0) : random.u32()));
+    const intactBytes = random.below(8);
+    const bytes = Uint8Array.from({ length }, (_, at) => (at < intactBytes ? (datagram.bytes[at] ?? 0) : random.u32()));
     return { ...datagram, bytes };
   }
 
@@ -187,7 +187,7 @@ class LossyLink extends SimLink {
     return this.#network.delayMs(this.#from, this.#to);
   }
 
-  /** The bytes wait for the unluckiest of their segments. */
+  /** Returns the arrival time of a write, which is that of its most delayed segment. */
   override arrivalMs(nowMs: number, bytes: number): number {
     let lostMs = 0;
     for (let at = 0; at < bytes; at += SEGMENT_BYTES) lostMs = Math.max(lostMs, this.#network.resendsMs(RESEND_MS));

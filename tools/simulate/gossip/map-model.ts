@@ -6,8 +6,8 @@ import type { Change } from '../../../src/gossip/core/ports.ts';
 import type { World } from '../../../src/testing/world/world.ts';
 import { type SimMember, textOf, type Watcher } from './sim-member.ts';
 
-/** V15. Afterwards an older write that the deletion never met is no longer beaten by it. */
-const DELETION_KEPT_MS = 3_500_000;
+/** The time for which members retain a tombstone (V15). Afterwards, an older write that never met it may reappear. */
+const TOMBSTONE_MS = 3_500_000;
 
 interface Write {
   readonly value: string | undefined;
@@ -19,7 +19,7 @@ interface Write {
 export class MapModel implements Watcher {
   readonly #world: World;
   readonly #writes: Map<string, Write[]> = new Map();
-  /** By key, the last writes of members that have met nobody: their stamps shift at the first meeting (V13). */
+  /** The last write of each key by members that have not met a peer yet. Their timestamps shift when they do (V13). */
   readonly #provisional: Map<SimMember, Map<string, Write>> = new Map();
   readonly #haveMet: Set<SimMember> = new Set();
   #isWriting = false;
@@ -32,19 +32,19 @@ export class MapModel implements Watcher {
     };
   }
 
-  /** Only keys that are written through here are judged. To delete, the member must have a value. */
+  /** Writes a key, or deletes one that the member has. The model checks only keys that are written with this method. */
   write(member: SimMember, key: string, value: string | null): void {
     if (!this.#writes.has(key)) this.#writes.set(key, []);
     this.#isWriting = true;
     member.set(key, value);
     this.#isWriting = false;
-    if (!this.#haveMet.has(member)) this.#keepProvisional(member, key);
+    if (!this.#haveMet.has(member)) this.#recordProvisional(member, key);
     if ((member.get(key) ?? null) !== value)
       this.#world.fail('V12 own write', `${member.name} could not change ${key}`);
   }
 
-  /** What the member has overwritten meanwhile can never leave it. */
-  #keepProvisional(member: SimMember, key: string): void {
+  /** Records a provisional write, and discards the one that it overwrites, which no other member can ever receive. */
+  #recordProvisional(member: SimMember, key: string): void {
     const writes = this.#writes.get(key) as Write[];
     const own = this.#provisional.get(member) ?? new Map<string, Write>();
     this.#writes.set(
@@ -73,13 +73,18 @@ export class MapModel implements Watcher {
     if (this.#isWriting)
       writes.push({ value, stamp: stampOf(change), madeAtMs: this.#world.nowMs, shownBy: new Set() });
     const write = writes.findLast((one) => one.value === value && one.stamp === stampOf(change));
-    const rule = this.#broken(at, writes, value, write);
+    const rule = this.#violatedRule(at, writes, value, write);
     if (rule !== null)
       this.#world.fail(rule, `${at.name} shows ${change.key} = ${value?.slice(0, 12)} of ${change.timeMs}`);
     write?.shownBy.add(at);
   }
 
-  #broken(at: SimMember, writes: readonly Write[], value: string | undefined, write: Write | undefined): string | null {
+  #violatedRule(
+    at: SimMember,
+    writes: readonly Write[],
+    value: string | undefined,
+    write: Write | undefined,
+  ): string | null {
     const possible = this.#possible(writes, [at]);
     if (value === undefined) return possible.some((one) => one.value === undefined) ? null : 'V15 value lost';
     if (write === undefined) return 'V12 never written so';
@@ -87,22 +92,22 @@ export class MapModel implements Watcher {
     return possible.includes(write) ? null : 'V12 older after newer';
   }
 
-  /** The writes that nothing beats which one of these members has shown. */
+  /** Returns the writes that are not superseded by any write that one of `members` has reported. */
   #possible(writes: readonly Write[], members: readonly SimMember[]): Write[] {
-    const keptSinceMs = this.#world.nowMs - DELETION_KEPT_MS;
+    const keptSinceMs = this.#world.nowMs - TOMBSTONE_MS;
     const forgotten = newestOf(writes.filter(({ value, madeAtMs }) => value === undefined && madeAtMs < keptSinceMs));
     const shown = newestOf(writes.filter(({ shownBy }) => members.some((member) => shownBy.has(member))));
     return writes.filter(({ stamp }) => stamp >= shown || shown <= forgotten);
   }
 
-  /** When all has healed, each key holds the last write that reached a survivor. */
+  /** Checks, after all faults have ended, that each key has the last write that reached a surviving member. */
   judge(survivors: readonly SimMember[]): void {
     for (const [key, writes] of this.#writes) {
       if (!writes.some(({ shownBy }) => survivors.some((member) => shownBy.has(member)))) continue;
       const expected = this.#possible(writes, survivors).map(({ value }) => value);
-      const odd = survivors.find((member) => !expected.includes(member.get(key)));
-      if (odd !== undefined)
-        this.#world.fail('V12 last write', `${odd.name} ends with ${key} = ${odd.get(key)?.slice(0, 12)}`);
+      const outlier = survivors.find((member) => !expected.includes(member.get(key)));
+      if (outlier !== undefined)
+        this.#world.fail('V12 last write', `${outlier.name} ends with ${key} = ${outlier.get(key)?.slice(0, 12)}`);
     }
   }
 }

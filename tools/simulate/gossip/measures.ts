@@ -7,10 +7,12 @@ import type { SimGossip } from './sim-gossip.ts';
 import type { SimMember, Watcher } from './sim-member.ts';
 
 const WITHIN_MS = 300_000;
-/** V7, with 5,000 members. */
+/** The longest suspicion timeout, in a cluster of 5,000 members (V7). */
 const SUSPICION_MS_MAX = 90_000;
 
-/** Until the last member has the change; `hops` is the longest chain of members by which one first got it. */
+/**
+ * Writes a key and measures the time until all members have it. `hops` is the longest forwarding chain to any member.
+ */
 export async function spread(
   sim: SimGossip,
   writer: SimMember,
@@ -18,7 +20,7 @@ export async function spread(
   value: string,
 ): Promise<{ ms: number; hops: number }> {
   const { world, members } = sim;
-  const beganMs = world.nowMs;
+  const startMs = world.nowMs;
   const hops = new Map<string, number>();
   const watcher: Watcher = {
     changed: (at, change) => {
@@ -30,27 +32,27 @@ export async function spread(
   const isEverywhere = await sim.run(WITHIN_MS, () => hops.size === members.length);
   if (!isEverywhere) throw new Error(`${key} reached ${hops.size} of ${members.length} members`);
   sim.watchers.delete(watcher);
-  return { ms: world.nowMs - beganMs, hops: largestOf(hops.values()) };
+  return { ms: world.nowMs - startMs, hops: largestOf(hops.values()) };
 }
 
-/** The payload of UDP and TCP for each member and second while `work` lasts. */
+/** Returns the UDP and TCP payload per member and second while `work` runs. */
 export async function bytesPerSecond(sim: SimGossip, work: () => Promise<unknown>): Promise<number> {
   const { world, members } = sim;
   const total = (): number =>
     members.reduce((sum, { traffic }) => sum + traffic.datagramBytesSent + traffic.streamBytesReceived, 0);
-  const [before, beganMs] = [total(), world.nowMs];
+  const [before, startMs] = [total(), world.nowMs];
   await work();
-  return ((total() - before) * 1000) / (world.nowMs - beganMs) / members.length;
+  return ((total() - before) * 1000) / (world.nowMs - startMs) / members.length;
 }
 
 export interface Alarms {
-  /** Probes that failed. */
+  /** The number of failed probes. */
   suspicions: number;
-  /** Times that a member came to be taken for dead, by one or by all. */
+  /** The number of times that a member was declared dead. Concurrent declarations by several members count once. */
   deaths: number;
 }
 
-/** Alarms about the slow members and about the healthy ones. All are alive, so every alarm is false. */
+/** Counts the suspicions and deaths of slow and of healthy members. All members are alive, so every alarm is false. */
 export async function falseAlarms(
   sim: SimGossip,
   slow: readonly SimMember[],
@@ -76,8 +78,8 @@ export async function falseAlarms(
 }
 
 /**
- * Cuts off the youngest `count` members; both sides write and delete. Gives the time from the healing until all agree, and how many
- * members were taken for dead on their own side, during the cut or after it.
+ * Partitions off the youngest `count` members while both sides write and delete. Returns the time from the end of the
+ * partition until all members agree, and the number of members that their own side declared dead during or after it.
  */
 export async function healing(sim: SimGossip, count: number, cutMs: number): Promise<{ ms: number; deaths: number }> {
   const { members } = sim;

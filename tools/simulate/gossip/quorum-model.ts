@@ -13,15 +13,15 @@ const NEEDED = 2;
 interface QuorumSet {
   readonly key: string;
   readonly value: string | undefined;
-  readonly places: string;
-  readonly beganMs: number;
-  /** When it completed or was first read, with the same places. */
+  readonly replicas: string;
+  readonly startMs: number;
+  /** The time at which the set completed or was first read, with the same replicas. */
   certainMs: number;
-  isRefused: boolean;
+  isRejected: boolean;
 }
 
 export class QuorumModel {
-  /** Reads that had an earlier write to show. */
+  /** The number of reads that were checked against an earlier write. */
   readsJudged = 0;
   readonly #world: World;
   readonly #sets: QuorumSet[] = [];
@@ -31,50 +31,50 @@ export class QuorumModel {
   }
 
   async set(member: SimMember, key: string, value: string | null): Promise<void> {
-    const places = placesOf(member, key);
-    const beganMs = this.#world.nowMs;
+    const replicas = replicasOf(member, key);
+    const startMs = this.#world.nowMs;
     const set = {
       key,
       value: value ?? undefined,
-      places,
-      beganMs,
+      replicas,
+      startMs,
       certainMs: Number.POSITIVE_INFINITY,
-      isRefused: false,
+      isRejected: false,
     };
     this.#sets.push(set);
     try {
       await member.quorumSet(key, value, N, NEEDED);
-      if (placesOf(member, key) === places) this.#certain(set);
+      if (replicasOf(member, key) === replicas) this.#markCertain(set);
     } catch (error) {
-      set.isRefused = this.#codeOf(error, ['KV_NO_QUORUM', 'KV_AMBIGUOUS', 'KV_CLOSED']) === 'KV_NO_QUORUM';
+      set.isRejected = this.#codeOf(error, ['KV_NO_QUORUM', 'KV_AMBIGUOUS', 'KV_CLOSED']) === 'KV_NO_QUORUM';
     }
   }
 
   async get(member: SimMember, key: string): Promise<void> {
-    const places = placesOf(member, key);
-    const beganMs = this.#world.nowMs;
+    const replicas = replicasOf(member, key);
+    const startMs = this.#world.nowMs;
     try {
       const value = await member.quorumGet(key, N, NEEDED);
-      if (placesOf(member, key) === places) this.#judge(member, { key, value, places, beganMs });
+      if (replicasOf(member, key) === replicas) this.#checkRead(member, { key, value, replicas, startMs });
     } catch (error) {
       this.#codeOf(error, ['KV_NO_QUORUM', 'KV_CLOSED']);
     }
   }
 
-  #judge(member: SimMember, read: Omit<QuorumSet, 'certainMs' | 'isRefused'>): void {
-    const sets = this.#sets.filter(({ key, isRefused }) => key === read.key && !isRefused);
-    const last = sets.findLast(({ places, certainMs }) => places === read.places && certainMs < read.beganMs);
+  #checkRead(member: SimMember, read: Omit<QuorumSet, 'certainMs' | 'isRejected'>): void {
+    const sets = this.#sets.filter(({ key, isRejected }) => key === read.key && !isRejected);
+    const last = sets.findLast(({ replicas, certainMs }) => replicas === read.replicas && certainMs < read.startMs);
     if (last === undefined && read.value === undefined) return;
     if (last !== undefined) this.readsJudged += 1;
-    const isOverwritten = (set: QuorumSet): boolean => set.places === last?.places && set.certainMs < last.beganMs;
+    const isOverwritten = (set: QuorumSet): boolean => set.replicas === last?.replicas && set.certainMs < last.startMs;
     const source = sets.find((set) => set.value === read.value && !isOverwritten(set));
     if (source === undefined) {
       const text = `${member.name} read ${read.key} = ${read.value?.slice(0, 12)} after ${last?.value?.slice(0, 12)} was set`;
       this.#world.fail('V21 quorum read', text);
-    } else if (read.value !== undefined && source.places === read.places) this.#certain(source);
+    } else if (read.value !== undefined && source.replicas === read.replicas) this.#markCertain(source);
   }
 
-  #certain(set: QuorumSet): void {
+  #markCertain(set: QuorumSet): void {
     set.certainMs = Math.min(set.certainMs, this.#world.nowMs);
   }
 
@@ -85,7 +85,7 @@ export class QuorumModel {
   }
 }
 
-function placesOf({ gossip }: SimMember, key: string): string {
+function replicasOf({ gossip }: SimMember, key: string): string {
   return gossip
     .replicasOf(key, N)
     .map(({ incarnation }) => incarnation)

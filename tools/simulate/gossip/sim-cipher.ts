@@ -11,7 +11,7 @@ const TAG_BYTES = 16;
 
 export class SimCipher implements Cipher {
   readonly #world: World;
-  /** By 52 bits of the key. */
+  /** The last counter that was used with each key. A key is identified by its first 52 bits. */
   readonly #lastCounters: Map<number, number> = new Map();
 
   constructor(world: World) {

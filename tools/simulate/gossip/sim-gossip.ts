@@ -11,7 +11,7 @@ import { type MemberOptions, SimMember, type Surroundings, type Watcher } from '
 export interface SimGossipOptions extends Partial<PacketFaults> {
   readonly seed?: number;
   readonly secret?: string | null;
-  /** Keep every change, suspicion and line of the logs in `world.trace`. */
+  /** If true, records every change, suspicion and log line in `world.trace`. */
   readonly trace?: boolean;
 }
 
@@ -34,12 +34,12 @@ export class SimGossip implements Surroundings {
     Object.assign(this.network.faults, faults);
   }
 
-  /** Those whose process exists, the oldest first. */
+  /** The members whose process is running or paused, oldest first. */
   get members(): SimMember[] {
     return this.#started.filter(({ process }) => process.state !== 'dead');
   }
 
-  /** Unless told otherwise it has a machine of its own and joins the oldest member. */
+  /** Starts a member. By default it runs on a new machine and joins the oldest member. */
   start(options: Partial<MemberOptions> = {}): SimMember {
     const number = this.#started.length + 1;
     const member = new SimMember(this, number, {
@@ -65,15 +65,15 @@ export class SimGossip implements Surroundings {
     return added;
   }
 
-  /** Another incarnation with the same name and address. */
+  /** Kills a member and starts a new incarnation with the same name and address. */
   restart(member: SimMember, options: Partial<MemberOptions> = {}): SimMember {
     member.kill();
     return this.start({ ...member.options, ...options });
   }
 
-  // ---- faults: each gives what heals it
+  // ---- faults; each method returns a function that ends the fault
 
-  /** Between these members' machines and all others. */
+  /** Blocks the traffic between the machines of `side` and all other machines. */
   cut(side: readonly SimMember[], only?: 'udp' | 'tcp'): () => void {
     const hosts = new Set(side.map(({ host }) => host));
     return this.network.block(
@@ -87,9 +87,11 @@ export class SimGossip implements Surroundings {
     return this.network.block((from, to) => mute.has(from) && deaf.has(to));
   }
 
-  // ---- time: each throws the world's breach
+  // ---- advancing time; each method throws if a check has failed
 
-  /** True when it ended early, for `done`, which is asked after every event. */
+  /**
+   * Runs for `forMs` or until `done`, which is called after every event, returns true. Returns true in the latter case.
+   */
   async run(forMs: number, done?: () => boolean): Promise<boolean> {
     const isDone = await this.world.run(forMs, done);
     const { breach, seed } = this.world;
@@ -97,7 +99,7 @@ export class SimGossip implements Surroundings {
     throw new Error(`${breach.rule}: ${breach.text} (seed ${seed}, at ${Math.round(breach.atMs)} ms)`);
   }
 
-  /** Lets time pass until a call has its outcome. */
+  /** Runs the simulation until `call` settles, and returns its result. */
   async finish<T>(call: Promise<T>, withinMs = 10_000): Promise<T> {
     let isSettled = false;
     const settled = (): void => {
@@ -108,18 +110,21 @@ export class SimGossip implements Surroundings {
     throw new Error(`a call had no outcome within ${withinMs} ms`);
   }
 
-  /** Lets time pass until the members agree, and gives how long that took. Not to agree in time is a breach. */
+  /** Runs until the members agree and returns the elapsed time. Fails the run if that takes longer than `withinMs`. */
   async converge(withinMs = 60_000, members: readonly SimMember[] = this.members): Promise<number> {
-    const beganMs = this.world.nowMs;
+    const startMs = this.world.nowMs;
     for (let found = disagreement(members); found !== null; found = disagreement(members)) {
-      if (this.world.nowMs - beganMs >= withinMs) this.world.fail('convergence', `after ${withinMs} ms ${found}`);
+      if (this.world.nowMs - startMs >= withinMs) this.world.fail('convergence', `after ${withinMs} ms ${found}`);
       await this.run(Math.max(100, members.length));
     }
-    return this.world.nowMs - beganMs;
+    return this.world.nowMs - startMs;
   }
 }
 
-/** Null: all have the same values with the same stamps, and each takes exactly these members for living. */
+/**
+ * Describes a difference between the members, or returns null if they have the same values, timestamps and member
+ * lists.
+ */
 export function disagreement(members: readonly SimMember[]): string | null {
   const [first] = members;
   if (first === undefined) return null;
@@ -128,14 +133,14 @@ export function disagreement(members: readonly SimMember[]): string | null {
     if (!gossip.isSynced) return `${name} has had no exchange`;
     const living = gossip.members().filter(({ state }) => state === 'alive' || state === 'suspect');
     const ghost = living.find(({ incarnation }) => !incarnations.has(incarnation));
-    if (ghost !== undefined) return `${name} takes ${ghost.name} (${ghost.incarnation}) for ${ghost.state}`;
+    if (ghost !== undefined) return `${name} considers ${ghost.name} (${ghost.incarnation}) ${ghost.state}`;
     if (living.length !== members.length) return `${name} knows ${living.length} of ${members.length} members`;
   }
   const expected = valuesOf(first);
   for (const member of members) {
     const values = valuesOf(member);
-    const odd = [...values, ...expected].find((value) => values.has(value) !== expected.has(value));
-    if (odd !== undefined) return `only one of ${first.name} and ${member.name} has ${odd}`;
+    const differing = [...values, ...expected].find((value) => values.has(value) !== expected.has(value));
+    if (differing !== undefined) return `only one of ${first.name} and ${member.name} has ${differing}`;
   }
   return null;
 }

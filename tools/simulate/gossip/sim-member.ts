@@ -18,17 +18,20 @@ export interface MemberOptions {
   readonly cluster: string;
   readonly secret: string | null;
   readonly acceptSecret?: string;
-  /** Addresses, or names of `Surroundings.names`. */
+  /** The addresses or DNS names (`Surroundings.names`) through which the member joins. */
   readonly join: readonly string[];
-  /** What it advertises, if not its one true address. */
+  /** The addresses that the member advertises. The default is its real address. */
   readonly addresses?: readonly string[];
   readonly clockOffsetMs?: number;
   readonly clockRate?: number;
-  /** It is restored from a snapshot of that member's start: it draws the same random numbers. */
+  /**
+   * Makes the member draw the same random numbers as another one, like a virtual machine that is restored from a
+   * snapshot.
+   */
   readonly cloneOf?: SimMember;
 }
 
-/** Hears what the listeners of all members hear. */
+/** Receives the listener events of all members. */
 export interface Watcher {
   changed?(at: SimMember, change: Change): void;
   memberChanged?(at: SimMember, member: MemberInfo): void;
@@ -40,7 +43,7 @@ export interface Surroundings {
   readonly world: World;
   readonly network: LossyNetwork;
   readonly cipher: Cipher;
-  /** The DNS. */
+  /** The simulated DNS, which maps names to addresses. */
   readonly names: ReadonlyMap<string, readonly string[]>;
   readonly watchers: ReadonlySet<Watcher>;
 }
@@ -66,18 +69,18 @@ export class SimMember {
   readonly process: SimProcess;
   readonly gossip: Gossip;
   readonly incarnation: string;
-  /** Warnings and worse: the event, then its fields as JSON. */
+  /** The logged warnings and errors, each as the event name followed by its fields in JSON. */
   readonly warnings: string[] = [];
-  /** Counted at the ports, without the headers of IP, UDP and TCP. */
+  /** The member's traffic, excluding IP, UDP and TCP headers. */
   readonly traffic = { datagramsSent: 0, datagramBytesSent: 0, connectionsOpened: 0, streamBytesReceived: 0 };
-  /** The address whose bytes it handles, or handled last. */
+  /** The sender of the most recently received bytes. */
   lastHeard = '';
-  readonly #around: Surroundings;
+  readonly #surroundings: Surroundings;
 
-  constructor(around: Surroundings, number: number, options: MemberOptions) {
-    const { world, network } = around;
+  constructor(surroundings: Surroundings, number: number, options: MemberOptions) {
+    const { world, network } = surroundings;
     const { name, host, cluster } = options;
-    this.#around = around;
+    this.#surroundings = surroundings;
     this.options = options;
     this.name = name;
     this.host = host;
@@ -124,7 +127,7 @@ export class SimMember {
     return this.gossip.quorumSet(key, bytesOf(value), { n, needed: w, timeoutMs: QUORUM_TIMEOUT_MS });
   }
 
-  /** What this member thinks of another. */
+  /** Returns the state that this member has recorded for `other`. */
   stateOf(other: SimMember): MemberInfo['state'] | undefined {
     return this.gossip.members().find(({ incarnation }) => incarnation === other.incarnation)?.state;
   }
@@ -135,7 +138,7 @@ export class SimMember {
 
   // ---- faults
 
-  /** `silently`: with its machine, so that connections are not refused either. */
+  /** Kills the process. If `silently` is true, its machine loses power too, so connection attempts time out. */
   kill(silently = false): void {
     this.process.crash(silently);
   }
@@ -145,15 +148,15 @@ export class SimMember {
     this.kill();
   }
 
-  /** Afterwards its timers fire before its sockets are read. */
+  /** Pauses the process. When it resumes, its timers fire before its sockets are read. */
   pause(forMs: number): void {
     this.process.pause();
-    this.#around.world.schedule(null, forMs, () => this.process.resume(true));
+    this.#surroundings.world.schedule(null, forMs, () => this.process.resume(true));
   }
 
-  /** It stalls for up to `stallMsMax` and runs for up to `runMsMax`, by turns. Gives what ends that. */
+  /** Makes the process alternate between stalling and running, for random times. Returns a function that ends this. */
   slowDown(stallMsMax: number, runMsMax: number): () => void {
-    const { world } = this.#around;
+    const { world } = this.#surroundings;
     const random = world.random(`stalls of ${this.process.name} from ${world.nowMs}`);
     const stall = (): void => {
       const forMs = random.float() * stallMsMax;
@@ -164,7 +167,7 @@ export class SimMember {
     return () => next.cancel();
   }
 
-  // ---- what the core is given
+  // ---- the ports and listener of the gossip core
 
   #ports(): GossipPorts {
     const { clock, timers, random, transport } = this.process;
@@ -173,7 +176,7 @@ export class SimMember {
       timers,
       random,
       crypto: simCrypto,
-      cipher: this.#around.cipher,
+      cipher: this.#surroundings.cipher,
       log: { write: (level, event, fields) => this.#log(level, event, fields) },
       transport: {
         connect: (address, handlerOf, timeoutMs) => {
@@ -183,14 +186,14 @@ export class SimMember {
       },
       send: (bytes, to) => this.#send(bytes, to),
       resolve: (source) => {
-        const found = source.includes(':') ? [source] : this.#around.names.get(source);
+        const found = source.includes(':') ? [source] : this.#surroundings.names.get(source);
         return found === undefined ? Promise.reject(new Error(`ENOTFOUND ${source}`)) : Promise.resolve(found);
       },
     };
   }
 
   #send(bytes: Uint8Array, to: string): void {
-    const { world, network } = this.#around;
+    const { world, network } = this.#surroundings;
     if (this.process.state === 'dead') return;
     if (bytes.length > DATAGRAM_BYTES_MAX) world.fail('V2 datagram size', `${this.name} sent ${bytes.length} bytes`);
     this.traffic.datagramsSent += 1;
@@ -212,7 +215,7 @@ export class SimMember {
   }
 
   #log(level: LogLevel, event: string, fields: object): void {
-    const { trace } = this.#around.world;
+    const { trace } = this.#surroundings.world;
     const isWarning = level !== 'debug' && level !== 'info';
     if (!isWarning && !trace.wanted) return;
     const line = `${event} ${JSON.stringify(fields)}`;
@@ -221,8 +224,8 @@ export class SimMember {
   }
 
   #listener(): GossipListener {
-    const { watchers } = this.#around;
-    const { trace } = this.#around.world;
+    const { watchers } = this.#surroundings;
+    const { trace } = this.#surroundings.world;
     const who = this.process.name;
     return {
       changed: (change) => {

@@ -2,7 +2,7 @@
 import { chance, spread } from '../../../src/testing/cluster/swarm.ts';
 import type { SideClient } from '../combined/side-client.ts';
 
-/** It is outside the prefix that the coordination workload watches. */
+/** The prefix of the recipes' keys. The coordination workload does not watch it. */
 export const PREFIX = 're/';
 
 export interface Recipe {

@@ -22,7 +22,7 @@ import { TokenBuckets } from './token-buckets.ts';
 import { WebLocks } from './web-locks.ts';
 
 const CLIENTS = 2;
-/** The share of runs that have each recipe apart from semaphores, which all have. This limits the cost of a run. */
+/** The probability that a run includes a given recipe, which limits its cost. Every run includes semaphores. */
 const RECIPE_SHARE = 0.4;
 const LEASES_MS: readonly number[] = [1000, 3000, 3000, 10_000];
 const THINK_MS = { least: 200, most: 4000 } as const;

@@ -21,11 +21,11 @@ export class Semaphores implements Recipe {
   readonly #holders: Holders = new Holders('C24: two holders of a slot');
   /** By label: functions that abort a request when its grant commits. */
   readonly #races: Map<string, () => void> = new Map();
-  readonly #usualLimit: number;
+  readonly #defaultLimit: number;
   #requests = 0;
 
   constructor(load: Workload, ledger: Ledger) {
-    this.#usualLimit = pick(load.cluster.world.random('semaphore'), LIMITS);
+    this.#defaultLimit = pick(load.cluster.world.random('semaphore'), LIMITS);
     this.#model = new PermitModel(load, ledger, `${PREFIX}{semaphore}`);
     this.#model.onGrant = ({ label }) => this.#races.get(label)?.();
   }
@@ -36,7 +36,7 @@ export class Semaphores implements Recipe {
 
   async step(side: SideClient): Promise<void> {
     const { random } = side;
-    const limit = chance(random, OTHER_LIMIT_SHARE) ? pick(random, LIMITS) : this.#usualLimit;
+    const limit = chance(random, OTHER_LIMIT_SHARE) ? pick(random, LIMITS) : this.#defaultLimit;
     const label = this.#nextLabel(side, limit);
     const permits = chance(random, 0.6) ? 1 : 1 + random.below(limit);
     const wait = pick<() => AcquireOptions>(random, [
@@ -64,7 +64,7 @@ export class Semaphores implements Recipe {
 
   async probe(sides: readonly SideClient[]): Promise<unknown> {
     const side = sides[0] as SideClient;
-    const limit = this.#usualLimit;
+    const limit = this.#defaultLimit;
     const permit = await this.#acquire(side, limit, { permits: limit, label: this.#nextLabel(side, limit) });
     return permit instanceof KeyvalError ? permit : side.attempt('permit', permit.release());
   }

@@ -14,7 +14,9 @@ const KEYS: readonly string[] = ['k0', 'k0', 'k0', 'e0', 'e0', 'n0', 'L0'];
 const THINK_MS_MAX = 20;
 const OWN_WRITES = 0.02;
 const NS_PER_MS = 1e6;
-/** A read that shows the same as the last recorded one, and claims hardly more, would only cost the judge time. */
+/**
+ * A read is not recorded if it repeats the last one's revision and starts within this time, which saves checking time.
+ */
 const SAME_CLAIM_NS: number = 30 * NS_PER_MS;
 
 export class CachedReader {
@@ -24,7 +26,7 @@ export class CachedReader {
   readonly #random: Prng;
   readonly #ageMsMax: number;
   readonly #source: string;
-  /** By key. */
+  /** The revision of this loop's last write to each key. */
   readonly #ownRevisions: Map<string, bigint> = new Map();
   readonly #recorded: Map<string, { revision: bigint | undefined; fromNs: number }> = new Map();
 
@@ -69,14 +71,14 @@ export class CachedReader {
     try {
       const entry = await this.#sim.client.getEntry(key, { reads: 'cached' });
       counters.operation(entry?.staleMs ? this.#source : 'cached get', 'ok');
-      if (names.isCurrent(key)) this.#judge(key, entry, calledNs);
+      if (names.isCurrent(key)) this.#check(key, entry, calledNs);
     } catch (error) {
-      recorder.mustBeForeseen(`cached get ${key}`, error);
+      recorder.mustBeExpected(`cached get ${key}`, error);
       counters.operation('cached get', 'fail');
     }
   }
 
-  #judge(key: string, entry: Entry<string> | null, calledNs: number): void {
+  #check(key: string, entry: Entry<string> | null, calledNs: number): void {
     const { recorder, cluster } = this.#load;
     const ageMs = entry === null ? this.#ageMsMax : entry.staleMs;
     if (ageMs === null || ageMs > this.#ageMsMax)

@@ -1,7 +1,7 @@
 /** Runs one simulation seed, optionally twice to verify that it is deterministic. */
 import { type RunOptions, type RunResult, runScenario } from './scenario.ts';
 
-/** One seed; run twice, a difference between the two is a breach of its own. */
+/** Runs one seed. If `twice` is true, runs it again and reports different hashes as a failure. */
 export async function runSeed(options: RunOptions, twice: boolean): Promise<RunResult> {
   const first = await runScenario(options);
   if (!twice || first.breach !== null) return first;

@@ -10,16 +10,16 @@ import type { SimClient } from '../../../src/testing/cluster/sim-cluster.ts';
 import { chance, pick } from '../../../src/testing/cluster/swarm.ts';
 import type { Workload } from './workload.ts';
 
-/** Few, so that flows meet. */
+/** There are few keys, so that the loops contend for them. */
 const KEYS: readonly string[] = ['d0', 'd1', 'd2'];
 const TIMES = 3;
 const WAITS_MS: readonly number[] = [300, 6000, 12_000];
-/** So many of the locks are to be read under, and so many of these are converted later. */
+/** The share of locks that are acquired in read mode, and the share of those that are upgraded later. */
 const READS = 0.35;
 const CONVERSIONS = 0.5;
-/** So many waits are withdrawn by their client. */
-const IMPATIENT = 0.1;
-/** Longest time between two locks, as a share of the lease. */
+/** The share of waits that the client aborts. */
+const ABORTS = 0.1;
+/** The longest pause between two acquisitions, as a share of the lease. */
 const SECTION_OF_LEASE = 0.3;
 
 export class DeadlockActions {
@@ -46,10 +46,10 @@ export class DeadlockActions {
       await this.#sim.client.flow(() => this.#takeAll(held));
       counters.operation('tangle', 'ok');
     } catch (error) {
-      recorder.mustBeForeseen(`tangle by ${this.#name}`, error);
+      recorder.mustBeExpected(`tangle by ${this.#name}`, error);
       counters.operation('tangle', 'fail');
     }
-    for (const lock of held) await lock.release().catch((error: unknown) => recorder.mustBeForeseen('release', error));
+    for (const lock of held) await lock.release().catch((error: unknown) => recorder.mustBeExpected('release', error));
   }
 
   async #takeAll(held: Lock[]): Promise<void> {
@@ -62,7 +62,7 @@ export class DeadlockActions {
     }
     for (const lock of held) {
       if (lock.mode === 'exclusive' || !this.#load.running || !chance(this.#random, CONVERSIONS)) continue;
-      await this.#patiently((signal) =>
+      await this.#abortable((signal) =>
         lock.convert('exclusive', { waitMs: pick(this.#random, WAITS_MS), fetch: false, signal }),
       );
       await this.#pause();
@@ -71,34 +71,37 @@ export class DeadlockActions {
 
   async #take(key: string, mode: LockModeName): Promise<Lock> {
     const { guard } = this.#load;
-    const lock = await this.#patiently((signal) =>
+    const lock = await this.#abortable((signal) =>
       this.#sim.client.lock(key, { mode, waitMs: pick(this.#random, WAITS_MS), fetch: false, signal }),
     );
     if (mode === 'exclusive') guard.holds(key, lock.token, this.#name);
     return lock;
   }
 
-  /** Some give up after a while. */
-  async #patiently<T>(wait: (signal: AbortSignal) => Promise<T>): Promise<T> {
-    const impatience = new AbortController();
-    const ms = chance(this.#random, IMPATIENT) ? this.#random.float() * 3000 : 60_000;
-    const timer = this.#sim.process.timers.after(ms, () => impatience.abort());
+  /** Runs `wait` with a signal that sometimes aborts it early. */
+  async #abortable<T>(wait: (signal: AbortSignal) => Promise<T>): Promise<T> {
+    const aborter = new AbortController();
+    const ms = chance(this.#random, ABORTS) ? this.#random.float() * 3000 : 60_000;
+    const timer = this.#sim.process.timers.after(ms, () => aborter.abort());
     try {
-      return await wait(impatience.signal);
+      return await wait(aborter.signal);
     } catch (error) {
-      this.#look(error);
+      this.#checkCycle(error);
       throw error;
     } finally {
       timer.cancel();
     }
   }
 
-  /** A client that is told of a deadlock is told the circle, which begins with its own wait. */
-  #look(error: unknown): void {
+  /** Checks that the cycle in a deadlock error starts with this client's own wait. */
+  #checkCycle(error: unknown): void {
     if (!(error instanceof KeyvalError) || error.code !== 'KV_DEADLOCK') return;
     const { cycle } = error;
     if (cycle !== undefined && cycle[0]?.name !== this.#sim.process.name)
-      this.#load.cluster.world.fail('L10', `${this.#name} is told of a deadlock of others: ${error.message}`);
+      this.#load.cluster.world.fail(
+        'L10',
+        `${this.#name} received the deadlock error of another client: ${error.message}`,
+      );
   }
 
   #pause(): Promise<void> {

@@ -8,21 +8,24 @@ import type { ClusterMap } from '../../../src/cluster/cluster-map.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import type { Seat, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 import type { Counters } from '../../../src/testing/world/counters.ts';
-import { commanderOf, flawOf, unservedOf } from './wholeness.ts';
+import { commanderOf, healthProblemOf, writeProblemOf } from './wholeness.ts';
 
-const LOOK_EVERY_MS = 100;
-/** Counted from the end of the faults. A link that went silent is given up after 15 s, a zone is waited for 10 × replace-after. */
+const POLL_MS = 100;
+/**
+ * The time limit of a step, from the end of the faults. A silent link is closed after 15 s, and a failed zone is
+ * replaced after 10 × replace-after.
+ */
 const STEP_MS_MAX = 90_000;
-/** An election, a silence that counts as death, and a lease, with room for votes that split. */
+/** The time limit of a failover: an election, the failure timeout and a lease, with a margin for split votes. */
 const FAILOVER_MS_MAX = 8000;
 
 export class DrillSteps {
   readonly cluster: SimCluster;
   readonly counters: Counters;
-  /** What was measured, for people. */
+  /** The drill's measurements, as lines for the report. */
   readonly figures: string[] = [];
   readonly #faultsEndMs: number;
-  /** Knows the addresses of the founders only. */
+  /** The operator's client, which knows only the addresses of the initial members. */
   readonly #operator: Client;
 
   constructor(cluster: SimCluster, counters: Counters, faultsEndMs: number) {
@@ -32,43 +35,43 @@ export class DrillSteps {
     this.#operator = cluster.addClient({ connectTimeoutMs: 2000 }).client;
   }
 
-  /** As the commander has it. */
+  /** The commander's cluster map, or null if there is no commander. */
   get clusterMap(): ClusterMap | null {
     return commanderOf(this.cluster)?.node?.clusterMap ?? null;
   }
 
-  /** Lets time pass until `obstacle` names none; breaks `rule` when that takes too long. Gives the milliseconds that it took. */
-  async until(rule: string, obstacle: () => string | null, withinMs: number = STEP_MS_MAX): Promise<number> {
+  /** Runs until `problem` returns null, and returns the elapsed time. Fails with `rule` if that takes too long. */
+  async until(rule: string, problem: () => string | null, withinMs: number = STEP_MS_MAX): Promise<number> {
     const { world } = this.cluster;
     const beganMs = world.nowMs;
     const deadlineMs = Math.max(beganMs, this.#faultsEndMs) + withinMs;
     while (world.breach === null) {
-      const text = obstacle();
+      const text = problem();
       if (text === null) break;
       if (world.nowMs > deadlineMs) world.fail(rule, `after ${Math.round(world.nowMs - beganMs)} ms: ${text}`);
-      await world.run(LOOK_EVERY_MS);
+      await world.run(POLL_MS);
     }
     return world.nowMs - beganMs;
   }
 
-  untilWhole(): Promise<number> {
-    return this.until('H1: not whole again', () => flawOf(this.cluster));
+  untilHealthy(): Promise<number> {
+    return this.until('H1: not fully replicated again', () => healthProblemOf(this.cluster));
   }
 
-  /** Within the time of a failover. */
+  /** Waits, for at most the time of a failover, until all partitions accept writes. */
   untilServed(): Promise<number> {
-    return this.until('writes stand still', () => unservedOf(this.cluster), FAILOVER_MS_MAX);
+    return this.until('writes are blocked', () => writeProblemOf(this.cluster), FAILOVER_MS_MAX);
   }
 
   replaceAfter(replaceAfterMs: number): Promise<void> {
-    return this.#insist(
+    return this.#repeatCommand(
       `replace-after is not ${replaceAfterMs} ms`,
       ({ settings }) => settings.replaceAfterMs === replaceAfterMs,
       () => this.#operator.admin().changeSettings({ replaceAfterMs }),
     );
   }
 
-  /** A new machine under a new address. */
+  /** Adds a machine with a new address. */
   join(zone = ''): Seat {
     this.counters.count('machinesAdded');
     return this.cluster.addSeat(zone);
@@ -79,10 +82,10 @@ export class DrillSteps {
     this.cluster.removeSeat(seat);
   }
 
-  /** `keyval cluster remove`; the machine is switched off as soon as it is no member any more. */
+  /** Removes a member like `keyval cluster remove`, and then switches its machine off. */
   async remove(seat: Seat, options: RemovalOptions = {}): Promise<void> {
     seat.isRetired = true;
-    await this.#insist(
+    await this.#repeatCommand(
       `${seat.address} is still a member`,
       ({ members }) => members.every((member) => member?.address !== seat.address),
       () => this.#operator.admin().removeMember(seat.address, options),
@@ -90,26 +93,26 @@ export class DrillSteps {
     this.cluster.removeSeat(seat);
   }
 
-  /** Gives a command again and again until the cluster map shows its result: under faults it may be refused, or get no answer. */
-  async #insist(what: string, shows: (map: ClusterMap) => boolean, command: () => Promise<void>): Promise<void> {
-    let isUnderWay = false;
-    let answer = 'none';
-    const give = async (): Promise<void> => {
-      isUnderWay = true;
+  /** Repeats a command until the cluster map shows its result, because faults can make it fail or time out. */
+  async #repeatCommand(what: string, shows: (map: ClusterMap) => boolean, command: () => Promise<void>): Promise<void> {
+    let isPending = false;
+    let reply = 'none';
+    const send = async (): Promise<void> => {
+      isPending = true;
       try {
         await command();
-        answer = 'done';
+        reply = 'done';
       } catch (error) {
-        answer = String(error);
-        if (!(error instanceof KeyvalError)) this.cluster.world.fail('client crash', answer);
+        reply = String(error);
+        if (!(error instanceof KeyvalError)) this.cluster.world.fail('client crash', reply);
       }
-      isUnderWay = false;
+      isPending = false;
     };
     await this.until('a command has no result', () => {
       const { clusterMap } = this;
       if (clusterMap !== null && shows(clusterMap)) return null;
-      if (!isUnderWay) void give();
-      return `${what}; last answer: ${answer}`;
+      if (!isPending) void send();
+      return `${what}; last reply: ${reply}`;
     });
   }
 }

@@ -11,24 +11,26 @@ import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { type ClusterSettings, chance, pick } from '../../../src/testing/cluster/swarm.ts';
 import type { DrillSteps } from './drill-steps.ts';
 import { framesPerSecond } from './frame-rates.ts';
-import { commanderOf, crowdedZoneOf, flawOf } from './wholeness.ts';
+import { commanderOf, healthProblemOf, zoneProblemOf } from './wholeness.ts';
 import type { Workload } from './workload.ts';
 
 export const drillKinds = ['replace', 'zones', 'upgrade', 'outage', 'size'] as const;
 export type DrillKind = (typeof drillKinds)[number];
 
 export interface Drill {
-  /** Members, where nobody asks for a number; and the fewest that the drill can be done with. */
+  /**
+   * The cluster sizes from which the seed chooses unless `--nodes` is given. `nodesMin` is the smallest possible size.
+   */
   readonly nodes: readonly number[];
   readonly nodesMin: number;
-  /** Faults that happen meanwhile. */
+  /** The kinds of faults that are injected during the drill. */
   readonly kinds: readonly FaultKind[];
   settings(nodes: number): Partial<ClusterSettings>;
   run(steps: DrillSteps, random: Prng, load: Workload): Promise<void>;
 }
 
 const ZONES = ['a', 'b', 'c'];
-/** Faults in which no node forgets anything. */
+/** The faults in which no node loses any state. */
 const DISTURBANCES: readonly FaultKind[] = [
   'pauseNode',
   'partition',
@@ -39,11 +41,11 @@ const DISTURBANCES: readonly FaultKind[] = [
   'slowDisk',
 ];
 const REPLACE_AFTER_MS = 2000;
-/** While a zone fails: writes are to go on with the replicas that there are, not with new ones. */
+/** The value of replace-after during a zone failure, so that writes must continue on the remaining replicas. */
 const NO_HEALING_MS = 600_000;
-/** Load between two steps. */
+/** The time for which the workload runs between two steps. */
 const BETWEEN_MS = 3000;
-/** Of the members of the size drill so many join later, and so many are lost. */
+/** In the size drill, the number of members that join after the bootstrap, and the number that are lost. */
 const LATECOMERS = 4;
 const LOSSES = 2;
 const IDLE_MS = 2000;
@@ -69,7 +71,7 @@ export const DRILLS: Readonly<Record<DrillKind, Drill>> = {
   },
 };
 
-/** What the seed has chosen, with three replicas, a `min` of two, memory for all, and a network that carries fills. */
+/** Adapts the seed's settings for a drill: three replicas, a `min` of two, no memory limit and a fast network. */
 export function drillSettings(drill: Drill, chosen: ClusterSettings, nodes: number): ClusterSettings {
   const { clusterMap, network, expect } = chosen;
   return {
@@ -87,16 +89,16 @@ export function drillSettings(drill: Drill, chosen: ClusterSettings, nodes: numb
   };
 }
 
-/** Machine by machine, until no founder is left. */
+/** Replaces the machines one by one, until no initial member is left. */
 async function replaceAll(steps: DrillSteps, random: Prng): Promise<void> {
   const { cluster } = steps;
   await steps.replaceAfter(REPLACE_AFTER_MS);
-  for (const founder of [...cluster.seats]) {
+  for (const member of [...cluster.seats]) {
     await cluster.world.run(BETWEEN_MS);
-    await steps.untilWhole();
-    await pick(random, [replaceRunning, replaceLost])(steps, random, founder);
+    await steps.untilHealthy();
+    await pick(random, [replaceRunning, replaceLost])(steps, random, member);
   }
-  await steps.untilWhole();
+  await steps.untilHealthy();
   steps.counters.count('clustersReplaced');
 }
 
@@ -105,7 +107,10 @@ function replaceRunning(steps: DrillSteps, random: Prng, seat: Seat): Promise<vo
   return steps.remove(seat, chance(random, 0.5) ? { to: address } : {});
 }
 
-/** The operator says that the machine is lost, or the cluster heals without being told. */
+/**
+ * Loses a machine and adds a new one. The operator reports the loss in half of the cases; otherwise the cluster heals
+ * by itself.
+ */
 async function replaceLost(steps: DrillSteps, random: Prng, seat: Seat): Promise<void> {
   steps.lose(seat);
   await steps.cluster.world.run(random.below(2 * REPLACE_AFTER_MS));
@@ -113,14 +118,16 @@ async function replaceLost(steps: DrillSteps, random: Prng, seat: Seat): Promise
   if (chance(random, 0.5)) await steps.remove(seat, { isLost: true });
 }
 
-/** H15: one zone after the other loses power and the rest goes on; its machines come back, or new ones in their place. */
+/**
+ * Cuts the power of one zone after the other while the rest must serve (H15). Its machines then return or are replaced.
+ */
 async function loseZones(steps: DrillSteps, random: Prng): Promise<void> {
   const { cluster } = steps;
   for (const zone of ZONES) {
-    await steps.untilWhole();
+    await steps.untilHealthy();
     await steps.replaceAfter(NO_HEALING_MS);
     await cluster.world.run(BETWEEN_MS);
-    await steps.until('H15: not spread over the zones', () => flawOf(cluster) ?? crowdedZoneOf(cluster));
+    await steps.until('H15: not spread over the zones', () => healthProblemOf(cluster) ?? zoneProblemOf(cluster));
     const seats = cluster.seats.filter((seat) => seat.zone === zone);
     for (const seat of seats) cluster.crashNode(seat, true);
     steps.counters.count('zonesFailed');
@@ -130,7 +137,7 @@ async function loseZones(steps: DrillSteps, random: Prng): Promise<void> {
     if (chance(random, 0.5)) cluster.startAll();
     else await rebuild(steps, seats);
   }
-  await steps.untilWhole();
+  await steps.untilHealthy();
 }
 
 async function rebuild(steps: DrillSteps, seats: readonly Seat[]): Promise<void> {
@@ -141,17 +148,20 @@ async function rebuild(steps: DrillSteps, seats: readonly Seat[]): Promise<void>
   }
 }
 
-/** S14, S15: all machines lose power, and one of them never comes back; the keys do, from the store and without an operator. */
+/**
+ * Cuts the power of all machines, one of which never returns. The keys must load from the store without an operator
+ * (S14, S15).
+ */
 async function loseAllPower(steps: DrillSteps, random: Prng): Promise<void> {
   const { cluster } = steps;
   await steps.replaceAfter(REPLACE_AFTER_MS);
   for (let outage = 0; outage < OUTAGES; outage += 1) {
-    await steps.untilWhole();
+    await steps.untilHealthy();
     const isStored = (): boolean =>
       steps.clusterMap?.store?.partitions.every(
         ({ floor, source }) => floor.operation > 0 && floor.epoch > (source?.epoch ?? 0),
       ) === true;
-    await steps.until('S16: no floor', () => (isStored() ? flawOf(cluster) : 'the floor has not risen'));
+    await steps.until('S16: no floor', () => (isStored() ? healthProblemOf(cluster) : 'the floor has not risen'));
     for (const seat of cluster.seats) cluster.crashNode(seat, true);
     steps.counters.count('fullRestarts');
     steps.lose(pick(random, cluster.seats));
@@ -159,18 +169,21 @@ async function loseAllPower(steps: DrillSteps, random: Prng): Promise<void> {
     cluster.startAll();
     steps.join();
   }
-  await steps.untilWhole();
+  await steps.untilHealthy();
 }
 
-/** A node of the newest version joins those of the oldest, they are upgraded one by one, and the upgraded cluster heals. */
+/**
+ * Adds a node of the newest version to a cluster of the oldest, upgrades the others one by one, and then loses a
+ * machine.
+ */
 async function upgrade(steps: DrillSteps, random: Prng): Promise<void> {
   const { cluster } = steps;
-  const founders = [...cluster.seats];
-  await steps.untilWhole();
+  const initialMembers = [...cluster.seats];
+  await steps.untilHealthy();
   steps.join();
-  for (const seat of founders) {
+  for (const seat of initialMembers) {
     await cluster.world.run(BETWEEN_MS);
-    await steps.untilWhole();
+    await steps.untilHealthy();
     cluster.stopNode(seat);
     await steps.until('progress', () => (seat.node === null ? null : `${seat.host} does not stop`));
     cluster.startAll();
@@ -180,27 +193,32 @@ async function upgrade(steps: DrillSteps, random: Prng): Promise<void> {
     return version === PROTOCOL_VERSION ? null : `the cluster version is ${version}`;
   });
   await steps.replaceAfter(REPLACE_AFTER_MS);
-  await steps.untilWhole();
-  steps.lose(pick(random, founders));
-  await steps.untilWhole();
+  await steps.untilHealthy();
+  steps.lose(pick(random, initialMembers));
+  await steps.untilHealthy();
 }
 
-/** Bootstrap, joins, the loss of the commander and another member at once, healing, and what the links carry at rest. */
+/**
+ * Measures a large cluster's bootstrap, joins, idle traffic, and recovery from losing the commander and another member.
+ */
 async function growAndHeal(steps: DrillSteps, random: Prng, load: Workload): Promise<void> {
   const { cluster, figures } = steps;
-  const tell = (what: string, ms: number): number => figures.push(`${what} after ${(ms / 1000).toFixed(1)} s`);
-  tell(`${cluster.seats.length} founders serve ${cluster.settings.partitions} partitions`, await steps.untilWhole());
+  const report = (what: string, ms: number): number => figures.push(`${what} after ${(ms / 1000).toFixed(1)} s`);
+  report(
+    `${cluster.seats.length} initial members serve ${cluster.settings.partitions} partitions`,
+    await steps.untilHealthy(),
+  );
   await steps.replaceAfter(REPLACE_AFTER_MS);
   for (let joined = 0; joined < LATECOMERS; joined += 1) steps.join();
-  tell(`${LATECOMERS} more members have their share`, await steps.untilWhole());
+  report(`${LATECOMERS} more members have their share`, await steps.untilHealthy());
   load.stop();
   await steps.until('progress', () => (load.idle ? null : 'a request is not answered'));
   const rates = (await framesPerSecond(cluster, IDLE_MS)).sort((one, other) => one - other);
   figures.push(
-    `an idle node of ${rates.length} gets ${rates[rates.length >> 1]} frames a second, the busiest ${rates.at(-1)}`,
+    `an idle node of ${rates.length} gets ${rates[rates.length >> 1]} frames per second, the busiest ${rates.at(-1)}`,
   );
   load.start();
-  await steps.untilWhole();
+  await steps.untilHealthy();
   for (let lost = 0; lost < LOSSES; lost += 1) steps.lose(commanderOf(cluster) ?? pick(random, cluster.seats));
-  tell(`${LOSSES} members are lost, the commander among them: whole again`, await steps.untilWhole());
+  report(`${LOSSES} members are lost, including the commander: fully replicated again`, await steps.untilHealthy());
 }

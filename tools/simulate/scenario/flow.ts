@@ -16,16 +16,16 @@ import { RareActions } from './rare-actions.ts';
 import { DRIFT_PPM, inHistory, type Recorded } from './recorder.ts';
 import type { Workload } from './workload.ts';
 
-/** So many values are longer than the smallest kernels hold at a time. */
-const MIDDLING_VALUES = 0.04;
-/** So many reads say how fresh they must be. */
+/** The share of values that are larger than the smallest simulated socket buffers. */
+const MEDIUM_VALUES = 0.04;
+/** The shares of reads that request the modes `strict` and `stale`. */
 const STRICT_READS = 0.25;
 const STALE_READS = 0.1;
-/** Longest time spent under a lock by those who need renewals, in leases. */
+/** The longest critical section, in leases. Such a section needs renewals. */
 const LONG_SECTION_OF_LEASE = 3;
 const LONG_SECTION_MS_MAX = 12_000;
-/** A client that works long looks this often whether it still holds the lock, in steps per lease. */
-const LOOKS_PER_LEASE = 12;
+/** The number of times per lease that a client in a long critical section checks whether it still holds the lock. */
+const CHECKS_PER_LEASE = 12;
 const WAITS_MS: readonly number[] = [20, 200, 1500, 8000];
 
 export class Flow {
@@ -73,16 +73,16 @@ export class Flow {
   #value(): string {
     this.#written += 1;
     const value = `${this.#name}-${this.#written}`;
-    return chance(this.#random, MIDDLING_VALUES) ? value.padEnd(2000 + this.#random.below(30_000), '.') : value;
+    return chance(this.#random, MEDIUM_VALUES) ? value.padEnd(2000 + this.#random.below(30_000), '.') : value;
   }
 
   readonly #do: Readonly<Record<Action, () => Promise<unknown>>> = {
     get: () => this.#get(this.#anyKey(), this.#readMode()),
-    put: () => this.#putAndLook(this.#key('k', this.#load.settings.keys)),
+    put: () => this.#putAndVerify(this.#key('k', this.#load.settings.keys)),
     cas: () => this.#cas(this.#key('k', this.#load.settings.keys)),
     incr: () => this.#incr(),
     delete: () => this.#delete(this.#key(pick(this.#random, ['k', 'e']), this.#load.settings.keys)),
-    live: () => this.#live(this.#key(pick(this.#random, ['k', 'e', 'e', 'r']), this.#load.settings.keys)),
+    live: () => this.#changeTtl(this.#key(pick(this.#random, ['k', 'e', 'e', 'r']), this.#load.settings.keys)),
     take: () => this.#take(this.#key(pick(this.#random, ['k', 'e']), this.#load.settings.keys)),
     expiring: () => this.#expiring(this.#key('e', this.#load.settings.keys)),
     lock: () => this.#locked(pick(this.#random, WAITS_MS)),
@@ -104,7 +104,7 @@ export class Flow {
     return this.#key(kind, kind === 'n' || kind === 'r' ? 2 : kind === 'L' ? 1 : this.#load.settings.keys);
   }
 
-  /** Sends a request and records what came of it; undefined when it failed. */
+  /** Awaits a request and records its outcome. Returns undefined if it failed. */
   async #record<T>(recorded: Recorded, sent: Promise<T>, answer: (result: T) => object): Promise<T | undefined> {
     try {
       const result = await sent;
@@ -120,10 +120,10 @@ export class Flow {
     return this.#load.recorder.call(this.#name, kind, key, asked);
   }
 
-  /** As the nodes were told, mostly. */
+  /** Returns a random read mode. It is usually undefined, which selects the nodes' default. */
   #readMode(): ReadMode | undefined {
-    const luck = this.#random.float();
-    return luck < STRICT_READS ? 'strict' : luck < STRICT_READS + STALE_READS ? 'stale' : undefined;
+    const draw = this.#random.float();
+    return draw < STRICT_READS ? 'strict' : draw < STRICT_READS + STALE_READS ? 'stale' : undefined;
   }
 
   #get(key: string, reads?: ReadMode): Promise<{ revision: bigint } | null | undefined> {
@@ -140,12 +140,12 @@ export class Flow {
     const sent = this.#client.put(key, value, ttlMs > 0 ? { ttlMs } : {});
     const recorded = this.#call('put', key, asked);
     const revision = await this.#record(recorded, sent, (made) => ({ ver: `${made}` }));
-    if (ttlMs > 0) leastTimeToLive(recorded);
+    if (ttlMs > 0) recordRemainingTtl(recorded);
     return revision;
   }
 
-  /** A write that is said to have failed must not be found. */
-  async #putAndLook(key: string): Promise<void> {
+  /** Writes a key and reads it back after a failure, so that the history shows whether a rejected write took effect. */
+  async #putAndVerify(key: string): Promise<void> {
     if ((await this.#put(key, this.#value())) !== undefined) return;
     await this.#sleep(this.#random.float() * this.#load.settings.thinkMs);
     await this.#get(key);
@@ -165,24 +165,24 @@ export class Flow {
     if (swap?.ok === false) this.#load.counters.count('conflicts');
   }
 
-  /** A counter that stays, or one that counts for a while. */
+  /** Increments a permanent counter or one with a TTL. */
   async #incr(): Promise<void> {
     const isRate = chance(this.#random, 0.4);
     const key = this.#key(isRate ? 'r' : 'n', 2);
     const ttlMs = this.#timeToLive();
     const recorded = this.#call('incr', key, isRate ? { ttl: ttlMs * 1e6 } : {});
     await this.#record(recorded, this.#client.incr(key, 1, isRate ? { ttlMs } : {}), (sum) => ({ v: `${sum}` }));
-    if (isRate) leastTimeToLive(recorded);
+    if (isRate) recordRemainingTtl(recorded);
   }
 
-  /** Another time to live, longer or shorter than what is left of the former one, or none. */
-  async #live(key: string): Promise<void> {
-    const stays = chance(this.#random, 0.2);
-    const ttlMs = stays ? Number.POSITIVE_INFINITY : this.#timeToLive();
-    const recorded = this.#call('expire', key, stays ? {} : { ttl: ttlMs * 1e6 });
-    const found = await this.#record(recorded, this.#client.expire(key, ttlMs), (isThere) => ({ found: isThere }));
+  /** Gives a key a new TTL, which may be longer or shorter than the remaining one, or removes its TTL. */
+  async #changeTtl(key: string): Promise<void> {
+    const isPermanent = chance(this.#random, 0.2);
+    const ttlMs = isPermanent ? Number.POSITIVE_INFINITY : this.#timeToLive();
+    const recorded = this.#call('expire', key, isPermanent ? {} : { ttl: ttlMs * 1e6 });
+    const found = await this.#record(recorded, this.#client.expire(key, ttlMs), (exists) => ({ found: exists }));
     if (found === true) this.#load.counters.count('timesToLiveChanged');
-    if (!stays) leastTimeToLive(recorded);
+    if (!isPermanent) recordRemainingTtl(recorded);
   }
 
   #timeToLive(): number {
@@ -193,23 +193,23 @@ export class Flow {
     return this.#record(this.#call('del', key, {}), this.#client.delete(key), (found) => ({ found }));
   }
 
-  /** The client that gets a value is the only one. */
+  /** Calls `getAndDelete`, which must return a value to only one client. */
   #take(key: string): Promise<unknown> {
     return this.#record(this.#call('del', key, {}), this.#client.getAndDelete(key), (value) =>
       value === null ? { found: false } : { found: true, v: inHistory(value) },
     );
   }
 
-  /** Written to live for a while, then read about when it should go. */
+  /** Writes a key with a TTL, and then rewrites and reads it around the time of its expiry. */
   async #expiring(key: string): Promise<void> {
     const ttlMs = this.#timeToLive();
-    const lasting = chance(this.#random, 0.3);
-    await this.#put(key, this.#value(), lasting ? 0 : ttlMs);
-    if (lasting) return;
+    const isPermanent = chance(this.#random, 0.3);
+    await this.#put(key, this.#value(), isPermanent ? 0 : ttlMs);
+    if (isPermanent) return;
     await this.#sleep(ttlMs * (0.9 + this.#random.float() * 0.2));
-    const again = chance(this.#random, 0.25) ? this.#live(key) : this.#put(key, this.#value());
+    const again = chance(this.#random, 0.25) ? this.#changeTtl(key) : this.#put(key, this.#value());
     if (chance(this.#random, 0.7)) {
-      // Somebody finds the key due while the write is on its way.
+      // The read may find the key expired while the write is in flight.
       await this.#sleep(1 + this.#random.float() * 10);
       await this.#get(key);
     }
@@ -252,7 +252,7 @@ export class Flow {
     if (lock === null) return;
     const { token } = lock;
     this.#load.counters.count('lockGrants');
-    const letGo = this.#claim(lock);
+    const recordRelease = this.#claim(lock);
     const { steps, stepMs } = this.#section(settings.leaseMs);
     for (let step = 0; step < steps && lock.held; step += 1) {
       guard.holds(key, token, this.#name);
@@ -260,12 +260,15 @@ export class Flow {
       await this.#sleep(stepMs * (0.5 + this.#random.float()));
     }
     if (!lock.held) return this.#fencedWrite(key, token);
-    const released = letGo();
+    const released = recordRelease();
     if (chance(this.#random, 0.5)) return lock.release().catch((error) => recorder.failed(released, error));
     await this.#release(lock, released);
   }
 
-  /** L11: several locks at once, which others ask for in another order. What is not had is taken back: it may have been held. */
+  /**
+   * Acquires a group of locks that other loops list in a different order (L11). After a failure, each lock is recorded
+   * as ambiguous, because it may have been held briefly.
+   */
   async #lockedTogether(): Promise<void> {
     const { settings, guard, recorder, counters } = this.#load;
     const keys = Array.from({ length: settings.locks }, (_, index) => this.#load.names.of(`lock${index}`));
@@ -276,7 +279,7 @@ export class Flow {
     try {
       group = await this.#client.lock(keys, { waitMs: pick(this.#random, WAITS_MS) });
     } catch (error) {
-      const known = recorder.mustBeForeseen(`lock ${keys.join(' ')}`, error);
+      const known = recorder.mustBeExpected(`lock ${keys.join(' ')}`, error);
       for (const claim of claims)
         if (known !== null) recorder.failed(claim, new KeyvalError('KV_AMBIGUOUS', known.message));
       return;
@@ -291,41 +294,44 @@ export class Flow {
       recorder.answered(claim, { got: true, token: `${token}` });
       guard.holds(key as string, token, this.#name);
     });
-    const claimed = group.locks.map((lock) => ({ lock, letGo: this.#claim(lock) }));
+    const claimed = group.locks.map((lock) => ({ lock, recordRelease: this.#claim(lock) }));
     await this.#sleep(this.#random.float() * settings.leaseMs * settings.sectionOfLease);
-    for (const { lock, letGo } of claimed) if (!lock.signal.aborted) letGo();
-    await group.release().catch((error: unknown) => recorder.mustBeForeseen('release', error));
+    for (const { lock, recordRelease } of claimed) if (!lock.signal.aborted) recordRelease();
+    await group.release().catch((error: unknown) => recorder.mustBeExpected('release', error));
   }
 
-  /** Tells the history, and the guard, when a lock is let go of: by calling what this gives, or when it is lost before. */
+  /**
+   * Registers a held lock with the mode check. Its release is recorded when the returned function is called or when the
+   * lock is lost.
+   */
   #claim(lock: Lock): () => Recorded {
     const { recorder, counters, modes } = this.#load;
     const key = lock.key as string;
     const belief = beliefIn(lock, this.#name, this.#sim);
     modes.begin(key, belief);
-    const letGo = (): Recorded => {
+    const recordRelease = (): Recorded => {
       modes.end(key, belief);
       return recorder.call(this.#name, 'release', key, { s: this.#name, token: `${lock.token}` });
     };
     const lost = (): void => {
       counters.count('locksLost');
-      letGo();
+      recordRelease();
     };
     lock.signal.addEventListener('abort', lost, { once: true });
     return () => {
       lock.signal.removeEventListener('abort', lost);
-      return letGo();
+      return recordRelease();
     };
   }
 
-  /** L8: what the key holds comes with its lock, what it is to hold goes with the release. */
+  /** Reads a key's value with the grant of its lock, and writes a new value with the release (L8). */
   async #update(): Promise<void> {
     const { settings, guard, recorder, counters } = this.#load;
     const key = this.#key('v', 2);
     const sentNs = recorder.nowNs;
     const lock = await this.#acquire(key, pick(this.#random, WAITS_MS), this.#call('acquire', key, { s: this.#name }));
     if (lock === null) return;
-    const letGo = this.#claim(lock);
+    const recordRelease = this.#claim(lock);
     guard.holds(key, lock.token, this.#name);
     const read = recorder.call(this.#name, 'get', key, {}, sentNs);
     try {
@@ -340,7 +346,7 @@ export class Flow {
     if (!lock.held) return;
     const value = this.#value();
     const written = this.#call('put', key, { v: inHistory(value) });
-    const released = letGo();
+    const released = recordRelease();
     try {
       await lock.release({ value });
       counters.count('storedWithRelease');
@@ -354,7 +360,7 @@ export class Flow {
     }
   }
 
-  /** L9: the store compares the token itself. A client that has lost the lock asks all the same, and changes nothing. */
+  /** Makes a fenced write, even if the lock is already lost. The node must then reject the token (L9). */
   async #fencedWrite(key: string, token: bigint): Promise<void> {
     const { recorder, counters } = this.#load;
     const guarded = chance(this.#random, 0.5) ? key : `${key}/guarded`;
@@ -369,12 +375,12 @@ export class Flow {
     }
   }
 
-  /** How long to work under a lock: mostly a moment, sometimes for several leases. */
+  /** Chooses the length of a critical section, which is usually short and sometimes lasts several leases. */
   #section(leaseMs: number): { steps: number; stepMs: number } {
     const { longSections, sectionOfLease } = this.#load.settings;
     if (chance(this.#random, longSections)) {
       const longMs = Math.min(leaseMs * LONG_SECTION_OF_LEASE, LONG_SECTION_MS_MAX) * this.#random.float();
-      const stepMs = leaseMs / LOOKS_PER_LEASE;
+      const stepMs = leaseMs / CHECKS_PER_LEASE;
       return { steps: Math.ceil(longMs / stepMs), stepMs };
     }
     const steps = 1 + this.#random.below(3);
@@ -392,17 +398,17 @@ export class Flow {
     }
   }
 
-  /** Asks for the lock, sometimes only for a while. */
+  /** Requests a lock, and sometimes aborts the wait early. Returns null if the lock was not granted. */
   async #acquire(key: string, waitMs: number, recorded: Recorded): Promise<Lock | null> {
     const { recorder } = this.#load;
     const { clock, timers } = this.#sim.process;
     const sentMs = clock.monotonicMs();
-    const impatience = new AbortController();
+    const aborter = new AbortController();
     const timer = timers.after(chance(this.#random, 0.2) ? this.#random.float() * (waitMs + 10) : waitMs + 60_000, () =>
-      impatience.abort(),
+      aborter.abort(),
     );
     try {
-      const lock = await this.#client.lock(key, { waitMs, signal: impatience.signal });
+      const lock = await this.#client.lock(key, { waitMs, signal: aborter.signal });
       // The lease is counted from its last renewal, not from the request.
       const leaseUntilMs = this.#client.dispatcher.session.at(lock.partition).leaseUntilMs;
       recorded.asked.ttl = Math.max(0, Math.floor((leaseUntilMs - sentMs) * 1e6));
@@ -420,8 +426,11 @@ export class Flow {
   }
 }
 
-/** A key lives from when that was appended (R23), which may be long before it takes effect: so much is left for certain. */
-function leastTimeToLive({ asked, outcome, sentNs, answeredNs }: Recorded): void {
-  const usedNs = Math.ceil((answeredNs - sentNs) / (1 - DRIFT_PPM / 1e6)); // by a clock that runs fast
+/**
+ * Lowers the recorded TTL to the part that certainly remains at the reply. A TTL starts when its write is appended
+ * (R23), which may be long before the write takes effect.
+ */
+function recordRemainingTtl({ asked, outcome, sentNs, answeredNs }: Recorded): void {
+  const usedNs = Math.ceil((answeredNs - sentNs) / (1 - DRIFT_PPM / 1e6)); // The fastest clock measures this much.
   asked.ttl = outcome === 'ok' ? Math.max(0, Number(asked.ttl) - usedNs) : 0;
 }

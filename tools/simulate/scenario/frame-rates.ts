@@ -1,7 +1,7 @@
 /** Measures how many frames per second each simulated node receives from its peers. */
 import type { SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 
-/** Lets `forMs` pass; gives the frames a second of each node that has a link. */
+/** Runs for `forMs`, and returns the frames per second that each node with a peer link has received. */
 export async function framesPerSecond({ seats, world }: SimCluster, forMs: number): Promise<number[]> {
   const taps = seats.flatMap(({ node }) => {
     // All links of a node have the same handler.

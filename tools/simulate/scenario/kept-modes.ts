@@ -17,18 +17,21 @@ export class KeptModes {
     this.#cluster = cluster;
   }
 
-  /** `session`, as nodes write it, believes to hold `lock`, and is not converting it now. */
-  look(key: string, lock: Lock, session: string): void {
-    const kept = this.#keptFor(key, lock, session);
+  /** Checks a lock that `session`, a hex session ID, considers held and is not converting at the moment. */
+  check(key: string, lock: Lock, session: string): void {
+    const recorded = this.#recordedMode(key, lock, session);
     const believed = modeOf(lock.mode);
     const isSettled = (lock.grantOf(lock.grant.keyText)?.unsettled ?? null) === null;
-    if (kept === null || (isSettled ? kept === believed : isDownward(kept, believed))) return;
-    const text = `'${key}' is held in mode ${lock.mode} under ${lock.token}, and kept in mode ${LOCK_MODE_NAMES[kept]}`;
+    if (recorded === null || (isSettled ? recorded === believed : isDownward(recorded, believed))) return;
+    const text = `'${key}' is held in mode ${lock.mode} under ${lock.token}, but recorded in mode ${LOCK_MODE_NAMES[recorded]}`;
     this.#cluster.world.fail('L7', text);
   }
 
-  /** Null: nobody can say; several are kept under one token, or the session has ended there. */
-  #keptFor(key: string, { partition, token }: Lock, session: string): number | null {
+  /**
+   * Returns the mode that the nodes record, or null if it is unknown because grants share the token or the session has
+   * ended.
+   */
+  #recordedMode(key: string, { partition, token }: Lock, session: string): number | null {
     const state = settledStateOf(this.#cluster, partition);
     if (state === null) return null;
     const { locks, attachments } = state;
@@ -38,9 +41,10 @@ export class KeptModes {
     const operation = Number(BigInt.asIntN(32, token));
     const modes: number[] = [];
     for (let held = slot < 0 ? -1 : locks.firstGranted(slot); held >= 0; held = locks.grantedAfter(held)) {
-      const former = locks.previousGrantOf(held);
+      const previous = locks.previousGrantOf(held);
       const isNamed =
-        locks.requests.hasToken(held, epoch, operation) || (former?.epoch === epoch && former.operation === operation);
+        locks.requests.hasToken(held, epoch, operation) ||
+        (previous?.epoch === epoch && previous.operation === operation);
       if (isNamed && attachments.atSlot(locks.requests.attachment(held))?.session === session)
         modes.push(locks.requests.mode(held));
     }

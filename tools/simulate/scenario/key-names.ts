@@ -9,31 +9,31 @@ const encoder = new TextEncoder();
 const NAME = /\{([^}]*)\}\.(\d+)(?:\/\w+)?$/;
 
 export class KeyNames {
-  /** By partition. */
+  /** The current era of each partition. */
   readonly #eras: number[];
 
   constructor(partitions: number) {
     this.#eras = Array<number>(partitions).fill(0);
   }
 
-  /** Of the present era. */
+  /** Returns the key for `base` in the current era of its partition. */
   of(base: string): string {
     return `{${base}}.${this.#eras[this.partitionOf(base)]}`;
   }
 
-  /** False: what is known of this key counts no more. */
+  /** Returns false if the key belongs to an earlier era, so that the checks ignore it. */
   isCurrent(key: string): boolean {
     const [, base = '', era = ''] = NAME.exec(key) ?? [];
     return this.#eras[this.partitionOf(base)] === Number(era);
   }
 
-  /** The next era of a partition begins, or of all. */
+  /** Starts a new era in one partition or in all. */
   begin(partition: number | 'all'): void {
     for (const one of partition === 'all' ? this.#eras.keys() : [partition])
       this.#eras[one] = (this.#eras[one] as number) + 1;
   }
 
-  /** Of a key, or of its tag. */
+  /** Returns the partition of a key or hash tag. */
   partitionOf(base: string): number {
     const bytes = encoder.encode(base);
     return partitionOfSlot(hashSlot(bytes, 0, bytes.length), this.#eras.length);

@@ -10,10 +10,10 @@ import type { SimClient } from '../../../src/testing/cluster/sim-cluster.ts';
 import { chance } from '../../../src/testing/cluster/swarm.ts';
 import type { Workload } from './workload.ts';
 
-/** Several pages of every partition. */
+/** The number of permanent keys, which is enough for several pages per partition. */
 const KEYS = 24;
 const PAGE_SIZE_MAX = 4;
-/** So many entries keep the caller busy for a while: a scan is to outlast some faults. */
+/** The share of entries after which the loop pauses, so that a scan lasts long enough to meet faults. */
 const PAUSES = 0.5;
 /** The share of the listings that use `range` instead of `scan`. */
 const RANGES = 0.5;
@@ -55,11 +55,11 @@ export class LastingScans {
     const kind = chance(this.#random, RANGES) ? 'lasting range' : 'lasting scan';
     try {
       await this.#putMissing();
-      const there = [...lasting].filter((key) => names.isCurrent(key));
+      const existing = [...lasting].filter((key) => names.isCurrent(key));
       const found = new Map<string, number>();
       const pageSize = 1 + this.#random.below(PAGE_SIZE_MAX);
       const options = { prefix: '{lasting', values: false, pageSize };
-      const bounds = kind === 'lasting range' ? this.#chooseBounds(there) : null;
+      const bounds = kind === 'lasting range' ? this.#chooseBounds(existing) : null;
       const { client } = this.#sim;
       let previous: string | null = null;
       for await (const { key } of bounds === null ? client.scan(options) : client.range({ ...options, ...bounds })) {
@@ -70,13 +70,13 @@ export class LastingScans {
         if (chance(this.#random, PAUSES)) await this.#sleep(this.#random.float() * this.#load.settings.thinkMs);
       }
       counters.operation(kind, 'ok');
-      for (const key of there.filter((one) => bounds === null || isWithin(bounds, one))) {
+      for (const key of existing.filter((one) => bounds === null || isWithin(bounds, one))) {
         const times = found.get(key) ?? 0;
         if (times !== 1 && names.isCurrent(key))
-          cluster.world.fail('scan', `${this.#name} found '${key}' ${times} times, which was there all the time`);
+          cluster.world.fail('scan', `${this.#name} found '${key}' ${times} times, although it existed throughout`);
       }
     } catch (error) {
-      recorder.mustBeForeseen(kind, error);
+      recorder.mustBeExpected(kind, error);
       counters.operation(kind, 'fail');
     }
   }
@@ -89,7 +89,10 @@ export class LastingScans {
     return { from, to, reverse };
   }
 
-  /** Each beside one that goes again: where that was, a replica that is filled anew has another key. */
+  /**
+   * Writes the missing permanent keys, each with a temporary neighbour. The freed slots make a replica that is filled
+   * from a snapshot store its keys in different slots.
+   */
   async #putMissing(): Promise<void> {
     const { lasting, names } = this.#load;
     const missing = Array.from({ length: KEYS }, (_, index) => names.of(`lasting${index}`)).filter(

@@ -12,7 +12,7 @@ export class LockGuard {
     this.#world = world;
   }
 
-  /** `who` has just been told that it holds the lock of `key` under `token`. */
+  /** Checks the grant of the lock on `key` with `token`, which the loop `who` has just received or confirmed. */
   holds(key: string, token: bigint, who: string): void {
     const newest = this.#newest.get(key);
     if (newest === undefined || token > newest.token) {

@@ -14,7 +14,7 @@ import { KeptModes } from './kept-modes.ts';
 import { type Belief, beliefIn } from './mode-guard.ts';
 import type { Workload } from './workload.ts';
 
-/** Readers most of all: else there are none together. */
+/** The modes to choose from. Read modes are frequent, so that holders often share a lock. */
 const MODES: readonly LockModeName[] = [
   'read',
   'read',
@@ -31,10 +31,10 @@ const WAITS_MS: readonly number[] = [0, 50, 1000, 6000];
 const KEYS = 2;
 const STEPS_MAX = 4;
 const CONVERSIONS = 0.5;
-/** So many conversions are cancelled after a while, within a lease. */
-const GIVEN_UP = 0.2;
+/** The share of conversions that are aborted, after at most one lease. */
+const ABORTS = 0.2;
 const NEVER_MS = 60_000;
-/** So many locks stay locked for a while when their holder is lost (L13), at most for a lease. */
+/** The share of locks that have a lock-delay (L13), which lasts at most one lease. */
 const DELAYED = 0.2;
 
 export class ModeActions {
@@ -63,11 +63,11 @@ export class ModeActions {
     if (lock === null) return;
     counters.count(modeOf(mode) === 5 ? 'lockGrants' : 'sharedGrants');
     const belief = this.#believe(key, lock);
-    this.#tell(key, lock);
+    this.#trace(key, lock);
     lock.on('wanted', () => counters.count('locksWanted'));
     await this.#work(key, lock, belief);
     this.#load.modes.end(key, belief);
-    this.#tell(key, lock, 'release');
+    this.#trace(key, lock, 'release');
     if (lock.held) await this.#try(() => lock.release({ confirm: chance(this.#random, 0.3) }));
   }
 
@@ -81,47 +81,47 @@ export class ModeActions {
     const { modes, settings } = this.#load;
     const steps = 1 + this.#random.below(STEPS_MAX);
     for (let step = 0; step < steps && lock.held; step += 1) {
-      modes.look(key, belief);
-      this.#lookAtNodes(key, lock);
+      modes.check(key, belief);
+      this.#checkNodes(key, lock);
       if (chance(this.#random, CONVERSIONS)) await this.#convert(key, lock, belief);
       else if (mayWrite(belief.mode)) await this.#write(lock);
       if (lock.held) await this.#sleep(this.#random.float() * settings.leaseMs * settings.sectionOfLease);
     }
   }
 
-  /** A conversion that fails leaves the lock as it was. */
+  /** Converts the lock to a random mode, and checks that a failed conversion leaves it in a permitted mode. */
   async #convert(key: string, lock: Lock, belief: Belief): Promise<void> {
     const { modes, counters, settings } = this.#load;
-    const former = lock.mode;
+    const previous = lock.mode;
     const mode = pick(this.#random, MODES);
-    const isGivenUp = chance(this.#random, GIVEN_UP);
-    const impatience = new AbortController();
+    const isAborted = chance(this.#random, ABORTS);
+    const aborter = new AbortController();
     const timer = this.#sim.process.timers.after(
-      isGivenUp ? this.#random.float() * settings.leaseMs : settings.leaseMs + NEVER_MS,
-      () => impatience.abort(),
+      isAborted ? this.#random.float() * settings.leaseMs : settings.leaseMs + NEVER_MS,
+      () => aborter.abort(),
     );
     const converted = await this.#try(async () => {
-      await lock.convert(mode, { waitMs: pick(this.#random, WAITS_MS), signal: impatience.signal });
+      await lock.convert(mode, { waitMs: pick(this.#random, WAITS_MS), signal: aborter.signal });
       return true;
     });
     timer.cancel();
-    this.#tell(key, lock, `converted from ${former} to ${mode}: ${converted}`);
+    this.#trace(key, lock, `converted from ${previous} to ${mode}: ${converted}`);
     if (!lock.held) return;
     if (converted === true) counters.count('conversions');
-    else if (lock.mode !== former && modeOf(lock.mode) !== modeOf(mode) && lock.mode !== 'concurrent-read')
+    else if (lock.mode !== previous && modeOf(lock.mode) !== modeOf(mode) && lock.mode !== 'concurrent-read')
       this.#load.cluster.world.fail(
         'conversion',
-        `'${key}' went from ${former} to ${lock.mode}, ${mode} was asked for`,
+        `'${key}' went from ${previous} to ${lock.mode}, ${mode} was requested`,
       );
-    modes.look(key, belief);
-    this.#lookAtNodes(key, lock);
+    modes.check(key, belief);
+    this.#checkNodes(key, lock);
   }
 
-  #lookAtNodes(key: string, lock: Lock): void {
-    if (lock.held) this.#kept.look(key, lock, Buffer.from(this.#client.dispatcher.session.id).toString('hex'));
+  #checkNodes(key: string, lock: Lock): void {
+    if (lock.held) this.#kept.check(key, lock, Buffer.from(this.#client.dispatcher.session.id).toString('hex'));
   }
 
-  #tell(key: string, lock: Lock, what = ''): void {
+  #trace(key: string, lock: Lock, what = ''): void {
     const { trace } = this.#load.cluster.world;
     if (trace.wanted) trace.line(this.#name, `lock ${key} ${lock.held ? lock.mode : 'lost'} ${lock.token} ${what}`);
   }
@@ -136,7 +136,7 @@ export class ModeActions {
     });
   }
 
-  /** Null: it failed in a way that can be. */
+  /** Runs a request and counts its outcome. Returns null if it fails, and fails the run if the error is unexpected. */
   async #try<T>(act: () => Promise<T>): Promise<T | null> {
     const { recorder, counters } = this.#load;
     try {
@@ -145,7 +145,7 @@ export class ModeActions {
       return result;
     } catch (error) {
       if (error instanceof KeyvalError && error.code === 'KV_DEADLOCK') counters.count('conversionDeadlocks');
-      else if (!(error instanceof KeyvalError && EXPECTED.has(error.code))) recorder.mustBeForeseen('modes', error);
+      else if (!(error instanceof KeyvalError && EXPECTED.has(error.code))) recorder.mustBeExpected('modes', error);
       counters.operation('modes', 'fail');
       return null;
     }

@@ -12,11 +12,11 @@ export interface Belief {
   readonly who: string;
   readonly mode: number;
   readonly token: bigint;
-  /** Whether the holder would still say that it holds the lock; asks nothing of it. */
+  /** Returns whether the holder still considers the lock held. It has no effect on the client. */
   holds(): boolean;
 }
 
-/** What `who`, a loop of `client`, believes of a lock that it was granted. */
+/** Returns a live view of a granted lock, as the loop `who` of `client` sees it. */
 export function beliefIn(lock: Lock, who: string, { client, process }: SimClient): Belief {
   const { session } = client.dispatcher;
   return {
@@ -39,20 +39,20 @@ export class ModeGuard {
     this.#world = world;
   }
 
-  /** Somebody has been told that it holds the lock of `key`. */
+  /** Registers and checks a new grant of the lock on `key`. */
   begin(key: string, belief: Belief): void {
     const beliefs = this.#beliefs.get(key) ?? new Set();
     this.#beliefs.set(key, beliefs.add(belief));
-    this.look(key, belief);
+    this.check(key, belief);
   }
 
-  /** It was told so again, in another mode perhaps. */
-  look(key: string, belief: Belief): void {
+  /** Checks that a grant, whose mode may have changed, is compatible with all other grants that are still held. */
+  check(key: string, belief: Belief): void {
     for (const other of this.#beliefs.get(key) ?? []) {
       if (other === belief || isCompatible(other.mode, belief.mode)) continue;
       if (!other.holds() || !belief.holds()) continue;
       const text = `${belief.who} holds '${key}' in mode ${belief.mode} under ${belief.token}, and ${other.who} in mode ${other.mode} under ${other.token}`;
-      this.#world.fail('modes that do not go together', text);
+      this.#world.fail('incompatible modes', text);
     }
   }
 

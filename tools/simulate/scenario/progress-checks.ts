@@ -9,17 +9,19 @@ import type { SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 import type { World } from '../../../src/testing/world/world.ts';
 import type { Workload } from './workload.ts';
 
-/** S14, S15: a load may wait for former holders, and then for copies. */
+/**
+ * The extra time allowed with a store, because a load may wait for previous replicas and then for copies (S14, S15).
+ */
 const LOADED_MS = 70_000;
-/** A cluster whose network is whole serves after this at the latest: a link that went silent is given up after 15 s. */
+/** The time within which a cluster must serve after its network has healed. Closing a silent link alone takes 15 s. */
 const HEALED_MS = 40_000;
-/** Renewals of a lease must fit into it so often. */
-const KEPT_BY = 6;
-/** Where they do not, a lock may be lost so often. */
+/** A link is too slow for a session unless this many renewals fit into one lease. */
+const RENEWALS_PER_LEASE = 6;
+/** On such a slow link, a lock request may be tried this many times. */
 const TRIES_MAX = 100;
 const LOST: ReadonlySet<string> = new Set(['KV_LOCK_LOST', 'KV_NO_SESSION']);
-/** More than the smallest kernels hold at a time, and still in one frame. */
-const MIDDLING: string = 'x'.repeat(20_000);
+/** A value that is larger than the smallest socket buffers, but still fits into one frame. */
+const MEDIUM_VALUE: string = 'x'.repeat(20_000);
 
 export class ProgressChecks {
   readonly #world: World;
@@ -48,33 +50,40 @@ export class ProgressChecks {
     this.#world.fail('progress', `not serving ${withinMs} ms after everything healed: ${obstacles.join('; ')}`);
   }
 
-  /** Every client can write everywhere, every lock can be had, and large values pass. */
+  /** Checks that every client can write to all partitions, acquire every lock and transfer large values. */
   async mustTakeWrites(): Promise<void> {
     const { locks, leaseMs, largeBytes } = this.#load.settings;
     const timeoutMs = 40_000;
     const waitMs = 3 * leaseMs + 35_000;
     const puts = (client: Client, value: string): Promise<unknown>[] =>
-      Array.from({ length: 16 }, (_, key) => putIsTaken(client, `last-${key}`, key % 2 === 0 ? value : 'x', timeoutMs));
+      Array.from({ length: 16 }, (_, key) =>
+        putWithRetry(client, `last-${key}`, key % 2 === 0 ? value : 'x', timeoutMs),
+      );
     const { memoryBytesMax, network } = this.#cluster.settings;
-    // A keep-alive waits behind what the kernel holds: no session lives on a link that takes longer for it than a lease.
-    const isStrained = (network.roomBytes / network.quality.bytesPerMs) * KEPT_BY > leaseMs;
+    // A keepalive waits behind the data in the socket buffer, so sessions expire if draining it takes too much of a
+    // lease.
+    const isStrained = (network.roomBytes / network.quality.bytesPerMs) * RENEWALS_PER_LEASE > leaseMs;
     const triesMax = isStrained ? TRIES_MAX : 1;
-    await this.#allMust('writes and locks', waitMs + timeoutMs, (client) => [
+    await this.#mustAllSucceed('writes and locks', waitMs + timeoutMs, (client) => [
       ...puts(client, 'x'),
       ...Array.from({ length: locks }, (_, key) =>
-        lockIsHad(client, this.#load.names.of(`lock${key}`), { waitMs, timeoutMs }, triesMax),
+        acquireAndRelease(client, this.#load.names.of(`lock${key}`), { waitMs, timeoutMs }, triesMax),
       ),
     ]);
     if (memoryBytesMax > 0 || isStrained) return;
     const value = 'x'.repeat(largeBytes);
-    await this.#allMust('large values', timeoutMs + 1000, (client) => [
-      largeValuePasses(client, value),
-      ...puts(client, MIDDLING),
+    await this.#mustAllSucceed('large values', timeoutMs + 1000, (client) => [
+      roundTripLargeValue(client, value),
+      ...puts(client, MEDIUM_VALUE),
     ]);
   }
 
-  /** Every client makes these requests, and all must succeed in time. */
-  async #allMust(what: string, withinMs: number, requests: (client: Client) => Promise<unknown>[]): Promise<void> {
+  /** Sends `requests` from every client, and fails the run unless all succeed in time. */
+  async #mustAllSucceed(
+    what: string,
+    withinMs: number,
+    requests: (client: Client) => Promise<unknown>[],
+  ): Promise<void> {
     const clients = this.#cluster.clients.filter(({ process }) => process.state !== 'dead');
     const all = clients.flatMap(({ client }) => requests(client));
     const failures: unknown[] = [];
@@ -95,7 +104,7 @@ export class ProgressChecks {
       this.#world.fail('progress', `${what} after everything healed: ${String(failures[0])}; ${this.#locksText()}`);
   }
 
-  /** Who holds what at the primaries, to find the fault. */
+  /** Describes the holder of each lock at the primaries, for a failure message. */
   #locksText(): string {
     const lines: string[] = [];
     for (const { host, node } of this.#cluster.seats) {
@@ -107,10 +116,10 @@ export class ProgressChecks {
           locks.copyKey(slot, key, 0);
           const held = locks.firstGranted(slot);
           const holder = attachments.atSlot(locks.requests.attachment(held));
-          const heardMs = holder === null ? 0 : Math.round(partition.sessions.silentMs(holder));
+          const silentMs = holder === null ? 0 : Math.round(partition.sessions.silentMs(holder));
           const name = new TextDecoder().decode(key);
           lines.push(
-            `${host} ${name} held by ${holder?.name} as ${locks.requests.sequence(held)}, heard ${heardMs} ms ago`,
+            `${host} ${name} held by ${holder?.name} as ${locks.requests.sequence(held)}, renewed ${silentMs} ms ago`,
           );
         }
       }
@@ -119,8 +128,8 @@ export class ProgressChecks {
   }
 }
 
-/** Where no session lives while large values pass, it may be lost before it is had. */
-async function lockIsHad(client: Client, key: string, options: LockOptions, triesMax: number): Promise<void> {
+/** Acquires and releases a lock. Retries if the session is lost, which is expected on a slow link. */
+async function acquireAndRelease(client: Client, key: string, options: LockOptions, triesMax: number): Promise<void> {
   for (let tries = 1; ; tries += 1) {
     try {
       return await client.withLock(key, options, () => undefined);
@@ -131,8 +140,8 @@ async function lockIsHad(client: Client, key: string, options: LockOptions, trie
   }
 }
 
-/** On a link that was cut off for long before everything healed, the first may be left in doubt, and its session be lost. */
-async function putIsTaken(client: Client, key: string, value: string, timeoutMs: number): Promise<void> {
+/** Writes a key. Retries once, because the first write after a long network partition may be ambiguous. */
+async function putWithRetry(client: Client, key: string, value: string, timeoutMs: number): Promise<void> {
   try {
     await client.put(key, value, { timeoutMs });
   } catch (error) {
@@ -141,13 +150,14 @@ async function putIsTaken(client: Client, key: string, value: string, timeoutMs:
   }
 }
 
-async function largeValuePasses(client: Client, value: string): Promise<void> {
+async function roundTripLargeValue(client: Client, value: string): Promise<void> {
   const timeoutMs = 20_000;
   await client.put('last-large', value, { timeoutMs });
-  if ((await client.get('last-large', { timeoutMs })) !== value) throw new Error('a large value came back another');
+  if ((await client.get('last-large', { timeoutMs })) !== value)
+    throw new Error('a large value was read back with different contents');
 }
 
-/** What a primary knows of its followers, to find the fault. */
+/** Describes a primary's log and followers, for a failure message. */
 function followersText({ primary, log, closedFor, lacksCommander }: PartitionPrimary): string {
   const one = ({ member, state, match, sent, inSync, proposed }: Follower): string =>
     `slot ${member} state ${state} holds ${match} sent ${sent}${inSync ? ' in sync' : ''}${proposed ? ' proposed' : ''}`;

@@ -21,23 +21,23 @@ export class RareActions {
     this.#random = random;
   }
 
-  /** Every entry found is a read that began with the scan: its page is a committed state since then. */
+  /** Scans keys, and records each entry as a read that started with the scan, because its page was read after that. */
   async scan(): Promise<void> {
     const { recorder } = this.#load;
-    const begunNs = recorder.nowNs;
+    const startNs = recorder.nowNs;
     await this.#try('scan', async () => {
       for await (const { key, value, revision } of this.#client.scan({
         prefix: '{k',
         pageSize: 1 + this.#random.below(4),
       })) {
         if (!this.#load.names.isCurrent(key)) continue;
-        const recorded = recorder.call(this.#name, 'get', key, {}, begunNs);
+        const recorded = recorder.call(this.#name, 'get', key, {}, startNs);
         recorder.answered(recorded, { v: inHistory(value ?? ''), ver: `${revision}` });
       }
     });
   }
 
-  /** Each row is a write of its own. */
+  /** Imports a few rows, and records each as a separate write. */
   async loadRows(): Promise<void> {
     const { recorder, settings, names } = this.#load;
     const rows = Array.from({ length: ROWS_LOADED }, () => {
@@ -58,12 +58,12 @@ export class RareActions {
     }
   }
 
-  /** The cluster compares its own replicas: they never differ. */
+  /** Makes the cluster compare its replicas, which must never differ. */
   async check(): Promise<void> {
     await this.#try('check', async () => {
       for await (const { partition, verdict, revision, reason } of this.#client.check()) {
         this.#load.counters.count(verdict === 'unknown' ? 'checksUndecided' : 'checksDone');
-        // Revision 0: the primary has lost its state, and there is nothing to compare.
+        // At revision 0 the primary has lost its state, so there is nothing to compare.
         if (verdict === 'differs' && revision !== 0n)
           this.#load.cluster.world.fail('R16', `check: partition ${partition} differs: ${reason}`);
       }
@@ -75,13 +75,13 @@ export class RareActions {
     await this.#try('ping', () => this.#client.ping(undefined, { timeoutMs: 1000 }));
   }
 
-  /** A request that is no part of the history; it may fail, but only in ways that are foreseen. */
+  /** Runs a request that is not recorded in the history. It may fail, but only with an expected error. */
   async #try(kind: string, send: () => Promise<unknown>): Promise<void> {
     try {
       await send();
       this.#load.counters.operation(kind, 'ok');
     } catch (error) {
-      this.#load.recorder.mustBeForeseen(kind, error);
+      this.#load.recorder.mustBeExpected(kind, error);
       this.#load.counters.operation(kind, 'fail');
     }
   }

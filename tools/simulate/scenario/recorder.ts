@@ -18,25 +18,23 @@ export interface Recorded {
   readonly key: string;
   readonly sentNs: number;
   readonly asked: Fields;
-  /** What a read promises. */
+  /** The consistency level of a read. */
   readonly level: Level;
-  /** It is about a key that counts no more: what comes of it is not held against anybody. */
+  /** True if the key belongs to an earlier era, so that the operation's outcome is not checked. */
   isForgotten: boolean;
   answeredNs: number;
   outcome: Outcome | null;
   answer: Fields;
 }
 
-/**
- * How much less than the world's a clock may count, and how much more, as the judge wants it: a twelfth, with something to spare.
- */
+/** The clock drift that the history checker allows, in parts per million. It is one twelfth plus a margin. */
 export const DRIFT_PPM = 85_000;
-/** Longer values stand in the history as their beginning and a hash. */
+/** The history records a longer value as its first characters and a hash. */
 const VALUE_CHARACTERS_MAX = 100;
-/** Of them every so many-th character counts. */
+/** The hash of a long value samples its characters at this interval. */
 const SAMPLE_STEP = 13;
 export class Recorder {
-  /** Told of each revision that a client is shown. */
+  /** Called with each revision that a client receives. */
   onRevision: ((key: string, revision: bigint) => void) | null = null;
   /** Called for each write that was reported as certainly not done. */
   onRejected: ((key: string, value: string) => void) | null = null;
@@ -48,7 +46,9 @@ export class Recorder {
   readonly #names: KeyNames;
   readonly #isUpgraded: boolean;
 
-  /** `isUpgraded`: the cluster begins with older nodes, and refuses what they do not know. */
+  /**
+   * `isUpgraded` is true if the cluster starts with old nodes, so that it may reject newer requests with KV_VERSION.
+   */
   constructor(world: World, counters: Counters, names: KeyNames, isUpgraded = false) {
     this.#names = names;
     this.#isUpgraded = isUpgraded;
@@ -91,7 +91,7 @@ export class Recorder {
     return recorded;
   }
 
-  /** Some names have lost their meaning: what is under way under them has an unknown outcome. */
+  /** Gives the pending operations on keys of earlier eras an unknown outcome. Call it when a new era starts. */
   forget(): void {
     for (const recorded of this.#operations)
       if (recorded.outcome === null && !this.#names.isCurrent(recorded.key)) recorded.isForgotten = true;
@@ -103,15 +103,15 @@ export class Recorder {
     if (typeof answer.ver === 'string' && !recorded.isForgotten) this.onRevision?.(recorded.key, BigInt(answer.ver));
   }
 
-  /** A request that ended with an error: certainly without effect, or nobody knows. */
+  /** Records a failed request, as either without effect or with an unknown outcome. */
   failed(recorded: Recorded, error: unknown): void {
-    const known = this.mustBeForeseen(`${recorded.kind} ${recorded.key} by ${recorded.who}`, error);
+    const known = this.mustBeExpected(`${recorded.kind} ${recorded.key} by ${recorded.who}`, error);
     if (known === null) return;
     this.#end(recorded, known.outcome === 'not-done' ? 'fail' : 'unknown', {}, known.code);
   }
 
-  /** Whatever faults there are, some errors are bugs. Null: it is not even one of the errors that there are. */
-  mustBeForeseen(what: string, error: unknown): KeyvalError | null {
+  /** Counts an error, and fails the run if no fault can explain it. Returns null if it is not a KeyvalError. */
+  mustBeExpected(what: string, error: unknown): KeyvalError | null {
     if (!(error instanceof KeyvalError)) {
       const text = error instanceof Error ? (error.stack ?? error.message) : String(error);
       this.#world.fail('client crash', `${what}: ${text}`);
@@ -142,7 +142,7 @@ export class Recorder {
     }
   }
 
-  /** The lines so far; the next operation begins a history of its own. */
+  /** Returns the recorded history as lines, and starts a new history. */
   take(leaseMs: number): string[] {
     const operations = this.#operations;
     this.#operations = [];
@@ -165,7 +165,7 @@ function linesOf({ id, who, kind, key, sentNs, asked, level, answeredNs, outcome
   return [call, JSON.stringify({ t: 'ret', id, ts: answeredNs, r: outcome, o: answer })];
 }
 
-/** A value as the history shows it. */
+/** Returns a value in the form in which the history records it. */
 export function inHistory(value: string): string {
   if (value.length <= VALUE_CHARACTERS_MAX) return value;
   let hash = 0;

@@ -5,10 +5,10 @@
 import { KeyvalError } from '../../../src/errors.ts';
 import type { Fault } from '../../../src/testing/cluster/faults.ts';
 
-/** `3,7:250`: the numbers of faults in the seed's list, with how long each lasts where that is not as planned. */
-export function faultsAsText(kept: readonly Fault[], planned: readonly Fault[]): string {
+/** Formats `selected` as indexes into `planned`, with the duration of each shortened fault, such as `3,7:250`. */
+export function faultsAsText(selected: readonly Fault[], planned: readonly Fault[]): string {
   const unused = new Set(planned.keys());
-  const parts = kept.map((fault) => {
+  const parts = selected.map((fault) => {
     const index = planned.findIndex((other, at) => unused.has(at) && isSame(fault, other));
     unused.delete(index);
     const forMs = planned[index]?.forMs === fault.forMs ? '' : `:${fault.forMs}`;
@@ -21,7 +21,7 @@ function isSame(a: Fault, b: Fault): boolean {
   return a.kind === b.kind && a.atMs === b.atMs && a.target === b.target && a.peer === b.peer;
 }
 
-/** @throws KeyvalError KV_USAGE when the text does not fit the list */
+/** Parses the result of `faultsAsText`. @throws KeyvalError KV_USAGE if the text names no fault of `planned` */
 export function faultsOfText(text: string, planned: readonly Fault[]): Fault[] {
   if (text === '') return [];
   return text.split(',').map((part) => {

@@ -7,7 +7,7 @@ import type { World } from '../../../src/testing/world/world.ts';
 import type { KeyNames } from './key-names.ts';
 import type { Recorded } from './recorder.ts';
 
-/** Of each partition, at least this many of the latest replies are remembered. */
+/** The check remembers at least this many of the latest revisions per partition. */
 const REMEMBERED = 5000;
 
 export class RevisionWatch {

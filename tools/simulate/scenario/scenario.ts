@@ -53,21 +53,21 @@ import { Workload } from './workload.ts';
 
 export interface RunOptions {
   readonly seed: number;
-  /** Virtual seconds under faults; default 60. */
+  /** The simulated seconds of fault injection. The default is 60. */
   readonly seconds?: number;
-  /** Nodes; default: the seed decides. */
+  /** The number of nodes. By default the seed decides. */
   readonly nodes?: number;
-  /** Let everything heal after this instead, although the faults were chosen for `seconds`: for shortened runs. */
+  /** Ends all faults at this time, although they were planned for `seconds`. Minimized runs use it. */
   readonly untilSeconds?: number;
-  /** Only these faults; default: those that the seed decides. */
+  /** Replaces the faults that the seed would choose. */
   readonly faults?: readonly Fault[];
-  /** Kinds of faults that the seed may choose from; default: all. */
+  /** The kinds of faults that the seed may choose from. The default is all kinds. */
   readonly kinds?: readonly FaultKind[];
-  /** What clients do; default: all that they can. */
+  /** The workload. The default is a mix of all operations. */
   readonly load?: LoadKind;
-  /** Machines come and go (drills.ts), and the run lasts as long as that takes; default: they stay. */
+  /** Runs this membership scenario (drills.ts), which then determines the length of the run. */
   readonly drill?: DrillKind;
-  /** Every node has this store, which has faults of its own; default: none, or in a combined run the seed decides. */
+  /** The durable store of all nodes, which gets faults of its own. By default only combined runs may have one. */
   readonly store?: StoreChoice | null;
   /** Makes it a combined run, in which the seed chooses from these ingredients (combined/ingredients.ts). Not with `drill`. */
   readonly ingredients?: readonly Ingredient[];
@@ -75,17 +75,17 @@ export interface RunOptions {
   readonly viaBalancer?: boolean;
   /** Further clients use transactions, watches and ephemeral keys (coordination/). Not with the drill `size`. */
   readonly coordination?: boolean;
-  /** Keep the whole trace. */
+  /** If true, retains the full trace instead of its last lines. */
   readonly trace?: boolean;
 }
 
 export interface RunResult {
   readonly seed: number;
-  /** What happened, as one number: the same for the same seed and faults. */
+  /** A hash of all events, which is the same for the same seed and faults. */
   readonly hash: number;
   readonly breach: Breach | null;
   readonly faults: readonly Fault[];
-  /** When everything healed, or would have. */
+  /** The time at which the faults ended, or would have ended if the run had not failed earlier. */
   readonly untilSeconds: number;
   /** Empty unless it was a combined run. */
   readonly ingredients: readonly Ingredient[];
@@ -93,45 +93,47 @@ export interface RunResult {
   readonly load: LoadSettings;
   readonly counters: Counters;
   readonly trace: readonly string[];
-  /** What a drill has measured, for people. */
+  /** The measurements of a drill, as lines for the report. */
   readonly figures: readonly string[];
-  /** The histories judged, one for each time all nodes were started (kvh/1). */
+  /** The most recent histories that were checked, one per stage, in the kvh/1 format. */
   readonly histories: readonly (readonly string[])[];
 }
 
 const SECONDS = 60;
-/** Longer runs are made of stages: each has faults of its own kinds, and is healed and judged before the next. */
+/**
+ * Longer runs consist of stages. Each has its own kinds of faults, and ends with a recovery and a check of its history.
+ */
 const STAGE_MS = 600_000;
 /** A stage has at most one fault per this time. */
 const FAULT_EVERY_MS = 2000;
-/** What happens to those who hold locks, on top of the rest, where locks are the load. */
+/** The extra faults for lock holders in the `locks` workload. */
 const HOLDER_FAULTS: readonly FaultKind[] = ['pauseClient', 'crashClient'];
 const HOLDER_FAULTS_COUNT = { least: 40, most: 80 } as const;
-/** On top of the rest, where there is a store. */
+/** The extra faults in runs with a durable store. */
 const STORE_FAULTS = { kinds: storeFaultKinds, least: 0, most: 10 } as const;
 const OUTAGES = { kinds: ['killAll'], least: 1, most: 3 } as const;
 /** A combined run has this share of the ordinary faults. */
 const ORDINARY_SHARE = 0.3;
-/** Kept for questions. */
+/** The number of histories that the result retains for `--history`. */
 const HISTORIES_MAX = 3;
-/** Faults begin after this: somebody must have agreed on something first. */
+/** Faults start after this time, so that the cluster can bootstrap first. */
 const CALM_MS = 2000;
-/** The last request under way ends after this. */
-const LAST_ANSWERS_MS = 40_000;
-/** What is not swept away until then goes with the next stage. */
+/** All pending requests must end within this time after the workload stops. */
+const LAST_REPLIES_MS = 40_000;
+/** The time allowed for deleting a stage's keys. Any that remain are deleted after the next stage. */
 const SWEEP_MS = 30_000;
-/** Load after everything has healed. */
+/** The time for which the workload continues after the faults have ended. */
 const AFTER_MS = 5000;
-/** A value in pieces that does not grow is dropped after 30 s. */
-const FORGOTTEN_MS = 40_000;
-/** Steps the judge may take back. */
+/** The time allowed for dropping incomplete uploads. A node drops one after 30 s without a new chunk. */
+const UPLOADS_DROPPED_MS = 40_000;
+/** The limit on the history checker's search steps. */
 const JUDGE_STEPS_MAX = 300_000;
 
 export async function runScenario(options: RunOptions): Promise<RunResult> {
   return new Scenario(options).run();
 }
 
-/** The faults that a seed decides. */
+/** Returns the faults that the seed chooses, without running it. */
 export function plannedFaults(options: RunOptions): readonly Fault[] {
   return new Scenario(options).faults;
 }
@@ -221,12 +223,12 @@ class Scenario {
   }
 
   #lost(partition: number): void {
-    if (this.#store !== null) return; // it is judged when it is loaded
+    if (this.#store !== null) return; // The store's checks examine the partition when it is loaded.
     if (this.#drill === null) this.#load.forget(partition);
     else this.#world.fail('partition lost', `partition ${partition} is lost, though a replica of it was to survive`);
   }
 
-  #plan({ nodes, store, isCareful }: ClusterSettings, kinds: readonly FaultKind[], isOfLocks: boolean): Fault[] {
+  #plan({ nodes, store, isCareful }: ClusterSettings, kinds: readonly FaultKind[], isLockLoad: boolean): Fault[] {
     const endMs = this.#seconds * 1000;
     const firstToCrash = this.#world.random('who may crash').below(nodes);
     const faults: Fault[] = [];
@@ -238,7 +240,7 @@ class Scenario {
         clients: this.#loadSettings.clients,
         fromMs: beginMs + Math.min(CALM_MS, (untilMs - beginMs) / 2),
         untilMs,
-        // What nobody holds any more begins anew (R9), and the workload forgets it.
+        // All nodes may crash. A partition that loses all replicas restarts empty (R9), and the workload uses new keys.
         crashable: nodes,
         firstToCrash,
         // While an operator removes a member, one lost disk may be half of the votes.
@@ -247,7 +249,7 @@ class Scenario {
         most: Math.max(6, Math.round((untilMs - beginMs) / FAULT_EVERY_MS)),
       };
       pushAll(faults, planFaults(random, plan));
-      if (isOfLocks) pushAll(faults, planFaults(random, { ...plan, kinds: HOLDER_FAULTS, ...HOLDER_FAULTS_COUNT }));
+      if (isLockLoad) pushAll(faults, planFaults(random, { ...plan, kinds: HOLDER_FAULTS, ...HOLDER_FAULTS_COUNT }));
       if (store === undefined || this.#drill !== null) continue;
       pushAll(faults, [
         ...planFaults(random, { ...plan, ...STORE_FAULTS }),
@@ -267,11 +269,11 @@ class Scenario {
   }
 
   #nodeError({ host, disk }: Seat, event: string, fields: Readonly<Record<string, unknown>>): void {
-    if (disk.hasFailed || disk.isDamaged) return; // it has every right to complain
+    if (disk.hasFailed || disk.isDamaged) return; // A node with a faulty disk is expected to log errors.
     if (this.#store?.mayLog(event)) return;
-    if (event === 'partitions lost') return; // judged by the rules (R9)
-    if (fields.message === removalText(disk.path)) return; // H12: its operator empties the directory
-    if (event === 'peer refuses') return; // an incarnation that followed too soon on another
+    if (event === 'partitions lost') return; // The observer checks whether the loss was permitted (R9).
+    if (fields.message === removalText(disk.path)) return; // The node was removed, and the simulated operator wipes its directory (H12).
+    if (event === 'peer refuses') return; // The node restarted before its peer noticed the end of its previous incarnation.
     this.#world.fail('node error', `${host}: ${event} ${JSON.stringify(fields)}`);
   }
 
@@ -290,8 +292,8 @@ class Scenario {
     await this.#progress.mustTakeWrites();
     await world.run(1000);
     this.#observer.compareStates();
-    this.#judge();
-    await this.#mustKeepNothingUploaded();
+    this.#checkHistory();
+    await this.#mustDropUploads();
     await this.#store?.mustStoreEverything();
     if (await this.#coordination?.mustProgress()) await this.#store?.mustStoreEverything();
     await this.#coordination?.mustDropFeeds();
@@ -315,8 +317,8 @@ class Scenario {
       await this.#heal();
       if (world.nowMs >= this.#untilMs || world.breach !== null) break;
       this.#load.forget('all');
-      this.#judge();
-      await this.#forgetFormer();
+      this.#checkHistory();
+      await this.#discardEarlierStages();
       this.#observer.deadlocks.unhealed();
       this.#runner.again();
     }
@@ -331,7 +333,7 @@ class Scenario {
     await this.#heal();
   }
 
-  /** No fault is left, and all that was stopped by one goes on. */
+  /** Ends all faults, restarts the processes that they stopped, and waits until the cluster serves. */
   async #heal(): Promise<void> {
     this.#runner.end();
     await this.#combined?.finishFaults();
@@ -339,8 +341,8 @@ class Scenario {
     this.#observer.deadlocks.healed();
   }
 
-  /** Runs of many stages keep nothing of former ones: neither here nor in the cluster. */
-  async #forgetFormer(): Promise<void> {
+  /** Drops the observer's records and the keys of earlier stages, so that a long run uses bounded memory. */
+  async #discardEarlierStages(): Promise<void> {
     this.#observer.stageEnded();
     const sweeper = this.#cluster.clients.find(({ process }) => process.state === 'running');
     if (sweeper === undefined) return;
@@ -351,20 +353,20 @@ class Scenario {
     await this.#world.run(SWEEP_MS, () => swept);
   }
 
-  /** The load ends, and every request has its answer. */
+  /** Stops the workload and waits until all requests have ended. */
   async #settle(): Promise<void> {
     this.#load.stop();
-    if (await this.#world.run(LAST_ANSWERS_MS, () => this.#load.idle)) return;
-    this.#world.fail('progress', `a request was not answered within ${LAST_ANSWERS_MS} ms, far beyond its deadline`);
+    if (await this.#world.run(LAST_REPLIES_MS, () => this.#load.idle)) return;
+    this.#world.fail('progress', `a request was not answered within ${LAST_REPLIES_MS} ms, far beyond its deadline`);
   }
 
-  /** All is quiet: of large values whose writes were broken off nothing is left. */
-  async #mustKeepNothingUploaded(): Promise<void> {
-    if (await this.#world.run(FORGOTTEN_MS, () => this.#observer.uploadedText() === '')) return;
-    this.#world.fail('uploaded', `${FORGOTTEN_MS} ms after the last request: ${this.#observer.uploadedText()}`);
+  /** Checks that the idle nodes retain no chunks of large values whose upload was interrupted. */
+  async #mustDropUploads(): Promise<void> {
+    if (await this.#world.run(UPLOADS_DROPPED_MS, () => this.#observer.uploadedText() === '')) return;
+    this.#world.fail('uploaded', `${UPLOADS_DROPPED_MS} ms after the last request: ${this.#observer.uploadedText()}`);
   }
 
-  #judge(): void {
+  #checkHistory(): void {
     if (this.#world.breach !== null || this.#load.recorder.size === 0) return;
     const lines = this.#load.recorder.take(this.#loadSettings.leaseMs);
     this.#histories.push(lines);

@@ -7,7 +7,7 @@ import type { Fault } from '../../../src/testing/cluster/faults.ts';
 import { type RunOptions, type RunResult, runScenario } from './scenario.ts';
 
 export interface Shrunk {
-  /** The smallest run found that breaks the same rule, with its whole trace. */
+  /** The smallest run found that violates the same rule, with its full trace. */
   readonly result: RunResult;
   readonly untilSeconds: number;
   readonly runs: number;
@@ -16,7 +16,7 @@ export interface Shrunk {
 const RUNS_MAX = 60;
 const MARGIN_SECONDS = 1;
 
-/** @param failing a run that has a breach @param options what it was run with */
+/** Minimizes `failing`, which was run with `options`, in at most `runsMax` further runs. */
 export async function shrink(failing: RunResult, options: RunOptions, runsMax: number = RUNS_MAX): Promise<Shrunk> {
   const shrinker = new Shrinker(failing, options, runsMax);
   await shrinker.endSooner();
@@ -43,7 +43,7 @@ class Shrinker {
     this.#untilSeconds = failing.untilSeconds;
   }
 
-  async #breaks(faults: readonly Fault[], untilSeconds: number): Promise<boolean> {
+  async #stillFails(faults: readonly Fault[], untilSeconds: number): Promise<boolean> {
     if (this.#runs >= this.#runsMax) return false;
     this.#runs += 1;
     const { breach } = await runScenario({ ...this.#options, faults, untilSeconds, trace: false });
@@ -57,22 +57,22 @@ class Shrinker {
   async endSooner(): Promise<void> {
     const soon = Math.ceil(this.#breachAtMs / 1000) + MARGIN_SECONDS;
     if (soon < this.#untilSeconds) {
-      const begun = this.#faults.filter(({ atMs }) => atMs < soon * 1000);
-      if (await this.#breaks(begun, soon)) return;
+      const started = this.#faults.filter(({ atMs }) => atMs < soon * 1000);
+      if (await this.#stillFails(started, soon)) return;
     }
-    // What is found when all is over may have happened early.
+    // A violation that the final checks detect may have been caused early in the run.
     for (let seconds = this.#untilSeconds / 2; seconds >= 2; seconds /= 2) {
-      const begun = this.#faults.filter(({ atMs }) => atMs < seconds * 1000);
-      if (!(await this.#breaks(begun, Math.ceil(seconds)))) return;
+      const started = this.#faults.filter(({ atMs }) => atMs < seconds * 1000);
+      if (!(await this.#stillFails(started, Math.ceil(seconds)))) return;
     }
   }
 
-  /** Ever smaller groups of faults are left out. */
+  /** Removes groups of faults, halving the group size in each pass. */
   async leaveOut(): Promise<void> {
     for (let size = Math.ceil(this.#faults.length / 2); size >= 1; size = size === 1 ? 0 : Math.ceil(size / 2)) {
       for (let from = 0; from < this.#faults.length; ) {
         const fewer = [...this.#faults.slice(0, from), ...this.#faults.slice(from + size)];
-        if (!(await this.#breaks(fewer, this.#untilSeconds))) from += size;
+        if (!(await this.#stillFails(fewer, this.#untilSeconds))) from += size;
       }
     }
   }
@@ -83,7 +83,7 @@ class Shrinker {
         const fault = this.#faults[index] as Fault;
         if (fault.forMs < 100) break;
         const shorter = this.#faults.with(index, { ...fault, forMs: Math.round(fault.forMs / 2) });
-        if (!(await this.#breaks(shorter, this.#untilSeconds))) break;
+        if (!(await this.#stillFails(shorter, this.#untilSeconds))) break;
       }
     }
   }

@@ -1,22 +1,22 @@
 /**
  * Checks whether a simulated cluster is available and fully replicated. The checks use the processes that are actually
- * running, rather than the cluster's own view of which nodes are up.
+ * running, instead of the cluster's own view of which nodes are up.
  */
 import { hexOf } from '../../../src/base/bytes.ts';
 import type { Seat, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 
-/** Fewer voters survive no loss. */
+/** With fewer voters, Raft cannot tolerate a failure. */
 const VOTERS_MIN = 3;
 
-/** Of the nodes that take themselves for the commander, the one of the latest term. */
+/** Returns the commander with the highest term, because a deposed one may not have noticed yet. */
 export function commanderOf({ seats }: SimCluster): Seat | null {
   const termOf = ({ node }: Seat): number => node?.context.control.status.term ?? 0;
   const commanders = seats.filter(({ node }) => node?.context.control.isCommander);
   return commanders.sort((one, other) => termOf(other) - termOf(one))[0] ?? null;
 }
 
-/** Why some partition commits no writes; null: all do. */
-export function unservedOf(cluster: SimCluster): string | null {
+/** Describes a partition that cannot commit writes, or returns null if all can. */
+export function writeProblemOf(cluster: SimCluster): string | null {
   const clusterMap = commanderOf(cluster)?.node?.clusterMap ?? null;
   if (clusterMap === null) return 'there is no commander';
   const running = new Map(
@@ -30,8 +30,11 @@ export function unservedOf(cluster: SimCluster): string | null {
   return null;
 }
 
-/** What is missing; null: every node serves, every partition has all its replicas and no others, every voter runs. */
-export function flawOf(cluster: SimCluster): string | null {
+/**
+ * Describes a problem, or returns null if all nodes serve, all partitions have exactly their replicas and all voters
+ * run.
+ */
+export function healthProblemOf(cluster: SimCluster): string | null {
   const commander = commanderOf(cluster)?.node ?? null;
   if (commander === null || commander.clusterMap === null) return 'there is no commander';
   const { seats, addresses, settings } = cluster;
@@ -46,11 +49,14 @@ export function flawOf(cluster: SimCluster): string | null {
   const { voters } = commander.context.control.status;
   if (voters.length < VOTERS_MIN || voters.some((voter) => !addresses.includes(voter)))
     return `the voters are ${voters.join(', ')}`;
-  return unservedOf(cluster);
+  return writeProblemOf(cluster);
 }
 
-/** H15, for three zones and three replicas: what a zone has too much of; null: any one may fail. */
-export function crowdedZoneOf(cluster: SimCluster): string | null {
+/**
+ * Describes a zone with too many replicas or voters, or returns null if any zone may fail (H15). Assumes three zones
+ * and three replicas.
+ */
+export function zoneProblemOf(cluster: SimCluster): string | null {
   const commander = commanderOf(cluster)?.node ?? null;
   if (commander === null || commander.clusterMap === null) return 'there is no commander';
   const { members, partitions } = commander.clusterMap;

@@ -16,7 +16,7 @@ import { LockGuard } from './lock-guard.ts';
 import { ModeGuard } from './mode-guard.ts';
 import { Recorder } from './recorder.ts';
 
-/** A client that crashed is followed by another after this. */
+/** The delay before a new client replaces one that crashed. */
 const NEXT_CLIENT_MS = 200;
 
 export class Workload {
@@ -27,11 +27,11 @@ export class Workload {
   readonly counters: Counters;
   readonly cluster: SimCluster;
   readonly names: KeyNames;
-  /** Keys that are stored for certain and that nobody deletes (lasting-scans.ts); those of former eras count no more. */
+  /** The acknowledged permanent keys of lasting-scans.ts. The checks ignore those of earlier eras. */
   readonly lasting: Set<string> = new Set();
   /** Resolves when the current idle period ends; null outside idle periods. */
   resumed: Promise<void> | null = null;
-  /** How often the loops have begun. */
+  /** The number of times that the loops have been started. */
   #starts = 0;
   #running = false;
   readonly #active: Map<SimClient, number> = new Map();
@@ -48,7 +48,7 @@ export class Workload {
     this.#random = cluster.world.random('flows');
   }
 
-  /** What a partition kept, or all did, is lost by the rules: from now on other keys are used (key-names.ts). */
+  /** Switches to new keys (key-names.ts) after one or all partitions have lost their data in a permitted way. */
   forget(partition: number | 'all'): void {
     this.names.begin(partition);
     this.recorder.forget();
@@ -62,8 +62,8 @@ export class Workload {
     this.#running = true;
     this.#starts += 1;
     for (let index = 0; index < this.settings.clients; index += 1) {
-      const there = this.cluster.clients[index];
-      if (there !== undefined && there.process.state !== 'dead') this.#begin(there);
+      const existing = this.cluster.clients[index];
+      if (existing !== undefined && existing.process.state !== 'dead') this.#begin(existing);
       else this.#begin(this.#newClient(index));
     }
   }
@@ -79,7 +79,7 @@ export class Workload {
     return index % 2 === 0 ? null : (this.settings.nearCache ?? null);
   }
 
-  /** Client `index` has crashed; another takes its place. */
+  /** Replaces the crashed client at `index`. */
   replace(index: number): void {
     for (const client of this.#active.keys()) if (client.process.state === 'dead') this.#active.delete(client);
     this.cluster.world.schedule(null, NEXT_CLIENT_MS, () => {
@@ -91,13 +91,14 @@ export class Workload {
   #begin(client: SimClient): void {
     const { flowsPerClient, weights, hot } = this.settings;
     for (let flow = 1; flow <= flowsPerClient; flow += 1)
-      this.addLoop(client, `${flow}`, (name, luck) => new Flow(this, client, name, luck));
-    if (hot !== undefined) this.addLoop(client, 'cached', (name, luck) => new CachedReader(this, client, name, luck));
-    if (weights.scan > 0) this.addLoop(client, 'scans', (name, luck) => new LastingScans(this, client, name, luck));
+      this.addLoop(client, `${flow}`, (name, random) => new Flow(this, client, name, random));
+    if (hot !== undefined)
+      this.addLoop(client, 'cached', (name, random) => new CachedReader(this, client, name, random));
+    if (weights.scan > 0) this.addLoop(client, 'scans', (name, random) => new LastingScans(this, client, name, random));
   }
 
   /** Runs one loop of `client`. The workload is not idle until it has ended. */
-  addLoop(client: SimClient, what: string, make: (name: string, luck: Prng) => { run(): Promise<void> }): void {
+  addLoop(client: SimClient, what: string, make: (name: string, random: Prng) => { run(): Promise<void> }): void {
     this.#active.set(client, (this.#active.get(client) ?? 0) + 1);
     const name = `${client.process.name}/${what}`;
     void make(name, this.#random.fork(`${name} ${this.#starts}`))
@@ -119,21 +120,21 @@ export class Workload {
     };
   }
 
-  /** The loops end after what they are doing. */
+  /** Makes each loop end after its current operation. */
   stop(): void {
     this.#running = false;
   }
 
-  /** Deletes what is left under names of former eras, which nobody asks for any more, as far as `client` gets to it. */
+  /** Deletes the keys of earlier eras, which the workload no longer uses. Keys whose deletion fails remain. */
   async sweep({ client }: SimClient): Promise<void> {
-    const former: string[] = [];
+    const outdated: string[] = [];
     try {
       for await (const { key } of client.scan({ prefix: '{', values: false }))
-        if (!this.names.isCurrent(key)) former.push(key);
+        if (!this.names.isCurrent(key)) outdated.push(key);
     } catch (error) {
-      this.recorder.mustBeForeseen('sweep', error);
+      this.recorder.mustBeExpected('sweep', error);
     }
-    await Promise.all(former.map((key) => this.#sweepKey(client, key)));
+    await Promise.all(outdated.map((key) => this.#sweepKey(client, key)));
   }
 
   async #sweepKey(client: Client, key: string): Promise<void> {
@@ -141,12 +142,12 @@ export class Workload {
       await client.delete(key);
       this.counters.operation('sweep', 'ok');
     } catch (error) {
-      this.recorder.mustBeForeseen(`sweep ${key}`, error);
+      this.recorder.mustBeExpected(`sweep ${key}`, error);
       this.counters.operation('sweep', 'fail');
     }
   }
 
-  /** No loop is under way any more, except in processes that are dead. */
+  /** True if all loops have ended, except those of killed clients. */
   get idle(): boolean {
     for (const [client, flows] of this.#active) if (flows > 0 && client.process.state !== 'dead') return false;
     return true;

@@ -15,24 +15,25 @@ import { rowsDigest } from '../../../src/testing/store/sim-rows.ts';
 import type { Counters } from '../../../src/testing/world/counters.ts';
 import type { LoadWatch } from './load-watch.ts';
 
-const LOOK_EVERY_MS = 100;
-/** S10, less the time until a change is seen here and until it is looked at again. */
-const LAG_MS_MAX: number = 1000 - 2 * LOOK_EVERY_MS;
-/** A node pauses for up to 5 s after a failure. */
+const POLL_MS = 100;
+/** The maximum lag of one second (S10), minus two polling intervals of this check. */
+const LAG_MS_MAX: number = 1000 - 2 * POLL_MS;
+/** The time allowed after a store failure, because a node backs off for up to 5 s. */
 const RECOVERY_MS = 7000;
 
 export class CopyWatch {
   readonly #cluster: SimCluster;
   readonly #counters: Counters;
   readonly #loads: LoadWatch;
-  /** A change that its copy lacks, and when it was seen. */
-  readonly #owed: WeakMap<PartitionPrimary, { readonly position: number; readonly atMs: number }> = new WeakMap();
+  /** For each primary, a change that is not stored yet and the time at which the check first saw it. */
+  readonly #unstoredChanges: WeakMap<PartitionPrimary, { readonly position: number; readonly atMs: number }> =
+    new WeakMap();
 
   constructor(cluster: SimCluster, counters: Counters, loads: LoadWatch) {
     this.#cluster = cluster;
     this.#counters = counters;
     this.#loads = loads;
-    this.#look();
+    this.#poll();
   }
 
   started(seat: Seat, node: Node): void {
@@ -42,43 +43,43 @@ export class CopyWatch {
 
   #writing(seat: Seat, node: Node, { partition, to, isWhole }: BatchPart): ReturnType<StoreEvents['writing']> {
     const { replicas, primaries, clusterMap } = node.context;
-    const kept = replicas[partition];
-    if (!kept?.applied) return (before) => this.#loads.loaded(node, partition, before.mark, to.epoch);
+    const replica = replicas[partition];
+    if (!replica?.applied) return (before) => this.#loads.loaded(node, partition, before.mark, to.epoch);
     const fail = (rule: string, text: string): void =>
       this.#cluster.world.fail(
         rule,
         `partition ${partition}: the copy that ${seat.host} wrote at ${revisionText(to)} ${text}`,
       );
-    const { appliedEpoch: epoch, appliedOperation: operation } = kept.state;
+    const { appliedEpoch: epoch, appliedOperation: operation } = replica.state;
     if (compareRevisions(to, { epoch, operation }) !== 0) fail('S1', `is of the state at ${epoch}/${operation}`);
     if (clusterMap?.store?.kind === 'shared' && !primaries[partition]) fail('S2', 'is not from a primary');
-    const digest = keysDigest(kept.state);
+    const digest = keysDigest(replica.state);
     return (before, { rows, mark }) => {
       const refused = [...rows.values()].filter(({ isRefused }) => isRefused).length;
       this.#counters.count(isWhole ? 'copiesCompared' : 'differencesStored');
       if (refused > 0) this.#counters.count('copiesWithRefusals');
       if (rowsDigest(rows.values()) !== digest || rows.size !== to.keys) fail('S1', "is not the replica's state");
-      if (refused !== mark?.refused) fail('S13', `lacks ${refused} rows, its mark says ${mark?.refused}`);
+      if (refused !== mark?.refused) fail('S13', `lacks ${refused} rows, but its watermark says ${mark?.refused}`);
       if (before.mark?.cluster === to.cluster && compareRevisions(to, before.mark) < 0)
         fail('S3', `was at ${revisionText(before.mark)} before`);
     };
   }
 
-  #look(): void {
+  #poll(): void {
     const { seats, world } = this.#cluster;
     for (const seat of seats)
       for (const primary of seat.node?.context.primaries ?? []) if (primary !== null) this.#checkLag(seat, primary);
-    world.schedule(null, LOOK_EVERY_MS, () => this.#look());
+    world.schedule(null, POLL_MS, () => this.#poll());
   }
 
   #checkLag(seat: Seat, primary: PartitionPrimary): void {
     const { world } = this.#cluster;
     const position = seat.store.database.copyOf(primary.id).mark?.position ?? 0;
-    const owed = this.#owed.get(primary);
-    if (!primary.serving || !this.#canStore(seat, primary)) this.#owed.delete(primary);
-    else if (owed === undefined || owed.position <= position)
-      this.#owed.set(primary, { position: primary.state.keys.notes?.lastChange ?? 0, atMs: world.nowMs });
-    else if (world.nowMs - owed.atMs > LAG_MS_MAX)
+    const unstored = this.#unstoredChanges.get(primary);
+    if (!primary.serving || !this.#canStore(seat, primary)) this.#unstoredChanges.delete(primary);
+    else if (unstored === undefined || unstored.position <= position)
+      this.#unstoredChanges.set(primary, { position: primary.state.keys.notes?.lastChange ?? 0, atMs: world.nowMs });
+    else if (world.nowMs - unstored.atMs > LAG_MS_MAX)
       world.fail('S10', `partition ${primary.id}: ${seat.host} has not stored a change for a second`);
   }
 
@@ -86,10 +87,10 @@ export class CopyWatch {
     const { database, choice } = store;
     if (process?.state !== 'running' || choice?.kind !== node?.clusterMap?.store?.kind) return false;
     if (store.healthyForMs < RECOVERY_MS || database.wasHarmed || database.copyOf(id).writerEpoch > epoch) return false;
-    return this.#cluster.world.nowMs - store.waitedAtMs > LOOK_EVERY_MS && this.#cluster.settings.memoryBytesMax === 0;
+    return this.#cluster.world.nowMs - store.waitedAtMs > POLL_MS && this.#cluster.settings.memoryBytesMax === 0;
   }
 
-  /** A client was shown a key at this revision. */
+  /** Checks that a revision that a client has received is already stored, if the store is in `through` mode. */
   answered(partition: number, revision: Revision): void {
     const { seats, world } = this.#cluster;
     const clusterMap = newestMapOf(this.#cluster);
@@ -102,13 +103,16 @@ export class CopyWatch {
     this.#counters.count('answersFoundStored');
   }
 
-  /** What is not stored yet by a node that is to store it; null: nothing. */
+  /** Describes a partition whose stored copy differs from its replica in memory, or is null if there is none. */
   get unstored(): string | null {
     for (const { host, node, store } of this.#cluster.seats) {
-      for (const kept of node?.context.replicas ?? []) {
-        if (kept === null || rowsDigest(store.database.copyOf(kept.id).rows.values()) === keysDigest(kept.state))
+      for (const replica of node?.context.replicas ?? []) {
+        if (
+          replica === null ||
+          rowsDigest(store.database.copyOf(replica.id).rows.values()) === keysDigest(replica.state)
+        )
           continue;
-        return `the store of ${host} does not have partition ${kept.id} as its memory has it`;
+        return `the store of ${host} does not have partition ${replica.id} in the same state as its memory`;
       }
     }
     return null;

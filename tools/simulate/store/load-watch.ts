@@ -16,12 +16,12 @@ import { keysDigest } from '../../../src/testing/observers/replica-digest.ts';
 import { rowsDigest } from '../../../src/testing/store/sim-rows.ts';
 import type { Counters } from '../../../src/testing/world/counters.ts';
 
-/** Wall clocks are set back by up to this much. */
+/** Faults set wall clocks back by up to this much. */
 const CLOCK_STEP_MS = 300;
-/** Of each partition; no copy that is loaded lacks more. */
-const CHANGES_KEPT = 20_000;
+/** The number of changes that the check remembers per partition. No loaded copy is further behind. */
+const CHANGES_MAX = 20_000;
 
-/** A key has changed; `unixMs`: by the wall clock that is furthest ahead. */
+/** A change of a key. `unixMs` is its time on the wall clock that is furthest ahead. */
 interface Change extends Revision {
   readonly unixMs: number;
   /** False for an expiry and for the end of an ephemeral key's lock. Neither key exists after a load. */
@@ -31,8 +31,8 @@ interface Change extends Revision {
 interface History {
   firstEpoch: number;
   changes: Change[];
-  /** An operator has accepted a loss, and no key has changed since. */
-  isGivenUp: boolean;
+  /** True if an operator has accepted a loss and no key has changed since. */
+  isLossAccepted: boolean;
   /** The machines whose nodes exited with an error after an orderly stop, and the last change that each held. */
   readonly rescuers: Map<Seat, Revision>;
 }
@@ -52,7 +52,7 @@ export class LoadWatch {
     this.#histories = Array.from({ length: cluster.settings.partitions }, () => ({
       firstEpoch: 0,
       changes: [],
-      isGivenUp: false,
+      isLossAccepted: false,
       rescuers: new Map(),
     }));
   }
@@ -60,10 +60,10 @@ export class LoadWatch {
   started(seat: Seat, node: Node): void {
     const { partitions } = node.dataPlane;
     seat.store.rescueFolder.onRescue = (): void => {
-      for (const kept of node.context.replicas) {
-        if (kept === null) continue;
-        const { appliedEpoch: epoch, appliedOperation: operation } = kept.state;
-        this.#rescued.set(`${kept.id} ${revisionText({ epoch, operation })}`, keysDigest(kept.state));
+      for (const replica of node.context.replicas) {
+        if (replica === null) continue;
+        const { appliedEpoch: epoch, appliedOperation: operation } = replica.state;
+        this.#rescued.set(`${replica.id} ${revisionText({ epoch, operation })}`, keysDigest(replica.state));
       }
     };
     const make = partitions.makeState;
@@ -127,8 +127,8 @@ export class LoadWatch {
       isWrite,
       unixMs: largestOf(this.#cluster.seats.map(({ machine }) => machine.unixMs)),
     });
-    if (changes.length > 2 * CHANGES_KEPT) changes.splice(0, CHANGES_KEPT);
-    history.isGivenUp = false;
+    if (changes.length > 2 * CHANGES_MAX) changes.splice(0, CHANGES_MAX);
+    history.isLossAccepted = false;
   }
 
   /** Returns the last committed write in the partition's current history, up to and including `upTo`. */
@@ -140,12 +140,15 @@ export class LoadWatch {
     );
   }
 
-  /** A node could not store its replica, whose log ends at `last`, and has reported that when it stopped. */
+  /** Records that a stopping node has reported that it could not store its replica, whose log ends at `last`. */
   rescued(seat: Seat, partition: number, last: Revision): void {
     (this.#histories[partition] as History).rescuers.set(seat, this.lastWrite(partition, last));
   }
 
-  /** S32, S33: a load lacks the write `lost`. No running node may have rescued it, and the load must not claim to be complete. */
+  /**
+   * Checks a load that lacks the write `lost`. No running node may have rescued that write, and the load must not claim
+   * to be complete (S32, S33).
+   */
   #checkLoss(partition: number, lost: Change, isComplete: boolean, rescuers: readonly [Seat, Revision][]): void {
     const { seats, world } = this.#cluster;
     if (seats.some(({ store }) => store.local.wasHarmed || store.shared.wasHarmed)) return;
@@ -158,10 +161,12 @@ export class LoadWatch {
   }
 
   lossAccepted(partition: number): void {
-    (this.#histories[partition] as History).isGivenUp = true;
+    (this.#histories[partition] as History).isLossAccepted = true;
   }
 
-  /** The history that begins with `firstEpoch` goes on from the copy with this mark; null: from nothing. */
+  /**
+   * Checks a partition that restarts at `firstEpoch` from the copy with the watermark `mark`, or empty if that is null.
+   */
   loaded(
     { clusterMap }: Node,
     partition: number,
@@ -172,17 +177,17 @@ export class LoadWatch {
     const history = this.#histories[partition] as History;
     if (firstEpoch <= history.firstEpoch) return;
     history.firstEpoch = firstEpoch;
-    const isKept = (change: Change): boolean => compareRevisions(change, mark ?? NO_REVISION) <= 0;
-    const lost = history.changes.find((change) => !isKept(change));
-    const lostWrite = history.changes.find((change) => change.isWrite && !isKept(change));
-    history.changes = history.changes.filter(isKept);
+    const isLoaded = (change: Change): boolean => compareRevisions(change, mark ?? NO_REVISION) <= 0;
+    const lost = history.changes.find((change) => !isLoaded(change));
+    const lostWrite = history.changes.find((change) => change.isWrite && !isLoaded(change));
+    history.changes = history.changes.filter(isLoaded);
     const rescuers = [...history.rescuers];
     history.rescuers.clear();
     if (mark !== null) this.#counters.count('partitionsLoaded');
-    if (history.isGivenUp || (mark?.refused ?? 0) > 0) this.#mayLack(partition);
+    if (history.isLossAccepted || (mark?.refused ?? 0) > 0) this.#mayLack(partition);
     if (lost === undefined) return;
     this.#counters.count('loadsBehindMemory');
-    if (lostWrite !== undefined && clusterMap?.store?.mode === 'behind' && !history.isGivenUp)
+    if (lostWrite !== undefined && clusterMap?.store?.mode === 'behind' && !history.isLossAccepted)
       this.#checkLoss(
         partition,
         lostWrite,

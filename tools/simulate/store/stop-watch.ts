@@ -30,7 +30,9 @@ export class StopWatch {
     if (!this.#stopping.has(node)) this.#stopping.set(node, heldBy(node));
   }
 
-  /** `isComplete`: the node claims that nothing is left to store. */
+  /**
+   * Checks a node that has finished its graceful stop. `isComplete` is true if it reported that everything is stored.
+   */
   stopped(seat: Seat, node: Node, isComplete: boolean): void {
     const held = latest(heldBy(node), this.#stopping.get(node));
     const excused = latest(this.#reported, this.#crashed.get(node));
@@ -45,7 +47,7 @@ export class StopWatch {
     }
   }
 
-  /** The process of a node is gone, after a stop or a crash. */
+  /** Records that a node's process has ended, after a stop or a crash. */
   ended(node: Node): void {
     const hasStopped = !this.#stopping.delete(node) && this.#crashed.has(node);
     this.#crashed.delete(node);
@@ -71,7 +73,7 @@ export class StopWatch {
 
 /** Returns the last log entry of each partition. */
 function heldBy({ context }: Node): Revision[] {
-  return Array.from(context.replicas, (kept) => (kept ? { ...kept.core.last } : NO_REVISION));
+  return Array.from(context.replicas, (replica) => (replica ? { ...replica.core.last } : NO_REVISION));
 }
 
 function latest(one: readonly Revision[], other: readonly Revision[] = []): Revision[] {

@@ -14,18 +14,25 @@ import { CopyWatch } from './copy-watch.ts';
 import { LoadWatch } from './load-watch.ts';
 import { StopWatch } from './stop-watch.ts';
 
-const LOOK_EVERY_MS = 3000;
-/** A pause after a failure, a backup's delay, and the time until marks are read again. */
+const POLL_MS = 3000;
+/**
+ * The time allowed for storing everything. It covers the backoff after a failure, a backup's delay and the next read of
+ * the watermarks.
+ */
 const STORED_MS = 30_000;
 /** A store has caught up when it stores every change within `CAUGHT_UP_LAG_MS`. It may take `CATCH_UP_MS` to get there. */
 const CAUGHT_UP_LAG_MS = 3000;
 const CATCH_UP_MS = 45_000;
-/** Errors that a node may log whenever a store or other nodes are away, and those that it may only where a store was harmed. */
-const OF_TROUBLE =
+/**
+ * The errors that a node may log during any outage. Those in `DAMAGE_ERRORS` require that a fault has damaged a store.
+ */
+const OUTAGE_ERRORS =
   /^(store fails|store refuses a row|stopped before everything was stored|partitions are not loaded|store is not in use|rescue file cannot be read)/;
-const OF_HARM = /^(copy is damaged|copy has gone back|store was restored|store is damaged)/;
+const DAMAGE_ERRORS = /^(copy is damaged|copy has gone back|store was restored|store is damaged)/;
 
-/** Nodes of the oldest version have no store, and lost partitions are loaded. */
+/**
+ * Adapts the settings for a store. The oldest version has no stores, and lost partitions are loaded instead of emptied.
+ */
 export function withStore(chosen: ClusterSettings, store: StoreChoice): ClusterSettings {
   const { clusterMap } = chosen;
   return {
@@ -54,7 +61,7 @@ export class StoreRun {
         epoch: Number(revision >> 32n),
         operation: Number(BigInt.asUintN(32, revision)),
       });
-    this.#look();
+    this.#poll();
   }
 
   get #wasHarmed(): boolean {
@@ -62,13 +69,16 @@ export class StoreRun {
   }
 
   mayLog(error: string): boolean {
-    return OF_TROUBLE.test(error) || (this.#wasHarmed && OF_HARM.test(error));
+    return OUTAGE_ERRORS.test(error) || (this.#wasHarmed && DAMAGE_ERRORS.test(error));
   }
 
-  /** Where nothing was harmed the operator does nothing: a partition that waits for one then fails the run. */
-  #look(): void {
+  /**
+   * Acts as an operator who accepts data loss, but only after a fault has damaged a store or disk. Otherwise a
+   * partition that waits for an operator fails the run.
+   */
+  #poll(): void {
     const cluster = this.#cluster;
-    cluster.world.schedule(null, LOOK_EVERY_MS, () => this.#look());
+    cluster.world.schedule(null, POLL_MS, () => this.#poll());
     const { node, process } = commanderOf(cluster) ?? {};
     if (!node?.clusterMap || process?.state !== 'running' || !(this.#wasHarmed || cluster.disksReplaced > 0)) return;
     const changes = node.clusterMap.partitions.flatMap(({ primary, epoch }, partition) =>
@@ -81,7 +91,7 @@ export class StoreRun {
     if (changes.length > 0) node.propose({ kind: 'ask-load', changes, acceptsLoss: true });
   }
 
-  /** Everything has healed, and the clients are still writing. */
+  /** Checks that the store catches up after the faults, while the clients are still writing. */
   async mustCatchUp(): Promise<void> {
     const { world, settings } = this.#cluster;
     const untilMs = world.nowMs + CATCH_UP_MS;
@@ -114,7 +124,7 @@ export class StoreRun {
     return null;
   }
 
-  /** Everything has healed, and no client writes: every store must have everything, and every node must report a lag of zero. */
+  /** Checks, after the last write, that every store has everything and that every node reports a lag of zero. */
   async mustStoreEverything(): Promise<void> {
     const { world } = this.#cluster;
     const untilMs = world.nowMs + STORED_MS;

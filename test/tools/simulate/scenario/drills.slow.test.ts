@@ -25,5 +25,5 @@ test.serial('H1: a dozen members lose the commander and another, and are whole a
   const { breach, counters, figures } = await runScenario({ seed: 1, drill: 'size', nodes: 12 });
   t.is(breach, null);
   t.true(counters.happened.placesHealed > 0);
-  t.regex(figures.join('\n'), /an idle node of 12 gets 1\d\d frames a second/);
+  t.regex(figures.join('\n'), /an idle node of 12 gets 1\d\d frames per second/);
 });
