@@ -1,5 +1,5 @@
 import test from 'ava';
-import { ingredients } from '../../tools/simulate/combined/ingredients.ts';
+import { ingredients } from '../../tools/simulate/combined/plan.ts';
 import { plannedFaults } from '../../tools/simulate/scenario/scenario.ts';
 import { DEFAULT_MIX, replayCommand, runOptions } from '../../tools/simulate/seed-mix.ts';
 

@@ -3,6 +3,7 @@
 import { countedKinds, faultText } from '../../src/testing/cluster/faults.ts';
 import type { Counters } from '../../src/testing/world/counters.ts';
 import { expectedHappenings, type Happening } from '../../src/testing/world/counters.ts';
+import { tableText } from '../figures.ts';
 import type { RunResult } from './scenario/scenario.ts';
 
 /** The number of trace lines that are printed before a failure. */
@@ -12,27 +13,31 @@ export const SEEDS_FOR_ALL = 100;
 
 /** Formats the totals of all seeds. `times` is the number of times that each seed ran. */
 export function formatCounters(counters: Counters, cpuSeconds: number, times: number): string {
-  const lines: string[] = [];
   const hours = counters.virtualMs / 3_600_000;
   const rate = Math.round((counters.events * times) / cpuSeconds);
   const speed = Math.round((counters.virtualMs * times) / 1000 / cpuSeconds);
-  lines.push(
+  const totals = [
     `${counters.runs} seeds, ${hours.toFixed(2)} simulated hours, ${counters.operationCount} operations, ${counters.faultCount} faults, ${counters.events} events, each seed run ${times === 1 ? 'once' : 'twice'}`,
     `${cpuSeconds.toFixed(1)} s of processor time: ${rate} events and ${speed} simulated seconds per second`,
-    '',
-    'operation        ok      fail   unknown',
-  );
-  for (const [kind, { ok, fail, unknown }] of [...counters.operations].sort())
-    lines.push(`${kind.padEnd(9)}${[ok, fail, unknown].map((count) => String(count).padStart(10)).join('')}`);
-  lines.push('', 'error                    times');
-  for (const [code, times] of [...counters.errors].sort())
-    lines.push(`${code.padEnd(20)}${String(times).padStart(10)}`);
-  lines.push('', 'fault                    times');
-  for (const kind of countedKinds) lines.push(`${kind.padEnd(20)}${String(counters.faults[kind]).padStart(10)}`);
-  lines.push('', 'what happened                                     times');
-  for (const [name, text] of Object.entries(expectedHappenings) as [Happening, string][])
-    lines.push(`${text.padEnd(45)}${String(counters.happened[name]).padStart(10)}`);
-  return lines.join('\n');
+  ];
+  const table = (heads: string[], rows: (string | number)[][]): string =>
+    tableText(
+      heads,
+      rows.map((row) => row.map(String)),
+    );
+  const operations = [...counters.operations].sort().map(([kind, { ok, fail, unknown }]) => [kind, ok, fail, unknown]);
+  const happenings = Object.entries(expectedHappenings).map(([name, text]) => [
+    text,
+    counters.happened[name as Happening],
+  ]);
+  const faults = countedKinds.map((kind) => [kind, counters.faults[kind]]);
+  return [
+    totals.join('\n'),
+    table(['operation', 'ok', 'fail', 'unknown'], operations),
+    table(['error', 'times'], [...counters.errors].sort()),
+    table(['fault', 'times'], faults),
+    table(['what happened', 'times'], happenings),
+  ].join('\n\n');
 }
 
 /** Formats a failed run: the violated rule, the faults, the end of the trace and the command that replays it. */

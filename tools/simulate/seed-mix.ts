@@ -5,7 +5,7 @@
 import type { StoreChoice } from '../../src/cluster/map-store.ts';
 import type { LoadKind } from '../../src/testing/cluster/swarm.ts';
 import { usage } from '../options.ts';
-import { type Ingredient, ingredients } from './combined/ingredients.ts';
+import { type Ingredient, ingredients } from './combined/plan.ts';
 import { DRILLS, type DrillKind } from './scenario/drills.ts';
 import type { RunOptions } from './scenario/scenario.ts';
 

@@ -2,7 +2,7 @@
 
 import { answerQuestions } from '../child.ts';
 import type { SeedReply, SeedRequest } from './jobs.ts';
-import { runSeed } from './scenario/campaign.ts';
+import { runSeed } from './scenario/scenario.ts';
 
 Error.stackTraceLimit = 0; // Most errors are expected, and a failing seed is run again with stack traces.
 

@@ -6,14 +6,12 @@
 import { writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { decimal, flag, oneOf, runTool, text, whole } from '../options.ts';
-import { ingredients } from './combined/ingredients.ts';
+import { ingredients } from './combined/plan.ts';
 import { runShared } from './jobs.ts';
 import { formatCounters, formatFailure, SEEDS_FOR_ALL } from './report.ts';
-import { runSeed } from './scenario/campaign.ts';
 import { drillKinds } from './scenario/drills.ts';
-import { faultsAsText, faultsOfText } from './scenario/replay.ts';
-import { plannedFaults, type RunResult, runScenario } from './scenario/scenario.ts';
-import { shrink } from './scenario/shrink.ts';
+import { plannedFaults, type RunResult, runScenario, runSeed } from './scenario/scenario.ts';
+import { faultsAsText, faultsOfText, shrink } from './scenario/shrink.ts';
 import { DEFAULT_MIX, type Mix, replayCommand, runOptions, STORE_NAMES } from './seed-mix.ts';
 
 const ExitCode = { passed: 0, failed: 1, untried: 3 } as const;

@@ -1,5 +1,6 @@
-/** Finds the most recent partition state and cluster map among all nodes of a simulated cluster. */
+/** Gives the checks access to the partition states and cluster maps of a simulated cluster's nodes. */
 import type { ClusterMap } from '../../cluster/cluster-map.ts';
+import type { Node } from '../../node/node.ts';
 import type { PartitionReplica } from '../../node/partition/partition-replica.ts';
 import type { PartitionState } from '../../state/partition-state.ts';
 import type { SimCluster } from '../cluster/sim-cluster.ts';
@@ -48,4 +49,17 @@ export function newestMapOf({ seats }: SimCluster): ClusterMap | null {
   return (
     seats.flatMap(({ node }) => node?.clusterMap ?? []).sort((one, other) => other.version - one.version)[0] ?? null
   );
+}
+
+/** Calls `watch` with each partition state that `node` creates from now on, so that a check can hook into it. */
+export function onNewState(
+  { dataPlane: { partitions } }: Node,
+  watch: (state: PartitionState, id: number) => void,
+): void {
+  const make = partitions.makeState;
+  partitions.makeState = (id, takeUpload): PartitionState => {
+    const state = make(id, takeUpload);
+    watch(state, id);
+    return state;
+  };
 }

@@ -30,6 +30,7 @@ import { MapWatch } from './cluster-map-watch.ts';
 import { DeadlockWatch } from './deadlock-watch.ts';
 import { faultOfEviction, protectedKeyOf } from './eviction-check.ts';
 import { LockObserver } from './lock-observer.ts';
+import { onNewState } from './newest-state.ts';
 import { digestOf } from './replica-digest.ts';
 import { SilenceWatch } from './silence-watch.ts';
 
@@ -114,13 +115,8 @@ export class Observer {
     this.#counters.count('nodeStarts');
     if (this.#cluster.seats.some(({ node: other }) => other !== null && other.protocolVersion < node.protocolVersion))
       this.#counters.count('mixedStarts');
-    const { partitions, catchUp } = node.dataPlane;
-    const make = partitions.makeState;
-    partitions.makeState = (partition, takeUpload): PartitionState => {
-      const state = make(partition, takeUpload);
-      this.#watchState({ seat, node, partition, state, chain: 0 });
-      return state;
-    };
+    const { catchUp } = node.dataPlane;
+    onNewState(node, (state, partition) => this.#watchState({ seat, node, partition, state, chain: 0 }));
     this.deadlocks.started(node);
     const { configured } = catchUp;
     catchUp.configured = (partition): void => {

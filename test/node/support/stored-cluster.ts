@@ -15,7 +15,7 @@ import { Observer } from '../../../src/testing/observers/observer.ts';
 import type { StoreFailureMode } from '../../../src/testing/store/machine-store.ts';
 import { Counters } from '../../../src/testing/world/counters.ts';
 import { World } from '../../../src/testing/world/world.ts';
-import { unservedOf } from '../../../tools/simulate/scenario/wholeness.ts';
+import { writeProblemOf } from '../../../tools/simulate/scenario/wholeness.ts';
 import { CopyWatch } from '../../../tools/simulate/store/copy-watch.ts';
 import { LoadWatch } from '../../../tools/simulate/store/load-watch.ts';
 
@@ -108,7 +108,8 @@ export class StoredCluster {
       nodeError: () => undefined,
     });
     const observer = new Observer(this.sim, this.counters, () => undefined);
-    this.#copies = new CopyWatch(this.sim, this.counters, new LoadWatch(this.sim, this.counters, () => undefined));
+    const context = { cluster: this.sim, counters: this.counters };
+    this.#copies = new CopyWatch(context, new LoadWatch(context, () => undefined));
   }
 
   /** Other machines on another network with the same stores; they are not started yet. */
@@ -202,7 +203,9 @@ export class StoredCluster {
   }
 
   served(): Promise<void> {
-    return this.until(() => unservedOf(this.sim) === null && this.seats.every(({ node }) => node?.isServing !== false));
+    return this.until(
+      () => writeProblemOf(this.sim) === null && this.seats.every(({ node }) => node?.isServing !== false),
+    );
   }
 
   /** Until every store has what its node has, and the cluster map has had time to know. */

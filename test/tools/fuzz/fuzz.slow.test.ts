@@ -40,7 +40,7 @@ test('the watching thread sees the inputs of the present life', (t) => {
   worker.life();
   worker.input(Uint8Array.of(2, 3));
   worker.input(new Uint8Array(0));
-  t.deepEqual([watcher.begun, watcher.targetIndex], [3, 3]);
+  t.deepEqual([watcher.started, watcher.targetIndex], [3, 3]);
   t.deepEqual(watcher.inputs(10), [Uint8Array.of(2, 3), new Uint8Array(0)]);
   t.deepEqual(watcher.inputs(1), [new Uint8Array(0)]);
 });

@@ -1,8 +1,11 @@
 /**
- * Fills a simulated cluster with keys that are written once and verified later: a few small ones in every partition,
- * and enough large ones to reach the memory limit.
+ * The background load of combined runs: ballast that fills the memory, churn of short-lived keys, and contending
+ * clients.
  */
 import { KeyvalError } from '../../../src/errors.ts';
+import type { SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
+import { chance, pick } from '../../../src/testing/cluster/swarm.ts';
+import type { RejectionWatch } from './rejection-watch.ts';
 import type { SideClient } from './side-client.ts';
 
 const RESIDENTS_PER_PARTITION = 40;
@@ -14,6 +17,10 @@ const TOP_UP_MS = 1500;
 const RETRY_MS = 500;
 const TIMEOUT = { timeoutMs: 30_000 } as const;
 
+/**
+ * Fills a simulated cluster with keys that are written once and verified later: a few small ones in every partition,
+ * and enough large ones to reach the memory limit.
+ */
 export class Ballast {
   readonly #side: SideClient;
   /** The length of each key's acknowledged value. */
@@ -90,4 +97,70 @@ export class Ballast {
 
 function valueFor(key: string, length: number): string {
   return key.padEnd(length, '.');
+}
+
+// Writes short-lived keys with long names to a simulated cluster. While the durable store is unavailable, their expiry
+// overflows the node's bounded list of unstored changes within seconds (S4).
+
+const ROUND_MS = 200;
+const TTL_MS = 100;
+/** The size of the keys that expire per second, as a share of the memory limit. The list may use 1/32 of that limit. */
+const SHARE_PER_SECOND: number = 1 / 48;
+
+/** Starts the churn and returns a function that stops it. */
+export function startChurn(side: SideClient): () => void {
+  const { partitions, memoryBytesMax } = side.load.cluster.settings;
+  const nameBytes = Math.floor((memoryBytesMax * SHARE_PER_SECOND * ROUND_MS) / 1000 / partitions);
+  let count = 0;
+  let isOn = true;
+  side.repeat('churn', async () => {
+    for (let partition = 0; partition < partitions; partition += 1) {
+      count += 1;
+      const key = side.keyIn(partition, `churn${count}`.padEnd(nameBytes, '_'));
+      void side.attempt('churn', side.client.put(key, '1', { ttlMs: TTL_MS, timeoutMs: 5 * ROUND_MS }));
+    }
+    await side.sleep(ROUND_MS);
+    return isOn;
+  });
+  return () => {
+    isOn = false;
+  };
+}
+
+const QUIET_MS: readonly number[] = [100, 400, 1200];
+
+/**
+ * Runs two simulated clients that compete for one key or lock at a time, so that the cause of a rejection disappears
+ * right after it. This exposes rejected requests that still take effect. The rejected client then stays idle for a
+ * while, because its next write would make the primary ignore its earlier attempts.
+ */
+export function startContenders(
+  cluster: SimCluster,
+  owner: SideClient,
+  rival: SideClient,
+  watch: RejectionWatch,
+): void {
+  let round = 0;
+  rival.repeat('contender', async () => {
+    round += 1;
+    const key = rival.keyIn(rival.random.below(cluster.settings.partitions), `contended${round}`);
+    await (chance(rival.random, 0.5) ? competeForKey : competeForLock)(key, owner, rival, watch);
+    await rival.sleep(pick(rival.random, QUIET_MS));
+    return true;
+  });
+}
+
+async function competeForKey(key: string, owner: SideClient, rival: SideClient, watch: RejectionWatch): Promise<void> {
+  await owner.attempt('contend', owner.client.put(key, 'owner'));
+  const result = await rival.attempt('contend', rival.client.cas(key, 0n, 'rival'));
+  if (result instanceof KeyvalError ? result.outcome === 'not-done' : !result.ok) watch.writeRejected(key, 'rival');
+  await owner.attempt('contend', owner.client.delete(key));
+}
+
+async function competeForLock(key: string, owner: SideClient, rival: SideClient, watch: RejectionWatch): Promise<void> {
+  const held = await owner.attempt('contend', owner.client.tryLock(key));
+  const second = await rival.attempt('contend', rival.client.tryLock(key));
+  if (second === null) watch.lockRejected(key, rival.name);
+  for (const lock of [held, second])
+    if (lock !== null && !(lock instanceof KeyvalError)) await owner.attempt('contend', lock.release());
 }

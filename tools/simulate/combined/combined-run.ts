@@ -2,20 +2,18 @@
  * Coordinates a combined simulation run, which mixes conditions such as full memory, store outages and restarts. Adds
  * the extra faults and clients to the scenario, and checks that the cluster recovers.
  */
+
 import { FLAPPING_MS } from '../../../src/cluster/electorate.ts';
 import type { Node } from '../../../src/node/node.ts';
 import type { FaultAction } from '../../../src/testing/cluster/fault-runner.ts';
 import type { CombinedFaultKind } from '../../../src/testing/cluster/faults.ts';
-import type { SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
-import type { Counters } from '../../../src/testing/world/counters.ts';
+import { RunPart } from '../scenario/run-part.ts';
 import type { Workload } from '../scenario/workload.ts';
 import type { StoreRun } from '../store/store-run.ts';
-import { Ballast } from './ballast.ts';
-import { startChurn } from './churn.ts';
-import { startContenders } from './contenders.ts';
+import { Ballast, startChurn, startContenders } from './ballast.ts';
 import { ExpiryWatch } from './expiry-watch.ts';
-import type { Ingredient } from './ingredients.ts';
 import { Membership } from './membership.ts';
+import type { Ingredient } from './plan.ts';
 import { RejectionWatch } from './rejection-watch.ts';
 import { type RestartEvents, Restarts } from './restarts.ts';
 import { SideClient } from './side-client.ts';
@@ -27,9 +25,7 @@ const RESTARTED_MS = 120_000;
 const REMOVED_MS = 90_000;
 const VERIFIED_MS = 120_000;
 
-export class CombinedRun {
-  readonly #cluster: SimCluster;
-  readonly #load: Workload;
+export class CombinedRun extends RunPart {
   readonly #chosen: ReadonlySet<Ingredient>;
   readonly #restarts: Restarts;
   readonly #membership: Membership;
@@ -40,18 +36,17 @@ export class CombinedRun {
   #stopChurn: (() => void) | null = null;
 
   /** The ordinary clients of `load` must exist already, because faults address them by their index. */
-  constructor(load: Workload, counters: Counters, chosen: ReadonlySet<Ingredient>, events: RestartEvents) {
+  constructor(load: Workload, chosen: ReadonlySet<Ingredient>, events: RestartEvents) {
+    super(load);
     const { cluster, recorder } = load;
-    this.#cluster = cluster;
-    this.#load = load;
     this.#chosen = chosen;
-    this.#restarts = new Restarts(cluster, counters, events);
-    this.#membership = new Membership(cluster, counters);
-    this.#rejections = new RejectionWatch(cluster.world, counters);
+    this.#restarts = new Restarts(load, events);
+    this.#membership = new Membership(load);
+    this.#rejections = new RejectionWatch(load);
     recorder.onRejected = (key, value): void => this.#rejections.writeRejected(key, value);
     this.#side = new SideClient(load);
     this.#ballast = new Ballast(this.#side);
-    this.#expiry = new ExpiryWatch(cluster, this.#side);
+    this.#expiry = new ExpiryWatch(load, this.#side);
     for (const { node } of cluster.seats) if (node !== null) this.started(node);
   }
 
@@ -63,7 +58,7 @@ export class CombinedRun {
     this.#expiry.start();
     if (this.#chosen.has('outages')) this.#ballast.addResidents();
     if (this.#chosen.has('duplicates'))
-      startContenders(this.#cluster, new SideClient(this.#load), new SideClient(this.#load), this.#rejections);
+      startContenders(this.cluster, new SideClient(this.load), new SideClient(this.load), this.#rejections);
   }
 
   readonly actions: Readonly<Record<CombinedFaultKind, FaultAction>> = {
@@ -81,13 +76,13 @@ export class CombinedRun {
     addNode: ({ amount }) => ifDone(this.#membership.add(amount === 0)),
     removeNode: (fault) => ifDone(this.#membership.remove(fault, false)),
     replaceNode: (fault) => ifDone(this.#membership.remove(fault, true)),
-    delayBytes: ({ amount }) => this.#cluster.network.delayBytes(amount),
-    idle: () => this.#load.pause(),
+    delayBytes: ({ amount }) => this.cluster.network.delayBytes(amount),
+    idle: () => this.load.pause(),
   };
 
   /** Waits for the stops, restores and removals that are still in progress after the faults have ended. */
   async finishFaults(): Promise<void> {
-    const { world } = this.#cluster;
+    const { world } = this;
     this.#ballast.stopFilling();
     if (!(await world.run(RESTARTED_MS, () => this.#restarts.pending === 0)))
       world.fail('progress', `a node has not stopped ${RESTARTED_MS} ms after everything healed`);
@@ -103,7 +98,7 @@ export class CombinedRun {
    * Checks, once all partitions serve again, that the store catches up under load and that the ballast keys are intact.
    */
   async mustRecover(store: StoreRun | null): Promise<void> {
-    const { world } = this.#cluster;
+    const { world } = this;
     this.#expiry.stopWriting();
     await store?.mustCatchUp();
     this.#stopChurn?.();

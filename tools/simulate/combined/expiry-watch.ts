@@ -3,11 +3,13 @@
  * primaries. No key may expire before its TTL has elapsed on the fastest clock. A key that expired while the cluster
  * was down must not reappear when its partition is loaded from the durable store.
  */
+
 import { compareRevisions, type Revision } from '../../../src/base/revision.ts';
 import type { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';
-import type { SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 import { spread } from '../../../src/testing/cluster/swarm.ts';
 import { DRIFT_PPM } from '../scenario/recorder.ts';
+import { RunPart } from '../scenario/run-part.ts';
+import type { Workload } from '../scenario/workload.ts';
 import type { SideClient } from './side-client.ts';
 
 const WRITE_EVERY_MS = 800;
@@ -30,16 +32,15 @@ interface TrackedKey extends Revision {
   dueMs: number;
 }
 
-export class ExpiryWatch {
-  readonly #cluster: SimCluster;
+export class ExpiryWatch extends RunPart {
   readonly #side: SideClient;
   readonly #partitions: { keys: TrackedKey[]; epoch: number; firstEpoch: number }[];
   #isWriting = true;
 
-  constructor(cluster: SimCluster, side: SideClient) {
-    this.#cluster = cluster;
+  constructor(load: Workload, side: SideClient) {
+    super(load);
     this.#side = side;
-    this.#partitions = Array.from({ length: cluster.settings.partitions }, () => ({
+    this.#partitions = Array.from({ length: this.cluster.settings.partitions }, () => ({
       keys: [],
       epoch: 0,
       firstEpoch: 0,
@@ -63,7 +64,7 @@ export class ExpiryWatch {
 
   async #write(partition: number, round: number): Promise<void> {
     const side = this.#side;
-    const { world } = this.#cluster;
+    const { world } = this;
     const name = side.keyIn(partition, `ttl${round}`);
     const ttlMs = Math.round(spread(side.random, 2000, 16_000));
     const sentMs = world.nowMs;
@@ -76,7 +77,7 @@ export class ExpiryWatch {
   }
 
   #poll(): void {
-    const { seats, world } = this.#cluster;
+    const { seats, world } = this.cluster;
     world.schedule(null, POLL_MS, () => this.#poll());
     for (const { node, process } of seats) {
       if (node === null || process?.state !== 'running') continue;
@@ -88,8 +89,8 @@ export class ExpiryWatch {
   }
 
   #check(primary: PartitionPrimary, firstEpoch: number): void {
-    const { world, wallClockSpreadMs } = this.#cluster;
-    const { names, counters } = this.#side.load;
+    const { world, wallClockSpreadMs } = this.cluster;
+    const { names, counters } = this.load;
     const partition = this.#partitions[primary.id];
     if (partition === undefined || primary.epoch < partition.epoch) return;
     const isJustLoaded = firstEpoch > partition.firstEpoch;

@@ -1,58 +1,52 @@
 /** Simulates an operator who adds and removes machines while faults are being injected. */
+
 import { NO_MEMBER } from '../../../src/cluster/cluster-map.ts';
 import { isFlapping } from '../../../src/cluster/electorate.ts';
 import type { Fault } from '../../../src/testing/cluster/faults.ts';
-import type { Seat, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
-import type { Counters } from '../../../src/testing/world/counters.ts';
+import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
+import { RunPart } from '../scenario/run-part.ts';
 import { commanderOf } from '../scenario/wholeness.ts';
 
 const POLL_MS = 500;
 
-export class Membership {
+export class Membership extends RunPart {
   /** The machine that is being removed. */
   leaving: Seat | null = null;
-  readonly #cluster: SimCluster;
-  readonly #counters: Counters;
-
-  constructor(cluster: SimCluster, counters: Counters) {
-    this.#cluster = cluster;
-    this.#counters = counters;
-  }
 
   /** Whether the commander considers any member to be flapping. */
   get hasFlappingMember(): boolean {
-    const { node, machine } = commanderOf(this.#cluster) ?? {};
+    const { node, machine } = commanderOf(this.cluster) ?? {};
     return (
       node?.clusterMap?.members.some((member) => member !== null && isFlapping(member, machine?.unixMs ?? 0)) === true
     );
   }
 
   add(hasStore: boolean): boolean {
-    this.#counters.count(hasStore ? 'machinesAdded' : 'storelessAdded');
-    this.#cluster.addSeat('', hasStore);
+    this.counters.count(hasStore ? 'machinesAdded' : 'storelessAdded');
+    this.cluster.addSeat('', hasStore);
     return true;
   }
 
   /** Drains a node and then switches its machine off. The first machine stays, so that clients always know one address. */
   remove({ target }: Fault, isReplaced: boolean): boolean {
-    const { seats, settings } = this.#cluster;
+    const { seats, settings } = this.cluster;
     const candidates = seats.filter(({ store }) => settings.store === undefined || store.choice !== null);
     const seat = candidates[1 + (target % Math.max(1, candidates.length - 1))];
     if (seat === undefined || this.leaving !== null || (!isReplaced && candidates.length <= settings.replicas))
       return false;
     this.leaving = seat;
-    this.#drain(seat, isReplaced ? this.#cluster.addSeat('') : null, false);
+    this.#drain(seat, isReplaced ? this.cluster.addSeat('') : null, false);
     return true;
   }
 
   #drain(seat: Seat, replacement: Seat | null, wasProposed: boolean): void {
-    const { node, process } = commanderOf(this.#cluster) ?? {};
+    const { node, process } = commanderOf(this.cluster) ?? {};
     const members = process?.state === 'running' ? node?.clusterMap?.members : undefined;
     const [member, successor] = [seat, replacement].map((one) =>
       members?.find((other) => other?.address === one?.address),
     );
     if (wasProposed && members !== undefined && !member) {
-      this.#cluster.removeSeat(seat);
+      this.cluster.removeSeat(seat);
       this.leaving = null;
       return;
     }
@@ -64,6 +58,6 @@ export class Membership {
         incarnation: member.incarnation,
         to: successor?.slot ?? NO_MEMBER,
       });
-    this.#cluster.world.schedule(null, POLL_MS, () => this.#drain(seat, replacement, wasProposed || proposes));
+    this.world.schedule(null, POLL_MS, () => this.#drain(seat, replacement, wasProposed || proposes));
   }
 }

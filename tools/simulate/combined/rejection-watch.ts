@@ -2,10 +2,11 @@
  * Checks that a rejected request has no effect, before or after the rejection. The history checker notices such an effect only if a
  * client happens to read it; this one sees every value that a replica stores.
  */
+
 import type { Node } from '../../../src/node/node.ts';
 import type { PartitionState } from '../../../src/state/partition-state.ts';
-import type { Counters } from '../../../src/testing/world/counters.ts';
-import type { World } from '../../../src/testing/world/world.ts';
+import { onNewState } from '../../../src/testing/observers/newest-state.ts';
+import { RunPart } from '../scenario/run-part.ts';
 
 const RULE = 'a rejected write took effect';
 /** The workload's values are unique within this many leading characters. */
@@ -14,26 +15,14 @@ const KEY_BYTES_MAX = 64;
 const decoder = new TextDecoder();
 const encoder = new TextEncoder();
 
-export class RejectionWatch {
-  readonly #world: World;
-  readonly #counters: Counters;
+export class RejectionWatch extends RunPart {
   readonly #stored: Set<string> = new Set();
   readonly #rejected: Set<string> = new Set();
   /** The most recent rejected lock requests. Each key is requested only once by its client. */
   #locks: { readonly key: Uint8Array; readonly client: string }[] = [];
 
-  constructor(world: World, counters: Counters) {
-    this.#world = world;
-    this.#counters = counters;
-  }
-
-  started({ dataPlane: { partitions } }: Node): void {
-    const make = partitions.makeState;
-    partitions.makeState = (partition, takeUpload): PartitionState => {
-      const state = make(partition, takeUpload);
-      this.#watch(state);
-      return state;
-    };
+  started(node: Node): void {
+    onNewState(node, (state) => this.#watch(state));
   }
 
   #watch(state: PartitionState): void {
@@ -54,13 +43,13 @@ export class RejectionWatch {
 
   /** Records that a client's write of `value` was rejected with the outcome `not-done`. */
   writeRejected(key: string, value: string): void {
-    this.#counters.count('rejectionsWatched');
+    this.counters.count('rejectionsWatched');
     this.#note(this.#rejected, key, value.slice(0, VALUE_PREFIX));
   }
 
   /** Records that a client's lock request was rejected because the lock was busy. */
   lockRejected(key: string, client: string): void {
-    this.#counters.count('rejectionsWatched');
+    this.counters.count('rejectionsWatched');
     this.#locks = [...this.#locks.slice(-20), { key: encoder.encode(key), client }];
   }
 
@@ -68,7 +57,7 @@ export class RejectionWatch {
     const write = `'${value}' to '${key}'`;
     writes.add(write);
     if (this.#stored.has(write) && this.#rejected.has(write))
-      this.#world.fail(RULE, `the write of ${write} was reported as not done, but a replica applied it`);
+      this.world.fail(RULE, `the write of ${write} was reported as not done, but a replica applied it`);
   }
 
   #checkLocks({ locks, attachments }: PartitionState): void {
@@ -76,7 +65,7 @@ export class RejectionWatch {
       const slot = locks.find(key, 0, key.length);
       const held = slot < 0 ? -1 : locks.firstGranted(slot);
       if (held >= 0 && attachments.atSlot(locks.requests.attachment(held))?.name === client)
-        this.#world.fail(RULE, `${client} was told that '${decoder.decode(key)}' is busy, but holds the lock`);
+        this.world.fail(RULE, `${client} was told that '${decoder.decode(key)}' is busy, but holds the lock`);
     }
   }
 }

@@ -2,13 +2,15 @@
  * Simulated faults that affect several nodes in sequence: a graceful stop of all nodes, a restore of all disks from
  * snapshots, and two consecutive failovers.
  */
+
 import { largestOf } from '../../../src/base/arrays.ts';
 import type { Prng } from '../../../src/base/prng.ts';
 import type { Fault } from '../../../src/testing/cluster/faults.ts';
-import type { Seat, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
+import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { pick } from '../../../src/testing/cluster/swarm.ts';
 import { newestMapOf } from '../../../src/testing/observers/newest-state.ts';
-import type { Counters } from '../../../src/testing/world/counters.ts';
+import { RunPart } from '../scenario/run-part.ts';
+import type { Workload } from '../scenario/workload.ts';
 
 export interface RestartEvents {
   /** Called when no node is running. */
@@ -23,24 +25,21 @@ const POLL_MS = 20;
 /** Restoring takes this long, plus the largest difference between the wall clocks. */
 const RESTORE_MS = 3000;
 
-export class Restarts {
+export class Restarts extends RunPart {
   /** The number of stops and restores in progress. */
   pending = 0;
-  readonly #cluster: SimCluster;
-  readonly #counters: Counters;
   readonly #events: RestartEvents;
   readonly #random: Prng;
 
-  constructor(cluster: SimCluster, counters: Counters, events: RestartEvents) {
-    this.#cluster = cluster;
-    this.#counters = counters;
+  constructor(load: Workload, events: RestartEvents) {
+    super(load);
     this.#events = events;
-    this.#random = cluster.world.random('restarts');
+    this.#random = this.world.random('restarts');
   }
 
   /** Sends SIGTERM to all nodes in random order, waits for them to exit, and starts them after the fault's downtime. */
   stopAll({ forMs, amount }: Fault): boolean {
-    const cluster = this.#cluster;
+    const { cluster } = this;
     if (this.pending > 0 || cluster.seats.every(({ node }) => node === null)) return false;
     const victim = amount === 1 && cluster.seats.length > 1 ? this.#replicasOf(0)[0] : undefined;
     if (victim !== undefined) cluster.crashNode(victim, false);
@@ -56,7 +55,7 @@ export class Restarts {
       () => running.every(({ seat, node }) => seat.node !== node),
       () => {
         if (cluster.seats.every(({ node }) => node === null)) {
-          this.#counters.count('fullStops');
+          this.counters.count('fullStops');
           this.#events.allDown();
         }
         this.#startAllAfter(forMs);
@@ -70,7 +69,7 @@ export class Restarts {
    * snapshots and starts the nodes. Machines that were added in the meantime are switched off. Nothing is restored after a removal.
    */
   copyDisks({ amount }: Fault, isRemoving: () => boolean): (() => void) | null {
-    const cluster = this.#cluster;
+    const { cluster } = this;
     const { seats, database, settings } = cluster;
     const members = newestMapOf(cluster)?.members.filter((member) => member !== null) ?? [];
     if (members.length !== seats.length || isRemoving()) return null;
@@ -85,7 +84,7 @@ export class Restarts {
         else cluster.removeSeat(seat);
       }
       for (const putBack of restores) putBack();
-      this.#counters.count('disksRestored');
+      this.counters.count('disksRestored');
       this.#events.allDown();
       this.#events.restored();
       cluster.holdStarts(RESTORE_MS + cluster.wallClockSpreadMs);
@@ -100,7 +99,7 @@ export class Restarts {
    * restart automatically.
    */
   failOverTwice({ forMs, amount }: Fault): boolean {
-    const cluster = this.#cluster;
+    const { cluster } = this;
     const { network, world } = cluster;
     const partition = this.#mostDriftedPartition();
     const [primary, successor] = this.#replicasOf(partition);
@@ -134,7 +133,7 @@ export class Restarts {
 
   /** Returns the partition whose primary's clock is furthest ahead of its successor's. */
   #mostDriftedPartition(): number {
-    const leads = Array.from({ length: this.#cluster.settings.partitions }, (_, partition) => {
+    const leads = Array.from({ length: this.cluster.settings.partitions }, (_, partition) => {
       const [primary, successor] = this.#replicasOf(partition);
       return primary && successor ? primary.machine.rate - successor.machine.rate : Number.NEGATIVE_INFINITY;
     });
@@ -143,18 +142,16 @@ export class Restarts {
 
   /** Returns the primary of a partition, followed by its other replicas in order of preference. */
   #replicasOf(partition: number): Seat[] {
-    const clusterMap = newestMapOf(this.#cluster);
+    const clusterMap = newestMapOf(this.cluster);
     const entry = clusterMap?.partitions[partition];
     if (entry === undefined) return [];
     return [...new Set([entry.primary, ...entry.target])].flatMap((slot) =>
-      this.#cluster.seats.filter(
-        ({ address, node }) => node !== null && address === clusterMap?.members[slot]?.address,
-      ),
+      this.cluster.seats.filter(({ address, node }) => node !== null && address === clusterMap?.members[slot]?.address),
     );
   }
 
   #startAllAfter(downMs: number): void {
-    const cluster = this.#cluster;
+    const { cluster } = this;
     const gapMs = pick(this.#random, GAPS_MS);
     for (const seat of cluster.seats) {
       cluster.world.schedule(null, downMs + this.#random.float() * gapMs, () => {
@@ -168,6 +165,6 @@ export class Restarts {
 
   #when(isReady: () => boolean, run: () => void): void {
     if (isReady()) run();
-    else this.#cluster.world.schedule(null, POLL_MS, () => this.#when(isReady, run));
+    else this.world.schedule(null, POLL_MS, () => this.#when(isReady, run));
   }
 }

@@ -2,6 +2,7 @@
  * Adds transactions, watches, mirrors and ephemeral keys to a simulation run, on clients and keys of their own. After
  * the faults, it checks that they all catch up and that the nodes free their memory.
  */
+
 import type { Prng } from '../../../src/base/prng.ts';
 import { VERSION_5 } from '../../../src/base/versions.ts';
 import type { Node } from '../../../src/node/node.ts';
@@ -12,8 +13,10 @@ import { chance, pick } from '../../../src/testing/cluster/swarm.ts';
 import { newestMapOf } from '../../../src/testing/observers/newest-state.ts';
 import { SideClient } from '../combined/side-client.ts';
 import { RecipesRun } from '../recipes/recipes-run.ts';
+import { RunPart } from '../scenario/run-part.ts';
 import type { Workload } from '../scenario/workload.ts';
 import type { Actor } from './actor.ts';
+import { Subscriber, Watcher } from './actor.ts';
 import { CallOrderCheck } from './call-order.ts';
 import { FeedObserver } from './feed-observer.ts';
 import { EPHEMERAL_KEYS, GROUPS, LEADER_KEY, PREFIX, SERVICE_KEYS } from './keys.ts';
@@ -25,11 +28,9 @@ import { CoordinationProgress } from './progress.ts';
 import { startPublisher } from './publisher.ts';
 import { Registrar } from './registrar.ts';
 import { StoredCopies } from './stored-copies.ts';
-import { Subscriber } from './subscriber.ts';
 import { SubscriptionModel } from './subscription-model.ts';
 import { TransactionModel } from './transaction-model.ts';
 import { type Range, Scope, WatchModel } from './watch-model.ts';
-import { Watcher } from './watcher.ts';
 import { Writer } from './writer.ts';
 
 /** The number of concurrent pollers: three watches, a mirror and two subscriptions. */
@@ -43,10 +44,8 @@ const PRIMARY_CHANGES_MAX = 100;
 const CAUGHT_UP_MS = 60_000;
 /** Timeouts are multiplied by this factor to allow for the slowest simulated clock. */
 const SLOW_CLOCK = 1.2;
-const CHECK_MS = 250;
 
-export class CoordinationRun {
-  readonly #load: Workload;
+export class CoordinationRun extends RunPart {
   readonly #random: Prng;
   readonly #ledger: Ledger;
   readonly #feeds: FeedObserver;
@@ -58,14 +57,14 @@ export class CoordinationRun {
 
   /** The run must be created before the first node starts. */
   constructor(load: Workload) {
-    const { cluster, counters, names } = load;
-    this.#load = load;
+    super(load);
+    const { cluster, names } = load;
     this.#random = cluster.world.random('coordination');
     this.#ledger = new Ledger(names, cluster.settings.partitions);
-    this.#feeds = new FeedObserver(cluster, counters, this.#ledger, WATCHES, pick(this.#random, FEED_BYTES_MAX));
-    this.#copies = new StoredCopies(cluster, counters, this.#ledger);
+    this.#feeds = new FeedObserver(load, this.#ledger, WATCHES, pick(this.#random, FEED_BYTES_MAX));
+    this.#copies = new StoredCopies(load, this.#ledger);
     this.#recipes = new RecipesRun(load, this.#ledger);
-    this.#messages = new MessageLog(cluster.world, this.#ledger);
+    this.#messages = new MessageLog(load, this.#ledger);
     checkEphemeralKeys(cluster.world, this.#ledger);
   }
 
@@ -80,7 +79,7 @@ export class CoordinationRun {
   start(): void {
     const [random, ledger] = [this.#random, this.#ledger];
     const sides = [this.#newSide('lease'), this.#newSide('strict')];
-    const model = new TransactionModel(this.#load.cluster.world, ledger);
+    const model = new TransactionModel(this.load, ledger);
     for (const side of sides) new Writer(side, ledger, model).start();
     startLeaders(sides);
     for (const side of sides) startPublisher(side, this.#messages);
@@ -100,14 +99,14 @@ export class CoordinationRun {
   }
 
   #newSide(reads: 'lease' | 'strict'): SideClient {
-    const side = new SideClient(this.#load, { reads, leaseMs: pick(this.#random, [1000, 3000, 10_000]) });
+    const side = new SideClient(this.load, { reads, leaseMs: pick(this.#random, [1000, 3000, 10_000]) });
     this.#sides.push(side);
     return side;
   }
 
   #newWatcher(sides: readonly SideClient[], range: Range, random: Prng): Watcher {
     const hasValues = chance(random, 0.7);
-    const model = new WatchModel(this.#load, this.#ledger, this.#feeds, new Scope(this.#ledger, range, hasValues));
+    const model = new WatchModel(this.load, this.#ledger, this.#feeds, new Scope(this.#ledger, range, hasValues));
     return new Watcher(sides, model, hasValues, random);
   }
 
@@ -115,7 +114,7 @@ export class CoordinationRun {
     const scope = new Scope(this.#ledger, range, true);
     return new Subscriber(
       sides,
-      new SubscriptionModel(this.#load, this.#ledger, this.#feeds, this.#messages, scope),
+      new SubscriptionModel(this.load, this.#ledger, this.#feeds, this.#messages, scope),
       random,
     );
   }
@@ -123,31 +122,31 @@ export class CoordinationRun {
   /** Checks the end of the run. Call it when the faults have ended and the workload is idle. */
   async finish(): Promise<void> {
     await this.#recipes.finish();
-    if (this.#isSupported) await this.#until('not caught up', CAUGHT_UP_MS, () => this.#lag);
+    if (this.#isSupported) await this.runUntil('not caught up', CAUGHT_UP_MS, () => this.#lag);
     // Clients leave either by closing their watches and registrations, or by exiting.
     if (chance(this.#random, 0.5)) for (const actor of this.#actors) void actor.close();
     else for (const side of this.#sides) side.crash(false);
-    await this.#until('C19: ephemeral key remains', CAUGHT_UP_MS, () => this.#remainingKey);
+    await this.runUntil('C19: ephemeral key remains', CAUGHT_UP_MS, () => this.#remainingKey);
     // The polls of a broken connection remain until their deadline.
-    await this.#until('C12: poll memory', POLL_WAIT_MS_MAX * SLOW_CLOCK, () => this.#feeds.remainingPolls);
+    await this.runUntil('C12: poll memory', POLL_WAIT_MS_MAX * SLOW_CLOCK, () => this.#feeds.remainingPolls);
     for (const side of this.#sides) side.crash(false);
   }
 
   get #isSupported(): boolean {
-    return (newestMapOf(this.#load.cluster)?.settings.clusterVersion ?? 0) >= VERSION_5;
+    return (newestMapOf(this.cluster)?.settings.clusterVersion ?? 0) >= VERSION_5;
   }
 
   /** Checks that coordination makes progress under pressure, which writes further keys. Returns false if it cannot. */
   async mustProgress(): Promise<boolean> {
-    if (!this.#isSupported || this.#load.cluster.world.breach !== null) return false;
-    await new CoordinationProgress(this.#load).check();
+    if (!this.#isSupported || this.world.breach !== null) return false;
+    await new CoordinationProgress(this.load).check();
     return true;
   }
 
   /** In some runs, checks that the nodes drop all feeds once they are idle (C7). */
   async mustDropFeeds(): Promise<void> {
     if (!chance(this.#random, FEED_DROP_SHARE)) return;
-    const { cluster } = this.#load;
+    const { cluster } = this.load;
     const epochs = (): string => `${newestMapOf(cluster)?.partitions.map(({ epoch }) => epoch)}`;
     // A new primary starts the idle time again, and a recovered node gets its partitions back minutes after a fault.
     cluster.stopOperator();
@@ -155,7 +154,7 @@ export class CoordinationRun {
       if (changes === PRIMARY_CHANGES_MAX) return cluster.world.fail('progress', 'the primaries keep changing');
       before = epochs();
       const remaining = (): string | null => (before === epochs() ? this.#feeds.remainingFeeds : null);
-      await this.#until('C7: feed memory', IDLE_SECONDS.usual * 1000 * SLOW_CLOCK, remaining);
+      await this.runUntil('C7: feed memory', IDLE_SECONDS.usual * 1000 * SLOW_CLOCK, remaining);
     }
   }
 
@@ -167,15 +166,5 @@ export class CoordinationRun {
   get #remainingKey(): string | null {
     const key = EPHEMERAL_KEYS.find((one) => this.#ledger.of(one).current.keys.has(one));
     return key === undefined ? null : `'${key}' still exists`;
-  }
-
-  /** Runs until `problem` returns null, and fails the run if that takes longer than `withinMs`. */
-  async #until(rule: string, withinMs: number, problem: () => string | null): Promise<void> {
-    const { world } = this.#load.cluster;
-    const untilMs = world.nowMs + withinMs;
-    for (let text = problem(); text !== null && world.breach === null; text = problem()) {
-      if (world.nowMs > untilMs) world.fail(rule, `${withinMs} ms after the workload ended, ${text}`);
-      await world.run(CHECK_MS);
-    }
   }
 }

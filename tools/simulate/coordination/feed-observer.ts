@@ -1,27 +1,25 @@
 /** Checks the memory of feeds and polls on the nodes, and records the events that entitle a watch to reset (C9, C10). */
+
 import type { Node } from '../../../src/node/node.ts';
-import type { PartitionState } from '../../../src/state/partition-state.ts';
-import type { SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
-import type { Counters } from '../../../src/testing/world/counters.ts';
+import { onNewState } from '../../../src/testing/observers/newest-state.ts';
+import { RunPart } from '../scenario/run-part.ts';
+import type { Workload } from '../scenario/workload.ts';
 import { type Ledger, revisionOf } from './ledger.ts';
 
 const CHECK_MS = 1000;
 
-export class FeedObserver {
+export class FeedObserver extends RunPart {
   /** By partition: the revision up to which some replica may lack batches, after an eviction or a snapshot. */
   readonly evictedUpTo: bigint[];
   /** By partition: the revision at which a feed was last dropped. */
   readonly droppedAt: bigint[];
-  readonly #cluster: SimCluster;
-  readonly #counters: Counters;
   readonly #ledger: Ledger;
   readonly #watches: number;
   readonly #bytesMax: number | null;
 
   /** At most `watches` are open at a time. `bytesMax` replaces the nodes' limit for feed buffers, unless it is null. */
-  constructor(cluster: SimCluster, counters: Counters, ledger: Ledger, watches: number, bytesMax: number | null) {
-    this.#cluster = cluster;
-    this.#counters = counters;
+  constructor(load: Workload, ledger: Ledger, watches: number, bytesMax: number | null) {
+    super(load);
     this.#ledger = ledger;
     this.#watches = watches;
     this.#bytesMax = bytesMax;
@@ -31,7 +29,8 @@ export class FeedObserver {
   }
 
   /** Call it after `Ledger.started`, so that the ledger has an entry before this class looks at it. */
-  started({ context: { feedBudget }, dataPlane: { partitions } }: Node): void {
+  started(node: Node): void {
+    const { feedBudget } = node.context;
     feedBudget.bytesMax = this.#bytesMax ?? feedBudget.bytesMax;
     let isOverBudget = false;
     const onResized = feedBudget.onResized.bind(feedBudget);
@@ -39,9 +38,7 @@ export class FeedObserver {
       isOverBudget ||= feedBudget.bytes + feed.bytes - previousBytes > feedBudget.bytesMax;
       onResized(feed, previousBytes);
     };
-    const make = partitions.makeState;
-    partitions.makeState = (partition, takeUpload): PartitionState => {
-      const state = make(partition, takeUpload);
+    onNewState(node, (state, partition) => {
       const restoredAt = state.restoredAt.bind(state);
       state.restoredAt = (epoch, operation, timeMs): void => {
         restoredAt(epoch, operation, timeMs);
@@ -54,11 +51,10 @@ export class FeedObserver {
         if (state.feeds.size < size) this.#onDropped(partition, revisionOf(state.appliedEpoch, state.appliedOperation));
         if (!isOverBudget) return;
         isOverBudget = false;
-        this.#counters.count('feedEvictions');
+        this.counters.count('feedEvictions');
         for (const { id, revision } of this.#ledger.partitions) this.#onEvicted(id, revision);
       };
-      return state;
-    };
+    });
   }
 
   #onEvicted(partition: number, revision: bigint): void {
@@ -68,11 +64,11 @@ export class FeedObserver {
   #onDropped(partition: number, revision: bigint): void {
     if (revision <= (this.droppedAt[partition] as bigint)) return;
     this.droppedAt[partition] = revision;
-    this.#counters.count('feedsDropped');
+    this.counters.count('feedsDropped');
   }
 
   #checkMemory(): void {
-    const { world, seats } = this.#cluster;
+    const { world, seats } = this.cluster;
     world.schedule(null, CHECK_MS, () => this.#checkMemory());
     for (const { host, node } of seats) {
       if (node === null) continue;
@@ -92,13 +88,13 @@ export class FeedObserver {
 
   /** Describes a node that still holds a poll, or returns null. */
   get remainingPolls(): string | null {
-    const seat = this.#cluster.seats.find(({ node }) => node !== null && node.dataPlane.polls.size > 0);
+    const seat = this.cluster.seats.find(({ node }) => node !== null && node.dataPlane.polls.size > 0);
     return seat === undefined ? null : `${seat.host} still holds ${seat.node?.dataPlane.polls.size} polls`;
   }
 
   /** Describes a node that still has a feed or counts memory for one, or returns null. */
   get remainingFeeds(): string | null {
-    const seat = this.#cluster.seats.find(
+    const seat = this.cluster.seats.find(
       ({ node }) =>
         node !== null &&
         (node.context.feedBudget.bytes > 0 ||

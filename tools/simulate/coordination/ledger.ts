@@ -2,9 +2,11 @@
  * Records every committed state of the coordination workload's keys. It compares a partition's key table before and
  * after each log entry, so it does not depend on the feeds or key listeners that the checks are testing.
  */
+
 import type { Node } from '../../../src/node/node.ts';
 import { EntryKind } from '../../../src/replication/entry-kind.ts';
 import type { PartitionState } from '../../../src/state/partition-state.ts';
+import { onNewState } from '../../../src/testing/observers/newest-state.ts';
 import type { KeyNames } from '../scenario/key-names.ts';
 import { ALL_KEYS } from './keys.ts';
 
@@ -114,10 +116,8 @@ export class Ledger {
     return this.partitions.map(({ index }) => index);
   }
 
-  started({ dataPlane }: Node): void {
-    const make = dataPlane.partitions.makeState;
-    dataPlane.partitions.makeState = (id, takeUpload): PartitionState => {
-      const state = make(id, takeUpload);
+  started(node: Node): void {
+    onNewState(node, (state, id) => {
       const partition = this.partitions[id] as PartitionLedger;
       const restoredAt = state.restoredAt.bind(state);
       state.restoredAt = (epoch, operation, timeMs): void => {
@@ -130,12 +130,11 @@ export class Ledger {
         const before = appliedOf(state);
         apply(log, position);
         // A stopping node applies uncommitted entries to save them in its rescue file (S31).
-        if (dataPlane.durability.orderlyStop.isFinishing || appliedOf(state) <= partition.revision) return;
+        if (node.dataPlane.durability.orderlyStop.isFinishing || appliedOf(state) <= partition.revision) return;
         const isRestart = before === 0n || before !== partition.revision;
         this.#record(partition, state, isRestart, log.kind(position) === EntryKind.expireKey);
       };
-      return state;
-    };
+    });
   }
 
   #record(partition: PartitionLedger, state: PartitionState, isRestart: boolean, isExpiry: boolean): void {

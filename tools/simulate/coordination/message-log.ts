@@ -1,9 +1,12 @@
 /** Records the committed messages of each partition from the log entries, independently of the feeds (C31). */
+
 import type { Node } from '../../../src/node/node.ts';
 import { AtomicKind, AtomicReader } from '../../../src/protocol/atomic-codec.ts';
 import { WriteKind } from '../../../src/protocol/operations.ts';
 import { ApplyStatus, type PartitionState } from '../../../src/state/partition-state.ts';
-import type { World } from '../../../src/testing/world/world.ts';
+import { onNewState } from '../../../src/testing/observers/newest-state.ts';
+import { RunPart } from '../scenario/run-part.ts';
+import type { Workload } from '../scenario/workload.ts';
 import { formatRevision, type Ledger, type PartitionLedger, revisionOf } from './ledger.ts';
 
 /** A committed message, or a restart of the partition if `channel` is null. */
@@ -17,16 +20,15 @@ export interface LoggedMessage {
 
 const decoder = new TextDecoder();
 
-export class MessageLog {
+export class MessageLog extends RunPart {
   /** By partition: the messages and restarts in the order of their revisions. */
   readonly partitions: readonly LoggedMessage[][];
-  readonly #world: World;
   readonly #ledger: Ledger;
   /** By value, which is unique: the revision of the message, or null if its publisher was told that it failed. */
   readonly #outcomes: Map<string, bigint | null> = new Map();
 
-  constructor(world: World, ledger: Ledger) {
-    this.#world = world;
+  constructor(load: Workload, ledger: Ledger) {
+    super(load);
     this.#ledger = ledger;
     this.partitions = ledger.partitions.map(() => []);
     ledger.listeners.push({
@@ -37,10 +39,8 @@ export class MessageLog {
   }
 
   /** Call it after `Ledger.started`. The ledger decides whether an entry is newly committed. */
-  started({ dataPlane: { partitions } }: Node): void {
-    const make = partitions.makeState;
-    partitions.makeState = (id, takeUpload): PartitionState => {
-      const state = make(id, takeUpload);
+  started(node: Node): void {
+    onNewState(node, (state, id) => {
       const partition = this.#ledger.partitions[id] as PartitionLedger;
       const apply = state.apply.bind(state);
       state.apply = (log, position): void => {
@@ -52,8 +52,7 @@ export class MessageLog {
         if (state.status === ApplyStatus.applied && revisionOf(state.epoch, state.operation) === revision)
           this.#record(id, state, revision);
       };
-      return state;
-    };
+    });
   }
 
   #record(id: number, { entry: { data, keyEnd, end } }: PartitionState, revision: bigint): void {
@@ -80,6 +79,6 @@ export class MessageLog {
   }
 
   #fail(value: string, text: string): void {
-    this.#world.fail('C31: wrong publish', `the message '${value.slice(0, 40)}' ${text}`);
+    this.world.fail('C31: wrong publish', `the message '${value.slice(0, 40)}' ${text}`);
   }
 }

@@ -3,11 +3,13 @@
  * transactions end. It checks this on the recovered cluster, then at the memory limit, and then while the store is
  * unavailable as well, where it requires everything that S11 allows.
  */
+
 import type { Client } from '../../../src/client/client.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import { STALL_MS } from '../../../src/node/durable/settling.ts';
 import { pick } from '../../../src/testing/cluster/swarm.ts';
 import { SideClient } from '../combined/side-client.ts';
+import { RunPart } from '../scenario/run-part.ts';
 import type { Workload } from '../scenario/workload.ts';
 
 const CLIENT = { timeoutMs: 30_000, leaseMs: 10_000 } as const;
@@ -25,8 +27,7 @@ const TOP_UP_MS = 200;
 
 type Check = (prefix: string) => Promise<unknown>;
 
-export class CoordinationProgress {
-  readonly #load: Workload;
+export class CoordinationProgress extends RunPart {
   readonly #side: SideClient;
   readonly #first: Client;
   readonly #second: Client;
@@ -35,7 +36,7 @@ export class CoordinationProgress {
   #isFilling = false;
 
   constructor(load: Workload) {
-    this.#load = load;
+    super(load);
     this.#side = new SideClient(load, CLIENT);
     this.#first = this.#side.client;
     this.#second = new SideClient(load, { ...CLIENT, reads: 'strict' }).client;
@@ -43,7 +44,7 @@ export class CoordinationProgress {
 
   /** Runs all checks. Call it when the cluster serves and the store has all keys. */
   async check(): Promise<void> {
-    const { cluster, counters } = this.#load;
+    const { cluster, counters } = this.load;
     const { memoryBytesMax, store } = cluster.settings;
     const isLimited = memoryBytesMax > 0;
     for (const { node } of cluster.seats)
@@ -83,7 +84,7 @@ export class CoordinationProgress {
 
   /** Runs the checks concurrently, and fails the run unless all of them succeed in time. */
   async #mustPass(condition: string, checks: Readonly<Record<string, Check>>): Promise<void> {
-    const { world } = this.#load.cluster;
+    const { world } = this;
     const rule = `no progress (${condition})`;
     const pending = new Set(Object.keys(checks));
     for (const [index, [name, check]] of Object.entries(checks).entries())
@@ -96,7 +97,7 @@ export class CoordinationProgress {
   }
 
   #inEachPartition(action: (key: string) => Promise<unknown>): Promise<unknown> {
-    const { partitions } = this.#load.cluster.settings;
+    const { partitions } = this.cluster.settings;
     return Promise.all(Array.from({ length: partitions }, (_, id) => action(this.#side.keyIn(id, 'unstored'))));
   }
 
@@ -188,7 +189,7 @@ export class CoordinationProgress {
   /** Writes one new key to each partition. Returns true if any was accepted. */
   async #putFillers(bytes: number): Promise<boolean> {
     const side = this.#side;
-    const puts = Array.from({ length: this.#load.cluster.settings.partitions }, (_, id) =>
+    const puts = Array.from({ length: this.cluster.settings.partitions }, (_, id) =>
       side.attempt('progress', this.#first.put(side.keyIn(id, `filler${this.#fillers++}`), 'x'.repeat(bytes))),
     );
     return (await Promise.all(puts)).some((result) => !(result instanceof KeyvalError));

@@ -1,22 +1,21 @@
 /** Checks that stored and loaded partitions contain only complete transactions and no ephemeral keys (C21). */
-import type { Seat, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
+
+import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import type { SimRow } from '../../../src/testing/store/sim-rows.ts';
-import type { Counters } from '../../../src/testing/world/counters.ts';
+import { RunPart } from '../scenario/run-part.ts';
+import type { Workload } from '../scenario/workload.ts';
 import { EPHEMERAL_KEYS, GROUPS, type KeyGroup, PREFIX } from './keys.ts';
 import type { Ledger, Version } from './ledger.ts';
 
 const decoder = new TextDecoder();
 
-export class StoredCopies {
-  readonly #cluster: SimCluster;
-  readonly #counters: Counters;
+export class StoredCopies extends RunPart {
   readonly #ledger: Ledger;
   /** The totals that each bank may have: 0, and any that resulted from a load with missing rows. */
   readonly #totals: Map<KeyGroup, Set<number>> = new Map(GROUPS.map((group) => [group, new Set([0])]));
 
-  constructor(cluster: SimCluster, counters: Counters, ledger: Ledger) {
-    this.#cluster = cluster;
-    this.#counters = counters;
+  constructor(load: Workload, ledger: Ledger) {
+    super(load);
     this.#ledger = ledger;
     ledger.listeners.push({ onVersion: (partition, version) => this.#onVersion(partition, version) });
   }
@@ -32,7 +31,7 @@ export class StoredCopies {
           written(before, after);
           const rows = textsOf(after.rows);
           this.#check(part.partition, `the copy that ${host} stored`, (key) => rows.get(key), false);
-          this.#counters.count('bankCopiesChecked');
+          this.counters.count('bankCopiesChecked');
         };
       },
     };
@@ -41,13 +40,12 @@ export class StoredCopies {
   #onVersion(partition: number, { isRestart, keys }: Version): void {
     if (!isRestart) return;
     const mayLackRows =
-      this.#counters.happened.copiesWithRefusals > 0 ||
-      this.#cluster.seats.some(({ store }) => store.database.wasHarmed);
+      this.counters.happened.copiesWithRefusals > 0 || this.cluster.seats.some(({ store }) => store.database.wasHarmed);
     this.#check(partition, 'the state after a restart', (key) => keys.get(key)?.text, mayLackRows);
   }
 
   #check(partition: number, what: string, read: (key: string) => string | undefined, mayLackRows: boolean): void {
-    const { world } = this.#cluster;
+    const { world } = this;
     const ephemeral = EPHEMERAL_KEYS.find((key) => read(key) !== undefined);
     if (ephemeral !== undefined) world.fail('C21: ephemeral key stored', `${what} contains '${ephemeral}'`);
     for (const [group, totals] of this.#totals) {

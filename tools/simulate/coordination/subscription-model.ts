@@ -2,20 +2,21 @@
  * Checks the updates of one subscription, and of those that resume from its cursors (C31). From the start to the next
  * gap, the messages must be exactly the committed ones of each partition, and every gap must have a cause.
  */
+
 import { Cursor } from '../../../src/client/watch/cursor.ts';
 import type { ChannelMessage, SubscriptionUpdate } from '../../../src/client/watch/subscription.ts';
+import { RunPart } from '../scenario/run-part.ts';
 import type { Workload } from '../scenario/workload.ts';
 import type { FeedObserver } from './feed-observer.ts';
 import { formatValue, type Ledger } from './ledger.ts';
 import type { LoggedMessage, MessageLog } from './message-log.ts';
 import type { Scope } from './watch-model.ts';
 
-export class SubscriptionModel {
+export class SubscriptionModel extends RunPart {
   /** The channels, which have the names of keys. */
   readonly scope: Scope;
   /** The cursor of the last update. */
   cursor: string | undefined;
-  readonly #load: Workload;
   readonly #ledger: Ledger;
   readonly #feeds: FeedObserver;
   readonly #log: MessageLog;
@@ -26,7 +27,7 @@ export class SubscriptionModel {
   #isLive = false;
 
   constructor(load: Workload, ledger: Ledger, feeds: FeedObserver, log: MessageLog, scope: Scope) {
-    this.#load = load;
+    super(load);
     this.#ledger = ledger;
     this.#feeds = feeds;
     this.#log = log;
@@ -84,14 +85,14 @@ export class SubscriptionModel {
       return this.#fail('wrong message', `got ${formatValue(message)} instead of ${formatValue(expected ?? null)}`);
     this.#positions[id] = index + 1;
     this.#revisions[id] = revision;
-    this.#load.counters.count('messagesDelivered');
-    this.#load.cluster.world.note(Number(BigInt.asIntN(32, revision)));
+    this.counters.count('messagesDelivered');
+    this.world.note(Number(BigInt.asIntN(32, revision)));
     // In `through` mode, the store must have the writes of the message's transaction.
-    if (expected.hasWrites && !this.#hasRestarted(id)) this.#load.recorder.onRevision?.(channel, revision);
+    if (expected.hasWrites && !this.#hasRestarted(id)) this.load.recorder.onRevision?.(channel, revision);
   }
 
   #onGap(reason: 'lagged' | 'data-loss', cursor: string): void {
-    this.#load.counters.count('messageGaps');
+    this.counters.count('messageGaps');
     const explains = ({ id }: { id: number }): boolean => {
       if (reason === 'data-loss') return this.#hasRestarted(id);
       if ((this.#feeds.droppedAt[id] as bigint) > (this.#revisions[id] as bigint)) return true;
@@ -117,6 +118,6 @@ export class SubscriptionModel {
   }
 
   #fail(rule: string, text: string): void {
-    this.#load.cluster.world.fail(`C31: ${rule}`, `the subscription to '${this.scope.name}' ${text}`);
+    this.world.fail(`C31: ${rule}`, `the subscription to '${this.scope.name}' ${text}`);
   }
 }

@@ -2,8 +2,10 @@
  * Checks transactions against an independent model (C1 to C4). Each commit is replayed on the state before its revision,
  * at the moment when it happens, so a result that matches its commit also respects real time.
  */
+
 import type { AtomicResult } from '../../../src/client/transactions/run.ts';
-import type { World } from '../../../src/testing/world/world.ts';
+import { RunPart } from '../scenario/run-part.ts';
+import type { Workload } from '../scenario/workload.ts';
 import { GROUPS, type KeyGroup, transactionalKeysOf } from './keys.ts';
 import { formatRevision, formatValue, type Keys, type Ledger, type Version } from './ledger.ts';
 
@@ -36,13 +38,12 @@ interface Outcome {
   readonly sum: bigint | null;
 }
 
-export class TransactionModel {
-  readonly #world: World;
+export class TransactionModel extends RunPart {
   readonly #ledger: Ledger;
   readonly #proposals: Map<string, Proposal> = new Map();
 
-  constructor(world: World, ledger: Ledger) {
-    this.#world = world;
+  constructor(load: Workload, ledger: Ledger) {
+    super(load);
     this.#ledger = ledger;
     ledger.listeners.push({ onVersion: (_, version, previous) => this.#onVersion(version, previous) });
   }
@@ -63,7 +64,7 @@ export class TransactionModel {
       const at = formatRevision(version.revision);
       const proposal = this.#proposals.get(version.keys.get(group.marker)?.text ?? '');
       if (proposal === undefined || !version.changed.includes(group.marker))
-        return this.#world.fail('C1: partial transaction', `${at} changed only ${version.changed.join(', ')}`);
+        return this.world.fail('C1: partial transaction', `${at} changed only ${version.changed.join(', ')}`);
       if (proposal.commit !== null) this.#fail('C2: committed twice', proposal, `committed again at ${at}`);
       if (proposal.isRejected) this.#fail('C2: rejected but committed', proposal, `committed at ${at}`);
       const outcome = evaluate(proposal.operations, previous.keys);
@@ -112,7 +113,7 @@ export class TransactionModel {
   }
 
   #fail(rule: string, { id, operations }: Proposal, text: string): void {
-    this.#world.fail(rule, `transaction ${id} ${formatValue(operations)} ${text}`);
+    this.world.fail(rule, `transaction ${id} ${formatValue(operations)} ${text}`);
   }
 }
 

@@ -2,9 +2,11 @@
  * Checks the updates of one watch, and of the watches that resume from its cursors, against the ledger (C8 to C14).
  * From `synced` to the next reset, the events must be exactly the committed changes of each partition.
  */
+
 import { Cursor } from '../../../src/client/watch/cursor.ts';
 import type { ResetReason, WatchEvent, WatchUpdate } from '../../../src/client/watch/updates.ts';
 import { INLINE_VALUE_BYTES_MAX } from '../../../src/protocol/limits.ts';
+import { RunPart } from '../scenario/run-part.ts';
 import type { Workload } from '../scenario/workload.ts';
 import type { FeedObserver } from './feed-observer.ts';
 import { ALL_KEYS, EPHEMERAL_KEYS } from './keys.ts';
@@ -61,11 +63,10 @@ export function applyEvents(state: Map<string, Event>, events: readonly Event[])
   }
 }
 
-export class WatchModel {
+export class WatchModel extends RunPart {
   readonly scope: Scope;
   /** The cursor of the last update. */
   cursor: string | undefined;
-  readonly #load: Workload;
   readonly #ledger: Ledger;
   readonly #feeds: FeedObserver;
   readonly #state: Map<string, Event> = new Map();
@@ -77,7 +78,7 @@ export class WatchModel {
   #isSynced = false;
 
   constructor(load: Workload, ledger: Ledger, feeds: FeedObserver, scope: Scope) {
-    this.#load = load;
+    super(load);
     this.#ledger = ledger;
     this.#feeds = feeds;
     this.scope = scope;
@@ -86,7 +87,7 @@ export class WatchModel {
   /** Call it before each watch starts. The watch must resume after `cursor`. */
   onOpen(): void {
     this.#isSynced = false;
-    if (this.#phase === 'following') return this.#load.counters.count('watchesResumed');
+    if (this.#phase === 'following') return this.counters.count('watchesResumed');
     this.#phase = 'new';
     this.#positions = this.#ledger.indexes();
   }
@@ -100,14 +101,14 @@ export class WatchModel {
     this.cursor = update.cursor;
     if (update.type !== 'changes') this.#isSynced = update.type === 'synced';
     if (update.type === 'reset') this.#onReset(update.reason);
-    else if (update.type === 'stale') this.#load.counters.count('staleWatches');
+    else if (update.type === 'stale') this.counters.count('staleWatches');
     else if (this.#phase === 'new') this.#fail('C14: no reset', `started with '${update.type}'`);
     else if (update.type === 'changes') this.#onEvents(update.events);
     else if (this.#phase === 'listing') this.#onListed(update.cursor);
   }
 
   #onReset(reason: ResetReason): void {
-    this.#load.counters.count(RESET_COUNTERS[reason]);
+    this.counters.count(RESET_COUNTERS[reason]);
     const hasCause =
       reason === 'start' ? this.#phase === 'new' : this.scope.partitions.some((one) => this.#explains(one, reason));
     if (!hasCause) this.#fail('C9: reset without a cause', `was reset with '${reason}' while ${this.#phase}`);
@@ -152,13 +153,13 @@ export class WatchModel {
   }
 
   #onEvents(events: readonly Event[]): void {
-    this.#load.counters.count('watchEvents', events.length);
+    this.counters.count('watchEvents', events.length);
     for (const event of events) {
       const { key, revision } = event;
       if (!this.scope.keys.includes(key) || revision <= (this.#revisions.get(key) ?? 0n))
         return this.#fail('C14: unexpected event', `got ${formatValue(event)}, which is out of range or out of order`);
       this.#revisions.set(key, revision);
-      this.#load.cluster.world.note(Number(BigInt.asIntN(32, revision)));
+      this.world.note(Number(BigInt.asIntN(32, revision)));
       this.#checkSettled(event);
     }
     applyEvents(this.#state, events);
@@ -177,7 +178,7 @@ export class WatchModel {
     if (EPHEMERAL_KEYS.includes(key)) return;
     const partition = this.#ledger.of(key);
     if (partition.find(partition.indexAt(revision) + 1, ({ isRestart }) => isRestart) < 0)
-      this.#load.recorder.onRevision?.(key, revision);
+      this.load.recorder.onRevision?.(key, revision);
   }
 
   /** Removes the events of the partition's next version from the start of `events`, and checks them. */
@@ -194,7 +195,7 @@ export class WatchModel {
       return this.#fail('C8: wrong events', text);
     }
     const last = partition.versions[this.#positions[partition.id] as number] as Version;
-    if (version.revision >> 32n > last.revision >> 32n) this.#load.counters.count('failoversResumed');
+    if (version.revision >> 32n > last.revision >> 32n) this.counters.count('failoversResumed');
     this.#positions[partition.id] = index;
   }
 
@@ -206,6 +207,6 @@ export class WatchModel {
   }
 
   #fail(rule: string, text: string): void {
-    this.#load.cluster.world.fail(rule, `the watch of '${this.scope.name}' ${text}`);
+    this.world.fail(rule, `the watch of '${this.scope.name}' ${text}`);
   }
 }

@@ -3,6 +3,7 @@
  * points all faults are lifted, and the members must converge.
  */
 import type { Prng } from '../../../src/base/prng.ts';
+import { pick } from '../../../src/testing/cluster/swarm.ts';
 import type { World } from '../../../src/testing/world/world.ts';
 import { NO_PACKET_FAULTS } from './lossy-network.ts';
 import { MapModel } from './map-model.ts';
@@ -50,7 +51,7 @@ class FaultRun {
     this.#map = new MapModel(world);
     this.#quorums = new QuorumModel(world);
     this.#sim.watchers.add(this.#map);
-    this.#keys = this.#oneOf([3, 20, 100]);
+    this.#keys = pick(this.#random, [3, 20, 100]);
   }
 
   async run(): Promise<FaultRunResult> {
@@ -69,15 +70,21 @@ class FaultRun {
   async #phase(): Promise<void> {
     const sim = this.#sim;
     const faults = Object.entries(this.#faults()).filter(() => this.#random.below(3) > 0);
-    const [duplicates, reordering, replays, garbage] = Array.from({ length: 4 }, () => this.#oneOf([0, 0.1]));
-    Object.assign(sim.network.faults, { loss: this.#oneOf([0, 0.1, 0.3]), duplicates, reordering, replays, garbage });
+    const [duplicates, reordering, replays, garbage] = Array.from({ length: 4 }, () => pick(this.#random, [0, 0.1]));
+    Object.assign(sim.network.faults, {
+      loss: pick(this.#random, [0, 0.1, 0.3]),
+      duplicates,
+      reordering,
+      replays,
+      garbage,
+    });
     for (const untilMs = sim.world.nowMs + PHASE_MS; sim.world.nowMs < untilMs; ) {
-      await sim.run(this.#random.float() * this.#oneOf([5, 100, 1000]));
+      await sim.run(this.#random.float() * pick(this.#random, [5, 100, 1000]));
       const available = sim.members.filter((member) => member.process.state === 'running' && !this.#ending.has(member));
       if (available.length === 0) continue;
-      const member = this.#oneOf(available);
+      const member = pick(this.#random, available);
       if (faults.length > 0 && this.#random.below(30) === 0) {
-        const [name, fault] = this.#oneOf(faults);
+        const [name, fault] = pick(this.#random, faults);
         this.#note(name, member.name);
         fault(member);
       } else this.#call(member);
@@ -97,7 +104,7 @@ class FaultRun {
    */
   async #suspend(): Promise<void> {
     const sim = this.#sim;
-    const forMs = this.#oneOf([2, 26]) * HOUR_MS;
+    const forMs = pick(this.#random, [2, 26]) * HOUR_MS;
     const cuts = sim.members.map((member) => sim.cut([member]));
     for (const heal of this.#heals) heal();
     await sim.run(10_000);
@@ -112,7 +119,7 @@ class FaultRun {
     this.#lastValue += 1;
     const value = `v${this.#lastValue}`.padEnd(random.below(8) === 0 ? random.below(4000) : 0);
     const deletes = random.below(3) === 0;
-    const kind = this.#oneOf(['writes', 'writes', 'quorum sets', 'quorum gets']);
+    const kind = pick(this.#random, ['writes', 'writes', 'quorum sets', 'quorum gets']);
     const key = kind === 'writes' ? `k${random.below(this.#keys)}` : `q${random.below(2)}`;
     this.#note(kind, `${member.name} ${key} v${this.#lastValue}`);
     if (kind === 'writes') this.#map.write(member, key, deletes && member.get(key) !== undefined ? null : value);
@@ -169,11 +176,7 @@ class FaultRun {
   }
 
   #clockOffsetMs(): number {
-    return Math.round((2 * this.#random.float() - 1) * this.#oneOf([50, 50, 5000, YEAR_MS]));
-  }
-
-  #oneOf<T>(choices: readonly T[]): T {
-    return choices[this.#random.below(choices.length)] as T;
+    return Math.round((2 * this.#random.float() - 1) * pick(this.#random, [50, 50, 5000, YEAR_MS]));
   }
 
   #note(kind: string, what: string): void {

@@ -5,10 +5,7 @@
 import { KeyvalError } from '../../../src/errors.ts';
 import { chance, pick, spread } from '../../../src/testing/cluster/swarm.ts';
 import type { SideClient } from '../combined/side-client.ts';
-import type { Ledger } from '../coordination/ledger.ts';
-import type { Workload } from '../scenario/workload.ts';
-import { restartsOf } from './entries.ts';
-import { PREFIX, type Recipe } from './recipe.ts';
+import { PREFIX, Recipe } from './recipe.ts';
 
 const NAME = `${PREFIX}{barrier}`;
 const ROUNDS = 2;
@@ -33,23 +30,11 @@ interface Team {
   isBroken: boolean;
 }
 
-export class Barriers implements Recipe {
+export class Barriers extends Recipe {
   readonly name = 'barrier';
-  readonly loops = 2;
-  readonly remainder = null;
-  readonly #load: Workload;
-  readonly #ledger: Ledger;
+  override readonly loops = 2;
   #team: Team | null = null;
   #teams = 0;
-
-  constructor(load: Workload, ledger: Ledger) {
-    this.#load = load;
-    this.#ledger = ledger;
-  }
-
-  get #restarts(): number {
-    return restartsOf(this.#ledger, this.#load.names, NAME);
-  }
 
   async step(side: SideClient): Promise<void> {
     if (this.#team === null || this.#team.members.length === this.#team.size)
@@ -66,7 +51,14 @@ export class Barriers implements Recipe {
   #newTeam(size: number): Team {
     this.#teams += 1;
     const rounds = Array.from({ length: ROUNDS }, () => ({ waiting: [], mayOpen: false, hasOpened: false }));
-    return { name: `${NAME}/${this.#teams}`, size, restarts: this.#restarts, members: [], rounds, isBroken: false };
+    return {
+      name: `${NAME}/${this.#teams}`,
+      size,
+      restarts: this.restartsOf(NAME),
+      members: [],
+      rounds,
+      isBroken: false,
+    };
   }
 
   /** Passes the barrier in each round. Returns the error if the member gives up. */
@@ -94,11 +86,11 @@ export class Barriers implements Recipe {
       return result;
     }
     round.hasOpened = true;
-    this.#load.counters.count('barriersPassed');
+    this.counters.count('barriersPassed');
     // After a data loss, members that repeat the first round can meet those that are in the second.
-    if (!round.mayOpen && this.#restarts === team.restarts) {
+    if (!round.mayOpen && this.restartsOf(NAME) === team.restarts) {
       const text = `${side.name} passed '${team.name}', although its ${team.size} members never waited together`;
-      this.#load.cluster.world.fail('C25: barrier opened early', text);
+      this.world.fail('C25: barrier opened early', text);
     }
     return null;
   }
@@ -111,8 +103,8 @@ export class Barriers implements Recipe {
 
   /** Returns true if the members of a round must still pass. Once one has passed, the others must follow. */
   #mustOpen({ restarts, members, size, isBroken }: Team, { hasOpened }: Round): boolean {
-    if (this.#restarts !== restarts) return false;
+    if (this.restartsOf(NAME) !== restarts) return false;
     const isIntact = !isBroken && members.every(({ process }) => process.state !== 'dead');
-    return hasOpened || (isIntact && (members.length === size || this.#load.running));
+    return hasOpened || (isIntact && (members.length === size || this.load.running));
   }
 }

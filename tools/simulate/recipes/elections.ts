@@ -4,17 +4,14 @@ import { chance, spread } from '../../../src/testing/cluster/swarm.ts';
 import type { SideClient } from '../combined/side-client.ts';
 import { formatValue, type Ledger } from '../coordination/ledger.ts';
 import type { Workload } from '../scenario/workload.ts';
-import { followPartition, valueIn, writtenBy } from './entries.ts';
-import { type Grant, Holders } from './holders.ts';
-import { limitedWait, PREFIX, type Recipe } from './recipe.ts';
+import { followPartition, type Grant, Holders, limitedWait, PREFIX, Recipe, valueIn, writtenBy } from './recipe.ts';
 
 const NAME = `${PREFIX}{election}`;
 const NAME_BYTES = Buffer.from(NAME);
 const POLL_MS = 100;
 
-export class Elections implements Recipe {
+export class Elections extends Recipe {
   readonly name = 'election';
-  readonly loops = 1;
   readonly #holders: Holders = new Holders('C23: two leaders');
   /** Every value that a leader has committed, by its revision. */
   readonly #published: Map<bigint, string> = new Map();
@@ -23,15 +20,16 @@ export class Elections implements Recipe {
   #current: string | null = null;
   #values = 0;
 
-  constructor({ names }: Workload, ledger: Ledger) {
-    followPartition(ledger, names.partitionOf(NAME), (state, revision) => {
+  constructor(load: Workload, ledger: Ledger) {
+    super(load, ledger);
+    followPartition(ledger, load.names.partitionOf(NAME), (state, revision) => {
       this.#current = valueIn(state, NAME_BYTES);
       const written = writtenBy(state, NAME_BYTES);
       if (written !== null) this.#published.set(revision, written);
     });
   }
 
-  get remainder(): string | null {
+  override get remainder(): string | null {
     return this.#lag ?? (this.#current === null ? null : `${this.#current} is still the leader`);
   }
 
@@ -74,12 +72,12 @@ export class Elections implements Recipe {
   }
 
   #onElected(side: SideClient, leadership: Grant): void {
-    side.load.counters.count('leadersElected');
+    this.counters.count('leadersElected');
     this.#holders.check(`'${NAME}'`, side, leadership);
     const isOwn = ([revision, value]: [bigint, string]): boolean =>
       revision > leadership.token && value.startsWith(`${side.name}.`);
     if (![...this.#published].some(isOwn))
-      side.load.cluster.world.fail('C23: leader not published', `${side.name} leads before its value is committed`);
+      this.world.fail('C23: leader not published', `${side.name} leads before its value is committed`);
   }
 
   /** Starts an observer on `side`, unless it has one. */
@@ -89,18 +87,18 @@ export class Elections implements Recipe {
     const result = await side.attempt('leaders', this.#follow(side));
     this.#observed.delete(side);
     if (!(result instanceof KeyvalError))
-      side.load.cluster.world.fail('C23: observer ended', `the observer of ${side.name} ended without an error`);
+      this.world.fail('C23: observer ended', `the observer of ${side.name} ended without an error`);
   }
 
   async #follow(side: SideClient): Promise<void> {
     let newest = 0n;
     for await (const leader of side.client.leaders(NAME)) {
-      side.load.counters.count('leadersObserved');
+      this.counters.count('leadersObserved');
       this.#observed.set(side, leader?.value ?? null);
       if (leader === null) continue;
       if (this.#published.get(leader.revision) !== leader.value || leader.revision < newest) {
         const text = `${side.name} observes ${formatValue(leader)}, which was never committed or is out of order`;
-        side.load.cluster.world.fail('C23: wrong leader observed', text);
+        this.world.fail('C23: wrong leader observed', text);
       }
       newest = leader.revision;
     }

@@ -3,9 +3,7 @@ import { KeyvalError } from '../../../src/errors.ts';
 import { chance, pick, spread } from '../../../src/testing/cluster/swarm.ts';
 import type { SideClient } from '../combined/side-client.ts';
 import { RESTART_MS } from '../coordination/actor.ts';
-import type { Ledger } from '../coordination/ledger.ts';
-import { restartsOf } from './entries.ts';
-import { PREFIX, type Recipe } from './recipe.ts';
+import { PREFIX, Recipe } from './recipe.ts';
 
 const NAME = `${PREFIX}{latch}`;
 
@@ -20,16 +18,9 @@ interface Countdown {
   mayBeLost(): boolean;
 }
 
-export class Latches implements Recipe {
+export class Latches extends Recipe {
   readonly name = 'latch';
-  readonly loops = 1;
-  readonly remainder = null;
-  readonly #ledger: Ledger;
   #latches = 0;
-
-  constructor(ledger: Ledger) {
-    this.#ledger = ledger;
-  }
 
   async step(side: SideClient): Promise<void> {
     await this.#open(side);
@@ -44,13 +35,13 @@ export class Latches implements Recipe {
   async #open(side: SideClient): Promise<unknown> {
     const { random, load } = side;
     this.#latches += 1;
-    const restarts = restartsOf(this.#ledger, load.names, NAME);
+    const restarts = this.restartsOf(NAME);
     const latch: Countdown = {
       name: `${NAME}/${this.#latches}`,
       count: pick(random, [1, 2, 3]),
       called: new Set(),
       counted: new Set(),
-      mayBeLost: () => restartsOf(this.#ledger, load.names, NAME) !== restarts,
+      mayBeLost: () => this.restartsOf(NAME) !== restarts,
     };
     const aborter = new AbortController();
     const opened = this.#wait(side, latch, aborter.signal);
@@ -76,9 +67,9 @@ export class Latches implements Recipe {
   async #wait(side: SideClient, { name, count, called }: Countdown, signal: AbortSignal): Promise<unknown> {
     const result = await side.attempt('latch', side.client.latch(name, count).wait({ signal }));
     if (result instanceof KeyvalError) return result;
-    side.load.counters.count('latchesOpened');
+    this.counters.count('latchesOpened');
     if (called.size < count)
-      side.load.cluster.world.fail('C25: latch opened early', `'${name}' opened after ${called.size} of ${count} IDs`);
+      this.world.fail('C25: latch opened early', `'${name}' opened after ${called.size} of ${count} IDs`);
     return result;
   }
 
@@ -92,7 +83,7 @@ export class Latches implements Recipe {
     const least = count - called.size;
     if (remaining < least || (remaining > most && !latch.mayBeLost())) {
       const text = `'${name}' reports ${remaining} remaining IDs after ${id}, instead of ${least} to ${most}`;
-      side.load.cluster.world.fail('C25: wrong latch count', text);
+      this.world.fail('C25: wrong latch count', text);
     }
     return undefined;
   }

@@ -4,18 +4,13 @@ import { chance, spread } from '../../../src/testing/cluster/swarm.ts';
 import type { SideClient } from '../combined/side-client.ts';
 import type { Ledger } from '../coordination/ledger.ts';
 import type { Workload } from '../scenario/workload.ts';
-import { restartsOf } from './entries.ts';
-import { limitedWait, PREFIX, type Recipe } from './recipe.ts';
+import { limitedWait, PREFIX, Recipe } from './recipe.ts';
 
 const NAME = `${PREFIX}{job}`;
 const PERIOD_MS = 5000;
 
-export class Periods implements Recipe {
+export class Periods extends Recipe {
   readonly name = 'periodic job';
-  readonly loops = 1;
-  readonly remainder = null;
-  readonly #load: Workload;
-  readonly #ledger: Ledger;
   readonly #atMostOnce: boolean;
   /** The periods in which a job has returned without an error. */
   readonly #succeeded: Set<number> = new Set();
@@ -23,13 +18,8 @@ export class Periods implements Recipe {
   readonly #done: Map<number, number> = new Map();
 
   constructor(load: Workload, ledger: Ledger) {
-    this.#load = load;
-    this.#ledger = ledger;
-    this.#atMostOnce = chance(load.cluster.world.random('periods'), 0.4);
-  }
-
-  get #restarts(): number {
-    return restartsOf(this.#ledger, this.#load.names, NAME);
+    super(load, ledger);
+    this.#atMostOnce = chance(this.world.random('periods'), 0.4);
   }
 
   async step(side: SideClient): Promise<void> {
@@ -41,7 +31,7 @@ export class Periods implements Recipe {
   }
 
   async #run(side: SideClient, wait: { waitMs?: number; signal?: AbortSignal }, fails: boolean): Promise<unknown> {
-    const [atMostOnce, restarts] = [this.#atMostOnce, this.#restarts];
+    const [atMostOnce, restarts] = [this.#atMostOnce, this.restartsOf(NAME)];
     const period = Math.floor(side.process.clock.unixMs() / PERIOD_MS);
     const job = side.client.oncePer(NAME, { ...wait, periodMs: PERIOD_MS, atMostOnce }, async (run) => {
       if (run.period !== period) this.#fail('wrong period', `${side.name} runs ${run.period} instead of ${period}`);
@@ -52,7 +42,7 @@ export class Periods implements Recipe {
     });
     const ran = await side.attempt('oncePer', job);
     if (ran instanceof KeyvalError) return ran;
-    this.#load.counters.count(ran ? 'periodsRun' : 'periodsSkipped');
+    this.counters.count(ran ? 'periodsRun' : 'periodsSkipped');
     if (ran && !atMostOnce) this.#onDone(side, period, restarts);
     // With `atMostOnce`, a call can write the marker and then fail or be killed before its job starts.
     if (!ran && !atMostOnce && !this.#succeeded.has(period))
@@ -61,12 +51,12 @@ export class Periods implements Recipe {
   }
 
   #onDone({ name }: SideClient, period: number, restarts: number): void {
-    if (this.#done.get(period) === this.#restarts && restarts === this.#restarts)
+    if (this.#done.get(period) === this.restartsOf(NAME) && restarts === this.restartsOf(NAME))
       this.#fail('period repeated', `${name} ran the period ${period} again`);
     this.#done.set(period, restarts);
   }
 
   #fail(rule: string, text: string): void {
-    this.#load.cluster.world.fail(`C28: ${rule}`, `${text} (atMostOnce: ${this.#atMostOnce})`);
+    this.world.fail(`C28: ${rule}`, `${text} (atMostOnce: ${this.#atMostOnce})`);
   }
 }

@@ -2,12 +2,14 @@
  * Checks the replicated state of one semaphore after each log entry (C24). Each request must have a unique label that
  * ends with a slash and the limit that its caller passed.
  */
+
 import type { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';
 import type { PartitionState } from '../../../src/state/partition-state.ts';
 import { slotsOf } from '../../../src/testing/observers/replica-digest.ts';
 import { formatRevision, formatValue, type Ledger, revisionOf } from '../coordination/ledger.ts';
+import { RunPart } from '../scenario/run-part.ts';
 import type { Workload } from '../scenario/workload.ts';
-import { followPartition, writtenBy } from './entries.ts';
+import { followPartition, writtenBy } from './recipe.ts';
 
 interface Request {
   /** A retry in a new session has the same label, so the ID includes the number of the request. */
@@ -34,7 +36,7 @@ const POLL_MS = 100;
 /** The number of polls at which an idle primary may be found with the same waiter that fits. */
 const IDLE_POLLS_MAX = 4;
 
-export class PermitModel {
+export class PermitModel extends RunPart {
   readonly name: string;
   /** The key to which holders write their token, fenced by their permit. */
   readonly fencedKey: string;
@@ -42,7 +44,6 @@ export class PermitModel {
   readonly grants: Map<bigint, Holder> = new Map();
   /** Called when a grant commits, which is before its client can know. */
   onGrant: (holder: Holder) => void = () => undefined;
-  readonly #load: Workload;
   readonly #partition: number;
   readonly #nameBytes: Uint8Array;
   readonly #fencedBytes: Uint8Array;
@@ -51,9 +52,9 @@ export class PermitModel {
 
   /** `name` must have a hash tag. */
   constructor(load: Workload, ledger: Ledger, name: string) {
+    super(load);
     this.name = name;
     this.fencedKey = `${name}/fenced`;
-    this.#load = load;
     this.#partition = load.names.partitionOf(name);
     this.#nameBytes = Buffer.from(name);
     this.#fencedBytes = Buffer.from(this.fencedKey);
@@ -74,7 +75,7 @@ export class PermitModel {
     const fail = (rule: string, text: string): void => {
       const change = `from ${formatValue(before)} to ${formatValue(after)}`;
       const where = `at ${formatRevision(revision)}, '${this.name}' went ${change}`;
-      this.#load.cluster.world.fail(`C24: ${rule}`, `${text}: ${where}`);
+      this.world.fail(`C24: ${rule}`, `${text}: ${where}`);
     };
     const written = writtenBy(state, this.#fencedBytes);
     if (written !== null && !before.holders.some(({ token, isAbandoned }) => `${token}` === written && !isAbandoned))
@@ -94,7 +95,7 @@ export class PermitModel {
     if (!isInOrder(before, after)) fail('not FIFO', 'a request overtook an earlier one');
     const first = this.#fittingWaiterIn(after);
     if (first === null || first.id === this.#fittingWaiterIn(before)?.id) return;
-    this.#load.counters.count('permitFollowUps');
+    this.counters.count('permitFollowUps');
     this.#mustBeGranted(first, null, 0);
   }
 
@@ -111,7 +112,7 @@ export class PermitModel {
    * only if it finds a running primary that can append and has no uncommitted entries.
    */
   #mustBeGranted(waiter: Request, idlePrimary: PartitionPrimary | null, idlePolls: number): void {
-    const { world, seats } = this.#load.cluster;
+    const { world, seats } = this.cluster;
     world.schedule(null, POLL_MS, () => {
       if (this.#fittingWaiterIn(this.#requests)?.id !== waiter.id) return;
       const primary = seats

@@ -9,8 +9,7 @@ import { chance } from '../../../src/testing/cluster/swarm.ts';
 import type { SideClient } from '../combined/side-client.ts';
 import { formatValue, type Ledger } from '../coordination/ledger.ts';
 import type { Workload } from '../scenario/workload.ts';
-import { followPartition, valueIn } from './entries.ts';
-import { PREFIX, type Recipe } from './recipe.ts';
+import { followPartition, PREFIX, Recipe, valueIn } from './recipe.ts';
 
 const NAME = `${PREFIX}{rate}`;
 const ID = 'user';
@@ -27,15 +26,12 @@ interface Count {
   unclaimed: number;
 }
 
-export class RateLimits implements Recipe {
+export class RateLimits extends Recipe {
   readonly name = 'rate limiter';
-  readonly loops = 1;
-  readonly remainder = null;
-  readonly #load: Workload;
   readonly #counts: Count[] = [{ used: 0, endMs: 0, unclaimed: 0 }];
 
   constructor(load: Workload, ledger: Ledger) {
-    this.#load = load;
+    super(load, ledger);
     followPartition(ledger, load.names.partitionOf(NAME), (state, _, isRestart) => this.#onEntry(state, isRestart));
   }
 
@@ -74,7 +70,7 @@ export class RateLimits implements Recipe {
     const limiter = side.client.rateLimiter(NAME, { limit: LIMIT, windowMs: WINDOW_MS });
     const result = await side.attempt('consume', limiter.consume(ID, { cost }));
     if (result instanceof KeyvalError) return result;
-    this.#load.counters.count(result.allowed ? 'rateLimitsAllowed' : 'rateLimitsDenied');
+    this.counters.count(result.allowed ? 'rateLimitsAllowed' : 'rateLimitsDenied');
     const counts = this.#counts.slice(from);
     const text = `a call with the cost ${cost} returned ${formatValue(result)} while the counter was ${formatValue(counts)}`;
     if (!result.allowed) {
@@ -88,6 +84,6 @@ export class RateLimits implements Recipe {
   }
 
   #fail(rule: string, text: string): void {
-    this.#load.cluster.world.fail(`C27: ${rule}`, `with a limit of ${LIMIT} per ${WINDOW_MS} ms, ${text}`);
+    this.world.fail(`C27: ${rule}`, `with a limit of ${LIMIT} per ${WINDOW_MS} ms, ${text}`);
   }
 }

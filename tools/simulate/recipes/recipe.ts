@@ -1,20 +1,41 @@
-/** The interface of the workload for one recipe, and helpers that several of them use. */
+/** The base class of the workloads for recipes, and the helpers that several of them use. */
+
+import type { PartitionState } from '../../../src/state/partition-state.ts';
 import { chance, spread } from '../../../src/testing/cluster/swarm.ts';
 import type { SideClient } from '../combined/side-client.ts';
+import type { Ledger, PartitionLedger } from '../coordination/ledger.ts';
+import { RunPart } from '../scenario/run-part.ts';
+import type { Workload } from '../scenario/workload.ts';
 
 /** The prefix of the recipes' keys. The coordination workload does not watch it. */
 export const PREFIX = 're/';
 
-export interface Recipe {
-  readonly name: string;
+export abstract class Recipe extends RunPart {
+  abstract readonly name: string;
   /** The number of loops that each client runs. */
-  readonly loops: number;
+  readonly loops: number = 1;
+  protected readonly ledger: Ledger;
+
+  constructor(load: Workload, ledger: Ledger) {
+    super(load);
+    this.ledger = ledger;
+  }
+
   /** Describes what is left unfinished although all steps have returned, or is null. */
-  readonly remainder: string | null;
+  get remainder(): string | null {
+    return null;
+  }
+
   /** Uses the recipe once. It may wait without a limit, but must return in a healthy cluster after the workload stops. */
-  step(side: SideClient): Promise<void>;
+  abstract step(side: SideClient): Promise<void>;
   /** Uses the recipe after the faults. Returns the result, or the error if it must be repeated. */
-  probe(sides: readonly SideClient[]): Promise<unknown>;
+  abstract probe(sides: readonly SideClient[]): Promise<unknown>;
+
+  /** Returns how often the partition of `key` has started empty or was loaded from a store, and so may have lost data. */
+  protected restartsOf(key: string): number {
+    const { versions } = this.ledger.partitions[this.load.names.partitionOf(key)] as PartitionLedger;
+    return versions.filter(({ isRestart }) => isRestart).length;
+  }
 }
 
 /** Returns options that end a wait after a random time of up to `mostMs`, either with `waitMs` or with a signal. */
@@ -27,4 +48,72 @@ export function abortAfter(side: SideClient, ms: number): AbortSignal {
   const aborter = new AbortController();
   void side.sleep(ms).then(() => aborter.abort());
   return aborter.signal;
+}
+
+// Lets the checks of recipes follow the committed entries of a partition and read its keys.
+
+const decoder = new TextDecoder();
+
+/** `isRestart` is true if the partition started empty or was loaded from a store, which may have lost data. */
+type EntryListener = (state: PartitionState, revision: bigint, isRestart: boolean) => void;
+
+/** Calls `listener` when the first replica of a partition has applied an entry. */
+export function followPartition(ledger: Ledger, id: number, listener: EntryListener): void {
+  const partition = ledger.partitions[id] as PartitionLedger;
+  ledger.listeners.push({
+    onEntry: (entryPartition, state) => {
+      if (entryPartition !== id) return;
+      const { revision, current } = partition;
+      listener(state, revision, current.isRestart && current.revision === revision);
+    },
+  });
+}
+
+/** Returns the value of a key, or null if it does not exist. */
+export function valueIn({ keys }: PartitionState, key: Uint8Array): string | null {
+  const slot = keys.find(key, 0, key.length);
+  if (slot < 0) return null;
+  const start = keys.valueOffset(slot);
+  return decoder.decode(keys.valueChunk(slot).subarray(start, start + keys.valueLength(slot)));
+}
+
+/** Returns the value of a key if the last applied entry wrote it, and otherwise null. */
+export function writtenBy(state: PartitionState, key: Uint8Array): string | null {
+  const { keys, appliedEpoch, appliedOperation } = state;
+  const slot = keys.find(key, 0, key.length);
+  const isWritten = slot >= 0 && keys.epoch(slot) === appliedEpoch && keys.operation(slot) === appliedOperation;
+  return isWritten ? valueIn(state, key) : null;
+}
+
+export interface Grant {
+  readonly token: bigint;
+  readonly held: boolean;
+}
+
+/** Checks mutual exclusion as the clients see it: no two of them consider the same resource held at the same time (L4). */
+export class Holders {
+  readonly #rule: string;
+  /** By resource: the holder with the highest token so far. */
+  readonly #newest: Map<string, { readonly side: SideClient; readonly grant: Grant }> = new Map();
+
+  constructor(rule: string) {
+    this.#rule = rule;
+  }
+
+  /**
+   * Call it when `side` receives a grant, and again before it releases the grant. The second call checks a client that
+   * was paused, and so could not notice its loss, when another client received the resource.
+   */
+  check(resource: string, side: SideClient, grant: Grant): void {
+    const newest = this.#newest.get(resource);
+    if (newest?.grant === grant || !grant.held) return;
+    this.#newest.set(resource, { side, grant });
+    if (newest === undefined) return;
+    const { world } = side.load.cluster;
+    const holds = `${side.name} holds ${resource} with the token ${grant.token}`;
+    if (grant.token <= newest.grant.token)
+      world.fail(this.#rule, `${holds}, after ${newest.side.name} held it with ${newest.grant.token}`);
+    else if (newest.side.process.state === 'running' && newest.grant.held)
+      world.fail(this.#rule, `${holds}, while ${newest.side.name} still holds it with ${newest.grant.token}`);
+  }
 }

@@ -2,6 +2,7 @@
  * Adds the recipes to a simulation run, on clients of their own that are paused and killed at random. After the faults,
  * it checks that every wait ends, that nothing has leaked, and that each recipe works again.
  */
+
 import type { Prng } from '../../../src/base/prng.ts';
 import { VERSION_5 } from '../../../src/base/versions.ts';
 import { KeyvalError } from '../../../src/errors.ts';
@@ -10,6 +11,7 @@ import { newestMapOf } from '../../../src/testing/observers/newest-state.ts';
 import { SideClient } from '../combined/side-client.ts';
 import { RESTART_MS } from '../coordination/actor.ts';
 import type { Ledger } from '../coordination/ledger.ts';
+import { RunPart } from '../scenario/run-part.ts';
 import type { Workload } from '../scenario/workload.ts';
 import { Barriers } from './barriers.ts';
 import { Elections } from './elections.ts';
@@ -30,10 +32,8 @@ const BETWEEN_FAULTS_MS = { least: 3000, most: 30_000 } as const;
 const PAUSE_MS = { least: 1500, most: 8000 } as const;
 /** Allows for the wait after a data loss (R9), for the sessions of killed clients to expire, and for slow clocks. */
 const RECOVERY_MS = 120_000;
-const CHECK_MS = 250;
 
-export class RecipesRun {
-  readonly #load: Workload;
+export class RecipesRun extends RunPart {
   readonly #random: Prng;
   readonly #recipes: readonly Recipe[];
   readonly #sides: SideClient[] = [];
@@ -41,12 +41,12 @@ export class RecipesRun {
   readonly #steps: Set<{ readonly side: SideClient; readonly recipe: Recipe }> = new Set();
 
   constructor(load: Workload, ledger: Ledger) {
-    this.#load = load;
+    super(load);
     this.#random = load.cluster.world.random('recipes');
     const others = [
       () => new Elections(load, ledger),
       () => new Barriers(load, ledger),
-      () => new Latches(ledger),
+      () => new Latches(load, ledger),
       () => [new RateLimits(load, ledger), new TokenBuckets(load, ledger)],
       () => new Periods(load, ledger),
       () => new WebLocks(load, ledger),
@@ -63,7 +63,7 @@ export class RecipesRun {
 
   #startClient(index: number): void {
     const reads = pick(this.#random, ['lease', 'strict'] as const);
-    const side = new SideClient(this.#load, { reads, leaseMs: pick(this.#random, LEASES_MS) });
+    const side = new SideClient(this.load, { reads, leaseMs: pick(this.#random, LEASES_MS) });
     this.#sides[index] = side;
     for (const recipe of this.#recipes)
       for (let loop = 0; loop < recipe.loops; loop += 1) void this.#loop(side, recipe);
@@ -74,8 +74,8 @@ export class RecipesRun {
     const step = { side, recipe };
     for (;;) {
       await side.sleep(spread(side.random, THINK_MS.least, THINK_MS.most));
-      await this.#load.resumed;
-      if (!this.#load.running) return;
+      await this.load.resumed;
+      if (!this.load.running) return;
       this.#steps.add(step);
       await recipe.step(side);
       this.#steps.delete(step);
@@ -83,7 +83,7 @@ export class RecipesRun {
   }
 
   #scheduleFault(index: number): void {
-    const [random, load] = [this.#random, this.#load];
+    const [random, load] = [this.#random, this.load];
     const { world } = load.cluster;
     world.schedule(null, spread(random, BETWEEN_FAULTS_MS.least, BETWEEN_FAULTS_MS.most), () => {
       if (!load.running) return;
@@ -106,12 +106,16 @@ export class RecipesRun {
 
   /** Checks the end of the run. Call it when the faults have ended and the workload has stopped. */
   async finish(): Promise<void> {
-    await this.#until('recipe hangs', () => this.#pendingStep);
-    await this.#until('recipe unfinished', () => this.#recipes.find(({ remainder }) => remainder)?.remainder ?? null);
-    if ((newestMapOf(this.#load.cluster)?.settings.clusterVersion ?? 0) >= VERSION_5) {
+    await this.runUntil('recipe hangs', RECOVERY_MS, () => this.#pendingStep);
+    await this.runUntil(
+      'recipe unfinished',
+      RECOVERY_MS,
+      () => this.#recipes.find(({ remainder }) => remainder)?.remainder ?? null,
+    );
+    if ((newestMapOf(this.cluster)?.settings.clusterVersion ?? 0) >= VERSION_5) {
       const problems = new Map<Recipe, string>();
       for (const recipe of this.#recipes) void this.#probe(recipe, problems);
-      await this.#until('recipe makes no progress', () => [...problems.values()].join('; ') || null);
+      await this.runUntil('recipe makes no progress', RECOVERY_MS, () => [...problems.values()].join('; ') || null);
     }
     for (const side of this.#sides) side.crash(false);
   }
@@ -124,7 +128,7 @@ export class RecipesRun {
 
   /** Repeats the recipe's probe until it succeeds, because a change of settings or members can still make it fail. */
   async #probe(recipe: Recipe, problems: Map<Recipe, string>): Promise<void> {
-    const mayBeFull = this.#load.cluster.settings.memoryBytesMax > 0;
+    const mayBeFull = this.cluster.settings.memoryBytesMax > 0;
     problems.set(recipe, `the ${recipe.name} does not respond`);
     for (;;) {
       await (this.#sides[0] as SideClient).sleep(0);
@@ -134,15 +138,5 @@ export class RecipesRun {
       await (this.#sides[0] as SideClient).sleep(RESTART_MS);
     }
     problems.delete(recipe);
-  }
-
-  /** Runs until `problem` returns null, and fails the run if that takes too long. */
-  async #until(rule: string, problem: () => string | null): Promise<void> {
-    const { world } = this.#load.cluster;
-    const untilMs = world.nowMs + RECOVERY_MS;
-    for (let text = problem(); text !== null && world.breach === null; text = problem()) {
-      if (world.nowMs > untilMs) world.fail(rule, `${RECOVERY_MS} ms after the workload ended, ${text}`);
-      await world.run(CHECK_MS);
-    }
   }
 }

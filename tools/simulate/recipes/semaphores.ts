@@ -6,17 +6,16 @@ import { chance, pick, spread } from '../../../src/testing/cluster/swarm.ts';
 import type { SideClient } from '../combined/side-client.ts';
 import { formatValue, type Ledger } from '../coordination/ledger.ts';
 import type { Workload } from '../scenario/workload.ts';
-import { Holders } from './holders.ts';
 import { PermitModel } from './permit-model.ts';
-import { limitedWait, PREFIX, type Recipe } from './recipe.ts';
+import { Holders, limitedWait, PREFIX, Recipe } from './recipe.ts';
 
 const LIMITS: readonly number[] = [1, 2, 3, 3, 4];
 /** The share of requests that choose their own limit, as callers do while a deployment changes it. */
 const OTHER_LIMIT_SHARE = 0.25;
 
-export class Semaphores implements Recipe {
+export class Semaphores extends Recipe {
   readonly name = 'semaphore';
-  readonly loops = 2;
+  override readonly loops = 2;
   readonly #model: PermitModel;
   readonly #holders: Holders = new Holders('C24: two holders of a slot');
   /** By label: functions that abort a request when its grant commits. */
@@ -25,12 +24,13 @@ export class Semaphores implements Recipe {
   #requests = 0;
 
   constructor(load: Workload, ledger: Ledger) {
-    this.#defaultLimit = pick(load.cluster.world.random('semaphore'), LIMITS);
+    super(load, ledger);
+    this.#defaultLimit = pick(this.world.random('semaphore'), LIMITS);
     this.#model = new PermitModel(load, ledger, `${PREFIX}{semaphore}`);
     this.#model.onGrant = ({ label }) => this.#races.get(label)?.();
   }
 
-  get remainder(): string | null {
+  override get remainder(): string | null {
     return this.#model.remainder;
   }
 
@@ -78,7 +78,7 @@ export class Semaphores implements Recipe {
     const aborter = new AbortController();
     this.#races.set(label, () => {
       load.counters.count('permitRaces');
-      load.cluster.world.schedule(process, 0, () => aborter.abort());
+      this.world.schedule(process, 0, () => aborter.abort());
     });
     return aborter.signal;
   }
@@ -106,6 +106,6 @@ export class Semaphores implements Recipe {
 
   async #write(side: SideClient, fence: Pick<Permit, 'key' | 'token'>): Promise<void> {
     const result = await side.attempt('fenced', side.client.put(this.#model.fencedKey, `${fence.token}`, { fence }));
-    if (result instanceof KeyvalError && result.code === 'KV_FENCED') side.load.counters.count('permitWritesFenced');
+    if (result instanceof KeyvalError && result.code === 'KV_FENCED') this.counters.count('permitWritesFenced');
   }
 }

@@ -14,8 +14,7 @@ import { newestMapOf } from '../../../src/testing/observers/newest-state.ts';
 import type { SideClient } from '../combined/side-client.ts';
 import { formatValue, type Ledger } from '../coordination/ledger.ts';
 import type { Workload } from '../scenario/workload.ts';
-import { followPartition, valueIn, writtenBy } from './entries.ts';
-import { PREFIX, type Recipe } from './recipe.ts';
+import { followPartition, PREFIX, Recipe, valueIn, writtenBy } from './recipe.ts';
 
 const NAME = `${PREFIX}{bucket}`;
 const ID = 'user';
@@ -32,11 +31,8 @@ interface Outcome {
   readonly allowed: boolean;
 }
 
-export class TokenBuckets implements Recipe {
+export class TokenBuckets extends Recipe {
   readonly name = 'token bucket';
-  readonly loops = 1;
-  readonly remainder = null;
-  readonly #load: Workload;
   /** The outcomes by cost. */
   readonly #outcomes: Map<number, Outcome> = new Map();
   #nextCost: number = FIRST_COST;
@@ -47,7 +43,7 @@ export class TokenBuckets implements Recipe {
   #isExact = true;
 
   constructor(load: Workload, ledger: Ledger) {
-    this.#load = load;
+    super(load, ledger);
     followPartition(ledger, load.names.partitionOf(NAME), (state, _, isRestart) => this.#onEntry(state, isRestart));
   }
 
@@ -91,7 +87,7 @@ export class TokenBuckets implements Recipe {
   }
 
   get #isSupported(): boolean {
-    return (newestMapOf(this.#load.cluster)?.settings.clusterVersion ?? 0) >= VERSION_6;
+    return (newestMapOf(this.cluster)?.settings.clusterVersion ?? 0) >= VERSION_6;
   }
 
   /** Returns the position of the call among the committed ones, or its error. */
@@ -106,7 +102,7 @@ export class TokenBuckets implements Recipe {
   }
 
   #fail(rule: string, text: string): void {
-    this.#load.cluster.world.fail(`C27: ${rule}`, `in a bucket of ${CAPACITY} tokens, ${text}`);
+    this.world.fail(`C27: ${rule}`, `in a bucket of ${CAPACITY} tokens, ${text}`);
   }
 }
 

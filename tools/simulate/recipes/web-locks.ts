@@ -5,8 +5,7 @@ import { pick, spread } from '../../../src/testing/cluster/swarm.ts';
 import type { SideClient } from '../combined/side-client.ts';
 import type { Ledger } from '../coordination/ledger.ts';
 import type { Workload } from '../scenario/workload.ts';
-import { followPartition } from './entries.ts';
-import { abortAfter, PREFIX, type Recipe } from './recipe.ts';
+import { abortAfter, followPartition, PREFIX, Recipe } from './recipe.ts';
 
 const SCOPE = `${PREFIX}{web}`;
 const NAME = 'lock';
@@ -23,21 +22,22 @@ interface Request {
   isReplaced: boolean;
 }
 
-export class WebLocks implements Recipe {
+export class WebLocks extends Recipe {
   readonly name = 'Web Lock';
-  readonly loops = 2;
+  override readonly loops = 2;
   readonly #requests: Set<Request> = new Set();
   /** The steals that have no grant. One that failed, or whose client was killed, can still take effect at any time. */
   #openSteals = 0;
   #isLocked = false;
 
-  constructor({ names }: Workload, ledger: Ledger) {
-    followPartition(ledger, names.partitionOf(SCOPE), ({ locks }) => {
+  constructor(load: Workload, ledger: Ledger) {
+    super(load, ledger);
+    followPartition(ledger, load.names.partitionOf(SCOPE), ({ locks }) => {
       this.#isLocked = locks.find(KEY_BYTES, 0, KEY_BYTES.length) >= 0;
     });
   }
 
-  get remainder(): string | null {
+  override get remainder(): string | null {
     return this.#isLocked ? 'the Web Lock is still held' : null;
   }
 
@@ -91,11 +91,11 @@ export class WebLocks implements Recipe {
   }
 
   #onConflict(older: Request, newer: Request): void {
-    const { load, name, process } = older.side;
+    const { name, process } = older.side;
     older.isReplaced = true;
     if (process.state !== 'running' || older.lock?.signal.aborted) return;
     if (!older.mayBeStolen)
-      load.cluster.world.fail('C29: two holders', `${name} and ${newer.side.name} hold a Web Lock without a steal`);
+      this.world.fail('C29: two holders', `${name} and ${newer.side.name} hold a Web Lock without a steal`);
   }
 }
 

@@ -3,11 +3,13 @@
  * recorded as a linearizable read whose start time is moved back by the age that the read reported. The history checker
  * therefore rejects any value that is staler than reported (P1, P2).
  */
+
 import type { Prng } from '../../../src/base/prng.ts';
 import type { Entry } from '../../../src/client/connection/reply-decoders.ts';
 import type { SimClient } from '../../../src/testing/cluster/sim-cluster.ts';
 import { chance, pick } from '../../../src/testing/cluster/swarm.ts';
 import { inHistory } from './recorder.ts';
+import { ClientLoop } from './run-part.ts';
 import type { Workload } from './workload.ts';
 
 const KEYS: readonly string[] = ['k0', 'k0', 'k0', 'e0', 'e0', 'n0', 'L0'];
@@ -19,11 +21,7 @@ const NS_PER_MS = 1e6;
  */
 const SAME_CLAIM_NS: number = 30 * NS_PER_MS;
 
-export class CachedReader {
-  readonly #load: Workload;
-  readonly #sim: SimClient;
-  readonly #name: string;
-  readonly #random: Prng;
+export class CachedReader extends ClientLoop {
   readonly #ageMsMax: number;
   readonly #source: string;
   /** The revision of this loop's last write to each key. */
@@ -31,33 +29,28 @@ export class CachedReader {
   readonly #recorded: Map<string, { revision: bigint | undefined; fromNs: number }> = new Map();
 
   constructor(load: Workload, sim: SimClient, name: string, random: Prng) {
+    super(load, sim, name, random);
     const near = load.nearCacheOf(load.cluster.clients.indexOf(sim));
-    this.#load = load;
-    this.#sim = sim;
-    this.#name = name;
-    this.#random = random;
     this.#ageMsMax = Math.min(load.settings.hot?.hotCopyMs ?? 0, near?.maxAgeMs ?? Number.POSITIVE_INFINITY);
     this.#source = near === null ? 'node copy' : 'near cache';
   }
 
   async run(): Promise<void> {
-    while (this.#load.running) {
-      const base = pick(this.#random, KEYS);
-      const key = this.#load.names.of(base);
-      if (base === 'k0' && chance(this.#random, OWN_WRITES)) await this.#write(key);
+    while (this.load.running) {
+      const base = pick(this.random, KEYS);
+      const key = this.load.names.of(base);
+      if (base === 'k0' && chance(this.random, OWN_WRITES)) await this.#write(key);
       await this.#read(key);
-      await new Promise<void>((resolve) =>
-        this.#sim.process.timers.after(this.#random.float() * THINK_MS_MAX, resolve),
-      );
+      await this.sleep(this.random.float() * THINK_MS_MAX);
     }
   }
 
   async #write(key: string): Promise<void> {
-    const { recorder } = this.#load;
-    const value = `${this.#name}-${recorder.nowNs}`;
-    const recorded = recorder.call(this.#name, 'put', key, { v: value });
+    const { recorder } = this.load;
+    const value = `${this.name}-${recorder.nowNs}`;
+    const recorded = recorder.call(this.name, 'put', key, { v: value });
     try {
-      const revision = await this.#sim.client.put(key, value);
+      const revision = await this.client.put(key, value);
       recorder.answered(recorded, { ver: `${revision}` });
       this.#ownRevisions.set(key, revision);
     } catch (error) {
@@ -66,10 +59,10 @@ export class CachedReader {
   }
 
   async #read(key: string): Promise<void> {
-    const { recorder, counters, names } = this.#load;
+    const { recorder, counters, names } = this.load;
     const calledNs = recorder.nowNs;
     try {
-      const entry = await this.#sim.client.getEntry(key, { reads: 'cached' });
+      const entry = await this.client.getEntry(key, { reads: 'cached' });
       counters.operation(entry?.staleMs ? this.#source : 'cached get', 'ok');
       if (names.isCurrent(key)) this.#check(key, entry, calledNs);
     } catch (error) {
@@ -79,20 +72,20 @@ export class CachedReader {
   }
 
   #check(key: string, entry: Entry<string> | null, calledNs: number): void {
-    const { recorder, cluster } = this.#load;
+    const { recorder, cluster } = this.load;
     const ageMs = entry === null ? this.#ageMsMax : entry.staleMs;
     if (ageMs === null || ageMs > this.#ageMsMax)
       return cluster.world.fail(
         'copy too old',
-        `${this.#name}: ${key} is ${ageMs} ms old; ${this.#ageMsMax} are allowed`,
+        `${this.name}: ${key} is ${ageMs} ms old; ${this.#ageMsMax} are allowed`,
       );
     if (entry !== null && entry.revision < (this.#ownRevisions.get(key) ?? 0n))
-      return cluster.world.fail('own write', `${this.#name} read ${key} at ${entry.revision}, before its own write`);
+      return cluster.world.fail('own write', `${this.name} read ${key} at ${entry.revision}, before its own write`);
     const fromNs = Math.max(0, calledNs - ageMs * NS_PER_MS);
     const last = this.#recorded.get(key);
     if (last !== undefined && last.revision === entry?.revision && fromNs < last.fromNs + SAME_CLAIM_NS) return;
     this.#recorded.set(key, { revision: entry?.revision, fromNs });
     const answer = entry === null ? { v: null } : { v: inHistory(entry.value), ver: `${entry.revision}` };
-    recorder.answered(recorder.call(this.#name, 'get', key, {}, fromNs), answer);
+    recorder.answered(recorder.call(this.name, 'get', key, {}, fromNs), answer);
   }
 }

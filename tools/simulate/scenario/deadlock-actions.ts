@@ -2,13 +2,12 @@
  * Simulated client actions that provoke deadlocks by acquiring several locks in random order with long timeouts (L10).
  * One client in each cycle receives a deadlock error, and then releases its locks as it would after a success.
  */
-import type { Prng } from '../../../src/base/prng.ts';
+
 import type { LockModeName } from '../../../src/client/input/lock-options.ts';
 import type { Lock } from '../../../src/client/locks/lock.ts';
 import { KeyvalError } from '../../../src/errors.ts';
-import type { SimClient } from '../../../src/testing/cluster/sim-cluster.ts';
 import { chance, pick } from '../../../src/testing/cluster/swarm.ts';
-import type { Workload } from './workload.ts';
+import { ClientLoop } from './run-part.ts';
 
 /** There are few keys, so that the loops contend for them. */
 const KEYS: readonly string[] = ['d0', 'd1', 'd2'];
@@ -22,67 +21,55 @@ const ABORTS = 0.1;
 /** The longest pause between two acquisitions, as a share of the lease. */
 const SECTION_OF_LEASE = 0.3;
 
-export class DeadlockActions {
-  readonly #load: Workload;
-  readonly #sim: SimClient;
-  readonly #name: string;
-  readonly #random: Prng;
-
-  constructor(load: Workload, sim: SimClient, name: string, random: Prng) {
-    this.#load = load;
-    this.#sim = sim;
-    this.#name = name;
-    this.#random = random;
-  }
-
+export class DeadlockActions extends ClientLoop {
   async tangle(): Promise<void> {
-    for (let times = 0; times < TIMES && this.#load.running; times += 1) await this.#once();
+    for (let times = 0; times < TIMES && this.load.running; times += 1) await this.#once();
   }
 
   async #once(): Promise<void> {
-    const { recorder, counters } = this.#load;
+    const { recorder, counters } = this.load;
     const held: Lock[] = [];
     try {
-      await this.#sim.client.flow(() => this.#takeAll(held));
+      await this.client.flow(() => this.#takeAll(held));
       counters.operation('tangle', 'ok');
     } catch (error) {
-      recorder.mustBeExpected(`tangle by ${this.#name}`, error);
+      recorder.mustBeExpected(`tangle by ${this.name}`, error);
       counters.operation('tangle', 'fail');
     }
     for (const lock of held) await lock.release().catch((error: unknown) => recorder.mustBeExpected('release', error));
   }
 
   async #takeAll(held: Lock[]): Promise<void> {
-    const keys = this.#shuffled().slice(0, 2 + this.#random.below(2));
+    const keys = this.#shuffled().slice(0, 2 + this.random.below(2));
     for (const key of keys) {
-      if (!this.#load.running) return;
-      const mode = chance(this.#random, READS) ? 'read' : 'exclusive';
-      held.push(await this.#take(this.#load.names.of(key), mode));
+      if (!this.load.running) return;
+      const mode = chance(this.random, READS) ? 'read' : 'exclusive';
+      held.push(await this.#take(this.load.names.of(key), mode));
       await this.#pause();
     }
     for (const lock of held) {
-      if (lock.mode === 'exclusive' || !this.#load.running || !chance(this.#random, CONVERSIONS)) continue;
+      if (lock.mode === 'exclusive' || !this.load.running || !chance(this.random, CONVERSIONS)) continue;
       await this.#abortable((signal) =>
-        lock.convert('exclusive', { waitMs: pick(this.#random, WAITS_MS), fetch: false, signal }),
+        lock.convert('exclusive', { waitMs: pick(this.random, WAITS_MS), fetch: false, signal }),
       );
       await this.#pause();
     }
   }
 
   async #take(key: string, mode: LockModeName): Promise<Lock> {
-    const { guard } = this.#load;
+    const { guard } = this.load;
     const lock = await this.#abortable((signal) =>
-      this.#sim.client.lock(key, { mode, waitMs: pick(this.#random, WAITS_MS), fetch: false, signal }),
+      this.client.lock(key, { mode, waitMs: pick(this.random, WAITS_MS), fetch: false, signal }),
     );
-    if (mode === 'exclusive') guard.holds(key, lock.token, this.#name);
+    if (mode === 'exclusive') guard.holds(key, lock.token, this.name);
     return lock;
   }
 
   /** Runs `wait` with a signal that sometimes aborts it early. */
   async #abortable<T>(wait: (signal: AbortSignal) => Promise<T>): Promise<T> {
     const aborter = new AbortController();
-    const ms = chance(this.#random, ABORTS) ? this.#random.float() * 3000 : 60_000;
-    const timer = this.#sim.process.timers.after(ms, () => aborter.abort());
+    const ms = chance(this.random, ABORTS) ? this.random.float() * 3000 : 60_000;
+    const timer = this.sim.process.timers.after(ms, () => aborter.abort());
     try {
       return await wait(aborter.signal);
     } catch (error) {
@@ -97,24 +84,19 @@ export class DeadlockActions {
   #checkCycle(error: unknown): void {
     if (!(error instanceof KeyvalError) || error.code !== 'KV_DEADLOCK') return;
     const { cycle } = error;
-    if (cycle !== undefined && cycle[0]?.name !== this.#sim.process.name)
-      this.#load.cluster.world.fail(
-        'L10',
-        `${this.#name} received the deadlock error of another client: ${error.message}`,
-      );
+    if (cycle !== undefined && cycle[0]?.name !== this.sim.process.name)
+      this.world.fail('L10', `${this.name} received the deadlock error of another client: ${error.message}`);
   }
 
   #pause(): Promise<void> {
-    const ms = this.#random.float() * this.#load.settings.leaseMs * SECTION_OF_LEASE;
-    return new Promise((resolve) => {
-      this.#sim.process.timers.after(Math.min(ms, 500), resolve);
-    });
+    const ms = this.random.float() * this.load.settings.leaseMs * SECTION_OF_LEASE;
+    return this.sleep(Math.min(ms, 500));
   }
 
   #shuffled(): string[] {
     const keys = [...KEYS];
     for (let index = keys.length - 1; index > 0; index -= 1) {
-      const other = this.#random.below(index + 1);
+      const other = this.random.below(index + 1);
       [keys[index], keys[other]] = [keys[other] as string, keys[index] as string];
     }
     return keys;

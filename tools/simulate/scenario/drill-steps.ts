@@ -6,9 +6,10 @@ import type { RemovalOptions } from '../../../src/client/admin/cluster-admin.ts'
 import type { Client } from '../../../src/client/client.ts';
 import type { ClusterMap } from '../../../src/cluster/cluster-map.ts';
 import { KeyvalError } from '../../../src/errors.ts';
-import type { Seat, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
-import type { Counters } from '../../../src/testing/world/counters.ts';
+import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
+import { RunPart } from './run-part.ts';
 import { commanderOf, healthProblemOf, writeProblemOf } from './wholeness.ts';
+import type { Workload } from './workload.ts';
 
 const POLL_MS = 100;
 /**
@@ -19,20 +20,17 @@ const STEP_MS_MAX = 90_000;
 /** The time limit of a failover: an election, the failure timeout and a lease, with a margin for split votes. */
 const FAILOVER_MS_MAX = 8000;
 
-export class DrillSteps {
-  readonly cluster: SimCluster;
-  readonly counters: Counters;
+export class DrillSteps extends RunPart {
   /** The drill's measurements, as lines for the report. */
   readonly figures: string[] = [];
   readonly #faultsEndMs: number;
   /** The operator's client, which knows only the addresses of the initial members. */
   readonly #operator: Client;
 
-  constructor(cluster: SimCluster, counters: Counters, faultsEndMs: number) {
-    this.cluster = cluster;
-    this.counters = counters;
+  constructor(load: Workload, faultsEndMs: number) {
+    super(load);
     this.#faultsEndMs = faultsEndMs;
-    this.#operator = cluster.addClient({ connectTimeoutMs: 2000 }).client;
+    this.#operator = this.cluster.addClient({ connectTimeoutMs: 2000 }).client;
   }
 
   /** The commander's cluster map, or null if there is no commander. */
@@ -42,16 +40,9 @@ export class DrillSteps {
 
   /** Runs until `problem` returns null, and returns the elapsed time. Fails with `rule` if that takes too long. */
   async until(rule: string, problem: () => string | null, withinMs: number = STEP_MS_MAX): Promise<number> {
-    const { world } = this.cluster;
-    const beganMs = world.nowMs;
-    const deadlineMs = Math.max(beganMs, this.#faultsEndMs) + withinMs;
-    while (world.breach === null) {
-      const text = problem();
-      if (text === null) break;
-      if (world.nowMs > deadlineMs) world.fail(rule, `after ${Math.round(world.nowMs - beganMs)} ms: ${text}`);
-      await world.run(POLL_MS);
-    }
-    return world.nowMs - beganMs;
+    const startMs = this.world.nowMs;
+    await this.runUntil(rule, Math.max(0, this.#faultsEndMs - startMs) + withinMs, problem, POLL_MS);
+    return this.world.nowMs - startMs;
   }
 
   untilHealthy(): Promise<number> {

@@ -7,10 +7,9 @@ import type { Prng } from '../../../src/base/prng.ts';
 import { defaultPartitionCount } from '../../../src/node/settings.ts';
 import { PROTOCOL_VERSION } from '../../../src/protocol/limits.ts';
 import type { FaultKind } from '../../../src/testing/cluster/faults.ts';
-import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
+import type { Seat, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 import { type ClusterSettings, chance, pick } from '../../../src/testing/cluster/swarm.ts';
 import type { DrillSteps } from './drill-steps.ts';
-import { framesPerSecond } from './frame-rates.ts';
 import { commanderOf, healthProblemOf, zoneProblemOf } from './wholeness.ts';
 import type { Workload } from './workload.ts';
 
@@ -221,4 +220,22 @@ async function growAndHeal(steps: DrillSteps, random: Prng, load: Workload): Pro
   await steps.untilHealthy();
   for (let lost = 0; lost < LOSSES; lost += 1) steps.lose(commanderOf(cluster) ?? pick(random, cluster.seats));
   report(`${LOSSES} members are lost, including the commander: fully replicated again`, await steps.untilHealthy());
+}
+
+/** Runs for `forMs`, and returns the frames per second that each node with a peer link has received. */
+async function framesPerSecond({ seats, world }: SimCluster, forMs: number): Promise<number[]> {
+  const taps = seats.flatMap(({ node }) => {
+    // All links of a node have the same handler.
+    const handler = node?.context.peers.find(({ control }) => control !== null)?.control?.handler;
+    return handler === undefined ? [] : [{ handler, frame: handler.frame, count: 0 }];
+  });
+  for (const tap of taps) {
+    tap.handler.frame = (connection): void => {
+      tap.count += 1;
+      tap.frame.call(tap.handler, connection);
+    };
+  }
+  await world.run(forMs);
+  for (const { handler, frame } of taps) handler.frame = frame;
+  return taps.map(({ count }) => Math.round((count * 1000) / forMs));
 }

@@ -1,7 +1,6 @@
 /** One request loop of a simulated client. It picks each operation at random and records the result in the history. */
 
 import type { Prng } from '../../../src/base/prng.ts';
-import type { Client } from '../../../src/client/client.ts';
 import type { ReadMode } from '../../../src/client/input/options.ts';
 import type { Lock } from '../../../src/client/locks/lock.ts';
 import type { LockGroup } from '../../../src/client/locks/lock-group.ts';
@@ -12,8 +11,8 @@ import { type Action, chance, chooseAction, pick } from '../../../src/testing/cl
 import { DeadlockActions } from './deadlock-actions.ts';
 import { ModeActions } from './mode-actions.ts';
 import { beliefIn } from './mode-guard.ts';
-import { RareActions } from './rare-actions.ts';
 import { DRIFT_PPM, inHistory, type Recorded } from './recorder.ts';
+import { ClientLoop } from './run-part.ts';
 import type { Workload } from './workload.ts';
 
 /** The share of values that are larger than the smallest simulated socket buffers. */
@@ -27,65 +26,50 @@ const LONG_SECTION_MS_MAX = 12_000;
 /** The number of times per lease that a client in a long critical section checks whether it still holds the lock. */
 const CHECKS_PER_LEASE = 12;
 const WAITS_MS: readonly number[] = [20, 200, 1500, 8000];
+const ROWS_LOADED = 5;
 
-export class Flow {
-  readonly #load: Workload;
-  readonly #sim: SimClient;
-  readonly #client: Client;
-  readonly #name: string;
-  readonly #random: Prng;
-  readonly #rare: RareActions;
+export class Flow extends ClientLoop {
   readonly #modes: ModeActions;
   readonly #deadlocks: DeadlockActions;
   #written = 0;
+  #loaded = 0;
 
   constructor(load: Workload, sim: SimClient, name: string, random: Prng) {
-    this.#load = load;
-    this.#sim = sim;
-    this.#client = sim.client;
-    this.#name = name;
-    this.#random = random;
-    this.#rare = new RareActions(load, sim.client, name, random);
+    super(load, sim, name, random);
     this.#modes = new ModeActions(load, sim, name, random);
     this.#deadlocks = new DeadlockActions(load, sim, name, random);
   }
 
   async run(): Promise<void> {
-    const { settings } = this.#load;
-    while (this.#load.running) {
-      await this.#sleep(this.#random.float() * 2 * settings.thinkMs);
-      if (this.#load.resumed !== null) await this.#load.resumed;
-      if (!this.#load.running) return;
-      await this.#do[chooseAction(this.#random, settings.weights)]();
+    const { settings } = this.load;
+    while (this.load.running) {
+      await this.sleep(this.random.float() * 2 * settings.thinkMs);
+      if (this.load.resumed !== null) await this.load.resumed;
+      if (!this.load.running) return;
+      await this.#do[chooseAction(this.random, settings.weights)]();
     }
   }
 
-  #sleep(ms: number): Promise<void> {
-    return new Promise((resolve) => {
-      this.#sim.process.timers.after(ms, resolve);
-    });
-  }
-
   #key(kind: string, count: number): string {
-    return this.#load.names.of(`${kind}${this.#random.below(count)}`);
+    return this.load.names.of(`${kind}${this.random.below(count)}`);
   }
 
   #value(): string {
     this.#written += 1;
-    const value = `${this.#name}-${this.#written}`;
-    return chance(this.#random, MEDIUM_VALUES) ? value.padEnd(2000 + this.#random.below(30_000), '.') : value;
+    const value = `${this.name}-${this.#written}`;
+    return chance(this.random, MEDIUM_VALUES) ? value.padEnd(2000 + this.random.below(30_000), '.') : value;
   }
 
   readonly #do: Readonly<Record<Action, () => Promise<unknown>>> = {
     get: () => this.#get(this.#anyKey(), this.#readMode()),
-    put: () => this.#putAndVerify(this.#key('k', this.#load.settings.keys)),
-    cas: () => this.#cas(this.#key('k', this.#load.settings.keys)),
+    put: () => this.#putAndVerify(this.#key('k', this.load.settings.keys)),
+    cas: () => this.#cas(this.#key('k', this.load.settings.keys)),
     incr: () => this.#incr(),
-    delete: () => this.#delete(this.#key(pick(this.#random, ['k', 'e']), this.#load.settings.keys)),
-    live: () => this.#changeTtl(this.#key(pick(this.#random, ['k', 'e', 'e', 'r']), this.#load.settings.keys)),
-    take: () => this.#take(this.#key(pick(this.#random, ['k', 'e']), this.#load.settings.keys)),
-    expiring: () => this.#expiring(this.#key('e', this.#load.settings.keys)),
-    lock: () => this.#locked(pick(this.#random, WAITS_MS)),
+    delete: () => this.#delete(this.#key(pick(this.random, ['k', 'e']), this.load.settings.keys)),
+    live: () => this.#changeTtl(this.#key(pick(this.random, ['k', 'e', 'e', 'r']), this.load.settings.keys)),
+    take: () => this.#take(this.#key(pick(this.random, ['k', 'e']), this.load.settings.keys)),
+    expiring: () => this.#expiring(this.#key('e', this.load.settings.keys)),
+    lock: () => this.#locked(pick(this.random, WAITS_MS)),
     tryLock: () => this.#locked(0),
     update: () => this.#update(),
     lockAll: () => this.#lockedTogether(),
@@ -93,51 +77,51 @@ export class Flow {
     deadlock: () => this.#deadlocks.tangle(),
     batch: () => this.#batch(),
     large: () => this.#large(),
-    scan: () => this.#rare.scan(),
-    load: () => this.#rare.loadRows(),
-    check: () => this.#rare.check(),
-    status: () => this.#rare.status(),
+    scan: () => this.#scan(),
+    load: () => this.#loadRows(),
+    check: () => this.#check(),
+    status: () => this.#status(),
   };
 
   #anyKey(): string {
-    const kind = pick(this.#random, ['k', 'k', 'k', 'e', 'e', 'n', 'r', 'L']);
-    return this.#key(kind, kind === 'n' || kind === 'r' ? 2 : kind === 'L' ? 1 : this.#load.settings.keys);
+    const kind = pick(this.random, ['k', 'k', 'k', 'e', 'e', 'n', 'r', 'L']);
+    return this.#key(kind, kind === 'n' || kind === 'r' ? 2 : kind === 'L' ? 1 : this.load.settings.keys);
   }
 
   /** Awaits a request and records its outcome. Returns undefined if it failed. */
   async #record<T>(recorded: Recorded, sent: Promise<T>, answer: (result: T) => object): Promise<T | undefined> {
     try {
       const result = await sent;
-      this.#load.recorder.answered(recorded, { ...answer(result) });
+      this.load.recorder.answered(recorded, { ...answer(result) });
       return result;
     } catch (error) {
-      this.#load.recorder.failed(recorded, error);
+      this.load.recorder.failed(recorded, error);
       return undefined;
     }
   }
 
   #call(kind: string, key: string, asked: Record<string, unknown>): Recorded {
-    return this.#load.recorder.call(this.#name, kind, key, asked);
+    return this.load.recorder.call(this.name, kind, key, asked);
   }
 
   /** Returns a random read mode. It is usually undefined, which selects the nodes' default. */
   #readMode(): ReadMode | undefined {
-    const draw = this.#random.float();
+    const draw = this.random.float();
     return draw < STRICT_READS ? 'strict' : draw < STRICT_READS + STALE_READS ? 'stale' : undefined;
   }
 
   #get(key: string, reads?: ReadMode): Promise<{ revision: bigint } | null | undefined> {
     const level = reads === 'stale' ? 'stale' : 'lin';
-    const recorded = this.#load.recorder.call(this.#name, 'get', key, {}, undefined, level);
-    if (level === 'stale') this.#load.counters.count('staleReads');
-    return this.#record(recorded, this.#client.getEntry(key, reads === undefined ? {} : { reads }), (entry) =>
+    const recorded = this.load.recorder.call(this.name, 'get', key, {}, undefined, level);
+    if (level === 'stale') this.counters.count('staleReads');
+    return this.#record(recorded, this.client.getEntry(key, reads === undefined ? {} : { reads }), (entry) =>
       entry === null ? { v: null } : { v: inHistory(entry.value), ver: `${entry.revision}` },
     );
   }
 
   async #put(key: string, value: string, ttlMs = 0): Promise<bigint | undefined> {
     const asked: Record<string, unknown> = { v: inHistory(value), ...(ttlMs > 0 ? { ttl: ttlMs * 1e6 } : {}) };
-    const sent = this.#client.put(key, value, ttlMs > 0 ? { ttlMs } : {});
+    const sent = this.client.put(key, value, ttlMs > 0 ? { ttlMs } : {});
     const recorded = this.#call('put', key, asked);
     const revision = await this.#record(recorded, sent, (made) => ({ ver: `${made}` }));
     if (ttlMs > 0) recordRemainingTtl(recorded);
@@ -147,7 +131,7 @@ export class Flow {
   /** Writes a key and reads it back after a failure, so that the history shows whether a rejected write took effect. */
   async #putAndVerify(key: string): Promise<void> {
     if ((await this.#put(key, this.#value())) !== undefined) return;
-    await this.#sleep(this.#random.float() * this.#load.settings.thinkMs);
+    await this.sleep(this.random.float() * this.load.settings.thinkMs);
     await this.#get(key);
   }
 
@@ -155,47 +139,47 @@ export class Flow {
     const found = await this.#get(key);
     if (found === undefined) return;
     const revision = found?.revision ?? 0n;
-    if (chance(this.#random, 0.3)) await this.#sleep(this.#random.float() * this.#load.settings.thinkMs);
+    if (chance(this.random, 0.3)) await this.sleep(this.random.float() * this.load.settings.thinkMs);
     const value = this.#value();
     const recorded = this.#call('cas', key, { ver: `${revision}`, to: inHistory(value) });
-    const swap = await this.#record(recorded, this.#client.cas(key, revision, value), (result) => ({
+    const swap = await this.#record(recorded, this.client.cas(key, revision, value), (result) => ({
       ok: result.ok,
       ver: `${result.revision}`,
     }));
-    if (swap?.ok === false) this.#load.counters.count('conflicts');
+    if (swap?.ok === false) this.counters.count('conflicts');
   }
 
   /** Increments a permanent counter or one with a TTL. */
   async #incr(): Promise<void> {
-    const isRate = chance(this.#random, 0.4);
+    const isRate = chance(this.random, 0.4);
     const key = this.#key(isRate ? 'r' : 'n', 2);
     const ttlMs = this.#timeToLive();
     const recorded = this.#call('incr', key, isRate ? { ttl: ttlMs * 1e6 } : {});
-    await this.#record(recorded, this.#client.incr(key, 1, isRate ? { ttlMs } : {}), (sum) => ({ v: `${sum}` }));
+    await this.#record(recorded, this.client.incr(key, 1, isRate ? { ttlMs } : {}), (sum) => ({ v: `${sum}` }));
     if (isRate) recordRemainingTtl(recorded);
   }
 
   /** Gives a key a new TTL, which may be longer or shorter than the remaining one, or removes its TTL. */
   async #changeTtl(key: string): Promise<void> {
-    const isPermanent = chance(this.#random, 0.2);
+    const isPermanent = chance(this.random, 0.2);
     const ttlMs = isPermanent ? Number.POSITIVE_INFINITY : this.#timeToLive();
     const recorded = this.#call('expire', key, isPermanent ? {} : { ttl: ttlMs * 1e6 });
-    const found = await this.#record(recorded, this.#client.expire(key, ttlMs), (exists) => ({ found: exists }));
-    if (found === true) this.#load.counters.count('timesToLiveChanged');
+    const found = await this.#record(recorded, this.client.expire(key, ttlMs), (exists) => ({ found: exists }));
+    if (found === true) this.counters.count('timesToLiveChanged');
     if (!isPermanent) recordRemainingTtl(recorded);
   }
 
   #timeToLive(): number {
-    return Math.ceil(this.#load.settings.ttlMs * (0.5 + this.#random.float()));
+    return Math.ceil(this.load.settings.ttlMs * (0.5 + this.random.float()));
   }
 
   #delete(key: string): Promise<unknown> {
-    return this.#record(this.#call('del', key, {}), this.#client.delete(key), (found) => ({ found }));
+    return this.#record(this.#call('del', key, {}), this.client.delete(key), (found) => ({ found }));
   }
 
   /** Calls `getAndDelete`, which must return a value to only one client. */
   #take(key: string): Promise<unknown> {
-    return this.#record(this.#call('del', key, {}), this.#client.getAndDelete(key), (value) =>
+    return this.#record(this.#call('del', key, {}), this.client.getAndDelete(key), (value) =>
       value === null ? { found: false } : { found: true, v: inHistory(value) },
     );
   }
@@ -203,14 +187,14 @@ export class Flow {
   /** Writes a key with a TTL, and then rewrites and reads it around the time of its expiry. */
   async #expiring(key: string): Promise<void> {
     const ttlMs = this.#timeToLive();
-    const isPermanent = chance(this.#random, 0.3);
+    const isPermanent = chance(this.random, 0.3);
     await this.#put(key, this.#value(), isPermanent ? 0 : ttlMs);
     if (isPermanent) return;
-    await this.#sleep(ttlMs * (0.9 + this.#random.float() * 0.2));
-    const again = chance(this.#random, 0.25) ? this.#changeTtl(key) : this.#put(key, this.#value());
-    if (chance(this.#random, 0.7)) {
+    await this.sleep(ttlMs * (0.9 + this.random.float() * 0.2));
+    const again = chance(this.random, 0.25) ? this.#changeTtl(key) : this.#put(key, this.#value());
+    if (chance(this.random, 0.7)) {
       // The read may find the key expired while the write is in flight.
-      await this.#sleep(1 + this.#random.float() * 10);
+      await this.sleep(1 + this.random.float() * 10);
       await this.#get(key);
     }
     await again;
@@ -219,20 +203,20 @@ export class Flow {
 
   async #large(): Promise<void> {
     const key = this.#key('L', 1);
-    if (chance(this.#random, 0.4)) return void (await this.#get(key));
-    const value = `${this.#value()} `.padEnd(this.#load.settings.largeBytes, 'large ');
-    if ((await this.#put(key, value)) !== undefined) this.#load.counters.count('largeValues');
+    if (chance(this.random, 0.4)) return void (await this.#get(key));
+    const value = `${this.#value()} `.padEnd(this.load.settings.largeBytes, 'large ');
+    if ((await this.#put(key, value)) !== undefined) this.counters.count('largeValues');
   }
 
   async #batch(): Promise<void> {
-    const { recorder, settings } = this.#load;
+    const { recorder, settings } = this.load;
     const keys = new Set(Array.from({ length: 4 }, () => this.#key('k', settings.keys)));
     const parts = [...keys].map((key): [Recorded, BatchOperation<string>] => {
-      if (chance(this.#random, 0.5)) return [this.#call('get', key, {}), { get: key }];
+      if (chance(this.random, 0.5)) return [this.#call('get', key, {}), { get: key }];
       const value = this.#value();
       return [this.#call('put', key, { v: inHistory(value) }), { put: key, value }];
     });
-    const results = await this.#client.batch(parts.map(([, operation]) => operation));
+    const results = await this.client.batch(parts.map(([, operation]) => operation));
     for (const [index, result] of results.entries()) {
       const [recorded] = parts[index] as [Recorded, unknown];
       if (!result.ok) recorder.failed(recorded, result.error);
@@ -242,26 +226,82 @@ export class Flow {
     }
   }
 
+  // ---- less frequent requests
+
+  /** Scans keys, and records each entry as a read that started with the scan, because its page was read after that. */
+  async #scan(): Promise<void> {
+    const { recorder } = this.load;
+    const startNs = recorder.nowNs;
+    await this.load.attempt('scan', async () => {
+      for await (const { key, value, revision } of this.client.scan({
+        prefix: '{k',
+        pageSize: 1 + this.random.below(4),
+      })) {
+        if (!this.load.names.isCurrent(key)) continue;
+        const recorded = recorder.call(this.name, 'get', key, {}, startNs);
+        recorder.answered(recorded, { v: inHistory(value ?? ''), ver: `${revision}` });
+      }
+    });
+  }
+
+  /** Imports a few rows, and records each as a separate write. */
+  async #loadRows(): Promise<void> {
+    const { recorder, settings, names } = this.load;
+    const rows = Array.from({ length: ROWS_LOADED }, () => {
+      this.#loaded += 1;
+      return { key: names.of(`k${this.random.below(settings.keys)}`), value: `${this.name}-row-${this.#loaded}` };
+    });
+    const recorded = rows.map(({ key, value }) => recorder.call(this.name, 'put', key, { v: value }));
+    try {
+      const { failures } = await this.client.load(rows.map((row) => `${JSON.stringify(row)}\n`).join(''));
+      this.counters.count('rowsLoaded', ROWS_LOADED - failures.length);
+      for (const [index, one] of recorded.entries()) {
+        const failure = failures.find(({ line }) => line === index + 1);
+        if (failure === undefined) recorder.answered(one, {});
+        else recorder.failed(one, new KeyvalError(failure.code, failure.message));
+      }
+    } catch (error) {
+      for (const one of recorded) recorder.failed(one, error);
+    }
+  }
+
+  /** Makes the cluster compare its replicas, which must never differ. */
+  async #check(): Promise<void> {
+    await this.load.attempt('check', async () => {
+      for await (const { partition, verdict, revision, reason } of this.client.check()) {
+        this.counters.count(verdict === 'unknown' ? 'checksUndecided' : 'checksDone');
+        // At revision 0 the primary has lost its state, so there is nothing to compare.
+        if (verdict === 'differs' && revision !== 0n)
+          this.world.fail('R16', `check: partition ${partition} differs: ${reason}`);
+      }
+    });
+  }
+
+  async #status(): Promise<void> {
+    await this.load.attempt('status', () => this.client.status({ timeoutMs: 1000 }));
+    await this.load.attempt('ping', () => this.client.ping(undefined, { timeoutMs: 1000 }));
+  }
+
   // ---- locks
 
   async #locked(waitMs: number): Promise<void> {
-    const { settings, guard, recorder } = this.#load;
+    const { settings, guard, recorder } = this.load;
     const key = this.#key('lock', settings.locks);
-    const recorded = this.#call('acquire', key, { s: this.#name });
+    const recorded = this.#call('acquire', key, { s: this.name });
     const lock = await this.#acquire(key, waitMs, recorded);
     if (lock === null) return;
     const { token } = lock;
-    this.#load.counters.count('lockGrants');
+    this.counters.count('lockGrants');
     const recordRelease = this.#claim(lock);
     const { steps, stepMs } = this.#section(settings.leaseMs);
     for (let step = 0; step < steps && lock.held; step += 1) {
-      guard.holds(key, token, this.#name);
+      guard.holds(key, token, this.name);
       if (step < 3) await this.#fencedWrite(key, token);
-      await this.#sleep(stepMs * (0.5 + this.#random.float()));
+      await this.sleep(stepMs * (0.5 + this.random.float()));
     }
     if (!lock.held) return this.#fencedWrite(key, token);
     const released = recordRelease();
-    if (chance(this.#random, 0.5)) return lock.release().catch((error) => recorder.failed(released, error));
+    if (chance(this.random, 0.5)) return lock.release().catch((error) => recorder.failed(released, error));
     await this.#release(lock, released);
   }
 
@@ -270,14 +310,14 @@ export class Flow {
    * as ambiguous, because it may have been held briefly.
    */
   async #lockedTogether(): Promise<void> {
-    const { settings, guard, recorder, counters } = this.#load;
-    const keys = Array.from({ length: settings.locks }, (_, index) => this.#load.names.of(`lock${index}`));
-    if (chance(this.#random, 0.5)) keys.reverse();
+    const { settings, guard, recorder, counters } = this.load;
+    const keys = Array.from({ length: settings.locks }, (_, index) => this.load.names.of(`lock${index}`));
+    if (chance(this.random, 0.5)) keys.reverse();
     const leaseNs = settings.leaseMs * 1e6;
-    const claims = keys.map((key) => this.#call('acquire', key, { s: this.#name, ttl: leaseNs }));
+    const claims = keys.map((key) => this.#call('acquire', key, { s: this.name, ttl: leaseNs }));
     let group: LockGroup;
     try {
-      group = await this.#client.lock(keys, { waitMs: pick(this.#random, WAITS_MS) });
+      group = await this.client.lock(keys, { waitMs: pick(this.random, WAITS_MS) });
     } catch (error) {
       const known = recorder.mustBeExpected(`lock ${keys.join(' ')}`, error);
       for (const claim of claims)
@@ -287,15 +327,15 @@ export class Flow {
     counters.count('groupsLocked');
     group.locks.forEach(({ token, partition, key }, index) => {
       const claim = claims[index] as Recorded;
-      const leaseUntilMs = this.#client.dispatcher.session.at(partition).leaseUntilMs;
+      const leaseUntilMs = this.client.dispatcher.session.at(partition).leaseUntilMs;
       const sinceSentNs = recorder.nowNs - claim.sentNs;
-      const leftNs = (leaseUntilMs - this.#sim.process.clock.monotonicMs()) * 1e6;
+      const leftNs = (leaseUntilMs - this.sim.process.clock.monotonicMs()) * 1e6;
       claim.asked.ttl = Math.max(0, Math.floor(leftNs + sinceSentNs));
       recorder.answered(claim, { got: true, token: `${token}` });
-      guard.holds(key as string, token, this.#name);
+      guard.holds(key as string, token, this.name);
     });
     const claimed = group.locks.map((lock) => ({ lock, recordRelease: this.#claim(lock) }));
-    await this.#sleep(this.#random.float() * settings.leaseMs * settings.sectionOfLease);
+    await this.sleep(this.random.float() * settings.leaseMs * settings.sectionOfLease);
     for (const { lock, recordRelease } of claimed) if (!lock.signal.aborted) recordRelease();
     await group.release().catch((error: unknown) => recorder.mustBeExpected('release', error));
   }
@@ -305,13 +345,13 @@ export class Flow {
    * lock is lost.
    */
   #claim(lock: Lock): () => Recorded {
-    const { recorder, counters, modes } = this.#load;
+    const { recorder, counters, modes } = this.load;
     const key = lock.key as string;
-    const belief = beliefIn(lock, this.#name, this.#sim);
+    const belief = beliefIn(lock, this.name, this.sim);
     modes.begin(key, belief);
     const recordRelease = (): Recorded => {
       modes.end(key, belief);
-      return recorder.call(this.#name, 'release', key, { s: this.#name, token: `${lock.token}` });
+      return recorder.call(this.name, 'release', key, { s: this.name, token: `${lock.token}` });
     };
     const lost = (): void => {
       counters.count('locksLost');
@@ -326,14 +366,14 @@ export class Flow {
 
   /** Reads a key's value with the grant of its lock, and writes a new value with the release (L8). */
   async #update(): Promise<void> {
-    const { settings, guard, recorder, counters } = this.#load;
+    const { settings, guard, recorder, counters } = this.load;
     const key = this.#key('v', 2);
     const sentNs = recorder.nowNs;
-    const lock = await this.#acquire(key, pick(this.#random, WAITS_MS), this.#call('acquire', key, { s: this.#name }));
+    const lock = await this.#acquire(key, pick(this.random, WAITS_MS), this.#call('acquire', key, { s: this.name }));
     if (lock === null) return;
     const recordRelease = this.#claim(lock);
-    guard.holds(key, lock.token, this.#name);
-    const read = recorder.call(this.#name, 'get', key, {}, sentNs);
+    guard.holds(key, lock.token, this.name);
+    const read = recorder.call(this.name, 'get', key, {}, sentNs);
     try {
       recorder.answered(
         read,
@@ -342,7 +382,7 @@ export class Flow {
     } catch (error) {
       recorder.failed(read, error); // S11: during a store outage a lock may be granted without its value.
     }
-    await this.#sleep(this.#random.float() * settings.leaseMs * settings.sectionOfLease);
+    await this.sleep(this.random.float() * settings.leaseMs * settings.sectionOfLease);
     if (!lock.held) return;
     const value = this.#value();
     const written = this.#call('put', key, { v: inHistory(value) });
@@ -362,11 +402,11 @@ export class Flow {
 
   /** Makes a fenced write, even if the lock is already lost. The node must then reject the token (L9). */
   async #fencedWrite(key: string, token: bigint): Promise<void> {
-    const { recorder, counters } = this.#load;
-    const guarded = chance(this.#random, 0.5) ? key : `${key}/guarded`;
+    const { recorder, counters } = this.load;
+    const guarded = chance(this.random, 0.5) ? key : `${key}/guarded`;
     const recorded = this.#call('fwrite', guarded, { token: `${token}` });
     try {
-      await this.#client.put(guarded, this.#value(), { fence: { key, token } });
+      await this.client.put(guarded, this.#value(), { fence: { key, token } });
       recorder.answered(recorded, { ok: true });
     } catch (error) {
       if (!(error instanceof KeyvalError && error.code === 'KV_FENCED')) return recorder.failed(recorded, error);
@@ -377,45 +417,45 @@ export class Flow {
 
   /** Chooses the length of a critical section, which is usually short and sometimes lasts several leases. */
   #section(leaseMs: number): { steps: number; stepMs: number } {
-    const { longSections, sectionOfLease } = this.#load.settings;
-    if (chance(this.#random, longSections)) {
-      const longMs = Math.min(leaseMs * LONG_SECTION_OF_LEASE, LONG_SECTION_MS_MAX) * this.#random.float();
+    const { longSections, sectionOfLease } = this.load.settings;
+    if (chance(this.random, longSections)) {
+      const longMs = Math.min(leaseMs * LONG_SECTION_OF_LEASE, LONG_SECTION_MS_MAX) * this.random.float();
       const stepMs = leaseMs / CHECKS_PER_LEASE;
       return { steps: Math.ceil(longMs / stepMs), stepMs };
     }
-    const steps = 1 + this.#random.below(3);
-    return { steps, stepMs: (this.#random.float() * leaseMs * sectionOfLease) / steps };
+    const steps = 1 + this.random.below(3);
+    return { steps, stepMs: (this.random.float() * leaseMs * sectionOfLease) / steps };
   }
 
   async #release(lock: Lock, recorded: Recorded): Promise<void> {
     try {
       await lock.release({ confirm: true });
-      this.#load.recorder.answered(recorded, { ok: true });
+      this.load.recorder.answered(recorded, { ok: true });
     } catch (error) {
       if (error instanceof KeyvalError && error.code === 'KV_NOT_HELD') {
-        this.#load.recorder.answered(recorded, { ok: false });
-      } else this.#load.recorder.failed(recorded, error);
+        this.load.recorder.answered(recorded, { ok: false });
+      } else this.load.recorder.failed(recorded, error);
     }
   }
 
   /** Requests a lock, and sometimes aborts the wait early. Returns null if the lock was not granted. */
   async #acquire(key: string, waitMs: number, recorded: Recorded): Promise<Lock | null> {
-    const { recorder } = this.#load;
-    const { clock, timers } = this.#sim.process;
+    const { recorder } = this.load;
+    const { clock, timers } = this.sim.process;
     const sentMs = clock.monotonicMs();
     const aborter = new AbortController();
-    const timer = timers.after(chance(this.#random, 0.2) ? this.#random.float() * (waitMs + 10) : waitMs + 60_000, () =>
+    const timer = timers.after(chance(this.random, 0.2) ? this.random.float() * (waitMs + 10) : waitMs + 60_000, () =>
       aborter.abort(),
     );
     try {
-      const lock = await this.#client.lock(key, { waitMs, signal: aborter.signal });
+      const lock = await this.client.lock(key, { waitMs, signal: aborter.signal });
       // The lease is counted from its last renewal, not from the request.
-      const leaseUntilMs = this.#client.dispatcher.session.at(lock.partition).leaseUntilMs;
+      const leaseUntilMs = this.client.dispatcher.session.at(lock.partition).leaseUntilMs;
       recorded.asked.ttl = Math.max(0, Math.floor((leaseUntilMs - sentMs) * 1e6));
       recorder.answered(recorded, { got: true, token: `${lock.token}` });
       return lock;
     } catch (error) {
-      recorded.asked.ttl = this.#load.settings.leaseMs * 1e6;
+      recorded.asked.ttl = this.load.settings.leaseMs * 1e6;
       const busy = error instanceof KeyvalError && error.code === 'KV_LOCK_BUSY';
       if (busy) recorder.answered(recorded, { got: false });
       else recorder.failed(recorded, error);

@@ -3,12 +3,11 @@
  * one must return each permanent key within its bounds exactly once, and a range must return its keys in order. The
  * history checker cannot verify this, because a key that a scan missed looks like a key that was never read.
  */
-import type { Prng } from '../../../src/base/prng.ts';
+
 import type { BatchOperation } from '../../../src/client/requests/batch.ts';
 import type { RangeOptions } from '../../../src/client/requests/scan.ts';
-import type { SimClient } from '../../../src/testing/cluster/sim-cluster.ts';
 import { chance } from '../../../src/testing/cluster/swarm.ts';
-import type { Workload } from './workload.ts';
+import { ClientLoop } from './run-part.ts';
 
 /** The number of permanent keys, which is enough for several pages per partition. */
 const KEYS = 24;
@@ -29,51 +28,39 @@ function isWithin({ from, to }: Bounds, key: string): boolean {
   return key >= from && key < to;
 }
 
-export class LastingScans {
-  readonly #load: Workload;
-  readonly #sim: SimClient;
-  readonly #name: string;
-  readonly #random: Prng;
-
-  constructor(load: Workload, sim: SimClient, name: string, random: Prng) {
-    this.#load = load;
-    this.#sim = sim;
-    this.#name = name;
-    this.#random = random;
-  }
-
+export class LastingScans extends ClientLoop {
   async run(): Promise<void> {
-    while (this.#load.running) {
-      await this.#sleep(this.#random.float() * 2 * this.#load.settings.thinkMs);
-      if (this.#load.resumed !== null) await this.#load.resumed;
-      if (this.#load.running) await this.#scan();
+    while (this.load.running) {
+      await this.sleep(this.random.float() * 2 * this.load.settings.thinkMs);
+      if (this.load.resumed !== null) await this.load.resumed;
+      if (this.load.running) await this.#scan();
     }
   }
 
   async #scan(): Promise<void> {
-    const { recorder, counters, lasting, names, cluster } = this.#load;
-    const kind = chance(this.#random, RANGES) ? 'lasting range' : 'lasting scan';
+    const { recorder, counters, lasting, names, cluster } = this.load;
+    const kind = chance(this.random, RANGES) ? 'lasting range' : 'lasting scan';
     try {
       await this.#putMissing();
       const existing = [...lasting].filter((key) => names.isCurrent(key));
       const found = new Map<string, number>();
-      const pageSize = 1 + this.#random.below(PAGE_SIZE_MAX);
+      const pageSize = 1 + this.random.below(PAGE_SIZE_MAX);
       const options = { prefix: '{lasting', values: false, pageSize };
       const bounds = kind === 'lasting range' ? this.#chooseBounds(existing) : null;
-      const { client } = this.#sim;
+      const { client } = this.sim;
       let previous: string | null = null;
       for await (const { key } of bounds === null ? client.scan(options) : client.range({ ...options, ...bounds })) {
         if (bounds !== null && !(isWithin(bounds, key) && (previous === null || key < previous === bounds.reverse)))
-          cluster.world.fail('scan', `${this.#name} found '${key}' after '${previous}' in ${JSON.stringify(bounds)}`);
+          cluster.world.fail('scan', `${this.name} found '${key}' after '${previous}' in ${JSON.stringify(bounds)}`);
         previous = key;
         found.set(key, (found.get(key) ?? 0) + 1);
-        if (chance(this.#random, PAUSES)) await this.#sleep(this.#random.float() * this.#load.settings.thinkMs);
+        if (chance(this.random, PAUSES)) await this.sleep(this.random.float() * this.load.settings.thinkMs);
       }
       counters.operation(kind, 'ok');
       for (const key of existing.filter((one) => bounds === null || isWithin(bounds, one))) {
         const times = found.get(key) ?? 0;
         if (times !== 1 && names.isCurrent(key))
-          cluster.world.fail('scan', `${this.#name} found '${key}' ${times} times, although it existed throughout`);
+          cluster.world.fail('scan', `${this.name} found '${key}' ${times} times, although it existed throughout`);
       }
     } catch (error) {
       recorder.mustBeExpected(kind, error);
@@ -83,9 +70,9 @@ export class LastingScans {
 
   /** Returns a random direction, and in half of the cases bounds, which are two of the given keys. */
   #chooseBounds(keys: readonly string[]): Bounds {
-    const reverse = chance(this.#random, 0.5);
-    if (keys.length === 0 || chance(this.#random, 0.5)) return { from: '', to: '~', reverse };
-    const [from, to] = [0, 1].map(() => keys[this.#random.below(keys.length)] as string).sort() as [string, string];
+    const reverse = chance(this.random, 0.5);
+    if (keys.length === 0 || chance(this.random, 0.5)) return { from: '', to: '~', reverse };
+    const [from, to] = [0, 1].map(() => keys[this.random.below(keys.length)] as string).sort() as [string, string];
     return { from, to, reverse };
   }
 
@@ -94,7 +81,7 @@ export class LastingScans {
    * from a snapshot store its keys in different slots.
    */
   async #putMissing(): Promise<void> {
-    const { lasting, names } = this.#load;
+    const { lasting, names } = this.load;
     const missing = Array.from({ length: KEYS }, (_, index) => names.of(`lasting${index}`)).filter(
       (key) => !lasting.has(key),
     );
@@ -103,16 +90,10 @@ export class LastingScans {
       { put: `${key}/passing`, value: '' },
       { put: key, value: '' },
     ]);
-    const results = await this.#sim.client.batch(puts);
+    const results = await this.client.batch(puts);
     missing.forEach((key, index) => {
       if (results[2 * index + 1]?.ok === true) lasting.add(key);
     });
-    await this.#sim.client.batch(missing.map((key) => ({ delete: `${key}/passing` })));
-  }
-
-  #sleep(ms: number): Promise<void> {
-    return new Promise((resolve) => {
-      this.#sim.process.timers.after(ms, resolve);
-    });
+    await this.client.batch(missing.map((key) => ({ delete: `${key}/passing` })));
   }
 }

@@ -2,16 +2,16 @@
  * Simulated client actions for locks with several modes (L7): acquiring a lock, converting it to another mode, writing
  * under it, and releasing it.
  */
+
 import { mayWrite } from '../../../src/base/lock-mode.ts';
 import type { Prng } from '../../../src/base/prng.ts';
-import type { Client } from '../../../src/client/client.ts';
 import { type LockModeName, modeOf } from '../../../src/client/input/lock-options.ts';
 import type { Lock } from '../../../src/client/locks/lock.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import type { SimClient } from '../../../src/testing/cluster/sim-cluster.ts';
 import { chance, pick } from '../../../src/testing/cluster/swarm.ts';
-import { KeptModes } from './kept-modes.ts';
-import { type Belief, beliefIn } from './mode-guard.ts';
+import { type Belief, beliefIn, RecordedModes } from './mode-guard.ts';
+import { ClientLoop } from './run-part.ts';
 import type { Workload } from './workload.ts';
 
 /** The modes to choose from. Read modes are frequent, so that holders often share a lock. */
@@ -37,71 +37,62 @@ const NEVER_MS = 60_000;
 /** The share of locks that have a lock-delay (L13), which lasts at most one lease. */
 const DELAYED = 0.2;
 
-export class ModeActions {
-  readonly #load: Workload;
-  readonly #sim: SimClient;
-  readonly #client: Client;
-  readonly #name: string;
-  readonly #random: Prng;
-  readonly #kept: KeptModes;
+export class ModeActions extends ClientLoop {
+  readonly #recordedModes: RecordedModes;
 
   constructor(load: Workload, sim: SimClient, name: string, random: Prng) {
-    this.#load = load;
-    this.#sim = sim;
-    this.#client = sim.client;
-    this.#name = name;
-    this.#random = random;
-    this.#kept = new KeptModes(load.cluster);
+    super(load, sim, name, random);
+    this.#recordedModes = new RecordedModes(load.cluster);
   }
 
   async section(): Promise<void> {
-    const { names, settings, counters } = this.#load;
-    const key = names.of(`m${this.#random.below(KEYS)}`);
-    const mode = pick(this.#random, MODES);
-    const delayMs = chance(this.#random, DELAYED) ? Math.ceil(this.#random.float() * settings.leaseMs) : 0;
-    const lock = await this.#try(() => this.#client.lock(key, { mode, delayMs, waitMs: pick(this.#random, WAITS_MS) }));
+    const { names, settings, counters } = this.load;
+    const key = names.of(`m${this.random.below(KEYS)}`);
+    const mode = pick(this.random, MODES);
+    const delayMs = chance(this.random, DELAYED) ? Math.ceil(this.random.float() * settings.leaseMs) : 0;
+    const lock = await this.#try(() => this.client.lock(key, { mode, delayMs, waitMs: pick(this.random, WAITS_MS) }));
     if (lock === null) return;
     counters.count(modeOf(mode) === 5 ? 'lockGrants' : 'sharedGrants');
     const belief = this.#believe(key, lock);
     this.#trace(key, lock);
     lock.on('wanted', () => counters.count('locksWanted'));
     await this.#work(key, lock, belief);
-    this.#load.modes.end(key, belief);
+    this.load.modes.end(key, belief);
     this.#trace(key, lock, 'release');
-    if (lock.held) await this.#try(() => lock.release({ confirm: chance(this.#random, 0.3) }));
+    if (lock.held) await this.#try(() => lock.release({ confirm: chance(this.random, 0.3) }));
   }
 
   #believe(key: string, lock: Lock): Belief {
-    const belief = beliefIn(lock, this.#name, this.#sim);
-    this.#load.modes.begin(key, belief);
+    const belief = beliefIn(lock, this.name, this.sim);
+    this.load.modes.begin(key, belief);
     return belief;
   }
 
   async #work(key: string, lock: Lock, belief: Belief): Promise<void> {
-    const { modes, settings } = this.#load;
-    const steps = 1 + this.#random.below(STEPS_MAX);
+    const { modes, settings } = this.load;
+    const steps = 1 + this.random.below(STEPS_MAX);
     for (let step = 0; step < steps && lock.held; step += 1) {
       modes.check(key, belief);
       this.#checkNodes(key, lock);
-      if (chance(this.#random, CONVERSIONS)) await this.#convert(key, lock, belief);
+      if (chance(this.random, CONVERSIONS)) await this.#convert(key, lock, belief);
       else if (mayWrite(belief.mode)) await this.#write(lock);
-      if (lock.held) await this.#sleep(this.#random.float() * settings.leaseMs * settings.sectionOfLease);
+      if (lock.held) await this.sleep(this.random.float() * settings.leaseMs * settings.sectionOfLease);
     }
   }
 
   /** Converts the lock to a random mode, and checks that a failed conversion leaves it in a permitted mode. */
   async #convert(key: string, lock: Lock, belief: Belief): Promise<void> {
-    const { modes, counters, settings } = this.#load;
+    const { modes, counters, settings } = this.load;
     const previous = lock.mode;
-    const mode = pick(this.#random, MODES);
-    const isAborted = chance(this.#random, ABORTS);
+    const mode = pick(this.random, MODES);
+    const isAborted = chance(this.random, ABORTS);
     const aborter = new AbortController();
-    const timer = this.#sim.process.timers.after(
-      isAborted ? this.#random.float() * settings.leaseMs : settings.leaseMs + NEVER_MS,
+    const timer = this.sim.process.timers.after(
+      isAborted ? this.random.float() * settings.leaseMs : settings.leaseMs + NEVER_MS,
       () => aborter.abort(),
     );
     const converted = await this.#try(async () => {
-      await lock.convert(mode, { waitMs: pick(this.#random, WAITS_MS), signal: aborter.signal });
+      await lock.convert(mode, { waitMs: pick(this.random, WAITS_MS), signal: aborter.signal });
       return true;
     });
     timer.cancel();
@@ -109,36 +100,27 @@ export class ModeActions {
     if (!lock.held) return;
     if (converted === true) counters.count('conversions');
     else if (lock.mode !== previous && modeOf(lock.mode) !== modeOf(mode) && lock.mode !== 'concurrent-read')
-      this.#load.cluster.world.fail(
-        'conversion',
-        `'${key}' went from ${previous} to ${lock.mode}, ${mode} was requested`,
-      );
+      this.world.fail('conversion', `'${key}' went from ${previous} to ${lock.mode}, ${mode} was requested`);
     modes.check(key, belief);
     this.#checkNodes(key, lock);
   }
 
   #checkNodes(key: string, lock: Lock): void {
-    if (lock.held) this.#kept.check(key, lock, Buffer.from(this.#client.dispatcher.session.id).toString('hex'));
+    if (lock.held) this.#recordedModes.check(key, lock, Buffer.from(this.client.dispatcher.session.id).toString('hex'));
   }
 
   #trace(key: string, lock: Lock, what = ''): void {
-    const { trace } = this.#load.cluster.world;
-    if (trace.wanted) trace.line(this.#name, `lock ${key} ${lock.held ? lock.mode : 'lost'} ${lock.token} ${what}`);
+    const { trace } = this.world;
+    if (trace.wanted) trace.line(this.name, `lock ${key} ${lock.held ? lock.mode : 'lost'} ${lock.token} ${what}`);
   }
 
   async #write(lock: Lock): Promise<void> {
-    await this.#try(() => lock.put(`by ${this.#name}`));
-  }
-
-  #sleep(ms: number): Promise<void> {
-    return new Promise((resolve) => {
-      this.#sim.process.timers.after(ms, resolve);
-    });
+    await this.#try(() => lock.put(`by ${this.name}`));
   }
 
   /** Runs a request and counts its outcome. Returns null if it fails, and fails the run if the error is unexpected. */
   async #try<T>(act: () => Promise<T>): Promise<T | null> {
-    const { recorder, counters } = this.#load;
+    const { recorder, counters } = this.load;
     try {
       const result = await act();
       counters.operation('modes', 'ok');

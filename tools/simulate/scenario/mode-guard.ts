@@ -1,11 +1,12 @@
 /**
- * Checks lock mode compatibility in the simulator (L7). When a client is granted a lock, no other client may still
- * consider itself a holder in a conflicting mode, according to its own clock and lease (L4).
+ * The simulator's checks of locks as their holders see them: compatible modes, increasing tokens, and agreement with
+ * the nodes.
  */
-import { isCompatible } from '../../../src/base/lock-mode.ts';
+import { isCompatible, isDownward, LOCK_MODE_NAMES } from '../../../src/base/lock-mode.ts';
 import { modeOf } from '../../../src/client/input/lock-options.ts';
 import type { Lock } from '../../../src/client/locks/lock.ts';
-import type { SimClient } from '../../../src/testing/cluster/sim-cluster.ts';
+import type { SimClient, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
+import { settledStateOf } from '../../../src/testing/observers/newest-state.ts';
 import type { World } from '../../../src/testing/world/world.ts';
 
 export interface Belief {
@@ -31,6 +32,10 @@ export function beliefIn(lock: Lock, who: string, { client, process }: SimClient
   };
 }
 
+/**
+ * Checks lock mode compatibility (L7). When a client is granted a lock, no other client may still consider itself a
+ * holder in a conflicting mode, according to its own clock and lease (L4).
+ */
 export class ModeGuard {
   readonly #world: World;
   readonly #beliefs: Map<string, Set<Belief>> = new Map();
@@ -58,5 +63,78 @@ export class ModeGuard {
 
   end(key: string, belief: Belief): void {
     this.#beliefs.get(key)?.delete(belief);
+  }
+}
+
+/**
+ * Checks mutual exclusion in the simulator by acting as a resource protected by fencing tokens. When a client learns
+ * that it holds a lock, no client may already have held that lock with a newer token (L2, L4).
+ */
+export class LockGuard {
+  readonly #world: World;
+  readonly #newest: Map<string, { token: bigint; who: string }> = new Map();
+
+  constructor(world: World) {
+    this.#world = world;
+  }
+
+  /** Checks the grant of the lock on `key` with `token`, which the loop `who` has just received or confirmed. */
+  holds(key: string, token: bigint, who: string): void {
+    const newest = this.#newest.get(key);
+    if (newest === undefined || token > newest.token) {
+      this.#newest.set(key, { token, who });
+      return;
+    }
+    if (newest.token === token && newest.who === who) return;
+    const text = `${who} holds '${key}' under token ${token}, but ${newest.who} held it under ${newest.token} before`;
+    this.#world.fail('two holders', text);
+  }
+}
+
+const encoder = new TextEncoder();
+
+/**
+ * Checks that the simulated nodes record each lock in the mode that its holder expects (L7). While a mode conversion is
+ * unacknowledged, the recorded mode may be stronger, but never so weak that a conflicting lock could be granted.
+ */
+export class RecordedModes {
+  readonly #cluster: SimCluster;
+
+  constructor(cluster: SimCluster) {
+    this.#cluster = cluster;
+  }
+
+  /** Checks a lock that `session`, a hex session ID, considers held and is not converting at the moment. */
+  check(key: string, lock: Lock, session: string): void {
+    const recorded = this.#recordedMode(key, lock, session);
+    const believed = modeOf(lock.mode);
+    const isSettled = (lock.grantOf(lock.grant.keyText)?.unsettled ?? null) === null;
+    if (recorded === null || (isSettled ? recorded === believed : isDownward(recorded, believed))) return;
+    const text = `'${key}' is held in mode ${lock.mode} under ${lock.token}, but recorded in mode ${LOCK_MODE_NAMES[recorded]}`;
+    this.#cluster.world.fail('L7', text);
+  }
+
+  /**
+   * Returns the mode that the nodes record, or null if it is unknown because grants share the token or the session has
+   * ended.
+   */
+  #recordedMode(key: string, { partition, token }: Lock, session: string): number | null {
+    const state = settledStateOf(this.#cluster, partition);
+    if (state === null) return null;
+    const { locks, attachments } = state;
+    const bytes = encoder.encode(key);
+    const slot = locks.find(bytes, 0, bytes.length);
+    const epoch = Number(token >> 32n);
+    const operation = Number(BigInt.asIntN(32, token));
+    const modes: number[] = [];
+    for (let held = slot < 0 ? -1 : locks.firstGranted(slot); held >= 0; held = locks.grantedAfter(held)) {
+      const previous = locks.previousGrantOf(held);
+      const isNamed =
+        locks.requests.hasToken(held, epoch, operation) ||
+        (previous?.epoch === epoch && previous.operation === operation);
+      if (isNamed && attachments.atSlot(locks.requests.attachment(held))?.session === session)
+        modes.push(locks.requests.mode(held));
+    }
+    return modes.length === 1 ? (modes[0] as number) : null;
   }
 }

@@ -1,13 +1,12 @@
 /** Checks that a simulated cluster works again after all faults have ended: it serves, accepts writes and grants locks. */
+
 import type { Client } from '../../../src/client/client.ts';
 import type { LockOptions } from '../../../src/client/input/lock-options.ts';
 import { KeyvalError } from '../../../src/errors.ts';
 import { partitionWithoutPrimary } from '../../../src/node/admin/readiness.ts';
 import type { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';
 import type { Follower } from '../../../src/replication/follower.ts';
-import type { SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
-import type { World } from '../../../src/testing/world/world.ts';
-import type { Workload } from './workload.ts';
+import { RunPart } from './run-part.ts';
 
 /**
  * The extra time allowed with a store, because a load may wait for previous replicas and then for copies (S14, S15).
@@ -23,21 +22,11 @@ const LOST: ReadonlySet<string> = new Set(['KV_LOCK_LOST', 'KV_NO_SESSION']);
 /** A value that is larger than the smallest socket buffers, but still fits into one frame. */
 const MEDIUM_VALUE: string = 'x'.repeat(20_000);
 
-export class ProgressChecks {
-  readonly #world: World;
-  readonly #cluster: SimCluster;
-  readonly #load: Workload;
-
-  constructor(load: Workload) {
-    this.#world = load.cluster.world;
-    this.#cluster = load.cluster;
-    this.#load = load;
-  }
-
+export class ProgressChecks extends RunPart {
   async mustServe(): Promise<void> {
-    const withinMs = HEALED_MS + (this.#cluster.settings.store === undefined ? 0 : LOADED_MS);
-    if (await this.#world.run(withinMs, () => this.#cluster.serving)) return;
-    const obstacles = this.#cluster.seats.flatMap(({ host, node }) => {
+    const withinMs = HEALED_MS + (this.cluster.settings.store === undefined ? 0 : LOADED_MS);
+    if (await this.world.run(withinMs, () => this.cluster.serving)) return;
+    const obstacles = this.cluster.seats.flatMap(({ host, node }) => {
       if (node === null) return [`${host} is not running`];
       const stuck = node.context.primaries.flatMap((one) =>
         one === null || one.writable ? [] : [`${one.blockingReason()} (${followersText(one)})`],
@@ -47,19 +36,19 @@ export class ProgressChecks {
         (text) => `${host}: ${text}`,
       );
     });
-    this.#world.fail('progress', `not serving ${withinMs} ms after everything healed: ${obstacles.join('; ')}`);
+    this.world.fail('progress', `not serving ${withinMs} ms after everything healed: ${obstacles.join('; ')}`);
   }
 
   /** Checks that every client can write to all partitions, acquire every lock and transfer large values. */
   async mustTakeWrites(): Promise<void> {
-    const { locks, leaseMs, largeBytes } = this.#load.settings;
+    const { locks, leaseMs, largeBytes } = this.load.settings;
     const timeoutMs = 40_000;
     const waitMs = 3 * leaseMs + 35_000;
     const puts = (client: Client, value: string): Promise<unknown>[] =>
       Array.from({ length: 16 }, (_, key) =>
         putWithRetry(client, `last-${key}`, key % 2 === 0 ? value : 'x', timeoutMs),
       );
-    const { memoryBytesMax, network } = this.#cluster.settings;
+    const { memoryBytesMax, network } = this.cluster.settings;
     // A keepalive waits behind the data in the socket buffer, so sessions expire if draining it takes too much of a
     // lease.
     const isStrained = (network.roomBytes / network.quality.bytesPerMs) * RENEWALS_PER_LEASE > leaseMs;
@@ -67,7 +56,7 @@ export class ProgressChecks {
     await this.#mustAllSucceed('writes and locks', waitMs + timeoutMs, (client) => [
       ...puts(client, 'x'),
       ...Array.from({ length: locks }, (_, key) =>
-        acquireAndRelease(client, this.#load.names.of(`lock${key}`), { waitMs, timeoutMs }, triesMax),
+        acquireAndRelease(client, this.load.names.of(`lock${key}`), { waitMs, timeoutMs }, triesMax),
       ),
     ]);
     if (memoryBytesMax > 0 || isStrained) return;
@@ -84,7 +73,7 @@ export class ProgressChecks {
     withinMs: number,
     requests: (client: Client) => Promise<unknown>[],
   ): Promise<void> {
-    const clients = this.#cluster.clients.filter(({ process }) => process.state !== 'dead');
+    const clients = this.cluster.clients.filter(({ process }) => process.state !== 'dead');
     const all = clients.flatMap(({ client }) => requests(client));
     const failures: unknown[] = [];
     let left = all.length;
@@ -92,22 +81,22 @@ export class ProgressChecks {
       void request
         .catch((error: unknown) => {
           const full = error instanceof KeyvalError && error.code === 'KV_OUT_OF_MEMORY';
-          if (!full || this.#cluster.settings.memoryBytesMax === 0) failures.push(error);
+          if (!full || this.cluster.settings.memoryBytesMax === 0) failures.push(error);
         })
         .finally(() => {
           left -= 1;
         });
     }
-    await this.#world.run(withinMs, () => left === 0);
-    if (left > 0) this.#world.fail('progress', `${what}: ${left} requests after everything healed were not answered`);
+    await this.world.run(withinMs, () => left === 0);
+    if (left > 0) this.world.fail('progress', `${what}: ${left} requests after everything healed were not answered`);
     else if (failures.length > 0)
-      this.#world.fail('progress', `${what} after everything healed: ${String(failures[0])}; ${this.#locksText()}`);
+      this.world.fail('progress', `${what} after everything healed: ${String(failures[0])}; ${this.#locksText()}`);
   }
 
   /** Describes the holder of each lock at the primaries, for a failure message. */
   #locksText(): string {
     const lines: string[] = [];
-    for (const { host, node } of this.#cluster.seats) {
+    for (const { host, node } of this.cluster.seats) {
       for (const partition of node?.context.primaries ?? []) {
         if (partition === null) continue;
         const { locks, attachments } = partition.state;

@@ -6,7 +6,6 @@
  * If the nodes persist no state, a crash can leave partitions unable to accept writes until all nodes restart. The
  * scenario then restarts all nodes and checks that fencing tokens still increase.
  */
-
 import { pushAll } from '../../../src/base/arrays.ts';
 import type { StoreChoice } from '../../../src/cluster/map-store.ts';
 import { removalText } from '../../../src/node/control/removal-notices.ts';
@@ -37,13 +36,14 @@ import { Counters } from '../../../src/testing/world/counters.ts';
 import { type Breach, World } from '../../../src/testing/world/world.ts';
 import { CombinedRun } from '../combined/combined-run.ts';
 import {
+  type CombinedPlan,
   chooseIngredients,
   chooseStore,
   combinedLoad,
   combinedSettings,
   type Ingredient,
-} from '../combined/ingredients.ts';
-import { type CombinedPlan, planCombined } from '../combined/plan.ts';
+  planCombined,
+} from '../combined/plan.ts';
 import { CoordinationRun } from '../coordination/coordination-run.ts';
 import { StoreRun, withStore } from '../store/store-run.ts';
 import { DrillSteps } from './drill-steps.ts';
@@ -69,7 +69,7 @@ export interface RunOptions {
   readonly drill?: DrillKind;
   /** The durable store of all nodes, which gets faults of its own. By default only combined runs may have one. */
   readonly store?: StoreChoice | null;
-  /** Makes it a combined run, in which the seed chooses from these ingredients (combined/ingredients.ts). Not with `drill`. */
+  /** Makes it a combined run, in which the seed chooses from these ingredients (combined/plan.ts). Not with `drill`. */
   readonly ingredients?: readonly Ingredient[];
   /** Clients dial only one round-robin load balancer, so that nodes relay their connections. Not with `drill`. */
   readonly viaBalancer?: boolean;
@@ -196,7 +196,7 @@ class Scenario {
     this.#observer = new Observer(this.#cluster, this.#counters, (partition) => this.#lost(partition));
     this.#load = new Workload(this.#cluster, this.#loadSettings, this.#counters);
     this.#progress = new ProgressChecks(this.#load);
-    this.#store = settings.store === undefined ? null : new StoreRun(this.#cluster, this.#counters, this.#load);
+    this.#store = settings.store === undefined ? null : new StoreRun(this.#load);
     this.#coordination = options.coordination ? new CoordinationRun(this.#load) : null;
     this.#runner = new FaultRunner(this.#cluster, this.#counters, {
       clientCrashed: (index) => this.#load.replace(index),
@@ -301,7 +301,7 @@ class Scenario {
   }
 
   #startCombined(chosen: ReadonlySet<Ingredient>): void {
-    this.#combined = new CombinedRun(this.#load, this.#counters, chosen, {
+    this.#combined = new CombinedRun(this.#load, chosen, {
       allDown: () => this.#onAllDown(),
       restored: () => this.#observer.restored(),
     });
@@ -327,7 +327,7 @@ class Scenario {
   async #runDrill(drill: Drill): Promise<void> {
     const faultsEndMs = this.faults.length === 0 ? 0 : this.#untilMs;
     this.#world.schedule(null, faultsEndMs, () => this.#runner.end());
-    const steps = new DrillSteps(this.#cluster, this.#counters, faultsEndMs);
+    const steps = new DrillSteps(this.#load, faultsEndMs);
     await drill.run(steps, this.#world.random('drill'), this.#load);
     if (this.#world.breach === null) this.#figures = steps.figures;
     await this.#heal();
@@ -414,4 +414,14 @@ class Scenario {
       histories: this.#histories,
     };
   }
+}
+
+/** Runs one seed. If `twice` is true, runs it again and reports different hashes as a failure. */
+export async function runSeed(options: RunOptions, twice: boolean): Promise<RunResult> {
+  const first = await runScenario(options);
+  if (!twice || first.breach !== null) return first;
+  const second = await runScenario(options);
+  if (second.hash === first.hash) return first;
+  const text = `two runs of seed ${options.seed} differ: ${first.hash} and ${second.hash} after ${first.counters.events} and ${second.counters.events} events`;
+  return { ...first, breach: { rule: 'not deterministic', text, atMs: 0 } };
 }

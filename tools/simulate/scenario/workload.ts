@@ -3,7 +3,6 @@
  * use locks, and record every operation for the history checker. Each loop has its own random number generator.
  */
 import type { Prng } from '../../../src/base/prng.ts';
-import type { Client } from '../../../src/client/client.ts';
 import type { NearCacheSettings } from '../../../src/client/input/near-cache-options.ts';
 import type { SimClient, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 import type { LoadSettings } from '../../../src/testing/cluster/swarm.ts';
@@ -12,8 +11,7 @@ import { CachedReader } from './cached-reader.ts';
 import { Flow } from './flow.ts';
 import { KeyNames } from './key-names.ts';
 import { LastingScans } from './lasting-scans.ts';
-import { LockGuard } from './lock-guard.ts';
-import { ModeGuard } from './mode-guard.ts';
+import { LockGuard, ModeGuard } from './mode-guard.ts';
 import { Recorder } from './recorder.ts';
 
 /** The delay before a new client replaces one that crashed. */
@@ -134,16 +132,17 @@ export class Workload {
     } catch (error) {
       this.recorder.mustBeExpected('sweep', error);
     }
-    await Promise.all(outdated.map((key) => this.#sweepKey(client, key)));
+    await Promise.all(outdated.map((key) => this.attempt('sweep', () => client.delete(key))));
   }
 
-  async #sweepKey(client: Client, key: string): Promise<void> {
+  /** Runs and counts a request that is not recorded in the history. It may fail, but only with an expected error. */
+  async attempt(kind: string, send: () => Promise<unknown>): Promise<void> {
     try {
-      await client.delete(key);
-      this.counters.operation('sweep', 'ok');
+      await send();
+      this.counters.operation(kind, 'ok');
     } catch (error) {
-      this.recorder.mustBeExpected(`sweep ${key}`, error);
-      this.counters.operation('sweep', 'fail');
+      this.recorder.mustBeExpected(kind, error);
+      this.counters.operation(kind, 'fail');
     }
   }
 

@@ -2,17 +2,18 @@
  * Checks the partition data in simulated durable stores. It must be consistent after each batch (S1, S2, S3), must not
  * lag too far behind (S10), and in write-through mode must contain every change that a client has seen (S11, S12).
  */
+
 import { compareRevisions, type Revision, revisionText } from '../../../src/base/revision.ts';
 import { memberOf } from '../../../src/cluster/electorate.ts';
 import type { BatchPart } from '../../../src/durable/store-port.ts';
 import type { Node } from '../../../src/node/node.ts';
 import type { PartitionPrimary } from '../../../src/node/partition/partition-primary.ts';
-import type { Seat, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
+import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
 import { newestMapOf } from '../../../src/testing/observers/newest-state.ts';
 import { keysDigest } from '../../../src/testing/observers/replica-digest.ts';
 import type { StoreEvents } from '../../../src/testing/store/machine-store.ts';
 import { rowsDigest } from '../../../src/testing/store/sim-rows.ts';
-import type { Counters } from '../../../src/testing/world/counters.ts';
+import { type RunContext, RunPart } from '../scenario/run-part.ts';
 import type { LoadWatch } from './load-watch.ts';
 
 const POLL_MS = 100;
@@ -21,17 +22,14 @@ const LAG_MS_MAX: number = 1000 - 2 * POLL_MS;
 /** The time allowed after a store failure, because a node backs off for up to 5 s. */
 const RECOVERY_MS = 7000;
 
-export class CopyWatch {
-  readonly #cluster: SimCluster;
-  readonly #counters: Counters;
+export class CopyWatch extends RunPart<RunContext> {
   readonly #loads: LoadWatch;
   /** For each primary, a change that is not stored yet and the time at which the check first saw it. */
   readonly #unstoredChanges: WeakMap<PartitionPrimary, { readonly position: number; readonly atMs: number }> =
     new WeakMap();
 
-  constructor(cluster: SimCluster, counters: Counters, loads: LoadWatch) {
-    this.#cluster = cluster;
-    this.#counters = counters;
+  constructor(load: RunContext, loads: LoadWatch) {
+    super(load);
     this.#loads = loads;
     this.#poll();
   }
@@ -46,18 +44,15 @@ export class CopyWatch {
     const replica = replicas[partition];
     if (!replica?.applied) return (before) => this.#loads.loaded(node, partition, before.mark, to.epoch);
     const fail = (rule: string, text: string): void =>
-      this.#cluster.world.fail(
-        rule,
-        `partition ${partition}: the copy that ${seat.host} wrote at ${revisionText(to)} ${text}`,
-      );
+      this.world.fail(rule, `partition ${partition}: the copy that ${seat.host} wrote at ${revisionText(to)} ${text}`);
     const { appliedEpoch: epoch, appliedOperation: operation } = replica.state;
     if (compareRevisions(to, { epoch, operation }) !== 0) fail('S1', `is of the state at ${epoch}/${operation}`);
     if (clusterMap?.store?.kind === 'shared' && !primaries[partition]) fail('S2', 'is not from a primary');
     const digest = keysDigest(replica.state);
     return (before, { rows, mark }) => {
       const refused = [...rows.values()].filter(({ isRefused }) => isRefused).length;
-      this.#counters.count(isWhole ? 'copiesCompared' : 'differencesStored');
-      if (refused > 0) this.#counters.count('copiesWithRefusals');
+      this.counters.count(isWhole ? 'copiesCompared' : 'differencesStored');
+      if (refused > 0) this.counters.count('copiesWithRefusals');
       if (rowsDigest(rows.values()) !== digest || rows.size !== to.keys) fail('S1', "is not the replica's state");
       if (refused !== mark?.refused) fail('S13', `lacks ${refused} rows, but its watermark says ${mark?.refused}`);
       if (before.mark?.cluster === to.cluster && compareRevisions(to, before.mark) < 0)
@@ -66,14 +61,14 @@ export class CopyWatch {
   }
 
   #poll(): void {
-    const { seats, world } = this.#cluster;
+    const { seats, world } = this.cluster;
     for (const seat of seats)
       for (const primary of seat.node?.context.primaries ?? []) if (primary !== null) this.#checkLag(seat, primary);
     world.schedule(null, POLL_MS, () => this.#poll());
   }
 
   #checkLag(seat: Seat, primary: PartitionPrimary): void {
-    const { world } = this.#cluster;
+    const { world } = this;
     const position = seat.store.database.copyOf(primary.id).mark?.position ?? 0;
     const unstored = this.#unstoredChanges.get(primary);
     if (!primary.serving || !this.#canStore(seat, primary)) this.#unstoredChanges.delete(primary);
@@ -87,25 +82,25 @@ export class CopyWatch {
     const { database, choice } = store;
     if (process?.state !== 'running' || choice?.kind !== node?.clusterMap?.store?.kind) return false;
     if (store.healthyForMs < RECOVERY_MS || database.wasHarmed || database.copyOf(id).writerEpoch > epoch) return false;
-    return this.#cluster.world.nowMs - store.waitedAtMs > POLL_MS && this.#cluster.settings.memoryBytesMax === 0;
+    return this.world.nowMs - store.waitedAtMs > POLL_MS && this.cluster.settings.memoryBytesMax === 0;
   }
 
   /** Checks that a revision that a client has received is already stored, if the store is in `through` mode. */
   answered(partition: number, revision: Revision): void {
-    const { seats, world } = this.#cluster;
-    const clusterMap = newestMapOf(this.#cluster);
+    const { seats, world } = this.cluster;
+    const clusterMap = newestMapOf(this.cluster);
     if (clusterMap?.store?.mode !== 'through') return;
     const lacking = seats.filter(({ store }) => compareRevisions(store.database.highestOf(partition), revision) < 0);
     const durable = clusterMap.store.partitions[partition]?.durable.map((id) => memberOf(clusterMap, id)?.address);
     const text = `partition ${partition}: a client has seen ${revisionText(revision)}, which is not in the store`;
     if (lacking.length === seats.length) world.fail('S11', text);
     for (const { address } of lacking) if (durable?.includes(address)) world.fail('S12', `${text} of ${address}`);
-    this.#counters.count('answersFoundStored');
+    this.counters.count('answersFoundStored');
   }
 
   /** Describes a partition whose stored copy differs from its replica in memory, or is null if there is none. */
   get unstored(): string | null {
-    for (const { host, node, store } of this.#cluster.seats) {
+    for (const { host, node, store } of this.cluster.seats) {
       for (const replica of node?.context.replicas ?? []) {
         if (
           replica === null ||

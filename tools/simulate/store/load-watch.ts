@@ -3,6 +3,7 @@
  * (S17), and every write acknowledged before the time that the node logs as complete (S21). This module also reports
  * when the design permits a load to lose acknowledged writes; the history checker detects any other loss.
  */
+
 import { largestOf } from '../../../src/base/arrays.ts';
 import { compareRevisions, NO_REVISION, type Revision, revisionText } from '../../../src/base/revision.ts';
 import type { Watermark } from '../../../src/durable/store-port.ts';
@@ -11,10 +12,11 @@ import { operationOfEntry, writesKey } from '../../../src/protocol/operations.ts
 import { EntryKind } from '../../../src/replication/entry-kind.ts';
 import { requestStart } from '../../../src/replication/entry-layout.ts';
 import type { PartitionState } from '../../../src/state/partition-state.ts';
-import type { Seat, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
+import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
+import { onNewState } from '../../../src/testing/observers/newest-state.ts';
 import { keysDigest } from '../../../src/testing/observers/replica-digest.ts';
 import { rowsDigest } from '../../../src/testing/store/sim-rows.ts';
-import type { Counters } from '../../../src/testing/world/counters.ts';
+import { type RunContext, RunPart } from '../scenario/run-part.ts';
 
 /** Faults set wall clocks back by up to this much. */
 const CLOCK_STEP_MS = 300;
@@ -37,19 +39,16 @@ interface History {
   readonly rescuers: Map<Seat, Revision>;
 }
 
-export class LoadWatch {
-  readonly #cluster: SimCluster;
-  readonly #counters: Counters;
+export class LoadWatch extends RunPart<RunContext> {
   readonly #mayLack: (partition: number) => void;
   readonly #histories: History[];
   /** The states that went into rescue files, by partition and revision. */
   readonly #rescued: Map<string, ReturnType<typeof keysDigest>> = new Map();
 
-  constructor(cluster: SimCluster, counters: Counters, mayLack: (partition: number) => void) {
-    this.#cluster = cluster;
-    this.#counters = counters;
+  constructor(load: RunContext, mayLack: (partition: number) => void) {
+    super(load);
     this.#mayLack = mayLack;
-    this.#histories = Array.from({ length: cluster.settings.partitions }, () => ({
+    this.#histories = Array.from({ length: this.cluster.settings.partitions }, () => ({
       firstEpoch: 0,
       changes: [],
       isLossAccepted: false,
@@ -58,7 +57,6 @@ export class LoadWatch {
   }
 
   started(seat: Seat, node: Node): void {
-    const { partitions } = node.dataPlane;
     seat.store.rescueFolder.onRescue = (): void => {
       for (const replica of node.context.replicas) {
         if (replica === null) continue;
@@ -66,12 +64,7 @@ export class LoadWatch {
         this.#rescued.set(`${replica.id} ${revisionText({ epoch, operation })}`, keysDigest(replica.state));
       }
     };
-    const make = partitions.makeState;
-    partitions.makeState = (partition, takeUpload): PartitionState => {
-      const state = make(partition, takeUpload);
-      this.#watch(seat, node, partition, state);
-      return state;
-    };
+    onNewState(node, (state, partition) => this.#watch(seat, node, partition, state));
   }
 
   #watch({ store, host }: Seat, node: Node, partition: number, state: PartitionState): void {
@@ -83,20 +76,20 @@ export class LoadWatch {
       if (compareRevisions(source, store.database.copyOf(partition).mark ?? NO_REVISION) > 0) {
         const rescued = this.#rescued.get(`${partition} ${revisionText(source)}`);
         if (rescued === keysDigest(state)) {
-          this.#counters.count('rescuesLoaded');
+          this.counters.count('rescuesLoaded');
           return this.loaded(node, partition, { ...source, refused: 0, unixMs: 0 }, epoch);
         }
       }
       const read = store.lastRead.get(partition);
       if (read === undefined) return;
       if (rowsDigest(read.rows.values()) !== keysDigest(state))
-        this.#cluster.world.fail('S17', `partition ${partition}: ${host} has not loaded what it read`);
+        this.world.fail('S17', `partition ${partition}: ${host} has not loaded what it read`);
       this.loaded(node, partition, read.mark, epoch);
     };
     const adopt = state.adoptKeys.bind(state);
     state.adoptKeys = (keys): void => {
       adopt(keys);
-      if (!node.context.elected.has(partition)) this.#counters.count('differentialSnapshots');
+      if (!node.context.elected.has(partition)) this.counters.count('differentialSnapshots');
     };
     const apply = state.apply.bind(state);
     state.apply = (log, position): void => {
@@ -125,7 +118,7 @@ export class LoadWatch {
       epoch,
       operation,
       isWrite,
-      unixMs: largestOf(this.#cluster.seats.map(({ machine }) => machine.unixMs)),
+      unixMs: largestOf(this.cluster.seats.map(({ machine }) => machine.unixMs)),
     });
     if (changes.length > 2 * CHANGES_MAX) changes.splice(0, CHANGES_MAX);
     history.isLossAccepted = false;
@@ -150,7 +143,7 @@ export class LoadWatch {
    * to be complete (S32, S33).
    */
   #checkLoss(partition: number, lost: Change, isComplete: boolean, rescuers: readonly [Seat, Revision][]): void {
-    const { seats, world } = this.#cluster;
+    const { seats, world } = this.cluster;
     if (seats.some(({ store }) => store.local.wasHarmed || store.shared.wasHarmed)) return;
     const text = `partition ${partition} was loaded without ${revisionText(lost)}`;
     if (isComplete) world.fail('silent loss in a load', `${text}, but the load claims to be complete`);
@@ -173,7 +166,7 @@ export class LoadWatch {
     mark: Pick<Watermark, keyof Revision | 'refused' | 'unixMs'> | null,
     firstEpoch: number,
   ): void {
-    const { seats, world } = this.#cluster;
+    const { seats, world } = this.cluster;
     const history = this.#histories[partition] as History;
     if (firstEpoch <= history.firstEpoch) return;
     history.firstEpoch = firstEpoch;
@@ -183,10 +176,10 @@ export class LoadWatch {
     history.changes = history.changes.filter(isLoaded);
     const rescuers = [...history.rescuers];
     history.rescuers.clear();
-    if (mark !== null) this.#counters.count('partitionsLoaded');
+    if (mark !== null) this.counters.count('partitionsLoaded');
     if (history.isLossAccepted || (mark?.refused ?? 0) > 0) this.#mayLack(partition);
     if (lost === undefined) return;
-    this.#counters.count('loadsBehindMemory');
+    this.counters.count('loadsBehindMemory');
     if (lostWrite !== undefined && clusterMap?.store?.mode === 'behind' && !history.isLossAccepted)
       this.#checkLoss(
         partition,

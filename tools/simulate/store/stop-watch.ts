@@ -3,15 +3,15 @@
  * committed write exits, either a durable store must have the write, or a stopping node must have reported that it
  * could not store it.
  */
+
 import { compareRevisions, NO_REVISION, type Revision, revisionText } from '../../../src/base/revision.ts';
 import type { Node } from '../../../src/node/node.ts';
-import type { Seat, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
-import type { Counters } from '../../../src/testing/world/counters.ts';
+import type { Seat } from '../../../src/testing/cluster/sim-cluster.ts';
+import { RunPart } from '../scenario/run-part.ts';
+import type { Workload } from '../scenario/workload.ts';
 import type { LoadWatch } from './load-watch.ts';
 
-export class StopWatch {
-  readonly #cluster: SimCluster;
-  readonly #counters: Counters;
+export class StopWatch extends RunPart {
   readonly #loads: LoadWatch;
   /** By stopping node and partition: the last entry that it held when it was told to stop. */
   readonly #stopping: Map<Node, Revision[]> = new Map();
@@ -20,9 +20,8 @@ export class StopWatch {
   /** By partition: the last entry of any node that reported an incomplete stop. */
   #reported: Revision[] = [];
 
-  constructor(cluster: SimCluster, counters: Counters, loads: LoadWatch) {
-    this.#cluster = cluster;
-    this.#counters = counters;
+  constructor(load: Workload, loads: LoadWatch) {
+    super(load);
     this.#loads = loads;
   }
 
@@ -39,7 +38,7 @@ export class StopWatch {
     this.#stopping.delete(node);
     this.#crashed.set(node, []);
     if (!isComplete) {
-      this.#counters.count('incompleteStops');
+      this.counters.count('incompleteStops');
       this.#reported = latest(this.#reported, held);
       for (const [partition, last] of heldBy(node).entries()) this.#loads.rescued(seat, partition, last);
     } else if (node.clusterMap?.store?.mode === 'behind') {
@@ -56,7 +55,7 @@ export class StopWatch {
   }
 
   #check(host: string, node: Node, partition: number, last: Revision, excused: Revision = NO_REVISION): void {
-    const { seats, world } = this.#cluster;
+    const { seats, world } = this.cluster;
     const change = this.#loads.lastWrite(partition, last);
     const has = (revision: Revision = NO_REVISION): boolean => compareRevisions(revision, change) >= 0;
     if (
@@ -64,7 +63,7 @@ export class StopWatch {
       seats.some(({ node: other }) => other !== null && other !== node && has(heldBy(other)[partition]))
     )
       return;
-    this.#counters.count('lastStopsChecked');
+    this.counters.count('lastStopsChecked');
     if (seats.some(({ store }) => has(store.database.highestOf(partition)))) return;
     const text = `partition ${partition}: ${host} was the last to hold ${revisionText(change)}, and exited without storing it or reporting that`;
     world.fail('silent loss in an orderly stop', text);

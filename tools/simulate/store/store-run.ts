@@ -2,12 +2,12 @@
  * Adds a durable store to a simulation run: the cluster settings, the store checks, and a simulated operator who
  * accepts data loss caused by injected faults.
  */
+
 import { compareRevisions } from '../../../src/base/revision.ts';
 import { NO_MEMBER } from '../../../src/cluster/cluster-map.ts';
 import type { StoreChoice } from '../../../src/cluster/map-store.ts';
-import type { SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
 import type { ClusterSettings } from '../../../src/testing/cluster/swarm.ts';
-import type { Counters } from '../../../src/testing/world/counters.ts';
+import { RunPart } from '../scenario/run-part.ts';
 import { commanderOf } from '../scenario/wholeness.ts';
 import type { Workload } from '../scenario/workload.ts';
 import { CopyWatch } from './copy-watch.ts';
@@ -43,19 +43,16 @@ export function withStore(chosen: ClusterSettings, store: StoreChoice): ClusterS
   };
 }
 
-export class StoreRun {
+export class StoreRun extends RunPart {
   readonly copies: CopyWatch;
   readonly stops: StopWatch;
   readonly #loads: LoadWatch;
-  readonly #cluster: SimCluster;
-  readonly #counters: Counters;
 
-  constructor(cluster: SimCluster, counters: Counters, load: Workload) {
-    this.#cluster = cluster;
-    this.#counters = counters;
-    this.#loads = new LoadWatch(cluster, counters, (partition) => load.forget(partition));
-    this.copies = new CopyWatch(cluster, counters, this.#loads);
-    this.stops = new StopWatch(cluster, counters, this.#loads);
+  constructor(load: Workload) {
+    super(load);
+    this.#loads = new LoadWatch(load, (partition) => load.forget(partition));
+    this.copies = new CopyWatch(load, this.#loads);
+    this.stops = new StopWatch(load, this.#loads);
     load.recorder.onRevision = (key, revision): void =>
       this.copies.answered(load.names.partitionOf(key), {
         epoch: Number(revision >> 32n),
@@ -65,7 +62,7 @@ export class StoreRun {
   }
 
   get #wasHarmed(): boolean {
-    return this.#cluster.seats.some(({ store }) => store.database.wasHarmed);
+    return this.cluster.seats.some(({ store }) => store.database.wasHarmed);
   }
 
   mayLog(error: string): boolean {
@@ -77,7 +74,7 @@ export class StoreRun {
    * partition that waits for an operator fails the run.
    */
   #poll(): void {
-    const cluster = this.#cluster;
+    const { cluster } = this;
     cluster.world.schedule(null, POLL_MS, () => this.#poll());
     const { node, process } = commanderOf(cluster) ?? {};
     if (!node?.clusterMap || process?.state !== 'running' || !(this.#wasHarmed || cluster.disksReplaced > 0)) return;
@@ -87,20 +84,20 @@ export class StoreRun {
         : [],
     );
     for (const { partition } of changes) this.#loads.lossAccepted(partition);
-    this.#counters.count('lossesAccepted', changes.length);
+    this.counters.count('lossesAccepted', changes.length);
     if (changes.length > 0) node.propose({ kind: 'ask-load', changes, acceptsLoss: true });
   }
 
   /** Checks that the store catches up after the faults, while the clients are still writing. */
   async mustCatchUp(): Promise<void> {
-    const { world, settings } = this.#cluster;
+    const { world, settings } = this.cluster;
     const untilMs = world.nowMs + CATCH_UP_MS;
     while (world.breach === null) {
       const changes = Array.from({ length: settings.partitions }, (_, partition) => this.#loads.lastWrite(partition));
       await world.run(CAUGHT_UP_LAG_MS);
       const behind = changes.findIndex(
         (change, partition) =>
-          !this.#cluster.seats.some(
+          !this.cluster.seats.some(
             ({ node, store }) =>
               node?.context.primaries[partition] && compareRevisions(store.database.highestOf(partition), change) >= 0,
           ),
@@ -116,7 +113,7 @@ export class StoreRun {
 
   /** Describes a node whose status reports a store lag or a store failure; null if there is none. */
   get #reportedLag(): string | null {
-    for (const { host, node, store } of this.#cluster.seats) {
+    for (const { host, node, store } of this.cluster.seats) {
       const status = store.choice === null ? null : node?.dataPlane.durability.status();
       if (status && (status.lagMs > 0 || status.backupLagMs > 0 || status.failure !== null))
         return `${host} reports ${JSON.stringify(status)}`;
@@ -125,14 +122,7 @@ export class StoreRun {
   }
 
   /** Checks, after the last write, that every store has everything and that every node reports a lag of zero. */
-  async mustStoreEverything(): Promise<void> {
-    const { world } = this.#cluster;
-    const untilMs = world.nowMs + STORED_MS;
-    while (world.breach === null) {
-      const problem = this.copies.unstored ?? this.#reportedLag;
-      if (problem === null) return;
-      if (world.nowMs > untilMs) world.fail('not stored', `${STORED_MS} ms after the last write ${problem}`);
-      await world.run(500);
-    }
+  mustStoreEverything(): Promise<void> {
+    return this.runUntil('not stored', STORED_MS, () => this.copies.unstored ?? this.#reportedLag, 500);
   }
 }

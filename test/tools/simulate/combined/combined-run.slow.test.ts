@@ -1,8 +1,8 @@
 // The mutants that `npm run mutants -- --only campaign` hunts show that the checks of these runs can fail.
 import test from 'ava';
 import type { Counters } from '../../../../src/testing/world/counters.ts';
-import type { Ingredient } from '../../../../tools/simulate/combined/ingredients.ts';
-import { runSeed } from '../../../../tools/simulate/scenario/campaign.ts';
+import type { Ingredient } from '../../../../tools/simulate/combined/plan.ts';
+import { runSeed } from '../../../../tools/simulate/scenario/scenario.ts';
 
 /** What must have happened at least once in a run with only this ingredient. */
 const EVIDENCE: Readonly<Record<Ingredient, (counters: Counters) => number>> = {

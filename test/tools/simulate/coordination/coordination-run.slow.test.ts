@@ -1,5 +1,5 @@
 import test from 'ava';
-import { runSeed } from '../../../../tools/simulate/scenario/campaign.ts';
+import { runSeed } from '../../../../tools/simulate/scenario/scenario.ts';
 
 test('a seed with transactions, watches and a write-through store passes, and runs the same twice', async (t) => {
   const store = { kind: 'local', mode: 'through' } as const;

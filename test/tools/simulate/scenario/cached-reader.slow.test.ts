@@ -1,6 +1,6 @@
 // Whole seeds with popular keys; the rules one by one are in test/node/hot-keys/ and test/client/cache/.
 import test from 'ava';
-import { runSeed } from '../../../../tools/simulate/scenario/campaign.ts';
+import { runSeed } from '../../../../tools/simulate/scenario/scenario.ts';
 
 test('P1, P2: under faults no cached value is older than it says, and other reads stay linearizable', async (t) => {
   const sources = new Set<string>();

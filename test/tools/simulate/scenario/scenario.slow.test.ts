@@ -1,10 +1,8 @@
 import test from 'ava';
 import { KeyvalError } from '../../../../src/errors.ts';
 import type { Fault } from '../../../../src/testing/cluster/faults.ts';
-import { runSeed } from '../../../../tools/simulate/scenario/campaign.ts';
-import { faultsAsText, faultsOfText } from '../../../../tools/simulate/scenario/replay.ts';
-import { plannedFaults, runScenario } from '../../../../tools/simulate/scenario/scenario.ts';
-import { shrink } from '../../../../tools/simulate/scenario/shrink.ts';
+import { plannedFaults, runScenario, runSeed } from '../../../../tools/simulate/scenario/scenario.ts';
+import { faultsAsText, faultsOfText, shrink } from '../../../../tools/simulate/scenario/shrink.ts';
 
 test('seeds pass, and are the same when they run again', async (t) => {
   for (const seed of [1, 3]) {

@@ -1,7 +1,7 @@
 // Whole seeds with a store; the rules one by one are in test/node/durable/.
 import test from 'ava';
 import { STORE_KINDS, STORE_MODES } from '../../../../src/cluster/map-store.ts';
-import { runSeed } from '../../../../tools/simulate/scenario/campaign.ts';
+import { runSeed } from '../../../../tools/simulate/scenario/scenario.ts';
 
 for (const [seed, store] of STORE_KINDS.flatMap((kind) => STORE_MODES.map((mode) => ({ kind, mode }))).entries()) {
   test.serial(

@@ -1,0 +1,65 @@
+/** The base classes of the checks, faults and client loops that make up a simulation run. */
+import type { Prng } from '../../../src/base/prng.ts';
+import type { Client } from '../../../src/client/client.ts';
+import type { SimClient, SimCluster } from '../../../src/testing/cluster/sim-cluster.ts';
+import type { Counters } from '../../../src/testing/world/counters.ts';
+import type { World } from '../../../src/testing/world/world.ts';
+import type { Workload } from './workload.ts';
+
+const POLL_MS = 250;
+
+/** The part of a workload that is enough for a check that observes only the nodes. */
+export type RunContext = Pick<Workload, 'cluster' | 'counters'>;
+
+/** A part of a run, with access to the run's workload, cluster, world and counters. */
+export abstract class RunPart<Load extends RunContext = Workload> {
+  protected readonly load: Load;
+  readonly cluster: SimCluster;
+  protected readonly world: World;
+  readonly counters: Counters;
+
+  constructor(load: Load) {
+    this.load = load;
+    this.cluster = load.cluster;
+    this.world = load.cluster.world;
+    this.counters = load.counters;
+  }
+
+  /** Runs the simulation until `problem` returns null, and fails with `rule` if that takes longer than `withinMs`. */
+  protected async runUntil(
+    rule: string,
+    withinMs: number,
+    problem: () => string | null,
+    pollMs: number = POLL_MS,
+  ): Promise<void> {
+    const { world } = this;
+    const startMs = world.nowMs;
+    while (world.breach === null) {
+      const text = problem();
+      if (text === null) return;
+      if (world.nowMs > startMs + withinMs)
+        world.fail(rule, `after waiting ${Math.round(world.nowMs - startMs)} ms: ${text}`);
+      await world.run(pollMs);
+    }
+  }
+}
+
+/** One loop of a simulated client, with its own name in the history and its own random numbers. */
+export abstract class ClientLoop extends RunPart {
+  protected readonly sim: SimClient;
+  protected readonly client: Client;
+  protected readonly name: string;
+  protected readonly random: Prng;
+
+  constructor(load: Workload, sim: SimClient, name: string, random: Prng) {
+    super(load);
+    this.sim = sim;
+    this.client = sim.client;
+    this.name = name;
+    this.random = random;
+  }
+
+  protected sleep(ms: number): Promise<void> {
+    return new Promise((resolve) => void this.sim.process.timers.after(ms, resolve));
+  }
+}
