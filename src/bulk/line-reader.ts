@@ -8,7 +8,7 @@ import { isUtf8 } from 'node:buffer';
 import { bytesEqual } from '../base/bytes.ts';
 import type { Code } from '../errors.ts';
 import { notStringText, unknownFieldText } from '../protocol/error-texts.ts';
-import { hexUnit, JsonString, UNESCAPED } from './member.ts';
+import { hexUnit, JsonString, UNESCAPED } from './json-string.ts';
 
 /**
  * The exclusive upper limit for a TTL. The wire format has 48 bits, and the resulting deadline must remain exact in a

@@ -14,8 +14,8 @@ import { type WireRowReader, WireRowWriter } from '../base/wire-rows.ts';
 import type { Code } from '../errors.ts';
 import { KEY_BYTES_MAX, VALUE_BYTES_MAX } from '../protocol/limits.ts';
 import { base64Bytes, readBase64 } from './base64.ts';
+import type { JsonString } from './json-string.ts';
 import { LineReader, LineStatus } from './line-reader.ts';
-import type { JsonString } from './member.ts';
 
 /** Describes why one line of an import failed. */
 export interface LineError {

@@ -12,9 +12,9 @@ import { KeyvalError } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
 import { ExportFlag } from '../../protocol/export-codec.ts';
 import { type ExportJob, ExportRun, type PageTarget } from '../bulk/export-run.ts';
+import type { BackupOutput } from '../bulk/output.ts';
 import { clusterStateOf, DataLossWatch } from './cluster-state.ts';
 import { type BackupJob, beginBackup } from './job.ts';
-import type { BackupOutput } from './output.ts';
 
 /** The timeout of the requests that only keep an export open. */
 const KEEP_TIMEOUT_MS = 10_000;

@@ -3,8 +3,8 @@ import { BackupWriter } from '../../durable/backup-writer.ts';
 import { systemClock } from '../../io/process/clock.ts';
 import { version } from '../../version.ts';
 import type { Interruption } from '../bulk/interruption.ts';
+import type { BackupOutput } from '../bulk/output.ts';
 import type { ProgressCounters } from '../bulk/progress.ts';
-import type { BackupOutput } from './output.ts';
 
 export interface BackupJob {
   readonly output: BackupOutput;

@@ -1,8 +1,8 @@
 /** A backup of a store: which rows it takes, and what it says of copies that are missing or damaged. */
 import test from 'ava';
 import { backUpStore, type ReadableStore } from '../../../src/cli/backup/from-store.ts';
-import { StreamOutput } from '../../../src/cli/backup/output.ts';
 import { Interruption } from '../../../src/cli/bulk/interruption.ts';
+import { StreamOutput } from '../../../src/cli/bulk/output.ts';
 import { RowWriter } from '../../../src/durable/stored-rows.ts';
 import { HEAD, partitionsIn, row, type Saved, saved } from '../../helpers/backups.ts';
 

@@ -15,7 +15,7 @@ export function bulkTarget(): Target {
     files: [
       'src/bulk/ndjson-rows.ts',
       'src/bulk/line-reader.ts',
-      'src/bulk/member.ts',
+      'src/bulk/json-string.ts',
       'src/bulk/base64.ts',
       'src/bulk/row-text.ts',
       'src/base/wire-rows.ts',
