@@ -12,7 +12,7 @@ import { KeyvalError } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
 import { ExportFlag } from '../../protocol/export-codec.ts';
 import { type ExportJob, ExportRun, type PageTarget } from '../bulk/export-run.ts';
-import type { BackupOutput } from '../bulk/output.ts';
+import type { Output } from '../bulk/output.ts';
 import { clusterStateOf, DataLossWatch } from './cluster-state.ts';
 import { type BackupJob, beginBackup } from './job.ts';
 
@@ -64,10 +64,10 @@ function invalidRowError(partition: number, problem: string): KeyvalError {
 export class BackupTarget implements PageTarget {
   readonly before: PageTarget['before'] = { partitions: 0, rows: 0 };
   readonly #writer: BackupWriter;
-  readonly #output: BackupOutput;
+  readonly #output: Output;
   #isPartitionStarted = false;
 
-  constructor(writer: BackupWriter, output: BackupOutput) {
+  constructor(writer: BackupWriter, output: Output) {
     this.#writer = writer;
     this.#output = output;
   }

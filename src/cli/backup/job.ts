@@ -3,11 +3,11 @@ import { BackupWriter } from '../../durable/backup-writer.ts';
 import { systemClock } from '../../io/process/clock.ts';
 import { version } from '../../version.ts';
 import type { Interruption } from '../bulk/interruption.ts';
-import type { BackupOutput } from '../bulk/output.ts';
+import type { Output } from '../bulk/output.ts';
 import type { ProgressCounters } from '../bulk/progress.ts';
 
 export interface BackupJob {
-  readonly output: BackupOutput;
+  readonly output: Output;
   readonly prefix: string;
   /** The progress counters: keys written, partitions written and the total number of partitions. */
   readonly figures: ProgressCounters;

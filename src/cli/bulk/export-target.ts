@@ -5,6 +5,7 @@
  * progress file `FILE.progress` is replaced atomically. It records the number of completed partitions, the output
  * length at that point and the incarnations of the nodes. `--resume` truncates the output to that length and continues.
  */
+import { FileOutput, type Output, StreamOutput } from './output.ts';
 import { counted } from '../../base/counted.ts';
 import {
   fileInfo,
@@ -12,7 +13,6 @@ import {
   readSmallText,
   removeFile,
   removeLeftover,
-  replaceFile,
   writeAtomically,
 } from '../../io/fs/long-files.ts';
 import { print } from '../shared/streams.ts';
@@ -34,89 +34,49 @@ export interface ExportProgress {
   readonly force: boolean;
 }
 
-export interface ExportTarget {
-  /** The progress at the start of this run. It is nonzero if an interrupted export is being resumed. */
-  readonly before: ExportProgress;
-  append(text: Uint8Array): Promise<void>;
-  /** Discards the output of the current partition. Returns false if that is impossible. */
-  rollBack(): Promise<boolean>;
-  /** Marks the current partition as complete. */
-  partitionDone(rows: number): Promise<void>;
-  /** Closes the output. If the export is incomplete, the partial file and the progress file are kept for `--resume`. */
-  close(isComplete: boolean): Promise<void>;
-}
-
 export const partialOf = (path: string): string => `${path}.partial`;
 export const progressPathOf = (path: string): string => `${path}.progress`;
 
-export class OutputTarget implements ExportTarget {
+export class ExportTarget {
+  /** The progress at the start of this run. It is nonzero if an interrupted export is being resumed. */
   readonly before: ExportProgress;
-  #hasPartialOutput = false;
-
-  constructor(fresh: ExportProgress) {
-    this.before = fresh;
-  }
-
-  async append(text: Uint8Array): Promise<void> {
-    if (text.length === 0) return;
-    this.#hasPartialOutput = true;
-    await print(text);
-  }
-
-  rollBack(): Promise<boolean> {
-    return Promise.resolve(!this.#hasPartialOutput);
-  }
-
-  partitionDone(): Promise<void> {
-    this.#hasPartialOutput = false;
-    return Promise.resolve();
-  }
-
-  close(): Promise<void> {
-    return Promise.resolve();
-  }
-}
-
-export class FileTarget implements ExportTarget {
-  readonly before: ExportProgress;
-  readonly #path: string;
-  readonly #file: GrowingFile;
+  readonly #output: Output;
   #note: ExportProgress;
 
-  private constructor(path: string, file: GrowingFile, note: ExportProgress) {
-    this.#path = path;
-    this.#file = file;
-    this.before = note;
-    this.#note = note;
+  /** The default output is standard output, which receives each page immediately. */
+  constructor(before: ExportProgress, output: Output = new StreamOutput(print, 0)) {
+    this.before = before;
+    this.#output = output;
+    this.#note = before;
   }
 
   /**
    * Starts or resumes an export to a file.
    * @throws KeyvalError KV_USAGE if the file exists and `--force` is not set, or if the export cannot be resumed.
    */
-  static async open(path: string, fresh: ExportProgress, { resume }: { resume: boolean }): Promise<FileTarget> {
+  static async open(path: string, fresh: ExportProgress, { resume }: { resume: boolean }): Promise<ExportTarget> {
     const facts = await fileInfo(path);
     if (facts?.regular === false) throw usage(`${path} is not a regular file; omit FILE to write to standard output`);
     const text = await readSmallText(progressPathOf(path));
-    if (resume) return FileTarget.#resume(path, fresh, facts !== null, text);
+    if (resume) return ExportTarget.#resume(path, fresh, facts !== null, text);
     if (!fresh.force && text !== null) {
       throw usage(`an export to ${path} was interrupted; use --resume to continue it, or --force to start over`);
     }
     if (!fresh.force && facts !== null) throw usage(`${path} already exists; use --force to overwrite it`);
-    const target = new FileTarget(path, await GrowingFile.open(partialOf(path), 0), fresh);
+    const output = new FileOutput(path, await GrowingFile.open(partialOf(path), 0));
     try {
-      await target.#write();
+      await saveProgress(path, fresh);
     } catch (error) {
       // Clean up: this export cannot be resumed, and an older progress file would no longer match the data.
-      await target.#file.close();
+      await output.file.close();
       await removeLeftover(partialOf(path));
       await removeLeftover(progressPathOf(path));
       throw error;
     }
-    return target;
+    return new ExportTarget(fresh, output);
   }
 
-  static async #resume(path: string, fresh: ExportProgress, exists: boolean, text: string | null): Promise<FileTarget> {
+  static async #resume(path: string, fresh: ExportProgress, exists: boolean, text: string | null): Promise<ExportTarget> {
     if (text === null) {
       throw usage(`${progressPathOf(path)} does not exist, so there is no export to ${path} to resume; omit --resume`);
     }
@@ -134,36 +94,42 @@ export class FileTarget implements ExportTarget {
     if (size < note.bytes) {
       throw usage(`${partialOf(path)} has ${size} bytes, fewer than the ${note.bytes} that were written; ${startOver}`);
     }
-    return new FileTarget(path, await GrowingFile.open(partialOf(path), note.bytes), note);
+    return new ExportTarget(note, new FileOutput(path, await GrowingFile.open(partialOf(path), note.bytes)));
   }
 
   append(text: Uint8Array): Promise<void> {
-    return this.#file.append(text);
+    if (text.length > 0) this.#output.add(text);
+    return this.#output.drain();
   }
 
-  async rollBack(): Promise<boolean> {
-    if (this.#file.length !== this.#note.bytes) await this.#file.truncateTo(this.#note.bytes);
-    return true;
+  /** Discards the output of the current partition. Returns false if that is impossible. */
+  rollBack(): Promise<boolean> {
+    return this.#output.rollBack();
   }
 
+  /** Marks the current partition as complete. */
   async partitionDone(rows: number): Promise<void> {
+    const output = this.#output;
+    await output.commit();
+    if (!(output instanceof FileOutput)) return;
     const { partitions, ...rest } = this.#note;
-    this.#note = { ...rest, partitions: partitions + 1, rows: rest.rows + rows, bytes: this.#file.length };
-    await this.#write();
+    this.#note = { ...rest, partitions: partitions + 1, rows: rest.rows + rows, bytes: output.file.length };
+    await saveProgress(output.path, this.#note);
   }
 
-  #write(): Promise<void> {
-    return writeAtomically(progressPathOf(this.#path), `${JSON.stringify(this.#note)}\n`);
-  }
-
+  /** Closes the output. If the export is incomplete, the partial file and the progress file remain for `--resume`. */
   async close(isComplete: boolean): Promise<void> {
-    if (!isComplete) await this.rollBack();
-    await this.#file.sync();
-    await this.#file.close();
-    if (!isComplete) return;
-    await replaceFile(partialOf(this.#path), this.#path);
-    await removeFile(progressPathOf(this.#path));
+    const output = this.#output;
+    if (!(output instanceof FileOutput)) return;
+    if (isComplete) await output.complete();
+    else await output.rollBack().then(() => output.file.sync());
+    await output.file.close();
+    if (isComplete) await removeFile(progressPathOf(output.path));
   }
+}
+
+function saveProgress(path: string, note: ExportProgress): Promise<void> {
+  return writeAtomically(progressPathOf(path), `${JSON.stringify(note)}\n`);
 }
 
 function parseProgress(text: string, path: string): ExportProgress {

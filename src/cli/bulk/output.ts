@@ -1,16 +1,14 @@
 /**
- * The destinations of a backup. A file is written under a temporary name and renamed once it is complete and synced.
- * Standard output receives each partition only when it is complete (up to a size limit), so that a partition can be
- * retried after a failover.
+ * The outputs of an export or a backup. A file is written under a temporary name and renamed once it is complete and
+ * synced. Standard output can receive each partition only when it is complete (up to a size limit), so that a partition
+ * can be retried after a failover.
  */
 import { randomBytes } from 'node:crypto';
-import { KeyvalError } from '../../errors.ts';
 import { fileInfo, followLink, GrowingFile, removeFile, replaceFile, syncFolderOf } from '../../io/fs/long-files.ts';
-import { print, ReaderGone } from '../shared/streams.ts';
 import { usage } from '../shared/values.ts';
 
-/** Receives the blocks of a backup. Disposing of it before `complete` is called removes the partial file. */
-export interface BackupOutput extends AsyncDisposable {
+/** Receives blocks of bytes. The writer commits them after each partition. */
+export interface Output {
   add(block: Uint8Array): void;
   /** Writes out the buffered blocks that do not have to stay in memory for a possible rollback. */
   drain(): Promise<void>;
@@ -21,17 +19,19 @@ export interface BackupOutput extends AsyncDisposable {
   complete(): Promise<void>;
 }
 
-/** The maximum number of bytes of one partition that are buffered before they are written to standard output. */
+/** The maximum number of bytes of one partition that a backup buffers before they are written to standard output. */
 const HELD_BYTES_MAX = 64 * 1024 * 1024;
 
-export class StreamOutput implements BackupOutput {
+export class StreamOutput implements Output {
   readonly #write: (bytes: Uint8Array) => Promise<void>;
+  readonly #heldBytesMax: number;
   #blocks: Uint8Array[] = [];
   /** The number of bytes added since the last commit. */
   #bytes = 0;
 
-  constructor(write: (bytes: Uint8Array) => Promise<void> = print) {
+  constructor(write: (bytes: Uint8Array) => Promise<void> , heldBytesMax: number = HELD_BYTES_MAX) {
     this.#write = write;
+    this.#heldBytesMax = heldBytesMax;
   }
 
   add(block: Uint8Array): void {
@@ -40,7 +40,7 @@ export class StreamOutput implements BackupOutput {
   }
 
   async drain(): Promise<void> {
-    if (this.#bytes > HELD_BYTES_MAX) await this.#flush();
+    if (this.#bytes > this.#heldBytesMax) await this.#flush();
   }
 
   async commit(): Promise<void> {
@@ -49,7 +49,7 @@ export class StreamOutput implements BackupOutput {
   }
 
   rollBack(): Promise<boolean> {
-    if (this.#bytes > HELD_BYTES_MAX) return Promise.resolve(false);
+    if (this.#bytes > this.#heldBytesMax) return Promise.resolve(false);
     this.#blocks = [];
     this.#bytes = 0;
     return Promise.resolve(true);
@@ -60,45 +60,21 @@ export class StreamOutput implements BackupOutput {
   }
 
   async #flush(): Promise<void> {
-    try {
-      for (const block of this.#blocks.splice(0)) await this.#write(block);
-    } catch (error) {
-      if (!(error instanceof ReaderGone)) throw error;
-      throw new KeyvalError('KV_CLOSED', 'standard output was closed by its reader, so the backup is incomplete');
-    }
-  }
-
-  [Symbol.asyncDispose](): Promise<void> {
-    return Promise.resolve();
+    for (const block of this.#blocks.splice(0)) await this.#write(block);
   }
 }
 
-export class FileOutput implements BackupOutput {
-  readonly #path: string;
-  readonly #partial: string;
-  readonly #file: GrowingFile;
-  readonly #force: boolean;
+/** Appends to a temporary file, and renames it to `path` when it is complete. */
+export class FileOutput implements Output {
+  readonly path: string;
+  readonly file: GrowingFile;
   #blocks: Uint8Array[] = [];
-  #committedBytes = 0;
+  #committedBytes: number;
 
-  private constructor(path: string, partial: string, file: GrowingFile, force: boolean) {
-    this.#path = path;
-    this.#partial = partial;
-    this.#file = file;
-    this.#force = force;
-  }
-
-  /**
-   * Creates the temporary file for a backup. With `force`, the backup may replace an existing file or the target of a
-   * symbolic link.
-   * @throws KeyvalError KV_USAGE if the path exists without `force` or cannot be written.
-   */
-  static async open(named: string, force: boolean): Promise<FileOutput> {
-    await checkOverwrite(named, force);
-    const path = await followLink(named);
-    // The random suffix keeps concurrent backups to the same path from sharing a temporary file.
-    const partial = `${path}.${randomBytes(4).toString('hex')}.partial`;
-    return new FileOutput(path, partial, await GrowingFile.createPrivate(partial), force);
+  constructor(path: string, temporary: GrowingFile) {
+    this.path = path;
+    this.file = temporary;
+    this.#committedBytes = temporary.length;
   }
 
   add(block: Uint8Array): void {
@@ -106,31 +82,59 @@ export class FileOutput implements BackupOutput {
   }
 
   drain(): Promise<void> {
-    return this.#file.appendAll(this.#blocks.splice(0));
+    return this.file.appendAll(this.#blocks.splice(0));
   }
 
   async commit(): Promise<void> {
     await this.drain();
-    this.#committedBytes = this.#file.length;
+    this.#committedBytes = this.file.length;
   }
 
   async rollBack(): Promise<boolean> {
     this.#blocks = [];
-    await this.#file.truncateTo(this.#committedBytes);
+    if (this.file.length !== this.#committedBytes) await this.file.truncateTo(this.#committedBytes);
     return true;
   }
 
   async complete(): Promise<void> {
     await this.drain();
-    await this.#file.sync();
-    await checkOverwrite(this.#path, this.#force);
-    await replaceFile(this.#partial, this.#path);
-    await syncFolderOf(this.#path);
+    await this.file.sync();
+    await this.rename();
+  }
+
+  protected rename(): Promise<void> {
+    return replaceFile(this.file.path, this.path);
+  }
+}
+
+/** The file of a backup. Disposing of it before `complete` is called removes the temporary file. */
+export class BackupFile extends FileOutput {
+  #force = false;
+
+  /**
+   * Creates the temporary file for a backup. With `force`, the backup may replace an existing file or the target of a
+   * symbolic link.
+   * @throws KeyvalError KV_USAGE if the path exists without `force` or cannot be written.
+   */
+  static async open(named: string, force: boolean): Promise<BackupFile> {
+    await checkOverwrite(named, force);
+    const path = await followLink(named);
+    // The random suffix keeps concurrent backups to the same path from sharing a temporary file.
+    const temporary = await GrowingFile.createPrivate(`${path}.${randomBytes(4).toString('hex')}.partial`);
+    const output = new BackupFile(path, temporary);
+    output.#force = force;
+    return output;
+  }
+
+  protected override async rename(): Promise<void> {
+    await checkOverwrite(this.path, this.#force);
+    await super.rename();
+    await syncFolderOf(this.path);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    await this.#file.close();
-    await removeFile(this.#partial);
+    await this.file.close();
+    await removeFile(this.file.path);
   }
 }
 

@@ -6,7 +6,7 @@ import { backUpCluster } from '../backup/from-cluster.ts';
 import { backUpStore } from '../backup/from-store.ts';
 import type { BackupJob } from '../backup/job.ts';
 import { Interruption } from '../bulk/interruption.ts';
-import { FileOutput, StreamOutput } from '../bulk/output.ts';
+import { BackupFile, StreamOutput } from '../bulk/output.ts';
 import { countText, Progress, type ProgressCounters } from '../bulk/progress.ts';
 import { RateLimiter } from '../bulk/rate-limiter.ts';
 import { DEFAULT_RETRY_FOR_MS } from '../bulk/retry-policy.ts';
@@ -14,7 +14,7 @@ import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { formatOf, printResult } from '../shared/output.ts';
-import { unlessReaderGone } from '../shared/streams.ts';
+import { print, ReaderGone, unlessReaderGone } from '../shared/streams.ts';
 import { usage, type Values } from '../shared/values.ts';
 
 /** The default timeout for reading one page of keys. It is long because a page may contain a 64 MiB value. */
@@ -52,7 +52,8 @@ async function run(path: string, values: Values): Promise<number> {
   validateArguments(path, url, values);
   const format = formatOf(values);
   const interruption = new Interruption();
-  await using output = path === '-' ? new StreamOutput() : await FileOutput.open(path, values.flag('force'));
+  await using file = path === '-' ? null : await BackupFile.open(path, values.flag('force'));
+  const output = file ?? new StreamOutput(printBlock);
   const figures: ProgressCounters = { rows: 0, failed: 0, done: 0, total: 0, unit: 'partitions' };
   using progress = new Progress('backup', figures);
   const note = (line: string): void => progress.note(`keyval: ${line}`);
@@ -75,6 +76,15 @@ async function run(path: string, values: Values): Promise<number> {
   if (path === '-') progress.note(text);
   else await unlessReaderGone(printResult(format, { file: path, keys, partitions, partitionsTotal, seconds }, text));
   return ExitCode.ok;
+}
+
+async function printBlock(block: Uint8Array): Promise<void> {
+  try {
+    await print(block);
+  } catch (error) {
+    if (!(error instanceof ReaderGone)) throw error;
+    throw new KeyvalError('KV_CLOSED', 'standard output was closed by its reader, so the backup is incomplete');
+  }
 }
 
 function validateArguments(path: string, url: string | undefined, values: Values): void {

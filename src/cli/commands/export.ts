@@ -3,7 +3,7 @@ import { counted } from '../../base/counted.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import { followLink } from '../../io/fs/long-files.ts';
 import { ExportRun } from '../bulk/export-run.ts';
-import { type ExportTarget, FileTarget, OutputTarget, partialOf, progressPathOf } from '../bulk/export-target.ts';
+import { ExportTarget, partialOf, progressPathOf } from '../bulk/export-target.ts';
 import { Interruption } from '../bulk/interruption.ts';
 import { NOTES_ONLY, Progress, type ProgressCounters, summaryText } from '../bulk/progress.ts';
 import { RateLimiter } from '../bulk/rate-limiter.ts';
@@ -68,10 +68,10 @@ async function run(client: BytesClient, file: string | null, values: Values): Pr
   const force = values.flag('force');
   const fresh = { partitions: 0, partitionsTotal: client.partitions, prefix, rows: 0, bytes: 0, life, force };
   const written = file === null ? null : await followLink(file);
-  const target: ExportTarget =
+  const target =
     written === null
-      ? new OutputTarget(fresh)
-      : await FileTarget.open(written, fresh, { resume: values.flag('resume') });
+      ? new ExportTarget(fresh)
+      : await ExportTarget.open(written, fresh, { resume: values.flag('resume') });
   cluster.adopt(target.before.life);
   const figures: ProgressCounters = { rows: 0, failed: 0, done: 0, total: 0, unit: 'partitions' };
   const interruption = new Interruption();

@@ -88,12 +88,12 @@ export async function* readChunksInPlace(path: string): AsyncGenerator<Uint8Arra
 
 /** An output file that is written by appending and can be truncated to an earlier length. */
 export class GrowingFile {
-  readonly #path: string;
+  readonly path: string;
   readonly #handle: FileHandle;
   length: number;
 
   private constructor(path: string, handle: FileHandle, length: number) {
-    this.#path = path;
+    this.path = path;
     this.#handle = handle;
     this.length = length;
   }
@@ -121,7 +121,7 @@ export class GrowingFile {
   async append(bytes: Uint8Array): Promise<void> {
     for (let at = 0; at < bytes.length; ) {
       const written = this.#handle.write(bytes, at, bytes.length - at, this.length);
-      const { bytesWritten } = await written.catch(failWrite(this.#path));
+      const { bytesWritten } = await written.catch(failWrite(this.path));
       at += bytesWritten;
       this.length += bytesWritten;
     }
@@ -130,7 +130,7 @@ export class GrowingFile {
   /** Appends several arrays, usually with one system call. */
   async appendAll(parts: readonly Uint8Array[]): Promise<void> {
     if (parts.length === 0) return;
-    let { bytesWritten } = await this.#handle.writev(parts, this.length).catch(failWrite(this.#path));
+    let { bytesWritten } = await this.#handle.writev(parts, this.length).catch(failWrite(this.path));
     this.length += bytesWritten;
     for (const part of parts) {
       if (bytesWritten < part.length) await this.append(part.subarray(bytesWritten));
@@ -140,7 +140,7 @@ export class GrowingFile {
 
   /** Truncates the file to `length` bytes. */
   async truncateTo(length: number): Promise<void> {
-    await this.#handle.truncate(length).catch(failWrite(this.#path));
+    await this.#handle.truncate(length).catch(failWrite(this.path));
     this.length = length;
   }
 
@@ -149,7 +149,7 @@ export class GrowingFile {
     try {
       await this.#handle.sync();
     } catch (cause) {
-      if ((cause as NodeJS.ErrnoException).code !== 'EINVAL') throw failed('write', this.#path, cause);
+      if ((cause as NodeJS.ErrnoException).code !== 'EINVAL') throw failed('write', this.path, cause);
     }
   }
 

@@ -4,14 +4,14 @@ import { join } from 'node:path';
 import test from 'ava';
 import { BackupTarget } from '../../../src/cli/backup/from-cluster.ts';
 import { beginBackup } from '../../../src/cli/backup/job.ts';
-import { type BackupOutput, FileOutput, StreamOutput } from '../../../src/cli/bulk/output.ts';
+import { type Output, BackupFile, StreamOutput } from '../../../src/cli/bulk/output.ts';
 import { keysIn, partitionsIn } from '../../helpers/backups.ts';
 import { wireRows } from '../../helpers/bodies.ts';
 import { folderFor } from '../../helpers/notes.ts';
 
 const line = (key: string, length: number): Buffer => wireRows([[key, 'v'.repeat(length)]]);
 
-async function writeWithFailover(output: BackupOutput): Promise<void> {
+async function writeWithFailover(output: Output): Promise<void> {
   const writer = await beginBackup({ output, prefix: '' }, 'c', 2);
   const target = new BackupTarget(writer, output);
   await target.append(line('first', 1), { partition: 0, revision: 1n });
@@ -26,7 +26,7 @@ async function writeWithFailover(output: BackupOutput): Promise<void> {
 
 test('S26: only whole partitions get into a file', async (t) => {
   const path = join(folderFor(t), 'all.kvb');
-  await using output = await FileOutput.open(path, false);
+  await using output = await BackupFile.open(path, false);
   await writeWithFailover(output);
   t.deepEqual(await keysIn(readFileSync(path)), ['first', 'anew']);
   t.like((await partitionsIn(readFileSync(path)))[1], { partition: 1, epoch: 2, operation: 3 });

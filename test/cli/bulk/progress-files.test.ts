@@ -2,7 +2,7 @@
 import { appendFileSync, existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import test from 'ava';
-import { FileTarget } from '../../../src/cli/bulk/export-target.ts';
+import { ExportTarget } from '../../../src/cli/bulk/export-target.ts';
 import { ImportProgressFile, importProgressPathOf } from '../../../src/cli/bulk/import-progress.ts';
 import type { ClusterIdentity, RestartDetector } from '../../../src/cli/bulk/restart-detector.ts';
 import { type FileInfo, fileInfo } from '../../../src/io/fs/long-files.ts';
@@ -17,7 +17,7 @@ const resume = { resume: true };
 
 test('an export goes on behind the partitions that are whole, and removes its note at the end', async (t) => {
   const file = join(folderFor(t), 'all.ndjson');
-  const first = await FileTarget.open(file, fresh, anew);
+  const first = await ExportTarget.open(file, fresh, anew);
   await first.append(Buffer.from('one\n'));
   await first.partitionDone(1);
   await first.append(Buffer.from('two\nthr'));
@@ -25,7 +25,7 @@ test('an export goes on behind the partitions that are whole, and removes its no
   t.is(readFileSync(`${file}.partial`, 'utf8'), 'one\n');
   await first.append(Buffer.from('two\n'));
   appendFileSync(`${file}.partial`, 'torn');
-  const again = await FileTarget.open(file, fresh, resume);
+  const again = await ExportTarget.open(file, fresh, resume);
   t.like(again.before, { partitions: 1, rows: 1, bytes: 4 });
   t.is(readFileSync(`${file}.partial`, 'utf8'), 'one\n');
   t.false(existsSync(file));
@@ -39,19 +39,19 @@ test('an export goes on behind the partitions that are whole, and removes its no
 test('an export refuses what it would destroy', async (t) => {
   const file = join(folderFor(t), 'all.ndjson');
   writeFileSync(file, 'precious\n');
-  await t.throwsAsync(FileTarget.open(file, fresh, anew), { code: 'KV_USAGE', message: /use --force to overwrite it/ });
-  await t.throwsAsync(FileTarget.open(file, fresh, resume), { message: /no export to .* to resume/ });
-  await t.throwsAsync(FileTarget.open('/dev/null', fresh, anew), { message: /not a regular file/ });
-  const target = await FileTarget.open(file, forced, anew);
+  await t.throwsAsync(ExportTarget.open(file, fresh, anew), { code: 'KV_USAGE', message: /use --force to overwrite it/ });
+  await t.throwsAsync(ExportTarget.open(file, fresh, resume), { message: /no export to .* to resume/ });
+  await t.throwsAsync(ExportTarget.open('/dev/null', fresh, anew), { message: /not a regular file/ });
+  const target = await ExportTarget.open(file, forced, anew);
   await target.append(Buffer.from('one\n'));
   await target.partitionDone(1);
   await target.close(false);
   t.is(readFileSync(file, 'utf8'), 'precious\n');
-  await t.throwsAsync(FileTarget.open(file, fresh, anew), { message: /use --resume to continue it/ });
-  await t.throwsAsync(FileTarget.open(file, { ...fresh, prefix: '' }, resume), {
+  await t.throwsAsync(ExportTarget.open(file, fresh, anew), { message: /use --resume to continue it/ });
+  await t.throwsAsync(ExportTarget.open(file, { ...fresh, prefix: '' }, resume), {
     message: /started with --prefix 'user:'/,
   });
-  const again = await FileTarget.open(file, fresh, resume);
+  const again = await ExportTarget.open(file, fresh, resume);
   t.is(readFileSync(file, 'utf8'), 'precious\n');
   await again.close(true);
   t.is(readFileSync(file, 'utf8'), 'one\n');
@@ -60,17 +60,17 @@ test('an export refuses what it would destroy', async (t) => {
 
 test('an export goes on only with what it has written', async (t) => {
   const file = join(folderFor(t), 'all.ndjson');
-  const target = await FileTarget.open(file, fresh, anew);
+  const target = await ExportTarget.open(file, fresh, anew);
   await target.append(Buffer.from('one\n'));
   await target.partitionDone(1);
   await target.close(false);
   writeFileSync(file, 'precious\n');
-  await t.throwsAsync(FileTarget.open(file, fresh, resume), { message: /already exists; use --resume --force/ });
+  await t.throwsAsync(ExportTarget.open(file, fresh, resume), { message: /already exists; use --resume --force/ });
   rmSync(file);
   writeFileSync(`${file}.partial`, '');
-  await t.throwsAsync(FileTarget.open(file, fresh, resume), { message: /fewer than the 4 that were written/ });
+  await t.throwsAsync(ExportTarget.open(file, fresh, resume), { message: /fewer than the 4 that were written/ });
   writeFileSync(`${file}.progress`, '{"partitions":-1}');
-  await t.throwsAsync(FileTarget.open(file, fresh, resume), { message: /not a valid export progress file/ });
+  await t.throwsAsync(ExportTarget.open(file, fresh, resume), { message: /not a valid export progress file/ });
 });
 
 const otherLives: readonly (readonly [ClusterIdentity, RegExp])[] = [
@@ -85,7 +85,7 @@ const otherLives: readonly (readonly [ClusterIdentity, RegExp])[] = [
 
 test('nothing is gone on with in another life of the cluster, or in another cluster', async (t) => {
   const file = join(folderFor(t), 'all.ndjson');
-  await (await FileTarget.open(file, fresh, anew)).close(false);
+  await (await ExportTarget.open(file, fresh, anew)).close(false);
   writeFileSync(file, 'one\n');
   const facts = (await fileInfo(file)) as FileInfo;
   const adopted: ClusterIdentity[] = [];
@@ -96,7 +96,7 @@ test('nothing is gone on with in another life of the cluster, or in another clus
   await notes.write();
   const resumed = await ImportProgressFile.open(file, facts, true, quiet);
   for (const [now, message] of otherLives) {
-    await t.throwsAsync(FileTarget.open(file, { ...forced, life: now }, resume), { code: 'KV_USAGE', message });
+    await t.throwsAsync(ExportTarget.open(file, { ...forced, life: now }, resume), { code: 'KV_USAGE', message });
     const error = t.throws(() => resumed.begin(clusterOf(now)), { code: 'KV_USAGE', message });
     t.regex(
       error?.message ?? '',
