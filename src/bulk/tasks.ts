@@ -2,7 +2,8 @@
  * Defines the CPU-heavy tasks that can be offloaded to a worker thread. Each takes one byte array and gives the same
  * result on any thread.
  */
-import { rowsDigest, sha256 } from './digest.ts';
+
+import { createHash } from 'node:crypto';
 import { type ParsedRows, parseRows } from './ndjson-rows.ts';
 import { encodeRows } from './row-text.ts';
 
@@ -48,4 +49,16 @@ export function runTask<K extends TaskKind>(kind: K, input: Uint8Array): TaskOut
 /** Returns the ArrayBuffer of a task's output, which the worker thread transfers instead of copying. */
 export function bufferOf(output: TaskOutputs[TaskKind]): ArrayBuffer {
   return output instanceof Uint8Array ? output.buffer : output.rows.buffer;
+}
+
+export function sha256(bytes: Uint8Array): Uint8Array<ArrayBuffer> {
+  return new Uint8Array(createHash('sha256').update(bytes).digest());
+}
+
+/**
+ * Returns the SHA-256 of packed rows. Digests are equal only for the same rows, in the same order and with the same
+ * line numbers.
+ */
+export function rowsDigest(rows: Uint8Array): Uint8Array<ArrayBuffer> {
+  return sha256(rows);
 }

@@ -1,16 +1,18 @@
 /** The main function of the `keyval` command-line client: selects the command, parses its options and runs it. */
-
 import type { Argv } from 'yargs';
 import { redactCredentials } from '../base/secret.ts';
 import { ExitCode, type KeyvalError } from '../errors.ts';
 import { commandNames, loadCommands, suggestCommand } from './command-list.ts';
 import { variablesOf } from './config/option.ts';
 import { exactArguments } from './shared/argument-bytes.ts';
-import { clientConfiguration, sharedOptions } from './shared/client-configuration.ts';
-import { CLIENT_FILE_VARIABLE, clientOptionTable } from './shared/client-option-table.ts';
+import {
+  CLIENT_FILE_VARIABLE,
+  clientConfiguration,
+  clientOptionTable,
+  sharedOptions,
+} from './shared/client-configuration.ts';
 import { type Command, invocationOf, synopsis } from './shared/command.ts';
 import { commandLine, examplesText, splitAtDashes, toUsageError } from './shared/command-line.ts';
-import { maskNegativeNumbers, unmaskNegativeNumbers } from './shared/negative-numbers.ts';
 import { print } from './shared/streams.ts';
 import { table } from './shared/table.ts';
 import { type RawValues, usage } from './shared/values.ts';
@@ -153,4 +155,25 @@ function optionNames(args: readonly string[], commands: readonly Command[]): str
   const named = commands.filter(({ name }) => args.includes(name));
   const known = (named.length === 0 ? commands : named).map(({ options }) => options);
   return [...Object.keys(sharedOptions), ...known.flatMap((options) => Object.keys(options)), 'help', 'version'];
+}
+
+/** The operating system cannot pass NUL in an argument, so the mask never collides with real input. */
+const MASK = '\0';
+const NEGATIVE_NUMBER = /^-\.?\d/;
+
+/**
+ * Masks operands such as `-5`, `-0.5` and `-1e3`, which yargs would take for options. No option starts with a digit.
+ */
+function maskNegativeNumbers(args: readonly string[]): string[] {
+  return args.map((arg) => (NEGATIVE_NUMBER.test(arg) ? `${MASK}${arg}` : arg));
+}
+
+/** Removes the mask that `maskNegativeNumbers` added from all operands and option values. */
+function unmaskNegativeNumbers(raw: RawValues): RawValues {
+  return Object.fromEntries(Object.entries(raw).map(([name, value]) => [name, unmask(value)])) as RawValues;
+}
+
+function unmask(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(unmask);
+  return typeof value === 'string' && value.startsWith(MASK) ? value.slice(MASK.length) : value;
 }

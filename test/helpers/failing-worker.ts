@@ -1,5 +1,5 @@
 /** What threads run in tests of the pool: the first byte of the input says how the task ends. */
-import { sha256 } from '../../src/bulk/digest.ts';
+import { sha256 } from '../../src/bulk/tasks.ts';
 import type { WorkerJob, WorkerResult } from '../../src/io/threads/worker.ts';
 
 export const Ending = { answer: 0, exit: 1, memory: 2, error: 3, wait: 4 } as const;

@@ -1,7 +1,8 @@
 /**
  * Ensures that a cluster's revisions and fencing tokens are higher than those in a backup before its keys are restored.
- * It asks the cluster to raise its epochs, which form the high bits of a revision. If the cluster cannot do that, it
- * only checks that they are already high enough (S26).
+ * Otherwise a revision that an application has retained could match a different value, and fencing tokens could
+ * decrease. The guard asks the cluster to raise its epochs, which form the high bits of a revision. If the cluster
+ * cannot do that, the guard only checks that they are already high enough (S26).
  */
 import { VERSION_5 } from '../../base/versions.ts';
 import type { BackupHead } from '../../durable/backup-format.ts';
@@ -9,7 +10,6 @@ import { KeyvalError } from '../../errors.ts';
 import { Attempts, type LoaderOptions } from '../bulk/attempts.ts';
 import type { BytesClient } from '../shared/connection.ts';
 import type { ClusterState } from './cluster-state.ts';
-import { lowerRevisionsOf, type PartitionEpoch } from './revision-check.ts';
 
 export interface GuardOptions extends LoaderOptions {
   /** `--accept-lower-revisions`: the restore continues even if the epochs remain too low. */
@@ -79,4 +79,31 @@ export class RevisionGuard {
         );
     }
   }
+}
+
+export interface PartitionEpoch {
+  readonly partition: number;
+  readonly epoch: number;
+}
+
+/**
+ * Returns a description of a partition that would give the keys of the backup's partition `saved` revisions that are
+ * too low, or null if there is none.
+ */
+export function lowerRevisionsOf(
+  cluster: { readonly id: string; readonly partitions: readonly PartitionEpoch[] },
+  head: Pick<BackupHead, 'cluster' | 'partitions'>,
+  saved: PartitionEpoch,
+): string | null {
+  // In the same cluster, an equal epoch is enough, because revisions only increase within an epoch.
+  const least = cluster.id === head.cluster ? saved.epoch : saved.epoch + 1;
+  // Both partitionings divide the same hash slots into equal ranges, so indexes scale by this ratio.
+  const ratio = cluster.partitions.length / head.partitions;
+  const receivers = cluster.partitions.slice(
+    Math.floor(saved.partition * ratio),
+    Math.ceil((saved.partition + 1) * ratio),
+  );
+  const behind = receivers.find(({ epoch }) => epoch < least);
+  if (behind === undefined) return null;
+  return `partition ${behind.partition} is in epoch ${behind.epoch}, but the backup has epoch ${saved.epoch}`;
 }

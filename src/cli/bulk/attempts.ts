@@ -1,13 +1,16 @@
 /**
- * The retry loop of imports, exports, backups and restores. Transient errors are retried until `--retry-for` has elapsed without
- * progress.
+ * The retry loop of imports, exports, backups and restores. Transient errors are retried until `--retry-for` has
+ * elapsed without progress.
  */
 
-import { KeyvalError } from '../../errors.ts';
+import { type Code, codes, hasReason, KeyvalError } from '../../errors.ts';
 import { systemClock, systemTimers } from '../../io/process/clock.ts';
 import { Backoff } from '../../waiting.ts';
-import { isTransient, reportsRestart } from './retry-policy.ts';
+import type { Values } from '../shared/values.ts';
 
+/** This is longer than the client's default, because a request may carry thousands of rows or a value of 64 MiB. */
+const DEFAULT_TIMEOUT_MS = 30_000;
+const DEFAULT_RETRY_FOR_MS = 60_000;
 const RETRY_BACKOFF = { baseMs: 50, capMs: 2000 };
 /** The minimum timeout of a request, even when the retry period is almost over. */
 const REQUEST_MS_MIN = 1000;
@@ -17,6 +20,30 @@ export interface LoaderOptions {
   readonly timeoutMs: number;
   readonly retryForMs: number;
   readonly signal: AbortSignal;
+}
+
+export type RequestOptions = Omit<LoaderOptions, 'retryForMs'>;
+
+/** Reads `--timeout` and `--retry-for`. */
+export function retryLimitsOf(values: Values): Omit<LoaderOptions, 'signal'> {
+  return {
+    timeoutMs: values.durationMs('timeout') ?? DEFAULT_TIMEOUT_MS,
+    retryForMs: values.durationMs('retry-for', 0) ?? DEFAULT_RETRY_FOR_MS,
+  };
+}
+
+/**
+ * Returns true if an error is worth retrying. That includes an unknown outcome, because storing a row is idempotent.
+ */
+export function isTransient(code: Code): boolean {
+  return codes[code].retryable || code === 'KV_AMBIGUOUS';
+}
+
+/**
+ * Returns true if the error says that a partition rejects writes because its nodes restarted. Retrying does not help.
+ */
+export function reportsRestart(error: KeyvalError): boolean {
+  return error.code === 'KV_RESTARTED' || hasReason(error, 'restarted');
 }
 
 export class Attempts {
@@ -60,10 +87,7 @@ export class Attempts {
    * to 20".
    * @throws KeyvalError on a permanent error or when the retry period ends, or KV_ABORTED if the signal is aborted.
    */
-  async run<T>(
-    lines: string,
-    attempt: (options: { timeoutMs: number; signal: AbortSignal }) => Promise<T>,
-  ): Promise<T> {
+  async run<T>(lines: string, attempt: (options: RequestOptions) => Promise<T>): Promise<T> {
     const { signal } = this.#options;
     for (;;) {
       this.#checkSignal();

@@ -10,10 +10,9 @@ import { receivedError } from '../../protocol/error-texts.ts';
 import { LOAD_FAILURES_MAX } from '../../protocol/limits.ts';
 import type { LoadFailure, LoadResult } from '../../protocol/load-codec.ts';
 import type { BytesClient } from '../shared/connection.ts';
-import { Attempts, type LoaderOptions, linesText } from './attempts.ts';
+import { Attempts, isTransient, type LoaderOptions, linesText, reportsRestart } from './attempts.ts';
 import type { LineChunk } from './line-chunks.ts';
 import { putEachRow } from './ordered-loader.ts';
-import { isTransient, reportsRestart } from './retry-policy.ts';
 
 /** The number of rows stored from a chunk, and the lines that failed permanently, sorted by 1-based line number. */
 export interface ChunkOutcome {

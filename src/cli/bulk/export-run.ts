@@ -7,12 +7,11 @@ import type { ExportedPage, ExportOptions } from '../../client/bulk/export.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import type { BytesClient } from '../shared/connection.ts';
 import { Failure } from '../shared/failure.ts';
-import { Attempts } from './attempts.ts';
+import { Attempts, isTransient } from './attempts.ts';
 import type { ExportTarget } from './export-target.ts';
 import type { Interruption } from './interruption.ts';
 import type { ProgressCounters } from './progress.ts';
 import type { RateLimiter } from './rate-limiter.ts';
-import { isTransient } from './retry-policy.ts';
 
 /** The destination to which an export writes its pages of rows. */
 export interface PageTarget extends Pick<ExportTarget, 'rollBack' | 'partitionDone'> {

@@ -5,7 +5,7 @@
  * progress file `FILE.progress` is replaced atomically. It records the number of completed partitions, the output
  * length at that point and the incarnations of the nodes. `--resume` truncates the output to that length and continues.
  */
-import { FileOutput, type Output, StreamOutput } from './output.ts';
+
 import { counted } from '../../base/counted.ts';
 import {
   fileInfo,
@@ -17,6 +17,7 @@ import {
 } from '../../io/fs/long-files.ts';
 import { print } from '../shared/streams.ts';
 import { usage } from '../shared/values.ts';
+import { FileOutput, type Output, StreamOutput } from './output.ts';
 import { type ClusterIdentity, checkNoRestart, isClusterIdentity } from './restart-detector.ts';
 
 /** The contents of an export's progress file. */
@@ -76,7 +77,12 @@ export class ExportTarget {
     return new ExportTarget(fresh, output);
   }
 
-  static async #resume(path: string, fresh: ExportProgress, exists: boolean, text: string | null): Promise<ExportTarget> {
+  static async #resume(
+    path: string,
+    fresh: ExportProgress,
+    exists: boolean,
+    text: string | null,
+  ): Promise<ExportTarget> {
     if (text === null) {
       throw usage(`${progressPathOf(path)} does not exist, so there is no export to ${path} to resume; omit --resume`);
     }

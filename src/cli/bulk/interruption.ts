@@ -3,8 +3,8 @@
  * Sending the same signal again terminates the process immediately.
  */
 
+import { signalExitCode } from '../shared/failure.ts';
 import { signalsToHandle } from '../shared/parent-process.ts';
-import { signalExitCode } from '../shared/signal-exit-code.ts';
 
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 

@@ -104,3 +104,20 @@ class LineSplitter {
     return { text: chunk, firstLine, lines, end: this.#end, long: chunk.length > LOAD_BYTES_MAX };
   }
 }
+
+const JSON_SPACE = String.raw`[ \t\r]*`;
+const LITERAL = String.raw`-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?|true|false`;
+/** This cannot match inside a JSON string, where every quote follows a backslash. */
+const LITERAL_VALUE = new RegExp(`("value"${JSON_SPACE}:${JSON_SPACE})(${LITERAL})(?=${JSON_SPACE}[,}])`, 'g');
+
+/**
+ * Returns the chunk with its numbers and booleans in quotes, because nodes accept only strings as values. A literal is
+ * never parsed, so a number keeps all its digits. The line numbers and `end` still refer to the input.
+ */
+export function quoteLiteralValues(chunk: LineChunk): LineChunk {
+  // The latin1 encoding preserves every byte, so the row parser can still report invalid UTF-8.
+  const original = Buffer.from(chunk.text.buffer, chunk.text.byteOffset, chunk.text.length).toString('latin1');
+  const quoted = original.replace(LITERAL_VALUE, '$1"$2"');
+  if (quoted.length === original.length) return chunk;
+  return { ...chunk, text: Buffer.from(quoted, 'latin1'), long: quoted.length > LOAD_BYTES_MAX };
+}

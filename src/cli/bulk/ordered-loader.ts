@@ -13,10 +13,10 @@ import { type Code, KeyvalError } from '../../errors.ts';
 import type { LoadFailure } from '../../protocol/load-codec.ts';
 import { PUT_ROWS_BYTES_MAX, PutMode } from '../../protocol/put-rows-codec.ts';
 import type { BytesClient } from '../shared/connection.ts';
-import { Attempts, type LoaderOptions, linesText } from './attempts.ts';
+import { Attempts, type LoaderOptions, linesText, type RequestOptions } from './attempts.ts';
 import type { ChunkOutcome } from './chunk-loader.ts';
 import type { LineChunk } from './line-chunks.ts';
-import { BatchSender, forEachRow, type RequestOptions, type Row } from './row-writer.ts';
+import { BatchSender, forEachRow, type Row } from './row-writer.ts';
 
 const BATCH_ROWS_MAX = 256;
 /** The maximum number of concurrent writes of single rows, which are all for different keys. */

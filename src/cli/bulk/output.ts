@@ -29,7 +29,7 @@ export class StreamOutput implements Output {
   /** The number of bytes added since the last commit. */
   #bytes = 0;
 
-  constructor(write: (bytes: Uint8Array) => Promise<void> , heldBytesMax: number = HELD_BYTES_MAX) {
+  constructor(write: (bytes: Uint8Array) => Promise<void>, heldBytesMax: number = HELD_BYTES_MAX) {
     this.#write = write;
     this.#heldBytesMax = heldBytesMax;
   }

@@ -9,7 +9,7 @@ import { putRows } from '../../client/bulk/put-rows.ts';
 import { type Code, KeyvalError } from '../../errors.ts';
 import { PUT_ROWS_BYTES_MAX, type PutCounts } from '../../protocol/put-rows-codec.ts';
 import type { BytesClient } from '../shared/connection.ts';
-import { Attempts, type LoaderOptions } from './attempts.ts';
+import { Attempts, type LoaderOptions, type RequestOptions } from './attempts.ts';
 
 /** The errors that reject an entire batch although some or all of its rows may be accepted one by one. */
 const BATCH_ERROR_CODES: readonly Code[] = [
@@ -27,8 +27,6 @@ export interface Row {
   /** The row's line number. It is meaningful only if the row was parsed from NDJSON. */
   readonly line: number;
 }
-
-export type RequestOptions = Omit<LoaderOptions, 'retryForMs'>;
 
 export interface RowTask {
   /** The maximum number of rows in flight. */

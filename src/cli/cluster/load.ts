@@ -1,8 +1,8 @@
 /** `keyval cluster load` tells the cluster to load partitions that have no primary from the durable store (S16). */
 import { counted } from '../../base/counted.ts';
 import { ExitCode } from '../../errors.ts';
+import type { Action } from '../shared/action-command.ts';
 import { printResult } from '../shared/output.ts';
-import type { Action } from './action.ts';
 
 export const loadAction: Action = {
   name: 'load',

@@ -1,9 +1,9 @@
 /** `keyval cluster members` lists the members of the cluster, oldest first. */
 import { ExitCode } from '../../errors.ts';
 import type { MemberFacts } from '../../protocol/cluster-facts.ts';
+import type { Action } from '../shared/action-command.ts';
 import { printResults } from '../shared/output.ts';
 import { fittedTable } from '../shared/table.ts';
-import type { Action } from './action.ts';
 import { orDash } from './text.ts';
 
 export const membersAction: Action = {

@@ -1,11 +1,10 @@
 /** `keyval cluster partitions` lists the primary and the replicas of each partition. */
 import { ExitCode } from '../../errors.ts';
 import type { PartitionFacts } from '../../protocol/cluster-facts.ts';
+import type { Action } from '../shared/action-command.ts';
 import { printResults } from '../shared/output.ts';
 import { fittedTable } from '../shared/table.ts';
-import type { Action } from './action.ts';
-import { toMemberAddress } from './member-address.ts';
-import { orDash, timestampText } from './text.ts';
+import { orDash, timestampText, toMemberAddress } from './text.ts';
 
 export const partitionsAction: Action = {
   name: 'partitions',

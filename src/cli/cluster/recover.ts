@@ -5,10 +5,10 @@
 import type { ClusterView } from '../../client/admin/cluster-admin.ts';
 import { ExitCode } from '../../errors.ts';
 import type { NodeInCluster } from '../../protocol/cluster-facts.ts';
+import type { Action } from '../shared/action-command.ts';
 import { printReport } from '../shared/output.ts';
 import { usage } from '../shared/values.ts';
-import type { Action } from './action.ts';
-import { toMemberAddress } from './member-address.ts';
+import { toMemberAddress } from './text.ts';
 
 export const recoverAction: Action = {
   name: 'recover',

@@ -9,11 +9,11 @@ import { ExitCode } from '../../errors.ts';
 import { systemClock, systemTimers } from '../../io/process/clock.ts';
 import type { MemberFacts } from '../../protocol/cluster-facts.ts';
 import { delay } from '../../waiting.ts';
+import type { Action, ActionContext } from '../shared/action-command.ts';
 import { printResult } from '../shared/output.ts';
 import { usage, type Values } from '../shared/values.ts';
-import type { Action, ActionContext } from './action.ts';
-import { toMemberAddress } from './member-address.ts';
 import { warnOfShortages } from './removal-memory.ts';
+import { toMemberAddress } from './text.ts';
 
 const POLL_INTERVAL_MS = 200;
 

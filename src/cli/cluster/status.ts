@@ -18,9 +18,9 @@ import {
 } from '../../client/admin/health.ts';
 import { ExitCode } from '../../errors.ts';
 import type { StatusAnswer } from '../../protocol/cluster-facts.ts';
+import type { Action } from '../shared/action-command.ts';
 import { printResults } from '../shared/output.ts';
 import { fittedTable } from '../shared/table.ts';
-import type { Action } from './action.ts';
 import { nonZero, orDash, timestampText } from './text.ts';
 
 export const statusAction: Action = {

@@ -1,4 +1,5 @@
-/** Text formatting helpers that the `keyval cluster` actions share. */
+/** The helpers for parsing and formatting text that the `keyval cluster` actions share. */
+import { formatAddress, parseAddress } from '../../base/address.ts';
 
 /** Returns `text`, or `-` if it is empty, so that no table cell is blank. */
 export function orDash(text: string): string {
@@ -16,4 +17,13 @@ export function nonZero(counts: readonly (readonly [count: number, what: string]
     .filter(([count]) => count > 0)
     .map(([count, what]) => `${count} ${what}`)
     .join(', ');
+}
+
+/**
+ * Returns `text` as `host:port`, with the default port if it has none, like `--peers` and `--advertise`.
+ * Invalid text is returned unchanged, so that the error for an unknown member quotes it and lists the members.
+ */
+export function toMemberAddress(text: string): string {
+  const address = parseAddress(text);
+  return address === null ? text : formatAddress(address);
 }

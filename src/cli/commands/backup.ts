@@ -5,20 +5,17 @@ import { ExitCode, KeyvalError } from '../../errors.ts';
 import { backUpCluster } from '../backup/from-cluster.ts';
 import { backUpStore } from '../backup/from-store.ts';
 import type { BackupJob } from '../backup/job.ts';
+import { retryLimitsOf } from '../bulk/attempts.ts';
 import { Interruption } from '../bulk/interruption.ts';
 import { BackupFile, StreamOutput } from '../bulk/output.ts';
 import { countText, Progress, type ProgressCounters } from '../bulk/progress.ts';
 import { RateLimiter } from '../bulk/rate-limiter.ts';
-import { DEFAULT_RETRY_FOR_MS } from '../bulk/retry-policy.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { formatOf, printResult } from '../shared/output.ts';
 import { print, ReaderGone, unlessReaderGone } from '../shared/streams.ts';
 import { usage, type Values } from '../shared/values.ts';
-
-/** The default timeout for reading one page of keys. It is long because a page may contain a 64 MiB value. */
-const PAGE_TIMEOUT_MS = 30_000;
 
 export const backup: Command = {
   name: 'backup',
@@ -99,9 +96,8 @@ function validateArguments(path: string, url: string | undefined, values: Values
 
 function fromCluster(job: BackupJob, values: Values): Promise<boolean> {
   const pace = new RateLimiter(values.wholeNumber('rate', 1));
-  const timeoutMs = values.durationMs('timeout') ?? PAGE_TIMEOUT_MS;
-  const retryForMs = values.durationMs('retry-for', 0) ?? DEFAULT_RETRY_FOR_MS;
-  return withClient(values, (client) => backUpCluster({ ...job, client, pace, timeoutMs, retryForMs }));
+  const limits = retryLimitsOf(values);
+  return withClient(values, (client) => backUpCluster({ ...job, ...limits, client, pace }));
 }
 
 async function fromStore(url: string, job: BackupJob, values: Values): Promise<boolean> {

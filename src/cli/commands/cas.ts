@@ -5,11 +5,10 @@ import type { Command } from '../shared/command.ts';
 import { valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { fenceOf, fenceOptions } from '../shared/fence.ts';
-import { keyField, keyOf, keyOptions, quoted } from '../shared/key.ts';
+import { keyField, keyOf, keyOptions, quoted, valueBytes, valueDetails } from '../shared/key.ts';
 import { documentText, formatOf, printResult } from '../shared/output.ts';
 import { print } from '../shared/streams.ts';
 import { ttlOption } from '../shared/ttl.ts';
-import { valueBytes, valueDetails } from '../shared/value-operand.ts';
 import { revisionOf } from '../shared/values.ts';
 
 export const cas: Command = {

@@ -1,6 +1,5 @@
 /** `keyval cluster ACTION` lets operators inspect and administer the cluster. The actions are in src/cli/cluster. */
 
-import type { Action } from '../cluster/action.ts';
 import { loadAction } from '../cluster/load.ts';
 import { membersAction } from '../cluster/members.ts';
 import { partitionsAction } from '../cluster/partitions.ts';
@@ -9,6 +8,7 @@ import { removeAction, replaceAction } from '../cluster/remove.ts';
 import { settingsAction } from '../cluster/settings.ts';
 import { statusAction } from '../cluster/status.ts';
 import { transferAction } from '../cluster/transfer.ts';
+import type { Action } from '../shared/action-command.ts';
 import { selectAction } from '../shared/action-command.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, type OptionTable, valueOption } from '../shared/command-line.ts';

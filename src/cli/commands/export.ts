@@ -2,22 +2,19 @@
 import { counted } from '../../base/counted.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import { followLink } from '../../io/fs/long-files.ts';
+import { retryLimitsOf } from '../bulk/attempts.ts';
 import { ExportRun } from '../bulk/export-run.ts';
 import { ExportTarget, partialOf, progressPathOf } from '../bulk/export-target.ts';
 import { Interruption } from '../bulk/interruption.ts';
 import { NOTES_ONLY, Progress, type ProgressCounters, summaryText } from '../bulk/progress.ts';
 import { RateLimiter } from '../bulk/rate-limiter.ts';
 import { RestartDetector } from '../bulk/restart-detector.ts';
-import { DEFAULT_RETRY_FOR_MS } from '../bulk/retry-policy.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { type BytesClient, withClient } from '../shared/connection.ts';
 import { type Format, formatOf, printResult } from '../shared/output.ts';
 import { ReaderGone, unlessReaderGone } from '../shared/streams.ts';
 import { usage, type Values } from '../shared/values.ts';
-
-/** The default timeout for reading one page of keys. It is long because a page may contain a 64 MiB value. */
-const PAGE_TIMEOUT_MS = 30_000;
 
 const RESTART_CONSEQUENCE =
   'while keys were being exported, so the output would mix data from before and after the restart; start the export again, with --force if it goes to a file';
@@ -61,8 +58,7 @@ async function run(client: BytesClient, file: string | null, values: Values): Pr
   const prefix = values.text('prefix') ?? '';
   const pace = new RateLimiter(values.wholeNumber('rate', 1));
   const format = formatOf(values);
-  const timeoutMs = values.durationMs('timeout') ?? PAGE_TIMEOUT_MS;
-  const retryForMs = values.durationMs('retry-for', 0) ?? DEFAULT_RETRY_FOR_MS;
+  const { timeoutMs, retryForMs } = retryLimitsOf(values);
   const cluster = await RestartDetector.of(client, timeoutMs);
   const { life } = cluster;
   const force = values.flag('force');

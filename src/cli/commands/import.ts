@@ -5,17 +5,16 @@ import { ExitCode, KeyvalError } from '../../errors.ts';
 import { fileInfo, readChunks } from '../../io/fs/long-files.ts';
 import { parseReason } from '../../protocol/error-texts.ts';
 import type { LoadFailure } from '../../protocol/load-codec.ts';
+import { retryLimitsOf } from '../bulk/attempts.ts';
 import { ChunkLoader, type ChunkOutcome } from '../bulk/chunk-loader.ts';
 import { ImportProgressFile, importProgressPathOf } from '../bulk/import-progress.ts';
 import { checkChunk, ImportRun } from '../bulk/import-run.ts';
 import { Interruption } from '../bulk/interruption.ts';
-import { type LineChunk, lineChunks } from '../bulk/line-chunks.ts';
-import { quoteLiteralValues } from '../bulk/literal-values.ts';
+import { type LineChunk, lineChunks, quoteLiteralValues } from '../bulk/line-chunks.ts';
 import { OrderedLoader } from '../bulk/ordered-loader.ts';
 import { countText, Progress, type ProgressCounters, summaryText } from '../bulk/progress.ts';
 import { RateLimiter } from '../bulk/rate-limiter.ts';
 import { RestartDetector } from '../bulk/restart-detector.ts';
-import { DEFAULT_RETRY_FOR_MS } from '../bulk/retry-policy.ts';
 import { type InputFormat, inputOptionTable, readInputOptions } from '../import/options.ts';
 import { CONVERTED_BYTES_MAX, ImportSource } from '../import/source.ts';
 import type { Command } from '../shared/command.ts';
@@ -25,10 +24,6 @@ import { formatOf, printResult } from '../shared/output.ts';
 import { note, unlessReaderGone } from '../shared/streams.ts';
 import { usage, type Values } from '../shared/values.ts';
 
-/**
- * The default timeout for writing one chunk. A chunk has thousands of rows and takes longer than an ordinary request.
- */
-const CHUNK_TIMEOUT_MS = 30_000;
 const DEFAULT_CONCURRENCY = 6;
 const CONCURRENCY_MAX = 32;
 const DEFAULT_ERRORS_MAX = 100;
@@ -156,8 +151,7 @@ async function run(path: string, values: Values): Promise<number> {
     isComplete = await (dryRun
       ? runImport(async (chunk) => checkChunk(chunk))
       : withClient(values, async (client) => {
-          const timeoutMs = values.durationMs('timeout') ?? CHUNK_TIMEOUT_MS;
-          const retryForMs = values.durationMs('retry-for', 0) ?? DEFAULT_RETRY_FOR_MS;
+          const { timeoutMs, retryForMs } = retryLimitsOf(values);
           const cluster = await RestartDetector.of(client, timeoutMs);
           notes?.begin(cluster);
           if (cluster.obstacle !== null) throw new KeyvalError('KV_RESTARTED', cluster.obstacle);

@@ -19,9 +19,8 @@ import { waitAcrossOutages } from '../lock/wait.ts';
 import type { Command, Invocation } from '../shared/command.ts';
 import { valueOption } from '../shared/command-line.ts';
 import { openClient } from '../shared/connection.ts';
-import { Failure } from '../shared/failure.ts';
+import { Failure, signalExitCode } from '../shared/failure.ts';
 import { keyOf, keyOptions, quoted } from '../shared/key.ts';
-import { signalExitCode } from '../shared/signal-exit-code.ts';
 import { note } from '../shared/streams.ts';
 import { usage, type Values } from '../shared/values.ts';
 

@@ -2,11 +2,12 @@
  * `keyval locks ACTION` shows the holders, waiters and past losses of locks, and can forcibly release a lock (L14). The
  * actions are in src/cli/locks.
  */
-import type { Action } from '../cluster/action.ts';
+
 import { breakAction } from '../locks/break.ts';
 import { graphAction } from '../locks/graph.ts';
 import { lsAction } from '../locks/ls.ts';
 import { showAction, whyAction } from '../locks/show.ts';
+import type { Action } from '../shared/action-command.ts';
 import { selectAction } from '../shared/action-command.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, type OptionTable, valueOption } from '../shared/command-line.ts';

@@ -3,9 +3,8 @@ import { ExitCode } from '../../errors.ts';
 import type { Command } from '../shared/command.ts';
 import { withClient } from '../shared/connection.ts';
 import { fenceOf, fenceOptions, lockKeyOption } from '../shared/fence.ts';
-import { channelOf, channelOptions, keyField } from '../shared/key.ts';
+import { channelOf, channelOptions, keyField, valueBytes } from '../shared/key.ts';
 import { formatOf, printResult, revisionText } from '../shared/output.ts';
-import { valueBytes } from '../shared/value-operand.ts';
 
 export const publish: Command = {
   name: 'publish',

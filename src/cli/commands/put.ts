@@ -5,10 +5,9 @@ import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { fenceOf, fenceOptions } from '../shared/fence.ts';
-import { keyField, keyOf, keyOptions } from '../shared/key.ts';
+import { keyField, keyOf, keyOptions, valueBytes, valueDetails } from '../shared/key.ts';
 import { formatOf, printResult, revisionText } from '../shared/output.ts';
 import { ttlOption } from '../shared/ttl.ts';
-import { valueBytes, valueDetails } from '../shared/value-operand.ts';
 import { usage, type Values } from '../shared/values.ts';
 
 export const put: Command = {

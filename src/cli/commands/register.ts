@@ -10,10 +10,9 @@ import { Interruption } from '../bulk/interruption.ts';
 import type { Command } from '../shared/command.ts';
 import { valueOption } from '../shared/command-line.ts';
 import { type BytesClient, openClient } from '../shared/connection.ts';
-import { keyField, keyOf, keyOptions, quoted } from '../shared/key.ts';
+import { keyField, keyOf, keyOptions, quoted, valueBytes, valueDetails } from '../shared/key.ts';
 import { formatOf, printResult } from '../shared/output.ts';
 import { note, unlessReaderGone } from '../shared/streams.ts';
-import { valueBytes, valueDetails } from '../shared/value-operand.ts';
 
 /** The length of the timer that keeps the process running, which an idle client does not do. */
 const IDLE_MS = 3_600_000;

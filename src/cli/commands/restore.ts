@@ -1,4 +1,6 @@
 /** `keyval restore` writes the keys of a backup file to a cluster. */
+
+import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { counted } from '../../base/counted.ts';
 import type { BackupContents } from '../../durable/backup-reader.ts';
 import { ExitCode } from '../../errors.ts';
@@ -6,10 +8,9 @@ import { systemClock } from '../../io/process/clock.ts';
 import { checkBackup, type RestoreJob, restoreBackup, sourceAt } from '../backup/restore-run.ts';
 import { Restorer } from '../backup/restorer.ts';
 import { RowExpiry } from '../backup/row-expiry.ts';
-import { adaptToSmallHeap } from '../backup/small-heap.ts';
+import { retryLimitsOf } from '../bulk/attempts.ts';
 import { countText, Progress } from '../bulk/progress.ts';
 import { RateLimiter } from '../bulk/rate-limiter.ts';
-import { DEFAULT_RETRY_FOR_MS } from '../bulk/retry-policy.ts';
 import type { Command } from '../shared/command.ts';
 import { flag, valueOption } from '../shared/command-line.ts';
 import { openClient } from '../shared/connection.ts';
@@ -17,9 +18,6 @@ import { quoted } from '../shared/key.ts';
 import { type Document, formatOf, printResult } from '../shared/output.ts';
 import { note, unlessReaderGone } from '../shared/streams.ts';
 import type { Values } from '../shared/values.ts';
-
-/** The default timeout for one write. It is long because a value may be 64 MiB. */
-const WRITE_TIMEOUT_MS = 30_000;
 
 export const restore: Command = {
   name: 'restore',
@@ -87,10 +85,8 @@ async function check(job: RestoreJob): Promise<Result> {
 
 async function write(job: RestoreJob, values: Values): Promise<Result> {
   const pace = new RateLimiter(values.wholeNumber('rate', 1));
-  const timeoutMs = values.durationMs('timeout') ?? WRITE_TIMEOUT_MS;
-  const retryForMs = values.durationMs('retry-for', 0) ?? DEFAULT_RETRY_FOR_MS;
   // This abort signal never fires. A restore needs no cleanup, so Ctrl-C simply ends the process.
-  const limits = { timeoutMs, retryForMs, signal: new AbortController().signal };
+  const limits = { ...retryLimitsOf(values), signal: new AbortController().signal };
   await using client = await openClient(values);
   using progress = new Progress('restore', job.figures);
   const { expiry } = job;
@@ -109,4 +105,22 @@ async function write(job: RestoreJob, values: Values): Promise<Result> {
   const exitCode = different === 0 ? ExitCode.ok : ExitCode.conflict;
   const document = { restored, same, different, expired, keptExpired, skipped, seconds };
   return { contents, document, text: parts.join(', '), exitCode };
+}
+
+const AFFECTED_V8 = '13.6.';
+/** The workaround applies if V8's total heap limit, for both generations together, is below this size. */
+const SMALL_HEAP_BYTES: number = 512 * 1024 * 1024;
+
+/**
+ * Works around a V8 slowdown when a restore runs with a low heap limit, such as `--max-old-space-size=96`. A restore
+ * retains about 15 MiB regardless of the file size, but its many short-lived requests make the V8 of Node.js 24 grow
+ * the young generation to 128 MiB. Once the old generation is too small to absorb the young one, V8 runs a full
+ * collection instead of every scavenge, which quadruples the CPU time.
+ *
+ * This function stops the young generation from growing. The affected V8 version rereads the flag each time, so it can
+ * be set at run time.
+ */
+function adaptToSmallHeap(): void {
+  if (process.versions.v8.startsWith(AFFECTED_V8) && getHeapStatistics().heap_size_limit < SMALL_HEAP_BYTES)
+    setFlagsFromString('--semi-space-growth-factor=1');
 }

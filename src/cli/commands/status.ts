@@ -13,17 +13,16 @@ import {
   type UpNode,
   upNodes,
 } from '../../client/admin/health.ts';
-import { hotGroups } from '../../client/admin/hot-keys.ts';
+import { type HotRow, hotGroups } from '../../client/admin/hot-keys.ts';
 import { ExitCode } from '../../errors.ts';
 import type { StatusAnswer } from '../../protocol/cluster-facts.ts';
 import type { ReadProgress, SpreadMs } from '../../protocol/node-facts.ts';
-import { hotText } from '../cluster/hot-keys.ts';
 import { bestView } from '../cluster/status.ts';
 import type { Command } from '../shared/command.ts';
 import { flag } from '../shared/command-line.ts';
 import { withClient } from '../shared/connection.ts';
 import { type Document, formatOf, printResults } from '../shared/output.ts';
-import { bytesText, durationText, reportWidth, splitTable, wrapLines } from '../shared/table.ts';
+import { bytesText, durationText, reportWidth, shortened, splitTable, wrapLines } from '../shared/table.ts';
 
 export const status: Command = {
   name: 'status',
@@ -201,4 +200,17 @@ function spreadText({ p50, p99, max }: SpreadMs): string {
 function problemOf(node: NodeStatus): string | null {
   if (node.state === 'down') return `${node.endpoint} is down: ${node.error.code}: ${node.error.message}`;
   return obstacleText(node);
+}
+
+/** Formats the hot (most frequently read) keys of all nodes for `--hot`. */
+function hotText(rows: readonly HotRow[], width: number): string {
+  if (rows.length === 0) return 'No hot keys: no key was read more than --hot-reads times in the last second.';
+  const cells = rows.map(({ key, node, role, readsPerSecond, nodes, clients }) => [
+    shortened(key),
+    node,
+    role,
+    `${readsPerSecond}`,
+    ...[nodes, clients].map((count) => (role === 'primary' ? `${count}` : '-')),
+  ]);
+  return splitTable([['KEY', 'NODE', 'ROLE', 'READS/S', 'NODE COPIES', 'NEAR CACHES'], ...cells], width);
 }

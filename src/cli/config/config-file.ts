@@ -2,13 +2,14 @@
  * Reads and validates a configuration file, which is a JSON object keyed by option name. All errors are collected, each
  * with its file, line, column and option.
  */
+
 import { dirname } from 'node:path';
 import * as v from 'valibot';
 import { nearest } from '../../base/nearest.ts';
+import { redactCredentials } from '../../base/secret.ts';
 import { KeyvalError } from '../../errors.ts';
 import { readConfigText } from '../../io/fs/files.ts';
 import { JsonDocument, type JsonPath, JsonSyntaxError, type TextPosition } from '../../json/json-text.ts';
-import { shownJson } from './format-value.ts';
 import { resolvePaths, type Setting } from './kinds.ts';
 import type { ConfigOption } from './option.ts';
 import { fileSchema, unknownMembers } from './schema.ts';
@@ -110,4 +111,22 @@ function settingsOf(
     settings.set(name, resolvePaths(kind, value, dirname(path)));
   }
   return settings;
+}
+
+const LENGTH_MAX = 100;
+
+/** Formats a value from a configuration file as JSON. */
+function shownJson(value: unknown): string {
+  return shortened(JSON.stringify(value) ?? String(value));
+}
+
+/** Formats a value from the command line or an environment variable, with strings in single quotes. */
+export function shownText(value: unknown): string {
+  return typeof value === 'string' ? `'${shortened(value)}'` : shownJson(value);
+}
+
+/** Redacts the secrets in an invalid value and truncates it for an error message. */
+function shortened(written: string): string {
+  const text = redactCredentials(written);
+  return text.length > LENGTH_MAX ? `${text.slice(0, LENGTH_MAX)}…` : text;
 }

@@ -15,7 +15,7 @@ import { systemClock, systemTimers } from '../../io/process/clock.ts';
 import { descriptorsOf, findProcess, type ProcessInfo } from '../../io/process/process-table.ts';
 import { hasControllingTerminal } from '../../io/process/terminal.ts';
 import { delay } from '../../waiting.ts';
-import { signalExitCode } from '../shared/signal-exit-code.ts';
+import { signalExitCode } from '../shared/failure.ts';
 import { note } from '../shared/streams.ts';
 import { Guard } from './guard.ts';
 import { describeProcesses, JOB_VARIABLE, type JobIdentity, JobProcesses, signalEach } from './job-processes.ts';

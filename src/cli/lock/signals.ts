@@ -4,8 +4,8 @@
  */
 import { systemClock, systemTimers } from '../../io/process/clock.ts';
 import { hasControllingTerminal } from '../../io/process/terminal.ts';
+import { signalExitCode } from '../shared/failure.ts';
 import { signalsToHandle } from '../shared/parent-process.ts';
-import { signalExitCode } from '../shared/signal-exit-code.ts';
 
 /** The signals that ask a job to exit. They start the --kill-after timer. */
 export const TERMINATING: readonly NodeJS.Signals[] = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT'];

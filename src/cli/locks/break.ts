@@ -2,7 +2,7 @@
 import type { BrokenLock, LockInfo } from '../../client/admin/lock-admin.ts';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
-import type { Action } from '../cluster/action.ts';
+import type { Action } from '../shared/action-command.ts';
 import { keyField, keyOf, quoted } from '../shared/key.ts';
 import { type Document, printReport } from '../shared/output.ts';
 import { usage, type Values } from '../shared/values.ts';

@@ -13,7 +13,7 @@ import {
 } from '../../client/admin/waits/wait-graph.ts';
 import { ExitCode } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
-import type { Action } from '../cluster/action.ts';
+import type { Action } from '../shared/action-command.ts';
 import { type Document, type Format, formatOf, printResults } from '../shared/output.ts';
 import { note, print } from '../shared/streams.ts';
 import { fittedTable, shortened } from '../shared/table.ts';

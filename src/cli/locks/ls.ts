@@ -3,7 +3,7 @@ import { counted } from '../../base/counted.ts';
 import type { LockInfo, LockList } from '../../client/admin/lock-admin.ts';
 import { ExitCode } from '../../errors.ts';
 import { LOCKS_LISTED_MAX } from '../../protocol/lock-facts.ts';
-import type { Action } from '../cluster/action.ts';
+import type { Action } from '../shared/action-command.ts';
 import { printResults } from '../shared/output.ts';
 import { note } from '../shared/streams.ts';
 import { fittedTable, shortened } from '../shared/table.ts';

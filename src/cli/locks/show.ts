@@ -5,7 +5,7 @@
 import type { LockHolder, LockInfo, LockState, LockWaiter } from '../../client/admin/lock-admin.ts';
 import { ExitCode } from '../../errors.ts';
 import { systemClock } from '../../io/process/clock.ts';
-import type { Action } from '../cluster/action.ts';
+import type { Action } from '../shared/action-command.ts';
 import { keyField, keyOf } from '../shared/key.ts';
 import { type Document, printReport, printResults } from '../shared/output.ts';
 import { fittedTable } from '../shared/table.ts';

@@ -12,8 +12,8 @@ import { SystemMemory } from '../../io/process/process-memory.ts';
 import { processBytesFor } from '../../node/memory-limits.ts';
 import { withProcessDefaults } from '../../server/check-options.ts';
 import { DEFAULT_STORE_MODE } from '../../server/node-options.ts';
+import { signalExitCode } from '../shared/failure.ts';
 import { signalsToHandle } from '../shared/parent-process.ts';
-import { signalExitCode } from '../shared/signal-exit-code.ts';
 import type { Launcher } from './launcher.ts';
 import { limitYoungGeneration, tuneV8During } from './v8-flags.ts';
 

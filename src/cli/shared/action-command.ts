@@ -1,11 +1,42 @@
 /**
- * Selects and validates the action (subcommand) of commands such as `keyval cluster ACTION` and `keyval locks ACTION`.
+ * Defines, selects and validates the action (subcommand) of commands such as `keyval cluster ACTION` and `keyval locks
+ * ACTION`.
  */
-
 import { nearest } from '../../base/nearest.ts';
-import type { Action } from '../cluster/action.ts';
 import type { OptionTable } from './command-line.ts';
+import type { BytesClient } from './connection.ts';
+import type { Format } from './output.ts';
 import { usage, type Values } from './values.ts';
+
+export interface ActionContext {
+  readonly client: BytesClient;
+  readonly values: Values;
+  readonly format: Format;
+  /** The first argument after the action's name, or an empty string if there is none. */
+  readonly operand: string;
+  /** The second argument after the action's name, or an empty string if there is none. */
+  readonly second?: string;
+}
+
+export interface Action {
+  readonly name: string;
+  /** A previous name of the action, which is still accepted so that existing scripts work. */
+  readonly formerName?: string;
+  /** The usage line for `--help`, including operands and options. */
+  readonly synopsis: string;
+  readonly summary: string;
+  /** The names of the parent command's options that this action accepts. */
+  readonly options: readonly string[];
+  readonly takesOperand: boolean;
+  readonly takesSecond?: boolean;
+  /**
+   * Validates the arguments before the client connects to the cluster.
+   * @throws KeyvalError KV_USAGE if they are invalid.
+   */
+  check?(values: Values, operand: string, second: string): void;
+  /** Runs the action and returns the exit code. */
+  run(context: ActionContext): Promise<number>;
+}
 
 /** The syntax and help text of an action, without its `run` method. */
 export type ActionDefinition = Omit<Action, 'run'>;

@@ -5,7 +5,6 @@ import type { Client } from '../../client/client.ts';
 import { connect } from '../../client/index.ts';
 import type { ConnectOptions } from '../../client/input/options.ts';
 import { readSecretFile } from '../../io/fs/files.ts';
-import { tlsOptionOf } from './client-tls.ts';
 import { note } from './streams.ts';
 import { userOptionsOf } from './user-options.ts';
 import type { Values } from './values.ts';
@@ -45,6 +44,11 @@ export async function openClient(values: Values, extras: Extras = {}): Promise<B
     ...(await userOptionsOf(values)),
     ...extras,
   });
+}
+
+function tlsOptionOf(values: Values): Pick<ConnectOptions, 'tls'> {
+  const tls = { caFile: values.text('tls-ca'), certFile: values.text('tls-cert'), keyFile: values.text('tls-key') };
+  return Object.values(tls).some((given) => given !== undefined) ? { tls } : {};
 }
 
 /** Runs `body` with a connected client, and closes the client afterwards even if `body` throws. */

@@ -1,6 +1,8 @@
 /**
  * Reports a failed command as one line, `keyval: KV_CODE: message`, and an exit code. Stack traces are never printed.
  */
+
+import { constants } from 'node:os';
 import { ExitCode, KeyvalError } from '../../errors.ts';
 import { printErrorLine, ReaderGone } from './streams.ts';
 
@@ -34,4 +36,11 @@ function classifyFailure(failure: unknown): { error: KeyvalError; exitCode: numb
 
 export function toInternalError(cause: unknown): KeyvalError {
   return new KeyvalError('KV_INTERNAL', cause instanceof Error ? cause.message : String(cause), { cause });
+}
+
+const SIGNAL_EXIT_CODE_BASE = 128;
+
+/** Returns the exit code that shells use for a process that was killed by a signal: 128 plus the signal number. */
+export function signalExitCode(signal: NodeJS.Signals): number {
+  return SIGNAL_EXIT_CODE_BASE + constants.signals[signal];
 }

@@ -1,10 +1,14 @@
-/** Parses and prints the KEY and CHANNEL operands, which are text or, with `--base64-key`, base64-encoded bytes. */
+/**
+ * Parses and prints operands. KEY and CHANNEL are text or, with `--base64-key`, base64-encoded bytes. VALUE is either
+ * the value itself or `-` for standard input.
+ */
 import { printable } from '../../base/printable.ts';
 import { emptyKeyError, type Key, requireChannel } from '../../client/input/key-buffer.ts';
+import { VALUE_BYTES_MAX } from '../../protocol/limits.ts';
 import { flag, type OptionTable } from './command-line.ts';
 import { bytesField, type Document } from './output.ts';
 import { encodeLosslessly } from './raw-bytes.ts';
-import { note } from './streams.ts';
+import { note, readInput } from './streams.ts';
 import { usage, type Values } from './values.ts';
 
 export const keyOptions: OptionTable = { 'base64-key': flag('decode KEY from base64, for binary keys') };
@@ -77,4 +81,14 @@ const SHOWN_LENGTH_MAX = 100;
 /** Formats a key for use in a message: quoted, escaped, and truncated if it is long. */
 export function quoted(operand: string): string {
   return `'${printable(operand.length > SHOWN_LENGTH_MAX ? `${operand.slice(0, SHOWN_LENGTH_MAX)}…` : operand)}'`;
+}
+
+export const valueDetails = 'VALUE is stored byte for byte. Pass - to read it from standard input.';
+
+/**
+ * Returns the exact bytes of the operand, or of standard input if the operand is `-`.
+ * @throws KeyvalError KV_TOO_LARGE if standard input exceeds the maximum value size.
+ */
+export function valueBytes(operand: string): Promise<Uint8Array> {
+  return operand === '-' ? readInput(VALUE_BYTES_MAX) : Promise.resolve(encodeLosslessly(operand));
 }

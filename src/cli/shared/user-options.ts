@@ -48,7 +48,7 @@ export async function readPasswordFile(file: string): Promise<string> {
 }
 
 /**
- * Decodes a password from the contents of a file or defaultValue input, without the trailing newline that editors and
+ * Decodes a password from the contents of a file or standard input, without the trailing newline that editors and
  * shells add.
  * @throws KeyvalError KV_USAGE if the password is not a single line of UTF-8.
  */

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import test from 'ava';
 import { BackupTarget } from '../../../src/cli/backup/from-cluster.ts';
 import { beginBackup } from '../../../src/cli/backup/job.ts';
-import { type Output, BackupFile, StreamOutput } from '../../../src/cli/bulk/output.ts';
+import { BackupFile, type Output, StreamOutput } from '../../../src/cli/bulk/output.ts';
 import { keysIn, partitionsIn } from '../../helpers/backups.ts';
 import { wireRows } from '../../helpers/bodies.ts';
 import { folderFor } from '../../helpers/notes.ts';

@@ -1,6 +1,6 @@
 /** Which clusters a backup may be restored into. */
 import test from 'ava';
-import { lowerRevisionsOf } from '../../../src/cli/backup/revision-check.ts';
+import { lowerRevisionsOf } from '../../../src/cli/backup/revision-guard.ts';
 
 /** Of partition 1 of 2, saved in epoch 5. */
 function check(id: string, epochs: number[]): string | null {

@@ -1,6 +1,6 @@
 /** Numbers and booleans as the values of NDJSON rows. */
 import test from 'ava';
-import { quoteLiteralValues } from '../../../src/cli/bulk/literal-values.ts';
+import { quoteLiteralValues } from '../../../src/cli/bulk/line-chunks.ts';
 import { LOAD_BYTES_MAX } from '../../../src/protocol/limits.ts';
 import fc from '../../helpers/fast-check.ts';
 

@@ -39,7 +39,10 @@ test('an export goes on behind the partitions that are whole, and removes its no
 test('an export refuses what it would destroy', async (t) => {
   const file = join(folderFor(t), 'all.ndjson');
   writeFileSync(file, 'precious\n');
-  await t.throwsAsync(ExportTarget.open(file, fresh, anew), { code: 'KV_USAGE', message: /use --force to overwrite it/ });
+  await t.throwsAsync(ExportTarget.open(file, fresh, anew), {
+    code: 'KV_USAGE',
+    message: /use --force to overwrite it/,
+  });
   await t.throwsAsync(ExportTarget.open(file, fresh, resume), { message: /no export to .* to resume/ });
   await t.throwsAsync(ExportTarget.open('/dev/null', fresh, anew), { message: /not a regular file/ });
   const target = await ExportTarget.open(file, forced, anew);

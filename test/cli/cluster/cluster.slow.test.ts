@@ -1,13 +1,12 @@
 /** What `keyval cluster …` shows and does, against nodes that have nothing but a cluster map. */
 
 import test, { type ExecutionContext } from 'ava';
-import { handOver, handOversText } from '../../../src/cli/cluster/hand-overs.ts';
 import { membersText } from '../../../src/cli/cluster/members.ts';
 import { partitionsText } from '../../../src/cli/cluster/partitions.ts';
 import { longestLog } from '../../../src/cli/cluster/recover.ts';
-import { parseSettingChange } from '../../../src/cli/cluster/setting-table.ts';
-import { settingsText, warningText } from '../../../src/cli/cluster/settings.ts';
+import { parseSettingChange, settingsText, warningText } from '../../../src/cli/cluster/settings.ts';
 import { bestView, statusText } from '../../../src/cli/cluster/status.ts';
+import { handOver, handOversText } from '../../../src/cli/cluster/transfer.ts';
 import { program } from '../../../src/cli/program.ts';
 import type { ClusterAdmin } from '../../../src/client/admin/cluster-admin.ts';
 import { connect } from '../../../src/client/index.ts';

@@ -1,6 +1,6 @@
 /** Which primaries go where, before anything is asked of a node. */
 import test from 'ava';
-import { planTransfers } from '../../../src/cli/cluster/transfer-plan.ts';
+import { planTransfers } from '../../../src/cli/cluster/transfer.ts';
 import type { MemberFacts, PartitionFacts } from '../../../src/protocol/cluster-facts.ts';
 import fc from '../../helpers/fast-check.ts';
 

@@ -5,7 +5,7 @@ import * as v from 'valibot';
 import { type ConfigOption, manualRow } from '../../../src/cli/config/option.ts';
 import { fileSchema, jsonSchemaOf } from '../../../src/cli/config/schema.ts';
 import { nodeOptionTable } from '../../../src/cli/node/node-option-table.ts';
-import { clientOptionTable } from '../../../src/cli/shared/client-option-table.ts';
+import { clientOptionTable } from '../../../src/cli/shared/client-configuration.ts';
 
 interface Schema {
   readonly type?: string | readonly string[];
